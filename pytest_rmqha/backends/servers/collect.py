@@ -39,12 +39,13 @@ find -L "$@" -maxdepth 3 -type f -size -2048k -exec sh -c '
   for file; do
     case $file$(readlink -f "$file") in *erlang?cookie*) continue ;; esac
     [ ! -s "$file" ] || grep -Iq "" "$file" && text=$(sh -ec "$REDACT" sh "$file" | base64 -w0) && text=+$text || text=-
-    echo "$(printf %s "$file" | base64 -w0) $(stat -Lc "%a %Z" "$file") $text"
+    changed=$({ stat -c %Z "$file"; stat -Lc %Z "$file"; } | sort -n | tail -n 1)
+    echo "$(printf %s "$file" | base64 -w0) $(stat -Lc %a "$file") $changed $text"
   done' sh {} + 2>/dev/null; true
 """
 """Prints each file's path, mode, time and redacted text. A binary file may be a key store, so it stays on its server.
 
-The time is that of the inode, because a file that was moved or copied into place can keep an old modification time.
+The time is that of the inode, or of a newer link to it, because a file that was moved or copied into place can keep an old modification time.
 """
 REFERENCE = re.compile(r"(?<![\w:/.$}])(?:/[\w.@+-]+){2,}")
 IN_BASE = {"crt-base": "crt|crt-list", "ca-base": "ca-file|crl-file|ca-verify-file"}
@@ -110,7 +111,7 @@ def read_servers(hosts: Sequence[Survey], ssh_config: str) -> Reading:
     reading.files[EXPORT] = RemoteFile(on_each([first], _export_definitions)[0])
     _keep_used_files(reading, hosts)
     reading.unloaded = [line for host in hosts for line in _list_unloaded(host, reading.files)]
-    reading.warnings += reading.unloaded
+    reading.warnings += [*reading.unloaded, *_list_second_networks(brokers, addresses, reading.files)]
     return reading
 
 
@@ -240,14 +241,38 @@ def _keep_used_files(reading: Reading, hosts: Sequence[Survey]) -> None:
 
 
 def _list_unloaded(host: Survey, files: Mapping[str, RemoteFile]) -> Iterator[str]:
-    for name, file in files.items():
-        # A script is read each time that it runs, and rabbitmq-plugins applies the list that it writes.
-        is_script = file.is_executable and (file.content or b"").startswith(b"#!")
-        if is_script or name.endswith("/enabled_plugins") or not name.startswith(f"{host.name}/"):
-            continue
-        for program, found in host.programs.items():
-            if f"/{program}/" in name and file.changed > found.started + 2:
-                yield f"{name} was changed after {program} had started, which may not have loaded it"
+    """Describe the files that are newer than their program: those in its folder, and those that these name."""
+    own = {name.removeprefix(host.name): file for name, file in files.items() if name.startswith(f"{host.name}/")}
+    for program, found in host.programs.items():
+        inside = {path for path in own if program in path.split("/")}
+        text = b"\n".join(own[path].content or b"" for path in inside).decode(errors="replace")
+        for path in sorted(
+            own.keys() & {*inside, *REFERENCE.findall(text), *_list_certificates(text)} - {"/etc/hosts"}
+        ):
+            if own[path].changed > found.started + 2 and _is_read_once(program, path, own[path].content or b""):
+                yield f"{host.name}{path} was changed after {program} had started, which may not have loaded it"
+
+
+def _is_read_once(program: str, path: str, content: bytes) -> bool:
+    """A script is read whenever it runs, keepalived watches its track files, and Erlang reloads certificates and keys.
+
+    ``rabbitmq-plugins`` applies the list that it writes.
+    """
+    if program == KEEPALIVED:
+        return path.endswith(".conf")
+    is_pem = substitutes.KEY_REMOVED in content or substitutes.CERTIFICATE.search(content)
+    return not (content.startswith(b"#!") or path.endswith("/enabled_plugins") or (program == RABBITMQ and is_pem))
+
+
+def _list_second_networks(
+    brokers: Sequence[Survey], addresses: Mapping[str, str], files: Mapping[str, RemoteFile]
+) -> Iterator[str]:
+    text = b"\n".join(file.content or b"" for name, file in files.items() if HAPROXY in name.split("/"))
+    used = {found.decode() for found in re.findall(rb"(?m)^\s*server\s+\S+\s+([\d.]+)", text)}
+    for broker in brokers:
+        for other in sorted(used & broker.addresses.keys() - {addresses[broker.name]}):
+            found = f"HAProxy reaches {broker.name} at {other}, but its peers reach it at {addresses[broker.name]}"
+            yield f"{found}. Brokers on two networks cannot be tested"
 
 
 def require_empty(folder: Path) -> None:

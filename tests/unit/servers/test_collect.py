@@ -141,3 +141,12 @@ def test_bad_record_is_refused(tmp_path, text, message):
     (tmp_path / "servers.yaml").write_text(text.replace("FOLDER", str(tmp_path)))
     with pytest.raises(UserInputError, match=message):
         require_collected(tmp_path)
+
+
+@pytest.mark.parametrize(("address", "count"), [(BROKERS["mq1"], 0), ("198.18.71.11", 1)])
+def test_proxy_on_another_network_than_the_peers_gets_a_warning(address, count):
+    broker = make_broker("mq1").survey
+    broker.addresses["198.18.71.11"] = "eth1"
+    files = {"edge1/etc/haproxy/haproxy.cfg": collect.RemoteFile(f"  server a {address}:5672 check".encode())}
+
+    assert len([*collect._list_second_networks([broker], BROKERS, files)]) == count

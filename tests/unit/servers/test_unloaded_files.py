@@ -3,6 +3,8 @@
 import pytest
 
 from pytest_rmqha.backends.servers import backend, collect
+from pytest_rmqha.backends.servers.substitutes import KEY_REMOVED
+from pytest_rmqha.backends.servers.survey import Program
 from pytest_rmqha.errors import UserInputError
 from tests.support.fake_servers import make_broker
 from tests.unit.servers.test_collect import CONF, read
@@ -26,13 +28,22 @@ def test_only_files_newer_than_their_program_are_refused(monkeypatch, tmp_path):
     ("name", "content", "is_unloaded"),
     [
         ("mq1/etc/rabbitmq/rabbitmq.conf", b"heartbeat = 5", True),
+        ("mq1/etc/keepalived/keepalived.conf", b"", True),
+        ("mq1/etc/default/haproxy", b"", True),
+        ("mq1/etc/ssl/private/edge.pem", KEY_REMOVED, True),
+        ("mq1/etc/ssl/private/other.pem", KEY_REMOVED, False),
         ("mq2/etc/rabbitmq/rabbitmq.conf", b"heartbeat = 5", False),
-        ("mq1/etc/rabbitmq/check.sh", b"#!/bin/sh", False),
+        ("mq1/etc/rabbitmq/key.pem", KEY_REMOVED, False),
         ("mq1/etc/rabbitmq/enabled_plugins", b"[].", False),
+        ("mq1/etc/haproxy/check.sh", b"#!/bin/sh", False),
+        ("mq1/etc/keepalived/maintenance", b"0", False),
         ("mq1/etc/hosts", b"", False),
     ],
 )
-def test_only_files_that_the_program_reads_at_its_start_count(name, content, is_unloaded):
-    files = {name: collect.RemoteFile(content, is_executable=True, changed=1100)}
+def test_only_files_that_a_program_reads_once_count(name, content, is_unloaded):
+    host = make_broker("mq1").survey
+    host.programs |= dict.fromkeys(("haproxy", "keepalived"), Program("it.service", 1000, ()))
+    settings = collect.RemoteFile(b"# see /etc/hosts\nbind *:5671 ssl crt /etc/ssl/private/edge.pem")
+    files = {"mq1/etc/haproxy/haproxy.cfg": settings, name: collect.RemoteFile(content, changed=1100)}
 
-    assert any(collect._list_unloaded(make_broker("mq1").survey, files)) == is_unloaded
+    assert any(collect._list_unloaded(host, files)) == is_unloaded

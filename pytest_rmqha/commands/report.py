@@ -23,7 +23,7 @@ from pytest_rmqha.results.document import build_document
 from pytest_rmqha.results.exit_code import SAFE, get_exit_code
 from pytest_rmqha.runs import manifest
 from pytest_rmqha.runs.folder import MANIFEST, find_run_folder
-from pytest_rmqha.runs.manifest import DOCUMENT, read_manifest
+from pytest_rmqha.runs.manifest import DOCUMENT, read_manifest, read_unaltered
 from pytest_rmqha.runs.merge import ASKED_BY, merge
 from pytest_rmqha.runs.settings import LANGUAGES
 
@@ -100,7 +100,7 @@ def run(arguments: argparse.Namespace) -> int:
     if into.is_file() or (into / MANIFEST).exists():
         raise UserInputError(f"{ASKED_BY} --into", str(into), "a new or empty folder", "name another one")
     folders = [find_run_folder(name, arguments.reports) for name in arguments.runs]
-    merged = merge([read_manifest(folder, asked_by=ASKED_BY) for folder in folders], into.resolve().name)
+    merged = merge([read_unaltered(folder, asked_by=ASKED_BY) for folder in folders], into.resolve().name)
     manifest.write(into, merged.as_dict())
     page.write(merged, into)
     print(f"merged: {format_count(len(merged.merged), 'run')}")

@@ -157,6 +157,15 @@ def parse_manifest(data: Mapping[str, Any], folder: Path | None = None) -> Manif
     return former_names.rename(legacy.fail_unjudged_losses(found))
 
 
+def read_unaltered(folder: Path, *, asked_by: str) -> Manifest:
+    """Read a manifest whose results another run takes over. That run's own checksums would hide an edit."""
+    found = read_manifest(folder, asked_by=asked_by)
+    if MANIFEST in read_evidence(folder).altered:
+        got, expected = f"{folder / MANIFEST}, which was changed after its run", f"the file that {SUMS} lists"
+        raise UserInputError(asked_by, got, expected, "restore the file, or repeat that run")
+    return found
+
+
 def read_manifest(folder: Path, *, asked_by: str, with_ledgers: bool = True) -> Manifest:
     """Read the manifest of a run. Raise UserInputError, naming ``asked_by``, if it is missing or invalid."""
     file = folder / MANIFEST

@@ -16,7 +16,7 @@ from pytest_rmqha.results.model import FAILED, PASSED, SUCCESSFUL, Deselected, M
 from pytest_rmqha.runs import identity
 from pytest_rmqha.runs.folder import find_run_folder
 from pytest_rmqha.runs.identity import our_version
-from pytest_rmqha.runs.manifest import read_manifest
+from pytest_rmqha.runs.manifest import read_unaltered
 from pytest_rmqha.runs.settings import DEFAULT, Settings
 
 OPTION = "--rmq-resume"
@@ -50,7 +50,7 @@ class Resumed:
 def read_earlier(settings: Settings) -> Manifest | None:
     if settings.resume is None:
         return None
-    return read_manifest(find_run_folder(settings.resume, settings.reports), asked_by=OPTION)
+    return read_unaltered(find_run_folder(settings.resume, settings.reports), asked_by=OPTION)
 
 
 def inherit_seed(settings: Settings, manifest: Manifest | None) -> Settings:

@@ -45,7 +45,7 @@ find -L "$@" -maxdepth 3 -type f -size -2048k -exec sh -c '
 """
 """Prints each file's path, mode, time and redacted text. A binary file may be a key store, so it stays on its server.
 
-The time is that of the inode, or of a newer link to it, because a file that was moved or copied into place can keep an old modification time.
+The time is that of the inode or of its link, because a file that was moved into place keeps its modification time.
 """
 REFERENCE = re.compile(r"(?<![\w:/.$}])(?:/[\w.@+-]+){2,}")
 IN_BASE = {"crt-base": "crt|crt-list", "ca-base": "ca-file|crl-file|ca-verify-file"}
@@ -246,9 +246,8 @@ def _list_unloaded(host: Survey, files: Mapping[str, RemoteFile]) -> Iterator[st
     for program, found in host.programs.items():
         inside = {path for path in own if program in path.split("/")}
         text = b"\n".join(own[path].content or b"" for path in inside).decode(errors="replace")
-        for path in sorted(
-            own.keys() & {*inside, *REFERENCE.findall(text), *_list_certificates(text)} - {"/etc/hosts"}
-        ):
+        named = {*REFERENCE.findall(text), *_list_certificates(text)} - {"/etc/hosts"}
+        for path in sorted(inside | (named & own.keys())):
             if own[path].changed > found.started + 2 and _is_read_once(program, path, own[path].content or b""):
                 yield f"{host.name}{path} was changed after {program} had started, which may not have loaded it"
 

@@ -47,11 +47,16 @@ find -L "$@" -maxdepth 3 -type f -size -2048k -exec sh -c '
 
 The time is that of the inode or of its link, because a file that was moved into place keeps its modification time.
 """
+SMALL_SCRIPT = r"""
+for path; do [ "$(find "$path/" -maxdepth 3 2>/dev/null | head -n 101 | wc -l)" -gt 100 ] || echo "$path"; done
+"""
+"""Prints the paths that are not large folders. A package's unused files may name any, and so may a script."""
 REFERENCE = re.compile(r"(?<![\w:/.$}])(?:/[\w.@+-]+){2,}")
 IN_BASE = {"crt-base": "crt|crt-list", "ca-base": "ca-file|crl-file|ca-verify-file"}
 NOT_FOLLOWED = re.compile(
     r"/(?:proc|sys|dev|run|tmp|root|s?bin|lib\w*|usr/(?:s?bin|lib\w*)|var/(?:log|run|lib/rabbitmq|lib/haproxy))(?:/.*)?"
     r"|/etc/(?:g?shadow|ssh|sudoers).*|/etc/(?:ssl|pki)(?:/(?:tls/)?(?:certs|private))?"
+    r"|/usr/(?:include|share/(?:info|man|doc))(?:/.*)?"
 )
 
 
@@ -148,7 +153,8 @@ def _read_files(host: Survey) -> dict[str, RemoteFile]:
             line for file in found.values() for line in (file.content or b"").decode(errors="replace").splitlines()
         )
         named = (path for line in lines if line.lstrip()[:1] not in "#%!" for path in REFERENCE.findall(line))
-        wanted = [path for path in map(os.path.normpath, named) if not NOT_FOLLOWED.fullmatch(path)]
+        followed = dict.fromkeys(path for path in map(os.path.normpath, named) if not NOT_FOLLOWED.fullmatch(path))
+        wanted = host.ssh.must(SMALL_SCRIPT, *[*followed][:MAX_FILES]).splitlines()
         wanted += [
             *_list_certificates(b"\n".join(file.content or b"" for file in files.values()).decode(errors="replace"))
         ]

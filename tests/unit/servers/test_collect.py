@@ -1,9 +1,11 @@
 """Reads three fake brokers into a folder, and compares them with it."""
 
+import contextlib
 import json
 
 import pytest
 
+from pytest_rmqha.adapters.ssh import Connection
 from pytest_rmqha.backends.servers import collect
 from pytest_rmqha.config.deployment.collected import read_collected, require_collected
 from pytest_rmqha.config.deployment.loader import load_deployment
@@ -150,3 +152,14 @@ def test_proxy_on_another_network_than_the_peers_gets_a_warning(address, count):
     files = {"edge1/etc/haproxy/haproxy.cfg": collect.RemoteFile(f"  server a {address}:5672 check".encode())}
 
     assert len([*collect._list_second_networks([broker], BROKERS, files)]) == count
+
+
+def test_only_small_folders_are_followed(tmp_path):
+    for name, count in {"conf.d": 3, "include": 150}.items():
+        (tmp_path / name).mkdir()
+        for number in range(count):
+            (tmp_path / name / str(number)).touch()
+    paths = [str(tmp_path / name) for name in ("conf.d", "include", "include/0")]
+
+    with contextlib.closing(Connection(None, as_root=False)) as local:
+        assert local.must(collect.SMALL_SCRIPT, *paths).splitlines() == [paths[0], paths[2]]

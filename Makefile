@@ -70,7 +70,7 @@ audit: images  ## prove that every promise notices a lost message and a skipped 
 live: images sshd  ## measure each fault at the affected peer (not part of `make test`)
 	$(PYTEST) tests/live -v
 
-servers: images  ## prove `rmqha accept` on containers that imitate servers (about an hour; not part of `make test`)
+servers: images  ## prove `rmqha accept` on containers that imitate servers (about 90 minutes; not part of `make test`)
 	$(PYTEST) tests/servers -v
 
 lines: engine environment  ## for each release series, form a cluster, send load through the VIP and kill the leader

@@ -27,7 +27,7 @@ def crashed(manager: ServiceManager, service: str, program: str, limit: Budget) 
 def rebooted(manager: ServiceManager, services: Sequence[str], limit: Budget, witnesses: Sequence[str] = ()) -> Fault:
     """Reboot the host of these services. Nothing can heal that: the fault is gone when a new boot has started its units.
 
-    A host that stays silent has failed only if one of the ``witnesses`` answers. Otherwise the run has lost its own connection.
+    A host that stays silent has failed, unless there are ``witnesses`` and none answers: then the run has lost its connection.
     """
     before, _ = manager.read_boot(services[0])
 
@@ -56,5 +56,5 @@ def rebooted(manager: ServiceManager, services: Sequence[str], limit: Budget, wi
         within=seconds(120),
         gone_within=limit,
         targets=tuple(services),
-        undone=lambda: has_left() and any(map(answers, witnesses)),
+        undone=lambda: has_left() and (not witnesses or any(map(answers, witnesses))),
     )

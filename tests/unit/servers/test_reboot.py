@@ -12,6 +12,14 @@ from pytest_rmqha.timeline import Timeline
 from pytest_rmqha.waiting import seconds
 
 
+def test_silent_host_is_blamed_if_there_are_no_witnesses():
+    manager = Mock(read_boot=Mock(return_value=("first", True)))
+    fault = rebooted(manager, ["mq1"], seconds(0.05))
+    manager.read_boot.side_effect = Unreachable("mq1: no route to host")
+
+    assert fault.undone()
+
+
 @pytest.mark.parametrize(
     ("silent", "error"),
     [({"mq1"}, InvariantNotUpheld), ({"mq1", "mq2"}, InvariantNotUpheld), ({"mq1", "mq2", "mq3"}, NotHealed)],

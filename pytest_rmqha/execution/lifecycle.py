@@ -14,7 +14,7 @@ from pytest_rmqha.backends.protocol import Backend, ManagedStack
 from pytest_rmqha.config.loading.configuration import Configuration
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.execution.scenario import OpenStack
-from pytest_rmqha.runs.settings import Settings, resolve
+from pytest_rmqha.runs.settings import ONLY_WITH_SERVERS, Settings, resolve
 from pytest_rmqha.stack import from_settings
 from pytest_rmqha.stack.stack import Stack
 
@@ -34,7 +34,7 @@ def get_backend(settings: Settings) -> Backend[Any]:
 
 def read_settings(**options: object) -> Settings:
     """Return the settings of a stack, such as ``version="4.3"``. Those not given are read from the environment."""
-    known = (*STACK_OPTIONS, "keep", "reuse", "dump", "app", "servers", "confirm", "allow_clients", "client_host")
+    known = (*STACK_OPTIONS, "keep", "reuse", "dump", "app", "servers", *ONLY_WITH_SERVERS)
     if unknown := sorted(options.keys() - known):
         raise UserInputError("option", ", ".join(unknown), ", ".join(known), "correct or omit it")
     given = {name: str(value) for name, value in options.items() if value is not None}

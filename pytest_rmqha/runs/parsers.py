@@ -271,3 +271,12 @@ def read_shard(text: str, _base: Path) -> Shard | None:
             f"I/N with I from 1 to N, and N up to {MAX_SHARDS}", "write e.g. 1/3 for the first of three shards"
         )
     return Shard(int(match[1]), int(match[2]))
+
+
+def ssh_config(text: str, base: Path) -> Path | None:
+    if not text:
+        return None
+    path = (base / Path(text).expanduser()).resolve()
+    if not path.is_file():
+        raise BadValue("an existing file in the format of ssh_config", "correct the path")
+    return path

@@ -29,12 +29,13 @@ DEFAULT = "default"
 WITHOUT_MIRRORS = "4.0"
 NEVER_EMPTY = (
     *("deployment", "config", "app", "agreement", "image", "balancer_image", "store", "upgrade_to", "campaign"),
-    *("replay", "scenario", "servers", "confirm", "client_host"),
+    *("replay", "scenario", "servers", "confirm", "client_host", "also_affect", "ssh_config"),
 )
 """Without a value, as from an unset shell variable, these options would test something other than what was meant."""
-CONSENT = ("confirm", "allow_clients")
+CONSENT = ("confirm", "allow_clients", "also_affect")
+ONLY_WITH_SERVERS = (*CONSENT, "client_host", "no_reboot", "ssh_config")
 WITH_SERVERS = (
-    *("servers", *CONSENT, "client_host", "version", "store", "agreement", "profile", "scenario", "seed", "deadline"),
+    *("servers", *ONLY_WITH_SERVERS, "version", "store", "agreement", "profile", "scenario", "seed", "deadline"),
     *("reports", "budget_scale", "dump", "lang", "plan", "disks"),
 )
 OF_IMAGE = "detected from "
@@ -87,6 +88,9 @@ class Settings:
     confirm: str | None = None
     allow_clients: bool = False
     client_host: str | None = None
+    also_affect: str | None = None
+    no_reboot: bool = False
+    ssh_config: Path | None = None
 
     @property
     def line(self) -> Line:
@@ -246,7 +250,7 @@ def _check_server_options(values: dict[str, Any], sources: dict[str, str]) -> No
             raise UserInputError(
                 option.option, f"it from {sources[option.name]}", "consent on the command line", "type it there"
             )
-        if option.name in (*CONSENT, "client_host") and not values["servers"]:
+        if option.name in ONLY_WITH_SERVERS and not values["servers"]:
             raise UserInputError(option.option, "no --rmq-servers", "a test of servers", "use rmqha accept, or omit it")
         if values["servers"] and option.name not in WITH_SERVERS and str(values[option.name]) != option.default:
             raise UserInputError("--rmq-servers", f"{option.option} as well", "no option that needs a copy", "omit it")

@@ -11,18 +11,16 @@ import tempfile
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path, PurePosixPath
-from typing import Any
 
 import yaml
 
 from pytest_rmqha.backends.servers import substitutes
-from pytest_rmqha.backends.servers.own_objects import is_own_user
+from pytest_rmqha.backends.servers.definitions import export_definitions, omit_transient_queues
 from pytest_rmqha.backends.servers.survey import HAPROXY, KEEPALIVED, RABBITMQ, Survey, on_each, require_one_cluster
 from pytest_rmqha.config.deployment import collected, overrides
 from pytest_rmqha.config.deployment.collected import Collected, CollectedHost
 from pytest_rmqha.config.deployment.loader import load_deployment
 from pytest_rmqha.errors import ToolFailed, UserInputError
-from pytest_rmqha.steady import VHOST_PREFIX
 
 EXPORT, SYSCTL = "definitions.json", "/etc/sysctl.conf"
 PLACES = {
@@ -90,6 +88,7 @@ def read_servers(hosts: Sequence[Survey], ssh_config: str) -> Reading:
     flags = dict.fromkeys(first.broker["enabled"], True) | dict.fromkeys(first.broker["disabled"], False)
     record = Collected(
         cluster=first.cluster,
+        members=sorted(first.broker["members"]),
         ssh_config=ssh_config,
         hosts={
             host.name: CollectedHost(
@@ -117,6 +116,8 @@ def read_servers(hosts: Sequence[Survey], ssh_config: str) -> Reading:
     _keep_used_files(reading, hosts)
     reading.unloaded = [line for host in hosts for line in _list_unloaded(host, reading.files)]
     reading.warnings += [*reading.unloaded, *_list_second_networks(brokers, addresses, reading.files)]
+    for host in hosts:
+        reading.warnings += [f"{program} is configured on {host.name}, but not running" for program in host.stopped]
     return reading
 
 
@@ -140,7 +141,7 @@ def _read_files(host: Survey) -> dict[str, RemoteFile]:
         program: [value for key, value in itertools.pairwise(found.arguments) if key in ("-f", "--use-file")]
         for program, found in host.programs.items()
     }
-    wanted = ["/etc/hosts", *(place for program in host.programs for place in PLACES[program])]
+    wanted = ["/etc/hosts", *(place for program in (*host.programs, *host.stopped) for place in PLACES[program])]
     wanted += [*host.broker.get("files", ()), *itertools.chain(*started_with.values())]
     files: dict[str, RemoteFile] = {}
     for _ in range(MAX_DEPTH):
@@ -202,25 +203,7 @@ def _fetch(host: Survey, paths: Sequence[str]) -> Iterator[tuple[str, RemoteFile
 
 def _export_definitions(host: Survey) -> bytes:
     """Return the definitions in a stable order, without what a run of ours or a connected client has declared."""
-    output = host.ssh.run("rabbitmqctl", "--silent", "export_definitions", "-").require(f"{host.ssh}: rabbitmqctl")
-    try:
-        export: dict[str, Any] = json.loads(output[output.index("{") :])
-    except ValueError:
-        raise ToolFailed(f"{host.ssh}: rabbitmqctl export_definitions did not print JSON") from None
-
-    brief = {
-        (one["vhost"], one["name"]) for one in export.get("queues", ()) if one["auto_delete"] or not one["durable"]
-    }
-
-    def is_passing(section: str, entry: Mapping[str, Any]) -> bool:
-        vhost, user = (str(entry.get("name" if section == f"{key}s" else key, "")) for key in ("vhost", "user"))
-        queue = entry.get({"queues": "name", "bindings": "destination"}.get(section, ""))
-        return vhost.startswith(VHOST_PREFIX) or is_own_user(user) or (vhost, queue) in brief
-
-    for section, entries in export.items():
-        if isinstance(entries, list):
-            kept = (entry for entry in entries if not is_passing(section, entry))
-            export[section] = sorted(kept, key=lambda entry: json.dumps(entry, sort_keys=True))
+    export = omit_transient_queues(export_definitions(host.ssh))
     return json.dumps(export, indent=2, sort_keys=True, ensure_ascii=False).encode() + b"\n"
 
 

@@ -91,6 +91,8 @@ class Survey:
     broker: Mapping[str, Any] = field(default_factory=dict)
     node: str = ""
     cluster: str = ""
+    stopped: list[str] = field(default_factory=list)
+    """The programs that are configured on the host, but not running."""
 
     @property
     def name(self) -> str:

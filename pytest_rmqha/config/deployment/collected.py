@@ -41,6 +41,7 @@ class Collected(_Record):
     """``substitutes`` has a sentence for each thing that stayed on the servers."""
 
     cluster: str
+    members: list[str] = []
     ssh_config: str = Field("", pattern=r"^(/.*)?$")
     hosts: dict[str, CollectedHost] = Field(min_length=1)
     store: Literal["", "mnesia", "khepri"] = ""

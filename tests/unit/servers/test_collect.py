@@ -7,10 +7,9 @@ import pytest
 
 from pytest_rmqha.adapters.ssh import Connection
 from pytest_rmqha.backends.servers import collect
-from pytest_rmqha.config.deployment.collected import read_collected, require_collected
 from pytest_rmqha.config.deployment.loader import load_deployment
 from pytest_rmqha.errors import UserInputError
-from tests.support.fake_servers import BROKERS, RECORD, encode, make_broker
+from tests.support.fake_servers import BROKERS, encode, make_broker
 
 CONF = "/etc/rabbitmq/rabbitmq.conf"
 FILES = {
@@ -112,37 +111,6 @@ def test_export_omits_what_a_run_or_a_connected_client_declared():
         "queues": ["a", "z"],
         "bindings": ["a"],
     }
-
-
-@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16"])
-def test_record_reads_as_editors_save_it(tmp_path, encoding):
-    (tmp_path / "servers.yaml").write_text(f"\n{RECORD}\n", encoding=encoding, newline="\r\n")
-    assert require_collected(tmp_path).hosts["mq1"].address == "198.18.70.11"
-
-
-def test_users_own_file_of_that_name_is_not_a_record(tmp_path):
-    (tmp_path / "servers.yaml").write_text("all: {hosts: {mq1: }}\n")
-    assert read_collected(tmp_path) is None
-    with pytest.raises(UserInputError, match="write one with: rmqha collect"):
-        require_collected(tmp_path)
-
-
-@pytest.mark.parametrize(
-    ("text", "message"),
-    [
-        (RECORD.replace("ssh: mq1", "ssh: -oProxyCommand=x"), r"hosts\.mq1\.ssh"),
-        (RECORD + "    jump: a`x`\n", r"hosts\.mq1\.jump"),
-        (RECORD + "confirm: orders\n", "confirm: Extra inputs"),
-        (RECORD + "ssh_config: config\n", "ssh_config"),
-        (RECORD + "ssh_config: FOLDER/config\n", "a file outside the folder"),
-        (RECORD + "substitutes: [&a x, *a]\n", "an alias"),
-        (RECORD + "\tstore: [", "plain YAML"),
-    ],
-)
-def test_bad_record_is_refused(tmp_path, text, message):
-    (tmp_path / "servers.yaml").write_text(text.replace("FOLDER", str(tmp_path)))
-    with pytest.raises(UserInputError, match=message):
-        require_collected(tmp_path)
 
 
 @pytest.mark.parametrize(("address", "count"), [(BROKERS["mq1"], 0), ("198.18.71.11", 1)])

@@ -1,6 +1,8 @@
 """Commands through a fake ``ssh`` that runs them here, and on this machine directly."""
 
+import base64
 import contextlib
+import shutil
 
 import pytest
 
@@ -9,7 +11,7 @@ from pytest_rmqha.config.deployment.collected import Access
 from pytest_rmqha.errors import ToolFailed
 from tests.support.fake_servers import install_program
 
-RUN_HERE = 'for last; do :; done; SSH_CONNECTION="a 1 b 2222" exec sh -c "exec $last"'
+RUN_HERE = 'for last; do :; done; SSH_CONNECTION="198.18.0.2 1 198.18.0.1 2222" exec sh -c "exec $last"'
 
 
 @pytest.fixture
@@ -39,7 +41,8 @@ def test_every_call_is_strict_and_only_the_master_connects(remote, tmp_path):
     assert master.startswith("-F /my/config ")
     assert "-oControlMaster=yes -l ops -p 2200 -i /keys/a b -J 198.18.0.2 -- 198.18.0.1 " in master
     assert "-oControlMaster=no -oProxyCommand=false -- 198.18.0.1 " in shell
-    assert remote.port == 2222
+    assert master.endswith(" sh") and shell.endswith(" sh")  # any login shell can run this
+    assert (remote.peer_address, remote.port) == ("198.18.0.2", 2222)
 
 
 @pytest.mark.parametrize("text", ["$(echo x)", "`echo x`", "a'; echo x; '", 'a" b\\', "two\nlines", "-n", "* 队列", ""])
@@ -80,7 +83,7 @@ def test_connection_that_ends_in_a_command_is_no_result(remote):
 
 def test_dead_master_is_replaced(remote, tmp_path):
     remote.must("true")
-    for process in (remote._master, *remote._idle):
+    for process in (remote._masters[0].process, *remote._idle):
         process.kill()
         process.wait()
 
@@ -92,3 +95,59 @@ def test_missing_client_is_named(remote, monkeypatch):
     monkeypatch.setenv("PATH", "/nonexistent")
     with pytest.raises(Unreachable, match="install the OpenSSH client"):
         remote.run("true")
+
+
+@pytest.mark.parametrize("noise", [r"Welcome 7\n", "no newline 7", r"\377\000rmqha 0 ready\n"])
+def test_output_of_the_login_is_discarded(remote, monkeypatch, tmp_path, noise):
+    install_program(monkeypatch, tmp_path, "ssh", f"printf '{noise}'; printf '{noise}' >&2; {RUN_HERE}")
+
+    result = remote.run("sh", "-c", "printf out; printf err >&2")
+    streams = remote.start("printf first; printf second >&2; cat").communicate(b"\x00\xff\n", timeout=10)
+
+    assert (result.out, result.err, remote.port) == ("out", "err", 2222)
+    assert streams == (b"first\x00\xff\n", b"second")
+
+
+def test_lecture_of_sudo_is_discarded_and_its_refusal_is_quoted(monkeypatch, tmp_path):
+    install_program(monkeypatch, tmp_path, "id", "echo 1000")
+    install_program(monkeypatch, tmp_path, "sudo", "printf lecture; printf lecture >&2; exec sh")
+    with contextlib.closing(Connection(None)) as connection:
+        result = connection.run("echo", "out")
+    assert (result.out, result.err) == ("out\n", "")
+
+    install_program(monkeypatch, tmp_path, "sudo", "echo sudo: a password is required >&2; exit 1")
+    with pytest.raises(Unreachable, match="this machine: sudo: a password is required"):
+        Connection(None).run("true")
+
+
+def read_locale(connection):
+    variables = dict(line.partition("=")[::2] for line in connection.run("env").out.splitlines())
+    return {name: value for name, value in variables.items() if name.startswith(("LANG", "LC_", "ERL_AFLAGS"))}
+
+
+@pytest.mark.parametrize(
+    ("charmap", "installed", "expected"),
+    [
+        ("UTF-8", "C.utf8", {"LC_ALL": "C.UTF-8"}),
+        ("ASCII", "C de_DE de_DE.utf8", {"LC_CTYPE": "de_DE.utf8", "ERL_AFLAGS": "+fnu"}),
+        ("ASCII", "C POSIX", {"LC_CTYPE": "", "ERL_AFLAGS": "+fnu"}),
+    ],
+)
+def test_locale_of_the_host_is_replaced(local, monkeypatch, tmp_path, charmap, installed, expected):
+    for name in ("LANG", "LANGUAGE", "LC_ALL", "LC_MESSAGES", "LC_NUMERIC"):
+        monkeypatch.setenv(name, "de_DE")
+    install_program(monkeypatch, tmp_path, "locale", f'[ "$1" = -a ] && printf "%s\\n" {installed} || echo {charmap}')
+
+    assert read_locale(local) == {"LANG": "C", **expected}
+
+
+def test_input_is_in_no_argument_and_no_error(local, monkeypatch, tmp_path):
+    for name in ("base64", "timeout", "printf", "echo", "env"):
+        install_program(monkeypatch, tmp_path, name, f'exec {shutil.which(name)} "$@"')
+
+    with pytest.raises(ToolFailed) as caught:
+        local.run("sleep", "30", within=0.05, stdin=b"hunter2")
+
+    visible = f"{list_calls(tmp_path)} {caught.value}"
+    assert "hunter2" not in visible
+    assert base64.b64encode(b"hunter2").decode() not in visible

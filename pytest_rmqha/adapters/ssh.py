@@ -258,8 +258,8 @@ class Connection:
 
     def _ssh(self, access: Access, folder: str, options: Sequence[str]) -> Process:
         command = ["ssh"]
-        if self._config:
-            command += ["-F", self._config]
+        if config := self._config or access.ssh_config:
+            command += ["-F", config]
         command += [f"-o{option}" for option in OPTIONS]
         return _spawn([*command, "-S", f"{folder}/s", *options, "--", access.ssh, "sh"])
 
@@ -334,6 +334,12 @@ def _list_login_options(access: Access) -> list[str]:
     for flag, value in (("-l", access.user), ("-p", access.port), ("-i", access.identity), ("-J", access.jump)):
         if value:
             options += [flag, str(value)]
+    for identity in access.further_identities:
+        options += ["-i", identity]
+    if access.known_hosts:
+        quoted_paths = " ".join(f'"{path}"' for path in access.known_hosts)
+        options.append(f"-oUserKnownHostsFile={quoted_paths}")
+    options += [f"-o{name}={value}" for name, value in access.options.items()]
     return options
 
 

@@ -7,73 +7,203 @@ import os
 import re
 import subprocess
 from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass
+from pathlib import Path
 from typing import Any
 
 from pydantic import ValidationError
 
+from pytest_rmqha.backends.servers.ssh_arguments import SshSettings, UnsupportedArgument
 from pytest_rmqha.config.deployment.collected import Access, describe_invalid
 from pytest_rmqha.errors import UserInputError, suggest
 from pytest_rmqha.waiting import truncate
 
 MAX_HOSTS = 50
-VARIABLES = {
-    "ssh": ("ansible_host", "ansible_ssh_host"),
-    "user": ("ansible_user", "ansible_ssh_user"),
-    "port": ("ansible_port", "ansible_ssh_port"),
-    "identity": ("ansible_private_key_file", "ansible_ssh_private_key_file"),
+ARGUMENTS = ""
+SSH_VARIABLES = (
+    (ARGUMENTS, ("ansible_ssh_args",)),
+    ("Port", ("ansible_ssh_port", "ansible_port")),
+    ("IdentityFile", ("ansible_ssh_private_key_file", "ansible_private_key_file")),
+    ("User", ("ansible_ssh_user", "ansible_user")),
+    (ARGUMENTS, ("ansible_ssh_common_args",)),
+    (ARGUMENTS, ("ansible_ssh_extra_args",)),
+)
+"""What Ansible puts on the command line of ``ssh``, in its order. Of two names for one setting, the first wins."""
+SSH_PLUGINS = ("ssh", "smart", "paramiko", "paramiko_ssh")
+COLLECTION = re.compile(r"^ansible\.(builtin|legacy)\.")  # in "ansible.builtin.ssh"
+INVENTORY_DIR = re.compile(r"\{\{\s*inventory_dir\s*\}\}")
+TEMPLATE = re.compile(r"\{[{%].*?(?:[}%]\}|$)", re.DOTALL)  # "{{ address }}" or "{% if lab %}"
+PATTERN_SIGN = re.compile(r"[,:*?!&~\[]")  # in "mq:lb", "all:!db", "mq*" or "mq[0]"
+NOT_ONE_HOST = re.compile(r".*[,*!&].*|[^:/]*:[^:/]*")  # "a,b", "mq*" or "mq:lb", but no IPv6 address or URI
+PLAIN_TERM = re.compile(r"(?:^|[,:])[!&]?([\w.-]+)(?=$|[,:])")  # "all" and "db" in "all:!db"
+LISTED_HOST = re.compile(r"(?m)^ {4}(\S+)$")  # a line of "ansible --list-hosts"
+ANSIBLE_SETTINGS = {
+    "ANSIBLE_INVENTORY_UNPARSED_FAILED": "1",
+    "ANSIBLE_HOST_PATTERN_MISMATCH": "error",  # a misspelt part of a pattern would otherwise be dropped
+    "ANSIBLE_NOCOLOR": "1",
+    "ANSIBLE_FORCE_COLOR": "0",
+    "ANSIBLE_VERBOSITY": "0",
 }
-JUMP = re.compile(r"""(?:(?i:ProxyJump)[= ]+|-J ?)["']?([^\s"']+)""")
+REMEDY = "write plain values, or describe the host in ssh_config and name it without an inventory"
 
 
 def list_hosts(names: Sequence[str], inventory: str | None) -> list[Access]:
-    """With an inventory, ``names`` select its hosts and groups; without any, all its hosts are taken."""
-    hosts: dict[str, Mapping[str, Any]] = {name: {} for name in names}
-    if inventory is not None:
-        groups = _read_inventory(inventory)
-        variables = groups.pop("_meta", {}).get("hostvars", {})
-        hosts = {host: variables.get(host, {}) for name in names or ["all"] for host in _expand(name, groups)}
+    """With an inventory, ``names`` are its hosts, its groups or Ansible's patterns; without any, all its hosts are taken."""
+    if inventory is None:
+        hosts = list(dict.fromkeys(names))
+        _require_count(hosts)
+        return [_parse_host(host) for host in hosts]
+    groups = _read_inventory(inventory)
+    variables = groups.pop("_meta", {}).get("hostvars", {})
+    hosts = list(dict.fromkeys(_select(names or ["all"], groups, inventory)))
+    _require_count(hosts)
+    return [_InventoryHost(host, variables.get(host, {}), inventory).to_access() for host in hosts]
+
+
+def _require_count(hosts: Sequence[str]) -> None:
     if not 0 < len(hosts) <= MAX_HOSTS:
         remedy = "name the brokers and balancers of one cluster, or their groups in the inventory"
         raise UserInputError("hosts", len(hosts), f"1 to {MAX_HOSTS}", remedy)
-    return [_to_access(name, own) for name, own in hosts.items()]
 
 
-def _read_inventory(path: str) -> dict[str, Any]:
-    command = ["ansible-inventory", f"--inventory={path}", "--list"]
-    environment = {**os.environ, "ANSIBLE_INVENTORY_UNPARSED_FAILED": "1"}
+def _parse_host(name: str) -> Access:
+    if NOT_ONE_HOST.fullmatch(name):
+        remedy = "separate hosts with spaces, set a port in ssh_config, or add --inventory for a pattern"
+        raise UserInputError(f"host {name!r}", "a list, a pattern or a port", "[USER@]HOST", remedy)
+    return _validate(name, {"ssh": name})
+
+
+def _validate(name: str, fields: Mapping[str, Any]) -> Access:
+    try:
+        return Access.model_validate(fields)
+    except ValidationError as error:
+        raise UserInputError(f"host {name!r}", describe_invalid(error), "[USER@]HOST", REMEDY) from None
+
+
+def _run_ansible(command: Sequence[str]) -> str:
     try:
         result = subprocess.run(
-            command, stdin=subprocess.DEVNULL, capture_output=True, env=environment, timeout=120, start_new_session=True
+            command,
+            stdin=subprocess.DEVNULL,
+            capture_output=True,
+            env={**os.environ, **ANSIBLE_SETTINGS},
+            timeout=120,
+            start_new_session=True,
         )
-        if result.returncode == 0:
-            return dict(json.loads(result.stdout, object_hook=lambda value: value.get("__ansible_unsafe", value)))
-        got, remedy = truncate(" ".join(result.stderr.decode(errors="replace").split()), 400), "correct the inventory"
     except (OSError, ValueError, subprocess.TimeoutExpired) as error:
-        got, remedy = str(error), "install ansible-core, or name the hosts instead"
+        got = str(error)
+        remedy = "install ansible-core, or name the hosts instead"
+    else:
+        if result.returncode == 0:
+            return result.stdout.decode(errors="replace")
+        got = truncate(" ".join(result.stderr.decode(errors="replace").split()), 400)
+        remedy = "correct the inventory"
     raise UserInputError("--inventory", got, f"the output of {' '.join(command)}", remedy)
 
 
-def _expand(name: str, groups: Mapping[str, Any], *, is_child: bool = False) -> Iterator[str]:
-    known = [host for group in groups.values() for host in group.get("hosts", ())]
-    if name in groups:
-        yield from groups[name].get("hosts", ())
-        for child in groups[name].get("children", ()):
-            yield from _expand(child, groups, is_child=True)
-    elif name in known:
-        yield name
-    elif not is_child:  # an empty group has no entry of its own
-        remedy = suggest(name, [*groups, *known], "see ansible-inventory --graph")
+def _read_inventory(path: str) -> dict[str, Any]:
+    output = _run_ansible(["ansible-inventory", f"--inventory={path}", "--list"])
+    try:
+        return dict(json.loads(output, object_hook=lambda value: value.get("__ansible_unsafe", value)))
+    except (ValueError, TypeError):
+        remedy = "run ansible-inventory --list, and remove what else it prints"
+        raise UserInputError("--inventory", "output that is not a JSON object", "the inventory", remedy) from None
+
+
+def _select(names: Sequence[str], groups: Mapping[str, Any], inventory: str) -> Iterator[str]:
+    """Yield the hosts that the names select. Ansible itself resolves patterns."""
+    hosts = {host for group in groups.values() for host in group.get("hosts", ())}
+    children = {child for group in groups.values() for child in group.get("children", ())}
+    known = sorted({*groups, *children, *hosts})  # an empty group has no entry of its own
+    patterns = [name for name in names if name not in known and PATTERN_SIGN.search(name)]
+    for name in names:
+        if name not in patterns:
+            _require_known(name, known)
+    if not patterns:
+        for name in names:
+            yield from _expand(name, groups, hosts)
+        return
+
+    pattern = ",".join(names)
+    output = _run_ansible(["ansible", f"--inventory={inventory}", "--list-hosts", "--", pattern])
+    selected = LISTED_HOST.findall(output)
+    if not selected:
+        for term in PLAIN_TERM.findall(pattern):
+            _require_known(term, known)
+        expected = "a pattern that selects hosts, and whose parts each match one"
+        raise UserInputError("host pattern", repr(pattern), expected, "try it with ansible --list-hosts")
+    for host in selected:
+        _require_known(host, known)  # Ansible adds an implicit localhost
+        yield host
+
+
+def _require_known(name: str, known: Sequence[str]) -> None:
+    if name not in known:
+        remedy = suggest(name, known, "see ansible-inventory --graph")
         raise UserInputError("host", repr(name), "a host or a group of the inventory", remedy)
 
 
-def _to_access(name: str, variables: Mapping[str, Any]) -> Access:
-    stated = {key: variables[one] for key, names in VARIABLES.items() for one in names if one in variables}
-    arguments = " ".join(str(variables.get(f"ansible_ssh_{kind}_args", "")) for kind in ("common", "extra"))
-    remedy = "write plain values, or describe the host in ssh_config and name it without an inventory"
-    is_ssh = variables.get("ansible_connection", "ssh") in ("ssh", "smart", "paramiko")
-    if "proxycommand" in arguments.lower() or not is_ssh:
-        raise UserInputError(f"host {name}", "a ProxyCommand or another kind of connection", "SSH or ProxyJump", remedy)
-    try:
-        return Access.model_validate({"ssh": name, "jump": next(iter(JUMP.findall(arguments)), ""), **stated})
-    except ValidationError as error:
-        raise UserInputError(f"host {name!r}", describe_invalid(error), "[USER@]HOST", remedy) from None
+def _expand(name: str, groups: Mapping[str, Any], hosts: set[str]) -> Iterator[str]:
+    if name in groups:
+        yield from groups[name].get("hosts", ())
+        for child in groups[name].get("children", ()):
+            yield from _expand(child, groups, set())
+    elif name in hosts:
+        yield name
+
+
+@dataclass(frozen=True)
+class _InventoryHost:
+    name: str
+    variables: Mapping[str, Any]
+    inventory: str
+
+    def to_access(self) -> Access:
+        self._require_ssh()
+        settings = SshSettings()
+        for option, names in SSH_VARIABLES:
+            variable = self._find_variable(*names)
+            value = self._read(variable)
+            try:
+                if option == ARGUMENTS:
+                    settings.add_arguments(value)
+                elif value:
+                    settings.set_value(option, value)
+            except UnsupportedArgument as error:
+                raise self._reject(
+                    variable, str(error), "SSH options that name a user, port, key or jump host"
+                ) from None
+        try:
+            fields = settings.to_fields()
+        except UnsupportedArgument as error:
+            raise self._reject("SSH arguments", str(error), "ProxyJump") from None
+        destination = self._read(self._find_variable("ansible_ssh_host", "ansible_host"))
+        return _validate(self.name, {"ssh": destination or self.name, **fields})
+
+    def _require_ssh(self) -> None:
+        plugin = self._read("ansible_connection")
+        if plugin and COLLECTION.sub("", plugin) not in SSH_PLUGINS:
+            raise self._reject("ansible_connection", plugin, "ssh")
+        program = self._read("ansible_ssh_executable")
+        if program not in ("", "ssh", "/usr/bin/ssh"):
+            raise self._reject("ansible_ssh_executable", program, "ssh")
+
+    def _find_variable(self, *names: str) -> str:
+        return next((name for name in names if self.variables.get(name) is not None), names[-1])
+
+    def _read(self, variable: str) -> str:
+        """Return a variable as text. ``ansible-inventory`` neither renders templates nor decrypts values."""
+        value = self.variables.get(variable)
+        if value is None:
+            return ""
+        if isinstance(value, dict | list):
+            raise self._reject(variable, "an encrypted value, a list or a mapping", "text")
+        if template := TEMPLATE.search(INVENTORY_DIR.sub("", str(value))):
+            got = f"the template {truncate(template[0], 60)}"
+            raise self._reject(variable, got, "no template other than {{ inventory_dir }}")
+        source = Path(self.inventory).absolute()
+        folder = source if source.is_dir() else source.parent
+        return INVENTORY_DIR.sub(lambda _: str(folder), str(value))
+
+    def _reject(self, variable: str, got: str, expected: str) -> UserInputError:
+        return UserInputError(f"{variable} of host {self.name}", got, expected, REMEDY)

@@ -2,19 +2,62 @@
 
 from __future__ import annotations
 
+import re
+from collections.abc import Iterator, Mapping
+from dataclasses import dataclass, field
 from pathlib import Path
-from typing import Annotated, Literal
+from typing import Annotated, Any, Literal, get_args, get_origin
 
 import yaml
-from pydantic import BaseModel, ConfigDict, Field, ValidationError
+from pydantic import AfterValidator, BaseModel, ConfigDict, Field, ValidationError
 
-from pytest_rmqha.config.source.config_file import read_file
+from pytest_rmqha.config.source.config_file import convert_to_utf8
+from pytest_rmqha.config.source.yaml_reader import YamlReader, describe_node, get_line, is_null
 from pytest_rmqha.errors import UserInputError
 
 FILE_NAME = "servers.yaml"
 MAX_BYTES = 100_000
+REMEDY = "correct it, or write a new folder with rmqha collect"
+HEADER = re.compile(r"(?im)^[ \t]*#[ \t]*Written by rmqha collect")
+KEY_AT_LINE_START = re.compile(r"(?m)^([ \t]*)(\w+):")  # "    ssh:"
+WORD = re.compile(r"([\w\[][\w.@:,/\[\]-]*)?")  # ops@gate:22,[::1]
+ABSOLUTE_PATH = re.compile(r"(/[^\0\n]*)?")  # /etc/ssh/lab.conf
+LITERAL_PATH = re.compile(r'~?/[^\0\n"\\%$]*')  # ~/.ssh/lab_hosts, without anything that OpenSSH would expand
+OPTION_VALUE = re.compile(r"[\w+^][\w.@:,+-]*")  # +ssh-rsa,ssh-ed25519
+
+OptionName = Literal[
+    "AddressFamily",
+    "BindAddress",
+    "BindInterface",
+    "Ciphers",
+    "GSSAPIAuthentication",
+    "HostKeyAlgorithms",
+    "HostKeyAlias",
+    "HostName",
+    "IdentitiesOnly",
+    "KexAlgorithms",
+    "MACs",
+    "PubkeyAcceptedAlgorithms",
+    "PubkeyAcceptedKeyTypes",
+]
+"""The options of OpenSSH that a record may set. None of them names a program or a file, or relaxes host key checking."""
+
+
+def _require_match(pattern: re.Pattern[str], expected: str) -> AfterValidator:
+    def check(value: str) -> str:
+        if not pattern.fullmatch(value):
+            raise ValueError(f"Input should be {expected}")
+        return value
+
+    return AfterValidator(check)
+
+
 # OpenSSH passes these through a shell for ProxyCommand and ProxyJump.
-Word = Annotated[str, Field(pattern=r"^([\w\[][\w.@:,/\[\]-]*)?$")]
+Word = Annotated[str, _require_match(WORD, "a name without spaces, shell characters or a leading hyphen")]
+NonEmptyWord = Annotated[Word, _require_match(re.compile(".+"), "a host's name or address")]
+AbsolutePath = Annotated[str, _require_match(ABSOLUTE_PATH, "an absolute path")]
+LiteralPath = Annotated[str, _require_match(LITERAL_PATH, "an absolute path without quotes or variables")]
+OptionValue = Annotated[str, _require_match(OPTION_VALUE, "a value without spaces or shell characters")]
 
 
 class _Record(BaseModel):
@@ -22,13 +65,20 @@ class _Record(BaseModel):
 
 
 class Access(_Record):
-    """How to reach a host. What is empty is left to ``ssh_config``."""
+    """How to reach a host. What is empty is left to ``ssh_config``.
 
-    ssh: Word = Field(min_length=1)
+    The host's own ``ssh_config`` applies unless the command line or the record names one for all hosts.
+    """
+
+    ssh: NonEmptyWord
     user: Word = ""
     port: int | None = Field(None, gt=0, lt=65536)
     identity: str = ""
+    further_identities: list[str] = []
     jump: Word = ""
+    ssh_config: AbsolutePath = ""
+    known_hosts: list[LiteralPath] = []
+    options: dict[OptionName, OptionValue] = {}
 
 
 class CollectedHost(Access):
@@ -42,7 +92,7 @@ class Collected(_Record):
 
     cluster: str
     members: list[str] = []
-    ssh_config: str = Field("", pattern=r"^(/.*)?$")
+    ssh_config: AbsolutePath = ""
     hosts: dict[str, CollectedHost] = Field(min_length=1)
     store: Literal["", "mnesia", "khepri"] = ""
     feature_flags: dict[str, bool] = {}
@@ -50,33 +100,169 @@ class Collected(_Record):
 
 
 def describe_invalid(error: ValidationError) -> str:
-    return "; ".join(f"{'.'.join(map(str, one['loc'])) or 'the top level'}: {one['msg']}" for one in error.errors()[:3])
+    return "; ".join(f"{_format_place(problem['loc'])}: {_get_message(problem)}" for problem in error.errors()[:3])
+
+
+def _get_message(problem: Mapping[str, Any]) -> str:
+    return str(problem["msg"]).removeprefix("Value error, ")
 
 
 def read_collected(folder: Path) -> Collected | None:
     """Return None unless the folder was collected. A file of this name may also be the user's own, such as an inventory."""
-    path, remedy = folder / FILE_NAME, "correct it, or write a new folder with rmqha collect"
-    if (
-        not path.is_file()
-        or path.stat().st_size > MAX_BYTES
-        or "rmqha collect" not in (text := read_file(path, "").text)
-    ):
-        return None
-    try:
-        if any(isinstance(event, yaml.AliasEvent) for event in yaml.parse(text)):
-            raise yaml.YAMLError("an alias")
-        return Collected.model_validate(yaml.safe_load(text))
-    except (yaml.YAMLError, RecursionError) as error:
-        raise UserInputError(str(path), " ".join(str(error).split())[:200], "plain YAML", remedy) from None
-    except ValidationError as error:
-        raise UserInputError(str(path), describe_invalid(error), "what rmqha collect writes", remedy) from None
+    path = folder / FILE_NAME
+    return _RecordReader(str(path)).read(path) if path.is_file() else None
 
 
 def require_collected(folder: Path) -> Collected:
-    if (found := read_collected(folder)) is None:
-        got = f"no {FILE_NAME} that begins with the comment of rmqha collect"
+    """Return the record of a folder whose hosts are about to be contacted."""
+    path = folder / FILE_NAME
+    reader = _RecordReader(str(path))
+    record = reader.read(path) if path.is_file() else None
+    if record is None:
+        got = f"no {FILE_NAME} that lists a cluster and its hosts"
         raise UserInputError(str(folder), got, "a collected folder", "write one with: rmqha collect HOST... --into DIR")
-    if found.ssh_config and (folder / found.ssh_config).resolve().is_relative_to(folder.resolve()):
-        expected = "a file outside the folder, because it can name commands and the folder may come from someone else"
-        raise UserInputError(f"ssh_config in {folder / FILE_NAME}", found.ssh_config, expected, "read it, and move it")
-    return found
+    for place, trusted_file in _list_trusted_files(record):
+        if Path(trusted_file).expanduser().resolve().is_relative_to(folder.resolve()):
+            what = f"{path}:{reader.find_line(place)}: {_format_place(place)}"
+            reason = (
+                "it decides which commands run or which hosts are trusted, and the folder may come from someone else"
+            )
+            raise UserInputError(
+                what, trusted_file, f"a file outside the folder, because {reason}", "read it, and move it"
+            )
+    return record
+
+
+Place = tuple[str | int, ...]
+"""The keys and list indexes that lead to a value."""
+
+
+def _list_trusted_files(record: Collected) -> Iterator[tuple[Place, str]]:
+    if record.ssh_config:
+        yield ("ssh_config",), record.ssh_config
+    for name, host in record.hosts.items():
+        if host.ssh_config:
+            yield ("hosts", name, "ssh_config"), host.ssh_config
+        for index, path in enumerate(host.known_hosts):
+            yield ("hosts", name, "known_hosts", index), path
+
+
+def _format_place(place: Place) -> str:
+    return ".".join(map(str, place)) or "the top level"
+
+
+@dataclass(frozen=True)
+class _RecordReader(YamlReader):
+    """Turns the nodes into the text, lists and mappings that the records declare. Pydantic then checks the values."""
+
+    lines: dict[Place, int] = field(default_factory=dict)
+    visited: set[yaml.Node] = field(default_factory=set)
+
+    def read(self, path: Path) -> Collected | None:
+        try:
+            with path.open("rb") as file:
+                raw = file.read(MAX_BYTES + 1)
+        except OSError as error:
+            raise UserInputError(self.name, error.strerror, "a readable file", "make it readable") from None
+        text = convert_to_utf8(raw).decode(errors="replace")
+        has_header = HEADER.search(text) is not None
+        try:
+            if len(raw) > MAX_BYTES:
+                expected = f"a file of at most {MAX_BYTES} bytes"
+                raise UserInputError(self.name, f"{path.stat().st_size} bytes", expected, REMEDY)
+            root = self._parse_yaml(self._decode(raw))
+        except UserInputError:
+            if has_header or _resembles_record(text):
+                raise
+            return None
+        if not has_header and not _has_shape_of_record(root):
+            return None
+        try:
+            return Collected.model_validate({} if root is None else self._read_value(root, Collected, ()))
+        except ValidationError as error:
+            raise self._explain(error.errors()[0]) from None
+
+    def find_line(self, place: Place) -> int:
+        """Return the line of a value, or of the nearest mapping above one that is missing."""
+        while place and place not in self.lines:
+            place = place[:-1]
+        return self.lines.get(place, 1)
+
+    def _read_value(self, node: yaml.Node, kind: Any, place: Place) -> Any:
+        self.lines[place] = get_line(node)
+        if node in self.visited:
+            raise self._reject(place, "an alias of this line's value", "each value written out")
+        self.visited.add(node)
+        if get_origin(kind) is dict:
+            return self._read_entries(node, get_args(kind)[1], place)
+        if get_origin(kind) is list:
+            if not isinstance(node, yaml.SequenceNode):
+                raise self._reject(place, describe_node(node), "a list")
+            return [self._read_value(item, get_args(kind)[0], (*place, n)) for n, item in enumerate(node.value)]
+        if isinstance(kind, type) and issubclass(kind, _Record):
+            return self._read_fields(node, kind, place)
+        if not isinstance(node, yaml.ScalarNode):
+            raise self._reject(place, describe_node(node), "a single value")
+        if get_origin(kind) is Literal and node.value:
+            return self._read_choice(node, [choice for choice in get_args(kind) if choice], _format_place(place))
+        return node.value
+
+    def _read_fields(self, node: yaml.Node, record: type[_Record], place: Place) -> dict[str, Any]:
+        values = {}
+        for key, value in self._read_mapping(node, record.model_fields, _format_place(place)).items():
+            if not is_null(value):
+                values[key] = self._read_value(value, record.model_fields[key].annotation, (*place, key))
+        return values
+
+    def _read_entries(self, node: yaml.Node, kind: Any, place: Place) -> dict[str, Any]:
+        """Read a mapping whose keys are names, such as those of the hosts."""
+        if not isinstance(node, yaml.MappingNode):
+            raise self._reject(place, describe_node(node), "a mapping")
+        values = {}
+        for key, value in node.value:
+            what = f"key in {_format_place(place)}"
+            if not isinstance(key, yaml.ScalarNode):
+                raise self._make_error(get_line(key), what, describe_node(key), "a name", REMEDY)
+            if key.value in values:
+                raise self._make_error(
+                    get_line(key), what, f"{key.value} twice", "no duplicates", "rename or remove one"
+                )
+            values[key.value] = self._read_value(value, kind, (*place, key.value))
+        return values
+
+    def _explain(self, problem: Mapping[str, Any]) -> UserInputError:
+        place = tuple(key for key in problem["loc"] if key != "[key]")
+        if problem["type"] in ("missing", "too_short"):
+            return self._reject(place, "nothing", "a value")
+        expected = _get_message(problem).removeprefix("Input should be ").partition(", unable to")[0]
+        return self._reject(place, repr(problem["input"]), expected)
+
+    def _reject(self, place: Place, got: str, expected: str) -> UserInputError:
+        return self._make_error(self.find_line(place), _format_place(place), got, expected, REMEDY)
+
+
+def _has_shape_of_record(root: yaml.Node | None) -> bool:
+    """Tell whether the top level has ``hosts`` and another key of a record, and a host has ``ssh`` and ``address``."""
+    top_level = _list_entries(root)
+    if len({key for key, _ in top_level} & Collected.model_fields.keys()) < 2:
+        return False
+    for key, hosts in top_level:
+        if key == "hosts":
+            for _, host in _list_entries(hosts):
+                if {"ssh", "address"} <= dict(_list_entries(host)).keys():
+                    return True
+    return False
+
+
+def _list_entries(node: yaml.Node | None) -> list[tuple[str, yaml.Node]]:
+    if not isinstance(node, yaml.MappingNode):
+        return []
+    return [(key.value.casefold(), value) for key, value in node.value if isinstance(key, yaml.ScalarNode)]
+
+
+def _resembles_record(text: str) -> bool:
+    """Tell whether a text that cannot be parsed has the keys of a record."""
+    keys = KEY_AT_LINE_START.findall(text)
+    top_level = {key for indentation, key in keys if not indentation}
+    nested = {key for indentation, key in keys if indentation}
+    return {"cluster", "hosts"} <= top_level and {"ssh", "address"} <= nested

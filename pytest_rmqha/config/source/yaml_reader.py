@@ -22,6 +22,16 @@ UNICODE_SPACES = {**dict.fromkeys((0xA0, 0x2007, 0x202F, 0x3000), " "), **dict.f
 TABBED = re.compile(r" *\t\s*[^\s#]")
 SEPARATED = re.compile(r"[\s_-]+")
 MAX_SHOWN = 60
+MAX_BRACKETS = 50
+
+
+class _ShallowLoader(TabTolerantLoader):
+    """Gives up on deep brackets early. PyYAML's scanner needs quadratic time for them."""
+
+    def fetch_flow_collection_start(self, token_class: type[yaml.Token]) -> None:
+        if self.flow_level >= MAX_BRACKETS:
+            raise RecursionError
+        super().fetch_flow_collection_start(token_class)
 
 
 @dataclass(frozen=True)
@@ -45,13 +55,15 @@ class YamlReader:
 
     def _parse_yaml(self, text: str) -> yaml.Node | None:
         try:
-            found: yaml.Node | None = yaml.compose(text, Loader=TabTolerantLoader)
+            loader = _ShallowLoader(text)
+            found: yaml.Node | None = loader.get_single_node()
         except yaml.reader.ReaderError as error:
             line = text[: error.position].count("\n") + 1
             got = f"the character U+{ord(text[error.position]):04X}"
             raise self._make_error(line, "text", got, "printable text", "delete it") from None
         except RecursionError:
-            raise self._make_error(1, "YAML", "very deep nesting", "a few levels", "check the brackets") from None
+            line = loader.line + 1
+            raise self._make_error(line, "YAML", "very deep nesting", "a few levels", "check the brackets") from None
         except yaml.MarkedYAMLError as error:
             mark = error.problem_mark or error.context_mark
             line = mark.line + 1 if mark else 1

@@ -151,3 +151,11 @@ def test_input_is_in_no_argument_and_no_error(local, monkeypatch, tmp_path):
     visible = f"{list_calls(tmp_path)} {caught.value}"
     assert "hunter2" not in visible
     assert base64.b64encode(b"hunter2").decode() not in visible
+
+
+@pytest.mark.parametrize(("given", "used"), [("", "/of/the/host"), ("/given", "/given")])
+def test_given_configuration_replaces_that_of_the_host(monkeypatch, tmp_path, given, used):
+    install_program(monkeypatch, tmp_path, "ssh", RUN_HERE)
+    with contextlib.closing(Connection(Access(ssh="mq1", ssh_config="/of/the/host"), given, as_root=False)) as remote:
+        remote.must("true")
+    assert [call.split()[:2] for call in list_calls(tmp_path)] == [["-F", used]] * 2

@@ -1,0 +1,212 @@
+"""Reads the arguments of an ``ssh`` command as OpenSSH does, and refuses by name what a record cannot express."""
+
+from __future__ import annotations
+
+import getopt
+import os
+import re
+import shlex
+from collections.abc import Sequence
+from dataclasses import dataclass, field
+from pathlib import Path
+from typing import Any, get_args
+
+from pytest_rmqha.config.deployment.collected import OptionName
+
+FLAGS = "1246ab:c:e:fgi:kl:m:no:p:qstvxAB:CD:E:F:GI:J:KL:MNO:P:Q:R:S:TVw:W:XYy"
+"""All flags of ``ssh``, in the notation of getopt."""
+OPTION_OF_FLAG = {
+    "-B": "BindInterface",
+    "-b": "BindAddress",
+    "-c": "Ciphers",
+    "-i": "IdentityFile",
+    "-J": "ProxyJump",
+    "-l": "User",
+    "-m": "MACs",
+    "-p": "Port",
+}
+OVERRIDING_FLAGS = ("-B", "-b", "-c", "-m")
+"""These replace an earlier value. Otherwise the first value of an option wins."""
+ADDRESS_FAMILIES = {"-4": "inet", "-6": "inet6"}
+IGNORED_FLAGS = ("-2", "-A", "-a", "-C", "-e", "-k", "-M", "-q", "-S", "-T", "-t", "-v", "-X", "-x", "-Y", "-y")
+IGNORED_OPTIONS = (
+    *("addkeystoagent", "batchmode", "challengeresponseauthentication", "checkhostip", "clearallforwardings"),
+    *("compression", "connectionattempts", "connecttimeout", "controlmaster", "controlpath", "controlpersist"),
+    *("escapechar", "forwardagent", "forwardx11", "forwardx11trusted", "gssapidelegatecredentials", "hashknownhosts"),
+    *("ipqos", "kbdinteractiveauthentication", "loglevel", "numberofpasswordprompts", "passwordauthentication"),
+    *("preferredauthentications", "protocol", "pubkeyauthentication", "requesttty", "sendenv", "serveralivecountmax"),
+    *("serveraliveinterval", "stricthostkeychecking", "tcpkeepalive", "updatehostkeys", "visualhostkey"),
+)
+"""Options that the connection sets itself, or that change neither the destination nor the keys."""
+KEPT_OPTIONS = {name.lower(): name for name in get_args(OptionName)}
+OPTION = re.compile(r"\s*(\w+)(?:\s*=\s*|\s+)(\S.*)", re.DOTALL)  # "Port=22", "Port 22" or "Port = 22"
+FORWARDS_TO_HOST = ("%h:%p", "[%h]:%p")
+
+
+class UnsupportedArgument(Exception):
+    """An argument is wrong, or has no equivalent in a record. The message names it."""
+
+
+@dataclass
+class SshSettings:
+    """What the arguments so far have set. ``values`` has ``user``, ``port`` and ``jump``."""
+
+    values: dict[str, str] = field(default_factory=dict)
+    options: dict[str, str] = field(default_factory=dict)
+    identities: list[str] = field(default_factory=list)
+    known_hosts: list[str] | None = None
+    config: str = ""
+    config_of_proxy: str | None = None
+    """If a ProxyCommand became the jump host, this is that command's own ``-F``."""
+
+    def add_arguments(self, text: str) -> None:
+        flags, operands = _split_flags(_split_words(text))
+        if operands:
+            raise UnsupportedArgument(f"{operands[0]}, which is not an option")
+        for flag, value in flags:
+            self._add_flag(flag, value)
+
+    def set_value(self, name: str, value: str) -> None:
+        """Apply an option that has a single value."""
+        key = name.lower()
+        if key in ("user", "port"):
+            self.values.setdefault(key, value)
+        elif key == "proxyjump":
+            self.values.setdefault("jump", value)
+        elif key == "identityfile":
+            self.identities.append(_make_absolute(name, value))
+        elif key in KEPT_OPTIONS:
+            self.options.setdefault(KEPT_OPTIONS[key], value)
+        else:
+            raise UnsupportedArgument(f"the option {name}")
+
+    def to_fields(self) -> dict[str, Any]:
+        """Return the settings as fields of ``Access``."""
+        if self.config_of_proxy not in (None, self.config):  # a jump host inherits -F, but a ProxyCommand does not
+            raise UnsupportedArgument("a ProxyCommand whose -F differs from the host's")
+        identities = list(dict.fromkeys(self.identities))
+        return {
+            **self.values,
+            "identity": identities[0] if identities else "",
+            "further_identities": identities[1:],
+            "ssh_config": self.config,
+            "known_hosts": self.known_hosts or [],
+            "options": self.options,
+        }
+
+    def _add_flag(self, flag: str, value: str) -> None:
+        if flag == "-o":
+            self._add_option(value)
+        elif flag == "-F":
+            self.config = _resolve_config(value)
+        elif flag == "-J" and "jump" in self.values:
+            raise UnsupportedArgument("-J after another jump host or ProxyCommand, which ssh refuses")
+        elif flag in ADDRESS_FAMILIES:
+            self.options["AddressFamily"] = ADDRESS_FAMILIES[flag]
+        elif flag in OVERRIDING_FLAGS:
+            self.options[OPTION_OF_FLAG[flag]] = value
+        elif flag in OPTION_OF_FLAG:
+            self.set_value(OPTION_OF_FLAG[flag], value)
+        elif flag not in IGNORED_FLAGS:
+            raise UnsupportedArgument(f"the option {flag}")
+
+    def _add_option(self, text: str) -> None:
+        option = OPTION.fullmatch(text)
+        if option is None:
+            raise UnsupportedArgument(f"-o {text}, which has no value")
+        name, rest = option.groups()
+        key = name.lower()
+        if key in IGNORED_OPTIONS:
+            return
+        if key == "proxycommand":
+            if self.values.get("jump") == "none":  # which of the two wins depends on the option that said none
+                raise UnsupportedArgument("a ProxyCommand after a proxy of none")
+            if "jump" not in self.values:
+                self._add_proxy_command(rest)
+            return
+        values = _split_words(rest)
+        if key in ("userknownhostsfile", "globalknownhostsfile") and values in ([os.devnull], ["none"]):
+            return  # this is meant to turn host key checking off
+        if key == "userknownhostsfile":
+            if self.known_hosts is None:
+                self.known_hosts = [_make_absolute(name, value) for value in values]
+        elif len(values) == 1:
+            self.set_value(name, values[0])
+        else:
+            raise UnsupportedArgument(f"the option {name} with {len(values)} values")
+
+    def _add_proxy_command(self, command: str) -> None:
+        """Take ``ssh -W %h:%p GATE`` as a jump host."""
+        if command.strip().lower() == "none":
+            self.values["jump"] = "none"
+            return
+        words = _split_words(command.removeprefix("exec "))
+        is_ssh = bool(words) and words[0] in ("ssh", "/usr/bin/ssh")
+        flags, operands = _split_flags(words[1:]) if is_ssh else ([], [])
+        forwards = [value for flag, value in flags if flag == "-W"]
+        if len(operands) != 1 or len(forwards) != 1 or forwards[0] not in FORWARDS_TO_HOST:
+            raise UnsupportedArgument("a ProxyCommand other than ssh -W %h:%p HOST")
+
+        gate = SshSettings()
+        for flag, value in flags:
+            if flag not in ("-W", "-N"):
+                gate._add_flag(flag, value)
+        own_settings = list(gate.options)
+        if gate.identities:
+            own_settings.append("IdentityFile (-i)")
+        if gate.known_hosts:
+            own_settings.append("UserKnownHostsFile")
+        if own_settings:
+            raise UnsupportedArgument(f"a ProxyCommand with its own {own_settings[0]}")
+        self.values["jump"] = _format_jump(operands[0], gate.values)
+        self.config_of_proxy = gate.config
+
+
+def _format_jump(destination: str, values: dict[str, str]) -> str:
+    """Return ``[EARLIER,][USER@]HOST[:PORT]``."""
+    user, _, host = destination.rpartition("@")
+    if "://" in destination or (user and values.get("user", user) != user):
+        raise UnsupportedArgument(f"a ProxyCommand to {destination}, which is a URI or has a second user")
+    jump = f"[{host}]" if ":" in host else host
+    if user := values.get("user", user):
+        jump = f"{user}@{jump}"
+    if "port" in values:
+        jump = f"{jump}:{values['port']}"
+    if values.get("jump", "none") != "none":
+        jump = f"{values['jump']},{jump}"
+    return jump
+
+
+def _split_words(text: str) -> list[str]:
+    try:
+        return [word.strip() for word in shlex.split(text) if word.strip()]
+    except ValueError:
+        raise UnsupportedArgument("an unclosed quotation mark or a final backslash") from None
+
+
+def _split_flags(words: Sequence[str]) -> tuple[list[tuple[str, str]], list[str]]:
+    """Return the flags with their values, and the other words. ``ssh`` also reads flags after the destination."""
+    try:
+        flags, operands = getopt.getopt(list(words), FLAGS)
+        later_flags, command = getopt.getopt(operands[1:], FLAGS)
+    except getopt.GetoptError as error:
+        dashes = "-" if len(error.opt) == 1 else "--"
+        raise UnsupportedArgument(f"{dashes}{error.opt}, which is unknown or lacks its value") from None
+    return [*flags, *later_flags], [*operands[:1], *command]
+
+
+def _resolve_config(path: str) -> str:
+    if path.lower() == "none":
+        return os.devnull
+    if path.startswith("~/"):
+        return str(Path(path).expanduser())
+    return str(Path(path).absolute())
+
+
+def _make_absolute(option: str, path: str) -> str:
+    """Return a path that means the same from any working directory."""
+    if path.startswith("%d/"):
+        path = path.replace("%d", "~", 1)
+    if "%" in path or "${" in path:
+        raise UnsupportedArgument(f"the option {option} with a token or a variable in its path")
+    return path if path.startswith("~") else str(Path(path).absolute())

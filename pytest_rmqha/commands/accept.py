@@ -3,14 +3,27 @@
 from __future__ import annotations
 
 import argparse
+import sys
+from collections.abc import Sequence
+from typing import NoReturn
 
 from pytest_rmqha.commands import verify
-from pytest_rmqha.runs.options import OPTIONS, TASKS
+from pytest_rmqha.results.exit_code import WRONG_USE
+from pytest_rmqha.runs.options import OPTIONS, TASKS, Option
 
 HELP = """\
-Inject faults into the servers that DIR was collected from, reboot each of them, and write the sign-off document.
-Without --confirm, it only reads, and prints each command that it would run. The exit codes are those of rmqha verify."""
+Reboot every server that DIR was collected from, inject faults into them, and write the sign-off document.
+--no-reboot leaves the reboots out, and the run is then INCOMPLETE.
+Without --confirm, it only reads, and prints what it would do. The exit codes are those of rmqha verify."""
 SHOWN = (*TASKS["test the servers themselves"][1:], "agreement", "scenario", "plan", "reports", "lang")
+REPEATABLE = "also_affect"
+
+
+class _Parser(argparse.ArgumentParser):
+    def error(self, message: str) -> NoReturn:
+        """Exit as for any usage error of a run. argparse's own code means that a run was interrupted."""
+        self.print_usage(sys.stderr)
+        self.exit(WRONG_USE, f"{self.prog}: {message}\n")
 
 
 def add(subparsers: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
@@ -20,14 +33,33 @@ def add(subparsers: argparse._SubParsersAction[argparse.ArgumentParser]) -> None
 
 
 def run(arguments: argparse.Namespace) -> int:
-    formatter = argparse.RawDescriptionHelpFormatter
-    parser = argparse.ArgumentParser("rmqha accept", description=HELP, formatter_class=formatter, allow_abbrev=False)
-    parser.add_argument("folder", metavar="DIR", help="a folder that rmqha collect has written")
     options = [option for option in OPTIONS if option.name in SHOWN]
+    known, others = _build_parser(options).parse_known_args(arguments.words)
+    words = [f"--rmq-servers={known.folder}"]
     for option in options:
-        kind = {"action": "store_const", "const": ""} if option.is_flag else {"metavar": option.metavar}
-        parser.add_argument(option.short, option.option, help=option.help.replace("--rmq-", "--"), **kind)  # type: ignore[arg-type]
-    known, others = parser.parse_known_args(arguments.words)
-    values = ((option, getattr(known, option.name)) for option in options)
-    given = [option.option + f"={value}" * (not option.is_flag) for option, value in values if value is not None]
-    return verify.run(argparse.Namespace(words=[f"--rmq-servers={known.folder}", *given, *others]))
+        value = getattr(known, option.name)
+        if value is None:
+            continue
+        if option.is_flag:
+            words.append(option.option)
+        elif option.name == REPEATABLE:
+            words.append(f"{option.option}={','.join(value)}")
+        else:
+            words.append(f"{option.option}={value}")
+    return verify.run(argparse.Namespace(words=[*words, *others]), command=verify.ACCEPT)
+
+
+def _build_parser(options: Sequence[Option]) -> argparse.ArgumentParser:
+    formatter = argparse.RawDescriptionHelpFormatter
+    parser = _Parser(verify.ACCEPT, description=HELP, formatter_class=formatter, allow_abbrev=False)
+    parser.add_argument("folder", metavar="DIR", help="a folder that rmqha collect has written")
+    for option in options:
+        names = (option.short, option.option)
+        text = option.help.removeprefix("with --rmq-servers, ").replace("--rmq-", "--")
+        if option.is_flag:
+            parser.add_argument(*names, action="store_true", default=None, help=text)
+        elif option.name == REPEATABLE:
+            parser.add_argument(*names, action="append", metavar=option.metavar, help=f"{text}; may be repeated")
+        else:
+            parser.add_argument(*names, metavar=option.metavar, help=text)
+    return parser

@@ -10,6 +10,7 @@ from pathlib import Path
 from pytest_rmqha.adapters import endpoint, engine_check, leftovers
 from pytest_rmqha.backends.servers import cleaning
 from pytest_rmqha.checkers.notes import format_count
+from pytest_rmqha.commands.collect import parse_ssh_config
 from pytest_rmqha.errors import UserInputError
 
 
@@ -18,13 +19,19 @@ def add(subparsers: argparse._SubParsersAction[argparse.ArgumentParser]) -> None
     parser.add_argument("--run", dest="name", help="remove this run, even if it is still running or was kept")
     parser.add_argument("--all", action="store_true", help="remove all rmqha runs, including running and kept ones")
     parser.add_argument("--servers", type=Path, metavar="DIR", help="clean only the servers of this collected folder")
+    parser.add_argument("--ssh-config", metavar="FILE", help="instead of the ssh_config in servers.yaml")
     parser.set_defaults(run=run)
 
 
 def run(arguments: argparse.Namespace) -> int:
     """Return 1 if anything could not be removed."""
+    ssh_config = parse_ssh_config(arguments.ssh_config)
     folders = [arguments.servers.resolve()] if arguments.servers else [*cleaning.list_marked(alive=False)]
-    succeeded = all([cleaning.clean(folder, print) for folder in folders if arguments.name is None])  # noqa: C419
+    succeeded = True
+    if arguments.name is None:
+        for folder in folders:
+            if not cleaning.clean(folder, print, ssh_config=ssh_config):
+                succeeded = False
     if arguments.servers or (folders and not shutil.which("docker")):  # an operator's machine needs no engine
         return 0 if succeeded else 1
     engine_check.client(engine_check.CHECK_TIMEOUT)

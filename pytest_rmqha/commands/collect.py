@@ -3,13 +3,19 @@
 from __future__ import annotations
 
 import argparse
+import traceback
+from collections.abc import Iterable
 from pathlib import Path
 
 from pytest_rmqha.backends.servers import collect, survey
 from pytest_rmqha.backends.servers.inventory import list_hosts
 from pytest_rmqha.checkers.notes import format_count
-from pytest_rmqha.config.deployment.collected import require_collected
-from pytest_rmqha.errors import UserInputError
+from pytest_rmqha.config.deployment.collected import Access, require_collected
+from pytest_rmqha.errors import HarnessError, UserInputError
+from pytest_rmqha.runs import parsers
+from pytest_rmqha.runs.settings import refuse_empty
+
+DRIFTED, FAILED = 1, 2
 
 
 def add(subparsers: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
@@ -20,37 +26,66 @@ def add(subparsers: argparse._SubParsersAction[argparse.ArgumentParser]) -> None
     goal.add_argument("--into", type=Path, metavar="DIR", help="a new or empty folder")
     goal.add_argument("--check", type=Path, metavar="DIR", help="report drift from this folder, and then exit with 1")
     parser.add_argument("--inventory", metavar="FILE", help="an Ansible inventory, read through ansible-inventory")
-    parser.add_argument("--ssh-config", type=Path, metavar="FILE", help="instead of ~/.ssh/config")
+    parser.add_argument("--ssh-config", metavar="FILE", help="instead of ~/.ssh/config")
     parser.set_defaults(run=run)
 
 
 def run(arguments: argparse.Namespace) -> int:
-    config = str(arguments.ssh_config.resolve()) if arguments.ssh_config else ""
-    if arguments.check is None:
-        collect.require_empty(arguments.into)
-        hosts = list_hosts(arguments.hosts, arguments.inventory)
-    elif arguments.hosts or arguments.inventory:
-        raise UserInputError("--check", "hosts as well", "the folder alone, which names its hosts", "omit them")
-    else:
-        record = require_collected(arguments.check)
-        hosts, config = [*record.hosts.values()], config or record.ssh_config
-    with survey.connect(hosts, config) as connections:
-        found = survey.on_each(connections, survey.survey_host)
-        for host in found:
-            roles = ", ".join(f"{program} {host.versions.get(program, '')}" for program in host.programs)
-            print(f"{host.name}: {roles or 'runs none of the programs, and is left out'}")
-        reading = collect.read_servers([host for host in found if host.programs], config)
-    for warning in reading.warnings:
-        print(f"warning: {warning}")
-    if arguments.check is not None:
-        drift = [*collect.list_drift(reading, arguments.check)]
-        print(*drift, f"{format_count(len(drift), 'difference')} between the servers and {arguments.check}", sep="\n")
-        return 1 if drift else 0
+    """Collect or check the servers. Only drift gives the exit code 1, which Python also uses for an uncaught error."""
+    try:
+        return _collect(arguments) if arguments.check is None else _check(arguments)
+    except (UserInputError, HarnessError):
+        raise
+    except OSError as error:
+        path = error.filename or arguments.check or arguments.into
+        raise UserInputError(str(path), error.strerror, "a path that this user can read", "grant access") from None
+    except Exception:
+        traceback.print_exc()
+        return FAILED
+
+
+def parse_ssh_config(text: str | None) -> Path | None:
+    """Return the file that ``--ssh-config`` names. Raise UserInputError if there is no such file."""
+    refuse_empty("--ssh-config", text)
+    try:
+        return parsers.ssh_config(text or "", Path.cwd())
+    except parsers.BadValue as error:
+        raise UserInputError("--ssh-config", text, error.allowed, error.remedy) from None
+
+
+def _collect(arguments: argparse.Namespace) -> int:
+    ssh_config = parse_ssh_config(arguments.ssh_config)
+    collect.require_empty(arguments.into)
+    reading = _read(list_hosts(arguments.hosts, arguments.inventory), str(ssh_config or ""))
     collect.write_folder(reading, arguments.into)
-    print(
-        *(f"substituted: {note}" for note in reading.record.substitutes),
-        sep="\n",
-        end="\n" * bool(reading.record.substitutes),
-    )
+    for note in reading.record.substitutes:
+        print(f"substituted: {note}")
     print(f"wrote {arguments.into}, which holds password hashes. To test a copy: rmqha verify {arguments.into}")
     return 0
+
+
+def _check(arguments: argparse.Namespace) -> int:
+    if arguments.hosts or arguments.inventory:
+        raise UserInputError("--check", "hosts as well", "the folder alone, which names its hosts", "omit them")
+    ssh_config = parse_ssh_config(arguments.ssh_config)
+    record = require_collected(arguments.check)
+    reading = _read(record.hosts.values(), str(ssh_config or record.ssh_config))
+    drift = [*collect.list_drift(reading, arguments.check)]
+    for difference in drift:
+        print(difference)
+    print(f"{format_count(len(drift), 'difference')} between the servers and {arguments.check}")
+    return DRIFTED if drift else 0
+
+
+def _read(accesses: Iterable[Access], ssh_config: str) -> collect.Reading:
+    """Read the servers, and print their roles and the warnings."""
+    with survey.connect(accesses, ssh_config) as connections:
+        hosts = survey.on_each(connections, survey.survey_host)
+        for host in hosts:
+            roles = [f"{program} {host.versions.get(program, '')}" for program in host.programs]
+            roles += [f"{program} (not running)" for program in host.stopped]
+            print(f"{host.name}: {', '.join(roles) or 'runs none of the programs, and is left out'}")
+        reading = collect.read_servers([host for host in hosts if host.programs or host.stopped], ssh_config)
+    for warning in reading.warnings:
+        print(f"warning: {warning}")
+    return reading

@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 import argparse
+import contextlib
 import os
 import shutil
 import subprocess
+from collections.abc import Iterator, Sequence
 from pathlib import Path
 
 from pytest_rmqha.checkers.notes import format_count
@@ -89,6 +91,28 @@ def add(subparsers: argparse._SubParsersAction[argparse.ArgumentParser]) -> None
     allure.set_defaults(run=run_allure)
 
 
+@contextlib.contextmanager
+def _keep_private(is_from_servers: bool, targets: Sequence[Path]) -> Iterator[None]:
+    """Write evidence from servers for its owner alone. ``targets`` are files and empty folders that may exist already."""
+    if not is_from_servers:
+        yield
+        return
+    for path in targets:
+        try:
+            if path.is_file():
+                path.chmod(0o600)
+            elif path.is_dir() and not any(path.iterdir()):
+                path.chmod(0o700)
+        except OSError as error:
+            got = f"{path}, which cannot be made private ({error.strerror})"
+            raise UserInputError("rmqha report", got, "a path of this user", "name another with --into") from None
+    previous_umask = os.umask(0o077)
+    try:
+        yield
+    finally:
+        os.umask(previous_umask)
+
+
 def print_schema(_: argparse.Namespace) -> int:
     print(manifest.format_schema())
     return 0
@@ -101,8 +125,9 @@ def run(arguments: argparse.Namespace) -> int:
         raise UserInputError(f"{ASKED_BY} --into", str(into), "a new or empty folder", "name another one")
     folders = [find_run_folder(name, arguments.reports) for name in arguments.runs]
     merged = merge([read_unaltered(folder, asked_by=ASKED_BY) for folder in folders], into.resolve().name)
-    manifest.write(into, merged.as_dict())
-    page.write(merged, into)
+    with _keep_private(bool(merged.cluster), [into, into / DOCUMENT, into / manifest.SUMS]):
+        manifest.write(into, merged.as_dict())
+        page.write(merged, into)
     print(f"merged: {format_count(len(merged.merged), 'run')}")
     print("\n".join(format_summary(merged, into / DOCUMENT, get_width())))
     return SAFE if merged.exit_status == 0 else get_exit_code(merged)
@@ -116,8 +141,9 @@ def verdict(arguments: argparse.Namespace) -> int:
         found = read_manifest(folder, asked_by="rmqha report verdict")
         file = into / f"{folder.resolve().name}.html" if into else folder / DOCUMENT
         try:
-            file.parent.mkdir(parents=True, exist_ok=True)
-            made = page.write(found, folder, lang=arguments.lang, into=file)
+            with _keep_private(bool(found.cluster), [file]):
+                file.parent.mkdir(parents=True, exist_ok=True)
+                made = page.write(found, folder, lang=arguments.lang, into=file)
         except OSError as error:
             raise UserInputError(
                 "rmqha report verdict",
@@ -144,10 +170,14 @@ def run_compare(arguments: argparse.Namespace) -> int:
 def run_matrix(arguments: argparse.Namespace) -> int:
     folders = [find_run_folder(name, arguments.reports) for name in arguments.runs]
     places = [folder.resolve() for folder in folders]
-    if again := [folder for number, folder in enumerate(folders) if places[number] in places[:number]]:
-        raise UserInputError(MATRIX, f"{again[0]} twice", "each run once", "name each run once")
-    found = matrix([RunFolder(read_manifest(folder, asked_by=MATRIX), folder) for folder in folders])
-    return show(found, arguments.into or arguments.reports / "matrix.html")
+    for number, folder in enumerate(folders):
+        if places[number] in places[:number]:
+            raise UserInputError(MATRIX, f"{folder} twice", "each run once", "name each run once")
+    runs = [RunFolder(read_manifest(folder, asked_by=MATRIX), folder) for folder in folders]
+    table = matrix(runs)
+    page_file = arguments.into or arguments.reports / "matrix.html"
+    with _keep_private(any(one.manifest.cluster for one in runs), [page_file]):
+        return show(table, page_file)
 
 
 def show(found: Matrix, page_file: Path) -> int:
@@ -193,11 +223,13 @@ def run_allure(arguments: argparse.Namespace) -> int:
         remedy = f"install Node.js and npm, e.g. with 'apt-get install npm'; the results stay in {results}"
         raise UserInputError(BUILD, "no npx", "npx on the PATH", remedy)
     shutil.rmtree(into, ignore_errors=True)
-    places = {"RESULTS": results, "OUT": into, "HISTORY": into.parent / "allure-history.jsonl"}
-    variables = {f"RMQHA_{name}": str(path) for name, path in {**places, "SCRIPTS": Path(__file__).parent}.items()}
+    history = into.parent / "allure-history.jsonl"
+    places = {"RESULTS": results, "OUT": into, "HISTORY": history, "SCRIPTS": Path(__file__).parent}
+    variables = {f"RMQHA_{name}": str(path) for name, path in places.items()}
     command = ["npx", "-y", "-p", NODE, "-p", ALLURE, "-c", ALLURE_SCRIPT]
     try:
-        is_built = subprocess.run(command, env=os.environ | variables, timeout=ALLURE_TIMEOUT).returncode == 0
+        with _keep_private(_are_private(results), [history]):
+            is_built = subprocess.run(command, env=os.environ | variables, timeout=ALLURE_TIMEOUT).returncode == 0
     except subprocess.TimeoutExpired:
         is_built = False
     if not (is_built and (into / "index.html").is_file()):
@@ -207,6 +239,14 @@ def run_allure(arguments: argparse.Namespace) -> int:
         )
     print(into / "index.html")
     return 0
+
+
+def _are_private(results: Path) -> bool:
+    """Return whether Allure's results come from servers. If that run never reached them, only the files' mode says so."""
+    environment = results / "environment.properties"
+    if environment.is_file() and b"tested=the servers" in environment.read_bytes():
+        return True
+    return any(file.stat().st_mode & 0o077 == 0 for file in results.glob("*-result.json"))
 
 
 def _is_replaceable(folder: Path) -> bool:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import argparse
 import os
+import re
 import shlex
 import signal
 import sys
@@ -22,10 +23,15 @@ from pytest_rmqha.runs.folder import refuse_unwritable
 from pytest_rmqha.runs.options import OPTIONS, TASKS
 from pytest_rmqha.runs.settings import Option, Settings, resolve
 
+VERIFY, ACCEPT = "rmqha verify", "rmqha accept"
 INSTALL = "--install-engine"
+FOLDER_OPTION = re.compile(r"--rmq-(?:servers|deployment)(?![\w-])")
+"""``--rmq-servers``, for which ``rmqha accept`` takes DIR."""
 INFO = {"--collect-only", "--co", "--markers", "--fixtures", "--fixtures-per-test", "--version", "-V", "--cache-show"}
 """These pytest options run no scenario."""
 PLUGIN = "pytest_rmqha.session.verification"  # named, not imported: pytest starts in a new interpreter
+AS_ACCEPT = "--as-rmqha-accept"
+"""The option by which that plugin knows which command was typed."""
 INI = Path(__file__).parents[1] / "session" / "verification.ini"
 HELP = """\
 Test a deployment with the shipped scenarios. Missing images are pulled or built first. The results are written to
@@ -70,18 +76,23 @@ def print_help() -> None:
     parser.print_help()
 
 
-def run(arguments: argparse.Namespace) -> int:
+def run(arguments: argparse.Namespace, command: str = VERIFY) -> int:
     """Prepare the machine and replace this process with pytest. Return an exit code only if that fails."""
     words = [word for word in arguments.words if word != INSTALL]
     if {"-h", "--help"} & set(words):
         arguments.show_help()
         raise SystemExit(0)
+
+    def log(text: str) -> None:
+        print(format_message(command, text), file=sys.stderr, flush=True)
+
     previous_handler = signal.signal(signal.SIGTERM, signal.default_int_handler)
     try:
         words = name_deployment(expand_short_options(words), _list_fixed_options())
         settings = parse_settings(words)
         is_run = not (settings.plan or INFO & set(words))
-        if is_run:
+        lacks_consent = settings.servers is not None and settings.confirm is None
+        if is_run and not lacks_consent:
             refuse_unwritable(settings.reports)
         if is_run and settings.servers is None:
             from pytest_rmqha.stack import machine
@@ -90,22 +101,25 @@ def run(arguments: argparse.Namespace) -> int:
             registry = parsers.parse_value(parsers.registry, "environment RMQ_REGISTRY", prefix)
             if INSTALL in arguments.words:
                 machine.install_engine()
-            machine.make_ready(settings, registry=registry, say=_log)
+            machine.make_ready(settings, registry=registry, say=log)
     except UserInputError as error:
-        _log(str(error))
+        log(str(error))
         return WRONG_USE
     except HarnessError as error:
-        _log(str(error))
+        log(str(error))
         return NO_VERDICT
     except KeyboardInterrupt:
-        _log("interrupted before anything was started")
+        log("interrupted before anything was started")
         return INTERRUPTED
     except Exception:  # Python would exit with 1, which means NOT SAFE
         traceback.print_exc()
         return NO_VERDICT
     finally:
         signal.signal(signal.SIGTERM, previous_handler)
-    return _become_pytest(command_line(words, settings, reports=is_run))
+    pytest_arguments = command_line(words, settings, reports=is_run and not lacks_consent)
+    if command == ACCEPT:
+        pytest_arguments.insert(0, AS_ACCEPT)
+    return _become_pytest(pytest_arguments)
 
 
 def _become_pytest(arguments: Sequence[str]) -> NoReturn:
@@ -147,5 +161,14 @@ def command_line(words: Sequence[str], settings: Settings, *, reports: bool) -> 
     return [*found, "-p", PLUGIN, *words]
 
 
-def _log(text: str) -> None:
-    print(f"rmqha verify: {text}", file=sys.stderr, flush=True)
+def format_message(command: str, text: str) -> str:
+    """Return a message that names the command, and the options as that command takes them."""
+    if command == ACCEPT:
+        text = shorten_options(FOLDER_OPTION.sub("DIR", text))
+    return f"{command}: {text}"
+
+
+def shorten_options(text: str) -> str:
+    for option in OPTIONS:
+        text = text.replace(option.option, option.short)
+    return text

@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 import contextlib
+import itertools
 import os
 import random
 import secrets
 import time
 from collections.abc import Generator
 from datetime import UTC, datetime
+from pathlib import Path
 
 import pytest
 
@@ -57,6 +59,16 @@ pytest_plugins = (
 )
 IS_LATE: pytest.StashKey[bool] = pytest.StashKey()
 """Whether pytest had printed its header when the plugin was activated."""
+ALLURE_FILES = (
+    "*-result.json",
+    "*-container.json",
+    "*-globals.json",
+    "*-attachment*",
+    "*-perf.json",
+    "categories.json",
+    "environment.properties",
+)
+CACHE_PLUGINS = ("lfplugin", "nfplugin", "stepwiseplugin")
 
 
 def read_settings(config: pytest.Config) -> Settings:
@@ -80,6 +92,9 @@ def begin(config: pytest.Config, *, is_late: bool) -> None:
         _check_consent(config, settings)
     except UserInputError as error:
         raise pytest.UsageError(str(error)) from None
+    if settings.servers:
+        previous_umask = os.umask(0o077)
+        config.add_cleanup(lambda: _end_private_session(config, previous_umask))
     started = time.time()
     name = f"{datetime.fromtimestamp(started, UTC):%Y%m%d-%H%M%S}-{secrets.token_hex(2)}"
     rerun = settings.rerun_command([str(argument) for argument in config.invocation_params.args])
@@ -110,14 +125,69 @@ def begin(config: pytest.Config, *, is_late: bool) -> None:
 
 def _check_consent(config: pytest.Config, settings: Settings) -> None:
     """pytest also takes options from ``addopts``, ``PYTEST_ADDOPTS`` and ``@FILE``, none of which may supply consent."""
-    typed = {str(word).partition("=")[0] for word in config.invocation_params.args}
-    for option in (one for one in OPTIONS if one.name in CONSENT and getattr(settings, one.name)):
-        if option.option not in typed:
+    words = [str(word) for word in config.invocation_params.args]
+    typed = {*words, *(f"{word}={following}" for word, following in itertools.pairwise(words))}
+    for option in OPTIONS:
+        if option.name not in CONSENT or not getattr(settings, option.name):
+            continue
+        expected = option.option if option.is_flag else f"{option.option}={config.getoption(option.ini)}"
+        if expected not in typed:
             raise UserInputError(
                 option.option, "it from a file or a variable", "consent on the command line", "type it there"
             )
     if settings.servers and any(config.getoption(name, None) for name in ("numprocesses", "tx")):
         raise UserInputError("--rmq-servers", "parallel workers", "one session, as there is one cluster", "omit -n")
+
+
+def _has_started(config: pytest.Config) -> bool:
+    return ACCEPTED in config.stash and not is_dry_run(config)
+
+
+def _end_private_session(config: pytest.Config, previous_umask: int) -> None:
+    try:
+        if _has_started(config):
+            _make_reports_private(config)  # Allure copies an attached file with its mode
+    finally:
+        os.umask(previous_umask)
+
+
+def _require_private_reports(config: pytest.Config) -> None:
+    try:
+        _make_reports_private(config)
+    except OSError as error:
+        del config.stash[ACCEPTED]
+        got = f"{error.filename}, which cannot be made private ({error.strerror})"
+        refusal = UserInputError("reports", got, "files of this user", "remove it, or name another place")
+        raise pytest.UsageError(str(refusal)) from None
+
+
+def _make_reports_private(config: pytest.Config) -> None:
+    """Restrict what the umask does not cover: the reports that exist already, and that the run writes again.
+
+    Allure's folder keeps its mode if it also has other files, because it may be the user's working directory.
+    """
+    files = []
+    if junit := config.getoption("xmlpath", None):
+        files.append(config.invocation_params.dir / Path(os.path.expandvars(junit)).expanduser())
+    if results := config.getoption("allure_report_dir", None):
+        folder = config.invocation_params.dir / results
+        for pattern in ALLURE_FILES:
+            files += folder.glob(pattern)
+        if folder.is_dir() and {*folder.iterdir()} <= {*files}:
+            folder.chmod(0o700)
+    for file in files:
+        if file.is_file():
+            file.chmod(0o600)
+
+
+def _keep_previous_reports(config: pytest.Config) -> None:
+    """Keep pytest from replacing junit.xml and its cache with those of a session that has tested nothing."""
+    manager = config.pluginmanager
+    for name in CACHE_PLUGINS:
+        if manager.hasplugin(name):
+            manager.unregister(name=name)
+    if junit := manager.get_plugin("junitxml"):
+        junit.pytest_unconfigure(config)  # this unregisters its writer, and may be called twice
 
 
 def pytest_unconfigure(config: pytest.Config) -> None:
@@ -191,6 +261,8 @@ def pytest_runtestloop(session: pytest.Session) -> object:
 def pytest_collection_finish(session: pytest.Session) -> None:
     """Start the run. pytest also calls this after a usage error, in which case nothing is written."""
     config = session.config
+    if config.stash[SETTINGS].servers and _has_started(config):
+        _require_private_reports(config)
     config.stash[CHOSEN] = chosen = [item for item in session.items if is_scenario(item)]
     if chosen and not is_dry_run(config) and not hasattr(config, "workerinput"):
         is_serial = not config.pluginmanager.hasplugin("dsession")
@@ -262,6 +334,17 @@ def _must_spare_servers(item: pytest.Item, record: ScenarioRecord) -> bool:
     if STACK not in item.config.stash:  # it did not come up, or the scenario reads only the files
         return record.outcome != PASSED
     return bool(record.safety_failures) or item.config.stash[STACK].worn
+
+
+@pytest.hookimpl(specname="pytest_collection", wrapper=True)
+def pytest_collection_on_servers(session: pytest.Session) -> Generator[None, object, object]:
+    """Write no report if a run on servers is refused or interrupted before it starts."""
+    try:
+        return (yield)
+    finally:
+        config = session.config
+        if config.stash[SETTINGS].servers and not _has_started(config):
+            _keep_previous_reports(config)
 
 
 @pytest.hookimpl(trylast=True)

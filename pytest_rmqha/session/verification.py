@@ -1,25 +1,101 @@
-"""The pytest plugin of ``rmqha verify``: its exit codes, its command for repeating the run, and short paths."""
+"""The pytest plugin of ``rmqha verify``: its exit codes, its messages, its command for repeating the run, and short paths."""
 
 from __future__ import annotations
 
+import contextlib
 import os
-from collections.abc import Generator
+import shutil
+import sys
+from collections.abc import Generator, Sequence
 from pathlib import Path
 
 import pytest
 
-from pytest_rmqha.results.exit_code import NO_VERDICT, get_exit_code, get_exit_code_without_run
-from pytest_rmqha.session.stash import ENGINE, MANIFEST, RUN, SETTINGS
+from pytest_rmqha.commands.verify import ACCEPT, AS_ACCEPT, VERIFY, format_message, shorten_options
+from pytest_rmqha.errors import ConsentRequired, UserInputError
+from pytest_rmqha.results.exit_code import NO_VERDICT, WRONG_USE, get_exit_code, get_exit_code_without_run
+from pytest_rmqha.session.stash import ACCEPTED, ENGINE, MANIFEST, RUN, SETTINGS, is_dry_run
 from pytest_rmqha.session.uncollected import list_collection_errors
+
+ALLURE_TO_CLEAN: pytest.StashKey[Path] = pytest.StashKey()
+"""The results of the previous run, which are removed only once the servers have accepted this one."""
+IS_PREVIEW: pytest.StashKey[bool] = pytest.StashKey()
+"""Set for servers without ``--confirm``, where the session only prints what a run would do."""
+SILENT = -2
+"""The verbosity of ``-qq``, at which pytest prints neither its header nor its counts."""
+
+
+def pytest_addoption(parser: pytest.Parser) -> None:
+    parser.addoption(AS_ACCEPT, action="store_true", help="word the messages for rmqha accept")
+
+
+@pytest.hookimpl(wrapper=True, tryfirst=True)
+def pytest_cmdline_main(config: pytest.Config) -> Generator[None, int, int]:
+    """Print the preview of a run on servers as output, and a refusal in the words of the command."""
+    if not (config.getoption("rmq_servers", None) or os.environ.get("RMQ_SERVERS")):
+        return (yield)
+    _spare_previous_reports(config)
+    try:
+        return (yield)
+    except pytest.UsageError as error:
+        is_accept = config.getoption(AS_ACCEPT)
+        if isinstance(error.__cause__, ConsentRequired):
+            print(shorten_options(str(error)))  # noqa: T201
+        else:
+            print(format_message(ACCEPT if is_accept else VERIFY, str(error)), file=sys.stderr)  # noqa: T201
+        return WRONG_USE
+
+
+def _spare_previous_reports(config: pytest.Config) -> None:
+    """Change the options before Allure reads them, because it empties its folder at the start of a session."""
+    option = config.option
+    only_lists = option.collectonly or config.getoption("rmq_plan") or os.environ.get("RMQ_PLAN")
+    if not config.getoption("rmq_confirm") and not only_lists:
+        config.stash[IS_PREVIEW] = True
+        option.allure_report_dir = None
+        option.verbose = option.verbose if option.verbose > 0 else SILENT
+    elif option.allure_report_dir:
+        folder = Path(option.allure_report_dir).absolute()
+        if option.clean_alluredir:
+            config.stash[ALLURE_TO_CLEAN] = folder
+        missing = [path for path in (folder, *folder.parents) if not path.exists()]
+        previous_umask = os.umask(0o077)  # Allure may create the reports folder before the plugin is configured
+        config.add_cleanup(lambda: _clean_up(missing, previous_umask))
+    option.clean_alluredir = False
+
+
+def _clean_up(new_folders: Sequence[Path], previous_umask: int) -> None:
+    """Restore the umask, and remove the folders that Allure has created for a run that did not start."""
+    os.umask(previous_umask)
+    for folder in new_folders:
+        with contextlib.suppress(OSError):
+            folder.rmdir()
+
+
+@pytest.hookimpl(tryfirst=True)
+def pytest_collection_finish(session: pytest.Session) -> None:
+    """Remove the previous results of Allure, unless the run was refused."""
+    config = session.config
+    if ACCEPTED not in config.stash or is_dry_run(config):
+        return
+    if IS_PREVIEW in config.stash:  # no selected scenario needs the servers, so nothing has asked for consent
+        del config.stash[ACCEPTED]
+        got = "no --rmq-confirm, and only scenarios that inject no fault"
+        remedy = "select other scenarios, or add --rmq-confirm to run these"
+        raise pytest.UsageError(str(UserInputError("consent", got, "a run that can be previewed", remedy)))
+    if folder := config.stash.get(ALLURE_TO_CLEAN, None):
+        shutil.rmtree(folder, ignore_errors=True)
+        folder.mkdir(parents=True, exist_ok=True)
 
 
 @pytest.hookimpl(trylast=True)
 def pytest_configure(config: pytest.Config) -> None:
     words = [str(argument) for argument in config.invocation_params.args]
     own = words[words.index(__name__) + 1 :] if __name__ in words else words
-    program = "rmqha verify"
+    program = VERIFY
     if own and own[0].startswith("--rmq-servers="):  # this is how rmqha accept passes its folder
-        program, own[0] = "rmqha accept", own[0].partition("=")[2]
+        program = ACCEPT
+        own[0] = own[0].partition("=")[2]
     config.stash[RUN].rerun = config.stash[SETTINGS].rerun_command(own, program)
     # pytest shows paths relative to the current directory, from which an installed suite is ../../site-packages/...
     config.cwd_relative_nodeid = lambda nodeid: nodeid  # type: ignore[method-assign]
@@ -34,11 +110,13 @@ def pytest_report_header() -> Generator[None, list[str | list[str]], list[str | 
     return [line for line in lines if not line.startswith(("rootdir:", "configfile:"))]
 
 
-@pytest.hookimpl(tryfirst=True)
-def pytest_report_collectionfinish(config: pytest.Config) -> None:
-    """Omit the engine, which the command printed before it prepared the images."""
+@pytest.hookimpl(wrapper=True)
+def pytest_report_collectionfinish(config: pytest.Config) -> Generator[None, list[object], list[object]]:
+    """Omit the engine, which the command printed before it prepared the images. A preview has its own summary."""
     if ENGINE in config.stash:
         del config.stash[ENGINE]
+    lines = yield
+    return [] if IS_PREVIEW in config.stash and config.get_verbosity() <= 0 else lines
 
 
 @pytest.hookimpl(wrapper=True)

@@ -36,7 +36,12 @@ def folder(session, pytester, monkeypatch, request):
 
 @pytest.mark.parametrize("source", ["variable", "ini", "addopts", "PYTEST_ADDOPTS", "file"])
 @pytest.mark.parametrize(
-    ("name", "value", "option"), [("confirm", "orders", CONFIRM), ("allow_clients", "1", "--rmq-allow-clients")]
+    ("name", "value", "option"),
+    [
+        ("confirm", "orders", CONFIRM),
+        ("allow_clients", "1", "--rmq-allow-clients"),
+        ("also_affect", "db", "--rmq-also-affect=db"),
+    ],
 )
 def test_consent_must_be_typed(session, pytester, monkeypatch, source, name, value, option):
     variables = {"variable": (f"RMQ_{name.upper()}", value), "PYTEST_ADDOPTS": (source, option)}
@@ -48,6 +53,14 @@ def test_consent_must_be_typed(session, pytester, monkeypatch, source, name, val
     result = session(BODY, SERVERS, *["@arguments"] * (source == "file"))
 
     assert result.ret == pytest.ExitCode.USAGE_ERROR
+    assert "expected consent on the command line" in result.stderr.str()
+
+
+def test_file_cannot_replace_the_consent_that_was_typed(session):
+    Path("arguments").write_text("--rmq-also-affect=db,web")
+
+    result = session(BODY, SERVERS, "--rmq-also-affect", "db", "@arguments")
+
     assert "expected consent on the command line" in result.stderr.str()
 
 
@@ -102,3 +115,4 @@ def test_run_continues_after_a_scenario_that_passed_without_the_stack(session, f
     result = session(BODY.replace("test_one_member(): holds", f"test_one_member(): {first}"), SERVERS, CONFIRM)
 
     assert result.parseoutcomes().get("passed", 0) == count
+    assert not any(path.stat().st_mode & 0o077 for path in Path("reports").rglob("*"))

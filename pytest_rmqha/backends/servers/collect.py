@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import base64
 import itertools
 import json
 import os
@@ -14,111 +13,94 @@ from pathlib import Path, PurePosixPath
 
 import yaml
 
-from pytest_rmqha.backends.servers import substitutes
+from pytest_rmqha.backends.servers import host_files, substitutes
 from pytest_rmqha.backends.servers.definitions import export_definitions, omit_transient_queues
+from pytest_rmqha.backends.servers.host_files import RemoteFile as RemoteFile
+from pytest_rmqha.backends.servers.named_files import find_paths
 from pytest_rmqha.backends.servers.survey import HAPROXY, KEEPALIVED, RABBITMQ, Survey, on_each, require_one_cluster
 from pytest_rmqha.config.deployment import collected, overrides
-from pytest_rmqha.config.deployment.collected import Collected, CollectedHost
+from pytest_rmqha.config.deployment.collected import Access, Collected, CollectedHost
 from pytest_rmqha.config.deployment.loader import load_deployment
 from pytest_rmqha.errors import ToolFailed, UserInputError
 
-EXPORT, SYSCTL = "definitions.json", "/etc/sysctl.conf"
-PLACES = {
-    RABBITMQ: ("/etc/rabbitmq",),
-    HAPROXY: ("/etc/haproxy", "/etc/default/haproxy", "/etc/sysconfig/haproxy"),
-    KEEPALIVED: ("/etc/keepalived",),
-}
-OF_THE_HOST = ("/etc/hosts", "/etc/default/haproxy", "/etc/sysconfig/haproxy", "/etc/hostname", SYSCTL)
-MAIN_FILES = {HAPROXY: "/etc/haproxy/haproxy.cfg", KEEPALIVED: "/etc/keepalived/keepalived.conf"}
-MAX_FILES, MAX_DEPTH = 500, 3
-READ_SCRIPT = r"""
-export REDACT="$1" COOKIE="$(cat ~rabbitmq/.erlang.cookie 2>/dev/null)"; shift
-find -L "$@" -maxdepth 3 -type f -size -2048k -exec sh -c '
-  for file; do
-    case $file$(readlink -f "$file") in *erlang?cookie*) continue ;; esac
-    [ ! -s "$file" ] || grep -Iq "" "$file" && text=$(sh -ec "$REDACT" sh "$file" | base64 -w0) && text=+$text || text=-
-    changed=$({ stat -c %Z "$file"; stat -Lc %Z "$file"; } | sort -n | tail -n 1)
-    echo "$(printf %s "$file" | base64 -w0) $(stat -Lc %a "$file") $changed $text"
-  done' sh {} + 2>/dev/null; true
-"""
-"""Prints each file's path, mode, time and redacted text. A binary file may be a key store, so it stays on its server.
-
-The time is that of the inode or of its link, because a file that was moved into place keeps its modification time.
-"""
-SMALL_SCRIPT = r"""
-for path; do [ "$(find "$path/" -maxdepth 3 2>/dev/null | head -n 101 | wc -l)" -gt 100 ] || echo "$path"; done
-"""
-"""Prints the paths that are not large folders. A package's unused files may name any, and so may a script."""
-REFERENCE = re.compile(r"(?<![\w:/.$}])(?:/[\w.@+-]+){2,}")
+EXPORT = "definitions.json"
+OF_THE_HOST = (host_files.HOSTS, host_files.HOSTNAME, host_files.SYSCTL, *host_files.HAPROXY_VARIABLES)
 IN_BASE = {"crt-base": "crt|crt-list", "ca-base": "ca-file|crl-file|ca-verify-file"}
-NOT_FOLLOWED = re.compile(
-    r"/(?:proc|sys|dev|run|tmp|root|s?bin|lib\w*|usr/(?:s?bin|lib\w*)|var/(?:log|run|lib/rabbitmq|lib/haproxy))(?:/.*)?"
-    r"|/etc/(?:g?shadow|ssh|sudoers).*|/etc/(?:ssl|pki)(?:/(?:tls/)?(?:certs|private))?"
-    r"|/usr/(?:include|share/(?:info|man|doc))(?:/.*)?"
-)
-
-
-@dataclass(frozen=True)
-class RemoteFile:
-    content: bytes | None
-    is_executable: bool = False
-    changed: int = 0
 
 
 @dataclass
 class Reading:
     """The servers as a folder: its files by relative path, its ``servers.yaml``, and what the user should know.
 
-    ``unloaded`` describes the files that are newer than the start or reload of their program.
+    ``unloaded`` describes the files that are newer than the start or reload of their program. ``unread`` are the files
+    that the stack's files mention, but that stayed on their hosts.
     """
 
     record: Collected
     files: dict[str, RemoteFile] = field(default_factory=dict)
     warnings: list[str] = field(default_factory=list)
     unloaded: list[str] = field(default_factory=list)
+    unread: set[str] = field(default_factory=set)
 
 
 def read_servers(hosts: Sequence[Survey], ssh_config: str) -> Reading:
-    """Raise UserInputError if the hosts are not one cluster, or cannot be read."""
+    """Read the hosts' files and definitions. Raise UserInputError if they are not one cluster, or cannot be read."""
     brokers = require_one_cluster(hosts)
-    addresses = dict(
-        zip((host.name for host in hosts), on_each(hosts, lambda host: _find_address(host, brokers)), strict=True)
-    )
-    first = brokers[0]
-    flags = dict.fromkeys(first.broker["enabled"], True) | dict.fromkeys(first.broker["disabled"], False)
-    record = Collected(
-        cluster=first.cluster,
-        members=sorted(first.broker["members"]),
-        ssh_config=ssh_config,
-        hosts={
-            host.name: CollectedHost(
-                **host.ssh.access.model_dump(include={"ssh", "user", "port", "identity", "jump"}),  # type: ignore[union-attr]
-                address=addresses[host.name],
-                system=host.system,
-                versions=host.versions,
-            )
-            for host in hosts
-        },
-        store="khepri" if first.broker["khepri"] else "mnesia",
-        feature_flags=dict(sorted(flags.items())),
-    )
-    reading = Reading(record)
-    for host, files in zip(hosts, on_each(hosts, _read_files), strict=True):
-        reading.files |= {f"{host.name}{path}": file for path, file in files.items()}
-    stated = {
-        "version": ".".join(re.findall(r"\d+", first.versions[RABBITMQ])[:3]),
-        "definitions": EXPORT,
-        "roles": {host.name: "broker" for host in brokers},
-        "hosts": {h.name: {"address": addresses[h.name], "interface": h.addresses[addresses[h.name]]} for h in hosts},
-    }
-    reading.files[overrides.FILE_NAME] = RemoteFile(yaml.safe_dump(stated, sort_keys=False).encode())
-    reading.files[EXPORT] = RemoteFile(on_each([first], _export_definitions)[0])
+    own_addresses = on_each(hosts, lambda host: _find_address(host, brokers))
+    addresses = {host.name: address for host, address in zip(hosts, own_addresses, strict=True)}
+    reading = Reading(_build_record(hosts, brokers[0], addresses, ssh_config))
+    withheld = []
+    for host, read in zip(hosts, on_each(hosts, host_files.read_host_files), strict=True):
+        reading.files |= {f"{host.name}{path}": file for path, file in read.files.items()}
+        reading.unread |= {f"{host.name}{path}" for path in read.unread}
+        withheld += [f"{host.name}{path}" for path in sorted(read.withheld)]
+    reading.files[overrides.FILE_NAME] = RemoteFile(_format_overrides(hosts, brokers, addresses).encode())
+    reading.files[EXPORT] = RemoteFile(on_each(brokers[:1], _export_definitions)[0])
+    binary = [name for name, file in reading.files.items() if file.content is None]
     _keep_used_files(reading, hosts)
-    reading.unloaded = [line for host in hosts for line in _list_unloaded(host, reading.files)]
-    reading.warnings += [*reading.unloaded, *_list_second_networks(brokers, addresses, reading.files)]
+    notes = [*_describe_substitutes(reading.files, binary, withheld)]
+    reading.record = reading.record.model_copy(update={"substitutes": notes})
+    for host in hosts:
+        reading.unloaded += _list_unloaded(host, reading.files)
+    reading.warnings += reading.unloaded
+    reading.warnings += _list_second_networks(brokers, addresses, reading.files)
     for host in hosts:
         reading.warnings += [f"{program} is configured on {host.name}, but not running" for program in host.stopped]
     return reading
+
+
+def _build_record(hosts: Sequence[Survey], broker: Survey, addresses: Mapping[str, str], ssh_config: str) -> Collected:
+    records = {}
+    for host in hosts:
+        assert host.ssh.access is not None
+        access = {name: getattr(host.ssh.access, name) for name in Access.model_fields}
+        address = addresses[host.name]
+        records[host.name] = CollectedHost(**access, address=address, system=host.system, versions=host.versions)
+    flags = dict.fromkeys(broker.broker["enabled"], True) | dict.fromkeys(broker.broker["disabled"], False)
+    return Collected(
+        cluster=broker.cluster,
+        members=sorted(broker.broker["members"]),
+        ssh_config=ssh_config,
+        hosts=records,
+        store="khepri" if broker.broker["khepri"] else "mnesia",
+        feature_flags=dict(sorted(flags.items())),
+    )
+
+
+def _format_overrides(hosts: Sequence[Survey], brokers: Sequence[Survey], addresses: Mapping[str, str]) -> str:
+    """Return the text of ``rmqha.yaml``."""
+    networks = {}
+    for host in hosts:
+        address = addresses[host.name]
+        networks[host.name] = {"address": address, "interface": host.addresses[address]}
+    version_numbers = re.findall(r"\d+", brokers[0].versions[RABBITMQ])
+    stated = {
+        "version": ".".join(version_numbers[:3]),
+        "definitions": EXPORT,
+        "roles": {broker.name: "broker" for broker in brokers},
+        "hosts": networks,
+    }
+    return yaml.safe_dump(stated, sort_keys=False)
 
 
 def _find_address(host: Survey, brokers: Sequence[Survey]) -> str:
@@ -135,48 +117,6 @@ def _find_address(host: Survey, brokers: Sequence[Survey]) -> str:
     raise ToolFailed(f"{host.ssh}: it has no IPv4 address")
 
 
-def _read_files(host: Survey) -> dict[str, RemoteFile]:
-    """Read the programs' folders and the files that they were started with, and follow the paths in those."""
-    started_with = {
-        program: [value for key, value in itertools.pairwise(found.arguments) if key in ("-f", "--use-file")]
-        for program, found in host.programs.items()
-    }
-    wanted = ["/etc/hosts", *(place for program in (*host.programs, *host.stopped) for place in PLACES[program])]
-    wanted += [*host.broker.get("files", ()), *itertools.chain(*started_with.values())]
-    files: dict[str, RemoteFile] = {}
-    for _ in range(MAX_DEPTH):
-        paths = [path for path in dict.fromkeys(wanted) if path.startswith("/") and path not in files][:MAX_FILES]
-        found = dict(_fetch(host, paths)) if paths else {}
-        files |= found
-        if len(files) > MAX_FILES:
-            raise ToolFailed(f"{host.ssh}: the programs' folders and what they name have more than {MAX_FILES} files")
-        lines = (
-            line for file in found.values() for line in (file.content or b"").decode(errors="replace").splitlines()
-        )
-        named = (path for line in lines if line.lstrip()[:1] not in "#%!" for path in REFERENCE.findall(line))
-        followed = dict.fromkeys(path for path in map(os.path.normpath, named) if not NOT_FOLLOWED.fullmatch(path))
-        wanted = host.ssh.must(SMALL_SCRIPT, *[*followed][:MAX_FILES]).splitlines()
-        wanted += [
-            *_list_certificates(b"\n".join(file.content or b"" for file in files.values()).decode(errors="replace"))
-        ]
-    for program, paths in started_with.items():  # the copy starts each program with its standard file
-        parts = [
-            file
-            for path in paths
-            for name, file in sorted(files.items())
-            if name == path or (name.startswith(f"{path.rstrip('/')}/") and name.endswith(".cfg"))
-        ]
-        if parts and not paths[0].startswith(MAIN_FILES[program]):
-            files[MAIN_FILES[program]] = RemoteFile(
-                b"\n".join(part.content or b"" for part in parts), changed=max(part.changed for part in parts)
-            )
-    files["/etc/hostname"] = RemoteFile(f"{host.hostname}\n".encode())
-    if HAPROXY in host.programs:
-        value = int(host.ssh.must("cat /proc/sys/net/ipv4/ip_nonlocal_bind"))
-        files[SYSCTL] = RemoteFile(f"# The value of the running kernel\nnet.ipv4.ip_nonlocal_bind = {value}\n".encode())
-    return files
-
-
 def _list_certificates(text: str) -> Iterator[str]:
     """Yield the files and folders that HAProxy's settings name, which may be relative to a base folder."""
     for base, keywords in IN_BASE.items():
@@ -187,20 +127,6 @@ def _list_certificates(text: str) -> Iterator[str]:
         )
 
 
-def _fetch(host: Survey, paths: Sequence[str]) -> Iterator[tuple[str, RemoteFile]]:
-    for line in host.ssh.must(READ_SCRIPT, substitutes.REDACT, *paths, within=120).splitlines():
-        try:
-            name, mode, changed, text = line.split()
-            path = base64.b64decode(name, validate=True).decode()
-            content = None if text == "-" else base64.b64decode(text[1:], validate=True)
-            file = RemoteFile(content, bool(int(mode, 8) & 0o100), int(changed))
-        except ValueError:
-            raise ToolFailed(f"{host.ssh}: it listed a file whose name or content cannot be read") from None
-        if not path.startswith("/") or not path.isprintable() or ".." in PurePosixPath(path).parts:
-            raise ToolFailed(f"{host.ssh}: {path!r} is not a plain absolute path")
-        yield "/" + str(PurePosixPath(path)).lstrip("/"), file
-
-
 def _export_definitions(host: Survey) -> bytes:
     """Return the definitions in a stable order, without what a run of ours or a connected client has declared."""
     export = omit_transient_queues(export_definitions(host.ssh))
@@ -208,36 +134,49 @@ def _export_definitions(host: Survey) -> bytes:
 
 
 def _keep_used_files(reading: Reading, hosts: Sequence[Survey]) -> None:
-    """Drop the files that the importer does not read, and note what is special about the others."""
+    """Drop the binary files, and those that the importer does not read."""
+    used = {overrides.FILE_NAME, EXPORT}
+    for host in hosts:
+        used.update(f"{host.name}{path}" for path in OF_THE_HOST)
     with tempfile.TemporaryDirectory() as temporary:
-        _write_files(reading.files, folder := Path(temporary).resolve())
+        folder = Path(temporary).resolve()
+        _write_files(reading.files, folder)
         try:
-            services = load_deployment(folder).services.values()
-            used = {str(file.origin).removeprefix(f"{folder}/") for service in services for file in service.files}
+            for service in load_deployment(folder).services.values():
+                used.update(str(file.origin).removeprefix(f"{folder}/") for file in service.files)
         except UserInputError as error:
-            reading.warnings.append(f"the folder cannot be tested as it is: {str(error).replace(f'{folder}/', '')}")
-            used = {*reading.files}
-    used |= {overrides.FILE_NAME, EXPORT, *(f"{host.name}{path}" for host in hosts for path in OF_THE_HOST)}
-    binary = [name for name, file in reading.files.items() if file.content is None]
+            problem = str(error).replace(f"{folder}/", "")
+            reading.warnings.append(f"the folder cannot be tested as it is: {problem}")
+            used.update(reading.files)
     reading.files = {name: file for name, file in reading.files.items() if name in used and file.content is not None}
-    notes = [f"{name} is a binary file, and stayed on its server." for name in binary]
-    for name, file in reading.files.items():
+
+
+def _describe_substitutes(
+    files: Mapping[str, RemoteFile], binary: Sequence[str], withheld: Sequence[str]
+) -> Iterator[str]:
+    """Yield a sentence for each thing that stayed on the servers."""
+    for name in binary:
+        yield f"{name} is a binary file, and stayed on its server."
+    for name in withheld:
+        yield f"{name} may belong to another service, and stayed on its server."
+    for name, file in files.items():
         content = file.content or b""
-        notes += [f"The private key in {name} is a generated one."] * (substitutes.KEY_REMOVED in content)
+        if substitutes.KEY_REMOVED in content:
+            yield f"The private key in {name} is a generated one."
         if substitutes.CERTIFICATE.search(content):
-            notes.append(f"The certificates in {name} are issued again for that key, with their own names and dates.")
-    reading.record = reading.record.model_copy(update={"substitutes": notes})
+            yield f"The certificates in {name} are issued again for that key, with their own names and dates."
 
 
 def _list_unloaded(host: Survey, files: Mapping[str, RemoteFile]) -> Iterator[str]:
     """Describe the files that are newer than their program: those in its folder, and those that these name."""
     own = {name.removeprefix(host.name): file for name, file in files.items() if name.startswith(f"{host.name}/")}
-    for program, found in host.programs.items():
+    for program, process in host.programs.items():
         inside = {path for path in own if program in path.split("/")}
         text = b"\n".join(own[path].content or b"" for path in inside).decode(errors="replace")
-        named = {*REFERENCE.findall(text), *_list_certificates(text)} - {"/etc/hosts"}
+        named = {*find_paths(text), *_list_certificates(text)} - {host_files.HOSTS}
         for path in sorted(inside | (named & own.keys())):
-            if own[path].changed > found.started + 2 and _is_read_once(program, path, own[path].content or b""):
+            is_newer = own[path].changed > process.started + 2
+            if is_newer and _is_read_once(program, path, own[path].content or b""):
                 yield f"{host.name}{path} was changed after {program} had started, which may not have loaded it"
 
 
@@ -294,23 +233,72 @@ def _write_files(files: Mapping[str, RemoteFile], folder: Path) -> None:
 def list_drift(reading: Reading, folder: Path) -> Iterator[str]:
     """Yield each difference between the servers and the folder. It quotes no content, which may be secret."""
     known = collected.require_collected(folder)
-    for key in ("cluster", "store", "feature_flags"):
-        if getattr(known, key) != getattr(reading.record, key):
-            yield f"{collected.FILE_NAME}: {key} differs"
-    for name, host in reading.record.hosts.items():
-        for key in ("address", "system", "versions"):
-            if (now := getattr(host, key)) != (then := getattr(known.hosts.get(name), key, "nothing")):
-                yield f"{name}: {key} is {now}, but the folder has {then}"
-    stored = {
-        str(path.relative_to(folder)) for name in known.hosts for path in (folder / name).rglob("*") if path.is_file()
-    }
-    yield from (f"{name}: only in the folder" for name in sorted(stored - reading.files.keys()))
+    yield from _compare_records(known, reading.record)
+    stored: set[str] = set()
+    for host in known.hosts:
+        stored.update(str(path.relative_to(folder)) for path in (folder / host).rglob("*") if path.is_file())
+    surplus = stored - reading.files.keys()
+    for name in sorted(surplus - _find_foreign_files(surplus, reading.unread, folder)):
+        yield f"{name}: only in the folder"
     for name, file in sorted(reading.files.items()):
         if not (folder / name).is_file():
             yield f"{name}: only on the servers"
-        elif name != overrides.FILE_NAME:  # the user may add to it; the record has the same facts
-            here, there = (
-                substitutes.normalise(one).splitlines() for one in ((folder / name).read_bytes(), file.content or b"")
-            )
-            if line := next((n for n, (a, b) in enumerate(itertools.zip_longest(here, there), 1) if a != b), 0):
-                yield f"{name}: differs, first at line {line}"
+        elif name == overrides.FILE_NAME:
+            continue  # the user may add to it; the record has the same facts
+        elif line := _find_first_difference((folder / name).read_bytes(), file.content or b""):
+            yield f"{name}: differs, first at line {line}"
+
+
+def _compare_records(known: Collected, live: Collected) -> Iterator[str]:
+    is_unnamed = _is_default_name(known.cluster, live) and _is_default_name(live.cluster, live)
+    if known.cluster != live.cluster and not is_unnamed:
+        yield f"{collected.FILE_NAME}: cluster differs"
+    if known.members and sorted(known.members) != sorted(live.members):
+        yield f"{collected.FILE_NAME}: members differs"
+    for key in ("store", "feature_flags"):
+        if getattr(known, key) != getattr(live, key):
+            yield f"{collected.FILE_NAME}: {key} differs"
+    for name, host in live.hosts.items():
+        for key in ("address", "system", "versions"):
+            live_value = getattr(host, key)
+            known_value = getattr(known.hosts.get(name), key, "nothing")
+            if live_value != known_value:
+                yield f"{name}: {key} is {live_value}, but the folder has {known_value}"
+
+
+def _is_default_name(cluster: str, record: Collected) -> bool:
+    """Return whether a member could report this name by default: its own, with the full name of its host."""
+    prefix, _, domain_name = cluster.partition("@")
+    host = domain_name.partition(".")[0].lower()
+    for member in record.members:
+        member_prefix, _, member_host = member.partition("@")
+        is_own_host = host in record.hosts or host == member_host.partition(".")[0].lower()
+        if prefix == member_prefix and is_own_host:
+            return True
+    return False
+
+
+def _find_foreign_files(stored: set[str], unread: set[str], folder: Path) -> set[str]:
+    """Return the stored files that stay on their hosts now, and the stored files that only those name.
+
+    An earlier version collected them, or the user has added one that the copy needs.
+    """
+    foreign = stored & unread
+    pending = [*foreign]
+    while pending:
+        name = pending.pop()
+        host = name.partition("/")[0]
+        for path in find_paths((folder / name).read_text(errors="replace")):
+            named = {other for other in stored - foreign if PurePosixPath(other).is_relative_to(f"{host}{path}")}
+            foreign |= named
+            pending += named
+    return foreign
+
+
+def _find_first_difference(stored: bytes, live: bytes) -> int | None:
+    """Return the number of the first line that differs by more than its substitutes."""
+    pairs = itertools.zip_longest(substitutes.normalise(stored).splitlines(), substitutes.normalise(live).splitlines())
+    for number, (stored_line, live_line) in enumerate(pairs, 1):
+        if stored_line != live_line:
+            return number
+    return None

@@ -19,14 +19,15 @@ REDACT = rf"""
 if grep -q -e '-----BEGIN .*PRIVATE KEY' "$1"; then
   sed -n '/^-----BEGIN CERTIFICATE-----[[:space:]]*$/,/^-----END /p' "$1"; echo '{KEY_REMOVED.decode()}'
 else
-  [ ${{#COOKIE}} -ge 10 ] && literal=$(printf %s "$COOKIE" | sed 's/[^[:alnum:]]/[&]/g; s/\[^]/\\^/g') || literal='$^x'
-  sed -E -e "s/$literal/rmqha-substitute/g" \
+  sed -n -e 's/[[:space:]]*$//; /.\{{10\}}/!q' -e 's/[^[:alnum:]]/[&]/g; s/\[^]/\\^/g' \
+    -e 's,.*,s/&/rmqha-substitute/g,p; q' "$2" 2>/dev/null | sed -E -f - \
     -e 's/((ERLANG_COOKIE *[=:]|-setcookie|--erlang-cookie)[ =]*\\?["'\'']?)[^ "'\''\\]+/\1rmqha-substitute/g' "$1"
 fi
 """
 """Prints a file without its secrets, before it leaves its server. Of a file with a key, only the certificates are kept.
 
-``COOKIE`` is the Erlang cookie. A short one is replaced only where it is assigned, because it may be an ordinary word.
+The second argument is the file with the Erlang cookie. One sed turns it into the script of another, so that the cookie is
+in no argument and no variable. A short cookie is replaced only where it is assigned, because it may be an ordinary word.
 """
 CERTIFICATE = re.compile(rb"-----BEGIN CERTIFICATE-----[\w\s+/=]*-----END CERTIFICATE-----")
 KEY = re.compile(rb"-----BEGIN PRIVATE KEY-----[\w\s+/=]*-----END PRIVATE KEY-----")

@@ -6,7 +6,8 @@ import json
 import pytest
 
 from pytest_rmqha.adapters.ssh import Connection
-from pytest_rmqha.backends.servers import collect
+from pytest_rmqha.backends.servers import collect, host_files
+from pytest_rmqha.config.deployment.collected import Access
 from pytest_rmqha.config.deployment.loader import load_deployment
 from pytest_rmqha.errors import UserInputError
 from tests.support.fake_servers import BROKERS, encode, make_broker
@@ -19,10 +20,12 @@ FILES = {
 }
 
 
-def read(more=None, export=None, changed=900, **facts):
+def read(more=None, export=None, changed=900, cluster="orders", access=None, **facts):
     """Only mq1 has ``more`` files. One without a text is binary."""
     hosts = [make_broker(name, **facts).survey for name in BROKERS]
     for host in hosts:
+        host.cluster = cluster
+        host.ssh.access = access or host.ssh.access
         files = FILES | ((more or {}) if host.name == "mq1" else {})
         host.ssh.answers["find -L"] = "".join(
             f"{encode(path)} 644 {changed} {'-' if text is None else '+' + encode(text)}\n"
@@ -85,6 +88,34 @@ def test_each_kind_of_drift_is_listed_without_content(folder):
     ]
 
 
+@pytest.mark.parametrize(
+    ("stored", "live", "differs"),
+    [
+        ("rabbit@mq1.example.org", "rabbit@mq2", False),
+        ("rabbit@mq1", "orders", True),
+        ("orders", "rabbit@mq1", True),
+        ("rabbit@elsewhere", "rabbit@mq1", True),
+    ],
+)
+def test_default_names_of_an_unnamed_cluster_are_no_drift(tmp_path, stored, live, differs):
+    collect.write_folder(read(cluster=stored), tmp_path)
+    assert [*collect.list_drift(read(cluster=live), tmp_path)] == ["servers.yaml: cluster differs"] * differs
+
+
+@pytest.mark.parametrize(("members", "drift"), [([], []), (["rabbit@mq1"], ["servers.yaml: members differs"])])
+def test_members_are_compared_if_the_folder_has_any(tmp_path, members, drift):
+    stored = read()
+    stored.record = stored.record.model_copy(update={"members": members})
+    collect.write_folder(stored, tmp_path)
+    assert [*collect.list_drift(read(), tmp_path)] == drift
+
+
+def test_record_has_every_field_of_the_access():
+    access = Access(ssh="mq", user="ops", port=2222, identity="/keys/id", jump="gate")
+    host = read(access=access).record.hosts["mq1"]
+    assert host.model_dump(include={*Access.model_fields}) == access.model_dump()
+
+
 def test_export_omits_what_a_run_or_a_connected_client_declared():
     def queue(name, vhost="/", **more):
         return {"name": name, "vhost": vhost, "durable": True, "auto_delete": False, **more}
@@ -130,4 +161,7 @@ def test_only_small_folders_are_followed(tmp_path):
     paths = [str(tmp_path / name) for name in ("conf.d", "include", "include/0")]
 
     with contextlib.closing(Connection(None, as_root=False)) as local:
-        assert local.must(collect.SMALL_SCRIPT, *paths).splitlines() == [paths[0], paths[2]]
+        assert sorted(local.must(host_files.LIST_SCRIPT, *paths).splitlines()) == [
+            *(f"{paths[0]}/{n}" for n in range(3)),
+            paths[2],
+        ]

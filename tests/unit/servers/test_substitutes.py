@@ -2,6 +2,8 @@
 
 import base64
 import os
+import re
+import shutil
 import subprocess
 from datetime import UTC, datetime
 
@@ -10,19 +12,21 @@ from cryptography import x509
 from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 
-from pytest_rmqha.backends.servers.collect import READ_SCRIPT
+from pytest_rmqha.backends.servers.host_files import READ_SCRIPT
 from pytest_rmqha.backends.servers.substitutes import KEY_REMOVED, REDACT, normalise, substitute
 from tests.support.certificates import make_pem
 
 DATES = datetime(2020, 1, 2, tzinfo=UTC), datetime(2021, 3, 4, tzinfo=UTC)
+COOKIES = ["ABCDEFGHIJKL", "KLMNO/b+c.d*e&f=", "KLMNO^b]c[d\\n$f(g", "KLMNO,'a' \"b\";[:c:]{1}|%s"]
 
 
 @pytest.fixture
 def redact(tmp_path):
     def run(content, cookie=""):
         (tmp_path / "file").write_bytes(content)
-        command, environment = ["sh", "-ec", REDACT, "sh", tmp_path / "file"], {**os.environ, "COOKIE": cookie}
-        return subprocess.run(command, env=environment, capture_output=True, check=True).stdout
+        (tmp_path / "cookie").write_text(cookie)
+        command = ["sh", "-ec", REDACT, "sh", tmp_path / "file", tmp_path / "cookie"]
+        return subprocess.run(command, capture_output=True, check=True).stdout
 
     return run
 
@@ -42,7 +46,7 @@ def test_assigned_cookie_is_replaced(redact, line):
     assert redact((line % "short").encode()).decode() == line % "rmqha-substitute"
 
 
-@pytest.mark.parametrize("cookie", ["ABCDEFGHIJKL", "a/b+c.d*e&f=", "a^b]c[d\\e$f(g"])
+@pytest.mark.parametrize("cookie", COOKIES)
 def test_long_cookie_is_replaced_anywhere(redact, cookie):
     assert redact(f"x {cookie} y\n".encode(), cookie) == b"x rmqha-substitute y\n"
 
@@ -51,6 +55,23 @@ def test_long_cookie_is_replaced_anywhere(redact, cookie):
 def test_other_text_is_unchanged(redact, cookie):
     text = b"node = rabbit@mq1\n\nx\n# caf\xe9\r\nlast"
     assert redact(text, cookie) == text
+
+
+@pytest.mark.skipif(not shutil.which("strace"), reason="needs strace")
+@pytest.mark.parametrize("cookie", COOKIES)
+def test_cookie_is_in_no_command_line_and_no_environment(tmp_path, cookie):
+    (tmp_path / ".erlang.cookie").write_text(f"{cookie}\n")
+    (tmp_path / "join.sh").write_text(f"echo {cookie}\n")
+    script = READ_SCRIPT.replace("~rabbitmq", str(tmp_path))
+    trace = ["strace", "-f", "-v", "-s", "99999", "-e", "trace=execve", "-o", tmp_path / "trace"]
+    command = [*trace, "sh", "-c", script, "sh", REDACT, tmp_path / "join.sh"]
+
+    output = subprocess.run(command, env={"PATH": os.environ["PATH"]}, capture_output=True, check=True).stdout
+
+    assert base64.b64decode(output.split()[-1][1:]) == b"echo rmqha-substitute\n"
+    calls = (tmp_path / "trace").read_text()
+    assert re.search(r'execve\("[^"]*/sed"', calls)
+    assert cookie[:5] not in calls
 
 
 def test_cookie_file_and_binary_files_do_not_leave(tmp_path):
@@ -64,7 +85,9 @@ def test_cookie_file_and_binary_files_do_not_leave(tmp_path):
     (tmp_path / "link").symlink_to(tmp_path / ".erlang.cookie")
     script = READ_SCRIPT.replace("~rabbitmq", str(tmp_path))
 
-    output = subprocess.run(["sh", "-c", script, "sh", REDACT, tmp_path], capture_output=True, check=True).stdout
+    output = subprocess.run(
+        ["sh", "-c", script, "sh", REDACT, *tmp_path.iterdir()], capture_output=True, check=True
+    ).stdout
 
     found = {base64.b64decode(line.split()[0]).split(b"/")[-1]: line.split()[-1] for line in output.splitlines()}
     assert found == {b"keys.p12": b"-", b"a $b'.conf": b"+" + base64.b64encode(b"text"), b"empty": b"+"}

@@ -1,0 +1,264 @@
+"""Reads the stack's files from one host. ``named_files`` decides which they are; no other file leaves the host."""
+
+from __future__ import annotations
+
+import base64
+import itertools
+import os
+import re
+from collections.abc import Collection, Iterable, Iterator, Sequence
+from dataclasses import dataclass, field
+from pathlib import Path, PurePosixPath
+
+from pytest_rmqha.backends.servers import named_files, substitutes
+from pytest_rmqha.backends.servers.named_files import Named
+from pytest_rmqha.backends.servers.survey import HAPROXY, KEEPALIVED, RABBITMQ, Survey
+from pytest_rmqha.config.source.config_file import BROKER_TARGETS, DROP_INS, ConfigFile
+from pytest_rmqha.errors import ToolFailed
+
+HOSTS, HOSTNAME, SYSCTL = "/etc/hosts", "/etc/hostname", "/etc/sysctl.conf"
+HAPROXY_VARIABLES = ("/etc/default/haproxy", "/etc/sysconfig/haproxy")
+MAIN_FILES = {HAPROXY: "/etc/haproxy/haproxy.cfg", KEEPALIVED: "/etc/keepalived/keepalived.conf"}
+MAX_FILES, MAX_ROUNDS = 500, 12
+READ_SCRIPT = r"""
+export REDACT="$1" COOKIE_FILE=$(echo ~rabbitmq/.erlang.cookie); shift
+find -L "$@" -maxdepth 0 -type f -size -2048k -exec sh -c '
+  for file; do
+    case $file$(readlink -f "$file") in *erlang?cookie*) continue ;; esac
+    text=-
+    if [ ! -s "$file" ] || grep -Iq "" "$file"; then
+      text=+$(sh -ec "$REDACT" sh "$file" "$COOKIE_FILE" | base64 -w0)
+    fi
+    changed=$({ stat -c %Z "$file"; stat -Lc %Z "$file"; } | sort -n | tail -n 1)
+    echo "$(printf %s "$file" | base64 -w0) $(stat -Lc %a "$file") $changed $text"
+  done' sh {} + 2>/dev/null; true
+"""
+"""Prints each file's path, mode, time and redacted text. A binary file may be a key store, so it stays on its server.
+
+The time is that of the inode or of its link, because a file that was moved into place keeps its modification time.
+"""
+LIST_SCRIPT = r"""
+IFS=
+{ for pattern; do printf '%s\n' "$pattern"; done; cat; } | while read -r pattern; do
+  for path in $pattern; do
+    if [ -f "$path" ]; then
+      printf '%s\n' "$path"
+    elif [ -d "$path" ] && [ "$(find "$path/" -maxdepth 3 | head -n 101 | wc -l)" -le 100 ]; then
+      find "$path/" -follow -maxdepth 3 -type f
+    fi
+  done
+done 2>/dev/null; true
+"""
+"""Prints the files that match the patterns in its arguments and its input, and those in small folders. It opens none.
+
+What looks like a path in a file may be a password, so it comes as input, and reaches no program unless it exists.
+"""
+SCRIPTS_SCRIPT = r"""
+for file; do
+  if [ -x "$file" ] && [ "$(head -c 2 "$file")" = '#!' ]; then
+    printf '%s\n' "$file"
+  else
+    case $file in *.sh | *.bash)
+      grep -Eq '^[[:space:]]*(function +[[:alnum:]_]+|[[:alnum:]_]+ *\(\))' "$file" && printf '%s\n' "$file"
+    esac
+  fi
+done 2>/dev/null; true
+"""
+"""Prints the files that are executable scripts or libraries of shell functions. A file that only sets variables is neither."""
+OF_THE_SYSTEM = re.compile(
+    r"/(?:proc|sys|dev|s?bin|lib\w*|usr/(?:s?bin|lib\w*|include|share/(?:info|man|doc))|etc/(?:init|rc)\.d"
+    r"|var/(?:log|lib/rabbitmq|lib/haproxy))(?:/.*)?|/etc/(?:ssl|pki)(?:/(?:tls/)?(?:certs|private))?"
+)
+"""``/usr/bin/curl``, a log, or a folder with all of the host's keys. These are neither read nor listed."""
+NEVER_READ = re.compile(r"/(?:run|var/run|tmp|root)/.*|/etc/(?:g?shadow|ssh|sudoers).*")
+"""``/root/.my.cnf``. These stay even if a setting names them."""
+HOOK = re.compile(r"/etc/(?:keepalived|haproxy)/[^/]+/.+")
+"""``/etc/keepalived/notify.d/10-log``, which a script may run by naming only its folder."""
+
+
+@dataclass(frozen=True)
+class RemoteFile:
+    content: bytes | None
+    is_executable: bool = False
+    changed: int = 0
+
+
+@dataclass
+class HostFiles:
+    """The files that were read, by path.
+
+    ``withheld`` are the files that a script or a setting mentions, but that are not the stack's. ``unread`` also has the
+    other files in the folders that they mention, and those that a data file mentions.
+    """
+
+    files: dict[str, RemoteFile] = field(default_factory=dict)
+    withheld: set[str] = field(default_factory=set)
+    unread: set[str] = field(default_factory=set)
+
+
+def read_host_files(host: Survey) -> HostFiles:
+    """Read the settings of the host's programs, running or not, and what these name."""
+    reader = _Reader(host)
+    result = reader.read()
+    for program, main in MAIN_FILES.items():  # the copy starts each program with its standard file
+        parts = [result.files[path] for path in reader.settings.get(program, ()) if path in result.files]
+        started_with = _list_started_with(host, program)
+        if parts and started_with and not started_with[0].startswith(main):
+            content = b"\n".join(part.content or b"" for part in parts)
+            result.files[main] = RemoteFile(content, changed=max(part.changed for part in parts))
+    result.files[HOSTNAME] = RemoteFile(f"{host.hostname}\n".encode())
+    if HAPROXY in host.programs:
+        value = int(host.ssh.must("cat /proc/sys/net/ipv4/ip_nonlocal_bind"))
+        text = f"# The value of the running kernel\nnet.ipv4.ip_nonlocal_bind = {value}\n"
+        result.files[SYSCTL] = RemoteFile(text.encode())
+    result.withheld -= result.files.keys()
+    return result
+
+
+def _list_started_with(host: Survey, program: str) -> list[str]:
+    """Return the files and folders of settings on the command line of HAProxy or keepalived."""
+    arguments = host.programs[program].arguments if program in host.programs else ()
+    paths = []
+    for option, value in itertools.pairwise([*arguments, ""]):
+        if option in ("-f", "--use-file"):
+            paths.append(value)
+        elif option.startswith("--use-file="):
+            paths.append(option.partition("=")[2])
+    return [os.path.normpath(path) for path in paths if path.startswith("/")]
+
+
+class _Reader:
+    """Reads in rounds, until the files name no further one. ``settings`` has the files that each program starts with."""
+
+    def __init__(self, host: Survey) -> None:
+        self.host = host
+        self.settings: dict[str, list[str]] = {}
+        self._files: dict[str, RemoteFile] = {}
+        self._requested: set[str] = set()
+        self._included: dict[str, set[str]] = {RABBITMQ: set(), KEEPALIVED: set()}
+        self._scripts: set[str] = set()
+        self._examined: set[str] = set()
+        self._listings: dict[frozenset[str], list[str]] = {}
+
+    def read(self) -> HostFiles:
+        wanted = self._list_first_files()
+        for _ in range(MAX_ROUNDS):
+            self._fetch(wanted)
+            known_scripts = len(self._scripts)
+            named = self._find_named()
+            mentioned = self._list(named.mentioned)
+            candidates = [path for path in mentioned if path in named.mentioned or HOOK.fullmatch(path)]
+            self._scripts.update(self._list(named.scripts), self._select_scripts(candidates))
+            needed = {*named.settings, *self._list(named.data), *self._scripts}
+            wanted = {path for path in needed - self._requested if not NEVER_READ.fullmatch(path)}
+            if not wanted and len(self._scripts) == known_scripts:
+                withheld = (needed | named.mentioned.intersection(mentioned)) - self._files.keys()
+                unread = {*mentioned, *withheld, *self._list_mentioned_in_data(named)} - self._files.keys()
+                return HostFiles(self._files, withheld, unread)
+        raise ToolFailed(f"{self.host.ssh}: the programs' files name each other more than {MAX_ROUNDS} levels deep")
+
+    def _list_first_files(self) -> set[str]:
+        """Return the files that the programs read without being told to by another file, and note their settings."""
+        programs = {*self.host.programs, *self.host.stopped}
+        paths = {HOSTS}
+        if RABBITMQ in programs:
+            reported = [path for path in self.host.broker.get("files", ()) if path.startswith("/")]
+            standard = [*BROKER_TARGETS.values(), *reported, *self._list_standard(DROP_INS["broker"])]
+            self.settings[RABBITMQ] = [path for path in standard if not path.endswith(".json")]
+            paths.update(standard)
+        if HAPROXY in programs:
+            self.settings[HAPROXY] = []
+            for path in _list_started_with(self.host, HAPROXY) or [MAIN_FILES[HAPROXY]]:
+                self.settings[HAPROXY] += [path, *self._list_standard(f"{path}/*.cfg")]
+            paths.update(HAPROXY_VARIABLES, self._list_standard(DROP_INS["balancer"]))
+        if KEEPALIVED in programs:
+            self.settings[KEEPALIVED] = _list_started_with(self.host, KEEPALIVED)[-1:] or [MAIN_FILES[KEEPALIVED]]
+        return paths.union(*self.settings.values())
+
+    def _find_named(self) -> Named:
+        """Return what the settings and scripts name. The patterns of further settings are resolved to files."""
+        texts = {path: _to_config_file(path, file) for path, file in self._files.items() if file.content is not None}
+
+        def select(paths: Iterable[str]) -> list[ConfigFile]:
+            return [texts[path] for path in dict.fromkeys(paths) if path in texts]
+
+        broker_settings = select([*self.settings.get(RABBITMQ, ()), *sorted(self._included[RABBITMQ])])
+        by_program = {
+            RABBITMQ: named_files.find_broker_files(broker_settings),
+            HAPROXY: named_files.find_haproxy_files(select(self.settings.get(HAPROXY, ())), texts),
+        }
+        for main in select(self.settings.get(KEEPALIVED, ())):
+            included = select(sorted(self._included[KEEPALIVED]))
+            by_program[KEEPALIVED] = named_files.find_keepalived_files(main, included, self.host.name)
+        named = Named()
+        for program in self._included.keys() & by_program.keys():
+            self._included[program].update(self._list(by_program[program].settings))
+            named.settings |= self._included[program]
+        parts = [*by_program.values()]
+        for script in select(self._scripts):
+            folder = PurePosixPath(script.target).parent
+            places = {f"{folder}/*", f"{folder}/.[!.]*", *named_files.find_script_files(script, ()).mentioned}
+            parts.append(named_files.find_script_files(script, self._list(places)))
+        for part in parts:
+            named.data |= part.data
+            named.scripts |= part.scripts
+            named.mentioned |= part.mentioned
+        return named
+
+    def _list_mentioned_in_data(self, named: Named) -> list[str]:
+        """Return the files that a data file mentions, such as an error page. Earlier versions collected them."""
+        paths: set[str] = set()
+        for path in self._list(named.data):
+            if (file := self._files.get(path)) and file.content:
+                paths |= named_files.find_paths(file.content.decode(errors="replace"))
+        return self._list(paths)
+
+    def _list_standard(self, pattern: str) -> list[str]:
+        return sorted(self.host.ssh.must(LIST_SCRIPT, pattern).splitlines())
+
+    def _list(self, patterns: Collection[str]) -> list[str]:
+        """Return the files on the host that these paths, patterns and folders stand for."""
+        absolute = frozenset(os.path.normpath(path) for path in patterns if path.startswith("/") and path.isprintable())
+        wanted = frozenset(path for path in absolute if not OF_THE_SYSTEM.fullmatch(path))
+        if wanted and wanted not in self._listings:
+            lines = "".join(f"{path}\n" for path in sorted(wanted))
+            result = self.host.ssh.run("sh", "-c", LIST_SCRIPT, "sh", stdin=lines.encode(), within=120)
+            listed = result.require(f"{self.host.ssh}: listing the programs' files").splitlines()
+            self._listings[wanted] = [path for path in listed if path.startswith("/") and path.isprintable()]
+        return [path for path in self._listings.get(wanted, ()) if not OF_THE_SYSTEM.fullmatch(path)]
+
+    def _select_scripts(self, paths: Collection[str]) -> list[str]:
+        """Return the scripts among the files that have not been examined yet."""
+        candidates = sorted(path for path in {*paths} - self._examined if not NEVER_READ.fullmatch(path))
+        self._examined.update(candidates)
+        return self.host.ssh.must(SCRIPTS_SCRIPT, *candidates).splitlines() if candidates else []
+
+    def _fetch(self, paths: Collection[str]) -> None:
+        self._requested.update(paths)
+        if len(self._requested) > MAX_FILES:
+            raise ToolFailed(f"{self.host.ssh}: the programs' settings name more than {MAX_FILES} files")
+        if paths:
+            output = self.host.ssh.must(READ_SCRIPT, substitutes.REDACT, *sorted(paths), within=120)
+            self._files.update(_parse_files(self.host, output.splitlines()))
+
+
+def _to_config_file(path: str, file: RemoteFile) -> ConfigFile:
+    mode = 0o700 if file.is_executable else 0o600
+    return ConfigFile(
+        name=PurePosixPath(path).name, origin=Path(path), target=path, content=file.content or b"", mode=mode
+    )
+
+
+def _parse_files(host: Survey, lines: Sequence[str]) -> Iterator[tuple[str, RemoteFile]]:
+    """Yield the path and the file of each line that ``READ_SCRIPT`` has printed."""
+    for line in lines:
+        try:
+            name, mode, changed, text = line.split()
+            path = base64.b64decode(name, validate=True).decode()
+            content = None if text == "-" else base64.b64decode(text[1:], validate=True)
+            file = RemoteFile(content, bool(int(mode, 8) & 0o100), int(changed))
+        except ValueError:
+            raise ToolFailed(f"{host.ssh}: it listed a file whose name or content cannot be read") from None
+        if not path.startswith("/") or not path.isprintable() or ".." in PurePosixPath(path).parts:
+            raise ToolFailed(f"{host.ssh}: {path!r} is not a plain absolute path")
+        yield "/" + str(PurePosixPath(path)).lstrip("/"), file

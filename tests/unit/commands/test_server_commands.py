@@ -1,0 +1,122 @@
+"""The options and messages of the commands for servers, and the mode of reports from them. No host is contacted."""
+
+import os
+from pathlib import Path
+
+import pytest
+
+from pytest_rmqha import cli
+from pytest_rmqha.backends.servers import cleaning
+from pytest_rmqha.commands import collect, verify
+from pytest_rmqha.runs.options import OPTIONS
+from tests.support.fake_servers import RECORD, install_program
+from tests.support.run_folders import folder_of, older
+
+
+@pytest.fixture(autouse=True)
+def folder(tmp_path, monkeypatch):
+    for name in (*(option.environment for option in OPTIONS), "PYTEST_ADDOPTS"):
+        monkeypatch.delenv(name, raising=False)
+    monkeypatch.chdir(tmp_path)
+    for name in ("bin", "stack"):
+        Path(name).mkdir()
+    install_program(monkeypatch, tmp_path / "bin", "ssh", "exit 255")
+    Path("stack/servers.yaml").write_text(RECORD)
+    Path("config").touch()
+    previous_umask = os.umask(0o022)
+    yield
+    assert os.umask(previous_umask) == 0o022
+
+
+def test_accept_passes_its_options_and_adds_up_the_names(monkeypatch):
+    arguments = []
+    monkeypatch.setattr(verify, "_become_pytest", lambda given: arguments.extend(given) or 0)
+
+    cli.main(["accept", "stack", "--also-affect", "a,b", "--no-reboot", "--also-affect=c", "--ssh-config", "config"])
+
+    assert arguments[-3:] == ["--rmq-also-affect=a,b,c", "--rmq-no-reboot", "--rmq-ssh-config=config"]
+
+
+@pytest.mark.parametrize(
+    ("words", "message"),
+    [
+        ("missing", "rmqha accept: DIR: got missing"),
+        ("stack --ssh-config missing", "rmqha accept: --ssh-config: got missing"),
+        ("stack --keep always", "rmqha accept: DIR: got --keep as well"),
+    ],
+)
+def test_accept_names_what_was_typed(capsys, words, message):
+    assert cli.main(["accept", *words.split()]) == 4
+    assert capsys.readouterr().err.startswith(message)
+
+
+def test_accept_without_a_folder_is_a_usage_error():
+    with pytest.raises(SystemExit, match="4"):
+        cli.main(["accept"])
+
+
+def test_help_of_accept_begins_with_the_reboots(capsys):
+    with pytest.raises(SystemExit):
+        cli.main(["accept", "--help"])
+    description = capsys.readouterr().out.split("\n\n")[1]
+    assert description.startswith("Reboot every server") and "--no-reboot" in description
+
+
+@pytest.mark.parametrize("name", [None, "config"])
+def test_clean_passes_the_ssh_config(monkeypatch, tmp_path, name):
+    given = []
+    monkeypatch.setattr(cleaning, "clean", lambda _folder, _say, ssh_config: not given.append(ssh_config))
+
+    assert cli.main(["clean", "--servers", "stack", *(["--ssh-config", name] if name else [])]) == 0
+    assert given == [name and tmp_path / name]
+
+
+@pytest.mark.parametrize("words", ["collect mq1 --into new", "collect --check stack", "clean --servers stack"])
+def test_missing_ssh_config_is_refused(capsys, words):
+    assert cli.main([*words.split(), "--ssh-config", "missing"]) == 2
+    assert "--ssh-config: got missing; expected an existing file" in capsys.readouterr().err
+    assert not Path("bin/calls").exists()
+
+
+@pytest.mark.parametrize("error", [ValueError("month must be in 1..12"), PermissionError(13, "Permission denied")])
+def test_unreadable_record_is_not_drift(monkeypatch, error):
+    def fail(_folder):
+        raise error
+
+    monkeypatch.setattr(collect, "require_collected", fail)
+    assert cli.main(["collect", "--check", "stack"]) == 2
+
+
+@pytest.mark.parametrize(("servers", "mode"), [("stack", 0o600), (None, 0o644)])
+@pytest.mark.parametrize(
+    ("words", "written"),
+    [
+        ("verdict one", "reports/one/verdict.html"),
+        ("verdict one --into new", "new/one.html"),
+        ("matrix one", "reports/matrix.html"),
+        ("merge one --into new", "new/manifest.json"),
+    ],
+)
+def test_reports_from_servers_are_private(servers, mode, words, written):
+    run = older("one")
+    run["settings"]["servers"] = {"value": servers, "source": "option"}
+    (folder_of(Path("reports"), run) / "verdict.html").touch()
+
+    cli.main(["report", *words.split()])
+
+    assert Path(written).stat().st_mode & 0o777 == mode
+    if servers and Path("new").exists():
+        assert Path("new").stat().st_mode & 0o777 == 0o700
+
+
+@pytest.mark.parametrize("mode", [0o600, 0o644])
+def test_allure_report_is_as_private_as_its_results(monkeypatch, tmp_path, mode):
+    script = 'mkdir "$RMQHA_OUT"; echo allure >"$RMQHA_OUT/index.html"; echo >>"$RMQHA_HISTORY"'
+    install_program(monkeypatch, tmp_path / "bin", "npx", script)
+    Path("reports/allure-results").mkdir(parents=True)
+    Path("reports/allure-results/a-result.json").touch(mode)
+    Path("reports/allure-history.jsonl").touch()
+
+    assert cli.main(["report", "allure"]) == 0
+    for name in ("allure-report/index.html", "allure-history.jsonl"):
+        assert Path("reports", name).stat().st_mode & 0o777 == mode

@@ -88,6 +88,10 @@ class UnsupportedSetting(NoVerdict):
         self.locations = tuple(locations)
 
 
+class FaultWithheld(UnsupportedSetting):
+    """On servers, a fault could harm something that is not the run's. Its scenario is left out, and the run is incomplete."""
+
+
 class UserInputError(Exception):
     """The user supplied an unusable value. ``str()`` is the complete message, to be shown without a traceback."""
 
@@ -100,6 +104,17 @@ class UserInputError(Exception):
 
     def __str__(self) -> str:
         return clean(f"{self.what}: got {self.got}; expected {self.allowed}. To do: {self.remedy}.")
+
+
+class ConsentRequired(UserInputError):
+    """Servers were named without --confirm. The text is what a run would do: a ``summary``, and then its commands."""
+
+    def __init__(self, summary: str, commands: str) -> None:
+        super().__init__("consent", "no --confirm", "the name of the cluster", "add --confirm")
+        self.summary, self.commands = summary, commands
+
+    def __str__(self) -> str:
+        return clean(f"{self.summary}\n\n{self.commands}")
 
 
 def suggest(word: str, known: Iterable[str], otherwise: str) -> str:

@@ -47,12 +47,14 @@ class DeclaredFiles(Protocol):
 
 
 class Guard(Protocol):
-    """Protects a stack that is not disposable. Either method raises a HarnessError to object."""
+    """Protects a stack that is not disposable. ``before_fault`` and ``after_scenario`` raise a HarnessError to object."""
 
     @property
     def manager(self) -> ServiceManager: ...
     def before_fault(self, fault: Fault, active: Sequence[Fault]) -> None: ...
     def after_scenario(self) -> None: ...
+    def explain_refusal(self, fault: Fault) -> str:
+        """Return why the fault would be withheld now, or ""."""
 
 
 def get_guard(stack: object) -> Guard | None:
@@ -200,10 +202,14 @@ class Stage:
         return get_guard(self.stack) is not None
 
     @property
-    def manager(self) -> ServiceManager:
+    def guard(self) -> Guard:
         if (guard := get_guard(self.stack)) is None:
             raise HarnessError("a copy has no service manager; mark the scenario with rmq_requires('servers')")
-        return guard.manager
+        return guard
+
+    @property
+    def manager(self) -> ServiceManager:
+        return self.guard.manager
 
     @property
     def links(self) -> Links:

@@ -47,7 +47,7 @@ GRACE_BEFORE_ERLANG_25 = 120
 That takes 16 to 20 s on two fast, loaded cores and over 30 s on slower ones
 (https://github.com/erlang/otp/issues/5031).
 """
-DISTRIBUTION = 25672
+EPMD, DISTRIBUTION = 4369, 25672
 
 Evaluate = Callable[[str], str]
 
@@ -95,6 +95,8 @@ class Node(Member):
     services: Services = field(default=DEFAULT_SERVICES, repr=False, compare=False)
     has_start_script: bool = field(default=False, repr=False, compare=False)
     disks: Disks | None = field(default=None, repr=False, compare=False)
+    epmd_port: int = field(default=EPMD, repr=False, compare=False)
+    distribution_port: int = field(default=DISTRIBUTION, repr=False, compare=False)
 
     @property
     def name(self) -> str:
@@ -173,7 +175,7 @@ class Node(Member):
 
     def dialled(self) -> str:
         """Probe the distribution port from another container. Return "open", "refused" (host is up) or "silent"."""
-        return "unknown" if self.hosts is None else self.hosts.answer(self.address, DISTRIBUTION)
+        return "unknown" if self.hosts is None else self.hosts.answer(self.address, self.distribution_port)
 
     def pause(self) -> float:
         """Freeze the node, leaving its connections open. Return the monotonic time of the request."""

@@ -10,13 +10,24 @@ from pytest_rmqha.errors import InvariantNotUpheld, ToolFailed
 from pytest_rmqha.outside import ServiceState
 from pytest_rmqha.waiting import Budget, await_match, seconds, truncate, with_grace
 
+ROUTER_ID_BIT = {112: 8, 51: 200}
+"""The bit at which an advertisement has its virtual router id, by IP protocol. ``auth_type AH`` puts a header first."""
+
+
+def match_advertisements(router_id: int | None) -> list[str]:
+    """Return the nftables matches for the VRRP advertisements of one virtual router, or of all."""
+    if router_id is None:
+        return [f"ip protocol {protocol}" for protocol in ROUTER_ID_BIT]
+    return [f"ip protocol {protocol} @th,{bit},8 {router_id}" for protocol, bit in ROUTER_ID_BIT.items()]
+
 
 @dataclass(frozen=True)
 class Vip:
-    """One address that exactly one of the balancers should hold."""
+    """One address that exactly one of the balancers should hold. With a ``router_id``, faults spare other routers."""
 
     address: str
     balancers: tuple[Balancer, ...]
+    router_id: int | None = None
 
     def held_by(self, balancer: Balancer) -> bool:
         """Return whether the balancer is running and has the address on one of its interfaces."""

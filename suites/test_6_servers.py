@@ -13,9 +13,9 @@ from pytest_rmqha.balancers import Balancer
 from pytest_rmqha.checkers.notes import NOT_TESTED, Note
 from pytest_rmqha.checkers.verdict import Outcome, Verdict, is_accepted, judge, verify
 from pytest_rmqha.checkers.vip import TRANSITION, one_holder_outside_transitions
-from pytest_rmqha.config.keepalived.vrrp import read_vrrp
-from pytest_rmqha.errors import HarnessError, InvariantNotUpheld
+from pytest_rmqha.errors import FaultWithheld, HarnessError, InvariantNotUpheld
 from pytest_rmqha.experiment import experiment
+from pytest_rmqha.faults.fault import Fault
 from pytest_rmqha.faults.service import crashed, rebooted
 from pytest_rmqha.faults.vip import keepalived_stopped
 from pytest_rmqha.lease import Stage
@@ -36,22 +36,29 @@ VRRP_WATCH = seconds(8)
 
 
 @pytest.mark.rmq_scenario("H2")
-@pytest.mark.rmq_requires("two_nodes")
+@pytest.mark.rmq_requires("two_nodes", "reboots")
 @experiment(seconds=170)
 def test_each_host_serves_again_after_a_reboot(stage, budget, blamed):
     """Each host is rebooted in turn, under load. Its units must start, and its firewall must let its peers through."""
     manager, limit = stage.manager, budget.of(SERVICE_RESTART, "recovery")
     hosts = dict.fromkeys(manager.list_beside(one.service) for one in (*stage.balancers, *stage.cluster.nodes))
+    permits = Permits(stage)
 
     for services in hosts:
-        workload, witnesses = load_through_the_entry_point(stage), [other[0] for other in hosts if other != services]
+        witnesses = [other[0] for other in hosts if other != services]
+        reboot = rebooted(manager, services, budget.of(HOST_REBOOT, "boot"), witnesses)
+        if not permits.allow(reboot):
+            continue
+        workload = load_through_the_entry_point(stage)
         with workload.running():
-            with stage.chaos.inject(rebooted(manager, services, budget.of(HOST_REBOOT, "boot"), witnesses)):
+            with stage.chaos.inject(reboot):
                 pass
             verdicts = [*check_serves_again(stage, services, limit, "its reboot", AFTER_REBOOT)]
             verdicts += [*check_firewall(stage, services), *check_entry_point(stage, services)]
             judge_recovery(stage, verdicts)
         verify(workload.history, *build_safety_checkers(blamed))
+
+    permits.require_all()
 
 
 @pytest.mark.rmq_scenario("H1")
@@ -61,17 +68,24 @@ def test_service_manager_restarts_each_killed_program(stage, budget, blamed):
     """Each broker, HAProxy and keepalived gets SIGKILL in turn, under load. Its unit must start it again.
     It follows H2, so that systemd has loaded the units that are on the disk."""
     manager, limit = stage.manager, budget.of(SERVICE_RESTART, "recovery")
+    permits = Permits(stage)
 
     for member in (*stage.balancers, *stage.cluster.nodes):
+        programs = manager.list_programs(member.service)
+        programs = [program for program in programs if permits.allow(crashed(manager, member.service, program, limit))]
+        if not programs:
+            continue
         workload = load_through_the_entry_point(stage)
         with workload.running():
-            for program in manager.list_programs(member.service):
+            for program in programs:
                 fault = crashed(manager, member.service, program, limit)
                 # A killed keepalived leaves the VIP on its interface.
                 with stage.chaos.inject(stage.expect_two_holders(fault) if program == "keepalived" else fault):
                     verdicts = [*check_serves_again(stage, (member.service,), limit, "its crash", AFTER_CRASH)]
                 judge_recovery(stage, verdicts)
         verify(workload.history, *build_safety_checkers(blamed))
+
+    permits.require_all()
 
 
 @pytest.mark.rmq_scenario("H3")
@@ -93,7 +107,7 @@ def test_vip_moves_to_each_balancer_through_its_firewall(stage, budget, blamed, 
                     stage, [moved, *([check_clients_are_served(workload, str(successor))] if successor else [])]
                 )
                 holders.add(successor)
-                with stage.manager.count_vrrp(balancer.service, find_router_id(stage, balancer)) as count:
+                with stage.manager.count_vrrp(balancer.service, stage.vip.router_id) as count:
                     stop.heal()
                     is_heard = matches_in_time(count, bool, what=f"an advertisement on {balancer}", within=VRRP_WATCH)
                 found = (
@@ -104,6 +118,29 @@ def test_vip_moves_to_each_balancer_through_its_firewall(stage, budget, blamed, 
     if idle := tuple(str(one) for one in stage.balancers if one not in holders):
         note(Note(NOT_TESTED, "never held the VIP", idle))
     verify(workload.history, *build_checkers(budget, BALANCER_FAILOVER, blamed))
+
+
+class Permits:
+    """Lets a scenario test the hosts that it may strike. If it has to spare any, its promise is left out afterwards."""
+
+    def __init__(self, stage: Stage) -> None:
+        self._guard = stage.guard
+        self._allowed: list[str] = []
+        self._withheld: dict[str, list[str]] = {}
+
+    def allow(self, fault: Fault) -> bool:
+        if refusal := self._guard.explain_refusal(fault):
+            self._withheld.setdefault(refusal, []).append(f"“{fault}”")
+            return False
+        self._allowed.append(f"“{fault}”")
+        return True
+
+    def require_all(self) -> None:
+        reasons = [f"not injected: {', '.join(faults)}, because {why}" for why, faults in self._withheld.items()]
+        if reasons and self._allowed:
+            reasons.append(f"The checks passed for {', '.join(self._allowed)}")
+        if reasons:
+            raise FaultWithheld(". ".join(reasons))
 
 
 def load_through_the_entry_point(stage: Stage) -> Workload:
@@ -149,7 +186,8 @@ def check_serves_again(
 def check_firewall(stage: Stage, services: tuple[str, ...]) -> Iterator[Verdict]:
     """A broker behind a closed port still joins by dialling out, and a deaf balancer needs some seconds to claim the VIP."""
     for node in (node for node in stage.cluster.nodes if node.service in services):
-        attempts = [(peer, port) for peer in stage.cluster.others(node) for port in (4369, 25672)]
+        ports = (node.epmd_port, node.distribution_port)
+        attempts = [(peer, port) for peer in stage.cluster.others(node) for port in ports]
         closed = [
             f"{peer} to port {port}"
             for peer, port in attempts
@@ -158,7 +196,7 @@ def check_firewall(stage: Stage, services: tuple[str, ...]) -> Iterator[Verdict]
         found = f"after the reboot of {node}, " + (
             f"no connection from {', '.join(closed)}" if closed else "its peers can connect"
         )
-        fix = f"Open ports 4369 and 25672 in the firewall that {node} loads at boot."
+        fix = f"Open ports {node.epmd_port} and {node.distribution_port} in the firewall that {node} loads at boot."
         yield add_fix(check("peers_can_connect", not closed, found), fix)
     if stage.stack.vip and any(balancer.service in services for balancer in stage.balancers):
         began = clock.now()
@@ -180,14 +218,6 @@ def check_entry_point(stage: Stage, services: tuple[str, ...]) -> Iterator[Verdi
                 "clients_can_connect", answer == "open", f"after the reboot of {member}, its port {port} is {answer}"
             )
             yield add_fix(verdict, f"Open port {port} in the firewall that {member} loads at boot.")
-
-
-def find_router_id(stage: Stage, balancer: Balancer) -> int | None:
-    """Return the id of the VIP's virtual router. The firewall may let the advertisements of another one through."""
-    vrrp = read_vrrp(stage.stack.config_files[balancer.service], balancer.hostname.partition(".")[0])
-    instances = (one for one in (vrrp.instances if vrrp else ()) if stage.vip.address in one.vips)
-    ids = (one.values["virtual_router_id"][1] for one in instances if "virtual_router_id" in one.values)
-    return next((int(one) for one in ids if one.isdecimal()), None)
 
 
 def allow_vrrp(host: str) -> str:

@@ -20,6 +20,7 @@ from pytest_rmqha.topology import Topology
 OPTIONAL_CAPABILITIES = {
     "disposable": "a disposable stack or Toxiproxy",
     "servers": "the delivered servers (rmqha accept)",
+    "reboots": "hosts that can be rebooted",
     "links": "links between brokers that can be cut and slowed",
     "disks": "disks that can lose power, fill up and stall",
 }

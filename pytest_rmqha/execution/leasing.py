@@ -13,7 +13,7 @@ from dataclasses import replace
 
 from pytest_rmqha.checkers.logs import ENDED, AllowedLog, blamed_on_the_version
 from pytest_rmqha.checkers.verdict import Outcome
-from pytest_rmqha.errors import HarnessError, InvariantNotUpheld, NoVerdict, StackNotUp
+from pytest_rmqha.errors import FaultWithheld, HarnessError, InvariantNotUpheld, NoVerdict, StackNotUp
 from pytest_rmqha.execution.safety import check_safety
 from pytest_rmqha.expectations.problems import Symptom
 from pytest_rmqha.faults.chaos import Chaos
@@ -61,7 +61,7 @@ def lease(
         if isinstance(error, InvariantNotUpheld):
             add_diagnosis(stack, error, stage)
         with contextlib.suppress(Exception):
-            stack.dump(name, "".join(traceback.format_exception(error)))
+            stack.dump(name, "" if isinstance(error, FaultWithheld) else "".join(traceback.format_exception(error)))
         try:
             if isinstance(error, ENDS_THE_SESSION):
                 _abandon(stack, stage, vhost)

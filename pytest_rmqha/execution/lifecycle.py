@@ -47,7 +47,7 @@ def load_files(settings: Settings) -> tuple[Settings, Configuration]:
     topology = backend.declared_topology(settings)
     settings = backend.resolve_series(settings, topology)
     files = from_settings.configuration(settings, topology)
-    from_settings.validate_files(files)
+    from_settings.validate_files(files, is_copy=settings.servers is None)
     backend.validate_machine(settings, topology)
     return settings, files
 

@@ -6,7 +6,7 @@ from collections.abc import Sequence
 from dataclasses import replace
 
 from pytest_rmqha.cluster import Cluster, Node
-from pytest_rmqha.faults.fault import Fault
+from pytest_rmqha.faults.fault import Fault, FaultKind
 from pytest_rmqha.faults.node import all_nodes_joined, start_if_stopped
 from pytest_rmqha.outside import ServiceState
 from pytest_rmqha.waiting import Budget, await_match, seconds
@@ -66,6 +66,7 @@ def killed_whole(cluster: Cluster) -> Fault:
         gone_within=_back_within(cluster),
         targets=tuple(n.service for n in cluster.nodes),
         undone=lambda: all(n.state() == ServiceState.RUNNING for n in cluster.nodes),
+        kinds=(FaultKind.BROKER,),
     )
 
 

@@ -74,6 +74,7 @@ def _combine(
         targets=tuple(dict.fromkeys(target for fault in faults for target in fault.targets)),
         undone=lambda: all(fault.undone() for fault in faults),
         measures=tuple(dict.fromkeys(measure for fault in faults for measure in fault.measures)),
+        kinds=tuple(dict.fromkeys(kind for fault in faults for kind in fault.kinds)),
     )
 
 

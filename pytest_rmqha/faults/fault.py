@@ -4,9 +4,24 @@ from __future__ import annotations
 
 from collections.abc import Callable
 from dataclasses import dataclass, field
+from enum import StrEnum
 
 from pytest_rmqha.errors import FaultNotInjected
 from pytest_rmqha.waiting import Budget, seconds
+
+
+class FaultKind(StrEnum):
+    """What a fault strikes on its targets. On servers, this decides what else it reaches."""
+
+    BROKER = "broker"
+    LINKS = "links"
+    HAPROXY = "haproxy"
+    KEEPALIVED = "keepalived"
+    VRRP = "vrrp"
+    """Only the advertisements of the stack's own VIP."""
+    HOST = "host"
+    """Anything on the host."""
+    REBOOT = "reboot"
 
 
 @dataclass(frozen=True, eq=False)
@@ -20,7 +35,8 @@ class Fault:
     ``heal`` must be idempotent and work after a partial or missing injection. It requests starts without waiting for each,
     because members may need each other to boot. ``undone`` reports that the injection has been reverted: a stack that does
     not recover after that has failed. ``targets`` names the affected members. ``measures`` lists the
-    ``expectations.problems.Measure`` values whose configuration lines decide whether the stack recovers.
+    ``expectations.problems.Measure`` values whose configuration lines decide whether the stack recovers. ``kinds`` says what
+    it strikes on its targets; by default, that may be anything.
     """
 
     title: str
@@ -33,6 +49,7 @@ class Fault:
     targets: tuple[str, ...] = ()
     undone: Callable[[], bool] = lambda: False
     measures: tuple[str, ...] = ()
+    kinds: tuple[FaultKind, ...] = (FaultKind.HOST,)
 
     def __str__(self) -> str:
         return self.title

@@ -15,7 +15,7 @@ from pytest_rmqha.clock import now
 from pytest_rmqha.cluster import Cluster, Node
 from pytest_rmqha.errors import HarnessError, PortRefused
 from pytest_rmqha.expectations.problems import Measure
-from pytest_rmqha.faults.fault import Fault
+from pytest_rmqha.faults.fault import Fault, FaultKind
 from pytest_rmqha.links import Link, Links, apply_in_parallel
 from pytest_rmqha.outside import Filter
 from pytest_rmqha.waiting import seconds
@@ -74,6 +74,7 @@ def _cut(
         targets=targets,
         undone=lambda: all(link.is_clear() and epmd_answers(link) for link in links),
         measures=(Measure.HEALED,),
+        kinds=(FaultKind.LINKS,),
     )
 
 

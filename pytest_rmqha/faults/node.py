@@ -8,7 +8,7 @@ from dataclasses import replace
 from pytest_rmqha.balancers import Balancer
 from pytest_rmqha.cluster import Cluster, Node
 from pytest_rmqha.errors import HarnessError, InvariantNotUpheld, PortRefused
-from pytest_rmqha.faults.fault import Fault
+from pytest_rmqha.faults.fault import Fault, FaultKind
 from pytest_rmqha.outside import ServiceState
 from pytest_rmqha.waiting import seconds
 
@@ -89,6 +89,7 @@ def _make_fault(
         gone_within=seconds(120 if node.has_start_script else 60),
         targets=(node.service,),
         undone=lambda: node.state() == ServiceState.RUNNING,
+        kinds=(FaultKind.BROKER,),
     )
 
 
@@ -100,7 +101,8 @@ def killed(cluster: Cluster, node: Node) -> Fault:
 def host_killed(cluster: Cluster, node: Node) -> Fault:
     """Kill the broker's host, so that connection attempts time out instead of being refused."""
     title = f"host of {node} gone"
-    return _make_fault(cluster, node, title, node.kill_host, lambda: _is_down(cluster, node, host="silent"), within=20)
+    fault = _make_fault(cluster, node, title, node.kill_host, lambda: _is_down(cluster, node, host="silent"), within=20)
+    return replace(fault, kinds=(FaultKind.HOST,))
 
 
 def stopped(cluster: Cluster, node: Node) -> Fault:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from pytest_rmqha.errors import HarnessError
-from pytest_rmqha.faults.fault import Fault
+from pytest_rmqha.faults.fault import Fault, FaultKind
 from pytest_rmqha.outside import ServiceManager
 from pytest_rmqha.waiting import Budget, seconds
 
@@ -21,6 +21,7 @@ def crashed(manager: ServiceManager, service: str, program: str, limit: Budget) 
         is_gone=lambda: manager.describe_unit(service, program)[1] == "running",
         targets=(service,),
         undone=lambda: True,
+        kinds=(FaultKind.BROKER if program == "rabbitmq" else FaultKind(program),),
     )
 
 
@@ -57,4 +58,5 @@ def rebooted(manager: ServiceManager, services: Sequence[str], limit: Budget, wi
         gone_within=limit,
         targets=tuple(services),
         undone=lambda: has_left() and (not witnesses or any(map(answers, witnesses))),
+        kinds=(FaultKind.REBOOT,),
     )

@@ -2,15 +2,17 @@
 
 from __future__ import annotations
 
+import itertools
 from collections.abc import Callable, Mapping
+from dataclasses import replace
 
 from pytest_rmqha.balancers import Balancer
 from pytest_rmqha.errors import HarnessError
-from pytest_rmqha.faults.fault import Fault
+from pytest_rmqha.faults.fault import Fault, FaultKind
 from pytest_rmqha.faults.network import packets_dropped
 from pytest_rmqha.faults.node import start_if_stopped
 from pytest_rmqha.outside import ServiceState
-from pytest_rmqha.vip import Vip
+from pytest_rmqha.vip import Vip, match_advertisements
 from pytest_rmqha.waiting import seconds
 
 Action = Callable[[], object]
@@ -46,7 +48,13 @@ def _is_silent(balancer: Balancer) -> bool:
 
 
 def _make_fault(
-    balancer: Balancer, vip: Vip, title: str, inject: Action, heal: Action, in_effect: Callable[[], bool]
+    balancer: Balancer,
+    vip: Vip,
+    title: str,
+    kind: FaultKind,
+    inject: Action,
+    heal: Action,
+    in_effect: Callable[[], bool],
 ) -> Fault:
     return Fault(
         title=title,
@@ -57,6 +65,7 @@ def _make_fault(
         gone_within=seconds(30),
         targets=(balancer.service,),
         undone=lambda: balancer.state() == ServiceState.RUNNING,
+        kinds=(kind,),
     )
 
 
@@ -100,6 +109,7 @@ def haproxy_killed(balancer: Balancer, vip: Vip) -> Fault:
         balancer,
         vip,
         f"haproxy killed on {balancer}",
+        FaultKind.HAPROXY,
         inject=lambda: balancer.signal("haproxy", "KILL"),
         heal=lambda: _start_program(balancer, "haproxy"),
         in_effect=lambda: _is_unresponsive(balancer) and _only_program_is_down(balancer, "haproxy"),
@@ -112,6 +122,7 @@ def haproxy_frozen(balancer: Balancer, vip: Vip) -> Fault:
         balancer,
         vip,
         f"haproxy frozen on {balancer}",
+        FaultKind.HAPROXY,
         inject=lambda: balancer.signal("haproxy", "STOP"),
         heal=lambda: balancer.signal("haproxy", "CONT"),
         in_effect=lambda: _is_unresponsive(balancer) and balancer.has_stopped("haproxy"),
@@ -174,6 +185,7 @@ def _signal_keepalived(balancer: Balancer, vip: Vip, signal: str, title: str) ->
         balancer,
         vip,
         title,
+        FaultKind.KEEPALIVED,
         inject=lambda: balancer.signal("keepalived", signal),
         heal=lambda: _start_program(balancer, "keepalived"),
         in_effect=lambda: _only_program_is_down(balancer, "keepalived"),
@@ -191,18 +203,24 @@ def keepalived_killed(balancer: Balancer, vip: Vip) -> Fault:
 
 
 def _drop_vrrp(balancer: Balancer, vip: Vip, title: str, *chains: str) -> Fault:
-    return packets_dropped(
+    is_narrow = vip.router_id is not None
+    matches = match_advertisements(vip.router_id) if is_narrow else ["meta l4proto 112"]
+    fault = packets_dropped(
         balancer.service,
         balancer.filter,
-        tuple((chain, "meta l4proto 112") for chain in chains),
+        tuple(itertools.product(chains, matches)),
         title=title,
         gone=lambda: _is_healthy(balancer, vip),
         alive=lambda: balancer.runs("keepalived"),
     )
+    return replace(fault, kinds=(FaultKind.VRRP if is_narrow else FaultKind.KEEPALIVED,))
 
 
 def vrrp_dropped(balancer: Balancer, vip: Vip) -> Fault:
-    """Drop VRRP (protocol 112) in both directions at one balancer, so that each balancer considers itself alone."""
+    """Drop VRRP (protocol 112) in both directions at one balancer, so that each balancer considers itself alone.
+
+    On servers, only the advertisements of the VIP's own virtual router are dropped.
+    """
     return _drop_vrrp(balancer, vip, f"VRRP dropped both ways at {balancer}", "input", "output")
 
 

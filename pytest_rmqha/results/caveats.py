@@ -34,7 +34,11 @@ def describe_audit(words: Words, manifest: Manifest) -> str:
     command = f"rmqha clean --servers {shlex.quote(str(manifest.setting('servers')))}"
     if manifest.servers and (traces := manifest.servers.traces):
         return words("audit_traces", traces="; ".join(traces), command=command)
-    return words("audit_missing" if manifest.needs_cleaning else "audit_clean", command=command)
+    if manifest.needs_cleaning:
+        return words("audit_missing", command=command)
+    if differences := manifest.unexpected_differences:
+        return words("audit_changed", n=len(differences))
+    return words("audit_clean")
 
 
 def describe_caveats(words: Words, manifest: Manifest) -> list[str]:

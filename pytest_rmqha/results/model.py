@@ -51,7 +51,10 @@ ReasonCode = Literal[
     "campaign",
     "passed_earlier",
     "failed_earlier",
+    "withheld",
 ]
+WITHHELD: Final = "withheld"
+"""On servers, the test's fault could have harmed something that is not the run's."""
 
 
 @dataclass(frozen=True)
@@ -405,14 +408,29 @@ class ServerChange:
 
 
 @dataclass(frozen=True)
+class ServerDifference:
+    """Something that is not the run's, and was different after it. ``restore`` is empty if that ``is_expected``."""
+
+    text: str
+    restore: str = ""
+    is_expected: bool = False
+
+
+@dataclass(frozen=True)
 class ServersReport:
-    """The servers that were tested. ``traces`` is what the final audit found of the run, or None if there was no audit."""
+    """The servers that were tested. ``traces`` is what the final audit found of the run, or None if there was no audit.
+
+    ``differences`` is None if the state was not compared. ``also_affected`` is what the operator allowed faults to reach.
+    """
 
     cluster: str
     hosts: tuple[ServerHost, ...]
     client_host: str = ""
     changes: tuple[ServerChange, ...] = ()
     traces: tuple[str, ...] | None = None
+    differences: tuple[ServerDifference, ...] | None = None
+    also_affected: tuple[str, ...] = ()
+    unexplained_addresses: tuple[str, ...] = ()
 
 
 class StackIdentity(BaseModel):
@@ -500,6 +518,12 @@ class Manifest(StackIdentity):
     def needs_cleaning(self) -> bool:
         """Whether the run was on servers, and no final audit has shown that it left nothing there."""
         return self.servers.traces != () if self.servers else bool(self.cluster)
+
+    @property
+    def unexpected_differences(self) -> list[ServerDifference]:
+        """What is different on the servers after the run, and should not be."""
+        differences = self.servers.differences if self.servers else None
+        return [difference for difference in differences or () if not difference.is_expected]
 
     @property
     def own_folder(self) -> str:

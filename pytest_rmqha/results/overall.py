@@ -11,17 +11,24 @@ from collections.abc import Collection, Iterable, Iterator
 from dataclasses import dataclass
 
 from pytest_rmqha.catalogue import DEMONSTRATION, PROMISE, place
+from pytest_rmqha.checkers.notes import format_list
 from pytest_rmqha.results.model import ACCEPTED, FAILED, PASSED, SUCCESSFUL, Deselected, Manifest, ScenarioRecord
 from pytest_rmqha.runs.merge import describe_unexplained_exit
 
 CONDITIONS, INCOMPLETE = "conditions", "incomplete"
 OPEN = (
     *("nothing", "undecided", "blind", "not_chosen", "shard", "elsewhere", "campaign", "not_reached", "not_collected"),
-    *("uncollected", "narrowed", "lacking", "ended", "unsafe_demonstration"),
+    *("uncollected", "narrowed", "lacking", "ended", "unsafe_demonstration", "withheld", "changed", "unexplained"),
 )
 """The reasons why a promise can be without a verdict. Each has a sentence in the locales; "audit" has several."""
-UNDECIDING = frozenset({"undecided", "blind", "unsafe_demonstration", "audit"})
-OPEN_BY_REASON = {"not_selected": "not_chosen", "shard": "shard", "passed_earlier": "elsewhere", "campaign": "campaign"}
+UNDECIDING = frozenset({"undecided", "blind", "unsafe_demonstration", "audit", "changed"})
+OPEN_BY_REASON = {
+    "not_selected": "not_chosen",
+    "shard": "shard",
+    "passed_earlier": "elsewhere",
+    "campaign": "campaign",
+    "withheld": "withheld",
+}
 """The deselection reasons that leave a promise open. With any other, the test does not apply."""
 
 
@@ -69,6 +76,10 @@ def overall_result(manifest: Manifest, accepted: Collection[str] = ()) -> Overal
 def _find_open(manifest: Manifest, promises: list[ScenarioRecord]) -> Iterator[OpenItem]:
     if manifest.needs_cleaning:
         yield OpenItem("audit")
+    if differences := manifest.unexpected_differences:
+        yield OpenItem("changed", detail=format_list([difference.text for difference in differences], 3, "; "))
+    if manifest.servers and manifest.servers.unexplained_addresses:
+        yield OpenItem("unexplained", detail=", ".join(manifest.servers.unexplained_addresses))
     if not promises:
         yield OpenItem("nothing")
     if undecided := [record for record in promises if record.outcome not in (FAILED, *SUCCESSFUL)]:

@@ -208,7 +208,21 @@ def _merge_servers(manifests: Sequence[Manifest]) -> dict[str, ServersReport]:
     changes = tuple(sorted((change for one in reports for change in one.changes), key=lambda change: change.at))
     traces = tuple(dict.fromkeys(trace for one in reports for trace in one.traces or ()))
     is_unknown = not traces and any(manifest.needs_cleaning for manifest in manifests)
-    return {"servers": replace(reports[0], changes=changes, traces=None if is_unknown else traces)} if reports else {}
+    if not reports:
+        return {}
+    differences = dict.fromkeys(difference for report in reports for difference in report.differences or ())
+    is_compared = all(report.differences is not None for report in reports)
+    merged = replace(
+        reports[0],
+        changes=changes,
+        traces=None if is_unknown else traces,
+        differences=tuple(differences) if differences or is_compared else None,
+        also_affected=tuple(sorted({name for report in reports for name in report.also_affected})),
+        unexplained_addresses=tuple(
+            sorted({address for report in reports for address in report.unexplained_addresses})
+        ),
+    )
+    return {"servers": merged}
 
 
 def _check_compatible(manifests: Sequence[Manifest]) -> None:
@@ -343,7 +357,7 @@ def _not_reached_gap(manifest: Manifest, nodeid: str) -> Gap:
 
 def _is_inapplicable(one: Deselected) -> bool:
     """Return whether the reason lies in the test and its stack, so that no run was expected to have a result."""
-    return not one.is_settled and one.code not in ("shard", "not_selected")
+    return not one.is_settled and one.code not in ("shard", "not_selected", "withheld")
 
 
 def _selection(manifest: Manifest) -> tuple[frozenset[str], frozenset[str]]:

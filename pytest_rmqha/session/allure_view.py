@@ -56,6 +56,8 @@ def describe_stack(config: pytest.Config, *, is_final: bool = False) -> None:
         facts = {sanitise(name): sanitise(str(fact)) for name, fact in facts.items()}
         if is_final:
             lines = [*(f"{one.at} {one.host}: {one.command}" for one in servers.changes), audit]
+            for difference in servers.differences or ():
+                lines.append(f"{difference.text}: {difference.restore or 'expected'}")
             allure.attach_text("\n".join(map(sanitise, lines)), LANGUAGES["en"]("server_changes"))
     allure.write_environment(config.getoption("allure_report_dir", None), facts)
 

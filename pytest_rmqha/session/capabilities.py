@@ -133,6 +133,7 @@ CAPABILITIES: Mapping[str, Lack] = {
     "disposable": lambda _topology, _series: "",
     "disks": lambda _topology, _series: "",
     "servers": lambda _topology, _series: "",
+    "reboots": lambda _topology, _series: "",
     "rollout": lambda _topology, _series: "",
     "campaign": lambda _topology, _series: "",
     "replay": lambda _topology, _series: "",

@@ -14,14 +14,15 @@ from pytest_rmqha.campaign.schedule import CHECKS, Repertoire
 from pytest_rmqha.catalogue import CATALOGUE, Scenario
 from pytest_rmqha.config.loading.configuration import Configuration
 from pytest_rmqha.config.source import shipped
-from pytest_rmqha.errors import HarnessError, UserInputError
+from pytest_rmqha.errors import ConsentRequired, HarnessError, UserInputError
 from pytest_rmqha.execution.lifecycle import get_backend
 from pytest_rmqha.results.model import Shard
 from pytest_rmqha.runs import paths, shards
 from pytest_rmqha.runs import records as runs_records
 from pytest_rmqha.runs.records import Deselected
-from pytest_rmqha.session import agreement, order, resumed_run, selection
+from pytest_rmqha.session import agreement, ending, order, plan, resumed_run, selection
 from pytest_rmqha.session.capabilities import Lack
+from pytest_rmqha.session.experiments import group_by_experiment
 from pytest_rmqha.session.markers import MARKS, read
 from pytest_rmqha.session.stash import (
     ACCEPTED,
@@ -119,7 +120,7 @@ def _as_usage_error() -> Iterator[None]:
     try:
         yield
     except (UserInputError, HarnessError) as error:
-        raise pytest.UsageError(str(error)) from None
+        raise pytest.UsageError(str(error)) from error
 
 
 def _uses_stack(items: Sequence[pytest.Item]) -> bool:
@@ -133,7 +134,7 @@ def _load_input(config: pytest.Config, items: Sequence[pytest.Item]) -> Configur
     agreement.record_agreement(config)
     config.stash[SETTINGS] = settings = from_settings.resolve_series(config.stash[SETTINGS], topology)
     files = from_settings.configuration(settings, topology)
-    from_settings.validate_files(files)
+    from_settings.validate_files(files, is_copy=settings.servers is None)
     if settings.app is not None:
         from_settings.validate_application(settings.app, files)
     if settings.replay is not None:
@@ -154,7 +155,11 @@ def _check_machine(config: pytest.Config, items: Sequence[pytest.Item]) -> None:
         settings = config.stash[SETTINGS]
         if settings.servers is None:
             config.stash[ENGINE] = endpoint.describe()
-        get_backend(settings).validate_machine(settings, config.stash[TOPOLOGY])
+        try:
+            get_backend(settings).validate_machine(settings, config.stash[TOPOLOGY])
+        except ConsentRequired as proposal:
+            proposal.summary += "\n\n" + plan.format_duration(group_by_experiment(items), ending.estimates(config))
+            raise
 
 
 def note_not_chosen(items: list[pytest.Item]) -> None:

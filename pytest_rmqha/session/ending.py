@@ -52,7 +52,8 @@ def finish(session: pytest.Session) -> None:
     config.stash[MANIFEST] = recorder.build_manifest(config, chosen, int(session.exitstatus))
     if not chosen:
         return
-    if session.exitstatus == pytest.ExitCode.OK and config.stash[MANIFEST].needs_cleaning:
+    are_servers_altered = config.stash[MANIFEST].needs_cleaning or config.stash[MANIFEST].unexpected_differences
+    if session.exitstatus == pytest.ExitCode.OK and are_servers_altered:
         session.exitstatus = pytest.ExitCode.TESTS_FAILED
         config.stash[MANIFEST] = recorder.build_manifest(config, chosen, int(session.exitstatus))
     data = config.stash[MANIFEST].as_dict()

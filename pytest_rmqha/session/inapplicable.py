@@ -6,16 +6,16 @@ from typing import NoReturn
 
 import pytest
 
-from pytest_rmqha.results.model import SKIPPED, Deselected, ScenarioRecord
+from pytest_rmqha.results.model import SKIPPED, Deselected, Reason, ScenarioRecord
 from pytest_rmqha.session.stash import LEFT_OUT
 
-REASON: pytest.StashKey[str] = pytest.StashKey()
+REASON: pytest.StashKey[Reason | str] = pytest.StashKey()
 
 
-def deselect(item: pytest.Item, reason: str) -> NoReturn:
+def deselect(item: pytest.Item, reason: Reason | str) -> NoReturn:
     """End the test. pytest counts it as skipped, and the run lists it like one that ``rmq_requires`` has deselected."""
     item.stash[REASON] = reason
-    pytest.skip(reason)
+    pytest.skip(reason if isinstance(reason, str) else reason.text)
 
 
 def list_as_deselected(item: pytest.Item, record: ScenarioRecord) -> bool:

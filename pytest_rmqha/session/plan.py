@@ -38,6 +38,15 @@ def plan_lines(
     return [*lines, _format_total(experiments, durations, estimates.bring_up())]
 
 
+def format_duration(experiments: Sequence[ExperimentGroup], estimates: Estimates) -> str:
+    """Format the duration and the ids of the scenarios, for the operator who is asked for consent."""
+    durations = [estimates.of(experiment.nodeids, experiment.estimate) for experiment in experiments]
+    total = minutes(sum(duration.seconds for duration in durations) + estimates.bring_up().seconds)
+    ids = dict.fromkeys(name for experiment in experiments for name in experiment.ids)
+    lines = [f"Duration: {total} if no fault is left out, plus what your hosts need to boot."]
+    return "\n".join([*lines, *wrap(f"Scenarios: {' '.join(ids)}", get_width())])
+
+
 def format_problems(files: Configuration, settings: Settings, *, verbose: bool) -> list[str]:
     """Format the findings of the static checks on the user's files. The programs' own checks need Docker."""
     found = check_stack(files.topology, files.members, settings.version, files.imported) if files.own else []

@@ -19,7 +19,7 @@ from pytest_rmqha.execution.lifecycle import get_backend
 from pytest_rmqha.execution.mirroring import declares_mirroring
 from pytest_rmqha.expectations.line import REFERENCE
 from pytest_rmqha.results.caveats import SINGLE_BROKER
-from pytest_rmqha.results.model import Reason
+from pytest_rmqha.results.model import WITHHELD, Reason
 from pytest_rmqha.runs import shards
 from pytest_rmqha.runs.parsers import Shard
 from pytest_rmqha.runs.records import NOT_CHOSEN, ONLY_SCHEDULES, Deselected, requires_profile
@@ -113,7 +113,9 @@ def _explain_inapplicable(
     if "app" in marks.requires and settings.app is None:
         return "requires --rmq-app"
     if settings.allow_clients and marks.on_servers == SEVERAL:
-        return Reason("strikes several members at once, which --allow-clients rules out", NOT_CHOSEN.code)
+        return Reason("strikes several members at once, which --allow-clients rules out", WITHHELD)
+    if settings.no_reboot and "reboots" in marks.requires:
+        return Reason("reboots the hosts, which --no-reboot rules out", WITHHELD)
     if settings.servers and not marks.on_servers:
         return explain_unsupported(marks.capabilities, get_backend(settings).CAPABILITIES)
     if PROFILES.index(marks.profile) > PROFILES.index(settings.profile) and not settings.servers:

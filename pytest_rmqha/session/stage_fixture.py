@@ -11,7 +11,7 @@ import pytest
 
 from pytest_rmqha.adapters import allure
 from pytest_rmqha.checkers.verdict import Outcome, Verdict, judge, recording
-from pytest_rmqha.errors import DiagnosedError, InvariantNotUpheld, UnsupportedSetting, UserInputError
+from pytest_rmqha.errors import DiagnosedError, FaultWithheld, InvariantNotUpheld, UnsupportedSetting, UserInputError
 from pytest_rmqha.execution.leasing import ENDS_THE_SESSION, explain_by_known_bugs
 from pytest_rmqha.execution.observation import Observations, Observed, present, to_fault_outages
 from pytest_rmqha.execution.overload import CLOCKS, describe_overload_so_far, excuse_time_limits
@@ -20,7 +20,7 @@ from pytest_rmqha.execution.scenario import open_stage, prepare_stack
 from pytest_rmqha.execution.stated_load import carry_load, judge_load
 from pytest_rmqha.experiment import get_declaration
 from pytest_rmqha.lease import Stage
-from pytest_rmqha.results.model import FAILED
+from pytest_rmqha.results.model import FAILED, WITHHELD, Reason
 from pytest_rmqha.runs.records import Measured
 from pytest_rmqha.session import allure_view, failure_evidence
 from pytest_rmqha.session.agreement import get_objectives
@@ -147,6 +147,10 @@ def _call(item: pytest.Function) -> Generator[None, object, object]:
             return (yield)
     except ENDS_THE_SESSION:
         raise
+    except FaultWithheld as withheld:
+        if item.config.stash[STACK].worn or hasattr(withheld, "__notes__"):  # something else has gone wrong too
+            raise
+        deselect(item, Reason(withheld.args[0], WITHHELD))
     except BaseException as error:  # pytest.fail does not derive from Exception
         if seen := item.stash.get(OBSERVED, None):
             stack, folder = item.config.stash[STACK], item.config.stash[RUN].folder

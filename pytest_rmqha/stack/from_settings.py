@@ -230,7 +230,7 @@ def keep_stack(stack: Stack) -> list[str]:
     return list(kept.keep(stack))
 
 
-def validate_files(files: Configuration, problems: Problems | None = None) -> None:
+def validate_files(files: Configuration, problems: Problems | None = None, *, is_copy: bool = True) -> None:
     """Raise UserInputError for a configuration that cannot be tested, as far as the files alone show."""
     problems = problems or Problems()
     checks: list[Callable[[], object]] = [
@@ -242,7 +242,7 @@ def validate_files(files: Configuration, problems: Problems | None = None) -> No
         required = (require_password_login, require_management_plugin)
         checks += [functools.partial(check, broker_files) for check in required]
     checks.append(lambda: files.services)
-    for broker_files in files.brokers.values() if files.topology.links else ():
+    for broker_files in files.brokers.values() if files.topology.links and is_copy else ():
         checks.append(functools.partial(require_distribution_port, broker_files, DISTRIBUTION_PORTS["dist"]))
     for check in checks:
         with problems.collecting():

@@ -18,7 +18,9 @@ RECORD = "# Written by rmqha collect\ncluster: orders\nhosts:\n  mq1:\n    ssh: 
 
 
 class FakeConnection(Connection):
-    """``answers`` maps a part of a command to its output. ``changes`` has the scripts that were sent as input."""
+    """``answers`` maps a part of a command to its output, or to a function that returns it.
+
+    ``changes`` has the scripts that were sent as input."""
 
     def __init__(self, name, answers=None):
         super().__init__(Access(ssh=name))
@@ -40,6 +42,8 @@ class FakeConnection(Connection):
         answer = next((answer for part, answer in self.answers.items() if part in text), "")
         if isinstance(answer, Exception):
             raise answer
+        if callable(answer):
+            answer = answer(*command)
         return ExecResult(0, answer, "")
 
 
@@ -50,7 +54,10 @@ def encode(text):
 def make_facts(name="mq1", **changes):
     empty = {key: [] for key in ("partitions", "files", "logs", "enabled", "disabled", "clients", "vhosts", "users")}
     identity = [f"rabbit@{name}", "orders", "3.10.8", "25"]
-    return empty | {"identity": identity, "members": NODES, "running": NODES, "alarms": 0, "khepri": False} | changes
+    cluster = {"identity": identity, "members": NODES, "running": NODES, "alarms": 0, "khepri": False}
+    node = {"pid": 100, "erlang_nodes": ["rabbit"], "ports": [5672, 15672, 25672], "cluster_ports": [4369, 25672]}
+    node["amqp_ports"] = [5672]
+    return empty | cluster | node | changes
 
 
 def format_facts(facts):

@@ -8,9 +8,10 @@ from pathlib import Path
 
 from pytest_rmqha.adapters.ssh import Connection
 from pytest_rmqha.backends.servers import collect, survey
-from pytest_rmqha.backends.servers.consent import require_consent
+from pytest_rmqha.backends.servers.consent import Inspection, inspect_servers, require_no_traffic
 from pytest_rmqha.backends.servers.inventory import list_hosts
 from pytest_rmqha.backends.servers.load_host import LoadHost
+from pytest_rmqha.backends.servers.proposal import propose
 from pytest_rmqha.backends.servers.server import Server
 from pytest_rmqha.backends.servers.stack import ServerStack
 from pytest_rmqha.config.deployment.collected import require_collected
@@ -25,44 +26,63 @@ from pytest_rmqha.runs.settings import Settings
 from pytest_rmqha.stack import from_settings
 from pytest_rmqha.topology import HAPROXY, Topology
 
-CAPABILITIES = frozenset({"links", "servers"})
-TOOLS = ("systemd-run", "journalctl", "nft", "ss", "bash", "awk")
+CAPABILITIES = frozenset({"links", "servers", "reboots"})
+TOOLS = ("systemd-run", "journalctl", "nft", "ss", "bash", "awk", "timeout")
 declared_topology, resolve_series = from_settings.declared_topology, from_settings.resolve_series
 
 
 def validate_machine(settings: Settings, topology: Topology) -> None:
     """Raise UserInputError unless the run has consent and the servers are fit for it. Nothing is changed."""
-    refuse_unwritable(settings.reports)
+    if settings.confirm is not None:
+        refuse_unwritable(settings.reports)
     files = from_settings.configuration(settings, topology)
     if files.site.trust_files or any(one.program != HAPROXY for one in topology.balancers):
         got = "a listener that requires client certificates" if files.site.trust_files else "a proxy other than HAProxy"
         raise UserInputError("servers", got, "HAProxy, and logins with a password", "test a copy with rmqha verify")
     with contextlib.ExitStack() as closing:
-        _connect(settings, topology, closing)
+        inspection = _inspect(settings, files, closing)
+        if not settings.allow_clients:
+            require_no_traffic(inspection)
+        if settings.confirm is None:
+            raise propose(inspection)
 
 
-def _connect(
-    settings: Settings, topology: Topology, closing: contextlib.ExitStack
-) -> tuple[dict[str, Server], LoadHost]:
+def _inspect(settings: Settings, files: Configuration, closing: contextlib.ExitStack) -> Inspection:
     assert settings.servers is not None
     record = require_collected(settings.servers)
-    connections = closing.enter_context(survey.connect(record.hosts.values(), record.ssh_config))
-    named = list_hosts([settings.client_host], None)[0] if settings.client_host else None
-    load_host = LoadHost(closing.enter_context(contextlib.closing(Connection(named, record.ssh_config, as_root=False))))
+    config = str(settings.ssh_config or record.ssh_config)
+    connections = closing.enter_context(survey.connect(record.hosts.values(), config))
+    client_access = list_hosts([settings.client_host], None)[0] if settings.client_host else None
+    load_host = LoadHost(closing.enter_context(contextlib.closing(Connection(client_access, config, as_root=False))))
 
-    def look(ssh: Connection) -> survey.Survey | None:
-        return load_host.require_python() if ssh is load_host.ssh else survey.survey_host(ssh, TOOLS)  # type: ignore[func-returns-value]
-
-    hosts = [*filter(None, survey.on_each([*connections, load_host.ssh], look))]
+    hosts = survey.on_each(connections, lambda ssh: survey.survey_host(ssh, TOOLS))
     survey.require_one_cluster(hosts)
-    own_name = load_host.ssh.run("uname", "-n").out.strip().partition(".")[0].lower()
-    if own_name in (host.name for host in hosts):
-        remedy = "run this from another machine, and name none of the servers as --client-host"
-        raise UserInputError("host of the load client", own_name, "a host that the run does not reboot", remedy)
-    servers = _match(hosts, topology, settings)
+    _require_load_host(load_host, hosts)
+    survey.on_each(hosts, _require_identified, "correct that, or test a copy with rmqha verify. Nothing was changed")
+    servers = _match(hosts, files.topology, settings)
     _require_same_files(hosts, settings.servers)
-    require_consent(servers, topology, settings)
-    return servers, load_host
+    return inspect_servers(servers, load_host, files, settings)
+
+
+def _require_load_host(load_host: LoadHost, hosts: Sequence[survey.Survey]) -> None:
+    try:
+        load_host.require_python()
+        name = load_host.ssh.must("uname -n").strip().partition(".")[0].lower()
+    except ToolFailed as error:
+        remedy = "correct that, or name another with --client-host HOST"
+        raise UserInputError("host of the load client", error, "one that can run it", remedy) from None
+    if name in (host.name for host in hosts):
+        remedy = "run this from another machine, and name none of the servers as --client-host"
+        raise UserInputError("host of the load client", name, "a host that the run does not reboot", remedy)
+
+
+def _require_identified(host: survey.Survey) -> None:
+    obstacles = [program.obstacle for program in host.programs.values() if program.obstacle]
+    obstacles += [
+        f"{program} is configured, but not running, so this host cannot hold the VIP" for program in host.stopped
+    ]
+    if obstacles:
+        raise ToolFailed(f"{host.name}: {'; '.join(obstacles)}")
 
 
 def _match(hosts: Sequence[survey.Survey], topology: Topology, settings: Settings) -> dict[str, Server]:
@@ -74,11 +94,9 @@ def _match(hosts: Sequence[survey.Survey], topology: Topology, settings: Setting
 
     def check(service: str) -> Server:
         member = topology.member(service)
-        needed = (
-            [survey.RABBITMQ]
-            if member in topology.brokers
-            else [survey.HAPROXY, *[survey.KEEPALIVED] * bool(topology.vip)]
-        )
+        needed = [survey.RABBITMQ]
+        if member not in topology.brokers:
+            needed = [survey.HAPROXY, survey.KEEPALIVED] if topology.vip else [survey.HAPROXY]
         if (server := by_address.get(member.address)) is None:
             raise ToolFailed(f"{service}: none of the hosts has its address, {member.address}")
         if missing := [program for program in needed if program not in server.survey.programs]:
@@ -96,7 +114,10 @@ def make_stack(
 ) -> ServerStack:
     """Connect and ask for consent once more, because time has passed since the tests were collected."""
     with contextlib.ExitStack() as closing:
-        stack = ServerStack(run, reports, settings, files, *_connect(settings, files.topology, closing))
+        inspection = _inspect(settings, files, closing)
+        if settings.confirm is None:
+            raise propose(inspection)
+        stack = ServerStack(run, reports, settings, files, inspection)
         closing.pop_all()
     learn(stack.secrets.own)
     say(f"testing the servers of the cluster {settings.confirm}")

@@ -1,120 +1,223 @@
-"""Decides, by reading only, whether a run may touch the servers: they must be the confirmed cluster, healthy and unused."""
+"""Decides, by reading only, whether a run may touch the servers.
+
+They must be the confirmed cluster, healthy and unused, and in a state that a restart would not change.
+"""
 
 from __future__ import annotations
 
 import shlex
 from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass
+from pathlib import Path
 
-from pytest_rmqha.backends.servers import firewall
-from pytest_rmqha.backends.servers import server as actions
-from pytest_rmqha.backends.servers.own_objects import is_own_user
+from pytest_rmqha import clock
+from pytest_rmqha.backends.servers.boot_definitions import BootFile, list_contradictions, read_boot_files
+from pytest_rmqha.backends.servers.cleaning import list_traces
+from pytest_rmqha.backends.servers.comparison import Expectations
+from pytest_rmqha.backends.servers.footprint import name_address, name_instance
+from pytest_rmqha.backends.servers.foreign_queues import will_not_synchronise
+from pytest_rmqha.backends.servers.foreign_state import ForeignState, read_foreign_state
+from pytest_rmqha.backends.servers.load_host import LoadHost
+from pytest_rmqha.backends.servers.policy import FaultPolicy
 from pytest_rmqha.backends.servers.server import Server
-from pytest_rmqha.backends.servers.services import StatisticsSocket
-from pytest_rmqha.backends.servers.survey import HAPROXY, KEEPALIVED, RABBITMQ, on_each, read_broker_facts
+from pytest_rmqha.backends.servers.survey import on_each
+from pytest_rmqha.backends.servers.traffic import Traffic, read_traffic
 from pytest_rmqha.checkers.notes import format_list
-from pytest_rmqha.errors import UserInputError
+from pytest_rmqha.config.loading.configuration import Configuration
+from pytest_rmqha.errors import UserInputError, suggest
+from pytest_rmqha.faults.fault import FaultKind
+from pytest_rmqha.queues.queue import describe
 from pytest_rmqha.runs.settings import Settings
-from pytest_rmqha.steady import VHOST_PREFIX
-from pytest_rmqha.topology import Topology
-from pytest_rmqha.waiting import with_grace
+from pytest_rmqha.waiting import watch_for
 
-TRACES_SCRIPT = f"""\
-{actions.LIST_TIMERS} | sed 's/^/the timer /'
-nft list tables | grep -o 'rmqha_[a-z]*' | sed 's/^/the nftables table /'
-ps -eo state=,comm= | awk '$1 == "T" && $2 ~ /^(beam.smp|haproxy|keepalived)$/ {{print "the frozen process " $2}}'
-"""
+UNCHANGED = "Nothing was changed"
+STOP_CLIENTS = f"stop them, or add --allow-clients for the faults of one member at a time. {UNCHANGED}"
+MAX_SHOWN = 10
 
 
-def list_traces(servers: Sequence[Server]) -> list[str]:
-    """Return what a run has left: rules, timers, stopped or frozen programs, users and virtual hosts."""
+@dataclass(frozen=True, kw_only=True)
+class Inspection:
+    """The servers as they were before the run. ``unexplained`` has addresses with their hosts."""
 
-    def inspect(server: Server) -> list[str]:
-        found = server.ssh.must(f"set -e; nft list tables >/dev/null; {TRACES_SCRIPT}").splitlines()
-        found += [f"the stopped {one}" for one in server.survey.programs if server.read_unit(one)[0] != "running"]
-        return [f"{trace} on {server}" for trace in found]
+    policy: FaultPolicy
+    load_host: LoadHost
+    state: ForeignState
+    expectations: Expectations
+    traffic: Traffic
+    router_id: int | None
+    unexplained: tuple[str, ...]
 
-    found = [trace for traces in on_each(servers, inspect) for trace in traces]
-    for facts in on_each([server.ssh for server in servers if server.survey.broker], read_broker_facts):
-        found += [f"the user {user}" for user in facts["users"] if is_own_user(user)]
-        found += [f"the virtual host {vhost}" for vhost in facts["vhosts"] if vhost.startswith(VHOST_PREFIX)]
-    return list(dict.fromkeys(found))
+    @property
+    def hosts(self) -> list[Server]:
+        return list(self.policy.readers)
+
+    @property
+    def brokers(self) -> dict[Server, str]:
+        """Return each broker's host with its address."""
+        return {self.policy.servers[broker.service]: broker.address for broker in self.policy.topology.brokers}
+
+    @property
+    def cluster(self) -> str:
+        return self.policy.brokers[0].survey.cluster
 
 
-def require_consent(servers: Mapping[str, Server], topology: Topology, settings: Settings) -> None:
-    """Raise UserInputError unless the run may begin. ``servers`` are keyed by service."""
+def inspect_servers(
+    servers: Mapping[str, Server], load_host: LoadHost, files: Configuration, settings: Settings
+) -> Inspection:
+    """Raise UserInputError unless the servers, which are keyed by service, are fit for a run."""
     hosts = list(dict.fromkeys(servers.values()))
-    brokers = [server.survey for server in hosts if server.survey.broker]
-    cluster, folder = brokers[0].cluster, shlex.quote(str(settings.servers))
-    if settings.confirm not in (None, cluster):
-        remedy = f"check that the hosts in {folder} are the ones that you mean. Nothing was changed"
-        raise UserInputError("--confirm", repr(settings.confirm), f"the name of their cluster, {cluster!r}", remedy)
+    policy = FaultPolicy(settings, files, servers, _find_gateways(hosts, load_host))
+    first = policy.brokers[0].survey
+    _require_confirmed_cluster(policy)
     if traces := list_traces(hosts):
-        remedy = f"wait for the other run, or run: rmqha clean --servers {folder}"
+        remedy = f"wait for the other run, or run: rmqha clean --servers {shlex.quote(str(settings.servers))}"
         raise UserInputError("servers", format_list(traces, 5), "no trace of another run", remedy)
-    if problems := [*_find_problems(servers, topology)]:
-        raise UserInputError("servers", "; ".join(problems), "a healthy stack", "repair it. Nothing was changed")
-    if (
-        clients := Counter(one for broker in brokers for one in broker.broker["clients"])
-    ) and not settings.allow_clients:
-        got = f"other clients: {format_list([f'{name} ({count})' for name, count in clients.items()], 5)}"
-        remedy = "stop them, or add --allow-clients for the faults of one member at a time. Nothing was changed"
-        raise UserInputError("servers", got, "a cluster without other clients", remedy)
-    if settings.confirm is None:
-        plan = "\n".join(line for server in hosts for line in _list_commands(server, topology))
-        remedy = f"""read what the run would do. So far it has only read.
+    if problems := list(_find_problems(policy)):
+        raise UserInputError("servers", "; ".join(problems), "a healthy stack", f"repair it. {UNCHANGED}")
+    traffic = read_traffic(first.evaluate)
+    if not settings.allow_clients:
+        _require_no_connections(policy, traffic)
 
-{plan}
-
-The run adds users and virtual hosts whose names begin with rmqha, through rabbitmqctl eval and the management API, and
-deletes them with rabbitmqctl delete_user and delete_vhost. Before each fault it arms a timer on the host that undoes it:
-  {actions.ARM.format(timer=f"{actions.TIMER}-FAULT", seconds=round(with_grace(actions.UNDO_AFTER).seconds), undo="COMMAND")}
-  {actions.DISARM.format(timer=f"{actions.TIMER}-FAULT")}
-Each host is rebooted, and no timer can undo a reboot: a host that does not come back needs its console.
-Add --confirm {shlex.quote(cluster)} to go ahead"""
-        raise UserInputError("consent", "no --confirm", "the name of the cluster", remedy)
-
-
-def _find_problems(servers: Mapping[str, Server], topology: Topology) -> Iterator[str]:
-    for spec in topology.brokers:
-        facts = servers[spec.service].survey.broker
-        yield from (f"{spec.service} does not see {node}" for node in facts["members"] if node not in facts["running"])
-        yield from (f"{spec.service} is partitioned from {node}" for node in facts["partitions"])
-        yield from [f"{spec.service} sees a resource alarm"] * bool(facts["alarms"])
-    balancers = [servers[spec.service] for spec in topology.balancers]
-    pages = on_each([StatisticsSocket(server) for server in balancers], lambda page: (page.states(), page.addresses()))
-    for server, (states, addresses) in zip(balancers, pages, strict=True):
-        own = (
-            name for name, at in addresses.items() if at.rpartition(":")[0] in (one.address for one in topology.brokers)
-        )
-        yield from (f"{server} reports {name} as DOWN" for name in own if states.get(name) == "DOWN")
-    holders = [str(server) for server in balancers if topology.vip in server.survey.addresses]
-    if topology.vip and len(holders) != 1:
-        yield f"the VIP {topology.vip} is held by {' and '.join(holders) or 'no host'}"
+    policy.read_hosts(hosts)
+    policy.read_cluster(first.evaluate)
+    _require_known_names(policy)
+    state = read_foreign_state(hosts)
+    remedy = f"correct that. {UNCHANGED}"
+    [boot_files] = on_each([[broker.survey for broker in policy.brokers]], read_boot_files, remedy)
+    _require_state_survives_restarts(policy, state, boot_files)
+    expectations = Expectations(
+        folder=settings.servers or Path(),
+        movable=_list_movable_addresses(policy),
+        has_clients=settings.allow_clients,
+        boot_files=boot_files,
+    )
+    return Inspection(
+        policy=policy,
+        load_host=load_host,
+        state=state,
+        expectations=expectations,
+        traffic=traffic,
+        router_id=_find_router_id(policy),
+        unexplained=tuple(_list_unexplained_addresses(policy)),
+    )
 
 
-def _list_commands(server: Server, topology: Topology) -> Iterator[str]:
-    commands = []
-    for program in server.survey.programs:
-        templates = (
-            actions.CRASH,
-            actions.STOP,
-            actions.START,
-            *(actions.FREEZE, actions.THAW) * (program != KEEPALIVED),
-        )
-        commands += [server.format(template, program) for template in templates]
-    tables = {}
-    if RABBITMQ in server.survey.programs:
-        peers = [broker.address for broker in topology.brokers if broker.address not in server.survey.addresses]
-        tables[firewall.LINKS] = f"ip daddr PEER tcp dport {firewall.PORTS} counter drop (or reject, and the replies)"
-        commands += [firewall.CLOSE.format(address=peer) for peer in peers]
-    if {HAPROXY, KEEPALIVED} <= server.survey.programs.keys():
-        tables[firewall.FILTER] = "meta l4proto 112 counter drop (and the same for input)"
-        tables[firewall.COUNTER] = "ip protocol 112 @th,8,8 ROUTER counter accept (for input instead, and also 51)"
-    for table, rule in tables.items():
-        commands += [
-            firewall.render_table(table, [("output", rule)], server.ssh.port),
-            firewall.DELETE.format(table=table),
-        ]
-    yield f"on {server} ({server.ssh}):"
-    yield from (f"  {command}" for command in (*commands, actions.REBOOT))
+def require_no_traffic(inspection: Inspection) -> None:
+    """Take a second look at the counters, and raise UserInputError if any has risen."""
+    earlier = inspection.traffic
+    watch_for(max(0.0, earlier.comparable_at - clock.now()), "traffic of other clients")
+    if active := read_traffic(inspection.policy.brokers[0].survey.evaluate).list_active_since(earlier):
+        got = f"other clients, which have sent or fetched messages through {format_list(active, MAX_SHOWN)}"
+        raise UserInputError("servers", got, "a cluster without other clients", STOP_CLIENTS)
+
+
+def _find_gateways(hosts: Sequence[Server], load_host: LoadHost) -> list[Server]:
+    """Return the servers from which an SSH connection of the run arrives: jump hosts, or the run's own machine."""
+    sources = {ssh.peer_address for ssh in (load_host.ssh, *(host.ssh for host in hosts))}
+    return [host for host in hosts if not sources.isdisjoint(host.survey.addresses)]
+
+
+def _require_confirmed_cluster(policy: FaultPolicy) -> None:
+    """Without a cluster_name, each node reports a name of its own."""
+    settings = policy.settings
+    names = [broker.survey.cluster for broker in policy.brokers]
+    if settings.confirm is not None and settings.confirm not in names:
+        remedy = f"check that the hosts in {shlex.quote(str(settings.servers))} are the ones that you mean. {UNCHANGED}"
+        raise UserInputError("--confirm", repr(settings.confirm), f"the name of their cluster, {names[0]!r}", remedy)
+
+
+def _find_problems(policy: FaultPolicy) -> Iterator[str]:
+    for broker in policy.brokers:
+        facts = broker.survey.broker
+        yield from (f"{broker} does not see {node}" for node in facts["members"] if node not in facts["running"])
+        yield from (f"{broker} is partitioned from {node}" for node in facts["partitions"])
+        if facts["alarms"]:
+            yield f"{broker} sees a resource alarm"
+    pages = on_each(policy.balancers, lambda host: (host.haproxy.states(), host.haproxy.addresses()))
+    for balancer, (states, addresses) in zip(policy.balancers, pages, strict=True):
+        for name, address in addresses.items():
+            if states.get(name) == "DOWN" and policy.readers[balancer].brokers.include(address):
+                yield f"{balancer} reports {name} as DOWN"
+    vip = policy.topology.vip
+    holders = [str(balancer) for balancer in policy.balancers if vip in balancer.survey.addresses]
+    if vip and len(holders) != 1:
+        yield f"the VIP {vip} is held by {' and '.join(holders) or 'no host'}"
+
+
+def _require_no_connections(policy: FaultPolicy, traffic: Traffic) -> None:
+    clients = Counter(client for broker in policy.brokers for client in broker.survey.broker["clients"])
+    if clients:
+        names = [f"{name} ({count})" for name, count in clients.items()]
+        got = f"other clients: {format_list(names, 5)}"
+        raise UserInputError("servers", got, "a cluster without other clients", STOP_CLIENTS)
+    if traffic.blind_nodes:
+        got = f"no message statistics on {', '.join(traffic.blind_nodes)}"
+        remedy = f"enable the management plugin's metrics collector and rates, or add --allow-clients. {UNCHANGED}"
+        raise UserInputError("servers", got, "counters that show whether the cluster is in use", remedy)
+
+
+def _require_known_names(policy: FaultPolicy) -> None:
+    known = sorted({affected.name for affected in policy.list_affected([FaultKind.REBOOT], list(policy.readers))})
+    if unknown := sorted(policy.agreed.difference(known)):
+        expected = ", ".join(known) or "no name, because the faults reach nothing outside the stack"
+        remedy = suggest(unknown[0], known, "copy the names from a run without --confirm")
+        raise UserInputError("--also-affect", ", ".join(unknown), expected, f"{remedy}. {UNCHANGED}")
+
+
+def _require_state_survives_restarts(policy: FaultPolicy, state: ForeignState, boot_files: Sequence[BootFile]) -> None:
+    changes = [*_list_imports(state, boot_files), *_list_lagging_mirrors(state), *_list_runtime_states(policy, state)]
+    if changes:
+        got = "state that a restart would change:" + "".join(f"\n  - {change}" for change in changes)
+        raise UserInputError("servers", f"{got}\n", "none", f"correct each, and repeat the run. {UNCHANGED}")
+
+
+def _list_imports(state: ForeignState, boot_files: Sequence[BootFile]) -> Iterator[str]:
+    hosts: dict[tuple[str, str], list[str]] = {}
+    for file in boot_files:
+        if contradictions := list(list_contradictions(file, state.definitions)):
+            hosts.setdefault((file.path, format_list(contradictions, MAX_SHOWN, "; ")), []).append(file.host)
+    for (path, changes), names in hosts.items():
+        yield f"{path} is imported at each boot of {', '.join(names)}, and would {changes}. Bring the file up to date"
+
+
+def _list_lagging_mirrors(state: ForeignState) -> Iterator[str]:
+    queues = [describe("queue", queue["vhost"], queue["name"]) for queue in state.queues if will_not_synchronise(queue)]
+    if queues:
+        remedy = "Empty them, or add ha-sync-mode: automatic to their policy"
+        yield f"the mirrors of {format_list(queues, MAX_SHOWN)} hold messages, and would not synchronise again. {remedy}"
+
+
+def _list_runtime_states(policy: FaultPolicy, state: ForeignState) -> Iterator[str]:
+    for balancer in policy.balancers:
+        if policy.explain_refusal([FaultKind.HAPROXY], [balancer]):  # then this HAProxy is never restarted
+            continue
+        for name, setting in state.hosts[str(balancer)].haproxy.items():
+            if setting.current != setting.configured:
+                change = f"HAProxy's {name} is set to “{setting.current}”, and would return to “{setting.configured}”"
+                yield f"on {balancer}, {change}. Undo that, or write it into haproxy.cfg"
+
+
+def _find_router_id(policy: FaultPolicy) -> int | None:
+    configurations = [policy.readers[balancer].read_routers() for balancer in policy.balancers]
+    ids = sorted({routers.router_id for routers in configurations if routers})
+    if len(ids) > 1:
+        got = f"the values {' and '.join(map(str, ids))} of virtual_router_id for the VIP"
+        raise UserInputError("servers", got, "one on all balancers", f"correct keepalived.conf. {UNCHANGED}")
+    return ids[0] if ids else None
+
+
+def _list_movable_addresses(policy: FaultPolicy) -> set[str]:
+    movable = {policy.topology.vip or ""}
+    for balancer in policy.balancers:
+        if routers := policy.readers[balancer].read_routers():
+            movable |= {address for address in routers.own.vips if name_address(address, "").name in policy.agreed}
+            for other in routers.others:
+                if name_instance(other).name in policy.agreed:
+                    movable |= other.vips
+    return movable
+
+
+def _list_unexplained_addresses(policy: FaultPolicy) -> Iterator[str]:
+    for host, reader in policy.readers.items():
+        yield from (f"{address} on {host}" for address in reader.list_unexplained_addresses())

@@ -1,10 +1,10 @@
-"""Exports the live definitions of a cluster, without the objects of a run."""
+"""Exports the live definitions of a cluster, without the objects of a run, and identifies each object in them."""
 
 from __future__ import annotations
 
 import json
 from collections.abc import Mapping
-from typing import Any
+from typing import Any, NamedTuple
 
 from pytest_rmqha.adapters.ssh import Connection
 from pytest_rmqha.backends.servers.own_objects import is_own_user
@@ -13,6 +13,30 @@ from pytest_rmqha.steady import VHOST_PREFIX
 
 Entry = Mapping[str, Any]
 Definitions = Mapping[str, Any]
+NOUNS = {
+    "users": "user",
+    "vhosts": "virtual host",
+    "permissions": "permissions of",
+    "topic_permissions": "topic permissions of",
+    "policies": "policy",
+    "parameters": "parameter",
+    "global_parameters": "global parameter",
+    "queues": "queue",
+    "exchanges": "exchange",
+    "bindings": "binding",
+}
+
+
+class Key(NamedTuple):
+    """The identity of an object in the definitions. ``vhost`` is "" for one that belongs to the whole cluster."""
+
+    section: str
+    vhost: str
+    name: str
+
+    def __str__(self) -> str:
+        place = f" in vhost {self.vhost}" if self.vhost else ""
+        return f"the {NOUNS[self.section]} {self.name}{place}"
 
 
 def export_definitions(ssh: Connection) -> Definitions:
@@ -47,3 +71,28 @@ def omit_transient_queues(definitions: Definitions) -> Definitions:
             entries = lasting[section]
             lasting[section] = [entry for entry in entries if (entry.get("vhost"), entry.get(field)) not in transient]
     return lasting
+
+
+def index_definitions(definitions: Definitions) -> dict[Key, Entry]:
+    """Return every object by its identity."""
+    objects: dict[Key, Entry] = {}
+    for section, entries in definitions.items():
+        if section in NOUNS and isinstance(entries, list):
+            objects |= {_identify(section, entry): entry for entry in entries if isinstance(entry, dict)}
+    return objects
+
+
+def _identify(section: str, entry: Entry) -> Key:
+    name = str(entry.get("name", ""))
+    if section == "permissions":
+        name = str(entry.get("user"))
+    elif section == "topic_permissions":
+        name = f"{entry.get('user')} on {entry.get('exchange')}"
+    elif section == "parameters":
+        name = f"{entry.get('component')}/{name}"
+    elif section == "bindings":
+        target = f"{entry.get('destination_type')} {entry.get('destination')}"
+        name = f"from {entry.get('source')} to {target} with the key {entry.get('routing_key', '')!r}"
+        if arguments := entry.get("arguments"):
+            name += f" and {json.dumps(arguments, sort_keys=True)}"
+    return Key(section, str(entry.get("vhost", "")), name)

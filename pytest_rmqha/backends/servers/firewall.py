@@ -12,13 +12,11 @@ from typing import Any
 
 from pytest_rmqha.backends.servers.server import Server
 from pytest_rmqha.errors import ToolFailed
+from pytest_rmqha.vip import match_advertisements
 
 FILTER, LINKS, COUNTER = "rmqha_fault", "rmqha_links", "rmqha_counter"
-PORTS = "{ 4369, 25672 }"
 DELETE = "nft 'add table inet {table}; delete table inet {table}'"
-CLOSE = "ss -K dst {address} dport = 25672 >/dev/null"
-ROUTER_ID = {112: 8, 51: 200}
-"""The bit at which an advertisement has its virtual router id, by IP protocol. ``auth_type AH`` puts a header first."""
+CLOSE = "ss -K dst {address} dport = {port} >/dev/null || true"  # the probe decides
 Rules = Sequence[tuple[str, str]]
 
 
@@ -61,10 +59,8 @@ def _count_packets(server: Server, table: str) -> int | None:
 
 @contextlib.contextmanager
 def counting_vrrp(server: Server, router: int | None = None) -> Iterator[Callable[[], int]]:
-    matches = (
-        f"ip protocol {protocol}" + (f" @th,{bit},8 {router}" if router else "") for protocol, bit in ROUTER_ID.items()
-    )
-    _install(server, COUNTER, [("input", f'{match} meta iifname != "lo" counter accept') for match in matches])
+    rules = [("input", f'{match} meta iifname != "lo" counter accept') for match in match_advertisements(router)]
+    _install(server, COUNTER, rules)
     try:
         yield lambda: _count_packets(server, COUNTER) or 0
     finally:
@@ -87,14 +83,37 @@ class ServerFilter:
         return _count_packets(self.server, FILTER)
 
 
+@dataclass(frozen=True)
+class LinkPath:
+    """The way from one broker's host to the ports on which a peer accepts the cluster's traffic."""
+
+    source: Server
+    address: str
+    epmd_port: int
+    distribution_port: int
+
+    @property
+    def ports(self) -> str:
+        return f"{{ {self.epmd_port}, {self.distribution_port} }}"
+
+    @property
+    def close_command(self) -> str:
+        return CLOSE.format(address=self.address, port=self.distribution_port)
+
+
+def make_path(source: Server, target: Server, address: str) -> LinkPath:
+    epmd_port, distribution_port = target.survey.broker["cluster_ports"]
+    return LinkPath(source, address, epmd_port, distribution_port)
+
+
 @dataclass
 class FirewallLinks:
-    """Stands in for Toxiproxy. ``paths`` gives each link's name its source and its target's address.
+    """Stands in for Toxiproxy. ``paths`` are keyed by the name of their link.
 
     A link that is closed resets its connections, and one with a ``timeout`` toxic drops their packets.
     """
 
-    paths: Mapping[str, tuple[Server, str]]
+    paths: Mapping[str, LinkPath]
     _closed: set[str] = field(default_factory=set)
     _toxics: dict[str, set[str]] = field(default_factory=dict)
     _installed: dict[str, Rules] = field(default_factory=dict)
@@ -111,8 +130,8 @@ class FirewallLinks:
 
     def close(self, names: Sequence[str]) -> None:
         def disconnect(name: str) -> None:
-            server, address = self.paths[name]
-            server.change(CLOSE.format(address=address))
+            path = self.paths[name]
+            path.source.change(path.close_command)
 
         self._closed.update(names)
         self._toxics = {name: toxics for name, toxics in self._toxics.items() if name not in names}
@@ -139,18 +158,26 @@ class FirewallLinks:
         self.enable(name, True)
 
     def _apply(self, name: str) -> None:
-        server = self.paths[name][0]
+        server = self.paths[name].source
         with server.lock:
-            rules = [
-                rule for one, (source, _) in self.paths.items() if source is server for rule in self._list_rules(one)
-            ]
-            if rules != self._installed.get(str(server), []):
-                self._installed[str(server)] = rules
-                _install(server, LINKS, rules) if rules else _remove(server, LINKS)
+            rules: list[tuple[str, str]] = []
+            for link, path in self.paths.items():
+                if path.source is server:
+                    rules += self._list_rules(link)
+            if rules == self._installed.get(str(server), []):
+                return
+            self._installed[str(server)] = rules
+            if rules:
+                _install(server, LINKS, rules)
+            else:
+                _remove(server, LINKS)
 
     def _list_rules(self, name: str) -> Iterator[tuple[str, str]]:
-        address = self.paths[name][1]
-        matches = {"output": f"ip daddr {address} tcp dport {PORTS}", "input": f"ip saddr {address} tcp sport {PORTS}"}
+        path = self.paths[name]
+        matches = {
+            "output": f"ip daddr {path.address} tcp dport {path.ports}",
+            "input": f"ip saddr {path.address} tcp sport {path.ports}",
+        }
         for hook, match in matches.items():
             if name in self._closed:
                 yield hook, f"{match} tcp flags & rst == 0 counter reject with tcp reset"

@@ -8,9 +8,12 @@ import threading
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
+from functools import cached_property
+from typing import NamedTuple
 
 from pytest_rmqha import clock
 from pytest_rmqha.adapters.ssh import Connection, Unreachable
+from pytest_rmqha.backends.servers.haproxy_socket import StatisticsSocket
 from pytest_rmqha.backends.servers.survey import RABBITMQ, Survey
 from pytest_rmqha.errors import ToolFailed
 from pytest_rmqha.results.model import ServerChange
@@ -18,15 +21,20 @@ from pytest_rmqha.waiting import Budget, seconds, truncate, with_grace
 
 UNDO_AFTER = seconds(180)
 TIMER = "rmqha-undo"
-CRASH = "systemctl kill --signal=KILL {unit}"
-KILL = f"{CRASH} && systemctl stop {{unit}}"  # the stop cancels the restart that systemd has scheduled
+# The exit code of `systemctl kill` says nothing: systemd 255 kills and then reports a failure. The probes decide.
+CRASH = "systemctl kill --signal=KILL {unit} || true"
+FREEZE = "systemctl kill --signal=STOP {unit} || true"
+THAW = "systemctl kill --signal=CONT {unit} || true"
 STOP = "systemctl stop {unit}"
-FREEZE = "systemctl kill --signal=STOP {unit}"
-THAW = "systemctl kill --signal=CONT {unit}"
+KILL = (
+    f"pid=$(systemctl show -p MainPID {{unit}} | cut -d= -f2); {CRASH}; "
+    f"timeout 10 tail --pid=$pid -s 0.01 -f /dev/null && {STOP}"
+)
+"""The stop cancels the restart that systemd has scheduled. It waits for the death, or it could pass for a kill."""
 START = "systemctl reset-failed {unit} 2>/dev/null; systemctl start --no-block {unit}"
 RESTART = f"{KILL}; {START}"
 """This undoes a long freeze of a broker, which would resume as a partition of its own."""
-REBOOT = "systemctl reboot --no-block"
+REBOOT = "systemctl reboot --no-block || true"  # the shutdown may end the command; the boot id decides
 ARM = "systemd-run --quiet --collect --unit={timer} --on-active={seconds} --timer-property=AccuracySec=1s sh -c {undo}"
 DISARM = "systemctl stop {timer}.timer"
 LIST_TIMERS = f"systemctl list-units --plain --no-legend --state=active '{TIMER}-*.timer' | cut -d' ' -f1"
@@ -36,9 +44,21 @@ date '+%s.%N %z'
 journalctl --unit="$unit" --since="@$(($(date +%s) - since))" --lines="$lines" --output=short-unix --no-hostname --quiet
 for file; do [ ! -f "$file" ] || tail -n "$lines" "$file"; done
 """
+UNIT_SCRIPT = r"""
+eval "$(systemctl show -p SubState,MainPID,Job "$1")"
+echo "$SubState $MainPID ${Job:-0}" $(ps -o state= -p $MainPID 2>/dev/null)
+"""
 JOURNAL_LINE = re.compile(r"(\d{9,}\.\d+) \S+: (.*)")
 FILE_LINE = re.compile(r"(\d{4}-\d\d-\d\d \d\d:\d\d:\d\d\.\d+)([+-]\d\d:\d\d)?")
 FAILED = re.compile(r"Main process exited, code=exited, status=([1-9]\d*)")
+
+
+class UnitStatus(NamedTuple):
+    """``state`` is the unit's sub-state; a queued start counts as "start". ``main_pid`` is 0 if nothing runs."""
+
+    state: str
+    main_pid: int
+    is_frozen: bool
 
 
 @dataclass(eq=False)
@@ -58,6 +78,10 @@ class Server:
     @property
     def ssh(self) -> Connection:
         return self.survey.ssh
+
+    @cached_property
+    def haproxy(self) -> StatisticsSocket:
+        return StatisticsSocket(self.survey)
 
     def format(self, template: str, program: str) -> str:
         return template.format(unit=self.survey.programs[program].unit)
@@ -104,21 +128,21 @@ class Server:
                 self.change(f"systemctl start {timer.replace('.timer', '.service')}; systemctl stop {timer}")
         self.armed.clear()
 
-    def read_unit(self, program: str) -> tuple[str, int, bool]:
-        """Return the unit's sub-state, its main process, and whether that is frozen. A queued start counts as "start"."""
-        script = 'eval "$(systemctl show -p SubState,MainPID,Job "$1")"; echo "$SubState $MainPID ${Job:-0}" $(ps -o state= -p $MainPID 2>/dev/null)'
-        answer = self.ssh.must(script, self.survey.programs[program].unit, within=10).split()
+    def read_unit(self, program: str) -> UnitStatus:
+        answer = self.ssh.must(UNIT_SCRIPT, self.survey.programs[program].unit, within=10).split()
         if len(answer) < 3:  # early in a boot and late in a shutdown, sshd outlives systemd's bus
             raise Unreachable(f"systemd on {self} does not answer")
-        state, process, job, *flags = answer
-        return "start" if job != "0" and state in ("dead", "failed") else state, int(process), flags == ["T"]
+        state, main_pid, job, *process_state = answer
+        if job != "0" and state in ("dead", "failed"):
+            state = "start"
+        return UnitStatus(state=state, main_pid=int(main_pid), is_frozen=process_state == ["T"])
 
     def read_boot_id(self) -> str:
         return self.ssh.must("cat /proc/sys/kernel/random/boot_id", within=5).strip()
 
     def dial(self, address: str, port: int, timeout: float = 1.0) -> str:
         """Connect from this host, and return "open", "refused" or "silent"."""
-        attempt = ("bash", "-c", ': <"/dev/tcp/$1/$2"', "bash", address, str(port))
+        attempt = ("env", "LC_ALL=C", "LANGUAGE=", "bash", "-c", ': <"/dev/tcp/$1/$2"', "bash", address, str(port))
         result = self.ssh.run("timeout", f"{timeout:g}", *attempt, within=timeout + 5)
         return "open" if result.code == 0 else "refused" if "refused" in result.err else "silent"
 

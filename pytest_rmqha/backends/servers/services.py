@@ -8,36 +8,24 @@ from dataclasses import dataclass, field
 from datetime import datetime
 from typing import NoReturn
 
-from pytest_rmqha.adapters import haproxy
-from pytest_rmqha.adapters.bounded import TOOLS, ExecResult
+from pytest_rmqha.adapters.bounded import TOOLS, ExecResult, default_timeout
 from pytest_rmqha.adapters.ssh import Unreachable
 from pytest_rmqha.backends.servers import server as actions
 from pytest_rmqha.backends.servers.firewall import counting_vrrp
 from pytest_rmqha.backends.servers.load_host import LoadHost
-from pytest_rmqha.backends.servers.server import Server
+from pytest_rmqha.backends.servers.server import Server, UnitStatus
 from pytest_rmqha.backends.servers.survey import HAPROXY, KEEPALIVED, RABBITMQ
 from pytest_rmqha.balancers import Balancer
 from pytest_rmqha.clock import RemoteClock, now
 from pytest_rmqha.errors import ToolFailed
-from pytest_rmqha.node import KILLED, Node
+from pytest_rmqha.node import ERL_CALL_SCRIPT, KILLED, Node
 from pytest_rmqha.outside import ServiceState
 from pytest_rmqha.stack.project import CLIENT
 from pytest_rmqha.waiting import Budget
 
 MAX_LOG_LINES = 20_000
 DOWN = ("dead", "failed", "auto-restart")
-STATISTICS_SCRIPT = r"""
-for socket in $(ss -Hxlp | awk '/"haproxy"/ && $5 ~ /^\// {sub(/\.[0-9]+\.tmp$/, "", $5); print $5}'); do
-  case $socket in *master*) request='@1 show stat; quit' ;; *) request='show stat' ;; esac
-  if command -v socat >/dev/null; then echo "$request" | socat -t 5 - "UNIX-CONNECT:$socket"
-  else perl -MIO::Socket::UNIX -e '$s = IO::Socket::UNIX->new(shift) or exit; print $s shift, "\n"; shutdown $s, 1; print <$s>' "$socket" "$request"
-  fi | grep . | grep -A 100000 '^# pxname' && exit
-done
-echo "no statistics or master socket answers; add 'stats socket' to haproxy.cfg, and install socat or perl" >&2; exit 1
-"""
-BROKER_SOCKETS_SCRIPT = r"""
-cat /proc/net/tcp /proc/net/tcp6 | awk -v users=" $(echo $(ps -C beam.smp -o uid=)) " 'NR == 1 || index(users, " " $8 " ")'
-"""
+BROKER_SOCKETS_SCRIPT = "cat /proc/net/tcp /proc/net/tcp6 | awk -v uid=$1 'NR == 1 || $8 == uid'"
 
 
 @dataclass
@@ -52,6 +40,7 @@ class Services:
     addresses: Mapping[str, str]
     load_host: LoadHost
     clock: RemoteClock = field(default_factory=RemoteClock)
+    may_reboot: bool = True
     _exit_codes: dict[str, int] = field(default_factory=dict)
 
     def services(self) -> tuple[str, ...]:
@@ -127,7 +116,9 @@ class Services:
             return self.load_host.run(*command, within=within)
         if user or (command[0] in TOOLS and command[1:2] != ("eval",)):  # no timer could undo these
             _refuse(" ".join(command[:2]))
-        return self.servers[service].ssh.run(*command, within=within)
+        # With this variable set, Node.evaluate would pass the cookie to erl_call as an argument.
+        hidden = ("env", "-u", "RABBITMQ_ERLANG_COOKIE") if ERL_CALL_SCRIPT in command else ()
+        return self.servers[service].ssh.run(*hidden, *command, within=within or default_timeout(command))
 
     def exec_often(self, service: str, *command: str) -> ExecResult:
         return self.exec(service, *command, within=5)
@@ -182,6 +173,8 @@ class Services:
         server.inject(program, script, undo, longer=limit)
 
     def reboot(self, service: str) -> None:
+        if not self.may_reboot:
+            _refuse("with --no-reboot, a reboot")
         server = self.servers[service]
         server.left_boot = server.read_boot_id()
         try:
@@ -192,7 +185,7 @@ class Services:
     def read_boot(self, service: str) -> tuple[str, bool]:
         server = self.servers[service]
         boot = server.read_boot_id()
-        is_finished = all(server.read_unit(program)[0] != "start" for program in server.survey.programs)
+        is_finished = all(server.read_unit(program).state != "start" for program in server.survey.programs)
         server.left_boot = server.left_boot if boot == server.left_boot else ""
         return boot, is_finished
 
@@ -210,12 +203,15 @@ def _refuse(what: str) -> NoReturn:
 class ServerNode(Node):
     """A broker that shares its host with other programs, at least sshd. Its sockets are those of its user."""
 
+    containers: Services
+
     def read_sockets(self) -> str:
-        return self.try_run("sh", "-c", BROKER_SOCKETS_SCRIPT).out
+        uid = self.containers.servers[self.service].survey.programs[RABBITMQ].uid
+        return self.try_run("sh", "-c", BROKER_SOCKETS_SCRIPT, "sh", str(uid)).out
 
 
 class ServerBalancer(Balancer):
-    """A balancer whose programs systemd starts and stops."""
+    """A balancer whose programs systemd starts and stops. Only their units count, because the host may run others."""
 
     containers: Services
 
@@ -225,28 +221,16 @@ class ServerBalancer(Balancer):
     def boot(self, program: str) -> None:
         self.containers.start_program(self.service, program)
 
-    def _has_process(self, program: str, states: str) -> bool:
-        """Ask ps, because older systems' pgrep cannot select by state."""
-        return not set(states).isdisjoint(
-            self.containers.exec_often(self.service, "ps", "-C", program, "-o", "state=").out.split()
-        )
+    def runs(self, program: str) -> bool:
+        status = self._read_unit(program)
+        return status is not None and status.main_pid != 0 and not status.is_frozen
 
+    def has_stopped(self, program: str) -> bool:
+        status = self._read_unit(program)
+        return status is not None and status.is_frozen
 
-@dataclass(frozen=True)
-class StatisticsSocket:
-    """HAProxy's view of its servers, from a socket that it has open anyway."""
-
-    server: Server
-
-    def states(self) -> Mapping[str, str]:
-        return self._read_column("status")
-
-    def checks(self) -> Mapping[str, str]:
-        return self._read_column("check_status")
-
-    def addresses(self) -> Mapping[str, str]:
-        return self._read_column("addr")
-
-    def _read_column(self, column: str) -> Mapping[str, str]:
-        result = self.server.ssh.run("sh", "-c", STATISTICS_SCRIPT, within=1.5)
-        return haproxy.parse(result.require(f"reading HAProxy's state on {self.server}"), column)
+    def _read_unit(self, program: str) -> UnitStatus | None:
+        server = self.containers.servers[self.service]
+        if program not in server.survey.programs or self.state() != ServiceState.RUNNING:
+            return None
+        return server.read_unit(program)

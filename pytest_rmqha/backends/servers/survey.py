@@ -8,34 +8,28 @@ import json
 import re
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
+from functools import partial
 from typing import Any, TypeVar
 
 from pytest_rmqha.adapters.ssh import Connection
+from pytest_rmqha.backends.servers.processes import read_processes
+from pytest_rmqha.backends.servers.programs import HAPROXY as HAPROXY
+from pytest_rmqha.backends.servers.programs import KEEPALIVED as KEEPALIVED
+from pytest_rmqha.backends.servers.programs import RABBITMQ as RABBITMQ
+from pytest_rmqha.backends.servers.programs import Program as Program
+from pytest_rmqha.backends.servers.programs import identify
 from pytest_rmqha.config.deployment.collected import Access
 from pytest_rmqha.errors import ToolFailed, UserInputError
 
 T = TypeVar("T")
 U = TypeVar("U")
-RABBITMQ, HAPROXY, KEEPALIVED = "rabbitmq", "haproxy", "keepalived"
 HOST_SCRIPT = r"""
 echo "name $(cat /proc/sys/kernel/hostname)"
 (. /etc/os-release; echo "system $PRETTY_NAME, Linux $(uname -r), $(systemctl --version | cut -d' ' -f1,2 | head -n 1)")
 for tool in "$@"; do command -v "$tool" >/dev/null || echo "missing $tool"; done
 ip -4 -o addr show scope global | while read -r _ device _ address _; do echo "address ${address%/*} $device"; done
-show() {
-  program=$1; shift; pid=$(pgrep -o "$@") || return 0
-  unit=$(sed -n 's,^\(0:\|.*name=systemd\):/system.slice/\(.*/\)*\([^/]*\.service\)$,\3,p' /proc/$pid/cgroup | head -n 1)
-  [ $program = rabbitmq ] || arguments=$(base64 -w0 /proc/$pid/cmdline)
-  [ $program != haproxy ] || pid=$(pgrep -n "$@") # a reload that succeeds starts a worker
-  loaded=$(($(date +%s) - $(ps -o etimes= -p $pid)))
-  if [ $program = keepalived ] && at=$(TZ=UTC systemctl show -p StateChangeTimestamp "$unit" | grep -o '[0-9].*'); then
-    loaded=$(date -d "$at" +%s) # it keeps its processes in a reload
-  fi
-  echo "program $program ${unit:--} $loaded ${arguments:-}"
-  [ $program = rabbitmq ] || echo "version $program $($program -v 2>&1 | grep -o '[0-9][0-9.]*' | head -n 1)"
-}
-show rabbitmq -f '^[^ ]*beam.smp .*-s rabbit boot'; show haproxy -x haproxy; show keepalived -x keepalived
+[ -f /etc/keepalived/keepalived.conf ] && grep -Rqs '^[^#!]*vrrp_instance' /etc/keepalived --include='*.conf' && echo vrrp
 """
 BROKER_FACTS = """
 Text = fun(L) -> [unicode:characters_to_binary(if is_atom(X) -> atom_to_list(X); true -> X end) || X <- L] end,
@@ -48,7 +42,12 @@ Amqp = [if is_pid(X) -> "a connection that is being opened"; true -> X end || X 
 Other = Try(rabbit_direct, list_local, []) ++ Try(rabbit_networking, local_non_amqp_connections, [])
   ++ Try(pg_local, get_members, [rabbit_stream_connections]),
 Flags = fun(State) -> Text(maps:keys(rabbit_feature_flags:list(State, stable))) end,
-base64:encode(iolist_to_binary(rabbit_json:encode(#{
+Ports = fun(Wanted) -> [element(6, L) || L <- rabbit_networking:node_listeners(node()), Wanted(element(3, L))] end,
+Names = case catch erl_epmd:names() of {ok, Registered} -> [N || {N, _} <- Registered]; _ -> [] end,
+#{
+  pid => list_to_integer(os:getpid()), erlang_nodes => Text(Names), ports => Ports(fun(_) -> true end),
+  amqp_ports => Ports(fun(P) -> lists:member(P, [amqp, 'amqp/ssl']) end),
+  cluster_ports => [list_to_integer(os:getenv("ERL_EPMD_PORT", "4369")), hd(Ports(fun(P) -> P =:= clustering end))],
   identity => Text([node(), rabbit_nodes:cluster_name(), rabbit_misc:version(), erlang:system_info(otp_release)]),
   members => Text(lists:usort(Try(rabbit_nodes, list_members, []) ++ Try(rabbit_mnesia, cluster_nodes, [all]))),
   running => Text(lists:usort(Try(rabbit_nodes, list_running, []) ++ Try(rabbit_nodes, all_running, []))),
@@ -58,24 +57,17 @@ base64:encode(iolist_to_binary(rabbit_json:encode(#{
   khepri => lists:member(khepri_db, maps:keys(rabbit_feature_flags:list(enabled))),
   clients => Text(Amqp ++ ["a shovel, a federation link or a client of another protocol" || _ <- Other]),
   vhosts => rabbit_vhost:list_names(), users => [proplists:get_value(user, U) || U <- rabbit_auth_backend_internal:list_users()]
-}))).
+}
 """
 TOOLS = ("systemctl", "ip", "pgrep", "ps", "base64", "find", "sed", "grep", "getent")
 NAME = re.compile(r"[A-Za-z0-9][\w.-]{0,200}", re.ASCII)
-UNIT = re.compile(r"(?!docker|containerd)\w[\w@.:-]*\.service", re.ASCII)
+ENCODED = re.compile(r'<<"([^"]+)">>')
+"""Matches an Erlang binary with Base64 text, such as ``<<"e30=">>``."""
+Evaluate = Callable[[str], str]
 REMEDY = (
     "check that 'ssh HOST sudo -n true' succeeds without a prompt, and install what is missing. Host keys must be in "
     "known_hosts already"
 )
-
-
-@dataclass(frozen=True)
-class Program:
-    """A running program. ``started`` is the Unix time of its start or its last reload, by the host's clock."""
-
-    unit: str
-    started: int
-    arguments: tuple[str, ...]
 
 
 @dataclass
@@ -98,6 +90,9 @@ class Survey:
     def name(self) -> str:
         return self.hostname.partition(".")[0].lower()
 
+    def evaluate(self, expression: str) -> str:
+        return evaluate(self.ssh, expression)
+
 
 @contextlib.contextmanager
 def connect(hosts: Iterable[Access], config: str) -> Iterator[list[Connection]]:
@@ -116,39 +111,60 @@ def on_each(hosts: Sequence[T], action: Callable[[T], U], remedy: str = REMEDY) 
 
 
 def survey_host(ssh: Connection, tools: Sequence[str] = ()) -> Survey:
-    """Raise ToolFailed unless the host can be read, has the tools, and runs its programs as systemd services."""
-    found, problems = Survey(ssh), []
+    """Raise ToolFailed unless the host can be read and has the tools."""
+    host = Survey(ssh)
+    problems = []
+    has_vrrp = False
     for line in ssh.run("sh", "-c", HOST_SCRIPT, "sh", *TOOLS, *tools).out.splitlines():
         match line.split():
             case ["name", name] if NAME.fullmatch(name):
-                found.hostname = name
+                host.hostname = name
             case ["system", *words]:
-                found.system = " ".join(words)
+                host.system = " ".join(words)
             case ["missing", tool]:
                 problems.append(f"{tool} is not installed")
             case ["address", address, interface]:
-                found.addresses[address] = interface
-            case ["version", program, version]:
-                found.versions[program] = version
-            case ["program", program, unit, started, *encoded] if UNIT.fullmatch(unit) and started.isdecimal():
-                arguments = base64.b64decode("".join(encoded)).decode(errors="replace").split("\0")
-                found.programs[program] = Program(unit, int(started), tuple(arguments))
-            case ["program", program, *_]:
-                problems.append(f"{program} does not run as a systemd service of its own")
-    if problems or not found.hostname:
+                host.addresses[address] = interface
+            case ["vrrp"]:
+                has_vrrp = True
+    if problems or not host.hostname:
         raise ToolFailed(f"{ssh}: {'; '.join(problems) or 'its host name is not a valid one'}")
-    if RABBITMQ in found.programs:
-        found.broker = read_broker_facts(ssh)
-        found.node, found.cluster, found.versions[RABBITMQ], found.versions["erlang"] = found.broker["identity"]
-    return found
+    _add_programs(host)
+    if has_vrrp and HAPROXY in host.programs and KEEPALIVED not in host.programs:
+        host.stopped.append(KEEPALIVED)
+    return host
+
+
+def _add_programs(host: Survey) -> None:
+    processes = read_processes(host.ssh)
+    for name in (RABBITMQ, HAPROXY, KEEPALIVED):
+        if program := identify(host.ssh, name, processes):
+            host.programs[name] = program
+            host.versions[name] = program.version
+    if broker := host.programs.get(RABBITMQ):
+        host.broker = read_broker_facts(host.ssh)
+        host.node, host.cluster, host.versions[RABBITMQ], host.versions["erlang"] = host.broker["identity"]
+        answering = processes.get(host.broker["pid"])
+        if not broker.obstacle and (answering is None or answering.unit != broker.unit):
+            obstacle = f"rabbitmqctl reaches {host.node}, which does not run in {broker.unit}"
+            host.programs[RABBITMQ] = replace(broker, obstacle=obstacle)
 
 
 def read_broker_facts(ssh: Connection) -> Mapping[str, Any]:
-    output = ssh.run("rabbitmqctl", "eval", BROKER_FACTS, within=60).require(f"{ssh}: rabbitmqctl")
+    return dict(query_broker(partial(evaluate, ssh), BROKER_FACTS, str(ssh)))
+
+
+def evaluate(ssh: Connection, expression: str) -> str:
+    return ssh.run("rabbitmqctl", "eval", expression, within=60).require(f"{ssh}: rabbitmqctl")
+
+
+def query_broker(evaluate: Evaluate, statements: str, host: str = "the broker") -> Any:
+    """Return the value of Erlang statements, which must be one that JSON can hold. Raise ToolFailed if there is none."""
+    output = evaluate(f"base64:encode(iolist_to_binary(rabbit_json:encode(begin {statements} end))).")
     try:
-        return dict(json.loads(base64.b64decode(re.findall(r'<<"([^"]+)">>', output)[-1])))
+        return json.loads(base64.b64decode(ENCODED.findall(output)[-1]))
     except (IndexError, ValueError):
-        raise ToolFailed(f"{ssh}: rabbitmqctl eval gave an unexpected answer") from None
+        raise ToolFailed(f"{host}: rabbitmqctl eval gave an unexpected answer") from None
 
 
 def require_one_cluster(hosts: Sequence[Survey]) -> list[Survey]:

@@ -153,6 +153,22 @@ def _follow_chain(front: Section, port: int | None, sections: Sequence[Section])
     return found
 
 
+def list_destinations(front: Section, sections: Sequence[Section]) -> list[Section]:
+    """Return the sections with servers to which a frontend may send any client, also through other binds of HAProxy."""
+    names = list_backends(front)
+    is_dynamic = any("%[" in name for name in names)
+    backends = [section for section in sections if section.kind in ("backend", "listen") and section is not front]
+    rest = [section for section in sections if section is not front]  # prevents endless loops
+    destinations = []
+    for end in (front, *(backend for backend in backends if is_dynamic or backend.name in names)):
+        links = [_find_link(server.address, rest) for server in end.servers]
+        if None in links:
+            destinations.append(end)
+        for link in filter(None, links):
+            destinations += list_destinations(link.section, rest)
+    return destinations
+
+
 def find_unchecked_links(sections: Sequence[Section]) -> Iterator[str]:
     """Yield "backend/server" for unchecked servers that point to the same HAProxy process, and so need no check."""
     for section in sections:

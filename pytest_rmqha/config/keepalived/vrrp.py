@@ -228,6 +228,12 @@ def _find_undefined_checks(inside: Iterable[Statement], known: Iterable[Statemen
             yield s
 
 
+def list_sync_partners(name: str, known: Iterable[Statement]) -> set[str]:
+    """Return the other instances of the instance's sync group."""
+    members = [statement for statement in _find_sync_group(name, known) if statement.block[1:] == ("group",)]
+    return {word for statement in members for word in statement.words} - {name}
+
+
 def _find_sync_group(name: str, known: Iterable[Statement]) -> list[Statement]:
     """Return the statements of the first sync group that names the instance."""
     groups: dict[str, list[Statement]] = {}

@@ -85,6 +85,9 @@ def _format_result(manifest: Manifest, result: OverallResult) -> list[str]:
         )
     elif undecided := open_ids.get("undecided"):
         text = f"no promise failed, but {_count_promises(undecided, 'undecided')}.{resume}"
+    elif "changed" in open_ids:
+        changes = next(item.detail for item in result.open if item.why == "changed")
+        text = f"no promise failed, but the servers are not as they were: {changes}."
     elif "blind" not in open_ids:
         text = "no promise failed, but the servers are not known to be clean."
     else:
@@ -107,6 +110,8 @@ def _describe_gap(item: OpenItem) -> str:
     unreached = f"the session ended with {item.detail} of its tests not run"
     return {
         "not_chosen": _count_promises(item.ids, "deselected on the command line"),
+        "withheld": _count_promises(item.ids, "left out to protect the servers"),
+        "unexplained": f"no file explains the address {item.detail}, so its failover was not tested",
         "shard": _count_promises(item.ids, "left to other shards"),
         "campaign": "a campaign or replay does not test the promises of the profile",
         "not_reached": _count_promises(item.ids, "not reached") if item.ids else unreached,

@@ -20,13 +20,24 @@ from pytest_rmqha.results.causes import list_changes, list_problems
 from pytest_rmqha.results.document import describe_counts, name_outcome
 from pytest_rmqha.results.experiments import Experiment, group_experiments, is_demonstration, list_ids
 from pytest_rmqha.results.load import list_load_rows
-from pytest_rmqha.results.model import FAILED, SUCCESSFUL, Check, Deselected, Error, Manifest, ScenarioRecord, worst
+from pytest_rmqha.results.model import (
+    FAILED,
+    SUCCESSFUL,
+    WITHHELD,
+    Check,
+    Deselected,
+    Error,
+    Manifest,
+    ScenarioRecord,
+    worst,
+)
 
 WITHOUT_FAULT = frozenset(CATALOGUE[name].situation for name in ("G3", "G10", "G11"))
 VERDICT_ERRORS = ("InvariantNotUpheld", "NoVerdict", "UnsupportedSetting", "")
 DESELECTED = {
     "profile": "by profile",
     "not_selected": "on the command line",
+    "withheld": "to protect the servers",
     "shard": "by shard",
     "campaign": "by --rmq-campaign or --rmq-replay",
     "passed_earlier": "passed earlier",
@@ -54,6 +65,7 @@ def format_summary(manifest: Manifest, document: Path | None, width: int = 100, 
         *(_format_details(records, experiments, width) if verbose and records else ()),
         [*(line for note in notes for line in wrap(note, width)), *(kept if manifest.kept else ()), *repeat],
         _format_changes(records, width),
+        _format_servers(manifest, width),
         final,
     ]
     return [clean(line) for block in blocks if block for line in ("", *block)][1:]
@@ -202,6 +214,18 @@ def _list_notes(manifest: Manifest, experiments: Sequence[Experiment], verbose: 
     accepted = ((record, check) for record in records for check in record.checks if check.accepted)
     yield from dict.fromkeys(f"accepted {c.accepted_as}: {' '.join(one.ids)}: {c.summary}" for one, c in accepted)
     yield from (f"missing: {gap.text}" for gap in manifest.gaps)
+
+
+def _format_servers(manifest: Manifest, width: int) -> list[str]:
+    """Return why scenarios were left out on servers, and each difference that the final audit found."""
+    texts = format_deselected([test for test in manifest.left_out if test.code == WITHHELD])
+    differences = manifest.servers.differences if manifest.servers else None
+    for difference in differences or ():
+        if difference.is_expected:
+            texts.append(f"expected change: {difference.text}")
+        else:
+            texts.append(f"UNEXPECTED CHANGE: {difference.text}. To restore: {difference.restore}")
+    return [line for text in texts for line in wrap(text, width)]
 
 
 def _list_counts(manifest: Manifest, verbose: bool) -> Iterator[str]:

@@ -106,7 +106,7 @@ def _watch(
     def poll() -> PeerWait:
         nonlocal seen
         ports, at = listening_ports(node), clock.now()
-        if DISTRIBUTION not in ports:
+        if node.distribution_port not in ports:
             silent_since.clear()
         elif not silent_since:
             silent_since.append(at)
@@ -114,7 +114,7 @@ def _watch(
             reported_since.append(at)
         silent_for = at - silent_since[0] if silent_since else 0.0
         reported_for = at - reported_since[0] if reported_since else 0.0
-        served = seen.served | client_ports(ports)
+        served = seen.served | client_ports(ports, node)
         seen = PeerWait(bool(reported_since), served, silent_for, at - since, reported_for, seen.polls + 1)
         return seen
 
@@ -139,12 +139,13 @@ def reports_waiting(node: Node, since: float, line: Line | None = None) -> bool:
         return False
 
 
-def client_ports(ports: frozenset[int]) -> frozenset[int]:
+def client_ports(ports: frozenset[int], node: Node | None = None) -> frozenset[int]:
     """Return the ports other than epmd and distribution, counting ephemeral ones only once distribution is up.
 
     Early in its boot a broker briefly listens on an ephemeral port, to check whether its node name is in use.
     """
-    return frozenset(port for port in ports - {EPMD, DISTRIBUTION} if port < EPHEMERAL or DISTRIBUTION in ports)
+    epmd, distribution = (node.epmd_port, node.distribution_port) if node else (EPMD, DISTRIBUTION)
+    return frozenset(port for port in ports - {epmd, distribution} if port < EPHEMERAL or distribution in ports)
 
 
 def start_timed(node: Node) -> float:
@@ -238,7 +239,7 @@ def watch_failing_boot(node: Node, since: float, *, failed: str = FAILED, remedy
         nonlocal seen
         served = seen.served
         with contextlib.suppress(ToolFailed):  # the container may exit with the broker
-            served |= client_ports(listening_ports(node))
+            served |= client_ports(listening_ports(node), node)
         before, why, after = "\n".join(node.read_log(since)).partition(failed)
         seen = FailedBoot(before.count(WAITING), bool(why) and remedy in after, served, clock.now() - since)
         return seen

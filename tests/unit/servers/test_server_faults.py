@@ -121,10 +121,11 @@ def test_rules_follow_their_timer_and_must_be_read_back(server):
 
 def test_link_is_cut_and_healed(server):
     server.ssh.answers["nft list table"] = "table inet rmqha_links { counter drop counter drop }"
-    links = firewall.FirewallLinks({"a>b": (server, "198.18.70.12")})
+    peer = make_broker("mq2", cluster_ports=[4369, 25673])
+    links = firewall.FirewallLinks({"a>b": firewall.make_path(server, peer, "198.18.70.12")})
 
     links.add_toxic("a>b", "hole", "timeout", "upstream", {})
-    assert "ip daddr 198.18.70.12 tcp dport { 4369, 25672 } counter drop" in server.ssh.changes[-1]
+    assert "ip daddr 198.18.70.12 tcp dport { 4369, 25673 } counter drop" in server.ssh.changes[-1]
     links.remove_toxic("a>b", "hole")
     assert server.ssh.changes[-2] == firewall.DELETE.format(table="rmqha_links") and not server.ssh.timers
     with pytest.raises(ToolFailed, match="requires Toxiproxy"):

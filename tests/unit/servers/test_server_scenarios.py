@@ -2,7 +2,6 @@
 
 import importlib
 import math
-from pathlib import Path
 from types import SimpleNamespace
 from unittest.mock import MagicMock, Mock
 
@@ -13,8 +12,7 @@ from pytest_rmqha.adapters.ssh import Unreachable
 from pytest_rmqha.backends.servers.own_objects import OWN_PATH
 from pytest_rmqha.backends.servers.server import Server
 from pytest_rmqha.checkers.verdict import Outcome
-from pytest_rmqha.config.source.config_file import ConfigFile
-from pytest_rmqha.errors import InvariantNotUpheld, ToolFailed
+from pytest_rmqha.errors import FaultWithheld, InvariantNotUpheld, ToolFailed
 from pytest_rmqha.faults.service import crashed, rebooted
 from pytest_rmqha.queues.plan import Inventory
 from pytest_rmqha.queues.queue import Queue
@@ -64,13 +62,16 @@ def test_host_must_serve_again_by_itself(suite, stage, state, problems, outcome,
     ("answer", "outcome"), [("open", Outcome.HELD), ("silent", Outcome.BROKEN), ("refused", Outcome.BROKEN)]
 )
 def test_peers_must_reach_a_rebooted_broker(suite, stage, answer, outcome):
-    stage.cluster.nodes, stage.cluster.others.return_value = [Mock(service="mq1")], [Mock(service="mq2")]
-    stage.manager.dial = lambda _source, _address, port: answer if port == 25672 else "open"
+    stage.cluster.nodes, stage.cluster.others.return_value = (
+        [Mock(service="mq1", epmd_port=4369, distribution_port=25673)],
+        [Mock(service="mq2")],
+    )
+    stage.manager.dial = lambda _source, _address, port: answer if port == 25673 else "open"
 
     [verdict] = suite.check_firewall(stage, ("mq1",))
 
     assert verdict.outcome is outcome
-    assert ("to port 25672" in verdict.reason) == bool(verdict.fix) == (outcome is Outcome.BROKEN)
+    assert ("to port 25673" in verdict.reason) == bool(verdict.fix) == (outcome is Outcome.BROKEN)
 
 
 @pytest.mark.parametrize(
@@ -160,13 +161,12 @@ def test_systemd_that_does_not_answer_makes_the_host_unreachable():
         Server(survey, []).read_unit("haproxy")
 
 
-@pytest.mark.parametrize(("vip", "router"), [("198.18.0.9", 51), ("198.18.1.9", 52), ("198.18.2.9", None)])
-def test_only_the_advertisements_of_the_vips_router_count(suite, stage, vip, router):
-    instance = "vrrp_instance i{0} {{\n virtual_router_id {0}\n virtual_ipaddress {{\n  {1}/24\n }}\n}}\n"
-    text = instance.format(51, "198.18.0.9") + instance.format(52, "198.18.1.9")
-    file = ConfigFile(
-        "keepalived.conf", Path("keepalived.conf"), "/etc/keepalived/keepalived.conf", text.encode(), 0o644
-    )
-    stage.stack.config_files, stage.vip.address = {"edge1": [file]}, vip
+def test_promise_is_left_out_after_its_other_hosts_were_tested(suite, stage):
+    stage.guard.explain_refusal = lambda fault: "it would also reach vrrp:database" if "edge" in fault else ""
+    permits = suite.Permits(stage)
+    assert permits.allow("mq1 rebooted")
+    permits.require_all()
 
-    assert suite.find_router_id(stage, SimpleNamespace(service="edge1", hostname="edge1")) == router
+    assert not permits.allow("edge1 rebooted")
+    with pytest.raises(FaultWithheld, match=r"“edge1 rebooted”, because .*vrrp:database.*passed for “mq1 rebooted”"):
+        permits.require_all()

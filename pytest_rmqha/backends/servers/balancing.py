@@ -1,0 +1,142 @@
+"""Tells which of a balancer's HAProxy frontends and VRRP instances belong to the stack, and which to other services."""
+
+from __future__ import annotations
+
+from collections.abc import Collection, Mapping, Sequence
+from dataclasses import dataclass
+
+from pytest_rmqha.config.haproxy.binds import FAMILY, list_bind_addresses, list_destinations
+from pytest_rmqha.config.haproxy.parser import Section, Server, read_sections
+from pytest_rmqha.config.keepalived.parser import Statement, parse_statements, read
+from pytest_rmqha.config.keepalived.vrrp import VrrpInstance, list_sync_partners, normalise_address, read_vrrp
+from pytest_rmqha.config.source.config_file import ConfigFile, find_haproxy_config
+from pytest_rmqha.errors import ToolFailed
+
+CHECKS = ("track_script", "track_process", "track_file")
+STATUS_PAGES = (("stats", "enable"), ("stats", "uri"), ("monitor-uri",), ("http-request", "use-service"))
+"""A frontend with one of these lines and no server only reports on HAProxy itself."""
+
+
+@dataclass(frozen=True)
+class BrokerEndpoints:
+    """The addresses and names of the brokers, and the ports on which they listen."""
+
+    hosts: Collection[str]
+    ports: Collection[int]
+
+    def include(self, address: str) -> bool:
+        host, _, port = FAMILY.sub("", address).partition(":")
+        is_broker_host = host in self.hosts or host.partition(".")[0] in self.hosts
+        return is_broker_host and port.isdecimal() and int(port) in self.ports
+
+
+@dataclass(frozen=True)
+class Frontend:
+    """A frontend of another service. ``binds`` has its hosts and ports, as the configuration writes them."""
+
+    name: str
+    binds: tuple[tuple[str, str], ...]
+
+
+def find_foreign_frontends(
+    running: Collection[str], files: Sequence[ConfigFile], resolved: Mapping[str, str], brokers: BrokerEndpoints
+) -> list[Frontend]:
+    """Return the ``running`` frontends that are not known to serve only RabbitMQ.
+
+    ``resolved`` maps each "backend/server" to the address that the running HAProxy uses.
+    """
+    haproxy = find_haproxy_config(files)
+    sections = read_sections(haproxy, getattr(files, "environment", None)) if haproxy else []
+    configured = {section.name: section for section in sections if section.kind in ("frontend", "listen")}
+    foreign = []
+    for name in running:
+        if name not in configured:
+            foreign.append(Frontend(name, ()))
+            continue
+        binds = tuple(address.rpartition(":")[::2] for _, _, address in list_bind_addresses(configured[name]))
+        frontend = Frontend(name, binds)
+        destinations = list_destinations(configured[name], sections)
+        is_status_page = not destinations and _has_status_page(configured[name], sections)
+        leads_to_brokers = [_has_broker(backend, frontend, resolved, brokers) for backend in destinations]
+        if not (is_status_page or (destinations and all(leads_to_brokers))):
+            foreign.append(frontend)
+    return foreign
+
+
+def _has_status_page(frontend: Section, sections: Sequence[Section]) -> bool:
+    default = frontend.find_last("default_backend")
+    backends = [section for section in sections if default and default[1][1:2] == [section.name]]
+    return any(section.find_last(*key) for section in (frontend, *backends) for key in STATUS_PAGES)
+
+
+def _has_broker(backend: Section, frontend: Frontend, resolved: Mapping[str, str], brokers: BrokerEndpoints) -> bool:
+    addresses = [address for server in backend.servers for address in _list_addresses(backend, server, resolved)]
+    for address in addresses:
+        host, _, port = FAMILY.sub("", address).partition(":")
+        # A server without a port gets the one that the client connected to.
+        ports = [port] if port.strip("0") else [bound for _, bound in frontend.binds]
+        if ports and all(brokers.include(f"{host}:{candidate}") for candidate in ports):
+            return True
+    return False
+
+
+def _list_addresses(backend: Section, server: Server, resolved: Mapping[str, str]) -> list[str]:
+    return [resolved.get(f"{backend.name}/{name}") or server.address for name in server.names]
+
+
+@dataclass(frozen=True, kw_only=True)
+class VirtualRouters:
+    """What keepalived manages on one host.
+
+    ``coupled`` names the ``others`` that change state with the stack's own instance, or that share its router id.
+    ``tracking`` names those that a check can move, directly or through a sync group.
+    """
+
+    own: VrrpInstance
+    router_id: int
+    others: tuple[VrrpInstance, ...]
+    coupled: frozenset[str]
+    tracking: frozenset[str]
+    virtual_servers: tuple[str, ...]
+    static_addresses: tuple[str, ...]
+
+    @property
+    def addresses(self) -> frozenset[str]:
+        return self.own.vips.union(self.static_addresses, *(other.vips for other in self.others))
+
+
+def read_virtual_routers(files: Sequence[ConfigFile], host: str, vip: str) -> VirtualRouters:
+    """Raise ToolFailed unless the whole configuration can be read, and has exactly one instance with the VIP."""
+    vrrp = read_vrrp(files, host)
+    if vrrp is None or not all(instance.is_complete for instance in vrrp.instances):
+        raise ToolFailed(f"{host}: not every line of keepalived's configuration can be read, so its VIPs are unknown")
+    holding = [instance for instance in vrrp.instances if vip in instance.vips]
+    if len(holding) != 1 or not _get_router_id(holding[0]).isdecimal():
+        raise ToolFailed(f"{host}: {vip} does not belong to exactly one vrrp_instance with a virtual_router_id")
+    own = holding[0]
+    others = tuple(instance for instance in vrrp.instances if instance is not own)
+    statements = list(parse_statements(read(files, host).lines))
+    same_id = {other.name for other in others if _get_router_id(other) == _get_router_id(own)}
+    headings = [statement.block[0].split() for statement in statements if statement.block]
+    virtual_servers = [":".join(words[1:]) for words in headings if words[:1] == ["virtual_server"]]
+    static = [statement.words[0] for statement in statements if statement.block == ("static_ipaddress",)]
+    return VirtualRouters(
+        own=own,
+        router_id=int(_get_router_id(own)),
+        others=others,
+        coupled=frozenset(same_id | list_sync_partners(own.name, statements)),
+        tracking=frozenset(other.name for other in others if _is_tracking(other, statements)),
+        virtual_servers=tuple(dict.fromkeys(virtual_servers)),
+        static_addresses=tuple(map(normalise_address, static)),
+    )
+
+
+def _is_tracking(instance: VrrpInstance, statements: Sequence[Statement]) -> bool:
+    blocks = {
+        statement.block[1] for statement in statements if statement.heading == instance.line and statement.block[1:]
+    }
+    return not blocks.isdisjoint(CHECKS) or bool(list_sync_partners(instance.name, statements))
+
+
+def _get_router_id(instance: VrrpInstance) -> str:
+    return instance.values["virtual_router_id"][1] if "virtual_router_id" in instance.values else ""

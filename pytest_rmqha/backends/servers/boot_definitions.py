@@ -1,0 +1,126 @@
+"""Compares the definitions that a broker imports at every boot with the live ones, which a restart would overwrite."""
+
+from __future__ import annotations
+
+import base64
+import hashlib
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass
+from typing import Any
+
+from pytest_rmqha.backends.servers.definitions import (
+    Definitions,
+    Entry,
+    Key,
+    index_definitions,
+    omit_transient_queues,
+)
+from pytest_rmqha.backends.servers.survey import Survey, query_broker
+from pytest_rmqha.config.rabbitmq.definitions import parse_lenient_json
+from pytest_rmqha.errors import ToolFailed
+
+BOOT_FILES = """
+Source = rabbit_data_coercion:to_map(application:get_env(rabbit, definitions, [])),
+Paths = [application:get_env(rabbit, load_definitions, none), maps:get(local_path, Source, none),
+  application:get_env(rabbitmq_management, load_definitions, none)],
+Files = fun(P) -> case file:list_dir(P) of {ok, L} -> [filename:join(P, F) || F <- lists:sort(L)]; _ -> [P] end end,
+#{has_url => maps:is_key(url, Source),
+  skips_unchanged => maps:get(skip_if_unchanged, Source, false) =:= true
+    andalso rabbit_runtime_parameters:lookup_global(imported_definition_hash_value) =/= not_found,
+  files => [[unicode:characters_to_binary(F), case file:read_file(F) of {ok, B} -> base64:encode(B); _ -> null end]
+    || P <- lists:usort(Paths), not is_atom(P), F <- Files(P), not filelib:is_dir(F)]}
+"""
+OVERWRITTEN_FIELDS = {
+    "users": ("tags",),
+    "vhosts": (),
+    "permissions": ("configure", "write", "read"),
+    "topic_permissions": ("write", "read"),
+    "policies": ("pattern", "definition", "priority", "apply-to"),
+    "parameters": ("value",),
+    "global_parameters": ("value",),
+}
+"""An import leaves an existing queue, exchange or binding as it is."""
+DEFAULTS = {"tags": [], "priority": 0, "apply-to": "all"}
+NOT_IMPORTED = ("internal_cluster_id", "imported_definition_hash_value")
+SALT_LENGTH = 4
+
+
+@dataclass(frozen=True)
+class BootFile:
+    host: str
+    path: str
+    definitions: Definitions
+
+
+def read_boot_files(brokers: Sequence[Survey]) -> list[BootFile]:
+    """Return the files that a restart would import. Raise ToolFailed if one cannot be read."""
+    sources = [query_broker(broker.evaluate, BOOT_FILES, broker.name) for broker in brokers]
+    are_equal = all(source == sources[0] for source in sources)
+    if are_equal and sources[0]["skips_unchanged"] and not sources[0]["has_url"]:
+        return []
+    files = []
+    for broker, source in zip(brokers, sources, strict=True):
+        if source["has_url"]:
+            raise ToolFailed(f"{broker.name} imports definitions from a URL at boot, so a restart may change anything")
+        files += [BootFile(broker.name, path, _parse(broker.name, path, text)) for path, text in source["files"]]
+    return files
+
+
+def _parse(host: str, path: str, encoded: str | None) -> Definitions:
+    if encoded is None:
+        raise ToolFailed(f"{host} imports {path} at boot, but the broker cannot read it")
+    try:
+        definitions = parse_lenient_json(base64.b64decode(encoded).decode("utf-8-sig", errors="replace"))
+    except ValueError:
+        definitions = None
+    if not isinstance(definitions, dict):
+        raise ToolFailed(f"{host} imports {path} at boot, which is not a JSON object")
+    return definitions
+
+
+def list_contradictions(file: BootFile, live: Definitions) -> Iterator[str]:
+    """Yield what an import of the file would change. No value is quoted, because it may be secret."""
+    live_objects = index_definitions(live)
+    for key, stated in index_definitions(omit_transient_queues(file.definitions)).items():
+        if _is_ignored(key):
+            continue
+        if key not in live_objects:
+            yield f"create {key}"
+        elif fields := _list_differing_fields(key, stated, live_objects[key]):
+            yield f"change the {' and '.join(fields)} of {key}"
+
+
+def _is_ignored(key: Key) -> bool:
+    if key.section == "exchanges":  # the built-in ones exist, but are not exported
+        return key.name == "" or key.name.startswith("amq.")
+    return key.section == "global_parameters" and key.name in NOT_IMPORTED
+
+
+def _list_differing_fields(key: Key, stated: Entry, live: Entry) -> list[str]:
+    fields = []
+    if key.section == "users" and not has_password(live, stated):
+        fields.append("password")
+    for field in OVERWRITTEN_FIELDS.get(key.section, ()):
+        if _get_value(stated, field) != _get_value(live, field):
+            fields.append(field)
+    return fields
+
+
+def _get_value(entry: Entry, field: str) -> Any:
+    value = entry.get(field, DEFAULTS.get(field))
+    if field == "tags":  # a list, or one string with commas
+        tags = value.split(",") if isinstance(value, str) else value
+        return {str(tag).strip() for tag in tags or ()} - {""}
+    return value
+
+
+def has_password(live: Entry, stated: Entry) -> bool:
+    """Return whether the live user has the password that a file states, as a hash or in clear text."""
+    if "password" not in stated:
+        return (stated.get("password_hash") or "") == (live.get("password_hash") or "")
+    stored = base64.b64decode(live.get("password_hash") or "")
+    algorithm = str(live.get("hashing_algorithm")).removeprefix("rabbit_password_hashing_")
+    if algorithm not in ("md5", "sha256", "sha512"):
+        return False
+    salt = stored[:SALT_LENGTH]
+    return stored == salt + hashlib.new(algorithm, salt + str(stated["password"]).encode()).digest()

@@ -1,0 +1,192 @@
+"""Compares the foreign state after a run with that before it, and says how to restore each difference."""
+
+from __future__ import annotations
+
+import json
+import shlex
+from collections.abc import Collection, Iterator, Mapping, Sequence
+from dataclasses import dataclass
+from pathlib import Path
+
+from pytest_rmqha.backends.servers.boot_definitions import BootFile, has_password
+from pytest_rmqha.backends.servers.definitions import Entry, Key, index_definitions
+from pytest_rmqha.backends.servers.foreign_queues import is_temporary
+from pytest_rmqha.backends.servers.foreign_state import Firewall, ForeignState, HostState
+from pytest_rmqha.backends.servers.processes import Unit
+from pytest_rmqha.checkers.notes import format_list
+from pytest_rmqha.replicas import Replicas
+from pytest_rmqha.results.model import ServerDifference
+
+SECRET_SECTIONS = ("parameters", "global_parameters")
+"""Their values, such as the URI of a shovel, may hold passwords."""
+DECLARED_BY_CLIENTS = ("queues", "exchanges", "bindings")
+SESSION_UNITS = ("user@", "getty@", "serial-getty@", "ssh@", "sshd@")
+MAX_RULES_SHOWN = 3
+
+
+@dataclass(frozen=True, kw_only=True)
+class Expectations:
+    """What may differ after a run. ``movable`` are the stack's VIP, and those that the operator has named."""
+
+    folder: Path
+    movable: Collection[str]
+    has_clients: bool
+    boot_files: Sequence[BootFile]
+
+
+def compare(before: ForeignState, after: ForeignState, expected: Expectations) -> list[ServerDifference]:
+    """Return the differences, the unexpected ones first."""
+    differences = [*_compare_definitions(before, after, expected), *_compare_replicas(before, after)]
+    differences += _compare_addresses(before.hosts, after.hosts, expected.movable)
+    for host, earlier in before.hosts.items():
+        later = after.hosts[host]
+        differences += _compare_haproxy(host, earlier, later)
+        differences += _compare_units(host, earlier.units, later.units)
+        differences += _compare_firewall(host, earlier.firewall, later.firewall)
+    return sorted(differences, key=lambda difference: difference.is_expected)
+
+
+def _expected(text: str) -> ServerDifference:
+    return ServerDifference(text, is_expected=True)
+
+
+def _compare_definitions(
+    before: ForeignState, after: ForeignState, expected: Expectations
+) -> Iterator[ServerDifference]:
+    earlier, later = index_definitions(before.definitions), index_definitions(after.definitions)
+    temporary = {(queue["vhost"], queue["name"]) for queue in (*before.queues, *after.queues) if is_temporary(queue)}
+    restore = f"import its entry from {expected.folder / 'definitions.json'} with rabbitmqctl import_definitions"
+    for key in sorted(earlier.keys() | later.keys()):
+        entry = earlier.get(key) or later[key]
+        queue = entry.get("destination") if entry.get("destination_type") == "queue" else key.name
+        is_of_temporary_queue = key.section in ("queues", "bindings") and (key.vhost, queue) in temporary
+        if key not in later:
+            text = f"{key} is gone"
+            yield (
+                _expected(f"{text}, as its queue is temporary")
+                if is_of_temporary_queue
+                else ServerDifference(text, restore)
+            )
+        elif key not in earlier:
+            is_expected = is_of_temporary_queue or (expected.has_clients and key.section in DECLARED_BY_CLIENTS)
+            text = f"{key} is new"
+            yield _expected(text) if is_expected else ServerDifference(text, "delete it, unless you have added it")
+        elif _is_salted_again(key, earlier[key], later[key], expected.boot_files):
+            yield _expected(f"{key} has a new hash of the same password, from the definitions that a boot imports")
+        elif changes := _describe_changes(key, earlier[key], later[key]):
+            yield ServerDifference(f"{key} has changed: {changes}", restore)
+
+
+def _is_salted_again(key: Key, earlier: Entry, later: Entry, boot_files: Sequence[BootFile]) -> bool:
+    if key.section != "users" or _list_changed_fields(earlier, later) != ["password_hash"]:
+        return False
+    stated = [index_definitions({"users": file.definitions.get("users")}).get(key) for file in boot_files]
+    return any(user and has_password(earlier, user) and has_password(later, user) for user in stated)
+
+
+def _list_changed_fields(earlier: Entry, later: Entry) -> list[str]:
+    return [field for field in sorted(earlier.keys() | later.keys()) if earlier.get(field) != later.get(field)]
+
+
+def _describe_changes(key: Key, earlier: Entry, later: Entry) -> str:
+    changes = []
+    for field in _list_changed_fields(earlier, later):
+        if field == "password_hash" or key.section in SECRET_SECTIONS:
+            changes.append(f"its {field.removesuffix('_hash')}")
+        else:
+            was, now = (json.dumps(entry.get(field), sort_keys=True) for entry in (earlier, later))
+            changes.append(f"{field} was {was} and is {now}")
+    return ", ".join(changes)
+
+
+def _compare_replicas(before: ForeignState, after: ForeignState) -> Iterator[ServerDifference]:
+    later = {(queue["vhost"], queue["name"]): queue for queue in after.queues}
+    for queue in before.queues:
+        key = Key("queues", queue["vhost"], queue["name"])
+        if (key.vhost, key.name) not in later or is_temporary(queue):  # the definitions show a missing queue
+            continue
+        was, now = Replicas.of(queue), Replicas.of(later[key.vhost, key.name])
+        if was.members == now.members and was.in_sync <= now.in_sync:
+            continue
+        text = f"{key} had {_describe_replicas(was)} and has {_describe_replicas(now)}"
+        has_same_counts = len(was.members) == len(now.members) and len(was.in_sync) <= len(now.in_sync)
+        if queue["type"] == "classic" and has_same_counts:  # a policy that asks for a number places them anywhere
+            yield _expected(text)
+        else:
+            yield ServerDifference(text, _advise_on_replicas(key, queue["type"], was, now))
+
+
+def _describe_replicas(replicas: Replicas) -> str:
+    behind = replicas.members - replicas.in_sync
+    text = f"replicas on {', '.join(sorted(replicas.members)) or 'no node'}"
+    return f"{text} (not synchronised: {', '.join(sorted(behind))})" if behind else text
+
+
+def _advise_on_replicas(key: Key, queue_type: str, was: Replicas, now: Replicas) -> str:
+    queue = shlex.join(["--vhost", key.vhost, key.name])
+    if queue_type == "classic":
+        return f"check its policy, and run: rabbitmqctl sync_queue {queue}"
+    tool, noun = ("rabbitmq-streams", "replica") if queue_type == "stream" else ("rabbitmq-queues", "member")
+    commands = [f"{tool} add_{noun} {queue} {node}" for node in sorted(was.members - now.members)]
+    commands += [f"{tool} delete_{noun} {queue} {node}" for node in sorted(now.members - was.members)]
+    return f"run: {'; '.join(commands)}" if commands else "restart the broker of the replica that is behind"
+
+
+def _compare_addresses(
+    before: Mapping[str, HostState], after: Mapping[str, HostState], movable: Collection[str]
+) -> Iterator[ServerDifference]:
+    addresses = {address for state in (*before.values(), *after.values()) for address in state.addresses}
+    for address in sorted(addresses):
+        was = [host for host, state in before.items() if address in state.addresses]
+        now = [host for host, state in after.items() if address in state.addresses]
+        if was == now:
+            continue
+        earlier, later = (" and ".join(hosts) or "no host" for hosts in (was, now))
+        text = f"the address {address} was on {earlier} and is on {later}"
+        if address in movable and len(now) == 1:
+            yield _expected(text)
+        else:
+            restore = f"put it on {earlier} again; keepalived gives up a VIP when it is restarted on the holder"
+            yield ServerDifference(text, restore)
+
+
+def _compare_haproxy(host: str, before: HostState, after: HostState) -> Iterator[ServerDifference]:
+    for name in sorted(before.haproxy.keys() | after.haproxy.keys()):
+        was, now = (state.haproxy[name].current if name in state.haproxy else "absent" for state in (before, after))
+        if was != now:
+            text = f"on {host}, HAProxy's {name} was “{was}” and is “{now}”"
+            yield ServerDifference(text, f"set “{was}” again over HAProxy's socket")
+
+
+def _compare_units(host: str, before: Mapping[str, Unit], after: Mapping[str, Unit]) -> Iterator[ServerDifference]:
+    for name in sorted(before.keys() ^ after.keys()):
+        if name.startswith(SESSION_UNITS):
+            continue
+        event, command = ("no longer runs", "start") if name in before else ("has started", "stop")
+        text = f"on {host}, {name} {event}"
+        if (before.get(name) or after[name]).starts_on_demand:
+            yield _expected(f"{text}; it runs on demand")
+        else:
+            yield ServerDifference(text, f"run there: systemctl {command} {shlex.quote(name)}")
+
+
+def _compare_firewall(host: str, before: Firewall, after: Firewall) -> Iterator[ServerDifference]:
+    changed = [chain for chain in sorted(before.keys() | after.keys()) if before.get(chain) != after.get(chain)]
+    if not changed:
+        return
+    removed = _list_only_in(before, after, changed)
+    added = _list_only_in(after, before, changed)
+    parts = [f"has lost {format_list(removed, MAX_RULES_SHOWN)}"] if removed else []
+    if added:
+        parts.append(f"has gained {format_list(added, MAX_RULES_SHOWN)}")
+    text = " and ".join(parts) or f"has another order of rules in {format_list(changed, MAX_RULES_SHOWN)}"
+    restore = "add the lost rules and delete the others, and save the result where a boot loads it"
+    yield ServerDifference(f"the firewall of {host} {text}", restore)
+
+
+def _list_only_in(firewall: Firewall, other: Firewall, chains: Sequence[str]) -> list[str]:
+    rules = []
+    for chain in chains:
+        known = set(other.get(chain, ()))
+        rules += [f"“{rule}” in {chain}" for rule in firewall.get(chain, ()) if rule not in known]
+    return rules

@@ -1,0 +1,262 @@
+"""Reads from a running host what each kind of fault would reach there besides the stack."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Collection, Iterator, Mapping, Sequence
+from dataclasses import dataclass
+
+from pytest_rmqha.backends.servers.balancing import (
+    BrokerEndpoints,
+    Frontend,
+    VirtualRouters,
+    find_foreign_frontends,
+    read_virtual_routers,
+)
+from pytest_rmqha.backends.servers.processes import (
+    Process,
+    Processes,
+    Socket,
+    list_ancestors,
+    list_dependents,
+    read_connections,
+    read_listeners,
+    read_processes,
+)
+from pytest_rmqha.backends.servers.programs import HAPROXY, KEEPALIVED, LAUNCHER, RABBITMQ, is_instance
+from pytest_rmqha.backends.servers.server import Server
+from pytest_rmqha.config.haproxy.binds import WILDCARD_HOSTS
+from pytest_rmqha.config.keepalived.vrrp import VrrpInstance, is_ipv4
+from pytest_rmqha.config.loading.configuration import Configuration
+from pytest_rmqha.faults.fault import FaultKind
+
+SYSTEM_PROGRAMS = frozenset(
+    {"sshd", "sshd-session", "chronyd", "ntpd", "dhclient", "dhcpcd", "NetworkManager", "avahi-daemon", "rpcbind"}
+    | {"rpc.statd", "systemd-network", "systemd-resolve", "systemd-timesyn", "epmd"}
+)
+"""A reboot may interrupt these without consent. The kernel cuts each name off after 15 characters."""
+SYSTEM_PROGRAMS_ON_LOOPBACK = frozenset({"exim4", "exim", "master", "sendmail", "rsyslogd", "syslog-ng", "cupsd"})
+"""Mail and log daemons serve other hosts unless they listen only on loopback. ``master`` is Postfix."""
+SYSTEM_PORTS = frozenset({22, 111, 4369})
+"""systemd may hold the sockets of sshd, rpcbind and epmd."""
+BROKER_HELPERS = frozenset({LAUNCHER, "epmd", "erl_child_setup"})
+LONGEST_SCRIPT = 30
+"""Seconds after which a child of HAProxy or keepalived no longer counts as one of its checks or notifications."""
+TOOL_NODE = re.compile(r"rabbitmqcli|rabbitmq_?prelaunch|c\d+$|epmd-starter")
+"""Matches the short-lived Erlang nodes of RabbitMQ's own tools, such as ``rabbitmqcli-512-rabbit``."""
+ADDRESSES_SCRIPT = r"""
+ip -4 -o addr show | awk 'seen[$2]++ && !/ dynamic / && / scope global / {sub(/\/.*/, "", $4); print $4}' |
+while read -r address; do
+  grep -RqsE "^[^#]*(^|[^0-9.])$(echo "$address" | sed 's/\./[.]/g')([^0-9]|\$)" /etc/network /etc/netplan \
+    /etc/systemd/network /run/systemd/network /etc/NetworkManager /etc/sysconfig/network* || echo "$address"
+done
+"""
+"""Prints the further addresses of an interface that neither DHCP nor a file of the network configuration has added."""
+
+
+@dataclass(frozen=True, order=True)
+class Affected:
+    """Something outside the stack. The operator consents to its interruption by ``name``, such as ``vrrp:database``."""
+
+    name: str
+    description: str
+
+    def __str__(self) -> str:
+        return f"{self.name} ({self.description})"
+
+
+Footprint = Mapping[FaultKind, frozenset[Affected]]
+
+
+def _name(kind: str, name: str, description: str) -> Affected:
+    """Make the name fit for a list on a command line."""
+    return Affected(f"{kind}:{re.sub(r'[^A-Za-z0-9_.@:-]', '_', name)}", description)
+
+
+@dataclass(frozen=True)
+class FootprintReader:
+    """Reads the footprints on one host. Its files are those in effect, because a run refuses any others."""
+
+    server: Server
+    files: Configuration
+    balancer: str
+    """The host's service among the balancers, or ""."""
+    brokers: BrokerEndpoints
+
+    def read_routers(self) -> VirtualRouters | None:
+        vip = self.files.topology.vip
+        if not (self.balancer and vip):
+            return None
+        return read_virtual_routers(self.files.members[self.balancer], self.server.survey.name, vip)
+
+    def list_unexplained_addresses(self) -> list[str]:
+        """Return the addresses that something unknown has added, such as a cluster manager."""
+        routers = self.read_routers()
+        explained = {member.address for member in self.files.topology.members}
+        explained |= routers.addresses if routers else set()
+        return [address for address in self.server.ssh.must(ADDRESSES_SCRIPT).split() if address not in explained]
+
+    def read(self) -> Footprint:
+        """Raise ToolFailed if the host cannot be read. A kind of fault that the host cannot have is missing."""
+        processes = read_processes(self.server.ssh)
+        listeners = read_listeners(self.server.ssh)
+        footprint: dict[FaultKind, frozenset[Affected]] = {}
+        if RABBITMQ in self.server.survey.programs:
+            footprint[FaultKind.LINKS] = frozenset(self._list_erlang_nodes())
+            footprint[FaultKind.BROKER] = footprint[FaultKind.LINKS].union(self._list_in_unit(RABBITMQ, processes))
+        if self.balancer:
+            footprint |= self._read_balancer(processes, listeners)
+        on_host = {*self._list_services(processes, listeners), *_list_containers(processes)}
+        for address in self.list_unexplained_addresses():
+            on_host.add(name_address(address, "an address that no file explains"))
+        footprint[FaultKind.HOST] = footprint[FaultKind.REBOOT] = frozenset(on_host.union(*footprint.values()))
+        return footprint
+
+    def _read_balancer(self, processes: Processes, listeners: Sequence[Socket]) -> Footprint:
+        haproxy = self.server.haproxy
+        files = self.files.members[self.balancer]
+        frontends = find_foreign_frontends(haproxy.read_frontends(), files, haproxy.addresses(), self.brokers)
+        with_haproxy = {*map(_name_frontend, frontends), *self._list_in_unit(HAPROXY, processes)}
+        routers = self.read_routers()
+        if routers is None:
+            return {FaultKind.HAPROXY: frozenset(with_haproxy)}
+
+        vip = str(self.files.topology.vip)
+        used_ports = {connection.port for connection in read_connections(self.server.ssh, vip)}
+        at_vip = [listener for listener in listeners if listener.address == vip or listener.port in used_ports]
+        with_vip = {*self._list_moving_with_vip(routers), *self._list_services(processes, at_vip)}
+        for frontend in frontends:
+            if _may_serve_at(vip, frontend, routers, used_ports):
+                with_vip.add(_name_frontend(frontend))
+        with_keepalived = with_vip.union(_list_managed(routers), self._list_in_unit(KEEPALIVED, processes))
+        with_haproxy |= with_vip
+        for other in routers.others:
+            if other.name in routers.tracking:  # what a script checks cannot be known
+                with_haproxy.add(name_instance(other))
+        programs = self.server.survey.programs
+        if programs[KEEPALIVED].unit in list_dependents(self.server.ssh, programs[HAPROXY].unit):
+            with_haproxy |= with_keepalived
+        return {
+            FaultKind.HAPROXY: frozenset(with_haproxy),
+            FaultKind.KEEPALIVED: frozenset(with_keepalived),
+            FaultKind.VRRP: frozenset(with_vip),
+        }
+
+    def _list_moving_with_vip(self, routers: VirtualRouters) -> Iterator[Affected]:
+        for address in routers.own.vips - {self.files.topology.vip}:
+            yield name_address(address, f"another address of the VRRP instance {routers.own.name}")
+        for other in routers.others:
+            if other.name in routers.coupled:
+                yield name_instance(other)
+        for virtual_server in routers.virtual_servers:
+            if virtual_server.partition(":")[0] not in routers.addresses - routers.own.vips:
+                yield _name_virtual_server(virtual_server)
+
+    def _list_erlang_nodes(self) -> Iterator[Affected]:
+        """Other nodes depend on the same epmd, whose port a partition blocks and which may run in the broker's unit."""
+        survey = self.server.survey
+        for node in survey.broker["erlang_nodes"]:
+            if node != survey.node.partition("@")[0] and not TOOL_NODE.match(node):
+                yield _name("erlang", node, "another Erlang node")
+
+    def _list_in_unit(self, program: str, processes: Processes) -> Iterator[Affected]:
+        """Yield the other processes of the program's unit, and the units that stop with it."""
+        programs = self.server.survey.programs
+        unit = programs[program].unit
+        for process in processes.values():
+            if process.unit == unit and not _belongs_to(program, process, processes):
+                yield _name("process", process.name, f"runs in {unit}")
+        own_units = {own.unit for own in programs.values()}
+        for dependent in list_dependents(self.server.ssh, unit):
+            if dependent not in own_units and not dependent.endswith(".target"):
+                yield _name("service", dependent.removesuffix(".service"), f"stops with {unit}")
+
+    def _list_services(self, processes: Processes, listeners: Sequence[Socket]) -> Iterator[Affected]:
+        """Yield the owners of these sockets, except the stack's programs and those of the system."""
+        survey = self.server.survey
+        own_units = {survey.programs[program].unit for program in self._list_own_programs()}
+        system_ports = SYSTEM_PORTS | {self.server.ssh.port}
+        for listener in listeners:
+            owners = [processes[pid] for pid in listener.pids if pid in processes and pid != 1]
+            if owners and owners[0].unit not in own_units and not _is_system_program(owners[0], listener):
+                yield _name("service", _get_service_name(owners[0]), f"listens on port {listener.port}")
+            is_of_systemd = listener.pids == (1,)
+            is_of_kernel = not listener.pids and not listener.is_loopback
+            if (is_of_systemd or is_of_kernel) and listener.port not in system_ports:
+                yield _name("port", str(listener.port), "a socket of systemd or the kernel")
+
+    def _list_own_programs(self) -> list[str]:
+        programs = [RABBITMQ] if RABBITMQ in self.server.survey.programs else []
+        if self.balancer:
+            programs += [HAPROXY, KEEPALIVED] if self.files.topology.vip else [HAPROXY]
+        return programs
+
+
+def _may_serve_at(vip: str, frontend: Frontend, routers: VirtualRouters, used_ports: Collection[int]) -> bool:
+    """Return whether clients may reach the frontend through the VIP, so that its move would disconnect them."""
+    for host, port in frontend.binds:
+        if host in WILDCARD_HOSTS:  # its clients are taken to use another VIP if there is one, and none is here
+            if not routers.others or not port.isdecimal() or int(port) in used_ports:
+                return True
+        elif host == vip or not is_ipv4(host):  # a name may resolve to the VIP
+            return True
+    return not frontend.binds
+
+
+def _belongs_to(program: str, process: Process, processes: Processes) -> bool:
+    """Return whether a process in the program's unit is the program itself, or something that it runs for its own work."""
+    if is_instance(process, program):
+        return True
+    ancestors = list(list_ancestors(process, processes))
+    if program == RABBITMQ:
+        is_port_program = any(ancestor.name == "erl_child_setup" for ancestor in ancestors)
+        is_start_script = process.name in ("sh", "su", "runuser") and _has_broker_below(process, processes)
+        return process.name in BROKER_HELPERS or is_port_program or is_start_script
+    return process.age < LONGEST_SCRIPT and any(is_instance(ancestor, program) for ancestor in ancestors)
+
+
+def _has_broker_below(process: Process, processes: Processes) -> bool:
+    brokers = [other for other in processes.values() if other.is_broker]
+    return any(process in list_ancestors(broker, processes) for broker in brokers)
+
+
+def _is_system_program(process: Process, listener: Socket) -> bool:
+    return process.name in SYSTEM_PROGRAMS or (listener.is_loopback and process.name in SYSTEM_PROGRAMS_ON_LOOPBACK)
+
+
+def _get_service_name(process: Process) -> str:
+    return process.unit.removesuffix(".service") if process.unit.endswith(".service") else process.name
+
+
+def _list_containers(processes: Processes) -> Iterator[Affected]:
+    """A container listens in a network namespace of its own, which the host's list of sockets does not show."""
+    for process in processes.values():
+        parent = processes.get(process.parent)
+        if process.is_in_container and parent is not None and not parent.is_in_container:
+            yield _name("container", process.name, "a container")
+
+
+def _list_managed(routers: VirtualRouters) -> Iterator[Affected]:
+    for other in routers.others:
+        yield name_instance(other)
+    for virtual_server in routers.virtual_servers:
+        yield _name_virtual_server(virtual_server)
+    for address in routers.static_addresses:
+        yield name_address(address, "a static address of keepalived")
+
+
+def name_instance(instance: VrrpInstance) -> Affected:
+    return _name("vrrp", instance.name, f"a VRRP instance with {', '.join(sorted(instance.vips)) or 'no address'}")
+
+
+def name_address(address: str, description: str) -> Affected:
+    return _name("address", address, description)
+
+
+def _name_virtual_server(name: str) -> Affected:
+    return _name("virtual-server", name, "a virtual server of keepalived")
+
+
+def _name_frontend(frontend: Frontend) -> Affected:
+    binds = ", ".join(f"{host}:{port}" for host, port in frontend.binds)
+    return _name("frontend", frontend.name, f"an HAProxy frontend on {binds}" if binds else "an HAProxy frontend")

@@ -1,0 +1,116 @@
+"""Reads the queues that are not a run's, and tells how a fault could harm one."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Collection, Mapping
+from typing import Any
+
+from pytest_rmqha.backends.servers.survey import Evaluate, query_broker
+from pytest_rmqha.queues.queue import Queue
+from pytest_rmqha.steady import VHOST_PREFIX
+
+Entry = Mapping[str, Any]
+LONGEST_ABSENCE = 900
+"""The seconds for which a fault may keep consumers away: a reboot and the start of the programs, at their limits."""
+QUEUES = """
+Try = fun(F) -> try F() of L when is_list(L) -> L; _ -> [] catch _:_ -> [] end end,
+Info = fun(Q, Keys) -> Try(fun() -> rabbit_amqqueue:info(Q, Keys) end) end,
+Counts = fun(Q, Keys) -> [{K, N} || {K, N} <- Info(Q, Keys), is_integer(N)] end,
+Nodes = fun(F) -> [node(P) || P <- Try(F)] end,
+Replicas = fun(Q) -> [{K, L} || {K, L} <- Info(Q, [members, online]), is_list(L)] end,
+ByType = fun
+  (rabbit_classic_queue, Q) -> [{type, classic}, {node, node(amqqueue:get_pid(Q))},
+    {slave_nodes, Nodes(fun() -> amqqueue:get_slave_pids(Q) end)},
+    {synchronised_slave_nodes, Nodes(fun() -> amqqueue:get_sync_slave_pids(Q) end)}
+    | Counts(Q, [messages, messages_persistent])];
+  (rabbit_quorum_queue, Q) -> [{type, quorum} | Replicas(Q) ++ Counts(Q, [messages_unacknowledged])];
+  (rabbit_stream_queue, Q) -> [{type, stream} | Replicas(Q)];
+  (Other, _) -> [{type, Other}] end,
+[maps:from_list([{vhost, V}, {name, N}, {durable, amqqueue:is_durable(Q)}, {auto_delete, amqqueue:is_auto_delete(Q)},
+  {exclusive, is_pid(amqqueue:get_exclusive_owner(Q))},
+  {arguments, maps:from_list([{K, X} || {K, _, X} <- amqqueue:get_arguments(Q), is_integer(X)])},
+  {effective_policy_definition,
+    case rabbit_policy:effective_definition(Q) of undefined -> #{}; D -> rabbit_data_coercion:to_map(D) end}
+  | ByType(amqqueue:get_type(Q), Q)])
+ || Q <- rabbit_amqqueue:list(), {resource, V, queue, N} <- [amqqueue:get_name(Q)],
+    string:prefix(V, "PREFIX") =:= nomatch]
+""".replace("PREFIX", VHOST_PREFIX)
+"""Gives the fields of the management API without the lag of its statistics, and needs no user."""
+
+
+def read_foreign_queues(evaluate: Evaluate) -> list[Entry]:
+    return list(query_broker(evaluate, QUEUES))
+
+
+def is_temporary(entry: Entry) -> bool:
+    """Return whether the queue is declared to disappear: with its clients, with its broker, or when it is unused."""
+    queue = Queue.from_api(entry)
+    return bool(entry.get("exclusive")) or queue.auto_delete or not queue.durable or queue.limit("expires") < math.inf
+
+
+def will_not_synchronise(entry: Entry, *, is_in_use: bool = False) -> bool:
+    """Return whether a mirror that restarts would stay behind until the queue is drained or synchronised by hand."""
+    queue = Queue.from_api(entry)
+    is_mirrored = queue.type == "classic" and len(queue.replicas.members) > 1
+    is_manual = queue.effective_policy.get("ha-sync-mode") != "automatic"
+    return is_mirrored and is_manual and (is_in_use or queue.replicas.messages != 0)
+
+
+def explain_danger(
+    entry: Entry, nodes: Collection[str], *, is_in_use: bool = False, limits_deliveries: bool = False
+) -> str:
+    """Return how a fault that disconnects clients and stops these nodes could harm the queue, or "".
+
+    A queue that ``is_in_use`` may get messages at any moment, so it does not help that it was empty.
+    ``limits_deliveries`` says that the release series gives every quorum queue a delivery limit.
+    """
+    queue = Queue.from_api(entry)
+    if is_in_use and (danger := _explain_limits(queue, entry, limits_deliveries)):
+        return danger
+    if queue.type == "classic":
+        return _explain_classic(queue, entry, nodes, is_in_use)
+    members = queue.replicas.members
+    remaining = queue.replicas.in_sync - set(nodes)
+    if is_in_use and members.intersection(nodes) and 2 * len(remaining) <= len(members):
+        return "would have no majority"
+    return ""
+
+
+def _explain_limits(queue: Queue, entry: Entry, limits_deliveries: bool) -> str:
+    """Return the limit that drops messages while consumers are away, or because they were disconnected."""
+    if queue.limit("expires") < LONGEST_ABSENCE * 1000:
+        return "expires while its consumers are away"
+    if queue.limit("message-ttl") < LONGEST_ABSENCE * 1000:
+        return f"has a message TTL of {queue.limit('message-ttl') / 1000:g} s"
+    if queue.capacity(1) < math.inf:
+        return "has a length limit"
+    if queue.type != "quorum":
+        return ""
+    if queue.limit("delivery-limit") < math.inf:
+        return "has a delivery limit"
+    # The default of 20 is reached only by a message that a consumer holds through one fault after another.
+    has_default_limit = limits_deliveries and queue.setting("delivery-limit") is None
+    if has_default_limit and entry.get("messages_unacknowledged"):
+        return "has unacknowledged messages and the default delivery limit"
+    return ""
+
+
+def _explain_classic(queue: Queue, entry: Entry, nodes: Collection[str], is_in_use: bool) -> str:
+    replicas = queue.replicas
+    if replicas.messages == 0 and not is_in_use:
+        return ""
+    if entry.get("exclusive") or queue.auto_delete:
+        return "is deleted when its clients disconnect"
+    if replicas.members.isdisjoint(nodes):
+        return ""
+    if will_not_synchronise(entry, is_in_use=is_in_use):
+        return "has mirrors that do not synchronise by themselves"
+    if len(replicas.members) > 1:
+        # Mirrors can be promoted without their messages after a second failure, or in a partial partition.
+        return "" if len(nodes) == 1 and replicas.in_sync == replicas.members else "depends on its mirrors"
+    if not queue.durable:
+        return "is transient"
+    if is_in_use:
+        return "may get transient messages"
+    return "" if entry.get("messages_persistent", -1) == replicas.messages else "has transient messages"

@@ -1,0 +1,103 @@
+"""Records everything on the servers that is not a run's, so that its end can be compared with its beginning."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
+
+from pytest_rmqha.backends.servers.definitions import Definitions, export_definitions
+from pytest_rmqha.backends.servers.foreign_queues import Entry, read_foreign_queues
+from pytest_rmqha.backends.servers.haproxy_socket import AdministrativeState
+from pytest_rmqha.backends.servers.processes import Unit, read_units
+from pytest_rmqha.backends.servers.server import TIMER, Server
+from pytest_rmqha.backends.servers.survey import HAPROXY, on_each
+
+ADDRESSES = "ip -o addr show scope global | awk '!/ (dynamic|temporary) / {sub(/\\/.*/, \"\", $4); print $4}'"
+RUNNING_UNITS = "systemctl list-units --plain --no-legend --type=service --state=running"
+NFTABLES = "nft --stateless list ruleset"
+IPTABLES = r"""
+for tool in iptables ip6tables; do
+  for save in $tool-save $tool-legacy-save; do
+    # Without this test, the legacy tool would load its kernel modules.
+    case $save in *legacy*) grep -qs . /proc/net/${tool%tables}_tables_names || continue ;; esac
+    ! command -v $save >/dev/null || $save 2>/dev/null | sed "s/^\*/*$save /"
+  done
+done
+"""
+"""nft does not show the options of iptables' extensions, nor the rules of its legacy variant."""
+NOT_COMPARED_TABLE = re.compile(r"table \w+ (?:rmqha_\w+|keepalived)$")
+"""The run's own tables are traces, and that of keepalived follows the VIP."""
+IPTABLES_COUNTERS = re.compile(r" \[\d+:\d+\]$")
+"""Matches in ``:INPUT DROP [12:720]``."""
+Firewall = Mapping[str, Sequence[str]]
+"""The lines of each chain or set. The order of tables may differ from boot to boot, and has no meaning."""
+
+
+@dataclass(frozen=True, kw_only=True)
+class HostState:
+    addresses: frozenset[str]
+    units: Mapping[str, Unit]
+    firewall: Firewall
+    haproxy: Mapping[str, AdministrativeState]
+
+
+@dataclass(frozen=True)
+class ForeignState:
+    """It holds password hashes, so it is never saved. ``hosts`` are keyed by name."""
+
+    definitions: Definitions
+    queues: Sequence[Entry]
+    hosts: Mapping[str, HostState]
+
+
+def read_foreign_state(servers: Sequence[Server]) -> ForeignState:
+    """Raise UserInputError or ToolFailed if any part cannot be read."""
+    broker = next(server.survey for server in servers if server.survey.broker)
+    hosts = dict(zip(map(str, servers), on_each(servers, _read_host), strict=True))
+    return ForeignState(export_definitions(broker.ssh), read_foreign_queues(broker.evaluate), hosts)
+
+
+def _read_host(server: Server) -> HostState:
+    ssh = server.ssh
+    running = [line.split()[0] for line in ssh.must(RUNNING_UNITS).splitlines()]
+    units = read_units(ssh, [name for name in running if not name.startswith(TIMER)])
+    return HostState(
+        addresses=frozenset(ssh.must(ADDRESSES).split()),
+        units={unit.name: unit for unit in units},
+        firewall=parse_nftables(ssh.must(NFTABLES)) | parse_iptables(ssh.must(IPTABLES)),
+        haproxy=server.haproxy.read_administrative_states() if HAPROXY in server.survey.programs else {},
+    )
+
+
+def parse_nftables(ruleset: str) -> dict[str, list[str]]:
+    chains: dict[str, list[str]] = {}
+    table = chain = ""
+    for line in ruleset.splitlines():
+        text = line.strip()
+        if line.startswith("table "):
+            table, chain = text.partition(" {")[0], ""
+        elif not line.startswith("\t\t") and " {" in text:
+            chain = text.partition(" {")[0]
+        elif text not in ("", "}") and not text.startswith("#") and not NOT_COMPARED_TABLE.match(table):
+            chains.setdefault(f"{table} {chain}".strip(), []).append(text)
+    return {name: lines for name, lines in chains.items() if not _only_accepts(lines)}
+
+
+def _only_accepts(lines: Sequence[str]) -> bool:
+    """An empty base chain that accepts everything appears as soon as a program has used iptables."""
+    return len(lines) == 1 and lines[0].startswith("type ") and lines[0].endswith("policy accept;")
+
+
+def parse_iptables(saved: str) -> dict[str, list[str]]:
+    chains: dict[str, list[str]] = {}
+    table = ""
+    for line in saved.splitlines():
+        text = IPTABLES_COUNTERS.sub("", line)
+        if text.startswith("*"):
+            table = text.removeprefix("*")
+        elif text.startswith("-A "):
+            chains.setdefault(f"{table} {text.split()[1]}", []).append(text)
+        elif text.startswith(":") and text.endswith(" DROP"):
+            chains.setdefault(f"{table} {text[1:].split()[0]}", []).append("policy DROP")
+    return chains

@@ -1,0 +1,70 @@
+"""Looks at the servers before each fault, and withholds one that could harm something that is not the run's."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+
+from pytest_rmqha.backends.servers.consent import Inspection
+from pytest_rmqha.backends.servers.own_objects import is_own_user
+from pytest_rmqha.backends.servers.services import Services
+from pytest_rmqha.backends.servers.traffic import read_traffic
+from pytest_rmqha.checkers.notes import format_list
+from pytest_rmqha.cluster import Cluster, Node
+from pytest_rmqha.errors import FaultWithheld, NoVerdict, ToolFailed, UserInputError
+from pytest_rmqha.faults.fault import Fault
+from pytest_rmqha.stack.accounts import ADMIN
+
+
+class ServerGuard:
+    """Implements ``Guard``. It calls ``stop_faults`` when other clients have arrived."""
+
+    def __init__(
+        self, inspection: Inspection, manager: Services, cluster: Cluster, stop_faults: Callable[[], None]
+    ) -> None:
+        self.manager = manager
+        self._policy = inspection.policy
+        self._traffic = inspection.traffic
+        self._cluster = cluster
+        self._stop_faults = stop_faults
+
+    def before_fault(self, fault: Fault, active: Sequence[Fault]) -> None:
+        if refusal := self.explain_refusal(fault, active):
+            raise FaultWithheld(f"not injected: “{fault}”, because {refusal}")
+
+    def explain_refusal(self, fault: Fault, active: Sequence[Fault] = ()) -> str:
+        """Raise NoVerdict if the fault's targets or their state are unknown, or if other clients have arrived."""
+        servers = self._policy.servers
+        if not fault.targets or not set(fault.targets) <= servers.keys():
+            raise NoVerdict(f"“{fault}” was not injected: on servers, a fault must name the members that it strikes")
+        faults = (fault, *active)
+        hosts = list(dict.fromkeys(servers[target] for each in faults for target in each.targets))
+        kinds = {kind for each in faults for kind in each.kinds}
+        if not active:  # during a fault, the answers may hang or be wrong, so the last ones count
+            node = self._cluster.any_answering()
+            if not self._policy.settings.allow_clients:
+                self._require_no_clients(node)
+            self._policy.read_cluster(node.evaluate)
+            try:
+                self._policy.read_hosts(self._policy.list_reached_hosts(kinds, hosts))
+            except UserInputError as error:
+                cause = " ".join(str(error.got).split())
+                raise NoVerdict(f"“{fault}” was not injected, because its footprint is unknown: {cause}") from None
+        return self._policy.explain_refusal(kinds, hosts)
+
+    def _require_no_clients(self, node: Node) -> None:
+        users = {str(connection.get("user", ADMIN)) for connection in node.api.get("connections", 15)}
+        earlier, self._traffic = self._traffic, read_traffic(node.evaluate)
+        signs = [f"the user {user} is connected" for user in sorted(users) if not is_own_user(user)]
+        signs += [f"{subject} has had traffic" for subject in self._traffic.list_active_since(earlier)]
+        if signs:
+            self._stop_faults()
+            raise NoVerdict(f"no fault was injected, because other clients use the cluster: {format_list(signs)}")
+
+    def after_scenario(self) -> None:
+        """Raise ToolFailed if a fault has ended without a heal: its timer or an operator ended it early."""
+        armed = [server for server in self._policy.readers if server.armed]
+        early = [f"{key} on {server}" for server in armed for key in sorted(server.armed)]
+        for server in armed:
+            server.undo_all()
+        if early:
+            raise ToolFailed(f"the fault of {', '.join(early)} ended before the scenario healed it")

@@ -1,0 +1,92 @@
+"""Identifies the one instance of RabbitMQ, HAProxy or keepalived on a host that a fault may strike."""
+
+from __future__ import annotations
+
+import base64
+import re
+from collections.abc import Sequence
+from dataclasses import dataclass
+
+from pytest_rmqha.adapters.ssh import Connection
+from pytest_rmqha.backends.servers.processes import Process, Processes, Unit, read_units
+
+RABBITMQ, HAPROXY, KEEPALIVED = "rabbitmq", "haproxy", "keepalived"
+LAUNCHER = "rabbitmq-server"
+"""RabbitMQ's start script, which stays the main process of a unit that does not use systemd's notifications."""
+PLAIN_UNIT = re.compile(r"\w[\w@.:-]*\.service", re.ASCII)
+"""Matches ``haproxy.service`` and ``keepalived@mq.service``. Such a name needs no quotes in a command."""
+DETAILS_SCRIPT = r"""
+program=$1 unit=$2 pid=$3 age=$4
+loaded=$(($(date +%s) - age))
+if [ $program = keepalived ] && at=$(TZ=UTC systemctl show -p StateChangeTimestamp "$unit" | grep -o '[0-9].*'); then
+  loaded=$(date -d "$at" +%s) # it keeps its processes in a reload
+fi
+echo "$loaded"
+[ $program = rabbitmq ] || { base64 -w0 /proc/$pid/cmdline; echo; /proc/$pid/exe -v 2>&1 | head -n 1; }
+"""
+VERSION = re.compile(r"(?:version |Keepalived v)(\d+(?:\.\d+)+)")
+"""Matches in ``HAProxy version 2.6.12-1`` and ``Keepalived v2.2.7 (01/16,2022)``."""
+
+
+@dataclass(frozen=True)
+class Program:
+    """A running program. ``started`` is the Unix time of its start or its last reload, by the host's clock.
+
+    ``obstacle`` says why no fault may strike ``unit``. The program's files can still be collected.
+    """
+
+    unit: str
+    started: int
+    arguments: tuple[str, ...]
+    version: str = ""
+    uid: int = 0
+    obstacle: str = ""
+
+
+def is_instance(process: Process, program: str) -> bool:
+    return process.is_broker if program == RABBITMQ else process.name == program
+
+
+def identify(ssh: Connection, program: str, processes: Processes) -> Program | None:
+    """Return the program, or None if it does not run. Its unit decides: an instance outside that is not the stack's."""
+    instances = [process for process in processes.values() if is_instance(process, program)]
+    if not instances:
+        return None
+    instances.sort(key=lambda process: (process.is_in_container, -process.age, process.pid))
+    names = {process.unit for process in instances if PLAIN_UNIT.fullmatch(process.unit)}
+    own_units = [unit for unit in read_units(ssh, names) if _is_main_process(program, unit, processes)]
+    if own_units:
+        instances = [process for process in instances if process.unit in {unit.name for unit in own_units}]
+    oldest = instances[0]
+    youngest_age = min(process.age for process in instances if process.unit == oldest.unit)
+    age = youngest_age if program == HAPROXY else oldest.age  # a reload that succeeds starts a worker
+
+    output = ssh.must(DETAILS_SCRIPT, program, oldest.unit, str(oldest.pid), str(age))
+    started, arguments, banner = [*output.splitlines(), "", ""][:3]
+    version = VERSION.search(banner)
+    return Program(
+        unit=oldest.unit,
+        started=int(started),
+        arguments=tuple(base64.b64decode(arguments).decode(errors="replace").split("\0")),
+        version=version[1] if version else "unknown",
+        uid=oldest.uid,
+        obstacle=_find_obstacle(program, oldest, own_units),
+    )
+
+
+def _is_main_process(program: str, unit: Unit, processes: Processes) -> bool:
+    main = processes.get(unit.main_pid)
+    if main is None or main.is_in_container:
+        return False
+    return is_instance(main, program) or (program == RABBITMQ and main.name == LAUNCHER)
+
+
+def _find_obstacle(program: str, oldest: Process, own_units: Sequence[Unit]) -> str:
+    if not own_units:
+        place = "a container" if oldest.is_in_container else oldest.unit or "no unit"
+        return f"{program} is not the main process of a systemd service: it runs in {place}"
+    if len(own_units) > 1:
+        return f"{program} runs more than once, as {' and '.join(unit.name for unit in own_units)}"
+    if own_units[0].is_under_pacemaker:
+        return f"Pacemaker controls {own_units[0].name}, and could answer a fault by fencing the host"
+    return ""

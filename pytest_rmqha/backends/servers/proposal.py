@@ -1,0 +1,146 @@
+"""Formats what a run would do: a summary that an operator can approve, and then the commands for each host."""
+
+from __future__ import annotations
+
+import shlex
+from collections.abc import Iterator, Sequence
+
+from pytest_rmqha.backends.servers import firewall
+from pytest_rmqha.backends.servers import server as actions
+from pytest_rmqha.backends.servers.consent import Inspection
+from pytest_rmqha.backends.servers.policy import FaultPolicy
+from pytest_rmqha.backends.servers.server import Server
+from pytest_rmqha.backends.servers.survey import HAPROXY, KEEPALIVED, RABBITMQ
+from pytest_rmqha.checkers.notes import format_count
+from pytest_rmqha.errors import ConsentRequired
+from pytest_rmqha.faults.fault import FaultKind
+from pytest_rmqha.vip import match_advertisements
+from pytest_rmqha.waiting import with_grace
+
+FAULTS = {
+    FaultKind.BROKER: "kill, stop and freeze RabbitMQ",
+    FaultKind.LINKS: "cut the links between brokers",
+    FaultKind.HAPROXY: "kill and freeze HAProxy",
+    FaultKind.KEEPALIVED: "kill and stop keepalived",
+    FaultKind.VRRP: "drop the advertisements of the stack's VIP",
+    FaultKind.REBOOT: "REBOOT",
+}
+PROGRAMS = {FaultKind.BROKER: RABBITMQ, FaultKind.HAPROXY: HAPROXY, FaultKind.KEEPALIVED: KEEPALIVED}
+REBOOT_WARNING = (
+    "No timer can undo a reboot: a host that does not come back needs its console. --no-reboot declines it."
+)
+
+
+def propose(inspection: Inspection) -> ConsentRequired:
+    policy = inspection.policy
+    hosts = inspection.hosts
+    permitted = {host: _list_permitted(policy, host) for host in hosts}
+    summary = [f"Dry run for the cluster {inspection.cluster}. Nothing was changed.", ""]
+    summary.append(f"{format_count(len(hosts), 'host')}:")
+    summary += [f"  {host}: {_describe_programs(host)}" for host in hosts]
+    summary += [
+        f"  The load client runs on {inspection.load_host.ssh}.",
+        "",
+        "Faults:",
+        *_describe_faults(policy, hosts),
+    ]
+    if any(FaultKind.REBOOT in kinds for kinds in permitted.values()):
+        summary.append(f"  {REBOOT_WARNING}")
+    summary += ["", *_describe_footprint(policy, hosts)]
+    summary += [f"  No file explains {address}, so the run cannot be SAFE." for address in inspection.unexplained]
+
+    request = f"Add --confirm {shlex.quote(inspection.cluster)} to go ahead."
+    details = [request, "", *_describe_common_commands()]
+    for host in hosts:
+        details.append(f"on {host} ({host.ssh}):")
+        details += [f"  {command}" for command in _list_commands(inspection, host, permitted[host])] or ["  no fault"]
+    return ConsentRequired("\n".join(summary), "\n".join([*details, "", request]))
+
+
+def _list_permitted(policy: FaultPolicy, host: Server) -> list[FaultKind]:
+    kinds = [kind for kind in FAULTS if kind in policy.footprints[host]]
+    return [kind for kind in kinds if not policy.explain_refusal([kind], [host])]
+
+
+def _describe_programs(host: Server) -> str:
+    survey = host.survey
+    return ", ".join(f"{name} {survey.versions[name]} in {program.unit}" for name, program in survey.programs.items())
+
+
+def _describe_faults(policy: FaultPolicy, hosts: Sequence[Server]) -> Iterator[str]:
+    for kind, fault in FAULTS.items():
+        by_refusal: dict[str, list[str]] = {}
+        for host in hosts:
+            if kind in policy.footprints[host]:
+                by_refusal.setdefault(policy.explain_refusal([kind], [host]), []).append(str(host))
+        for refusal, names in sorted(by_refusal.items()):
+            yield _format_fault(f"{fault}: {', '.join(names)}", refusal)
+    if len(policy.brokers) > 1:
+        refusal = policy.explain_refusal([FaultKind.BROKER], policy.brokers)
+        yield _format_fault("stop and kill all brokers together, which is a total outage", refusal)
+
+
+def _format_fault(fault: str, refusal: str) -> str:
+    return f"  LEFT OUT, so the run is INCOMPLETE: {fault}\n      {refusal}" if refusal else f"  {fault}"
+
+
+def _describe_footprint(policy: FaultPolicy, hosts: Sequence[Server]) -> Iterator[str]:
+    places: dict[str, list[str]] = {}
+    descriptions: dict[str, list[str]] = {}
+    for host in hosts:
+        for affected in policy.list_affected([FaultKind.REBOOT], [host]):
+            places.setdefault(affected.name, []).append(str(host))
+            descriptions.setdefault(affected.name, []).append(affected.description)
+    if not places:
+        yield "Footprint: the faults reach nothing outside the stack."
+        return
+    yield "Footprint outside the stack:"
+    for name in sorted(places):
+        consent = "agreed" if name in policy.agreed else "spared"
+        where, what = (", ".join(dict.fromkeys(texts[name])) for texts in (places, descriptions))
+        yield f"  {name} on {where} ({what}): {consent}"
+    if places.keys() - policy.agreed:
+        yield f"  To interrupt all of these too, add --also-affect {','.join(sorted(places))}"
+
+
+def _describe_common_commands() -> list[str]:
+    timer = f"{actions.TIMER}-FAULT"
+    seconds = round(with_grace(actions.UNDO_AFTER).seconds)
+    return [
+        "Commands",
+        "The run adds users and virtual hosts whose names begin with rmqha, through rabbitmqctl eval and the management",
+        "API, and deletes them with rabbitmqctl delete_user and delete_vhost. Before each fault it arms a timer on the",
+        "host that undoes it:",
+        f"  {actions.ARM.format(timer=timer, seconds=seconds, undo='COMMAND')}",
+        f"  {actions.DISARM.format(timer=timer)}",
+    ]
+
+
+def _list_commands(inspection: Inspection, host: Server, kinds: Sequence[FaultKind]) -> Iterator[str]:
+    for kind, program in PROGRAMS.items():
+        if kind in kinds:
+            templates = [actions.CRASH, actions.STOP, actions.START]
+            if program != KEEPALIVED:
+                templates += [actions.FREEZE, actions.THAW]
+            yield from (host.format(template, program) for template in templates)
+    if FaultKind.LINKS in kinds:
+        paths = [
+            firewall.make_path(host, peer, address) for peer, address in inspection.brokers.items() if peer is not host
+        ]
+        rules = [f"ip daddr {path.address} tcp dport {path.ports} counter drop" for path in paths]
+        yield from _list_table_commands(host, firewall.LINKS, "output", rules, "or reject, and the same for replies")
+        yield from (path.close_command for path in paths)
+    advertisements = match_advertisements(inspection.router_id)
+    if FaultKind.VRRP in kinds:
+        rules = [f"{match} counter drop" for match in advertisements]
+        yield from _list_table_commands(host, firewall.FILTER, "output", rules, "and the same for input")
+    if FaultKind.KEEPALIVED in kinds:
+        rules = [f"{match} counter accept" for match in advertisements]
+        yield from _list_table_commands(host, firewall.COUNTER, "input", rules, "only counts")
+    if FaultKind.REBOOT in kinds:
+        yield actions.REBOOT
+
+
+def _list_table_commands(host: Server, table: str, hook: str, rules: Sequence[str], remark: str) -> Iterator[str]:
+    yield f"{firewall.render_table(table, [(hook, rule) for rule in rules], host.ssh.port)}  # {remark}"
+    yield firewall.DELETE.format(table=table)

@@ -1,0 +1,8 @@
+import pytest
+
+from tests.support.fake_site import FakeSite
+
+
+@pytest.fixture
+def site(tmp_path):
+    return FakeSite(tmp_path)

@@ -1,0 +1,209 @@
+"""A fault that could harm something else is withheld before anything is injected."""
+
+from types import SimpleNamespace
+from unittest.mock import Mock
+
+import pytest
+
+from pytest_rmqha.adapters.ssh import Unreachable
+from pytest_rmqha.backends.servers.guard import ServerGuard
+from pytest_rmqha.backends.servers.processes import PROCESSES_SCRIPT
+from pytest_rmqha.errors import FaultWithheld, NoVerdict, ToolFailed
+from pytest_rmqha.faults import vip as vip_faults
+from pytest_rmqha.faults.chaos import Chaos
+from pytest_rmqha.faults.combine import together
+from pytest_rmqha.faults.fault import Fault, FaultKind
+from pytest_rmqha.timeline import Timeline
+from pytest_rmqha.vip import Vip
+from tests.support.fake_servers import BROKERS, NODES
+from tests.support.fake_site import OTHER_VIP, VIP, FakeSite, format_instance, make_queue
+
+QUORUM = {"type": "quorum", "members": NODES, "online": NODES}
+
+
+def make_guard(site, users=("rmqha-load",), **options):
+    inspection = site.inspect(**options)
+    api = SimpleNamespace(get=lambda *_: [{"user": user} for user in users])
+    node = SimpleNamespace(api=api, evaluate=inspection.hosts[0].survey.evaluate)
+    guard = ServerGuard(inspection, None, SimpleNamespace(any_answering=lambda: node), Mock())
+    guard.servers = inspection.policy.servers
+    return guard
+
+
+def make_fault(kind, *targets):
+    return Fault("it", Mock(), Mock(), lambda: False, lambda: True, targets=targets, kinds=(FaultKind(kind),))
+
+
+@pytest.fixture
+def shared_site(site):
+    site.keepalived = format_instance("db", 52, OTHER_VIP)
+    site.add_frontend("postgres", f"{OTHER_VIP}:5432")
+    return site
+
+
+def test_withheld_fault_is_neither_injected_nor_healed(shared_site):
+    fault = make_fault("keepalived", "edge1")
+    chaos = Chaos(Timeline(), permit=make_guard(shared_site).before_fault)
+
+    with pytest.raises(FaultWithheld, match="“it”, because it would also reach vrrp:db"), chaos.inject(fault):
+        pytest.fail("the fault was injected")
+    assert not fault.inject.called and not fault.heal.called
+
+
+@pytest.mark.parametrize(
+    ("agreed", "permitted"),
+    [
+        (None, {"vrrp"}),
+        ("vrrp:db", {"vrrp", "keepalived"}),
+        ("frontend:postgres", {"vrrp", "haproxy"}),
+        ("vrrp:db, frontend:postgres", {"vrrp", "keepalived", "haproxy", "host", "reboot"}),
+    ],
+)
+def test_each_affected_thing_must_be_named(shared_site, agreed, permitted):
+    guard = make_guard(shared_site, also_affect=agreed)
+    kinds = ("vrrp", "keepalived", "haproxy", "host", "reboot")
+
+    assert {kind for kind in kinds if not guard.explain_refusal(make_fault(kind, "edge1"))} == permitted
+    assert guard.explain_refusal(make_fault("reboot", "mq1")) == ""
+
+
+def test_fault_of_unknown_kind_may_reach_anything_on_its_host(shared_site):
+    unknown = Fault("own", Mock(), Mock(), Mock(), Mock(), targets=("edge1",))
+    combined = together(make_fault("vrrp", "edge1"), unknown)
+    assert "frontend:postgres, vrrp:db" in make_guard(shared_site).explain_refusal(combined)
+
+
+@pytest.mark.parametrize(
+    ("router_id", "kind", "match"),
+    [(51, "vrrp", "ip protocol 112 @th,8,8 51"), (None, "keepalived", "meta l4proto 112")],
+)
+def test_vrrp_fault_is_narrowed_to_the_router_of_the_vip(router_id, kind, match):
+    balancer = Mock(service="edge1")
+    fault = vip_faults.vrrp_dropped(balancer, Vip(VIP, (balancer,), router_id))
+
+    fault.inject()
+
+    [rules] = balancer.filter.drop.call_args.args
+    assert fault.kinds == (kind,) and {("input", match), ("output", match)} <= set(rules)
+    assert router_id is None or all(rule.endswith(" 51") for _, rule in rules)
+
+
+def test_footprint_is_read_again_before_each_fault(site):
+    guard = make_guard(site)
+    site.hosts["mq2"].start(900, "postgres", "postgresql.service", listen="*:5432")
+    assert "service:postgresql" in guard.explain_refusal(make_fault("reboot", "mq2"))
+
+    guard.servers["mq2"].ssh.answers[PROCESSES_SCRIPT] = Unreachable("mq2: no answer")
+    with pytest.raises(NoVerdict, match="its footprint is unknown"):
+        guard.explain_refusal(make_fault("broker", "mq2"))
+
+
+def test_reboots_can_be_declined(site):
+    guard = make_guard(site, no_reboot=True)
+    assert guard.explain_refusal(make_fault("reboot", "mq1")) == "--no-reboot rules it out"
+    assert guard.explain_refusal(make_fault("broker", "mq1")) == ""
+
+
+def test_jump_host_is_not_rebooted(site):
+    site.hosts["mq2"].peer_address = site.hosts["edge2"].addresses[0]
+    guard = make_guard(site)
+
+    assert "reaches other hosts through edge2" in guard.explain_refusal(make_fault("reboot", "edge2"))
+    assert guard.explain_refusal(make_fault("reboot", "edge1")) == ""
+    assert guard.explain_refusal(make_fault("haproxy", "edge2")) == ""
+
+
+@pytest.mark.parametrize("targets", [(), ("client",)])
+def test_fault_must_name_members(site, targets):
+    with pytest.raises(NoVerdict, match="must name the members"):
+        make_guard(site).before_fault(make_fault("broker", *targets), ())
+
+
+@pytest.mark.parametrize("users", [["shop"], []])
+def test_clients_that_arrive_stop_all_further_faults(site, users):
+    guard = make_guard(site, users)
+    if not users:
+        site.counters = [["the virtual host shop", "mq1", 1]]
+
+    with pytest.raises(NoVerdict, match=r"other clients use the cluster: the (user|virtual host) shop") as raised:
+        guard.before_fault(make_fault("broker", "mq1"), ())
+    assert guard._stop_faults.called and not isinstance(raised.value, FaultWithheld)
+
+
+@pytest.mark.parametrize(
+    ("size", "kind", "target", "refusal"),
+    [
+        ({}, "broker", "mq1", ""),
+        ({}, "haproxy", "edge1", ""),
+        ({"brokers": 2}, "broker", "mq1", "a majority of the brokers must remain"),
+        ({"brokers": 2}, "haproxy", "edge1", ""),
+        ({"balancers": 1}, "haproxy", "edge1", "clients must keep an entry point"),
+        ({"balancers": 1}, "keepalived", "edge1", "clients must keep an entry point"),
+        ({"balancers": 1}, "reboot", "edge1", "clients must keep an entry point"),
+        ({"balancers": 1}, "broker", "mq1", ""),
+    ],
+)
+def test_clients_keep_a_majority_and_an_entry_point(tmp_path, size, kind, target, refusal):
+    site, fault = FakeSite(tmp_path, **size), make_fault(kind, target)
+
+    assert make_guard(site, allow_clients=True).explain_refusal(fault).removeprefix("with --allow-clients, ") == refusal
+    assert make_guard(site).explain_refusal(fault) == ""
+
+
+def test_clients_keep_the_only_broker_that_a_balancer_uses(site):
+    for name in ("mq2", "mq3"):
+        site.hosts["edge1"].add_server(f"amqp/{name}", f"{BROKERS[name]}:5672", status="MAINT", flags=0x05)
+        site.hosts["edge1"].add_server(f"ui/{name}", f"{BROKERS[name]}:15672")
+    guard = make_guard(site, allow_clients=True)
+
+    assert "entry point" in guard.explain_refusal(make_fault("broker", "mq1"))
+    assert guard.explain_refusal(make_fault("broker", "mq2")) == ""
+
+
+def test_active_faults_count_too(site):
+    guard = make_guard(site, allow_clients=True)
+    with pytest.raises(FaultWithheld, match="one member fails at a time"):
+        guard.before_fault(make_fault("broker", "mq2"), (make_fault("broker", "mq1"),))
+
+
+@pytest.mark.parametrize(
+    ("strategy", "allow_clients", "refusal"),
+    [("ignore", False, "would stay split"), ("autoheal", True, "may restart the other brokers")],
+)
+def test_partition_needs_a_strategy_that_ends_it(site, strategy, allow_clients, refusal):
+    site.strategy = strategy
+    assert refusal in make_guard(site, allow_clients=allow_clients).explain_refusal(make_fault("links", "mq1"))
+
+
+@pytest.mark.parametrize(
+    ("brokers", "kind", "target", "is_withheld"),
+    [(3, "broker", "mq1", True), (3, "broker", "mq2", False), (3, "links", "mq2", True), (2, "broker", "mq2", True)],
+)
+def test_transient_messages_are_protected_on_every_broker_that_may_pause(tmp_path, brokers, kind, target, is_withheld):
+    site = FakeSite(tmp_path, brokers)
+    guard = make_guard(site)
+    site.queues = [make_queue(durable=False, messages=5)]
+
+    assert ("queue jobs in vhost / is transient" in guard.explain_refusal(make_fault(kind, target))) == is_withheld
+
+
+def test_queue_with_a_short_ttl_withholds_every_fault_while_it_has_clients(site):
+    site.queues = [make_queue(**QUORUM)]
+    guard = make_guard(site, allow_clients=True)
+    faults = [make_fault("links", "mq1"), make_fault("broker", "mq2"), make_fault("vrrp", "edge1")]
+    assert not any(map(guard.explain_refusal, faults))
+
+    site.queues[0]["arguments"] = {"x-message-ttl": 5000}
+    assert all("queue jobs in vhost / has a message TTL of 5 s" in guard.explain_refusal(fault) for fault in faults)
+
+
+def test_fault_that_the_scenario_did_not_heal_is_undone_and_gives_no_verdict(site):
+    guard = make_guard(site)
+    guard.after_scenario()
+    server = guard.servers["mq1"]
+    server.inject("rabbitmq", "the fault", "the undo")
+
+    with pytest.raises(ToolFailed, match="rabbitmq on mq1 ended before"):
+        guard.after_scenario()
+    assert server.ssh.changes[-1].startswith("systemctl start rmqha-undo-rabbitmq.service")
+    assert not server.ssh.timers

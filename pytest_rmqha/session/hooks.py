@@ -10,7 +10,6 @@ import secrets
 import time
 from collections.abc import Generator
 from datetime import UTC, datetime
-from pathlib import Path
 
 import pytest
 
@@ -22,7 +21,16 @@ from pytest_rmqha.results.former_names import find_former_nodeid, to_present_nod
 from pytest_rmqha.results.model import PASSED
 from pytest_rmqha.runs.records import Run, ScenarioRecord
 from pytest_rmqha.runs.settings import CONSENT, OF_IMAGE, OPTIONS, Option, Settings, list_compose_images, resolve
-from pytest_rmqha.session import allure_view, config_base, ending, inapplicable, live, recorder, resumed_run
+from pytest_rmqha.session import (
+    allure_view,
+    config_base,
+    ending,
+    inapplicable,
+    live,
+    recorder,
+    resumed_run,
+    server_reports,
+)
 from pytest_rmqha.session.clean_stop import CLEAN_STOP, CleanStop
 from pytest_rmqha.session.parallel import controller
 from pytest_rmqha.session.recorder import (
@@ -59,16 +67,6 @@ pytest_plugins = (
 )
 IS_LATE: pytest.StashKey[bool] = pytest.StashKey()
 """Whether pytest had printed its header when the plugin was activated."""
-ALLURE_FILES = (
-    "*-result.json",
-    "*-container.json",
-    "*-globals.json",
-    "*-attachment*",
-    "*-perf.json",
-    "categories.json",
-    "environment.properties",
-)
-CACHE_PLUGINS = ("lfplugin", "nfplugin", "stepwiseplugin")
 
 
 def read_settings(config: pytest.Config) -> Settings:
@@ -93,8 +91,7 @@ def begin(config: pytest.Config, *, is_late: bool) -> None:
     except UserInputError as error:
         raise pytest.UsageError(str(error)) from None
     if settings.servers:
-        previous_umask = os.umask(0o077)
-        config.add_cleanup(lambda: _end_private_session(config, previous_umask))
+        server_reports.begin_private_session(config)
     started = time.time()
     name = f"{datetime.fromtimestamp(started, UTC):%Y%m%d-%H%M%S}-{secrets.token_hex(2)}"
     rerun = settings.rerun_command([str(argument) for argument in config.invocation_params.args])
@@ -137,57 +134,6 @@ def _check_consent(config: pytest.Config, settings: Settings) -> None:
             )
     if settings.servers and any(config.getoption(name, None) for name in ("numprocesses", "tx")):
         raise UserInputError("--rmq-servers", "parallel workers", "one session, as there is one cluster", "omit -n")
-
-
-def _has_started(config: pytest.Config) -> bool:
-    return ACCEPTED in config.stash and not is_dry_run(config)
-
-
-def _end_private_session(config: pytest.Config, previous_umask: int) -> None:
-    try:
-        if _has_started(config):
-            _make_reports_private(config)  # Allure copies an attached file with its mode
-    finally:
-        os.umask(previous_umask)
-
-
-def _require_private_reports(config: pytest.Config) -> None:
-    try:
-        _make_reports_private(config)
-    except OSError as error:
-        del config.stash[ACCEPTED]
-        got = f"{error.filename}, which cannot be made private ({error.strerror})"
-        refusal = UserInputError("reports", got, "files of this user", "remove it, or name another place")
-        raise pytest.UsageError(str(refusal)) from None
-
-
-def _make_reports_private(config: pytest.Config) -> None:
-    """Restrict what the umask does not cover: the reports that exist already, and that the run writes again.
-
-    Allure's folder keeps its mode if it also has other files, because it may be the user's working directory.
-    """
-    files = []
-    if junit := config.getoption("xmlpath", None):
-        files.append(config.invocation_params.dir / Path(os.path.expandvars(junit)).expanduser())
-    if results := config.getoption("allure_report_dir", None):
-        folder = config.invocation_params.dir / results
-        for pattern in ALLURE_FILES:
-            files += folder.glob(pattern)
-        if folder.is_dir() and {*folder.iterdir()} <= {*files}:
-            folder.chmod(0o700)
-    for file in files:
-        if file.is_file():
-            file.chmod(0o600)
-
-
-def _keep_previous_reports(config: pytest.Config) -> None:
-    """Keep pytest from replacing junit.xml and its cache with those of a session that has tested nothing."""
-    manager = config.pluginmanager
-    for name in CACHE_PLUGINS:
-        if manager.hasplugin(name):
-            manager.unregister(name=name)
-    if junit := manager.get_plugin("junitxml"):
-        junit.pytest_unconfigure(config)  # this unregisters its writer, and may be called twice
 
 
 def pytest_unconfigure(config: pytest.Config) -> None:
@@ -261,8 +207,8 @@ def pytest_runtestloop(session: pytest.Session) -> object:
 def pytest_collection_finish(session: pytest.Session) -> None:
     """Start the run. pytest also calls this after a usage error, in which case nothing is written."""
     config = session.config
-    if config.stash[SETTINGS].servers and _has_started(config):
-        _require_private_reports(config)
+    if config.stash[SETTINGS].servers and server_reports.has_started(config):
+        server_reports.require_private(config)
     config.stash[CHOSEN] = chosen = [item for item in session.items if is_scenario(item)]
     if chosen and not is_dry_run(config) and not hasattr(config, "workerinput"):
         is_serial = not config.pluginmanager.hasplugin("dsession")
@@ -343,8 +289,8 @@ def pytest_collection_on_servers(session: pytest.Session) -> Generator[None, obj
         return (yield)
     finally:
         config = session.config
-        if config.stash[SETTINGS].servers and not _has_started(config):
-            _keep_previous_reports(config)
+        if config.stash[SETTINGS].servers and not server_reports.has_started(config):
+            server_reports.keep_previous(config)
 
 
 @pytest.hookimpl(trylast=True)

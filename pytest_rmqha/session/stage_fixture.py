@@ -11,7 +11,14 @@ import pytest
 
 from pytest_rmqha.adapters import allure
 from pytest_rmqha.checkers.verdict import Outcome, Verdict, judge, recording
-from pytest_rmqha.errors import DiagnosedError, FaultWithheld, InvariantNotUpheld, UnsupportedSetting, UserInputError
+from pytest_rmqha.errors import (
+    DiagnosedError,
+    FaultWithheld,
+    InvariantNotUpheld,
+    NoVerdict,
+    UnsupportedSetting,
+    UserInputError,
+)
 from pytest_rmqha.execution.leasing import ENDS_THE_SESSION, explain_by_known_bugs
 from pytest_rmqha.execution.observation import Observations, Observed, present, to_fault_outages
 from pytest_rmqha.execution.overload import CLOCKS, describe_overload_so_far, excuse_time_limits
@@ -197,7 +204,7 @@ def _ending_lease(item: pytest.Function) -> Iterator[None]:
         phases.verdicts, phases.outcomes, waiting = (), [], None
     with recording() as verdicts:
         try:
-            _judge_load(seen)
+            _judge_load(seen, ended)
         finally:
             add_verdicts(item, verdicts)
     if waiting and ended:
@@ -208,9 +215,15 @@ def _ending_lease(item: pytest.Function) -> Iterator[None]:
         raise raised
 
 
-def _judge_load(seen: Observed) -> None:
-    if seen.load:
+def _judge_load(seen: Observed, error: BaseException | None) -> None:
+    """Judge the stated load. If ``error`` says that the fault was withheld, only a loss counts."""
+    if not seen.load:
+        return
+    try:
         judge_load(seen.load, (*seen.earlier, *filter(None, [seen.history])))
+    except NoVerdict:
+        if not isinstance(error, FaultWithheld):
+            raise
 
 
 def show(item: pytest.Item, seen: Observed) -> None:
@@ -246,7 +259,7 @@ def rmq_observe(
         request.node.stash[OBSERVED] = seen
         request.node.stash.setdefault(_SAFETY, []).extend(seen.safety)
         show(request.node, seen)
-        _judge_load(seen)
+        _judge_load(seen, seen.error)
         return seen.outcome()
 
     return observe

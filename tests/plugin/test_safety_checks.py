@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from pytest_rmqha.results.overall import overall_result
+from pytest_rmqha.results.overall import OpenItem, overall_result
 from pytest_rmqha.runs.manifest import read_manifest
 from pytest_rmqha.runs.merge import merge
 from tests.plugin.conftest import ALL_THERE_IS, CONFTEST, in_session
@@ -13,7 +13,7 @@ BODY = """
 import os
 from unittest.mock import Mock
 
-from pytest_rmqha.errors import NoVerdict
+from pytest_rmqha.errors import FaultWithheld, NoVerdict
 from pytest_rmqha.session import stage_fixture
 from pytest_rmqha.session.stack_fixture import STACK
 from tests.support.fakes import FakeClient, FakeStack, World
@@ -35,6 +35,10 @@ def experiment(stage):
     publish(stage, lost=0 if "sound" in CASE else 10, holds=lambda _: "undrained" in CASE)
     if "aborts" in CASE:
         raise NoVerdict("the experiment was aborted")
+    if "withheld" in CASE:
+        if "unhealthy" in CASE:
+            stage.clean_up.callback(Mock(side_effect=NoVerdict("the stack could not be cleaned")))
+        raise FaultWithheld("it would also reach vrrp:database")
     if "interrupted" in CASE:
         raise KeyboardInterrupt
 
@@ -66,7 +70,7 @@ def run(session, pytester, monkeypatch):
     return run
 
 
-@pytest.mark.parametrize("case", ["passes", "requires", "aborts", "asserts", "silent", "interrupted"])
+@pytest.mark.parametrize("case", ["passes", "requires", "aborts", "asserts", "silent", "interrupted", "withheld"])
 def test_a_loss_fails_the_test_whatever_it_does(run, case):
     manifest = run(case)
 
@@ -80,6 +84,19 @@ def test_a_loss_fails_the_test_whatever_it_does(run, case):
 )
 def test_only_evidence_passes(run, case, outcome):
     assert [record.outcome for record in run(case).scenarios] == [outcome]
+
+
+def test_withheld_fault_leaves_its_promise_open_also_after_a_merge(run):
+    manifest = run("sound withheld")
+
+    [left_out] = manifest.left_out
+    assert (manifest.scenarios, left_out.code, left_out.reason) == ([], "withheld", "it would also reach vrrp:database")
+    for result in map(overall_result, (manifest, merge([manifest], "merged"))):
+        assert result.verdict == "incomplete" and OpenItem("withheld", ("N13",)) in result.open
+
+
+def test_withheld_fault_does_not_hide_another_problem(run):
+    assert [record.outcome for record in run("sound withheld unhealthy").scenarios] == ["undecided"]
 
 
 @pytest.mark.parametrize(("case", "outcome"), [("passes", "passed"), ("requires", "undecided")])

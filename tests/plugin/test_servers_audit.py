@@ -5,10 +5,13 @@ from pathlib import Path
 
 import pytest
 
+from pytest_rmqha.results.overall import overall_result
+from pytest_rmqha.runs.manifest import read_manifest
+from pytest_rmqha.runs.merge import merge
 from tests.plugin.conftest import ALL_THERE_IS
 
 BODY = """
-from pytest_rmqha.results.model import ServerChange, ServerHost, ServersReport
+from pytest_rmqha.results.model import ServerChange, ServerDifference, ServerHost, ServersReport
 from pytest_rmqha.session import allure_view
 from pytest_rmqha.session.stash import RUN
 
@@ -18,7 +21,7 @@ def servers(request):
     yield
     hosts = (ServerHost("mq1", "198.18.0.1", "Debian\\nforged=1", {{"erlang": "25"}}),)
     changes = (ServerChange("12:00", "mq1", "systemctl stop haproxy"),)
-    request.config.stash[RUN].facts |= {{"stack": {{}}, "servers": ServersReport("orders", hosts, "", changes, {traces})}}
+    request.config.stash[RUN].facts |= {{"stack": {{}}, "servers": ServersReport("orders", hosts, "", changes, {audit})}}
     allure_view.describe_stack(request.config, is_final=True)
 
 
@@ -32,7 +35,7 @@ def test_one(servers):
     ("traces", "status", "word", "audit"), [((), 0, "SAFE", "no trace"), (("a timer",), 1, "UNDECIDED", "a timer")]
 )
 def test_audit_decides_the_status_and_is_in_allure(session, traces, status, word, audit):
-    result = session(f"{ALL_THERE_IS}\n{BODY.format(traces=traces)}", "--alluredir=allure")
+    result = session(f"{ALL_THERE_IS}\n{BODY.format(audit=traces)}", "--alluredir=allure")
 
     [stored] = Path("reports").glob("*/manifest.json")
     assert result.ret == json.loads(stored.read_text())["exit_status"] == status
@@ -45,3 +48,32 @@ def test_audit_decides_the_status_and_is_in_allure(session, traces, status, word
         one for each in containers for after in each.get("afters", ()) for one in after.get("attachments", ())
     ]
     assert Path("allure", attached["source"]).read_text().startswith("12:00 mq1: systemctl stop haproxy\n")
+
+
+@pytest.mark.parametrize(
+    ("audit", "status", "final_line", "in_document"),
+    [
+        ("(), (ServerDifference('the VIP has moved', is_expected=True),)", 0, "SAFE: *", "this is expected"),
+        (
+            "(), (ServerDifference('the user <b> is new', 'delete it'),)",
+            1,
+            "UNDECIDED: no promise failed, but the servers are not as they were: the user <b> is new*",
+            "the user &lt;b&gt; is new</td>",
+        ),
+        (
+            "(), (), (), ('198.18.0.9 on edge1',)",
+            0,
+            "INCOMPLETE: *no file explains the address 198.18.0.9 on edge1*",
+            "198.18.0.9 on edge1",
+        ),
+    ],
+)
+def test_only_expected_differences_allow_safe_also_after_a_merge(session, audit, status, final_line, in_document):
+    result = session(f"{ALL_THERE_IS}\n{BODY.format(audit=audit)}")
+
+    [folder] = Path("reports").iterdir()
+    manifest = read_manifest(folder, asked_by="the test")
+    assert result.ret == status
+    result.stdout.fnmatch_lines([final_line])
+    assert in_document in (folder / "verdict.html").read_text()
+    assert overall_result(merge([manifest], "merged")).verdict == overall_result(manifest).verdict

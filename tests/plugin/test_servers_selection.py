@@ -116,3 +116,13 @@ def test_run_continues_after_a_scenario_that_passed_without_the_stack(session, f
 
     assert result.parseoutcomes().get("passed", 0) == count
     assert not any(path.stat().st_mode & 0o077 for path in Path("reports").rglob("*"))
+
+
+def test_declined_reboots_leave_only_their_promise_out():
+    suite = str(shipped.suites_folder() / "test_6_servers.py")
+
+    plan = in_session(suite, SERVERS, "--rmq-no-reboot", "--rmq-plan", "-v")
+
+    assert [line for line in plan.outlines if line.startswith("deselected")] == [
+        "deselected H2: reboots the hosts, which --no-reboot rules out"
+    ]

@@ -7,6 +7,7 @@ import sys
 from pytest_rmqha.backends.servers import server
 from pytest_rmqha.execution.lifecycle import open_stack, read_settings
 from pytest_rmqha.faults import cluster, network, node, vip
+from pytest_rmqha.stack import from_settings
 from pytest_rmqha.waiting import seconds
 from tests.servers.imitation import CLUSTER, JUMP
 
@@ -27,5 +28,9 @@ if __name__ == "__main__":
     folder, name, undo_after = sys.argv[1:]
     server.UNDO_AFTER = seconds(float(undo_after))
     settings = read_settings(servers=folder, confirm=CLUSTER, client_host=JUMP)
-    with open_stack(settings) as stack, stack.lease(name) as stage, stage.chaos.inject(FAULTS[name](stage)):
+    # Unlike load_files, this does not wait for the traffic of other clients.
+    topology = from_settings.declared_topology(settings)
+    settings = from_settings.resolve_series(settings, topology)
+    files = from_settings.configuration(settings, topology)
+    with open_stack(settings, files) as stack, stack.lease(name) as stage, stage.chaos.inject(FAULTS[name](stage)):
         os.kill(os.getpid(), signal.SIGKILL)

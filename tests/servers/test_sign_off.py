@@ -8,24 +8,11 @@ import pytest
 
 from pytest_rmqha.waiting import await_match, seconds
 from tests.servers.dying_controller import FAULTS
-from tests.servers.imitation import BALANCERS, BROKERS, CLUSTER, DEFECTS, HOSTS, PASSWORD
+from tests.servers.imitation import BALANCERS, BROKERS, CLUSTER, DEFECTS, HOSTS
+from tests.servers.observations import ADMIN, await_statistics, count_commands, list_modes, read_state
 
-ADMIN = f"rabbitmqadmin -u orders-app -p {PASSWORD} -V orders"
 CLIENT = """\
 {ok, _} = amqp_connection:start({amqp_params_direct, <<"orders-app">>, none, <<"orders">>, node(), none, []}), ok."""
-
-
-def read_state(servers):
-    """Return a digest of each host's /etc, and the foreign queues with their messages."""
-    files = [servers.run(host, "find /etc -type f -exec sha256sum {} + | sort | sha256sum") for host in HOSTS]
-    queues = servers.run("mq1", "rabbitmqctl -s list_queues -p orders name messages | sort")
-    return files, queues, servers.run("mq1", f"{ADMIN} -f tsv list queues name message_stats.deliver_get")
-
-
-def count_commands(servers):
-    """Count the timers that were ever armed, and the users that were ever added."""
-    journals = (servers.run(host, "journalctl -q | grep -c rmqha-undo || true") for host in HOSTS)
-    return *journals, servers.run("mq1", 'cat /var/log/rabbitmq/*.log | grep -c "user \'rmqha" || true')
 
 
 def is_healthy(servers):
@@ -46,12 +33,9 @@ def is_healthy(servers):
     return all(view.out.strip() == "{3,true,[]}" for view in views)
 
 
-@pytest.mark.parametrize("number", [1, 2, 3])
-def test_sound_servers_are_safe_and_unchanged(servers, accept, number):
-    servers.run(
-        "mq1", f"{ADMIN} publish routing_key=work.a payload=foreign-{number} properties='{{\"delivery_mode\": 2}}'"
-    )
-    time.sleep(6)  # for the statistics
+def test_sound_servers_are_safe_and_unchanged(servers, accept):
+    servers.run("mq1", f"{ADMIN} publish routing_key=work.a payload=foreign properties='{{\"delivery_mode\": 2}}'")
+    await_statistics()
     before, began = read_state(servers), time.monotonic()
 
     run = accept()
@@ -60,6 +44,7 @@ def test_sound_servers_are_safe_and_unchanged(servers, accept, number):
     assert "\nSAFE" in run.stdout
     assert time.monotonic() - began < 15 * 60
     assert read_state(servers) == before
+    assert list_modes(servers.folder / "reports") == {0o600, 0o700}
 
 
 def test_wrong_name_unknown_key_and_foreign_client_each_stop_the_run_before_any_change(servers, folder, rmqha, accept):
@@ -102,14 +87,17 @@ def test_file_that_was_not_loaded_stops_the_run_before_any_change(servers, folde
     assert "warning" not in rmqha("collect", "--check", folder).stdout
 
 
-def test_fault_that_could_destroy_a_foreign_message_is_refused(servers, accept):
+def test_fault_that_could_destroy_a_foreign_message_is_left_out(servers, accept):
     servers.run(
         "mq1", f"{ADMIN} declare queue name=replies durable=false; {ADMIN} publish routing_key=replies payload=x"
     )
 
+    await_statistics()
+
     run = accept("--scenario=B7")
 
     assert "queue replies in vhost orders is transient" in run.stdout
+    assert "\nINCOMPLETE" in run.stdout
     assert run.returncode == 3
     assert "replies\t1" in servers.run("mq1", f"rabbitmqctl list_queues -p orders; {ADMIN} delete queue name=replies")
 

@@ -18,6 +18,10 @@ CUTTLEFISH_INCLUDE = re.compile(r"[ \t]*include[ \t]+([\w.*/-]+)[ \t]*", re.ASCI
 VALUE_IN_A_FILE = re.compile(r"\$\(<\s*([^)]+?)\s*\)")
 VARIABLE = re.compile(r"\$\(\s*([^()<\s][^()]*?)\s*\)")
 """A reference in rabbitmq.conf to another setting or an environment variable (cuttlefish_generator.erl)."""
+_SCRIPT_COMMAND = re.compile(
+    r"\s*(?:script|notify\w*|misc_path)\s+[\"']*(?:\S*/(?:\w*sh|python[\d.]*|perl|env)\s.*|\S+)"
+)
+"""Matches ``script "/usr/bin/mysqladmin`` without the arguments that follow, but the whole line of an interpreter."""
 
 # System paths and files created at run time are not expected in a configuration folder.
 _FILES = re.compile(r"/(?:etc|usr|opt|srv|home|root|bin|sbin|lib|lib64|mnt|media|var)/")
@@ -46,8 +50,14 @@ def find_required_paths(files: Iterable[ConfigFile]) -> Iterator[tuple[ConfigFil
     for file in files:
         if PurePosixPath(file.target).suffix in (".conf", ".cfg", ".config"):
             for number, line in _strip_parameters(file):
-                paths = (found.rstrip(".") for found in _PATH.findall(line))
+                paths = (found.rstrip(".") for found in _PATH.findall(_strip_script_arguments(line)))
                 yield from ((file, number, at) for at in paths if _FILES.match(at) and not _RUNTIME_PATHS.match(at))
+
+
+def _strip_script_arguments(line: str) -> str:
+    """keepalived needs only the script. An argument may be another service's file, which is not in the folder."""
+    command = _SCRIPT_COMMAND.match(line)
+    return command[0] if command else line
 
 
 def resolve_path(file: ConfigFile, name: str) -> str:

@@ -1,17 +1,22 @@
 """Undo timers, packet rules and logs of a server whose connection only records."""
 
+import contextlib
 import re
+import socket
+import subprocess
 from datetime import UTC, timedelta
 
 import pytest
 
 from pytest_rmqha import clock
+from pytest_rmqha.adapters.ssh import Connection
 from pytest_rmqha.backends.servers import firewall
+from pytest_rmqha.backends.servers import server as actions
 from pytest_rmqha.backends.servers.server import LIST_TIMERS
-from pytest_rmqha.backends.servers.services import Services
+from pytest_rmqha.backends.servers.services import ServerBalancer, Services
 from pytest_rmqha.errors import ToolFailed
 from pytest_rmqha.waiting import seconds
-from tests.support.fake_servers import make_broker
+from tests.support.fake_servers import install_program, make_broker
 
 
 @pytest.fixture
@@ -130,3 +135,45 @@ def test_link_is_cut_and_healed(server):
     assert server.ssh.changes[-2] == firewall.DELETE.format(table="rmqha_links") and not server.ssh.timers
     with pytest.raises(ToolFailed, match="requires Toxiproxy"):
         links.add_toxic("a>b", "slow", "latency", "upstream", {})
+
+
+@pytest.mark.parametrize(("kill", "is_stopped"), [("kill -KILL PID; exit 1", True), ("exit 0", False)])
+def test_death_of_the_process_decides_whether_it_was_killed(monkeypatch, tmp_path, kill, is_stopped):
+    """systemd 255 kills and reports a failure. A kill without effect must not become an orderly stop."""
+    with subprocess.Popen(["sh", "-c", "sleep 5 & echo $!; wait"], stdout=subprocess.PIPE, text=True) as manager:
+        pid = manager.stdout.readline().strip()
+        script = f"case $1 in show) echo MainPID=PID ;; kill) {kill} ;; esac".replace("PID ", f"{pid} ")
+        install_program(monkeypatch, tmp_path, "systemctl", script.replace("PID;", f"{pid};"))
+        command = actions.KILL.format(unit="a.service").replace("timeout 10", "timeout 0.3")
+
+        result = subprocess.run(["sh", "-c", command])
+        subprocess.run(["sh", "-c", f"kill {pid} 2>/dev/null"])
+
+    assert (result.returncode == 0) == is_stopped == ("stop a.service" in (tmp_path / "calls").read_text())
+
+
+def test_refusal_is_recognised_in_any_language(server, monkeypatch):
+    monkeypatch.setenv("LANGUAGE", "de_DE:de")
+    with socket.socket() as unused, contextlib.closing(Connection(None, as_root=False)) as local:
+        unused.bind(("127.0.0.1", 0))
+        server.survey.ssh = local
+        assert server.dial(*unused.getsockname()) == "refused"
+
+
+@pytest.mark.parametrize(
+    ("unit", "runs", "has_stopped"),
+    [("running 42 0 S", True, False), ("running 42 0 T", False, True), ("dead 0 0", False, False)],
+)
+def test_only_the_unit_says_whether_a_balancers_program_runs(server, unit, runs, has_stopped):
+    server.survey.programs["haproxy"] = server.survey.programs["rabbitmq"]
+    server.ssh.answers = {"systemctl show": unit, "ps -C": "S", "pgrep": "7"}
+    services = Services({"edge1": server}, {"edge1": ("haproxy",)}, {}, None)
+    balancer = ServerBalancer("edge1", "edge1", "198.18.70.21", services, None, None)
+
+    assert (balancer.runs("haproxy"), balancer.has_stopped("haproxy")) == (runs, has_stopped)
+
+
+def test_declined_reboot_is_refused_even_without_a_fault(server):
+    with pytest.raises(ToolFailed, match="--no-reboot"):
+        Services({"mq1": server}, {"mq1": ("rabbitmq",)}, {}, None, may_reboot=False).reboot("mq1")
+    assert server.ssh.commands == []

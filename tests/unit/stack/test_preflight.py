@@ -124,6 +124,15 @@ def test_a_path_that_nobody_has_and_a_script_that_cannot_run() -> None:
     assert "neither the folder nor the image" in found[1].text
 
 
+def test_only_the_script_is_needed_and_not_the_files_among_its_arguments() -> None:
+    lines = ['script "/usr/bin/mysqladmin --defaults-file=/etc/mysql/debian.cnf"', 'notify "/bin/sh /etc/notify.sh"']
+    states = dict.fromkeys(["/usr/bin/mysqladmin", "/etc/mysql/debian.cnf", "/etc/notify.sh"], "absent")
+
+    findings = check_paths([file("keepalived.conf", "\n".join(lines))], states)
+
+    assert [finding.text.split()[0] for finding in findings] == ["/usr/bin/mysqladmin", "/etc/notify.sh"]
+
+
 VRRP = """\
 global_defs {{
     enable_script_security

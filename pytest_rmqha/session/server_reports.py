@@ -1,0 +1,78 @@
+"""Keeps the reports of a run on servers private, and those of the previous run if this one is refused."""
+
+from __future__ import annotations
+
+import os
+from pathlib import Path
+
+import pytest
+
+from pytest_rmqha.errors import UserInputError
+from pytest_rmqha.session.stash import ACCEPTED, is_dry_run
+
+ALLURE_FILES = (
+    "*-result.json",
+    "*-container.json",
+    "*-globals.json",
+    "*-attachment*",
+    "*-perf.json",
+    "categories.json",
+    "environment.properties",
+)
+CACHE_PLUGINS = ("lfplugin", "nfplugin", "stepwiseplugin")
+
+
+def begin_private_session(config: pytest.Config) -> None:
+    previous_umask = os.umask(0o077)
+    config.add_cleanup(lambda: _end_private_session(config, previous_umask))
+
+
+def has_started(config: pytest.Config) -> bool:
+    return ACCEPTED in config.stash and not is_dry_run(config)
+
+
+def _end_private_session(config: pytest.Config, previous_umask: int) -> None:
+    try:
+        if has_started(config):
+            _make_reports_private(config)  # Allure copies an attached file with its mode
+    finally:
+        os.umask(previous_umask)
+
+
+def require_private(config: pytest.Config) -> None:
+    try:
+        _make_reports_private(config)
+    except OSError as error:
+        del config.stash[ACCEPTED]
+        got = f"{error.filename}, which cannot be made private ({error.strerror})"
+        refusal = UserInputError("reports", got, "files of this user", "remove it, or name another place")
+        raise pytest.UsageError(str(refusal)) from None
+
+
+def _make_reports_private(config: pytest.Config) -> None:
+    """Restrict what the umask does not cover: the reports that exist already, and that the run writes again.
+
+    Allure's folder keeps its mode if it also has other files, because it may be the user's working directory.
+    """
+    files = []
+    if junit := config.getoption("xmlpath", None):
+        files.append(config.invocation_params.dir / Path(os.path.expandvars(junit)).expanduser())
+    if results := config.getoption("allure_report_dir", None):
+        folder = config.invocation_params.dir / results
+        for pattern in ALLURE_FILES:
+            files += folder.glob(pattern)
+        if folder.is_dir() and {*folder.iterdir()} <= {*files}:
+            folder.chmod(0o700)
+    for file in files:
+        if file.is_file():
+            file.chmod(0o600)
+
+
+def keep_previous(config: pytest.Config) -> None:
+    """Keep pytest from replacing junit.xml and its cache with those of a session that has tested nothing."""
+    manager = config.pluginmanager
+    for name in CACHE_PLUGINS:
+        if manager.hasplugin(name):
+            manager.unregister(name=name)
+    if junit := manager.get_plugin("junitxml"):
+        junit.pytest_unconfigure(config)  # this unregisters its writer, and may be called twice

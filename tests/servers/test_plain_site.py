@@ -1,0 +1,32 @@
+"""Servers with the defaults and habits of an ordinary installation can be signed off."""
+
+from pathlib import Path
+
+from tests.servers.observations import count_commands, read_state
+
+SITE = "plain"
+AGREEMENT = Path(__file__).parent / "agreements" / "plain.yaml"
+
+
+def test_version_is_that_of_the_running_binary(folder):
+    assert "haproxy: 2.6." in (folder / "servers.yaml").read_text()
+
+
+def test_plain_servers_are_safe_with_an_agreement_for_their_defaults(servers, accept):
+    before = read_state(servers)
+
+    run = accept("--agreement", AGREEMENT)
+
+    assert run.returncode == 0 and "\nSAFE" in run.stdout
+    assert read_state(servers) == before
+
+
+def test_password_that_the_boot_file_would_restore_stops_the_run_before_any_change(servers, collect, accept):
+    servers.run("mq1", "rabbitmqctl change_password orders-app example-only-changed")
+    before = count_commands(servers)
+
+    run = accept(at=collect("changed-password"))
+
+    assert run.returncode == 4
+    assert "would change the password of the user orders-app" in run.stdout
+    assert count_commands(servers) == before

@@ -35,6 +35,7 @@ vrrp_instance VI_1 {{
     virtual_router_id 51
     priority {priority}
     advert_int 1
+    garp_master_refresh 5
     virtual_ipaddress {{
         {vip}/24
     }}

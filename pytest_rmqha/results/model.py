@@ -526,6 +526,12 @@ class Manifest(StackIdentity):
         return [difference for difference in differences or () if not difference.is_expected]
 
     @property
+    def has_audit_findings(self) -> bool:
+        """Whether the servers themselves rule out SAFE, whatever the tests found."""
+        has_unexplained = bool(self.servers and self.servers.unexplained_addresses)
+        return self.needs_cleaning or bool(self.unexpected_differences) or has_unexplained
+
+    @property
     def own_folder(self) -> str:
         """The folder of the user's deployment or configuration, or "" for the reference."""
         return self.deployment.folder if self.deployment else str(self.setting("config") or "")

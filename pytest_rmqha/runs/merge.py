@@ -154,9 +154,9 @@ def describe_unexplained_exit(manifest: Manifest) -> str:
     if status not in NORMAL_EXITS:
         return f"{name} ended with exit status {status}"
     explained = (
-        bool(manifest.gaps or manifest.needs_cleaning or (manifest.ended_by and manifest.not_reached))
+        bool(manifest.gaps or manifest.has_audit_findings or (manifest.ended_by and manifest.not_reached))
         or any(record.outcome not in SUCCESSFUL for record in manifest.scenarios)
-        or any(one.has_failed for one in manifest.left_out)
+        or any(one.has_failed or one.code == "withheld" for one in manifest.left_out)
     )
     return f"{name} ended with exit status 1, and all its scenarios passed" if status == 1 and not explained else ""
 

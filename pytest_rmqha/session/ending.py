@@ -8,7 +8,7 @@ import pytest
 
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.report.html import page
-from pytest_rmqha.results.model import SUCCESSFUL
+from pytest_rmqha.results.model import SUCCESSFUL, WITHHELD, Manifest
 from pytest_rmqha.runs import manifest
 from pytest_rmqha.runs.estimates import Estimates
 from pytest_rmqha.runs.manifest import newest_first, read_manifest
@@ -52,8 +52,7 @@ def finish(session: pytest.Session) -> None:
     config.stash[MANIFEST] = recorder.build_manifest(config, chosen, int(session.exitstatus))
     if not chosen:
         return
-    are_servers_altered = config.stash[MANIFEST].needs_cleaning or config.stash[MANIFEST].unexpected_differences
-    if session.exitstatus == pytest.ExitCode.OK and are_servers_altered:
+    if session.exitstatus == pytest.ExitCode.OK and _servers_prevent_success(config.stash[MANIFEST], chosen):
         session.exitstatus = pytest.ExitCode.TESTS_FAILED
         config.stash[MANIFEST] = recorder.build_manifest(config, chosen, int(session.exitstatus))
     data = config.stash[MANIFEST].as_dict()
@@ -70,6 +69,12 @@ def finish(session: pytest.Session) -> None:
         )
         raise pytest.UsageError(str(lost)) from error
     _write_document(config, run.folder)
+
+
+def _servers_prevent_success(result: Manifest, chosen: list[str]) -> bool:
+    """pytest counts a test whose fault was withheld as skipped, which must not let a pipeline go on."""
+    was_withheld = any(test.code == WITHHELD and test.nodeid in chosen for test in result.left_out)
+    return was_withheld or result.has_audit_findings
 
 
 def _write_document(config: pytest.Config, folder: Path) -> None:

@@ -90,6 +90,7 @@ def test_withheld_fault_leaves_its_promise_open_also_after_a_merge(run):
     manifest = run("sound withheld")
 
     [left_out] = manifest.left_out
+    assert manifest.exit_status == 1 and "ended" not in [item.why for item in overall_result(manifest).open]
     assert (manifest.scenarios, left_out.code, left_out.reason) == ([], "withheld", "it would also reach vrrp:database")
     for result in map(overall_result, (manifest, merge([manifest], "merged"))):
         assert result.verdict == "incomplete" and OpenItem("withheld", ("N13",)) in result.open

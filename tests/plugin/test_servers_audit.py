@@ -62,7 +62,7 @@ def test_audit_decides_the_status_and_is_in_allure(session, traces, status, word
         ),
         (
             "(), (), (), ('198.18.0.9 on edge1',)",
-            0,
+            1,
             "INCOMPLETE: *no file explains the address 198.18.0.9 on edge1*",
             "198.18.0.9 on edge1",
         ),
@@ -75,5 +75,6 @@ def test_only_expected_differences_allow_safe_also_after_a_merge(session, audit,
     manifest = read_manifest(folder, asked_by="the test")
     assert result.ret == status
     result.stdout.fnmatch_lines([final_line])
+    assert "exit status" not in result.stdout.str()
     assert in_document in (folder / "verdict.html").read_text()
     assert overall_result(merge([manifest], "merged")).verdict == overall_result(manifest).verdict

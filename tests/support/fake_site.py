@@ -56,6 +56,7 @@ class FakeHost:
     facts: dict = field(default_factory=dict)
     answers: dict = field(default_factory=dict)
     ruleset: str = ""
+    iptables: str = ""
     has_vrrp_file: bool = False
     peer_address: str = "198.18.70.2"
 
@@ -155,6 +156,10 @@ class FakeSite:
     def import_at_boot(self, definitions):
         self.boot["files"] = [["/etc/rabbitmq/boot.json", encode(json.dumps(definitions))]]
 
+    def format_counters(self, *_):
+        # With this interval, a second look can follow at once.
+        return format_facts({"counters": self.counters, "interval": -7000, "blind": self.blind_nodes})
+
     def connect(self, name):
         host = self.hosts[name]
         answers = {
@@ -172,12 +177,11 @@ class FakeSite:
             foreign_state.ADDRESSES: lambda *_: "\n".join(host.addresses),
             foreign_state.RUNNING_UNITS: lambda *_: "\n".join(f"{unit} loaded active running" for unit in host.units),
             foreign_state.NFTABLES: lambda *_: host.ruleset,
+            foreign_state.IPTABLES: lambda *_: host.iptables,
             "export_definitions": lambda *_: json.dumps(self.definitions),
             "cluster_partition_handling": lambda *_: self.strategy,
             "rabbit_amqqueue:list()": lambda *_: format_facts(self.queues),
-            "exometer_slide": lambda *_: format_facts(
-                {"counters": self.counters, "interval": -7000, "blind": self.blind_nodes}  # comparable at once
-            ),
+            "exometer_slide": self.format_counters,
             "load_definitions": lambda *_: format_facts(self.boot),
             "rabbitmqctl eval": lambda *_: format_facts(host.facts),
         }

@@ -48,19 +48,24 @@ def find_foreign_frontends(
     haproxy = find_haproxy_config(files)
     sections = read_sections(haproxy, getattr(files, "environment", None)) if haproxy else []
     configured = {section.name: section for section in sections if section.kind in ("frontend", "listen")}
-    foreign = []
+    # HAProxy's statistics do not show the listeners that forward logs.
+    foreign = [_to_frontend(section) for section in sections if section.kind == "log-forward"]
     for name in running:
         if name not in configured:
             foreign.append(Frontend(name, ()))
             continue
-        binds = tuple(address.rpartition(":")[::2] for _, _, address in list_bind_addresses(configured[name]))
-        frontend = Frontend(name, binds)
+        frontend = _to_frontend(configured[name])
         destinations = list_destinations(configured[name], sections)
         is_status_page = not destinations and _has_status_page(configured[name], sections)
         leads_to_brokers = [_has_broker(backend, frontend, resolved, brokers) for backend in destinations]
         if not (is_status_page or (destinations and all(leads_to_brokers))):
             foreign.append(frontend)
     return foreign
+
+
+def _to_frontend(section: Section) -> Frontend:
+    binds = [address.rpartition(":") for _, _, address in list_bind_addresses(section)]
+    return Frontend(section.name, tuple((host, port) for host, _, port in binds))
 
 
 def _has_status_page(frontend: Section, sections: Sequence[Section]) -> bool:

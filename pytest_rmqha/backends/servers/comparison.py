@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import json
+import math
+import re
 import shlex
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass
@@ -13,7 +15,8 @@ from pytest_rmqha.backends.servers.definitions import Entry, Key, index_definiti
 from pytest_rmqha.backends.servers.foreign_queues import is_temporary
 from pytest_rmqha.backends.servers.foreign_state import Firewall, ForeignState, HostState
 from pytest_rmqha.backends.servers.processes import Unit
-from pytest_rmqha.checkers.notes import format_list
+from pytest_rmqha.checkers.notes import format_count, format_list
+from pytest_rmqha.queues.queue import Queue
 from pytest_rmqha.replicas import Replicas
 from pytest_rmqha.results.model import ServerDifference
 
@@ -21,6 +24,8 @@ SECRET_SECTIONS = ("parameters", "global_parameters")
 """Their values, such as the URI of a shovel, may hold passwords."""
 DECLARED_BY_CLIENTS = ("queues", "exchanges", "bindings")
 SESSION_UNITS = ("user@", "getty@", "serial-getty@", "ssh@", "sshd@")
+BAN_LIST = re.compile(r"f2b-|fail2ban|crowdsec|sshguard", re.IGNORECASE)
+"""Matches the tables, chains and rules of programs that ban addresses all the time, such as ``-j f2b-sshd``."""
 MAX_RULES_SHOWN = 3
 
 
@@ -37,6 +42,8 @@ class Expectations:
 def compare(before: ForeignState, after: ForeignState, expected: Expectations) -> list[ServerDifference]:
     """Return the differences, the unexpected ones first."""
     differences = [*_compare_definitions(before, after, expected), *_compare_replicas(before, after)]
+    if not expected.has_clients:
+        differences += _compare_messages(before, after)
     differences += _compare_addresses(before.hosts, after.hosts, expected.movable)
     for host, earlier in before.hosts.items():
         later = after.hosts[host]
@@ -116,6 +123,20 @@ def _compare_replicas(before: ForeignState, after: ForeignState) -> Iterator[Ser
             yield ServerDifference(text, _advise_on_replicas(key, queue["type"], was, now))
 
 
+def _compare_messages(before: ForeignState, after: ForeignState) -> Iterator[ServerDifference]:
+    """Without clients, only a TTL or a fault can remove a message."""
+    counts = {(entry["vhost"], entry["name"]): entry.get("messages") for entry in after.queues}
+    for entry in before.queues:
+        queue = Queue.from_api(entry)
+        was, now = entry.get("messages", 0), counts.get((queue.vhost, queue.name), math.inf)
+        if was and (now is None or now < was) and not is_temporary(entry):
+            text = f"the {queue} had {format_count(was, 'message')} and has {'no count' if now is None else now}"
+            if queue.limit("message-ttl") < math.inf:
+                yield _expected(f"{text}; it has a message TTL")
+            else:
+                yield ServerDifference(text, "publish them again, unless they had a TTL of their own")
+
+
 def _describe_replicas(replicas: Replicas) -> str:
     behind = replicas.members - replicas.in_sync
     text = f"replicas on {', '.join(sorted(replicas.members)) or 'no node'}"
@@ -171,8 +192,12 @@ def _compare_units(host: str, before: Mapping[str, Unit], after: Mapping[str, Un
 
 
 def _compare_firewall(host: str, before: Firewall, after: Firewall) -> Iterator[ServerDifference]:
+    has_changed = before != after
+    before, after = _omit_ban_lists(before), _omit_ban_lists(after)
     changed = [chain for chain in sorted(before.keys() | after.keys()) if before.get(chain) != after.get(chain)]
     if not changed:
+        if has_changed:
+            yield _expected(f"the firewall of {host} bans other addresses")
         return
     removed = _list_only_in(before, after, changed)
     added = _list_only_in(after, before, changed)
@@ -182,6 +207,15 @@ def _compare_firewall(host: str, before: Firewall, after: Firewall) -> Iterator[
     text = " and ".join(parts) or f"has another order of rules in {format_list(changed, MAX_RULES_SHOWN)}"
     restore = "add the lost rules and delete the others, and save the result where a boot loads it"
     yield ServerDifference(f"the firewall of {host} {text}", restore)
+
+
+def _omit_ban_lists(firewall: Firewall) -> Firewall:
+    chains = {}
+    for chain, rules in firewall.items():
+        others = [rule for rule in rules if not BAN_LIST.search(rule)]
+        if others and not BAN_LIST.search(chain):
+            chains[chain] = others
+    return chains
 
 
 def _list_only_in(firewall: Firewall, other: Firewall, chains: Sequence[str]) -> list[str]:

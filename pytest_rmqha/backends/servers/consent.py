@@ -115,7 +115,7 @@ def require_no_traffic(inspection: Inspection) -> None:
 def _find_gateways(hosts: Sequence[Server], load_host: LoadHost) -> list[Server]:
     """Return the servers from which an SSH connection of the run arrives: jump hosts, or the run's own machine."""
     sources = {ssh.peer_address for ssh in (load_host.ssh, *(host.ssh for host in hosts))}
-    return [host for host in hosts if not sources.isdisjoint(host.survey.addresses)]
+    return [host for host in hosts if not sources.isdisjoint(host.survey.all_addresses)]
 
 
 def _require_confirmed_cluster(policy: FaultPolicy) -> None:
@@ -166,7 +166,7 @@ def _require_known_names(policy: FaultPolicy) -> None:
 
 
 def _require_state_survives_restarts(policy: FaultPolicy, state: ForeignState, boot_files: Sequence[BootFile]) -> None:
-    changes = [*_list_imports(state, boot_files), *_list_lagging_mirrors(state), *_list_runtime_states(policy, state)]
+    changes = [*_list_imports(state, boot_files), *_list_lagging_mirrors(state), *_list_runtime_states(policy)]
     if changes:
         got = "state that a restart would change:" + "".join(f"\n  - {change}" for change in changes)
         raise UserInputError("servers", f"{got}\n", "none", f"correct each, and repeat the run. {UNCHANGED}")
@@ -188,14 +188,12 @@ def _list_lagging_mirrors(state: ForeignState) -> Iterator[str]:
         yield f"the mirrors of {format_list(queues, MAX_SHOWN)} hold messages, and would not synchronise again. {remedy}"
 
 
-def _list_runtime_states(policy: FaultPolicy, state: ForeignState) -> Iterator[str]:
+def _list_runtime_states(policy: FaultPolicy) -> Iterator[str]:
     for balancer in policy.balancers:
-        if policy.explain_refusal([FaultKind.HAPROXY], [balancer]):  # then this HAProxy is never restarted
-            continue
-        for name, setting in state.hosts[str(balancer)].haproxy.items():
-            if setting.current != setting.configured:
-                change = f"HAProxy's {name} is set to “{setting.current}”, and would return to “{setting.configured}”"
-                yield f"on {balancer}, {change}. Undo that, or write it into haproxy.cfg"
+        if not policy.list_unagreed([FaultKind.HAPROXY], [balancer]):  # otherwise this HAProxy is never restarted
+            yield from (
+                f"{change}. Undo that, or write it into haproxy.cfg" for change in policy.runtime_states[balancer]
+            )
 
 
 def _find_router_id(policy: FaultPolicy) -> int | None:

@@ -22,12 +22,15 @@ from pytest_rmqha.backends.servers.processes import (
     read_connections,
     read_listeners,
     read_processes,
+    read_units,
 )
 from pytest_rmqha.backends.servers.programs import HAPROXY, KEEPALIVED, LAUNCHER, RABBITMQ, is_instance
-from pytest_rmqha.backends.servers.server import Server
+from pytest_rmqha.backends.servers.server import TIMER, Server
 from pytest_rmqha.config.haproxy.binds import WILDCARD_HOSTS
+from pytest_rmqha.config.haproxy.parser import read_sections
 from pytest_rmqha.config.keepalived.vrrp import VrrpInstance, is_ipv4
 from pytest_rmqha.config.loading.configuration import Configuration
+from pytest_rmqha.config.source.config_file import find_haproxy_config
 from pytest_rmqha.faults.fault import FaultKind
 
 SYSTEM_PROGRAMS = frozenset(
@@ -39,6 +42,7 @@ SYSTEM_PROGRAMS_ON_LOOPBACK = frozenset({"exim4", "exim", "master", "sendmail", 
 """Mail and log daemons serve other hosts unless they listen only on loopback. ``master`` is Postfix."""
 SYSTEM_PORTS = frozenset({22, 111, 4369})
 """systemd may hold the sockets of sshd, rpcbind and epmd."""
+MANAGERS = {"pacemakerd": "pacemaker", "monit": "monit"}
 BROKER_HELPERS = frozenset({LAUNCHER, "epmd", "erl_child_setup"})
 LONGEST_SCRIPT = 30
 """Seconds after which a child of HAProxy or keepalived no longer counts as one of its checks or notifications."""
@@ -89,6 +93,12 @@ class FootprintReader:
             return None
         return read_virtual_routers(self.files.members[self.balancer], self.server.survey.name, vip)
 
+    @property
+    def has_check_on_brokers(self) -> bool:
+        """Whether HAProxy's health page can fail when the brokers do, so that keepalived would give up its VIPs."""
+        haproxy = find_haproxy_config(self.files.members[self.balancer]) if self.balancer else None
+        return haproxy is not None and any(section.find_last("monitor", "fail") for section in read_sections(haproxy))
+
     def list_unexplained_addresses(self) -> list[str]:
         """Return the addresses that something unknown has added, such as a cluster manager."""
         routers = self.read_routers()
@@ -106,7 +116,10 @@ class FootprintReader:
             footprint[FaultKind.BROKER] = footprint[FaultKind.LINKS].union(self._list_in_unit(RABBITMQ, processes))
         if self.balancer:
             footprint |= self._read_balancer(processes, listeners)
+        managers = frozenset(_list_managers(processes))
+        footprint = {kind: affected | managers for kind, affected in footprint.items()}
         on_host = {*self._list_services(processes, listeners), *_list_containers(processes)}
+        on_host.update(self._list_manually_started(processes))
         for address in self.list_unexplained_addresses():
             on_host.add(name_address(address, "an address that no file explains"))
         footprint[FaultKind.HOST] = footprint[FaultKind.REBOOT] = frozenset(on_host.union(*footprint.values()))
@@ -125,6 +138,8 @@ class FootprintReader:
         used_ports = {connection.port for connection in read_connections(self.server.ssh, vip)}
         at_vip = [listener for listener in listeners if listener.address == vip or listener.port in used_ports]
         with_vip = {*self._list_moving_with_vip(routers), *self._list_services(processes, at_vip)}
+        if self.server.ssh.port in used_ports:  # the run's own sessions may be among them
+            with_vip.add(_name("service", "ssh", "has sessions through the VIP"))
         for frontend in frontends:
             if _may_serve_at(vip, frontend, routers, used_ports):
                 with_vip.add(_name_frontend(frontend))
@@ -185,6 +200,14 @@ class FootprintReader:
             if (is_of_systemd or is_of_kernel) and listener.port not in system_ports:
                 yield _name("port", str(listener.port), "a socket of systemd or the kernel")
 
+    def _list_manually_started(self, processes: Processes) -> Iterator[Affected]:
+        """Yield the services that would not run again after a reboot. For the stack's own, that is what H2 tests."""
+        own_units = {program.unit for program in self.server.survey.programs.values()}
+        running = {process.unit for process in processes.values() if process.unit.endswith(".service")}
+        for unit in read_units(self.server.ssh, running - own_units):
+            if not (unit.starts_at_boot or unit.starts_on_demand or unit.name.startswith(TIMER)):
+                yield _name("service", unit.name.removesuffix(".service"), "does not start at boot")
+
     def _list_own_programs(self) -> list[str]:
         programs = [RABBITMQ] if RABBITMQ in self.server.survey.programs else []
         if self.balancer:
@@ -234,6 +257,14 @@ def _list_containers(processes: Processes) -> Iterator[Affected]:
         parent = processes.get(process.parent)
         if process.is_in_container and parent is not None and not parent.is_in_container:
             yield _name("container", process.name, "a container")
+        elif process.unit.startswith("machine-qemu"):
+            yield _name("container", process.name, "a virtual machine")
+
+
+def _list_managers(processes: Processes) -> Iterator[Affected]:
+    for process in processes.values():
+        if process.name in MANAGERS and not process.is_in_container:
+            yield _name("manager", MANAGERS[process.name], "may react to any fault on its host")
 
 
 def _list_managed(routers: VirtualRouters) -> Iterator[Affected]:

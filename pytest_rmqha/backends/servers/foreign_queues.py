@@ -7,24 +7,27 @@ from collections.abc import Collection, Mapping
 from typing import Any
 
 from pytest_rmqha.backends.servers.survey import Evaluate, query_broker
-from pytest_rmqha.queues.queue import Queue
+from pytest_rmqha.errors import ToolFailed
+from pytest_rmqha.queues.queue import Queue, describe
 from pytest_rmqha.steady import VHOST_PREFIX
 
 Entry = Mapping[str, Any]
 LONGEST_ABSENCE = 900
 """The seconds for which a fault may keep consumers away: a reboot and the start of the programs, at their limits."""
+LONGEST_RUN = 3600
 QUEUES = """
 Try = fun(F) -> try F() of L when is_list(L) -> L; _ -> [] catch _:_ -> [] end end,
-Info = fun(Q, Keys) -> Try(fun() -> rabbit_amqqueue:info(Q, Keys) end) end,
+Home = fun(Q) -> case amqqueue:get_pid(Q) of {_, Leader} -> Leader; P when is_pid(P) -> node(P); _ -> node() end end,
+Info = fun(Q, Keys) -> Try(fun() -> rpc:call(Home(Q), rabbit_amqqueue, info, [Q, Keys], 10000) end) end,
 Counts = fun(Q, Keys) -> [{K, N} || {K, N} <- Info(Q, Keys), is_integer(N)] end,
 Nodes = fun(F) -> [node(P) || P <- Try(F)] end,
 Replicas = fun(Q) -> [{K, L} || {K, L} <- Info(Q, [members, online]), is_list(L)] end,
 ByType = fun
-  (rabbit_classic_queue, Q) -> [{type, classic}, {node, node(amqqueue:get_pid(Q))},
+  (rabbit_classic_queue, Q) -> [{type, classic}, {node, Home(Q)},
     {slave_nodes, Nodes(fun() -> amqqueue:get_slave_pids(Q) end)},
     {synchronised_slave_nodes, Nodes(fun() -> amqqueue:get_sync_slave_pids(Q) end)}
     | Counts(Q, [messages, messages_persistent])];
-  (rabbit_quorum_queue, Q) -> [{type, quorum} | Replicas(Q) ++ Counts(Q, [messages_unacknowledged])];
+  (rabbit_quorum_queue, Q) -> [{type, quorum} | Replicas(Q) ++ Counts(Q, [messages, messages_unacknowledged])];
   (rabbit_stream_queue, Q) -> [{type, stream} | Replicas(Q)];
   (Other, _) -> [{type, Other}] end,
 [maps:from_list([{vhost, V}, {name, N}, {durable, amqqueue:is_durable(Q)}, {auto_delete, amqqueue:is_auto_delete(Q)},
@@ -36,17 +39,26 @@ ByType = fun
  || Q <- rabbit_amqqueue:list(), {resource, V, queue, N} <- [amqqueue:get_name(Q)],
     string:prefix(V, "PREFIX") =:= nomatch]
 """.replace("PREFIX", VHOST_PREFIX)
-"""Gives the fields of the management API without the lag of its statistics, and needs no user."""
+"""Gives the fields of the management API without the lag of its statistics, and needs no user.
+
+Only the leader of a quorum queue has its counts.
+"""
 
 
 def read_foreign_queues(evaluate: Evaluate) -> list[Entry]:
-    return list(query_broker(evaluate, QUEUES))
+    """Raise ToolFailed if the replicas of a queue are unknown, because it would then seem to be in no danger."""
+    queues = list(query_broker(evaluate, QUEUES))
+    for queue in queues:
+        if queue["type"] in ("quorum", "stream") and not queue.get("members"):
+            raise ToolFailed(f"{describe('queue', queue['vhost'], queue['name'])} does not report its replicas")
+    return queues
 
 
 def is_temporary(entry: Entry) -> bool:
-    """Return whether the queue is declared to disappear: with its clients, with its broker, or when it is unused."""
+    """Return whether the queue is declared to disappear: with its clients, with its broker, or during a run."""
     queue = Queue.from_api(entry)
-    return bool(entry.get("exclusive")) or queue.auto_delete or not queue.durable or queue.limit("expires") < math.inf
+    expires_soon = queue.limit("expires") < LONGEST_RUN * 1000
+    return bool(entry.get("exclusive")) or queue.auto_delete or not queue.durable or expires_soon
 
 
 def will_not_synchronise(entry: Entry, *, is_in_use: bool = False) -> bool:
@@ -91,7 +103,7 @@ def _explain_limits(queue: Queue, entry: Entry, limits_deliveries: bool) -> str:
         return "has a delivery limit"
     # The default of 20 is reached only by a message that a consumer holds through one fault after another.
     has_default_limit = limits_deliveries and queue.setting("delivery-limit") is None
-    if has_default_limit and entry.get("messages_unacknowledged"):
+    if has_default_limit and entry.get("messages_unacknowledged") != 0:
         return "has unacknowledged messages and the default delivery limit"
     return ""
 

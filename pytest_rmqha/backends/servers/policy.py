@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import itertools
+import re
 from collections.abc import Collection, Iterator, Mapping, Sequence
 
 from pytest_rmqha.backends.servers.balancing import BrokerEndpoints
@@ -12,13 +14,17 @@ from pytest_rmqha.backends.servers.survey import Evaluate, on_each
 from pytest_rmqha.checkers.notes import format_list
 from pytest_rmqha.config.loading.configuration import Configuration
 from pytest_rmqha.faults.fault import FaultKind
-from pytest_rmqha.node import read_partition_strategy
+from pytest_rmqha.node import STRATEGY
 from pytest_rmqha.queues.queue import describe
 from pytest_rmqha.runs.settings import Settings
 
 WHOLE_HOST = frozenset({FaultKind.HOST, FaultKind.REBOOT})
 STOPS_BROKER = WHOLE_HOST | {FaultKind.BROKER, FaultKind.LINKS}
 STOPS_ENTRY_POINT = WHOLE_HOST | {FaultKind.HAPROXY, FaultKind.KEEPALIVED}
+RESTARTS_HAPROXY = WHOLE_HOST | {FaultKind.HAPROXY}
+NODE_NAME = re.compile(r"[\w.-]+@[\w.-]+")
+"""Matches the nodes that ``pause_if_all_down`` lists, such as ``rabbit@mq1``."""
+NO_ENTRY_POINT = "clients must keep an entry point"
 MAX_QUEUES_SHOWN = 10
 
 
@@ -39,6 +45,7 @@ class FaultPolicy:
         self.brokers = [servers[broker.service] for broker in self.topology.brokers]
         self.balancers = [servers[balancer.service] for balancer in self.topology.balancers]
         self.footprints: dict[Server, Footprint] = {}
+        self.runtime_states: dict[Server, list[str]] = {}
         self.queues: Sequence[Entry] = ()
         self.strategy = ""
         self._backends: dict[Server, set[str]] = {}
@@ -61,12 +68,14 @@ class FaultPolicy:
         readers = [self.readers[host] for host in hosts]
         remedy = "correct this; a fault is injected only if everything that it reaches is known"
         self.footprints |= zip(hosts, on_each(readers, FootprintReader.read, remedy), strict=True)
+        balancers = [host for host in hosts if host in self.balancers]
+        self.runtime_states |= zip(balancers, on_each(balancers, _list_runtime_states, remedy), strict=True)
 
     def read_cluster(self, evaluate: Evaluate) -> None:
         """Read the foreign queues, and the brokers to which each balancer sends clients."""
         self.queues = read_foreign_queues(evaluate)
         if self.settings.line.has_partition_strategies and not self.strategy:
-            self.strategy = read_partition_strategy(evaluate)
+            self.strategy = " ".join(evaluate(STRATEGY).split())
         if self.settings.allow_clients:
             self._backends = {balancer: self._read_backends(balancer) for balancer in self.balancers}
 
@@ -79,16 +88,30 @@ class FaultPolicy:
         ]  # "no check"
         return {host for host, _, port in up if port in ports}
 
+    def _list_effects(self, kinds: Collection[FaultKind], hosts: Collection[Server]) -> list[tuple[FaultKind, Server]]:
+        """Return each kind of fault on each host, and what these faults cause on the balancers."""
+        effects = list(itertools.product(kinds, hosts))
+        stopped = self._list_stopped_brokers(frozenset(kinds), hosts)
+        may_stop_all = FaultKind.LINKS in kinds or 2 * len(stopped) >= len(self.brokers)
+        for balancer in self.balancers:
+            # keepalived may check a broker on its own host. A split VIP is split on every balancer.
+            if FaultKind.VRRP in kinds or balancer in stopped:
+                effects.append((FaultKind.VRRP, balancer))
+            if may_stop_all and self.readers[balancer].has_check_on_brokers:
+                effects.append((FaultKind.HAPROXY, balancer))
+        return effects
+
     def list_reached_hosts(self, kinds: Collection[FaultKind], hosts: Collection[Server]) -> list[Server]:
-        """The VIP is split on every balancer, wherever its advertisements are dropped."""
-        return list(dict.fromkeys([*hosts, *self.balancers] if FaultKind.VRRP in kinds else hosts))
+        return list(dict.fromkeys(host for _, host in self._list_effects(kinds, hosts)))
 
     def list_affected(self, kinds: Collection[FaultKind], hosts: Collection[Server]) -> list[Affected]:
         affected: set[Affected] = set()
-        for kind in kinds:
-            for host in self.list_reached_hosts([kind], hosts):
-                affected |= self.footprints[host].get(kind, frozenset())
+        for kind, host in self._list_effects(kinds, hosts):
+            affected |= self.footprints[host].get(kind, frozenset())
         return sorted(affected)
+
+    def list_unagreed(self, kinds: Collection[FaultKind], hosts: Collection[Server]) -> list[str]:
+        return sorted({affected.name for affected in self.list_affected(kinds, hosts)} - self.agreed)
 
     def explain_refusal(self, kinds: Collection[FaultKind], hosts: Collection[Server]) -> str:
         """Return why these hosts may not have these faults at the same time, or ""."""
@@ -101,12 +124,13 @@ class FaultPolicy:
         if kinds & WHOLE_HOST:
             for gateway in (host for host in hosts if host in self.gateways):
                 yield f"the run reaches other hosts through {gateway}, and could not clean them if it stayed down"
-        names = {affected.name for affected in self.list_affected(kinds, hosts)}
-        if unagreed := sorted(names - self.agreed):
+        if unagreed := self.list_unagreed(kinds, hosts):
             yield f"it would also reach {', '.join(unagreed)}, which --also-affect does not name"
+        if kinds & RESTARTS_HAPROXY:
+            yield from (change for host in hosts for change in self.runtime_states.get(host, ()))
         if self.settings.allow_clients and (outage := self._explain_outage(kinds, hosts)):
             yield f"with --allow-clients, {outage}"
-        if FaultKind.LINKS in kinds and (harm := self._explain_strategy()):
+        if harm := self._explain_strategy(kinds, hosts):
             yield f"with cluster_partition_handling = {self.strategy}, the cluster {harm}"
         if dangers := self._list_dangers(kinds, hosts):
             yield f"it could harm other queues: {format_list(dangers, MAX_QUEUES_SHOWN, '; ')}"
@@ -120,33 +144,52 @@ class FaultPolicy:
         stopped = self._list_stopped_brokers(kinds, hosts)
         if 2 * len(stopped) >= len(self.brokers):
             return "a majority of the brokers must remain"
-        remaining = {"", *(address for broker in self.brokers for address in broker.survey.addresses)}
-        remaining -= {address for broker in stopped for address in broker.survey.addresses}
         balancers = [balancer for balancer in self.balancers if not (balancer in hosts and kinds & STOPS_ENTRY_POINT)]
-        # Any remaining balancer may hold the VIP, so each needs a broker to send clients to.
-        serving = [self._backends[balancer] for balancer in balancers if self._backends[balancer]]
-        has_entry_point = balancers and all(backends & remaining for backends in serving)
-        if any(self._backends.values()) and not serving:
-            has_entry_point = False
-        return "clients must keep an entry point" if self.balancers and not has_entry_point else ""
-
-    def _explain_strategy(self) -> str:
-        if self.strategy == "ignore":
-            return "would stay split, which no timer can undo"
-        if self.strategy == "autoheal" and self.settings.allow_clients:
-            return "may restart the other brokers"
+        if self.balancers and not balancers:
+            return NO_ENTRY_POINT
+        remaining = {address for broker in self.brokers if broker not in stopped for address in broker.survey.addresses}
+        for balancer in balancers if stopped else ():  # any of them may hold the VIP
+            if self._backends[balancer] and self._backends[balancer].isdisjoint(remaining):
+                return NO_ENTRY_POINT
         return ""
+
+    def _explain_strategy(self, kinds: frozenset[FaultKind], hosts: Collection[Server]) -> str:
+        """The strategy is a word, or a term such as ``{pause_if_all_down,[rabbit@mq1],autoheal}``."""
+        recovery = self.strategy.rpartition(",")[2].strip(" }")
+        if FaultKind.LINKS in kinds and recovery == "ignore":
+            return "would stay split, which no timer can undo"
+        if not self.settings.allow_clients:
+            return ""
+        if FaultKind.LINKS in kinds and recovery == "autoheal":
+            return "may restart the other brokers"
+        return "may pause the other brokers" if self._may_pause_others(kinds, hosts) else ""
+
+    def _may_pause_others(self, kinds: frozenset[FaultKind], hosts: Collection[Server]) -> bool:
+        listed = set(NODE_NAME.findall(self.strategy))
+        stopped = {broker.survey.node for broker in self._list_stopped_brokers(kinds, hosts)}
+        return bool(listed) and listed <= stopped
 
     def _list_dangers(self, kinds: frozenset[FaultKind], hosts: Collection[Server]) -> list[str]:
         stopped = self._list_stopped_brokers(kinds, hosts)
-        has_no_majority = 2 * len(stopped) >= len(self.brokers)
+        stops_all = 2 * len(stopped) >= len(self.brokers) or self._may_pause_others(kinds, hosts)
         dangers = []
         for queue in self.queues:
             # In a partition, the brokers decide which of them pause or restart. Raft needs only the named ones.
-            may_pause = has_no_majority or (FaultKind.LINKS in kinds and queue["type"] == "classic")
+            may_pause = stops_all or (FaultKind.LINKS in kinds and queue["type"] == "classic")
             nodes = [broker.survey.node for broker in (self.brokers if may_pause else stopped)]
             limits_deliveries = self.settings.line.delivery_limit is not None
             is_in_use = self.settings.allow_clients
             if danger := explain_danger(queue, nodes, is_in_use=is_in_use, limits_deliveries=limits_deliveries):
                 dangers.append(f"{describe('queue', queue['vhost'], queue['name'])} {danger}")
         return dangers
+
+
+def _list_runtime_states(balancer: Server) -> list[str]:
+    """Describe what was set over HAProxy's socket, and would be lost in a restart."""
+    changes = []
+    for name, state in balancer.haproxy.read_administrative_states().items():
+        if state.current != state.configured:
+            changes.append(
+                f"on {balancer}, HAProxy's {name} is set to “{state.current}”, and would return to “{state.configured}”"
+            )
+    return changes

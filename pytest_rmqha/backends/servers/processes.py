@@ -21,6 +21,10 @@ SOCKET_OWNER = re.compile(r",pid=(\d+),")
 """Matches in ``users:(("haproxy",pid=512,fd=7))``."""
 STOPPED_WITH = ("RequiredBy", "BoundBy", "ConsistsOf", "PropagatesStopTo")
 """The properties that list the units which systemd stops together with a unit."""
+UNIT_PROPERTIES = (
+    *("Id", "MainPID", "ActiveState", "DropInPaths", "UnitFileState", "Type", "BusName", "TriggeredBy", "WantedBy"),
+    *STOPPED_WITH,
+)
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -44,6 +48,7 @@ class Unit:
     is_active: bool
     is_under_pacemaker: bool
     starts_on_demand: bool
+    starts_at_boot: bool
     dependents: tuple[str, ...]
 
 
@@ -116,18 +121,21 @@ def read_units(ssh: Connection, names: Iterable[str]) -> list[Unit]:
     wanted = sorted(names)
     if not wanted:
         return []
-    properties = ("Id", "MainPID", "ActiveState", "DropInPaths", "Type", "TriggeredBy", *STOPPED_WITH)
-    result = ssh.run("systemctl", "show", f"--property={','.join(properties)}", "--", *wanted)
+    result = ssh.run("systemctl", "show", f"--property={','.join(UNIT_PROPERTIES)}", "--", *wanted)
     units = []
     for block in result.require(f"{ssh}: systemctl show").strip().split("\n\n"):
         values = dict(line.partition("=")[::2] for line in block.splitlines())
         dependents = " ".join(values.get(key, "") for key in STOPPED_WITH)
+        file_state = values.get("UnitFileState", "")
+        has_trigger = bool(values.get("BusName") or values.get("TriggeredBy")) or values.get("Type") == "oneshot"
+        is_wanted = bool(values.get("WantedBy") or values.get("RequiredBy"))
         unit = Unit(
             name=values.get("Id", ""),
             main_pid=int(values.get("MainPID") or 0),
             is_active=values.get("ActiveState") not in ("inactive", "failed"),
             is_under_pacemaker="pacemaker" in values.get("DropInPaths", ""),  # it adds 50-pacemaker.conf
-            starts_on_demand=values.get("Type") in ("dbus", "oneshot") or bool(values.get("TriggeredBy")),
+            starts_on_demand=has_trigger and file_state != "enabled",
+            starts_at_boot=is_wanted or file_state not in ("disabled", "transient"),
             dependents=tuple(dependents.split()),
         )
         units.append(unit)

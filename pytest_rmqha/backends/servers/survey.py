@@ -29,6 +29,7 @@ echo "name $(cat /proc/sys/kernel/hostname)"
 (. /etc/os-release; echo "system $PRETTY_NAME, Linux $(uname -r), $(systemctl --version | cut -d' ' -f1,2 | head -n 1)")
 for tool in "$@"; do command -v "$tool" >/dev/null || echo "missing $tool"; done
 ip -4 -o addr show scope global | while read -r _ device _ address _; do echo "address ${address%/*} $device"; done
+ip -6 -o addr show scope global | while read -r _ _ _ address _; do echo "address6 ${address%/*}"; done
 [ -f /etc/keepalived/keepalived.conf ] && grep -Rqs '^[^#!]*vrrp_instance' /etc/keepalived --include='*.conf' && echo vrrp
 """
 BROKER_FACTS = """
@@ -85,10 +86,15 @@ class Survey:
     cluster: str = ""
     stopped: list[str] = field(default_factory=list)
     """The programs that are configured on the host, but not running."""
+    ipv6_addresses: list[str] = field(default_factory=list)
 
     @property
     def name(self) -> str:
         return self.hostname.partition(".")[0].lower()
+
+    @property
+    def all_addresses(self) -> set[str]:
+        return {*self.addresses, *self.ipv6_addresses}
 
     def evaluate(self, expression: str) -> str:
         return evaluate(self.ssh, expression)
@@ -125,6 +131,8 @@ def survey_host(ssh: Connection, tools: Sequence[str] = ()) -> Survey:
                 problems.append(f"{tool} is not installed")
             case ["address", address, interface]:
                 host.addresses[address] = interface
+            case ["address6", address]:
+                host.ipv6_addresses.append(address)
             case ["vrrp"]:
                 has_vrrp = True
     if problems or not host.hostname:

@@ -25,7 +25,8 @@ Setting = fun(N, App, Key, Default) -> Call(N, application, get_env, [App, Key, 
 #{counters => Vhosts ++ Protocols,
   interval => lists:max([Setting(N, rabbit, collect_statistics_interval, 5000) || N <- Nodes]),
   blind => [N || N <- Nodes, Setting(N, rabbit, collect_statistics, none) =/= fine
-    orelse Setting(N, rabbitmq_management_agent, disable_metrics_collector, false)]}
+    orelse not is_pid(Call(N, erlang, whereis, [channel_exchange_metrics_metrics_collector], undefined))
+    orelse not is_integer(Call(N, ets, info, [vhost_stats_fine_stats, size], undefined))]}
 """.replace("PREFIX", VHOST_PREFIX)
 """Reads each node's own counters. A sum over the cluster would fall with each restart, and hide an increase.
 
@@ -45,8 +46,8 @@ class Traffic:
     """From this time on, a second look shows the messages that were sent at the time of this one."""
 
     def list_active_since(self, earlier: Traffic) -> list[str]:
-        """Return the virtual hosts and protocols that have had traffic."""
-        active = {key[0] for key, count in self.counters.items() if count > earlier.counters.get(key, 0)}
+        """Return the virtual hosts and protocols that have had traffic. A restart resets a node's counters to 0."""
+        active = {key[0] for key, count in self.counters.items() if count not in (0, earlier.counters.get(key))}
         return sorted(active)
 
 

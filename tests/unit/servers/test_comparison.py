@@ -34,7 +34,7 @@ EMPTY_TABLE = "table ip nat {\n\tchain OUTPUT {\n\t\ttype nat hook output priori
 def site(site):
     site.definitions = copy.deepcopy(DEFINITIONS)
     site.queues = [
-        make_queue(type="quorum", members=NODES, online=NODES),
+        make_queue(type="quorum", messages=500, members=NODES, online=NODES),
         make_queue(name="replies", auto_delete=True),
         make_queue(name="mirrored", slave_nodes=NODES[1:2], synchronised_slave_nodes=NODES[1:2]),
     ]
@@ -42,6 +42,7 @@ def site(site):
     site.hosts["edge1"].addresses.append(OTHER_VIP)
     site.hosts["mq1"].ruleset = FILTER
     site.hosts["mq1"].start(900, "java", "worker.service")
+    site.hosts["mq1"].units["firewalld.service"] = {"BusName": "org.example", "UnitFileState": "enabled"}
     return site
 
 
@@ -59,6 +60,22 @@ def change_firewall(site, old, new):
 
 
 UNEXPECTED = {
+    "the queue jobs in vhost / had 500 messages and has 499": (
+        lambda site: site.queues[0].update(messages=499),
+        "publish them again",
+    ),
+    "the queue jobs in vhost / had 500 messages and has no count": (
+        lambda site: site.queues[0].pop("messages"),
+        "publish",
+    ),
+    "on mq1, firewalld.service no longer runs": (
+        lambda site: site.hosts["mq1"].units.pop("firewalld.service"),
+        "systemctl start firewalld.service",
+    ),
+    "has gained “-A INPUT -j DROP” in iptables-save filter INPUT": (
+        lambda site: setattr(site.hosts["mq2"], "iptables", "*iptables-save filter\n-A INPUT -j DROP\n"),
+        "delete the others",
+    ),
     "the user shop has changed: its password": (
         lambda site: site.definitions["users"][0].update(password_hash=hash_password("second")),
         "rabbitmqctl import_definitions",
@@ -108,13 +125,16 @@ UNEXPECTED = {
     ),
 }
 EXPECTED = {
+    "the firewall of mq1 bans other addresses": lambda site: change_firewall(
+        site, "policy drop;\n", "policy drop;\n\t\tjump f2b-sshd\n"
+    ),
     f"the address {VIP} was on edge1 and is on edge2": lambda site: move(site, VIP),
     "the queue replies in vhost / is gone": lambda site: site.definitions["queues"].pop(1),
     "has replicas on rabbit@mq1, rabbit@mq3": lambda site: site.queues[2].update(
         slave_nodes=NODES[2:], synchronised_slave_nodes=NODES[2:]
     ),
     "fwupd.service has started; it runs on demand": lambda site: site.hosts["mq1"].units.update(
-        {"fwupd.service": {"Type": "dbus"}}
+        {"fwupd.service": {"BusName": "org.freedesktop.fwupd"}}
     ),
 }
 

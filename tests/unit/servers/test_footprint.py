@@ -165,3 +165,30 @@ def test_vip_in_two_instances_cannot_be_identified(site):
     site.keepalived = format_instance("again", 52, VIP)
     with pytest.raises(UserInputError, match="does not belong to exactly one vrrp_instance"):
         site.inspect()
+
+
+def test_reboot_reaches_a_service_that_would_not_start_again(site):
+    host = site.hosts["mq1"]
+    host.start(900, "java", "worker.service")
+    host.start(901, "sshd", "triggered.service")
+    host.start(902, "qemu-system-x86", "machine-qemu-1.scope")
+    host.units["worker.service"]["UnitFileState"] = "disabled"
+    host.units["triggered.service"] |= {"UnitFileState": "disabled", "TriggeredBy": "triggered.socket"}
+    host.units["rabbitmq-server.service"]["UnitFileState"] = "disabled"
+
+    assert read_footprint(site, "mq1") == {"service:worker": "reboot", "container:qemu-system-x86": "reboot"}
+
+
+def test_cluster_manager_on_the_host_may_react_to_any_fault(site):
+    site.hosts["edge1"].start(900, "pacemakerd", "pacemaker.service")
+    assert read_footprint(site, "edge1") == {"manager:pacemaker": "haproxy keepalived reboot vrrp"}
+
+
+def test_ssh_sessions_through_the_vip_are_reached_by_its_move(site):
+    site.hosts["edge1"].connections = [f"{VIP}:22"]
+    assert read_footprint(site, "edge1") == {"service:ssh": "haproxy keepalived reboot vrrp"}
+
+
+def test_log_forwarder_is_a_frontend(site):
+    site.haproxy = "log-forward syslog\n  bind 127.0.0.1:514\n"
+    assert read_footprint(site, "edge1") == {"frontend:syslog": "haproxy reboot"}

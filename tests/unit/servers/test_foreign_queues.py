@@ -9,7 +9,7 @@ from tests.support.fake_site import make_queue
 POLICY = "effective_policy_definition"
 MANUAL = {"slave_nodes": ["rabbit@mq2"], "synchronised_slave_nodes": ["rabbit@mq2"]}
 MIRRORED = MANUAL | {POLICY: {"ha-sync-mode": "automatic"}}
-QUORUM = {"type": "quorum", "members": NODES, "online": NODES}
+QUORUM = {"type": "quorum", "members": NODES, "online": NODES, "messages_unacknowledged": 0}
 
 
 @pytest.mark.parametrize(

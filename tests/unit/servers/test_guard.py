@@ -1,7 +1,7 @@
 """A fault that could harm something else is withheld before anything is injected."""
 
 from types import SimpleNamespace
-from unittest.mock import Mock
+from unittest.mock import MagicMock, Mock
 
 import pytest
 
@@ -9,6 +9,8 @@ from pytest_rmqha.adapters.ssh import Unreachable
 from pytest_rmqha.backends.servers.guard import ServerGuard
 from pytest_rmqha.backends.servers.processes import PROCESSES_SCRIPT
 from pytest_rmqha.errors import FaultWithheld, NoVerdict, ToolFailed
+from pytest_rmqha.faults import cluster as cluster_faults
+from pytest_rmqha.faults import network, node, service
 from pytest_rmqha.faults import vip as vip_faults
 from pytest_rmqha.faults.chaos import Chaos
 from pytest_rmqha.faults.combine import together
@@ -24,8 +26,8 @@ QUORUM = {"type": "quorum", "members": NODES, "online": NODES}
 def make_guard(site, users=("rmqha-load",), **options):
     inspection = site.inspect(**options)
     api = SimpleNamespace(get=lambda *_: [{"user": user} for user in users])
-    node = SimpleNamespace(api=api, evaluate=inspection.hosts[0].survey.evaluate)
-    guard = ServerGuard(inspection, None, SimpleNamespace(any_answering=lambda: node), Mock())
+    broker = SimpleNamespace(api=api, evaluate=inspection.hosts[0].survey.evaluate)
+    guard = ServerGuard(inspection, None, SimpleNamespace(any_answering=lambda: broker), Mock())
     guard.servers = inspection.policy.servers
     return guard
 
@@ -207,3 +209,59 @@ def test_fault_that_the_scenario_did_not_heal_is_undone_and_gives_no_verdict(sit
         guard.after_scenario()
     assert server.ssh.changes[-1].startswith("systemctl start rmqha-undo-rabbitmq.service")
     assert not server.ssh.timers
+
+
+def test_outage_of_the_brokers_reaches_the_vips_whose_check_depends_on_them(shared_site):
+    faults = [make_fault("broker", *BROKERS), make_fault("links", "mq1", "mq2"), make_fault("broker", "mq1")]
+    assert not any(map(make_guard(shared_site).explain_refusal, faults))
+
+    shared_site.haproxy += "frontend ready\n  bind :8406\n  monitor-uri /\n  monitor fail if { nbsrv(amqp) eq 0 }\n"
+    guard = make_guard(shared_site)
+    assert [bool(guard.explain_refusal(fault)) for fault in faults] == [True, True, False]
+
+
+def test_haproxy_is_not_restarted_once_a_server_was_set_to_maintenance(site):
+    guard = make_guard(site)
+    site.hosts["edge1"].servers["amqp/mq2"].flags = 0x01
+
+    assert "server amqp/mq2 is set to “state maint" in guard.explain_refusal(make_fault("haproxy", "edge1"))
+    assert guard.explain_refusal(make_fault("keepalived", "edge1")) == ""
+
+
+def test_broker_that_pause_if_all_down_depends_on_keeps_running_for_clients(site):
+    site.strategy = "{pause_if_all_down,[rabbit@mq1],ignore}\n"
+    guard = make_guard(site, allow_clients=True)
+
+    assert "may pause the other brokers" in guard.explain_refusal(make_fault("broker", "mq1"))
+    assert guard.explain_refusal(make_fault("broker", "mq2")) == ""
+    assert "would stay split" in make_guard(site).explain_refusal(make_fault("links", "mq2"))
+
+
+def test_traffic_after_a_restart_has_reset_the_counter_is_noticed(site):
+    site.counters = [["the virtual host shop", "mq1", 100_000]]
+    guard = make_guard(site)
+    site.counters = [["the virtual host shop", "mq1", 40]]
+
+    with pytest.raises(NoVerdict, match="shop has had traffic"):
+        guard.explain_refusal(make_fault("broker", "mq1"))
+
+
+def test_shipped_faults_declare_what_they_strike():
+    cluster, member, links, vip = (MagicMock() for _ in range(4))
+    cluster.nodes = (member,)
+    manager = Mock(describe_unit=lambda *_: ("unit", "running", 7), read_boot=lambda _: ("boot", True))
+    faults = {
+        "broker": [
+            *(make(cluster, member) for make in (node.killed, node.stopped, node.frozen)),
+            cluster_faults.killed_whole(cluster),
+            service.crashed(manager, "mq1", "rabbitmq", None),
+        ],
+        "links": [network.isolated(cluster, links, member), network.pair_cut(cluster, links, member, member)],
+        "haproxy": [vip_faults.haproxy_killed(member, vip), vip_faults.haproxy_frozen(member, vip)],
+        "keepalived": [vip_faults.keepalived_stopped(member, vip), service.crashed(manager, "a", "keepalived", None)],
+        "reboot": [service.rebooted(manager, ["mq1"], None)],
+        "host": [node.host_killed(cluster, member), network.unplugged("mq1", Mock(), gone=Mock())],
+    }
+
+    for kind, examples in faults.items():
+        assert {fault.kinds for fault in examples} == {(kind,)}

@@ -8,9 +8,11 @@ from collections.abc import Mapping, Sequence
 import pytest
 from experiments.balancers.failover import (
     TwoHolders,
+    await_preemption,
     await_takeover,
     drop_vrrp_packets,
     kill_keepalived,
+    may_preempt,
     run_failover,
     takeover_time,
     watch_holders_during_outage,
@@ -25,7 +27,7 @@ from pytest_rmqha import clock
 from pytest_rmqha.balancers import Balancer
 from pytest_rmqha.budgets import Budgets
 from pytest_rmqha.checkers.availability import new_connections_are_served_within
-from pytest_rmqha.checkers.notes import format_count
+from pytest_rmqha.checkers.notes import KNOWN_RISK, Note, format_count
 from pytest_rmqha.checkers.observed import format_groups, format_names, format_seconds, observed
 from pytest_rmqha.checkers.verdict import judge, verify
 from pytest_rmqha.checkers.vip import (
@@ -66,12 +68,13 @@ STABLE_FOR = 6.0  # seconds; preemption was measured at 3.4 s after BACKUP (3 ×
 @REQUIRES_KEEPALIVED
 @pytest.mark.rmq_on_servers
 @experiment(seconds=14, under_load=True)
-def test_stopping_keepalived_moves_the_vip_within_a_second(stage, budget, blamed):
+def test_stopping_keepalived_moves_the_vip_within_a_second(stage, budget, blamed, note):
     """keepalived gets SIGTERM on the VIP's holder, so it advertises priority 0. The VIP must move once, in time."""
     workload = stage.workload_led_by(*stage.cluster.nodes[:2]).shorten_heartbeats()
 
     old_holder = run_failover(stage, workload, keepalived_stopped)
 
+    note(*describe_preemption(stage, old_holder))
     judge_failover(stage, workload.history, old_holder, budget, blamed, BALANCER_HANDOVER)
 
 
@@ -91,13 +94,25 @@ def test_killing_the_holders_host_moves_the_vip_once(stage, budget, blamed):
 @REQUIRES_KEEPALIVED
 @pytest.mark.rmq_on_servers
 @experiment(seconds=6, under_load=True)
-def test_killing_haproxy_on_the_holder_moves_the_vip(stage, budget, blamed):
+def test_killing_haproxy_on_the_holder_moves_the_vip(stage, budget, blamed, note):
     """Only HAProxy gets SIGKILL, so keepalived's check must notice. The VIP must move once, and clients must resume."""
     workload = stage.workload_led_by(*stage.cluster.nodes[:2])
 
     old_holder = run_failover(stage, workload, haproxy_killed)
 
+    note(*describe_preemption(stage, old_holder))
     judge_failover(stage, workload.history, old_holder, budget, blamed, BALANCER_FAILOVER)
+
+
+def has_preempted(stage: Stage, old: Balancer) -> bool:
+    """Return whether a server that may preempt has taken the VIP back after its fault was healed."""
+    healed_at = min((event.at for event in stage.events if event.kind == "fault.healed"), default=math.inf)
+    return may_preempt(stage, old) and takeover_time(stage, old, healed_at) < math.inf
+
+
+def describe_preemption(stage: Stage, old: Balancer) -> list[Note]:
+    text = "a balancer that returns takes the VIP back, which interrupts clients a second time (G8 fails on a copy)"
+    return [Note(KNOWN_RISK, text, (str(old),))] if has_preempted(stage, old) else []
 
 
 def judge_failover(
@@ -105,6 +120,8 @@ def judge_failover(
 ) -> None:
     """Check that the VIP moved once, within the limit for ``situation``, and that clients were served again in time."""
     window, events, moves = (stage.started, clock.now()), tuple(stage.timeline.events), stage.count_vip_moves()
+    if has_preempted(stage, old):  # the limits on the clients' outage apply to that move too
+        moves -= 1
     fault, new = next(e for e in stage.events if e.kind == "fault.injected"), stage.vip.other(old)
     took, limit = takeover_time(stage, new, fault.at) - fault.at, budget.of(situation, "failover")
     is_late = took >= limit.seconds
@@ -340,7 +357,7 @@ def test_vip_returns_to_one_holder_after_keepalived_restarts(observe, budget, bl
 @REQUIRES_KEEPALIVED
 @pytest.mark.rmq_on_servers
 @experiment(seconds=18)
-def test_freezing_haproxy_on_the_holder_moves_the_vip(stage, budget, blamed):
+def test_freezing_haproxy_on_the_holder_moves_the_vip(stage, budget, blamed, note):
     """After SIGSTOP the process still exists, so keepalived's check notices only if it asks HAProxy for an answer."""
     holder = stage.vip.holder()
     workload = stage.workload_led_by(*stage.cluster.nodes[:2]).shorten_heartbeats()
@@ -349,8 +366,10 @@ def test_freezing_haproxy_on_the_holder_moves_the_vip(stage, budget, blamed):
         with stage.chaos.inject(haproxy_frozen(holder, stage.vip)):
             if await_takeover(stage, stage.vip.other(holder)):
                 workload.await_progress(within=seconds(15))
+        await_preemption(stage, holder)
         workload.await_progress(within=seconds(15))
 
+    note(*describe_preemption(stage, holder))
     judge_failover(stage, workload.history, holder, budget, blamed, BALANCER_FAILOVER)
 
 

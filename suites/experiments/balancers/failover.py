@@ -8,10 +8,13 @@ import math
 from collections.abc import Callable
 from dataclasses import dataclass
 
+from experiments.baseline.balancer_failover import LONGEST_WATCH, preemption_window
 from experiments.waits import await_stable, count_confirms, makes_progress
 from pytest_rmqha import clock
 from pytest_rmqha.balancers import Balancer
 from pytest_rmqha.checkers.availability import gaps_under_load
+from pytest_rmqha.config.keepalived.parser import read
+from pytest_rmqha.config.keepalived.vrrp import read_vrrp
 from pytest_rmqha.errors import InvariantNotUpheld
 from pytest_rmqha.expectations.problems import Symptom, blaming
 from pytest_rmqha.experiment import experiment
@@ -40,8 +43,30 @@ def run_failover(stage: Stage, workload: Workload, make_fault: Callable[[Balance
             if await_takeover(stage, successor):
                 with blaming([Symptom.CONNECTIONS_SERVED], [successor.service]):
                     workload.await_progress(within=seconds(15))
+        await_preemption(stage, holder)
         workload.await_progress(within=seconds(15))
     return holder
+
+
+def may_preempt(stage: Stage, balancer: Balancer) -> bool:
+    """Return whether the balancer is a server that may take the VIP back. On a copy, G8 rules that out."""
+    if not stage.is_on_servers:
+        return False
+    vrrp = read_vrrp(stage.stack.config_files[balancer.service], balancer.hostname.partition(".")[0])
+    instances = vrrp.instances if vrrp else ()
+    return any(stage.vip.address in instance.vips and not instance.never_preempts for instance in instances)
+
+
+def await_preemption(stage: Stage, balancer: Balancer) -> None:
+    """Let a healed balancer take the VIP back, so that this scenario measures the outage and the next is not disturbed."""
+    if may_preempt(stage, balancer):
+        lines = read(stage.stack.config_files[balancer.service]).lines
+        window = min(preemption_window(line.text for line in lines), LONGEST_WATCH)
+        what = f"{balancer} to take the VIP back"
+        with stage.timeline.waiting(what):
+            matches_in_time(
+                stage.vip.holders, lambda holders: holders == (balancer,), what=what, within=seconds(window)
+            )
 
 
 def takeover_time(stage: Stage, balancer: Balancer, since: float) -> float:

@@ -71,6 +71,7 @@ live: images sshd  ## measure each fault at the affected peer (not part of `make
 	$(PYTEST) tests/live -v
 
 servers: images  ## prove `rmqha accept` on containers that imitate servers (about 90 minutes; not part of `make test`)
+	@.venv/bin/rmqha images build --version=4.0
 	$(PYTEST) tests/servers -v
 
 lines: engine environment  ## for each release series, form a cluster, send load through the VIP and kill the leader

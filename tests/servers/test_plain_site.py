@@ -1,23 +1,21 @@
 """Servers with the defaults and habits of an ordinary installation can be signed off."""
 
-from pathlib import Path
-
 from tests.servers.observations import count_commands, read_state
 
 SITE = "plain"
-AGREEMENT = Path(__file__).parent / "agreements" / "plain.yaml"
 
 
 def test_version_is_that_of_the_running_binary(folder):
     assert "haproxy: 2.6." in (folder / "servers.yaml").read_text()
 
 
-def test_plain_servers_are_safe_with_an_agreement_for_their_defaults(servers, accept):
+def test_plain_servers_are_safe_and_unchanged(servers, accept):
     before = read_state(servers)
 
-    run = accept("--agreement", AGREEMENT)
+    run = accept()
 
     assert run.returncode == 0 and "\nSAFE" in run.stdout
+    assert "known risk: edge1: a balancer that returns takes the VIP back" in run.stdout
     assert read_state(servers) == before
 
 

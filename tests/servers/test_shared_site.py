@@ -17,7 +17,7 @@ def test_dry_run_names_the_footprint_and_writes_nothing(servers, folder, rmqha):
 
     run = rmqha("accept", folder, "--client-host", JUMP)
 
-    assert run.returncode == 4 and run.stdout.startswith("Dry run")
+    assert run.returncode == 4 and run.stdout.lstrip().startswith("Dry run")
     assert "add --also-affect frontend:postgres,vrrp:database\n" in run.stdout
     assert (sorted(servers.folder.rglob("*")), count_commands(servers)) == before
 

@@ -19,7 +19,7 @@ def get_exit_code(manifest: Manifest) -> int:
     result = overall_result(manifest)
     if result.state == FAILED:
         return UNSAFE
-    if not manifest.scenarios and not manifest.not_reached:
+    if not (manifest.scenarios or manifest.not_reached or manifest.has_withheld):
         return NOTHING_RAN
     if manifest.untestable:  # the session may stop itself, which pytest-xdist reports as an interrupt
         return NO_VERDICT

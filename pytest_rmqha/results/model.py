@@ -526,6 +526,11 @@ class Manifest(StackIdentity):
         return [difference for difference in differences or () if not difference.is_expected]
 
     @property
+    def has_withheld(self) -> bool:
+        """Whether a test was left out to protect the servers."""
+        return any(test.code == WITHHELD for test in self.left_out)
+
+    @property
     def has_audit_findings(self) -> bool:
         """Whether the servers themselves rule out SAFE, whatever the tests found."""
         has_unexplained = bool(self.servers and self.servers.unexplained_addresses)

@@ -156,7 +156,8 @@ def describe_unexplained_exit(manifest: Manifest) -> str:
     explained = (
         bool(manifest.gaps or manifest.has_audit_findings or (manifest.ended_by and manifest.not_reached))
         or any(record.outcome not in SUCCESSFUL for record in manifest.scenarios)
-        or any(one.has_failed or one.code == "withheld" for one in manifest.left_out)
+        or any(one.has_failed for one in manifest.left_out)
+        or manifest.has_withheld
     )
     return f"{name} ended with exit status 1, and all its scenarios passed" if status == 1 and not explained else ""
 

@@ -4,6 +4,8 @@ from pathlib import Path
 
 import pytest
 
+from pytest_rmqha.report.terminal.final_line import format_final_lines
+from pytest_rmqha.results.exit_code import get_exit_code
 from pytest_rmqha.results.overall import OpenItem, overall_result
 from pytest_rmqha.runs.manifest import read_manifest
 from pytest_rmqha.runs.merge import merge
@@ -90,6 +92,8 @@ def test_withheld_fault_leaves_its_promise_open_also_after_a_merge(run):
     manifest = run("sound withheld")
 
     [left_out] = manifest.left_out
+    assert get_exit_code(manifest) == 3
+    assert format_final_lines(manifest)[-1].startswith("INCOMPLETE: nothing failed, but 1 promise was left out")
     assert manifest.exit_status == 1 and "ended" not in [item.why for item in overall_result(manifest).open]
     assert (manifest.scenarios, left_out.code, left_out.reason) == ([], "withheld", "it would also reach vrrp:database")
     for result in map(overall_result, (manifest, merge([manifest], "merged"))):

@@ -10,7 +10,8 @@ from tests.servers.imitation import BALANCERS, PASSWORD
 from tests.servers.observations import ADMIN, await_statistics, count_commands, read_boot_ids, read_latest_manifest
 
 HAPROXY_SOCKET = "socat - /run/haproxy/admin.sock"
-PUBLISH_EVERY_SECOND = f"for n in $(seq 120); do {ADMIN} publish routing_key=nowhere payload=x; sleep 1; done"
+PUBLISH = f"{ADMIN} publish routing_key=nowhere payload=x"
+START_PUBLISHER = f"systemd-run -u publisher timeout 300 sh -c 'while sleep 1; do {PUBLISH}; done'"
 MANUAL_MIRRORS = f"""\
 rabbitmqctl set_policy -p orders manual '^manual' '{{"ha-mode": "all"}}'
 {ADMIN} declare queue name=manual; {ADMIN} publish routing_key=manual payload=x; sleep 11"""
@@ -53,7 +54,7 @@ def changed(servers, hosts, change, undo):
         ),
         pytest.param(
             ["mq2"],
-            f"systemd-run -u publisher sh -c '{PUBLISH_EVERY_SECOND.replace('$', '$$')}'",
+            START_PUBLISHER,
             "systemctl stop publisher; sleep 11",
             "other clients",
             id="publisher over HTTP",
@@ -107,6 +108,18 @@ def test_queue_with_a_delivery_limit_is_protected_from_faults_while_clients_are_
     assert "queue work.a in vhost orders has a delivery limit" in run.stdout
     assert run.returncode == 3
     assert count_commands(servers)[:-1] == timers
+
+
+def test_one_member_fails_at_a_time_beside_another_client(servers, collect, accept):
+    start = f"rabbitmqctl clear_policy -p orders work; {START_PUBLISHER}"
+    stop = """systemctl stop publisher; rabbitmqctl set_policy -p orders work ^work '{"delivery-limit": 50}'"""
+
+    with changed(servers, ["mq1"], start, stop):
+        run = accept("--scenario=N2,V1,B7", "--allow-clients", at=collect("in-use"))
+
+    manifest = read_latest_manifest(servers)
+    assert {record["ids"][0]: record["outcome"] for record in manifest["scenarios"]} == {"N2": "passed", "V1": "passed"}
+    assert "\nINCOMPLETE" in run.stdout
 
 
 def test_audit_notices_a_change_of_each_kind(servers, collect, accept):

@@ -1,5 +1,8 @@
 """Servers with the defaults and habits of an ordinary installation can be signed off."""
 
+from concurrent.futures import ThreadPoolExecutor
+
+from pytest_rmqha.waiting import await_match, seconds
 from tests.servers.observations import count_commands, read_state
 
 SITE = "plain"
@@ -17,6 +20,23 @@ def test_plain_servers_are_safe_and_unchanged(servers, accept):
     assert run.returncode == 0 and "\nSAFE" in run.stdout
     assert "known risk: edge1: a balancer that returns takes the VIP back" in run.stdout
     assert read_state(servers) == before
+
+
+def test_unnamed_cluster_is_cleaned_through_another_broker_than_the_first(servers, folder, rmqha):
+    servers.run("mq1", "rabbitmqctl add_user rmqha-admin example-only; systemctl stop rabbitmq-server")
+
+    with ThreadPoolExecutor() as pool:
+        cleaning = pool.submit(rmqha, "clean", "--servers", folder, "--ssh-config", servers.config)
+        await_match(
+            lambda: servers.run("mq2", "rabbitmqctl list_users"),
+            lambda users: "rmqha-admin" not in users,
+            what="the run's user to be deleted",
+            within=seconds(60),
+            every=2,
+        )
+        servers.run("mq1", "systemctl start rabbitmq-server")
+
+    assert cleaning.result().returncode == 0
 
 
 def test_password_that_the_boot_file_would_restore_stops_the_run_before_any_change(servers, collect, accept):

@@ -166,6 +166,8 @@ def _compare_addresses(
         text = f"the address {address} was on {earlier} and is on {later}"
         if address in movable and len(now) == 1:
             yield _expected(text)
+        elif not was:
+            yield ServerDifference(text, f"remove it from {later}, unless you have added it")
         else:
             restore = f"put it on {earlier} again; keepalived gives up a VIP when it is restarted on the holder"
             yield ServerDifference(text, restore)

@@ -34,7 +34,7 @@ def format_final_lines(manifest: Manifest, result: OverallResult | None = None) 
     If a run that is NOT SAFE or UNDECIDED is also incomplete, a line that says so comes first.
     """
     records, left_out = manifest.scenarios, manifest.left_out
-    is_partial = manifest.not_reached or manifest.gaps or manifest.uncollected
+    is_partial = manifest.not_reached or manifest.gaps or manifest.uncollected or manifest.has_withheld
     if not (records or is_partial or any(one.is_settled for one in left_out)):
         return []
     *lines, last = _format_result(manifest, result or overall_result(manifest))

@@ -50,7 +50,10 @@ def format_summary(manifest: Manifest, document: Path | None, width: int = 100, 
     """Return the lines of the summary. Commands and the final line are never wrapped, so that they can be copied."""
     records = manifest.scenarios
     experiments = group_experiments(records)
-    notes = [*_list_notes(manifest, experiments, verbose), *_list_counts(manifest, verbose or not records)]
+    notes = [
+        *_list_notes(manifest, experiments, verbose),
+        *_list_counts(manifest, verbose or not (records or manifest.has_withheld)),
+    ]
     kept = ["the stack is still running (--rmq-keep):", *(f"  {line}" for line in manifest.kept or ())]
     repeat = [f"to repeat: {manifest.again}"] if manifest.again else []
     final = format_final_lines(manifest)
@@ -65,7 +68,7 @@ def format_summary(manifest: Manifest, document: Path | None, width: int = 100, 
         *(_format_details(records, experiments, width) if verbose and records else ()),
         [*(line for note in notes for line in wrap(note, width)), *(kept if manifest.kept else ()), *repeat],
         _format_changes(records, width),
-        _format_servers(manifest, width),
+        _format_servers(manifest, width, verbose),
         final,
     ]
     return [clean(line) for block in blocks if block for line in ("", *block)][1:]
@@ -216,9 +219,10 @@ def _list_notes(manifest: Manifest, experiments: Sequence[Experiment], verbose: 
     yield from (f"missing: {gap.text}" for gap in manifest.gaps)
 
 
-def _format_servers(manifest: Manifest, width: int) -> list[str]:
+def _format_servers(manifest: Manifest, width: int, verbose: bool) -> list[str]:
     """Return why scenarios were left out on servers, and each difference that the final audit found."""
-    texts = format_deselected([test for test in manifest.left_out if test.code == WITHHELD])
+    withheld = [test for test in manifest.left_out if test.code == WITHHELD]
+    texts = [] if verbose else format_deselected(withheld)  # the verbose summary lists every reason already
     differences = manifest.servers.differences if manifest.servers else None
     for difference in differences or ():
         if difference.is_expected:

@@ -157,6 +157,8 @@ def _call(item: pytest.Function) -> Generator[None, object, object]:
     except FaultWithheld as withheld:
         if item.config.stash[STACK].worn or hasattr(withheld, "__notes__"):  # something else has gone wrong too
             raise
+        if seen := item.stash.get(OBSERVED, None):  # the chart of outages shows only tests with a result
+            item.config.stash[RUN].facts.get("outages", {}).pop(seen.name, None)
         deselect(item, Reason(withheld.args[0], WITHHELD))
     except BaseException as error:  # pytest.fail does not derive from Exception
         if seen := item.stash.get(OBSERVED, None):

@@ -92,7 +92,7 @@ def test_withheld_fault_leaves_its_promise_open_also_after_a_merge(run):
     manifest = run("sound withheld")
 
     [left_out] = manifest.left_out
-    assert get_exit_code(manifest) == 3
+    assert get_exit_code(manifest) == 3 and not manifest.outages
     assert format_final_lines(manifest)[-1].startswith("INCOMPLETE: nothing failed, but 1 promise was left out")
     assert manifest.exit_status == 1 and "ended" not in [item.why for item in overall_result(manifest).open]
     assert (manifest.scenarios, left_out.code, left_out.reason) == ([], "withheld", "it would also reach vrrp:database")

@@ -60,7 +60,8 @@ def _expected(text: str) -> ServerDifference:
 def _compare_definitions(
     before: ForeignState, after: ForeignState, expected: Expectations
 ) -> Iterator[ServerDifference]:
-    earlier, later = index_definitions(before.definitions), index_definitions(after.definitions)
+    earlier = index_definitions(before.definitions)
+    later = index_definitions(after.definitions)
     temporary = {(queue["vhost"], queue["name"]) for queue in (*before.queues, *after.queues) if is_temporary(queue)}
     restore = f"import its entry from {expected.folder / 'definitions.json'} with rabbitmqctl import_definitions"
     for key in sorted(earlier.keys() | later.keys()):
@@ -112,7 +113,8 @@ def _compare_replicas(before: ForeignState, after: ForeignState) -> Iterator[Ser
         key = Key("queues", queue["vhost"], queue["name"])
         if (key.vhost, key.name) not in later or is_temporary(queue):  # the definitions show a missing queue
             continue
-        was, now = Replicas.of(queue), Replicas.of(later[key.vhost, key.name])
+        was = Replicas.of(queue)
+        now = Replicas.of(later[key.vhost, key.name])
         if was.members == now.members and was.in_sync <= now.in_sync:
             continue
         text = f"{key} had {_describe_replicas(was)} and has {_describe_replicas(now)}"
@@ -128,9 +130,11 @@ def _compare_messages(before: ForeignState, after: ForeignState) -> Iterator[Ser
     counts = {(entry["vhost"], entry["name"]): entry.get("messages") for entry in after.queues}
     for entry in before.queues:
         queue = Queue.from_api(entry)
-        was, now = entry.get("messages", 0), counts.get((queue.vhost, queue.name), math.inf)
+        was = entry.get("messages", 0)
+        now = counts.get((queue.vhost, queue.name), was)  # the definitions show a missing queue
         if was and (now is None or now < was) and not is_temporary(entry):
-            text = f"the {queue} had {format_count(was, 'message')} and has {'no count' if now is None else now}"
+            left = "no count" if now is None else now
+            text = f"the {queue} had {format_count(was, 'message')} and has {left}"
             if queue.limit("message-ttl") < math.inf:
                 yield _expected(f"{text}; it has a message TTL")
             else:
@@ -195,7 +199,8 @@ def _compare_units(host: str, before: Mapping[str, Unit], after: Mapping[str, Un
 
 def _compare_firewall(host: str, before: Firewall, after: Firewall) -> Iterator[ServerDifference]:
     has_changed = before != after
-    before, after = _omit_ban_lists(before), _omit_ban_lists(after)
+    before = _omit_ban_lists(before)
+    after = _omit_ban_lists(after)
     changed = [chain for chain in sorted(before.keys() | after.keys()) if before.get(chain) != after.get(chain)]
     if not changed:
         if has_changed:

@@ -53,7 +53,8 @@ class ServerGuard:
 
     def _require_no_clients(self, node: Node) -> None:
         users = {str(connection.get("user", ADMIN)) for connection in node.api.get("connections", 15)}
-        earlier, self._traffic = self._traffic, read_traffic(node.evaluate)
+        earlier = self._traffic
+        self._traffic = read_traffic(node.evaluate)
         signs = [f"the user {user} is connected" for user in sorted(users) if not is_own_user(user)]
         signs += [f"{subject} has had traffic" for subject in self._traffic.list_active_since(earlier)]
         if self._traffic.blind_nodes:

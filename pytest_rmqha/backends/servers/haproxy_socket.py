@@ -22,7 +22,10 @@ fi
 TEMPORARY_SUFFIX = re.compile(r"\.\d+\.tmp$")
 """HAProxy binds ``admin.sock.512.tmp`` and then renames it. The kernel keeps the first name."""
 # The bits of srv_admin_state and srv_agent_state (HAProxy management guide, "show servers state").
-FORCED_MAINTENANCE, CONFIGURED_MAINTENANCE, FORCED_DRAIN, AGENT_CONFIGURED = 0x01, 0x04, 0x08, 0x02
+FORCED_MAINTENANCE = 0x01
+CONFIGURED_MAINTENANCE = 0x04
+FORCED_DRAIN = 0x08
+AGENT_CONFIGURED = 0x02
 
 
 @dataclass(frozen=True)

@@ -17,6 +17,7 @@ from pytest_rmqha.faults.fault import FaultKind
 from pytest_rmqha.node import STRATEGY
 from pytest_rmqha.queues.queue import describe
 from pytest_rmqha.runs.settings import Settings
+from pytest_rmqha.steady import NO_CHECK
 
 WHOLE_HOST = frozenset({FaultKind.HOST, FaultKind.REBOOT})
 STOPS_BROKER = WHOLE_HOST | {FaultKind.BROKER, FaultKind.LINKS}
@@ -52,7 +53,8 @@ class FaultPolicy:
         self.readers = self._make_readers(files)
 
     def _make_readers(self, files: Configuration) -> dict[Server, FootprintReader]:
-        hosts, ports = set(), set()
+        hosts: set[str] = set()
+        ports: set[int] = set()
         for broker in self.brokers:
             hosts |= {broker.survey.name, *broker.survey.addresses}
             ports |= set(broker.survey.broker["ports"])
@@ -81,12 +83,14 @@ class FaultPolicy:
 
     def _read_backends(self, balancer: Server) -> set[str]:
         """Return the addresses of the AMQP servers that are UP. HAProxy reports "" for all if its socket's level is low."""
-        states, addresses = balancer.haproxy.states(), balancer.haproxy.addresses()
-        ports = {"", *(str(port) for broker in self.brokers for port in broker.survey.broker["amqp_ports"])}
-        up = [
-            addresses.get(name, "").rpartition(":") for name, state in states.items() if state in ("UP", "no")
-        ]  # "no check"
-        return {host for host, _, port in up if port in ports}
+        addresses = balancer.haproxy.addresses()
+        amqp_ports = {str(port) for broker in self.brokers for port in broker.survey.broker["amqp_ports"]}
+        backends = set()
+        for name, state in balancer.haproxy.states().items():
+            host, _, port = addresses.get(name, "").rpartition(":")
+            if state in ("UP", NO_CHECK) and (port in amqp_ports or not host):
+                backends.add(host)
+        return backends
 
     def _list_effects(self, kinds: Collection[FaultKind], hosts: Collection[Server]) -> list[tuple[FaultKind, Server]]:
         """Return each kind of fault on each host, and what these faults cause on the balancers."""
@@ -147,8 +151,13 @@ class FaultPolicy:
         balancers = [balancer for balancer in self.balancers if not (balancer in hosts and kinds & STOPS_ENTRY_POINT)]
         if self.balancers and not balancers:
             return NO_ENTRY_POINT
-        remaining = {address for broker in self.brokers if broker not in stopped for address in broker.survey.addresses}
-        for balancer in balancers if stopped else ():  # any of them may hold the VIP
+        if not stopped:
+            return ""
+        remaining: set[str] = set()
+        for broker in self.brokers:
+            if broker not in stopped:
+                remaining.update(broker.survey.addresses)
+        for balancer in balancers:  # any of them may hold the VIP
             if self._backends[balancer] and self._backends[balancer].isdisjoint(remaining):
                 return NO_ENTRY_POINT
         return ""
@@ -172,13 +181,13 @@ class FaultPolicy:
     def _list_dangers(self, kinds: frozenset[FaultKind], hosts: Collection[Server]) -> list[str]:
         stopped = self._list_stopped_brokers(kinds, hosts)
         stops_all = 2 * len(stopped) >= len(self.brokers) or self._may_pause_others(kinds, hosts)
+        limits_deliveries = self.settings.line.delivery_limit is not None
+        is_in_use = self.settings.allow_clients
         dangers = []
         for queue in self.queues:
             # In a partition, the brokers decide which of them pause or restart. Raft needs only the named ones.
             may_pause = stops_all or (FaultKind.LINKS in kinds and queue["type"] == "classic")
             nodes = [broker.survey.node for broker in (self.brokers if may_pause else stopped)]
-            limits_deliveries = self.settings.line.delivery_limit is not None
-            is_in_use = self.settings.allow_clients
             if danger := explain_danger(queue, nodes, is_in_use=is_in_use, limits_deliveries=limits_deliveries):
                 dangers.append(f"{describe('queue', queue['vhost'], queue['name'])} {danger}")
         return dangers

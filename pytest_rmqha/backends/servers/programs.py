@@ -56,7 +56,8 @@ def identify(ssh: Connection, program: str, processes: Processes) -> Program | N
     names = {process.unit for process in instances if PLAIN_UNIT.fullmatch(process.unit)}
     own_units = [unit for unit in read_units(ssh, names) if _is_main_process(program, unit, processes)]
     if own_units:
-        instances = [process for process in instances if process.unit in {unit.name for unit in own_units}]
+        own_names = {unit.name for unit in own_units}
+        instances = [process for process in instances if process.unit in own_names]
     oldest = instances[0]
     youngest_age = min(process.age for process in instances if process.unit == oldest.unit)
     age = youngest_age if program == HAPROXY else oldest.age  # a reload that succeeds starts a worker
@@ -86,7 +87,8 @@ def _find_obstacle(program: str, oldest: Process, own_units: Sequence[Unit]) -> 
         place = "a container" if oldest.is_in_container else oldest.unit or "no unit"
         return f"{program} is not the main process of a systemd service: it runs in {place}"
     if len(own_units) > 1:
-        return f"{program} runs more than once, as {' and '.join(unit.name for unit in own_units)}"
+        names = " and ".join(unit.name for unit in own_units)
+        return f"{program} runs more than once, as {names}"
     if own_units[0].is_under_pacemaker:
         return f"Pacemaker controls {own_units[0].name}, and could answer a fault by fencing the host"
     return ""

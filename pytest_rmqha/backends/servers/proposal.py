@@ -142,5 +142,6 @@ def _list_commands(inspection: Inspection, host: Server, kinds: Sequence[FaultKi
 
 
 def _list_table_commands(host: Server, table: str, hook: str, rules: Sequence[str], remark: str) -> Iterator[str]:
-    yield f"{firewall.render_table(table, [(hook, rule) for rule in rules], host.ssh.port)}  # {remark}"
+    command = firewall.render_table(table, [(hook, rule) for rule in rules], host.ssh.port)
+    yield f"{command}  # {remark}"
     yield firewall.DELETE.format(table=table)

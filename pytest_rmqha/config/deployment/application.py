@@ -36,7 +36,10 @@ HANDLED = frozenset(
     )
 ) | {"scale", "profiles", "labels", "hostname", "container_name", "networks", "links", "ports", "expose", "logging"}
 """The keys of a service that are applied, have a note of their own, or do not affect its behaviour."""
-HANDLED_IN_DEPLOY = ("replicas", "mode", "labels", "restart_policy.condition", "resources.limits.memory")
+HANDLED_IN_DEPLOY = (
+    *("replicas", "mode", "labels", "restart_policy.condition", "resources.limits.memory"),
+    *(key.removeprefix("deploy.") for key in MENTIONED if key.startswith("deploy.")),
+)
 _CERTIFICATES = re.compile(r"cert|ssl|tls|\.pem$")
 EXAMPLE_VARIABLES = {
     "AMQP_URL": "amqp://user@localhost:5672/vhost",

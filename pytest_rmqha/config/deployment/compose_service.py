@@ -27,8 +27,10 @@ KEPT = (
 MENTIONED = (
     *("privileged", "cap_add", "cap_drop", "devices", "pid", "ipc", "security_opt", "network_mode", "dns"),
     *("read_only", "cpus", "post_start", "pre_stop", "stop_grace_period"),
+    *("cpu_count", "cpu_percent", "cpu_quota", "cpu_shares", "cpuset", "pids_limit", "blkio_config"),
+    *("deploy.resources.limits.cpus", "deploy.resources.limits.pids", "deploy.resources.reservations"),
 )
-"""Dropped keys that may change how the service behaves."""
+"""Dropped keys that may change how the service behaves. A dot separates nested keys."""
 _CONFIGURATION = re.compile(r"[^.]*|.*\.(?:cookie|conf|config|cfg|json|sh|env|ya?ml|toml|ini|properties|pem|key)")
 _SHELL = re.compile(r"(?:\S*/)?(?:ba|da|a)?sh")
 
@@ -47,7 +49,7 @@ def copy_service(name: str, body: Mapping[str, Any], project: Mapping[str, Any],
         notes.assume(f"the values in {Path(example).name} stand in for an env file that is missing.", name)
     if mounts.tmpfs:
         settings["tmpfs"] = [*settings.get("tmpfs", ()), *mounts.tmpfs]
-    if dropped := [key for key in MENTIONED if body.get(key)]:
+    if dropped := [key for key in MENTIONED if get_nested(body, *key.split("."))]:
         notes.substitute(f"the copy runs without {', '.join(dropped)}.", name)
     if platform := body.get("platform"):
         notes.substitute(f"the copy runs on the engine's own platform, whether or not that is {platform}.", name)

@@ -96,7 +96,8 @@ def test_what_is_left_out_is_listed(read, monkeypatch):
     assert file.notes == (
         "worker: neither started nor judged, because its profile is inactive; set COMPOSE_PROFILES=jobs.",
         "spare: not started, because it has 0 replicas.",
-        "api: the copy ignores extra_hosts, deploy.resources.limits.cpus.",
+        "api: the copy ignores extra_hosts.",
+        "api: the copy runs without deploy.resources.limits.cpus.",
     )
     assert (file.judged, file.services["api"].settings["depends_on"]) == (("api",), {})
     monkeypatch.setenv("COMPOSE_PROFILES", "jobs")

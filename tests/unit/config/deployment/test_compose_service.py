@@ -196,3 +196,15 @@ def test_secrets_are_registered_but_source_code_is_not_searched(tmp_path: Path) 
     files = {"s": "Xk29dLq07a\n", "src/app.py": "password = form_field_7", "src/app.ini": "password = Wm31xRt55b"}
     copy(tmp_path, {"secrets": ["s"], "volumes": ["./src:/src"]}, files, secrets={"s": {"file": "s"}})
     assert masked("Xk29dLq07a Wm31xRt55b form_field_7") == "*** *** form_field_7"
+
+
+@pytest.mark.parametrize(
+    ("body", "key"),
+    [
+        ({"deploy": {"resources": {"limits": {"cpus": "0.5", "memory": "1g"}}}}, "deploy.resources.limits.cpus"),
+        ({"deploy": {"resources": {"reservations": {"cpus": "1"}}}}, "deploy.resources.reservations"),
+        ({"cpu_quota": 50000}, "cpu_quota"),
+    ],
+)
+def test_dropped_resource_limit_is_listed(tmp_path: Path, body: dict[str, Any], key: str) -> None:
+    assert f"the copy runs without {key}." in copy(tmp_path, body)[1]

@@ -102,14 +102,21 @@ def require_series(image: str, version_found: str, series: str) -> None:
     For compatibility, the nearest older series that has packages is also accepted.
     """
     image_series = find_series(version_found)
+    if version_found and image_series is None:
+        expected = f"one of the release series {', '.join(SERIES)}"
+        remedy = (
+            "upgrade the brokers. To test the same files on a supported series, name its image with --rmq-image, or "
+            f"replace a deployment's official image with 'version: {SERIES[0]}' in rmqha.yaml"
+        )
+        raise UserInputError(
+            f"RabbitMQ version of {image}", f"{version_found}, which is not supported", expected, remedy
+        )
     if version_found and series not in (image_series, find_newest_series(PACKAGED, version_found)):
         raise UserInputError(
             "RabbitMQ release series",
             f"{series}, but {image} contains {version_found}",
-            f"the series of the image ({image_series or 'it is older than every supported series'})",
-            f"use --rmq-version={image_series}, or omit the option to detect the series from the image"
-            if image_series
-            else f"use an image of one of the series {', '.join(SERIES)}",
+            f"the series of the image ({image_series})",
+            f"use --rmq-version={image_series}, or omit the option to detect the series from the image",
         )
 
 

@@ -91,7 +91,8 @@ def test_an_image_older_than_every_line_is_refused(held: dict[str, str], three: 
     held["rabbitmq:3.7"] = "3.7.28"
 
     with pytest.raises(
-        UserInputError, match=r"older than every supported series.*use an image of one of the series 3\.8, 3\.9"
+        UserInputError,
+        match=r"got 3\.7\.28, which is not supported; expected .* 3\.8, 3\.9.*--rmq-image.*'version: 3\.8'",
     ):
         resolve_series(asked(image="rabbitmq:3.7"), three)
 

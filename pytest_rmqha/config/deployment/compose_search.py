@@ -6,7 +6,7 @@ import contextlib
 import os
 import re
 import shlex
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 
@@ -39,7 +39,11 @@ class _Project:
     brokers: list[Candidate] = field(default_factory=list)
     proxies: list[Candidate] = field(default_factory=list)
     absent: list[str] = field(default_factory=list)
-    is_readable: bool = False
+    error: UserInputError | None = None
+
+    @property
+    def is_readable(self) -> bool:
+        return self.error is None
 
     @property
     def size(self) -> int:
@@ -67,7 +71,7 @@ class _Project:
 
 
 def _read(files: tuple[Path, ...], overrides: Overrides) -> _Project:
-    with contextlib.suppress(UserInputError):
+    try:
         project = read_project(files, strict=False)
         services = [*roles.list_candidates(project), *roles.list_inactive(project)]
         brokers = roles.find_brokers(services, overrides.roles)
@@ -75,8 +79,9 @@ def _read(files: tuple[Path, ...], overrides: Overrides) -> _Project:
             one for one in services if brokers and one not in brokers and roles.is_proxy(one, brokers, [AMQP.port])
         ]
         absent = find_strangers((peer for one in brokers for peer in list_peers(one)), brokers)
-        return _Project(files, brokers, proxies, list(absent), True)
-    return _Project(files)
+    except UserInputError as error:
+        return _Project(files, error=error)
+    return _Project(files, brokers=brokers, proxies=proxies, absent=list(absent))
 
 
 def format_command(path: Path) -> str:
@@ -227,6 +232,7 @@ def _ask(found: Sequence[_Project], folder: Path) -> UserInputError:
         lines = [
             "choose one:",
             *lines,
+            *_format_errors(ranked, folder),
             f"To keep a choice, or to merge other files, list them in {FILE_NAME}, as in 'compose: [{names}]'",
         ]
     if servers:
@@ -234,3 +240,18 @@ def _ask(found: Sequence[_Project], folder: Path) -> UserInputError:
         lines += [f"{PER_SERVER} ({each}): combine them in a new Compose file with 'include', and name that file"]
     remedy = "\n".join(lines)
     return UserInputError(f"Compose projects with RabbitMQ in {folder}", len(found), "one", remedy)
+
+
+def _format_errors(projects: Sequence[_Project], folder: Path) -> Iterator[str]:
+    """Yield each reason for which projects cannot be read, once."""
+    errors_by_reason: dict[tuple[str, str], dict[str, UserInputError]] = {}
+    for project in projects:
+        if project.error is not None:
+            reason = (str(project.error.got), project.error.remedy)
+            name = os.path.relpath(project.files[-1], folder)
+            errors_by_reason.setdefault(reason, {})[name] = project.error
+    for errors in errors_by_reason.values():
+        error = next(iter(errors.values()))
+        if len(errors) > 1:
+            error = UserInputError(format_list(list(errors)), error.got, error.allowed, error.remedy)
+        yield f"Error in {error}"

@@ -265,3 +265,14 @@ def test_files_for_two_versions_are_not_one_cluster(tmp_path):
     files = {"compose-3.yml": compose("a", image="rabbitmq:3.13"), "compose-4.yml": compose("b")}
 
     assert follow_commands(refuse(write(tmp_path, files))) == [["a"], ["b"]]
+
+
+def test_reason_for_unreadable_candidates_is_given_once(tmp_path):
+    unset = compose("a", domainname="${ZONE_OF_TEST:?}")
+    files = {"east/compose.yaml": unset, "west/compose.yaml": unset, "north/compose.yaml": "services: [rabbit"}
+
+    message = refuse(write(tmp_path, files))
+
+    assert message.count("no value for the variable ZONE_OF_TEST") == 1
+    assert "east/compose.yaml, west/compose.yaml: got no value" in message
+    assert "expected a readable Compose file" in message

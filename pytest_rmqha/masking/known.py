@@ -6,7 +6,7 @@ The set is global because messages are created in places that have no access to 
 from __future__ import annotations
 
 import re
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
@@ -18,6 +18,7 @@ _KEY = re.compile(
 )
 
 _known = Values(())
+_paths: set[str] = set()
 
 
 def learn(values: Iterable[str]) -> None:
@@ -26,6 +27,26 @@ def learn(values: Iterable[str]) -> None:
     combined = Values(_known.known | set(values))
     if combined.known != _known.known:
         _known = combined
+
+
+def exempt_path(path: str | Path) -> None:
+    """Keep a path of the user's files intact. Masking a part of a known path would reveal that this part is a secret."""
+    _paths.add(str(path))
+
+
+def _mask_outside_paths(text: str, mask: Callable[[str], str]) -> str:
+    """Apply ``mask`` to the text between the exempt paths. A path that is a secret, or a part of one, is not exempt."""
+    masked_text = mask(text)
+    if masked_text == text:
+        return text
+    present = [path for path in tuple(_paths) if path in text and mask(path) != path]
+    exempt = [path for path in present if not any(path in secret for secret in _known.known)]
+    if not exempt:
+        return masked_text
+    any_path = "|".join(map(re.escape, sorted(exempt, key=len, reverse=True)))
+    parts = re.split(rf"(?<![\w-])({any_path})(?![\w-])", text)
+    parts[::2] = map(mask, parts[::2])  # the odd parts are the paths
+    return "".join(parts)
 
 
 def list_known() -> list[str]:
@@ -41,13 +62,14 @@ def learn_environment(environment: Mapping[str, str], arguments: Sequence[str] =
 
 def masked(text: str) -> str:
     """Mask private keys and known secrets, except plain words. This is safe for any text, including code."""
-    text = _known.mask_distinctive(text)
+    text = _mask_outside_paths(text, _known.mask_distinctive)
     return _KEY.sub(rf"\1{MASKED}", text) if "PRIVATE KEY" in text else text
 
 
 def clean(text: str) -> str:
     """Mask all known secrets in a message, and every value that follows a keyword such as "password"."""
-    return masked(_known.masked("\n".join(map(redact, text.split("\n")))))
+    redacted = "\n".join(map(redact, text.split("\n")))
+    return masked(_mask_outside_paths(redacted, _known.masked))
 
 
 def masked_data(value: Any) -> Any:

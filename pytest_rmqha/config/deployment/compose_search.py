@@ -26,6 +26,7 @@ from pytest_rmqha.config.deployment.listing import MAX_ENTRIES, list_near_top, r
 from pytest_rmqha.config.deployment.notes import Notes
 from pytest_rmqha.config.deployment.overrides import FILE_NAME, Overrides
 from pytest_rmqha.errors import UserInputError
+from pytest_rmqha.masking.known import exempt_path
 from pytest_rmqha.topology import AMQP
 
 _WITHOUT_EFFECT = ("ports", "logging", "labels", "container_name")
@@ -87,6 +88,7 @@ def _read(files: tuple[Path, ...], overrides: Overrides) -> _Project:
 def format_command(path: Path) -> str:
     """Return the command that tests a folder or a Compose file."""
     shown = f"./{path.relative_to(Path.cwd())}" if Path.cwd() in path.parents else str(path)
+    exempt_path(shown)
     return f"rmqha verify {shlex.quote(shown)}"
 
 
@@ -153,6 +155,10 @@ def find_compose_files(folder: Path, overrides: Overrides, notes: Notes | None =
             return stated.files
     notes, (paths, is_complete) = notes or Notes(), search_folder(folder)
     found = _list_projects(paths, overrides) or _list_projects({*list_near_top(folder)} - {*paths}, overrides)
+    for project in found:
+        for file in project.files:
+            exempt_path(file)
+            exempt_path(os.path.relpath(file, folder))
     chosen = _choose(found)
     if not is_complete:
         if not chosen or chosen.files[0] != standard:

@@ -20,6 +20,7 @@ from pytest_rmqha.config.rabbitmq.broker_settings import read_settings
 from pytest_rmqha.config.source.config_file import MemberFiles
 from pytest_rmqha.config.source.deployment import Deployment
 from pytest_rmqha.errors import UserInputError
+from pytest_rmqha.masking.known import exempt_path
 
 
 def load_deployment(folder: Path) -> Deployment:
@@ -32,7 +33,10 @@ def load_deployment(folder: Path) -> Deployment:
         command = format_unpack_command(path, target) if path.exists() else ""
         remedy = f"unpack it ({command}), and name that folder" if command else "name the folder that holds the files"
         raise UserInputError("deployment", got, "a folder or a Compose file", remedy)
+    named = folder
     folder = (path.parent if is_compose_file else path).resolve()
+    for spelling in (named, path, folder):
+        exempt_path(spelling)
     overrides, notes = read_overrides(folder), Notes()
     if is_compose_file:
         return import_compose(folder, _complete(folder / path.name, overrides, notes), overrides, notes)

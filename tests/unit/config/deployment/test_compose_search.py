@@ -13,6 +13,7 @@ import yaml
 from pytest_rmqha.config.deployment import listing
 from pytest_rmqha.config.deployment.loader import load_deployment
 from pytest_rmqha.errors import UserInputError
+from pytest_rmqha.masking.known import clean
 
 IMAGE = "rabbitmq:4.1-management"
 CONF = ["./rabbitmq.conf:/etc/rabbitmq/rabbitmq.conf"]
@@ -276,3 +277,17 @@ def test_reason_for_unreadable_candidates_is_given_once(tmp_path):
     assert message.count("no value for the variable ZONE_OF_TEST") == 1
     assert "east/compose.yaml, west/compose.yaml: got no value" in message
     assert "expected a readable Compose file" in message
+
+
+@pytest.mark.parametrize("password", ["orchard", "orchard-7"])
+def test_password_that_names_a_folder_leaves_paths_intact(tmp_path, monkeypatch, password):
+    monkeypatch.chdir(tmp_path)
+    project = compose("abc", environment={"RABBITMQ_DEFAULT_PASS": password})
+    write(tmp_path, {f"{password}/compose.yaml": project, "small/compose.yaml": compose("x")})
+
+    message = refuse(tmp_path)
+
+    assert "***" not in message
+    assert follow_commands(message) == [["a", "b", "c"], ["x"]]
+    assert clean(f"{tmp_path / password}: {password} is refused") == f"{tmp_path / password}: *** is refused"
+    assert password not in clean(f"default_pass = {password}/compose.yaml")

@@ -59,6 +59,8 @@ def _is_deployment(word: str, has_subject: bool) -> bool:
         return "::" not in word and path.suffix not in (".py", ".txt", ".rst")
     has_tests = paths.has_tests(path)
     if has_tests and not has_subject and paths.has_deployment(path):
+        if not paths.has_plugin_tests(path):
+            return True
         remedy = f"write --deployment={word} to test it; to run its tests, name their files or add --topology=3node"
         raise UserInputError("path", f"{word}, with both tests and a deployment's files", "one of the two", remedy)
     return not has_tests

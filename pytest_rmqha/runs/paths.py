@@ -8,11 +8,30 @@ from collections.abc import Iterator
 from pathlib import Path
 
 TEST_FILE = re.compile(r"(test_.*|.*_test|conftest)\.py")
-DEPLOYMENT_FILE = re.compile(r"rmqha\.yaml|.*compose.*\.ya?ml|(rabbitmq|haproxy|keepalived).*\.(conf|config|cfg)")
+DEPLOYMENT_FILE = re.compile(
+    r"rmqha\.yaml|.*compose.*\.ya?ml|(rabbitmq|haproxy|keepalived).*\.(conf|config|cfg)(\.(j2|erb|epp|te?mpl|tpl))?"
+)
+BROKER_YAML = re.compile(rb"image:.*rabbit|kind: *RabbitmqCluster")
+"""Matches ``image: rabbitmq:4.1``, or a resource of the Kubernetes operator."""
+PLUGIN_NAME = re.compile(
+    rb"pytest_rmqha|\brmq_(scenario|amqp_url|app|balancers|budget|chaos|cluster|links|observe|stack|stage|topology|vip"
+    rb"|workload)\b"
+)
+"""Matches a use of this plugin, such as the fixture ``rmq_stack``."""
+VENDORED_FOLDERS = frozenset({"vendor", "third_party", "site-packages"})
 
 
 def has_tests(folder: Path) -> bool:
     return any(TEST_FILE.fullmatch(file.name) for file in _list_files(folder))
+
+
+def has_plugin_tests(folder: Path) -> bool:
+    """Return whether the folder has tests of its own that use this plugin, unlike those of an application."""
+    for file in _list_files(folder):
+        is_vendored = not VENDORED_FOLDERS.isdisjoint(file.relative_to(folder).parts)
+        if TEST_FILE.fullmatch(file.name) and not is_vendored and PLUGIN_NAME.search(_read(file)):
+            return True
+    return False
 
 
 def has_deployment(folder: Path) -> bool:
@@ -21,8 +40,11 @@ def has_deployment(folder: Path) -> bool:
 
 
 def _is_broker_yaml(file: Path) -> bool:
-    is_yaml = file.suffix in (".yaml", ".yml") and file.is_file() and os.access(file, os.R_OK)
-    return is_yaml and re.search(rb"image:.*rabbit", file.read_bytes()) is not None
+    return file.suffix in (".yaml", ".yml") and BROKER_YAML.search(_read(file)) is not None
+
+
+def _read(file: Path) -> bytes:
+    return file.read_bytes() if file.is_file() and os.access(file, os.R_OK) else b""
 
 
 def _list_files(folder: Path) -> Iterator[Path]:

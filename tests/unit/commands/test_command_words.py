@@ -22,7 +22,7 @@ def started(tmp_path, monkeypatch):
     """Return a function that runs ``rmqha verify --plan`` and gives the user's part of pytest's arguments."""
     for name in FILES.split():
         (tmp_path / name).parent.mkdir(exist_ok=True, parents=True)
-        (tmp_path / name).touch()
+        (tmp_path / name).write_text("def test_a(rmq_stack): ..." if name == "both/tests/test_a.py" else "")
     for name in [name for name in os.environ if name.startswith(("RMQ_", "PYTEST_ADDOPTS"))]:
         monkeypatch.delenv(name)
     monkeypatch.chdir(tmp_path)
@@ -132,3 +132,20 @@ def test_every_command_has_a_summary():
 def test_copied_constants_are_equal():
     assert options.PROFILES == catalogue.PROFILES
     assert (options.SERIES, options.REFERENCE, options.STORES) == (line.SERIES, line.REFERENCE, line.STORES)
+
+
+@pytest.mark.parametrize(
+    "files",
+    [
+        {"compose.yaml": "", "app/tests/test_cart.py": "def test_total(rmq_url): ..."},
+        {"compose.yaml": "", "vendor/plugin/test_own.py": "import pytest_rmqha"},
+        {"templates/rabbitmq.conf.j2": "", "molecule/test_role.py": ""},
+        {"bus.yaml": "kind: RabbitmqCluster", "conftest.py": ""},
+    ],
+)
+def test_unrelated_tests_do_not_hide_a_deployment(started, tmp_path, files):
+    for name, text in files.items():
+        (tmp_path / "shop" / name).parent.mkdir(exist_ok=True, parents=True)
+        (tmp_path / "shop" / name).write_text(text)
+
+    assert started("shop") == "--rmq-deployment=shop"

@@ -293,6 +293,17 @@ def pytest_collection_on_servers(session: pytest.Session) -> Generator[None, obj
             server_reports.keep_previous(config)
 
 
+@pytest.hookimpl(specname="pytest_collection", wrapper=True)
+def pytest_collection_of_plan(session: pytest.Session) -> Generator[None, object, object]:
+    """Keep a plan from writing pytest's cache. The plugins that write it have applied --lf and --nf by then."""
+    try:
+        return (yield)
+    finally:
+        if session.config.stash[SETTINGS].plan:
+            for name in ("lfplugin", "nfplugin"):
+                session.config.pluginmanager.set_blocked(name)
+
+
 @pytest.hookimpl(trylast=True)
 def pytest_sessionfinish(session: pytest.Session) -> None:
     ending.finish(session)

@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import json
+import subprocess
+import sys
 
 import pytest
 
@@ -133,3 +135,13 @@ def test_problems_that_the_files_show_are_listed(session, pytester):
     result.stdout.fnmatch_lines(
         ["*RabbitMQ HA plan*", "preflight: *keepalived.conf:15: warning: weight -20 *", "scenarios *"]
     )
+
+
+def test_plan_writes_nothing(pytester, monkeypatch, request):
+    monkeypatch.setenv("PYTHONPATH", str(request.config.rootpath))
+    folder = pytester.mkdir("empty")
+
+    command = [sys.executable, "-m", "pytest_rmqha.cli", "verify", "--plan", "--scenario=G4"]
+    subprocess.run(command, cwd=folder, check=True, capture_output=True)
+
+    assert list(folder.iterdir()) == []

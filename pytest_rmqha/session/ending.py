@@ -12,11 +12,13 @@ from pytest_rmqha.results.model import SUCCESSFUL, WITHHELD, Manifest
 from pytest_rmqha.runs import manifest
 from pytest_rmqha.runs.estimates import Estimates
 from pytest_rmqha.runs.manifest import newest_first, read_manifest
-from pytest_rmqha.session import recorder, resumed_run
+from pytest_rmqha.session import plan, recorder, resumed_run
 from pytest_rmqha.session.clean_stop import CLEAN_STOP
 from pytest_rmqha.session.stash import (
     ACCEPTED,
     CHOSEN,
+    CONFIGURATION,
+    FINDINGS,
     MANIFEST,
     RECORDS,
     RUN,
@@ -40,6 +42,8 @@ def finish(session: pytest.Session) -> None:
     if resumed_run.has_failed(config) and not is_dry_run(config):
         session.exitstatus = session.exitstatus or pytest.ExitCode.TESTS_FAILED
     chosen = [item.nodeid for item in config.stash.get(CHOSEN, [])]
+    if chosen and ACCEPTED in config.stash and is_dry_run(config):
+        _check_planned_files(session)
     if ACCEPTED not in config.stash or is_dry_run(config) or hasattr(config, "workerinput"):
         return
     if session.exitstatus == pytest.ExitCode.OK and any(record.outcome not in SUCCESSFUL for record in records):
@@ -69,6 +73,16 @@ def finish(session: pytest.Session) -> None:
         )
         raise pytest.UsageError(str(lost)) from error
     _write_document(config, run.folder)
+
+
+def _check_planned_files(session: pytest.Session) -> None:
+    """Keep the findings for the summary. A plan ends with a usage error if its run would."""
+    stash = session.config.stash
+    settings = stash[SETTINGS]
+    findings = plan.check_files(stash[CONFIGURATION], settings)
+    stash[FINDINGS] = findings
+    if settings.plan and plan.predict_refusal(findings, settings):
+        session.exitstatus = pytest.ExitCode.USAGE_ERROR
 
 
 def _servers_prevent_success(result: Manifest, chosen: list[str]) -> bool:

@@ -9,8 +9,9 @@ from pathlib import Path
 from pytest_rmqha.checkers.notes import format_count
 from pytest_rmqha.config.deployment.application import read_application
 from pytest_rmqha.config.lint.consistency import check_stack
+from pytest_rmqha.config.lint.definitions import check_importable
 from pytest_rmqha.config.loading.configuration import Configuration
-from pytest_rmqha.config.source.findings import format_findings
+from pytest_rmqha.config.source.findings import Finding, format_findings, select_errors
 from pytest_rmqha.expectations.scenarios import describe_expectations
 from pytest_rmqha.report.terminal.layout import get_width, wrap
 from pytest_rmqha.report.terminal.summary import MAX_PREFLIGHT
@@ -47,9 +48,26 @@ def format_duration(experiments: Sequence[ExperimentGroup], estimates: Estimates
     return "\n".join([*lines, *wrap(f"Scenarios: {' '.join(ids)}", get_width())])
 
 
-def format_problems(files: Configuration, settings: Settings, *, verbose: bool) -> list[str]:
-    """Format the findings of the static checks on the user's files. The programs' own checks need Docker."""
-    found = check_stack(files.topology, files.members, settings.version, files.imported) if files.own else []
+def check_files(files: Configuration, settings: Settings) -> list[Finding]:
+    """Return the findings of the static checks on the user's files. The programs' own checks need Docker."""
+    if not files.own:
+        return []
+    findings = check_stack(files.topology, files.members, settings.version, files.imported)
+    if files.imported is not None and settings.servers is None:
+        findings += check_importable(files.imported, settings.version)
+    return list(dict.fromkeys(findings))
+
+
+def predict_refusal(findings: Sequence[Finding], settings: Settings) -> str:
+    """Return the last line of a plan whose run would stop at the preflight, or an empty string."""
+    errors = select_errors(findings)
+    has_preflight = settings.servers is None and not settings.reuse
+    if not errors or not has_preflight:
+        return ""
+    return f"A run would be refused. Correct the {format_count(len(errors), 'preflight error')} above."
+
+
+def format_problems(found: Sequence[Finding], *, verbose: bool) -> list[str]:
     texts = format_findings(found, len(found) if verbose else MAX_PREFLIGHT)
     return [line for text in texts for line in wrap(f"preflight: {text}", get_width())]
 

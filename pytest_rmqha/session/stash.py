@@ -6,6 +6,7 @@ import pytest
 
 from pytest_rmqha.agreement.terms import Agreement
 from pytest_rmqha.config.loading.configuration import Configuration
+from pytest_rmqha.config.source.findings import Finding
 from pytest_rmqha.results.model import Manifest
 from pytest_rmqha.runs.records import Deselected, Measured, Run, ScenarioRecord
 from pytest_rmqha.runs.settings import Settings
@@ -21,6 +22,8 @@ AGREEMENT: pytest.StashKey[Agreement] = pytest.StashKey()
 RUN: pytest.StashKey[Run] = pytest.StashKey()
 RECORDS: pytest.StashKey[list[ScenarioRecord]] = pytest.StashKey()
 LEFT_OUT: pytest.StashKey[list[Deselected]] = pytest.StashKey()
+FINDINGS: pytest.StashKey[list[Finding]] = pytest.StashKey()
+"""The findings of the static checks, in a session that only plans."""
 MANIFEST: pytest.StashKey[Manifest] = pytest.StashKey()
 """The final manifest; not set after a usage error."""
 MEASURED: pytest.StashKey[Measured] = pytest.StashKey()

@@ -19,7 +19,7 @@ from pytest_rmqha.session.causes import attach_causes
 from pytest_rmqha.session.experiments import group_by_experiment
 from pytest_rmqha.session.markers import MARKS
 from pytest_rmqha.session.recorder import PHASES, build_record, is_unsuccessful, to_error
-from pytest_rmqha.session.stash import ACCEPTED, CHOSEN, CONFIGURATION, LEFT_OUT, MANIFEST, RUN, SETTINGS, is_dry_run
+from pytest_rmqha.session.stash import ACCEPTED, CHOSEN, FINDINGS, LEFT_OUT, MANIFEST, RUN, SETTINGS, is_dry_run
 
 COLOURS = {"safe": "green", "conditions": "green", "not_safe": "red", "undecided": "red", "incomplete": "yellow"}
 EXPLAINED = "rmqha_is_explained"
@@ -80,11 +80,14 @@ def _write(reporter: pytest.TerminalReporter, config: pytest.Config) -> None:
         planned = group_by_experiment(chosen) if is_dry_run(config) else []
         verbose = config.get_verbosity() > 0
         lines[:0] = plan.plan_lines(planned, config.stash[SETTINGS], ending.estimates(config), verbose=verbose)
-        if planned and CONFIGURATION in config.stash:
-            lines[:0] = plan.format_problems(config.stash[CONFIGURATION], config.stash[SETTINGS], verbose=verbose)
+        findings = config.stash.get(FINDINGS, [])
+        lines[:0] = plan.format_problems(findings, verbose=verbose)
         lines += format_deselected(left_out) if verbose or not planned else count_deselected(left_out)
         if is_dry_run(config) and (failure := redundancy.predict_failure(config)):
             lines, markup = [*lines, failure], {"bold": True, COLOURS["not_safe"]: True}
+        if refusal := plan.predict_refusal(findings, config.stash[SETTINGS]):
+            lines.append(refusal)
+            markup = {"bold": True, "red": True}
     for number, line in enumerate(lines, 1):
         reporter.write_line(clean(line), **(markup if number == len(lines) else {}))
 

@@ -145,3 +145,18 @@ def test_plan_writes_nothing(pytester, monkeypatch, request):
     subprocess.run(command, cwd=folder, check=True, capture_output=True)
 
     assert list(folder.iterdir()) == []
+
+
+@pytest.mark.parametrize(("queue", "code"), [({"durable": True, "auto_delete": False}, 0), (None, 4)])
+def test_plan_fails_after_a_preflight_error(session, pytester, queue, code):
+    pytester.makeconftest("")
+    queues = [{"name": "jobs", "vhost": "/", **queue}] if queue else ["jobs"]
+    site = pytester.mkdir("site")
+    (site / "export.json").write_text(json.dumps({"rabbit_version": "3.13.1", "queues": queues}))
+    (site / "rmqha.yaml").write_text("roles: {a: broker, b: broker, c: broker}")
+
+    result = session(SCENARIOS, "--rmq-plan", "--rmq-deployment=site")
+
+    assert result.ret == code
+    assert ("error: queues: expected a list of objects" in result.stdout.str()) == bool(code)
+    assert ("A run would be refused" in result.stdout.str()) == bool(code)

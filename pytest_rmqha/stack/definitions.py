@@ -13,21 +13,10 @@ from pytest_rmqha.outside import BrokerApi
 from pytest_rmqha.timeline import Timeline
 from pytest_rmqha.waiting import seconds
 
-MAX_QUEUES = 2000
 BATCH_SIZES = {"queues": 50, "exchanges": 500, "bindings": 500, "parameters": 500}
 """The sections are imported in this order. Parameters are last because a shovel declares missing queues."""
 BATCH_WITHIN = seconds(120)
 NEEDED_BY_QUEUES = ("operator_policy", "vhost-limits")
-
-
-def refuse_too_many_queues(count: int) -> None:
-    if count > MAX_QUEUES:
-        raise UserInputError(
-            "queues in the definitions",
-            count,
-            f"at most {MAX_QUEUES}, because all brokers share one machine",
-            "verify some vhosts at a time, or keep a few queues of each kind",
-        )
 
 
 def import_file(api: BrokerApi, file: ConfigFile, timeline: Timeline) -> None:

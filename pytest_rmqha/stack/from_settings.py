@@ -34,6 +34,7 @@ from pytest_rmqha.expectations.line import SERIES, Line, find_series
 from pytest_rmqha.images import store as image_store
 from pytest_rmqha.images.spec import image_specs
 from pytest_rmqha.masking.known import learn
+from pytest_rmqha.queues.limit import refuse_too_many_queues
 from pytest_rmqha.runs.folder import refuse_unwritable
 from pytest_rmqha.runs.records import Facts
 from pytest_rmqha.runs.settings import DEFAULT, OF_IMAGE, Settings, configuration_folders, image_overrides
@@ -41,7 +42,6 @@ from pytest_rmqha.stack import application, bring_up, kept, next_version
 from pytest_rmqha.stack.accounts import Secrets
 from pytest_rmqha.stack.addresses import DISTRIBUTION_PORTS, allocate
 from pytest_rmqha.stack.building import build_images
-from pytest_rmqha.stack.definitions import refuse_too_many_queues
 from pytest_rmqha.stack.disks import measure_room
 from pytest_rmqha.stack.preflight import preflight
 from pytest_rmqha.stack.running import RunningStack

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import hashlib
 import json
+import re
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import cached_property
@@ -11,7 +12,12 @@ from pathlib import Path
 
 from pytest_rmqha.config.source.comments import get_comment_stripper
 from pytest_rmqha.errors import UserInputError
+from pytest_rmqha.queues.limit import refuse_too_many_queues
 
+LARGE_FILE_BYTES = 1_000_000
+MAX_DEFINITIONS_MEGABYTES = 20
+_DEFINITIONS_SECTION = re.compile(rb'"(?:vhosts|queues|exchanges|bindings)"\s*:\s*\[')
+"""Matches the start of a section of definitions, such as ``"queues": [``."""
 BROKER_TARGETS: Mapping[str, str] = {
     "rabbitmq.conf": "/etc/rabbitmq/rabbitmq.conf",
     "rabbitmq.config": "/etc/rabbitmq/rabbitmq.config",
@@ -131,7 +137,25 @@ def read_file(path: Path, target: str) -> ConfigFile:
         raise UserInputError(
             "configuration file", str(path), "a readable file", f"make it readable ({error.strerror})"
         ) from None
+    if len(content) > LARGE_FILE_BYTES:
+        _refuse_large_definitions(path, convert_to_utf8(content))
     return ConfigFile(path.name, path, target, content, 0o755 if path.stat().st_mode & 0o100 else 0o644)
+
+
+def _refuse_large_definitions(path: Path, content: bytes) -> None:
+    """Raise UserInputError for definitions that no run accepts, before anything searches them line by line."""
+    if not content.lstrip().startswith(b"{") or not _DEFINITIONS_SECTION.search(content):
+        return
+    if len(content) > MAX_DEFINITIONS_MEGABYTES * 1_000_000:
+        expected = f"at most {MAX_DEFINITIONS_MEGABYTES} MB"
+        remedy = "verify some vhosts at a time, or keep a few queues and bindings of each kind"
+        raise UserInputError(f"definitions {path}", f"{len(content) / 1_000_000:.1f} MB", expected, remedy)
+    try:
+        queues = json.loads(content).get("queues")
+    except (ValueError, RecursionError):
+        return  # the lints report the syntax
+    if isinstance(queues, list):
+        refuse_too_many_queues(len(queues))
 
 
 def find_file(files: Sequence[ConfigFile], name: str) -> ConfigFile | None:

@@ -23,6 +23,7 @@ TABBED = re.compile(r" *\t\s*[^\s#]")
 SEPARATED = re.compile(r"[\s_-]+")
 MAX_SHOWN = 60
 MAX_BRACKETS = 50
+MAX_BYTES = 1_000_000
 
 
 class _ShallowLoader(TabTolerantLoader):
@@ -45,6 +46,9 @@ class YamlReader:
         return UserInputError(f"{self.name}:{line}: {what}", shown, allowed, remedy)
 
     def _decode(self, raw: bytes) -> str:
+        if len(raw) > MAX_BYTES:
+            remedy = "check that this is the right file, or shorten it"
+            raise UserInputError(self.name, f"{len(raw)} bytes", f"at most {MAX_BYTES} bytes", remedy)
         is_utf16 = raw.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE))
         try:
             return raw.decode("utf-16" if is_utf16 else "utf-8-sig").translate(UNICODE_SPACES)

@@ -49,12 +49,26 @@ def reject_templates(layout: Layout) -> None:
 
 def _explain_templates(folder: Path, names: Sequence[str]) -> UserInputError:
     remedy = f"render them into a folder per host, and name that folder. Copy the results from each server ({_FETCH})"
-    if jinja := next((name for name in names if name.endswith(".j2")), None):
+    jinja_names = [name for name in names if name.endswith(".j2")]
+    if jinja := min(jinja_names, key=_rank_template, default=None):
         target = f"rendered/{{{{ inventory_hostname }}}}/{jinja.rpartition('/')[2].removesuffix('.j2')}"
         command = f"ansible GROUP -i INVENTORY -c local -m template -a 'src={jinja} dest=\"{target}\"'"
         remedy += f", or create the folders and render each template ({command})"
+        remedy += ". That command reads no defaults of a role; pass those that the inventory does not set with -e"
+    remedy += (
+        ". Leave out the files of proxies that do not serve the brokers, and state the RabbitMQ version as "
+        "'version: SERIES' in rendered/rmqha.yaml"
+    )
     got = f"templates ({format_list(names)})"
     return UserInputError(f"deployment {folder}", got, "rendered files", remedy)
+
+
+def _rank_template(name: str) -> int:
+    """Rank the broker's settings first, then its other files. A proxy's template may belong to another tier."""
+    file_name = name.rpartition("/")[2]
+    if file_name.startswith("rabbitmq.conf"):
+        return 0
+    return 1 if "rabbit" in name else 2
 
 
 def explain_missing_brokers(layout: Layout) -> UserInputError:

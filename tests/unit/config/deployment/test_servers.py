@@ -337,3 +337,14 @@ def test_a_compose_file_may_be_named_directly(tmp_path: Path) -> None:
     assert [*load_deployment(tmp_path / "b.yaml").services] == ["b"]
     with pytest.raises(UserInputError, match="does not exist"):
         load_deployment(tmp_path / "c.yaml")
+
+
+@pytest.mark.parametrize("name", ["rabbitmq.conf", "rabbitmq.config"])
+def test_advice_renders_the_broker_settings(tmp_path: Path, name: str) -> None:
+    templates = ["cache/haproxy.cfg.j2", "mq/rabbitmq-env.conf.j2", f"mq/{name}.j2"]
+
+    with pytest.raises(UserInputError) as caught:
+        load(tmp_path, dict.fromkeys(templates, ""))
+
+    assert f'src=mq/{name}.j2 dest="rendered/{{{{ inventory_hostname }}}}/{name}"' in str(caught.value)
+    assert "version: SERIES" in str(caught.value)

@@ -7,6 +7,7 @@ from collections.abc import Mapping, Sequence
 from pathlib import Path
 
 from pytest_rmqha.checkers.notes import format_list
+from pytest_rmqha.config.deployment import kubernetes
 from pytest_rmqha.config.deployment.listing import read_head
 from pytest_rmqha.config.deployment.server_layout import Layout
 from pytest_rmqha.errors import UserInputError
@@ -120,10 +121,6 @@ def _explain_kubernetes(folder: Path, files: Mapping[str, Path]) -> UserInputErr
     if not found:
         return None
     expected = "files from servers or a Compose project, because Kubernetes is not tested"
-    remedy = (
-        "to test the broker settings alone, save them (additionalConfig of a RabbitmqCluster, or the ConfigMap that helm "
-        "template prints) as rabbitmq.conf in a new folder, without the cluster_formation lines. Add an rmqha.yaml with "
-        "the version and roles: {mq1: broker, mq2: broker, mq3: broker}, and name that folder"
-    )
+    remedy = kubernetes.format_advice([read_head(files[name]) for name in found])
     got = f"Kubernetes resources ({format_list(found)})"
     return UserInputError(f"deployment {folder}", got, expected, remedy)

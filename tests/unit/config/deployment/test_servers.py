@@ -348,3 +348,29 @@ def test_advice_renders_the_broker_settings(tmp_path: Path, name: str) -> None:
 
     assert f'src=mq/{name}.j2 dest="rendered/{{{{ inventory_hostname }}}}/{name}"' in str(caught.value)
     assert "version: SERIES" in str(caught.value)
+
+
+OPERATOR = "kind: RabbitmqCluster\nspec: "
+STATEFUL_SET = "kind: StatefulSet\nspec: {replicas: 2, template: {spec: {containers: [{image: rabbitmq}]}}}"
+CLIENT = "kind: Deployment\nspec: {replicas: 7, template: {spec: {containers: [{image: shop, args: [rabbitmq]}]}}}"
+
+
+@pytest.mark.parametrize(
+    ("text", "count"),
+    [
+        (OPERATOR + "{replicas: 1}", 1),
+        (OPERATOR + "{}", 1),
+        (f"{CLIENT}\n---\n{OPERATOR}{{replicas: 5}}", 5),
+        (STATEFUL_SET, 2),
+        (OPERATOR + "\n  replicas: {{ .Values.size }}", 0),
+        (f"{OPERATOR}{{replicas: 1}}\n---\n{OPERATOR}{{replicas: 3}}", 0),
+    ],
+)
+def test_advice_for_kubernetes_keeps_the_replicas(tmp_path: Path, text: str, count: int) -> None:
+    with pytest.raises(UserInputError) as caught:
+        load(tmp_path, {"mq.yaml": text})
+
+    message = str(caught.value)
+    assert message.count(": broker") == (count or 1)
+    assert ("for each replica" in message) == (count == 0)
+    assert ("cluster_partition_handling = pause_minority" in message) == (OPERATOR in text)

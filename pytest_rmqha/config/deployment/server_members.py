@@ -3,19 +3,29 @@
 from __future__ import annotations
 
 import itertools
+import os
 import re
 from collections.abc import Collection, Sequence
 from dataclasses import dataclass, field, replace
 from functools import cached_property
 from pathlib import Path
 
+from pytest_rmqha.checkers.notes import format_list
 from pytest_rmqha.config.deployment.discovery import HOST_NAME, find_peers, uses_node_list
+from pytest_rmqha.config.deployment.listing import read_head
 from pytest_rmqha.config.deployment.network import is_host_address, list_sources, read_instances
 from pytest_rmqha.config.deployment.notes import Notes
 from pytest_rmqha.config.deployment.overrides import FILE_NAME, Overrides
 from pytest_rmqha.config.deployment.problems import Problems
 from pytest_rmqha.config.deployment.server_files import HostFiles
-from pytest_rmqha.config.deployment.server_layout import BROKER_KINDS, HAPROXY_CFG, KEEPALIVED_CONF, NGINX_CONF, Layout
+from pytest_rmqha.config.deployment.server_layout import (
+    BROKER_KINDS,
+    HAPROXY_CFG,
+    KEEPALIVED_CONF,
+    NGINX_CONF,
+    Layout,
+    is_backup,
+)
 from pytest_rmqha.config.haproxy.binds import DEFAULT_AMQP_PORTS, DEFAULT_MANAGEMENT_PORTS, FAMILY, NO_TCP_PORT
 from pytest_rmqha.config.haproxy.parser import Section, find_amqp_sections, find_unused_backends, read_sections
 from pytest_rmqha.config.keepalived.parser import Statement
@@ -24,10 +34,12 @@ from pytest_rmqha.config.lint.peers import NODES
 from pytest_rmqha.config.rabbitmq.broker_environment import YES, get_variable
 from pytest_rmqha.config.rabbitmq.broker_settings import read_settings
 from pytest_rmqha.config.rabbitmq.listeners import LOOPBACK, PLUGIN_PORTS, amqp_ports, management_ports, plugin_ports
-from pytest_rmqha.config.source.config_file import MemberFiles, find_haproxy_config
+from pytest_rmqha.config.source.config_file import MemberFiles, find_file, find_haproxy_config
 from pytest_rmqha.errors import UserInputError
 
 _NGINX_SERVER = re.compile(r"#.*|\b(?:server|proxy_pass)\s+([\w.-]+):(\d+)")
+_HAPROXY_SERVER = re.compile(r"^[ \t]*server[ \t]+\S+[ \t]+\S", re.MULTILINE)
+"""Matches ``server mq1 198.18.0.1:5672``."""
 DOMAIN = "example.org"
 _ONE_EACH = ("one broker on each host", "test the files of a deployment that has a host for each broker")
 
@@ -161,6 +173,8 @@ class Members:
             proxy = self._create(name, "balancer")
             if not any(section.servers for section in proxy.sections):  # the package's own file serves nothing
                 self.used -= {file.origin for file in proxy.files if not proxy.statements}
+                if not self._leave_out(proxy):
+                    self._reject_unread_servers(proxy)
                 if proxy.statements:
                     got = "keepalived on a host without a haproxy.cfg that has servers"
                     remedy = (
@@ -181,6 +195,29 @@ class Members:
             )
         for proxy in self.proxies:
             self._claim(proxy, list_sources(proxy.statements), self.proxies)
+
+    def _reject_unread_servers(self, proxy: Member) -> None:
+        """Raise UserInputError if the servers are in further files, which only HAProxy's command line would name."""
+        main = find_file(proxy.files, HAPROXY_CFG)
+        if main is None:
+            return
+        folder = main.origin.parent
+        unread = []
+        for name, path in self.layout.listing.files.items():
+            is_beside = folder in (path.parent, path.parent.parent)
+            is_fragment = path.suffix == ".cfg" and path.name != HAPROXY_CFG
+            is_old = is_backup(path.stem) or is_backup(str(Path(name).parent).removesuffix(".d"))
+            if is_beside and is_fragment and not is_old and _HAPROXY_SERVER.search(read_head(path)):
+                unread.append(name)
+        if unread:
+            drop_ins = os.path.relpath(folder / "conf.d", self.layout.listing.folder)
+            got = f"none in {HAPROXY_CFG}, but some in {format_list(unread)}"
+            expected = f"servers in {HAPROXY_CFG} or conf.d/*.cfg, which are the files that a run loads"
+            remedy = (
+                f"if HAProxy loads these files, move or link them into {drop_ins}. To test without this proxy, state "
+                f"'roles: {{{proxy.name}: ignore}}' in {FILE_NAME}"
+            )
+            raise UserInputError("HAProxy's servers", got, expected, remedy)
 
     @staticmethod
     def _claim(member: Member, addresses: Sequence[str], others: Sequence[Member]) -> None:

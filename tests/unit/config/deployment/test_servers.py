@@ -374,3 +374,21 @@ def test_advice_for_kubernetes_keeps_the_replicas(tmp_path: Path, text: str, cou
     assert message.count(": broker") == (count or 1)
     assert ("for each replica" in message) == (count == 0)
     assert ("cluster_partition_handling = pause_minority" in message) == (OPERATOR in text)
+
+
+@pytest.mark.parametrize("vip", [{}, {"lb/etc/keepalived/keepalived.conf": make_keepalived()}])
+def test_unread_haproxy_files_with_servers_are_named(tmp_path: Path, vip: dict[str, str]) -> None:
+    folder = "lb/etc/haproxy"
+    files = {"rabbitmq.conf": DISCOVERY, f"{folder}/haproxy.cfg": "defaults\n mode tcp\n", **vip}
+
+    with pytest.raises(UserInputError, match=rf"^[^\n]*{folder}/services\.d/mq\.cfg.*{folder}/conf\.d"):
+        load(tmp_path, {**files, f"{folder}/services.d/mq.cfg": make_haproxy()})
+
+    (tmp_path / folder / "services.d").rename(tmp_path / folder / "conf.d")
+    assert len(load_deployment(tmp_path).topology.balancers) == 1
+
+
+def test_old_haproxy_files_do_not_make_a_proxy(tmp_path: Path) -> None:
+    files = {"rabbitmq.conf": DISCOVERY, "haproxy.cfg": "defaults\n", "old/mq.cfg": make_haproxy()}
+
+    assert not load(tmp_path, files).topology.balancers

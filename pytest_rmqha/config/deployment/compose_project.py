@@ -13,6 +13,7 @@ from typing import Any
 from pytest_rmqha.config.compose.container_settings import ENGINE_SOCKETS
 from pytest_rmqha.config.compose.reader import read_nofile
 from pytest_rmqha.config.deployment import compose_brokers as brokers_of
+from pytest_rmqha.config.deployment import compose_membership as membership
 from pytest_rmqha.config.deployment import compose_peers as peers
 from pytest_rmqha.config.deployment import compose_proxies as proxies_of
 from pytest_rmqha.config.deployment import compose_roles as roles
@@ -40,7 +41,7 @@ from pytest_rmqha.config.rabbitmq.broker_settings import read_settings
 from pytest_rmqha.config.source.config_file import BROKER_TARGETS, Export, MemberFiles, find_file, read_file
 from pytest_rmqha.config.source.deployment import Deployment, Service
 from pytest_rmqha.errors import UserInputError, suggest
-from pytest_rmqha.topology import AMQP, HAPROXY, BalancerSpec, BrokerSpec, Topology
+from pytest_rmqha.topology import AMQP, BY_OPERATOR, HAPROXY, BalancerSpec, BrokerSpec, Topology
 
 
 def import_compose(folder: Path, files: Sequence[Path], overrides: Overrides, notes: Notes | None = None) -> Deployment:
@@ -76,6 +77,9 @@ class _Importer:
                 self._add_broker(one, image, len(brokers))
         with self.problems.collecting():
             joined_by = brokers_of.find_join_method([one for one in brokers if one.name in services], services, notes)
+        if joined_by == BY_OPERATOR:
+            for sentence in membership.describe_unread_peers(brokers, self.paths, Path(self.project[FOLDER])):
+                notes.assume(sentence)
         proxies = self._add_proxies(brokers)
         members = [*brokers, *proxies]
         with self.problems.collecting():

@@ -291,3 +291,29 @@ def test_password_that_names_a_folder_leaves_paths_intact(tmp_path, monkeypatch,
     assert follow_commands(message) == [["a", "b", "c"], ["x"]]
     assert clean(f"{tmp_path / password}: {password} is refused") == f"{tmp_path / password}: *** is refused"
     assert password not in clean(f"default_pass = {password}/compose.yaml")
+
+
+@pytest.mark.parametrize(
+    ("name", "text"),
+    [
+        ("etc/rabbitmq.conf", PEERS),
+        ("cluster.config", "[{rabbit, [{cluster_nodes, {['rabbit@a', 'rabbit@b'], disc}}]}]."),
+    ],
+)
+def test_unmounted_file_with_the_peers_is_named(tmp_path, name, text):
+    others = {"other.conf": PEERS.replace("@", "@far-"), "off.conf": "# " + PEERS.splitlines()[0]}
+
+    deployment = load_deployment(write(tmp_path, {"compose.yaml": compose("abc"), name: text, **others}))
+
+    notes = [note for note in deployment.assumptions if "no cluster forms as written" in note]
+    assert len(notes) == 1
+    assert notes[0].startswith(f"{name} lists the peers, but no service mounts it")
+
+
+@pytest.mark.parametrize(("target", "is_named"), [("/etc/rabbitmq/rabbitmq.conf", False), ("/etc/mq.conf", True)])
+def test_peers_mounted_in_the_wrong_place_are_named(tmp_path, target, is_named):
+    files = {"compose.yaml": compose("abc", volumes=[f"./peers.conf:{target}"]), "peers.conf": PEERS}
+
+    notes = " ".join(load_deployment(write(tmp_path, files)).assumptions)
+
+    assert ("peers.conf lists the peers, but no broker reads it" in notes) == is_named

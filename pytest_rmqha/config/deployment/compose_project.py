@@ -100,6 +100,8 @@ class _Importer:
         opaque = [one for one in proxies if self.programs[one.name] != HAPROXY]
         with self.problems.collecting():
             self._check_references(brokers, addresses)
+            named_hosts = [host for host, _ in self.references]
+            membership.reject_spares(brokers, named_hosts, overrides, is_joined_by_run=joined_by == BY_OPERATOR)
         self._check_keys(brokers)
         self.problems.raise_if_any()
         variables = {

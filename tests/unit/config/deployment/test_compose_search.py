@@ -192,7 +192,7 @@ def test_one_server_of_a_cluster_is_not_offered(tmp_path):
 def test_servers_that_reach_each_other_by_published_ports_need_no_common_network(tmp_path):
     body = {"ports": [25672], "extra_hosts": ["a:198.18.7.1", "b:198.18.7.2"]}
     joins = {"command": "rabbitmqctl join_cluster rabbit@a", "extra_hosts": body["extra_hosts"]}
-    write(tmp_path, {"vm1.yml": compose("a", networks=["x"], **body), "vm2.yml": compose("b", **body)})
+    write(tmp_path, {"vm1.yml": compose("a", networks=["x"], **body), "vm2.yml": compose("b", **body, **JOINS)})
     write(tmp_path, {"vm0.yml": compose("c", networks=["x", "default"], **joins)})
     assert plan(tmp_path / "vm1.yml") == ["c", "a", "b"]
 
@@ -317,3 +317,46 @@ def test_peers_mounted_in_the_wrong_place_are_named(tmp_path, target, is_named):
     notes = " ".join(load_deployment(write(tmp_path, files)).assumptions)
 
     assert ("peers.conf lists the peers, but no broker reads it" in notes) == is_named
+
+
+SPARE = {"spare": {"image": IMAGE, "hostname": "spare"}}
+TWO_PEERS = "".join(PEERS.splitlines(keepends=True)[:2])
+JOIN_A = ["sh", "-c", "rabbitmq-server -detached; rabbitmqctl join_cluster rabbit@a"]
+
+
+@pytest.mark.parametrize(
+    "project",
+    [
+        compose("ab", SPARE, ports=["5672"]),
+        compose("ab", {"spare": {"image": "rabbitmq:4.1"}}),
+        compose("ab", SPARE, volumes=["/var/lib/rabbitmq"]),
+        compose("ab", SPARE, volumes=CONF),
+        compose("ab", {**SPARE, "lb": LB}),
+        compose("b", {**SPARE, "a": {"image": IMAGE}}, command=JOIN_A),
+    ],
+    ids=["ports", "image", "volume", "discovery", "proxy", "script"],
+)
+def test_role_of_a_spare_container_is_asked(tmp_path, project):
+    message = refuse(
+        write(tmp_path, {"compose.yaml": project, "rabbitmq.conf": TWO_PEERS, "lb.cfg": backend("a", "b")})
+    )
+
+    assert message.startswith("role of spare:")
+    assert {one.service for one in follow_key(tmp_path, message, "roles").topology.brokers} == {"a", "b"}
+    (tmp_path / "rmqha.yaml").write_text("roles: {spare: broker}")
+    assert "spare" in plan(tmp_path)
+
+
+@pytest.mark.parametrize(
+    "project",
+    [
+        compose("bc", {"a": {"image": IMAGE, "ports": ["5672"]}}),
+        compose("ab", {"c": {"image": IMAGE}, "lb": LB}, ports=["15672"]),
+        compose("bc", {"a": {"image": IMAGE}}, command=[word.replace("@a", "@$$SEED") for word in JOIN_A]),
+    ],
+    ids=["only one is published", "the proxy names it", "the seed is unknown"],
+)
+def test_unequal_brokers_need_no_stated_role(tmp_path, project):
+    write(tmp_path, {"compose.yaml": project, "lb.cfg": backend("a", "b", "c")})
+
+    assert len(load_deployment(tmp_path).topology.brokers) == 3

@@ -172,7 +172,10 @@ def configuration(text: str, base: Path) -> Path | None:
     except OSError as error:
         raise BadValue(allowed, f"make it readable: {error.filename}: {error.strerror}") from None
     except UserInputError as error:
-        raise BadValue(allowed, f"{error.remedy}: {error.got}") from None
+        if str(directory) in str(error.got):  # the path says enough
+            raise BadValue(allowed, f"{error.remedy}: {error.got}") from None
+        reason = f"{error.what}: got {error.got}; expected {error.allowed}"
+        raise BadValue(allowed, f"{error.remedy} ({reason})") from None
     misnamed = [path for path in unused if _guess_standard_name(path)]
     if not misnamed and {*found} <= {*unused}:
         raise BadValue(allowed, f"{directory} contains none of these files: give the folder that does")

@@ -7,6 +7,7 @@ import pytest
 from pytest_rmqha.agreement.reader import read_agreement, read_load
 from pytest_rmqha.config.source.config_file import read_file
 from pytest_rmqha.errors import UserInputError
+from tests.support.read_folders import read as read_folder
 
 
 @pytest.mark.parametrize("read", [read_load, lambda file: read_agreement(file, ())])
@@ -37,3 +38,11 @@ def test_large_file_within_the_limits_is_read(tmp_path, key):
     file.write_text(json.dumps({key: [{"name": "x" * 1000}] * 3000}))
 
     assert read_file(file, "").content == file.read_bytes()
+
+
+def test_configuration_folder_keeps_the_reason(tmp_path):
+    queues = [{"name": f"{number:01000}"} for number in range(3000)]
+    (tmp_path / "definitions.json").write_text(json.dumps({"queues": queues}))
+
+    with pytest.raises(UserInputError, match="queues in the definitions: got 3000; expected at most 2000"):
+        read_folder(tmp_path)

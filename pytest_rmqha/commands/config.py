@@ -59,6 +59,9 @@ def add(subparsers: argparse._SubParsersAction[argparse.ArgumentParser]) -> None
 def run_export(arguments: argparse.Namespace) -> int:
     """Export the reference configuration of the 3node topology."""
     settings = _resolve_settings(version=arguments.version, store=arguments.store)
+    if settings.unknown_series:
+        expected = f"a release series with reference files: {', '.join(SERIES)}"
+        raise UserInputError("--version", settings.unknown_series, expected, f"export those of {settings.version}")
     target = Path(arguments.folder).expanduser()
     if target.exists() and (not target.is_dir() or any(target.iterdir())):
         raise UserInputError(

@@ -67,6 +67,12 @@ def find_series(version: str) -> str | None:
     return find_newest_series(SERIES, version)
 
 
+def find_unknown_series(version: str) -> str:
+    """Return the series of a version that is tested as an older one because its own is not known, or an empty string."""
+    series = ".".join(map(str, parse_version(version)))
+    return series if find_series(version) and series not in SERIES else ""
+
+
 def format_series(lines: Sequence[str]) -> str:
     """Format series as ranges, such as ``3.8 to 3.13, 4.3``."""
     found: list[list[str]] = []

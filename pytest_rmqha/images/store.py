@@ -15,7 +15,7 @@ import requests
 from pytest_rmqha.adapters import engine_check
 from pytest_rmqha.adapters.engine import run_once
 from pytest_rmqha.errors import ToolFailed, UserInputError
-from pytest_rmqha.expectations.line import REFERENCE, SERIES, find_newest_series, find_series
+from pytest_rmqha.expectations.line import REFERENCE, SERIES, find_newest_series, find_series, find_unknown_series
 from pytest_rmqha.images.building import build, build_base, toxiproxy_server
 from pytest_rmqha.images.pulling import Log, Puller, is_exact
 from pytest_rmqha.images.spec import PACKAGED, TOXIPROXY_IMAGE, ImageSpec, official_image
@@ -111,7 +111,8 @@ def require_series(image: str, version_found: str, series: str) -> None:
         raise UserInputError(
             f"RabbitMQ version of {image}", f"{version_found}, which is not supported", expected, remedy
         )
-    if version_found and series not in (image_series, find_newest_series(PACKAGED, version_found)):
+    accepted = (image_series, find_unknown_series(version_found), find_newest_series(PACKAGED, version_found))
+    if version_found and series not in accepted:
         raise UserInputError(
             "RabbitMQ release series",
             f"{series}, but {image} contains {version_found}",

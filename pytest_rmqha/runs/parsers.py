@@ -16,6 +16,7 @@ from pytest_rmqha.config.source import shipped
 from pytest_rmqha.config.source.config_file import BALANCER_TARGETS, BROKER_TARGETS
 from pytest_rmqha.config.source.quantities import parse_seconds
 from pytest_rmqha.errors import UserInputError, suggest
+from pytest_rmqha.expectations.line import parse_version
 
 ALLOWED = "the name of a run in the reports folder, or the path of a run's folder, with its manifest.json"
 MAX_SHARDS = 99
@@ -118,6 +119,17 @@ def image(text: str, _base: Path) -> str | None:
     if text and not re.fullmatch(r"[a-z0-9][\w.:/-]*(@sha256:[0-9a-f]{64})?", text):
         raise BadValue("an image reference such as rabbitmq:3.13-management", "remove spaces and capital letters")
     return text or None
+
+
+def series_or_newer(*series: str) -> Reader:
+    """Return a parser that accepts a known release series, or one that is newer than all of them."""
+    read_known = one_of(*series)
+
+    def read(text: str, base: Path) -> object:
+        is_newer = text.count(".") == 1 and parse_version(text) > parse_version(series[-1])
+        return text if is_newer else read_known(text, base)
+
+    return read
 
 
 def series_or_image(*series: str) -> Reader:

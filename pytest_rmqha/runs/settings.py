@@ -9,13 +9,13 @@ import math
 import random
 import shlex
 from collections.abc import Callable, Mapping, Sequence
-from dataclasses import dataclass, fields
+from dataclasses import dataclass, fields, replace
 from pathlib import Path
 from typing import Any
 
 from pytest_rmqha.config.source import shipped
 from pytest_rmqha.errors import UserInputError
-from pytest_rmqha.expectations.line import SERIES, Line, format_series
+from pytest_rmqha.expectations.line import SERIES, Line, find_series, find_unknown_series, format_series
 from pytest_rmqha.runs.options import LANGUAGES as LANGUAGES
 from pytest_rmqha.runs.options import OPTIONS as OPTIONS
 from pytest_rmqha.runs.options import PROFILES as PROFILES
@@ -47,7 +47,8 @@ class Settings:
     """Validated values, one field per option.
 
     ``sources`` maps each name to "option", "environment RMQ_X", "ini" or "default". ``upgrade_line`` is the release
-    series of ``upgrade_to``; it is empty until the image has been inspected.
+    series of ``upgrade_to``; it is empty until the image has been inspected. ``unknown_series`` is the brokers' real series
+    if it is not a known one; ``version`` is then the series whose expectations are assumed.
     """
 
     topology: str
@@ -91,12 +92,33 @@ class Settings:
     also_affect: str | None = None
     no_reboot: bool = False
     ssh_config: Path | None = None
+    unknown_series: str = ""
+
+    @property
+    def broker_series(self) -> str:
+        """The release series that the brokers must run."""
+        return self.unknown_series or self.version
+
+    def with_version(self, version: str) -> Settings:
+        """Return the settings for brokers of this version, which must not be older than every known series."""
+        return replace(self, version=find_series(version) or version, unknown_series=find_unknown_series(version))
 
     @property
     def line(self) -> Line:
         """The release series with its metadata store. Raises UserInputError if the two do not match."""
         self.refuse_other_store()
         return Line(self.version, self.store or "")
+
+    def refuse_unknown_series(self) -> None:
+        """Raise UserInputError for a series without shipped images and files."""
+        if self.unknown_series:
+            raise UserInputError(
+                f"RabbitMQ version ({self.sources['version']})",
+                self.unknown_series,
+                f"one of the release series {', '.join(SERIES)}, or an image of your own",
+                f"name an image of RabbitMQ {self.unknown_series} with --rmq-image, "
+                f"or test another series with --rmq-version={self.version}",
+            )
 
     def refuse_other_store(self) -> None:
         """Raise UserInputError if the release series does not support the requested metadata store."""
@@ -220,7 +242,7 @@ def resolve(
         except OSError as error:
             remedy = f"grant this user access: {error.filename}: {error.strerror}"
             raise UserInputError(label, text, "a path that this user can read", remedy) from None
-    more = {"sources", "upgrade_line"}
+    more = {"sources", "upgrade_line", "unknown_series"}
     assert set(found) | more == {field.name for field in fields(Settings)}, "table and dataclass differ"
     _check_server_options(found, sources)
     if found["deployment"] is not None:
@@ -232,7 +254,7 @@ def resolve(
         expected = "a stack of its own, because a rollout replaces the stack"
         raise UserInputError("--rmq-rollout", "--rmq-reuse as well", expected, "omit one of the two")
     _check_schedule_options(found)
-    return Settings(**found, sources=sources)
+    return Settings(**found, sources=sources).with_version(found["version"])
 
 
 def refuse_empty(option: str, text: str | None) -> None:

@@ -32,6 +32,7 @@ from pytest_rmqha.session import (
     server_reports,
 )
 from pytest_rmqha.session.clean_stop import CLEAN_STOP, CleanStop
+from pytest_rmqha.session.notes import describe_series_assumptions
 from pytest_rmqha.session.parallel import controller
 from pytest_rmqha.session.recorder import (
     build_record,
@@ -164,7 +165,8 @@ def pytest_report_collectionfinish(config: pytest.Config) -> list[str]:
     origin = "the deployment" if files.deployment else "the Compose file"
     images = [f"{role} image: {tag} (from {origin})" for role, tag in stated]
     if (source := settings.sources["version"]).startswith(OF_IMAGE):
-        images.append(f"RabbitMQ series: {settings.line}, {source}")
+        images.append(f"RabbitMQ series: {settings.unknown_series or settings.line}, {source}")
+    images += [f"ASSUMED: {text}" for text in describe_series_assumptions(settings)]
     if settings.own_files is None:
         hint = (
             [] if settings.is_reference else ["configuration: reference files only; use --rmq-deployment to test yours"]

@@ -2,16 +2,20 @@
 
 from __future__ import annotations
 
+from datetime import UTC, date, datetime
+
 import pytest
 
-from pytest_rmqha.checkers.notes import KNOWN_RISK, NOT_TESTED, Note, merge_notes
+from pytest_rmqha.checkers.notes import ASSUMPTION, KNOWN_RISK, NOT_TESTED, Note, merge_notes
 from pytest_rmqha.config.deployment.manual_setup import NOT_APPLIED
 from pytest_rmqha.config.diagnosis.queue_settings import iter_policies
 from pytest_rmqha.config.loading.configuration import Configuration
 from pytest_rmqha.config.rabbitmq.definitions import is_mirroring_policy
 from pytest_rmqha.expectations.line import Line
+from pytest_rmqha.expectations.support import describe_assumed_expectations, describe_ended_support
 from pytest_rmqha.queues.queue import describe
 from pytest_rmqha.results.model import CampaignResult, RunbookStep
+from pytest_rmqha.runs.settings import Settings
 from pytest_rmqha.session.config_base import list_rollout_notes
 from pytest_rmqha.session.stash import CONFIGURATION, SETTINGS
 
@@ -42,8 +46,25 @@ def collect_notes(item: pytest.Item) -> tuple[Note, ...]:
     stash = item.config.stash
     if _NOTES not in stash and CONFIGURATION in stash:
         stash[_NOTES] = known_risks(stash[CONFIGURATION], stash[SETTINGS].line)
+        stash[_NOTES] += list_series_notes(stash[SETTINGS], datetime.now(UTC).date())
         stash[_NOTES] += list_rollout_notes(stash[SETTINGS], stash[CONFIGURATION])
     return tuple(merge_notes([*stash.get(_NOTES, []), *stash.get(_OF_STACK, []), *item.stash.get(_NOTES, [])]))
+
+
+def list_series_notes(settings: Settings, today: date) -> list[Note]:
+    """Return what is assumed about the release series, and the end of its support if the stack is the user's."""
+    notes = [Note(ASSUMPTION, text) for text in describe_series_assumptions(settings)]
+    if settings.is_reference or settings.unknown_series:
+        return notes
+    if ended := describe_ended_support(settings.version, today):
+        notes.append(Note(KNOWN_RISK, ended))
+    return notes
+
+
+def describe_series_assumptions(settings: Settings) -> list[str]:
+    if settings.unknown_series:
+        return [describe_assumed_expectations(settings.unknown_series, settings.line)]
+    return []
 
 
 def known_risks(configuration: Configuration, line: Line) -> list[Note]:

@@ -85,24 +85,26 @@ def resolve_series(settings: Settings, topology: Topology) -> Settings:
     image = image_overrides(settings, topology).get("broker")
     version = image_store.detect_version(image) if image else ""
     is_stated = settings.sources["version"] != DEFAULT
-    series, source = find_series(version), image
+    detected, source = version, image
     if image and version:
-        if is_stated or series is None:
-            image_store.require_series(image, version, settings.version)
+        if is_stated or find_series(version) is None:
+            image_store.require_series(image, version, settings.broker_series)
     elif settings.deployment is not None and not is_stated:
         # The default series is never assumed for a deployment: behaviour differs too much.
         deployment = read_deployment(settings.deployment)
-        series, source = find_series(deployment.version) if deployment.version else None, "the deployment"
-        if series is None:
+        detected, source = deployment.version, "the deployment"
+        if find_series(detected) is None:
             _report_all(Problems(), deployment, needs_version=True)
-    if series is not None:
+    if find_series(detected) is not None:
         sources = settings.sources if is_stated else {**settings.sources, "version": f"{OF_IMAGE}{source}"}
-        settings = replace(settings, version=series, sources=sources)
+        settings = replace(settings.with_version(detected), sources=sources)
+    if not image and settings.servers is None:
+        settings.refuse_unknown_series()
     if settings.deployment is not None and not settings.store and len(Line(settings.version).stores) > 1:
         settings = replace(settings, store=read_deployment(settings.deployment).store or None)
     settings.refuse_other_store()
     bring_up.refuse_ram_nodes(topology, settings.line)
-    return next_version.resolve_upgrade(settings, version or settings.version)
+    return next_version.resolve_upgrade(settings, version or settings.broker_series)
 
 
 def _report_all(problems: Problems, deployment: Deployment, *, needs_version: bool) -> None:

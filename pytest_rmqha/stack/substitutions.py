@@ -7,7 +7,7 @@ from dataclasses import replace
 
 from pytest_rmqha.config.deployment.describe import Description, describe
 from pytest_rmqha.config.source.deployment import Deployment
-from pytest_rmqha.expectations.line import find_series
+from pytest_rmqha.expectations.line import parse_version
 from pytest_rmqha.images.spec import image_specs
 from pytest_rmqha.runs.settings import Settings
 from pytest_rmqha.stack.accounts import ADMIN
@@ -27,12 +27,14 @@ def describe_as_run(deployment: Deployment, settings: Settings) -> Description:
         return replace(found, substitutions=(), assumptions=())
     substitutions = [text for text in found.substitutions if text not in obsolete]
     stated = dict(topology.images)
-    is_other_series = find_series(deployment.version) != settings.version
+    is_other_series = parse_version(deployment.version) != parse_version(settings.broker_series)
     if is_other_series and "broker" in stated and not settings.image:
         assumptions = [text for text in assumptions if text not in deployment.image_notes.get("broker", ())]
-        assumptions.append(f"{stated['broker']} is RabbitMQ {settings.version}. The run stops if it is not.")
+        assumptions.append(f"{stated['broker']} is RabbitMQ {settings.broker_series}. The run stops if it is not.")
     elif is_other_series and deployment.version:
-        substitutions.append(f"RabbitMQ {settings.version} replaces the deployment's version, {deployment.version}.")
+        substitutions.append(
+            f"RabbitMQ {settings.broker_series} replaces the deployment's version, {deployment.version}."
+        )
     for role, image in given.items():
         if image and image != stated.get(role):
             replaced = f"replaces {stated[role]}" if role in stated else f"is the image of the {role}s"

@@ -18,19 +18,20 @@ from pytest_rmqha.stack.parts import Parts
 def check_running_version(stack: Parts, settings: Settings) -> None:
     """Raise UserInputError unless every broker runs the selected release series.
 
-    A user-supplied image may also be tested as the nearest known or packaged series, as in ``require_series``.
+    A user-supplied image of a known series may also be tested as the nearest packaged series, as in ``require_series``.
     """
-    image, expected = stack.images["broker"], settings.version
+    image, expected = stack.images["broker"], settings.broker_series
     for node in stack.nodes:
         running = str(node.api.get("overview")["rabbitmq_version"])
         series = match[0] if (match := re.search(r"\d+\.\d+", running)) else ""
         if series == expected:
             continue
         if "broker" in image_overrides(settings, stack.topology):
-            nearest = find_series(series)
-            if expected in (nearest, find_newest_series(PACKAGED, series)):
+            if series in SERIES and expected == find_newest_series(PACKAGED, series):
                 continue
-            remedy = f"set --rmq-version={nearest}" if nearest else f"use an image of RabbitMQ {SERIES[0]} or later"
+            remedy = f"use an image of RabbitMQ {SERIES[0]} or later"
+            if find_series(series):
+                remedy = f"set --rmq-version={series}"
         else:
             down = f"'rmqha down {settings.reuse}', " if settings.reuse else ""
             remedy = f"run {down}'docker image rm {image}' and 'rmqha images build --version {expected}'"

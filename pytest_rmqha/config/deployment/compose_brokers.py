@@ -25,6 +25,8 @@ from pytest_rmqha.topology import BY_DISCOVERY, BY_OPERATOR, BY_SCRIPT
 
 _OFFICIAL = re.compile(r"(?:[\w-]+[.:][\w.:-]+/(?:.+/(?=library/))?)?(?:library/|amd64/|arm64v8/)?rabbitmq")
 _TAG = re.compile(r"(?:latest|(\d[\d.]*(?:-(?:beta|rc)\.?\d*)?))?-?(management)?-?(alpine)?")
+_PINNED = re.compile(r"v?(\d+\.\d+(?:\.\d+)?)")
+"""The start of the tag ``4.2.5-management``."""
 _NAMES = {"CONFIG": "rabbitmq.conf", "ADVANCED_CONFIG": "advanced.config", "CONF_ENV": "rabbitmq-env.conf"}
 _DISCOVERY = re.compile(r"classic_config\.nodes|cluster_nodes|cluster_formation\.dns")
 
@@ -80,10 +82,14 @@ def choose_image(brokers: Sequence[Candidate], stated: str, notes: Notes) -> tup
 
 def _read_version(image: str) -> str:
     tag = split_image(image)[1]
-    if pinned := re.match(r"v?([34]\.\d+(?:\.\d+)?)", tag):
-        return pinned[1] if "rabbit" in image else ""
+    pinned = _PINNED.match(tag)
+    if not is_official(image):  # its tag may be a version of something else
+        is_plausible = pinned and "rabbit" in image and pinned[1].startswith(("3.", "4."))
+        return pinned[1] if pinned and is_plausible else ""
+    if pinned:
+        return pinned[1]
     major = tag[0] if tag[:1].isdecimal() else ""
-    return next((name for name in reversed(SERIES) if name.startswith(major)), "") if is_official(image) else ""
+    return next((name for name in reversed(SERIES) if name.startswith(major)), f"{major}.0")
 
 
 def name_files(one: Candidate, service: Service, notes: Notes) -> Service:

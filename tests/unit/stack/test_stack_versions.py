@@ -79,6 +79,12 @@ def test_a_user_supplied_image_must_match_the_series() -> None:
         start_stack(["4.1.2"], "--rmq-version=3.10", "--rmq-image=broker:1")
 
 
-@pytest.mark.parametrize(("running", "series"), [("4.4.0", "4.3"), ("3.13.7", "3.10"), ("vendor-v3.13.8", "3.13")])
+@pytest.mark.parametrize(("running", "series"), [("4.4.0", "4.4"), ("3.13.7", "3.10"), ("vendor-v3.13.8", "3.13")])
 def test_a_user_supplied_image_may_use_the_nearest_series(running: str, series: str) -> None:
     start_stack([running], f"--rmq-version={series}", "--rmq-image=broker:1")
+
+
+@pytest.mark.parametrize(("running", "stated"), [("5.0", "4.3"), ("4.3", "5.0")])
+def test_an_unknown_series_is_never_confused_with_the_newest_known_one(running: str, stated: str) -> None:
+    with pytest.raises(UserInputError, match=f"expected {stated}.x.*--rmq-version={running}"):
+        start_stack([f"{running}.1"], f"--rmq-version={stated}", "--rmq-image=broker:1")

@@ -1,0 +1,48 @@
+"""Describes the end of a release series' support, and what is assumed about a series that is not known."""
+
+from __future__ import annotations
+
+from datetime import date
+
+from pytest_rmqha.expectations.line import Line
+
+RELEASE_INFORMATION = "https://www.rabbitmq.com/release-information"
+FORMER_TABLE = "https://github.com/rabbitmq/rabbitmq-website/blob/f805c422d3a7/release-information/versions.md"
+END_OF_SUPPORT = {
+    "3.8": (date(2022, 7, 31), FORMER_TABLE),
+    "3.9": (date(2023, 7, 31), FORMER_TABLE),
+    "3.10": (date(2023, 12, 31), RELEASE_INFORMATION),
+    "3.11": (date(2024, 6, 30), RELEASE_INFORMATION),
+    "3.12": (date(2025, 6, 30), RELEASE_INFORMATION),
+    "3.13": (date(2029, 12, 31), RELEASE_INFORMATION),
+    "4.0": (date(2026, 9, 30), RELEASE_INFORMATION),
+    "4.1": (date(2027, 4, 30), RELEASE_INFORMATION),
+    "4.2": (date(2030, 6, 30), RELEASE_INFORMATION),
+    "4.3": (date(2028, 4, 30), RELEASE_INFORMATION),
+}
+"""The last day of commercial support, as published in August 2026, and its source. Community support ends earlier."""
+
+
+def describe_ended_support(series: str, today: date) -> str:
+    """Return when the support of a known series ended, or an empty string if it has not."""
+    last_day, source = END_OF_SUPPORT[series]
+    if today <= last_day:
+        return ""
+    return f"support for RabbitMQ {series}, including commercial support, ended on {last_day} ({source})"
+
+
+def describe_assumed_expectations(unknown_series: str, line: Line) -> str:
+    """Return the expectations that an unknown series takes over from ``line``."""
+    expectations = [f"the metadata store is {line.store.capitalize()}"]
+    if not line.has_mirrors:
+        expectations.append("classic queues are not mirrored")
+    if not line.has_partition_strategies:
+        expectations.append("cluster_partition_handling has no effect")
+    if not line.allows_transient_queues:
+        expectations.append("transient queues must be exclusive")
+    if line.delivery_limit:
+        expectations.append(f"quorum queues have a delivery limit of {line.delivery_limit}")
+    if line.waits_for_disconnected:
+        expectations.append("they wait consumer_disconnected_timeout for the consumers of a lost node")
+    heading = f"RabbitMQ {unknown_series} is not a known series, so it is judged by the expectations for {line.name}"
+    return f"{heading}: {'; '.join(expectations)}"

@@ -1,0 +1,108 @@
+"""What a run says about a release series that is unknown, not stated or no longer supported."""
+
+from __future__ import annotations
+
+from datetime import date
+from pathlib import Path
+
+import pytest
+
+from pytest_rmqha import cli
+from pytest_rmqha.checkers.notes import KNOWN_RISK
+from pytest_rmqha.expectations.line import SERIES
+from pytest_rmqha.expectations.support import END_OF_SUPPORT
+from pytest_rmqha.runs.settings import resolve
+from pytest_rmqha.session.notes import list_series_notes
+
+SCENARIO = '@pytest.mark.rmq_scenario("N1")\ndef test_killed(): holds()'
+REFUSAL = "*RabbitMQ version (*): got 5.0; expected *name an image of RabbitMQ 5.0 with --rmq-image*"
+EXPECTATIONS = "RabbitMQ 5.0 is not a known series, so it is judged by the expectations for 4.3: *Khepri*"
+
+
+@pytest.fixture
+def deploy(session, pytester):
+    """Return a function that runs a scenario on three brokers with this image, and this version in rmqha.yaml."""
+
+    def run(image, version, *options):
+        folder = pytester.mkdir("shop")
+        brokers = [f"  mq{n}: {{image: '{image}', hostname: mq{n}}}\n" for n in (1, 2, 3)]
+        (folder / "compose.yaml").write_text("services:\n" + "".join(brokers))
+        stated = f"version: {version}\n" if version else ""
+        (folder / "rmqha.yaml").write_text(stated + "roles: {mq1: broker, mq2: broker, mq3: broker}\n")
+        (pytester.path / "conftest.py").unlink()
+        return session(SCENARIO, "--rmq-deployment=shop", *options)
+
+    return run
+
+
+def test_unknown_series_in_the_option_is_refused_without_an_image(session):
+    session(SCENARIO, "--rmq-version=5.0").stderr.fnmatch_lines([REFUSAL])
+
+
+def test_unknown_series_of_a_deployment_is_refused_without_an_image(deploy):
+    deploy("rmqha/broker", "5.0").stderr.fnmatch_lines([REFUSAL])
+
+
+def test_known_series_in_place_of_an_unknown_one_is_a_substitution(deploy):
+    result = deploy("rmqha/broker", "5.0", "--rmq-version=4.3")
+
+    result.stdout.fnmatch_lines(["*RabbitMQ 4.3 replaces the deployment's version, 5.0."])
+
+
+@pytest.mark.parametrize(
+    ("image", "version", "options"),
+    [
+        ("rabbitmq:5.0-management", "", ()),
+        ("rabbitmq:5", "", ()),
+        ("team/broker:7", "5.0", ()),
+        ("team/broker:7", "", ("--rmq-version=5.0",)),
+        ("rmqha/broker", "5.0", ("--rmq-image=team/broker:7",)),
+    ],
+)
+def test_own_image_of_an_unknown_series_runs_and_states_the_expectations(deploy, image, version, options):
+    result = deploy(image, version, *options)
+
+    assert result.ret == 0
+    result.stdout.fnmatch_lines([f"ASSUMED: {EXPECTATIONS}", f"assumption: {EXPECTATIONS}"])
+
+
+def test_image_of_another_series_than_the_unknown_one_is_refused(session):
+    result = session(SCENARIO, "--rmq-version=5.0", "--rmq-image=rabbitmq:4.3-management")
+
+    result.stderr.fnmatch_lines(["*got 5.0, but rabbitmq:4.3-management contains 4.3;*"])
+
+
+def test_unknown_series_has_no_files_to_export(tmp_path, capsys):
+    assert cli.main(["config", "export", str(tmp_path), "--version=5.0"]) == 2
+    assert "got 5.0; expected a release series with reference files" in capsys.readouterr().err
+
+
+def test_every_series_has_an_end_of_support():
+    assert tuple(END_OF_SUPPORT) == SERIES
+
+
+@pytest.mark.parametrize(
+    ("version", "is_own", "today", "is_risk"),
+    [
+        ("4.3", True, date(2028, 4, 30), False),
+        ("4.3", True, date(2028, 5, 1), True),
+        ("4.3", False, date(2028, 5, 1), False),
+        ("5.0", True, date(2028, 5, 1), False),
+    ],
+)
+def test_ended_support_is_a_known_risk_of_a_users_stack(tmp_path, version, is_own, today, is_risk):
+    (tmp_path / "rabbitmq.conf").touch()
+    options = {"version": version, "config": str(tmp_path) if is_own else None}
+    settings = resolve(lambda option: options.get(option.name), {}, lambda _: None, here=Path(), beside_ini=Path())
+
+    risks = [note.text for note in list_series_notes(settings, today) if note.kind == KNOWN_RISK]
+
+    assert len(risks) == is_risk
+    assert all("ended on 2028-04-30 (https://www.rabbitmq.com/release-information)" in text for text in risks)
+
+
+def test_summary_lists_the_ended_support(deploy):
+    result = deploy("rabbitmq:3.9-management", "")
+
+    assert result.ret == 0
+    result.stdout.fnmatch_lines(["known risk: support for RabbitMQ 3.9, * ended on 2023-07-31 (https://*)"])

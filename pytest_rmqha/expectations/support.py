@@ -1,4 +1,4 @@
-"""Describes the end of a release series' support, and what is assumed about a series that is not known."""
+"""Describes the end of a release series' support, and what is assumed about a series that is not known or not stated."""
 
 from __future__ import annotations
 
@@ -29,6 +29,11 @@ def describe_ended_support(series: str, today: date) -> str:
     if today <= last_day:
         return ""
     return f"support for RabbitMQ {series}, including commercial support, ended on {last_day} ({source})"
+
+
+def describe_assumed_series(series: str) -> str:
+    """Return the warning for a run of the user's files on the default series."""
+    return f"your brokers run RabbitMQ {series}, the default. Results differ by series: state yours with --rmq-version"
 
 
 def describe_assumed_expectations(unknown_series: str, line: Line) -> str:

@@ -99,6 +99,11 @@ class Settings:
         """The release series that the brokers must run."""
         return self.unknown_series or self.version
 
+    @property
+    def is_series_assumed(self) -> bool:
+        """Whether the user's files run on the default series. This is known once the series is resolved."""
+        return not self.is_reference and self.sources["version"] == DEFAULT
+
     def with_version(self, version: str) -> Settings:
         """Return the settings for brokers of this version, which must not be older than every known series."""
         return replace(self, version=find_series(version) or version, unknown_series=find_unknown_series(version))

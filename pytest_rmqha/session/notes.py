@@ -12,7 +12,11 @@ from pytest_rmqha.config.diagnosis.queue_settings import iter_policies
 from pytest_rmqha.config.loading.configuration import Configuration
 from pytest_rmqha.config.rabbitmq.definitions import is_mirroring_policy
 from pytest_rmqha.expectations.line import Line
-from pytest_rmqha.expectations.support import describe_assumed_expectations, describe_ended_support
+from pytest_rmqha.expectations.support import (
+    describe_assumed_expectations,
+    describe_assumed_series,
+    describe_ended_support,
+)
 from pytest_rmqha.queues.queue import describe
 from pytest_rmqha.results.model import CampaignResult, RunbookStep
 from pytest_rmqha.runs.settings import Settings
@@ -64,6 +68,8 @@ def list_series_notes(settings: Settings, today: date) -> list[Note]:
 def describe_series_assumptions(settings: Settings) -> list[str]:
     if settings.unknown_series:
         return [describe_assumed_expectations(settings.unknown_series, settings.line)]
+    if settings.is_series_assumed:
+        return [describe_assumed_series(settings.version)]
     return []
 
 

@@ -9,6 +9,7 @@ from pytest_rmqha.adapters import endpoint
 from pytest_rmqha.config.deployment.application import read_application
 from pytest_rmqha.config.source import shipped
 from pytest_rmqha.errors import ToolFailed, UserInputError
+from pytest_rmqha.expectations.support import describe_assumed_series
 from pytest_rmqha.images.spec import image_specs
 from pytest_rmqha.images.store import ensure, find_missing
 from pytest_rmqha.runs.settings import Settings, image_overrides
@@ -63,6 +64,8 @@ def check_requirements(checks: Sequence[Check], say: Say) -> list[Check]:
 def get_images(settings: Settings, *, registry: str | None, say: Say) -> None:
     topology = from_settings.declared_topology(settings, with_docker=True)
     settings = from_settings.resolve_series(settings, topology)
+    if settings.is_series_assumed:
+        say(f"ASSUMED: {describe_assumed_series(settings.version)}")
     specs = [*image_specs(settings.version, image_overrides(settings, topology)), *list_broker_images(settings)]
     specs += list_images(read_application(settings.app)) if settings.app else []
     for spec in find_missing(specs):

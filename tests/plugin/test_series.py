@@ -9,10 +9,12 @@ import pytest
 
 from pytest_rmqha import cli
 from pytest_rmqha.checkers.notes import KNOWN_RISK
+from pytest_rmqha.commands.verify import parse_settings
 from pytest_rmqha.expectations.line import SERIES
 from pytest_rmqha.expectations.support import END_OF_SUPPORT
 from pytest_rmqha.runs.settings import resolve
 from pytest_rmqha.session.notes import list_series_notes
+from pytest_rmqha.stack import machine
 
 SCENARIO = '@pytest.mark.rmq_scenario("N1")\ndef test_killed(): holds()'
 REFUSAL = "*RabbitMQ version (*): got 5.0; expected *name an image of RabbitMQ 5.0 with --rmq-image*"
@@ -106,3 +108,37 @@ def test_summary_lists_the_ended_support(deploy):
 
     assert result.ret == 0
     result.stdout.fnmatch_lines(["known risk: support for RabbitMQ 3.9, * ended on 2023-07-31 (https://*)"])
+
+
+@pytest.mark.parametrize(
+    ("options", "is_assumed"),
+    [
+        (["--rmq-config=mine"], True),
+        (["--rmq-config=mine", "--rmq-version=3.10"], False),
+        (["--rmq-config=mine", "--rmq-image=rabbitmq:3.10-management"], False),
+        ([], False),
+    ],
+)
+def test_default_series_of_a_users_files_is_named_first_and_last(session, pytester, options, is_assumed):
+    (pytester.mkdir("mine") / "rabbitmq.conf").write_text("heartbeat = 20\n")
+
+    output = session(SCENARIO, *options).stdout
+
+    (final_line,) = (line for line in output.lines if "Tested: " in line)
+    assert ("ASSUMED: your brokers run RabbitMQ 3.10" in output.str()) == is_assumed
+    assert ("assumption: your brokers run RabbitMQ 3.10" in output.str()) == is_assumed
+    assert ("RabbitMQ 3.10 was assumed" in final_line) == is_assumed
+
+
+def test_default_series_is_named_before_its_images_are_built(tmp_path, monkeypatch):
+    (tmp_path / "rabbitmq.conf").touch()
+    settings = parse_settings([f"--rmq-config={tmp_path}"])
+    topology = machine.from_settings.declared_topology(settings, with_docker=False)
+    events = []
+    monkeypatch.setattr(machine.from_settings, "declared_topology", lambda *_, **__: topology)
+    monkeypatch.setattr(machine, "find_missing", list)
+    monkeypatch.setattr(machine, "ensure", lambda *_, **__: events.append("built"))
+
+    machine.get_images(settings, registry=None, say=events.append)
+
+    assert events[0].startswith("ASSUMED: your brokers run RabbitMQ 3.10")

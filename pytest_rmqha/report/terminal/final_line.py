@@ -50,10 +50,18 @@ def _describe_subject(manifest: Manifest) -> list[str]:
     if deployment := manifest.setting("deployment") or (manifest.deployment and manifest.deployment.folder):
         return [f"Tested: the deployment {deployment}."]
     if config:
-        return [f"Tested: the configuration folder {config}, on the topology {topology}."]
+        return [f"Tested: the configuration folder {config}, on the topology {topology}.", *_describe_default(manifest)]
     if topology and PurePath(topology).name != topology:
-        return [f"Tested: the reference configuration, on the topology {topology}."]
+        return [f"Tested: the reference configuration, on the topology {topology}.", *_describe_default(manifest)]
     return [f"Tested: the reference stack ({topology})."] if topology else []
+
+
+def _describe_default(manifest: Manifest) -> list[str]:
+    """Return the sentence that names the release series, if nothing stated it."""
+    version = manifest.settings.get("version")
+    if version is None or version.source != "default":
+        return []
+    return [f"RabbitMQ {version.value} was assumed; state your series with --rmq-version."]
 
 
 def _format_result(manifest: Manifest, result: OverallResult) -> list[str]:

@@ -55,7 +55,11 @@ class QueueChecks:
         ]
         text = format_list(found, SHOWN, "; ") or f"{format_count(len(queues), 'durable queue')} with enough replicas"
         is_lagging = all(len(queue.replicas.members) >= queue.replicas_required(brokers) for queue in short)
-        return check("each_queue_has_its_replicas", not short, text, self.diagnose_replication(short), timed=is_lagging)
+        diagnosis = self.diagnose_replication(short)
+        verdict = check("each_queue_has_its_replicas", not short, text, diagnosis, timed=is_lagging)
+        if short and not verdict.locations:  # a script has declared the queue
+            return replace(verdict, fix=self._loss.advise(short[0]))
+        return verdict
 
     def check_leaders(self, seen: Round) -> Verdict:
         limit = with_grace(LED_WITHIN)
@@ -150,11 +154,7 @@ class QueueChecks:
         if not queues:
             return None
         is_unmirrored = queues[0].type == "classic" and "ha-mode" not in queues[0].effective_policy
-        declarations = [
-            location
-            for queue in queues[:SHOWN]
-            for location in self._loss.locate(queue, ["name"], f"the broker runs it as a {queue.type} queue")
-        ]
+        declarations = self._loss.locate_declarations(queues)
         return Diagnosis((*self.stack.suspects([Symptom.POLICY if is_unmirrored else Symptom.REPLICAS]), *declarations))
 
     def _check_loss(self, history: History, streams: Sequence[tuple[Messages, Stream]], when: str) -> Verdict:

@@ -13,6 +13,7 @@ from pytest_rmqha.masking.known import clean
 from pytest_rmqha.results.model import FAILED, PASSED, SAFETY_CHECKS, SUCCESSFUL, Check, Error, ScenarioRecord
 
 REVIEW = "Review the suspect lines."
+"""For lines without a fix, which only stored runs and the user's own scenarios have."""
 UPGRADE = "Use a RabbitMQ version without the bug that the failure names."
 READ_EVIDENCE = "No cause was identified. Read the logs in the run's evidence folder."
 

@@ -15,6 +15,7 @@ from pytest_rmqha.topology import HAPROXY, BalancerSpec
 KEEPALIVED = "keepalived"
 DEFINITIONS, PROXIES, BROKERS = PHASES = range(3)
 DRAIN = ("rabbitmq-upgrade await_online_quorum_plus_one", "rabbitmq-upgrade drain")
+REVISE_CHANGE = "Correct or revert this change. If it is right, apply it in a maintenance window instead of under load."
 
 
 @dataclass(frozen=True)
@@ -160,4 +161,5 @@ def _locate(old: Iterable[ConfigFile], new: Iterable[ConfigFile]) -> Iterator[Lo
     for file in new:
         lines, earlier = file.lines, before.get(file.target or file.name, [])
         if index := next((n for n, line in enumerate(lines, 1) if earlier[n - 1 : n] != [line]), 0):
-            yield Location(str(file.origin), index, "the first line that this step changes")  # it may be a secret
+            text = "the first line that this step changes"  # the line itself may be a secret
+            yield Location(str(file.origin), index, text, fix=REVISE_CHANGE)

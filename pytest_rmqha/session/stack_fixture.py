@@ -10,7 +10,7 @@ import pytest
 
 from pytest_rmqha.adapters import allure
 from pytest_rmqha.config.lint.consistency import check_stack
-from pytest_rmqha.config.source.findings import UNCHECKED, Finding
+from pytest_rmqha.config.source.findings import CORRECT, UNCHECKED, Finding
 from pytest_rmqha.errors import (
     BudgetSpent,
     HarnessError,
@@ -144,7 +144,7 @@ def blame_configuration(error: StackNotUp, findings: Sequence[Finding], diagnosi
 
 
 def _locate(finding: Finding, suspects: Sequence[Location]) -> Location:
-    fix, rule = next(((one.fix, one.rule) for one in suspects if _is_at(finding, one)), ("", ""))
+    fix, rule = next(((one.fix, one.rule) for one in suspects if _is_at(finding, one)), (CORRECT, ""))
     return Location(finding.file.rpartition("/config/")[2], finding.line or None, finding.text, fix=fix, rule=rule)
 
 

@@ -62,9 +62,8 @@ def adapt_member(stack: Parts, service: str) -> None:
             if addition not in (content := engine.read(service, file.path)):
                 engine.put(service, [FileToPut(file.path, content + ADDED + addition)])
         except ToolFailed as error:
-            location = replace(file.location, fix="Put this file into the folder, as a regular file.")
             raise UnsupportedSetting(
-                f"the test clients' CA cannot be added to {file.path}: {error}", [location]
+                f"the test clients' CA cannot be added to {file.path}: {error}", [file.location]
             ) from None
     limits = list(filter(is_raised, site.limits.get(service, ())))
     if limits or (stack.rolls_out and engine.holds(service, LIMITS_FILE)):

@@ -40,7 +40,8 @@ def test_the_refused_line_is_annotated(
 
     assert cli.main(["report", "annotations", str(folder)]) == 0
     assert capsys.readouterr().out == (
-        "::error file=theirs/haproxy.cfg,line=3,title=invalid configuration::unknown keyword 'blance' [haproxy]\n"
+        "::error file=theirs/haproxy.cfg,line=3,title=invalid configuration::unknown keyword 'blance' [haproxy]"
+        ". Fix: Correct what the message names, and check the files again with 'rmqha config check'.\n"
     )
     assert cli.main(["report", "summary", str(folder)]) == 0
     assert "haproxy.cfg:3: error: unknown keyword 'blance' [haproxy]`" in capsys.readouterr().out

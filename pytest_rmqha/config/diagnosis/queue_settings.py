@@ -13,7 +13,7 @@ from pytest_rmqha.queues.queue import Queue
 
 
 def locate_settings(
-    files: Sequence[ConfigFile], queue: Queue, keys: Sequence[str], why: str = "", fix: str = ""
+    files: Sequence[ConfigFile], queue: Queue, keys: Sequence[str], why: str, fix: str
 ) -> list[Location]:
     """Return the location of each key: a field of the queue such as ``name``, or a policy key without ``x-``."""
     sources = [(file, *source) for file in files for source in _sources(file, queue)]

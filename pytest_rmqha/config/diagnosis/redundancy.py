@@ -17,6 +17,7 @@ from pytest_rmqha.queues.queue import LossyQueues, describe
 
 CHECKER = "enough_brokers_remain"
 ADD_BROKERS = "Run at least three brokers, each on its own host."
+LIST_HOSTS = "List nodes of two or more hosts."
 
 
 def check_redundancy(files: Configuration, line: Line, lossy: Sequence[LossyQueues] = ()) -> Verdict:
@@ -35,7 +36,7 @@ def check_redundancy(files: Configuration, line: Line, lossy: Sequence[LossyQueu
             causes[:0] = filter(None, pauses)
         if causes:
             left = f"losing {host.name} leaves {len(remaining)} of {len(brokers)} brokers"
-            remedy = "List nodes of two or more hosts." if has_majority else ADD_BROKERS
+            remedy = LIST_HOSTS if has_majority else ADD_BROKERS
             return _fail(f"{left}, {causes[0][0]}", remedy, *dict.fromkeys(one for _, one in causes if one))
     found = f"{format_count(len(brokers), 'broker')} on {len(hosts)} hosts"
     return Verdict(Outcome.HELD, CHECKER, f"{found}; enough of them remain when any one host is lost")
@@ -52,7 +53,8 @@ def _find_pause(
     values = read_settings(files.brokers[broker]).values
     if (setting := values.get(KEY)) is None:
         return None
-    location = locate(setting.file, setting.line, f"{KEY} = {setting.value}")
+    fix = LIST_HOSTS if has_majority else ADD_BROKERS
+    location = locate(setting.file, setting.line, f"{KEY} = {setting.value}", why="", fix=fix)
     if setting.value == "pause_minority" and not has_majority:
         return "so pause_minority pauses the rest", location
     if setting.value == "pause_if_all_down":
@@ -79,6 +81,6 @@ def _find_majority_needs(
             vhost, name, kind = str(entry.get("vhost")), str(entry.get("name")), get_queue_type(entry)
             if kind in ("quorum", "stream") and not any(one.matches(vhost, name) for one in lossy):
                 number = find_entry_line(file, "queues", entry, "x-queue-type")
-                location = locate(file, number, f'"x-queue-type": "{kind}"')
+                location = locate(file, number, f'"x-queue-type": "{kind}"', why="", fix=ADD_BROKERS)
                 yield f"but the {kind} {describe('queue', vhost, name)} needs a majority", location
                 return

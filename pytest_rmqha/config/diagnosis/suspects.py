@@ -158,7 +158,7 @@ def _cancelled(context: Context) -> Lines:
     return [(line.number, line.text) for line in lines]
 
 
-def locate(file: ConfigFile, line: int, text: str, why: str = "", fix: str = "", rule: str = "") -> Location:
+def locate(file: ConfigFile, line: int, text: str, why: str, fix: str, rule: str = "") -> Location:
     """Return the location of a line, or of the file if ``line`` is 0. The file is named ``FOLDER/FILE``."""
     source, number = file.place(line)
     return Location("/".join(source.origin.parts[-2:]), number or None, text, why, fix, rule)
@@ -176,8 +176,11 @@ def _apply(rule: Rule, context: Context) -> Iterator[Location]:
         return
     is_missing = rule.required and not _any_matches(rule.required, everything)
     if is_missing and (not rule.default or _is_suspect(rule, rule.default, context)):
-        details = f"{rule.setting} is not set", rule.message, rule.fix, rule.id
-        yield Location(rule.file, None, *details) if has_defaults_only else locate(next(iter(lines)), 0, *details)
+        text = f"{rule.setting} is not set"
+        if has_defaults_only:
+            yield Location(rule.file, text=text, why=rule.message, fix=rule.fix, rule=rule.id)
+        else:
+            yield locate(next(iter(lines)), 0, text, rule.message, rule.fix, rule.id)
     for file, of_file in lines.items() if rule.pattern else ():
         for number, line in of_file:
             for text in _quote_matches(rule, file, number, line, context):

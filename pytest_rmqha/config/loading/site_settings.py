@@ -5,7 +5,7 @@ from __future__ import annotations
 import itertools
 import re
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, field, replace
+from dataclasses import dataclass, field
 
 from pytest_rmqha.checkers.notes import ASSUMPTION, Note, merge_notes
 from pytest_rmqha.client.resolver import ADDRESS as RESOLVER
@@ -35,6 +35,7 @@ _TRUST = (
     "the copy also trusts a throw-away CA, which signed the test clients' certificate; your clients' are not tested"
 )
 _DNS = "the copy answers in place of this name server, with the addresses of the stack's own hosts"
+_PROVIDE_FILE = "Put this file into the folder, as a regular file."
 
 
 @dataclass(frozen=True)
@@ -62,14 +63,23 @@ class SiteSettings:
     notes: list[Note] = field(default_factory=list)
     obstacles: list[Location] = field(default_factory=list)
 
-    def add_note(self, text: str, location: Location) -> None:
-        self.notes = merge_notes([*self.notes, Note(ASSUMPTION, text, (location.position,))])
+    def add_note(self, text: str, position: str) -> None:
+        self.notes = merge_notes([*self.notes, Note(ASSUMPTION, text, (position,))])
 
 
-def locate_line(file: ConfigFile, line: int, why: str = "", fix: str = "") -> Location:
+def _format_position(file: ConfigFile, line: int) -> str:
+    source, number = file.place(line)
+    return f"{_shorten_path(source)}:{number}" if number else _shorten_path(source)
+
+
+def _shorten_path(file: ConfigFile) -> str:
+    return "/".join(file.origin.parts[-2:])
+
+
+def locate_line(file: ConfigFile, line: int, why: str = "", *, fix: str) -> Location:
     source, number = file.place(line)
     text = source.lines[number - 1].strip() if 0 < number <= len(source.lines) else ""
-    return Location("/".join(source.origin.parts[-2:]), number or None, text, why, fix)
+    return Location(_shorten_path(source), number or None, text, why, fix)
 
 
 def is_raised(limit: Setting) -> bool:
@@ -91,7 +101,7 @@ def read_site_settings(
     binds = {one.service: list(read_binds(members[one.service], dict(one.environment))) for one in balancers}
     for pattern, text in _ADAPTED.items():
         for setting in find_settings(brokers, pattern):
-            site.add_note(text, locate_line(setting.file, setting.line))
+            site.add_note(text, _format_position(setting.file, setting.line))
     for setting in find_settings(brokers, "default_queue_type"):
         site.default_queue_type = next((kind for kind in ("quorum", "stream") if kind in setting.value), "")
     is_required = any(bind.requires_certificate for found in binds.values() for bind in found)
@@ -102,7 +112,7 @@ def read_site_settings(
         addresses = [balancer.address, *filter(None, [topology.vip]), *other_vips]
         for bind in (one for one in binds[balancer.service] if one.expects_proxy and one.is_open):
             site.expect_proxy |= {(a, bind.port or 0) for a in addresses if bind.host in (*WILDCARD_HOSTS, a)}
-            site.add_note(_UPSTREAM, locate_line(bind.file, bind.line))
+            site.add_note(_UPSTREAM, _format_position(bind.file, bind.line))
         if config := find_haproxy_config(files):
             sections = read_sections(config, dict(balancer.environment))
             amqp = find_amqp_sections(sections, amqp_ports(brokers.values()))
@@ -113,7 +123,7 @@ def read_site_settings(
     if not is_required:  # the clients then present no certificate, so nothing has to trust one
         site.trust_files.clear()
     for file in itertools.chain(*site.trust_files.values()):
-        site.add_note(_TRUST, file.location)
+        site.add_note(_TRUST, file.location.position)
     site.obstacles = list(dict.fromkeys(site.obstacles))
     return site
 
@@ -124,10 +134,10 @@ def _read_broker(site: SiteSettings, broker: BrokerSpec, files: Files, binds: Se
     listeners = read_listeners(files, get_member(files).environment)
     if (proxy := values.get("proxy_protocol")) and proxy.value == "true":
         site.expect_proxy |= {(broker.address, one.port) for one in listeners.amqp}
-        site.add_note(_DIRECT, locate_line(proxy.file, proxy.line))
+        site.add_note(_DIRECT, _format_position(proxy.file, proxy.line))
     site.limits[broker.service] = [values[key] for key in HEADROOM if key in values and values[key].value.isdecimal()]
     for limit in filter(is_raised, site.limits[broker.service]):
-        site.add_note(_RAISED, locate_line(limit.file, limit.line))
+        site.add_note(_RAISED, _format_position(limit.file, limit.line))
     is_required = False
     for prefix, ways in (("ssl_options", listeners.amqp), ("management.ssl", listeners.management)):
         options = {key.removeprefix(f"{prefix}."): one for key, one in values.items() if key.startswith(f"{prefix}.")}
@@ -136,7 +146,8 @@ def _read_broker(site: SiteSettings, broker: BrokerSpec, files: Files, binds: Se
         if not ports or stated.get("verify") != "verify_peer":
             continue
         if ca := options.get("cacertfile"):
-            site.trust_files.setdefault(broker.service, []).append(TrustFile(ca.value, locate_line(ca.file, ca.line)))
+            location = locate_line(ca.file, ca.line, fix=_PROVIDE_FILE)
+            site.trust_files.setdefault(broker.service, []).append(TrustFile(ca.value, location))
         if stated.get("fail_if_no_peer_cert") == "false":  # from Erlang 26 on, it is true by default
             continue
         is_required = True
@@ -144,7 +155,7 @@ def _read_broker(site: SiteSettings, broker: BrokerSpec, files: Files, binds: Se
         if is_used and stated.get("crl_check") in ("true", "peer"):
             why = "the test clients' certificate is on no revocation list that the broker can fetch"
             crl = options["crl_check"]
-            site.obstacles.append(locate_line(crl.file, crl.line, why, "Set it to best_effort for this run."))
+            site.obstacles.append(locate_line(crl.file, crl.line, why, fix="Set it to best_effort for this run."))
     return is_required
 
 
@@ -161,13 +172,13 @@ def _read_verification(
     verifying = {n for n, words in lines if words[:1] == ["bind"] and "verify" in words and "none" not in words}
     for line, key, path in find_haproxy_paths(files, dict(balancer.environment)).trusted:
         if line in verifying:
-            trusted = TrustFile(path, locate_line(config, line), is_crl=key == "crl-file")
+            trusted = TrustFile(path, locate_line(config, line, fix=_PROVIDE_FILE), is_crl=key == "crl-file")
             site.trust_files.setdefault(balancer.service, []).append(trusted)
     for section in (one for one in amqp if any(number in verifying for number, _, _ in one.lines)):
         for number, _, words in section.lines:
             if words[:1] in (["acl"], ["tcp-request"]) and re.search(r"ssl_c_(s_dn|i_dn|sha1|serial)", " ".join(words)):
                 why = "the rule asks for a particular certificate, which only your CA can issue"
-                site.obstacles.append(locate_line(config, number, why, "Remove the rule for this run."))
+                site.obstacles.append(locate_line(config, number, why, fix="Remove the rule for this run."))
 
 
 def _read_resolvers(
@@ -181,10 +192,10 @@ def _read_resolvers(
         for number, found in usable.items():
             if found[1] != RESOLVER:
                 site.nameservers.setdefault(balancer.service, []).append((found[1], int(found[2] or 53)))
-                site.add_note(_DNS, locate_line(config, number))
+                site.add_note(_DNS, _format_position(config, number))
         if lines and not usable and not section.find_last("parse-resolv-conf"):
             why = "the copy can stand in only for a name server with an IPv4 address that is asked over UDP"
-            site.obstacles.append(locate_line(config, lines[0][0], why, "Add such a nameserver line for this run."))
+            site.obstacles.append(locate_line(config, lines[0][0], why, fix="Add such a nameserver line for this run."))
 
 
 def _read_server_names(
@@ -206,11 +217,14 @@ def _read_server_names(
         asked = [server for server in section.servers if server.value_of("resolvers")]
         names = [FAMILY.sub("", server.address).partition(":")[0] for server in asked]
         for name, server in zip(names, asked, strict=True):
-            location = locate_line(config, next(number for number, _, words in section.lines if words is server.words))
+            line = next(number for number, _, words in section.lines if words is server.words)
             if name not in known and (address := brokers.get(name.partition(".")[0])):
                 site.names[name] = address
-                site.add_note("this name is taken to mean the broker whose host name it starts with", location)
+                site.add_note(
+                    "this name is taken to mean the broker whose host name it starts with",
+                    _format_position(config, line),
+                )
             elif section in amqp and not any(one in known or one.partition(".")[0] in brokers for one in names):
                 why = "only your name servers know which brokers this name stands for"
                 fix = "Write one server line for each broker, with its host name, for this run."
-                site.obstacles.append(replace(location, why=why, fix=fix))
+                site.obstacles.append(locate_line(config, line, why, fix=fix))

@@ -16,6 +16,7 @@ from pytest_rmqha.masking.known import clean
 
 ERROR, WARNING, UNCHECKED = "error", "warning", "not checked"
 MOST = 20
+CORRECT = "Correct what the message names, and check the files again with 'rmqha config check'."
 
 
 @dataclass(frozen=True)
@@ -64,7 +65,7 @@ def refuse(findings: Sequence[Finding]) -> None:
             "correct the errors, and check the files again with 'rmqha config check'",
         )
         error.locations = tuple(
-            Location(one.file, one.line or None, one.text + (f" [{one.source}]" if one.source else ""))
+            Location(one.file, one.line or None, one.text + (f" [{one.source}]" if one.source else ""), fix=CORRECT)
             for one in dict.fromkeys(wrong)
         )
         raise error

@@ -123,7 +123,7 @@ def _selects_clients(bind: Bind) -> bool:
 
 def _locate(binds: Sequence[Bind]) -> tuple[Location, ...]:
     lines = ((bind, bind.file.lines[bind.line - 1].strip()) for bind in binds)
-    return tuple(dict.fromkeys(locate(bind.file, bind.line, text, fix=FIX) for bind, text in lines))
+    return tuple(dict.fromkeys(locate(bind.file, bind.line, text, why="", fix=FIX) for bind, text in lines))
 
 
 def find_unserved_without(

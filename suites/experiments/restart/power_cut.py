@@ -214,10 +214,10 @@ def check_loss(stage: Stage, seen: PowerCut) -> Iterator[Verdict]:
         loss = QueueLoss(stage.stack)
         verdict = loss.check(rest, [], "in the power cut")
         queues = [seen.targets[name].queue for name in losing if name not in excused]
-        lines = [line for one in queues for line in loss.locate(one, ["name"], f"its type is {one.type}")]
         reason = f"{verdict.reason}: {format_list(exceeded, separator='; ')}"
         has_quorum = any(queue.type == "quorum" for queue in queues)
         fix = "A quorum queue syncs before it confirms: look for a setting that disables that" if has_quorum else REMEDY
+        lines = [line for one in queues for line in loss.locate(one, ["name"], f"its type is {one.type}", fix=fix)]
         yield replace(verdict, reason=reason, locations=tuple(dict.fromkeys(lines)), fix=fix)
     elif unsure := [str(seen.targets[one.name].queue) for one in seen.history.streams if one.unseen.count()]:
         yield Verdict(

@@ -10,6 +10,7 @@ from pytest_rmqha.checkers.delivery import nothing_confirmed_is_lost
 from pytest_rmqha.checkers.notes import format_list
 from pytest_rmqha.checkers.verdict import Outcome, Verdict
 from pytest_rmqha.config.diagnosis.queue_settings import locate_settings
+from pytest_rmqha.config.diagnosis.replication import advise_replication
 from pytest_rmqha.expectations.problems import Symptom
 from pytest_rmqha.lease import LeasedStack
 from pytest_rmqha.location import Location
@@ -46,8 +47,7 @@ class QueueLoss:
         limits = self.locate_limits([target for target, _ in losing], LONG_TIMER)
         if locations := (*self.locate_overflow(overflowed), *limits):
             return replace(verdict, reason=f"{reason}. {IF_INTENDED}", locations=locations)
-        declarations = [line for queue in [*counts][:SHOWN] for line in self.locate(queue, ["name"])]
-        locations = (*self.stack.suspects([Symptom.LOSS, Symptom.DROPPED]), *dict.fromkeys(declarations))
+        locations = (*self.stack.suspects([Symptom.LOSS, Symptom.DROPPED]), *self.locate_declarations([*counts]))
         return replace(verdict, reason=reason, locations=locations)
 
     def locate_limits(self, targets: Sequence[Target], absence: float) -> tuple[Location, ...]:
@@ -57,15 +57,28 @@ class QueueLoss:
                 found += self.locate(queue, limits_in_reach(queue, absence), fix=RELAX_LIMIT)
             if not target.dead_letter_queues:
                 why = f'does not route the key "{target.route.key}" to a durable queue'
-                found += self.locate(target.queue, ["dead-letter-exchange"], why, "Bind a durable queue to it.")
+                found += self.locate(target.queue, ["dead-letter-exchange"], why, fix="Bind a durable queue to it.")
         return tuple(dict.fromkeys(found))
 
     def locate_overflow(self, queues: Sequence[Queue]) -> tuple[Location, ...]:
         why = "the queue must reject publishes when it is full, but drops its oldest messages"
-        found = (line for queue in queues[:SHOWN] for line in self.locate(queue, ["overflow"], why, USE_REJECT_PUBLISH))
+        found = []
+        for queue in queues[:SHOWN]:
+            found += self.locate(queue, ["overflow"], why, fix=USE_REJECT_PUBLISH)
         return tuple(dict.fromkeys(found))
 
-    def locate(self, queue: Queue, keys: Sequence[str], why: str = "", fix: str = "") -> list[Location]:
+    def locate_declarations(self, queues: Sequence[Queue]) -> tuple[Location, ...]:
+        """Return the lines that declare the queues, each with the change that replicates it."""
+        found = []
+        for queue in queues[:SHOWN]:
+            why = f"the broker runs it as a {queue.type} queue"
+            found += self.locate(queue, ["name"], why, fix=self.advise(queue))
+        return tuple(dict.fromkeys(found))
+
+    def advise(self, queue: Queue) -> str:
+        return advise_replication(queue, self.stack.line)
+
+    def locate(self, queue: Queue, keys: Sequence[str], why: str = "", *, fix: str) -> list[Location]:
         return locate_settings(self.stack.configuration.definitions, queue, keys, why, fix)
 
 

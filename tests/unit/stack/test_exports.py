@@ -75,7 +75,7 @@ def test_only_the_lines_of_the_failing_queue_and_its_own_policy_are_named(tmp_pa
     entries = queue("other", delivery_limit=0), queue("q", delivery_limit=0), *policies
     (file,) = configured(tmp_path, *entries).definitions
 
-    places = locate_settings([file], inventory(*entries).queues[1], ["delivery-limit", "expires"])
+    places = locate_settings([file], inventory(*entries).queues[1], ["delivery-limit", "expires"], "", "fix")
 
     limits, timers = ([n for n, line in enumerate(file.lines, 1) if key in line] for key in ("-limit", "expires"))
     assert [str(one).partition(":")[2] for one in places] == [

@@ -133,7 +133,8 @@ def test_late_clients_and_a_healthy_broker_marked_down_depend_on_timing(limits: 
 def test_a_lagging_replica_depends_on_timing_and_an_undeclared_one_does_not(members: list[str], is_timed: bool) -> None:
     entry = {"vhost": "/", "name": "orders", "type": "quorum", "online": ["a"]}
     queues = [Queue.from_api({**entry, "members": list(nodes)}) for nodes in members]
-    stack = SimpleNamespace(suspects=lambda _: (), configuration=SimpleNamespace(definitions=()))
+    files = SimpleNamespace(definitions=())
+    stack = SimpleNamespace(suspects=lambda _: (), configuration=files, line=Line("4.3"))
 
     verdict = importlib.import_module("queue_checks").QueueChecks(stack).check_replicas(queues, 3)
 

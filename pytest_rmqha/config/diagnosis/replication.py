@@ -1,0 +1,60 @@
+"""Advises how to replicate a queue, by its type, its settings and the release series."""
+
+from __future__ import annotations
+
+from pytest_rmqha.expectations.line import Line, parse_version
+from pytest_rmqha.queues.queue import Queue
+
+MIRRORING = '"ha-mode": "all" and "ha-sync-mode": "automatic"'
+REDECLARE = "A queue's type cannot change: drain and delete the queue first, and update the clients that declare it."
+CLASSIC_ARGUMENTS = ("x-max-priority", "x-queue-mode", "x-queue-version", "x-queue-master-locator")
+"""Quorum queues reject or ignore these."""
+ADD_REPLICA = {"quorum": "rabbitmq-queues add_member", "stream": "rabbitmq-streams add_replica"}
+STRICT_PRIORITIES_SINCE = (4, 3)
+"""See https://www.rabbitmq.com/docs/quorum-queues#priorities."""
+
+
+def advise_replication(queue: Queue, line: Line) -> str:
+    """Return what to do about a queue that lacks replicas, lost its leader or lost messages."""
+    required = queue.replicas_required(brokers=3)
+    if queue.type not in ADD_REPLICA:
+        return _advise_classic(queue, Line(line.name), required)
+    if len(queue.replicas.members) < required:
+        return (
+            f"Give the queue {required} replicas: declare it after all brokers have joined, without a smaller initial "
+            f"size. For an existing queue, run '{ADD_REPLICA[queue.type]}'."
+        )
+    return "The queue has enough replicas. Search the brokers' logs in the run's evidence folder for its name."
+
+
+def _advise_classic(queue: Queue, series: Line, required: int) -> str:
+    if not series.has_mirrors:
+        return f"RabbitMQ {series.name} does not replicate classic queues. {_advise_quorum(queue, series)}"
+    needs_classic = "x-max-priority" in queue.arguments
+    if len(queue.replicas.in_sync) >= required:
+        migrate = _advise_quorum(queue, series)
+        if needs_classic:
+            migrate = "Upgrade to RabbitMQ 4.0 or later, whose quorum queues have priorities, and use one."
+        return f"A mirrored queue can lose messages or its leader in a failover. {migrate}"
+    if queue.policy:
+        mirror = f"Set {MIRRORING} in the policy {queue.policy}, which applies to the queue."
+    else:
+        mirror = f"Mirror the queue with a policy in its vhost that has {MIRRORING}."
+    if needs_classic:
+        return f"{mirror} Quorum queues have no priorities before RabbitMQ 4.0."
+    return f'{mirror} Or delete it and declare it with "x-queue-type": "quorum", which RabbitMQ 4 also replicates.'
+
+
+def _advise_quorum(queue: Queue, series: Line) -> str:
+    unsupported = [name for name in CLASSIC_ARGUMENTS if name in queue.arguments]
+    if queue.auto_delete:
+        unsupported.append("auto_delete")
+    without = f", and without {', '.join(unsupported)}" if unsupported else ""
+    sentences = [f'Declare the queue with "x-queue-type": "quorum"{without}.']
+    if "x-max-priority" in queue.arguments:
+        is_strict = parse_version(series.name) >= STRICT_PRIORITIES_SINCE
+        levels = "the priorities 0 to 31" if is_strict else "two priorities: normal (0 to 4) and high"
+        sentences.append(f"A quorum queue always has {levels}.")
+    if queue.setting("overflow") == "reject-publish-dlx":
+        sentences.append("Replace reject-publish-dlx with reject-publish.")
+    return " ".join([*sentences, REDECLARE])

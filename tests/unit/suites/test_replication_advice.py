@@ -1,0 +1,65 @@
+"""A queue without enough replicas gets the change for its type and release series."""
+
+import importlib
+import json
+from pathlib import Path
+from types import SimpleNamespace
+
+import pytest
+
+from pytest_rmqha.config.source import shipped
+from pytest_rmqha.config.source.config_file import ConfigFile
+from pytest_rmqha.expectations.line import Line
+from pytest_rmqha.queues.queue import Queue
+
+PRIORITY = {"arguments": {"x-max-priority": 5}}
+MIRRORS = {"slave_nodes": ["b"], "synchronised_slave_nodes": ["b"]}
+
+
+@pytest.fixture
+def prepare(monkeypatch):
+    """Return a function that gives the checks of a stack with one queue, and that queue."""
+    monkeypatch.syspath_prepend(str(shipped.suites_folder()))
+
+    def make(series, fields, *, is_defined=True):
+        entry = {"vhost": "agents", "name": "tasks", "durable": True, "node": "a", **fields}
+        content = json.dumps({"queues": [entry] if is_defined else []}, indent=1).encode()
+        file = ConfigFile("definitions.json", Path("mine/definitions.json"), "", content, 0)
+        files = SimpleNamespace(definitions=[file])
+        stack = SimpleNamespace(suspects=lambda _: (), configuration=files, line=Line(series, may_mirror=False))
+        return importlib.import_module("queue_checks").QueueChecks(stack), Queue.from_api(entry)
+
+    return make
+
+
+@pytest.mark.parametrize(
+    ("series", "fields", "advice"),
+    [
+        ("4.3", {}, 'does not replicate classic queues. Declare the queue with "x-queue-type": "quorum". A queue'),
+        ("4.3", PRIORITY, "and without x-max-priority. A quorum queue always has the priorities 0 to 31"),
+        ("4.2", PRIORITY, "and without x-max-priority. A quorum queue always has two priorities"),
+        ("4.0", {"auto_delete": True, "arguments": {"x-queue-mode": "lazy"}}, "without x-queue-mode, auto_delete"),
+        ("4.0", {"arguments": {"x-overflow": "reject-publish-dlx"}}, "Replace reject-publish-dlx"),
+        ("3.13", {}, 'Or delete it and declare it with "x-queue-type": "quorum"'),
+        ("3.13", PRIORITY, '"ha-sync-mode": "automatic". Quorum queues have no priorities'),
+        ("3.10", {"policy": "limits"}, "in the policy limits"),
+        ("3.10", MIRRORS | PRIORITY, "Upgrade to RabbitMQ 4.0"),
+        ("3.10", MIRRORS, "A mirrored queue can lose messages"),
+        ("4.3", {"type": "quorum", "members": ["a"]}, "rabbitmq-queues add_member"),
+        ("4.3", {"type": "stream", "members": ["a"]}, "rabbitmq-streams add_replica"),
+        ("4.3", {"type": "quorum", "members": ["a", "b", "c"]}, "has enough replicas"),
+    ],
+)
+def test_declaration_comes_with_the_change_for_its_type_and_series(prepare, series, fields, advice):
+    checks, queue = prepare(series, fields)
+
+    (location,) = checks.diagnose_replication([queue]).locations
+
+    assert location.position == "mine/definitions.json:5"
+    assert advice in location.fix
+
+
+def test_queue_that_no_file_declares_gets_the_change_too(prepare):
+    checks, queue = prepare("4.3", {}, is_defined=False)
+
+    assert '"x-queue-type": "quorum"' in checks.check_replicas([queue], 3).fix

@@ -14,7 +14,7 @@ from itertools import pairwise
 from pathlib import Path
 from typing import NoReturn
 
-from pytest_rmqha.commands.words import expand_short_options, name_deployment
+from pytest_rmqha.commands.words import expand_short_options, may_add_tests, name_deployment, refuse_unknown_options
 from pytest_rmqha.config.source import shipped
 from pytest_rmqha.errors import HarnessError, UserInputError
 from pytest_rmqha.results.exit_code import INTERRUPTED, NO_VERDICT, WRONG_USE
@@ -92,6 +92,13 @@ def run(arguments: argparse.Namespace, command: str = VERIFY) -> int:
         settings = parse_settings(words)
         is_run = not (settings.plan or INFO & set(words))
         lacks_consent = settings.servers is not None and settings.confirm is None
+        if is_run:
+            refuse_unknown_options(words, command_line([], settings, reports=False))
+        if is_run and settings.scenario and not may_add_tests(words):
+            from pytest_rmqha.catalogue import CATALOGUE
+            from pytest_rmqha.session.selection import refuse_unknown_ids
+
+            refuse_unknown_ids(settings, CATALOGUE)
         if is_run and not lacks_consent:
             refuse_unwritable(settings.reports)
         if is_run and settings.servers is None:

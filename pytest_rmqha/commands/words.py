@@ -5,10 +5,14 @@ from __future__ import annotations
 import os
 from collections.abc import Generator, Sequence
 from pathlib import Path
+from typing import TYPE_CHECKING
 
-from pytest_rmqha.errors import UserInputError
+from pytest_rmqha.errors import UserInputError, suggest
 from pytest_rmqha.runs import paths
 from pytest_rmqha.runs.options import OPTIONS
+
+if TYPE_CHECKING:
+    import pytest
 
 SHORT = {option.short: option for option in OPTIONS}
 SUBJECTS = ("--rmq-deployment", "--rmq-config", "--rmq-topology")
@@ -93,4 +97,50 @@ def _find_paths(words: Sequence[str], pytest_options: Sequence[str]) -> list[int
         # An unknown option may be one of a conftest.py, and the next word its value.
         values = {n + 1 for n, word in enumerate(words) if word in unknown and word[:1] == "-" and "=" not in word}
         return [n for n, word in enumerate(marked) if n not in values and any(word is one for one in found)]
-    raise UserInputError("arguments", "an option that pytest rejects", "valid options", "see its message above")
+    raise _describe_rejection()
+
+
+def refuse_unknown_options(words: Sequence[str], pytest_arguments: Sequence[str]) -> None:
+    """Raise UserInputError for an option that pytest would refuse only after the images have been built.
+
+    ``words`` have been expanded, and follow ``pytest_arguments``. A conftest.py is loaded only if no plugin knows an option.
+    """
+    own_options = {option.option for option in OPTIONS}
+    if all(word.partition("=")[0] in own_options for word in words) and not os.getenv("PYTEST_ADDOPTS"):
+        return
+
+    import pytest
+
+    class Probe:
+        @pytest.hookimpl(wrapper=True, tryfirst=True)
+        def pytest_load_initial_conftests(self, parser: pytest.Parser, args: list[str]) -> Generator[None, None, None]:
+            if _list_unknown_options(parser, args):
+                yield
+            raise _Parsed(_list_unknown_options(parser, args))
+
+    try:
+        pytest.main([*pytest_arguments, "--assert=plain", *words], [Probe()])
+    except _Parsed as parsed:
+        (unknown,) = parsed.args
+    else:
+        raise _describe_rejection()
+    if unknown:
+        remedy = suggest(unknown[0].replace("--rmq-", "--", 1), SHORT, "see 'rmqha verify --help'")
+        raise UserInputError("option", unknown[0], "an option of rmqha verify or of pytest", remedy)
+
+
+def may_add_tests(words: Sequence[str]) -> bool:
+    """Return whether pytest may collect other tests than the shipped ones."""
+    if "--pyargs" in words or os.getenv("PYTEST_ADDOPTS"):
+        return True
+    return any(os.path.lexists(word.partition("::")[0]) for word in words)
+
+
+def _list_unknown_options(parser: pytest.Parser, arguments: Sequence[str]) -> list[str]:
+    """Return their names without the values, which may be secrets."""
+    _, unknown = parser.parse_known_and_unknown_args(arguments)
+    return [word.partition("=")[0] for word in unknown if word.startswith("-") and word != "--"]
+
+
+def _describe_rejection() -> UserInputError:
+    return UserInputError("arguments", "an option that pytest rejects", "valid options", "see its message above")

@@ -45,6 +45,10 @@ def test_no_engine_is_installed_unless_it_is_asked_for(world: World) -> None:
     [
         (("--rmq-version=3.7",), "rmqha verify: --rmq-version: got 3.7; expected *"),
         (("--rmq-config", "nowhere"), "rmqha verify: --rmq-config: got nowhere; expected *"),
+        (("--scenaro=G4",), "rmqha verify: option: got --scenaro; expected *To do: write --scenario."),
+        (("--rmq-verison", "4.3"), "rmqha verify: option: got --rmq-verison; expected *To do: write --version."),
+        (("--scenario=G4,G99",), "rmqha verify: --rmq-scenario: got 'G99'; expected *"),
+        (("-v", "-Z"), "rmqha verify: option: got -Z; expected *To do: see 'rmqha verify --help'."),
     ],
 )
 def test_a_wrong_value_is_named_before_the_machine_is_looked_at(
@@ -52,6 +56,27 @@ def test_a_wrong_value_is_named_before_the_machine_is_looked_at(
 ) -> None:
     world.refuses(world.rmqha("verify", *words), message, code=WRONG_USE)
     assert world.engine.asked == []
+
+
+def test_a_wrong_value_of_a_pytest_option_is_refused_before_the_machine_is_looked_at(world: World) -> None:
+    said = world.rmqha("verify", "--tb=shrot")
+
+    assert (said.code, world.engine.asked) == (WRONG_USE, [])
+    assert "invalid choice: 'shrot'" in said.err
+
+
+@pytest.mark.parametrize(
+    ("option", "code"),
+    [("--site=a", NO_VERDICT), ("--scenario=MINE1", NO_VERDICT), ("--", NO_VERDICT), ("--stie=a", WRONG_USE)],
+)
+def test_an_option_for_the_users_own_tests_is_not_taken_for_a_typo(world: World, option: str, code: int) -> None:
+    world.environment |= {"PATH": "", "DOCKER_HOST": f"unix://{world.place}/none.sock"}
+    tests = world.place / "mine"
+    tests.mkdir()
+    (tests / "test_mine.py").touch()
+    (tests / "conftest.py").write_text("def pytest_addoption(parser):\n    parser.addoption('--site')\n")
+
+    assert world.rmqha("verify", option, "mine").code == code
 
 
 def test_a_registry_with_its_scheme_is_refused(world: World) -> None:

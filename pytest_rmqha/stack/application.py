@@ -206,5 +206,6 @@ class RunningContainers:
                 "restart": service.restart,
                 "logging": {"driver": "json-file"},
             }
+        project.limit_processes(document)
         project.label(document, self._engine.helper_labels)
         return document

@@ -87,6 +87,7 @@ class Composition:
             mount_disks(document, self.disks)
         for balancer in topology.balancers if self.configuration.deployment is not None else ():
             self._complete_proxy(document["services"][balancer.service], balancer.program)
+        project.limit_processes(document)
         project.add_harness(document, self.images, with_links=bool(topology.links))
         project.place_on_hosts(document, self.placed, self.hosts.network_mode)
         (document.get("networks") or {}).pop(topology.network, None)

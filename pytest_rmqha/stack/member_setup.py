@@ -20,6 +20,7 @@ from pytest_rmqha.config.rabbitmq.broker_environment import resolve_node_names
 from pytest_rmqha.config.source.config_file import ConfigFile
 from pytest_rmqha.config.source.deployment import ImageFile
 from pytest_rmqha.stack.addresses import list_names, render_hosts_file
+from pytest_rmqha.stack.project import MAX_PROCESSES
 from pytest_rmqha.topology import BalancerSpec, BrokerSpec, Topology
 
 LIMIT = 60.0
@@ -102,6 +103,7 @@ class PreflightContainer:
             hostname=self.member.hostname,
             cap_add=["NET_ADMIN"],
             init=True,
+            pids_limit=MAX_PROCESSES,
             ulimits=[docker.types.Ulimit(name="nofile", soft=nofile[0], hard=nofile[1])] if nofile else [],
             mounts=[docker.types.Mount(to, source, type="bind", read_only=True) for source, to in self.member.mounts],
             environment={**dict(self.member.environment), **self.environment},

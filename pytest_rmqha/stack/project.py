@@ -28,6 +28,9 @@ OF_THE_HOST = frozenset(
     "hostname domainname networks ports expose extra_hosts dns dns_opt dns_search mac_address links external_links".split()  # noqa: SIM905
 )
 """Docker rejects these keys for a container that joins the network namespace of another."""
+MAX_PROCESSES = 4096
+"""The limit of each of the user's containers, against a script that forks without end. Threads count too: an Erlang VM has
+two per core and a few dozen more, so a broker and several CLI tools fit on 256 cores."""
 
 Document = dict[str, Any]
 
@@ -91,6 +94,17 @@ def add_data_volume(document: Document, service: str) -> None:
         mount = {"type": "volume", "source": f"rmqha-data-{service}", "target": DATA}
         body["volumes"] = [*(one for one in mounts if one.get("target") != DATA), mount]
         document.setdefault("volumes", {})[mount["source"]] = {}
+
+
+def limit_processes(document: Document) -> None:
+    """Limit the processes of every service, unless it states a limit of its own."""
+    for body in document["services"].values():
+        resources = (body.get("deploy") or {}).get("resources") or {}
+        limits = resources.get("limits")
+        stated = int(body.get("pids_limit") or (limits or {}).get("pids") or 0)
+        body["pids_limit"] = stated if stated > 0 else MAX_PROCESSES
+        if limits is not None:  # Compose refuses a service whose two limits differ, even if this one is absent
+            limits["pids"] = body["pids_limit"]
 
 
 def add_harness(document: Document, images: Mapping[str, str], *, with_links: bool) -> None:

@@ -7,17 +7,21 @@ from dataclasses import replace
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any, cast
+from unittest.mock import Mock
 
 import pytest
 
 from pytest_rmqha.config.compose.container_settings import PROJECT
+from pytest_rmqha.config.deployment.application import read_application
 from pytest_rmqha.config.loading.configuration import Configuration
 from pytest_rmqha.config.source.deployment import Deployment, Service
 from pytest_rmqha.errors import ToolFailed, UserInputError
 from pytest_rmqha.expectations import Line
 from pytest_rmqha.stack import bring_up, project, restart_loop
 from pytest_rmqha.stack.accounts import Secrets
+from pytest_rmqha.stack.application import RunningContainers
 from pytest_rmqha.stack.composition import Composition
+from pytest_rmqha.stack.member_setup import PreflightContainer
 from pytest_rmqha.topology import Topology
 from tests.unit.stack.test_addresses import topology
 
@@ -107,7 +111,7 @@ def test_whatever_the_project_creates_is_labelled_and_loses_its_name() -> None:
     ).render()
 
     assert "name" not in document
-    assert document["services"]["web"] == {"image": "nginx", "labels": LABELS}
+    assert document["services"]["web"] == {"image": "nginx", "labels": LABELS, "pids_limit": 4096}
     assert document["networks"] == {"default": {"labels": LABELS}, "front": external}
     assert document["volumes"] == {"data1": {"labels": LABELS}, "certificates": external}
 
@@ -270,3 +274,48 @@ def test_bring_up_ends_at_a_leak_or_a_misplaced_container(monkeypatch: pytest.Mo
     with pytest.raises(ToolFailed, match="not sealed"):
         bring_up.create_containers(stack)
     assert "files" not in stack.done
+
+
+def test_every_service_of_the_user_has_a_limit_on_processes() -> None:
+    services = compose(topology(2, balancers=1), {"sidecar": {"network_mode": "service:rmq1"}}).render()["services"]
+
+    limited = {name for name, body in services.items() if body.get("pids_limit") == 4096}
+    assert limited == {"rmq1", "rmq2", "lb1", "sidecar"}
+
+
+@pytest.mark.parametrize(
+    ("stated", "limit"),
+    [
+        ({"pids_limit": 500}, 500),
+        ({"pids_limit": -1}, 4096),
+        ({"deploy": {"resources": {"limits": {"pids": 9000}}}}, 9000),
+        ({"deploy": {"resources": {"limits": {"memory": "1073741824"}}}}, 4096),
+    ],
+)
+def test_a_stated_limit_on_processes_is_kept_and_both_spellings_agree(stated: dict[str, Any], limit: int) -> None:
+    body = compose(topology(1, balancers=0), {"rmq1": stated}).render()["services"]["rmq1"]
+
+    assert body["pids_limit"] == limit
+    assert "deploy" not in body or body["deploy"]["resources"]["limits"]["pids"] == limit
+
+
+def test_an_application_has_a_limit_on_processes(tmp_path: Path) -> None:
+    file = tmp_path / "app.yaml"
+    file.write_text(
+        "services:\n  worker: {image: 'worker:1', labels: {rmqha.role: app}, environment: {URL: '${AMQP_URL}'}}\n"
+    )
+    containers: Any = Mock(_path=file, _file=read_application(file), _engine=ENGINE)
+
+    (body,) = RunningContainers._render(containers)["services"].values()
+
+    assert body["pids_limit"] == 4096
+
+
+def test_the_preflight_has_a_limit_on_processes() -> None:
+    client = Mock()
+    client.containers.create.side_effect = ToolFailed("no engine")
+
+    with pytest.raises(ToolFailed):
+        PreflightContainer(client, topology(1).brokers[0], "b:1", LABELS, {}).run("true", [], [])
+
+    assert client.containers.create.call_args.kwargs["pids_limit"] == 4096

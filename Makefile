@@ -11,7 +11,7 @@ RESULTS := reports/allure-results
 PY := .venv/bin/python
 PYTEST := .venv/bin/pytest
 
-.PHONY: help verify nightly matrix test unit live sabotage audit servers lines gate bench soak options scenarios claims report images apps engine environment sshd clean
+.PHONY: help verify nightly matrix test lint unit live sabotage audit servers lines gate bench soak options scenarios claims report images apps engine environment sshd clean
 
 help:  ## list the targets
 	@grep -hE '^[a-z]+:.*##' $(MAKEFILE_LIST) | sed 's/:.*## /\t/' | expand -t 14
@@ -46,15 +46,17 @@ matrix: engine environment  ## verify several release series in turn and compare
 	@$(PY) -m scripts.matrix $(if $(findstring .,$(LINES))$(findstring command,$(origin LINES)),$(LINES)) --profile=$(PROFILE) --rmq-topology=$(TOPOLOGY) --rmq-deadline=$(DEADLINE)
 
 test: images sshd  ## run ruff, mypy and the unit, plugin, contract, server and sabotage tests, and a sample of the audit
-	.venv/bin/ruff check .
-	.venv/bin/ruff format --check .
-	.venv/bin/mypy
-	.venv/bin/mypy suites/conftest.py
-	$(PYTEST) tests/unit tests/plugin -q -n auto --dist loadgroup
+	@$(MAKE) --no-print-directory -j2 lint unit
 	$(PYTEST) tests/contract -q
 	$(PYTEST) tests/servers/test_servers.py -q
 	$(PYTEST) tests/sabotage -q
 	$(PY) -m scripts.audit quick --folder reports/audit-quick
+
+lint: environment  ## run ruff and mypy
+	.venv/bin/ruff check .
+	.venv/bin/ruff format --check .
+	.venv/bin/mypy
+	.venv/bin/mypy suites/conftest.py
 
 unit: environment  ## run the tests that need no engine
 	$(PYTEST) tests/unit tests/plugin -q -n auto --dist loadgroup
@@ -70,7 +72,7 @@ audit: images  ## prove that every promise notices a lost message and a skipped 
 live: images sshd  ## measure each fault at the affected peer (not part of `make test`)
 	$(PYTEST) tests/live -v
 
-servers: images  ## prove `rmqha accept` on containers that imitate servers (about 90 minutes; not part of `make test`)
+servers: images  ## prove `rmqha accept` on containers that imitate servers (about two hours; not part of `make test`)
 	@.venv/bin/rmqha images build --version=4.0
 	$(PYTEST) tests/servers -v
 

@@ -114,7 +114,7 @@ def _explain_inapplicable(
         return "requires --rmq-app"
     if settings.allow_clients and marks.on_servers == SEVERAL:
         return Reason("strikes several members at once, which --allow-clients rules out", WITHHELD)
-    if settings.no_reboot and "reboots" in marks.requires:
+    if "reboots" in marks.requires and settings.no_reboot:
         return Reason("reboots the hosts, which --no-reboot rules out", WITHHELD)
     if settings.servers and not marks.on_servers:
         return explain_unsupported(marks.capabilities, get_backend(settings).CAPABILITIES)

@@ -50,6 +50,9 @@ def reject_spares(
     if not is_joined_by_run and any(_joins_unknown_peers(broker) for broker in brokers):
         return
     linked = [broker for broker in brokers if _is_linked(broker, named_hosts, overrides)]
+    if is_joined_by_run:  # a service that is defined exactly like a member is one too
+        definitions = [broker.body for broker in linked]
+        linked = [broker for broker in brokers if broker.body in definitions]
     holders_by_sign = {"a place among the peers or a proxy's servers": linked}
     if is_joined_by_run:
         holders_by_sign["a published port"] = [broker for broker in brokers if broker.body.get("ports")]

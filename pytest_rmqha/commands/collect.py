@@ -39,7 +39,7 @@ def run(arguments: argparse.Namespace) -> int:
     except OSError as error:
         path = error.filename or arguments.check or arguments.into
         raise UserInputError(str(path), error.strerror, "a path that this user can read", "grant access") from None
-    except Exception:
+    except Exception:  # Reported with its own exit code, so that a crash is not mistaken for drift.
         traceback.print_exc()
         return FAILED
 

@@ -158,7 +158,7 @@ class _Reader:
         raise ToolFailed(f"{self.host.ssh}: the programs' files name each other more than {MAX_ROUNDS} levels deep")
 
     def _list_first_files(self) -> set[str]:
-        """Return the files that the programs read without being told to by another file, and note their settings."""
+        """Return the files that the programs read at startup, without included files, and record their settings files."""
         programs = {*self.host.programs, *self.host.stopped}
         paths = {HOSTS}
         if RABBITMQ in programs:

@@ -12,7 +12,7 @@ from datetime import UTC, datetime
 import pytest
 from experiments.baseline.balancer_failover import fail_over_each_balancer
 from experiments.baseline.declared_resources import DeclaredResources, inspect_resources, judge_resources
-from experiments.baseline.healthy_stack import CONNECTIONS, inspect_healthy_stack
+from experiments.baseline.healthy_stack import BUSIEST_SHARE, CONNECTIONS, inspect_healthy_stack
 from experiments.baseline.idle_connections import IdleClients
 from experiments.baseline.queue_leader_killed import (
     CROWD,
@@ -24,6 +24,7 @@ from experiments.baseline.queue_leader_killed import (
 from experiments.baseline.routes import check_exchange_types, check_routes, find_missing_types, publish_on_routes
 from experiments.probes.amqp_ports import check_ports, find_unserved_without, is_served, list_amqp_ports
 from experiments.probes.certificates import check_certificates, list_certificate_notes
+from experiments.probes.queue_warnings import read_warnings
 from experiments.workloads.queue_load import QueueLoad
 from experiments.workloads.user_queues import load_access, read_inventory, restore_deleted, user_queues
 from limits import Blamed, Count, blame, check, check_time, mark_time_limit
@@ -33,11 +34,9 @@ from queue_checks import QueueChecks, list_overflow_risks
 from pytest_rmqha import dialling
 from pytest_rmqha.balancers import Balancer
 from pytest_rmqha.budgets import Budgets
-from pytest_rmqha.checkers.ignored_settings import IgnoredSetting, find_ignored_settings, shows_warnings
-from pytest_rmqha.checkers.notes import ASSUMPTION, KNOWN_RISK, NOT_TESTED, TESTED, Note, format_count, format_list
+from pytest_rmqha.checkers.notes import ASSUMPTION, NOT_TESTED, TESTED, Note, format_count, format_list
 from pytest_rmqha.checkers.observed import format_names
 from pytest_rmqha.checkers.verdict import Checker, Verdict, judge, verify
-from pytest_rmqha.cluster import Node
 from pytest_rmqha.errors import HarnessError, NoVerdict, ToolFailed
 from pytest_rmqha.expectations.problems import Symptom
 from pytest_rmqha.experiment import experiment
@@ -46,8 +45,8 @@ from pytest_rmqha.lease import LeasedStack, Stage
 from pytest_rmqha.objectives import BALANCER_FAILOVER, BROKER_KILL, SILENT_CLIENT
 from pytest_rmqha.queues.overflow import LENGTH_LIMITS, Fill, drops_by_definition, is_bounded, plan_fills
 from pytest_rmqha.queues.plan import Target, limits_in_reach, make_plan
-from pytest_rmqha.queues.queue import Queue, describe
 from pytest_rmqha.session.agreement import get_objectives
+from pytest_rmqha.session.inapplicable import deselect
 from pytest_rmqha.session.stash import AGREEMENT
 from pytest_rmqha.timeline import Event
 from pytest_rmqha.waiting import Budget, matches_in_time, seconds, with_grace
@@ -58,7 +57,6 @@ from pytest_rmqha.workload.workload import Workload
 pytestmark = pytest.mark.rmq_requires("two_nodes")
 
 SURVIVED = seconds(90)
-BUSIEST_SHARE = 67
 REFUSED = "it did not serve the test client, and may select its clients by address, server name or certificate"
 
 SERVED_BY_OTHER_PROXY_WITHIN = seconds(15)
@@ -162,7 +160,7 @@ def test_every_route_works_through_every_broker(stage, note):
         results, notes = publish_on_routes(stage, inventory)
     missing_types = find_missing_types(stage.cluster.nodes, inventory)
 
-    note(*notes)
+    note(*notes, *read_warnings(stage.cluster.nodes, found.queues).list_notes())
     judge(check_exchange_types(missing_types, stage.stack), check_routes(results))
 
 
@@ -187,14 +185,19 @@ def test_full_queue_behaves_as_defined(request, stage, budget, queues, note):
         # One at a time, because a queue may dead-letter to another bounded one.
         filled = [(fill, overfill(stage, fill)) for fill in plan_fills(plan)]
     bounded = tuple(filter(is_bounded, plan.targets))
-    warnings, warning_notes = read_warnings(stage.cluster.nodes, found.queues)
+    if not bounded:
+        deselect(request.node, "requires a queue with a length limit")
+    log = read_warnings(stage.cluster.nodes, found.queues)
 
-    note(*list_fill_coverage(bounded, filled), *warning_notes, *list_overflow_risks(bounded, load or Load()))
+    note(*list_fill_coverage(bounded, filled), *log.list_notes(), *list_overflow_risks(bounded, load or Load()))
     judge(
         queues.check_full_queues([(fill.target, stream) for fill, stream in filled]),
-        queues.check_overflow_settings(bounded, warnings),
+        queues.check_overflow_settings(bounded, log.warnings),
         queues.check_headroom(bounded, load, failover),
     )
+    if any(target.queue.type == "quorum" for target in bounded):  # no other type replaces its overflow setting
+        reason = f"the log of {format_list(log.silent_brokers)} omits warnings. Set its level to warning or info"
+        require_testable(not log.silent_brokers, reason)
 
 
 def overfill(stage: Stage, fill: Fill) -> Stream:
@@ -222,18 +225,6 @@ def list_fill_coverage(bounded: Sequence[Target], filled: Sequence[tuple[Fill, S
     for queue in (target.queue for target in bounded if target.queue not in covered):
         if not {*LENGTH_LIMITS} & {*limits_in_reach(queue)}:
             yield Note(NOT_TESTED, "what happens at its length limit, which the workload does not reach", (str(queue),))
-
-
-def read_warnings(nodes: Sequence[Node], queues: Sequence[Queue]) -> tuple[list[IgnoredSetting], list[Note]]:
-    """Return the brokers' warnings that they ignore a setting of these queues, and the notes on them."""
-    logs = {str(node): node.read_whole_log() for node in nodes}
-    names = {(queue.vhost, queue.name) for queue in queues}
-    warnings = [one for one in find_ignored_settings("\n".join(logs.values())) if (one.vhost, one.queue) in names]
-    notes = [Note(KNOWN_RISK, f"a broker warns: {w.text}", (describe("queue", w.vhost, w.queue),)) for w in warnings]
-    if silent := tuple(broker for broker, log in logs.items() if not shows_warnings(log)):
-        text = "warnings about queue settings, because the console log may not include them"
-        notes.append(Note(NOT_TESTED, text, silent))
-    return warnings, notes
 
 
 @pytest.mark.rmq_scenario("G16")

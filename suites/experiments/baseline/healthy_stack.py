@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import json
 from collections import Counter
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any
 from urllib.parse import urlsplit
@@ -23,8 +23,12 @@ from pytest_rmqha.lease import Stage
 from pytest_rmqha.outside import ClientWire
 from pytest_rmqha.queues.queue import Queue
 from pytest_rmqha.waiting import poll_until, seconds
+from pytest_rmqha.workload.workload import Workload
 
 CONNECTIONS = 12
+BUSIEST_SHARE = 67
+MAX_BATCHES = 6
+"""A balancer that draws at random misses one of three brokers in 2 % of batches; in six, one of seven in 0.01 %."""
 SERVED_WITHIN = seconds(10)
 STATS_PATHS = ("/haproxy?stats", "/haproxy-stats", "/stats", "/")
 GUEST_BY_AMQP = """
@@ -86,15 +90,23 @@ class HealthyStack:
 
     def describe_imbalance(self, busiest_share: int) -> tuple[str, ...]:
         """Describe each broker with too few or too many connections. ``busiest_share`` is the limit in per cent."""
-        serving = [node for node in self.nodes if node not in self.waiting]
-        found = [f"{node} received no connections" for node in serving if not self.by_broker.get(node)]
-        backups = {node: count for node in self.waiting if (count := self.by_broker.get(node, 0))}
-        found += [f"{node} is a backup but received {format_count(n, 'connection')}" for node, n in backups.items()]
-        for node, count in self.by_broker.items():
-            share = round(100 * count / CONNECTIONS)
-            if share > busiest_share and len(serving) > 1:
-                found.append(f"{node} received {share} % of the connections (limit {busiest_share} %)")
-        return tuple(found)
+        return _describe_imbalance(self.by_broker, self.nodes, self.waiting, busiest_share)
+
+
+def _describe_imbalance(
+    by_broker: Mapping[str, int], brokers: Sequence[str], backups: Sequence[str], busiest_share: int
+) -> tuple[str, ...]:
+    active = [broker for broker in brokers if broker not in backups]
+    problems = [f"{broker} received no connections" for broker in active if not by_broker.get(broker)]
+    for broker in backups:
+        if count := by_broker.get(broker):
+            problems.append(f"{broker} is a backup but received {format_count(count, 'connection')}")
+    total = max(sum(by_broker.values()), CONNECTIONS)
+    for broker, count in by_broker.items():
+        share = round(100 * count / total)
+        if share > busiest_share and len(active) > 1:
+            problems.append(f"{broker} received {share} % of the connections (limit {busiest_share} %)")
+    return tuple(problems)
 
 
 @experiment(
@@ -104,12 +116,11 @@ class HealthyStack:
 def inspect_healthy_stack(stage: Stage) -> HealthyStack:
     workload = stage.workload()
     workload.prepare()
-    served = _connect_idle_clients(workload.wire, {f"fan.{number}": None for number in range(CONNECTIONS)})
+    waiting = backup_brokers(stage)
+    served, by_broker = _sample_connections(stage, workload, [node.name for node in waiting])
     direct = served > 0 or _connect_idle_clients(workload.wire, {"direct": stage.cluster.nodes[0].address}) > 0
-    by_broker = _count_by_broker(stage, served)
     workload.stop(role="*", within=30)
     unread = _read_listeners(stage).unparsed
-    waiting = backup_brokers(stage)
     with user_queues(stage, only_to_read=True) as found:
         queues = tuple(queue for queue in found.queues if is_judged(stage, queue))
     open_endpoints, endpoints_answered, guest_by_amqp = _probe_endpoints(stage)
@@ -131,6 +142,23 @@ def inspect_healthy_stack(stage: Stage) -> HealthyStack:
     )
 
 
+def _sample_connections(stage: Stage, workload: Workload, backups: Sequence[str]) -> tuple[int, Counter[str]]:
+    """Return how many connections of the last batch opened, and the connections of all batches by broker.
+
+    An uneven sample grows until chance cannot explain it: from 3.3 on, HAProxy's default algorithm is ``random``.
+    """
+    brokers = [node.name for node in stage.cluster.nodes]
+    by_broker: Counter[str] = Counter()
+    for batch in range(MAX_BATCHES):
+        prefix = f"fan.{batch}."
+        served = _connect_idle_clients(workload.wire, {f"{prefix}{number}": None for number in range(CONNECTIONS)})
+        by_broker.update(_count_by_broker(stage, prefix, served))
+        workload.stop(role="*", within=30)
+        if served < CONNECTIONS or not _describe_imbalance(by_broker, brokers, backups, BUSIEST_SHARE):
+            break
+    return served, by_broker
+
+
 def _connect_idle_clients(wire: ClientWire, roles: Mapping[str, str | None]) -> int:
     """Connect an idle client per role to its host (None: the entry point). Return how many connected in time."""
     for role, host in roles.items():
@@ -144,11 +172,11 @@ def _connect_idle_clients(wire: ClientWire, roles: Mapping[str, str | None]) -> 
     return poll_until(connected, lambda n: n == len(roles), what="idle clients to connect", within=SERVED_WITHIN)
 
 
-def _count_by_broker(stage: Stage, served: int) -> Mapping[str, int]:
+def _count_by_broker(stage: Stage, prefix: str, served: int) -> Mapping[str, int]:
     """Return the connections per broker, waiting until the API lists all of them."""
 
     def ask() -> Counter[str]:
-        return Counter(node for name, node in stage.cluster.clients().items() if name.startswith("fan."))
+        return Counter(node for name, node in stage.cluster.clients().items() if name.startswith(prefix))
 
     return poll_until(
         ask,

@@ -1,0 +1,36 @@
+"""Reads the brokers' warnings that they ignore a setting of the user's queues."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass
+
+from pytest_rmqha.checkers.ignored_settings import IgnoredSetting, find_ignored_settings, shows_warnings
+from pytest_rmqha.checkers.notes import KNOWN_RISK, NOT_TESTED, Note
+from pytest_rmqha.cluster import Node
+from pytest_rmqha.queues.queue import Queue, describe
+
+
+@dataclass(frozen=True)
+class QueueWarnings:
+    """The warnings, and the brokers whose log level would hide one."""
+
+    warnings: tuple[IgnoredSetting, ...]
+    silent_brokers: tuple[str, ...]
+
+    def list_notes(self) -> Iterator[Note]:
+        for warning in self.warnings:
+            queue = describe("queue", warning.vhost, warning.queue)
+            yield Note(KNOWN_RISK, f"a broker warns: {warning.text}", (queue,))
+        if self.silent_brokers:
+            yield Note(NOT_TESTED, "warnings about queue settings, which the log level hides", self.silent_brokers)
+
+
+def read_warnings(nodes: Sequence[Node], queues: Sequence[Queue]) -> QueueWarnings:
+    logs = {str(node): node.read_whole_log() for node in nodes}
+    names = {(queue.vhost, queue.name) for queue in queues}
+    logged = find_ignored_settings("\n".join(logs.values()))
+    return QueueWarnings(
+        warnings=tuple(warning for warning in logged if (warning.vhost, warning.queue) in names),
+        silent_brokers=tuple(broker for broker, log in logs.items() if not shows_warnings(log)),
+    )

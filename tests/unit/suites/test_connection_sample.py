@@ -1,0 +1,73 @@
+"""G6 tells a balancer that draws at random from one that prefers a broker."""
+
+from __future__ import annotations
+
+import importlib
+import itertools
+import random
+from types import SimpleNamespace
+
+import pytest
+
+from tests.mutation.scenarios import SUITES
+
+BROKERS = ("rabbit@mq1", "rabbit@mq2", "rabbit@mq3")
+
+
+class BalancedClients:
+    """Stands in for the load client and the cluster. ``choose`` returns the broker of each new connection."""
+
+    nodes = tuple(SimpleNamespace(name=name) for name in BROKERS)
+
+    def __init__(self, choose):
+        self.choose = choose
+        self.connections = {}
+        self.wire = self.cluster = self
+
+    def ask(self, verb, role="", **_):
+        if verb == "idle":
+            self.connections[role] = self.choose()
+        return {"roles": {name: {"connected": True} for name in self.connections}}
+
+    def clients(self):
+        return self.connections
+
+    def stop(self, **_):
+        self.connections.clear()
+
+
+@pytest.fixture
+def sample(monkeypatch):
+    monkeypatch.syspath_prepend(str(SUITES))
+    experiment = importlib.import_module("experiments.baseline.healthy_stack")
+
+    def take(choose):
+        clients = BalancedClients(choose)
+        _, by_broker = experiment._sample_connections(clients, clients, ())
+        return by_broker.total(), experiment._describe_imbalance(by_broker, BROKERS, (), experiment.BUSIEST_SHARE)
+
+    return take
+
+
+def test_round_robin_needs_one_batch(sample):
+    assert sample(itertools.cycle(BROKERS).__next__) == (12, ())
+
+
+def test_random_balancer_passes_although_some_batches_are_uneven(sample):
+    generator = random.Random(1)
+
+    sizes, problems = zip(*(sample(lambda: generator.choice(BROKERS)) for _ in range(500)), strict=True)
+
+    assert max(sizes) > 12
+    assert not any(problems)
+
+
+@pytest.mark.parametrize(
+    ("rotation", "problem"),
+    [
+        (BROKERS[:2], "rabbit@mq3 received no connections"),
+        (BROKERS[:1] * 9 + BROKERS, "rabbit@mq1 received 83 % of the connections (limit 67 %)"),
+    ],
+)
+def test_lasting_imbalance_is_reported(sample, rotation, problem):
+    assert sample(itertools.cycle(rotation).__next__) == (72, (problem,))

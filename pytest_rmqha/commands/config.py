@@ -20,9 +20,8 @@ from pytest_rmqha.config.source.findings import ERROR, UNCHECKED, WARNING, forma
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.expectations.line import REFERENCE, SERIES
 from pytest_rmqha.images import store as image_store
-from pytest_rmqha.images.spec import image_specs
 from pytest_rmqha.masking.known import clean
-from pytest_rmqha.runs.settings import OPTIONS, Settings, image_overrides, resolve
+from pytest_rmqha.runs.settings import OPTIONS, Settings, list_image_specs, resolve
 from pytest_rmqha.stack.from_settings import (
     build_members,
     configuration,
@@ -125,7 +124,7 @@ def run_check(arguments: argparse.Namespace) -> int:
         raise _rename_options(error) from None
     files = configuration(settings, topology)
     validate_files(files)
-    specs = image_specs(settings.version, image_overrides(settings, topology))
+    specs = list_image_specs(settings, topology)
     print(endpoint.describe(), file=sys.stderr)
     images = image_store.require_present([spec for spec in specs if spec.role in ROLES])
     described = format_description(describe_as_run(files.deployment, settings)) if files.deployment else []

@@ -16,8 +16,9 @@ from pytest_rmqha.images.spec import PACKAGED, ROLES, image_specs
 from pytest_rmqha.images.store import check_programs, default_series, detect_version, ensure, find_missing
 from pytest_rmqha.runs import parsers
 from pytest_rmqha.runs.parsers import parse_value
-from pytest_rmqha.runs.settings import refuse_empty, resolve
-from pytest_rmqha.stack.from_settings import declared_topology, resolve_series
+from pytest_rmqha.runs.settings import Settings, refuse_empty, resolve
+from pytest_rmqha.stack.from_settings import declared_topology, pull_official_image, resolve_series
+from pytest_rmqha.topology import Topology
 
 
 def add(subparsers: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
@@ -65,19 +66,25 @@ def run(arguments: argparse.Namespace) -> int:
         raise UserInputError("--deployment", "--all-lines as well", "one of the two", "omit one of them")
     line, named = arguments.line, arguments.deployment or os.environ.get("RMQ_DEPLOYMENT", "").strip()
     stated: dict[str, str] = {}
+    official = False
     if named and not arguments.all_lines:
-        line, stated = _read_deployment({"deployment": named, "version": line, "image": given["broker"]})
+        settings, topology = _read_deployment({"deployment": named, "version": line, "image": given["broker"]})
+        if arguments.act != "list":
+            settings = pull_official_image(settings, topology, registry=registry, say=_report)
+        line = settings.version
+        official = settings.uses_official_image
+        stated = dict(topology.images)
         overrides = stated | overrides
     print(endpoint.describe(), file=sys.stderr)
     for series in PACKAGED if arguments.all_lines else (line or _detect_series(overrides.get("broker")),):
-        specs = image_specs(series, overrides)
+        specs = image_specs(series, overrides, official=official)
         if arguments.act == "list":
             absent = {spec.role for spec in find_missing(specs)}
             for spec in specs:
                 print(f"{series:<5} {spec.role:<10} {'missing' if spec.role in absent else 'present':<8} {spec.tag}")
             continue
         began = time.monotonic()
-        ensure(specs, registry=registry, say=lambda text: print(f"images: {text}", flush=True))
+        ensure(specs, registry=registry, say=_report)
         if arguments.act == "verify":
             # A deployment's proxy image need not have both HAProxy and keepalived.
             checked = [spec for spec in specs if spec.tag != stated.get("balancer")]
@@ -87,12 +94,16 @@ def run(arguments: argparse.Namespace) -> int:
     return 0
 
 
-def _read_deployment(given: Mapping[str, str | None]) -> tuple[str, dict[str, str]]:
-    """Return the release series that a run of the deployment would use, and the images that it names, by role."""
+def _report(text: str) -> None:
+    print(f"images: {text}", flush=True)
+
+
+def _read_deployment(given: Mapping[str, str | None]) -> tuple[Settings, Topology]:
+    """Return the settings and the topology that a run of the deployment would use."""
     environment, here = {"RMQ_VERSION": os.environ.get("RMQ_VERSION", "")}, Path.cwd()
     settings = resolve(lambda option: given.get(option.name), environment, lambda _: None, here=here, beside_ini=here)
     topology = declared_topology(settings, with_docker=False)
-    return resolve_series(settings, topology).version, dict(topology.images)
+    return resolve_series(settings, topology), topology
 
 
 def _detect_series(image: str | None) -> str:

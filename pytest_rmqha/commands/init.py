@@ -21,6 +21,9 @@ EXAMPLES = """
 
 # The definitions export to import, if the folder has several.
 # definitions: export.json
+
+# Whose package of RabbitMQ the servers run: upstream, or debian (also for Ubuntu's). Not for Compose projects.
+# build: upstream
 """
 
 

@@ -50,7 +50,7 @@ class ImageSpec:
 
     @property
     def is_official(self) -> bool:
-        """Return whether this is the official RabbitMQ image, which is pulled for a series without packages."""
+        """Return whether this is the official RabbitMQ image, which is pulled rather than built."""
         return self.override is None and not self.context
 
     @property
@@ -81,6 +81,14 @@ def official_image(line: str) -> str:
     return f"rabbitmq:{line}-management"
 
 
+def find_packaged_series(tag: str) -> str | None:
+    """Return the release series of a broker image that was built from Debian's packages, or None for any other image."""
+    for series in PACKAGED:
+        if tag.startswith(f"rmqha/broker:{series}-"):
+            return series
+    return None
+
+
 def _digest(context: Mapping[str, bytes], *arguments: str) -> str:
     digest = hashlib.sha256("\0".join(arguments).encode())
     for name in sorted(context):
@@ -107,8 +115,11 @@ def read_client_files() -> dict[str, bytes]:
     return context | library
 
 
-def image_specs(series: str, overrides: Mapping[str, str]) -> tuple[ImageSpec, ...]:
-    """Return the four images of a release series. ``overrides`` maps a role to a user-supplied image."""
+def image_specs(series: str, overrides: Mapping[str, str], *, official: bool = False) -> tuple[ImageSpec, ...]:
+    """Return the four images of a release series. ``overrides`` maps a role to a user-supplied image.
+
+    With ``official``, the broker's is the official image even if Debian packages the series.
+    """
     unknown = sorted(set(overrides) - set(ROLES))
     if unknown:
         raise UserInputError("image for a role", ", ".join(unknown), ", ".join(ROLES), "name one of these roles")
@@ -122,7 +133,7 @@ def image_specs(series: str, overrides: Mapping[str, str]) -> tuple[ImageSpec, .
         line = series if role in ("broker", "balancer") else ""
         if override := overrides.get(role):
             specs.append(ImageSpec(role, override, suite, {}, override, line=line))
-        elif role == "broker" and series not in PACKAGED:
+        elif role == "broker" and (official or series not in PACKAGED):
             specs.append(ImageSpec(role, official_image(series), suite, {}, None, versions[role], line))
         else:
             context = _folder(role) | (read_client_files() if role == "client" else {})

@@ -54,6 +54,14 @@ def find_missing(specs: Sequence[ImageSpec]) -> tuple[ImageSpec, ...]:
     return tuple(spec for spec in specs if not _exists(client, spec.tag))
 
 
+def is_present(tag: str) -> bool:
+    """Return whether an engine responds and has the image."""
+    try:
+        return _exists(_engine(20), tag)
+    except (UserInputError, ToolFailed):
+        return False  # a missing engine is reported by the code that needs it
+
+
 def require_present(specs: Sequence[ImageSpec]) -> Mapping[str, str]:
     """Return the tag of each role. Raise UserInputError if any image is not on the engine."""
     absent = find_missing(specs)

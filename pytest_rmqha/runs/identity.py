@@ -21,10 +21,9 @@ from pytest_rmqha.config.deployment.application import read_application
 from pytest_rmqha.config.loading.configuration import Configuration
 from pytest_rmqha.config.source import shipped
 from pytest_rmqha.config.source.deployment import Deployment, Service
-from pytest_rmqha.images.spec import image_specs
 from pytest_rmqha.results.model import Manifest, StackIdentity
 from pytest_rmqha.runs.manifest import file_sha256, installed_version
-from pytest_rmqha.runs.settings import Settings, image_overrides
+from pytest_rmqha.runs.settings import Settings, list_image_specs
 from pytest_rmqha.topology import Topology
 
 DISTRIBUTION = "pytest-rmqha"
@@ -49,7 +48,7 @@ def our_version() -> str:
 
 def requested_images(settings: Settings, topology: Topology) -> dict[str, str]:
     """Return role -> image tag for these settings. It needs no Docker engine."""
-    specs = () if settings.servers else image_specs(settings.version, image_overrides(settings, topology))
+    specs = () if settings.servers else list_image_specs(settings, topology)
     return {spec.role: spec.tag for spec in specs}
 
 

@@ -16,6 +16,7 @@ from typing import Any
 from pytest_rmqha.config.source import shipped
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.expectations.line import SERIES, Line, find_series, find_unknown_series, format_series
+from pytest_rmqha.images.spec import ImageSpec, image_specs
 from pytest_rmqha.runs.options import LANGUAGES as LANGUAGES
 from pytest_rmqha.runs.options import OPTIONS as OPTIONS
 from pytest_rmqha.runs.options import PROFILES as PROFILES
@@ -48,7 +49,8 @@ class Settings:
 
     ``sources`` maps each name to "option", "environment RMQ_X", "ini" or "default". ``upgrade_line`` is the release
     series of ``upgrade_to``; it is empty until the image has been inspected. ``unknown_series`` is the brokers' real series
-    if it is not a known one; ``version`` is then the series whose expectations are assumed.
+    if it is not a known one; ``version`` is then the series whose expectations are assumed. ``uses_official_image`` is set
+    if the official broker image takes the place of Debian's build.
     """
 
     topology: str
@@ -93,6 +95,7 @@ class Settings:
     no_reboot: bool = False
     ssh_config: Path | None = None
     unknown_series: str = ""
+    uses_official_image: bool = False
 
     @property
     def broker_series(self) -> str:
@@ -247,7 +250,7 @@ def resolve(
         except OSError as error:
             remedy = f"grant this user access: {error.filename}: {error.strerror}"
             raise UserInputError(label, text, "a path that this user can read", remedy) from None
-    more = {"sources", "upgrade_line", "unknown_series"}
+    more = {"sources", "upgrade_line", "unknown_series", "uses_official_image"}
     assert set(found) | more == {field.name for field in fields(Settings)}, "table and dataclass differ"
     _check_server_options(found, sources)
     if found["deployment"] is not None:
@@ -336,6 +339,11 @@ def _draw_seed() -> int:
 def image_overrides(settings: Settings, topology: Topology) -> dict[str, str]:
     """Return the image for each role that an option or, failing that, the Compose file specifies."""
     return dict(topology.images) | _get_option_images(settings)
+
+
+def list_image_specs(settings: Settings, topology: Topology) -> tuple[ImageSpec, ...]:
+    """Return the images of the stack. The release series must be resolved."""
+    return image_specs(settings.version, image_overrides(settings, topology), official=settings.uses_official_image)
 
 
 def list_compose_images(settings: Settings, topology: Topology) -> list[tuple[str, str]]:

@@ -22,6 +22,7 @@ from pytest_rmqha.results.model import CampaignResult, RunbookStep
 from pytest_rmqha.runs.settings import Settings
 from pytest_rmqha.session.config_base import list_rollout_notes
 from pytest_rmqha.session.stash import CONFIGURATION, SETTINGS
+from pytest_rmqha.stack.broker_image import describe_broker_image
 
 _NOTES: pytest.StashKey[list[Note]] = pytest.StashKey()
 _OF_STACK: pytest.StashKey[list[Note]] = pytest.StashKey()
@@ -51,6 +52,7 @@ def collect_notes(item: pytest.Item) -> tuple[Note, ...]:
     if _NOTES not in stash and CONFIGURATION in stash:
         stash[_NOTES] = known_risks(stash[CONFIGURATION], stash[SETTINGS].line)
         stash[_NOTES] += list_series_notes(stash[SETTINGS], datetime.now(UTC).date())
+        stash[_NOTES] += list_image_notes(stash[SETTINGS], stash[CONFIGURATION])
         stash[_NOTES] += list_rollout_notes(stash[SETTINGS], stash[CONFIGURATION])
     return tuple(merge_notes([*stash.get(_NOTES, []), *stash.get(_OF_STACK, []), *item.stash.get(_NOTES, [])]))
 
@@ -63,6 +65,14 @@ def list_series_notes(settings: Settings, today: date) -> list[Note]:
     if ended := describe_ended_support(settings.version, today):
         notes.append(Note(KNOWN_RISK, ended))
     return notes
+
+
+def list_image_notes(settings: Settings, configuration: Configuration) -> list[Note]:
+    """Return the choice of the broker image for a configuration folder. A deployment lists it as a substitution."""
+    if settings.is_reference or configuration.deployment is not None:
+        return []
+    sentences = describe_broker_image(settings, configuration.topology, None)
+    return [Note(ASSUMPTION, sentence.removesuffix(".")) for sentence in sentences]
 
 
 def describe_series_assumptions(settings: Settings) -> list[str]:

@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import atexit
+import contextlib
 import tempfile
+from collections.abc import Sequence
 from dataclasses import replace
 from functools import cache
 from pathlib import Path
@@ -13,12 +15,15 @@ from pytest_rmqha.adapters.certificate import Certificates, generate_certificate
 from pytest_rmqha.adapters.hosts import SWITCH
 from pytest_rmqha.client.tls import CERTIFICATE_FILE, present_certificate
 from pytest_rmqha.config.loading.site_settings import HEADROOM, is_raised, locate_line, read_site_settings
+from pytest_rmqha.config.source.config_file import ConfigFile
 from pytest_rmqha.errors import ToolFailed, UnsupportedSetting
+from pytest_rmqha.stack.broker_image import UPSTREAM_DEFAULT, needs_upstream_default
 from pytest_rmqha.stack.parts import Parts
 from pytest_rmqha.stack.project import CLIENT
 
 ADDED = b"\n# Added for the test clients:\n"
 LIMITS_FILE = "/etc/rabbitmq/conf.d/zz-rmqha.conf"
+DEFAULTS_FILE = "/etc/rabbitmq/conf.d/00-rmqha.conf"
 BUNDLE_FILE = "/run/rmqha/certificates.pem"
 """The switch keeps the certificates here, for a run that reuses the stack."""
 
@@ -73,3 +78,17 @@ def adapt_member(stack: Parts, service: str) -> None:
         except ToolFailed as error:
             locations = [locate_line(one.file, one.line, fix="Remove the limit for this run.") for one in limits]
             raise UnsupportedSetting(f"a limit cannot be raised in {service}: {error}", locations) from None
+
+
+def restore_upstream_default(stack: Parts, service: str, files: Sequence[ConfigFile]) -> None:
+    """Undo Debian's patch in a broker's container, unless ``files`` decide the matter: conf.d would override them."""
+    image = stack.images["broker"]
+    if stack.next_version is not None and stack.composition.image_of(service) == stack.next_version.image:
+        image = stack.next_version.image
+    content = "# Upstream's defaults, where Debian's build differs\n"
+    if needs_upstream_default(image, files, stack.configuration.deployment):
+        content += f"{UPSTREAM_DEFAULT}\n"
+    elif not (stack.rolls_out and stack.engine.holds(service, DEFAULTS_FILE)):
+        return
+    with contextlib.suppress(ToolFailed):  # the folder may be read-only; the control then says what to do
+        stack.engine.put(service, [FileToPut(DEFAULTS_FILE, content.encode())])

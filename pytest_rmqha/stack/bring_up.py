@@ -144,6 +144,7 @@ def copy_broker_files(stack: Parts, service: str, files: Sequence[ConfigFile]) -
     if cookie and (stack.configuration.needs_cookie or not any(f.target.endswith("/.erlang.cookie") for f in files)):
         secrets.append(FileToPut(f"{DATA}/.erlang.cookie", cookie.encode(), 0o400, uid, gid))
     _copy(stack, member, secrets, [file for file in files if file not in cookies])
+    adaptation.restore_upstream_default(stack, service, files)
 
 
 def read_broker_ids(stack: Parts, service: str) -> tuple[int, int]:

@@ -38,6 +38,7 @@ class Composition:
     open_files: Mapping[str, int] = field(default_factory=dict)
     replaces_brokers: bool = False
     disks: LoopDisks | None = None
+    hides_image_settings: bool = False
 
     def __post_init__(self) -> None:
         topology = self.topology
@@ -99,6 +100,8 @@ class Composition:
     def _complete_broker(self, document: project.Document, service: str) -> None:
         body, deployment = document["services"][service], self.configuration.deployment
         body["environment"] = {**(body.get("environment") or {}), **self.variables}
+        if deployment is None or not project.reads_log_file(deployment.services[service]):
+            body["environment"] |= project.LOG_TO_CONSOLE
         if self.replaces_brokers:
             project.add_data_volume(document, service)
         image = self.engine.image_config(body["image"])
@@ -106,8 +109,16 @@ class Composition:
             restarts = deployment is None or deployment.services[service].restart != "no"
             script = restart_loop.render_script(restarts=restarts, has_start_script=self.has_start_script(service))
             body["entrypoint"] = restart_loop.wrap_entrypoint(body, image, script)
+            if self.hides_image_settings and service not in self._list_built_services():
+                project.hide_image_settings(document, service)
         else:
             body.pop("user", None)  # our entrypoint needs root, and drops its privileges itself
+
+    def _list_built_services(self) -> list[str]:
+        """Return the services with a Dockerfile, which may copy the user's own settings into the image."""
+        deployment = self.configuration.deployment
+        services = deployment.services if deployment is not None else {}
+        return [name for name, service in services.items() if service.build is not None]
 
     def _complete_proxy(self, body: dict[str, Any], program: str) -> None:
         if self.topology.vip:

@@ -16,9 +16,10 @@ from pytest_rmqha.errors import HarnessError, NoVerdict, StackNotUp, ToolFailed,
 from pytest_rmqha.lease import LOAD_USER
 from pytest_rmqha.location import Location
 from pytest_rmqha.stack.accounts import ADMIN
+from pytest_rmqha.stack.broker_image import TRANSIENT_QUEUES, needs_upstream_default
 from pytest_rmqha.stack.parts import Parts
 from pytest_rmqha.steady import VHOST_PREFIX
-from pytest_rmqha.waiting import await_match, seconds
+from pytest_rmqha.waiting import await_match, poll_until, seconds
 from pytest_rmqha.workload.workload import Access, Workload
 
 VHOST = f"{VHOST_PREFIX}control"
@@ -31,11 +32,20 @@ _VHOST_KEYS = r"vhost_max|cluster_exchange_limit|default_(limits|policies)\..*|d
 _QUEUE_KEYS = r"cluster_queue_limit|default_queue_type|default_limits\..*"
 _CLIENT_KEYS = r"auth_backends\.\d+\.authz"
 _TLS_KEYS = r"ssl_options\.(cacerts|verify_fun|partial_chain|signature_algs).*"
+_LOG_KEYS = r"log\.(console|console\.level|default\.level|file\.level)"
+LOG_PROBE = "rmqha checks that this log can be read"
+# The warning shows later checks whether the log's level includes warnings. error_logger reaches the log on every series.
+WRITE_LOG_PROBE = (
+    f'[spawn(Node, fun() -> group_leader(whereis(init), self()), error_logger:Level("{LOG_PROBE}") end) '
+    "|| Node <- [node() | nodes()], Level <- [warning_msg, error_msg]], ok."
+)
 
 
 def run_control(stack: Parts) -> None:
-    """Raise UnsupportedSetting if a setting keeps the run from using its own users, vhosts or queues."""
+    """Raise UnsupportedSetting if a setting keeps the run from using its own users, vhosts or queues, or the logs."""
     _check_limits(stack)
+    _check_logs(stack)
+    _check_upstream_default(stack)
     try:
         _create_objects(stack)
         _exchange_messages(stack)
@@ -61,6 +71,35 @@ def _check_limits(stack: Parts) -> None:
         if kind == "vhosts" and not is_raised(limit) and count + OWN_VHOSTS > int(limit.value):
             location = locate_line(limit.file, limit.line, fix="Move it to rabbitmq.conf, where the copy can raise it.")
             raise UnsupportedSetting(f"{limit.key} leaves no room for the run's {OWN_VHOSTS} virtual hosts", [location])
+
+
+def _check_logs(stack: Parts) -> None:
+    """Require that an error reaches the console of each broker. Otherwise, every check of the logs would pass."""
+
+    def list_silent_brokers() -> list[str]:
+        return [str(node) for node in stack.nodes if LOG_PROBE not in node.read_whole_log()]
+
+    stack.nodes[0].evaluate(WRITE_LOG_PROBE)
+    silent = poll_until(list_silent_brokers, lambda brokers: not brokers, what="a line in each log", within=WITHIN)
+    if silent:
+        message = (
+            f"an error that was logged on {', '.join(silent)} did not reach the console, where the run reads the logs. "
+            "Use the log level error or a more detailed one, and run rabbitmq-server in the foreground"
+        )
+        raise UnsupportedSetting(message, _locate(stack, _LOG_KEYS))
+
+
+def _check_upstream_default(stack: Parts) -> None:
+    """Require that Debian's patch is undone. advanced.config, or another folder for conf.d, can prevent that."""
+    for node in stack.nodes:
+        files = stack.config_files[node.service]
+        if not needs_upstream_default(stack.images["broker"], files, stack.configuration.deployment):
+            continue
+        if node.evaluate(f"rabbit_deprecated_features:is_permitted({TRANSIENT_QUEUES}).").strip() != "false":
+            raise UnsupportedSetting(
+                f"{node} runs Debian's build and permits transient queues, which upstream's build refuses. Permit or deny "
+                f"the deprecated feature {TRANSIENT_QUEUES} in your files, or name the official image with --rmq-image"
+            )
 
 
 def _create_objects(stack: Parts) -> None:

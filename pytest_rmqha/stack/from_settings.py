@@ -29,16 +29,23 @@ from pytest_rmqha.config.rabbitmq.broker_environment import reject_duplicate_nod
 from pytest_rmqha.config.rabbitmq.plugins import require_management_plugin
 from pytest_rmqha.config.source.deployment import Deployment
 from pytest_rmqha.config.source.findings import refuse
-from pytest_rmqha.errors import HarnessError, UserInputError
+from pytest_rmqha.errors import HarnessError, ToolFailed, UserInputError
 from pytest_rmqha.expectations.line import SERIES, Line, find_series
 from pytest_rmqha.images import store as image_store
-from pytest_rmqha.images.spec import image_specs
+from pytest_rmqha.images.spec import official_image
 from pytest_rmqha.masking.known import learn
 from pytest_rmqha.queues.limit import refuse_too_many_queues
 from pytest_rmqha.runs.folder import refuse_unwritable
 from pytest_rmqha.runs.records import Facts
-from pytest_rmqha.runs.settings import DEFAULT, OF_IMAGE, Settings, configuration_folders, image_overrides
-from pytest_rmqha.stack import application, bring_up, kept, next_version
+from pytest_rmqha.runs.settings import (
+    DEFAULT,
+    OF_IMAGE,
+    Settings,
+    configuration_folders,
+    image_overrides,
+    list_image_specs,
+)
+from pytest_rmqha.stack import application, bring_up, broker_image, kept, next_version
 from pytest_rmqha.stack.accounts import Secrets
 from pytest_rmqha.stack.addresses import DISTRIBUTION_PORTS, allocate
 from pytest_rmqha.stack.building import build_images
@@ -104,7 +111,30 @@ def resolve_series(settings: Settings, topology: Topology) -> Settings:
         settings = replace(settings, store=read_deployment(settings.deployment).store or None)
     settings.refuse_other_store()
     bring_up.refuse_ram_nodes(topology, settings.line)
+    if _prefers_official_image(settings, topology):
+        settings = replace(settings, uses_official_image=image_store.is_present(official_image(settings.version)))
     return next_version.resolve_upgrade(settings, version or settings.broker_series)
+
+
+def _prefers_official_image(settings: Settings, topology: Topology) -> bool:
+    deployment = read_deployment(settings.deployment) if settings.deployment is not None else None
+    return broker_image.prefers_official_image(settings, topology, deployment)
+
+
+def pull_official_image(
+    settings: Settings, topology: Topology, *, registry: str | None, say: Callable[[str], None]
+) -> Settings:
+    """Try to pull the official broker image if the stack prefers it. Return the settings with the image to use."""
+    if settings.uses_official_image or settings.reuse or not _prefers_official_image(settings, topology):
+        return settings
+    with_official = replace(settings, uses_official_image=True)
+    specs = [spec for spec in list_image_specs(with_official, topology) if spec.role == "broker"]
+    try:
+        image_store.ensure(specs, registry=registry, say=say)
+    except (UserInputError, ToolFailed):  # the puller has reported the reason
+        say(f"broker: using Debian's build of RabbitMQ {settings.version} in place of the official image")
+        return settings
+    return with_official
 
 
 def _report_all(problems: Problems, deployment: Deployment, *, needs_version: bool) -> None:
@@ -124,7 +154,7 @@ def _report_all(problems: Problems, deployment: Deployment, *, needs_version: bo
 
 def require_images(settings: Settings, topology: Topology) -> Mapping[str, str]:
     """Return the image of each role. Raise UserInputError if one is missing, or the broker's is of another series."""
-    images = image_store.require_present(image_specs(settings.version, image_overrides(settings, topology)))
+    images = image_store.require_present(list_image_specs(settings, topology))
     image_store.check_series(images["broker"], settings.version)
     return images
 
@@ -168,6 +198,7 @@ def make_stack(
         built_images=build_members(files, images),
         rolls_out=settings.rollout,
         disk_room=0 if settings.disks == "off" else measure_room(load),
+        hides_image_settings=broker_image.hides_image_settings(settings, topology, files.deployment),
     )
 
 

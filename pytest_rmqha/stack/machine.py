@@ -10,9 +10,8 @@ from pytest_rmqha.config.deployment.application import read_application
 from pytest_rmqha.config.source import shipped
 from pytest_rmqha.errors import ToolFailed, UserInputError
 from pytest_rmqha.expectations.support import describe_assumed_series
-from pytest_rmqha.images.spec import image_specs
 from pytest_rmqha.images.store import ensure, find_missing
-from pytest_rmqha.runs.settings import Settings, image_overrides
+from pytest_rmqha.runs.settings import Settings, list_image_specs
 from pytest_rmqha.stack import doctor, from_settings
 from pytest_rmqha.stack.application import list_images
 from pytest_rmqha.stack.doctor import Check
@@ -66,7 +65,8 @@ def get_images(settings: Settings, *, registry: str | None, say: Say) -> None:
     settings = from_settings.resolve_series(settings, topology)
     if settings.is_series_assumed:
         say(f"ASSUMED: {describe_assumed_series(settings.version)}")
-    specs = [*image_specs(settings.version, image_overrides(settings, topology)), *list_broker_images(settings)]
+    settings = from_settings.pull_official_image(settings, topology, registry=registry, say=say)
+    specs = [*list_image_specs(settings, topology), *list_broker_images(settings)]
     specs += list_images(read_application(settings.app)) if settings.app else []
     for spec in find_missing(specs):
         try:

@@ -61,6 +61,7 @@ class Parts(RunningStack):
     ``expect_proxy`` has the endpoints that expect the PROXY protocol; ``certificates`` is set if the clients need one.
     ``tested`` is the release that the stack was created with. Only a stack that ``rolls_out`` ever runs another.
     ``disk_room`` is the number of bytes that each broker may write to a disk of its own; with 0 it gets none.
+    With ``hides_image_settings``, the brokers do not read the files that their image has in conf.d.
     """
 
     run: str
@@ -85,6 +86,7 @@ class Parts(RunningStack):
     expect_proxy: set[tuple[str, int]] = field(default_factory=set)
     certificates: Certificates | None = field(default=None, repr=False)
     disk_room: int = 0
+    hides_image_settings: bool = False
     engine: Engine = field(init=False, repr=False)
 
     def __post_init__(self) -> None:
@@ -117,6 +119,7 @@ class Parts(RunningStack):
             variables,
             dict(self.built_images),
             replaces_brokers=self.next_version is not None or self.rolls_out,
+            hides_image_settings=self.hides_image_settings,
         )
         folders = disks.find_data_folders(self.configuration, source)
         obstacle = disks.find_obstacle(folders, source) if self.disk_room else disks.TURNED_OFF

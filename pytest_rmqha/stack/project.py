@@ -6,7 +6,9 @@ killed member must stay down until the fault is healed.
 
 from __future__ import annotations
 
+import re
 from collections.abc import Callable, Collection, Mapping, Sequence
+from pathlib import PurePosixPath
 from typing import Any
 
 from pytest_rmqha.config.compose.container_settings import PROJECT
@@ -20,6 +22,11 @@ from pytest_rmqha.topology import Pairs, Topology
 CLIENT, TOXIPROXY = "rmqha-client", "rmqha-toxiproxy"
 COOKIE = "RABBITMQ_ERLANG_COOKIE"
 DATA = "/var/lib/rabbitmq"
+DROP_INS = PurePosixPath("/etc/rabbitmq/conf.d")
+LOG_TO_CONSOLE = {"RABBITMQ_LOGS": "-"}
+"""Overrides the outputs in the configuration files. The checks read the console."""
+READS_LOG_FILE = re.compile(r"^[^#\n]*\b(?:tail|grep|cat)\b.*(?:/log/|\.log\b|RABBITMQ_LOG)", re.MULTILINE)
+"""Matches ``tail -f /var/log/rabbitmq/*.log``."""
 PROXY_VARIABLES = tuple(
     name for scheme in ("http", "https", "ftp", "all") for name in (f"{scheme}_proxy", f"{scheme}_proxy".upper())
 )
@@ -94,6 +101,25 @@ def add_data_volume(document: Document, service: str) -> None:
         mount = {"type": "volume", "source": f"rmqha-data-{service}", "target": DATA}
         body["volumes"] = [*(one for one in mounts if one.get("target") != DATA), mount]
         document.setdefault("volumes", {})[mount["source"]] = {}
+
+
+def hide_image_settings(document: Document, service: str) -> None:
+    """Give a broker an empty conf.d, into which the user's own files are copied, unless a mount covers that folder."""
+    body = document["services"][service]
+    mounts = body.get("volumes") or []
+    if any(DROP_INS.is_relative_to(mount["target"]) for mount in mounts):
+        return
+    name = f"rmqha-settings-{service}"
+    body["volumes"] = [*mounts, {"type": "volume", "source": name, "target": str(DROP_INS), "volume": {"nocopy": True}}]
+    document.setdefault("volumes", {})[name] = {}
+
+
+def reads_log_file(service: Service) -> bool:
+    """Return whether a broker's command or script reads the log file, and would fail without it."""
+    commands = [str(service.settings.get(key)) for key in ("command", "entrypoint")]
+    scripts = [file.text for file in service.files if file.is_script]
+    dockerfiles = [service.build.dockerfile] if service.build is not None else []
+    return any(READS_LOG_FILE.search(text) for text in (*commands, *scripts, *dockerfiles))
 
 
 def limit_processes(document: Document) -> None:

@@ -11,6 +11,8 @@ from pytest_rmqha.expectations.line import parse_version
 from pytest_rmqha.images.spec import image_specs
 from pytest_rmqha.runs.settings import Settings
 from pytest_rmqha.stack.accounts import ADMIN
+from pytest_rmqha.stack.broker_image import describe_broker_image
+from pytest_rmqha.stack.project import reads_log_file
 from pytest_rmqha.stack.restart_loop import MAX_RESTARTS, is_start_script
 from pytest_rmqha.topology import BY_SCRIPT, HAPROXY
 
@@ -39,10 +41,9 @@ def describe_as_run(deployment: Deployment, settings: Settings) -> Description:
         if image and image != stated.get(role):
             replaced = f"replaces {stated[role]}" if role in stated else f"is the image of the {role}s"
             substitutions.append(f"{image} {replaced} ({OPTIONS[role]}).")
+    substitutions += describe_broker_image(settings, topology, deployment)
     for spec in image_specs(settings.version, {}):
-        if spec.role == "broker" and not (settings.image or spec.role in stated):
-            substitutions.append(f"RabbitMQ runs from the image {spec.tag}, whose patch release may differ from yours.")
-        elif spec.role == "balancer" and topology.balancers and not (settings.balancer_image or spec.role in stated):
+        if spec.role == "balancer" and topology.balancers and not (settings.balancer_image or spec.role in stated):
             programs = "HAProxy and keepalived run" if topology.vip else "HAProxy runs"
             substitutions.append(f"{programs} from Debian's packages, in the image {spec.tag}.")
     return replace(
@@ -59,6 +60,8 @@ def _list_additions(deployment: Deployment) -> Iterator[str]:
     if deployment.needs_cookie:
         yield "The brokers share an Erlang cookie that is generated for the run."
     yield f"The run adds the administrator {ADMIN}, and users and virtual hosts for its load."
+    if not all(map(reads_log_file, brokers)):
+        yield "The brokers log to the console (RABBITMQ_LOGS=-), where the run reads their logs."
     if any(proxy.program == HAPROXY for proxy in topology.balancers):
         yield "HAProxy loads one more file, with the statistics page from which the run reads its state."
     if topology.links:

@@ -94,8 +94,10 @@ def _format_overrides(hosts: Sequence[Survey], brokers: Sequence[Survey], addres
         address = addresses[host.name]
         networks[host.name] = {"address": address, "interface": host.addresses[address]}
     version_numbers = re.findall(r"\d+", brokers[0].versions[RABBITMQ])
+    is_debian_build = all(broker.has_debian_build for broker in brokers)
     stated = {
         "version": ".".join(version_numbers[:3]),
+        "build": overrides.DEBIAN if is_debian_build else overrides.UPSTREAM,
         "definitions": EXPORT,
         "roles": {broker.name: "broker" for broker in brokers},
         "hosts": networks,

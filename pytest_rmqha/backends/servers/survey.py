@@ -30,6 +30,7 @@ echo "name $(cat /proc/sys/kernel/hostname)"
 for tool in "$@"; do command -v "$tool" >/dev/null || echo "missing $tool"; done
 ip -4 -o addr show scope global | while read -r _ device _ address _; do echo "address ${address%/*} $device"; done
 ip -6 -o addr show scope global | while read -r _ _ _ address _; do echo "address6 ${address%/*}"; done
+dpkg-query -W -f '${db:Status-Status} ${Maintainer}' rabbitmq-server 2>/dev/null | grep -Eq '^installed .*(debian\.org|ubuntu\.com)>' && echo debian
 [ -f /etc/keepalived/keepalived.conf ] && grep -Rqs '^[^#!]*vrrp_instance' /etc/keepalived --include='*.conf' && echo vrrp
 """
 BROKER_FACTS = """
@@ -87,6 +88,8 @@ class Survey:
     stopped: list[str] = field(default_factory=list)
     """The programs that are configured on the host, but not running."""
     ipv6_addresses: list[str] = field(default_factory=list)
+    has_debian_build: bool = False
+    """Whether the package of RabbitMQ is Debian's, or Ubuntu's copy of it."""
 
     @property
     def name(self) -> str:
@@ -133,6 +136,8 @@ def survey_host(ssh: Connection, tools: Sequence[str] = ()) -> Survey:
                 host.addresses[address] = interface
             case ["address6", address]:
                 host.ipv6_addresses.append(address)
+            case ["debian"]:
+                host.has_debian_build = True
             case ["vrrp"]:
                 has_vrrp = True
     if problems or not host.hostname:

@@ -229,6 +229,8 @@ class _Importer:
                 f"one entry each for {', '.join(hosts)}",
                 suggest(name.lower(), hosts, "remove it"),
             )
+        if self.overrides.build:
+            reject(("build",), self.overrides.build, "none, because the services name their image", "remove the key")
         if self.overrides.entry_port and all(self.programs.get(one.name) == HAPROXY for one in self.proxies):
             expected = "none, because the port is read from the files unless the proxy is opaque"
             reject(("entry_port",), self.overrides.entry_port, expected, "remove the key")

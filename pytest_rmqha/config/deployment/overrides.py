@@ -20,6 +20,7 @@ from pytest_rmqha.errors import UserInputError, suggest
 FILE_NAME = "rmqha.yaml"
 MAX_BYTES = 32_000
 ROLES = ("broker", "proxy", "ignore")
+UPSTREAM, DEBIAN = BUILDS = ("upstream", "debian")
 INTERFACE = re.compile(r"\w[\w.-]{0,14}", re.ASCII)
 VERSION = re.compile(r"\d{1,2}\.\d{1,2}(?:\.\d{1,3})?", re.ASCII)
 
@@ -36,6 +37,7 @@ class Overrides:
 
     ``compose`` lists the Compose files in merge order. ``roles`` maps a Compose service or a host to "broker", "proxy" or "ignore".
     ``lines`` has the line of each key with a value, by its path, such as ``("hosts", "lb1", "address")``.
+    ``build`` says whose package of RabbitMQ the servers run: one of ``BUILDS``.
     """
 
     version: str = ""
@@ -46,6 +48,7 @@ class Overrides:
     vip: str = ""
     entry_port: int | None = None
     lines: Mapping[tuple[str, ...], int] = field(default_factory=dict, compare=False)
+    build: str = ""
 
     def locate(self, *key: str) -> str:
         """Return the file and the line of a key, for an error."""
@@ -106,6 +109,8 @@ class _Reader:
         match key:
             case "version":
                 return self._read_text(node, key, VERSION.fullmatch, "a RabbitMQ version such as 3.13 or 4.1.2")
+            case "build":
+                return self._read_text(node, key, lambda text: text.lower() in BUILDS, "upstream or debian").lower()
             case "vip":
                 return self._read_text(node, key, is_ipv4, "an IPv4 address without a prefix length")
             case "entry_port":

@@ -10,7 +10,7 @@ from pytest_rmqha.config.deployment.discovery import find_peers, reject_external
 from pytest_rmqha.config.deployment.listing import list_folder
 from pytest_rmqha.config.deployment.manual_setup import find_setup_files
 from pytest_rmqha.config.deployment.notes import Notes
-from pytest_rmqha.config.deployment.overrides import FILE_NAME, Overrides
+from pytest_rmqha.config.deployment.overrides import DEBIAN, FILE_NAME, Overrides
 from pytest_rmqha.config.deployment.problems import Problems
 from pytest_rmqha.config.deployment.server_archives import reject_archives
 from pytest_rmqha.config.deployment.server_files import (
@@ -148,6 +148,8 @@ def _build_deployment(members: Members) -> Deployment:
         assumptions=notes.assumptions,
         substitutions=notes.substitutions,
         skipped_setup=() if export else tuple(find_setup_files(unused, has_definitions=has_definitions)),
+        is_from_servers=True,
+        runs_debian_build=overrides.build == DEBIAN,
         image_notes={"balancer": (NGINX_NOTE,)},
         ignored=listing.summarise_unused({*members.used, folder / FILE_NAME, *([export.origin] if export else [])}),
     )

@@ -70,3 +70,7 @@ class Deployment:
     image_notes: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
     store: str = ""
     """The metadata store of the servers that the folder was collected from."""
+    is_from_servers: bool = False
+    """Whether the files are those of installed packages, so that an image's own settings are no part of the deployment."""
+    runs_debian_build: bool = False
+    """Whether the brokers are Debian's build of RabbitMQ rather than upstream's."""

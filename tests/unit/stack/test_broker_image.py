@@ -1,0 +1,138 @@
+"""Which image runs the user's brokers, which of its defaults are undone, and what the report says about both."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+
+import pytest
+
+from pytest_rmqha.config.source.deployment import Service
+from pytest_rmqha.errors import UserInputError
+from pytest_rmqha.execution.lifecycle import read_settings
+from pytest_rmqha.images import store
+from pytest_rmqha.runs.settings import list_image_specs
+from pytest_rmqha.stack import broker_image, from_settings, project
+from pytest_rmqha.stack.substitutions import describe_as_run
+
+OFFICIAL = "rabbitmq:4.3-management"
+DEBIAN = "rmqha/broker:4.3-"
+
+
+@pytest.fixture(autouse=True)
+def local_images(monkeypatch):
+    tags = set()
+    monkeypatch.setattr(store, "is_present", tags.__contains__)
+    monkeypatch.setattr(store, "detect_version", lambda _: "")
+    return tags
+
+
+def write_servers(folder, overrides="", version="4.3", files=None):
+    (folder / "rmqha.yaml").write_text(f'version: "{version}"\nroles: {{mq1: broker}}\n{overrides}')
+    for name, text in {"rabbitmq.conf": "heartbeat = 20\n", **(files or {})}.items():
+        (folder / name).write_text(text)
+    return from_settings.read_deployment(folder)
+
+
+def resolve(**options):
+    settings = read_settings(**options)
+    topology = from_settings.declared_topology(settings, with_docker=False)
+    return from_settings.resolve_series(settings, topology), topology
+
+
+def get_broker_tag(settings, topology):
+    return list_image_specs(settings, topology)[0].tag
+
+
+@pytest.mark.parametrize(
+    ("present", "overrides", "tag", "listed", "not_listed"),
+    [
+        ({OFFICIAL}, "", OFFICIAL, "conf.d are hidden", "Debian's build"),
+        ((), "", DEBIAN, "transient_nonexcl_queues = false", "conf.d"),
+        ({OFFICIAL}, "build: Debian", DEBIAN, "as on your servers", "transient_nonexcl_queues"),
+    ],
+)
+def test_choice_of_the_image_is_listed(tmp_path, local_images, present, overrides, tag, listed, not_listed):
+    local_images.update(present)
+    deployment = write_servers(tmp_path, overrides)
+
+    settings, topology = resolve(deployment=tmp_path)
+
+    substitutions = " ".join(describe_as_run(deployment, settings).substitutions)
+    assert get_broker_tag(settings, topology).startswith(tag)
+    assert f"runs from the image {tag}" in substitutions
+    assert listed in substitutions
+    assert not_listed not in substitutions
+
+
+def test_only_a_users_stack_takes_the_official_image(tmp_path, local_images):
+    (tmp_path / "rabbitmq.conf").write_text("heartbeat = 20\n")
+    local_images.update({OFFICIAL, "rabbitmq:3.8-management"})
+
+    assert get_broker_tag(*resolve(version="4.3", config=tmp_path)) == OFFICIAL
+    assert get_broker_tag(*resolve(version="4.3")).startswith(DEBIAN)
+    assert get_broker_tag(*resolve(version="4.3", config=tmp_path, image="shop/mq:1")) == "shop/mq:1"
+    assert get_broker_tag(*resolve(version="3.8", config=tmp_path)).startswith("rmqha/broker:3.8-")
+
+
+@pytest.mark.parametrize(("is_reachable", "tag"), [(True, OFFICIAL), (False, DEBIAN)])
+def test_debians_build_runs_only_if_the_pull_fails(tmp_path, monkeypatch, is_reachable, tag):
+    (tmp_path / "rabbitmq.conf").write_text("heartbeat = 20\n")
+    requested = []
+
+    def ensure(specs, **_):
+        requested.extend(spec.tag for spec in specs)
+        if not is_reachable:
+            raise UserInputError("image", OFFICIAL, "a registry", "name one")
+
+    monkeypatch.setattr(store, "ensure", ensure)
+    settings, topology = resolve(version="4.3", config=tmp_path)
+
+    settings = from_settings.pull_official_image(settings, topology, registry=None, say=lambda _: None)
+
+    assert requested == [OFFICIAL]
+    assert get_broker_tag(settings, topology).startswith(tag)
+
+
+def test_unknown_build_is_refused_with_its_line(tmp_path):
+    with pytest.raises(UserInputError, match=r"build in .*rmqha\.yaml:3.*upstream or debian"):
+        write_servers(tmp_path, "build: fedora")
+
+
+@pytest.mark.parametrize(
+    ("files", "is_needed"),
+    [
+        ({}, True),
+        ({"rabbitmq.conf": "# deprecated_features.permit.transient_nonexcl_queues = true\n"}, True),
+        ({"rabbitmq.conf": "deprecated_features.permit.transient_nonexcl_queues = true\n"}, False),
+        (
+            {"advanced.config": "[{rabbit, [{permit_deprecated_features, #{transient_nonexcl_queues => true}}]}]."},
+            False,
+        ),
+    ],
+)
+def test_upstreams_default_never_overrides_the_users_files(tmp_path, files, is_needed):
+    deployment = write_servers(tmp_path, files=files)
+
+    assert broker_image.needs_upstream_default(DEBIAN, deployment.services["mq1"].files, deployment) == is_needed
+
+
+def test_named_image_keeps_its_settings_except_for_server_files(tmp_path):
+    servers = write_servers(tmp_path)
+    settings, topology = resolve(deployment=tmp_path, image=OFFICIAL)
+
+    assert broker_image.hides_image_settings(settings, topology, servers)
+    assert not broker_image.hides_image_settings(settings, topology, replace(servers, is_from_servers=False))
+    assert not broker_image.hides_image_settings(settings, topology, None)
+    assert broker_image.hides_image_settings(replace(settings, image=None), topology, None)
+
+
+@pytest.mark.parametrize(
+    ("command", "reads_it"),
+    [
+        ("rabbitmq-server -detached; tail -f /var/log/rabbitmq/*.log", True),
+        ("rabbitmq-server & tail -f /dev/null", False),
+        ("rabbitmq-server", False),
+    ],
+)
+def test_script_that_follows_the_log_file_is_recognised(command, reads_it):
+    assert project.reads_log_file(Service(settings={"command": ["sh", "-c", command]})) == reads_it

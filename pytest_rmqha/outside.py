@@ -112,13 +112,16 @@ class Disks(Protocol):
     obstacle: str
 
     def sync(self) -> None:
-        """Write all cached data to every disk."""
+        """Write all cached data to every disk, then leave an unsynced marker that is as old as the load that follows."""
 
     def cut(self, services: Sequence[str], halt: Callable[[], object]) -> None:
         """Call ``halt``, and at once drop every write that was not synced. The disks then fail until the services restart."""
 
     def has_lost_unsynced(self, service: str) -> bool:
-        """Return whether the stopped service's disk has kept the synced marker of its last cut, and lost the unsynced one."""
+        """Return whether the stopped service's disk has kept the synced marker of its last cut, and lost the unsynced ones.
+
+        The marker of the last ``sync`` counts until the kernel's regular writeback, a restart, a stall or a full disk.
+        """
 
     def fill(self, service: str, leave: int | None) -> None:
         """Take up all but ``leave`` bytes with a file. None deletes that file."""

@@ -1,7 +1,7 @@
 """Creates and strikes the brokers' disks. It runs in containers of its own: ``disk ACTION ARGUMENT NAME...``.
 
-Every action but ``hold`` finds the disk NAME mounted at /disks/NAME, and first verifies that it is that disk. On any other
-file system, the same calls would stop or freeze a disk of the machine.
+Every action but ``hold`` and ``reserve`` finds the disk NAME mounted at /disks/NAME, and first verifies that it is that
+disk. On any other file system, the same calls would stop or freeze a disk of the machine.
 """
 
 from __future__ import annotations
@@ -11,6 +11,7 @@ import errno
 import fcntl
 import json
 import os
+import re
 import signal
 import stat
 import struct
@@ -24,10 +25,17 @@ from pathlib import Path
 FOLDER, DEVICES = Path("/disks"), Path("/sys/dev/block")
 SIZE = 256 << 30
 """The apparent size, which must exceed any ``disk_free_limit``. The file is sparse, and the ballast takes up what is spare."""
-SYNCED, UNSYNCED, BALLAST, FILLER = (f".rmqha-{name}" for name in ("synced", "unsynced", "ballast", "filler"))
+SYNCED, BALLAST, FILLER = (f".rmqha-{name}" for name in ("synced", "ballast", "filler"))
 MKFS = ("mkfs.ext4", "-q", "-m0", "-b4096", "-N500000", "-Jsize=64", "-O^resize_inode,sparse_super2")
 LAZILY = "-Elazy_itable_init=1,lazy_journal_init=1,nodiscard"
 BLOCK, ARMED_FOR = 4096, 30
+WRITEBACK_SETTINGS = Path("/sys/class/bdi")
+SHARE = 2
+"""Percent of the kernel's write cache that is reserved for a disk."""
+COARSE_SHARE = 5
+"""The same before Linux 6.2, which divides it among the cgroups in whole percents."""
+MOST_RESERVED = 50  # percent, for all devices of the machine
+KERNEL_RELEASE = re.compile(r"(\d+)\.(\d+)")  # 6.12.48+deb13-amd64
 # From linux/loop.h, linux/fs.h and linux/ext4.h
 LOOP_MAJOR, LOOP_CTL_GET_FREE, LOOP_CONFIGURE, AUTOCLEAR = 7, 0x4C82, 0x4C0A, 4
 FREEZE, THAW, SHUTDOWN, NOLOGFLUSH = 0xC0045877, 0xC0045878, 0x8004587D, 2
@@ -47,8 +55,44 @@ def hold(names: Sequence[str]) -> None:
             # The engine copies an image's files only into an empty volume.
             subprocess.run(["debugfs", "-w", "-R", "rmdir lost+found", image.name], check=True, capture_output=True)
             devices[name] = _attach(image.fileno())
-    report(devices=devices, free=space.f_bavail * space.f_frsize)
+    report(devices=devices, free=space.f_bavail * space.f_frsize, needs_share=needs_share(os.uname().release))
     signal.sigwait({signal.SIGTERM})
+
+
+def needs_share(release: str) -> bool:
+    """Return whether this kernel leaves an idle disk without a share of the write cache. Linux 6.14 added a minimum."""
+    version = KERNEL_RELEASE.match(release)
+    return version is None or (int(version[1]), int(version[2])) < (6, 14)
+
+
+def reserve(names: Sequence[str], numbers: str) -> None:
+    """Reserve a share of the write cache for each disk until SIGTERM. ``numbers`` lists their devices, as in "7:0,7:1".
+
+    The kernel shares the cache out by recent writes. A new disk has made none, so one cached page exceeds its share, and
+    is written back within 5 s instead of 30 s. /disks/NAME is the device's folder of writeback settings.
+    """
+    for name, number in zip(names, numbers.split(","), strict=True):
+        _verify_device(name, number)
+    with contextlib.ExitStack() as reservations:
+        for name in names:
+            setting = FOLDER / name / "min_ratio"
+            share = SHARE if setting.with_name("min_ratio_fine").exists() else COARSE_SHARE
+            current = int(setting.read_text())
+            if current not in (0, share):  # the administrator's value; a helper that was killed leaves ours
+                continue
+            if _measure_reserved() - current + share <= MOST_RESERVED:
+                setting.write_text(str(share))
+                reservations.callback(setting.write_text, "0")
+        report(ready=True)
+        signal.sigwait({signal.SIGTERM})
+
+
+def _measure_reserved() -> int:
+    total = 0
+    for setting in WRITEBACK_SETTINGS.glob("*/min_ratio"):
+        with contextlib.suppress(OSError):  # the device has just been removed
+            total += int(setting.read_text())
+    return total
 
 
 def _attach(image: int) -> str:
@@ -73,18 +117,21 @@ def open_disk(name: str) -> int:
     """Return a descriptor of the mounted disk. Exit unless its device is a loop device on the file of this name."""
     disk = os.open(FOLDER / name, os.O_RDONLY | os.O_DIRECTORY)
     device = os.fstat(disk).st_dev
-    backing = DEVICES / f"{os.major(device)}:{os.minor(device)}/loop/backing_file"
-    if not backing.exists() or Path(backing.read_text().strip()).name != name:
-        raise SystemExit(f"{FOLDER / name} is not on this run's loop device, so it was left alone")
+    _verify_device(name, f"{os.major(device)}:{os.minor(device)}")
     return disk
 
 
-def _write(disk: int, name: str, content: bytes, *, synced: bool = True) -> None:
+def _verify_device(name: str, number: str) -> None:
+    backing = DEVICES / number / "loop/backing_file"
+    if not backing.exists() or Path(backing.read_text().strip()).name != name:
+        raise SystemExit(f"{FOLDER / name} is not on this run's loop device, so it was left alone")
+
+
+def _write(disk: int, name: str, content: bytes) -> None:
     """Overwrite in place. Syncing a new or longer file would commit the journal, and with it the broker's changes."""
     with os.fdopen(os.open(name, os.O_WRONLY | os.O_CREAT, 0o644, dir_fd=disk), "wb", buffering=0) as file:
         file.write(content)
-        if synced:
-            os.fdatasync(file)
+        os.fdatasync(file)
 
 
 def _measure_free(disk: int) -> int:
@@ -112,13 +159,12 @@ def _remove(disk: int, name: str) -> None:
 
 
 def sync(disks: Sequence[int], leave: str) -> None:
-    """Create the markers and write out all cached data. With a number, first add ballast until that many bytes are free."""
+    """Create the synced marker and write out all cached data. With a number, first add ballast to leave that many bytes."""
 
     def sync_one(disk: int) -> None:
         if leave:
             _take_up(disk, BALLAST, int(leave))
-        for marker in (SYNCED, UNSYNCED):
-            _write(disk, marker, bytes(64))
+        _write(disk, SYNCED, bytes(64))
         subprocess.run(["sync", "--file-system", f"/proc/self/fd/{disk}"], check=True, pass_fds=[disk])
 
     with ThreadPoolExecutor() as pool:
@@ -133,7 +179,6 @@ def cut(disks: Sequence[int], token: str) -> None:
     if signal.sigtimedwait({signal.SIGUSR1}, ARMED_FOR) is None:
         raise SystemExit("the cut was not triggered")
     for disk in disks:
-        _write(disk, UNSYNCED, token.encode(), synced=False)
         fcntl.ioctl(disk, SHUTDOWN, struct.pack("I", NOLOGFLUSH))
 
 
@@ -187,6 +232,8 @@ def main(action: str, argument: str, *names: str) -> None:
     signal.pthread_sigmask(signal.SIG_BLOCK, {signal.SIGTERM, signal.SIGUSR1})
     if action == "hold":
         hold(names)
+    elif action == "reserve":
+        reserve(names, argument)
     else:
         actions = {one.__name__: one for one in (sync, cut, stall, thaw, fill, probe)}
         actions[action]([open_disk(name) for name in names], argument)

@@ -8,6 +8,7 @@ from dataclasses import replace
 from pytest_rmqha.balancers import Balancer
 from pytest_rmqha.clock import now
 from pytest_rmqha.cluster import Cluster, Node
+from pytest_rmqha.errors import ToolFailed
 from pytest_rmqha.faults.cluster import killed_whole
 from pytest_rmqha.faults.fault import Fault
 from pytest_rmqha.faults.node import all_nodes_joined, host_killed, start_if_stopped
@@ -46,7 +47,13 @@ def _cut(cluster: Cluster, crash: Fault, nodes: Sequence[Node], proxies: Sequenc
     def in_effect() -> bool:
         if any(member.state() != ServiceState.STOPPED for member in (*nodes, *apart)):
             return False
-        return all(disks.has_lost_unsynced(node.service) for node in nodes)
+        for node in nodes:
+            if not disks.has_lost_unsynced(node.service):
+                raise ToolFailed(
+                    f"the disk of {node} did not lose exactly its unsynced markers, so a loss could stay hidden. "
+                    "Repeat the run while nothing else syncs or writes heavily on the engine's machine"
+                )
+        return True
 
     def heal() -> None:
         crash.heal()

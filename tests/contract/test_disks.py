@@ -16,7 +16,7 @@ from pytest_rmqha.adapters.engine import SERVICE, Engine
 from pytest_rmqha.errors import ToolFailed
 from pytest_rmqha.images.spec import image_specs
 from pytest_rmqha.images.store import require_present
-from pytest_rmqha.waiting import await_match, seconds
+from pytest_rmqha.waiting import await_match, seconds, watch_for
 
 MEGABYTE = 1 << 20
 
@@ -59,6 +59,12 @@ def disk(run):
         pytest.skip(str(error))
 
 
+def cut_power(engine, disks):
+    disks.cut(["writer"], lambda: engine.pause("writer"))
+    engine.kill("writer")
+    engine.container("writer").wait()
+
+
 def test_cut_keeps_only_what_was_synced_and_a_kill_keeps_everything(disk):
     engine, disks = disk
     script = "echo kept >/data/synced; sync /data/synced; echo cached >/data/{}"
@@ -68,13 +74,31 @@ def test_cut_keeps_only_what_was_synced_and_a_kill_keeps_everything(disk):
     assert not disks.has_lost_unsynced("writer")
     engine.start("writer")
     engine.must("writer", "sh", "-c", script.format("cut"))
-    disks.cut(["writer"], lambda: engine.pause("writer"))
-    engine.kill("writer")
-    engine.container("writer").wait()
+    cut_power(engine, disks)
 
     assert disks.has_lost_unsynced("writer")
     engine.start("writer")
     assert engine.exec("writer", "cat", "/data/synced", "/data/killed", "/data/cut").out == "kept\ncached\n"
+
+
+def test_cut_loses_a_write_that_is_older_than_a_round_of_writeback_and_a_commit(disk):
+    engine, disks = disk
+
+    engine.must("writer", "sh", "-c", "echo cached >/data/cut; echo kept >/data/synced; sync /data/synced")
+    watch_for(7, "the kernel's writeback, which wakes every 5 s")
+    cut_power(engine, disks)
+
+    assert disks.has_lost_unsynced("writer")
+    assert engine.read("writer", "/data/cut") == b""
+
+
+def test_cut_after_the_load_was_written_back_is_not_confirmed(disk):
+    engine, disks = disk
+
+    engine.must("writer", "sync", "--file-system", "/data")
+    cut_power(engine, disks)
+
+    assert not disks.has_lost_unsynced("writer")
 
 
 def test_full_disk_refuses_writes_until_it_is_freed(disk):

@@ -7,7 +7,8 @@ import docker.errors
 import pytest
 
 from pytest_rmqha.adapters import leftovers
-from pytest_rmqha.adapters.disks import RESERVE, SYNCED, UNSYNCED, LoopDisks
+from pytest_rmqha.adapters.bounded import ExecResult
+from pytest_rmqha.adapters.disks import LOAD, RESERVE, SYNCED, UNSYNCED, LoopDisks
 from pytest_rmqha.adapters.engine import ROLE_LABEL
 from pytest_rmqha.client import disk as helper_program
 from pytest_rmqha.errors import ToolFailed
@@ -17,11 +18,32 @@ NAMES = ["rmqha-r-disk-rmq1", "rmqha-r-disk-rmq2"]
 
 
 @pytest.fixture
-def engine():
+def engine(monkeypatch):
+    """A fake engine. ``cached`` and ``stored`` are the markers in the cache and on the disk of rmq1."""
     engine = Mock(run="r", helper_labels={leftovers.RUN: "r"}, free=2 * ROOM + RESERVE, code=0, helpers=[])
+    engine.configure_mock(needs_share=False, cached={}, stored={}, time=0, expiry="3000", writers=("", "0"))
+    engine.state.return_value = "running"
+    engine.container.return_value.attrs = {"State": {"StartedAt": "first"}}
+    engine.read = lambda _service, path: engine.stored[path].encode()
+    engine.write_back = lambda: engine.stored.update(engine.cached)
+    monkeypatch.setattr("pytest_rmqha.adapters.disks.now", lambda: engine.time)
+
+    def write_markers(service, *command, user=""):
+        if user not in engine.writers:
+            return ExecResult(2, "", "Permission denied")
+        token, *paths = command[4:]
+        if service == "rmq1":
+            engine.cached.update(dict.fromkeys(paths, token))
+        return ExecResult(0, engine.expiry, "")
 
     def create(_image, command, **options):
-        report = {"free": engine.free, "devices": dict(zip(NAMES, "ab", strict=True)), "is_stalled": True}
+        engine.on_helper_start()
+        if command[0] == "sync":
+            engine.write_back()
+        if command[0] == "cut":
+            engine.stored[f"/data/{helper_program.SYNCED}"] = command[1]
+        devices = dict(zip(NAMES, ["/dev/loop3", "/dev/loop12"], strict=True))
+        report = {"free": engine.free, "devices": devices, "is_stalled": True, "needs_share": engine.needs_share}
         helper = Mock(command=command, options=options, labels=options["labels"], status="running")
         helper.logs.return_value = json.dumps(report).encode()
         helper.wait.return_value = {"StatusCode": engine.code}
@@ -29,6 +51,7 @@ def engine():
         return helper
 
     engine.client.containers.create.side_effect = create
+    engine.exec.side_effect = write_markers
     return engine
 
 
@@ -82,18 +105,90 @@ def test_engine_without_loop_devices_is_named(engine, disks):
         disks.create(ROOM)
 
 
-@pytest.mark.parametrize("has_synced", [True, False])
-@pytest.mark.parametrize("has_unsynced", [True, False])
-def test_cut_is_confirmed_only_if_just_the_synced_marker_survives(engine, disks, has_synced, has_unsynced):
-    for _ in range(2):
-        disks.cut(["rmq1"], Mock())
-    earlier, latest = (one.command[1].encode() + bytes(32) for one in engine.helpers)
-    kept = {f"/data/{helper_program.SYNCED}": has_synced, f"/data/{helper_program.UNSYNCED}": has_unsynced}
-    engine.read = lambda _service, path: latest if kept[path] else earlier
+def test_helper_that_reserves_cache_reaches_only_our_devices_and_is_stopped_by_clean_up(engine, disks):
+    engine.needs_share = True
 
-    assert (SYNCED, UNSYNCED) == (helper_program.SYNCED, helper_program.UNSYNCED)
-    assert disks.has_lost_unsynced("rmq1") == (has_synced and not has_unsynced)
+    disks.create(ROOM)
+    helper = engine.helpers[-1]
+    leftovers.remove(leftovers.LeftoverRun("r", False, (helper,), False), Mock())
+
+    assert helper.command == ["reserve", "7:3,7:12", *NAMES]
+    sources = [mount["Source"] for mount in helper.options["mounts"]]
+    assert sources == ["/sys/devices/virtual/bdi/7:3", "/sys/devices/virtual/bdi/7:12"]
+    assert "cap_add" not in helper.options
+    assert helper.stop.called
+
+
+def is_cut_confirmed(disks):
+    disks.cut(["rmq1"], Mock())
+    return disks.has_lost_unsynced("rmq1")
+
+
+def test_cut_is_confirmed_only_if_the_synced_marker_of_this_cut_survives(engine, disks):
+    disks.sync()
+    assert is_cut_confirmed(disks)
     assert not disks.has_lost_unsynced("rmq2")
+    earlier = engine.stored[f"/data/{SYNCED}"]
+
+    disks.cut(["rmq1"], Mock())
+    engine.stored[f"/data/{SYNCED}"] = earlier
+
+    assert not disks.has_lost_unsynced("rmq1")
+
+
+@pytest.mark.parametrize(
+    ("expiry", "age", "expected"),
+    [("3000", 2, False), ("3000", 29, False), ("3000", 30, True), ("1500", 15, True), ("60000", 30, True)],
+)
+def test_load_may_be_written_back_only_once_it_has_expired(engine, disks, expiry, age, expected):
+    engine.expiry = expiry
+    disks.sync()
+    engine.time += age
+    engine.write_back()
+
+    assert is_cut_confirmed(disks) == expected
+    engine.time += 60
+    assert disks.has_lost_unsynced("rmq1") == expected
+
+
+@pytest.mark.parametrize("age", [2, 600])
+def test_cut_whose_helper_writes_the_cache_back_is_never_confirmed(engine, disks, age):
+    disks.sync()
+    engine.time += age
+    engine.on_helper_start = engine.write_back
+
+    assert not is_cut_confirmed(disks)
+
+
+@pytest.mark.parametrize("fault", ["restart", "stall", "fill"])
+def test_earlier_fault_may_write_the_load_back(engine, disks, fault):
+    disks.sync()
+    if fault == "restart":
+        engine.container("rmq1").attrs["State"]["StartedAt"] = "second"
+    else:
+        getattr(disks, fault)("rmq1", 0)
+    engine.write_back()
+
+    assert is_cut_confirmed(disks)
+
+
+def test_root_writes_the_markers_if_the_containers_user_cannot(engine, disks):
+    engine.writers = ("0",)
+
+    disks.sync()
+
+    assert engine.stored.keys() == {f"/data/{UNSYNCED}", f"/data/{LOAD}"}
+
+
+def test_marker_that_was_not_written_fails_the_cut_and_not_the_sync(engine, disks):
+    engine.writers = ()
+    disks.sync()
+    engine.writers = ("",)
+
+    with pytest.raises(ToolFailed, match="Permission denied"):
+        disks.cut(["rmq1"], Mock())
+    disks.sync()
+    assert is_cut_confirmed(disks)
 
 
 def test_cut_is_not_triggered_unless_the_brokers_have_halted(engine, disks):

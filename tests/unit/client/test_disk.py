@@ -65,9 +65,47 @@ def test_cut_syncs_only_one_marker_and_drops_the_journal(machine, monkeypatch):
     disk.main("cut", "token", "ours")
 
     assert synced == [(machine.ours / disk.SYNCED).stat().st_ino]
-    assert [(machine.ours / name).read_text() for name in (disk.SYNCED, disk.UNSYNCED)] == ["token", "token"]
+    assert (machine.ours / disk.SYNCED).read_text() == "token"
     [call] = machine.ioctl.call_args_list
     assert call.args[1:] == (disk.SHUTDOWN, b"\2\0\0\0")
+
+
+@pytest.mark.parametrize(
+    ("release", "expected"),
+    [("5.15.0-91-generic", True), ("6.8.0", True), ("6.12.48+deb13-amd64", True), ("6.14.0", False), ("7.0", False)],
+)
+def test_only_older_kernels_need_a_share_of_the_cache(release, expected):
+    assert disk.needs_share(release) == expected
+
+
+@pytest.mark.parametrize(
+    ("is_fine", "before", "others", "expected"),
+    [
+        pytest.param(True, "0", "48", ["2", "0"], id="unset"),
+        pytest.param(False, "0", "0", ["5", "0"], id="whole-percents"),
+        pytest.param(True, "2", "48", ["2", "0"], id="left-by-a-killed-helper"),
+        pytest.param(True, "10", "0", ["10", "10"], id="set-by-the-administrator"),
+        pytest.param(True, "0", "49", ["0", "0"], id="half-is-reserved"),
+    ],
+)
+def test_share_is_reserved_until_the_helper_stops(machine, monkeypatch, is_fine, before, others, expected):
+    monkeypatch.setattr(disk, "WRITEBACK_SETTINGS", disk.FOLDER)
+    setting = machine.ours / "min_ratio"
+    setting.write_text(before)
+    (disk.FOLDER / "other/min_ratio").write_text(others)
+    if is_fine:
+        (machine.ours / "min_ratio_fine").touch()
+    during = []
+    machine.calls.signal.sigwait = lambda _: during.append(setting.read_text())
+
+    disk.main("reserve", machine.backing.parents[1].name, "ours")
+
+    assert [*during, setting.read_text()] == expected
+
+
+def test_share_is_not_reserved_for_another_device(machine):
+    with pytest.raises(SystemExit, match="other is not on this run's loop device"):
+        disk.main("reserve", machine.backing.parents[1].name, "other")
 
 
 def test_cut_that_is_not_triggered_leaves_the_disk_alone(machine):

@@ -20,7 +20,8 @@ from pytest_rmqha.waiting import Budget, await_match, format_value, seconds, wit
 __all__ = ["Cluster", "Node"]
 
 T = TypeVar("T")
-FIND_RA_NAME = 'grep -qaF "$1" "$2"/*/names.dets'
+# BusyBox's grep -F may stop reading a line at its first NUL byte.
+FIND_RA_NAME = r"""cat "$2"/*/names.dets | tr '\0' '\n' | grep -qaF -e "$1" """
 VOLATILE = (
     "rabbit_version", "rabbitmq_version", "product_name", "product_version", "rabbitmq_definition_format",
     # From 4.0 on, these depend on the exporting node: an unnamed cluster is named after it.

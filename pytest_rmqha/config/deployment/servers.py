@@ -22,7 +22,7 @@ from pytest_rmqha.config.deployment.server_files import (
 from pytest_rmqha.config.deployment.server_layout import read_layout
 from pytest_rmqha.config.deployment.server_members import Member, Members
 from pytest_rmqha.config.deployment.server_network import Network
-from pytest_rmqha.config.deployment.server_nginx import adapt_nginx_files
+from pytest_rmqha.config.deployment.server_nginx import adapt_nginx_files, blank_default_site
 from pytest_rmqha.config.deployment.server_overrides import find_ineffective_keys
 from pytest_rmqha.config.deployment.unsupported import explain_missing_brokers, reject_templates
 from pytest_rmqha.config.loading.nginx_streams import find_forwarded
@@ -103,7 +103,9 @@ def _build_deployment(members: Members) -> Deployment:
         services[names[broker]] = _build_service(broker, Service(files=(*files, *list_broker_folders(broker.files))))
     for proxy in members.proxies:
         files = [*proxy.files, *list_haproxy_folders(proxy.sections)]
-        files = files if proxy.sections else [*adapt_nginx_files(files, members.notes)]
+        if not proxy.sections:
+            files = list(adapt_nginx_files(files, members.notes))
+            files += blank_default_site(files, members.notes)
         services[names[proxy]] = _build_service(
             proxy, Service("" if proxy.sections else NGINX_IMAGE, files=tuple(files))
         )

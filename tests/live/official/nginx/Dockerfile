@@ -13,6 +13,7 @@ RUN set -eu; export DEBIAN_FRONTEND=noninteractive \
  && mkdir -p /docker-entrypoint.d /etc/nginx/conf.d /var/cache/nginx /var/log/nginx \
  && ln -sf /dev/stdout /var/log/nginx/access.log && ln -sf /dev/stderr /var/log/nginx/error.log
 COPY nginx.conf /etc/nginx/nginx.conf
+COPY default.conf /etc/nginx/conf.d/default.conf
 COPY with-stream.sh /usr/local/sbin/nginx
 COPY docker-entrypoint.sh /
 RUN chmod 755 /usr/local/sbin/nginx /docker-entrypoint.sh

@@ -204,6 +204,29 @@ def test_other_archives_are_named_or_passed_over(tmp_path):
     ]
 
 
+@pytest.mark.parametrize(
+    ("directive", "own_site", "expected"),
+    [
+        ("include conf.d/*.conf;", None, b""),
+        ('include "/etc/nginx/conf.d/*";', None, b""),
+        ("include ./conf.d/*.conf;", None, b""),
+        ("include conf.d/*.conf;", "# ours", b"# ours"),
+        ("include conf.d/*.stream; # include conf.d/*.conf;", None, None),
+    ],
+)
+def test_nginx_never_includes_the_default_site_of_the_image(tmp_path, directive, own_site, expected):
+    files = {"a/etc/nginx/nginx.conf": f"{STREAM}\nhttp {{\n{directive}\n}}\n"}
+    if own_site:
+        files["a/etc/nginx/conf.d/default.conf"] = own_site
+
+    deployment = load(tmp_path, files)
+
+    contents = {file.target: file.content for file in deployment.services["a"].files}
+    assert contents.get("/etc/nginx/conf.d/default.conf") == expected
+    is_listed = any("default.conf is emptied" in text for text in deployment.substitutions)
+    assert is_listed == (expected == b"")
+
+
 def test_nginx_gets_files_that_the_official_image_can_load(tmp_path):
     modules = "load_module modules/ngx_stream_module.so;\nload_module /usr/lib64/ngx_stream_js_module.so; # js\n"
     main = f"user http;\nload_module ngx_mail_module.so; events {{}}\n# load_module a.so;\n{STREAM}js_import a.js;\n"

@@ -105,8 +105,7 @@ def run_in_container(api: Any, container: str, command: Sequence[str], *, user: 
             raise
     finally:
         watchdog.cancel()
-        with contextlib.suppress(Exception):
-            stream.close()
+        close_stream(stream)
     if timed_out.is_set():
         _kill(api, container, token)
         output = (err or out).decode(errors="replace").strip()[-300:] or "none"
@@ -115,6 +114,20 @@ def run_in_container(api: Any, container: str, command: Sequence[str], *, user: 
     if code is None:
         raise ToolFailed(f"{shown} closed its output but is still running, so it has no exit code")
     return ExecResult(code, out.decode(errors="replace"), err.decode(errors="replace"))
+
+
+def close_stream(stream: Any) -> None:
+    """Close a stream or raw socket of docker-py, and the HTTP response that it belongs to.
+
+    docker-py leaves the response open, in a reference cycle with its socket. If the socket is closed or collected first,
+    the response's finaliser fails, which Python reports from 3.13. This waits for a thread that reads the response.
+    """
+    response = getattr(stream, "_response", None)
+    if response is not None:
+        with contextlib.suppress(OSError, ValueError):
+            response.close()
+    with contextlib.suppress(Exception):  # docker-py fails in several ways on a stream that has ended
+        stream.close()
 
 
 def _read_frames(stream: Any) -> Iterator[tuple[bytes | None, bytes | None]]:
@@ -177,4 +190,4 @@ def _kill(api: Any, container: str, token: str) -> None:
                 pass
         finally:
             watchdog.cancel()
-            stream.close()
+            close_stream(stream)

@@ -10,13 +10,14 @@ import itertools
 import json
 import socket
 import threading
+import weakref
 from collections.abc import Callable, Mapping
 from concurrent.futures import Future
 from concurrent.futures import TimeoutError as FutureTimeout
 from dataclasses import dataclass, field
 from typing import Any, Protocol
 
-from pytest_rmqha.adapters.bounded import receive_frame
+from pytest_rmqha.adapters.bounded import close_stream, receive_frame
 from pytest_rmqha.clock import RemoteClock, now
 from pytest_rmqha.errors import HarnessError, ToolFailed
 from pytest_rmqha.timeline import Timeline
@@ -96,7 +97,8 @@ class Wire:
     def __init__(
         self, raw: Any, on_event: Callable[[Mapping[str, Any]], None], clock: RemoteClock | None = None
     ) -> None:
-        self._raw, self._clock = raw, clock or RemoteClock()
+        self._close_stream = weakref.finalize(self, close_stream, raw)
+        self._clock = clock or RemoteClock()
         self._socket: socket.socket = getattr(raw, "_sock", raw)
         self._socket.settimeout(None)
         self._on_event = on_event
@@ -147,8 +149,7 @@ class Wire:
     def close(self) -> None:
         with contextlib.suppress(OSError):
             self._socket.shutdown(socket.SHUT_RDWR)
-        with contextlib.suppress(OSError):
-            self._raw.close()
+        self._close_stream()
 
     def _read(self) -> None:
         pending = b""

@@ -8,6 +8,7 @@ from collections.abc import Callable, Iterable, Iterator
 from datetime import datetime
 from typing import Any
 
+from pytest_rmqha.adapters.bounded import close_stream
 from pytest_rmqha.adapters.engine import ENGINE_ERRORS
 
 MAX_LINE = 65536
@@ -41,10 +42,14 @@ class LogFollower:
     def _read_until_exit(self) -> None:
         known = self._newest
         since = int(datetime.fromisoformat(f"{known[:19]}+00:00").timestamp()) if known else None
-        for line in split_lines(self._container.logs(stream=True, follow=True, timestamps=True, since=since)):
-            if (stamp := line[:STAMP]) > known:
-                self._newest = max(self._newest, stamp)
-                self._on_line(line[STAMP + 1 :])
+        stream = self._container.logs(stream=True, follow=True, timestamps=True, since=since)
+        try:
+            for line in split_lines(stream):
+                if (stamp := line[:STAMP]) > known:
+                    self._newest = max(self._newest, stamp)
+                    self._on_line(line[STAMP + 1 :])
+        finally:
+            close_stream(stream)
 
 
 def split_lines(chunks: Iterable[bytes]) -> Iterator[str]:

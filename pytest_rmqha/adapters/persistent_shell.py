@@ -9,10 +9,11 @@ import contextlib
 import io
 import shlex
 import threading
+import weakref
 from collections.abc import Sequence
 from typing import Any
 
-from pytest_rmqha.adapters.bounded import FRAME_HEADER, STDERR, ExecResult
+from pytest_rmqha.adapters.bounded import FRAME_HEADER, STDERR, ExecResult, close_stream
 from pytest_rmqha.errors import ToolFailed
 
 TIMEOUT = 5.0  # seconds per call
@@ -56,8 +57,9 @@ class PersistentShell:
         socket = getattr(raw, "_sock", None)
         if socket is None:  # an SSH connection
             self._is_read_only = True
-            raw.close()
+            close_stream(raw)
             return self._open()
+        self._close_stream = weakref.finalize(self, close_stream, raw)  # an engine drops its shells unclosed
         socket.settimeout(TIMEOUT)
         return socket, io.BufferedReader(raw)
 
@@ -65,6 +67,7 @@ class PersistentShell:
         if self._stream is not None:
             socket, reader = self._stream
             self._stream = None
+            self._close_stream()
             with contextlib.suppress(OSError):
                 reader.close()
             with contextlib.suppress(OSError):

@@ -10,9 +10,10 @@ import os
 import queue
 import socket
 import threading
+import weakref
 from typing import Any
 
-from pytest_rmqha.adapters.bounded import STDERR, receive_frame
+from pytest_rmqha.adapters.bounded import STDERR, close_stream, receive_frame
 from pytest_rmqha.client.relay import OPEN, Channel, Relay
 from pytest_rmqha.errors import ToolFailed
 
@@ -26,7 +27,7 @@ class Tunnel:
     """The local end of the relay. ``raw`` is the socket of its standard streams, with Docker's frame headers."""
 
     def __init__(self, raw: Any) -> None:
-        self._raw = raw
+        self._close_stream = weakref.finalize(self, close_stream, raw)
         self._socket: socket.socket = getattr(raw, "_sock", raw)
         self._socket.settimeout(None)
         self._output, self._errors = bytearray(), bytearray()
@@ -48,8 +49,7 @@ class Tunnel:
         with contextlib.suppress(OSError):
             self._socket.shutdown(socket.SHUT_RDWR)
         self._reader.join(timeout=2)
-        with contextlib.suppress(OSError):
-            self._raw.close()
+        self._close_stream()
 
     def _open(self, host: str, port: int, timeout: float) -> Channel:
         channel = self._relay.add_channel(next(self._numbers))

@@ -1,7 +1,9 @@
-"""Pulls images without retries. A registry that hangs or is unreachable is not used again in this process."""
+"""Pulls images. A busy registry is retried; one that stays busy, hangs or is unreachable is not used again."""
 
 from __future__ import annotations
 
+import contextlib
+import re
 import time
 from collections.abc import Callable, Iterator, MutableMapping
 from typing import Any
@@ -13,6 +15,7 @@ import requests
 import urllib3
 
 from pytest_rmqha.adapters import endpoint
+from pytest_rmqha.errors import ToolFailed, UserInputError
 
 Log = Callable[[str], None]
 STALL_TIMEOUT = 20.0
@@ -29,6 +32,17 @@ IMAGE_ERRORS = (
     "no matching manifest",
 )
 CONNECTION_ERRORS = ("no such host", "lookup ", "connection refused", "timeout", "unreachable")
+RETRY_DELAYS = (2.0, 5.0, 15.0)
+RATE_LIMIT = re.compile(r"toomanyrequests|too many requests|rate limit|rate exceeded", re.IGNORECASE)
+"""Matches ``toomanyrequests: You have reached your pull rate limit``."""
+OUTAGE = re.compile(
+    r"(?:status(?: code)?|HTTP):? 50[0234]\b|internal server error|bad gateway|service (?:temporarily )?unavailable"
+    r"|gateway time-?out|connection reset|\bEOF$",
+    re.IGNORECASE,
+)
+"""Matches ``received unexpected HTTP status: 503 Service Unavailable``."""
+LOGIN_REQUIRED = re.compile(r"denied:|access denied|unauthorized|no basic auth", re.IGNORECASE)
+"""Matches ``unauthorized: authentication required``."""
 
 
 def parse_registry(image: str) -> str:
@@ -41,6 +55,30 @@ def is_image_error(error: str) -> bool:
     """Return whether the registry responded and refused only this image, so that others may be available."""
     text = error.lower()
     return any(sign in text for sign in IMAGE_ERRORS) and not any(sign in text for sign in CONNECTION_ERRORS)
+
+
+def is_transient(error: str) -> bool:
+    """Return whether the same pull may succeed a few seconds later."""
+    return bool(RATE_LIMIT.search(error) or OUTAGE.search(error))
+
+
+def _advise(name: str, error: str) -> str:
+    """Return what would make a failed pull succeed, or an empty string if the registry gave no reason."""
+    host = parse_registry(name)
+    login = "docker login" if host == DEFAULT_REGISTRY else f"docker login {host}"
+    if RATE_LIMIT.search(error):
+        return f"run '{login}' or try again later, because {host} limits the rate of pulls"
+    if OUTAGE.search(error):
+        return f"try again later, because {host} is temporarily unavailable"
+    if LOGIN_REQUIRED.search(error):
+        return f"check that {name} exists and run '{login}', because {host} denied access"
+    if is_image_error(error):
+        return f"use a registry that has the image, because {name} was not found"
+    return ""
+
+
+def _shorten(error: str) -> str:
+    return " ".join(error.split())[-160:]
 
 
 def is_exact(image: str) -> bool:
@@ -75,6 +113,7 @@ class Puller:
     ) -> None:
         self.registry, self.say, self.stall_timeout = registry, say, stall_timeout
         self.failed_registries = _failed_registries if failed_registries is None else failed_registries
+        self._advice = ""  # for the last pull, if that failed
 
     def name(self, image: str) -> str:
         """Return the image name with its registry replaced by this one, if there is one."""
@@ -86,20 +125,52 @@ class Puller:
         """Return the name of the pulled image, or report the reason and return None."""
         name = image if exactly else self.name(image)
         host = parse_registry(name)
+        self._advice = ""
         if host in self.failed_registries:
-            self.say(f"not pulling {name}: an earlier pull from {host} failed ({self.failed_registries[host]})")
+            reason = self.failed_registries[host]
+            self._advice = _advise(name, reason)
+            self.say(f"not pulling {name}: an earlier pull from {host} failed ({_shorten(reason)})")
             return None
         began = time.monotonic()
         try:
-            self._pull(name)
+            self._pull_with_retries(name)
         except PullFailed as error:
-            reason = " ".join(str(error).split())[-160:]
-            if not is_image_error(str(error)):
+            reason = str(error)
+            self._advice = _advise(name, reason)
+            if not is_image_error(reason):
                 self.failed_registries[host] = reason
-            self.say(f"could not pull {name} ({reason})")
+            self.say(f"could not pull {name} ({_shorten(reason)})")
             return None
         self.say(f"pulled {name} in {time.monotonic() - began:.0f} s")
         return name
+
+    @contextlib.contextmanager
+    def advising(self) -> Iterator[None]:
+        """If the block fails after a failed pull, add the remedy for that pull to the error."""
+        self._advice = ""
+        try:
+            yield
+        except UserInputError as error:
+            if not self._advice:
+                raise
+            remedy = f"{self._advice}. Otherwise, {error.remedy}"
+            raise UserInputError(error.what, error.got, error.allowed, remedy) from error
+        except ToolFailed as error:
+            if not self._advice:
+                raise
+            raise ToolFailed(f"{error}\nThis followed a failed pull. To do: {self._advice}.") from error
+
+    def _pull_with_retries(self, name: str) -> None:
+        for delay in RETRY_DELAYS:
+            try:
+                self._pull(name)
+                return
+            except PullFailed as error:
+                if not is_transient(str(error)):
+                    raise
+                self.say(f"pulling {name} again in {delay:.0f} s ({_shorten(str(error))})")
+            time.sleep(delay)
+        self._pull(name)
 
     def _pull(self, name: str) -> None:
         try:

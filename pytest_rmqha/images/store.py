@@ -16,7 +16,7 @@ from pytest_rmqha.adapters import engine_check
 from pytest_rmqha.adapters.engine import run_once
 from pytest_rmqha.errors import ToolFailed, UserInputError
 from pytest_rmqha.expectations.line import REFERENCE, SERIES, find_newest_series, find_series, find_unknown_series
-from pytest_rmqha.images.building import build, build_base, toxiproxy_server
+from pytest_rmqha.images.building import build, build_base, prepare_base, toxiproxy_server
 from pytest_rmqha.images.pulling import Log, Puller, is_exact
 from pytest_rmqha.images.spec import PACKAGED, TOXIPROXY_IMAGE, ImageSpec, official_image
 
@@ -140,14 +140,15 @@ def ensure(
             say(f"{spec.role}: {spec.tag} is present")
             continue
         began = time.monotonic()
-        if spec.override is not None or spec.is_official:
-            _pull_and_tag(client, spec, puller)
-        elif spec.role == "toxiproxy":
-            _build_toxiproxy(client, spec, puller, say)
-        elif spec.role == "broker":
-            _build_broker(client, spec, puller, say)
-        else:
-            _build_from_debian(client, spec, puller, say)
+        with puller.advising():
+            if spec.override is not None or spec.is_official:
+                _pull_and_tag(client, spec, puller)
+            elif spec.role == "toxiproxy":
+                _build_toxiproxy(client, spec, puller, say)
+            elif spec.role == "broker":
+                _build_broker(client, spec, puller, say)
+            else:
+                _build_from_debian(client, spec, puller, say)
         say(f"{spec.role}: {spec.tag} ready after {time.monotonic() - began:.0f} s")
     return {spec.role: spec.tag for spec in specs}
 
@@ -220,10 +221,12 @@ def _build_toxiproxy(client: docker.DockerClient, spec: ImageSpec, puller: Pulle
 def ensure_base(client: docker.DockerClient, spec: ImageSpec, puller: Puller, say: Log) -> str:
     """Return the base image of the spec's Debian suite, which is pulled or built if it is missing."""
     assert spec.base is not None
-    for name in (spec.own_base, puller.name(spec.base)):
-        if _exists(client, name):
-            return name
-    return puller.pull(spec.base) or build_base(client, spec, say)
+    if _exists(client, spec.own_base):
+        return spec.own_base
+    name = puller.name(spec.base)
+    if _exists(client, name) or puller.pull(spec.base):
+        return prepare_base(client, spec, name, say)
+    return build_base(client, spec, say)
 
 
 def check_programs(specs: Sequence[ImageSpec]) -> Mapping[str, str]:

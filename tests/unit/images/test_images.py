@@ -116,30 +116,19 @@ def test_a_line_without_packages_has_the_official_image_and_the_nearest_older_ba
 
 
 def test_an_official_image_is_pulled_and_called_as_it_is(monkeypatch: pytest.MonkeyPatch) -> None:
-    asked = list[str]()
-
-    class Registry:
-        def pull(self, image: str, *, exactly: bool) -> str:
-            asked.append(image)
-            return image
-
     monkeypatch.setattr(image_store, "_engine", lambda _timeout: None)
     monkeypatch.setattr(image_store, "_exists", lambda _client, _tag: False)
-    registry: Any = Registry()
+    registry = PullerOf(None, {})
 
     made = image_store.ensure(image_specs("3.13", {})[:1], registry=None, say=silent, puller=registry)
 
-    assert (made, asked) == ({"broker": "rabbitmq:3.13-management"}, ["rabbitmq:3.13-management"])
+    assert (made, registry.asked) == ({"broker": "rabbitmq:3.13-management"}, ["rabbitmq:3.13-management"])
 
 
 def test_an_official_image_that_can_not_be_had_says_what_to_do(monkeypatch: pytest.MonkeyPatch) -> None:
-    class Nobody:
-        def pull(self, _image: str, *, exactly: bool) -> None:
-            assert not exactly
-
     monkeypatch.setattr(image_store, "_engine", lambda _timeout: None)
     monkeypatch.setattr(image_store, "_exists", lambda _client, _tag: False)
-    nobody: Any = Nobody()
+    nobody = PullerOf(None, {"rabbitmq:4.1-management": NO_HOST})
 
     with pytest.raises(UserInputError) as told:
         image_store.ensure(image_specs("4.1", {}), registry=None, say=silent, puller=nobody)
@@ -387,6 +376,7 @@ class Debian:
         monkeypatch.setattr(image_store, "_exists", lambda _client, tag: tag in self.images)
         monkeypatch.setattr(image_store, "_run", lambda *_: (0, f"{version}\nErlang 29"))
         monkeypatch.setattr(image_store, "build", self.build)
+        monkeypatch.setattr(building, "build", self.build)
 
     def build(self, _client: object, image: spec.ImageSpec, files: dict[str, bytes], *_: object) -> None:
         if not files and self.version is None:

@@ -8,7 +8,7 @@ die() { printf 'environment: %s\n' "$*" >&2; exit 1; }
 
 new_enough() { "$1" -c 'import sys; sys.exit(sys.version_info < (3, 11))' 2>/dev/null; }
 find_python() {
-  for python in python3 python3.14 python3.13 python3.12 python3.11; do
+  for python in python3 python3.15 python3.14 python3.13 python3.12 python3.11; do
     command -v "$python" >/dev/null && new_enough "$python" && "$python" -c 'import venv, ensurepip' 2>/dev/null && return
   done
   return 1

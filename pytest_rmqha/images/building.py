@@ -34,17 +34,13 @@ GO_VERSION = re.compile(r"\bgo(\d+)\.(\d+)")
 ARCHIVE = "http://archive.debian.org/debian"
 RETIRED_SUITES = ("bullseye",)
 """The security repositories of these suites are gone, but Debian's images still name them."""
-# The image has security updates, while packages of the main repository depend on exact versions (perl on perl-base).
-# A priority above 1000 makes apt return to the main repository's versions.
 USE_MAIN_REPOSITORY = r"""set -eu
 suite=$1
 shift
 rm -f /etc/apt/sources.list.d/debian.sources
-printf 'Package: *\nPin: release n=%s\nPin-Priority: 1001\n' "$suite" >/etc/apt/preferences.d/rmqha
 for mirror; do
   echo "deb [check-valid-until=no] $mirror $suite main" >/etc/apt/sources.list
   if apt-get update -qq --error-on=any; then
-    DEBIAN_FRONTEND=noninteractive apt-get dist-upgrade -y -qq --allow-downgrades --no-install-recommends
     rm -rf /var/lib/apt/lists/*
     exit 0
   fi

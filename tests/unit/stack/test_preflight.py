@@ -226,7 +226,7 @@ def policy(pattern: str, vhost: str, **definition: object) -> dict[str, Any]:
 @pytest.mark.parametrize(
     ("text", "line", "severity", "words"),
     [
-        ('{"vhosts": [\n {"name": "a"},\n ]}', 3, ERROR, "invalid JSON"),
+        ('{"vhosts": [\n {"name": "a"}\n ,]}', 3, ERROR, "invalid JSON"),
         ("[]", 0, ERROR, "expected a JSON object"),
         ('{"queues": {"a": 1}}', 0, ERROR, "queues: expected a list of objects"),
         (

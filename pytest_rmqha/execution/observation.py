@@ -20,7 +20,7 @@ from pytest_rmqha.report.terminal.ledger import format_ledger
 from pytest_rmqha.results.metrics import figures as measurements
 from pytest_rmqha.results.metrics.figures import Figures, figures
 from pytest_rmqha.results.metrics.milestones import outages
-from pytest_rmqha.results.metrics.phases import Outage, describe_longest_phase
+from pytest_rmqha.results.metrics.phases import MilestoneKind, Outage, describe_longest_phase
 from pytest_rmqha.results.model import FaultOutage, Phase
 from pytest_rmqha.runs.records import Measured
 from pytest_rmqha.timeline import Event
@@ -187,9 +187,9 @@ def to_fault_outages(outages: Sequence[Outage]) -> list[FaultOutage]:
         FaultOutage(
             fault=one.fault,
             seconds=round(one.seconds, 3),
-            phases=tuple(Phase(phase.label, round(phase.seconds, 3)) for phase in one.phases),
+            phases=tuple(Phase(phase.label.value, round(phase.seconds, 3)) for phase in one.phases),
             at=clock.utc(one.struck).isoformat(timespec="milliseconds"),
-            lasted=next((round(m.after, 3) for m in one.milestones if m.label == "fault healed"), None),
+            lasted=next((round(m.after, 3) for m in one.milestones if m.label is MilestoneKind.FAULT_HEALED), None),
         )
         for one in outages
     ]

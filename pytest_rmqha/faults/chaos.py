@@ -175,7 +175,7 @@ class Chaos:
                 raise
             raise FaultNotInjected(f"injecting “{fault}” failed: {type(error).__name__}: {error}") from error
         self._landed.append(fault)
-        self._note("fault.seen", fault, after=self._clock() - began)
+        self._note("fault.seen", fault, after=self._clock() - began, stops_cluster=fault.stops_cluster)
 
     def _await(self, probe: Callable[[], bool], fault: Fault, state: str, error: type[Exception]) -> None:
         within, every = fault.within, 0.1

@@ -67,6 +67,7 @@ def killed_whole(cluster: Cluster) -> Fault:
         targets=tuple(n.service for n in cluster.nodes),
         undone=lambda: all(n.state() == ServiceState.RUNNING for n in cluster.nodes),
         kinds=(FaultKind.BROKER,),
+        stops_cluster=True,
     )
 
 
@@ -76,4 +77,5 @@ def killed_at_once(cluster: Cluster, nodes: Sequence[Node]) -> Fault:
         killed_whole(replace(cluster, nodes=tuple(nodes))),
         title=f"{' and '.join(map(str, nodes))} killed at once",
         is_gone=lambda: all_nodes_joined(cluster),
+        stops_cluster=2 * len(nodes) > len(cluster.nodes),
     )

@@ -36,7 +36,8 @@ class Fault:
     because members may need each other to boot. ``undone`` reports that the injection has been reverted: a stack that does
     not recover after that has failed. ``targets`` names the affected members. ``measures`` lists the
     ``expectations.problems.Measure`` values whose configuration lines decide whether the stack recovers. ``kinds`` says what
-    it strikes on its targets; by default, that may be anything.
+    it strikes on its targets; by default, that may be anything. ``stops_cluster`` says that most or all brokers are stopped until
+    the heal starts them, to which reports then attribute the outage.
     """
 
     title: str
@@ -50,6 +51,7 @@ class Fault:
     undone: Callable[[], bool] = lambda: False
     measures: tuple[str, ...] = ()
     kinds: tuple[FaultKind, ...] = (FaultKind.HOST,)
+    stops_cluster: bool = False
 
     def __str__(self) -> str:
         return self.title

@@ -6,18 +6,21 @@ from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 
 from pytest_rmqha.results.document import Document
+from pytest_rmqha.results.metrics.phases import PhaseKind
 from pytest_rmqha.results.model import FaultOutage, Phase
 
-GROUPS: Mapping[str, tuple[str, tuple[str, ...]]] = {
-    "notice": ("#56b4e9", ("brokers notice", "balancer notices", "client notices")),
-    "move": ("#0072b2", ("new leader", "VIP moves")),
-    "back": ("#e69f00", ("reconnect", "consumer reconnects")),
-    "served": ("#009e73", ("first confirm", "first delivery")),
-    "fault": ("#cc79a7", ("fault lasts", "healing")),
-    "never": ("#333333", ("not served again",)),
+GROUPS: Mapping[str, tuple[str, tuple[PhaseKind, ...]]] = {
+    "notice": ("#56b4e9", (PhaseKind.BROKERS_NOTICE, PhaseKind.BALANCER_NOTICES, PhaseKind.CLIENT_NOTICES)),
+    "move": ("#0072b2", (PhaseKind.NEW_LEADER, PhaseKind.VIP_MOVES)),
+    "back": ("#e69f00", (PhaseKind.PUBLISHER_RECONNECTS, PhaseKind.CONSUMER_RECONNECTS)),
+    "served": ("#009e73", (PhaseKind.FIRST_CONFIRM, PhaseKind.FIRST_DELIVERY)),
+    "fault": ("#cc79a7", (PhaseKind.FAULT_LASTS, PhaseKind.HEALING)),
+    "restart": ("#d55e00", (PhaseKind.BROKERS_DOWN, PhaseKind.BROKERS_START)),
+    "missing": ("#f0e442", (PhaseKind.MISSING_MESSAGES,)),
+    "never": ("#333333", (PhaseKind.UNFINISHED,)),
 }
 """Legend entry -> its colour (from the Okabe-Ito palette) and its phases."""
-COLOURS = {phase: colour for colour, phases in GROUPS.values() for phase in phases}
+COLOURS: Mapping[str, str] = {phase: colour for colour, phases in GROUPS.values() for phase in phases}
 
 Segment = tuple[Phase, float, float, str]
 """A phase with its left edge and width, in per cent of the longest bar, and its colour."""

@@ -19,6 +19,8 @@ class FaultInterval:
     injected: float
     healed: float
     gone: float
+    stops_cluster: bool = False
+    """Whether a probe confirmed that the fault had stopped the cluster."""
 
 
 def began_at(history: History, events: Sequence[Event]) -> float:
@@ -41,5 +43,9 @@ def find_fault_intervals(events: Sequence[Event], start: float, end: float = mat
             own = list(takewhile(lambda e: e.kind != "fault.injected", later))
             gone = next((e.at for e in own if e.kind == "fault.gone"), end)
             healed = next((e.at for e in own if e.kind == "fault.healed"), gone)
-            found.append(FaultInterval(event.subject, event.at, min(healed, gone), gone))
+            stops_cluster = any(change.data.get("stops_cluster") for change in own)
+            interval = FaultInterval(
+                title=event.subject, injected=event.at, healed=min(healed, gone), gone=gone, stops_cluster=stops_cluster
+            )
+            found.append(interval)
     return found

@@ -98,7 +98,7 @@ def properties(history: History, events: Sequence[Event]) -> list[tuple[str, str
         rows.append((f"rmq.outage.{number}.seconds", f"{outage.seconds:.3f}"))
         rows += [(f"rmq.outage.{number}.phase.{name}", f"{seconds:.3f}") for name, seconds in _phases(outage).items()]
         if outage.dominating is not None:
-            rows.append((f"rmq.outage.{number}.dominating", outage.dominating.label))
+            rows.append((f"rmq.outage.{number}.dominating", outage.dominating.label.value))
     if line := describe_longest_phase(found):
         rows.append(("rmq.dominating", line))
     return rows + [(f"rmq.{name}_ms", f"{value:.3f}") for name, value in _latencies(history, events)]

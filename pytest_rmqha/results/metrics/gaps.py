@@ -7,6 +7,7 @@ import math
 from pytest_rmqha.workload.history import Gap, History
 
 BUCKET = 0.2
+SAME_MOMENT = 0.001
 
 
 def closed_gaps(history: History, kind: str) -> tuple[Gap, ...]:
@@ -17,14 +18,23 @@ def closed_gaps(history: History, kind: str) -> tuple[Gap, ...]:
     )
     if kind == "publish":
         return tuple(closed)
-    moved = [at for kind in ("publish", "deliver") for at, count in history.rates.get(kind, ()) if count]
-    if not moved or any(stream.lost.count() or stream.unseen.count() for stream in history.streams):
+    if any(stream.lost.count() or stream.unseen.count() for stream in history.streams):
         return tuple(closed)
-    return tuple(gap for gap in closed if not _is_the_last_wait(history, gap, max(moved)))
+    last_moved = _find_last_movement(history)
+    return tuple(gap for gap in closed if not _is_idle_after(history, gap, last_moved))
 
 
-def _is_the_last_wait(history: History, gap: Gap, last_moved: float) -> bool:
-    """Return whether the gap is the consumers' wait for a further message after the last one, which is no outage."""
+def is_last_wait(history: History, gap: Gap) -> bool:
+    """Return whether the gap is a consumer's wait after the last message. It is no outage unless messages are missing."""
+    return _is_idle_after(history, gap, _find_last_movement(history))
+
+
+def _find_last_movement(history: History) -> float:
+    buckets = (*history.rates.get("publish", ()), *history.rates.get("deliver", ()))
+    return max((at for at, count in buckets if count), default=math.inf)
+
+
+def _is_idle_after(history: History, gap: Gap, last_moved: float) -> bool:
     if gap.start < last_moved - BUCKET:
         return False
     return not any(g.kind == "publish" and g.start < gap.end and g.end > gap.start for g in history.gaps)
@@ -35,8 +45,14 @@ def worst_gap(history: History, kind: str) -> Gap | None:
 
 
 def is_open(history: History, gap: Gap) -> bool:
-    """Return whether the gap lasted until the end of the workload."""
-    return gap.end >= history.window[1]
+    """Return whether the client was still waiting when the workload ended.
+
+    The window can end with the last delivery. A gap which that delivery closed ends there too, but its client ran on.
+    """
+    if gap.end < history.window[1]:
+        return False
+    spans = [span for span in history.activity if (span.name, span.kind) == (gap.role, gap.kind)]
+    return not any(span.end > gap.end + SAME_MOMENT for span in spans)
 
 
 def seconds_or_less(gap: float) -> str:

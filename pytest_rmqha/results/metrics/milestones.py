@@ -7,14 +7,21 @@ import re
 from collections.abc import Callable, Iterable, Iterator, Sequence
 
 from pytest_rmqha.results.metrics.fault_intervals import FaultInterval, began_at, find_fault_intervals
-from pytest_rmqha.results.metrics.gaps import closed_gaps, is_open
-from pytest_rmqha.results.metrics.phases import Milestone, Outage
+from pytest_rmqha.results.metrics.gaps import closed_gaps, is_last_wait, is_open
+from pytest_rmqha.results.metrics.phases import ClusterRestart, Milestone, MilestoneKind, Outage
 from pytest_rmqha.timeline import Event
 from pytest_rmqha.workload.history import Gap, History
 
 AUXILIARY_PROXY = re.compile(r"manage?ment|mgmt|stat(istic)?s|admin", re.IGNORECASE)
 CUT_OFF = ("disconnected", "cancelled", "confirm_timeout", "delivery_timeout")
 WATCHED = ("backend", "vip", "peer")
+NEED_A_BROKER = (
+    MilestoneKind.NEW_LEADER,
+    MilestoneKind.PUBLISHER_RECONNECTED,
+    MilestoneKind.CONSUMER_RECONNECTED,
+    MilestoneKind.FIRST_CONFIRM,
+    MilestoneKind.FIRST_DELIVERY,
+)
 
 
 def outages(history: History, events: Sequence[Event]) -> tuple[Outage, ...]:
@@ -68,6 +75,7 @@ def _outage(
     rows = [
         *_fault_rows(fault, events),
         *_stack_rows(after, _find_stalled_queues(history, stalls)),
+        *_healing_rows(history, fault, after, stalls),
         *_client_rows(history, after, slot, stalls),
     ]
     found = sorted(rows, key=lambda row: row.after)
@@ -76,7 +84,19 @@ def _outage(
         Milestone(m.label, m.after - struck, m.detail, m.counts and _is_waited_for(m, found, stalls)) for m in found
     )
     stall = (max(min(s.start for s in stalls) - struck, 0.0), max(s.end for s in stalls) - struck) if stalls else None
-    return Outage(fault.title, struck, milestones, stall)
+    restart = _find_restart(fault, milestones) if fault.stops_cluster else None
+    return Outage(fault=fault.title, struck=struck, milestones=milestones, stall=stall, restart=restart)
+
+
+def _find_restart(fault: FaultInterval, milestones: Sequence[Milestone]) -> ClusterRestart:
+    """The cluster runs again once a broker has served a client or a queue, and the peers that clients waited for are back."""
+    started = fault.healed - fault.injected
+    gone = fault.gone - fault.injected
+    while_starting = [milestone for milestone in milestones if milestone.counts and started < milestone.after < gone]
+    signs_of_life = [milestone.after for milestone in while_starting if milestone.label in NEED_A_BROKER]
+    rejoins = [milestone.after for milestone in while_starting if milestone.label is MilestoneKind.PEER_BACK]
+    first_sign = min(signs_of_life, default=gone)
+    return ClusterRestart(started, running=max([first_sign, *rejoins]))
 
 
 def _find_stalls(history: History, faults: Sequence[FaultInterval], fault: FaultInterval) -> list[Gap]:
@@ -96,10 +116,14 @@ def _is_waited_for(milestone: Milestone, rows: Sequence[Milestone], stalls: Sequ
 
     The publisher is considered until it has recovered, and then the consumer.
     """
-    if milestone.label not in ("backend DOWN", "VIP moved"):
+    if milestone.label not in (MilestoneKind.BACKEND_DOWN, MilestoneKind.VIP_MOVED):
         return True
     ends = {stall.kind: stall.end for stall in stalls}
-    back = "client reconnected" if milestone.after <= ends.get("publish", -math.inf) else "consumer reconnected"
+    back = (
+        MilestoneKind.PUBLISHER_RECONNECTED
+        if milestone.after <= ends.get("publish", -math.inf)
+        else MilestoneKind.CONSUMER_RECONNECTED
+    )
     return any(row.label == back and row.after >= milestone.after for row in rows)
 
 
@@ -115,7 +139,7 @@ def _find_stalled_queues(history: History, stalls: Sequence[Gap]) -> set[str]:
     return {queues[stall.role] for stall in stalls if stall.role in queues}
 
 
-def _to_milestone(event: Event, label: str, detail: str | None = None, counts: bool = True) -> Milestone:
+def _to_milestone(event: Event, label: MilestoneKind, detail: str | None = None, counts: bool = True) -> Milestone:
     """Return a milestone at the absolute time of the event; ``_outage`` makes it relative to the fault."""
     return Milestone(label, event.at, event.subject if detail is None else detail, counts)
 
@@ -127,26 +151,47 @@ def _first(events: Iterable[Event], matches: Callable[[Event], bool]) -> Event |
 def _fault_rows(fault: FaultInterval, events: Sequence[Event]) -> Iterator[Milestone]:
     during = (event for event in events if fault.injected < event.at <= fault.gone)
     if seen := _first(during, lambda e: e.kind == "fault.seen" and e.subject == fault.title):
-        yield _to_milestone(seen, "seen in effect", counts=False)
+        yield _to_milestone(seen, MilestoneKind.FAULT_SEEN, counts=False)
     if math.isfinite(fault.healed):
-        yield Milestone("fault healed", fault.healed, fault.title)
+        yield Milestone(MilestoneKind.FAULT_HEALED, fault.healed, fault.title)
     if math.isfinite(fault.gone):
-        yield Milestone("fault gone", fault.gone, fault.title)
+        yield Milestone(MilestoneKind.FAULT_GONE, fault.gone, fault.title)
 
 
 def _stack_rows(after: Sequence[Event], stalled: set[str]) -> Iterator[Milestone]:
     """Yield the milestones of the stack. A queue's first new leader counts unless only other queues stalled."""
     if peer := _first(after, lambda e: e.kind == "peer" and e.data.get("state") == "down"):
-        yield _to_milestone(peer, "noticed by the brokers", peer.subject.replace("/", " lost "))
+        yield _to_milestone(peer, MilestoneKind.PEER_LOST, peer.subject.replace("/", " lost "))
     leaders: dict[str, Event] = {}
     for event in (event for event in after if event.kind == "leader"):
         leaders.setdefault(event.subject, event)
     for queue, leader in leaders.items():
-        yield _to_milestone(leader, "new leader", f"{queue} on {leader.text}", not stalled or queue in stalled)
+        yield _to_milestone(
+            leader, MilestoneKind.NEW_LEADER, f"{queue} on {leader.text}", not stalled or queue in stalled
+        )
     if down := _first(after, is_down):
-        yield _to_milestone(down, "backend DOWN")
+        yield _to_milestone(down, MilestoneKind.BACKEND_DOWN)
     if moved := _first(after, lambda e: e.kind == "vip" and bool(e.data.get("held"))):
-        yield _to_milestone(moved, "VIP moved", f"{moved.subject} to {moved.data.get('member', '?')}")
+        yield _to_milestone(moved, MilestoneKind.VIP_MOVED, f"{moved.subject} to {moved.data.get('member', '?')}")
+
+
+def _healing_rows(
+    history: History, fault: FaultInterval, after: Sequence[Event], stalls: Sequence[Gap]
+) -> Iterator[Milestone]:
+    """Yield the last signs that the stack was still healing. Clients often return before the probe confirms the heal."""
+    if not stalls:
+        return
+    until = min(fault.gone, max(stall.end for stall in stalls))
+    peer_changes = [event for event in after if event.kind == "peer" and fault.healed < event.at < until]
+    rejoins = [event for event in peer_changes if event.data.get("state") == "up"]
+    if rejoins:
+        yield _to_milestone(rejoins[-1], MilestoneKind.PEER_BACK)
+    roles = {stall.role for stall in stalls}
+    attempts = [attempt for attempt in history.connects if attempt.role in roles and fault.healed < attempt.at < until]
+    failures = [attempt for attempt in attempts if not attempt.ok]
+    if failures:
+        last_failure = max(failures, key=lambda attempt: attempt.at)
+        yield Milestone(MilestoneKind.LAST_REFUSAL, last_failure.at, last_failure.role)
 
 
 def _client_rows(
@@ -157,21 +202,23 @@ def _client_rows(
     first = stalled.get("publish") or stalled.get("deliver")
     cut = _first(after, lambda e: e.kind == "client" and e.text in CUT_OFF and (not first or e.subject == first.role))
     if cut:
-        yield _to_milestone(cut, "client cut off")
-    for kind, back, served in (
-        ("publish", "client reconnected", "first confirm"),
-        ("deliver", "consumer reconnected", "first delivery"),
+        yield _to_milestone(cut, MilestoneKind.CLIENT_CUT_OFF)
+    for kind, back, served, served_event in (
+        ("publish", MilestoneKind.PUBLISHER_RECONNECTED, MilestoneKind.FIRST_CONFIRM, "first_confirm"),
+        ("deliver", MilestoneKind.CONSUMER_RECONNECTED, MilestoneKind.FIRST_DELIVERY, "first_delivery"),
     ):
         if stall := stalled.get(kind):
             own = [e for e in after if _is_reconnect(e) and e.subject == stall.role and stall.start < e.at <= stall.end]
             if own:  # the last reconnect before the client recovered
                 yield _to_milestone(own[-1], back)
-            if not is_open(history, stall):
+            if kind == "deliver" and is_last_wait(history, stall):
+                yield Milestone(MilestoneKind.DRAIN_ENDED, stall.end, stall.role)
+            elif not is_open(history, stall):
                 yield Milestone(served, stall.end, stall.role)
             continue
         if kind == "publish" and (again := _first(slot, _is_reconnect)):
             yield _to_milestone(again, back, counts=False)
-        if event := next((e for e in slot if e.kind == "client" and e.text == served.replace(" ", "_")), None):
+        if event := next((e for e in slot if e.kind == "client" and e.text == served_event), None):
             yield _to_milestone(event, served, counts=False)
 
 

@@ -1,33 +1,78 @@
-"""Divides an outage, as the clients experienced it, into phases that each end with a milestone."""
+"""Divides an outage, as the clients experienced it, into phases that say what they waited for."""
 
 from __future__ import annotations
 
-from collections.abc import Sequence
-from dataclasses import dataclass
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, replace
+from enum import StrEnum
 
 SHORTEST_PHASE = 0.0005
-NEVER = "not served again"
-NAMES = {
-    "noticed by the brokers": "brokers notice",
-    "new leader": "new leader",
-    "backend DOWN": "balancer notices",
-    "VIP moved": "VIP moves",
-    "client cut off": "client notices",
-    "client reconnected": "reconnect",
-    "first confirm": "first confirm",
-    "consumer reconnected": "consumer reconnects",
-    "first delivery": "first delivery",
-    "fault healed": "fault lasts",
-    "fault gone": "healing",
+
+
+class MilestoneKind(StrEnum):
+    """What happened after a fault."""
+
+    FAULT_SEEN = "seen in effect"
+    PEER_LOST = "noticed by the brokers"
+    NEW_LEADER = "new leader"
+    BACKEND_DOWN = "backend DOWN"
+    VIP_MOVED = "VIP moved"
+    CLIENT_CUT_OFF = "client cut off"
+    PUBLISHER_RECONNECTED = "client reconnected"
+    FIRST_CONFIRM = "first confirm"
+    CONSUMER_RECONNECTED = "consumer reconnected"
+    FIRST_DELIVERY = "first delivery"
+    FAULT_HEALED = "fault healed"
+    PEER_BACK = "broker rejoined"
+    LAST_REFUSAL = "last failed connection"
+    FAULT_GONE = "fault gone"
+    DRAIN_ENDED = "wait for missing messages ended"
+
+
+class PhaseKind(StrEnum):
+    """What clients waited for. The values are stored, and are part of JUnit property names; the locales have the wording."""
+
+    BROKERS_NOTICE = "brokers notice"
+    NEW_LEADER = "new leader"
+    BALANCER_NOTICES = "balancer notices"
+    VIP_MOVES = "VIP moves"
+    CLIENT_NOTICES = "client notices"
+    PUBLISHER_RECONNECTS = "reconnect"
+    FIRST_CONFIRM = "first confirm"
+    CONSUMER_RECONNECTS = "consumer reconnects"
+    FIRST_DELIVERY = "first delivery"
+    FAULT_LASTS = "fault lasts"
+    HEALING = "healing"
+    MISSING_MESSAGES = "missing messages"
+    BROKERS_DOWN = "brokers down"
+    BROKERS_START = "brokers start"
+    UNFINISHED = "not served again"
+
+
+NAMES: Mapping[MilestoneKind, PhaseKind] = {
+    MilestoneKind.PEER_LOST: PhaseKind.BROKERS_NOTICE,
+    MilestoneKind.NEW_LEADER: PhaseKind.NEW_LEADER,
+    MilestoneKind.BACKEND_DOWN: PhaseKind.BALANCER_NOTICES,
+    MilestoneKind.VIP_MOVED: PhaseKind.VIP_MOVES,
+    MilestoneKind.CLIENT_CUT_OFF: PhaseKind.CLIENT_NOTICES,
+    MilestoneKind.PUBLISHER_RECONNECTED: PhaseKind.PUBLISHER_RECONNECTS,
+    MilestoneKind.FIRST_CONFIRM: PhaseKind.FIRST_CONFIRM,
+    MilestoneKind.CONSUMER_RECONNECTED: PhaseKind.CONSUMER_RECONNECTS,
+    MilestoneKind.FIRST_DELIVERY: PhaseKind.FIRST_DELIVERY,
+    MilestoneKind.FAULT_HEALED: PhaseKind.FAULT_LASTS,
+    MilestoneKind.PEER_BACK: PhaseKind.HEALING,
+    MilestoneKind.LAST_REFUSAL: PhaseKind.HEALING,
+    MilestoneKind.FAULT_GONE: PhaseKind.HEALING,
+    MilestoneKind.DRAIN_ENDED: PhaseKind.MISSING_MESSAGES,
 }
-"""Milestone -> the phase that it ends. The phase labels are stored, and are part of JUnit property names."""
+"""The phase that each milestone ends."""
 
 
 @dataclass(frozen=True)
 class Milestone:
     """An event ``after`` seconds from the start of the injection. It ends a phase if ``counts`` is set."""
 
-    label: str
+    label: MilestoneKind
     after: float
     detail: str = ""
     counts: bool = True
@@ -35,9 +80,9 @@ class Milestone:
 
 @dataclass(frozen=True)
 class Phase:
-    """The wait for one milestone, from ``start`` seconds after the injection. ``label`` is a value of ``NAMES``."""
+    """A part of an outage, from ``start`` seconds after the injection."""
 
-    label: str
+    label: PhaseKind
     start: float
     seconds: float
     detail: str = ""
@@ -47,36 +92,57 @@ class Phase:
 
 
 @dataclass(frozen=True)
+class ClusterRestart:
+    """When the brokers of a stopped cluster were started, and when it ran again, in seconds after the injection."""
+
+    started: float
+    running: float
+
+
+@dataclass(frozen=True)
 class Outage:
     """The milestones that followed one fault, which was injected at ``struck``.
 
     ``stall`` is the interval, in seconds after the injection, in which the worst publisher and consumer stalled. It is
-    None if no client stalled for 0.25 s.
+    None if no client stalled for 0.25 s. ``restart`` is set if the fault stopped the cluster.
     """
 
     fault: str
     struck: float
     milestones: tuple[Milestone, ...]
     stall: tuple[float, float] | None = None
+    restart: ClusterRestart | None = None
 
     @property
     def phases(self) -> tuple[Phase, ...]:
         """The consecutive phases, which add up to ``seconds``.
 
-        A phase is named after the milestone that ended it; the time may have passed for a reason that left no event.
+        While the cluster is stopped or starting, clients wait for nothing else. Any other phase is named after the milestone
+        that ended it; the time may have passed for a reason that left no event.
         """
         if self.stall is None:
             return ()
         since, until = self.stall
-        found: list[Phase] = []
+        ends: list[tuple[PhaseKind, float, str]] = []
+        if self.restart is not None:
+            ends.append((PhaseKind.BROKERS_DOWN, min(self.restart.started, until), self.fault))
+            ends.append((PhaseKind.BROKERS_START, min(self.restart.running, until), self.fault))
         for milestone in self.milestones:
-            if milestone.counts and since < milestone.after <= until:
-                label = NAMES.get(milestone.label, milestone.label)
-                found.append(Phase(label, since, milestone.after - since, milestone.detail))
-                since = milestone.after
+            if milestone.counts:
+                ends.append((NAMES[milestone.label], milestone.after, milestone.detail))
+
+        phases: list[Phase] = []
+        for kind, end, detail in ends:
+            if not since < end <= until:
+                continue
+            if phases and phases[-1].label is kind:
+                phases[-1] = replace(phases[-1], seconds=end - phases[-1].start)
+            else:
+                phases.append(Phase(label=kind, start=since, seconds=end - since, detail=detail))
+            since = end
         if until - since > SHORTEST_PHASE:
-            found.append(Phase(NEVER, since, until - since))
-        return tuple(found)
+            phases.append(Phase(PhaseKind.UNFINISHED, since, until - since))
+        return tuple(phases)
 
     @property
     def seconds(self) -> float:

@@ -15,7 +15,7 @@ from pytest_rmqha.report.html.content import TRANSLATED_REASONS, translate_reaso
 from pytest_rmqha.report.locales import texts_en, texts_zh
 from pytest_rmqha.report.locales.translator import LANGUAGES, Words
 from pytest_rmqha.results.document import RESULTS
-from pytest_rmqha.results.metrics.phases import NAMES, NEVER
+from pytest_rmqha.results.metrics.phases import PhaseKind
 from pytest_rmqha.results.model import Deselected, Reason
 from pytest_rmqha.results.overall import OPEN
 from pytest_rmqha.runs import records, shards
@@ -83,7 +83,7 @@ def test_reasons_of_ours_are_said_in_the_language_of_the_document() -> None:
 
 
 def test_every_phase_of_an_outage_has_a_name_and_a_colour() -> None:
-    phases = {*NAMES.values(), NEVER}
+    phases = set(PhaseKind)
     assert phases == texts_en.PHASES.keys() == COLOURS.keys()
 
 

@@ -2,13 +2,16 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
+
 import pytest
 
+from pytest_rmqha.client.ledger import Bitmap
 from pytest_rmqha.results.metrics.figures import measurements, properties
 from pytest_rmqha.results.metrics.milestones import changes, outages
-from pytest_rmqha.results.metrics.phases import NAMES, Milestone, Outage, describe_longest_phase, worst
+from pytest_rmqha.results.metrics.phases import NAMES, Milestone, MilestoneKind, Outage, describe_longest_phase, worst
 from pytest_rmqha.timeline import Event
-from pytest_rmqha.workload.history import Gap, History, Stream
+from pytest_rmqha.workload.history import Connect, Gap, History, Interval, Stream
 
 KILL = "rmq2 killed"
 
@@ -41,7 +44,11 @@ BOTH = (Gap("p.q", "publish", 119.9, 124.0), Gap("c.q", "deliver", 119.95, 124.5
 
 
 def split(events: list[Event], *gaps: Gap) -> list[tuple[str, float]]:
-    outage = outages(ran(*gaps), events)[0]
+    return split_history(events, ran(*gaps))
+
+
+def split_history(events: list[Event], history: History) -> list[tuple[str, float]]:
+    outage = outages(history, events)[0]
     return [(phase.label, round(phase.seconds, 3)) for phase in outage.phases]
 
 
@@ -109,6 +116,68 @@ def test_a_stall_that_never_ended_has_no_confirm_but_an_end() -> None:
     assert split(KILLED, Gap("p.q", "publish", 120, 200))[-1] == ("not served again", 56.0)
 
 
+def restart_events(*, stops_cluster: bool) -> list[Event]:
+    return [
+        event(100, "scenario.begin"),
+        event(120, "fault.injected", KILL),
+        event(120.5, "fault.seen", KILL, stops_cluster=stops_cluster),
+        event(121, "fault.healed", KILL),
+        event(122, "backend", "lb1/amqp/rmq2", "DOWN", state="DOWN"),
+        event(152, "client", "p.q", "connected", again=True),
+        event(170, "fault.gone", KILL),
+    ]
+
+
+def test_time_without_a_running_broker_is_not_blamed_on_the_client() -> None:
+    phases = split(restart_events(stops_cluster=True), Gap("p.q", "publish", 120, 153))
+
+    assert phases == [("brokers down", 1), ("brokers start", 31), ("first confirm", 1)]
+
+
+def test_start_lasts_until_the_awaited_peer_has_joined() -> None:
+    events = [*restart_events(stops_cluster=True), event(160, "peer", "rmq1/rabbit@rmq2", "up", state="up")]
+
+    phases = split(events, Gap("p.q", "publish", 120, 161))
+
+    assert phases == [("brokers down", 1), ("brokers start", 39), ("first confirm", 1)]
+
+
+def test_stall_after_the_cluster_has_formed_is_not_blamed_on_its_start() -> None:
+    events = [change for change in restart_events(stops_cluster=True) if change.kind != "client"]
+
+    phases = split(events, Gap("p.q", "publish", 120, 200))
+
+    assert phases == [("brokers down", 1), ("brokers start", 49), ("not served again", 30)]
+
+
+def test_refused_client_waits_for_the_stack_to_heal() -> None:
+    refusal = Connect("p.q", 151, 0.1, False, "refused")
+    history = replace(ran(Gap("p.q", "publish", 120, 153)), connects=(refusal,))
+
+    phases = dict(split_history(restart_events(stops_cluster=False), history))
+
+    assert (phases["healing"], phases["reconnect"]) == (29, 1)
+
+
+@pytest.mark.parametrize(("stopped_at", "phase"), [(200.5, "first delivery"), (200, "not served again")])
+def test_stall_that_the_last_delivery_ends_was_served(stopped_at: float, phase: str) -> None:
+    consuming = Interval("c.q", "deliver", 100, stopped_at)
+    history = replace(ran(Gap("c.q", "deliver", 190, 200)), activity=(consuming,))
+
+    assert split_history(KILLED, history) == [(phase, 10)]
+
+
+def test_wait_for_lost_messages_is_named() -> None:
+    history = History(
+        streams=(Stream("p.q", "q", 5, confirmed=Bitmap.first(5)),),
+        gaps=(Gap("c.q", "deliver", 198, 200),),
+        rates={"deliver": ((198.0, 1),)},
+        window=(100, 200),
+    )
+
+    assert split_history(KILLED, history) == [("missing messages", 2)]
+
+
 def test_without_a_gap_there_is_nothing_to_split() -> None:
     (outage,) = outages(ran(), KILLED)
 
@@ -151,7 +220,9 @@ def test_the_vip_that_its_holder_is_seen_to_hold_again_has_not_moved() -> None:
 
 
 def test_of_equal_phases_the_earlier_dominates() -> None:
-    outage = Outage(KILL, 0, (Milestone("new leader", 1), Milestone("first confirm", 2)), (0, 2))
+    outage = Outage(
+        KILL, 0, (Milestone(MilestoneKind.NEW_LEADER, 1), Milestone(MilestoneKind.FIRST_CONFIRM, 2)), (0, 2)
+    )
 
     assert outage.dominating is not None
     assert outage.dominating.label == "new leader"
@@ -159,7 +230,7 @@ def test_of_equal_phases_the_earlier_dominates() -> None:
 
 
 def test_the_worst_of_several_outages_is_told() -> None:
-    short, long = (Outage(KILL, 0, (Milestone("first confirm", end),), (0, end)) for end in (1.0, 5.0))
+    short, long = (Outage(KILL, 0, (Milestone(MilestoneKind.FIRST_CONFIRM, end),), (0, end)) for end in (1.0, 5.0))
 
     assert worst([short, long, Outage("quiet", 0, ())]) is long
     assert worst([]) is None

@@ -48,6 +48,14 @@ class StackNotUp(HarnessError):
     stack_not_up = True
 
 
+class DefinitionsRejected(StackNotUp):
+    """A broker has rejected the definitions. The location is the entire diagnosis: the entry, the reason and the fix."""
+
+    def __init__(self, message: str, locations: Iterable[Location] = ()) -> None:
+        super().__init__(message)
+        self.locations = tuple(locations)
+
+
 class FaultNotInjected(HarnessError):
     """A fault was never observed to take effect, so the scenario would prove nothing."""
 

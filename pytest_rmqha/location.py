@@ -8,6 +8,8 @@ from dataclasses import dataclass
 from pytest_rmqha.masking.known import clean
 
 MAX_SHOWN = 4
+REJECTED_DEFINITION = "definitions.rejected"
+"""The ``rule`` of an entry that a broker has rejected. Unlike a suspect line, it is known to be the cause."""
 
 
 @dataclass(frozen=True)

@@ -34,9 +34,13 @@ class Unauthorised(ToolFailed):
 
 
 class Rejected(ToolFailed):
-    """The node's API has understood a request and declined it. ``reason`` is in the broker's words."""
+    """The node's API has understood a request and declined it. ``reason`` is in the broker's words.
+
+    ``answer`` is the reason as the broker gave it, which may be an Erlang term.
+    """
 
     reason = ""
+    answer = ""
 
 
 def extract_words(answer: str) -> str:
@@ -101,7 +105,8 @@ class Management:
                 raise (Unauthorised if response.status_code == 401 else ToolFailed)(message)
             rejected = Rejected(message)
             with contextlib.suppress(ValueError, KeyError, TypeError):
-                rejected.reason = extract_words(str(response.json()["reason"]))
+                rejected.answer = str(response.json()["reason"])
+                rejected.reason = extract_words(rejected.answer)
             raise rejected
         try:
             return response.json() if response.content else None

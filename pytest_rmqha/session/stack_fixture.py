@@ -13,6 +13,7 @@ from pytest_rmqha.config.lint.consistency import check_stack
 from pytest_rmqha.config.source.findings import CORRECT, UNCHECKED, Finding
 from pytest_rmqha.errors import (
     BudgetSpent,
+    DefinitionsRejected,
     HarnessError,
     InvariantNotUpheld,
     NoVerdict,
@@ -86,6 +87,8 @@ def rmq_stack(request: pytest.FixtureRequest, rmq_settings: Settings, rmq_topolo
         timed_out = isinstance(error, StackNotUp) and isinstance(error.__context__, BudgetSpent)
         if timed_out and (overload := cpu.describe_overload()):
             raise NoVerdict(explain_overload(overload, error.args[0])) from error
+        if isinstance(error, DefinitionsRejected) and not rmq_settings.is_reference:
+            raise blame_configuration(error, (), Diagnosis()) from None
         if isinstance(error, StackNotUp) and not rmq_settings.is_reference:
             without_vip = replace(stack.topology, vip=None)
             findings = check_stack(without_vip, stack.config_files, rmq_settings.version, stack.imported)

@@ -6,9 +6,11 @@ from collections.abc import Iterator, Mapping
 from typing import Any
 from urllib.parse import quote
 
+from pytest_rmqha.adapters.management import Rejected
+from pytest_rmqha.config.diagnosis.rejections import explain_rejection
 from pytest_rmqha.config.rabbitmq.definitions import parse_definitions
 from pytest_rmqha.config.source.config_file import ConfigFile
-from pytest_rmqha.errors import NoAnswer, NoVerdict, ToolFailed, UserInputError
+from pytest_rmqha.errors import DefinitionsRejected, NoAnswer, NoVerdict, ToolFailed, UnsupportedSetting, UserInputError
 from pytest_rmqha.outside import BrokerApi
 from pytest_rmqha.timeline import Timeline
 from pytest_rmqha.waiting import seconds
@@ -20,7 +22,10 @@ NEEDED_BY_QUEUES = ("operator_policy", "vhost-limits")
 
 
 def import_file(api: BrokerApi, file: ConfigFile, timeline: Timeline) -> None:
-    """Import one file. Raise UserInputError if the broker rejects it, and NoVerdict if the import times out."""
+    """Import one file. Raise DefinitionsRejected if the broker rejects it, and NoVerdict if the import times out.
+
+    A missing plugin raises UnsupportedSetting, because the cluster that exported the file may well have it.
+    """
     __tracebackhide__ = True  # definitions hold passwords
     for progress, body in split_into_batches(parse_definitions(file)):
         with timeline.waiting(f"bring-up: importing {file.name}: {progress}"):
@@ -32,12 +37,13 @@ def import_file(api: BrokerApi, file: ConfigFile, timeline: Timeline) -> None:
                     f"too slow for these definitions: use more cores, or --rmq-budget-scale ({error})"
                 ) from None
             except ToolFailed as error:
-                raise UserInputError(
-                    f"definitions {file.origin}",
-                    f"{progress}, which the broker rejects ({error})",
-                    "definitions that this RabbitMQ version imports",
-                    "correct the entry that the broker names, or choose the version with --rmq-version",
-                ) from None
+                if not isinstance(error, Rejected) or not error.answer:
+                    raise ToolFailed(f"the import of {progress} of {file.origin} failed: {error}") from None
+                rejection = explain_rejection([file], error.answer)
+                if rejection.needs_plugin:
+                    message = "the definitions need a plugin that the tested brokers lack"
+                    raise UnsupportedSetting(message, [rejection.location]) from None
+                raise DefinitionsRejected("the broker rejects the definitions", [rejection.location]) from None
 
 
 def copy_vhost(api: BrokerApi, source: str, target: str, timeline: Timeline) -> None:

@@ -3,12 +3,15 @@
 from __future__ import annotations
 
 import itertools
+import re
 from collections.abc import Callable, Iterable, Mapping, Sequence
 
 from pytest_rmqha import dialling
 from pytest_rmqha.checkers.logs import find_failed_boots
+from pytest_rmqha.config.diagnosis.rejections import explain_rejection
 from pytest_rmqha.config.diagnosis.suspects import find_suspects
-from pytest_rmqha.errors import BudgetSpent, StackNotUp, UserInputError
+from pytest_rmqha.config.loading.origin import find_boot_definitions
+from pytest_rmqha.errors import BudgetSpent, DefinitionsRejected, StackNotUp, UserInputError
 from pytest_rmqha.expectations.problems import Symptom, blaming
 from pytest_rmqha.node import Node
 from pytest_rmqha.outside import ServiceState
@@ -18,6 +21,10 @@ from pytest_rmqha.waiting import await_match, format_value, seconds
 MAX_FAILED_BOOTS = 3
 LOGS_EVERY = 15
 """The logs are read once per this many polls of the ports."""
+BOOT_ERROR = re.compile(r"(?:Error during startup: |\s(?:exit|error|throw):)([{a-z][^\n\x1b]*)")
+"""Matches ``exit:{error,<<"Validation failed">>}``. ``find_failed_boots`` truncates it, perhaps before the entry's name."""
+IMPORT_FRAME = re.compile(r"\brabbit_definitions\w*:")
+"""Matches ``rabbit_definitions:add_policy/3`` in a stack trace."""
 
 
 def await_listeners(stack: Parts, check: Callable[[], None] = lambda: None) -> None:
@@ -33,6 +40,7 @@ def await_listeners(stack: Parts, check: Callable[[], None] = lambda: None) -> N
         for node in stack.nodes:
             if node.state() == ServiceState.STOPPED:
                 with blaming([Symptom.FORMED], [node.service]):
+                    _refuse_definitions(stack, node, "exited while booting")
                     raise StackNotUp(f"broker {node} exited while booting\n{stack.engine.logs(node.service, 15)}")
         found = {node: [port for port in wanted if not _is_open(node.address, port)] for node in stack.nodes}
         closed = {node: ports for node, ports in found.items() if ports}
@@ -70,9 +78,25 @@ def _refuse_failing_boots(stack: Parts, nodes: Iterable[Node]) -> None:
         failed = find_failed_boots(stack.engine.logs(node.service))
         with blaming([Symptom.FORMED], [node.service]):
             if len(failed) > 1 and failed[-1] == failed[-2]:
+                _refuse_definitions(stack, node, "failed to boot twice")
                 raise StackNotUp(f"{node} failed to boot twice with the same error: {failed[-1]}")
             if len(failed) >= MAX_FAILED_BOOTS:
+                _refuse_definitions(stack, node, f"failed to boot {len(failed)} times")
                 raise StackNotUp(f"{node} failed to boot {len(failed)} times: {failed[-1]}")
+
+
+def _refuse_definitions(stack: Parts, node: Node, symptom: str) -> None:
+    """Raise DefinitionsRejected if the broker's last boot failed on the definitions that it loads."""
+    files = find_boot_definitions(stack.config_files[node.service])
+    if not files:
+        return
+    _, heading, report = stack.engine.logs(node.service).rpartition("BOOT FAILED")
+    boot_error = BOOT_ERROR.search(report)
+    if not heading or boot_error is None:
+        return
+    rejection = explain_rejection(files, boot_error[1])
+    if rejection.is_recognised or IMPORT_FRAME.search(report):
+        raise DefinitionsRejected(f"{node} {symptom}, because it rejects the definitions", [rejection.location])
 
 
 def _make_unreachable_error(stack: Parts, closed: Mapping[Node, Sequence[int]]) -> StackNotUp:

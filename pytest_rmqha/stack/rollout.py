@@ -10,7 +10,7 @@ from pytest_rmqha.adapters.archives import FileToPut
 from pytest_rmqha.backends.protocol import Release
 from pytest_rmqha.config.loading.configuration import Configuration
 from pytest_rmqha.config.source.config_file import ConfigFile
-from pytest_rmqha.errors import NoVerdict, StackNotUp, UserInputError
+from pytest_rmqha.errors import DefinitionsRejected, NoVerdict, StackNotUp, UnsupportedSetting, UserInputError
 from pytest_rmqha.rollout.state import State
 from pytest_rmqha.rollout.steps import BROKERS, Step, list_obstacles
 from pytest_rmqha.stack import adaptation, bring_up, project
@@ -45,8 +45,8 @@ class Rollout:
         try:
             for file in configuration.definitions:
                 import_file(api, file, stack.timeline)
-        except UserInputError as error:
-            return str(error.got)
+        except (DefinitionsRejected, UnsupportedSetting) as error:
+            return str(error.locations[0])
         for vhost in api.get("vhosts", 30):
             api.put_permissions(vhost["name"], ADMIN)
         return ""
@@ -97,7 +97,7 @@ def start_deployed(stack: Stack, deployed: Configuration) -> Rollout:
     try:
         release = Release(deployed, build_members(deployed, stack.images))
         stack.rebuild(release=release)
-    except (StackNotUp, UserInputError) as error:
+    except (StackNotUp, UnsupportedSetting, UserInputError) as error:
         raise NoVerdict(f"the rollout was not tested, because the deployed files do not come up: {error}") from error
     # An address that only one of the two releases manages has no holder for a part of the rollout.
     shared = tuple(vip for vip in stack.other_vips if vip.address in tested.configuration.other_vips)

@@ -15,12 +15,14 @@ from typing import Any
 import pytest
 import yaml
 
-from pytest_rmqha.adapters import compose
+from pytest_rmqha.adapters import compose, http
+from pytest_rmqha.adapters.management import Management
 from pytest_rmqha.config.compose.env_files import load_variables
 from pytest_rmqha.config.compose.interpolation import interpolate_tree
 from pytest_rmqha.config.source.findings import ERROR, WARNING, Finding
 from pytest_rmqha.errors import StackNotUp
 from pytest_rmqha.stack import from_settings
+from pytest_rmqha.stack.definitions import import_file
 from pytest_rmqha.stack.stack import Stack
 
 SAYS, UP = "TEST_SAYS", "TEST_UP"
@@ -75,9 +77,18 @@ class WithoutEngine(Stack):
         self.timeline.add("note", "rmq1", said(), lines=said().splitlines())
         if os.environ.get(UP) == "fails":
             raise StackNotUp(f"waited in vain for rmq1: {said()}")
+        if os.environ.get(UP) == "rejects":
+            assert self.configuration.export is not None
+            http.request = reject_request
+            import_file(Management("127.0.0.1", "admin", ""), self.configuration.export, self.timeline)
 
     def down(self) -> None:
         """There is nothing."""
+
+
+def reject_request(*_: Any, **__: Any) -> Any:
+    body = {"error": "bad_request", "reason": said()}
+    return SimpleNamespace(status_code=400, text=json.dumps(body), json=lambda: body)
 
 
 def compose_config(command: list[str], **_: Any) -> Any:
@@ -93,6 +104,8 @@ def compose_config(command: list[str], **_: Any) -> Any:
 
 
 def findings(*_: Any, **__: Any) -> list[Finding]:
+    if os.environ.get(UP) == "rejects":
+        return []
     severity = ERROR if os.environ.get(UP) == "refused" else WARNING
     return [
         Finding("theirs/haproxy.cfg", 7, severity, f"unknown keyword '{line}'", "haproxy -c")

@@ -9,6 +9,7 @@ from pathlib import PurePath
 from pytest_rmqha.catalogue import DEMONSTRATION, PROMISE
 from pytest_rmqha.checkers.delivery import APPLICATION_LOSS
 from pytest_rmqha.checkers.notes import format_count, format_list
+from pytest_rmqha.location import REJECTED_DEFINITION, Location
 from pytest_rmqha.masking.known import clean
 from pytest_rmqha.report.locales.translator import LANGUAGES
 from pytest_rmqha.results.causes import Severity, rank_causes
@@ -76,6 +77,8 @@ def _format_result(manifest: Manifest, result: OverallResult) -> list[str]:
         return [f"{word}: every promise passed.{_describe_impact(impact)}"]
     if result.state == CONDITIONS:
         return [f"{word}: {_describe_conditions(records, impact)}"]
+    if result.verdict == "incomplete" and manifest.refused:
+        return [f"{word}: the configuration was refused before the stack started: {manifest.refused[0].rstrip('. ')}."]
     if result.verdict == "incomplete":
         return [f"{word}: nothing failed, but {gaps or 'only demonstrations ran'}.{resume}"]
     if failed := [record for record in records if record.kind == PROMISE and record.outcome == FAILED]:
@@ -87,7 +90,7 @@ def _format_result(manifest: Manifest, result: OverallResult) -> list[str]:
         reason = _format_reason(next(check.message for record in records for check in record.safety_failures))
         text = f"no promise failed, but a demonstration failed a safety check ({_list_ids(unsafe)}){reason}."
     elif errors := manifest.untestable:
-        position = next((f" See {one.position}." for one in errors[0].locations), "")
+        position = _refer_to(errors[0].locations)
         text = (
             f"no promise failed, but this configuration prevents a verdict: {errors[0].message.rstrip('. ')}.{position}"
         )
@@ -198,7 +201,17 @@ def _describe_failure(failed: Sequence[ScenarioRecord], impact: Impact) -> str:
         text = f"{count}{which}{_format_reason(first.problem.message)}."
     # The suspects of another failure would not explain this one.
     locations = causes[0].problem.locations or causes[0].record.locations
-    return f"{text} See {locations[0].position}." if locations else text
+    return text + _refer_to(locations)
+
+
+def _refer_to(locations: Sequence[Location]) -> str:
+    """Return the sentence that names the first suspect line. A rejected definition comes with its reason and fix."""
+    if not locations:
+        return ""
+    first = locations[0]
+    if first.rule == REJECTED_DEFINITION:
+        return f" {first.position}: the broker rejects {first.text}: {first.why}. {first.fix}"
+    return f" See {first.position}."
 
 
 def _format_reason(message: str) -> str:

@@ -52,7 +52,7 @@ def format_summary(manifest: Manifest, document: Path | None, width: int = 100, 
     experiments = group_experiments(records)
     notes = [
         *_list_notes(manifest, experiments, verbose),
-        *_list_counts(manifest, verbose or not (records or manifest.has_withheld)),
+        *_list_counts(manifest, verbose or not (records or manifest.has_withheld or manifest.not_reached)),
     ]
     kept = ["the stack is still running (--rmq-keep):", *(f"  {line}" for line in manifest.kept or ())]
     repeat = [f"to repeat: {manifest.again}"] if manifest.again else []

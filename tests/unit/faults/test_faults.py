@@ -258,6 +258,14 @@ def test_the_whole_cluster_is_killed_and_only_the_dead_are_started(world: World)
     )
 
 
+def test_only_the_loss_of_most_brokers_stops_the_cluster(world: World) -> None:
+    nodes = world.cluster.nodes
+
+    assert cluster.stopped_at_once(world.cluster).stops_cluster
+    assert cluster.killed_at_once(world.cluster, nodes[:2]).stops_cluster
+    assert not cluster.killed_at_once(world.cluster, nodes[:1]).stops_cluster
+
+
 def test_the_cluster_is_not_back_while_one_is_mute_or_alone(world: World) -> None:
     fault = cluster.killed_whole(world.cluster)
     assert fault.is_gone()

@@ -52,9 +52,9 @@ def test_batches_hold_everything_once_and_shovels_come_after_their_queues():
 
 @pytest.mark.parametrize(
     ("failure", "error", "text"),
-    [(NoAnswer("ReadTimeout"), NoVerdict, "too slow"), (ToolFailed("400 bad ha-mode"), UserInputError, "bad ha-mode")],
+    [(NoAnswer("ReadTimeout"), NoVerdict, "too slow"), (ToolFailed("503"), ToolFailed, "definitions.json failed: 503")],
 )
-def test_a_slow_import_is_undecided_and_a_rejected_one_is_bad_input(tmp_path, failure, error, text):
+def test_slow_or_failed_import_does_not_blame_the_definitions(tmp_path, failure, error, text):
     def ask(*_, **__):
         raise failure
 

@@ -12,9 +12,10 @@ import pytest
 
 from pytest_rmqha.config.loading.endpoints import find_services
 from pytest_rmqha.config.source.config_file import ConfigFile, MemberFiles
-from pytest_rmqha.errors import StackNotUp, UserInputError
+from pytest_rmqha.errors import DefinitionsRejected, StackNotUp, UserInputError
 from pytest_rmqha.expectations.line import Line
 from pytest_rmqha.expectations.problems import Measure
+from pytest_rmqha.outside import ServiceState
 from pytest_rmqha.stack import listening
 from pytest_rmqha.topology import DEFAULT_SERVICES, ServiceEndpoint, Services
 from pytest_rmqha.waiting import await_match
@@ -178,3 +179,23 @@ def test_one_broker_that_a_variable_puts_out_of_reach_is_red_with_its_line(
         "the other brokers listen on a different port" if "PORT" in named else "the broker does not listen on its own"
     )
     assert str(told.value).startswith(f"broker b is running but unreachable on 5672; see {named} ({reason}")
+
+
+@pytest.mark.parametrize("state", ["running", ServiceState.STOPPED])
+@pytest.mark.parametrize(
+    ("reason", "lines"), [('{no_such_user,<<"ghost">>}', [2]), ('{cannot_log_to_file,"ghost"}', [])]
+)
+def test_failed_boot_blames_the_definitions_only_for_their_own_errors(monkeypatch, state, reason, lines):
+    stack: Any = Brokers(monkeypatch, b=set())
+    stack.nodes[0].state = lambda: state
+    stack.engine.logs = lambda *_: boot(reason) * 2
+    stack.config_files["b"] = [
+        file("rabbitmq.conf", "load_definitions = /etc/d.json", "/etc/rabbitmq/rabbitmq.conf"),
+        file("d.json", '{"permissions": [\n{"user": "ghost"}]}', "/etc/d.json"),
+    ]
+
+    with pytest.raises(StackNotUp, match=r"failed to boot twice|exited while booting") as raised:
+        listening.await_listeners(stack)
+
+    assert [location.line for location in raised.value.locations] == lines
+    assert isinstance(raised.value, DefinitionsRejected) == bool(lines)

@@ -1,0 +1,218 @@
+"""Explains a broker's rejection of definitions: the entry that it names, its reason in words, and the change to make.
+
+The management API and a failed boot give the same reasons, the latter inside an Erlang term.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass
+
+from pytest_rmqha.config.diagnosis.suspects import locate
+from pytest_rmqha.config.rabbitmq.definitions import Entry, find_entry_line, read_definitions
+from pytest_rmqha.config.source.config_file import ConfigFile
+from pytest_rmqha.location import REJECTED_DEFINITION, Location
+from pytest_rmqha.masking.known import clean
+from pytest_rmqha.waiting import truncate
+
+MAX_REASON = 300
+CORRECT = "Correct or remove the entry, or state the RabbitMQ series that you run with --rmq-version."
+ADD_PLUGIN = "Correct the name, or add its plugin to enabled_plugins and use an image that has the plugin."
+DEFINE = "Add the missing object to the definitions, or remove the entry that refers to it."
+REMOVE_MIRRORING = (
+    "RabbitMQ 4.0 removed mirroring. Remove the ha-* keys, and the policy if it has no others, and declare its queues with "
+    '"x-queue-type": "quorum".'
+)
+NOUNS = {
+    "users": "user",
+    "vhosts": "vhost",
+    "permissions": "permissions of",
+    "topic_permissions": "topic permissions of",
+    "policies": "policy",
+    "parameters": "parameter",
+    "global_parameters": "global parameter",
+    "queues": "queue",
+    "exchanges": "exchange",
+    "bindings": "binding",
+}
+PERMISSIONS = ("permissions", "topic_permissions")
+POLICIES = ("policies", "parameters")
+"""An operator policy is a parameter."""
+
+_BOOT_TERM = re.compile(r'\{error,\s*(?:<<)?"((?:[^"\\]|\\.)*)')
+"""Matches ``{error,<<"TEXT">>}``, even if it was truncated."""
+_QUOTED = (re.compile(r'"([^"]*)"'), re.compile(r"'([^']*)'"))
+_SETTING = re.compile(r'\{<<"([^"]+)">>,[^{}]*\}')
+"""Matches ``{<<"ha-mode">>,<<"all">>}``."""
+_FRAME = re.compile(r"^Validation failed|^precondition_failed:|\(vhost: .*")
+"""Matches the text around a reason. The entry's description replaces ``(vhost: "shop" key: "ha")``."""
+_PUNCTUATION = re.compile(r"""("[^"]*"|'[^']*')|<<|>>|/utf8|[{}\[\]]|(,) ?""")
+"""Matches Erlang's brackets and commas, and the quoted text in which they must stay."""
+
+
+@dataclass(frozen=True)
+class Complaint:
+    """A kind of reason, and the sections that it can concern. ``wording`` replaces a reason that is not a sentence.
+
+    ``key`` is the key whose value the reason quotes, where a sound entry could have that name under another key.
+    """
+
+    pattern: str
+    sections: tuple[str, ...]
+    fix: str = CORRECT
+    wording: str = ""
+    key: str = ""
+
+
+COMPLAINTS = (
+    Complaint(
+        r'<<"ha-(?:mode|params|sync-mode|sync-batch-size|promote-on-\w+)">>.* are not recognised',
+        POLICIES,
+        REMOVE_MIRRORING,
+    ),
+    Complaint(r"component \S+ not found", ("parameters",), ADD_PLUGIN),
+    Complaint(r"Validation failed.* component: ", ("parameters",)),
+    Complaint(r"Validation failed", POLICIES),
+    Complaint(r"(?:unknown|invalid) exchange type 'x-", ("exchanges",), ADD_PLUGIN),
+    Complaint(r"(?:unknown|invalid) exchange type|(?:invalid|inequivalent) .* for exchange '", ("exchanges",)),
+    Complaint(r"(?:invalid|inequivalent) .* for queue '", ("queues",)),
+    Complaint(
+        r'(?:create virtual host |no_such_vhost, ?<<)"(.*?)"',
+        tuple(NOUNS),
+        DEFINE,
+        wording=r"the vhost \1 does not exist",
+    ),
+    Complaint(
+        pattern=r'resources_missing.*?exchange, ?<<"(.*?)"',
+        sections=("bindings",),
+        fix=DEFINE,
+        wording=r"the exchange \1 does not exist",
+        key="source",
+    ),
+    Complaint(
+        pattern=r'resources_missing.*?queue, ?<<"(.*?)"',
+        sections=("bindings",),
+        fix=DEFINE,
+        wording=r"the queue \1 does not exist",
+        key="destination",
+    ),
+    Complaint(r'no_such_user, ?<<"(.*?)"', PERMISSIONS, DEFINE, wording=r"the user \1 does not exist"),
+    Complaint(r'invalid_regexp, ?(".*?"), ?\{"(.*?)"', PERMISSIONS, wording=r"\1 is not a regular expression: \2"),
+    Complaint(r"not_base64", ("users",), wording="its password hash is not Base64"),
+)
+"""The first match counts. The tests' ``rejections.jsonl`` has the brokers' answers."""
+UNKNOWN = Complaint("", tuple(NOUNS))
+
+
+@dataclass(frozen=True)
+class Rejection:
+    """``is_recognised`` says that the reason is typical of definitions, which matters because a boot can fail in other ways."""
+
+    location: Location
+    is_recognised: bool
+    needs_plugin: bool
+
+
+@dataclass(frozen=True)
+class _Candidate:
+    file: ConfigFile
+    section: str
+    entry: Entry
+
+
+def explain_rejection(files: Sequence[ConfigFile], answer: str) -> Rejection:
+    """Explain the broker's answer to these files, of which there is at least one. A line is never guessed."""
+    reason = _unwrap(answer)
+    complaint, why = _recognise(reason)
+    names: set[str] = set()
+    for pattern in _QUOTED:
+        names.update(pattern.findall(reason))
+    names.discard("")
+
+    candidates = _find_candidates(files, complaint, names)
+    # Entries that share a recognised mistake, such as an exchange type, are all wrong.
+    if len(candidates) == 1 or (candidates and complaint is not UNKNOWN):
+        culprit = candidates[0]
+        key = complaint.key or _choose_key(culprit.entry, names)
+        line = find_entry_line(culprit.file, culprit.section, culprit.entry, key)
+        location = locate(culprit.file, line, _describe(culprit), why, complaint.fix, REJECTED_DEFINITION)
+    else:
+        subject = "an entry" if len(files) == 1 else "an entry of this or a later file"
+        location = locate(files[0], 0, subject, why, complaint.fix, REJECTED_DEFINITION)
+    return Rejection(location, is_recognised=complaint is not UNKNOWN, needs_plugin=complaint.fix is ADD_PLUGIN)
+
+
+def _unwrap(answer: str) -> str:
+    if term := _BOOT_TERM.match(answer):
+        answer = term[1].replace("\\n", " ").replace('\\"', '"')
+    return " ".join(answer.split())
+
+
+def _recognise(reason: str) -> tuple[Complaint, str]:
+    """Return the kind of the reason, and the reason in words."""
+    for complaint in COMPLAINTS:
+        if match := re.search(complaint.pattern, reason):
+            return complaint, match.expand(complaint.wording) or _to_words(reason)
+    return UNKNOWN, _to_words(reason)
+
+
+def _to_words(reason: str) -> str:
+    text = _FRAME.sub("", clean(reason))  # a secret is no longer recognised once it is rewritten or truncated
+    text = _SETTING.sub(r"\1", text)
+    text = _PUNCTUATION.sub(_replace_punctuation, text)
+    return truncate(text.strip(". "), MAX_REASON) or "the broker gave no reason"
+
+
+def _replace_punctuation(match: re.Match[str]) -> str:
+    quoted, comma = match.groups()
+    return ", " if comma else quoted or ""
+
+
+def _find_candidates(files: Sequence[ConfigFile], complaint: Complaint, names: set[str]) -> list[_Candidate]:
+    """Return the entries that contain the most of the quoted names."""
+    by_score: dict[int, list[_Candidate]] = {}
+    for file in files:
+        definitions = read_definitions(file)
+        for section in complaint.sections:
+            for entry in definitions.get(section, ()):
+                if complaint.key and str(entry.get(complaint.key)) not in names:
+                    continue
+                if score := _score(entry, names):
+                    by_score.setdefault(score, []).append(_Candidate(file, section, entry))
+    return by_score[max(by_score)] if by_score else []
+
+
+def _score(entry: Entry, names: set[str]) -> int:
+    words: set[str] = set()
+    for key, value in _flatten(entry):
+        words.update((key, value))
+    shared = words & names
+    shares_only_the_vhost = shared == {str(entry.get("vhost"))} and len(names) > 1
+    return 0 if shares_only_the_vhost else len(shared)
+
+
+def _flatten(entry: Entry) -> Iterator[tuple[str, str]]:
+    for key, value in entry.items():
+        if isinstance(value, dict):
+            yield from _flatten(value)
+        else:
+            yield key, str(value)
+
+
+def _choose_key(entry: Entry, names: set[str]) -> str:
+    """Return the key that the broker names, or else the key whose value it names."""
+    settings = [(key, value) for key, value in _flatten(entry) if key not in ("name", "vhost")]
+    by_key = [key for key, _ in settings if key in names]
+    by_value = [key for key, value in settings if value in names]
+    return (by_key or by_value or ["name"])[0]
+
+
+def _describe(candidate: _Candidate) -> str:
+    entry = candidate.entry
+    if candidate.section == "bindings":
+        name = f"from {entry.get('source')} to {entry.get('destination')}"
+    else:
+        name = entry.get("name", entry.get("user", "without a name"))
+    vhost = f" in vhost {entry['vhost']}" if "vhost" in entry else ""
+    return f"{NOUNS[candidate.section]} {name}{vhost}"

@@ -22,11 +22,12 @@ from experiments.baseline.queue_leader_killed import (
     kill_leaders_of_user_queues,
 )
 from experiments.baseline.routes import check_exchange_types, check_routes, find_missing_types, publish_on_routes
+from experiments.baseline.shovels import follow_shovels
 from experiments.probes.amqp_ports import check_ports, find_unserved_without, is_served, list_amqp_ports
 from experiments.probes.certificates import check_certificates, list_certificate_notes
 from experiments.probes.queue_warnings import read_warnings
 from experiments.workloads.queue_load import QueueLoad
-from experiments.workloads.user_queues import load_access, read_inventory, restore_deleted, user_queues
+from experiments.workloads.user_queues import load_access, plan_load, read_inventory, restore_deleted, user_queues
 from limits import Blamed, Count, blame, check, check_time, mark_time_limit
 from oracle import build_checkers, build_safety_checkers, require, require_testable
 from queue_checks import QueueChecks, list_overflow_risks
@@ -44,7 +45,7 @@ from pytest_rmqha.faults import vip as vip_faults
 from pytest_rmqha.lease import LeasedStack, Stage
 from pytest_rmqha.objectives import BALANCER_FAILOVER, BROKER_KILL, SILENT_CLIENT
 from pytest_rmqha.queues.overflow import LENGTH_LIMITS, Fill, drops_by_definition, is_bounded, plan_fills
-from pytest_rmqha.queues.plan import Target, limits_in_reach, make_plan
+from pytest_rmqha.queues.plan import Target, limits_in_reach
 from pytest_rmqha.session.agreement import get_objectives
 from pytest_rmqha.session.inapplicable import deselect
 from pytest_rmqha.session.stash import AGREEMENT
@@ -154,14 +155,16 @@ def test_no_default_login_and_no_open_page_through_the_vip(observe, blamed):
 @pytest.mark.rmq_scenario("G15")
 @experiment(seconds=2)
 def test_every_route_works_through_every_broker(stage, note):
-    """One message is published on each of the user's bindings through each broker. The brokers must route it alike."""
+    """One message is published on each of the user's bindings through each broker. The brokers must route it alike.
+    Each shovel within the cluster must deliver the messages that are published to its source."""
     with user_queues(stage) as found:
         inventory = read_inventory(stage, found.queues)
+        shovels = follow_shovels(stage, inventory)
         results, notes = publish_on_routes(stage, inventory)
     missing_types = find_missing_types(stage.cluster.nodes, inventory)
 
-    note(*notes, *read_warnings(stage.cluster.nodes, found.queues).list_notes())
-    judge(check_exchange_types(missing_types, stage.stack), check_routes(results))
+    note(*notes, *shovels.notes, *read_warnings(stage.cluster.nodes, found.queues).list_notes())
+    judge(check_exchange_types(missing_types, stage.stack), check_routes(results), *shovels.verdicts)
 
 
 @pytest.mark.rmq_scenario("G17")
@@ -181,7 +184,7 @@ def test_full_queue_behaves_as_defined(request, stage, budget, queues, note):
     load, failover = request.config.stash[AGREEMENT].load, budget.objectives(BROKER_KILL, "delivery")
 
     with user_queues(stage) as found:
-        plan = make_plan(read_inventory(stage, found.queues), stage.lossy_queues)
+        plan = plan_load(stage, found.queues)
         # One at a time, because a queue may dead-letter to another bounded one.
         filled = [(fill, overfill(stage, fill)) for fill in plan_fills(plan)]
     bounded = tuple(filter(is_bounded, plan.targets))
@@ -270,11 +273,16 @@ def test_each_durable_queue_outlives_its_home_node(observe, budget, blamed, queu
 @pytest.mark.rmq_on_servers
 def test_backlog_is_kept_while_consumers_fail_over(observe, budget, queues, note):
     """The node that leads the user's queues gets SIGKILL, and their consumers then stay away from a backlog for 20 s.
-    No TTL, expiry or length limit may drop it, and no timer may do so within the longest outage that is allowed."""
+    No TTL, expiry or length limit may drop it, and no timer may do so within the longest outage that is allowed.
+    A shovel within the cluster must lose no confirmed message when the node that runs it gets SIGKILL."""
     seen = observe(kill_leaders_of_user_queues)
 
     note(*seen.notes)
-    judge(queues.check_backlog(seen.rounds), queues.check_timers(seen.plan.targets, *budget.objectives.longest_absence))
+    judge(
+        queues.check_backlog(seen.rounds),
+        queues.check_timers(seen.plan.targets, *budget.objectives.longest_absence),
+        *seen.shovel_verdicts,
+    )
     require_every_kind(seen)
 
 

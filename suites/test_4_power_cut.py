@@ -14,7 +14,7 @@ from experiments.restart.power_cut import (
 )
 from experiments.restart.whole_cluster import check_healthy
 from experiments.workloads.queue_load import to_target
-from experiments.workloads.user_queues import UserQueues, read_inventory, user_queues
+from experiments.workloads.user_queues import UserQueues, plan_load, user_queues
 from limits import Blamed, check, mark_time_limit
 from oracle import ALLOW_FAILED_BOOT, UNIVERSAL, count_lost, require
 
@@ -27,7 +27,7 @@ from pytest_rmqha.experiment import experiment
 from pytest_rmqha.faults.disk import power_cut, power_cut_everywhere
 from pytest_rmqha.lease import Stage
 from pytest_rmqha.objectives import COLD_START
-from pytest_rmqha.queues.plan import Target, limits_in_reach, make_plan
+from pytest_rmqha.queues.plan import Target, limits_in_reach
 
 pytestmark = [pytest.mark.rmq_requires("disks", "two_nodes", "all_disc"), ALLOW_FAILED_BOOT]
 LONGEST_WAIT = 300  # seconds that a message may spend in its queue before it is read back
@@ -88,7 +88,7 @@ def declare_synced_queue(stage: Stage) -> Target:
 
 def choose_kinds(stage: Stage, found: UserQueues, note: Callable[..., None]) -> list[Sequence[Target]]:
     """Return the kinds of the user's queues that keep a backlog until it is read. In others, a loss proves nothing."""
-    plan = make_plan(read_inventory(stage, found.queues), stage.lossy_queues)
+    plan = plan_load(stage, found.queues)
     kinds = [[one for one in kind if not limits_in_reach(one.queue, LONGEST_WAIT)] for kind in plan.kinds]
     if brief := tuple(str(one.queue) for one in plan.targets if limits_in_reach(one.queue, LONGEST_WAIT)):
         note(Note(NOT_TESTED, "a power cut, because its limits or timers would drop the backlog meanwhile", brief))

@@ -91,9 +91,14 @@ class Plan:
     def targets(self) -> list[Target]:
         return [*(target for kind in self.kinds for target in kind), *self.excess]
 
-    def coverage(self, loaded: Sequence[Target], moved: Sequence[Target]) -> Iterator[Note]:
-        """Yield notes that name everything that holds or moves messages. ``moved``: seen to dead-letter messages."""
-        yield from self.notes
+    def coverage(
+        self, loaded: Sequence[Target], moved: Sequence[Target], noted: Collection[str] = ()
+    ) -> Iterator[Note]:
+        """Yield notes that name everything that holds or moves messages. ``moved``: seen to dead-letter messages.
+
+        ``noted`` names the shovels and source queues for which the caller has notes of its own.
+        """
+        yield from (note for note in self.notes if note.names[0] not in noted)
         for kind in self.kinds:
             names = tuple(str(target.queue) for target in kind)
             if (chosen := next((target for target in kind if target in loaded), None)) is None:
@@ -113,7 +118,8 @@ class Plan:
         for one in self.inventory.parameters:
             if one["component"] in MESSAGE_MOVERS:
                 name = describe(one["component"], one["vhost"], one["name"])
-                yield Note(NOT_TESTED, "messages are not followed through shovels and federation links", (name,))
+                if name not in noted:
+                    yield Note(NOT_TESTED, "messages are not followed through it", (name,))
 
 
 def make_plan(inventory: Inventory, lossy: Sequence[LossyQueues] = ()) -> Plan:

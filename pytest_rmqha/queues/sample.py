@@ -12,11 +12,12 @@ from pytest_rmqha.queues.queue import Queue
 from pytest_rmqha.queues.routing import Route, Router
 
 
-def find_surplus(plan: Plan, limit: int) -> list[Queue]:
+def find_surplus(plan: Plan, limit: int, needed: Iterable[Queue] = ()) -> list[Queue]:
     """Return queues whose removal brings the number down to ``limit``, as far as that cannot change a check of the queues.
 
     A queue is surplus only if it is healthy, and one that stays has the same kind, vhost, policy and timers. Queues that
-    delete themselves stay, because experiments declare them again. So do the dead-letter queues of every queue that stays.
+    delete themselves stay, because experiments declare them again. So do the dead-letter queues of every queue that stays,
+    and the ``needed`` ones.
     """
     groups: dict[tuple[int, str], list[Queue]] = defaultdict(list)
     for number, kind in enumerate(plan.kinds):
@@ -34,6 +35,7 @@ def find_surplus(plan: Plan, limit: int) -> list[Queue]:
 
     routers = {target.queue.vhost: target.router for target in plan.targets}
     keep({*plan.inventory.queues} - {*spare})
+    keep(needed)
     for queue in spare:
         if len(kept) < limit:
             keep([queue])

@@ -13,10 +13,13 @@ import pytest
 from pytest_rmqha.backends import machine
 from pytest_rmqha.checkers.notes import NOT_TESTED, Note, format_count
 from pytest_rmqha.errors import BudgetSpent, HarnessError
+from pytest_rmqha.execution.host_names import list_host_names
 from pytest_rmqha.outside import BrokerApi
+from pytest_rmqha.queues.passages import ShovelRouter
 from pytest_rmqha.queues.plan import Inventory, make_plan
 from pytest_rmqha.queues.queue import EFFECTIVE_POLICY, Queue
 from pytest_rmqha.queues.sample import find_surplus
+from pytest_rmqha.queues.shovel import read_shovels
 from pytest_rmqha.queues.size import MANY_QUEUES
 from pytest_rmqha.session.notes import add_notes
 from pytest_rmqha.session.stash import AGREEMENT, SETTINGS
@@ -47,7 +50,9 @@ def reduce_queues(item: pytest.Item, stack: Stack) -> None:
         inventory = _read_inventory(api)
     except BudgetSpent:  # without its policy, a queue's kind is unknown
         return
-    surplus = find_surplus(make_plan(inventory, item.config.stash[AGREEMENT].lossy_queues), limit)
+    hosts = list_host_names(stack.cluster.nodes, stack.entry_proxies, stack.vip) if inventory.parameters else ()
+    needed = ShovelRouter(inventory, read_shovels(inventory.parameters, hosts)).list_needed_queues()
+    surplus = find_surplus(make_plan(inventory, item.config.stash[AGREEMENT].lossy_queues), limit, needed)
     if not surplus:
         return
     text = (
@@ -73,6 +78,6 @@ def _read_inventory(api: BrokerApi) -> Inventory:
         every=2,
         ignore=(HarnessError,),
     )
-    sections = (api.get(section, TIMEOUT) for section in ("exchanges", "bindings", "policies"))
+    sections = (api.get(section, TIMEOUT) for section in ("exchanges", "bindings", "policies", "parameters"))
     consumed = {Queue.from_api(entry) for entry in entries if entry.get("consumers")}
     return replace(Inventory([*map(Queue.from_api, entries)], *sections), consumed=consumed)

@@ -27,6 +27,16 @@ def policy(name, pattern, **definition):
     return "policies", {"name": name, "pattern": pattern, "apply-to": "queues", "priority": 1, "definition": definition}
 
 
+def shovel(name, **settings):
+    value = {"src-uri": f"amqp:///{VHOST}", "dest-uri": f"amqp:///{VHOST}"}
+    value |= {key.replace("_", "-"): setting for key, setting in settings.items()}
+    return "parameters", {"component": "shovel", "name": name, "value": value}
+
+
+def in_vhost(vhost, *entries):
+    return [(section, {**entry, "vhost": vhost}) for section, entry in entries]
+
+
 def export(*entries):
     definitions = {"vhosts": [{"name": VHOST}], "queues": [], "exchanges": [], "bindings": [], "policies": []}
     for section, entry in entries:

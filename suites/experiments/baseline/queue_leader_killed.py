@@ -2,6 +2,7 @@
 
 Quorum queue leaders are first moved to one broker. Classic queues and streams are not moved, so each other broker that leads one
 is killed in a separate round. The broker returns to a backlog, which exposes mirrors that do not synchronise.
+The brokers that run shovels are killed last, in rounds of their own.
 """
 
 from __future__ import annotations
@@ -11,11 +12,13 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import TypeVar
 
+from experiments.baseline.shovels import fail_over_shovels, follow_shovels
 from experiments.probes.backup_servers import sole_active_broker
 from experiments.workloads.queue_load import Messages, QueueLoad
-from experiments.workloads.user_queues import load_access, read_inventory, restore_deleted, user_queues
+from experiments.workloads.user_queues import load_access, plan_load, restore_deleted, user_queues
 from pytest_rmqha import clock
 from pytest_rmqha.checkers.notes import NOT_TESTED, Note, format_list
+from pytest_rmqha.checkers.verdict import Verdict
 from pytest_rmqha.cluster import Node
 from pytest_rmqha.errors import BudgetSpent, HarnessError, NoVerdict, ToolFailed
 from pytest_rmqha.expectations.problems import Symptom
@@ -68,12 +71,14 @@ class LeaderKills:
     rounds: tuple[Round, ...]
     skipped: tuple[str, ...]  # queues that should have been tested, directly or through a similar one, but were not
     notes: tuple[Note, ...]
+    shovel_verdicts: tuple[Verdict, ...] = ()
 
 
 @experiment(seconds=28, symptoms=[Symptom.CONNECTIONS_SERVED, Symptom.SESSIONS, Symptom.SYNCHRONISED], under_load=True)
 def kill_leaders_of_user_queues(stage: Stage) -> LeaderKills:
     with user_queues(stage) as found:
-        plan = make_plan(read_inventory(stage, found.queues), stage.lossy_queues)
+        plan = plan_load(stage, found.queues)
+        shovels = follow_shovels(stage, plan.inventory)
         pending: list[Kind] = [*plan.kinds]
         rounds: list[Round] = []
         serving = sole_active_broker(stage)  # backup servers take clients only if this broker is killed
@@ -85,12 +90,20 @@ def kill_leaders_of_user_queues(stage: Stage) -> LeaderKills:
             if not pending or rounds[-1].leaderless or rounds[-1].behind:
                 break
             stage.stack.steady.wait(within=seconds(60), error=NoVerdict, what="a healthy stack before the next kill")
+        fail_over_shovels(stage, shovels, may_kill=not (rounds[-1].leaderless or rounds[-1].behind))
     messages = [one for round_ in rounds for one in round_.messages]
     moved = [one.target for one in messages if one.backlog and one.backlog.late.count()]
     skipped = (str(target.queue) for kind in (*pending, plan.excess) for target in kind)
     unread = (Note(NOT_TESTED, "the broker did not report its settings", (name,)) for name in found.unread)
-    notes = (*found.notes, *unread, *plan.coverage([one.target for one in messages], moved))
-    return LeaderKills(plan=plan, rounds=tuple(rounds), skipped=(*found.unread, *skipped), notes=notes)
+    coverage = plan.coverage([one.target for one in messages], moved, shovels.names)
+    notes = (*found.notes, *unread, *coverage, *shovels.notes)
+    return LeaderKills(
+        plan=plan,
+        rounds=tuple(rounds),
+        skipped=(*found.unread, *skipped),
+        notes=notes,
+        shovel_verdicts=tuple(shovels.verdicts),
+    )
 
 
 def choose_victim(stage: Stage, kinds: Sequence[Kind], victim: Node | None) -> tuple[Node, list[Target]]:

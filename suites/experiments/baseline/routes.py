@@ -13,7 +13,7 @@ from urllib.parse import quote
 
 from limits import Count, check
 
-from experiments.workloads.user_queues import TIMEOUT, delete
+from experiments.workloads.user_queues import TIMEOUT, delete, list_shovels
 from pytest_rmqha.checkers.notes import NOT_TESTED, TESTED, Note, format_count, format_list
 from pytest_rmqha.checkers.verdict import Outcome, Verdict
 from pytest_rmqha.cluster import Node
@@ -22,9 +22,11 @@ from pytest_rmqha.config.source.config_file import ConfigFile, find_file
 from pytest_rmqha.errors import NoAnswer, ToolFailed
 from pytest_rmqha.lease import LeasedStack, Stage
 from pytest_rmqha.location import Diagnosis, Location
+from pytest_rmqha.node import count_unacknowledged
 from pytest_rmqha.queues.plan import Inventory, build_routers
 from pytest_rmqha.queues.queue import describe
 from pytest_rmqha.queues.routing import BUILT_IN, Route, Router
+from pytest_rmqha.waiting import matches_in_time, seconds
 
 MAX_ROUTES = 300
 ROUTED, RETURNED = "routed", "returned as unroutable"
@@ -78,6 +80,14 @@ def publish_on_routes(stage: Stage, inventory: Inventory) -> tuple[list[RouteRes
     return results, notes
 
 
+def is_unroutable(stage: Stage, inventory: Inventory, vhost: str, route: Route) -> bool:
+    """Return whether a broker returns a message on this route."""
+    if _publish(stage.cluster.any_answering(), vhost, route) == RETURNED:
+        return True
+    _purge(stage, inventory)
+    return False
+
+
 def _order_routes(routers: Mapping[str, Router]) -> list[tuple[str, Route]]:
     """Return the vhost and route of all routes, with the first of each exchange before any second one."""
     counts: Counter[tuple[str, str]] = Counter()
@@ -107,8 +117,23 @@ def _purge(stage: Stage, inventory: Inventory) -> None:
     """Empty the queues, first those that pass messages on. A later workload would take one for a phantom message."""
     queues = [queue for queue in inventory.queues if queue.type != "stream"]
     sources = [q for q in queues if q.setting("dead-letter-exchange") is not None or q in inventory.consumed]
-    for queue in (*sources, *queues):
+    for queue in sources:
         delete(stage, "queues", queue.vhost, queue.name, "contents")
+    _await_shovels(stage, inventory)
+    for queue in queues:
+        delete(stage, "queues", queue.vhost, queue.name, "contents")
+
+
+def _await_shovels(stage: Stage, inventory: Inventory) -> None:
+    """Wait until the shovels have passed on the messages that they hold, which a purge does not remove."""
+    vhosts = {shovel.source_vhost or "" for shovel in list_shovels(stage, inventory.parameters) if shovel.is_internal}
+    matches_in_time(
+        lambda: sum(count_unacknowledged(stage.cluster.any_answering().evaluate, vhost) for vhost in vhosts),
+        lambda held: held == 0,
+        what="the shovels to pass on their messages",
+        within=seconds(10),
+        ignore=(ToolFailed,),
+    )
 
 
 def find_missing_types(nodes: Sequence[Node], inventory: Inventory) -> dict[str, list[str]]:

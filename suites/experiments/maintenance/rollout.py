@@ -11,7 +11,7 @@ from dataclasses import dataclass, replace
 
 from experiments.maintenance.rolling_upgrade import await_quorum_without
 from experiments.workloads.queue_load import FILLING, MAX_FILLED, QueueLoad, list_coverage, to_target
-from experiments.workloads.user_queues import load_access, read_inventory, user_queues, with_policies
+from experiments.workloads.user_queues import load_access, plan_load, user_queues, with_policies
 from pytest_rmqha import clock
 from pytest_rmqha.backends.protocol import Release
 from pytest_rmqha.balancers import Balancer
@@ -26,7 +26,7 @@ from pytest_rmqha.lease import Stage
 from pytest_rmqha.node import Node
 from pytest_rmqha.objectives import LATEST
 from pytest_rmqha.outside import ServiceState
-from pytest_rmqha.queues.plan import MESSAGE_BYTES, Target, make_plan
+from pytest_rmqha.queues.plan import MESSAGE_BYTES, Target
 from pytest_rmqha.queues.queue import Queue
 from pytest_rmqha.rollout.backlog import get_lifetime, may_drop
 from pytest_rmqha.rollout.state import Comparison, State, compare_states, find_temporary
@@ -155,7 +155,7 @@ def _load(stage: Stage) -> Iterator[tuple[QueueLoad, list[Target], Sequence[Queu
     names = (stage.replicated("ha.backlog"), *standard)
     backlog, *others = (to_target(api.queue(stage.cluster.vhost, name)) for name in names)
     with user_queues(stage) as found:
-        filled = [backlog, *choose_filled(make_plan(read_inventory(stage, found.queues), stage.lossy_queues).kinds)]
+        filled = [backlog, *choose_filled(plan_load(stage, found.queues).kinds)]
         with load_access(stage, {queue for target in filled for queue in target.affected_queues}):
             load = QueueLoad(stage, [*filled, *others], standard)
             with load.workload.running():

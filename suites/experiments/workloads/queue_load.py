@@ -9,7 +9,7 @@ from typing import Any
 
 from experiments.waits import makes_progress
 from experiments.workloads.queue_loss import QueueLoss
-from experiments.workloads.user_queues import read_inventory
+from experiments.workloads.user_queues import plan_load
 from pytest_rmqha.checkers.notes import NOT_TESTED, TESTED, Note
 from pytest_rmqha.checkers.verdict import Verdict
 from pytest_rmqha.cluster import Node
@@ -41,7 +41,7 @@ class Messages:
 
 def choose_lasting(stage: Stage, queues: Sequence[Queue]) -> list[Target]:
     """Return one of each kind of the user's replicated queues that keep a backlog indefinitely."""
-    firsts = (kind[0] for kind in make_plan(read_inventory(stage, queues), stage.lossy_queues).kinds)
+    firsts = (kind[0] for kind in plan_load(stage, queues).kinds)
     return [one for one in firsts if len(one.queue.replicas.members) > 1 and keeps_all(one.queue)][:MAX_FILLED]
 
 

@@ -16,10 +16,13 @@ from pytest_rmqha.checkers.notes import ASSUMPTION, Note
 from pytest_rmqha.cluster import Cluster, Node
 from pytest_rmqha.config.rabbitmq.definitions import read_definitions
 from pytest_rmqha.errors import HarnessError, ToolFailed
+from pytest_rmqha.execution.host_names import list_host_names
 from pytest_rmqha.lease import LOAD_USER, Stage
 from pytest_rmqha.queues.assumed import EXPLANATION, assumed_definitions
-from pytest_rmqha.queues.plan import Inventory
+from pytest_rmqha.queues.passages import ShovelRouter
+from pytest_rmqha.queues.plan import Inventory, Plan, make_plan
 from pytest_rmqha.queues.queue import Queue, describe
+from pytest_rmqha.queues.shovel import Shovel, read_shovels
 from pytest_rmqha.steady import VHOST_PREFIX
 from pytest_rmqha.waiting import poll_until, seconds
 
@@ -108,8 +111,25 @@ def read_inventory(stage: Stage, queues: Sequence[Queue]) -> Inventory:
     consumed = {(one["queue"]["vhost"], one["queue"]["name"]) for one in consumers}
     sections = ("exchanges", "bindings", "policies", "parameters")
     exchanges, bindings, policies, parameters = (_list(stage, section) for section in sections)
+    for shovel in list_shovels(stage, parameters):
+        if shovel.is_internal:  # the API lists no consumer while it reconnects after a fault
+            consumed.add((shovel.source_vhost, shovel.source_queue))
     with_consumers = {queue for queue in queues if (queue.vhost, queue.name) in consumed}
     return Inventory(queues, exchanges, bindings, policies, parameters, with_consumers)
+
+
+def list_shovels(stage: Stage, parameters: Sequence[Entry]) -> list[Shovel]:
+    __tracebackhide__ = True  # parameters hold passwords
+    if not parameters:
+        return []
+    return read_shovels(parameters, list_host_names(stage.cluster.nodes, stage.entry_proxies, stage.stack.vip))
+
+
+def plan_load(stage: Stage, queues: Sequence[Queue]) -> Plan:
+    """Plan a load on the queues, on routes from which no shovel brings copies back."""
+    inventory = read_inventory(stage, queues)
+    router = ShovelRouter(inventory, list_shovels(stage, inventory.parameters))
+    return router.reroute(make_plan(inventory, stage.lossy_queues))
 
 
 def restore_deleted(stage: Stage) -> set[tuple[str, str]]:

@@ -1,0 +1,284 @@
+"""Chooses, for each shovel, where to publish a message and in which queue to look for it."""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass, field, replace
+
+from pytest_rmqha.checkers.notes import ASSUMPTION, KNOWN_RISK, NOT_TESTED, Note
+from pytest_rmqha.queues.plan import Inventory, Plan, Target, build_routers, limits_in_reach
+from pytest_rmqha.queues.queue import LossyQueues, Queue, describe
+from pytest_rmqha.queues.routing import BUILT_IN, WILDCARDS, Route, Router
+from pytest_rmqha.queues.shovel import Shovel
+
+MAX_SHOVELS = 20
+
+
+@dataclass(frozen=True)
+class Trail:
+    """The way of one copy of a message. ``vhost`` and ``route`` are those with which it was last published.
+
+    ``sources`` are the queues from which the ``shovels`` took it. ``end`` is None if it is routed to no queue.
+    """
+
+    vhost: str
+    route: Route
+    shovels: tuple[Shovel, ...] = ()
+    sources: tuple[Queue, ...] = ()
+    end: Queue | None = None
+    is_cycle: bool = False
+
+    @property
+    def queues(self) -> tuple[Queue, ...]:
+        return (*self.sources, self.end) if self.end else self.sources
+
+
+@dataclass(frozen=True)
+class Passage:
+    """A route into a shovel, and the trail that its messages should take. ``affected_queues`` get a copy of them."""
+
+    shovel: Shovel
+    route: Route
+    trail: Trail
+    affected_queues: frozenset[Queue]
+
+    @property
+    def vhost(self) -> str:
+        return self.shovel.source_vhost or ""
+
+    @property
+    def failover_obstacle(self) -> str:
+        """Return why a failover may lose or delay its messages by design, or an empty string."""
+        for shovel in self.trail.shovels:
+            if shovel.risk:
+                return "it has a known risk" if shovel == self.shovel else f"it feeds {shovel}, which has a known risk"
+        for queue in sorted(self.affected_queues, key=str):
+            if len(queue.replicas.members) < 2:
+                return f"{queue} is not replicated"
+            if queue.rejects_publishes and limits_in_reach(queue):
+                return f"{queue} would fill up and reject its messages"
+        return ""
+
+
+@dataclass
+class ShovelPlan:
+    passages: list[Passage] = field(default_factory=list)
+    notes: list[Note] = field(default_factory=list)
+
+
+class ShovelRouter:
+    """Routes messages across vhosts, through the shovels that have both ends in the cluster."""
+
+    def __init__(self, inventory: Inventory, shovels: Sequence[Shovel]) -> None:
+        self.shovels = shovels
+        self._consumed = inventory.consumed
+        self._sources: dict[Shovel, Queue] = {}
+        self._readers: dict[Queue, list[Shovel]] = defaultdict(list)
+        self._temporary: set[Queue] = set()
+        self._bindings = [*inventory.bindings]
+        queues = {(queue.vhost, queue.name): queue for queue in inventory.queues}
+        for shovel in shovels:
+            if not shovel.is_internal:
+                continue
+            source = queues.get((shovel.source_vhost or "", shovel.source_queue or ""))
+            if shovel.source_queue is None and shovel.source_exchange:
+                source = self._add_temporary_queue(shovel)
+            if source:
+                self._sources[shovel] = source
+                self._readers[source].append(shovel)
+        extended = replace(inventory, queues=[*inventory.queues, *self._temporary], bindings=self._bindings)
+        self._routers = defaultdict(lambda: Router((), (), ()), build_routers(extended))
+
+    def plan(self, lossy: Sequence[LossyQueues] = ()) -> ShovelPlan:
+        """Choose a passage through each shovel, or note why there is none."""
+        plan = ShovelPlan()
+        for shovel in self.shovels:
+            if reason := self._add_passage(plan, shovel, lossy):
+                plan.notes.append(Note(NOT_TESTED, reason, (str(shovel),)))
+        return plan
+
+    def list_needed_queues(self) -> set[Queue]:
+        """Return the queues whose removal would change where a shovel's messages go."""
+        needed: set[Queue] = set()
+        for shovel in self._sources:
+            for passage in self._list_passages(shovel):
+                needed |= passage.affected_queues
+        return needed
+
+    def avoid_copies(self, target: Target) -> Target:
+        """Use the default exchange if a shovel copies the target's messages to a queue of the same name.
+
+        The load client knows queues by name, and would take the copies for duplicates.
+        """
+        for trail in self._follow(Trail(target.queue.vhost, target.route)):
+            if trail.is_cycle or (trail.shovels and trail.end and trail.end.name == target.queue.name):
+                direct = replace(target, route=Route("", target.queue.name))
+                keeps_dead_letters = direct.dead_letter_queues == target.dead_letter_queues
+                return direct if keeps_dead_letters or not limits_in_reach(target.queue) else target
+        return target
+
+    def reroute(self, plan: Plan) -> Plan:
+        """Apply ``avoid_copies`` to every queue that the plan loads."""
+        return replace(plan, kinds=tuple(tuple(map(self.avoid_copies, kind)) for kind in plan.kinds))
+
+    def _add_temporary_queue(self, shovel: Shovel) -> Queue:
+        """Stand in for the exclusive queue that a shovel binds to its src-exchange."""
+        queue = Queue.from_api({"vhost": shovel.source_vhost, "name": f"amq.{shovel}"})
+        self._temporary.add(queue)
+        self._bindings.append(
+            {
+                "vhost": queue.vhost,
+                "source": shovel.source_exchange,
+                "destination": queue.name,
+                "destination_type": "queue",
+                "routing_key": shovel.source_key,
+            }
+        )
+        return queue
+
+    def _follow(self, trail: Trail) -> Iterator[Trail]:
+        """Yield the complete trail of every copy."""
+        queues = self._routers[trail.vhost].reach(trail.route).queues
+        if not queues:
+            yield trail
+        for queue in sorted(queues, key=str):
+            if not self._readers[queue]:
+                yield replace(trail, end=queue)
+            for shovel in self._readers[queue]:
+                if shovel in trail.shovels:
+                    yield replace(trail, is_cycle=True)
+                    return
+                onward = Trail(
+                    vhost=shovel.destination_vhost or "",
+                    route=shovel.forward(trail.route),
+                    shovels=(*trail.shovels, shovel),
+                    sources=trail.sources if queue in self._temporary else (*trail.sources, queue),
+                )
+                yield from self._follow(onward)
+
+    def _list_routes(self, shovel: Shovel) -> list[Route]:
+        """Return routes to the shovel's source. Where a binding leaves the key open, the destination's keys are tried."""
+        source = self._sources[shovel]
+        router = self._routers[source.vhost]
+        routes = [*router.routes_to(source)]
+        exchanges = sorted({route.exchange for route in routes})
+        if shovel.key is None:
+            for onward in self._routers[shovel.destination_vhost or ""].list_routes():
+                for exchange in exchanges:
+                    route = replace(onward, exchange=exchange)
+                    if shovel.forward(route) == onward and source in router.reach(route).queues:
+                        routes.append(route)
+        replaces_route = shovel.exchange is not None and shovel.key is not None
+        if source not in self._temporary and (replaces_route or not routes):
+            routes.append(Route("", source.name))
+        return [*dict.fromkeys(routes)]
+
+    def _list_passages(self, shovel: Shovel) -> Iterator[Passage]:
+        for route in self._list_routes(shovel):
+            trails = [*self._follow(Trail(self._sources[shovel].vhost, route))]
+            affected = frozenset[Queue]().union(*(trail.queues for trail in trails))
+            for trail in trails:
+                if trail.shovels[:1] == (shovel,):
+                    yield Passage(shovel=shovel, route=route, trail=trail, affected_queues=affected)
+
+    def _add_passage(self, plan: ShovelPlan, shovel: Shovel, lossy: Sequence[LossyQueues]) -> str:
+        """Add the best passage through the shovel to the plan, or return why there is none."""
+        if shovel.obstacle:
+            return shovel.obstacle
+        if len(plan.passages) == MAX_SHOVELS:
+            return f"at most {MAX_SHOVELS} shovels are followed"
+        passages = [*self._list_passages(shovel)] if shovel in self._sources else []
+        if not passages:
+            return "the workload cannot publish to its source"
+        # A destination that takes only some keys may be a deliberate filter.
+        candidates = [passage for passage in passages if passage.trail.end] or passages
+        candidates.sort(key=lambda passage: (bool(passage.failover_obstacle), len(passage.affected_queues)))
+        chosen = next((passage for passage in candidates if not self._find_obstacle(passage, lossy)), None)
+        if chosen is None:
+            return self._find_obstacle(candidates[0], lossy)
+        plan.passages.append(chosen)
+        if shovel.risk:
+            plan.notes.append(Note(KNOWN_RISK, shovel.risk, (str(shovel),)))
+        if chosen.trail.end:
+            plan.notes += self._note_dropped_keys(chosen, passages)
+        return ""
+
+    def _note_dropped_keys(self, chosen: Passage, passages: Sequence[Passage]) -> Iterator[Note]:
+        names = (str(chosen.shovel),)
+        routed = {passage.route for passage in passages if passage.trail.end}
+        for passage in passages:
+            if passage.route in routed:
+                continue
+            if self._is_key_declared(passage):
+                text = (
+                    f'drops messages with the routing key "{passage.route.key}", which its destination does not route'
+                )
+                yield Note(KNOWN_RISK, text, names)
+            else:
+                text = f'publishers use keys that its destination routes, such as "{chosen.route.key}"; it drops others'
+                yield Note(ASSUMPTION, text, names)
+
+    def _find_obstacle(self, passage: Passage, lossy: Sequence[LossyQueues]) -> str:
+        """Return why neither the arrival nor the absence of the passage's messages would prove anything."""
+        trail = passage.trail
+        copies = [*self._follow(Trail(passage.vhost, passage.route))]
+        if any(copy.is_cycle for copy in copies):
+            return "its messages would circulate in a cycle of shovels"
+        route = passage.route
+        for shovel in trail.shovels:
+            if shovel.obstacle:
+                return f"it feeds {shovel}, which is not tested"
+            if len(self._readers[self._sources[shovel]]) > 1:
+                return f"several shovels share the messages of {self._sources[shovel]}"
+            route = shovel.forward(route)
+            if self._list_exchange_types(shovel.destination_vhost or "", route) - {*BUILT_IN}:
+                return "its messages pass through an exchange whose type comes from a plugin"
+        for queue in trail.queues:
+            if any(declared.matches(queue.vhost, queue.name) for declared in lossy):
+                return f"{queue} is listed under lossy_queues"
+            if not queue.durable or queue.type not in ("classic", "quorum"):
+                return f"{queue} is not a durable classic or quorum queue"
+            if limits := limits_in_reach(queue):
+                return f"the {limits[0]} of {queue} could drop the test messages"
+        if trail.end is None:
+            return self._excuse_dead_end(passage)
+        if trail.end in self._consumed:
+            return f"another consumer takes its messages from {trail.end}"
+        for copy in copies:
+            if copy.end and copy.end.name == trail.end.name and passage.shovel not in copy.shovels:
+                return f"its messages cannot be told from the copies that reach {copy.end} without it"
+        return ""
+
+    def _excuse_dead_end(self, passage: Passage) -> str:
+        """Return why real messages may be routed although the test message is not, or an empty string."""
+        trail = passage.trail
+        router = self._routers[trail.vhost]
+        if not self._is_key_declared(passage) or "headers" in self._list_exchange_types(trail.vhost, trail.route):
+            return "publishers choose the routing key or headers, and its destination routes none that were tried"
+        if not trail.route.exchange:
+            return f"{describe('queue', trail.vhost, trail.route.key)} does not exist; an application may declare it"
+        for name in (trail.route.exchange, *sorted(router.reach(trail.route).exchanges)):
+            if not router.has_bindings(name):
+                exchange = describe("exchange", trail.vhost, name)
+                return f"{exchange} has no binding; nothing keeps the shovel's messages until an application adds one"
+        return ""
+
+    def _is_key_declared(self, passage: Passage) -> bool:
+        """Return whether the definitions, and not the workload, have chosen the key at the end of the trail."""
+        if any(shovel.key is not None for shovel in passage.trail.shovels):
+            return True
+        source = self._sources[passage.shovel]
+        exchanges = self._routers[source.vhost].exchanges
+        for binding in self._bindings:
+            destination = (binding["vhost"], binding["destination_type"], binding["destination"])
+            if destination == (source.vhost, "queue", source.name) and binding["routing_key"] == passage.route.key:
+                kind = exchanges.get(binding["source"], {}).get("type")
+                has_wildcard = WILDCARDS.intersection(passage.route.key.split("."))
+                if binding["source"] and kind in ("direct", "topic") and not has_wildcard:
+                    return True
+        return False
+
+    def _list_exchange_types(self, vhost: str, route: Route) -> set[str]:
+        router = self._routers[vhost]
+        return {router.exchanges[name]["type"] for name in router.reach(route).exchanges}

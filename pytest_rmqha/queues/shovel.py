@@ -1,0 +1,122 @@
+"""One dynamic shovel, read from its runtime parameter. Its URIs are not kept, because they hold passwords."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Collection, Iterable
+from dataclasses import dataclass
+
+from pytest_rmqha.queues.queue import describe
+from pytest_rmqha.queues.routing import Entry, Route
+
+OWN_HOST = ("", "localhost", "127.0.0.1", "[::1]")
+PROTOCOLS = ("amqp091", "local")
+MAX_RECONNECT_DELAY = 30
+# amqps://user:password@rmq1:5671/shop?heartbeat=5
+URI = re.compile(r"amqps?://(?:[^/?]*@)?(?P<host>\[[^]]*\]|[^:/?]*)(?::\d+)?(?:/(?P<vhost>[^?]*))?(?:\?.*)?")
+ESCAPES = re.compile(r"(?:%[0-9a-fA-F]{2})+")  # %2F
+
+
+@dataclass(frozen=True)
+class Shovel:
+    """The vhost of an end is None unless all of its URIs lead to the same vhost of this cluster.
+
+    A message keeps its exchange if ``exchange`` is None, and its routing key if ``key`` is None. ``obstacle`` says why no
+    message can be followed through the shovel, and ``risk`` why it is not expected to carry all of them through a failover.
+    """
+
+    vhost: str
+    name: str
+    source_vhost: str | None
+    source_queue: str | None
+    source_exchange: str | None
+    source_key: str
+    destination_vhost: str | None
+    exchange: str | None
+    key: str | None
+    obstacle: str
+    risk: str
+
+    @property
+    def is_internal(self) -> bool:
+        return self.source_vhost is not None and self.destination_vhost is not None
+
+    def forward(self, route: Route) -> Route:
+        """Return the route on which it republishes a message."""
+        exchange = route.exchange if self.exchange is None else self.exchange
+        key = route.key if self.key is None else self.key
+        return Route(exchange, key, route.headers)
+
+    def __str__(self) -> str:
+        return describe("shovel", self.vhost, self.name)
+
+
+def read_shovels(parameters: Iterable[Entry], hosts: Collection[str]) -> list[Shovel]:
+    """Return the shovels among the parameters. ``hosts`` are the names and addresses that lead to the cluster."""
+    __tracebackhide__ = True
+    return [_read_shovel(entry, hosts) for entry in parameters if entry["component"] == "shovel"]
+
+
+def _read_shovel(entry: Entry, hosts: Collection[str]) -> Shovel:
+    __tracebackhide__ = True
+    settings = dict(entry["value"])
+    source_vhost = _find_vhost(settings.pop("src-uri", []), hosts)
+    destination_vhost = _find_vhost(settings.pop("dest-uri", []), hosts)
+    if source_vhost is None:
+        obstacle = "its src-uri does not lead to one vhost of this cluster"
+    elif destination_vhost is None:
+        obstacle = "its dest-uri does not lead to one vhost of this cluster"
+    else:
+        obstacle = _find_obstacle(settings)
+    return Shovel(
+        vhost=entry["vhost"],
+        name=entry["name"],
+        source_vhost=source_vhost,
+        source_queue=settings.get("src-queue"),
+        source_exchange=settings.get("src-exchange"),
+        source_key=settings.get("src-exchange-key", ""),
+        destination_vhost=destination_vhost,
+        exchange="" if "dest-queue" in settings else settings.get("dest-exchange"),
+        key=settings.get("dest-queue", settings.get("dest-exchange-key")),
+        obstacle=obstacle,
+        risk=_find_risk(settings),
+    )
+
+
+def _find_vhost(uris: str | list[str], hosts: Collection[str]) -> str | None:
+    __tracebackhide__ = True
+    known_hosts = {host.lower() for host in (*OWN_HOST, *hosts)}
+    vhosts = set()
+    for uri in [uris] if isinstance(uris, str) else uris:
+        parts = URI.fullmatch(uri)
+        if parts is None or parts["host"].lower() not in known_hosts:
+            return None
+        vhosts.add(ESCAPES.sub(_decode, parts["vhost"] or "/"))
+    return vhosts.pop() if len(vhosts) == 1 else None
+
+
+def _decode(escapes: re.Match[str]) -> str:
+    return bytes.fromhex(escapes[0].replace("%", "")).decode(errors="replace")
+
+
+def _find_obstacle(settings: Entry) -> str:
+    for key in ("src-protocol", "dest-protocol"):
+        if settings.get(key, "amqp091") not in PROTOCOLS:
+            return f"messages are not followed through the protocol {settings[key]}"
+    if settings.get("src-delete-after", settings.get("delete-after", "never")) != "never":
+        return "it deletes itself after moving messages"
+    return ""
+
+
+def _find_risk(settings: Entry) -> str:
+    ack_mode = settings.get("ack-mode", "on-confirm")
+    delay = settings.get("reconnect-delay", 1)
+    if ack_mode != "on-confirm":
+        return f"ack-mode {ack_mode} can lose messages when a broker fails; use on-confirm"
+    if "src-queue" not in settings:
+        return "src-exchange uses a temporary queue, which is lost when the shovel restarts; use a durable src-queue"
+    if delay == 0:
+        return "reconnect-delay 0 stops the shovel at its first failure; set a delay of a few seconds"
+    if delay > MAX_RECONNECT_DELAY:
+        return f"reconnect-delay stops the shovel for {delay} s after a failure"
+    return ""

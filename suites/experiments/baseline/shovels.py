@@ -1,0 +1,182 @@
+"""Follow messages through the user's shovels: first without a fault, then while the broker that runs each is killed."""
+
+from __future__ import annotations
+
+import base64
+import contextlib
+import json
+from collections.abc import Collection, Iterator, Sequence
+from dataclasses import dataclass, field, replace
+
+from experiments.baseline.routes import is_unroutable
+from experiments.workloads.shovel_load import ShovelLoad
+from experiments.workloads.user_queues import TIMEOUT, delete, list_shovels, load_access
+from pytest_rmqha.checkers.notes import KNOWN_RISK, NOT_TESTED, TESTED, Note, format_list
+from pytest_rmqha.checkers.verdict import Outcome, Verdict
+from pytest_rmqha.cluster import Node
+from pytest_rmqha.errors import HarnessError, NoVerdict
+from pytest_rmqha.faults.node import killed
+from pytest_rmqha.lease import LOAD_USER, Stage
+from pytest_rmqha.queues.passages import Passage, ShovelRouter
+from pytest_rmqha.queues.plan import Inventory
+from pytest_rmqha.queues.queue import Queue
+from pytest_rmqha.queues.shovel import Shovel, read_shovels
+from pytest_rmqha.waiting import Budget, poll_until, seconds
+
+MESSAGES = 20
+RATE = 12
+STARTED_WITHIN = seconds(15)
+MOVED_WITHIN = seconds(15)
+TAKEN_OVER_WITHIN = seconds(40)
+RECOVERED_WITHIN = seconds(75)
+NOT_RUNNING = "it is not running; check its URIs and login, and that the plugin rabbitmq_shovel is enabled"
+RUNNING = (
+    "base64:encode(iolist_to_binary(rabbit_json:encode([[V, N] || is_pid(whereis(rabbit_shovel_status)), "
+    "S <- rabbit_shovel_status:status(), {V, N} <- [element(1, S)], {running, _} <- [element(3, S)]])))."
+)
+"""Lists the shovels that run on one broker. The management API has them only with a further plugin."""
+
+
+@dataclass
+class ShovelResults:
+    """``working`` are the passages that delivered their messages without a fault."""
+
+    working: list[Passage] = field(default_factory=list)
+    verdicts: list[Verdict] = field(default_factory=list)
+    notes: list[Note] = field(default_factory=list)
+
+    def note(self, kind: str, text: str, *subjects: Shovel | Queue) -> None:
+        if subjects:
+            self.notes.append(Note(kind, text, tuple(map(str, subjects))))
+
+    @property
+    def names(self) -> set[str]:
+        """Return the shovels and queues that the notes account for."""
+        return set[str]().union(*(note.names for note in self.notes))
+
+
+def follow_shovels(stage: Stage, inventory: Inventory) -> ShovelResults:
+    """Send a few messages through each shovel of a healthy stack. On servers, the shovels are only listed."""
+    results = ShovelResults()
+    if stage.is_on_servers:
+        shovels = read_shovels(stage.cluster.any_answering().api.get("parameters", TIMEOUT), ())
+        results.note(NOT_TESTED, "on servers, nothing is published to your queues and shovels", *shovels)
+        return results
+    passages = _choose_passages(stage, inventory, results)
+    if not passages:
+        return results
+    with _access(stage, passages):
+        load = ShovelLoad(stage, passages, "with every broker running")
+        load.start(limit=MESSAGES)
+        load.await_publishers()
+        history = load.collect(MOVED_WITHIN)
+    results.verdicts.append(load.check_loss(history))
+    results.working = load.list_complete(history)
+    for passage in passages:
+        if passage in results.working:
+            results.note(TESTED, f"its messages arrived in {passage.trail.end}", passage.shovel)
+            results.note(TESTED, "its messages were followed through a shovel", *passage.trail.sources)
+        else:
+            results.note(NOT_TESTED, "a failover, because its messages did not arrive even without one", passage.shovel)
+    return results
+
+
+def fail_over_shovels(stage: Stage, results: ShovelResults, *, may_kill: bool) -> None:
+    """Kill each broker that runs a working shovel, and add the observations to ``results``."""
+    pending = []
+    for passage in results.working:
+        obstacle = passage.failover_obstacle if may_kill else "the queues did not recover from an earlier one"
+        if obstacle:
+            results.note(NOT_TESTED, f"a failover, because {obstacle}", passage.shovel)
+        else:
+            pending.append(passage)
+    while pending:
+        stage.stack.steady.wait(within=seconds(60), error=NoVerdict, what="a healthy stack before the next kill")
+        brokers = _await_running(stage, [passage.shovel for passage in pending], RECOVERED_WITHIN)
+        if stopped := [passage.shovel for passage in pending if passage.shovel not in brokers]:
+            reason = f"{format_list(stopped)} did not run within {RECOVERED_WITHIN} of a broker's return; see the logs"
+            results.verdicts.append(Verdict(Outcome.UNDECIDED, "shovels_run_again", reason))
+            results.note(
+                NOT_TESTED, "a failover, because a shovel had stopped", *(passage.shovel for passage in pending)
+            )
+            return
+        victim = brokers[pending[0].shovel]
+        hosted = [passage for passage in pending if brokers[passage.shovel] == victim]
+        with _access(stage, hosted):
+            _kill_under_load(stage, victim, hosted, results)
+        pending = [passage for passage in pending if passage not in hosted]
+
+
+def _kill_under_load(stage: Stage, victim: Node, passages: Sequence[Passage], results: ShovelResults) -> None:
+    load = ShovelLoad(stage, passages, f"when {victim} was killed")
+    load.start(rate=RATE)
+    idle = load.find_stalled(RECOVERED_WITHIN)
+    with stage.chaos.inject(killed(stage.cluster, victim)):
+        stalled = load.find_stalled(TAKEN_OVER_WITHIN)
+    if stalled:
+        idle += load.find_stalled(RECOVERED_WITHIN)
+    history = load.collect(RECOVERED_WITHIN)
+    results.verdicts.append(load.check_loss(history))
+    if idle:
+        names = format_list([passage.shovel for passage in dict.fromkeys(idle)])
+        reason = f"{names} moved no message for {RECOVERED_WITHIN} before or after the kill of {victim}; see the logs"
+        results.verdicts.append(Verdict(Outcome.UNDECIDED, "shovels_run_again", reason))
+    for passage in load.list_complete(history):
+        if passage not in idle:
+            results.note(TESTED, "lost no message when the broker that ran it was killed", passage.shovel)
+    text = f"moved no message for {TAKEN_OVER_WITHIN} while {victim} was down; its URIs may depend on that broker"
+    results.note(KNOWN_RISK, text, *(passage.shovel for passage in stalled))
+
+
+def _choose_passages(stage: Stage, inventory: Inventory, results: ShovelResults) -> list[Passage]:
+    shovels = list_shovels(stage, inventory.parameters)
+    running = _await_running(stage, [shovel for shovel in shovels if not shovel.obstacle], STARTED_WITHIN)
+    for number, shovel in enumerate(shovels):
+        if not shovel.obstacle and shovel not in running:
+            shovels[number] = replace(shovel, obstacle=NOT_RUNNING)
+    plan = ShovelRouter(inventory, shovels).plan(stage.lossy_queues)
+    results.notes += plan.notes
+    passages = []
+    for passage in plan.passages:
+        trail = passage.trail
+        if trail.end or is_unroutable(stage, inventory, trail.vhost, trail.route):
+            passages.append(passage)
+        else:
+            results.note(NOT_TESTED, "the queue that gets its messages could not be determined", passage.shovel)
+    return passages
+
+
+def _await_running(stage: Stage, shovels: Collection[Shovel], within: Budget) -> dict[Shovel, Node]:
+    """Wait for the shovels to run, and return the broker of each that does."""
+    if not shovels:
+        return {}
+
+    def find_brokers() -> dict[Shovel, Node]:
+        brokers = {}
+        for node in stage.cluster.nodes:
+            running = json.loads(base64.b64decode(node.evaluate(RUNNING).strip().strip('<">')))
+            for shovel in shovels:
+                if [shovel.vhost, shovel.name] in running:
+                    brokers[shovel] = node
+        return brokers
+
+    with stage.timeline.waiting("the shovels to run"):
+        return poll_until(
+            find_brokers,
+            lambda brokers: len(brokers) == len(shovels),
+            what="the shovels to run",
+            within=within,
+            every=1,
+            ignore=(HarnessError,),
+        )
+
+
+@contextlib.contextmanager
+def _access(stage: Stage, passages: Sequence[Passage]) -> Iterator[None]:
+    """Extend ``load_access`` to the vhost of a src-exchange, in which no queue may be affected."""
+    queues = set[Queue]().union(*(passage.affected_queues for passage in passages))
+    with load_access(stage, queues), contextlib.ExitStack() as cleanup:
+        for vhost in {passage.vhost for passage in passages} - {queue.vhost for queue in queues}:
+            cleanup.callback(delete, stage, "permissions", vhost, LOAD_USER)
+            stage.cluster.any_answering().api.put_permissions(vhost, LOAD_USER)
+        yield

@@ -1,0 +1,89 @@
+"""The verdict on messages that were sent through a shovel, and which brokers are killed for it."""
+
+import importlib
+import json
+from pathlib import Path
+from unittest.mock import MagicMock
+
+import pytest
+
+from pytest_rmqha.checkers.verdict import Outcome
+from pytest_rmqha.client.ledger import Bitmap
+from pytest_rmqha.config.source.config_file import ConfigFile
+from pytest_rmqha.queues.passages import ShovelRouter
+from pytest_rmqha.queues.shovel import read_shovels
+from pytest_rmqha.workload.history import History, Stream
+from tests.mutation.scenarios import SUITES
+from tests.support.definitions import bind, exchange, export, inventory, queue, shovel
+
+ENTRIES = (
+    *(queue("a"), queue("b"), queue("c"), exchange("out"), bind("out", "b", "good")),
+    shovel("s", src_queue="a", dest_uri="amqp://u:secret@/shop", dest_exchange="out", dest_exchange_key="bad"),
+    shovel("t", src_queue="c", dest_queue="b"),
+)
+INVENTORY = inventory(*ENTRIES)
+PASSAGES = ShovelRouter(INVENTORY, read_shovels(INVENTORY.parameters, ())).plan().passages
+FILE = ConfigFile(
+    "definitions.json", Path("x/definitions.json"), "", json.dumps(export(*ENTRIES), indent=1).encode(), 0
+)
+ALL = Bitmap.first(5)
+
+
+@pytest.fixture(autouse=True)
+def shovels(monkeypatch):
+    monkeypatch.syspath_prepend(str(SUITES))
+    return importlib.import_module("experiments.baseline.shovels")
+
+
+def check(**messages):
+    history = History((Stream("s", "b", 5, **messages), Stream("t", "b", 5, confirmed=ALL, delivered=ALL)))
+    check_passages = importlib.import_module("experiments.workloads.shovel_load").check_passages
+    return check_passages(history, dict(zip("st", PASSAGES, strict=True)), "today", [FILE])
+
+
+def test_loss_names_the_shovel_and_its_line():
+    verdict = check(confirmed=ALL)
+
+    assert verdict.outcome is Outcome.BROKEN
+    assert "5 through shovel s in vhost shop" in verdict.reason
+    assert FILE.lines[verdict.locations[0].line - 1].strip() == '"dest-exchange-key": "bad"'
+    assert "secret" not in repr(verdict)
+
+
+def test_duplicates_pass():
+    assert check(confirmed=ALL, delivered=ALL, repeated=ALL).outcome is Outcome.HELD
+
+
+@pytest.mark.parametrize("messages", [{}, {"confirmed": ALL, "unseen": ALL}])
+def test_unconfirmed_or_queued_messages_are_undecided(messages):
+    assert check(**messages).outcome is Outcome.UNDECIDED
+
+
+def test_shovels_on_servers_are_only_listed(shovels):
+    stage = MagicMock(is_on_servers=True)
+    stage.cluster.any_answering().api.get.return_value = INVENTORY.parameters
+    stage.reset_mock()
+
+    results = shovels.follow_shovels(stage, INVENTORY)
+
+    assert [note.kind for note in results.notes] == ["not_tested"]
+    assert [call[0] for call in stage.mock_calls] == ["cluster.any_answering", "cluster.any_answering().api.get"]
+
+
+def test_shovel_that_is_not_running_is_listed(shovels, monkeypatch):
+    monkeypatch.setattr(shovels, "_await_running", lambda *_: {})
+
+    results = shovels.follow_shovels(MagicMock(is_on_servers=False), INVENTORY)
+
+    assert [note.text for note in results.notes] == [shovels.NOT_RUNNING] * 2
+    assert results.verdicts == []
+
+
+def test_broker_of_each_shovel_is_killed(shovels, monkeypatch):
+    kill = MagicMock()
+    monkeypatch.setattr(shovels, "_await_running", lambda *_: {PASSAGES[0].shovel: "rmq3", PASSAGES[1].shovel: "rmq1"})
+    monkeypatch.setattr(shovels, "_kill_under_load", kill)
+
+    shovels.fail_over_shovels(MagicMock(), shovels.ShovelResults(working=PASSAGES), may_kill=True)
+
+    assert [call.args[1:3] for call in kill.mock_calls] == [("rmq3", PASSAGES[:1]), ("rmq1", PASSAGES[1:])]

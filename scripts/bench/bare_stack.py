@@ -57,6 +57,8 @@ def files_of(stack: Stack, passwd: bytes) -> dict[str, bytes]:
     files = Files(passwd)
 
     class Recorded:
+        images = stack.images
+        next_version = None
         topology, config_files, secrets, engine = stack.topology, stack.config_files, stack.secrets, files
         configuration, rolls_out = stack.configuration, False
 

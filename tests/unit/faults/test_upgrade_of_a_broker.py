@@ -149,8 +149,9 @@ def replaced(engine: Engine) -> Any:
     stack = SimpleNamespace(
         engine=engine,
         topology=ONE,
-        composition=SimpleNamespace(service_images=images),
-        configuration=SimpleNamespace(needs_cookie=True, site=SiteSettings()),
+        composition=SimpleNamespace(service_images=images, image_of=images.get),
+        images={"broker": "old:1"},
+        configuration=SimpleNamespace(needs_cookie=True, site=SiteSettings(), deployment=None),
         rolls_out=False,
         project=SimpleNamespace(replace=replace),
         logs=MemberLogs(ONE, cast(Any, engine), cast(Any, None)),

@@ -125,6 +125,7 @@ def test_by_hand_the_same_files_are_copied_in() -> None:
     )
     conf = ConfigFile("rabbitmq.conf", Path("rabbitmq.conf"), "/etc/rabbitmq/rabbitmq.conf", b"heartbeat = 20", 0o644)
     stack = SimpleNamespace(topology=topology, config_files={"rmq1": [conf], "lb1": []}, secrets=Secrets(cookie="c"))
+    stack.images = {"broker": "broker:1"}
     stack.configuration = Configuration(topology, (), None, stack.config_files, None)
 
     archives = bare_stack.files_of(cast(Stack, stack), b"root:x:0:0::/:\nrabbitmq:x:100:101::/:\n")

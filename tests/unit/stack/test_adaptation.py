@@ -52,6 +52,24 @@ class Wire:
         return {"found": 1, "streams": {"p": {"confirmed": 1, "delivered": 0}}}
 
 
+class Broker:
+    def __init__(self, spec, api):
+        self.service = spec.service
+        self.address = spec.address
+        self.api = api
+        self.log = f"[error] {control.LOG_PROBE}"
+        self.answer = "ok"
+
+    def __str__(self):
+        return self.service
+
+    def evaluate(self, _):
+        return self.answer
+
+    def read_whole_log(self):
+        return self.log
+
+
 def make_stack(rabbitmq="", refusing=(), files=None):
     configuration = Configuration(TOPOLOGY, (), None, files or members(rabbitmq), None)
     api = MagicMock(queue=lambda _, name: {"type": name}, get=lambda *_: ["/", "orders"])
@@ -61,7 +79,8 @@ def make_stack(rabbitmq="", refusing=(), files=None):
         topology=TOPOLOGY,
         config_files=configuration.members,
         services=configuration.services,
-        nodes=[SimpleNamespace(service=one.service, address=one.address, api=api) for one in TOPOLOGY.brokers],
+        nodes=[Broker(spec, api) for spec in TOPOLOGY.brokers],
+        images={"broker": "broker:1"},
         engine=Engine(),
         wire=Wire(refusing),
         timeline=Timeline(),
@@ -140,6 +159,23 @@ def test_refused_queue_stops_the_run_with_the_reason_and_the_line():
     refusal.reason = "queue limit is reached"
     stack.api.put_queue.side_effect = refusal
     with pytest.raises(UnsupportedSetting, match=r"classic queue for the run: queue limit is reached; see .*conf:1"):
+        control.run_control(stack)
+
+
+def test_one_silent_log_stops_the_run_with_its_level(monkeypatch):
+    monkeypatch.setattr(control, "WITHIN", control.seconds(0))
+    stack = make_stack("log.console.level = critical\n")
+    stack.nodes[1].log = "Starting broker... completed with 3 plugins."
+    with pytest.raises(UnsupportedSetting, match=r"logged on mq2 did not reach the console.*conf:1"):
+        control.run_control(stack)
+
+
+def test_debians_default_on_one_broker_stops_the_run():
+    stack = make_stack()
+    stack.images = {"broker": "rmqha/broker:4.3-0"}
+    stack.nodes[0].answer = "false"
+    stack.nodes[1].answer = "true"
+    with pytest.raises(UnsupportedSetting, match="mq2 runs Debian's build and permits transient queues"):
         control.run_control(stack)
 
 

@@ -28,6 +28,8 @@ def list_owners(user):
     )
     deployment = SimpleNamespace(services={"rmq1": Service(volumes=(DATA,))})
     stack = SimpleNamespace(engine=engine, topology=topology(1), secrets=Secrets(), rolls_out=False)
+    stack.images = {"broker": "broker:1"}
+    stack.next_version = None
     stack.configuration = SimpleNamespace(deployment=deployment, needs_cookie=True, site=SiteSettings())
     bring_up.copy_broker_files(stack, "rmq1", [ConfigFile("rabbitmq.conf", Path("rabbitmq.conf"), CONF, b"", 0o600)])
     return {file.path: (file.uid, file.gid) for file in copied if not file.path.startswith("/run/")}

@@ -60,8 +60,7 @@ def test_an_image_that_can_not_be_had_is_wrong_use_only_where_somebody_named_it(
 
     monkeypatch.setattr(from_settings, "declared_topology", lambda *_, **__: None)
     monkeypatch.setattr(from_settings, "resolve_series", lambda settings, _: settings)
-    monkeypatch.setattr(machine, "image_overrides", lambda *_: {})
-    monkeypatch.setattr(machine, "image_specs", lambda *_: wanted)
+    monkeypatch.setattr(machine, "list_image_specs", lambda *_: wanted)
     monkeypatch.setattr(machine, "find_missing", lambda specs: [spec for spec in specs if spec.tag == "gone"])
     monkeypatch.setattr(machine, "ensure", ensure)
 
@@ -72,9 +71,8 @@ def test_an_image_that_can_not_be_had_is_wrong_use_only_where_somebody_named_it(
 
 def test_the_image_that_is_upgraded_to_is_got_with_the_others(monkeypatch: pytest.MonkeyPatch) -> None:
     got: list[str] = []
-    monkeypatch.setattr(from_settings, "declared_topology", lambda *_, **__: None)
+    monkeypatch.setattr(from_settings, "declared_topology", lambda *_, **__: SimpleNamespace(images=()))
     monkeypatch.setattr(from_settings, "resolve_series", lambda settings, _: replace(settings, upgrade_line="4.2"))
-    monkeypatch.setattr(machine, "image_overrides", lambda *_: {})
     monkeypatch.setattr(machine, "find_missing", lambda specs: specs)
     monkeypatch.setattr(machine, "ensure", lambda specs, **_: got.extend(spec.tag for spec in specs))
 

@@ -28,6 +28,7 @@ SWITCH = "rmqha-switch"
 BRIDGE, UPLINK = "br0", "eth0"
 BRIDGE_MAC = "02:00:00:00:00:01"
 """Without an address of its own, a bridge changes it as ports come and go, which cuts the links between the brokers."""
+SUBNET_IN_USE = ("overlap", "is already used")  # in the errors of Docker and of Podman
 ADDED_LABEL = "rmqha.added-port"
 FIRST_PORT_INDEX, FIRST_ADDED_PORT = 100, 500
 """If both ends of a veth pair have the same index, the kernel takes up to a second to report the carrier."""
@@ -88,7 +89,8 @@ class Hosts:
                 )
             except docker.errors.APIError as error:
                 # A network that another run is creating at this moment has its subnet, but is not listed yet.
-                if "overlap" not in str(error) and not self._engine.clashing_networks(self._topology.subnet):
+                is_in_use = any(sign in str(error) for sign in SUBNET_IN_USE)
+                if not is_in_use and not self._engine.clashing_networks(self._topology.subnet):
                     raise
                 return False
         return True

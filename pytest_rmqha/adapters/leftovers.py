@@ -6,7 +6,7 @@ import contextlib
 import os
 import socket
 import time
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, replace
 from pathlib import Path
@@ -16,6 +16,8 @@ import docker
 import docker.errors
 
 from pytest_rmqha.adapters import endpoint
+from pytest_rmqha.adapters.engine import HOST_ROLE, ROLE_LABEL, SERVICE
+from pytest_rmqha.adapters.hosts import SWITCH
 from pytest_rmqha.errors import ToolFailed
 
 RUN = "rmqha.run"
@@ -175,11 +177,28 @@ def _remove_resources(run: LeftoverRun, say: Callable[[str], None]) -> list[str]
         with contextlib.suppress(docker.errors.APIError):
             stall.stop(timeout=10)
     with ThreadPoolExecutor(max_workers=8) as pool:
-        list(pool.map(remove_one, filter(_is_container, run.resources)))
+        for containers in _order_for_removal(filter(_is_container, run.resources)):
+            list(pool.map(remove_one, containers))
         for resource in run.resources:
             if not _is_container(resource):
                 remove_one(resource)
     return errors
+
+
+def _order_for_removal(containers: Iterable[Any]) -> tuple[list[Any], ...]:
+    """Return the services, the hosts and the switch. Podman removes no container whose namespaces another has joined."""
+    services = []
+    hosts = []
+    switches = []
+    for container in containers:
+        labels = _labels(container)
+        if labels.get(ROLE_LABEL) != HOST_ROLE:
+            services.append(container)
+        elif labels.get(SERVICE) != SWITCH:
+            hosts.append(container)
+        else:
+            switches.append(container)
+    return services, hosts, switches
 
 
 def _is_container(resource: Any) -> bool:

@@ -13,6 +13,7 @@ from typing import Any, TypeVar
 from urllib.parse import quote
 
 from pytest_rmqha import dialling
+from pytest_rmqha.adapters import podman
 from pytest_rmqha.adapters.archives import FileToPut
 from pytest_rmqha.adapters.haproxy import STATS_FILE, render_stats_config
 from pytest_rmqha.adapters.hosts import SWITCH
@@ -23,7 +24,7 @@ from pytest_rmqha.config.loading.origin import CONF, is_user_supplied
 from pytest_rmqha.config.rabbitmq.definitions import read_definitions
 from pytest_rmqha.config.source.config_file import ConfigFile, build_drop_in_options, find_file
 from pytest_rmqha.config.source.deployment import ImageFile, Service
-from pytest_rmqha.errors import InvariantNotUpheld, StackNotUp, ToolFailed, UserInputError
+from pytest_rmqha.errors import InvariantNotUpheld, StackNotUp, ToolFailed, UnsupportedSetting, UserInputError
 from pytest_rmqha.expectations.line import KHEPRI, KHEPRI_FLAG, MNESIA, SERIES, Line, format_series
 from pytest_rmqha.expectations.problems import Measure, blaming
 from pytest_rmqha.faults import membership
@@ -55,6 +56,7 @@ ADD_ADMIN = (
 
 def create_containers(stack: Parts) -> None:
     """Start the hosts and create the services on them, without starting any. Raise ToolFailed if one could get out."""
+    _refuse_unfit_podman(stack)
     composition, topology = stack.composition, stack.topology
     with_uplink = not topology.is_sealed and composition.hosts.create_uplink(composition.addresses.machine)
     if composition.on_uplink and not with_uplink:
@@ -76,6 +78,15 @@ def create_containers(stack: Parts) -> None:
     stack.engine.put(SWITCH, [FileToPut(SECRETS_FILE, json.dumps(asdict(stack.secrets)).encode(), 0o600)])
     stack.enter_network()
     copy_files(stack)
+
+
+def _refuse_unfit_podman(stack: Parts) -> None:
+    if not podman.is_podman(stack.engine.client):
+        return
+    try:
+        podman.require_shared_identity(stack.engine.client, stack.images["client"], stack.engine.helper_labels)
+    except ToolFailed as error:
+        raise UnsupportedSetting(f"{error}. To do: {podman.REMEDY}") from None
 
 
 def _create_disks(stack: Parts) -> None:

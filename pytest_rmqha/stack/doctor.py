@@ -11,7 +11,7 @@ from pathlib import Path
 
 import docker
 
-from pytest_rmqha.adapters import endpoint, engine_check, leftovers
+from pytest_rmqha.adapters import endpoint, engine_check, leftovers, podman
 from pytest_rmqha.adapters.disks import LoopDisks
 from pytest_rmqha.adapters.engine import Engine, run_once
 from pytest_rmqha.adapters.engine_check import require_compose
@@ -93,6 +93,20 @@ def _nftables() -> CheckResult:
     return code == 0, f"a chain can be created in a container: {output}" if code == 0 else output
 
 
+def _host_names() -> CheckResult:
+    client = _client()
+    if podman.is_podman(client):
+        image = next(spec for spec in image_specs(line.REFERENCE, {}) if spec.role == "client")
+        if find_missing([image]):
+            return None, "cannot be checked until the images are built (make images)"
+        labels = leftovers.build_owner_labels(f"doctor-{secrets.token_hex(4)}")
+        try:
+            podman.require_shared_identity(endpoint.connect(timeout=60), image.tag, labels)
+        except ToolFailed as error:
+            return False, str(error)
+    return True, "a container that joins the network of another gets its host name and /etc/hosts"
+
+
 def _power_cuts() -> CheckResult:
     """Create and remove one disk, as a run does for each broker."""
     client = next(spec for spec in image_specs(line.REFERENCE, {}) if spec.role == "client")
@@ -127,6 +141,7 @@ CHECKS: tuple[Check, ...] = (
     Check("permission", _permission, "run as root or join the docker group, and start the engine"),
     Check("compose plug-in", lambda: _try(require_compose), f"install the Compose v2 plugin ({INSTALL_HINT})"),
     Check("one engine", lambda: _try(_same_engine), "set DOCKER_HOST to the intended engine (see: docker context ls)"),
+    Check("host names", _host_names, podman.REMEDY),
     Check("nftables", _nftables, "use a kernel with nf_tables (network faults require it)"),
     Check("power cuts", _power_cuts, "use an engine that runs as root, on Linux 5.8 or later", stops=False),
     Check("memory", _memory, "give the engine's host more memory", stops=False),

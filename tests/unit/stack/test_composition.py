@@ -232,7 +232,10 @@ class Creation:
         self.hosts.create_uplink = lambda _: is_free
         self.hosts.start = lambda with_uplink: self.done.append(f"uplink: {with_uplink}")
         self.engine = SimpleNamespace(
-            client=None, helper_labels=LABELS, put=lambda *_: None, clashing_networks=lambda _: ["other"]
+            client=SimpleNamespace(version=dict),
+            helper_labels=LABELS,
+            put=lambda *_: None,
+            clashing_networks=lambda _: ["other"],
         )
         self.project, self.secrets, self.enter_network = SimpleNamespace(create=bool), Secrets(), bool
         self.disks = SimpleNamespace(obstacle="disks are turned off")

@@ -1,0 +1,21 @@
+"""The probe that refuses an unfit Podman passes on Docker, and notices a file that is not inherited."""
+
+import secrets
+
+import pytest
+
+from pytest_rmqha.adapters import endpoint, leftovers, podman
+from pytest_rmqha.errors import ToolFailed
+from pytest_rmqha.images.spec import image_specs
+from pytest_rmqha.images.store import require_present
+
+
+def test_only_what_is_not_inherited_is_named_and_nothing_is_left(monkeypatch):
+    monkeypatch.setitem(podman.SHARED_FILES, "/etc/passwd", "users")
+    run = f"contract-{secrets.token_hex(3)}"
+    image = require_present(image_specs("3.10", {}))["client"]
+
+    with pytest.raises(ToolFailed, match="does not get its users, so"):
+        podman.require_shared_identity(endpoint.connect(60), image, leftovers.build_owner_labels(run))
+
+    assert not leftovers.find_runs(run)

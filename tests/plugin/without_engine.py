@@ -127,7 +127,8 @@ def take_away_the_engine() -> None:
     from_settings.preflight = findings
     from_settings.bring_up = SimpleNamespace(refuse_ram_nodes=nothing)  # type: ignore[assignment]
     from_settings.leftovers = SimpleNamespace(sweep=nothing)  # type: ignore[assignment]
-    from_settings.image_store = SimpleNamespace(  # type: ignore[assignment]
+    from_settings.image_store = SimpleNamespace(
+        is_present=lambda _: False,
         require_present=lambda _: {"broker": "b"},
         check_series=lambda *_: None,
         detect_version=lambda _: "",

@@ -124,7 +124,10 @@ def _kill_under_load(stage: Stage, victim: Node, passages: Sequence[Passage], re
     for passage in load.list_complete(history):
         if passage not in idle:
             results.note(TESTED, "lost no message when the broker that ran it was killed", passage.shovel)
-    text = f"moved no message for {TAKEN_OVER_WITHIN} while {victim} was down; its URIs may depend on that broker"
+    text = (
+        f"moved no message for {TAKEN_OVER_WITHIN} while {victim} was down: "
+        "no other broker took it over, or its URIs depend on that one"
+    )
     results.note(KNOWN_RISK, text, *(passage.shovel for passage in stalled))
 
 

@@ -189,7 +189,7 @@ def test_full_queue_behaves_as_defined(request, stage, budget, queues, note):
         filled = [(fill, overfill(stage, fill)) for fill in plan_fills(plan)]
     bounded = tuple(filter(is_bounded, plan.targets))
     if not bounded:
-        deselect(request.node, "requires a queue with a length limit")
+        deselect(request.node, "requires a queue that has a length limit and can be loaded")
     log = read_warnings(stage.cluster.nodes, found.queues)
 
     note(*list_fill_coverage(bounded, filled), *log.list_notes(), *list_overflow_risks(bounded, load or Load()))

@@ -247,7 +247,7 @@ class ShovelRouter:
             return f"another consumer takes its messages from {trail.end}"
         for copy in copies:
             if copy.end and copy.end.name == trail.end.name and passage.shovel not in copy.shovels:
-                return f"its messages cannot be told from the copies that reach {copy.end} without it"
+                return f"its messages cannot be distinguished from the copies that reach {copy.end} without it"
         return ""
 
     def _excuse_dead_end(self, passage: Passage) -> str:

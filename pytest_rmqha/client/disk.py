@@ -77,10 +77,9 @@ def reserve(names: Sequence[str], numbers: str) -> None:
         for name in names:
             setting = FOLDER / name / "min_ratio"
             share = SHARE if setting.with_name("min_ratio_fine").exists() else COARSE_SHARE
-            current = int(setting.read_text())
-            if current not in (0, share):  # the administrator's value; a helper that was killed leaves ours
+            if int(setting.read_text()) != 0:  # it may be the administrator's value
                 continue
-            if _measure_reserved() - current + share <= MOST_RESERVED:
+            if _measure_reserved() + share <= MOST_RESERVED:
                 setting.write_text(str(share))
                 reservations.callback(setting.write_text, "0")
         report(ready=True)

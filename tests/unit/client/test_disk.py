@@ -83,7 +83,7 @@ def test_only_older_kernels_need_a_share_of_the_cache(release, expected):
     [
         pytest.param(True, "0", "48", ["2", "0"], id="unset"),
         pytest.param(False, "0", "0", ["5", "0"], id="whole-percents"),
-        pytest.param(True, "2", "48", ["2", "0"], id="left-by-a-killed-helper"),
+        pytest.param(True, "2", "0", ["2", "2"], id="already-set-to-the-same-value"),
         pytest.param(True, "10", "0", ["10", "10"], id="set-by-the-administrator"),
         pytest.param(True, "0", "49", ["0", "0"], id="half-is-reserved"),
     ],

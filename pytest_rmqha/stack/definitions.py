@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterator, Mapping
 from typing import Any
 from urllib.parse import quote
@@ -19,6 +20,8 @@ BATCH_SIZES = {"queues": 50, "exchanges": 500, "bindings": 500, "parameters": 50
 """The sections are imported in this order. Parameters are last because a shovel declares missing queues."""
 BATCH_WITHIN = seconds(120)
 NEEDED_BY_QUEUES = ("operator_policy", "vhost-limits")
+BROKER_UNAVAILABLE = re.compile(r"(?<![\w-])(timeout|timed out|noproc|nodedown|noconnection|cluster_not_formed)\b")
+"""The API answers 400 to its own failures too, as in ``{timeout,{gen_server,call,...}}``."""
 
 
 def import_file(api: BrokerApi, file: ConfigFile, timeline: Timeline) -> None:
@@ -40,6 +43,11 @@ def import_file(api: BrokerApi, file: ConfigFile, timeline: Timeline) -> None:
                 if not isinstance(error, Rejected) or not error.answer:
                     raise ToolFailed(f"the import of {progress} of {file.origin} failed: {error}") from None
                 rejection = explain_rejection([file], error.answer)
+                if not rejection.is_recognised and BROKER_UNAVAILABLE.search(error.answer):
+                    raise NoVerdict(
+                        f"the broker was not ready to import {progress} of {file.name} ({error.reason}). "
+                        "Repeat the run on a less busy machine"
+                    ) from None
                 if rejection.needs_plugin:
                     message = "the definitions need a plugin that the tested brokers lack"
                     raise UnsupportedSetting(message, [rejection.location]) from None

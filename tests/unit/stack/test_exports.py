@@ -7,7 +7,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from pytest_rmqha.adapters.management import NoAnswer
+from pytest_rmqha.adapters.management import NoAnswer, Rejected
 from pytest_rmqha.config.diagnosis.queue_settings import locate_settings
 from pytest_rmqha.config.loading.origin import find_boot_definitions
 from pytest_rmqha.errors import NoVerdict, ToolFailed, UserInputError
@@ -82,3 +82,14 @@ def test_only_the_lines_of_the_failing_queue_and_its_own_policy_are_named(tmp_pa
         f'{limits[1]}: "x-delivery-limit": 0',
         f'{timers[0]}: "expires": 5',
     ]
+
+
+@pytest.mark.parametrize("answer", ["timeout", "{noproc,{gen_server,call,[rabbit_vhost_sup]}}", "operation timed out"])
+def test_failure_of_the_broker_with_status_400_is_undecided(tmp_path, answer):
+    def ask(*_, **__):
+        rejected = Rejected("400")
+        rejected.answer = answer
+        raise rejected
+
+    with pytest.raises(NoVerdict, match="not ready to import"):
+        import_file(SimpleNamespace(ask=ask), configured(tmp_path).export, Timeline())

@@ -44,7 +44,7 @@ from pytest_rmqha.experiment import experiment
 from pytest_rmqha.faults import vip as vip_faults
 from pytest_rmqha.lease import LeasedStack, Stage
 from pytest_rmqha.objectives import BALANCER_FAILOVER, BROKER_KILL, SILENT_CLIENT
-from pytest_rmqha.queues.overflow import LENGTH_LIMITS, Fill, drops_by_definition, is_bounded, plan_fills
+from pytest_rmqha.queues.overflow import LENGTH_LIMITS, Fill, drops_by_definition, list_bounded, plan_fills
 from pytest_rmqha.queues.plan import Target, limits_in_reach
 from pytest_rmqha.session.agreement import get_objectives
 from pytest_rmqha.session.inapplicable import deselect
@@ -187,7 +187,7 @@ def test_full_queue_behaves_as_defined(request, stage, budget, queues, note):
         plan = plan_load(stage, found.queues)
         # One at a time, because a queue may dead-letter to another bounded one.
         filled = [(fill, overfill(stage, fill)) for fill in plan_fills(plan)]
-    bounded = tuple(filter(is_bounded, plan.targets))
+    bounded = list_bounded(plan, stage.lossy_queues)
     if not bounded:
         deselect(request.node, "requires a queue that has a length limit and can be loaded")
     log = read_warnings(stage.cluster.nodes, found.queues)

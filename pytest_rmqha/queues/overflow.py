@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 import math
-from collections.abc import Iterator
-from dataclasses import dataclass
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass, replace
 
-from pytest_rmqha.queues.plan import MESSAGE_BYTES, Plan, Target, limits_in_reach
+from pytest_rmqha.queues.plan import MESSAGE_BYTES, Plan, Target, limits_in_reach, make_plan
+from pytest_rmqha.queues.queue import LossyQueues
 
 LENGTH_LIMITS = ("max-length", "max-length-bytes")
 MAX_FILL, MAX_FILLED_QUEUES = 20_000, 10
@@ -41,6 +42,12 @@ def _list_fills(kind: tuple[Target, ...]) -> Iterator[Fill]:
 
 def is_bounded(target: Target) -> bool:
     return math.isfinite(target.queue.capacity(MESSAGE_BYTES))
+
+
+def list_bounded(plan: Plan, lossy: Sequence[LossyQueues]) -> list[Target]:
+    """Return the queues with a length limit. A shovel's source is included: it cannot be filled, but its settings count."""
+    without_consumers = make_plan(replace(plan.inventory, consumed=()), lossy)
+    return [target for target in without_consumers.targets if is_bounded(target)]
 
 
 def drops_by_definition(target: Target) -> bool:

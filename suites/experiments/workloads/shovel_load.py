@@ -171,6 +171,7 @@ def _locate_shovel(files: Sequence[ConfigFile], passage: Passage) -> Iterator[Lo
         why = f"{shovel} drops the messages that its destination does not route"
         route = passage.trail.route
         fix = f'Set dest-exchange-key to a key that {route.exchange} routes, or bind a queue to it with "{route.key}".'
+        fix += " If an application declares that binding, add it to the definitions."
     for file in files:
         for entry in read_definitions(file).get("parameters", []):
             if (entry.get("component"), entry.get("vhost"), entry.get("name")) == ("shovel", shovel.vhost, shovel.name):

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import importlib
 import json
+from dataclasses import replace
 from pathlib import Path
 from types import SimpleNamespace
 
@@ -15,7 +16,7 @@ from pytest_rmqha.client.ledger import Bitmap
 from pytest_rmqha.config.source.config_file import ConfigFile
 from pytest_rmqha.errors import ToolFailed
 from pytest_rmqha.expectations.line import Line
-from pytest_rmqha.queues.overflow import EXCESS, plan_fills
+from pytest_rmqha.queues.overflow import EXCESS, list_bounded, plan_fills
 from pytest_rmqha.queues.plan import make_plan
 from pytest_rmqha.workload.history import History, Stream
 from pytest_rmqha.workload.load import Load
@@ -204,3 +205,14 @@ def test_stale_count_of_unacknowledged_messages_does_not_hide_a_loss(held):
     load.stage.cluster.any_answering = lambda: SimpleNamespace(api=api, evaluate=lambda _: str(held))
 
     assert load.workload.holds(["q"]) is bool(held)
+
+
+def test_overflow_setting_of_a_shovel_source_is_checked():
+    entries = queue("q", max_length=5000), policy("p", "q", overflow="reject-publish-dlx")
+    checks, source = prepare(*entries)
+    plan = make_plan(replace(inventory(*entries), consumed={source.queue}))
+
+    verdict = checks.check_overflow_settings(list_bounded(plan, ()), [])
+
+    assert plan_fills(plan) == []
+    assert verdict.outcome is Outcome.BROKEN

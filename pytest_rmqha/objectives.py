@@ -54,7 +54,7 @@ LISTENING = 5.0  # a consumer only receives, so it may notice a failover this mu
 
 
 @dataclass(frozen=True)
-class Objective:
+class DefaultLimit:
     """A time limit: ``seconds`` for any stack with sound defaults, ``reference`` for the tuned reference stack."""
 
     situation: str
@@ -63,11 +63,11 @@ class Objective:
     reference: float
 
 
-def _row(situation: str, measure: str, seconds: float, reference: float | None = None) -> Objective:
-    return Objective(situation, measure, seconds, seconds if reference is None else reference)
+def _row(situation: str, measure: str, seconds: float, reference: float | None = None) -> DefaultLimit:
+    return DefaultLimit(situation, measure, seconds, seconds if reference is None else reference)
 
 
-TABLE: tuple[Objective, ...] = (
+TABLE: tuple[DefaultLimit, ...] = (
     _row(BROKER_KILL, "publishing", RECONNECT),
     _row(BROKER_KILL, "noticed", 15, 6),  # reference: fall 2 × (inter 1 s + timeout check 2 s)
     _row(BROKER_KILL, "recovery", 15),
@@ -96,7 +96,7 @@ TABLE: tuple[Objective, ...] = (
     _row(SERVICE_RESTART, "recovery", 90),
     _row(HOST_REBOOT, "boot", 600),
 )
-ROWS: Mapping[tuple[str, str], Objective] = {(row.situation, row.measure): row for row in TABLE}
+ROWS: Mapping[tuple[str, str], DefaultLimit] = {(row.situation, row.measure): row for row in TABLE}
 FOLLOWING = ("delivery", "connecting")
 """Metrics that are derived from ``publishing`` of the same situation unless they have their own row."""
 
@@ -186,3 +186,6 @@ def describe_tick_time_cost(outage: float, tick_time: float) -> str:
 measures_of = list_metrics
 told_hold = describe_consumer_timeout_cost
 told_cost = describe_tick_time_cost
+
+
+Objective = DefaultLimit  # the released name

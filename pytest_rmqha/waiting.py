@@ -78,7 +78,7 @@ def with_grace(budget: Budget) -> Budget:
 
 
 @dataclass(frozen=True, eq=False)
-class Wait:
+class ActiveWait:
     """A wait in progress."""
 
     what: str
@@ -90,11 +90,11 @@ class Wait:
         return max(0.0, self.deadline - self.clock())
 
 
-_ACTIVE_WAITS: list[Wait] = []
+_ACTIVE_WAITS: list[ActiveWait] = []
 _TIMED_OUT = "rmqha_timed_out"
 
 
-def get_current_wait() -> Wait | None:
+def get_current_wait() -> ActiveWait | None:
     """Return the most recently started wait that is still in progress. This is safe to call from any thread."""
     return next(iter(_ACTIVE_WAITS[-1:]), None)
 
@@ -117,7 +117,7 @@ def await_match(
     time-out. An exception listed in ``ignore`` counts as no match. On time-out, ``error`` is raised with the last
     result or exception. ``what`` completes the message "timed out after 10 s waiting for ...".
     """
-    wait = Wait(what, clock() + within.seconds, clock)
+    wait = ActiveWait(what, clock() + within.seconds, clock)
     _ACTIVE_WAITS.append(wait)
     try:
         while True:
@@ -221,3 +221,6 @@ def truncate(text: str, longest: int = MAX_CHARACTERS) -> str:
 
 # Released names.
 shortened = truncate
+
+
+Wait = ActiveWait  # the released name

@@ -17,7 +17,7 @@ from pytest_rmqha.checkers.vip import TRANSITION, one_holder_outside_transitions
 from pytest_rmqha.location import Diagnosis
 from pytest_rmqha.objectives import BALANCER_FAILOVER, BROKER_KILL
 from pytest_rmqha.results.model import RunbookStep
-from pytest_rmqha.rollout.state import Comparison
+from pytest_rmqha.rollout.state import StateComparison
 from pytest_rmqha.rollout.steps import BROKERS, PROXIES
 from pytest_rmqha.session.notes import add_runbook
 from pytest_rmqha.workload.history import PROBER
@@ -80,7 +80,7 @@ def check_backlogs(backlogs: Sequence[Backlog]) -> Verdict:
     return check(name, True, f"{format_count(len(backlogs), 'queue')} held a backlog of {messages}")
 
 
-def check_applied(found: Comparison) -> Verdict:
+def check_applied(found: StateComparison) -> Verdict:
     name = "the_change_is_applied"
     compared = (
         f"compared: {format_count(len(found.changed), 'change')}, "
@@ -101,7 +101,7 @@ def check_applied(found: Comparison) -> Verdict:
     return check(name, True, f"the stack has the state that a fresh boot of the new files gives it ({compared})")
 
 
-def list_compared(run: Pass, found: Comparison) -> list[Note]:
+def list_compared(run: Pass, found: StateComparison) -> list[Note]:
     proxies = tuple(one.step.member for one in run.outcomes if one.step.phase == PROXIES)
     brokers = tuple(one.step.member for one in run.outcomes if one.step.phase == BROKERS and not found.changed)
     notes = (

@@ -54,7 +54,7 @@ class Host:
         return f"rmqha-host-{self.spec.address}"
 
 
-class Hosts:
+class ContainerHosts:
     """The hosts of one run. ``switch_addresses`` are the gateway's and the link proxies'."""
 
     def __init__(

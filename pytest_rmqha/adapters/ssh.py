@@ -23,7 +23,7 @@ from dataclasses import dataclass
 
 from pytest_rmqha.adapters.bounded import ExecResult, default_timeout
 from pytest_rmqha.clock import now
-from pytest_rmqha.config.deployment.collected import Access
+from pytest_rmqha.config.deployment.collected import SshAccess
 from pytest_rmqha.errors import ToolFailed
 from pytest_rmqha.waiting import truncate
 
@@ -83,10 +83,10 @@ class _Master:
         shutil.rmtree(self.folder, ignore_errors=True)
 
 
-class Connection:
+class SshConnection:
     """The commands on one host, as root or as the login user. Without ``access``, that host is this machine."""
 
-    def __init__(self, access: Access | None, config: str = "", *, as_root: bool = True) -> None:
+    def __init__(self, access: SshAccess | None, config: str = "", *, as_root: bool = True) -> None:
         self.access = access
         self.port = 22
         """The port on which the host accepted the connection."""
@@ -213,7 +213,7 @@ class Connection:
                 raise Unreachable(f"{self}: sshd allows only one session on a connection; set MaxSessions to 2 or more")
             full.append(master)
 
-    def _choose_master(self, access: Access, full: Sequence[_Master]) -> _Master:
+    def _choose_master(self, access: SshAccess, full: Sequence[_Master]) -> _Master:
         """Return a live connection that is not among the full ones, and open one if necessary."""
         with self._connecting:
             for ended in [master for master in self._masters if master.process.poll() is not None]:
@@ -225,7 +225,7 @@ class Connection:
             master.requests += 1
             return master
 
-    def _add_master(self, access: Access) -> None:
+    def _add_master(self, access: SshAccess) -> None:
         """Open a connection, unless that has just failed: the watchers would queue up behind a host that is down."""
         retry_at = self._retry_further_at if self._masters else self._retry_first_at
         if now() >= retry_at:
@@ -242,7 +242,7 @@ class Connection:
             raise _NoFreeSession(f"{self._failure} (a further connection was needed; raise sshd's MaxSessions)")
         raise Unreachable(self._failure)
 
-    def _connect(self, access: Access) -> _Master:
+    def _connect(self, access: SshAccess) -> _Master:
         """Open a master connection. Its own session is a shell that waits for the end of its input."""
         with contextlib.ExitStack() as on_failure:
             folder = tempfile.mkdtemp(prefix="rmqha-ssh-", dir="/tmp")  # a socket's path must be short
@@ -256,7 +256,7 @@ class Connection:
             self.port = int(endpoints[3])
         return _Master(process, folder)
 
-    def _ssh(self, access: Access, folder: str, options: Sequence[str]) -> Process:
+    def _ssh(self, access: SshAccess, folder: str, options: Sequence[str]) -> Process:
         command = ["ssh"]
         if config := self._config or access.ssh_config:
             command += ["-F", config]
@@ -329,7 +329,7 @@ def _decode_after(token: str, output: bytearray) -> str:
     return text.split(token, 1)[-1] if token else text
 
 
-def _list_login_options(access: Access) -> list[str]:
+def _list_login_options(access: SshAccess) -> list[str]:
     options = []
     for flag, value in (("-l", access.user), ("-p", access.port), ("-i", access.identity), ("-J", access.jump)):
         if value:

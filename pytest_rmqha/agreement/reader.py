@@ -45,16 +45,16 @@ def read_agreement(file: Path, scenarios: Collection[str]) -> Agreement:
         raise UserInputError(
             "agreement", str(file), "a readable file", f"make it readable ({error.strerror})"
         ) from None
-    return _Reader(f"agreement {file.name}", scenarios).read(raw)
+    return _AgreementReader(f"agreement {file.name}", scenarios).read(raw)
 
 
 def read_load(file: Path) -> Load | None:
     """Read only the load, for which the scenarios need not be known."""
-    return _Reader(f"agreement {file.name}", ()).read_load(file.read_bytes())
+    return _AgreementReader(f"agreement {file.name}", ()).read_load(file.read_bytes())
 
 
 @dataclass(frozen=True)
-class _Reader(YamlReader):
+class _AgreementReader(YamlReader):
     scenarios: Collection[str]
 
     def read(self, raw: bytes) -> Agreement:

@@ -81,7 +81,7 @@ class Counter:
 
 
 @dataclass(frozen=True)
-class Consumer:
+class ObservedConsumer:
     connection: Connection
     queue: QueueName
     acknowledges: bool
@@ -92,7 +92,7 @@ class Consumer:
 class Activity:
     connections: tuple[Connection, ...] = ()
     counters: tuple[Counter, ...] = ()
-    consumers: tuple[Consumer, ...] = ()
+    consumers: tuple[ObservedConsumer, ...] = ()
 
     @property
     def working(self) -> tuple[Connection, ...]:
@@ -143,8 +143,11 @@ def parse_activity(rows: Sequence[Mapping[str, Any]]) -> Activity:
     committing = {row["id"] for row in select("channel") if row["transactional"]}
     counters += [Counter(channels[channel], channel, CONFIRM, ("", ""), 1) for channel in committing]
     consumers = (
-        Consumer(channels[row["channel"]], (row["vhost"], row["name"]), row["acks"], row["active"] is not False)
+        ObservedConsumer(channels[row["channel"]], (row["vhost"], row["name"]), row["acks"], row["active"] is not False)
         for row in select("consumer")
         if row["channel"] in channels
     )
     return Activity(tuple(connections.values()), tuple(counters), tuple(consumers))
+
+
+Consumer = ObservedConsumer  # the released name

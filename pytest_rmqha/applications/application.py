@@ -19,7 +19,7 @@ from pytest_rmqha.applications.activity import (
     read_activity,
 )
 from pytest_rmqha.applications.output import OutputLedger, check_loss, explain_missing, report_unmeasured
-from pytest_rmqha.applications.profile import SUBSCRIBE, Profile, Sample, build_profile, has_settled, is_judged
+from pytest_rmqha.applications.profile import SUBSCRIBE, ActivitySample, Profile, build_profile, has_settled, is_judged
 from pytest_rmqha.applications.recovery import Recovery
 from pytest_rmqha.checkers.notes import ASSUMPTION, KNOWN_RISK, NOT_TESTED, Note, format_count, format_list
 from pytest_rmqha.checkers.observed import observed
@@ -136,7 +136,7 @@ class Application:
         Work on the broker ``avoiding`` and on the ``severed`` connections does not count.
         """
         recovery = Recovery(self.profile, since, publishing, delivery)
-        samples: list[Sample] = []
+        samples: list[ActivitySample] = []
 
         def is_decided() -> bool:
             sample = self._sample(avoiding)
@@ -227,11 +227,11 @@ class Application:
         more = "".join(f"; {service} has had {format_count(count, 'restart')}" for service, count in restarts if count)
         return observed("application_is_running", True, f"the application is running {when}{more}")
 
-    def _sample(self, avoiding: Node | None = None, *, with_state: bool = False) -> Sample:
+    def _sample(self, avoiding: Node | None = None, *, with_state: bool = False) -> ActivitySample:
         excluded = (avoiding,) if avoiding else ()
         via, nodes = self.cluster.any_answering(excluded), self.cluster.others(*excluded)
         activity, counts = read_activity(via, nodes, with_state=with_state), self.containers.ledger.counts
-        return Sample(now(), activity, {name: counts[name, "received"] for name in self.containers.judged})
+        return ActivitySample(now(), activity, {name: counts[name, "received"] for name in self.containers.judged})
 
     def _await_connections(self) -> None:
         """Wait until each service has been seen connected. One with credentials of its own is recognised by its sockets."""

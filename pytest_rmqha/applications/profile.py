@@ -57,7 +57,7 @@ class Share:
 
 
 @dataclass(frozen=True)
-class Sample:
+class ActivitySample:
     """What the brokers saw at one moment, and how many messages each service had logged as received."""
 
     at: float
@@ -135,7 +135,7 @@ def is_judged(service: str, judged: Collection[str]) -> bool:
     return service in judged or service.startswith(OWN_USER)
 
 
-def count_work(samples: Sequence[Sample]) -> list[Counter[Duty]]:
+def count_work(samples: Sequence[ActivitySample]) -> list[Counter[Duty]]:
     """Return, for each sample but the first, by how much each duty has advanced, on each connection and in all."""
     known: dict[object, int] = {}
     work = []
@@ -166,7 +166,7 @@ def list_subscriptions(activity: Activity, queues: Collection[QueueName]) -> set
     }
 
 
-def has_settled(samples: Sequence[Sample]) -> bool:
+def has_settled(samples: Sequence[ActivitySample]) -> bool:
     """Return whether there is work, all of it is steady, and no connection or consumer is new."""
     first_seen: dict[object, float] = {}
     for sample in samples:
@@ -177,7 +177,9 @@ def has_settled(samples: Sequence[Sample]) -> bool:
     return bool(spans) and min(*spans, samples[-1].at - max(first_seen.values(), default=0.0)) >= STEADY_FOR
 
 
-def build_profile(samples: Sequence[Sample], queues: Mapping[QueueName, int], judged: Collection[str]) -> Profile:
+def build_profile(
+    samples: Sequence[ActivitySample], queues: Mapping[QueueName, int], judged: Collection[str]
+) -> Profile:
     """Derive the duties from the samples. Only the lasting ``queues`` are named: others may come back under a new name."""
     activity = samples[-1].activity.select(lambda one: is_judged(one.service, judged))
     steady = dict(_find_steady_work(samples))
@@ -202,7 +204,7 @@ def build_profile(samples: Sequence[Sample], queues: Mapping[QueueName, int], ju
     return Profile(own, queues, activity, suppliers, {duty: parts for duty, parts in shares.items() if len(parts) > 1})
 
 
-def _find_steady_work(samples: Sequence[Sample]) -> Iterator[tuple[Duty, Share]]:
+def _find_steady_work(samples: Sequence[ActivitySample]) -> Iterator[tuple[Duty, Share]]:
     work = count_work(samples)
     for duty, seen in _index_work(samples).items():
         span = samples[seen[-1]].at - samples[seen[0]].at
@@ -214,11 +216,11 @@ def _find_steady_work(samples: Sequence[Sample]) -> Iterator[tuple[Duty, Share]]
             yield duty, Share(rate, span / (len(seen) - 1) + _find_longest_pause(samples, seen))
 
 
-def _find_longest_pause(samples: Sequence[Sample], seen: Sequence[int]) -> float:
+def _find_longest_pause(samples: Sequence[ActivitySample], seen: Sequence[int]) -> float:
     return max(samples[later - 1].at - samples[earlier].at for earlier, later in pairwise(seen))
 
 
-def _index_work(samples: Sequence[Sample]) -> dict[Duty, list[int]]:
+def _index_work(samples: Sequence[ActivitySample]) -> dict[Duty, list[int]]:
     seen = defaultdict(list)
     for index, duties in enumerate(count_work(samples), 1):
         for duty in duties:

@@ -12,9 +12,9 @@ from pytest_rmqha.applications.profile import (
     LISTEN,
     PROCESS,
     SUBSCRIBE,
+    ActivitySample,
     Duty,
     Profile,
-    Sample,
     count_work,
     list_subscriptions,
 )
@@ -43,7 +43,7 @@ class Recovery:
             max(with_grace(self._get_limit(duty)).stated + self._get_longest_slack(duty) for duty in self._slack) + 10
         )
 
-    def measure(self, samples: Sequence[Sample]) -> dict[Duty, float]:
+    def measure(self, samples: Sequence[ActivitySample]) -> dict[Duty, float]:
         """Return the seconds until each duty resumed on as many connections as before, or infinity."""
         resumed, counts = self._observe(samples)
         for duty, shares in self.profile.shares.items():
@@ -51,7 +51,7 @@ class Recovery:
             resumed[duty] = max(resumed[duty], complete - self.since - max(one.slack for one in shares))
         return resumed
 
-    def is_decided(self, samples: Sequence[Sample]) -> bool:
+    def is_decided(self, samples: Sequence[ActivitySample]) -> bool:
         """Return whether every duty has resumed or is overdue."""
         waited = samples[-1].at - self.since if len(samples) >= FEWEST_SAMPLES else -math.inf
         return all(
@@ -60,7 +60,7 @@ class Recovery:
             for duty, took in self.measure(samples).items()
         )
 
-    def check(self, samples: Sequence[Sample], when: str) -> list[tuple[str, Verdict]]:
+    def check(self, samples: Sequence[ActivitySample], when: str) -> list[tuple[str, Verdict]]:
         """Return the verdicts, each with its service. A consumer is not blamed for work that nobody supplied."""
         took = self.measure(samples)
         late = [duty for duty in sorted(self.profile.suppliers) if took[duty] >= self.publishing.seconds]
@@ -77,7 +77,7 @@ class Recovery:
             owed.append((duty.service, Verdict(Outcome.UNDECIDED, "application_consumes_again", reason)))
         return owed
 
-    def list_pools(self, samples: Sequence[Sample]) -> set[str]:
+    def list_pools(self, samples: Sequence[ActivitySample]) -> set[str]:
         """Return the services that do their work again in time, but on fewer connections."""
         late = ((duty, self._check_duty(duty, took, "")) for duty, took in self.measure(samples).items())
         return {
@@ -87,7 +87,9 @@ class Recovery:
             and self._check_shares(duty, verdict, samples, "").outcome is Outcome.HELD
         }
 
-    def _observe(self, samples: Sequence[Sample]) -> tuple[dict[Duty, float], list[tuple[float, Counter[Duty]]]]:
+    def _observe(
+        self, samples: Sequence[ActivitySample]
+    ) -> tuple[dict[Duty, float], list[tuple[float, Counter[Duty]]]]:
         """Return the seconds until each duty resumed on any connection, and on how many open ones it had at each time.
 
         A duty must be seen twice, because the first time may be work that was already under way.
@@ -109,7 +111,7 @@ class Recovery:
             for duty, slack in self._slack.items()
         }, counts
 
-    def _check_shares(self, duty: Duty, verdict: Verdict, samples: Sequence[Sample], when: str) -> Verdict:
+    def _check_shares(self, duty: Duty, verdict: Verdict, samples: Sequence[ActivitySample], when: str) -> Verdict:
         """Reconsider a duty that resumed in time on only some of its connections.
 
         A pool opens connections on demand, so it passes if its rate is back. A subscription is never pooled, and the rate

@@ -30,11 +30,11 @@ def read_schedule(file: Path, repertoire: Repertoire, checks: Collection[str] | 
         raise UserInputError("schedule", file, "a readable file", f"make it readable ({error.strerror})") from None
     if len(raw) > MAX_BYTES:
         raise UserInputError(f"schedule {file.name}", "a larger file", f"at most {MAX_BYTES} bytes", "check the path")
-    return _Reader(f"schedule {file.name}", repertoire, checks).read(raw)
+    return _ScheduleReader(f"schedule {file.name}", repertoire, checks).read(raw)
 
 
 @dataclass(frozen=True)
-class _Reader(YamlReader):
+class _ScheduleReader(YamlReader):
     repertoire: Repertoire
     checks: Collection[str] | None
 

@@ -38,7 +38,7 @@ SelectorIOServicesAdapter.create_streaming_connection = _create_stream_after_hea
 
 
 @dataclass(frozen=True)
-class Target:
+class ConnectionTarget:
     """Where a client connects. ``host`` is an address, or a comma-separated list of addresses that are tried in turn.
 
     ``direct`` is the port and TLS setting of the brokers themselves, if they differ from those of ``host``.
@@ -54,12 +54,12 @@ class Target:
     direct: tuple[int, bool] | None = None
     turns: Iterator[int] = field(default_factory=itertools.count, repr=False, compare=False)
 
-    def at(self, host: str | None) -> Target:
+    def at(self, host: str | None) -> ConnectionTarget:
         """Return the target for one client. Each client starts at a different address than the previous one."""
         port, tls = (self.direct or (self.port, self.tls)) if host and host != self.host else (self.port, self.tls)
         return replace(self, host=host or self.host, port=port, tls=tls, turns=itertools.count(next(_START_OFFSETS)))
 
-    def next(self) -> Target:
+    def next(self) -> ConnectionTarget:
         """Return the target with the next address in turn."""
         hosts = self.host.split(",")
         return replace(self, host=hosts[next(self.turns) % len(hosts)])
@@ -88,7 +88,7 @@ class Target:
 class Client(threading.Thread):
     """A client in a thread of its own. It runs until ``stop``, and for ``longest`` seconds at most."""
 
-    def __init__(self, role: str, target: Target, longest: float = LONGEST) -> None:
+    def __init__(self, role: str, target: ConnectionTarget, longest: float = LONGEST) -> None:
         super().__init__(name=role, daemon=True)
         self.target, self.stopping = target, threading.Event()
         self._deadline = time.monotonic() + longest
@@ -100,7 +100,9 @@ class Client(threading.Thread):
         return not self.stopping.is_set() and time.monotonic() < self._deadline
 
 
-def open_blocking(target: Target, role: str, meter: Meter, handshake: float = HANDSHAKE) -> pika.BlockingConnection:
+def open_blocking(
+    target: ConnectionTarget, role: str, meter: Meter, handshake: float = HANDSHAKE
+) -> pika.BlockingConnection:
     """Make one connection attempt and record it in the meter, even if it raises.
 
     As in client libraries, an attempt on a list of addresses fails only if all of them do.

@@ -10,7 +10,7 @@ from typing import Any
 import pika
 
 from . import message, sabotage
-from .connection import LONGEST, Client, Target, back_off, close_quietly, format_error, open_blocking
+from .connection import LONGEST, Client, ConnectionTarget, back_off, close_quietly, format_error, open_blocking
 from .ledger import Ledger
 from .meter import Meter
 from .watchdog import Watchdog
@@ -52,7 +52,13 @@ class Consumer(Client):
     """
 
     def __init__(
-        self, role: str, ledger: Ledger, lock: threading.Lock, target: Target, meter: Meter, options: dict[str, Any]
+        self,
+        role: str,
+        ledger: Ledger,
+        lock: threading.Lock,
+        target: ConnectionTarget,
+        meter: Meter,
+        options: dict[str, Any],
     ) -> None:
         super().__init__(role, target, float(options.get("longest") or LONGEST))
         self.ledger, self.lock, self.meter = ledger, lock, meter

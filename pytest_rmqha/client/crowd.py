@@ -14,7 +14,7 @@ from typing import Any
 from pika import frame, spec
 
 from . import proxy_header
-from .connection import CONNECT, Client, Target, back_off, format_error
+from .connection import CONNECT, Client, ConnectionTarget, back_off, format_error
 from .tls import create_unverified_context
 from .watchdog import DEAD_PATH
 
@@ -28,7 +28,7 @@ CLOSE = frame.Method(0, spec.Connection.Close(200, "", 0, 0)).marshal()
 class Crowd(Client):
     """Holds ``count`` connections. Each is named ``ROLE.CLIENT.ATTEMPT``, which tells it from a stale one at the broker."""
 
-    def __init__(self, role: str, target: Target, count: int) -> None:
+    def __init__(self, role: str, target: ConnectionTarget, count: int) -> None:
         super().__init__(role, target)
         self.count = min(count, _allow_files(count + SPARE_FILES) - SPARE_FILES)
         self.error = (

@@ -17,7 +17,7 @@ from typing import Any
 import pika
 
 from . import message, sabotage
-from .connection import LONGEST, Client, Target, back_off, format_error
+from .connection import LONGEST, Client, ConnectionTarget, back_off, format_error
 from .ledger import StreamLedger
 from .meter import Meter
 from .watchdog import Watchdog
@@ -36,7 +36,7 @@ class Publisher(Client):
     It reconnects when a confirm is ``patience`` seconds overdue, and stops after ``longest`` seconds in any case.
     """
 
-    def __init__(self, ledger: StreamLedger, target: Target, meter: Meter, options: dict[str, Any]) -> None:
+    def __init__(self, ledger: StreamLedger, target: ConnectionTarget, meter: Meter, options: dict[str, Any]) -> None:
         self._longest = float(options.get("longest") or LONGEST)
         super().__init__(ledger.name, target, self._longest)
         self.ledger, self.meter = ledger, meter

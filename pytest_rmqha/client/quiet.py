@@ -6,7 +6,7 @@ import contextlib
 import threading
 import time
 
-from .connection import Client, Target, back_off, close_quietly, format_error, open_blocking
+from .connection import Client, ConnectionTarget, back_off, close_quietly, format_error, open_blocking
 from .meter import Meter
 from .watchdog import Watchdog
 from .wire import event
@@ -15,7 +15,7 @@ from .wire import event
 class Idle(Client):
     """A connection without traffic that reports when it is closed. Only heartbeats, keepalive probes and resets reveal a fault."""
 
-    def __init__(self, role: str, target: Target, meter: Meter) -> None:
+    def __init__(self, role: str, target: ConnectionTarget, meter: Meter) -> None:
         super().__init__(role, target)
         self.meter = meter
         self.connected = False
@@ -49,7 +49,7 @@ class Prober(Client):
     Closing happens in a separate thread, so that a broker freezing at that moment cannot block the next attempts.
     """
 
-    def __init__(self, role: str, target: Target, meter: Meter, every: float, timeout: float) -> None:
+    def __init__(self, role: str, target: ConnectionTarget, meter: Meter, every: float, timeout: float) -> None:
         super().__init__(role, target)
         self.meter, self.every, self.timeout = meter, every, timeout
 

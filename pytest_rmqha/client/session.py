@@ -11,7 +11,7 @@ from dataclasses import replace
 from typing import Any
 
 from . import message, sabotage
-from .connection import Client, Target, close_quietly, open_blocking
+from .connection import Client, ConnectionTarget, close_quietly, open_blocking
 from .consumer import Consumer
 from .crowd import Crowd
 from .meter import Meter
@@ -44,7 +44,7 @@ class Session:
     """Runs one workload at a time. ``reset`` ends it and starts an empty one."""
 
     def __init__(self) -> None:
-        self.target: Target | None = None
+        self.target: ConnectionTarget | None = None
         self._loads: list[str] = []
         self._begin()
 
@@ -84,7 +84,7 @@ class Session:
             raise InvalidRequest(f"{verb} needs {', '.join(missing)}")
         return verbs[verb](request) or {}
 
-    def _at(self, request: dict[str, Any]) -> Target:
+    def _at(self, request: dict[str, Any]) -> ConnectionTarget:
         if self.target is None:
             raise InvalidRequest("no endpoint is set; send 'open' first")
         return replace(self.target.at(request.get("host")), vhost=request.get("vhost", self.target.vhost))
@@ -92,7 +92,7 @@ class Session:
     def _open(self, r: dict[str, Any]) -> None:
         port, heartbeat = int(r.get("port", 5672)), int(r.get("heartbeat", 20))
         direct = (int(r["direct"][0]), bool(r["direct"][1])) if r.get("direct") else None
-        self.target = Target(
+        self.target = ConnectionTarget(
             r["host"], port, r["user"], r["password"], r["vhost"], heartbeat, bool(r.get("tls")), direct
         )
 

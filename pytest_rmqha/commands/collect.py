@@ -10,7 +10,7 @@ from pathlib import Path
 from pytest_rmqha.backends.servers import collect, survey
 from pytest_rmqha.backends.servers.inventory import list_hosts
 from pytest_rmqha.checkers.notes import format_count
-from pytest_rmqha.config.deployment.collected import Access, require_collected
+from pytest_rmqha.config.deployment.collected import SshAccess, require_collected
 from pytest_rmqha.errors import HarnessError, UserInputError
 from pytest_rmqha.runs import parsers
 from pytest_rmqha.runs.settings import refuse_empty
@@ -77,7 +77,7 @@ def _check(arguments: argparse.Namespace) -> int:
     return DRIFTED if drift else 0
 
 
-def _read(accesses: Iterable[Access], ssh_config: str) -> collect.Reading:
+def _read(accesses: Iterable[SshAccess], ssh_config: str) -> collect.CollectedFolder:
     """Read the servers, and print their roles and the warnings."""
     with survey.connect(accesses, ssh_config) as connections:
         hosts = survey.on_each(connections, survey.survey_host)

@@ -20,7 +20,7 @@ from pytest_rmqha.report.terminal.ledger import format_ledger
 from pytest_rmqha.results.metrics import figures as measurements
 from pytest_rmqha.results.metrics.figures import Figures, figures
 from pytest_rmqha.results.metrics.milestones import outages
-from pytest_rmqha.results.metrics.phases import MilestoneKind, Outage, describe_longest_phase
+from pytest_rmqha.results.metrics.phases import MilestoneKind, OutageMilestones, describe_longest_phase
 from pytest_rmqha.results.model import FaultOutage, Phase
 from pytest_rmqha.runs.records import Measured
 from pytest_rmqha.timeline import Event
@@ -82,7 +82,7 @@ class Observed:
             raise self.error
         return self.result
 
-    def outages(self) -> list[Outage]:
+    def outages(self) -> list[OutageMilestones]:
         """Return each fault with the longest outage that any of the loads measured for it."""
         by_load = (outages(history, self.events) for history in (*self.earlier, self.history or History(())))
         return [max(same, key=lambda outage: outage.seconds) for same in zip(*by_load, strict=False)]
@@ -181,7 +181,7 @@ def present(seen: Observed, folder: Path) -> Measured:
     )
 
 
-def to_fault_outages(outages: Sequence[Outage]) -> list[FaultOutage]:
+def to_fault_outages(outages: Sequence[OutageMilestones]) -> list[FaultOutage]:
     """Convert the outages of an experiment into the form that the manifest stores."""
     return [
         FaultOutage(

@@ -34,7 +34,7 @@ SIGNS = {
 
 
 @dataclass(frozen=True)
-class Deviation:
+class AcceptedFailure:
     """An accepted failure of one test."""
 
     nodeid: str
@@ -49,7 +49,7 @@ class Document:
     words: Words
     overall: OverallResult
     evidence: Evidence
-    deviations: tuple[Deviation, ...] = ()
+    deviations: tuple[AcceptedFailure, ...] = ()
 
     @property
     def promises(self) -> list[ScenarioRecord]:
@@ -155,10 +155,10 @@ def describe_counts(words: Words, records: Sequence[ScenarioRecord]) -> str:
     return words("counts", tests=total, kinds=comma.join(by_kind), results=comma.join(by_result)) if records else total
 
 
-def applied_deviations(manifest: Manifest) -> tuple[Deviation, ...]:
+def applied_deviations(manifest: Manifest) -> tuple[AcceptedFailure, ...]:
     """Return the deviations of the agreement that covered a failed check."""
     return tuple(
-        Deviation(record.nodeid, one.reason, one.owner, one.expires)
+        AcceptedFailure(record.nodeid, one.reason, one.owner, one.expires)
         for record in manifest.scenarios
         for one in manifest.agreement.deviations
         if record.outcome == ACCEPTED
@@ -168,7 +168,7 @@ def applied_deviations(manifest: Manifest) -> tuple[Deviation, ...]:
 
 
 def build_document(
-    manifest: Manifest, folder: Path, lang: str | None, deviations: Sequence[Deviation] = ()
+    manifest: Manifest, folder: Path, lang: str | None, deviations: Sequence[AcceptedFailure] = ()
 ) -> Document:
     """Return the document of the run in ``folder``, by default in the run's language. Altered evidence is never SAFE."""
     words = LANGUAGES.get(lang or str(manifest.setting("lang")), LANGUAGES["en"])

@@ -61,7 +61,7 @@ SETTING = re.compile(r"\{(\w+),\s*([^,\s]+),\s*(shown|hashed),\s*([^}]+)\}")
 
 
 @dataclass(frozen=True)
-class Difference:
+class StateDifference:
     """Something that is not as after a fresh boot. ``found`` or ``expected`` is None where it does not exist."""
 
     name: str
@@ -82,7 +82,7 @@ class Difference:
 
 
 @dataclass(frozen=True)
-class Comparison:
+class StateComparison:
     """The descriptions of what was compared with a fresh boot, and the result.
 
     ``varying`` are settings that differ on every boot, and ``unread`` the brokers whose settings could not be read.
@@ -91,7 +91,7 @@ class Comparison:
     changed: tuple[str, ...]
     same_settings: tuple[str, ...]
     same_objects: tuple[str, ...]
-    differences: tuple[Difference, ...]
+    differences: tuple[StateDifference, ...]
     varying: tuple[str, ...]
     unread: tuple[str, ...]
 
@@ -130,7 +130,7 @@ def compare_states(
     restarted: Collection[str] = (),
     temporary: Collection[str] = (),
     restored: State | None = None,
-) -> Comparison:
+) -> StateComparison:
     """Compare ``found`` with ``wanted``, the state after a fresh boot of the files that replaced those of ``before``.
 
     Settings are compared on the ``restarted`` brokers. ``temporary`` objects may be missing. ``restored`` is the state after
@@ -151,11 +151,11 @@ def compare_states(
     differing = (
         n for n in names if found.get(n) != wanted.get(n) and (n in changed or n in settings or n not in found)
     )
-    return Comparison(
+    return StateComparison(
         changed=tuple(sorted(changed)),
         same_settings=tuple(sorted(settings - varying - changed)),
         same_objects=tuple(sorted(objects - changed)),
-        differences=tuple(Difference(name, found.get(name), wanted.get(name)) for name in differing),
+        differences=tuple(StateDifference(name, found.get(name), wanted.get(name)) for name in differing),
         varying=tuple(sorted(varying)),
         unread=tuple(sorted({*restarted} - readable)),
     )

@@ -19,7 +19,7 @@ REVISE_CHANGE = "Correct or revert this change. If it is right, apply it in a ma
 
 
 @dataclass(frozen=True)
-class Step:
+class RolloutStep:
     """One step, in one of ``PHASES``. An import has no ``member``.
 
     ``files`` are copied and the paths in ``removed`` deleted. Then the programs in ``reloads`` are reloaded; without any, the
@@ -43,14 +43,14 @@ class Step:
         return f"{'drain and ' * (self.phase == BROKERS)}{'recreate' if self.recreates else 'restart'} {self.member}"
 
 
-def plan_steps(old: Configuration, new: Configuration) -> list[Step]:
+def plan_steps(old: Configuration, new: Configuration) -> list[RolloutStep]:
     """Return the import, then a step for each proxy and broker that changes."""
     steps = [_plan_import(old, new), *(_plan_proxy(old, new, proxy) for proxy in new.topology.balancers)]
     steps += [_plan_broker(old, new, broker.service) for broker in new.topology.brokers]
     return [step for step in steps if step is not None]
 
 
-def plan_start(step: Step, configuration: Configuration) -> Step:
+def plan_start(step: RolloutStep, configuration: Configuration) -> RolloutStep:
     """Adapt a step to a member that has exited: it cannot reload, and only a new container loses the removed files."""
     step = replace(step, reloads=(), recreates=step.recreates or bool(step.removed))
     proxy = next((one for one in configuration.topology.balancers if one.service == step.member), None)
@@ -79,15 +79,15 @@ def _get_service(configuration: Configuration, member: str) -> Service:
     return configuration.deployment.services[member] if configuration.deployment else Service()
 
 
-def _plan_import(old: Configuration, new: Configuration) -> Step | None:
+def _plan_import(old: Configuration, new: Configuration) -> RolloutStep | None:
     files = new.definitions
     if [file.content for file in files] == [file.content for file in old.definitions]:
         return None
     commands = tuple(f"rabbitmqctl import_definitions {shlex.quote(file.target or file.name)}" for file in files)
-    return Step(DEFINITIONS, "", commands, tuple(files), locations=tuple(_locate(old.definitions, files)))
+    return RolloutStep(DEFINITIONS, "", commands, tuple(files), locations=tuple(_locate(old.definitions, files)))
 
 
-def _compare(old: Configuration, new: Configuration, member: str, phase: int) -> Step | None:
+def _compare(old: Configuration, new: Configuration, member: str, phase: int) -> RolloutStep | None:
     """Return a restart if the member changes. Definitions do not count, because they are imported."""
     imported = {file.target for file in (*old.definitions, *new.definitions)}
     before, after = ({f.target: f for f in one.members[member] if f.target not in imported} for one in (old, new))
@@ -100,7 +100,7 @@ def _compare(old: Configuration, new: Configuration, member: str, phase: int) ->
     recreates = _describe_container(_get_service(old, member)) != _describe_container(_get_service(new, member))
     if not (changed or removed or recreates):
         return None
-    return Step(phase, member, (), changed, removed, (), recreates, tuple(_locate(before.values(), changed)))
+    return RolloutStep(phase, member, (), changed, removed, (), recreates, tuple(_locate(before.values(), changed)))
 
 
 def _describe_container(service: Service) -> object:
@@ -109,12 +109,12 @@ def _describe_container(service: Service) -> object:
     return service.settings, service.restart, build, built_in
 
 
-def _plan_broker(old: Configuration, new: Configuration, member: str) -> Step | None:
+def _plan_broker(old: Configuration, new: Configuration, member: str) -> RolloutStep | None:
     step = _compare(old, new, member, BROKERS)
     return step and replace(step, commands=(*DRAIN, _format_restart(new, step, "rabbitmq-server")))
 
 
-def _plan_proxy(old: Configuration, new: Configuration, proxy: BalancerSpec) -> Step | None:
+def _plan_proxy(old: Configuration, new: Configuration, proxy: BalancerSpec) -> RolloutStep | None:
     step = _compare(old, new, proxy.service, PROXIES)
     if step is None:
         return None
@@ -150,7 +150,7 @@ def _is_container(configuration: Configuration, member: str) -> bool:
     return bool(service.image or service.build)
 
 
-def _format_restart(configuration: Configuration, step: Step, units: str) -> str:
+def _format_restart(configuration: Configuration, step: RolloutStep, units: str) -> str:
     if not _is_container(configuration, step.member):
         return f"systemctl restart {units}"
     return f"docker compose {'up -d --build --no-deps' if step.recreates else 'restart'} {shlex.quote(step.member)}"

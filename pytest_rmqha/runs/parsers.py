@@ -267,7 +267,7 @@ def read_run(text: str, base: Path) -> str | None:
 
 
 @dataclass(frozen=True)
-class Shard:
+class ShardSelection:
     """Shard ``index`` of ``count``, numbered from 1."""
 
     index: int
@@ -277,7 +277,7 @@ class Shard:
         return f"{self.index}/{self.count}"
 
 
-def read_shard(text: str, _base: Path) -> Shard | None:
+def read_shard(text: str, _base: Path) -> ShardSelection | None:
     if not text:
         return None
     match = re.fullmatch(r"(\d{1,3})/(\d{1,3})", text)
@@ -285,7 +285,7 @@ def read_shard(text: str, _base: Path) -> Shard | None:
         raise BadValue(
             f"I/N with I from 1 to N, and N up to {MAX_SHARDS}", "write e.g. 1/3 for the first of three shards"
         )
-    return Shard(int(match[1]), int(match[2]))
+    return ShardSelection(int(match[1]), int(match[2]))
 
 
 def ssh_config(text: str, base: Path) -> Path | None:
@@ -295,3 +295,6 @@ def ssh_config(text: str, base: Path) -> Path | None:
     if not path.is_file():
         raise BadValue("an existing file in the format of ssh_config", "correct the path")
     return path
+
+
+Shard = ShardSelection  # the released name

@@ -22,7 +22,7 @@ from pytest_rmqha.runs.options import OPTIONS as OPTIONS
 from pytest_rmqha.runs.options import PROFILES as PROFILES
 from pytest_rmqha.runs.options import WHEN as WHEN
 from pytest_rmqha.runs.options import Option as Option
-from pytest_rmqha.runs.parsers import BadValue, Shard
+from pytest_rmqha.runs.parsers import BadValue, ShardSelection
 from pytest_rmqha.topology import Topology
 
 KNOBS = OPTIONS  # public alias
@@ -72,7 +72,7 @@ class Settings:
     reports: Path
     budget_scale: float
     dump: str
-    shard: Shard | None
+    shard: ShardSelection | None
     resume: str | None
     lang: str
     plan: bool
@@ -190,7 +190,7 @@ class Settings:
         for option in OPTIONS:
             value = getattr(self, option.name)
             plain[option.name] = {
-                "value": str(value) if isinstance(value, Path | Shard) else value,
+                "value": str(value) if isinstance(value, Path | ShardSelection) else value,
                 "source": self.sources[option.name],
             }
         if self.deployment is not None:

@@ -17,7 +17,7 @@ from pytest_rmqha.runs.estimates import Estimates
 from pytest_rmqha.session.causes import CausePrinter
 from pytest_rmqha.session.experiments import group_by_experiment
 from pytest_rmqha.session.markers import MARKS
-from pytest_rmqha.session.status import Status, Step, WorkersStatus
+from pytest_rmqha.session.status import PlannedTest, Status, WorkersStatus
 from pytest_rmqha.timeline import Timeline
 
 REDRAW_INTERVAL = 0.5
@@ -57,7 +57,7 @@ def relay(
 ) -> None:
     """Pass a worker's status line and its remaining seconds to ``send``, instead of displaying them."""
     if items:
-        _start(config, Relay(Status(_build_steps(items, estimates), estimates.bring_up().seconds), send))
+        _start(config, StatusSender(Status(_build_steps(items, estimates), estimates.bring_up().seconds), send))
 
 
 def _is_wanted(config: pytest.Config) -> bool:
@@ -69,7 +69,7 @@ def _is_wanted(config: pytest.Config) -> bool:
 def _start(config: pytest.Config, display: Display) -> None:
     config.stash[LIVE] = display
     config.pluginmanager.register(display, "rmqha-display")
-    if not isinstance(display, Relay):
+    if not isinstance(display, StatusSender):
         config.pluginmanager.register(CausePrinter(config, display.hidden), "rmqha-causes")
     display.start()
 
@@ -95,13 +95,13 @@ def end(config: pytest.Config) -> None:
         del config.stash[OUTPUT]
 
 
-def _build_steps(items: Sequence[pytest.Item], estimates: Estimates) -> list[Step]:
+def _build_steps(items: Sequence[pytest.Item], estimates: Estimates) -> list[PlannedTest]:
     durations = {
         nodeid: (experiment.nodeids[0], estimates.of(experiment.nodeids, experiment.estimate).seconds)
         for experiment in group_by_experiment(items)
         for nodeid in experiment.nodeids
     }
-    return [Step(item.nodeid, " ".join(item.stash[MARKS].ids), *durations[item.nodeid]) for item in items]
+    return [PlannedTest(item.nodeid, " ".join(item.stash[MARKS].ids), *durations[item.nodeid]) for item in items]
 
 
 def is_terminal(fd: int, config: pytest.Config, environment: Mapping[str, str]) -> bool:
@@ -251,7 +251,7 @@ class WorkersDisplay(Display):
     pytest_runtest_logreport = pytest_runtest_logfinish = pytest_runtest_logstart
 
 
-class Relay(Display):
+class StatusSender(Display):
     """Sends a worker's status to the controller."""
 
     def __init__(self, status: Status, send: Callable[[str, float], None]) -> None:

@@ -21,7 +21,7 @@ from pytest_rmqha.expectations.line import REFERENCE
 from pytest_rmqha.results.caveats import SINGLE_BROKER
 from pytest_rmqha.results.model import WITHHELD, Reason
 from pytest_rmqha.runs import shards
-from pytest_rmqha.runs.parsers import Shard
+from pytest_rmqha.runs.parsers import ShardSelection
 from pytest_rmqha.runs.records import NOT_CHOSEN, ONLY_SCHEDULES, Deselected, requires_profile
 from pytest_rmqha.runs.settings import PROFILES, Settings
 from pytest_rmqha.session.capabilities import CAPABILITIES, Lack, explain_missing, explain_unsupported
@@ -242,7 +242,7 @@ def _build_scenario_filter(
 
 
 def _build_shard_filter(
-    items: Sequence[pytest.Item], shard: Shard, may_idle: bool
+    items: Sequence[pytest.Item], shard: ShardSelection, may_idle: bool
 ) -> Callable[[pytest.Item], Reason | str]:
     """Return a function that gives the reason for deselecting a test of another shard.
 
@@ -252,7 +252,7 @@ def _build_shard_filter(
     assignable = [item for item in items if not set(item.stash[MARKS].ids) <= shards.ON_EVERY_STACK] or list(items)
     experiments = group_by_experiment(assignable)
     if may_idle:
-        shard = Shard(shard.index, min(shard.count, len(experiments)))
+        shard = ShardSelection(shard.index, min(shard.count, len(experiments)))
     elif len(experiments) < shard.count:
         expected = f"at most {format_count(len(experiments), 'shard')}, one per selected experiment"
         raise UserInputError("--rmq-shard", shard, expected, "use fewer shards")

@@ -10,7 +10,7 @@ from threading import Lock
 from pytest_rmqha.checkers.notes import format_count
 from pytest_rmqha.clock import now
 from pytest_rmqha.timeline import Event
-from pytest_rmqha.waiting import Wait, get_current_wait
+from pytest_rmqha.waiting import ActiveWait, get_current_wait
 
 OVERDUE = 10.0  # seconds beyond its estimate, after which an experiment makes the remaining time a lower bound
 BRING_UP = "bring-up: "
@@ -27,7 +27,7 @@ RATE_WORDS = re.compile(" confirmed| delivered")
 
 
 @dataclass(frozen=True)
-class Step:
+class PlannedTest:
     """A test of the session, with its label, its experiment and the estimated duration of that experiment."""
 
     nodeid: str
@@ -67,11 +67,11 @@ class Status:
 
     def __init__(
         self,
-        steps: Sequence[Step],
+        steps: Sequence[PlannedTest],
         bring_up: float,
         *,
         rates: Callable[[], str] = lambda: "",
-        awaits: Callable[[], Wait | None] = get_current_wait,
+        awaits: Callable[[], ActiveWait | None] = get_current_wait,
         clock: Callable[[], float] = now,
     ) -> None:
         self.rates = rates
@@ -82,7 +82,7 @@ class Status:
         self._clock = clock
         self._lock = Lock()
         self._began = self._current_began = clock()
-        self._current: Step | None = None
+        self._current: PlannedTest | None = None
         self._has_leased = False
         self._finished: set[str] = set()
         self._is_up = False

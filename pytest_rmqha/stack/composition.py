@@ -10,7 +10,7 @@ from typing import Any
 from pytest_rmqha.adapters.disks import LoopDisks
 from pytest_rmqha.adapters.engine import Engine
 from pytest_rmqha.adapters.haproxy import STATS_FILE
-from pytest_rmqha.adapters.hosts import Host, Hosts
+from pytest_rmqha.adapters.hosts import ContainerHosts, Host
 from pytest_rmqha.config.compose.container_settings import PLACEHOLDER_ADDRESS
 from pytest_rmqha.config.loading.configuration import Configuration
 from pytest_rmqha.stack import project, restart_loop
@@ -53,7 +53,7 @@ class Composition:
             Host(client, (project.CLIENT,), render_hosts_file("", (*self.names, (client.name, client.address))))
         )
         switch = [self.addresses.switch, topology.gateway, *(link.address for link in self.addresses.links)]
-        self.hosts = Hosts(self.engine, self.images["client"], topology, hosts, switch)
+        self.hosts = ContainerHosts(self.engine, self.images["client"], topology, hosts, switch)
         self.placed = [*(name for host in hosts for name in host.services), *[project.TOXIPROXY] * bool(topology.links)]
         self.all_addresses = [*switch, *taken, *topology.entry_addresses, *(host.spec.address for host in hosts)]
 

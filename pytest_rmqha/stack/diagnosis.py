@@ -13,7 +13,7 @@ from typing import Protocol
 
 from pytest_rmqha.balancers import Balancer
 from pytest_rmqha.checkers.logs import find_failed_boots
-from pytest_rmqha.config.diagnosis.differences import Difference, compare, find_outlier
+from pytest_rmqha.config.diagnosis.differences import FileDifference, compare, find_outlier
 from pytest_rmqha.config.diagnosis.fallback import locate_files
 from pytest_rmqha.config.diagnosis.rule import CHECK_SCRIPTS
 from pytest_rmqha.config.diagnosis.rules import RULES
@@ -195,7 +195,7 @@ class _Case:
         scripts = locate_files([CHECK_SCRIPTS], list(self.stack.config_files.values()))
         return [replace(one, text="the check has never passed on any balancer") for one in scripts]
 
-    def _compare(self, by_rule: Sequence[Location]) -> Iterator[Difference]:
+    def _compare(self, by_rule: Sequence[Location]) -> Iterator[FileDifference]:
         files = self.stack.config_files
         for host in self.suspects:
             if partner := self._partner(host):

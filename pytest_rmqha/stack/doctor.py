@@ -31,7 +31,7 @@ CheckResult = tuple[bool | None, str]
 
 
 @dataclass(frozen=True)
-class Check:
+class MachineRequirement:
     """One requirement. ``stops`` is false if a run may still succeed without it."""
 
     name: str
@@ -40,7 +40,7 @@ class Check:
     stops: bool = True
 
 
-def run(check: Check) -> CheckResult:
+def run(check: MachineRequirement) -> CheckResult:
     """Run a check. If it raises, the result is unknown."""
     try:
         return check.probe()
@@ -136,14 +136,22 @@ def _disk() -> CheckResult:
     return free >= DISK, f"{free:.1f} GiB free in {root}, {DISK:.0f} GiB required"
 
 
-CHECKS: tuple[Check, ...] = (
-    Check("docker engine", lambda: _try(_engine), f"install and start Docker Engine 20.10 or later ({INSTALL_HINT})"),
-    Check("permission", _permission, "run as root or join the docker group, and start the engine"),
-    Check("compose plug-in", lambda: _try(require_compose), f"install the Compose v2 plugin ({INSTALL_HINT})"),
-    Check("one engine", lambda: _try(_same_engine), "set DOCKER_HOST to the intended engine (see: docker context ls)"),
-    Check("host names", _host_names, podman.REMEDY),
-    Check("nftables", _nftables, "use a kernel with nf_tables (network faults require it)"),
-    Check("power cuts", _power_cuts, "use an engine that runs as root, on Linux 5.8 or later", stops=False),
-    Check("memory", _memory, "give the engine's host more memory", stops=False),
-    Check("disk", _disk, "free some disk space", stops=False),
+CHECKS: tuple[MachineRequirement, ...] = (
+    MachineRequirement(
+        "docker engine", lambda: _try(_engine), f"install and start Docker Engine 20.10 or later ({INSTALL_HINT})"
+    ),
+    MachineRequirement("permission", _permission, "run as root or join the docker group, and start the engine"),
+    MachineRequirement(
+        "compose plug-in", lambda: _try(require_compose), f"install the Compose v2 plugin ({INSTALL_HINT})"
+    ),
+    MachineRequirement(
+        "one engine", lambda: _try(_same_engine), "set DOCKER_HOST to the intended engine (see: docker context ls)"
+    ),
+    MachineRequirement("host names", _host_names, podman.REMEDY),
+    MachineRequirement("nftables", _nftables, "use a kernel with nf_tables (network faults require it)"),
+    MachineRequirement(
+        "power cuts", _power_cuts, "use an engine that runs as root, on Linux 5.8 or later", stops=False
+    ),
+    MachineRequirement("memory", _memory, "give the engine's host more memory", stops=False),
+    MachineRequirement("disk", _disk, "free some disk space", stops=False),
 )

@@ -14,7 +14,7 @@ from pytest_rmqha.images.store import ensure, find_missing
 from pytest_rmqha.runs.settings import Settings, list_image_specs
 from pytest_rmqha.stack import doctor, from_settings
 from pytest_rmqha.stack.application import list_images
-from pytest_rmqha.stack.doctor import Check
+from pytest_rmqha.stack.doctor import MachineRequirement
 from pytest_rmqha.stack.next_version import list_broker_images
 
 Say = Callable[[str], None]
@@ -42,7 +42,7 @@ def make_ready(settings: Settings, *, registry: str | None, say: Say) -> None:
     check_requirements(unknown, say)
 
 
-def check_requirements(checks: Sequence[Check], say: Say) -> list[Check]:
+def check_requirements(checks: Sequence[MachineRequirement], say: Say) -> list[MachineRequirement]:
     """Raise one ToolFailed for all unmet requirements. Return the undecided checks, which may need an image."""
     unknown, unmet = [], dict[str, str]()
     for check in checks:

@@ -12,7 +12,7 @@ from pytest_rmqha.config.loading.configuration import Configuration
 from pytest_rmqha.config.source.config_file import ConfigFile
 from pytest_rmqha.errors import DefinitionsRejected, NoVerdict, StackNotUp, UnsupportedSetting, UserInputError
 from pytest_rmqha.rollout.state import State
-from pytest_rmqha.rollout.steps import BROKERS, Step, list_obstacles
+from pytest_rmqha.rollout.steps import BROKERS, RolloutStep, list_obstacles
 from pytest_rmqha.stack import adaptation, bring_up, project
 from pytest_rmqha.stack.accounts import ADMIN
 from pytest_rmqha.stack.definitions import import_file
@@ -51,11 +51,11 @@ class Rollout:
             api.put_permissions(vhost["name"], ADMIN)
         return ""
 
-    def install(self, step: Step) -> None:
+    def install(self, step: RolloutStep) -> None:
         """Put the step's files in place. The member must be running; its programs read them when they reload or start."""
         self._replace_files(step.member, step.files, step.removed)
 
-    def prepare_start(self, step: Step, release: Release, *, is_installed: bool = True) -> None:
+    def prepare_start(self, step: RolloutStep, release: Release, *, is_installed: bool = True) -> None:
         """Complete the change of a stopped member: a new container if the step needs one, and the files that it lacks."""
         stack, configuration = self.stack, release.configuration
         stack.topology, stack.configuration = configuration.topology, configuration

@@ -18,7 +18,7 @@ from docker.types import IPAMConfig, IPAMPool
 from pytest_rmqha import dialling
 from pytest_rmqha.adapters import leftovers, tunnel
 from pytest_rmqha.adapters.engine import SERVICE, Engine
-from pytest_rmqha.adapters.hosts import SWITCH, Host, Hosts
+from pytest_rmqha.adapters.hosts import SWITCH, ContainerHosts, Host
 from pytest_rmqha.adapters.netfilter import NetworkRedirect, PacketFilter
 from pytest_rmqha.cluster import Node
 from pytest_rmqha.errors import ToolFailed
@@ -93,7 +93,9 @@ except OSError:
 class Run:
     """Two hosts: rmq1 and a service beside it on the first, rmq2 on the second, which uses ``nameservers``."""
 
-    def __init__(self, image: str, subnet: ipaddress.IPv4Network, *nameservers: str, kind: type[Hosts] = Hosts) -> None:
+    def __init__(
+        self, image: str, subnet: ipaddress.IPv4Network, *nameservers: str, kind: type[ContainerHosts] = ContainerHosts
+    ) -> None:
         self.image, self.subnet = image, subnet
         self.engine = Engine(f"contract-{secrets.token_hex(3)}")
         self.engine.helper_labels = owned(self.engine.run)
@@ -318,7 +320,7 @@ def test_real_hosts_with_a_planted_interface_or_route_are_refused(small_run: Sma
         "host2": f"ip route add 198.19.0.0/16 via {SEALED[2]}",
     }
 
-    class Planted(Hosts):
+    class Planted(ContainerHosts):
         def _up_script(self, host: Host) -> list[str]:
             return [*super()._up_script(host), plants[host.spec.name]]
 

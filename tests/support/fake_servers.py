@@ -7,23 +7,23 @@ import re
 import shlex
 
 from pytest_rmqha.adapters.bounded import ExecResult
-from pytest_rmqha.adapters.ssh import Connection
+from pytest_rmqha.adapters.ssh import SshConnection
 from pytest_rmqha.backends.servers.server import LIST_TIMERS, Server
 from pytest_rmqha.backends.servers.survey import Program, Survey
-from pytest_rmqha.config.deployment.collected import Access
+from pytest_rmqha.config.deployment.collected import SshAccess
 
 BROKERS = {f"mq{n}": f"198.18.70.1{n}" for n in (1, 2, 3)}
 NODES = [f"rabbit@{name}" for name in BROKERS]
 RECORD = "# Written by rmqha collect\ncluster: orders\nhosts:\n  mq1:\n    ssh: mq1\n    address: 198.18.70.11\n"
 
 
-class FakeConnection(Connection):
+class FakeConnection(SshConnection):
     """``answers`` maps a part of a command to its output, or to a function that returns it.
 
     ``changes`` has the scripts that were sent as input."""
 
     def __init__(self, name, answers=None):
-        super().__init__(Access(ssh=name))
+        super().__init__(SshAccess(ssh=name))
         self.answers, self.commands, self.changes = dict(answers or {}), [], []
         self.timers, self.can_arm = set(), True
 

@@ -6,7 +6,7 @@ import contextlib
 from collections.abc import Callable, Sequence
 from pathlib import Path
 
-from pytest_rmqha.adapters.ssh import Connection
+from pytest_rmqha.adapters.ssh import SshConnection
 from pytest_rmqha.backends.servers import collect, survey
 from pytest_rmqha.backends.servers.consent import Inspection, inspect_servers, require_no_traffic
 from pytest_rmqha.backends.servers.inventory import list_hosts
@@ -53,7 +53,7 @@ def _inspect(settings: Settings, files: Configuration, closing: contextlib.ExitS
     config = str(settings.ssh_config or record.ssh_config)
     connections = closing.enter_context(survey.connect(record.hosts.values(), config))
     client_access = list_hosts([settings.client_host], None)[0] if settings.client_host else None
-    load_host = LoadHost(closing.enter_context(contextlib.closing(Connection(client_access, config, as_root=False))))
+    load_host = LoadHost(closing.enter_context(contextlib.closing(SshConnection(client_access, config, as_root=False))))
 
     hosts = survey.on_each(connections, lambda ssh: survey.survey_host(ssh, TOOLS))
     survey.require_one_cluster(hosts)

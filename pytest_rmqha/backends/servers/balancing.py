@@ -6,7 +6,7 @@ from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass
 
 from pytest_rmqha.config.haproxy.binds import FAMILY, list_bind_addresses, list_destinations
-from pytest_rmqha.config.haproxy.parser import Section, Server, read_sections
+from pytest_rmqha.config.haproxy.parser import BackendServer, Section, read_sections
 from pytest_rmqha.config.keepalived.parser import Statement, parse_statements, read
 from pytest_rmqha.config.keepalived.vrrp import VrrpInstance, list_sync_partners, normalise_address, read_vrrp
 from pytest_rmqha.config.source.config_file import ConfigFile, find_haproxy_config
@@ -85,7 +85,7 @@ def _has_broker(backend: Section, frontend: Frontend, resolved: Mapping[str, str
     return False
 
 
-def _list_addresses(backend: Section, server: Server, resolved: Mapping[str, str]) -> list[str]:
+def _list_addresses(backend: Section, server: BackendServer, resolved: Mapping[str, str]) -> list[str]:
     return [resolved.get(f"{backend.name}/{name}") or server.address for name in server.names]
 
 

@@ -19,7 +19,7 @@ from pytest_rmqha.backends.servers.host_files import RemoteFile as RemoteFile
 from pytest_rmqha.backends.servers.named_files import find_paths
 from pytest_rmqha.backends.servers.survey import HAPROXY, KEEPALIVED, RABBITMQ, Survey, on_each, require_one_cluster
 from pytest_rmqha.config.deployment import collected, overrides
-from pytest_rmqha.config.deployment.collected import Access, Collected, CollectedHost
+from pytest_rmqha.config.deployment.collected import Collected, CollectedHost, SshAccess
 from pytest_rmqha.config.deployment.loader import load_deployment
 from pytest_rmqha.errors import ToolFailed, UserInputError
 
@@ -29,7 +29,7 @@ IN_BASE = {"crt-base": "crt|crt-list", "ca-base": "ca-file|crl-file|ca-verify-fi
 
 
 @dataclass
-class Reading:
+class CollectedFolder:
     """The servers as a folder: its files by relative path, its ``servers.yaml``, and what the user should know.
 
     ``unloaded`` describes the files that are newer than the start or reload of their program. ``unread`` are the files
@@ -43,12 +43,12 @@ class Reading:
     unread: set[str] = field(default_factory=set)
 
 
-def read_servers(hosts: Sequence[Survey], ssh_config: str) -> Reading:
+def read_servers(hosts: Sequence[Survey], ssh_config: str) -> CollectedFolder:
     """Read the hosts' files and definitions. Raise UserInputError if they are not one cluster, or cannot be read."""
     brokers = require_one_cluster(hosts)
     own_addresses = on_each(hosts, lambda host: _find_address(host, brokers))
     addresses = {host.name: address for host, address in zip(hosts, own_addresses, strict=True)}
-    reading = Reading(_build_record(hosts, brokers[0], addresses, ssh_config))
+    reading = CollectedFolder(_build_record(hosts, brokers[0], addresses, ssh_config))
     withheld = []
     for host, read in zip(hosts, on_each(hosts, host_files.read_host_files), strict=True):
         reading.files |= {f"{host.name}{path}": file for path, file in read.files.items()}
@@ -73,7 +73,7 @@ def _build_record(hosts: Sequence[Survey], broker: Survey, addresses: Mapping[st
     records = {}
     for host in hosts:
         assert host.ssh.access is not None
-        access = {name: getattr(host.ssh.access, name) for name in Access.model_fields}
+        access = {name: getattr(host.ssh.access, name) for name in SshAccess.model_fields}
         address = addresses[host.name]
         records[host.name] = CollectedHost(**access, address=address, system=host.system, versions=host.versions)
     flags = dict.fromkeys(broker.broker["enabled"], True) | dict.fromkeys(broker.broker["disabled"], False)
@@ -135,7 +135,7 @@ def _export_definitions(host: Survey) -> bytes:
     return json.dumps(export, indent=2, sort_keys=True, ensure_ascii=False).encode() + b"\n"
 
 
-def _keep_used_files(reading: Reading, hosts: Sequence[Survey]) -> None:
+def _keep_used_files(reading: CollectedFolder, hosts: Sequence[Survey]) -> None:
     """Drop the binary files, and those that the importer does not read."""
     used = {overrides.FILE_NAME, EXPORT}
     for host in hosts:
@@ -211,7 +211,7 @@ def require_empty(folder: Path) -> None:
         )
 
 
-def write_folder(reading: Reading, folder: Path) -> None:
+def write_folder(reading: CollectedFolder, folder: Path) -> None:
     """Write every file for its owner alone: besides the password hashes, any of them may hold a secret."""
     header = "# Written by rmqha collect: how to reach each host, and what ran there. Keep this line.\n"
     record = header + yaml.safe_dump(reading.record.model_dump(exclude_defaults=True), sort_keys=False)
@@ -232,7 +232,7 @@ def _write_files(files: Mapping[str, RemoteFile], folder: Path) -> None:
                 target.write(substitutes.substitute(file.content))
 
 
-def list_drift(reading: Reading, folder: Path) -> Iterator[str]:
+def list_drift(reading: CollectedFolder, folder: Path) -> Iterator[str]:
     """Yield each difference between the servers and the folder. It quotes no content, which may be secret."""
     known = collected.require_collected(folder)
     yield from _compare_records(known, reading.record)

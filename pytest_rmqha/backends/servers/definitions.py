@@ -6,7 +6,7 @@ import json
 from collections.abc import Mapping
 from typing import Any, NamedTuple
 
-from pytest_rmqha.adapters.ssh import Connection
+from pytest_rmqha.adapters.ssh import SshConnection
 from pytest_rmqha.backends.servers.own_objects import is_own_user
 from pytest_rmqha.errors import ToolFailed
 from pytest_rmqha.steady import VHOST_PREFIX
@@ -39,7 +39,7 @@ class Key(NamedTuple):
         return f"the {NOUNS[self.section]} {self.name}{place}"
 
 
-def export_definitions(ssh: Connection) -> Definitions:
+def export_definitions(ssh: SshConnection) -> Definitions:
     """Return the definitions in a stable order, without the users and virtual hosts of a run."""
     output = ssh.run("rabbitmqctl", "--silent", "export_definitions", "-").require(f"{ssh}: rabbitmqctl")
     try:

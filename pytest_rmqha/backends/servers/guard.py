@@ -6,7 +6,7 @@ from collections.abc import Callable, Sequence
 
 from pytest_rmqha.backends.servers.consent import Inspection
 from pytest_rmqha.backends.servers.own_objects import is_own_user
-from pytest_rmqha.backends.servers.services import Services
+from pytest_rmqha.backends.servers.services import ServerServices
 from pytest_rmqha.backends.servers.traffic import read_traffic
 from pytest_rmqha.checkers.notes import format_list
 from pytest_rmqha.cluster import Cluster, Node
@@ -19,7 +19,7 @@ class ServerGuard:
     """Implements ``Guard``. It calls ``stop_faults`` when other clients have arrived."""
 
     def __init__(
-        self, inspection: Inspection, manager: Services, cluster: Cluster, stop_faults: Callable[[], None]
+        self, inspection: Inspection, manager: ServerServices, cluster: Cluster, stop_faults: Callable[[], None]
     ) -> None:
         self.manager = manager
         self._policy = inspection.policy

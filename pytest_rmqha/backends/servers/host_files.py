@@ -84,7 +84,7 @@ class RemoteFile:
 
 
 @dataclass
-class HostFiles:
+class FetchedFiles:
     """The files that were read, by path.
 
     ``withheld`` are the files that a script or a setting mentions, but that are not the stack's. ``unread`` also has the
@@ -96,9 +96,9 @@ class HostFiles:
     unread: set[str] = field(default_factory=set)
 
 
-def read_host_files(host: Survey) -> HostFiles:
+def read_host_files(host: Survey) -> FetchedFiles:
     """Read the settings of the host's programs, running or not, and what these name."""
-    reader = _Reader(host)
+    reader = _FileFetcher(host)
     result = reader.read()
     for program, main in MAIN_FILES.items():  # the copy starts each program with its standard file
         parts = [result.files[path] for path in reader.settings.get(program, ()) if path in result.files]
@@ -127,7 +127,7 @@ def _list_started_with(host: Survey, program: str) -> list[str]:
     return [os.path.normpath(path) for path in paths if path.startswith("/")]
 
 
-class _Reader:
+class _FileFetcher:
     """Reads in rounds, until the files name no further one. ``settings`` has the files that each program starts with."""
 
     def __init__(self, host: Survey) -> None:
@@ -140,7 +140,7 @@ class _Reader:
         self._examined: set[str] = set()
         self._listings: dict[frozenset[str], list[str]] = {}
 
-    def read(self) -> HostFiles:
+    def read(self) -> FetchedFiles:
         wanted = self._list_first_files()
         for _ in range(MAX_ROUNDS):
             self._fetch(wanted)
@@ -154,7 +154,7 @@ class _Reader:
             if not wanted and len(self._scripts) == known_scripts:
                 withheld = (needed | named.mentioned.intersection(mentioned)) - self._files.keys()
                 unread = {*mentioned, *withheld, *self._list_mentioned_in_data(named)} - self._files.keys()
-                return HostFiles(self._files, withheld, unread)
+                return FetchedFiles(self._files, withheld, unread)
         raise ToolFailed(f"{self.host.ssh}: the programs' files name each other more than {MAX_ROUNDS} levels deep")
 
     def _list_first_files(self) -> set[str]:

@@ -14,7 +14,7 @@ from typing import Any
 from pydantic import ValidationError
 
 from pytest_rmqha.backends.servers.ssh_arguments import SshSettings, UnsupportedArgument
-from pytest_rmqha.config.deployment.collected import Access, describe_invalid
+from pytest_rmqha.config.deployment.collected import SshAccess, describe_invalid
 from pytest_rmqha.errors import UserInputError, suggest
 from pytest_rmqha.waiting import truncate
 
@@ -47,7 +47,7 @@ ANSIBLE_SETTINGS = {
 REMEDY = "write plain values, or describe the host in ssh_config and name it without an inventory"
 
 
-def list_hosts(names: Sequence[str], inventory: str | None) -> list[Access]:
+def list_hosts(names: Sequence[str], inventory: str | None) -> list[SshAccess]:
     """With an inventory, ``names`` are its hosts, its groups or Ansible's patterns; without any, all its hosts are taken."""
     if inventory is None:
         hosts = list(dict.fromkeys(names))
@@ -66,16 +66,16 @@ def _require_count(hosts: Sequence[str]) -> None:
         raise UserInputError("hosts", len(hosts), f"1 to {MAX_HOSTS}", remedy)
 
 
-def _parse_host(name: str) -> Access:
+def _parse_host(name: str) -> SshAccess:
     if NOT_ONE_HOST.fullmatch(name):
         remedy = "separate hosts with spaces, set a port in ssh_config, or add --inventory for a pattern"
         raise UserInputError(f"host {name!r}", "a list, a pattern or a port", "[USER@]HOST", remedy)
     return _validate(name, {"ssh": name})
 
 
-def _validate(name: str, fields: Mapping[str, Any]) -> Access:
+def _validate(name: str, fields: Mapping[str, Any]) -> SshAccess:
     try:
-        return Access.model_validate(fields)
+        return SshAccess.model_validate(fields)
     except ValidationError as error:
         raise UserInputError(f"host {name!r}", describe_invalid(error), "[USER@]HOST", REMEDY) from None
 
@@ -158,7 +158,7 @@ class _InventoryHost:
     variables: Mapping[str, Any]
     inventory: str
 
-    def to_access(self) -> Access:
+    def to_access(self) -> SshAccess:
         self._require_ssh()
         settings = SshSettings()
         for option, names in SSH_VARIABLES:

@@ -14,7 +14,7 @@ from pathlib import Path
 from typing import IO
 
 from pytest_rmqha.adapters.bounded import FRAME_HEADER, ExecResult
-from pytest_rmqha.adapters.ssh import Connection, Process
+from pytest_rmqha.adapters.ssh import Process, SshConnection
 from pytest_rmqha.clock import RemoteClock
 from pytest_rmqha.errors import ToolFailed
 from pytest_rmqha.images.spec import read_client_files
@@ -30,7 +30,7 @@ IS_RECENT = "import sys; sys.exit(sys.version_info < (3, 10))"
 
 
 class LoadHost:
-    def __init__(self, ssh: Connection) -> None:
+    def __init__(self, ssh: SshConnection) -> None:
         self.ssh, self.clock, self._folder = ssh, RemoteClock(), ""
         self._processes: list[Process] = []
         self._path = (

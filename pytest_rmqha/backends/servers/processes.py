@@ -6,7 +6,7 @@ import re
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass
 
-from pytest_rmqha.adapters.ssh import Connection
+from pytest_rmqha.adapters.ssh import SshConnection
 from pytest_rmqha.errors import ToolFailed
 
 PROCESSES_SCRIPT = r"""
@@ -68,7 +68,7 @@ class Socket:
 Processes = Mapping[int, Process]
 
 
-def read_processes(ssh: Connection) -> Processes:
+def read_processes(ssh: SshConnection) -> Processes:
     """Return the processes by id. Raise ToolFailed if they cannot be listed."""
     rows: dict[int, list[str]] = {}
     cgroups: dict[int, str] = {}
@@ -116,7 +116,7 @@ def list_ancestors(process: Process, processes: Processes) -> Iterator[Process]:
         yield process
 
 
-def read_units(ssh: Connection, names: Iterable[str]) -> list[Unit]:
+def read_units(ssh: SshConnection, names: Iterable[str]) -> list[Unit]:
     """Return the units of these names. Raise ToolFailed if systemd does not answer."""
     wanted = sorted(names)
     if not wanted:
@@ -142,7 +142,7 @@ def read_units(ssh: Connection, names: Iterable[str]) -> list[Unit]:
     return units
 
 
-def list_dependents(ssh: Connection, name: str) -> list[str]:
+def list_dependents(ssh: SshConnection, name: str) -> list[str]:
     """Return the active units that stop when this one does, directly or through others."""
     active: list[str] = []
     known = {name}
@@ -155,16 +155,16 @@ def list_dependents(ssh: Connection, name: str) -> list[str]:
     return active
 
 
-def read_listeners(ssh: Connection) -> list[Socket]:
+def read_listeners(ssh: SshConnection) -> list[Socket]:
     return _read_sockets(ssh, "-l", "-p")
 
 
-def read_connections(ssh: Connection, address: str) -> list[Socket]:
+def read_connections(ssh: SshConnection, address: str) -> list[Socket]:
     """Return the established connections whose local end has this address."""
     return _read_sockets(ssh, "src", address)
 
 
-def _read_sockets(ssh: Connection, *selection: str) -> list[Socket]:
+def _read_sockets(ssh: SshConnection, *selection: str) -> list[Socket]:
     sockets = []
     for line in ssh.run("ss", "-H", "-n", "-t", "-u", *selection).require(f"{ssh}: ss").splitlines():
         # tcp LISTEN 0 128 [::1]:25 [::]:* users:(("exim4",pid=512,fd=5))

@@ -7,7 +7,7 @@ import re
 from collections.abc import Sequence
 from dataclasses import dataclass
 
-from pytest_rmqha.adapters.ssh import Connection
+from pytest_rmqha.adapters.ssh import SshConnection
 from pytest_rmqha.backends.servers.processes import Process, Processes, Unit, read_units
 
 RABBITMQ, HAPROXY, KEEPALIVED = "rabbitmq", "haproxy", "keepalived"
@@ -47,7 +47,7 @@ def is_instance(process: Process, program: str) -> bool:
     return process.is_broker if program == RABBITMQ else process.name == program
 
 
-def identify(ssh: Connection, program: str, processes: Processes) -> Program | None:
+def identify(ssh: SshConnection, program: str, processes: Processes) -> Program | None:
     """Return the program, or None if it does not run. Its unit decides: an instance outside that is not the stack's."""
     instances = [process for process in processes.values() if is_instance(process, program)]
     if not instances:

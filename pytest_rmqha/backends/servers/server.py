@@ -12,7 +12,7 @@ from functools import cached_property
 from typing import NamedTuple
 
 from pytest_rmqha import clock
-from pytest_rmqha.adapters.ssh import Connection, Unreachable
+from pytest_rmqha.adapters.ssh import SshConnection, Unreachable
 from pytest_rmqha.backends.servers.haproxy_socket import StatisticsSocket
 from pytest_rmqha.backends.servers.survey import RABBITMQ, Survey
 from pytest_rmqha.errors import ToolFailed
@@ -76,7 +76,7 @@ class Server:
         return self.survey.name
 
     @property
-    def ssh(self) -> Connection:
+    def ssh(self) -> SshConnection:
         return self.survey.ssh
 
     @cached_property

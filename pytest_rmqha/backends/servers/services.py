@@ -29,7 +29,7 @@ BROKER_SOCKETS_SCRIPT = "cat /proc/net/tcp /proc/net/tcp6 | awk -v uid=$1 'NR ==
 
 
 @dataclass
-class Services:
+class ServerServices:
     """Implements ``Containers``, ``Hosts`` and ``ServiceManager``. ``programs`` has those of each service.
 
     Logs carry the times of this process, so ``clock`` converts nothing.
@@ -203,7 +203,7 @@ def _refuse(what: str) -> NoReturn:
 class ServerNode(Node):
     """A broker that shares its host with other programs, at least sshd. Its sockets are those of its user."""
 
-    containers: Services
+    containers: ServerServices
 
     def read_sockets(self) -> str:
         uid = self.containers.servers[self.service].survey.programs[RABBITMQ].uid
@@ -213,7 +213,7 @@ class ServerNode(Node):
 class ServerBalancer(Balancer):
     """A balancer whose programs systemd starts and stops. Only their units count, because the host may run others."""
 
-    containers: Services
+    containers: ServerServices
 
     def signal(self, program: str, signal: str) -> float | None:
         return self.containers.signal(self.service, program, signal)

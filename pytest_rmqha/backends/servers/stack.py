@@ -25,7 +25,7 @@ from pytest_rmqha.backends.servers.foreign_state import read_foreign_state
 from pytest_rmqha.backends.servers.guard import ServerGuard
 from pytest_rmqha.backends.servers.own_objects import RestrictedManagement
 from pytest_rmqha.backends.servers.server import Server
-from pytest_rmqha.backends.servers.services import ServerBalancer, ServerNode, Services
+from pytest_rmqha.backends.servers.services import ServerBalancer, ServerNode, ServerServices
 from pytest_rmqha.backends.servers.survey import HAPROXY, KEEPALIVED, RABBITMQ
 from pytest_rmqha.client.proxy_header import ENDPOINTS_FILE
 from pytest_rmqha.clock import RemoteClock
@@ -56,7 +56,7 @@ SETTLED_WITHIN = seconds(30)
 class ServerStack(RunningStack):
     """``traces`` and ``differences`` are what the final audit found. Before it, ``traces`` is None."""
 
-    engine: Services
+    engine: ServerServices
 
     def __init__(
         self,
@@ -81,7 +81,7 @@ class ServerStack(RunningStack):
             one.service: (RABBITMQ,) if one in self.topology.brokers else balancing for one in self.topology.members
         }
         addresses = {member.service: member.address for member in self.topology.members}
-        self.engine = Services(servers, programs, addresses, load_host, may_reboot=not settings.no_reboot)
+        self.engine = ServerServices(servers, programs, addresses, load_host, may_reboot=not settings.no_reboot)
         self.load_client = LoadClient(load_host, self.timeline)
         self._make_handles(servers)
         self.guard = ServerGuard(inspection, self.engine, self.cluster, self._stop_faults)

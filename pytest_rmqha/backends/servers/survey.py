@@ -12,14 +12,14 @@ from dataclasses import dataclass, field, replace
 from functools import partial
 from typing import Any, TypeVar
 
-from pytest_rmqha.adapters.ssh import Connection
+from pytest_rmqha.adapters.ssh import SshConnection
 from pytest_rmqha.backends.servers.processes import read_processes
 from pytest_rmqha.backends.servers.programs import HAPROXY as HAPROXY
 from pytest_rmqha.backends.servers.programs import KEEPALIVED as KEEPALIVED
 from pytest_rmqha.backends.servers.programs import RABBITMQ as RABBITMQ
 from pytest_rmqha.backends.servers.programs import Program as Program
 from pytest_rmqha.backends.servers.programs import identify
-from pytest_rmqha.config.deployment.collected import Access
+from pytest_rmqha.config.deployment.collected import SshAccess
 from pytest_rmqha.errors import ToolFailed, UserInputError
 
 T = TypeVar("T")
@@ -76,7 +76,7 @@ REMEDY = (
 class Survey:
     """What one host reported. ``addresses`` maps each to its interface; ``broker`` is the result of ``BROKER_FACTS``."""
 
-    ssh: Connection
+    ssh: SshConnection
     hostname: str = ""
     system: str = ""
     addresses: dict[str, str] = field(default_factory=dict)
@@ -104,9 +104,9 @@ class Survey:
 
 
 @contextlib.contextmanager
-def connect(hosts: Iterable[Access], config: str) -> Iterator[list[Connection]]:
+def connect(hosts: Iterable[SshAccess], config: str) -> Iterator[list[SshConnection]]:
     with contextlib.ExitStack() as closing:
-        yield [closing.enter_context(contextlib.closing(Connection(access, config))) for access in hosts]
+        yield [closing.enter_context(contextlib.closing(SshConnection(access, config))) for access in hosts]
 
 
 def on_each(hosts: Sequence[T], action: Callable[[T], U], remedy: str = REMEDY) -> list[U]:
@@ -119,7 +119,7 @@ def on_each(hosts: Sequence[T], action: Callable[[T], U], remedy: str = REMEDY) 
     return [future.result() for future in futures]
 
 
-def survey_host(ssh: Connection, tools: Sequence[str] = ()) -> Survey:
+def survey_host(ssh: SshConnection, tools: Sequence[str] = ()) -> Survey:
     """Raise ToolFailed unless the host can be read and has the tools."""
     host = Survey(ssh)
     problems = []
@@ -163,11 +163,11 @@ def _add_programs(host: Survey) -> None:
             host.programs[RABBITMQ] = replace(broker, obstacle=obstacle)
 
 
-def read_broker_facts(ssh: Connection) -> Mapping[str, Any]:
+def read_broker_facts(ssh: SshConnection) -> Mapping[str, Any]:
     return dict(query_broker(partial(evaluate, ssh), BROKER_FACTS, str(ssh)))
 
 
-def evaluate(ssh: Connection, expression: str) -> str:
+def evaluate(ssh: SshConnection, expression: str) -> str:
     return ssh.run("rabbitmqctl", "eval", expression, within=60).require(f"{ssh}: rabbitmqctl")
 
 

@@ -64,7 +64,7 @@ class _Record(BaseModel):
     model_config = ConfigDict(frozen=True, extra="forbid", defer_build=True, coerce_numbers_to_str=True)
 
 
-class Access(_Record):
+class SshAccess(_Record):
     """How to reach a host. What is empty is left to ``ssh_config``.
 
     The host's own ``ssh_config`` applies unless the command line or the record names one for all hosts.
@@ -81,7 +81,7 @@ class Access(_Record):
     options: dict[OptionName, OptionValue] = {}
 
 
-class CollectedHost(Access):
+class CollectedHost(SshAccess):
     address: str
     system: str = ""
     versions: dict[str, str] = {}

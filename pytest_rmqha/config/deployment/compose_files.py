@@ -80,7 +80,7 @@ def read_project(files: Sequence[Path], variables: Mapping[str, str] = {}, *, st
         known = {**read_env_file(example, {}, given), **known}
     name = interpolate_tree(load_file(files[0])[0].get("name"), known, files[0], "name")
     known.setdefault(PROJECT, derive_project_name(files[0], name))
-    reader = _Reader()
+    reader = _ServiceFileReader()
     project = reader.merge_files(files, folder, known, 0)
     for body in () if strict else project["services"].values():
         _replace_missing_env_files(body, [str(example)] if example else [])
@@ -176,7 +176,7 @@ def _strip_tags(value: Any, keys: Keys, tagged: list[Keys], budget: Iterator[int
     return kept
 
 
-class _Reader:
+class _ServiceFileReader:
     def __init__(self) -> None:
         self.unset: set[str] = set()
         self.used: set[str] = set()

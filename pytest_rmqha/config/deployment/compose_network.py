@@ -29,7 +29,7 @@ from pytest_rmqha.topology import HostSpec
 
 
 @dataclass(frozen=True)
-class Network:
+class ComposeNetwork:
     """The hosts by service, and the subnets that hold them."""
 
     hosts: Mapping[str, HostSpec]
@@ -44,7 +44,7 @@ def plan_network(
     instances: Mapping[str, Sequence[Statement]],
     overrides: Mapping[str, HostOverride],
     notes: Notes,
-) -> Network:
+) -> ComposeNetwork:
     """Return the hosts. Stated addresses are kept, because files may refer to them."""
     stated = {one.name: overrides.get(one.name) or overrides.get(one.hostname) or HostOverride() for one in members}
     addresses = _find_stated_addresses(members, stated, instances, notes)
@@ -79,7 +79,7 @@ def plan_network(
         hosts[one.name] = HostSpec(one.hostname, addresses[one.name], interface, aliases, hosts_file, sysctls)
     _require_unique("host name", {name: host.name for name, host in hosts.items()})
     _require_unique("address", {**addresses, **({"the VIP": vip} if vip else {})})
-    return Network(hosts, str(pool.subnet), gateway, pool.other_subnets)
+    return ComposeNetwork(hosts, str(pool.subnet), gateway, pool.other_subnets)
 
 
 def _find_stated_addresses(

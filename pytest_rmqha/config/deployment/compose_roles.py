@@ -17,7 +17,7 @@ from pytest_rmqha.config.compose.container_settings import read_container_settin
 from pytest_rmqha.config.deployment.compose_files import INACTIVE, MISSING
 from pytest_rmqha.config.deployment.compose_mounts import is_within
 from pytest_rmqha.config.deployment.compose_service import copy_service, read_build, split_command
-from pytest_rmqha.config.deployment.dockerfile import Stage
+from pytest_rmqha.config.deployment.dockerfile import BuildStage
 from pytest_rmqha.config.deployment.notes import Notes
 from pytest_rmqha.config.source.config_file import BROKER_TARGETS, ConfigFile
 from pytest_rmqha.config.source.deployment import Service
@@ -44,7 +44,7 @@ class Candidate:
     project: Mapping[str, Any]
 
     @cached_property
-    def stage(self) -> Stage | None:
+    def stage(self) -> BuildStage | None:
         """Return the build. An unreadable one is reported only if the service is copied."""
         with contextlib.suppress(UserInputError):
             return read_build(self.name, self.body, self.project)

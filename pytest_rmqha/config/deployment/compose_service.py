@@ -12,7 +12,7 @@ from typing import Any
 
 from pytest_rmqha.config.deployment.compose_files import EXAMPLES, FOLDER, MISSING
 from pytest_rmqha.config.deployment.compose_mounts import Copier, copy_mounts, is_within
-from pytest_rmqha.config.deployment.dockerfile import Stage, list_image_files, read_dockerfile
+from pytest_rmqha.config.deployment.dockerfile import BuildStage, list_image_files, read_dockerfile
 from pytest_rmqha.config.deployment.notes import Notes
 from pytest_rmqha.config.loading.passwords import extract_secrets
 from pytest_rmqha.config.source.config_file import ConfigFile
@@ -70,7 +70,7 @@ def copy_service(name: str, body: Mapping[str, Any], project: Mapping[str, Any],
     )
 
 
-def read_build(name: str, body: Mapping[str, Any], project: Mapping[str, Any]) -> Stage | None:
+def read_build(name: str, body: Mapping[str, Any], project: Mapping[str, Any]) -> BuildStage | None:
     """Return the build of a service's image, which may be declared by another service with the same image."""
     sharing = (one for one in project["services"].values() if body.get("image") and one.get("image") == body["image"])
     declared = next((one["build"] for one in (body, *sharing) if "build" in one), None)
@@ -120,7 +120,7 @@ def get_nested(value: Any, *keys: str) -> Any:
     return value
 
 
-def _list_built_files(name: str, stage: Stage, folder: Path, notes: Notes) -> Iterable[ConfigFile]:
+def _list_built_files(name: str, stage: BuildStage, folder: Path, notes: Notes) -> Iterable[ConfigFile]:
     """Return the files of the image. The engine copies them, so too many of them do not prevent a run."""
     try:
         return list_image_files(stage, Copier(name, folder, Notes()))
@@ -129,7 +129,7 @@ def _list_built_files(name: str, stage: Stage, folder: Path, notes: Notes) -> It
         return []
 
 
-def _list_programs(settings: Mapping[str, Any], stage: Stage | None) -> set[str]:
+def _list_programs(settings: Mapping[str, Any], stage: BuildStage | None) -> set[str]:
     """Return the names and paths of what the service executes directly, as opposed to passing it to a shell."""
     entrypoint = settings.get("entrypoint", stage.entrypoint if stage else [])
     command = settings.get("command", stage.command if stage else [])

@@ -30,7 +30,7 @@ _QUOTING = re.compile(r""""([^"]*)"|'([^']*)'|\\(.)""")
 
 
 @dataclass
-class Stage:
+class BuildStage:
     """A build stage, including the stages that it derives from. ``copies`` holds (source pattern, destination)."""
 
     build: Build
@@ -43,7 +43,7 @@ class Stage:
     workdir: str = "/"
 
 
-def read_dockerfile(service: str, declared: Mapping[str, Any], folder: Path) -> Stage:
+def read_dockerfile(service: str, declared: Mapping[str, Any], folder: Path) -> BuildStage:
     """Return the stage that a service's ``build`` section produces."""
     what, context = f"build of service {service}", Path(declared.get("context") or folder)
     path = context / str(declared.get("dockerfile") or "Dockerfile")
@@ -56,13 +56,15 @@ def read_dockerfile(service: str, declared: Mapping[str, Any], folder: Path) -> 
     learn(find_secrets_in_data(text))
     arguments = {key: str(value) for key, value in declared.get("args", {}).items() if value is not None}
     build = Build(context, text, "", (0, 0), arguments, str(declared.get("target") or ""))
-    stages: dict[str, Stage] = {}
+    stages: dict[str, BuildStage] = {}
     stage, outer = None, dict[str, str]()
     known = outer
     for keyword, rest, at in _list_instructions(text):
         if keyword == "FROM" and (found := _FROM.match(text, at)):
             base = _expand(found[1], outer).strip("\"'")
-            stage = copy.deepcopy(stages.get(base.lower())) or Stage(replace(build, base=base, base_span=found.span(1)))
+            stage = copy.deepcopy(stages.get(base.lower())) or BuildStage(
+                replace(build, base=base, base_span=found.span(1))
+            )
             stages[(found[2] or f"#{at}").lower()], known = stage, {}
         elif keyword == "ARG":
             for key, _, value in (word.partition("=") for word in _split(rest, known)):
@@ -87,7 +89,7 @@ def _list_instructions(text: str) -> Iterator[tuple[str, str, int]]:
         yield found[1].upper(), _CONTINUATION.sub("", text[found.start(2) : at]).strip(), found.start(2)
 
 
-def _apply(stage: Stage, keyword: str, rest: str, known: Mapping[str, str]) -> None:
+def _apply(stage: BuildStage, keyword: str, rest: str, known: Mapping[str, str]) -> None:
     if keyword == "ENV" and (words := _split(rest, known)):
         pairs = [word.partition("=")[::2] for word in words] if "=" in words[0] else [(words[0], " ".join(words[1:]))]
         stage.environment |= dict(pairs)
@@ -128,7 +130,7 @@ def _expand(text: str, known: Mapping[str, str]) -> str:
         return text
 
 
-def list_image_files(stage: Stage, copier: Copier) -> list[ImageFile]:
+def list_image_files(stage: BuildStage, copier: Copier) -> list[ImageFile]:
     """Return the files that the stage copies from its context. What ``RUN`` does to them is not known."""
     found: dict[str, ImageFile] = {}
     context = stage.build.context
@@ -143,7 +145,7 @@ def list_image_files(stage: Stage, copier: Copier) -> list[ImageFile]:
     return [file for file in found.values() if file.name]
 
 
-def _is_known_folder(path: str, stage: Stage) -> bool:
+def _is_known_folder(path: str, stage: BuildStage) -> bool:
     """Return whether a destination without a final slash is a folder of the usual base images."""
     names = ("rabbitmq", "haproxy", "keepalived", "nginx", "conf.d", "bin", "sbin", "etc", "opt", "tmp", "plugins")
     return path == posixpath.normpath(stage.workdir) or posixpath.basename(path) in names

@@ -63,7 +63,7 @@ def read_overrides(folder: Path) -> Overrides:
             if (folder / name).exists():
                 raise UserInputError(f"file in {folder}", name, FILE_NAME, "rename it")
         return Overrides()
-    reader = _Reader(path)
+    reader = _OverridesReader(path)
     values: dict[str, Any] = {}
     root, keys = _parse(path), [one.name for one in fields(Overrides) if one.name != "lines"]
     for key, node in reader.read_mapping(root, "the file", keys).items():
@@ -101,7 +101,7 @@ def _is_empty(node: yaml.Node) -> bool:
     return node.tag.endswith(":null")
 
 
-class _Reader:
+class _OverridesReader:
     def __init__(self, path: Path) -> None:
         self.path, self.problems = path, Problems()
 

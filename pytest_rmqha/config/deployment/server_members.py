@@ -45,7 +45,7 @@ _ONE_EACH = ("one broker on each host", "test the files of a deployment that has
 
 
 @dataclass(eq=False)
-class Member:
+class DraftMember:
     """A broker or a proxy while it is being derived. ``name`` is its folder's name, or what the files call it."""
 
     name: str
@@ -115,8 +115,8 @@ class Members:
         self.layout, self.overrides, self.problems, self.notes = layout, overrides, problems, notes
         self.used: set[Path] = set()
         self.addresses: dict[str, str] = {}
-        self.brokers: list[Member] = []
-        self.proxies: list[Member] = []
+        self.brokers: list[DraftMember] = []
+        self.proxies: list[DraftMember] = []
         self._left_out = {*layout.hosts}
         self._places = {name: place for name, place in layout.hosts.items() if overrides.roles.get(name) != "ignore"}
         for name in ("", *self._places):
@@ -125,7 +125,7 @@ class Members:
         self._find_brokers()
         self._qualify_names()
 
-    def find_stated_address(self, member: Member) -> str:
+    def find_stated_address(self, member: DraftMember) -> str:
         given = (host.address for name, host in self.overrides.hosts.items() if member.is_called(name))
         return next(filter(is_host_address, given), "")
 
@@ -135,7 +135,7 @@ class Members:
         named = [path for key, path in files if f"/{name}/" in f"/{key}/" or key.startswith(f"{name}.")]
         return name in self._left_out or (bool(named) and self.used.isdisjoint(named))
 
-    def _leave_out(self, member: Member) -> bool:
+    def _leave_out(self, member: DraftMember) -> bool:
         names = {*filter(member.is_called, self._list_named("ignore"))}
         self._left_out |= names
         return bool(names)
@@ -146,7 +146,7 @@ class Members:
             if words and is_host_address(words[0]):
                 self.addresses = dict.fromkeys(words[1:], words[0]) | self.addresses
 
-    def _create(self, name: str, role: str) -> Member:
+    def _create(self, name: str, role: str) -> DraftMember:
         tree = HostFiles(self.layout, name, self.used)
         stated = tree.read_system_file("/etc/hostname") if name in self._places else None
         hostname = next((n for _, line in (stated.bare_lines if stated else ()) for n in line.split()), name)
@@ -154,7 +154,7 @@ class Members:
         hostname = f"host-{hostname.replace('.', '-')}" if is_ipv4(hostname) else hostname
         hostname = re.sub(r"[^A-Za-z0-9_.-]+", "-", hostname).strip("-_.") or "host"
         variables = tree.read_haproxy_variables() if role == "balancer" else {}
-        member = Member(name, tree, tree.select(role, hostname, variables), hostname, variables=variables)
+        member = DraftMember(name, tree, tree.select(role, hostname, variables), hostname, variables=variables)
         listed = (address for known, address in self.addresses.items() if member.is_called(known))
         exact = (self.addresses.get(known, "") for known in member.names)
         member.address = next(filter(is_host_address, (self.find_stated_address(member), name, *exact, *listed)), "")
@@ -183,7 +183,7 @@ class Members:
                     expected = "keepalived beside HAProxy, the only use of it that can be tested"
                     self.problems.add(UserInputError("proxy", got, expected, remedy), decisive=True)
                     continue
-                proxy = Member(name, proxy.tree, proxy.tree.select_nginx(), proxy.hostname, address=proxy.address)
+                proxy = DraftMember(name, proxy.tree, proxy.tree.select_nginx(), proxy.hostname, address=proxy.address)
             self.proxies += [proxy] if proxy.files and not self._leave_out(proxy) else []
         if any(proxy.sections for proxy in self.proxies):
             self.used -= {file.origin for proxy in self.proxies if not proxy.sections for file in proxy.files}
@@ -196,7 +196,7 @@ class Members:
         for proxy in self.proxies:
             self._claim(proxy, list_sources(proxy.statements), self.proxies)
 
-    def _reject_unread_servers(self, proxy: Member) -> None:
+    def _reject_unread_servers(self, proxy: DraftMember) -> None:
         """Raise UserInputError if the servers are in further files, which only HAProxy's command line would name."""
         main = find_file(proxy.files, HAPROXY_CFG)
         if main is None:
@@ -220,7 +220,7 @@ class Members:
             raise UserInputError("HAProxy's servers", got, expected, remedy)
 
     @staticmethod
-    def _claim(member: Member, addresses: Sequence[str], others: Sequence[Member]) -> None:
+    def _claim(member: DraftMember, addresses: Sequence[str], others: Sequence[DraftMember]) -> None:
         """Give a member the first usable address. One that a copied file repeats stays with its first owner."""
         free = (one for one in addresses if is_host_address(one) and all(one != other.address for other in others))
         member.address = member.address or next(free, "")
@@ -266,7 +266,7 @@ class Members:
     def _check_peers(self, samples: Sequence[MemberFiles]) -> None:
         """Report the nodes of peer discovery that got no broker of their own."""
         for values in (read_settings(files).values for files in samples if uses_node_list(files)):
-            nodes: dict[Member | None, str] = {}
+            nodes: dict[DraftMember | None, str] = {}
             for setting in (one for key, one in values.items() if key.startswith(NODES)):
                 node, what = setting.value.strip("\"'"), f"peer in {setting.file.where(setting.line)}"
                 name, _, host = node.partition("@")
@@ -289,7 +289,7 @@ class Members:
                 if not stated:
                     self.notes.assume(f"Node names are long and no file states a domain, so it is {DOMAIN}.")
 
-    def _add_broker(self, name: str) -> Member:
+    def _add_broker(self, name: str) -> DraftMember:
         beside = next((proxy for proxy in self.proxies if proxy.is_called(name)), None)
         folder = next((one for one in self._places if name.startswith(f"{one}.") and not is_ipv4(name)), name)
         has_folder = beside is not None and beside.name in self._places and not is_ipv4(name)
@@ -306,7 +306,7 @@ class Members:
         self.brokers.append(broker)
         return broker
 
-    def _find_broker(self, name: str) -> Member | None:
+    def _find_broker(self, name: str) -> DraftMember | None:
         known = (name, self.addresses.get(name, name))
         return next((broker for one in known for broker in self.brokers if broker.is_called(one)), None)
 
@@ -329,13 +329,13 @@ class Members:
             if not is_ipv4(peer) and (is_longer or not (is_stated or broker.hostname.startswith(f"{peer}."))):
                 broker.hostname = peer
 
-    def _pair(self, broker: Member, host: str, source: str) -> None:
+    def _pair(self, broker: DraftMember, host: str, source: str) -> None:
         self.notes.assume(f"{host} in {source} is the broker {broker.name}; they were matched by their order.")
         broker.aliases.append(host)
         self._claim(broker, [self.addresses.get(host, host)], self.brokers)
 
     @staticmethod
-    def _list_servers(proxy: Member, ports: Sequence[int]) -> list[_Server]:
+    def _list_servers(proxy: DraftMember, ports: Sequence[int]) -> list[_Server]:
         """Return the servers to which a proxy sends AMQP."""
         amqp, others = {*ports, *DEFAULT_AMQP_PORTS}, {*PLUGIN_PORTS, *DEFAULT_MANAGEMENT_PORTS}
         found = [
@@ -404,7 +404,7 @@ class Members:
                 broker.aliases.append(host)
                 self._claim(broker, [host], self.brokers)
 
-    def _match_server(self, server: _Server) -> Member | None:
+    def _match_server(self, server: _Server) -> DraftMember | None:
         """Return the broker with the server's address or name, or else with its label, and tell it what is new."""
         address, broker = self.addresses.get(server.host, server.host), self._find_broker(server.host)
         if broker is None and (labelled := self._find_broker(server.label)):

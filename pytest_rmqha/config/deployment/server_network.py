@@ -13,7 +13,7 @@ from pytest_rmqha.config.deployment.network import (
 )
 from pytest_rmqha.config.deployment.overrides import FILE_NAME, HostOverride
 from pytest_rmqha.config.deployment.server_files import NONLOCAL_BIND
-from pytest_rmqha.config.deployment.server_members import Member, Members, split_address
+from pytest_rmqha.config.deployment.server_members import DraftMember, Members, split_address
 from pytest_rmqha.config.haproxy.binds import DEFAULT_AMQP_PORTS, read_binds
 from pytest_rmqha.config.keepalived.vrrp import is_ipv4
 from pytest_rmqha.config.rabbitmq.listeners import LOOPBACK, amqp_ports
@@ -25,7 +25,7 @@ NOWHERE = "198.19.255.254"
 _LOCALHOST = "127.0.0.1 localhost\n"
 
 
-class Network:
+class ServerNetwork:
     """The network of the members. Creating it gives each of them an address."""
 
     def __init__(self, members: Members) -> None:
@@ -42,7 +42,7 @@ class Network:
         self.gateway = self.pool.take(1)
         self._allocate()
 
-    def _list_bound(self, proxy: Member, *, only_amqp: bool = False) -> list[str]:
+    def _list_bound(self, proxy: DraftMember, *, only_amqp: bool = False) -> list[str]:
         ways = [ServiceEndpoint(port) for port in amqp_ports(broker.files for broker in self.members.brokers)]
         binds = read_binds(proxy.files, proxy.files.environment)
         hosts = (one.host for one in binds if not only_amqp or one.find_route(ways, DEFAULT_AMQP_PORTS))
@@ -64,7 +64,7 @@ class Network:
             self.notes.assume(f"Clients use the VIP {candidates[0]}, not {others}; vip in {FILE_NAME} chooses.")
         return next(iter(candidates), None)
 
-    def _list_peers(self, proxy: Member) -> list[str]:
+    def _list_peers(self, proxy: DraftMember) -> list[str]:
         return [one.words[0] for one in proxy.statements if one.block[1:] == ("unicast_peer",)]
 
     def _locate_proxies(self) -> None:
@@ -114,7 +114,7 @@ class Network:
         groups = ([one for one in self.everyone if one.address == address] for address in addresses)
         return tuple(self._build_host(group, strangers.get(group[-1], [])) for group in groups)
 
-    def _name_servers(self, proxy: Member) -> list[str]:
+    def _name_servers(self, proxy: DraftMember) -> list[str]:
         """Add the names that HAProxy uses for members as aliases, and return the others, which it must resolve to start."""
         lines = [words for section in proxy.sections for _, _, words in section.lines]
         named = [w[2] for w in lines if w[2:] and w[0] in ("server", "peer", "mailer")]
@@ -129,7 +129,7 @@ class Network:
                 strangers.append(host)
         return strangers
 
-    def _build_host(self, group: Sequence[Member], strangers: Sequence[str]) -> HostSpec:
+    def _build_host(self, group: Sequence[DraftMember], strangers: Sequence[str]) -> HostSpec:
         first, last = group[0], group[-1]
         file = last.tree.read_system_file("/etc/hosts") or first.tree.read_system_file("/etc/hosts")
         text = "".join(f"{line}\n" for line in file.lines) if file else ""
@@ -150,7 +150,7 @@ class Network:
         sysctls = ((NONLOCAL_BIND, nonlocal_bind),) if nonlocal_bind else ()
         return HostSpec(first.hostname, first.address, self._find_interface(group), aliases, text, sysctls)
 
-    def _find_interface(self, group: Sequence[Member]) -> str:
+    def _find_interface(self, group: Sequence[DraftMember]) -> str:
         given = (host for name, host in self.members.overrides.hosts.items() if any(m.is_called(name) for m in group))
         with self.problems.collecting():
             return find_interface(group[-1].name, next(given, HostOverride()).interface, group[-1].statements)

@@ -20,8 +20,8 @@ from pytest_rmqha.config.deployment.server_files import (
     list_haproxy_folders,
 )
 from pytest_rmqha.config.deployment.server_layout import read_layout
-from pytest_rmqha.config.deployment.server_members import Member, Members
-from pytest_rmqha.config.deployment.server_network import Network
+from pytest_rmqha.config.deployment.server_members import DraftMember, Members
+from pytest_rmqha.config.deployment.server_network import ServerNetwork
 from pytest_rmqha.config.deployment.server_nginx import adapt_nginx_files, blank_default_site
 from pytest_rmqha.config.deployment.server_overrides import find_ineffective_keys
 from pytest_rmqha.config.deployment.unsupported import explain_missing_brokers, reject_templates
@@ -86,7 +86,7 @@ def import_servers(folder: Path, overrides: Overrides) -> Deployment:
 def _build_deployment(members: Members) -> Deployment:
     layout, overrides, problems = members.layout, members.overrides, members.problems
     listing, folder = layout.listing, layout.listing.folder
-    network = Network(members)
+    network = ServerNetwork(members)
     hosts = network.build_hosts()
     export, version = None, ""
     with problems.collecting():
@@ -163,9 +163,9 @@ def _choose_nginx_port(members: Members) -> int:
     return min(ways, key=lambda way: (way.port != AMQP.port, way.tls), default=AMQP).port
 
 
-def _name_services(members: Members) -> dict[Member, str]:
+def _name_services(members: Members) -> dict[DraftMember, str]:
     """Name each service after its host. A proxy beside a broker is HOST-proxy."""
-    names: dict[Member, str] = {}
+    names: dict[DraftMember, str] = {}
     for member in (*members.brokers, *members.proxies):
         beside = next((name for other, name in names.items() if other.address == member.address), "")
         name = f"{beside}-proxy" if beside else member.hostname.partition(".")[0].lower()
@@ -173,11 +173,11 @@ def _name_services(members: Members) -> dict[Member, str]:
     return names
 
 
-def _build_service(member: Member, service: Service) -> Service:
+def _build_service(member: DraftMember, service: Service) -> Service:
     return replace(service, settings={"environment": member.variables}) if member.variables else service
 
 
-def _has_discovery(brokers: Sequence[Member]) -> bool:
+def _has_discovery(brokers: Sequence[DraftMember]) -> bool:
     """Return whether the files form the cluster, which a broker without settings would never join."""
     return all(read_settings(one.files).files for one in brokers) and any(find_peers(one.files) for one in brokers)
 

@@ -12,9 +12,9 @@ from functools import cached_property
 from pytest_rmqha.config.haproxy.binds import WILDCARD_HOSTS, binds, is_open, read_binds
 from pytest_rmqha.config.haproxy.parser import (
     PROXIES,
+    BackendServer,
     Lines,
     Section,
-    Server,
     find_amqp_sections,
     find_idle_timeouts,
     join_words,
@@ -29,7 +29,7 @@ from pytest_rmqha.config.loading.endpoints import find_services, find_unrelated_
 from pytest_rmqha.config.loading.origin import Files, find_imported_definitions
 from pytest_rmqha.config.loading.tree import TOPOLOGY_FILE
 from pytest_rmqha.config.rabbitmq.broker_environment import get_variable, resolve_node_name
-from pytest_rmqha.config.rabbitmq.broker_settings import Settings, read_settings
+from pytest_rmqha.config.rabbitmq.broker_settings import BrokerSettings, read_settings
 from pytest_rmqha.config.rabbitmq.definitions import Definitions, read_definitions
 from pytest_rmqha.config.rabbitmq.listeners import amqp_ports, management_ports, plugin_ports
 from pytest_rmqha.config.source.config_file import (
@@ -52,12 +52,12 @@ class StackContext:
     members: Sequence[Files]
 
     @cached_property
-    def _settings(self) -> list[tuple[MemberFiles, Settings]]:
+    def _settings(self) -> list[tuple[MemberFiles, BrokerSettings]]:
         found = [(get_member(files), read_settings(files)) for files in self.members]
         return [(files, settings) for files, settings in found if settings.files]
 
     @cached_property
-    def brokers(self) -> list[Settings]:
+    def brokers(self) -> list[BrokerSettings]:
         return [settings for _, settings in self._settings]
 
     @cached_property
@@ -189,7 +189,7 @@ class Context:
     own: Files
 
     @cached_property
-    def settings(self) -> Settings:
+    def settings(self) -> BrokerSettings:
         return read_settings(self.own)
 
     @cached_property
@@ -230,7 +230,7 @@ class Context:
         return any(line.startswith(keywords) for _, _, serving in self.haproxy for _, line in serving)
 
     @cached_property
-    def amqp_servers(self) -> list[Server]:
+    def amqp_servers(self) -> list[BackendServer]:
         """HAProxy's AMQP servers, or all its servers if those cannot be determined."""
         return [server for section in self._serving or self.sections for server in section.servers]
 
@@ -241,7 +241,7 @@ class Context:
         ports = {*stack.amqp, *stack.management}
         return find_unrelated_servers(self.own, get_member(self.own).environment, stack.hosts, ports, stack.other_ports)
 
-    def find_server(self, line: str) -> Server | None:
+    def find_server(self, line: str) -> BackendServer | None:
         words = split_words(line)
         return next((server for server in self.amqp_servers if server.words == words), None)
 

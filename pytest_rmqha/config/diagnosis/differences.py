@@ -24,7 +24,7 @@ _EXPECTED = re.compile(r"(router_id|priority|state) \S+|[{}]")
 
 
 @dataclass(frozen=True)
-class Difference:
+class FileDifference:
     """``location.why`` says what the partner has instead. ``target`` is the file's path on the host."""
 
     location: Location
@@ -32,7 +32,7 @@ class Difference:
     is_missing: bool = False
 
 
-def compare(members: Members, host: str, partner: str) -> list[Difference]:
+def compare(members: Members, host: str, partner: str) -> list[FileDifference]:
     """Return the places where the files of ``host`` differ from those of ``partner``.
 
     Comments, spacing, the order of lines, each host's own name and address, and keepalived's ``router_id``, ``priority`` and
@@ -41,7 +41,7 @@ def compare(members: Members, host: str, partner: str) -> list[Difference]:
     return list(_Comparison(members, host, partner).differences())
 
 
-def find_outlier(members: Members) -> list[Difference]:
+def find_outlier(members: Members) -> list[FileDifference]:
     """Return the differences of the one broker whose files differ while all the others agree. Needs three brokers."""
     brokers = [name for name, files in members.items() if any("/rabbitmq/" in file.target for file in files)]
     for host in brokers if len(brokers) > 2 else ():
@@ -57,14 +57,14 @@ class _Comparison:
         pairs = ((host, partner), (self.own.host, self.other.host), (self.own.address, self.other.address))
         self.swapped = {a: b for pair in pairs for a, b in (pair, pair[::-1]) if a and b}
 
-    def differences(self) -> Iterator[Difference]:
+    def differences(self) -> Iterator[FileDifference]:
         own, other = _select(self.own), _select(self.other)
         for target, file in own.items():
             twin = other.get(target)
             if file.is_script and self.own.is_broker and (twin is None or twin.origin.name != file.origin.name):
                 continue  # the first broker and those that join it have different start scripts
             if twin and file.is_script and twin.mode & ~file.mode & 0o100:
-                yield Difference(
+                yield FileDifference(
                     locate(file, 1, "not executable", f"executable on {self.partner}", "Make the script executable."),
                     target,
                 )
@@ -77,7 +77,7 @@ class _Comparison:
 
     def _compare_lines(
         self, file: ConfigFile, own: Sequence[tuple[int, str]], other: Sequence[tuple[int, str]]
-    ) -> Iterator[Difference]:
+    ) -> Iterator[FileDifference]:
         extra: list[tuple[int, str]] = []
         missing: list[tuple[int, str]] = []  # numbered by the host's line before the gap
         matcher = SequenceMatcher(None, [text for _, text in own], [text for _, text in other])
@@ -97,14 +97,14 @@ class _Comparison:
                 quoted = self._quote(closest)
                 note = f"{self.partner} has {'another value' if quoted == self._quote(text) else quoted}"
             fix = f"Make this line match {self.partner}, unless the difference is intended."
-            yield Difference(locate(file, number, self._quote(text), note, fix), file.target)
+            yield FileDifference(locate(file, number, self._quote(text), note, fix), file.target)
         for number in dict.fromkeys(number for number, _ in missing):
             quoted = self._quote(*(text for at, text in missing if at == number))
             yield self._report_missing(file, number, f'"{quoted}"')
 
-    def _report_missing(self, file: ConfigFile, number: int, what: str) -> Difference:
+    def _report_missing(self, file: ConfigFile, number: int, what: str) -> FileDifference:
         why, fix = f"present on {self.partner}", f"Copy it from {self.partner}."
-        return Difference(locate(file, number, f"{what} is missing", why, fix), file.target, is_missing=True)
+        return FileDifference(locate(file, number, f"{what} is missing", why, fix), file.target, is_missing=True)
 
     def _mirror(self, text: str) -> str:
         """Return the line as the partner would write it, with the names and addresses of the two hosts swapped."""

@@ -7,7 +7,7 @@ import re
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 
-from pytest_rmqha.config.haproxy.conditions import Client, is_met
+from pytest_rmqha.config.haproxy.conditions import ClientTraits, is_met
 from pytest_rmqha.config.haproxy.parser import Section, list_backends, read_sections
 from pytest_rmqha.config.rabbitmq.listeners import LOOPBACK
 from pytest_rmqha.config.source.config_file import ConfigFile, find_haproxy_config, join_haproxy_configs
@@ -116,7 +116,7 @@ def _find_reachable_backends(section: Section, port: int | None) -> frozenset[st
     """Return the backends that may serve test clients on this port, up to the first rule that is certain to match."""
     found = set()
     for _, words in section.find_all("use_backend"):
-        is_used = is_met(words, section, Client(port=port)) if len(words) > 1 else False
+        is_used = is_met(words, section, ClientTraits(port=port)) if len(words) > 1 else False
         found |= {words[1]} if is_used is not False else set()
         if is_used:
             return frozenset(found)
@@ -128,7 +128,7 @@ def _redirects(section: Section, port: int | None) -> bool:
     """Return whether the section may redirect the test clients from HTTP to HTTPS."""
     rules = [*section.find_all("redirect"), *section.find_all("http-request", "redirect")]
     to_tls = [words for _, words in rules if _TO_TLS.search(" ".join(words))]
-    return any(is_met(words, section, Client(tls=False, port=port)) is not False for words in to_tls)
+    return any(is_met(words, section, ClientTraits(tls=False, port=port)) is not False for words in to_tls)
 
 
 def _follow_chain(front: Section, port: int | None, sections: Sequence[Section]) -> _Chain:

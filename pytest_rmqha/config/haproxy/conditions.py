@@ -19,7 +19,7 @@ _OPERATORS = {"eq": operator.eq, "ge": operator.ge, "gt": operator.gt, "le": ope
 
 
 @dataclass(frozen=True)
-class Client:
+class ClientTraits:
     """What is known about the test clients: an address in their network, their use of TLS, and the port they use."""
 
     address: str = ""
@@ -27,7 +27,7 @@ class Client:
     port: int | None = None
 
 
-def is_met(words: Sequence[str], section: Section, client: Client) -> bool | None:
+def is_met(words: Sequence[str], section: Section, client: ClientTraits) -> bool | None:
     """Return whether a line's ``if`` or ``unless`` condition holds: True if it has none, None if it is unknown."""
     at = next((number for number, word in enumerate(words) if word in ("if", "unless")), None)
     if at is None:
@@ -48,7 +48,7 @@ def _split(words: Iterable[str]) -> list[list[str]]:
     return groups
 
 
-def _evaluate_terms(words: Sequence[str], section: Section, client: Client) -> Iterator[bool | None]:
+def _evaluate_terms(words: Sequence[str], section: Section, client: ClientTraits) -> Iterator[bool | None]:
     inside: list[str] | None = None
     is_negated = False
     for word in words:
@@ -65,13 +65,13 @@ def _evaluate_terms(words: Sequence[str], section: Section, client: Client) -> I
             inside, is_negated = None, False
 
 
-def _evaluate_acl(name: str, section: Section, client: Client) -> bool | None:
+def _evaluate_acl(name: str, section: Section, client: ClientTraits) -> bool | None:
     """Evaluate a named ACL, which matches if any of its lines does."""
     patterns = [words[2:] for _, words in section.find_all("acl", name)]
     return _any(_evaluate_test(test, client) for test in patterns) if patterns else _KNOWN.get(name)
 
 
-def _evaluate_test(test: Sequence[str], client: Client) -> bool | None:
+def _evaluate_test(test: Sequence[str], client: ClientTraits) -> bool | None:
     name = re.split(r"[(,]", test[0])[0] if test else ""
     if name == "src" and client.address:
         return _is_within(client.address, test[1:])

@@ -132,7 +132,7 @@ def parse_duration(word: str) -> float | None:
 
 
 @dataclass(frozen=True)
-class Server:
+class BackendServer:
     """A ``server`` or ``server-template``. ``options`` starts with those of preceding ``default-server`` lines."""
 
     words: list[str]
@@ -191,7 +191,7 @@ class Section:
             yield from self.inherits.ancestors()
 
     @property
-    def servers(self) -> list[Server]:
+    def servers(self) -> list[BackendServer]:
         above = self.inherits.find_all("default-server") if self.inherits else []
         default_options, found = [word for _, words in above for word in words[1:]], []
         for words in (words for _, _, words in self.lines if words):
@@ -199,7 +199,7 @@ class Section:
             if words[0] == "default-server":
                 default_options = default_options + words[1:]
             elif at and len(words) > at:
-                found.append(Server(words, words[at], default_options + words[at + 1 :]))
+                found.append(BackendServer(words, words[at], default_options + words[at + 1 :]))
         return found
 
     @property

@@ -45,7 +45,7 @@ class Statement:
 
 
 @dataclass
-class Reading:
+class LoadedFiles:
     """The files and lines that keepalived reads, in order.
 
     ``unparsed`` holds lines that could not be parsed, ``skipped`` the includes that keepalived ignores (with the
@@ -65,12 +65,12 @@ class Reading:
         return not self.unparsed and not self.elsewhere
 
 
-def read(files: Sequence[ConfigFile], host: str | None = None) -> Reading:
+def read(files: Sequence[ConfigFile], host: str | None = None) -> LoadedFiles:
     """Read a balancer's keepalived.conf and the files that it includes.
 
     ``@host`` conditions are compared with the short name ``host``. Without a host, all of them match.
     """
-    reader = _Reader({file.target: file for file in files}, host, {"_INSTANCE": host} if host else {})
+    reader = _IncludeReader({file.target: file for file in files}, host, {"_INSTANCE": host} if host else {})
     if main := find_file(files, "keepalived.conf"):
         reader.read(main)
     return reader.found
@@ -90,11 +90,11 @@ def find_expanded_paths(files: Sequence[ConfigFile], host: str = "") -> Iterator
 
 
 @dataclass
-class _Reader:
+class _IncludeReader:
     places: Mapping[str, ConfigFile]
     host: str | None
     parameters: dict[str, str]
-    found: Reading = field(default_factory=Reading)
+    found: LoadedFiles = field(default_factory=LoadedFiles)
     unfinished: str = ""
     """The parameter whose value continues on the next line."""
 

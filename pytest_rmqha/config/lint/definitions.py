@@ -7,7 +7,7 @@ from typing import Any
 
 from pytest_rmqha.checkers.notes import format_list
 from pytest_rmqha.config.loading.origin import Files, find_boot_definitions, find_imported_definitions
-from pytest_rmqha.config.rabbitmq.broker_settings import Settings, read_settings
+from pytest_rmqha.config.rabbitmq.broker_settings import BrokerSettings, read_settings
 from pytest_rmqha.config.rabbitmq.definitions import (
     Definitions,
     check_json,
@@ -117,7 +117,7 @@ def _check_permissions(files: Files, series: str) -> Iterator[Finding]:
                     yield make_finding(file, find_entry_line(file, section, entry, key), text, DEFINITIONS, ERROR)
 
 
-def declares_alone(settings: Settings, brokers: int) -> bool:
+def declares_alone(settings: BrokerSettings, brokers: int) -> bool:
     """Return whether queues are declared at boot before the last broker has joined (``apply_defs``)."""
     hint = settings.values.get(SIZE_HINT)
     return (int(hint.value) if hint and hint.value.isdecimal() else 1) < brokers

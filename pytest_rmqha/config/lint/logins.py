@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 
-from pytest_rmqha.config.rabbitmq.broker_settings import Setting, read_settings
+from pytest_rmqha.config.rabbitmq.broker_settings import BrokerSetting, read_settings
 from pytest_rmqha.config.source.config_file import ConfigFile
 from pytest_rmqha.errors import UserInputError
 
@@ -29,7 +29,7 @@ def require_password_login(files: Sequence[ConfigFile]) -> None:
         _reject(mechanisms[0], "and no PLAIN mechanism", expected, "add auth_mechanisms.9 = PLAIN")
 
 
-def _group_backends(settings: Sequence[Setting]) -> Mapping[str, list[str]]:
+def _group_backends(settings: Sequence[BrokerSetting]) -> Mapping[str, list[str]]:
     """Return the backends at each position of the chain: one, or one each for authentication and authorisation."""
     found: dict[str, list[str]] = {}
     for setting in settings:
@@ -39,6 +39,6 @@ def _group_backends(settings: Sequence[Setting]) -> Mapping[str, list[str]]:
     return found
 
 
-def _reject(setting: Setting, problem: str, expected: str, remedy: str) -> None:
+def _reject(setting: BrokerSetting, problem: str, expected: str, remedy: str) -> None:
     found = f"{setting.key} = {setting.value}, {problem}"
     raise UserInputError(f"logins in {setting.file.where(setting.line)}", found, expected, f"{remedy} for this run")

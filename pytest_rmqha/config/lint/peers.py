@@ -6,7 +6,7 @@ from collections.abc import Iterator, Mapping
 
 from pytest_rmqha.config.loading.origin import Files
 from pytest_rmqha.config.rabbitmq.broker_environment import resolve_node_name
-from pytest_rmqha.config.rabbitmq.broker_settings import Setting, read_settings
+from pytest_rmqha.config.rabbitmq.broker_settings import BrokerSetting, read_settings
 from pytest_rmqha.config.source.config_file import get_member
 from pytest_rmqha.config.source.findings import Finding, make_finding
 from pytest_rmqha.errors import UserInputError
@@ -94,7 +94,7 @@ def _get_node_name(files: Files) -> str:
     return resolve_node_name(files, host, member.environment) if host else ""
 
 
-def _list_settings(files: Files, prefix: str) -> list[Setting]:
+def _list_settings(files: Files, prefix: str) -> list[BrokerSetting]:
     return [one for key, one in read_settings(files).values.items() if key.startswith(prefix)]
 
 

@@ -12,7 +12,7 @@ from pytest_rmqha.client.resolver import ADDRESS as RESOLVER
 from pytest_rmqha.config.haproxy.binds import FAMILY, WILDCARD_HOSTS, Bind, read_binds
 from pytest_rmqha.config.haproxy.parser import Section, find_amqp_sections, read_sections
 from pytest_rmqha.config.loading.haproxy_paths import find_haproxy_paths
-from pytest_rmqha.config.rabbitmq.broker_settings import Setting, read_settings
+from pytest_rmqha.config.rabbitmq.broker_settings import BrokerSetting, read_settings
 from pytest_rmqha.config.rabbitmq.listeners import amqp_ports, read_listeners
 from pytest_rmqha.config.source.config_file import ConfigFile, find_haproxy_config, get_member
 from pytest_rmqha.location import Location
@@ -58,7 +58,7 @@ class SiteSettings:
     trust_files: dict[str, list[TrustFile]] = field(default_factory=dict)
     nameservers: dict[str, list[Address]] = field(default_factory=dict)
     names: dict[str, str] = field(default_factory=dict)
-    limits: dict[str, list[Setting]] = field(default_factory=dict)
+    limits: dict[str, list[BrokerSetting]] = field(default_factory=dict)
     default_queue_type: str = ""
     notes: list[Note] = field(default_factory=list)
     obstacles: list[Location] = field(default_factory=list)
@@ -82,12 +82,12 @@ def locate_line(file: ConfigFile, line: int, why: str = "", *, fix: str) -> Loca
     return Location(_shorten_path(source), number or None, text, why, fix)
 
 
-def is_raised(limit: Setting) -> bool:
+def is_raised(limit: BrokerSetting) -> bool:
     """Return whether a file in conf.d can raise the limit. It cannot override Erlang terms."""
     return not limit.file.name.endswith(".config")
 
 
-def find_settings(members: Mapping[str, Files], pattern: str) -> list[Setting]:
+def find_settings(members: Mapping[str, Files], pattern: str) -> list[BrokerSetting]:
     """Return the brokers' settings whose key matches, each line once."""
     values = (one for files in members.values() for one in read_settings(files).values.values())
     return list({(one.file.origin, one.line): one for one in values if re.fullmatch(pattern, one.key)}.values())

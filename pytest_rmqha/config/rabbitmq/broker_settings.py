@@ -42,7 +42,7 @@ _MULTILINE = re.compile(rf"{_KEY}'''(.*)", re.ASCII)
 
 
 @dataclass(frozen=True)
-class Setting:
+class BrokerSetting:
     """A setting in the notation of rabbitmq.conf, whatever the syntax of its file."""
 
     key: str
@@ -52,34 +52,36 @@ class Setting:
 
 
 @dataclass(frozen=True)
-class Settings:
+class BrokerSettings:
     """A broker's effective settings, and the files they came from in reading order.
 
     ``unparsed`` holds (file, line, reason) for what could not be parsed, and ``skipped`` for what RabbitMQ ignores.
     """
 
     files: tuple[ConfigFile, ...]
-    values: Mapping[str, Setting]
+    values: Mapping[str, BrokerSetting]
     unparsed: tuple[tuple[ConfigFile, int, str], ...] = ()
     skipped: tuple[tuple[ConfigFile, int, str], ...] = ()
 
 
 @dataclass
-class _Reader:
+class _SettingsReader:
     places: Sequence[ConfigFile]
     read: list[ConfigFile] = field(default_factory=list)
-    values: dict[str, Setting] = field(default_factory=dict)
+    values: dict[str, BrokerSetting] = field(default_factory=dict)
     unparsed: list[tuple[ConfigFile, int, str]] = field(default_factory=list)
     skipped: list[tuple[ConfigFile, int, str]] = field(default_factory=list)
 
     def read_conf(self, file: ConfigFile, depth: int = 0) -> None:
         """Read a file in rabbitmq.conf syntax. A later setting overrides an earlier one, even an included one."""
         self.read += [] if file in self.read else [file]
-        entries: list[tuple[int, Setting | str]] = [(n, path) for n, path in find_includes(file, CUTTLEFISH_INCLUDE)]
+        entries: list[tuple[int, BrokerSetting | str]] = [
+            (n, path) for n, path in find_includes(file, CUTTLEFISH_INCLUDE)
+        ]
         for n, key, value in parse_settings(file):
-            entries.append((n, Setting(key, self._resolve_value(file, n, value), file, n)))
+            entries.append((n, BrokerSetting(key, self._resolve_value(file, n, value), file, n)))
         for number, what in sorted(entries, key=lambda one: one[0]):
-            if isinstance(what, Setting):
+            if isinstance(what, BrokerSetting):
                 self.values.pop(what.key, None)
                 self.values[what.key] = what
             elif depth >= MAX_INCLUDE_DEPTH:
@@ -108,7 +110,11 @@ class _Reader:
                 self.values[key] = replace(one, value=self._expand(one, entries, environment, {key}))
 
     def _expand(
-        self, setting: Setting, entries: Mapping[str, Setting], environment: Mapping[str, str], seen: Collection[str]
+        self,
+        setting: BrokerSetting,
+        entries: Mapping[str, BrokerSetting],
+        environment: Mapping[str, str],
+        seen: Collection[str],
     ) -> str:
         def substitute(found: re.Match[str]) -> str:
             name = found[1]
@@ -132,10 +138,10 @@ class _Reader:
             return
         for variable, entries in variables:
             self.values = {key: one for key, one in self.values.items() if get_erlang_variable(key) != variable}
-            self.values |= {key: Setting(key, value, file, line) for key, value, line in entries}
+            self.values |= {key: BrokerSetting(key, value, file, line) for key, value, line in entries}
 
 
-def _parse_arguments(files: MemberFiles) -> Iterator[Setting]:
+def _parse_arguments(files: MemberFiles) -> Iterator[BrokerSetting]:
     """Yield the settings in Erlang arguments of the form ``-APPLICATION NAME TERM``, the Compose file's first."""
     given = read_compose_arguments(files)
     texts = [(given, number, line) for number, line in enumerate(given.lines, 1)] if given else []
@@ -148,18 +154,18 @@ def _parse_arguments(files: MemberFiles) -> Iterator[Setting]:
             for name, value in zip(words[::2], words[1::2], strict=False):
                 with contextlib.suppress(ErlangSyntaxError):
                     for _, entries in parse_erlang_settings(f"[{{{application}, [{{{name}, {value}}}]}}]."):
-                        yield from (Setting(key, text, file, number) for key, text, _ in entries)
+                        yield from (BrokerSetting(key, text, file, number) for key, text, _ in entries)
 
 
-def _find_variable_listener(files: MemberFiles) -> Setting | None:
+def _find_variable_listener(files: MemberFiles) -> BrokerSetting | None:
     """Return the default listener that NODE_IP_ADDRESS and NODE_PORT define (rabbit_env.erl)."""
     address = find_effective_assignment("NODE_IP_ADDRESS", files, files.environment)
     port = find_effective_assignment("NODE_PORT", files, files.environment)
     port = port if port and port.value.isdecimal() else None
     number = port.value if port else str(AMQP.port)
     if address and address.value != "auto" and re.fullmatch(r"[\w.:-]+", address.value):
-        return Setting(BY_VARIABLES, f"{address.value}:{number}", address.file, address.line)
-    return Setting(BY_VARIABLES, number, port.file, port.line) if port else None
+        return BrokerSetting(BY_VARIABLES, f"{address.value}:{number}", address.file, address.line)
+    return BrokerSetting(BY_VARIABLES, number, port.file, port.line) if port else None
 
 
 def is_settings_file(file: ConfigFile) -> bool:
@@ -167,16 +173,16 @@ def is_settings_file(file: ConfigFile) -> bool:
     return file.name in ("rabbitmq.conf", "rabbitmq.config") or is_drop_in(file, "broker")
 
 
-def read_settings(files: Sequence[ConfigFile]) -> Settings:
+def read_settings(files: Sequence[ConfigFile]) -> BrokerSettings:
     """Return the effective settings of one broker. The result is cached."""
     return _read_settings(tuple(files), tuple(get_member(files).environment.items()))
 
 
 @lru_cache(maxsize=CACHE_SIZE)
-def _read_settings(own: tuple[ConfigFile, ...], environment: tuple[tuple[str, str], ...]) -> Settings:
+def _read_settings(own: tuple[ConfigFile, ...], environment: tuple[tuple[str, str], ...]) -> BrokerSettings:
     files = MemberFiles(own, environment=dict(environment))
     arguments = {one.key: one for one in _parse_arguments(files)}
-    reading = _Reader(files, values=dict(arguments))
+    reading = _SettingsReader(files, values=dict(arguments))
     classic = find_file(files, "rabbitmq.config")
     main = None if classic else find_file(files, "rabbitmq.conf")
     drop_ins = sorted((file for file in files if is_drop_in(file, "broker")), key=lambda file: file.target)
@@ -188,7 +194,7 @@ def _read_settings(own: tuple[ConfigFile, ...], environment: tuple[tuple[str, st
     if not any(key.startswith("listeners.tcp") for key in reading.values) and (one := _find_variable_listener(files)):
         reading.values[one.key] = arguments[one.key] = one
     reading.read += dict.fromkeys(one.file for one in arguments.values())
-    return Settings(tuple(reading.read), reading.values, tuple(reading.unparsed), tuple(reading.skipped))
+    return BrokerSettings(tuple(reading.read), reading.values, tuple(reading.unparsed), tuple(reading.skipped))
 
 
 def parse_settings(file: ConfigFile) -> Iterator[tuple[int, str, str]]:

@@ -62,7 +62,7 @@ class EnvConf:
 
 def read_env_conf(files: Sequence[ConfigFile], environment: Mapping[str, str]) -> EnvConf:
     """Read one broker's rabbitmq-env.conf, given the variables of its container."""
-    reader = _Reader({file.target: file for file in files}, dict(environment))
+    reader = _EnvConfReader({file.target: file for file in files}, dict(environment))
     if conf := find_file(files, "rabbitmq-env.conf"):
         reader.read(conf)
     return reader.found
@@ -97,7 +97,7 @@ class _Flow:
 
 
 @dataclass
-class _Reader:
+class _EnvConfReader:
     """A reader. A variable is None if only a shell could evaluate it; ``within`` is the stack of open files."""
 
     places: Mapping[str, ConfigFile]

@@ -67,7 +67,7 @@ def parse_terms(text: str) -> list[Term]:
     """Parse a sequence of terms, each ending with a full stop."""
     if len(text) > MAX_LENGTH:
         raise ErlangSyntaxError(0, f"more than {MAX_LENGTH // 1_000_000} MB of Erlang terms")
-    reader = _Reader(_tokenise(text))
+    reader = _TermReader(_tokenise(text))
     found = []
     while reader.next.kind:
         found.append(reader.read_term(0))
@@ -88,7 +88,7 @@ def _tokenise(text: str) -> Iterator[_Token]:
     yield _Token("", "the end of the file", line)
 
 
-class _Reader:
+class _TermReader:
     def __init__(self, tokens: Iterator[_Token]) -> None:
         self.tokens = tokens
         self.next = next(tokens)

@@ -7,7 +7,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 
 from pytest_rmqha.config.rabbitmq.broker_environment import get_variable
-from pytest_rmqha.config.rabbitmq.broker_settings import BY_VARIABLES, Setting, read_settings
+from pytest_rmqha.config.rabbitmq.broker_settings import BY_VARIABLES, BrokerSetting, read_settings
 from pytest_rmqha.config.source.config_file import ConfigFile, MemberFiles, get_member
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.topology import AMQP, MANAGEMENT, ServiceEndpoint
@@ -41,13 +41,13 @@ def read_listeners(files: Sequence[ConfigFile], environment: Mapping[str, str] |
     return Listeners(tuple(amqp), tuple(_find_management_listeners(values)))
 
 
-def _read_values(files: Sequence[ConfigFile], environment: Mapping[str, str] | None) -> Mapping[str, Setting]:
+def _read_values(files: Sequence[ConfigFile], environment: Mapping[str, str] | None) -> Mapping[str, BrokerSetting]:
     return read_settings(
         MemberFiles(files, environment={**get_member(files).environment, **(environment or {})})
     ).values
 
 
-def _find_amqp_listeners(values: Mapping[str, Setting]) -> list[ServiceEndpoint]:
+def _find_amqp_listeners(values: Mapping[str, BrokerSetting]) -> list[ServiceEndpoint]:
     plain = _find_listeners(values, "listeners.tcp", AMQP.port)
     return plain + _find_listeners(values, "listeners.ssl", None, tls=True)
 
@@ -85,7 +85,7 @@ def plugin_ports(members: Iterable[Sequence[ConfigFile]]) -> frozenset[int]:
 
 
 def _find_listeners(
-    values: Mapping[str, Setting], key: str, default: int | None, tls: bool = False
+    values: Mapping[str, BrokerSetting], key: str, default: int | None, tls: bool = False
 ) -> list[ServiceEndpoint]:
     """Return the listeners ``KEY.NAME = [ADDRESS:]PORT``, preferring non-loopback addresses, then the default port.
 
@@ -106,7 +106,7 @@ def _parse_port(value: str) -> str:
     return port if port.isdecimal() else ""
 
 
-def _find_management_listeners(values: Mapping[str, Setting]) -> list[ServiceEndpoint]:
+def _find_management_listeners(values: Mapping[str, BrokerSetting]) -> list[ServiceEndpoint]:
     """Return the management listeners, those without TLS first.
 
     The legacy ``management.listener`` is ignored if both newer forms are set. The default port is 15672, even for TLS

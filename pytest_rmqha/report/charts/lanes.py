@@ -14,7 +14,7 @@ from typing import TypeVar
 from pytest_rmqha.report.charts import svg
 from pytest_rmqha.results.metrics.fault_intervals import FaultInterval, find_fault_intervals
 from pytest_rmqha.results.metrics.milestones import AUXILIARY_PROXY, proxy_of
-from pytest_rmqha.results.metrics.phases import Outage, Phase
+from pytest_rmqha.results.metrics.phases import OutageMilestones, OutagePhase
 from pytest_rmqha.timeline import Event
 
 HEIGHT = 22
@@ -36,7 +36,7 @@ class Lane:
 
 
 @dataclass(frozen=True)
-class Interval:
+class LaneSegment:
     """A state and its duration, clipped to the axis."""
 
     state: str
@@ -96,16 +96,16 @@ def _draw_fault(interval: FaultInterval, axis: svg.Axis, top: float) -> list[str
     ]
 
 
-def find_intervals(events: Sequence[Event], axis: svg.Axis, state: Callable[[Event], str]) -> list[Interval]:
+def find_intervals(events: Sequence[Event], axis: svg.Axis, state: Callable[[Event], str]) -> list[LaneSegment]:
     """Return the successive states of one subject, merging repeated ones."""
-    found: list[Interval] = []
+    found: list[LaneSegment] = []
     for event in sorted(events, key=lambda event: event.at):
         start, now = max(event.at, axis.start), state(event)
         if event.at > axis.end or (found and found[-1].state == now):
             continue
         if found:
-            found[-1] = Interval(found[-1].state, found[-1].start, start)
-        found.append(Interval(now, start, axis.end))
+            found[-1] = LaneSegment(found[-1].state, found[-1].start, start)
+        found.append(LaneSegment(now, start, axis.end))
     return [interval for interval in found if interval.end > interval.start]
 
 
@@ -119,7 +119,7 @@ def _group_events(
     return dict(sorted(groups.items()))
 
 
-def _draw_unknown_start(found: Sequence[Interval], axis: svg.Axis, top: float) -> list[str]:
+def _draw_unknown_start(found: Sequence[LaneSegment], axis: svg.Axis, top: float) -> list[str]:
     if not found or found[0].start <= axis.start:
         return []
     return [
@@ -146,7 +146,7 @@ def _leader_lanes(events: Sequence[Event], axis: svg.Axis) -> Iterator[Lane]:
         yield Lane("leaders", f"leader of {queue}", partial(_draw_leaders, held, axis))
 
 
-def _draw_leaders(held: Sequence[Interval], axis: svg.Axis, top: float) -> list[str]:
+def _draw_leaders(held: Sequence[LaneSegment], axis: svg.Axis, top: float) -> list[str]:
     shapes = _draw_unknown_start(held, axis, top)
     for interval in held:
         a, b = axis.x(interval.start), axis.x(interval.end)
@@ -189,7 +189,7 @@ def _backend_lanes(events: Sequence[Event], axis: svg.Axis) -> Iterator[Lane]:
 
 
 def _draw_states(
-    found: Sequence[Interval], axis: svg.Axis, colours: dict[str, str], normal: str, top: float
+    found: Sequence[LaneSegment], axis: svg.Axis, colours: dict[str, str], normal: str, top: float
 ) -> list[str]:
     """Draw the normal state as a thin line and any other as a labelled bar, grey unless it is in ``colours``."""
     shapes = _draw_unknown_start(found, axis, top)
@@ -253,9 +253,9 @@ def _draw_client(found: Sequence[Event], axis: svg.Axis, top: float) -> list[str
     return shapes + marks
 
 
-def phase_lanes(outages: Sequence[Outage], axis: svg.Axis) -> Iterator[Lane]:
+def phase_lanes(outages: Sequence[OutageMilestones], axis: svg.Axis) -> Iterator[Lane]:
     """Yield the lanes that divide outages into phases. Outages whose labels would collide get separate lanes."""
-    rows: list[list[Outage]] = []
+    rows: list[list[OutageMilestones]] = []
     for outage in (one for one in outages if one.phases):
         row = next((row for row in rows if _phase_ends(row[-1], axis) + 8 < _span(outage, axis)[0]), None)
         if row is None:
@@ -266,27 +266,27 @@ def phase_lanes(outages: Sequence[Outage], axis: svg.Axis) -> Iterator[Lane]:
         yield Lane("faults", "outage, by phase" if place == 0 else "", partial(_draw_row, _draw_outage, row, axis))
 
 
-def _span(outage: Outage, axis: svg.Axis) -> tuple[float, float]:
+def _span(outage: OutageMilestones, axis: svg.Axis) -> tuple[float, float]:
     since, until = outage.stall or (0.0, 0.0)
     return axis.x(outage.struck + since), axis.x(outage.struck + until)
 
 
-def _phase_label(outage: Outage) -> str:
+def _phase_label(outage: OutageMilestones) -> str:
     longest = outage.dominating
     return f"{outage.seconds:.1f} s, longest: {longest}" if longest else ""
 
 
-def _is_left(outage: Outage, axis: svg.Axis) -> bool:
+def _is_left(outage: OutageMilestones, axis: svg.Axis) -> bool:
     """Return whether the label goes to the left of the bar, for lack of room on the right."""
     return _span(outage, axis)[1] + svg.width_of(_phase_label(outage)) + 8 > axis.right
 
 
-def _phase_ends(outage: Outage, axis: svg.Axis) -> float:
+def _phase_ends(outage: OutageMilestones, axis: svg.Axis) -> float:
     end = _span(outage, axis)[1]
     return end if _is_left(outage, axis) else end + svg.width_of(_phase_label(outage)) + 8
 
 
-def _draw_outage(outage: Outage, axis: svg.Axis, top: float) -> list[str]:
+def _draw_outage(outage: OutageMilestones, axis: svg.Axis, top: float) -> list[str]:
     start, end = _span(outage, axis)
     shapes = []
     for place, phase in enumerate(outage.phases):
@@ -298,7 +298,7 @@ def _draw_outage(outage: Outage, axis: svg.Axis, top: float) -> list[str]:
     return [*shapes, svg.text(start - 6, top + 15, label, anchor="end", bold=True, halo=True, room=room)]
 
 
-def _draw_phase(outage: Outage, phase: Phase, plain: str, axis: svg.Axis, top: float) -> list[str]:
+def _draw_phase(outage: OutageMilestones, phase: OutagePhase, plain: str, axis: svg.Axis, top: float) -> list[str]:
     a, b = (axis.x(outage.struck + at) for at in (phase.start, phase.start + phase.seconds))
     tooltip = f"{phase}" + (f" ({phase.detail})" if phase.detail else "")
     fill = HIGHLIGHT if phase == outage.dominating else plain

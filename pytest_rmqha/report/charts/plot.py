@@ -13,7 +13,7 @@ from pytest_rmqha.results.metrics.fault_intervals import began_at, find_fault_in
 from pytest_rmqha.results.metrics.figures import Figures, figures
 from pytest_rmqha.results.metrics.gaps import BUCKET, is_open, merge_gaps, seconds_or_less, worst_gap
 from pytest_rmqha.results.metrics.latency import KINDS, RANKS, Percentiles, latencies, milliseconds
-from pytest_rmqha.results.metrics.phases import Outage, worst
+from pytest_rmqha.results.metrics.phases import OutageMilestones, worst
 from pytest_rmqha.timeline import Event
 from pytest_rmqha.workload.history import History
 
@@ -64,7 +64,7 @@ def _format_figures(f: Figures, has_load: bool, anchor: datetime, length: float)
     return DOT.join(parts)
 
 
-def _format_phases(outages: Sequence[Outage]) -> str:
+def _format_phases(outages: Sequence[OutageMilestones]) -> str:
     outage = worst(outages)
     if outage is None:
         return ""

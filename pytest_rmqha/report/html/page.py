@@ -9,7 +9,7 @@ from pytest_rmqha.report.charts.outage_chart import build_outage_chart
 from pytest_rmqha.report.html import content
 from pytest_rmqha.report.html.rendering import quote_path, render
 from pytest_rmqha.results.campaign import sum_coverage
-from pytest_rmqha.results.document import Deviation, Document, build_document
+from pytest_rmqha.results.document import AcceptedFailure, Document, build_document
 from pytest_rmqha.results.model import Manifest
 from pytest_rmqha.runs.manifest import DOCUMENT
 
@@ -20,7 +20,7 @@ def write(
     *,
     lang: str | None = None,
     into: Path | None = None,
-    deviations: Sequence[Deviation] = (),
+    deviations: Sequence[AcceptedFailure] = (),
 ) -> Document:
     """Write the document of the run in ``folder``, by default into that folder and in the language of the run."""
     doc = build_document(manifest, folder, lang, deviations)

@@ -9,7 +9,7 @@ from pytest_rmqha.results.metrics.fault_intervals import began_at
 from pytest_rmqha.results.metrics.figures import Figures, figures
 from pytest_rmqha.results.metrics.gaps import closed_gaps, is_open, seconds_or_less
 from pytest_rmqha.results.metrics.latency import KINDS, RANKS, latencies, milliseconds
-from pytest_rmqha.results.metrics.phases import Outage
+from pytest_rmqha.results.metrics.phases import OutageMilestones
 from pytest_rmqha.timeline import Event
 from pytest_rmqha.workload.history import Gap, History, Stream
 
@@ -47,7 +47,7 @@ def _format_totals(load: Figures) -> list[str]:
     ]
 
 
-def _format_fault(outage: Outage, origin: float) -> list[str]:
+def _format_fault(outage: OutageMilestones, origin: float) -> list[str]:
     lines = [f"fault “{outage.fault}” at +{outage.struck - origin:.2f} s; seconds after it:"]
     lines += [f"  {m.after:7.2f}  {m.label}" + (f" ({m.detail})" if m.detail else "") for m in outage.milestones]
     if not outage.milestones:

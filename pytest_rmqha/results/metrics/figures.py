@@ -12,7 +12,7 @@ from typing import Any
 from pytest_rmqha.results.metrics.gaps import merge_gaps, worst_gap
 from pytest_rmqha.results.metrics.latency import KINDS, RANKS, latencies
 from pytest_rmqha.results.metrics.milestones import outages
-from pytest_rmqha.results.metrics.phases import Outage, describe_longest_phase
+from pytest_rmqha.results.metrics.phases import OutageMilestones, describe_longest_phase
 from pytest_rmqha.timeline import Event
 from pytest_rmqha.workload.history import History
 
@@ -44,7 +44,7 @@ class Figures:
     longest_delivery_gap: float | None
     outage_total: float | None
     delivery_gap_total: float | None
-    outages: tuple[Outage, ...]
+    outages: tuple[OutageMilestones, ...]
     why_undecided: str = ""
 
 
@@ -124,7 +124,7 @@ def measurements(name: str, history: History, events: Sequence[Event], start: in
     ]
 
 
-def _phases(outage: Outage) -> dict[str, float]:
+def _phases(outage: OutageMilestones) -> dict[str, float]:
     """Return name -> seconds. Phases with the same name are added up."""
     found: dict[str, float] = {}
     for phase in outage.phases:

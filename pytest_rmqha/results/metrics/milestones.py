@@ -8,7 +8,7 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 
 from pytest_rmqha.results.metrics.fault_intervals import FaultInterval, began_at, find_fault_intervals
 from pytest_rmqha.results.metrics.gaps import closed_gaps, is_last_wait, is_open
-from pytest_rmqha.results.metrics.phases import ClusterRestart, Milestone, MilestoneKind, Outage
+from pytest_rmqha.results.metrics.phases import Milestone, MilestoneKind, OutageMilestones, RestartTimes
 from pytest_rmqha.timeline import Event
 from pytest_rmqha.workload.history import Gap, History
 
@@ -24,7 +24,7 @@ NEED_A_BROKER = (
 )
 
 
-def outages(history: History, events: Sequence[Event]) -> tuple[Outage, ...]:
+def outages(history: History, events: Sequence[Event]) -> tuple[OutageMilestones, ...]:
     """Return an outage for each fault that was injected since the scenario began.
 
     The client milestones are those of the clients that stalled longest, so an unaffected client cannot shorten an
@@ -67,7 +67,7 @@ def is_down(event: Event) -> bool:
 
 def _outage(
     history: History, events: Sequence[Event], faults: Sequence[FaultInterval], fault: FaultInterval, end: float
-) -> Outage:
+) -> OutageMilestones:
     stalls = _find_stalls(history, faults, fault)
     limit = max([min(fault.gone, end), *(stall.end for stall in stalls)])
     after = [event for event in events if fault.injected < event.at <= limit]
@@ -85,10 +85,10 @@ def _outage(
     )
     stall = (max(min(s.start for s in stalls) - struck, 0.0), max(s.end for s in stalls) - struck) if stalls else None
     restart = _find_restart(fault, milestones) if fault.stops_cluster else None
-    return Outage(fault=fault.title, struck=struck, milestones=milestones, stall=stall, restart=restart)
+    return OutageMilestones(fault=fault.title, struck=struck, milestones=milestones, stall=stall, restart=restart)
 
 
-def _find_restart(fault: FaultInterval, milestones: Sequence[Milestone]) -> ClusterRestart:
+def _find_restart(fault: FaultInterval, milestones: Sequence[Milestone]) -> RestartTimes:
     """The cluster runs again once a broker has served a client or a queue, and the peers that clients waited for are back."""
     started = fault.healed - fault.injected
     gone = fault.gone - fault.injected
@@ -96,7 +96,7 @@ def _find_restart(fault: FaultInterval, milestones: Sequence[Milestone]) -> Clus
     signs_of_life = [milestone.after for milestone in while_starting if milestone.label in NEED_A_BROKER]
     rejoins = [milestone.after for milestone in while_starting if milestone.label is MilestoneKind.PEER_BACK]
     first_sign = min(signs_of_life, default=gone)
-    return ClusterRestart(started, running=max([first_sign, *rejoins]))
+    return RestartTimes(started, running=max([first_sign, *rejoins]))
 
 
 def _find_stalls(history: History, faults: Sequence[FaultInterval], fault: FaultInterval) -> list[Gap]:

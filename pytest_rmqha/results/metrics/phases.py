@@ -79,7 +79,7 @@ class Milestone:
 
 
 @dataclass(frozen=True)
-class Phase:
+class OutagePhase:
     """A part of an outage, from ``start`` seconds after the injection."""
 
     label: PhaseKind
@@ -92,7 +92,7 @@ class Phase:
 
 
 @dataclass(frozen=True)
-class ClusterRestart:
+class RestartTimes:
     """When the brokers of a stopped cluster were started, and when it ran again, in seconds after the injection."""
 
     started: float
@@ -100,7 +100,7 @@ class ClusterRestart:
 
 
 @dataclass(frozen=True)
-class Outage:
+class OutageMilestones:
     """The milestones that followed one fault, which was injected at ``struck``.
 
     ``stall`` is the interval, in seconds after the injection, in which the worst publisher and consumer stalled. It is
@@ -111,10 +111,10 @@ class Outage:
     struck: float
     milestones: tuple[Milestone, ...]
     stall: tuple[float, float] | None = None
-    restart: ClusterRestart | None = None
+    restart: RestartTimes | None = None
 
     @property
-    def phases(self) -> tuple[Phase, ...]:
+    def phases(self) -> tuple[OutagePhase, ...]:
         """The consecutive phases, which add up to ``seconds``.
 
         While the cluster is stopped or starting, clients wait for nothing else. Any other phase is named after the milestone
@@ -131,17 +131,17 @@ class Outage:
             if milestone.counts:
                 ends.append((NAMES[milestone.label], milestone.after, milestone.detail))
 
-        phases: list[Phase] = []
+        phases: list[OutagePhase] = []
         for kind, end, detail in ends:
             if not since < end <= until:
                 continue
             if phases and phases[-1].label is kind:
                 phases[-1] = replace(phases[-1], seconds=end - phases[-1].start)
             else:
-                phases.append(Phase(label=kind, start=since, seconds=end - since, detail=detail))
+                phases.append(OutagePhase(label=kind, start=since, seconds=end - since, detail=detail))
             since = end
         if until - since > SHORTEST_PHASE:
-            phases.append(Phase(PhaseKind.UNFINISHED, since, until - since))
+            phases.append(OutagePhase(PhaseKind.UNFINISHED, since, until - since))
         return tuple(phases)
 
     @property
@@ -150,17 +150,17 @@ class Outage:
         return self.stall[1] - self.stall[0] if self.stall else 0.0
 
     @property
-    def dominating(self) -> Phase | None:
+    def dominating(self) -> OutagePhase | None:
         """The longest phase, or the first of equally long ones."""
         return max(self.phases, key=lambda phase: phase.seconds, default=None)
 
 
-def worst(outages: Sequence[Outage]) -> Outage | None:
+def worst(outages: Sequence[OutageMilestones]) -> OutageMilestones | None:
     """Return the longest outage, or None if no client stalled."""
     return max((one for one in outages if one.stall), key=lambda one: one.seconds, default=None)
 
 
-def describe_longest_phase(outages: Sequence[Outage]) -> str:
+def describe_longest_phase(outages: Sequence[OutageMilestones]) -> str:
     """Return a line about the longest phase of the longest outage, or "" if no client stalled."""
     outage = worst(outages)
     if outage is None or outage.dominating is None:

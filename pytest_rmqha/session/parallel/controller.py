@@ -20,10 +20,10 @@ from pytest_rmqha.adapters import leftovers
 from pytest_rmqha.clock import now
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.masking.known import clean, learn
-from pytest_rmqha.results.model import Gap, Manifest
+from pytest_rmqha.results.model import Manifest, MergeGap
 from pytest_rmqha.runs import merge, mirror, shards
 from pytest_rmqha.runs.manifest import parse_manifest, read_manifest
-from pytest_rmqha.runs.parsers import Shard
+from pytest_rmqha.runs.parsers import ShardSelection
 from pytest_rmqha.runs.records import Facts, Run
 from pytest_rmqha.runs.settings import Settings
 from pytest_rmqha.session import live, recorder
@@ -157,7 +157,7 @@ class Controller:
         stops_at_errors = not config.getoption("continue_on_collection_errors")
         if not (session.testsfailed and stops_at_errors):  # a worker has reported the errors already
             # Tests may be parametrised by the number of shards.
-            config.stash[SETTINGS] = replace(config.stash[SETTINGS], shard=Shard(1, self._stacks))
+            config.stash[SETTINGS] = replace(config.stash[SETTINGS], shard=ShardSelection(1, self._stacks))
             session.perform_collect()
         if session.testsfailed and stops_at_errors:
             raise session.Interrupted("errors during collection")
@@ -279,7 +279,7 @@ class Controller:
         if dead:
             run.facts["ended_by"] = f"{' and '.join(peer.name for peer in dead)} died"
         if gaps:
-            run.facts |= {"gaps": [Gap(text) for text in gaps], "lacking": gaps}
+            run.facts |= {"gaps": [MergeGap(text) for text in gaps], "lacking": gaps}
         if any(peer.status == pytest.ExitCode.INTERNAL_ERROR for peer in peers):
             session.exitstatus = pytest.ExitCode.INTERNAL_ERROR
         elif dead or gaps or self._has_unreached():

@@ -17,7 +17,7 @@ import pytest
 
 from pytest_rmqha.masking.known import clean, list_known, masked_data
 from pytest_rmqha.runs import mirror
-from pytest_rmqha.runs.parsers import Shard
+from pytest_rmqha.runs.parsers import ShardSelection
 from pytest_rmqha.runs.records import Run
 from pytest_rmqha.session import ending, live, recorder
 from pytest_rmqha.session.clean_stop import CLEAN_STOP, CleanStop
@@ -82,7 +82,7 @@ class Worker:
     @pytest.hookimpl(tryfirst=True)
     def pytest_sessionstart(self) -> None:
         stash, orders = self._config.stash, self._orders
-        stash[SETTINGS] = replace(stash[SETTINGS], seed=orders["seed"], shard=Shard(*orders["shard"]))
+        stash[SETTINGS] = replace(stash[SETTINGS], seed=orders["seed"], shard=ShardSelection(*orders["shard"]))
         folder = self._folder / RESULTS if self._sender else self._folder
         stash[RUN] = Run(orders["run"], folder, orders["started"], orders["rerun"])
 

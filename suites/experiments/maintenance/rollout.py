@@ -29,8 +29,8 @@ from pytest_rmqha.outside import ServiceState
 from pytest_rmqha.queues.plan import MESSAGE_BYTES, Target
 from pytest_rmqha.queues.queue import Queue
 from pytest_rmqha.rollout.backlog import get_lifetime, may_drop
-from pytest_rmqha.rollout.state import Comparison, State, compare_states, find_temporary
-from pytest_rmqha.rollout.steps import BROKERS, DEFINITIONS, PROXIES, Step, plan_start, plan_steps
+from pytest_rmqha.rollout.state import State, StateComparison, compare_states, find_temporary
+from pytest_rmqha.rollout.steps import BROKERS, DEFINITIONS, PROXIES, RolloutStep, plan_start, plan_steps
 from pytest_rmqha.rollout.timers import time_health_checks, time_vrrp
 from pytest_rmqha.timeline import Event
 from pytest_rmqha.topology import HAPROXY
@@ -48,7 +48,7 @@ IMPORTED_FIRST = "Definitions are imported first, so a plugin that they need mus
 class StepResult:
     """One step as it ran. ``timers`` are the seconds that its mixed state needed, and ``problem`` is why it failed."""
 
-    step: Step
+    step: RolloutStep
     window: tuple[float, float]
     timers: float
     problem: str
@@ -94,8 +94,8 @@ class RolloutAndRollback:
     events: tuple[Event, ...]
     notes: tuple[Note, ...]
     backlogs: tuple[Backlog, ...]
-    applied: Comparison | None
-    restored: Comparison | None
+    applied: StateComparison | None
+    restored: StateComparison | None
 
 
 @experiment(seconds=150, under_load=True)
@@ -217,19 +217,21 @@ def _read_queues(stage: Stage, targets: Sequence[Target], *, may_fail: bool) -> 
     return []
 
 
-def _compare(run: Pass, before: State, wanted: State, restored: State | None, temporary: set[str]) -> Comparison | None:
+def _compare(
+    run: Pass, before: State, wanted: State, restored: State | None, temporary: set[str]
+) -> StateComparison | None:
     if run.state is None:
         return None
     restarted = [one.step.member for one in run.outcomes if one.step.phase == BROKERS]
     return compare_states(before, wanted, run.state, restarted=restarted, temporary=temporary, restored=restored)
 
 
-def _put_standby_first(stage: Stage, steps: Sequence[Step]) -> list[Step]:
+def _put_standby_first(stage: Stage, steps: Sequence[RolloutStep]) -> list[RolloutStep]:
     holder = stage.find_vip_holder()
     return sorted(steps, key=lambda step: (step.phase, step.member == holder))
 
 
-def _run_pass(stage: Stage, load: QueueLoad, steps: Sequence[Step], release: Release) -> Pass:
+def _run_pass(stage: Stage, load: QueueLoad, steps: Sequence[RolloutStep], release: Release) -> Pass:
     outcomes = []
     for step in steps:
         began, timers, problem = clock.now(), 0.0, ""
@@ -250,12 +252,12 @@ def _run_pass(stage: Stage, load: QueueLoad, steps: Sequence[Step], release: Rel
     return Pass(tuple(outcomes), stage.stack.read_state())
 
 
-def _get_member(stage: Stage, step: Step) -> Balancer | Node:
+def _get_member(stage: Stage, step: RolloutStep) -> Balancer | Node:
     proxy = next((one for one in stage.entry_proxies if one.service == step.member), None)
     return proxy or stage.cluster.node(step.member)
 
 
-def _apply(stage: Stage, step: Step, release: Release) -> None:
+def _apply(stage: Stage, step: RolloutStep, release: Release) -> None:
     rollout = stage.rollout
     if step.phase == DEFINITIONS:
         _import(stage, release)
@@ -307,7 +309,7 @@ def _import(stage: Stage, release: Release) -> None:
             raise InvariantNotUpheld(f"the running cluster did not import {answers[0]}. {IMPORTED_FIRST}")
 
 
-def _time_reaction(stage: Stage, step: Step) -> float:
+def _time_reaction(stage: Stage, step: RolloutStep) -> float:
     both = stage.rollout.deployed.configuration, stage.rollout.tested.configuration
     timers = [MIN_HOLD, time_health_checks(*both)]
     if step.phase == PROXIES:

@@ -13,7 +13,7 @@ from types import SimpleNamespace
 import pytest
 
 from pytest_rmqha.applications import application as module
-from pytest_rmqha.applications.activity import ACK, CONFIRM, PUBLISH, Activity, Connection, Consumer, Counter
+from pytest_rmqha.applications.activity import ACK, CONFIRM, PUBLISH, Activity, Connection, Counter, ObservedConsumer
 from pytest_rmqha.applications.application import Application
 from pytest_rmqha.applications.output import OutputLedger
 from pytest_rmqha.applications.profile import Duty, Share
@@ -63,7 +63,7 @@ class Simulation:
             *(Counter(producer, "p", kind, ("vhost", ""), self.moved[PUBLISH]) for kind in (PUBLISH, CONFIRM)),
             Counter(consumer, "c", ACK, ORDERS, self.moved[ACK]),
         )
-        consumers = (Consumer(consumer, ORDERS, True),) if self.is_subscribed else ()
+        consumers = (ObservedConsumer(consumer, ORDERS, True),) if self.is_subscribed else ()
         return Activity(tuple(self.connections), tuple(one for one in counters if one.count), consumers)
 
     def any_answering(self, excluded=()):

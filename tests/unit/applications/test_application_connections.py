@@ -5,8 +5,17 @@ from dataclasses import dataclass
 
 import pytest
 
-from pytest_rmqha.applications.activity import ACK, AUTO_ACK, PUBLISH, ROUTED, Activity, Connection, Consumer, Counter
-from pytest_rmqha.applications.profile import Sample, build_profile
+from pytest_rmqha.applications.activity import (
+    ACK,
+    AUTO_ACK,
+    PUBLISH,
+    ROUTED,
+    Activity,
+    Connection,
+    Counter,
+    ObservedConsumer,
+)
+from pytest_rmqha.applications.profile import ActivitySample, build_profile
 from pytest_rmqha.applications.recovery import Recovery
 from pytest_rmqha.checkers.verdict import Outcome
 from pytest_rmqha.waiting import seconds
@@ -35,8 +44,10 @@ def take_sample(works, at):
             count, queue = int(work.rate * (at - work.start)), ("vhost", work.queue)
             kinds = {PUBLISH: ("vhost", ""), ROUTED: queue} if work.kind == PUBLISH else {work.kind: queue}
             counters += [Counter(connection, str(number), kind, name, count) for kind, name in kinds.items() if count]
-            consumers += [Consumer(connection, queue, work.kind == ACK)] * (work.kind != PUBLISH and work.subscribes)
-    return Sample(at, Activity(tuple(connections.values()), tuple(counters), tuple(consumers)))
+            consumers += [ObservedConsumer(connection, queue, work.kind == ACK)] * (
+                work.kind != PUBLISH and work.subscribes
+            )
+    return ActivitySample(at, Activity(tuple(connections.values()), tuple(counters), tuple(consumers)))
 
 
 def recover(before, after):

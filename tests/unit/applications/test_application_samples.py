@@ -16,16 +16,16 @@ from pytest_rmqha.applications.activity import (
     PUBLISH,
     Activity,
     Connection,
-    Consumer,
     Counter,
+    ObservedConsumer,
     parse_activity,
     read_activity,
 )
 from pytest_rmqha.applications.profile import (
     SUBSCRIBE,
+    ActivitySample,
     Duty,
     Profile,
-    Sample,
     build_profile,
     count_work,
     has_settled,
@@ -43,7 +43,7 @@ PUBLISHING = Duty("one", PUBLISH)
 def sample_work(moments, until, kind=PUBLISH, consumers=()):
     """Sample once a second a service that moves a message at each of these moments."""
     counters = (Counter(ONE, "channel", kind, ORDERS, sum(at <= time for at in moments)) for time in range(until + 1))
-    return [Sample(time, Activity((ONE,), (one,), consumers)) for time, one in enumerate(counters)]
+    return [ActivitySample(time, Activity((ONE,), (one,), consumers)) for time, one in enumerate(counters)]
 
 
 def measure(duties, samples):
@@ -55,7 +55,7 @@ def test_steady_work_settles_after_three_seconds():
 
 
 def test_a_burst_at_start_up_is_not_a_duty_and_the_report_says_so():
-    samples = sample_work([1, 2], 12, consumers=(Consumer(ONE, ORDERS, True),))
+    samples = sample_work([1, 2], 12, consumers=(ObservedConsumer(ONE, ORDERS, True),))
     profile = build_profile(samples, {ORDERS: 3}, ["one"])
     assert not has_settled(samples)
     assert list(profile.duties) == [Duty("one", SUBSCRIBE, ORDERS)]
@@ -78,18 +78,18 @@ def test_work_that_was_under_way_is_not_a_recovery():
 
 def test_a_broker_that_misses_a_sample_does_not_look_like_progress():
     first, _, third = sample_work([0], 2)
-    assert count_work([first, Sample(1, Activity()), third]) == [{}, {}]
+    assert count_work([first, ActivitySample(1, Activity()), third]) == [{}, {}]
 
 
 def test_a_subscription_that_is_lost_again_does_not_count():
-    duty, samples = Duty("one", SUBSCRIBE, ORDERS), sample_work([], 3, consumers=(Consumer(ONE, ORDERS, True),))
+    duty, samples = Duty("one", SUBSCRIBE, ORDERS), sample_work([], 3, consumers=(ObservedConsumer(ONE, ORDERS, True),))
     assert measure({duty: 0}, samples) == {duty: 1}
-    assert measure({duty: 0}, [*samples, Sample(4, Activity())]) == {duty: math.inf}
+    assert measure({duty: 0}, [*samples, ActivitySample(4, Activity())]) == {duty: math.inf}
 
 
 @pytest.mark.parametrize(("acknowledged", "took"), [(range(5), 1), ([], math.inf)])
 def test_a_standby_is_excused_only_while_the_active_consumer_works(acknowledged, took):
-    consumers = (Consumer(ONE, ORDERS, True), Consumer(TWO, ORDERS, True, is_active=False))
+    consumers = (ObservedConsumer(ONE, ORDERS, True), ObservedConsumer(TWO, ORDERS, True, is_active=False))
     duty = Duty("two", ACK, ORDERS)
     assert measure({duty: 0}, sample_work(acknowledged, 4, ACK, consumers)) == {duty: took}
 
@@ -104,7 +104,7 @@ def test_a_failure_on_an_unreplicated_queue_names_the_cause():
 def test_the_risks_that_the_brokers_see_and_an_idle_service_are_noted():
     careless = replace(ONE, heartbeat=0)
     activity = Activity(
-        (careless,), (Counter(careless, "c", PUBLISH, ORDERS, 1),), (Consumer(careless, ORDERS, False),)
+        (careless,), (Counter(careless, "c", PUBLISH, ORDERS, 1),), (ObservedConsumer(careless, ORDERS, False),)
     )
     notes = Profile({PUBLISHING: 0}, {ORDERS: 1}, activity).list_notes(["one", "two"])
     assert {note.text.partition(",")[0]: note.names for note in notes} == {

@@ -6,7 +6,7 @@ from typing import Any
 
 import pytest
 
-from pytest_rmqha.client.connection import Target, open_blocking
+from pytest_rmqha.client.connection import ConnectionTarget, open_blocking
 from pytest_rmqha.client.meter import Meter
 
 DEAD, ALIVE = "198.18.0.1", "198.18.0.2"
@@ -25,8 +25,8 @@ def tried(monkeypatch: pytest.MonkeyPatch) -> list[str]:
     return hosts
 
 
-def make_target(*hosts: str) -> Target:
-    return Target(",".join(hosts), 5672, "user", "password", "/", 20)
+def make_target(*hosts: str) -> ConnectionTarget:
+    return ConnectionTarget(",".join(hosts), 5672, "user", "password", "/", 20)
 
 
 def test_a_dead_address_is_no_failed_attempt_if_the_next_one_answers(tried: list[str]) -> None:

@@ -17,7 +17,7 @@ import pytest
 from pika.adapters.utils.connection_workflow import AMQPConnectorSocketConnectError
 
 from pytest_rmqha.client import message, sabotage, wire
-from pytest_rmqha.client.connection import BACK_OFF, Target, back_off, format_error
+from pytest_rmqha.client.connection import BACK_OFF, ConnectionTarget, back_off, format_error
 from pytest_rmqha.client.consumer import Consumer, Starvation
 from pytest_rmqha.client.ledger import Ledger, StreamLedger
 from pytest_rmqha.client.meter import Meter
@@ -26,7 +26,7 @@ from pytest_rmqha.client.session import InvalidRequest, Session
 from tests.support.waits import GIVE_UP
 
 CLIENT = Path(message.__file__).parent
-TARGET = Target("192.0.2.1", 5672, "u", "p", "/", 20)
+TARGET = ConnectionTarget("192.0.2.1", 5672, "u", "p", "/", 20)
 
 
 @pytest.fixture

@@ -8,7 +8,7 @@ import threading
 import pytest
 
 from pytest_rmqha.client import crowd as crowds
-from pytest_rmqha.client.connection import Target
+from pytest_rmqha.client.connection import ConnectionTarget
 from pytest_rmqha.waiting import await_match, seconds
 from tests.support.fake_amqp import FakeAmqp
 
@@ -21,7 +21,7 @@ def server():
 
 @contextlib.contextmanager
 def running(server, count, heartbeat=20):
-    crowd = crowds.Crowd("storm", Target("127.0.0.1", server.port, "user", "secret", "/", heartbeat), count)
+    crowd = crowds.Crowd("storm", ConnectionTarget("127.0.0.1", server.port, "user", "secret", "/", heartbeat), count)
     crowd.start()
     try:
         yield crowd
@@ -68,6 +68,6 @@ def test_a_refused_client_is_not_counted_and_reports_why(server):
 def test_a_low_limit_of_open_files_is_named_and_leaves_room_for_other_clients(monkeypatch):
     monkeypatch.setattr(crowds, "_allow_files", lambda _wanted: 1024)
 
-    crowd = crowds.Crowd("storm", Target("127.0.0.1", 1, "user", "secret", "/", 20), 1000)
+    crowd = crowds.Crowd("storm", ConnectionTarget("127.0.0.1", 1, "user", "secret", "/", 20), 1000)
 
     assert (crowd.count, crowd.error) == (768, "the load client may open only 768 connections (ulimit -n)")

@@ -11,7 +11,7 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 
 from pytest_rmqha.client import proxy_header
-from pytest_rmqha.client.connection import Target, open_blocking
+from pytest_rmqha.client.connection import ConnectionTarget, open_blocking
 from pytest_rmqha.client.meter import Meter
 from tests.support.waits import GIVE_UP
 
@@ -20,7 +20,7 @@ HOST = "127.0.0.1"
 
 def by_pika(port, tls=False):
     with contextlib.suppress(Exception):  # the server hangs up
-        open_blocking(Target(HOST, port, "u", "p", "/", 20, tls), "role", Meter())
+        open_blocking(ConnectionTarget(HOST, port, "u", "p", "/", 20, tls), "role", Meter())
 
 
 def by_socket(port):

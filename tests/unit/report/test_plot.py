@@ -14,7 +14,7 @@ from pytest_rmqha.report.charts import lanes, svg
 from pytest_rmqha.report.charts.lanes import phase_lanes
 from pytest_rmqha.report.charts.plot import MAX_BINS, plot, rates, scale
 from pytest_rmqha.results.metrics.fault_intervals import find_fault_intervals
-from pytest_rmqha.results.metrics.phases import Milestone, MilestoneKind, Outage
+from pytest_rmqha.results.metrics.phases import Milestone, MilestoneKind, OutageMilestones
 from pytest_rmqha.timeline import Event
 from pytest_rmqha.workload.history import Gap, History, Stream
 
@@ -148,7 +148,7 @@ def test_a_state_before_the_start_holds_at_the_start_and_repeats_are_one() -> No
 
     found = lanes.find_intervals(events, AXIS, lambda e: str(e.data["state"]))
 
-    assert found == [lanes.Interval("UP", 100, 130), lanes.Interval("DOWN", 130, 160)]
+    assert found == [lanes.LaneSegment("UP", 100, 130), lanes.LaneSegment("DOWN", 130, 160)]
 
 
 def test_a_state_that_nobody_saw_yet_is_drawn_as_unknown() -> None:
@@ -159,12 +159,12 @@ def test_a_state_that_nobody_saw_yet_is_drawn_as_unknown() -> None:
 
 def test_outages_whose_words_would_meet_have_lanes_of_their_own() -> None:
     far, near, next_to = (
-        Outage("f", at, (Milestone(MilestoneKind.FIRST_CONFIRM, 2),), (0, 2)) for at in (101, 152, 104)
+        OutageMilestones("f", at, (Milestone(MilestoneKind.FIRST_CONFIRM, 2),), (0, 2)) for at in (101, 152, 104)
     )
 
     assert len(list(phase_lanes([far, near], AXIS))) == 1
     assert len(list(phase_lanes([far, next_to], AXIS))) == 2
-    assert list(phase_lanes([Outage("f", 101, ())], AXIS)) == []
+    assert list(phase_lanes([OutageMilestones("f", 101, ())], AXIS)) == []
 
 
 def test_a_peer_that_was_never_missed_has_no_lane() -> None:

@@ -18,7 +18,7 @@ from pytest_rmqha.location import Location
 from pytest_rmqha.report.html import page
 from pytest_rmqha.report.html.rendering import TEMPLATES
 from pytest_rmqha.report.terminal.final_line import format_final_lines
-from pytest_rmqha.results.document import Deviation
+from pytest_rmqha.results.document import AcceptedFailure
 from pytest_rmqha.results.legacy import parse_check
 from pytest_rmqha.results.model import Check, ScenarioRecord
 from pytest_rmqha.runs.manifest import DOCUMENT, parse_manifest
@@ -191,7 +191,7 @@ def test_a_run_that_was_killed_has_a_document(tmp_path: Path) -> None:
 
 def test_accepted_deviations_have_their_place(tmp_path: Path) -> None:
     red = measured(outcome="failed")
-    deviation = Deviation(red["nodeid"], "moved in March", "A. Rossi", "2025-03-31")
+    deviation = AcceptedFailure(red["nodeid"], "moved in March", "A. Rossi", "2025-03-31")
     text = made(tmp_path, older("old", red), deviations=[deviation]).text
     assert "SAFE, with conditions" in text
     assert "N1 a synchronised replica takes over from a killed queue leader moved in March A. Rossi 2025-03-31" in text
@@ -224,7 +224,7 @@ def test_somebodys_words_stay_words(tmp_path: Path, lang: str) -> None:
         versions={"pytest-rmqha": NASTY},
     )
     found["settings"]["config"] = {"value": NASTY, "source": "option"}
-    read = made(tmp_path, found, lang=lang, deviations=[Deviation("d", NASTY, NASTY, NASTY)])
+    read = made(tmp_path, found, lang=lang, deviations=[AcceptedFailure("d", NASTY, NASTY, NASTY)])
 
     assert not FETCHES & set(read.tags)
     assert read.text.count("<script>alert(\"q\")</script> & 'x' {ids} \ufffd[31m") > 20

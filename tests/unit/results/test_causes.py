@@ -9,7 +9,7 @@ from pytest_rmqha.catalogue import DEMONSTRATION
 from pytest_rmqha.location import Location
 from pytest_rmqha.report.html import page
 from pytest_rmqha.results.causes import READ_EVIDENCE, REVIEW, UPGRADE, Change, list_changes, rank_causes
-from pytest_rmqha.results.document import Deviation, build_document
+from pytest_rmqha.results.document import AcceptedFailure, build_document
 from pytest_rmqha.results.model import Check, Error, Manifest, Setting
 from tests.unit.report.test_summary import failed, record, summarise
 
@@ -80,7 +80,7 @@ def test_document_lists_the_changes_except_for_accepted_failures(tmp_path):
     page.write(manifest, tmp_path)
 
     assert "<b>V2</b>: Check faster. <code>a.cfg:2</code>" in (tmp_path / "verdict.html").read_text()
-    accepted = build_document(manifest, tmp_path, "en", [Deviation(SLOW.nodeid, "agreed")])
+    accepted = build_document(manifest, tmp_path, "en", [AcceptedFailure(SLOW.nodeid, "agreed")])
     assert [change.ids for change in accepted.list_changes()] == [("G9",)]
 
 

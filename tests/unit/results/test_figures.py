@@ -11,7 +11,7 @@ from pytest_rmqha.results.metrics.fault_intervals import began_at
 from pytest_rmqha.results.metrics.figures import figures
 from pytest_rmqha.results.metrics.gaps import closed_gaps, merge_gaps
 from pytest_rmqha.results.metrics.milestones import outages
-from pytest_rmqha.results.metrics.phases import Outage
+from pytest_rmqha.results.metrics.phases import OutageMilestones
 from pytest_rmqha.timeline import Event
 from pytest_rmqha.workload.history import Connect, Gap, History, Sample, Stream
 
@@ -27,7 +27,7 @@ def ran(*gaps: Gap, rates: Rates | None = None) -> History:
     return History((Stream("p.q", "q", 1),), gaps=gaps, rates=rates or {}, window=(100.0, 160.0))
 
 
-def told(outage: Outage) -> list[tuple[str, float]]:
+def told(outage: OutageMilestones) -> list[tuple[str, float]]:
     """The heal left out: it is always there."""
     heal = ("fault healed", "fault gone")
     return [(m.label, round(m.after, 3)) for m in outage.milestones if m.label not in heal]

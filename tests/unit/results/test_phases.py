@@ -9,7 +9,14 @@ import pytest
 from pytest_rmqha.client.ledger import Bitmap
 from pytest_rmqha.results.metrics.figures import measurements, properties
 from pytest_rmqha.results.metrics.milestones import changes, outages
-from pytest_rmqha.results.metrics.phases import NAMES, Milestone, MilestoneKind, Outage, describe_longest_phase, worst
+from pytest_rmqha.results.metrics.phases import (
+    NAMES,
+    Milestone,
+    MilestoneKind,
+    OutageMilestones,
+    describe_longest_phase,
+    worst,
+)
 from pytest_rmqha.timeline import Event
 from pytest_rmqha.workload.history import Connect, Gap, History, Interval, Stream
 
@@ -220,7 +227,7 @@ def test_the_vip_that_its_holder_is_seen_to_hold_again_has_not_moved() -> None:
 
 
 def test_of_equal_phases_the_earlier_dominates() -> None:
-    outage = Outage(
+    outage = OutageMilestones(
         KILL, 0, (Milestone(MilestoneKind.NEW_LEADER, 1), Milestone(MilestoneKind.FIRST_CONFIRM, 2)), (0, 2)
     )
 
@@ -230,9 +237,11 @@ def test_of_equal_phases_the_earlier_dominates() -> None:
 
 
 def test_the_worst_of_several_outages_is_told() -> None:
-    short, long = (Outage(KILL, 0, (Milestone(MilestoneKind.FIRST_CONFIRM, end),), (0, end)) for end in (1.0, 5.0))
+    short, long = (
+        OutageMilestones(KILL, 0, (Milestone(MilestoneKind.FIRST_CONFIRM, end),), (0, end)) for end in (1.0, 5.0)
+    )
 
-    assert worst([short, long, Outage("quiet", 0, ())]) is long
+    assert worst([short, long, OutageMilestones("quiet", 0, ())]) is long
     assert worst([]) is None
 
 

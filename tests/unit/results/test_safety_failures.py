@@ -10,7 +10,7 @@ import pytest
 
 from pytest_rmqha import cli
 from pytest_rmqha.report.terminal.final_line import format_final_lines
-from pytest_rmqha.results.document import Deviation, build_document
+from pytest_rmqha.results.document import AcceptedFailure, build_document
 from pytest_rmqha.results.exit_code import NO_VERDICT, UNSAFE, get_exit_code
 from pytest_rmqha.results.model import SAFETY_CHECKS, Check
 from pytest_rmqha.results.overall import overall_result
@@ -46,7 +46,7 @@ def test_no_order_of_merges_hides_a_failure(checker):
 def test_a_deviation_cannot_accept_a_safety_failure(tmp_path, checker, verdict):
     run = failing(checker)
 
-    document = build_document(run, tmp_path, "en", [Deviation("t.py::test", "agreed later")])
+    document = build_document(run, tmp_path, "en", [AcceptedFailure("t.py::test", "agreed later")])
 
     assert document.verdict == overall_result(run, {"t.py::test"}).verdict == verdict
     assert document.result(run.scenarios[0]) == ("failed" if verdict == "not_safe" else "accepted")

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from pytest_rmqha.results import model
-from pytest_rmqha.runs.parsers import BadValue, Shard, read_shard
+from pytest_rmqha.runs.parsers import BadValue, ShardSelection, read_shard
 from pytest_rmqha.runs.shards import assign_shards, describe_missing, digest, find_shards_for_check, why_elsewhere
 
 DURATIONS = {f"experiment_{number}": 1.0 + number * 17 % 73 for number in range(50)}
@@ -15,8 +15,8 @@ DURATIONS = {f"experiment_{number}": 1.0 + number * 17 % 73 for number in range(
 
 def test_a_shard_is_read_and_printed() -> None:
     assert read_shard("", Path()) is None
-    assert read_shard("2/4", Path()) == Shard(2, 4)
-    assert str(Shard(2, 4)) == "2/4"
+    assert read_shard("2/4", Path()) == ShardSelection(2, 4)
+    assert str(ShardSelection(2, 4)) == "2/4"
 
 
 @pytest.mark.parametrize("text", ["0/3", "4/3", "1", "1/0", "a/b", "1/100", "-1/3", "1/3 "])

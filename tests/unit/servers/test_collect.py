@@ -5,9 +5,9 @@ import json
 
 import pytest
 
-from pytest_rmqha.adapters.ssh import Connection
+from pytest_rmqha.adapters.ssh import SshConnection
 from pytest_rmqha.backends.servers import collect, host_files
-from pytest_rmqha.config.deployment.collected import Access
+from pytest_rmqha.config.deployment.collected import SshAccess
 from pytest_rmqha.config.deployment.loader import load_deployment
 from pytest_rmqha.errors import UserInputError
 from tests.support.fake_servers import BROKERS, encode, make_broker
@@ -111,9 +111,9 @@ def test_members_are_compared_if_the_folder_has_any(tmp_path, members, drift):
 
 
 def test_record_has_every_field_of_the_access():
-    access = Access(ssh="mq", user="ops", port=2222, identity="/keys/id", jump="gate")
+    access = SshAccess(ssh="mq", user="ops", port=2222, identity="/keys/id", jump="gate")
     host = read(access=access).record.hosts["mq1"]
-    assert host.model_dump(include={*Access.model_fields}) == access.model_dump()
+    assert host.model_dump(include={*SshAccess.model_fields}) == access.model_dump()
 
 
 def test_export_omits_what_a_run_or_a_connected_client_declared():
@@ -160,7 +160,7 @@ def test_only_small_folders_are_followed(tmp_path):
             (tmp_path / name / str(number)).touch()
     paths = [str(tmp_path / name) for name in ("conf.d", "include", "include/0")]
 
-    with contextlib.closing(Connection(None, as_root=False)) as local:
+    with contextlib.closing(SshConnection(None, as_root=False)) as local:
         assert sorted(local.must(host_files.LIST_SCRIPT, *paths).splitlines()) == [
             *(f"{paths[0]}/{n}" for n in range(3)),
             paths[2],

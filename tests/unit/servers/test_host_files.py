@@ -8,7 +8,7 @@ import pytest
 from pytest_rmqha.adapters.bounded import ExecResult
 from pytest_rmqha.backends.servers import collect, host_files
 from pytest_rmqha.backends.servers.survey import Program, Survey
-from pytest_rmqha.config.deployment.collected import Access
+from pytest_rmqha.config.deployment.collected import SshAccess
 from tests.support.fake_servers import BROKERS, encode, make_broker
 from tests.unit.servers.test_collect import FILES
 
@@ -86,7 +86,7 @@ class FolderConnection:
     """Runs the scripts that list and read files below ``root``. ``traffic`` has their arguments and the files' texts."""
 
     def __init__(self, root, files):
-        self.root, self.access, self.traffic = str(root), Access(ssh="edge1"), []
+        self.root, self.access, self.traffic = str(root), SshAccess(ssh="edge1"), []
         for path, text in files.items():
             file = root / path[1:]
             file.parent.mkdir(parents=True, exist_ok=True)

@@ -8,7 +8,7 @@ import pytest
 
 from pytest_rmqha.adapters import ssh
 from pytest_rmqha.backends.servers.inventory import list_hosts
-from pytest_rmqha.config.deployment.collected import Access
+from pytest_rmqha.config.deployment.collected import SshAccess
 from pytest_rmqha.errors import UserInputError
 from tests.support.fake_servers import install_program
 
@@ -40,7 +40,7 @@ def test_groups_yield_each_host_once(read, names, hosts):
 
 def test_connection_variables_are_taken(read):
     found = read("mq1", ansible_host={"__ansible_unsafe": "198.18.0.1"}, ansible_user="ops", ansible_port="2200")
-    assert found == [Access(ssh="198.18.0.1", user="ops", port=2200)]
+    assert found == [SshAccess(ssh="198.18.0.1", user="ops", port=2200)]
 
 
 @pytest.mark.parametrize("arguments", ["-J ops@gate:22", "-o proxyjump=ops@gate:22", "-o 'ProxyJump ops@gate:22' -C"])
@@ -134,7 +134,7 @@ def test_harmless_and_lax_options_change_nothing(read):
     usual = (
         "-Cq -o ControlMaster=auto -o ControlPersist=60s -o StrictHostKeyChecking=no -o UserKnownHostsFile=/dev/null"
     )
-    assert read("mq1", ansible_ssh_args=usual, ansible_connection="ansible.builtin.ssh") == [Access(ssh="mq1")]
+    assert read("mq1", ansible_ssh_args=usual, ansible_connection="ansible.builtin.ssh") == [SshAccess(ssh="mq1")]
 
 
 @pytest.mark.parametrize(

@@ -9,11 +9,11 @@ from datetime import UTC, timedelta
 import pytest
 
 from pytest_rmqha import clock
-from pytest_rmqha.adapters.ssh import Connection
+from pytest_rmqha.adapters.ssh import SshConnection
 from pytest_rmqha.backends.servers import firewall
 from pytest_rmqha.backends.servers import server as actions
 from pytest_rmqha.backends.servers.server import LIST_TIMERS
-from pytest_rmqha.backends.servers.services import ServerBalancer, Services
+from pytest_rmqha.backends.servers.services import ServerBalancer, ServerServices
 from pytest_rmqha.errors import ToolFailed
 from pytest_rmqha.waiting import seconds
 from tests.support.fake_servers import install_program, make_broker
@@ -83,7 +83,7 @@ def test_secret_is_not_recorded(server):
 )
 def test_what_no_timer_can_undo_is_refused(server, action):
     with pytest.raises(ToolFailed, match="not allowed on servers"):
-        action(Services({"mq1": server}, {"mq1": ("rabbitmq",)}, {}, None))
+        action(ServerServices({"mq1": server}, {"mq1": ("rabbitmq",)}, {}, None))
     assert server.ssh.commands == []
 
 
@@ -154,7 +154,7 @@ def test_death_of_the_process_decides_whether_it_was_killed(monkeypatch, tmp_pat
 
 def test_refusal_is_recognised_in_any_language(server, monkeypatch):
     monkeypatch.setenv("LANGUAGE", "de_DE:de")
-    with socket.socket() as unused, contextlib.closing(Connection(None, as_root=False)) as local:
+    with socket.socket() as unused, contextlib.closing(SshConnection(None, as_root=False)) as local:
         unused.bind(("127.0.0.1", 0))
         server.survey.ssh = local
         assert server.dial(*unused.getsockname()) == "refused"
@@ -167,7 +167,7 @@ def test_refusal_is_recognised_in_any_language(server, monkeypatch):
 def test_only_the_unit_says_whether_a_balancers_program_runs(server, unit, runs, has_stopped):
     server.survey.programs["haproxy"] = server.survey.programs["rabbitmq"]
     server.ssh.answers = {"systemctl show": unit, "ps -C": "S", "pgrep": "7"}
-    services = Services({"edge1": server}, {"edge1": ("haproxy",)}, {}, None)
+    services = ServerServices({"edge1": server}, {"edge1": ("haproxy",)}, {}, None)
     balancer = ServerBalancer("edge1", "edge1", "198.18.70.21", services, None, None)
 
     assert (balancer.runs("haproxy"), balancer.has_stopped("haproxy")) == (runs, has_stopped)
@@ -175,5 +175,5 @@ def test_only_the_unit_says_whether_a_balancers_program_runs(server, unit, runs,
 
 def test_declined_reboot_is_refused_even_without_a_fault(server):
     with pytest.raises(ToolFailed, match="--no-reboot"):
-        Services({"mq1": server}, {"mq1": ("rabbitmq",)}, {}, None, may_reboot=False).reboot("mq1")
+        ServerServices({"mq1": server}, {"mq1": ("rabbitmq",)}, {}, None, may_reboot=False).reboot("mq1")
     assert server.ssh.commands == []

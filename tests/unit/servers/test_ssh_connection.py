@@ -6,8 +6,8 @@ import shutil
 
 import pytest
 
-from pytest_rmqha.adapters.ssh import Connection, Unreachable
-from pytest_rmqha.config.deployment.collected import Access
+from pytest_rmqha.adapters.ssh import SshConnection, Unreachable
+from pytest_rmqha.config.deployment.collected import SshAccess
 from pytest_rmqha.errors import ToolFailed
 from tests.support.fake_servers import install_program
 
@@ -17,14 +17,14 @@ RUN_HERE = 'for last; do :; done; SSH_CONNECTION="198.18.0.2 1 198.18.0.1 2222" 
 @pytest.fixture
 def remote(monkeypatch, tmp_path):
     install_program(monkeypatch, tmp_path, "ssh", RUN_HERE)
-    access = Access(ssh="198.18.0.1", user="ops", port=2200, identity="/keys/a b", jump="198.18.0.2")
-    with contextlib.closing(Connection(access, "/my/config", as_root=False)) as connection:
+    access = SshAccess(ssh="198.18.0.1", user="ops", port=2200, identity="/keys/a b", jump="198.18.0.2")
+    with contextlib.closing(SshConnection(access, "/my/config", as_root=False)) as connection:
         yield connection
 
 
 @pytest.fixture
 def local():
-    with contextlib.closing(Connection(None, as_root=False)) as connection:
+    with contextlib.closing(SshConnection(None, as_root=False)) as connection:
         yield connection
 
 
@@ -111,13 +111,13 @@ def test_output_of_the_login_is_discarded(remote, monkeypatch, tmp_path, noise):
 def test_lecture_of_sudo_is_discarded_and_its_refusal_is_quoted(monkeypatch, tmp_path):
     install_program(monkeypatch, tmp_path, "id", "echo 1000")
     install_program(monkeypatch, tmp_path, "sudo", "printf lecture; printf lecture >&2; exec sh")
-    with contextlib.closing(Connection(None)) as connection:
+    with contextlib.closing(SshConnection(None)) as connection:
         result = connection.run("echo", "out")
     assert (result.out, result.err) == ("out\n", "")
 
     install_program(monkeypatch, tmp_path, "sudo", "echo sudo: a password is required >&2; exit 1")
     with pytest.raises(Unreachable, match="this machine: sudo: a password is required"):
-        Connection(None).run("true")
+        SshConnection(None).run("true")
 
 
 def read_locale(connection):
@@ -156,6 +156,8 @@ def test_input_is_in_no_argument_and_no_error(local, monkeypatch, tmp_path):
 @pytest.mark.parametrize(("given", "used"), [("", "/of/the/host"), ("/given", "/given")])
 def test_given_configuration_replaces_that_of_the_host(monkeypatch, tmp_path, given, used):
     install_program(monkeypatch, tmp_path, "ssh", RUN_HERE)
-    with contextlib.closing(Connection(Access(ssh="mq1", ssh_config="/of/the/host"), given, as_root=False)) as remote:
+    with contextlib.closing(
+        SshConnection(SshAccess(ssh="mq1", ssh_config="/of/the/host"), given, as_root=False)
+    ) as remote:
         remote.must("true")
     assert [call.split()[:2] for call in list_calls(tmp_path)] == [["-F", used]] * 2

@@ -5,9 +5,9 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
-from pytest_rmqha.adapters.ssh import Connection, Unreachable
+from pytest_rmqha.adapters.ssh import SshConnection, Unreachable
 from pytest_rmqha.backends.servers.load_host import LoadHost
-from pytest_rmqha.config.deployment.collected import Access
+from pytest_rmqha.config.deployment.collected import SshAccess
 from pytest_rmqha.waiting import await_match, seconds
 from tests.support import sshd
 
@@ -26,7 +26,7 @@ def connect(monkeypatch, tmp_path):
             monkeypatch.setattr(sshd, "SERVER", sshd.SERVER + SETTINGS.format(limit=max_sessions))
             monkeypatch.setattr(sshd, "CLIENT", sshd.CLIENT + "KexAlgorithms curve25519-sha256\n")  # the quickest
             closing.enter_context(sshd.serve(tmp_path / "sshd"))
-            connection = Connection(Access(ssh="mq1"), str(tmp_path / "sshd/ssh_config"), as_root=False)
+            connection = SshConnection(SshAccess(ssh="mq1"), str(tmp_path / "sshd/ssh_config"), as_root=False)
             return closing.enter_context(contextlib.closing(connection))
 
         yield serve

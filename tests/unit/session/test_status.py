@@ -7,11 +7,11 @@ import threading
 import pytest
 
 from pytest_rmqha.errors import BudgetSpent
-from pytest_rmqha.session.status import LoadRates, Status, Step
+from pytest_rmqha.session.status import LoadRates, PlannedTest, Status
 from pytest_rmqha.timeline import Event, Timeline
-from pytest_rmqha.waiting import Wait, await_match, get_current_wait, seconds
+from pytest_rmqha.waiting import ActiveWait, await_match, get_current_wait, seconds
 
-STEPS = [Step("a", "N1", "kill", 30), Step("b", "N5", "kill", 30), Step("c", "P2", "cut", 60)]
+STEPS = [PlannedTest("a", "N1", "kill", 30), PlannedTest("b", "N5", "kill", 30), PlannedTest("c", "P2", "cut", 60)]
 
 
 class Hands:
@@ -21,7 +21,7 @@ class Hands:
         return self.at
 
 
-def status(hands: Hands, wait: Wait | None = None, **more: object) -> Status:
+def status(hands: Hands, wait: ActiveWait | None = None, **more: object) -> Status:
     return Status(STEPS, 45, awaits=lambda: wait, clock=hands, **more)  # type: ignore[arg-type]
 
 
@@ -61,7 +61,7 @@ def test_the_phases_of_a_scenario() -> None:
 
 def test_what_is_awaited_and_for_how_long_yet() -> None:
     hands = Hands()
-    one = status(hands, Wait("every broker\nlistening", hands.at + 12, hands))
+    one = status(hands, ActiveWait("every broker\nlistening", hands.at + 12, hands))
     assert "| awaiting every broker listening, 12 s left |" in one.line()
     hands.at += 20
     assert "listening, 0 s left" in one.line()
@@ -69,7 +69,7 @@ def test_what_is_awaited_and_for_how_long_yet() -> None:
 
 def test_a_narrow_terminal_cuts_words_and_no_number() -> None:
     hands = Hands()
-    wait = Wait("messages that a dead session holds", hands.at + 52, hands)
+    wait = ActiveWait("messages that a dead session holds", hands.at + 52, hands)
     one = status(hands, wait, rates=lambda: "298/s confirmed, 301/s delivered")
     one.begin("a")
     happens(one, hands, "fault.gone", "keepalived stopped on the balancer lb1")

@@ -18,11 +18,11 @@ from pytest_rmqha.config.source import shipped
 from pytest_rmqha.errors import ToolFailed, UserInputError
 from pytest_rmqha.results.exit_code import INTERRUPTED, NO_VERDICT, WRONG_USE
 from pytest_rmqha.stack import from_settings, machine
-from pytest_rmqha.stack.doctor import Check
+from pytest_rmqha.stack.doctor import MachineRequirement
 
 
-def check(name: str, found: bool | None, *, stops: bool = True, seen: str = "") -> Check:
-    return Check(name, lambda: (found, seen or f"{name} as it is"), f"mend {name}", stops)
+def check(name: str, found: bool | None, *, stops: bool = True, seen: str = "") -> MachineRequirement:
+    return MachineRequirement(name, lambda: (found, seen or f"{name} as it is"), f"mend {name}", stops)
 
 
 def test_all_that_stops_a_run_is_in_one_message() -> None:

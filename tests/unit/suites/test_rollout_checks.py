@@ -21,7 +21,7 @@ from pytest_rmqha.faults.chaos import Chaos
 from pytest_rmqha.queues.plan import Inventory, make_plan
 from pytest_rmqha.queues.queue import Queue
 from pytest_rmqha.rollout.state import compare_states
-from pytest_rmqha.rollout.steps import PROXIES, Step
+from pytest_rmqha.rollout.steps import PROXIES, RolloutStep
 from pytest_rmqha.stack.rollout import Rollout
 from pytest_rmqha.workload.history import Gap, History, Stream
 from tests.mutation.scenarios import SUITES
@@ -167,7 +167,9 @@ def test_a_proxy_that_has_exited_gets_its_files_back_before_it_starts(experiment
     )
     world.containers.states["lb1"] = state
 
-    run = experiment._run_pass(stage, Mock(), [Step(PROXIES, "lb1", (), removed=removed, reloads=("haproxy",))], old)
+    run = experiment._run_pass(
+        stage, Mock(), [RolloutStep(PROXIES, "lb1", (), removed=removed, reloads=("haproxy",))], old
+    )
 
     assert done == ["stop lb1", *(["recreate lb1"] if removed else []), "copy lb1", "start lb1"]
     assert stack.config_files["lb1"] == old.configuration.members["lb1"]

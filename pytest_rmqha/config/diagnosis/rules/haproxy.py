@@ -8,8 +8,8 @@ import statistics
 from pytest_rmqha.config.diagnosis.context import Context
 from pytest_rmqha.config.diagnosis.rule import PORTS, rule
 from pytest_rmqha.config.haproxy.binds import NO_TCP_PORT, list_bind_addresses
-from pytest_rmqha.config.haproxy.conditions import Client, is_met
-from pytest_rmqha.config.haproxy.parser import PROXIES, Section, Server, parse_duration, split_words
+from pytest_rmqha.config.haproxy.conditions import ClientTraits, is_met
+from pytest_rmqha.config.haproxy.parser import PROXIES, BackendServer, Section, parse_duration, split_words
 from pytest_rmqha.config.rabbitmq.listeners import LOOPBACK
 from pytest_rmqha.config.source.config_file import get_member
 from pytest_rmqha.expectations.problems import Symptom
@@ -139,7 +139,7 @@ def misses_the_vip(line: str, context: Context) -> bool:
 )
 def rejects_clients(line: str, context: Context) -> bool:
     """Return whether the condition may match the test clients, and no earlier ``tcp-request`` has decided on them."""
-    client, own = Client(get_member(context.own).address), split_words(line)
+    client, own = ClientTraits(get_member(context.own).address), split_words(line)
     for section in context.client_sections:
         requests = [words for _, words in section.find_all("tcp-request") if len(words) > 2]
         for words in requests if own in requests else ():
@@ -394,7 +394,7 @@ def _is_protected(section: Section) -> bool:
     return any(section.find_last(*key) for key in keys) or is_loopback == {True}
 
 
-def _broker_servers(line: str, context: Context) -> list[Server]:
+def _broker_servers(line: str, context: Context) -> list[BackendServer]:
     """Return the servers that the line declares, except those of services other than RabbitMQ."""
     words = split_words(line)
     return [
@@ -419,7 +419,7 @@ def _check_ports(line: str) -> set[int]:
     return {int(port) for port in re.findall(r"\bport\s+(\d+)", line)}
 
 
-def _weight(server: Server) -> int:
+def _weight(server: BackendServer) -> int:
     value = server.value_of("weight")
     return int(value) if value.isdecimal() else 1
 

@@ -13,13 +13,13 @@ import sys
 import tempfile
 from pathlib import Path
 
-from pytest_rmqha.adapters import engine_check
+from pytest_rmqha.backends.containers.adapters import engine_check
+from pytest_rmqha.backends.containers.images.building import build, run_tool
+from pytest_rmqha.backends.containers.images.pulling import Puller
+from pytest_rmqha.backends.containers.images.spec import ImageSpec, image_specs
+from pytest_rmqha.backends.containers.images.store import ensure, ensure_base
 from pytest_rmqha.errors import ToolFailed, UserInputError
 from pytest_rmqha.expectations.line import REFERENCE
-from pytest_rmqha.images.building import build, run_tool
-from pytest_rmqha.images.pulling import Puller
-from pytest_rmqha.images.spec import ImageSpec, image_specs
-from pytest_rmqha.images.store import ensure, ensure_base
 
 EXAMPLES = Path(__file__).resolve().parent.parent / "examples" / "apps"
 PYTHON_APPS = ("pika", "aio-pika", "celery")

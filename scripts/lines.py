@@ -11,7 +11,7 @@ import sys
 import tempfile
 from pathlib import Path
 
-from pytest_rmqha.images.spec import PACKAGED
+from pytest_rmqha.backends.containers.images.spec import PACKAGED
 
 ROOT = Path(__file__).parent.parent
 

@@ -13,10 +13,10 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
+from pytest_rmqha.backends.containers.images.spec import PACKAGED
 from pytest_rmqha.commands.report import show
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.expectations.line import Line
-from pytest_rmqha.images.spec import PACKAGED
 from pytest_rmqha.results.compare.comparison import RunFolder
 from pytest_rmqha.results.compare.matrix import matrix, name_series
 from pytest_rmqha.runs.folder import MANIFEST

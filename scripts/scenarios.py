@@ -15,6 +15,7 @@ from pathlib import Path
 import pytest
 
 from pytest_rmqha import catalogue
+from pytest_rmqha.backends.containers.backend import configuration, declared_topology
 from pytest_rmqha.config.loading.configuration import Configuration
 from pytest_rmqha.config.source import shipped
 from pytest_rmqha.expectations.line import SERIES, format_series
@@ -22,7 +23,6 @@ from pytest_rmqha.expectations.upgrades import PATHS
 from pytest_rmqha.runs.settings import PROFILES, Settings, resolve
 from pytest_rmqha.session.markers import MARKS, SEVERAL, Marks
 from pytest_rmqha.session.selection import explain_deselection
-from pytest_rmqha.stack.from_settings import configuration, declared_topology
 
 FILE = Path(__file__).resolve().parents[1] / "docs" / "scenarios.md"
 Stacks = Sequence[tuple[Settings, Configuration]]

@@ -17,7 +17,7 @@ from concurrent.futures import TimeoutError as FutureTimeout
 from dataclasses import dataclass, field
 from typing import Any, Protocol
 
-from pytest_rmqha.adapters.bounded import close_stream, receive_frame
+from pytest_rmqha.backends.containers.adapters.bounded import close_stream, receive_frame
 from pytest_rmqha.clock import RemoteClock, now
 from pytest_rmqha.errors import HarnessError, ToolFailed
 from pytest_rmqha.timeline import Timeline

@@ -13,7 +13,7 @@ import threading
 import weakref
 from typing import Any
 
-from pytest_rmqha.adapters.bounded import STDERR, close_stream, receive_frame
+from pytest_rmqha.backends.containers.adapters.bounded import STDERR, close_stream, receive_frame
 from pytest_rmqha.client.relay import OPEN, Channel, Relay
 from pytest_rmqha.errors import ToolFailed
 

@@ -26,7 +26,7 @@ from pytest_rmqha.agreement.form import (
     SAFETY,
     SIZE,
 )
-from pytest_rmqha.agreement.terms import Agreement, Deviation
+from pytest_rmqha.agreement.terms import AgreementTerms, Deviation
 from pytest_rmqha.budgets import BUDGETS
 from pytest_rmqha.config.source.patterns import compile_policy_pattern
 from pytest_rmqha.config.source.quantities import advise_on_comma, parse_bytes, parse_seconds
@@ -37,7 +37,7 @@ from pytest_rmqha.queues.queue import LossyQueues, RecoveryPoint
 from pytest_rmqha.workload.load import Load
 
 
-def read_agreement(file: Path, scenarios: Collection[str]) -> Agreement:
+def read_agreement(file: Path, scenarios: Collection[str]) -> AgreementTerms:
     """Read an agreement file. ``scenarios`` holds all valid scenario ids."""
     try:
         raw = file.read_bytes()
@@ -57,7 +57,7 @@ def read_load(file: Path) -> Load | None:
 class _AgreementReader(YamlReader):
     scenarios: Collection[str]
 
-    def read(self, raw: bytes) -> Agreement:
+    def read(self, raw: bytes) -> AgreementTerms:
         root = self._parse_yaml(self._decode(raw))
         if root is None:
             raise self._make_error(1, "the file", "nothing", ", ".join(KEYS), "add an entry, or omit --rmq-agreement")
@@ -81,7 +81,9 @@ class _AgreementReader(YamlReader):
             RecoveryPoint(**vars(self._read_lossy_queues(entry)), seconds=self._read_seconds(entry["seconds"]))
             for _, entry in self._read_entries(lists, RECOVERY_POINTS)
         )
-        return Agreement(objectives, tuple(deviations.values()), hashlib.sha256(raw).hexdigest(), lossy, load, points)
+        return AgreementTerms(
+            objectives, tuple(deviations.values()), hashlib.sha256(raw).hexdigest(), lossy, load, points
+        )
 
     def read_load(self, raw: bytes) -> Load | None:
         root = self._parse_yaml(self._decode(raw))

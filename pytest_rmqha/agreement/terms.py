@@ -30,7 +30,7 @@ class Deviation:
 
 
 @dataclass(frozen=True)
-class Agreement:
+class AgreementTerms:
     """An agreement. ``objectives`` maps (situation, metric) to seconds; ``sha256`` is empty if there is no file."""
 
     objectives: Mapping[tuple[str, str], float] = field(default_factory=dict)
@@ -60,7 +60,7 @@ class Agreement:
         }
 
 
-def apply_deviations(agreement: Agreement, scenarios: Sequence[str], verdict: Verdict, day: date) -> Acceptance:
+def apply_deviations(agreement: AgreementTerms, scenarios: Sequence[str], verdict: Verdict, day: date) -> Acceptance:
     """Accept a failure only if every scenario of the test has an unexpired deviation that covers the measured value."""
     assert verdict.measured is not None
     if verdict.measure == RECOVERY_POINT:
@@ -81,3 +81,6 @@ def apply_deviations(agreement: Agreement, scenarios: Sequence[str], verdict: Ve
         if verdict.measured > Budget(deviation.seconds).seconds:
             return Acceptance(False, f"exceeds the accepted {Budget(deviation.seconds)}")
     return Acceptance(True, "; ".join(dict.fromkeys(str(deviation) for deviation in known)))
+
+
+Agreement = AgreementTerms  # the released name

@@ -14,7 +14,7 @@ from pytest_rmqha.checkers.verdict import Outcome, Verdict
 from pytest_rmqha.client.ledger import Bitmap
 from pytest_rmqha.masking.known import clean
 from pytest_rmqha.waiting import truncate
-from pytest_rmqha.workload.history import MOST_GAPS, Gap, History, Stream
+from pytest_rmqha.workload.history import MOST_GAPS, History, Stream, TrafficGap
 
 KEPT_LINES, KEPT_LENGTH, SHOWN_LENGTH = 20, 4000, 500
 """More of a line is kept than is shown, because a secret that has been cut in two cannot be masked."""
@@ -55,7 +55,7 @@ class OutputLedger:
         self._fanned_out: list[str] = []
         self._rates: dict[str, Counter[int]] = {kind: Counter() for kind in KINDS.values()}
         self._last: dict[tuple[str, str], float] = {}
-        self._gaps: list[Gap] = []
+        self._gaps: list[TrafficGap] = []
 
     @property
     def measures_loss(self) -> bool:
@@ -81,7 +81,7 @@ class OutputLedger:
         self._rates[KINDS[label]][int(at / BUCKET)] += 1
         last, self._last[service, label] = self._last.get((service, label), at), at
         if at - last >= SHORTEST_GAP and len(self._gaps) < MOST_GAPS:
-            self._gaps.append(Gap(service, KINDS[label], last, at))
+            self._gaps.append(TrafficGap(service, KINDS[label], last, at))
 
     def get_last_lines(self, service: str) -> list[str]:
         """Return the last lines of a service, with secrets masked."""
@@ -141,7 +141,9 @@ class OutputLedger:
             # Where services get a copy each, only a repetition within one of them is a duplicate.
             combine = max if self._fanned_out else sum
             times = [combine([0, *self._count_receipts(name).values()]) for name in list(self._sent)[:first]]
-            open_gaps = (Gap(service, KINDS[label], at, window[1]) for (service, label), at in self._last.items())
+            open_gaps = (
+                TrafficGap(service, KINDS[label], at, window[1]) for (service, label), at in self._last.items()
+            )
             gaps = (*self._gaps, *(gap for gap in open_gaps if gap.seconds >= SHORTEST_GAP))
             rates = {
                 kind: tuple((b * BUCKET, n) for b, n in sorted(found.items())) for kind, found in self._rates.items()

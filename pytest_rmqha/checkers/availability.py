@@ -17,7 +17,7 @@ from pytest_rmqha.checkers.notes import format_count
 from pytest_rmqha.checkers.timers import excuse_timers, measure_timer_wait
 from pytest_rmqha.checkers.verdict import Checker, Outcome, Verdict
 from pytest_rmqha.waiting import Budget
-from pytest_rmqha.workload.history import MOST_GAPS, PROBER, QUIET_CLIENTS, Connect, Gap, History
+from pytest_rmqha.workload.history import MOST_GAPS, PROBER, QUIET_CLIENTS, Connect, History, TrafficGap
 
 STEADY = 5.0
 """Seconds without a failed attempt after which a client counts as served again."""
@@ -152,7 +152,7 @@ def _require_activity(verdict: Verdict, history: History, active: Sequence[tuple
     return Verdict(Outcome.UNDECIDED, verdict.checker, f'not measured: {lack} during the fault "{missed[0].name}"')
 
 
-def gaps_under_load(history: History, kind: str) -> tuple[Gap, ...]:
+def gaps_under_load(history: History, kind: str) -> tuple[TrafficGap, ...]:
     """Return the gaps that count as stalls: all ``publish`` gaps, or the ``deliver`` gaps that began before the last confirm."""
     confirms = history.rates.get("publish", ())
     over = max((at for at, _ in confirms), default=math.inf) if kind == "deliver" else math.inf
@@ -237,7 +237,8 @@ def _check_outages(
     level = "" if any(outage.is_open for outage in over) else measure
     verdict = Verdict(outcome, name, what.format(worst=worst), evidence, measured, budget.seconds, level, unit="s")
     proven = (
-        o.seconds - (0.0 if o.is_open else measure_timer_wait(history, Gap(o.role, kind, o.start, o.end))) for o in over
+        o.seconds - (0.0 if o.is_open else measure_timer_wait(history, TrafficGap(o.role, kind, o.start, o.end)))
+        for o in over
     )
     return excuse_timers(verdict, max(proven, default=0.0))
 

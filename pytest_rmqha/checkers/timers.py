@@ -10,13 +10,13 @@ from __future__ import annotations
 from dataclasses import replace
 
 from pytest_rmqha.checkers.verdict import Outcome, Verdict, is_accepted
-from pytest_rmqha.workload.history import Gap, History
+from pytest_rmqha.workload.history import History, TrafficGap
 
 PROMPTLY = 1.0
 """Seconds from the start of a connection attempt to service, beyond which the stack was evidently not ready."""
 
 
-def measure_timer_wait(history: History, gap: Gap) -> float:
+def measure_timer_wait(history: History, gap: TrafficGap) -> float:
     """Return the seconds at the end of a gap that were spent on timers. A consumer also waits for those of publishers."""
     roles = {gap.role, *(stream.name for stream in history.streams if gap.kind == "deliver")}
     timers = (one for one in history.activity if one.kind == "timer" and one.name in roles)

@@ -7,7 +7,7 @@ import shutil
 import sys
 from pathlib import Path
 
-from pytest_rmqha.adapters import endpoint, engine_check, leftovers
+from pytest_rmqha.backends.containers.adapters import endpoint, engine_check, leftovers
 from pytest_rmqha.backends.servers import cleaning
 from pytest_rmqha.checkers.notes import format_count
 from pytest_rmqha.commands.collect import parse_ssh_config

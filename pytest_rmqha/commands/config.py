@@ -8,8 +8,18 @@ import secrets
 import sys
 from pathlib import Path
 
-from pytest_rmqha.adapters import endpoint
-from pytest_rmqha.adapters.leftovers import build_owner_labels
+from pytest_rmqha.backends.containers.adapters import endpoint
+from pytest_rmqha.backends.containers.adapters.leftovers import build_owner_labels
+from pytest_rmqha.backends.containers.backend import (
+    build_members,
+    configuration,
+    declared_topology,
+    resolve_series,
+    validate_files,
+)
+from pytest_rmqha.backends.containers.images import store as image_store
+from pytest_rmqha.backends.containers.preflight import preflight
+from pytest_rmqha.backends.containers.substitutions import describe_as_run
 from pytest_rmqha.checkers.notes import format_count
 from pytest_rmqha.config.deployment.describe import format_description
 from pytest_rmqha.config.lint.definitions import check_importable
@@ -19,18 +29,8 @@ from pytest_rmqha.config.loading.tree import TOPOLOGY_FILE
 from pytest_rmqha.config.source.findings import ERROR, UNCHECKED, WARNING, format_findings
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.expectations.line import REFERENCE, SERIES
-from pytest_rmqha.images import store as image_store
 from pytest_rmqha.masking.known import clean
 from pytest_rmqha.runs.settings import OPTIONS, Settings, list_image_specs, resolve
-from pytest_rmqha.stack.from_settings import (
-    build_members,
-    configuration,
-    declared_topology,
-    resolve_series,
-    validate_files,
-)
-from pytest_rmqha.stack.preflight import preflight
-from pytest_rmqha.stack.substitutions import describe_as_run
 
 ROLES = ("broker", "balancer")
 

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import argparse
 
-from pytest_rmqha.stack.doctor import CHECKS
-from pytest_rmqha.stack.doctor import run as run_check
+from pytest_rmqha.backends.containers.doctor import CHECKS
+from pytest_rmqha.backends.containers.doctor import run as run_check
 
 LABELS = {True: "ok", False: "MISSING", None: "unknown"}
 

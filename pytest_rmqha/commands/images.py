@@ -9,15 +9,21 @@ import time
 from collections.abc import Mapping
 from pathlib import Path
 
-from pytest_rmqha.adapters import endpoint
+from pytest_rmqha.backends.containers.adapters import endpoint
+from pytest_rmqha.backends.containers.backend import declared_topology, pull_official_image, resolve_series
+from pytest_rmqha.backends.containers.images.spec import PACKAGED, ROLES, image_specs
+from pytest_rmqha.backends.containers.images.store import (
+    check_programs,
+    default_series,
+    detect_version,
+    ensure,
+    find_missing,
+)
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.expectations.line import SERIES, find_series
-from pytest_rmqha.images.spec import PACKAGED, ROLES, image_specs
-from pytest_rmqha.images.store import check_programs, default_series, detect_version, ensure, find_missing
 from pytest_rmqha.runs import parsers
 from pytest_rmqha.runs.parsers import parse_value
 from pytest_rmqha.runs.settings import Settings, refuse_empty, resolve
-from pytest_rmqha.stack.from_settings import declared_topology, pull_official_image, resolve_series
 from pytest_rmqha.topology import Topology
 
 

@@ -8,7 +8,7 @@ import sys
 import time
 from dataclasses import replace
 
-from pytest_rmqha.adapters import endpoint, engine_check, leftovers
+from pytest_rmqha.backends.containers.adapters import endpoint, engine_check, leftovers
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.execution.lifecycle import STACK_OPTIONS, load_files, open_stack, read_settings
 from pytest_rmqha.runs.settings import OPTIONS

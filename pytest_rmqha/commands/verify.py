@@ -102,7 +102,7 @@ def run(arguments: argparse.Namespace, command: str = VERIFY) -> int:
         if is_run and not lacks_consent:
             refuse_unwritable(settings.reports)
         if is_run and settings.servers is None:
-            from pytest_rmqha.stack import machine
+            from pytest_rmqha.backends.containers import machine
 
             prefix = os.environ.get("RMQ_REGISTRY", "").strip()
             registry = parsers.parse_value(parsers.registry, "environment RMQ_REGISTRY", prefix)

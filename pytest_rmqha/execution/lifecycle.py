@@ -10,13 +10,13 @@ from datetime import UTC, datetime
 from pathlib import Path
 from typing import Any
 
+from pytest_rmqha.backends.containers import backend as from_settings
+from pytest_rmqha.backends.containers.stack import Stack
 from pytest_rmqha.backends.protocol import Backend, ManagedStack
 from pytest_rmqha.config.loading.configuration import Configuration
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.execution.scenario import OpenStack
 from pytest_rmqha.runs.settings import ONLY_WITH_SERVERS, Settings, resolve
-from pytest_rmqha.stack import from_settings
-from pytest_rmqha.stack.stack import Stack
 
 IMAGES = ("image", "balancer_image", "client_image", "toxiproxy_image")
 STACK_OPTIONS = ("deployment", "topology", "version", "store", *IMAGES, "config", "disks", "reports")

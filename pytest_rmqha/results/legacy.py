@@ -28,8 +28,8 @@ from pytest_rmqha.results.model import (
     Deselected,
     Error,
     FaultOutage,
+    Gap,
     Manifest,
-    MergeGap,
     Phase,
     Reason,
     ReasonCode,
@@ -157,15 +157,15 @@ def _parse_reason(text: str) -> Reason:
     return Reason(text)
 
 
-def _parse_gap(text: str, left_out: Sequence[Deselected]) -> MergeGap:
+def _parse_gap(text: str, left_out: Sequence[Deselected]) -> Gap:
     if match := _NOT_REACHED.fullmatch(text):
-        return MergeGap(text, "not_reached", match[2], match[1] or "")
+        return Gap(text, "not_reached", match[2], match[1] or "")
     # A node id can contain ": " itself, so the known ones are tried first.
     nodeid = next((one.nodeid for one in left_out if text.startswith(f"{one.nodeid}: ")), "")
     if nodeid and (match := _NOT_RUN.fullmatch(text.replace(nodeid, "test", 1))):
         reason = _parse_reason(match[2])
-        return MergeGap(text, reason.code, nodeid, reason.shard, reason.run)
-    return MergeGap(text)
+        return Gap(text, reason.code, nodeid, reason.shard, reason.run)
+    return Gap(text)
 
 
 def _read_ledgers(folder: Path) -> dict[str, list[FaultOutage]]:

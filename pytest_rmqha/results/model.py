@@ -290,7 +290,7 @@ class Deselected:
 
 
 @dataclass(frozen=True)
-class MergeGap:
+class Gap:
     """Something that a merge lacks. ``code`` is "not_reached", "other", or the reason code of the deselected test."""
 
     text: str
@@ -381,7 +381,7 @@ class AgreedDeviation:
 
 
 @dataclass(frozen=True)
-class AgreementRecord:
+class Agreement:
     """The service levels in force and the agreed deviations. ``sha256`` is empty if there was no agreement file."""
 
     sha256: str = ""
@@ -461,7 +461,7 @@ class Manifest(StackIdentity):
     again: str = Field("", description="The command that repeats the run")
     settings: dict[str, Setting]
     versions: dict[str, Any] = Field({}, description="Versions of Python, the kernel and the packages")
-    agreement: AgreementRecord = AgreementRecord()
+    agreement: Agreement = Agreement()
 
     promises: list[str] = Field([], description="Ids of the promises that a complete run of this profile tests")
     own_scenarios: dict[str, str] = Field({}, description="Id -> title of user-defined scenarios")
@@ -495,7 +495,7 @@ class Manifest(StackIdentity):
     merged: list[str] = Field([], description="The runs that a merge consists of")
     merged_before: list[str] = Field([], description="The runs within those that were merges themselves")
     of_shards: bool = False
-    gaps: list[MergeGap] = []
+    gaps: list[Gap] = []
     lacking: list[str] = Field([], description="The text of each gap")
 
     def setting(self, name: str) -> Any:
@@ -554,9 +554,3 @@ class Manifest(StackIdentity):
 
 def worst(outcomes: Iterable[str]) -> str:
     return min(outcomes, key=WORST_FIRST.index, default=PASSED)
-
-
-Agreement = AgreementRecord  # the released name
-
-
-Gap = MergeGap  # the released name

@@ -28,8 +28,8 @@ from pytest_rmqha.results.model import (
     WORST_FIRST,
     Deselected,
     FaultOutage,
+    Gap,
     Manifest,
-    MergeGap,
     ScenarioRecord,
     ServersReport,
 )
@@ -65,8 +65,8 @@ def merge(manifests: Sequence[Manifest], name: str) -> Manifest:
     left_out, not_run = runs.find_deselected()
     inherited = list(runs.find_inherited())
     not_reached = runs.find_not_reached() + [gap for gap in inherited if gap.code == "not_reached"]
-    absent = map(MergeGap, shards.describe_missing([manifest.shard for manifest in manifests if manifest.shard]))
-    exits = (MergeGap(text) for manifest in manifests if (text := describe_unexplained_exit(manifest)))
+    absent = map(Gap, shards.describe_missing([manifest.shard for manifest in manifests if manifest.shard]))
+    exits = (Gap(text) for manifest in manifests if (text := describe_unexplained_exit(manifest)))
     gaps = list(dict.fromkeys([*absent, *not_reached, *not_run, *inherited, *exits]))
     passed = bool(records) and not gaps and all(record.outcome in SUCCESSFUL for record in records)
     passed = passed and not any(manifest.needs_cleaning for manifest in manifests)
@@ -271,13 +271,13 @@ class MergedRuns:
                     self._outcomes[name, record.nodeid].add(record.outcome)
         self._recorded = {nodeid for nodeids in self._on_stack.values() for nodeid in nodeids}
 
-    def find_deselected(self) -> tuple[list[Deselected], list[MergeGap]]:
+    def find_deselected(self) -> tuple[list[Deselected], list[Gap]]:
         """Return the tests that the merge lists as deselected, and a gap for each that should have run.
 
         A test that has a record is listed only if it refers to an earlier verdict that is not confirmed.
         """
         listed: list[Deselected] = []
-        gaps: list[MergeGap] = []
+        gaps: list[Gap] = []
         same_selection = len({_selection(manifest) for manifest in self._manifests}) == 1
         for nodeid, entries in self._deselected.items():
             if unconfirmed := [one for run, one in entries if one.is_settled and not self._is_confirmed(run, one)]:
@@ -289,7 +289,7 @@ class MergedRuns:
                 gaps += [] if valid else [self._not_run_gap(entries[0][1])]
         return listed, gaps
 
-    def find_not_reached(self) -> list[MergeGap]:
+    def find_not_reached(self) -> list[Gap]:
         """Return a gap for each test that no run on its stack reached."""
         return [
             _not_reached_gap(manifest, nodeid)
@@ -303,14 +303,14 @@ class MergedRuns:
         """Return whether a run found that the test does not apply. Some find that out only when they reach it."""
         return any(one.code == "not_applicable" for _, one in self._deselected.get(nodeid, ()))
 
-    def find_inherited(self) -> Iterator[MergeGap]:
+    def find_inherited(self) -> Iterator[Gap]:
         """Yield the gaps of earlier merges that the other runs do not close."""
         for manifest in self._manifests:
             if manifest.merged:
                 closed = {replace(gap, text="") for gap in self._find_closed(manifest)}
                 yield from (gap for gap in manifest.gaps if replace(gap, text="") not in closed)
 
-    def _find_closed(self, merge: Manifest) -> Iterator[MergeGap]:
+    def _find_closed(self, merge: Manifest) -> Iterator[Gap]:
         for other in self._manifests:
             if other is not merge:
                 records = (record for record in other.scenarios if stack_key(other, record) == stack_key(other))
@@ -329,10 +329,10 @@ class MergedRuns:
             return FAILED in outcomes
         return bool(outcomes) or (not manifest.merged and one.nodeid in self._on_stack[stack_key(manifest)])
 
-    def _not_run_gap(self, one: Deselected) -> MergeGap:
+    def _not_run_gap(self, one: Deselected) -> Gap:
         is_absent = one.is_settled and one.run not in self._names
         problem = "which is not among the runs" if is_absent else "and no run has it"
-        return MergeGap(f"{one.nodeid}: {one.reason}, {problem}", one.code, one.nodeid, one.shard, one.run)
+        return Gap(f"{one.nodeid}: {one.reason}, {problem}", one.code, one.nodeid, one.shard, one.run)
 
 
 def stack_key(manifest: Manifest, record: ScenarioRecord | None = None) -> object:
@@ -351,9 +351,9 @@ def run_names(manifest: Manifest) -> list[str]:
     return [manifest.run, *manifest.merged, *manifest.merged_before]
 
 
-def _not_reached_gap(manifest: Manifest, nodeid: str) -> MergeGap:
+def _not_reached_gap(manifest: Manifest, nodeid: str) -> Gap:
     shard = str(manifest.shard or "")
-    return MergeGap(f"no run{f' of shard {shard}' if shard else ''} reached {nodeid}", "not_reached", nodeid, shard)
+    return Gap(f"no run{f' of shard {shard}' if shard else ''} reached {nodeid}", "not_reached", nodeid, shard)
 
 
 def _is_inapplicable(one: Deselected) -> bool:

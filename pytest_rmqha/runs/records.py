@@ -48,7 +48,7 @@ class Facts(TypedDict, total=False):
     outages: dict[str, list[model.FaultOutage]]
     kept: list[str]
     ended_by: str
-    gaps: list[model.MergeGap]
+    gaps: list[model.Gap]
     lacking: list[str]
 
 

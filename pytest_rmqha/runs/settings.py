@@ -13,10 +13,10 @@ from dataclasses import dataclass, fields, replace
 from pathlib import Path
 from typing import Any
 
+from pytest_rmqha.backends.containers.images.spec import ImageSpec, image_specs
 from pytest_rmqha.config.source import shipped
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.expectations.line import SERIES, Line, find_series, find_unknown_series, format_series
-from pytest_rmqha.images.spec import ImageSpec, image_specs
 from pytest_rmqha.runs.options import LANGUAGES as LANGUAGES
 from pytest_rmqha.runs.options import OPTIONS as OPTIONS
 from pytest_rmqha.runs.options import PROFILES as PROFILES

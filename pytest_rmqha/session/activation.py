@@ -18,7 +18,7 @@ from pytest_rmqha.session import hookspecs
 from pytest_rmqha.session.parallel import ORDERS, STANDBY
 
 HOOKS, FIXTURES = "pytest_rmqha.session.hooks", "pytest_rmqha.session.fixtures"
-MASKING, VERIFICATION = "pytest_rmqha.session.masked_reports", "pytest_rmqha.session.verification"
+MASKING, VERIFICATION = "pytest_rmqha.session.output.masked_reports", "pytest_rmqha.session.verification"
 MARKERS = (
     *("rmq_scenario", "rmq_fresh_cluster", "rmq_requires", "rmq_slo", "rmq_allows_log", "rmq_variant", "rmq_profile"),
     "rmq_safety_checks",

@@ -9,7 +9,7 @@ from datetime import datetime
 import pytest
 
 from pytest_rmqha.agreement.reader import read_agreement
-from pytest_rmqha.agreement.terms import Agreement, apply_deviations
+from pytest_rmqha.agreement.terms import AgreementTerms, apply_deviations
 from pytest_rmqha.checkers.verdict import HOOKS, install_hook
 from pytest_rmqha.objectives import Objectives
 from pytest_rmqha.session.markers import MARKS
@@ -20,7 +20,7 @@ from pytest_rmqha.waiting import grant_grace
 def load_session_agreement(config: pytest.Config, scenarios: Collection[str]) -> None:
     """Load ``--rmq-agreement``. Raise UserInputError if the file is invalid."""
     settings = config.stash[SETTINGS]
-    config.stash[AGREEMENT] = read_agreement(settings.agreement, scenarios) if settings.agreement else Agreement()
+    config.stash[AGREEMENT] = read_agreement(settings.agreement, scenarios) if settings.agreement else AgreementTerms()
     grant_grace(config.stash[AGREEMENT].grace)
     config.add_cleanup(lambda: grant_grace(0.0))
 
@@ -32,13 +32,13 @@ def record_agreement(config: pytest.Config) -> None:
 
 def get_objectives(config: pytest.Config) -> Objectives:
     """Return the objectives of the session. A session without scenarios has no topology and assumes three brokers."""
-    agreed = config.stash.get(AGREEMENT, Agreement()).objectives
+    agreed = config.stash.get(AGREEMENT, AgreementTerms()).objectives
     brokers = len(config.stash[TOPOLOGY].brokers) if TOPOLOGY in config.stash else 3
     return Objectives(agreed, config.stash[SETTINGS].is_reference, brokers)
 
 
 def accept_deviations(item: pytest.Item) -> AbstractContextManager[None]:
     """Accept missed service levels that the agreement lists for this test, as of the day on which the run started."""
-    agreement = item.config.stash.get(AGREEMENT, Agreement())
+    agreement = item.config.stash.get(AGREEMENT, AgreementTerms())
     day = datetime.fromtimestamp(item.config.stash[RUN].started).date()
     return install_hook(HOOKS.accept, lambda verdict: apply_deviations(agreement, item.stash[MARKS].ids, verdict, day))

@@ -8,7 +8,8 @@ from pathlib import Path
 
 import pytest
 
-from pytest_rmqha.adapters import endpoint
+from pytest_rmqha.backends.containers import backend as from_settings
+from pytest_rmqha.backends.containers.adapters import endpoint
 from pytest_rmqha.campaign.reader import read_schedule
 from pytest_rmqha.campaign.schedule import CHECKS, Repertoire
 from pytest_rmqha.catalogue import CATALOGUE, Scenario
@@ -20,10 +21,11 @@ from pytest_rmqha.results.model import Shard
 from pytest_rmqha.runs import paths, shards
 from pytest_rmqha.runs import records as runs_records
 from pytest_rmqha.runs.records import Deselected
-from pytest_rmqha.session import agreement, ending, order, plan, resumed_run, selection
+from pytest_rmqha.session import agreement, ending, order, resumed_run, selection
 from pytest_rmqha.session.capabilities import Lack
 from pytest_rmqha.session.experiments import group_by_experiment
 from pytest_rmqha.session.markers import MARKS, read
+from pytest_rmqha.session.output import plan
 from pytest_rmqha.session.stash import (
     ACCEPTED,
     CONFIGURATION,
@@ -35,7 +37,6 @@ from pytest_rmqha.session.stash import (
     TOPOLOGY,
     is_dry_run,
 )
-from pytest_rmqha.stack import from_settings
 from pytest_rmqha.topology import Topology
 
 

@@ -7,6 +7,7 @@ from dataclasses import replace
 
 import pytest
 
+from pytest_rmqha.backends.containers import backend as from_settings
 from pytest_rmqha.catalogue import BALANCERS
 from pytest_rmqha.checkers.notes import NOT_TESTED, Note, format_count, summarise_notes
 from pytest_rmqha.config.diagnosis.suspects import find_symptoms
@@ -21,7 +22,6 @@ from pytest_rmqha.runs.settings import Settings
 from pytest_rmqha.session.experiments import ExperimentGroup
 from pytest_rmqha.session.markers import MARKS
 from pytest_rmqha.session.stash import CONFIGURATION, RUN, SETTINGS
-from pytest_rmqha.stack import from_settings
 
 CHANGES: pytest.StashKey[list[FileChange]] = pytest.StashKey()
 MAX_LINES = 200

@@ -15,6 +15,7 @@ from pathlib import Path
 import pytest
 
 from pytest_rmqha.adapters import allure
+from pytest_rmqha.backends.containers.stack import Stack
 from pytest_rmqha.campaign.analysis import METRICS, SERVED, list_pairs
 from pytest_rmqha.campaign.schedule import Repertoire, Schedule
 from pytest_rmqha.checkers.notes import NOT_TESTED, Note, merge_notes
@@ -27,13 +28,12 @@ from pytest_rmqha.execution.overload import is_timed
 from pytest_rmqha.lease import Stage
 from pytest_rmqha.masking.known import clean
 from pytest_rmqha.results.model import CampaignResult, FaultPair, Measured
-from pytest_rmqha.session.failure_evidence import save_for_experiment
 from pytest_rmqha.session.notes import CAMPAIGN, add_notes
+from pytest_rmqha.session.output.failure_evidence import save_for_experiment
 from pytest_rmqha.session.parallel.worker import send_evidence
 from pytest_rmqha.session.recorder import save_failures
 from pytest_rmqha.session.stage_fixture import open_lease, show
 from pytest_rmqha.session.stash import AGREEMENT, MEASURED, RUN, SETTINGS
-from pytest_rmqha.stack.stack import Stack
 from pytest_rmqha.waiting import format_error
 from pytest_rmqha.workload.history import History
 

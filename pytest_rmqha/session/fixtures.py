@@ -12,6 +12,7 @@ from pytest_rmqha.session.activation import activate
 
 if TYPE_CHECKING:
     from pytest_rmqha.applications.application import Application
+    from pytest_rmqha.backends.containers.stack import Stack
     from pytest_rmqha.balancers import Balancer
     from pytest_rmqha.budgets import Budgets
     from pytest_rmqha.cluster import Cluster
@@ -19,7 +20,6 @@ if TYPE_CHECKING:
     from pytest_rmqha.lease import Stage
     from pytest_rmqha.links import Links
     from pytest_rmqha.runs.settings import Settings
-    from pytest_rmqha.stack.stack import Stack
     from pytest_rmqha.timeline import Timeline
     from pytest_rmqha.topology import Topology
     from pytest_rmqha.vip import Vip
@@ -50,8 +50,8 @@ def rmq_settings(request: pytest.FixtureRequest) -> Settings:
 @pytest.fixture(scope="session")
 def rmq_topology(request: pytest.FixtureRequest, rmq_settings: Settings) -> Topology:
     """The topology of the stack: its hosts, members and entry point."""
+    from pytest_rmqha.backends.containers.backend import declared_topology
     from pytest_rmqha.session.stash import TOPOLOGY
-    from pytest_rmqha.stack.from_settings import declared_topology
 
     if TOPOLOGY in request.config.stash:
         return request.config.stash[TOPOLOGY]

@@ -13,6 +13,8 @@ from datetime import UTC, datetime
 
 import pytest
 
+from pytest_rmqha.backends.containers import backend as from_settings
+from pytest_rmqha.backends.containers.substitutions import describe_as_run
 from pytest_rmqha.config.deployment.describe import format_description
 from pytest_rmqha.config.lint.peers import describe_two_node_cluster
 from pytest_rmqha.errors import UserInputError
@@ -21,18 +23,10 @@ from pytest_rmqha.results.former_names import find_former_nodeid, to_present_nod
 from pytest_rmqha.results.model import PASSED
 from pytest_rmqha.runs.records import Run, ScenarioRecord
 from pytest_rmqha.runs.settings import CONSENT, OF_IMAGE, OPTIONS, Option, Settings, list_compose_images, resolve
-from pytest_rmqha.session import (
-    allure_view,
-    config_base,
-    ending,
-    inapplicable,
-    live,
-    recorder,
-    resumed_run,
-    server_reports,
-)
+from pytest_rmqha.session import config_base, ending, inapplicable, recorder, resumed_run
 from pytest_rmqha.session.clean_stop import CLEAN_STOP, CleanStop
 from pytest_rmqha.session.notes import describe_series_assumptions
+from pytest_rmqha.session.output import allure_view, live, server_reports
 from pytest_rmqha.session.parallel import controller
 from pytest_rmqha.session.recorder import (
     build_record,
@@ -56,15 +50,13 @@ from pytest_rmqha.session.stash import (
     is_dry_run,
 )
 from pytest_rmqha.session.uncollected import narrowed
-from pytest_rmqha.stack import from_settings
-from pytest_rmqha.stack.substitutions import describe_as_run
 from pytest_rmqha.topology import Topology
 from pytest_rmqha.waiting import scale_budgets
 
 pytest_plugins = (
     "pytest_rmqha.session.stack_fixture",
     "pytest_rmqha.session.stage_fixture",
-    "pytest_rmqha.session.terminal_summary",
+    "pytest_rmqha.session.output.terminal_summary",
 )
 IS_LATE: pytest.StashKey[bool] = pytest.StashKey()
 """Whether pytest had printed its header when the plugin was activated."""

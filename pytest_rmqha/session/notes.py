@@ -6,6 +6,7 @@ from datetime import UTC, date, datetime
 
 import pytest
 
+from pytest_rmqha.backends.containers.broker_image import describe_broker_image
 from pytest_rmqha.checkers.notes import ASSUMPTION, KNOWN_RISK, NOT_TESTED, Note, merge_notes
 from pytest_rmqha.config.deployment.manual_setup import NOT_APPLIED
 from pytest_rmqha.config.diagnosis.queue_settings import iter_policies
@@ -22,7 +23,6 @@ from pytest_rmqha.results.model import CampaignResult, RunbookStep
 from pytest_rmqha.runs.settings import Settings
 from pytest_rmqha.session.config_base import list_rollout_notes
 from pytest_rmqha.session.stash import CONFIGURATION, SETTINGS
-from pytest_rmqha.stack.broker_image import describe_broker_image
 
 _NOTES: pytest.StashKey[list[Note]] = pytest.StashKey()
 _OF_STACK: pytest.StashKey[list[Note]] = pytest.StashKey()

@@ -11,6 +11,7 @@ from dataclasses import replace
 import pytest
 
 from pytest_rmqha.backends import machine
+from pytest_rmqha.backends.containers.stack import Stack
 from pytest_rmqha.checkers.notes import NOT_TESTED, Note, format_count
 from pytest_rmqha.errors import BudgetSpent, HarnessError
 from pytest_rmqha.execution.host_names import list_host_names
@@ -23,7 +24,6 @@ from pytest_rmqha.queues.shovel import read_shovels
 from pytest_rmqha.queues.size import MANY_QUEUES
 from pytest_rmqha.session.notes import add_notes
 from pytest_rmqha.session.stash import AGREEMENT, SETTINGS
-from pytest_rmqha.stack.stack import Stack
 from pytest_rmqha.waiting import await_match, seconds
 
 BATCH = 50

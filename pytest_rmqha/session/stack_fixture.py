@@ -9,6 +9,8 @@ from dataclasses import replace
 import pytest
 
 from pytest_rmqha.adapters import allure
+from pytest_rmqha.backends.containers.backend import configuration, describe_files
+from pytest_rmqha.backends.containers.stack import Stack
 from pytest_rmqha.config.lint.consistency import check_stack
 from pytest_rmqha.config.source.findings import CORRECT, UNCHECKED, Finding
 from pytest_rmqha.errors import (
@@ -26,13 +28,12 @@ from pytest_rmqha.execution.leasing import add_diagnosis
 from pytest_rmqha.execution.overload import CpuMonitor, explain_overload
 from pytest_rmqha.location import Diagnosis, Location
 from pytest_rmqha.runs.settings import Settings
-from pytest_rmqha.session import allure_view, failure_evidence, live, resumed_run
+from pytest_rmqha.session import resumed_run
 from pytest_rmqha.session.clean_stop import CLEAN_STOP
 from pytest_rmqha.session.notes import add_notes, note_untested_power_cuts
+from pytest_rmqha.session.output import allure_view, failure_evidence, live
+from pytest_rmqha.session.output.status import LoadRates
 from pytest_rmqha.session.stash import CONFIGURATION, RUN, SETTINGS
-from pytest_rmqha.session.status import LoadRates
-from pytest_rmqha.stack.from_settings import configuration, describe_files
-from pytest_rmqha.stack.stack import Stack
 from pytest_rmqha.timeline import Journal
 from pytest_rmqha.topology import Topology
 

@@ -10,6 +10,8 @@ from typing import Any
 import pytest
 
 from pytest_rmqha.adapters import allure
+from pytest_rmqha.backends.containers.rollout import Rollout, start_deployed
+from pytest_rmqha.backends.containers.stack import Stack
 from pytest_rmqha.checkers.verdict import Outcome, Verdict, judge, recording
 from pytest_rmqha.errors import (
     DiagnosedError,
@@ -29,7 +31,6 @@ from pytest_rmqha.experiment import get_declaration
 from pytest_rmqha.lease import Stage
 from pytest_rmqha.results.model import FAILED, WITHHELD, Reason
 from pytest_rmqha.runs.records import Measured
-from pytest_rmqha.session import allure_view, failure_evidence
 from pytest_rmqha.session.agreement import get_objectives
 from pytest_rmqha.session.clean_stop import CLEAN_STOP
 from pytest_rmqha.session.config_base import read_deployed
@@ -37,12 +38,11 @@ from pytest_rmqha.session.inapplicable import deselect
 from pytest_rmqha.session.markers import MARKS, Marks
 from pytest_rmqha.session.mirroring import may_mirror
 from pytest_rmqha.session.notes import CAMPAIGN, note_untested_power_cuts
+from pytest_rmqha.session.output import allure_view, failure_evidence
 from pytest_rmqha.session.recorder import PHASES, Phases, add_verdicts, classify, save_failures
 from pytest_rmqha.session.sampling import reduce_queues
 from pytest_rmqha.session.stack_fixture import CPU, STACK
 from pytest_rmqha.session.stash import AGREEMENT, MEASURED, RUN, SETTINGS
-from pytest_rmqha.stack.rollout import Rollout, start_deployed
-from pytest_rmqha.stack.stack import Stack
 from pytest_rmqha.workload.load import Load
 
 MAX_REBUILDS = 2

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from pytest_rmqha.agreement.terms import Agreement
+from pytest_rmqha.agreement.terms import AgreementTerms
 from pytest_rmqha.config.loading.configuration import Configuration
 from pytest_rmqha.config.source.findings import Finding
 from pytest_rmqha.results.model import Manifest
@@ -18,7 +18,7 @@ TOPOLOGY: pytest.StashKey[Topology] = pytest.StashKey()
 CONFIGURATION: pytest.StashKey[Configuration] = pytest.StashKey()
 ENGINE: pytest.StashKey[str] = pytest.StashKey()
 """The header line that names the Docker engine; set only if the session needs one."""
-AGREEMENT: pytest.StashKey[Agreement] = pytest.StashKey()
+AGREEMENT: pytest.StashKey[AgreementTerms] = pytest.StashKey()
 RUN: pytest.StashKey[Run] = pytest.StashKey()
 RECORDS: pytest.StashKey[list[ScenarioRecord]] = pytest.StashKey()
 LEFT_OUT: pytest.StashKey[list[Deselected]] = pytest.StashKey()

@@ -83,7 +83,7 @@ class Stream:
 
 
 @dataclass(frozen=True)
-class Gap:
+class TrafficGap:
     """An interval of at least 0.25 s without a confirm (``publish``) or a delivery (``deliver``), in monotonic seconds."""
 
     role: str
@@ -138,7 +138,7 @@ class History:
     streams: tuple[Stream, ...]
     unexpected: Sample = Sample()
     left_over: int = 0
-    gaps: tuple[Gap, ...] = ()
+    gaps: tuple[TrafficGap, ...] = ()
     connects: tuple[Connect, ...] = ()
     connects_unwritten: int = 0
     rates: Mapping[str, tuple[tuple[float, int], ...]] = field(default_factory=dict)
@@ -167,7 +167,7 @@ class History:
             streams=tuple(Stream.of(s) for s in dump["streams"]),
             unexpected=Sample.of(dump["unexpected"]),
             left_over=int(dump.get("left_over", 0)),
-            gaps=tuple(Gap(*g) for g in dump["gaps"]),
+            gaps=tuple(TrafficGap(*g) for g in dump["gaps"]),
             activity=tuple(Interval(*one) for one in dump.get("activity", ())),
             connects=tuple(Connect(**c) for c in dump["connects"]),
             connects_unwritten=int(dump.get("connects_unwritten", 0)),
@@ -212,3 +212,6 @@ class History:
             activity=tuple(one for one in self.activity if one.name not in roles),
             connects=tuple(connect for connect in self.connects if connect.role not in roles),
         )
+
+
+Gap = TrafficGap  # the released name

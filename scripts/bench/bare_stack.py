@@ -20,10 +20,10 @@ from typing import Any, cast
 import requests
 
 from pytest_rmqha import dialling
-from pytest_rmqha.adapters.engine import RUN_LABEL, FileToPut
+from pytest_rmqha.backends.containers import bring_up
+from pytest_rmqha.backends.containers.adapters.engine import RUN_LABEL, FileToPut
+from pytest_rmqha.backends.containers.stack import Stack
 from pytest_rmqha.errors import HarnessError
-from pytest_rmqha.stack import bring_up
-from pytest_rmqha.stack.stack import Stack
 
 LONGEST, EVERY = 180.0, 0.1
 

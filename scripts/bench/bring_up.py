@@ -14,11 +14,11 @@ from contextlib import contextmanager
 from datetime import UTC, datetime
 from pathlib import Path
 
-from pytest_rmqha.adapters.compose import read_config
+from pytest_rmqha.backends.containers.adapters.compose import read_config
+from pytest_rmqha.backends.containers.backend import configuration, make_stack, resolve_series, start_stack
+from pytest_rmqha.backends.containers.stack import Stack
 from pytest_rmqha.config.compose.reader import from_compose
 from pytest_rmqha.runs.settings import Settings
-from pytest_rmqha.stack.from_settings import configuration, make_stack, resolve_series, start_stack
-from pytest_rmqha.stack.stack import Stack
 from scripts.bench.bare_stack import BareStack
 from scripts.bench.row import AT_MOST, Row
 

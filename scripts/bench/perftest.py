@@ -17,12 +17,12 @@ import tempfile
 from pathlib import Path
 from urllib.parse import quote
 
+from pytest_rmqha.backends.containers.stack import Stack
 from pytest_rmqha.errors import ToolFailed
 from pytest_rmqha.execution.leasing import lease
 from pytest_rmqha.faults.chaos import Chaos
 from pytest_rmqha.lease import LOAD_USER
 from pytest_rmqha.masking.known import clean
-from pytest_rmqha.stack.stack import Stack
 from scripts.apps import COPY_DEPENDENCIES
 from scripts.bench.rates import Plan, measure_load_client
 from scripts.bench.row import AT_LEAST, Row

@@ -14,7 +14,8 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-from pytest_rmqha.adapters.engine import FileToPut
+from pytest_rmqha.backends.containers.adapters.engine import FileToPut
+from pytest_rmqha.backends.containers.stack import Stack
 from pytest_rmqha.checkers.delivery import nothing_comes_from_nowhere, nothing_confirmed_is_lost, repeats_say_so
 from pytest_rmqha.checkers.verdict import verify
 from pytest_rmqha.cluster import Node
@@ -22,7 +23,6 @@ from pytest_rmqha.execution.leasing import lease
 from pytest_rmqha.expectations.line import Line
 from pytest_rmqha.faults.chaos import Chaos
 from pytest_rmqha.lease import LOAD_USER, Stage
-from pytest_rmqha.stack.stack import Stack
 from pytest_rmqha.waiting import seconds
 from pytest_rmqha.workload.workload import Workload
 from scripts.bench.row import AT_LEAST, Row

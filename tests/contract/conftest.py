@@ -12,9 +12,9 @@ import pytest
 from docker.types import IPAMConfig, IPAMPool
 
 from pytest_rmqha import dialling
-from pytest_rmqha.adapters.engine import RUN_LABEL, Engine
-from pytest_rmqha.images.spec import image_specs
-from pytest_rmqha.images.store import require_present
+from pytest_rmqha.backends.containers.adapters.engine import RUN_LABEL, Engine
+from pytest_rmqha.backends.containers.images.spec import image_specs
+from pytest_rmqha.backends.containers.images.store import require_present
 from tests.contract.small_run import SmallRun, free_subnet, owned
 
 

@@ -14,8 +14,8 @@ from pathlib import Path
 import docker.errors
 from docker.models.networks import Network
 
-from pytest_rmqha.adapters import leftovers
-from pytest_rmqha.adapters.engine import RUN_LABEL, Engine, FileToPut
+from pytest_rmqha.backends.containers.adapters import leftovers
+from pytest_rmqha.backends.containers.adapters.engine import RUN_LABEL, Engine, FileToPut
 from pytest_rmqha.errors import ToolFailed
 
 BOOT_ID = Path("/proc/sys/kernel/random/boot_id")

@@ -7,8 +7,8 @@ from dataclasses import dataclass
 
 import pytest
 
-from pytest_rmqha.adapters.engine import FileToPut
 from pytest_rmqha.adapters.haproxy import StatisticsPage
+from pytest_rmqha.backends.containers.adapters.engine import FileToPut
 from pytest_rmqha.clock import now
 from pytest_rmqha.errors import ToolFailed
 from pytest_rmqha.outside import BackendStates

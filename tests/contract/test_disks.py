@@ -10,12 +10,12 @@ from pathlib import Path
 import docker.types
 import pytest
 
-from pytest_rmqha.adapters import leftovers
-from pytest_rmqha.adapters.disks import LoopDisks
-from pytest_rmqha.adapters.engine import SERVICE, Engine
+from pytest_rmqha.backends.containers.adapters import leftovers
+from pytest_rmqha.backends.containers.adapters.disks import LoopDisks
+from pytest_rmqha.backends.containers.adapters.engine import SERVICE, Engine
+from pytest_rmqha.backends.containers.images.spec import image_specs
+from pytest_rmqha.backends.containers.images.store import require_present
 from pytest_rmqha.errors import ToolFailed
-from pytest_rmqha.images.spec import image_specs
-from pytest_rmqha.images.store import require_present
 from pytest_rmqha.waiting import await_match, seconds, watch_for
 
 MEGABYTE = 1 << 20

@@ -9,7 +9,7 @@ from dataclasses import dataclass
 
 import pytest
 
-from pytest_rmqha.adapters.netfilter import PacketFilter
+from pytest_rmqha.backends.containers.adapters.netfilter import PacketFilter
 from pytest_rmqha.errors import ToolFailed
 from pytest_rmqha.outside import Filter
 from pytest_rmqha.waiting import await_match, seconds

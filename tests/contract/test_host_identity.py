@@ -4,10 +4,10 @@ import secrets
 
 import pytest
 
-from pytest_rmqha.adapters import endpoint, leftovers, podman
+from pytest_rmqha.backends.containers.adapters import endpoint, leftovers, podman
+from pytest_rmqha.backends.containers.images.spec import image_specs
+from pytest_rmqha.backends.containers.images.store import require_present
 from pytest_rmqha.errors import ToolFailed
-from pytest_rmqha.images.spec import image_specs
-from pytest_rmqha.images.store import require_present
 
 
 def test_only_what_is_not_inherited_is_named_and_nothing_is_left(monkeypatch):

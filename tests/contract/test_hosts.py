@@ -16,13 +16,14 @@ import pytest
 from docker.types import IPAMConfig, IPAMPool
 
 from pytest_rmqha import dialling
-from pytest_rmqha.adapters import leftovers, tunnel
-from pytest_rmqha.adapters.engine import SERVICE, Engine
-from pytest_rmqha.adapters.hosts import SWITCH, ContainerHosts, Host
-from pytest_rmqha.adapters.netfilter import NetworkRedirect, PacketFilter
+from pytest_rmqha.adapters import tunnel
+from pytest_rmqha.backends.containers.adapters import leftovers
+from pytest_rmqha.backends.containers.adapters.engine import SERVICE, Engine
+from pytest_rmqha.backends.containers.adapters.hosts import SWITCH, ContainerHosts, Host
+from pytest_rmqha.backends.containers.adapters.netfilter import NetworkRedirect, PacketFilter
+from pytest_rmqha.backends.containers.addresses import render_hosts_file
 from pytest_rmqha.cluster import Node
 from pytest_rmqha.errors import ToolFailed
-from pytest_rmqha.stack.addresses import render_hosts_file
 from pytest_rmqha.topology import HostSpec, Topology
 from pytest_rmqha.waiting import await_match, seconds
 from tests.contract.small_run import SmallRun, free_subnet, owned

@@ -11,7 +11,7 @@ import pytest
 
 from pytest_rmqha.adapters.haproxy import StatisticsPage
 from pytest_rmqha.adapters.management import Management
-from pytest_rmqha.adapters.toxiproxy import Proxies
+from pytest_rmqha.backends.containers.adapters.toxiproxy import Proxies
 from pytest_rmqha.clock import now
 from pytest_rmqha.errors import ToolFailed
 from tests.support.waits import GIVE_UP

@@ -14,14 +14,14 @@ from typing import Any
 import pytest
 import yaml
 
-from pytest_rmqha.adapters import leftovers
-from pytest_rmqha.adapters.compose import ComposeProject, read_config
+from pytest_rmqha.backends.containers import bring_up
+from pytest_rmqha.backends.containers.adapters import leftovers
+from pytest_rmqha.backends.containers.adapters.compose import ComposeProject, read_config
+from pytest_rmqha.backends.containers.project import label
+from pytest_rmqha.backends.containers.stack import Stack
 from pytest_rmqha.config.deployment.loader import load_deployment
 from pytest_rmqha.config.loading.configuration import Configuration
 from pytest_rmqha.expectations.line import Line
-from pytest_rmqha.stack import bring_up
-from pytest_rmqha.stack.project import label
-from pytest_rmqha.stack.stack import Stack
 from pytest_rmqha.timeline import Timeline
 from tests.contract.small_run import SmallRun, owned
 

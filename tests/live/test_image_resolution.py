@@ -17,11 +17,11 @@ import docker
 import docker.errors
 import pytest
 
+from pytest_rmqha.backends.containers.images import store as image_store
+from pytest_rmqha.backends.containers.images.pulling import Puller
+from pytest_rmqha.backends.containers.images.spec import TOXIPROXY, ImageSpec, image_specs
+from pytest_rmqha.backends.containers.images.store import ensure, require_present
 from pytest_rmqha.errors import UserInputError
-from pytest_rmqha.images import store as image_store
-from pytest_rmqha.images.pulling import Puller
-from pytest_rmqha.images.spec import TOXIPROXY, ImageSpec, image_specs
-from pytest_rmqha.images.store import ensure, require_present
 from pytest_rmqha.waiting import await_match, seconds
 
 DOCKER = "application/vnd.docker"

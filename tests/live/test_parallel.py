@@ -12,7 +12,7 @@ from pathlib import Path
 
 import pytest
 
-from pytest_rmqha.adapters import leftovers
+from pytest_rmqha.backends.containers.adapters import leftovers
 from pytest_rmqha.results.model import Manifest
 from pytest_rmqha.runs.manifest import read_evidence, read_manifest
 from pytest_rmqha.waiting import await_match, seconds

@@ -13,13 +13,13 @@ import docker
 import pytest
 from imitation import management
 
-from pytest_rmqha.adapters.archives import FileToPut, pack_files
 from pytest_rmqha.adapters.management import Rejected
+from pytest_rmqha.backends.containers.adapters.archives import FileToPut, pack_files
+from pytest_rmqha.backends.containers.images.spec import image_specs
+from pytest_rmqha.backends.containers.images.store import is_present
 from pytest_rmqha.errors import UnsupportedSetting
 from pytest_rmqha.execution.lifecycle import open_stack, read_settings
 from pytest_rmqha.expectations.line import SERIES
-from pytest_rmqha.images.spec import image_specs
-from pytest_rmqha.images.store import is_present
 from pytest_rmqha.waiting import await_match, seconds
 
 FILES = {

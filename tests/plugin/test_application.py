@@ -11,6 +11,7 @@ from typing import Any
 
 import pytest
 
+from pytest_rmqha.backends.containers import backend as from_settings
 from pytest_rmqha.config.deployment.application import read_application
 from pytest_rmqha.config.source import shipped
 from pytest_rmqha.errors import UserInputError
@@ -19,7 +20,6 @@ from pytest_rmqha.results.model import Manifest, StackIdentity
 from pytest_rmqha.runs.identity import compare_stacks
 from pytest_rmqha.runs.manifest import read_manifest
 from pytest_rmqha.runs.merge import merge
-from pytest_rmqha.stack import from_settings
 from tests.plugin.conftest import Session, in_session
 from tests.plugin.test_config_base import written
 

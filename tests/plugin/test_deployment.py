@@ -10,6 +10,7 @@ from pathlib import Path
 import pytest
 
 from pytest_rmqha import cli
+from pytest_rmqha.backends.containers.substitutions import describe_as_run
 from pytest_rmqha.config.deployment.loader import load_deployment
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.location import Location
@@ -21,7 +22,6 @@ from pytest_rmqha.runs.identity import compare_stacks
 from pytest_rmqha.runs.manifest import read_manifest
 from pytest_rmqha.runs.merge import merge
 from pytest_rmqha.runs.settings import resolve
-from pytest_rmqha.stack.substitutions import describe_as_run
 from tests.plugin.conftest import Session
 from tests.plugin.test_config_base import written
 from tests.support.manifests import validate
@@ -46,8 +46,10 @@ HAPROXY = "listen amqp\n  bind :5672\n" + "".join(f"  server mq{n} mq{n}:5672 ch
 
 @pytest.fixture
 def shop(pytester: pytest.Pytester, session: Session, monkeypatch: pytest.MonkeyPatch) -> Path:
-    pytester.makeconftest("from pytest_rmqha.images import store\nstore.detect_version = lambda image: ''")
-    monkeypatch.setattr("pytest_rmqha.images.store.detect_version", lambda _: "")
+    pytester.makeconftest(
+        "from pytest_rmqha.backends.containers.images import store\nstore.detect_version = lambda image: ''"
+    )
+    monkeypatch.setattr("pytest_rmqha.backends.containers.images.store.detect_version", lambda _: "")
     written(pytester.path / "shop", {"compose.yaml": COMPOSE, "haproxy.cfg": HAPROXY})
     return pytester.path / "shop"
 

@@ -14,7 +14,7 @@ from tests.plugin.conftest import Session, installed
 
 SLOW = '''
 import time
-from pytest_rmqha.session import live
+from pytest_rmqha.session.output import live
 from pytest_rmqha.timeline import Timeline
 from pytest_rmqha.waiting import await_match, seconds
 

@@ -19,7 +19,7 @@ VERIFY = ("-p", "pytest_rmqha.session.verification")
 WITHOUT_ENGINE = """
 from pathlib import Path
 import pytest
-from pytest_rmqha.adapters import leftovers
+from pytest_rmqha.backends.containers.adapters import leftovers
 from pytest_rmqha.session import collecting, stack_fixture
 
 collecting._check_machine = lambda *_: None

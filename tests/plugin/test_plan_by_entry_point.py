@@ -18,7 +18,7 @@ PLUGIN = """
 from dataclasses import replace
 
 from pytest_rmqha.session.stash import SETTINGS
-from pytest_rmqha.stack.from_settings import declared_topology
+from pytest_rmqha.backends.containers.backend import declared_topology
 
 
 def pytest_rmqha_topology(config):

@@ -12,7 +12,7 @@ from pytest_rmqha.report.terminal.comparison import format_comparison
 from pytest_rmqha.results.compare.comparison import RunFolder, compare
 from pytest_rmqha.results.document import build_document
 from pytest_rmqha.runs.manifest import DOCUMENT, read_manifest
-from pytest_rmqha.session.allure_view import render_scenario
+from pytest_rmqha.session.output.allure_view import render_scenario
 from tests.plugin.conftest import ALL_THERE_IS
 
 AGREED = """

@@ -11,8 +11,8 @@ from tests.plugin.conftest import CONFTEST
 WITHOUT_CONTAINERS = """
 from unittest.mock import MagicMock
 from pytest_rmqha.session import stack_fixture
-from pytest_rmqha.stack import from_settings
-from pytest_rmqha.stack.stack import Stack
+from pytest_rmqha.backends.containers import backend as from_settings
+from pytest_rmqha.backends.containers.stack import Stack
 from pytest_rmqha.timeline import Timeline
 
 from_settings.validate_machine = MagicMock()

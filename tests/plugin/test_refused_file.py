@@ -11,7 +11,7 @@ REFUSES = """
 from types import SimpleNamespace
 from pytest_rmqha.config.source.findings import Finding, refuse
 from pytest_rmqha.session import stack_fixture
-from pytest_rmqha.stack import from_settings
+from pytest_rmqha.backends.containers import backend as from_settings
 from pytest_rmqha.timeline import Timeline
 
 def checked(stack, settings):

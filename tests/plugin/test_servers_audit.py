@@ -12,7 +12,7 @@ from tests.plugin.conftest import ALL_THERE_IS
 
 BODY = """
 from pytest_rmqha.results.model import ServerChange, ServerDifference, ServerHost, ServersReport
-from pytest_rmqha.session import allure_view
+from pytest_rmqha.session.output import allure_view
 from pytest_rmqha.session.stash import RUN
 
 

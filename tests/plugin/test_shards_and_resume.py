@@ -234,7 +234,7 @@ A_STACK = """
 import os
 from types import SimpleNamespace
 from pytest_rmqha.session import stack_fixture as session_stack
-from pytest_rmqha.stack import from_settings as readiness
+from pytest_rmqha.backends.containers import backend as readiness
 from pytest_rmqha.timeline import Timeline
 
 readiness.validate_machine = lambda settings, topology: None

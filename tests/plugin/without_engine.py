@@ -15,15 +15,16 @@ from typing import Any
 import pytest
 import yaml
 
-from pytest_rmqha.adapters import compose, http
+from pytest_rmqha.adapters import http
 from pytest_rmqha.adapters.management import Management
+from pytest_rmqha.backends.containers import backend as from_settings
+from pytest_rmqha.backends.containers.adapters import compose
+from pytest_rmqha.backends.containers.definitions import import_file
+from pytest_rmqha.backends.containers.stack import Stack
 from pytest_rmqha.config.compose.env_files import load_variables
 from pytest_rmqha.config.compose.interpolation import interpolate_tree
 from pytest_rmqha.config.source.findings import ERROR, WARNING, Finding
 from pytest_rmqha.errors import StackNotUp
-from pytest_rmqha.stack import from_settings
-from pytest_rmqha.stack.definitions import import_file
-from pytest_rmqha.stack.stack import Stack
 
 SAYS, UP = "TEST_SAYS", "TEST_UP"
 

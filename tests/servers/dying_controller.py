@@ -4,10 +4,10 @@ import os
 import signal
 import sys
 
+from pytest_rmqha.backends.containers import backend as from_settings
 from pytest_rmqha.backends.servers import server
 from pytest_rmqha.execution.lifecycle import open_stack, read_settings
 from pytest_rmqha.faults import cluster, network, node, vip
-from pytest_rmqha.stack import from_settings
 from pytest_rmqha.waiting import seconds
 from tests.servers.imitation import CLUSTER, JUMP
 

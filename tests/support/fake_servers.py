@@ -6,9 +6,9 @@ import os
 import re
 import shlex
 
-from pytest_rmqha.adapters.bounded import ExecResult
-from pytest_rmqha.adapters.ssh import SshConnection
+from pytest_rmqha.backends.containers.adapters.bounded import ExecResult
 from pytest_rmqha.backends.servers.server import LIST_TIMERS, Server
+from pytest_rmqha.backends.servers.ssh import SshConnection
 from pytest_rmqha.backends.servers.survey import Program, Survey
 from pytest_rmqha.config.deployment.collected import SshAccess
 

@@ -5,13 +5,13 @@ from __future__ import annotations
 from collections.abc import Iterable
 from pathlib import Path
 
+from pytest_rmqha.backends.containers.backend import configuration, declared_topology
 from pytest_rmqha.config.diagnosis.suspects import find_suspects, suspects
 from pytest_rmqha.config.lint.consistency import check_members
 from pytest_rmqha.config.loading.configuration import Configuration
 from pytest_rmqha.expectations.line import Line
 from pytest_rmqha.location import Location
 from pytest_rmqha.runs.settings import resolve
-from pytest_rmqha.stack.from_settings import configuration, declared_topology
 from pytest_rmqha.topology import Topology
 
 ALL = 99

@@ -6,13 +6,14 @@ import contextlib
 from collections.abc import Callable, Sequence
 from pathlib import Path
 
-from pytest_rmqha.adapters.ssh import SshConnection
+from pytest_rmqha.backends.containers import backend as from_settings
 from pytest_rmqha.backends.servers import collect, survey
 from pytest_rmqha.backends.servers.consent import Inspection, inspect_servers, require_no_traffic
 from pytest_rmqha.backends.servers.inventory import list_hosts
 from pytest_rmqha.backends.servers.load_host import LoadHost
 from pytest_rmqha.backends.servers.proposal import propose
 from pytest_rmqha.backends.servers.server import Server
+from pytest_rmqha.backends.servers.ssh import SshConnection
 from pytest_rmqha.backends.servers.stack import ServerStack
 from pytest_rmqha.config.deployment.collected import require_collected
 from pytest_rmqha.config.loading.configuration import Configuration
@@ -23,7 +24,6 @@ from pytest_rmqha.results.model import ServerChange
 from pytest_rmqha.runs.folder import refuse_unwritable
 from pytest_rmqha.runs.records import Facts
 from pytest_rmqha.runs.settings import Settings
-from pytest_rmqha.stack import from_settings
 from pytest_rmqha.topology import HAPROXY, Topology
 
 CAPABILITIES = frozenset({"links", "servers", "reboots"})

@@ -10,7 +10,7 @@ from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
-from pytest_rmqha.adapters import leftovers
+from pytest_rmqha.backends.containers.adapters import leftovers
 from pytest_rmqha.backends.servers import survey
 from pytest_rmqha.backends.servers.own_objects import is_own_user
 from pytest_rmqha.backends.servers.server import LIST_TIMERS, Server

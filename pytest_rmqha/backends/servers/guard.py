@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 
+from pytest_rmqha.backends.common.accounts import ADMIN
 from pytest_rmqha.backends.servers.consent import Inspection
 from pytest_rmqha.backends.servers.own_objects import is_own_user
 from pytest_rmqha.backends.servers.services import ServerServices
@@ -12,7 +13,6 @@ from pytest_rmqha.checkers.notes import format_list
 from pytest_rmqha.cluster import Cluster, Node
 from pytest_rmqha.errors import FaultWithheld, NoVerdict, ToolFailed, UserInputError
 from pytest_rmqha.faults.fault import Fault
-from pytest_rmqha.stack.accounts import ADMIN
 
 
 class ServerGuard:

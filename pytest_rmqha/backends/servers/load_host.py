@@ -13,11 +13,11 @@ import zipfile
 from pathlib import Path
 from typing import IO
 
-from pytest_rmqha.adapters.bounded import FRAME_HEADER, ExecResult
-from pytest_rmqha.adapters.ssh import Process, SshConnection
+from pytest_rmqha.backends.containers.adapters.bounded import FRAME_HEADER, ExecResult
+from pytest_rmqha.backends.containers.images.spec import read_client_files
+from pytest_rmqha.backends.servers.ssh import Process, SshConnection
 from pytest_rmqha.clock import RemoteClock
 from pytest_rmqha.errors import ToolFailed
-from pytest_rmqha.images.spec import read_client_files
 
 RUN_FOLDER = "/run/rmqha"
 """The client and the scenarios keep their files here in a container. On a host, the temporary folder takes its place."""

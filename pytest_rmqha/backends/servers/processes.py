@@ -6,7 +6,7 @@ import re
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass
 
-from pytest_rmqha.adapters.ssh import SshConnection
+from pytest_rmqha.backends.servers.ssh import SshConnection
 from pytest_rmqha.errors import ToolFailed
 
 PROCESSES_SCRIPT = r"""

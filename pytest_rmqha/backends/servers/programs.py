@@ -7,8 +7,8 @@ import re
 from collections.abc import Sequence
 from dataclasses import dataclass
 
-from pytest_rmqha.adapters.ssh import SshConnection
 from pytest_rmqha.backends.servers.processes import Process, Processes, Unit, read_units
+from pytest_rmqha.backends.servers.ssh import SshConnection
 
 RABBITMQ, HAPROXY, KEEPALIVED = "rabbitmq", "haproxy", "keepalived"
 LAUNCHER = "rabbitmq-server"

@@ -12,8 +12,8 @@ from functools import cached_property
 from typing import NamedTuple
 
 from pytest_rmqha import clock
-from pytest_rmqha.adapters.ssh import SshConnection, Unreachable
 from pytest_rmqha.backends.servers.haproxy_socket import StatisticsSocket
+from pytest_rmqha.backends.servers.ssh import SshConnection, Unreachable
 from pytest_rmqha.backends.servers.survey import RABBITMQ, Survey
 from pytest_rmqha.errors import ToolFailed
 from pytest_rmqha.results.model import ServerChange

@@ -17,6 +17,10 @@ from pytest_rmqha.adapters.deferred_signals import defer_signals
 from pytest_rmqha.adapters.load_client import LoadClient
 from pytest_rmqha.adapters.management import hash_password
 from pytest_rmqha.backends import machine
+from pytest_rmqha.backends.common.accounts import ADMIN, Secrets
+from pytest_rmqha.backends.common.member_logs import MemberLogs
+from pytest_rmqha.backends.common.running import RunningStack
+from pytest_rmqha.backends.common.watchers import Watchers
 from pytest_rmqha.backends.servers import cleaning
 from pytest_rmqha.backends.servers.comparison import compare
 from pytest_rmqha.backends.servers.consent import Inspection
@@ -36,10 +40,6 @@ from pytest_rmqha.lease import LOAD_USER
 from pytest_rmqha.links import Link, Links
 from pytest_rmqha.results.model import ServerDifference, ServerHost, ServersReport
 from pytest_rmqha.runs.settings import Settings
-from pytest_rmqha.stack.accounts import ADMIN, Secrets
-from pytest_rmqha.stack.member_logs import MemberLogs
-from pytest_rmqha.stack.running import RunningStack
-from pytest_rmqha.stack.watchers import Watchers
 from pytest_rmqha.steady import SteadyState
 from pytest_rmqha.timeline import Timeline
 from pytest_rmqha.topology import BrokerSpec, ServiceEndpoint

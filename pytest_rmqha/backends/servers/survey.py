@@ -12,13 +12,13 @@ from dataclasses import dataclass, field, replace
 from functools import partial
 from typing import Any, TypeVar
 
-from pytest_rmqha.adapters.ssh import SshConnection
 from pytest_rmqha.backends.servers.processes import read_processes
 from pytest_rmqha.backends.servers.programs import HAPROXY as HAPROXY
 from pytest_rmqha.backends.servers.programs import KEEPALIVED as KEEPALIVED
 from pytest_rmqha.backends.servers.programs import RABBITMQ as RABBITMQ
 from pytest_rmqha.backends.servers.programs import Program as Program
 from pytest_rmqha.backends.servers.programs import identify
+from pytest_rmqha.backends.servers.ssh import SshConnection
 from pytest_rmqha.config.deployment.collected import SshAccess
 from pytest_rmqha.errors import ToolFailed, UserInputError
 

@@ -9,9 +9,9 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any
 
-from pytest_rmqha.config.deployment.compose_files import INACTIVE, READ, STANDARD_NAMES, read_project
-from pytest_rmqha.config.deployment.compose_roles import Candidate, is_broker, split_image
-from pytest_rmqha.config.deployment.compose_service import KEPT, MENTIONED, copy_service, get_nested
+from pytest_rmqha.config.deployment.compose.files import INACTIVE, READ, STANDARD_NAMES, read_project
+from pytest_rmqha.config.deployment.compose.roles import Candidate, is_broker, split_image
+from pytest_rmqha.config.deployment.compose.service import KEPT, MENTIONED, copy_service, get_nested
 from pytest_rmqha.config.deployment.notes import Notes
 from pytest_rmqha.config.deployment.problems import Problems
 from pytest_rmqha.config.source.deployment import Service

@@ -8,7 +8,7 @@ from typing import Any
 
 import yaml
 
-from pytest_rmqha.config.deployment.compose_service import get_nested
+from pytest_rmqha.config.deployment.compose.service import get_nested
 
 OPERATOR_DEFAULTS = (
     "cluster_partition_handling = pause_minority",

@@ -8,13 +8,13 @@ from pathlib import Path
 
 from pytest_rmqha.checkers.notes import format_list
 from pytest_rmqha.config.deployment import collected
-from pytest_rmqha.config.deployment.compose_project import import_compose
-from pytest_rmqha.config.deployment.compose_search import add_related_files, find_compose_files, format_command
+from pytest_rmqha.config.deployment.compose.project import import_compose
+from pytest_rmqha.config.deployment.compose.search import add_related_files, find_compose_files, format_command
 from pytest_rmqha.config.deployment.listing import search_folder
 from pytest_rmqha.config.deployment.notes import Notes
 from pytest_rmqha.config.deployment.overrides import FILE_NAME, Overrides, read_overrides
-from pytest_rmqha.config.deployment.server_archives import format_unpack_command
-from pytest_rmqha.config.deployment.servers import import_servers
+from pytest_rmqha.config.deployment.servers.archives import format_unpack_command
+from pytest_rmqha.config.deployment.servers.importer import import_servers
 from pytest_rmqha.config.deployment.unsupported import explain_cluster
 from pytest_rmqha.config.rabbitmq.broker_settings import read_settings
 from pytest_rmqha.config.source.config_file import MemberFiles

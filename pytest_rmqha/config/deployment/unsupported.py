@@ -9,7 +9,7 @@ from pathlib import Path
 from pytest_rmqha.checkers.notes import format_list
 from pytest_rmqha.config.deployment import kubernetes
 from pytest_rmqha.config.deployment.listing import read_head
-from pytest_rmqha.config.deployment.server_layout import Layout
+from pytest_rmqha.config.deployment.servers.layout import Layout
 from pytest_rmqha.errors import UserInputError
 
 _ENDING = r"\.(?:j2|jinja2?|erb|epp|te?mpl|tpl|template)"

@@ -11,7 +11,7 @@ from pytest_rmqha.results.metrics.gaps import closed_gaps, is_open, seconds_or_l
 from pytest_rmqha.results.metrics.latency import KINDS, RANKS, latencies, milliseconds
 from pytest_rmqha.results.metrics.phases import OutageMilestones
 from pytest_rmqha.timeline import Event
-from pytest_rmqha.workload.history import Gap, History, Stream
+from pytest_rmqha.workload.history import History, Stream, TrafficGap
 
 STREAM_HEADS = (
     *("stream", "queue", "attempted", "confirmed", "refused", "unknown", "delivered", "lost", "undecided"),
@@ -79,10 +79,10 @@ def _format_stream(stream: Stream) -> tuple[str, ...]:
 
 def _format_stalls(history: History, origin: float) -> list[str]:
     """Return the longest stall of each client and kind, the longest first."""
-    worst: dict[tuple[str, str], Gap] = {}
+    worst: dict[tuple[str, str], TrafficGap] = {}
     for kind in ("publish", "deliver"):
         for gap in closed_gaps(history, kind):
-            if gap.seconds > worst.get((gap.role, kind), Gap("", "", 0, 0)).seconds:
+            if gap.seconds > worst.get((gap.role, kind), TrafficGap("", "", 0, 0)).seconds:
                 worst[gap.role, kind] = gap
     if not worst:
         return []

@@ -4,17 +4,19 @@ from __future__ import annotations
 
 import math
 
-from pytest_rmqha.workload.history import Gap, History
+from pytest_rmqha.workload.history import History, TrafficGap
 
 BUCKET = 0.2
 SAME_MOMENT = 0.001
 
 
-def closed_gaps(history: History, kind: str) -> tuple[Gap, ...]:
+def closed_gaps(history: History, kind: str) -> tuple[TrafficGap, ...]:
     """Return the gaps of one kind, without the consumers' final wait. An open gap ends with the workload."""
     last = history.window[1]
     closed = (
-        Gap(g.role, g.kind, g.start, g.end if math.isfinite(g.end) else last) for g in history.gaps if g.kind == kind
+        TrafficGap(g.role, g.kind, g.start, g.end if math.isfinite(g.end) else last)
+        for g in history.gaps
+        if g.kind == kind
     )
     if kind == "publish":
         return tuple(closed)
@@ -24,7 +26,7 @@ def closed_gaps(history: History, kind: str) -> tuple[Gap, ...]:
     return tuple(gap for gap in closed if not _is_idle_after(history, gap, last_moved))
 
 
-def is_last_wait(history: History, gap: Gap) -> bool:
+def is_last_wait(history: History, gap: TrafficGap) -> bool:
     """Return whether the gap is a consumer's wait after the last message. It is no outage unless messages are missing."""
     return _is_idle_after(history, gap, _find_last_movement(history))
 
@@ -34,17 +36,17 @@ def _find_last_movement(history: History) -> float:
     return max((at for at, count in buckets if count), default=math.inf)
 
 
-def _is_idle_after(history: History, gap: Gap, last_moved: float) -> bool:
+def _is_idle_after(history: History, gap: TrafficGap, last_moved: float) -> bool:
     if gap.start < last_moved - BUCKET:
         return False
     return not any(g.kind == "publish" and g.start < gap.end and g.end > gap.start for g in history.gaps)
 
 
-def worst_gap(history: History, kind: str) -> Gap | None:
+def worst_gap(history: History, kind: str) -> TrafficGap | None:
     return max(closed_gaps(history, kind), key=lambda gap: gap.seconds, default=None)
 
 
-def is_open(history: History, gap: Gap) -> bool:
+def is_open(history: History, gap: TrafficGap) -> bool:
     """Return whether the client was still waiting when the workload ended.
 
     The window can end with the last delivery. A gap which that delivery closed ends there too, but its client ran on.

@@ -10,7 +10,7 @@ from pytest_rmqha.results.metrics.fault_intervals import FaultInterval, began_at
 from pytest_rmqha.results.metrics.gaps import closed_gaps, is_last_wait, is_open
 from pytest_rmqha.results.metrics.phases import Milestone, MilestoneKind, OutageMilestones, RestartTimes
 from pytest_rmqha.timeline import Event
-from pytest_rmqha.workload.history import Gap, History
+from pytest_rmqha.workload.history import History, TrafficGap
 
 AUXILIARY_PROXY = re.compile(r"manage?ment|mgmt|stat(istic)?s|admin", re.IGNORECASE)
 CUT_OFF = ("disconnected", "cancelled", "confirm_timeout", "delivery_timeout")
@@ -99,7 +99,7 @@ def _find_restart(fault: FaultInterval, milestones: Sequence[Milestone]) -> Rest
     return RestartTimes(started, running=max([first_sign, *rejoins]))
 
 
-def _find_stalls(history: History, faults: Sequence[FaultInterval], fault: FaultInterval) -> list[Gap]:
+def _find_stalls(history: History, faults: Sequence[FaultInterval], fault: FaultInterval) -> list[TrafficGap]:
     """Return the longest gap of a publisher and of a consumer, or only the longer one if they do not overlap."""
     worst = [
         max(gaps, key=lambda gap: gap.seconds)
@@ -111,7 +111,7 @@ def _find_stalls(history: History, faults: Sequence[FaultInterval], fault: Fault
     return worst
 
 
-def _is_waited_for(milestone: Milestone, rows: Sequence[Milestone], stalls: Sequence[Gap]) -> bool:
+def _is_waited_for(milestone: Milestone, rows: Sequence[Milestone], stalls: Sequence[TrafficGap]) -> bool:
     """Return whether a stalled client waited for the milestone. Only a reconnecting one waits for HAProxy or the VIP.
 
     The publisher is considered until it has recovered, and then the consumer.
@@ -127,12 +127,12 @@ def _is_waited_for(milestone: Milestone, rows: Sequence[Milestone], stalls: Sequ
     return any(row.label == back and row.after >= milestone.after for row in rows)
 
 
-def _find_cause(gap: Gap, faults: Sequence[FaultInterval]) -> FaultInterval | None:
+def _find_cause(gap: TrafficGap, faults: Sequence[FaultInterval]) -> FaultInterval | None:
     before = [fault for fault in faults if fault.injected < gap.end]
     return min(before, key=lambda fault: abs(fault.injected - gap.start), default=None)
 
 
-def _find_stalled_queues(history: History, stalls: Sequence[Gap]) -> set[str]:
+def _find_stalled_queues(history: History, stalls: Sequence[TrafficGap]) -> set[str]:
     queues = {stream.name: stream.queue for stream in history.streams}
     # A consumer of the standard workload is named after its queue.
     queues |= {f"c.{queue}": queue for queue in list(queues.values())}
@@ -176,7 +176,7 @@ def _stack_rows(after: Sequence[Event], stalled: set[str]) -> Iterator[Milestone
 
 
 def _healing_rows(
-    history: History, fault: FaultInterval, after: Sequence[Event], stalls: Sequence[Gap]
+    history: History, fault: FaultInterval, after: Sequence[Event], stalls: Sequence[TrafficGap]
 ) -> Iterator[Milestone]:
     """Yield the last signs that the stack was still healing. Clients often return before the probe confirms the heal."""
     if not stalls:
@@ -195,7 +195,7 @@ def _healing_rows(
 
 
 def _client_rows(
-    history: History, after: Sequence[Event], slot: Sequence[Event], stalls: Sequence[Gap]
+    history: History, after: Sequence[Event], slot: Sequence[Event], stalls: Sequence[TrafficGap]
 ) -> Iterator[Milestone]:
     """Yield the milestones of the stalled clients or, if no publisher stalled, of the first client affected."""
     stalled = {stall.kind: stall for stall in stalls}

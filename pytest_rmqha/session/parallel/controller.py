@@ -16,18 +16,19 @@ from typing import Any, NoReturn, cast
 
 import pytest
 
-from pytest_rmqha.adapters import leftovers
+from pytest_rmqha.backends.containers.adapters import leftovers
 from pytest_rmqha.clock import now
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.masking.known import clean, learn
-from pytest_rmqha.results.model import Manifest, MergeGap
+from pytest_rmqha.results.model import Gap, Manifest
 from pytest_rmqha.runs import merge, mirror, shards
 from pytest_rmqha.runs.manifest import parse_manifest, read_manifest
 from pytest_rmqha.runs.parsers import ShardSelection
 from pytest_rmqha.runs.records import Facts, Run
 from pytest_rmqha.runs.settings import Settings
-from pytest_rmqha.session import live, recorder
+from pytest_rmqha.session import recorder
 from pytest_rmqha.session.clean_stop import CLEAN_STOP
+from pytest_rmqha.session.output import live
 from pytest_rmqha.session.parallel import ORDERS, remote
 from pytest_rmqha.session.parallel.sizing import CAPACITY, is_scenario_run
 from pytest_rmqha.session.parallel.worker import ALLURE, RESULTS
@@ -279,7 +280,7 @@ class Controller:
         if dead:
             run.facts["ended_by"] = f"{' and '.join(peer.name for peer in dead)} died"
         if gaps:
-            run.facts |= {"gaps": [MergeGap(text) for text in gaps], "lacking": gaps}
+            run.facts |= {"gaps": [Gap(text) for text in gaps], "lacking": gaps}
         if any(peer.status == pytest.ExitCode.INTERNAL_ERROR for peer in peers):
             session.exitstatus = pytest.ExitCode.INTERNAL_ERROR
         elif dead or gaps or self._has_unreached():

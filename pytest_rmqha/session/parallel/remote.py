@@ -41,7 +41,7 @@ else:
 """
 CLEAN_UP = """
 import shutil
-from pytest_rmqha.adapters import leftovers
+from pytest_rmqha.backends.containers.adapters import leftovers
 run, folder = channel.receive()
 shutil.rmtree(folder, ignore_errors=True)
 if run:

@@ -12,12 +12,12 @@ from typing import Any
 
 import pytest
 
-from pytest_rmqha.adapters import endpoint
-from pytest_rmqha.adapters.engine import ENGINE_ERRORS
+from pytest_rmqha.backends.containers import backend as from_settings
+from pytest_rmqha.backends.containers.adapters import endpoint
+from pytest_rmqha.backends.containers.adapters.engine import ENGINE_ERRORS
 from pytest_rmqha.config.source import shipped
 from pytest_rmqha.errors import HarnessError, UserInputError
 from pytest_rmqha.runs.settings import Settings
-from pytest_rmqha.stack import from_settings
 
 MEMORY_PER_STACK = 1.5 * 2**30
 MEMORY_OF_SYSTEM = 2**30

@@ -11,11 +11,11 @@ from pathlib import Path
 import pytest
 
 import pytest_rmqha
-from pytest_rmqha.adapters import endpoint, engine_check, leftovers
-from pytest_rmqha.adapters.compose import ComposeProject
-from pytest_rmqha.adapters.engine import Engine
+from pytest_rmqha.backends.containers.adapters import endpoint, engine_check, leftovers
+from pytest_rmqha.backends.containers.adapters.compose import ComposeProject
+from pytest_rmqha.backends.containers.adapters.engine import Engine
+from pytest_rmqha.backends.containers.images.pulling import Puller
 from pytest_rmqha.errors import StackNotUp, UserInputError
-from pytest_rmqha.images.pulling import Puller
 from tests.plugin.bad_input.conftest import World
 from tests.plugin.bad_input.fake_engine import FakeEngine
 

@@ -12,8 +12,8 @@ from toxiproxy.api import APIConsumer
 
 from conftest import replaced
 from pytest_rmqha import clock
-from pytest_rmqha.adapters.engine import Engine
-from pytest_rmqha.adapters.toxiproxy import Proxies
+from pytest_rmqha.backends.containers.adapters.engine import Engine
+from pytest_rmqha.backends.containers.adapters.toxiproxy import Proxies
 from pytest_rmqha.checkers.availability import publishing_stalls_for_at_most
 from pytest_rmqha.checkers.delivery import nothing_comes_from_nowhere, nothing_confirmed_is_lost, repeats_say_so
 from pytest_rmqha.checkers.ordering import order_is_kept

@@ -19,7 +19,7 @@ import docker
 import docker.errors
 import pytest
 
-from pytest_rmqha.adapters.bounded import (
+from pytest_rmqha.backends.containers.adapters.bounded import (
     KILL_SCRIPT,
     LIMIT,
     MARKER_VARIABLE,

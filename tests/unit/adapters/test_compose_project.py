@@ -10,8 +10,8 @@ from typing import Any
 
 import pytest
 
-from pytest_rmqha.adapters import compose
-from pytest_rmqha.adapters.compose import ComposeProject
+from pytest_rmqha.backends.containers.adapters import compose
+from pytest_rmqha.backends.containers.adapters.compose import ComposeProject
 from pytest_rmqha.errors import StackNotUp
 from tests.support.waits import until
 

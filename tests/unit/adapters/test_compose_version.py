@@ -2,7 +2,7 @@
 
 import pytest
 
-from pytest_rmqha.adapters import engine_check
+from pytest_rmqha.backends.containers.adapters import engine_check
 from pytest_rmqha.errors import UserInputError
 
 

@@ -7,7 +7,7 @@ from types import SimpleNamespace
 import docker.errors
 import pytest
 
-from pytest_rmqha.adapters.engine import PAUSE_ATTEMPTS, Engine
+from pytest_rmqha.backends.containers.adapters.engine import PAUSE_ATTEMPTS, Engine
 from pytest_rmqha.clock import now
 from pytest_rmqha.errors import ToolFailed
 

@@ -6,10 +6,10 @@ from unittest.mock import Mock
 import docker.errors
 import pytest
 
-from pytest_rmqha.adapters import leftovers
-from pytest_rmqha.adapters.bounded import ExecResult
-from pytest_rmqha.adapters.disks import LOAD, RESERVE, SYNCED, UNSYNCED, LoopDisks
-from pytest_rmqha.adapters.engine import ROLE_LABEL
+from pytest_rmqha.backends.containers.adapters import leftovers
+from pytest_rmqha.backends.containers.adapters.bounded import ExecResult
+from pytest_rmqha.backends.containers.adapters.disks import LOAD, RESERVE, SYNCED, UNSYNCED, LoopDisks
+from pytest_rmqha.backends.containers.adapters.engine import ROLE_LABEL
 from pytest_rmqha.client import disk as helper_program
 from pytest_rmqha.errors import ToolFailed
 
@@ -26,7 +26,7 @@ def engine(monkeypatch):
     engine.container.return_value.attrs = {"State": {"StartedAt": "first"}}
     engine.read = lambda _service, path: engine.stored[path].encode()
     engine.write_back = lambda: engine.stored.update(engine.cached)
-    monkeypatch.setattr("pytest_rmqha.adapters.disks.now", lambda: engine.time)
+    monkeypatch.setattr("pytest_rmqha.backends.containers.adapters.disks.now", lambda: engine.time)
 
     def write_markers(service, *command, user=""):
         if user not in engine.writers:

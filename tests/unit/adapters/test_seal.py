@@ -7,7 +7,7 @@ from typing import Any
 
 import pytest
 
-from pytest_rmqha.adapters.seal import Namespace, require_sealed
+from pytest_rmqha.backends.containers.adapters.seal import Namespace, require_sealed
 from pytest_rmqha.errors import ToolFailed
 
 GATEWAY = "198.18.40.1"

@@ -11,7 +11,7 @@ import pytest
 
 from pytest_rmqha.agreement import form
 from pytest_rmqha.agreement.reader import read_agreement
-from pytest_rmqha.agreement.terms import Agreement, Deviation, apply_deviations
+from pytest_rmqha.agreement.terms import AgreementTerms, Deviation, apply_deviations
 from pytest_rmqha.catalogue import CATALOGUE
 from pytest_rmqha.checkers.verdict import Outcome, Verdict
 from pytest_rmqha.errors import UserInputError
@@ -32,12 +32,12 @@ deviations:
     expires: 2027-03-31
 """
 DEVIATION = Deviation("P2", "publishing", 80, "Müller", "until the next maintenance", date(2027, 3, 31))
-Read = Callable[[str | bytes], Agreement]
+Read = Callable[[str | bytes], AgreementTerms]
 
 
 @pytest.fixture
 def read(tmp_path: Path) -> Read:
-    def reading(text: str | bytes) -> Agreement:
+    def reading(text: str | bytes) -> AgreementTerms:
         file = tmp_path / "agreed.yaml"
         file.write_bytes(text.encode() if isinstance(text, str) else text)
         return read_agreement(file, CATALOGUE)
@@ -169,7 +169,7 @@ def broken(measured: float, measure: str = "publishing") -> Verdict:
 def test_a_deviation_covers_its_scenario_up_to_its_value_and_its_last_day(
     ids: tuple[str, ...], measured: float, day: date, accepted: bool, said: str
 ) -> None:
-    found = apply_deviations(Agreement(deviations=(DEVIATION,)), ids, broken(measured), day)
+    found = apply_deviations(AgreementTerms(deviations=(DEVIATION,)), ids, broken(measured), day)
 
     assert found.is_accepted is accepted
     assert found.explanation.startswith(said) and bool(found.explanation) is bool(said)
@@ -177,14 +177,14 @@ def test_a_deviation_covers_its_scenario_up_to_its_value_and_its_last_day(
 
 def test_another_measure_is_not_covered() -> None:
     assert not apply_deviations(
-        Agreement(deviations=(DEVIATION,)), ("P2",), broken(1, "delivery"), date(2027, 1, 1)
+        AgreementTerms(deviations=(DEVIATION,)), ("P2",), broken(1, "delivery"), date(2027, 1, 1)
     ).is_accepted
 
 
 def test_a_slow_machine_has_as_much_more_time_for_what_is_accepted_as_for_every_budget() -> None:
     scale_budgets(2)
     try:
-        found = apply_deviations(Agreement(deviations=(DEVIATION,)), ("P2",), broken(159), date(2027, 1, 1))
+        found = apply_deviations(AgreementTerms(deviations=(DEVIATION,)), ("P2",), broken(159), date(2027, 1, 1))
     finally:
         scale_budgets(1)
     assert found.is_accepted

@@ -4,7 +4,7 @@ from datetime import date
 
 import pytest
 
-from pytest_rmqha.agreement.terms import Agreement, Deviation
+from pytest_rmqha.agreement.terms import AgreementTerms, Deviation
 from pytest_rmqha.errors import InvariantNotUpheld
 from pytest_rmqha.objectives import BALANCER_FAILOVER, COLD_START, SILENT_CLIENT, SILENT_PARTITION, Objectives
 from pytest_rmqha.waiting import grant_grace, seconds
@@ -14,11 +14,11 @@ from tests.support.fakes import Hands, World
 @pytest.mark.parametrize(
     ("agreement", "grace"),
     [
-        (Agreement(), 0),
-        (Agreement({(BALANCER_FAILOVER, "failover"): 5}), 0),
-        (Agreement({(BALANCER_FAILOVER, "failover"): 14}), 4),
-        (Agreement({(SILENT_CLIENT, "noticed"): 900}), 0),
-        (Agreement(deviations=(Deviation("G7", "failover", 30, "we", "why", date(2099, 1, 1)),)), 30),
+        (AgreementTerms(), 0),
+        (AgreementTerms({(BALANCER_FAILOVER, "failover"): 5}), 0),
+        (AgreementTerms({(BALANCER_FAILOVER, "failover"): 14}), 4),
+        (AgreementTerms({(SILENT_CLIENT, "noticed"): 900}), 0),
+        (AgreementTerms(deviations=(Deviation("G7", "failover", 30, "we", "why", date(2099, 1, 1)),)), 30),
     ],
 )
 def test_the_grace_is_what_is_allowed_beyond_the_defaults(agreement, grace):

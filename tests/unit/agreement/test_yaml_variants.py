@@ -13,9 +13,9 @@ from hypothesis import strategies as st
 
 from pytest_rmqha.agreement.reader import read_agreement
 from pytest_rmqha.agreement.terms import Deviation
+from pytest_rmqha.backends.containers.backend import declared_topology
 from pytest_rmqha.catalogue import CATALOGUE
 from pytest_rmqha.runs.settings import resolve
-from pytest_rmqha.stack.from_settings import declared_topology
 from pytest_rmqha.topology import Topology
 from tests.support.file_variants import BLANKS, QUICK, SAID, SAVED
 

@@ -7,7 +7,7 @@ import pytest
 from pytest_rmqha.budgets import Budgets
 from pytest_rmqha.campaign.analysis import Injection, check_availability, leaves_service, list_pairs, list_periods
 from pytest_rmqha.checkers.verdict import Outcome
-from pytest_rmqha.workload.history import Gap, History
+from pytest_rmqha.workload.history import History, TrafficGap
 from tests.support.schedules import THREE, step
 
 KILL, BALANCER = step("kill"), step("kill-haproxy", "vip-holder")
@@ -36,14 +36,18 @@ def test_service_needs_a_majority_and_an_entry_point(steps, is_served):
 @pytest.mark.parametrize(
     ("injections", "gap", "outcome"),
     [
-        ([Injection(KILL, 0, 30)], Gap("p", "publish", 0, 14), Outcome.HELD),
-        ([Injection(KILL, 0, 30)], Gap("p", "publish", 1, 17), Outcome.BROKEN),
-        ([Injection(KILL, 0, 30)], Gap("c", "deliver", 1, 17), Outcome.HELD),
-        ([Injection(KILL, 0, 30)], Gap("c", "deliver", 1, math.inf), Outcome.BROKEN),
-        ([Injection(KILL, 0, 2)], Gap("p", "publish", 0, 18), Outcome.BROKEN),
-        ([Injection(KILL, 0, 35), Injection(BALANCER, 5, 35)], Gap("p", "publish", 0, 29), Outcome.HELD),
-        ([Injection(KILL, 0, 30), Injection(step("kill", "follower-1"), 1, 30)], Gap("p", "publish", 0, 35), None),
-        ([Injection(step("freeze"), 0, 30)], Gap("p", "publish", 0, 35), None),
+        ([Injection(KILL, 0, 30)], TrafficGap("p", "publish", 0, 14), Outcome.HELD),
+        ([Injection(KILL, 0, 30)], TrafficGap("p", "publish", 1, 17), Outcome.BROKEN),
+        ([Injection(KILL, 0, 30)], TrafficGap("c", "deliver", 1, 17), Outcome.HELD),
+        ([Injection(KILL, 0, 30)], TrafficGap("c", "deliver", 1, math.inf), Outcome.BROKEN),
+        ([Injection(KILL, 0, 2)], TrafficGap("p", "publish", 0, 18), Outcome.BROKEN),
+        ([Injection(KILL, 0, 35), Injection(BALANCER, 5, 35)], TrafficGap("p", "publish", 0, 29), Outcome.HELD),
+        (
+            [Injection(KILL, 0, 30), Injection(step("kill", "follower-1"), 1, 30)],
+            TrafficGap("p", "publish", 0, 35),
+            None,
+        ),
+        ([Injection(step("freeze"), 0, 30)], TrafficGap("p", "publish", 0, 35), None),
     ],
     ids=[
         "in time",
@@ -67,7 +71,7 @@ def test_availability_is_judged_only_where_it_is_owed_and_could_fail(injections,
 
 def judge_outage(injections, start, end, metric="publishing"):
     periods = list(list_periods(injections, max(end, injections[-1].healed) + 2, THREE, rejoin=60))
-    gap = Gap("client", "publish" if metric == "publishing" else "deliver", start, end)
+    gap = TrafficGap("client", "publish" if metric == "publishing" else "deliver", start, end)
     return check_availability(History((), gaps=(gap,), window=(-1, 1000)), periods, Budgets(), metric)
 
 
@@ -112,7 +116,9 @@ def test_a_broker_counts_again_when_its_time_to_rejoin_is_over(second, outcome):
 )
 def test_outage_on_another_clock_never_passes(shift, outcome):
     periods = list(list_periods([Injection(KILL, 0, 34)], 36, THREE))
-    history = History((), gaps=(Gap("client", "publish", 1 + shift, 33 + shift),), window=(shift - 2, shift + 38))
+    history = History(
+        (), gaps=(TrafficGap("client", "publish", 1 + shift, 33 + shift),), window=(shift - 2, shift + 38)
+    )
 
     verdict = check_availability(history, periods, Budgets(), "publishing")
 

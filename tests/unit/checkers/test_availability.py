@@ -18,13 +18,13 @@ from pytest_rmqha.checkers.verdict import Outcome, Verdict
 from pytest_rmqha.client import meter
 from pytest_rmqha.client.ledger import Bitmap
 from pytest_rmqha.waiting import seconds
-from pytest_rmqha.workload.history import MOST_GAPS, Connect, Gap, History, Interval, Stream
+from pytest_rmqha.workload.history import MOST_GAPS, Connect, History, Interval, Stream, TrafficGap
 
 END = 60.0
 
 
 def history(
-    *gaps: Gap,
+    *gaps: TrafficGap,
     connects: tuple[Connect, ...] = (),
     confirmed: int = 100,
     delivered: int = 100,
@@ -36,8 +36,8 @@ def history(
     return History(streams=(load,), gaps=gaps, connects=connects, rates=rates, window=window)
 
 
-def publish(start: float, end: float, role: str = "p.q") -> Gap:
-    return Gap(role, "publish", start, end)
+def publish(start: float, end: float, role: str = "p.q") -> TrafficGap:
+    return TrafficGap(role, "publish", start, end)
 
 
 def served(*tries: tuple[float, float, bool], within: float = 5) -> Verdict:
@@ -81,14 +81,14 @@ def test_no_gap_at_all_is_held() -> None:
 
 
 def test_publishing_and_delivery_are_different_stalls() -> None:
-    stalled = history(Gap("c.q", "deliver", 10, 30))
+    stalled = history(TrafficGap("c.q", "deliver", 10, 30))
 
     assert publishing_stalls_for_at_most(seconds(5))(stalled).outcome is Outcome.HELD
     assert delivery_stalls_for_at_most(seconds(5))(stalled).measured == 20
 
 
 def test_a_consumer_that_hangs_while_others_publish_counts_in_full_even_beyond_the_load() -> None:
-    hangs = history(Gap("c.q", "deliver", 10, 45), last_confirm=20)
+    hangs = history(TrafficGap("c.q", "deliver", 10, 45), last_confirm=20)
 
     verdict = delivery_stalls_for_at_most(seconds(20))(hangs)
     assert (verdict.outcome, verdict.measured) == (Outcome.BROKEN, 35)
@@ -97,7 +97,7 @@ def test_a_consumer_that_hangs_while_others_publish_counts_in_full_even_beyond_t
 
 @pytest.mark.parametrize("start", [19.2, 20.1, 50.0])
 def test_what_a_dead_session_held_comes_late_after_the_load_and_is_nobodys_stall(start: float) -> None:
-    late = history(Gap("c.q", "deliver", start, 60), last_confirm=20)
+    late = history(TrafficGap("c.q", "deliver", start, 60), last_confirm=20)
 
     assert delivery_stalls_for_at_most(seconds(5))(late).measured == 0
     assert gaps_under_load(late, "deliver") == ()
@@ -245,7 +245,7 @@ def test_only_an_outage_that_was_seen_to_its_end_has_a_measure_by_which_it_can_b
 
     assert check(history(publish(1, 9))).measure == "publishing"
     assert check(history(publish(1, 20), publish(50, END))).measure == ""
-    assert delivery_stalls_for_at_most(seconds(5))(history(Gap("c.q", "deliver", 1, 9))).measure == "delivery"
+    assert delivery_stalls_for_at_most(seconds(5))(history(TrafficGap("c.q", "deliver", 1, 9))).measure == "delivery"
     assert served((1, 9, False), (10, 1, True)).measure == "connecting"
 
 

@@ -8,7 +8,7 @@ from datetime import UTC, datetime, timedelta
 
 import pytest
 
-from pytest_rmqha.adapters.certificate import generate_certificates, generate_pem
+from pytest_rmqha.backends.containers.certificate import generate_certificates, generate_pem
 from pytest_rmqha.checkers.certificates import Certificate, read_chain
 from tests.support.certificates import make_pem
 

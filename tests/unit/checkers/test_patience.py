@@ -11,7 +11,7 @@ from typing import Any
 
 import pytest
 
-from pytest_rmqha.adapters.certificate import generate_pem
+from pytest_rmqha.backends.containers.certificate import generate_pem
 from pytest_rmqha.checkers.patience import Wait, idle_client_survives, silent_client_is_noticed, spells
 from pytest_rmqha.checkers.verdict import Outcome
 from pytest_rmqha.client import patience

@@ -14,9 +14,9 @@ from pytest_rmqha.checkers.verdict import Acceptance, Outcome, Verdict
 from pytest_rmqha.client.ledger import Bitmap
 from pytest_rmqha.client.meter import Meter
 from pytest_rmqha.waiting import seconds
-from pytest_rmqha.workload.history import Gap, History, Interval, Stream
+from pytest_rmqha.workload.history import History, Interval, Stream, TrafficGap
 
-STALL, TIMER = Gap("p", "publish", 10, 22), Interval("p", "timer", 18, 21.9)
+STALL, TIMER = TrafficGap("p", "publish", 10, 22), Interval("p", "timer", 18, 21.9)
 check = publishing_stalls_for_at_most(seconds(10))
 
 
@@ -39,8 +39,8 @@ def test_a_miss_within_the_last_timer_is_undecided_and_keeps_its_measurement():
         pytest.param([STALL], Interval("p", "timer", 10, 18), id="the new connection had to wait too"),
         pytest.param([STALL], Interval("other", "timer", 18, 21.9), id="another client's timer"),
         pytest.param([STALL], Interval("p", "timer", 18, 30), id="a later timer"),
-        pytest.param([STALL, Gap("p", "publish", 30, 41)], TIMER, id="a second, shorter miss"),
-        pytest.param([Gap("p", "publish", 48, math.inf)], Interval("p", "timer", 48, 59.9), id="never served"),
+        pytest.param([STALL, TrafficGap("p", "publish", 30, 41)], TIMER, id="a second, shorter miss"),
+        pytest.param([TrafficGap("p", "publish", 48, math.inf)], Interval("p", "timer", 48, 59.9), id="never served"),
     ],
 )
 def test_a_miss_that_the_timers_do_not_explain_fails(gaps, timer):
@@ -48,7 +48,7 @@ def test_a_miss_that_the_timers_do_not_explain_fails(gaps, timer):
 
 
 def test_a_consumer_is_excused_by_a_publishers_timer():
-    history = build_history([Gap("c", "deliver", 10, 22)])
+    history = build_history([TrafficGap("c", "deliver", 10, 22)])
 
     assert delivery_stalls_for_at_most(seconds(10))(history).outcome is Outcome.UNDECIDED
 

@@ -13,13 +13,13 @@ import pytest
 import yaml
 
 from pytest_rmqha import cli
+from pytest_rmqha.backends.containers.preflight import ESCRIPT, preflight, read, script, sections
 from pytest_rmqha.commands import config
 from pytest_rmqha.config.compose.reader import from_compose
 from pytest_rmqha.config.loading.folder import check_folder, find_unused_files
 from pytest_rmqha.config.source import shipped
 from pytest_rmqha.config.source.config_file import ConfigFile
 from pytest_rmqha.config.source.findings import ERROR, UNCHECKED, WARNING, Finding
-from pytest_rmqha.stack.preflight import ESCRIPT, preflight, read, script, sections
 from pytest_rmqha.topology import Topology
 
 pytestmark = pytest.mark.usefixtures("engine_grants_open_files")
@@ -83,9 +83,10 @@ def engine(monkeypatch: pytest.MonkeyPatch) -> list[Finding]:
     def looked(*_: object, **__: object) -> list[Finding]:
         return found
 
-    monkeypatch.setattr("pytest_rmqha.adapters.compose.read_config", compose)
+    monkeypatch.setattr("pytest_rmqha.backends.containers.adapters.compose.read_config", compose)
     monkeypatch.setattr(
-        "pytest_rmqha.images.store.require_present", lambda specs: {spec.role: spec.tag for spec in specs}
+        "pytest_rmqha.backends.containers.images.store.require_present",
+        lambda specs: {spec.role: spec.tag for spec in specs},
     )
     monkeypatch.setattr(config, "preflight", looked)
     return found
@@ -97,7 +98,9 @@ def test_a_check_with_ones_own_broker_is_of_its_line(
     (tmp_path / "rabbitmq.conf").write_text("heartbeat = 20\n")
     lines = list[object]()
     monkeypatch.setattr(config, "preflight", lambda *asked, **_: lines.append(asked[-1]) or engine)
-    monkeypatch.setattr("pytest_rmqha.images.store.detect_version", {"team/rabbit:1": "4.1.8"}.__getitem__)
+    monkeypatch.setattr(
+        "pytest_rmqha.backends.containers.images.store.detect_version", {"team/rabbit:1": "4.1.8"}.__getitem__
+    )
     check = ["config", "check", str(tmp_path), "--broker-image", "team/rabbit:1"]
 
     assert cli.main(check) == 0

@@ -10,8 +10,9 @@ from typing import Any
 
 import pytest
 
+from pytest_rmqha.backends.containers import backend as from_settings
+from pytest_rmqha.backends.containers import kept
 from pytest_rmqha.commands import up
-from pytest_rmqha.stack import from_settings, kept
 from pytest_rmqha.waiting import await_match, seconds
 
 

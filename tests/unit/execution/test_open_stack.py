@@ -15,7 +15,7 @@ from pytest_rmqha.session.capabilities import explain_unsupported
 from pytest_rmqha.session.markers import Marks
 from pytest_rmqha.session.selection import explain_deselection
 from tests.support.fakes import FakeClient, FakeStack, World
-from tests.unit.session.test_safety import publish
+from tests.unit.execution.test_safety import publish
 
 
 @pytest.fixture

@@ -8,6 +8,10 @@ from typing import Any, cast
 
 import pytest
 
+from pytest_rmqha.backends.common.member_logs import MemberLogs, between
+from pytest_rmqha.backends.containers.next_version import NextVersion
+from pytest_rmqha.backends.containers.project import DATA, add_data_volume
+from pytest_rmqha.backends.containers.stack import Stack
 from pytest_rmqha.clock import RemoteClock
 from pytest_rmqha.cluster import Node
 from pytest_rmqha.config.loading.site_settings import SiteSettings
@@ -16,10 +20,6 @@ from pytest_rmqha.execution.leasing import lease
 from pytest_rmqha.expectations.line import Line
 from pytest_rmqha.faults.chaos import Chaos
 from pytest_rmqha.faults.upgrade import upgraded
-from pytest_rmqha.stack.member_logs import MemberLogs, between
-from pytest_rmqha.stack.next_version import NextVersion
-from pytest_rmqha.stack.project import DATA, add_data_volume
-from pytest_rmqha.stack.stack import Stack
 from pytest_rmqha.topology import BrokerSpec, Topology
 from tests.support.fakes import FakeClient, FakeStack, Hands, World
 

@@ -15,18 +15,18 @@ import docker
 import pytest
 
 from pytest_rmqha import cli
-from pytest_rmqha.commands import images
-from pytest_rmqha.errors import ToolFailed, UserInputError
-from pytest_rmqha.images import building, spec
-from pytest_rmqha.images import store as image_store
-from pytest_rmqha.images.pulling import (
+from pytest_rmqha.backends.containers.images import building, spec
+from pytest_rmqha.backends.containers.images import store as image_store
+from pytest_rmqha.backends.containers.images.pulling import (
     Puller,
     PullFailed,
     is_exact,
     is_image_error,
     parse_registry,
 )
-from pytest_rmqha.images.spec import PACKAGED, ROLES, image_specs
+from pytest_rmqha.backends.containers.images.spec import PACKAGED, ROLES, image_specs
+from pytest_rmqha.commands import images
+from pytest_rmqha.errors import ToolFailed, UserInputError
 
 NO_HOST = 'Get "https://registry-1.docker.io/v2/": dial tcp: lookup registry-1.docker.io: no such host'
 

@@ -13,10 +13,10 @@ from typing import Any, cast
 import pika
 import pytest
 
+from pytest_rmqha.backends.common.accounts import Secrets
+from pytest_rmqha.backends.containers.stack import Stack
 from pytest_rmqha.config.loading.configuration import Configuration
 from pytest_rmqha.config.source.config_file import ConfigFile
-from pytest_rmqha.stack.accounts import Secrets
-from pytest_rmqha.stack.stack import Stack
 from pytest_rmqha.topology import BalancerSpec, BrokerSpec, Topology
 from scripts.bench import __main__ as bench
 from scripts.bench import bare_client, bare_stack, bring_up, ledger, rates, share

@@ -7,10 +7,10 @@ from pathlib import Path
 
 from toxiproxy.api import APIConsumer
 
-from pytest_rmqha.adapters.engine import Engine
-from pytest_rmqha.adapters.toxiproxy import Proxies
+from pytest_rmqha.backends.common.watchers import Watch
+from pytest_rmqha.backends.containers.adapters.engine import Engine
+from pytest_rmqha.backends.containers.adapters.toxiproxy import Proxies
 from pytest_rmqha.links import Link
-from pytest_rmqha.stack.watchers import Watch
 from pytest_rmqha.timeline import Timeline
 
 PLANTED = Path(__file__).parents[2] / "sabotage" / "planted" / "test_planted.py"

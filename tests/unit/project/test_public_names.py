@@ -16,13 +16,13 @@ from pathlib import Path
 import pytest
 
 from pytest_rmqha import cli
+from pytest_rmqha.backends.containers.parts import Parts
 from pytest_rmqha.results import exit_code
 from pytest_rmqha.results.former_names import to_present_nodeid
 from pytest_rmqha.runs.settings import OPTIONS
 from pytest_rmqha.session import hookspecs
 from pytest_rmqha.session.capabilities import CAPABILITIES
 from pytest_rmqha.session.markers import MARKERS
-from pytest_rmqha.stack.parts import Parts
 from pytest_rmqha.workload.workload import Workload
 
 HERE = Path(__file__).parent

@@ -5,7 +5,7 @@ from types import SimpleNamespace
 
 import pytest
 
-from pytest_rmqha.agreement.terms import Agreement
+from pytest_rmqha.agreement.terms import AgreementTerms
 from pytest_rmqha.queues.plan import make_plan
 from pytest_rmqha.queues.queue import LossyQueues
 from pytest_rmqha.queues.sample import find_surplus
@@ -89,7 +89,7 @@ def test_a_run_deletes_the_surplus_and_names_it(monkeypatch, cores, keep, reuse,
     item = SimpleNamespace(stash=pytest.Stash(), config=SimpleNamespace(stash=pytest.Stash()))
     item.config.stash[SETTINGS], item.config.stash[AGREEMENT] = (
         SimpleNamespace(keep=keep, servers=None, reuse=reuse),
-        Agreement(),
+        AgreementTerms(),
     )
 
     reduce_queues(item, stack)

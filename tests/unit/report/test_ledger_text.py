@@ -5,7 +5,7 @@ from __future__ import annotations
 from pytest_rmqha.client.ledger import Bitmap
 from pytest_rmqha.report.terminal.ledger import format_ledger
 from pytest_rmqha.timeline import Event
-from pytest_rmqha.workload.history import Gap, History, Sample, Stream
+from pytest_rmqha.workload.history import History, Sample, Stream, TrafficGap
 
 STREAMS = (
     Stream("p.a", "a", 5, confirmed=Bitmap.of(0, 1, 2), delivered=Bitmap.of(0, 1, 3), repeated=Bitmap.of(1)),
@@ -19,7 +19,11 @@ EVENTS = [
 HISTORY = History(
     STREAMS,
     Sample(1, ("stray:7",)),
-    gaps=(Gap("p.a", "publish", 110, 114), Gap("p.a", "publish", 120, 121), Gap("c.a", "deliver", 110, 130)),
+    gaps=(
+        TrafficGap("p.a", "publish", 110, 114),
+        TrafficGap("p.a", "publish", 120, 121),
+        TrafficGap("c.a", "deliver", 110, 130),
+    ),
     window=(100, 130),
 )
 

@@ -16,7 +16,7 @@ from pytest_rmqha.report.charts.plot import MAX_BINS, plot, rates, scale
 from pytest_rmqha.results.metrics.fault_intervals import find_fault_intervals
 from pytest_rmqha.results.metrics.phases import Milestone, MilestoneKind, OutageMilestones
 from pytest_rmqha.timeline import Event
-from pytest_rmqha.workload.history import Gap, History, Stream
+from pytest_rmqha.workload.history import History, Stream, TrafficGap
 
 ANCHOR = datetime(2026, 1, 2, 23, 59, 50, 123456, UTC)
 AXIS = svg.Axis(100, 160, 0, 600)
@@ -52,7 +52,7 @@ EVENTS = [
 HISTORY = History(
     (Stream("p.q", "q", 10),),
     latencies={"publish": ((110, ((5000, 10),)), (124, ((4_000_000, 1),)))},
-    gaps=(Gap("p.q", "publish", 120, 124.04), Gap("c.q", "deliver", 120, 124.5)),
+    gaps=(TrafficGap("p.q", "publish", 120, 124.04), TrafficGap("c.q", "deliver", 120, 124.5)),
     rates={"publish": tuple((100 + n * 0.2, 20) for n in range(250)), "deliver": ((110.0, 5),)},
     window=(100, 158),
 )
@@ -117,7 +117,7 @@ def test_little_or_nothing_is_drawn_too(history: History, events: list[Event]) -
 
 
 def test_a_gap_without_an_end_is_told_as_going_on() -> None:
-    history = History((), gaps=(Gap("p.q", "publish", 120, float("inf")),), window=(100, 150))
+    history = History((), gaps=(TrafficGap("p.q", "publish", 120, float("inf")),), window=(100, 150))
 
     assert "no confirm for 30.0 s or more (p.q)" in words(drawn(history))
 

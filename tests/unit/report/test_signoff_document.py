@@ -22,7 +22,7 @@ from pytest_rmqha.results.document import AcceptedFailure
 from pytest_rmqha.results.legacy import parse_check
 from pytest_rmqha.results.model import Check, ScenarioRecord
 from pytest_rmqha.runs.manifest import DOCUMENT, parse_manifest
-from pytest_rmqha.session.allure_view import render_scenario
+from pytest_rmqha.session.output.allure_view import render_scenario
 from tests.support.manifests import left_out, scenario
 from tests.support.run_folders import ANY_STACK, LEDGER, PLAY, folder_of, measured, older
 

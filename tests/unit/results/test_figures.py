@@ -13,7 +13,7 @@ from pytest_rmqha.results.metrics.gaps import closed_gaps, merge_gaps
 from pytest_rmqha.results.metrics.milestones import outages
 from pytest_rmqha.results.metrics.phases import OutageMilestones
 from pytest_rmqha.timeline import Event
-from pytest_rmqha.workload.history import Connect, Gap, History, Sample, Stream
+from pytest_rmqha.workload.history import Connect, History, Sample, Stream, TrafficGap
 
 KILL = "rmq2 killed"
 Rates = dict[str, tuple[tuple[float, int], ...]]
@@ -23,7 +23,7 @@ def event(at: float, kind: str, subject: str = "", text: str = "", **data: objec
     return Event(at, kind, subject, text, data)
 
 
-def ran(*gaps: Gap, rates: Rates | None = None) -> History:
+def ran(*gaps: TrafficGap, rates: Rates | None = None) -> History:
     return History((Stream("p.q", "q", 1),), gaps=gaps, rates=rates or {}, window=(100.0, 160.0))
 
 
@@ -82,7 +82,14 @@ def test_a_load_without_gaps_has_outage_zero() -> None:
 
 
 def test_the_longest_is_one_clients_and_the_total_joins_overlaps() -> None:
-    f = figures(ran(Gap("a", "publish", 120, 124), Gap("b", "publish", 122, 125), Gap("a", "publish", 130, 131)), [])
+    f = figures(
+        ran(
+            TrafficGap("a", "publish", 120, 124),
+            TrafficGap("b", "publish", 122, 125),
+            TrafficGap("a", "publish", 130, 131),
+        ),
+        [],
+    )
 
     assert f.longest_outage == 4
     assert f.outage_total == 6
@@ -90,13 +97,15 @@ def test_the_longest_is_one_clients_and_the_total_joins_overlaps() -> None:
 
 
 def test_a_gap_that_never_ended_lasts_until_the_loads_end() -> None:
-    assert closed_gaps(ran(Gap("a", "publish", 150, math.inf)), "publish") == (Gap("a", "publish", 150, 160.0),)
+    assert closed_gaps(ran(TrafficGap("a", "publish", 150, math.inf)), "publish") == (
+        TrafficGap("a", "publish", 150, 160.0),
+    )
 
 
 def test_waiting_for_messages_that_nobody_sent_any_more_is_no_gap() -> None:
     rates: Rates = {"publish": ((157.8, 60), (158.0, 30)), "deliver": ((157.8, 60), (158.0, 30))}
 
-    assert not merge_gaps(ran(Gap("c", "deliver", 158.1, 159.2), rates=rates), "deliver")
+    assert not merge_gaps(ran(TrafficGap("c", "deliver", 158.1, 159.2), rates=rates), "deliver")
 
 
 @pytest.mark.parametrize(
@@ -105,10 +114,10 @@ def test_waiting_for_messages_that_nobody_sent_any_more_is_no_gap() -> None:
 )
 def test_a_wait_at_the_end_that_was_for_something_is_a_gap(missing: str) -> None:
     rates: Rates = {"publish": ((157.8, 60), (158.0, 30)), "deliver": ((157.8, 60), (158.0, 30))}
-    gaps = [Gap("c", "deliver", 158.1, 159.2)]
+    gaps = [TrafficGap("c", "deliver", 158.1, 159.2)]
     stream = Stream("p.q", "q", 1, confirmed=Bitmap.of(0), delivered=Bitmap.of(0))
     if missing == "a publisher stood still":
-        gaps.append(Gap("p", "publish", 158.1, 160.0))
+        gaps.append(TrafficGap("p", "publish", 158.1, 160.0))
     elif missing == "a confirmed one is missing":
         stream = Stream("p.q", "q", 1, confirmed=Bitmap.of(0))
     elif missing == "one may be in its queue":
@@ -120,7 +129,7 @@ def test_a_wait_at_the_end_that_was_for_something_is_a_gap(missing: str) -> None
 
 
 def test_the_milestones_of_an_outage_come_in_order_of_time() -> None:
-    history = ran(Gap("p.q", "publish", 119.9, 124), Gap("c.q", "deliver", 119.95, 124.5))
+    history = ran(TrafficGap("p.q", "publish", 119.9, 124), TrafficGap("c.q", "deliver", 119.95, 124.5))
 
     (outage,) = outages(history, list(reversed(KILLED)))
 
@@ -142,7 +151,7 @@ def test_a_client_that_the_fault_did_not_touch_does_not_shorten_the_outage() -> 
         event(120.2, "client", "p.other", "connected", again=True),
         event(120.3, "client", "p.other", "first_confirm"),
     ]
-    history = ran(Gap("p.q", "publish", 119.9, 124), Gap("p.other", "publish", 119.9, 120.3))
+    history = ran(TrafficGap("p.q", "publish", 119.9, 124), TrafficGap("p.other", "publish", 119.9, 120.3))
 
     (outage,) = outages(history, [*KILLED, *lucky])
 
@@ -151,7 +160,7 @@ def test_a_client_that_the_fault_did_not_touch_does_not_shorten_the_outage() -> 
 
 
 def test_a_stall_that_never_ended_has_no_first_confirm() -> None:
-    (outage,) = outages(ran(Gap("p.q", "publish", 119.9, 160)), KILLED)
+    (outage,) = outages(ran(TrafficGap("p.q", "publish", 119.9, 160)), KILLED)
 
     assert "first confirm" not in dict(told(outage))
 

@@ -18,7 +18,7 @@ from pytest_rmqha.results.metrics.phases import (
     worst,
 )
 from pytest_rmqha.timeline import Event
-from pytest_rmqha.workload.history import Connect, Gap, History, Interval, Stream
+from pytest_rmqha.workload.history import Connect, History, Interval, Stream, TrafficGap
 
 KILL = "rmq2 killed"
 
@@ -27,7 +27,7 @@ def event(at: float, kind: str, subject: str = "", text: str = "", **data: objec
     return Event(at, kind, subject, text, data)
 
 
-def ran(*gaps: Gap) -> History:
+def ran(*gaps: TrafficGap) -> History:
     return History((Stream("p.q", "q", 1), Stream("p.other", "other", 1)), gaps=gaps, window=(100.0, 200.0))
 
 
@@ -47,10 +47,10 @@ KILLED = [
     event(140, "fault.healed", KILL),
     event(144, "fault.gone", KILL),
 ]
-BOTH = (Gap("p.q", "publish", 119.9, 124.0), Gap("c.q", "deliver", 119.95, 124.5))
+BOTH = (TrafficGap("p.q", "publish", 119.9, 124.0), TrafficGap("c.q", "deliver", 119.95, 124.5))
 
 
-def split(events: list[Event], *gaps: Gap) -> list[tuple[str, float]]:
+def split(events: list[Event], *gaps: TrafficGap) -> list[tuple[str, float]]:
     return split_history(events, ran(*gaps))
 
 
@@ -112,7 +112,7 @@ def test_a_client_that_is_connected_again_waits_for_no_balancer() -> None:
 
 
 def test_an_outage_that_only_the_heal_ended_says_so() -> None:
-    outage = outages(ran(Gap("p.q", "publish", 120, 146)), [KILLED[2], KILLED[3], *KILLED[-2:]])[0]
+    outage = outages(ran(TrafficGap("p.q", "publish", 120, 146)), [KILLED[2], KILLED[3], *KILLED[-2:]])[0]
 
     assert [(p.label, p.seconds) for p in outage.phases] == [("fault lasts", 20), ("healing", 4), ("first confirm", 2)]
     assert outage.dominating is not None
@@ -120,7 +120,7 @@ def test_an_outage_that_only_the_heal_ended_says_so() -> None:
 
 
 def test_a_stall_that_never_ended_has_no_confirm_but_an_end() -> None:
-    assert split(KILLED, Gap("p.q", "publish", 120, 200))[-1] == ("not served again", 56.0)
+    assert split(KILLED, TrafficGap("p.q", "publish", 120, 200))[-1] == ("not served again", 56.0)
 
 
 def restart_events(*, stops_cluster: bool) -> list[Event]:
@@ -136,7 +136,7 @@ def restart_events(*, stops_cluster: bool) -> list[Event]:
 
 
 def test_time_without_a_running_broker_is_not_blamed_on_the_client() -> None:
-    phases = split(restart_events(stops_cluster=True), Gap("p.q", "publish", 120, 153))
+    phases = split(restart_events(stops_cluster=True), TrafficGap("p.q", "publish", 120, 153))
 
     assert phases == [("brokers down", 1), ("brokers start", 31), ("first confirm", 1)]
 
@@ -144,7 +144,7 @@ def test_time_without_a_running_broker_is_not_blamed_on_the_client() -> None:
 def test_start_lasts_until_the_awaited_peer_has_joined() -> None:
     events = [*restart_events(stops_cluster=True), event(160, "peer", "rmq1/rabbit@rmq2", "up", state="up")]
 
-    phases = split(events, Gap("p.q", "publish", 120, 161))
+    phases = split(events, TrafficGap("p.q", "publish", 120, 161))
 
     assert phases == [("brokers down", 1), ("brokers start", 39), ("first confirm", 1)]
 
@@ -152,14 +152,14 @@ def test_start_lasts_until_the_awaited_peer_has_joined() -> None:
 def test_stall_after_the_cluster_has_formed_is_not_blamed_on_its_start() -> None:
     events = [change for change in restart_events(stops_cluster=True) if change.kind != "client"]
 
-    phases = split(events, Gap("p.q", "publish", 120, 200))
+    phases = split(events, TrafficGap("p.q", "publish", 120, 200))
 
     assert phases == [("brokers down", 1), ("brokers start", 49), ("not served again", 30)]
 
 
 def test_refused_client_waits_for_the_stack_to_heal() -> None:
     refusal = Connect("p.q", 151, 0.1, False, "refused")
-    history = replace(ran(Gap("p.q", "publish", 120, 153)), connects=(refusal,))
+    history = replace(ran(TrafficGap("p.q", "publish", 120, 153)), connects=(refusal,))
 
     phases = dict(split_history(restart_events(stops_cluster=False), history))
 
@@ -169,7 +169,7 @@ def test_refused_client_waits_for_the_stack_to_heal() -> None:
 @pytest.mark.parametrize(("stopped_at", "phase"), [(200.5, "first delivery"), (200, "not served again")])
 def test_stall_that_the_last_delivery_ends_was_served(stopped_at: float, phase: str) -> None:
     consuming = Interval("c.q", "deliver", 100, stopped_at)
-    history = replace(ran(Gap("c.q", "deliver", 190, 200)), activity=(consuming,))
+    history = replace(ran(TrafficGap("c.q", "deliver", 190, 200)), activity=(consuming,))
 
     assert split_history(KILLED, history) == [(phase, 10)]
 
@@ -177,7 +177,7 @@ def test_stall_that_the_last_delivery_ends_was_served(stopped_at: float, phase: 
 def test_wait_for_lost_messages_is_named() -> None:
     history = History(
         streams=(Stream("p.q", "q", 5, confirmed=Bitmap.first(5)),),
-        gaps=(Gap("c.q", "deliver", 198, 200),),
+        gaps=(TrafficGap("c.q", "deliver", 198, 200),),
         rates={"deliver": ((198.0, 1),)},
         window=(100, 200),
     )
@@ -192,14 +192,14 @@ def test_without_a_gap_there_is_nothing_to_split() -> None:
 
 
 def test_a_stall_that_began_later_lost_no_time_before_it() -> None:
-    (outage,) = outages(ran(Gap("p.q", "publish", 122.5, 124)), KILLED)
+    (outage,) = outages(ran(TrafficGap("p.q", "publish", 122.5, 124)), KILLED)
 
     assert outage.seconds == 1.5
     assert [phase.label for phase in outage.phases] == ["VIP moves", "reconnect", "first confirm"]
 
 
 def test_stalls_at_different_times_are_not_one_outage() -> None:
-    (outage,) = outages(ran(Gap("p.q", "publish", 120, 121), Gap("c.q", "deliver", 130, 133)), KILLED)
+    (outage,) = outages(ran(TrafficGap("p.q", "publish", 120, 121), TrafficGap("c.q", "deliver", 130, 133)), KILLED)
 
     assert outage.seconds == 3
 
@@ -207,7 +207,7 @@ def test_stalls_at_different_times_are_not_one_outage() -> None:
 def test_a_gap_belongs_to_the_fault_that_struck_nearest_to_its_start() -> None:
     events = [*KILLED, event(150, "fault.injected", "vip gone"), event(155, "fault.gone", "vip gone")]
 
-    found = outages(ran(Gap("p.q", "publish", 120, 124), Gap("p.q", "publish", 149.2, 151)), events)
+    found = outages(ran(TrafficGap("p.q", "publish", 120, 124), TrafficGap("p.q", "publish", 149.2, 151)), events)
 
     assert [outage.seconds for outage in found] == [4, 1]
 

@@ -15,7 +15,7 @@ from pytest_rmqha.results.model import FaultOutage, Phase
 from pytest_rmqha.runs.manifest import read_manifest
 from pytest_rmqha.runs.merge import merge
 from pytest_rmqha.timeline import Event
-from pytest_rmqha.workload.history import Gap, History, Stream
+from pytest_rmqha.workload.history import History, Stream, TrafficGap
 from tests.support.run_folders import LEDGER, PLAY, folder_of, older
 
 EVENTS = [
@@ -26,7 +26,7 @@ EVENTS = [
     Event(116, "fault.gone", "rmq2 “killed”"),
     Event(140, "fault.injected", "lb1 killed"),
 ]
-HISTORY = History((Stream("p.q", "q", 1),), gaps=(Gap("p.q", "publish", 110, 113.5),), window=(100, 150))
+HISTORY = History((Stream("p.q", "q", 1),), gaps=(TrafficGap("p.q", "publish", 110, 113.5),), window=(100, 150))
 
 
 def test_the_ledger_tells_what_the_manifest_notes() -> None:

@@ -15,7 +15,7 @@ from pytest_rmqha.rollout.state import (
     read_settings,
     read_state,
 )
-from pytest_rmqha.workload.history import Connect, Gap, History
+from pytest_rmqha.workload.history import Connect, History, TrafficGap
 
 POLICY = {"vhost": "shop", "name": "bounded", "pattern": ".", "definition": {"max-length": 9}}
 
@@ -165,7 +165,7 @@ def test_the_value_of_a_parameter_is_not_shown():
 
 
 def test_a_stall_belongs_whole_to_the_step_in_which_it_began():
-    stall, connect = Gap("p", "publish", 8, 25), Connect("p", 24, 0.1, True)
+    stall, connect = TrafficGap("p", "publish", 8, 25), Connect("p", 24, 0.1, True)
     history = History((), gaps=(stall,), connects=(connect,), window=(0, 40))
 
     first, second = history.during(0, 10), history.during(10, 30)

@@ -8,7 +8,7 @@ from dataclasses import replace
 import pytest
 
 from pytest_rmqha.config.compose import reader
-from pytest_rmqha.config.deployment.compose_files import read_project
+from pytest_rmqha.config.deployment.compose.files import read_project
 from pytest_rmqha.config.deployment.loader import load_deployment
 from pytest_rmqha.config.loading.configuration import Configuration
 from pytest_rmqha.config.source import shipped

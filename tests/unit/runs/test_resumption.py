@@ -8,6 +8,7 @@ from typing import Any
 
 import pytest
 
+from pytest_rmqha.backends.containers.backend import configuration, declared_topology
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.results.model import Manifest, Reason
 from pytest_rmqha.runs import identity
@@ -16,7 +17,6 @@ from pytest_rmqha.runs.identity import config_digest
 from pytest_rmqha.runs.parsers import BadValue, read_run
 from pytest_rmqha.runs.resume import find_differences, inherit_seed, resume
 from pytest_rmqha.runs.settings import Settings, resolve
-from pytest_rmqha.stack.from_settings import configuration, declared_topology
 from tests.support import manifests
 from tests.support.manifests import CODE, left_out, scenario
 

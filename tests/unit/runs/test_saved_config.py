@@ -8,13 +8,13 @@ from typing import cast
 
 import pytest
 
+from pytest_rmqha.backends.common.accounts import Secrets
+from pytest_rmqha.backends.containers.backend import start_stack
+from pytest_rmqha.backends.containers.stack import Stack
 from pytest_rmqha.config.source.config_file import ConfigFile
 from pytest_rmqha.errors import StackNotUp
 from pytest_rmqha.runs import saved_config
 from pytest_rmqha.runs.settings import Settings
-from pytest_rmqha.stack.accounts import Secrets
-from pytest_rmqha.stack.from_settings import start_stack
-from pytest_rmqha.stack.stack import Stack
 
 
 def file(name: str, text: str) -> ConfigFile:

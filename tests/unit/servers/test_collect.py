@@ -5,8 +5,8 @@ import json
 
 import pytest
 
-from pytest_rmqha.adapters.ssh import SshConnection
 from pytest_rmqha.backends.servers import collect, host_files
+from pytest_rmqha.backends.servers.ssh import SshConnection
 from pytest_rmqha.config.deployment.collected import SshAccess
 from pytest_rmqha.config.deployment.loader import load_deployment
 from pytest_rmqha.errors import UserInputError

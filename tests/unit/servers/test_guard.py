@@ -5,9 +5,9 @@ from unittest.mock import MagicMock, Mock
 
 import pytest
 
-from pytest_rmqha.adapters.ssh import Unreachable
 from pytest_rmqha.backends.servers.guard import ServerGuard
 from pytest_rmqha.backends.servers.processes import PROCESSES_SCRIPT
+from pytest_rmqha.backends.servers.ssh import Unreachable
 from pytest_rmqha.errors import FaultWithheld, NoVerdict, ToolFailed
 from pytest_rmqha.faults import cluster as cluster_faults
 from pytest_rmqha.faults import network, node, service

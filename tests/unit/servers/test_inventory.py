@@ -6,7 +6,7 @@ import subprocess
 
 import pytest
 
-from pytest_rmqha.adapters import ssh
+from pytest_rmqha.backends.servers import ssh
 from pytest_rmqha.backends.servers.inventory import list_hosts
 from pytest_rmqha.config.deployment.collected import SshAccess
 from pytest_rmqha.errors import UserInputError

@@ -4,7 +4,7 @@ from unittest.mock import Mock
 
 import pytest
 
-from pytest_rmqha.adapters.ssh import Unreachable
+from pytest_rmqha.backends.servers.ssh import Unreachable
 from pytest_rmqha.errors import InvariantNotUpheld, NotHealed
 from pytest_rmqha.faults.chaos import Chaos
 from pytest_rmqha.faults.service import rebooted

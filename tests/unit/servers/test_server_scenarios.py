@@ -8,9 +8,9 @@ from unittest.mock import MagicMock, Mock
 import pytest
 
 from pytest_rmqha import clock
-from pytest_rmqha.adapters.ssh import Unreachable
 from pytest_rmqha.backends.servers.own_objects import OWN_PATH
 from pytest_rmqha.backends.servers.server import Server
+from pytest_rmqha.backends.servers.ssh import Unreachable
 from pytest_rmqha.checkers.verdict import Outcome
 from pytest_rmqha.errors import FaultWithheld, InvariantNotUpheld, ToolFailed
 from pytest_rmqha.faults.service import crashed, rebooted

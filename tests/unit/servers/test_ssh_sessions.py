@@ -5,8 +5,8 @@ from concurrent.futures import ThreadPoolExecutor
 
 import pytest
 
-from pytest_rmqha.adapters.ssh import SshConnection, Unreachable
 from pytest_rmqha.backends.servers.load_host import LoadHost
+from pytest_rmqha.backends.servers.ssh import SshConnection, Unreachable
 from pytest_rmqha.config.deployment.collected import SshAccess
 from pytest_rmqha.waiting import await_match, seconds
 from tests.support import sshd

@@ -2,8 +2,8 @@
 
 import pytest
 
-from pytest_rmqha.adapters.ssh import Unreachable
 from pytest_rmqha.backends.servers import backend, processes, programs
+from pytest_rmqha.backends.servers.ssh import Unreachable
 from pytest_rmqha.backends.servers.survey import on_each, require_one_cluster, survey_host
 from pytest_rmqha.errors import ToolFailed, UserInputError
 from tests.support.fake_servers import FakeConnection, make_broker

@@ -8,10 +8,10 @@ import pytest
 
 from pytest_rmqha import clock
 from pytest_rmqha.backends import machine
+from pytest_rmqha.backends.containers.stack import Stack
 from pytest_rmqha.checkers.verdict import Outcome
 from pytest_rmqha.execution import overload
 from pytest_rmqha.session.parallel import sizing
-from pytest_rmqha.stack.stack import Stack
 
 
 @pytest.fixture

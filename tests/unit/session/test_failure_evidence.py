@@ -8,7 +8,7 @@ import pytest
 
 from pytest_rmqha.errors import InvariantNotUpheld
 from pytest_rmqha.execution.leasing import blame_version
-from pytest_rmqha.session.failure_evidence import (
+from pytest_rmqha.session.output.failure_evidence import (
     MAX_CHARACTERS,
     MAX_LINES,
     attach,

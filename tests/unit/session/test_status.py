@@ -7,7 +7,7 @@ import threading
 import pytest
 
 from pytest_rmqha.errors import BudgetSpent
-from pytest_rmqha.session.status import LoadRates, PlannedTest, Status
+from pytest_rmqha.session.output.status import LoadRates, PlannedTest, Status
 from pytest_rmqha.timeline import Event, Timeline
 from pytest_rmqha.waiting import ActiveWait, await_match, get_current_wait, seconds
 

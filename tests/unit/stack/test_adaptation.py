@@ -9,12 +9,12 @@ from unittest.mock import MagicMock
 import pytest
 
 from pytest_rmqha.adapters.management import NoAnswer, Rejected
+from pytest_rmqha.backends.containers import adaptation, bring_up, control
+from pytest_rmqha.backends.containers.composition import Composition
 from pytest_rmqha.client import tls
 from pytest_rmqha.config.loading.configuration import Configuration
 from pytest_rmqha.config.source.config_file import ConfigFile
 from pytest_rmqha.errors import StackNotUp, ToolFailed, UnsupportedSetting
-from pytest_rmqha.stack import adaptation, bring_up, control
-from pytest_rmqha.stack.composition import Composition
 from pytest_rmqha.timeline import Timeline
 from tests.unit.config.loading.test_endpoints import file
 from tests.unit.config.loading.test_site_settings import DNS, MQ1, MQ2, TLS, TOPOLOGY, members

@@ -6,8 +6,8 @@ from dataclasses import replace
 
 import pytest
 
+from pytest_rmqha.backends.containers.addresses import Addresses, LinkAddress, allocate, list_names, render_hosts_file
 from pytest_rmqha.errors import UserInputError
-from pytest_rmqha.stack.addresses import Addresses, LinkAddress, allocate, list_names, render_hosts_file
 from pytest_rmqha.topology import BalancerSpec, BrokerSpec, HostSpec, Topology
 
 

@@ -7,9 +7,9 @@ from typing import Any
 
 import pytest
 
+from pytest_rmqha.backends.containers.bring_up import parse_user_ids, require_statistics, select_metadata_store
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.expectations import Line
-from pytest_rmqha.stack.bring_up import parse_user_ids, require_statistics, select_metadata_store
 from tests.support.fakes import Hands
 
 

@@ -6,13 +6,14 @@ from dataclasses import replace
 
 import pytest
 
+from pytest_rmqha.backends.containers import backend as from_settings
+from pytest_rmqha.backends.containers import broker_image, project
+from pytest_rmqha.backends.containers.images import store
+from pytest_rmqha.backends.containers.substitutions import describe_as_run
 from pytest_rmqha.config.source.deployment import Service
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.execution.lifecycle import read_settings
-from pytest_rmqha.images import store
 from pytest_rmqha.runs.settings import list_image_specs
-from pytest_rmqha.stack import broker_image, from_settings, project
-from pytest_rmqha.stack.substitutions import describe_as_run
 
 OFFICIAL = "rabbitmq:4.3-management"
 DEBIAN = "rmqha/broker:4.3-"

@@ -11,17 +11,17 @@ from unittest.mock import Mock
 
 import pytest
 
+from pytest_rmqha.backends.common.accounts import Secrets
+from pytest_rmqha.backends.containers import bring_up, project, restart_loop
+from pytest_rmqha.backends.containers.application import RunningContainers
+from pytest_rmqha.backends.containers.composition import Composition
+from pytest_rmqha.backends.containers.member_setup import PreflightContainer
 from pytest_rmqha.config.compose.container_settings import PROJECT
 from pytest_rmqha.config.deployment.application import read_application
 from pytest_rmqha.config.loading.configuration import Configuration
 from pytest_rmqha.config.source.deployment import Deployment, Service
 from pytest_rmqha.errors import ToolFailed, UserInputError
 from pytest_rmqha.expectations import Line
-from pytest_rmqha.stack import bring_up, project, restart_loop
-from pytest_rmqha.stack.accounts import Secrets
-from pytest_rmqha.stack.application import RunningContainers
-from pytest_rmqha.stack.composition import Composition
-from pytest_rmqha.stack.member_setup import PreflightContainer
 from pytest_rmqha.topology import Topology
 from tests.unit.stack.test_addresses import topology
 

@@ -5,11 +5,18 @@ from unittest.mock import Mock
 
 import pytest
 
-from pytest_rmqha.adapters.disks import LoopDisks
+from pytest_rmqha.backends.containers import bring_up
+from pytest_rmqha.backends.containers.adapters.disks import LoopDisks
+from pytest_rmqha.backends.containers.disks import (
+    ROOM,
+    find_data_folders,
+    find_obstacle,
+    find_stray_data,
+    measure_room,
+    mount_disks,
+)
+from pytest_rmqha.backends.containers.project import DATA
 from pytest_rmqha.errors import ToolFailed
-from pytest_rmqha.stack import bring_up
-from pytest_rmqha.stack.disks import ROOM, find_data_folders, find_obstacle, find_stray_data, measure_room, mount_disks
-from pytest_rmqha.stack.project import DATA
 from pytest_rmqha.workload.load import Load
 
 

@@ -6,6 +6,8 @@ from types import SimpleNamespace
 
 import pytest
 
+from pytest_rmqha.backends.common.diagnosis import BalancerState, diagnose, quote_haproxy
+from pytest_rmqha.backends.containers.exits import ExitMonitor
 from pytest_rmqha.checkers.vip import find_slow_balancer
 from pytest_rmqha.config.diagnosis.differences import compare, find_outlier
 from pytest_rmqha.errors import InvariantNotUpheld, StackNotUp
@@ -15,8 +17,6 @@ from pytest_rmqha.faults.chaos import Chaos
 from pytest_rmqha.faults.fault import Fault
 from pytest_rmqha.location import Diagnosis
 from pytest_rmqha.masking.known import clean
-from pytest_rmqha.stack.diagnosis import BalancerState, diagnose, quote_haproxy
-from pytest_rmqha.stack.exits import ExitMonitor
 from pytest_rmqha.timeline import Timeline
 from pytest_rmqha.waiting import seconds
 from tests.mutation.edits import Added, Mode, OwnCopy, Removed, Replaced, Shared

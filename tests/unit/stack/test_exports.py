@@ -8,12 +8,12 @@ from types import SimpleNamespace
 import pytest
 
 from pytest_rmqha.adapters.management import NoAnswer, Rejected
+from pytest_rmqha.backends.containers.backend import validate_files
+from pytest_rmqha.backends.containers.definitions import import_file, split_into_batches
 from pytest_rmqha.config.diagnosis.queue_settings import locate_settings
 from pytest_rmqha.config.loading.origin import find_boot_definitions
 from pytest_rmqha.errors import NoVerdict, ToolFailed, UserInputError
 from pytest_rmqha.queues.limit import MAX_QUEUES
-from pytest_rmqha.stack.definitions import import_file, split_into_batches
-from pytest_rmqha.stack.from_settings import validate_files
 from pytest_rmqha.timeline import Timeline
 from tests.support.definitions import bind, export, inventory, policy, queue
 from tests.support.read_folders import read, said

@@ -7,11 +7,11 @@ from types import SimpleNamespace
 
 import pytest
 
+from pytest_rmqha.backends.common.accounts import Secrets
+from pytest_rmqha.backends.containers import bring_up
 from pytest_rmqha.config.loading.site_settings import SiteSettings
 from pytest_rmqha.config.source.config_file import ConfigFile
 from pytest_rmqha.config.source.deployment import Service
-from pytest_rmqha.stack import bring_up
-from pytest_rmqha.stack.accounts import Secrets
 from tests.unit.config.deployment.test_compose_service import copy
 from tests.unit.stack.test_addresses import topology
 from tests.unit.stack.test_composition import compose

@@ -10,11 +10,11 @@ from typing import Any
 import pytest
 import yaml
 
+from pytest_rmqha.backends.containers.bring_up import join_manually, refuse_ram_nodes
 from pytest_rmqha.config.compose.reader import from_compose
 from pytest_rmqha.config.source import shipped
 from pytest_rmqha.errors import StackNotUp, UserInputError
 from pytest_rmqha.expectations.line import Line
-from pytest_rmqha.stack.bring_up import join_manually, refuse_ram_nodes
 from pytest_rmqha.topology import Topology
 from tests.support.fakes import Answer, World
 

@@ -7,10 +7,10 @@ from typing import Any, cast
 
 import pytest
 
+from pytest_rmqha.backends.containers import kept
+from pytest_rmqha.backends.containers.kept import format_access_instructions
+from pytest_rmqha.backends.containers.parts import DIGEST
 from pytest_rmqha.expectations.line import Line
-from pytest_rmqha.stack import kept
-from pytest_rmqha.stack.kept import format_access_instructions
-from pytest_rmqha.stack.parts import DIGEST
 from pytest_rmqha.steady import SteadyState
 from pytest_rmqha.topology import DEFAULT_SERVICES
 from tests.support.fakes import FakeStack, World

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from pytest_rmqha.stack.member_logs import LeaderChange, deduplicate_changes, leader_changes
+from pytest_rmqha.backends.common.member_logs import LeaderChange, deduplicate_changes, leader_changes
 
 VHOST = "rmqha.the-leaders-node-is-killed"
 AT = "2026-11-26T11:46:{}000000Z 2026-11-26 11:46:{}+00:00 [info] <0.1131.0> "

@@ -10,13 +10,13 @@ from typing import Any
 
 import pytest
 
+from pytest_rmqha.backends.containers import listening
 from pytest_rmqha.config.loading.endpoints import find_services
 from pytest_rmqha.config.source.config_file import ConfigFile, MemberFiles
 from pytest_rmqha.errors import DefinitionsRejected, StackNotUp, UserInputError
 from pytest_rmqha.expectations.line import Line
 from pytest_rmqha.expectations.problems import Measure
 from pytest_rmqha.outside import ServiceState
-from pytest_rmqha.stack import listening
 from pytest_rmqha.topology import DEFAULT_SERVICES, ServiceEndpoint, Services
 from pytest_rmqha.waiting import await_match
 from tests.support.fakes import Hands

@@ -13,12 +13,13 @@ from typing import Any
 
 import pytest
 
+from pytest_rmqha.backends.containers import backend as from_settings
+from pytest_rmqha.backends.containers import machine
+from pytest_rmqha.backends.containers.doctor import MachineRequirement
 from pytest_rmqha.commands import verify
 from pytest_rmqha.config.source import shipped
 from pytest_rmqha.errors import ToolFailed, UserInputError
 from pytest_rmqha.results.exit_code import INTERRUPTED, NO_VERDICT, WRONG_USE
-from pytest_rmqha.stack import from_settings, machine
-from pytest_rmqha.stack.doctor import MachineRequirement
 
 
 def check(name: str, found: bool | None, *, stops: bool = True, seen: str = "") -> MachineRequirement:

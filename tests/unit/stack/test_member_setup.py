@@ -12,12 +12,12 @@ from typing import Any
 import docker.errors
 import pytest
 
-from pytest_rmqha.adapters.certificate import generate_pem
+from pytest_rmqha.backends.containers.certificate import generate_pem
+from pytest_rmqha.backends.containers.member_setup import generate_certificates
+from pytest_rmqha.backends.containers.preflight import preflight
 from pytest_rmqha.config.compose.container_settings import list_read_only_mounts
 from pytest_rmqha.config.loading.certificates import find_missing_certificates
 from pytest_rmqha.config.source.config_file import ConfigFile
-from pytest_rmqha.stack.member_setup import generate_certificates
-from pytest_rmqha.stack.preflight import preflight
 from pytest_rmqha.topology import BalancerSpec, BrokerSpec, Topology
 
 pytestmark = pytest.mark.usefixtures("engine_grants_open_files")
@@ -154,7 +154,7 @@ def test_what_a_member_reads_of_its_host_is_known() -> None:
 @pytest.fixture(autouse=True)
 def nothing_else_is_said(monkeypatch: pytest.MonkeyPatch) -> None:
     """These containers say nothing, which is a finding of its own for each check."""
-    monkeypatch.setattr("pytest_rmqha.stack.preflight.check_stack", lambda *_: [])
+    monkeypatch.setattr("pytest_rmqha.backends.containers.preflight.check_stack", lambda *_: [])
 
 
 @pytest.mark.parametrize("folder", ["/certs.d/", "/certs.d", "/tls/example.org/"])

@@ -12,13 +12,13 @@ from unittest.mock import Mock
 import pytest
 
 from pytest_rmqha.adapters.management import Unauthorised
+from pytest_rmqha.backends.containers import bring_up
 from pytest_rmqha.config.diagnosis.rules import RULES
 from pytest_rmqha.config.source.findings import WARNING, Finding
 from pytest_rmqha.errors import InvariantNotUpheld, StackNotUp
 from pytest_rmqha.expectations.problems import Measure, Problem, blaming
 from pytest_rmqha.location import Diagnosis, Location
 from pytest_rmqha.session.stack_fixture import blame_configuration
-from pytest_rmqha.stack import bring_up
 from pytest_rmqha.steady import SteadyState
 from pytest_rmqha.waiting import seconds
 from tests.mutation.blame import THE_LINE, first_named

@@ -10,6 +10,7 @@ from typing import Any
 
 import pytest
 
+from pytest_rmqha.backends.containers.preflight import BALANCER, read, script
 from pytest_rmqha.config.lint.checker_output import parse_broker_output, parse_haproxy_output, parse_keepalived_output
 from pytest_rmqha.config.lint.consistency import check_members
 from pytest_rmqha.config.lint.definitions import check_importable
@@ -18,7 +19,6 @@ from pytest_rmqha.config.loading.origin import read_topology_to_import
 from pytest_rmqha.config.source.config_file import BALANCER_TARGETS, BROKER_TARGETS, ConfigFile
 from pytest_rmqha.config.source.findings import ERROR, UNCHECKED, WARNING, Finding, format_findings, refuse
 from pytest_rmqha.errors import UserInputError
-from pytest_rmqha.stack.preflight import BALANCER, read, script
 
 MINE = Path("/mine")
 PLACES = {**BROKER_TARGETS, **BALANCER_TARGETS}

@@ -9,10 +9,11 @@ from unittest.mock import Mock
 import docker.errors
 import pytest
 
-from pytest_rmqha.adapters.engine import Engine
+from pytest_rmqha.backends.containers import backend as from_settings
+from pytest_rmqha.backends.containers import kept, versions
+from pytest_rmqha.backends.containers.adapters.engine import Engine
 from pytest_rmqha.commands.verify import parse_settings
 from pytest_rmqha.errors import ToolFailed, UserInputError
-from pytest_rmqha.stack import from_settings, kept, versions
 
 
 def container(service: str, tag: str) -> Any:

@@ -7,8 +7,8 @@ from collections.abc import Iterator, Mapping
 
 import pytest
 
-from pytest_rmqha.stack import watchers as watching
-from pytest_rmqha.stack.watchers import Watch
+from pytest_rmqha.backends.common import watchers as watching
+from pytest_rmqha.backends.common.watchers import Watch
 from pytest_rmqha.timeline import Timeline
 from pytest_rmqha.waiting import await_match, seconds
 from tests.support.waits import GIVE_UP

@@ -14,7 +14,7 @@ from typing import Any
 import pytest
 
 from pytest_rmqha import waiting
-from pytest_rmqha.agreement.terms import Agreement, Deviation, apply_deviations
+from pytest_rmqha.agreement.terms import AgreementTerms, Deviation, apply_deviations
 from pytest_rmqha.checkers.verdict import Outcome
 from pytest_rmqha.errors import NoVerdict
 from pytest_rmqha.lease import Stage
@@ -80,7 +80,7 @@ def test_an_only_proxy_fails_with_its_name_and_a_deviation_that_accepts_it(suite
     assert verdict.outcome is Outcome.BROKEN
     assert verdict.reason.startswith("lb1 is a single point of failure") and "Add a second proxy" in verdict.fix
     assert "(scenario: G13, measure: failover, seconds: 5)" in verdict.fix
-    agreement = Agreement(deviations=(Deviation("G13", "failover", 5, "team", "planned", date.max),))
+    agreement = AgreementTerms(deviations=(Deviation("G13", "failover", 5, "team", "planned", date.max),))
     assert apply_deviations(agreement, ["G13"], verdict, date(2030, 1, 1)).is_accepted
 
 

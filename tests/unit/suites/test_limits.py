@@ -10,6 +10,7 @@ from typing import Any
 
 import pytest
 
+from pytest_rmqha.backends.containers.stack import Stack
 from pytest_rmqha.checkers.verdict import Outcome, Verdict, recording
 from pytest_rmqha.config.source.config_file import ConfigFile
 from pytest_rmqha.errors import InvariantNotUpheld
@@ -17,7 +18,6 @@ from pytest_rmqha.execution.overload import excuse_time_limit
 from pytest_rmqha.expectations.line import Line
 from pytest_rmqha.location import Diagnosis, Location
 from pytest_rmqha.queues.queue import Queue
-from pytest_rmqha.stack.stack import Stack
 from pytest_rmqha.waiting import seconds
 from tests.mutation.mutant import base
 from tests.mutation.scenarios import SUITES

@@ -13,7 +13,7 @@ from pytest_rmqha.client.ledger import Bitmap
 from pytest_rmqha.errors import NoVerdict
 from pytest_rmqha.location import Diagnosis, Location
 from pytest_rmqha.objectives import BROKER_KILL, COLD_START, FAULT_ELSEWHERE, Objectives, describe_tick_time_cost
-from pytest_rmqha.workload.history import Gap, History, Sample, Stream
+from pytest_rmqha.workload.history import History, Sample, Stream, TrafficGap
 from tests.mutation.scenarios import SUITES
 
 
@@ -67,7 +67,7 @@ def test_what_somebody_states_for_deliveries_wins(oracle: Any) -> None:
 
 def test_a_loss_and_a_stall_end_with_the_lines_that_govern_them_and_nothing_else_does(oracle: Any) -> None:
     load = Stream("p.q", "q", 3, confirmed=Bitmap.of(1, 2), delivered=Bitmap.of(1), repeated=Bitmap.of())
-    gaps = (Gap("p.q", "publish", 1.0, 9.0), Gap("c.q", "deliver", 1.0, 9.0))
+    gaps = (TrafficGap("p.q", "publish", 1.0, 9.0), TrafficGap("c.q", "deliver", 1.0, 9.0))
     history = History((load,), gaps=gaps, unexpected=Sample(1, ("q: m7",)), window=(0.0, 10.0))
     stated = Budgets({"publishing": 2.0, "delivery": 2.0})
 
@@ -85,7 +85,7 @@ def test_a_loss_and_a_stall_end_with_the_lines_that_govern_them_and_nothing_else
 @pytest.mark.parametrize(("tick_time", "says_so"), [(60.0, True), (8.0, False), (0.0, False)])
 def test_a_long_tick_time_is_said_though_the_promise_was_kept(oracle: Any, tick_time: float, says_so: bool) -> None:
     load = Stream("p.q", "q", 3, confirmed=Bitmap.of(1, 2), delivered=Bitmap.of(1, 2), repeated=Bitmap.of())
-    history = History((load,), gaps=(Gap("p.q", "publish", 1.0, 69.0),), window=(0.0, 100.0))
+    history = History((load,), gaps=(TrafficGap("p.q", "publish", 1.0, 69.0),), window=(0.0, 100.0))
     found = {c.__name__: c for c in oracle.build_checkers(Budgets(), "silent_partition", tick_time=tick_time)}
 
     verdict = found["publishing_stalls_for_at_most(90 s)"](history)

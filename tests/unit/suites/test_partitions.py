@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from pytest_rmqha.checkers.availability import measure_stall_after
-from pytest_rmqha.workload.history import Gap, History
+from pytest_rmqha.workload.history import History, TrafficGap
 from tests.mutation.scenarios import SUITES
 
 
@@ -24,15 +24,15 @@ HEALED = 10.0
 @pytest.mark.parametrize(
     ("gap", "after"),
     [
-        (Gap("p", "publish", 4, 9), 0),
-        (Gap("p", "publish", 4, 13), 3),
-        (Gap("p", "publish", 10.4, 45), 34.6),
-        (Gap("c", "deliver", 8, 16), 6),
-        (Gap("c", "deliver", 12, 20), 8),
-        (Gap("c", "deliver", 49.5, 90), 0),
+        (TrafficGap("p", "publish", 4, 9), 0),
+        (TrafficGap("p", "publish", 4, 13), 3),
+        (TrafficGap("p", "publish", 10.4, 45), 34.6),
+        (TrafficGap("c", "deliver", 8, 16), 6),
+        (TrafficGap("c", "deliver", 12, 20), 8),
+        (TrafficGap("c", "deliver", 49.5, 90), 0),
     ],
 )
-def test_served_again_is_the_longest_stretch_after_the_heal_whenever_it_began(gap: Gap, after: float) -> None:
+def test_served_again_is_the_longest_stretch_after_the_heal_whenever_it_began(gap: TrafficGap, after: float) -> None:
     history = History(streams=(), gaps=(gap,), rates={"publish": ((50.0, 3),)}, window=(0, 50))
 
     assert measure_stall_after(history, HEALED) == pytest.approx(after)
@@ -43,7 +43,11 @@ def test_nobody_stood_still_after_the_heal() -> None:
 
 
 def test_the_pinned_publisher_and_its_consumer_are_no_clients_of_the_vip(partitions: Any) -> None:
-    gaps = (Gap("pinned", "publish", 1, 9), Gap("c.pinned", "deliver", 2, 40), Gap("c.ha.load", "deliver", 3, 4))
+    gaps = (
+        TrafficGap("pinned", "publish", 1, 9),
+        TrafficGap("c.pinned", "deliver", 2, 40),
+        TrafficGap("c.ha.load", "deliver", 3, 4),
+    )
     seen = partitions.Isolation(History(streams=(), gaps=gaps), 5.0, True, 0, 0, 8.0)
 
     assert seen.through_the_vip.gaps == gaps[2:]

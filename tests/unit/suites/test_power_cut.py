@@ -9,7 +9,7 @@ from unittest.mock import Mock
 
 import pytest
 
-from pytest_rmqha.agreement.terms import Agreement, apply_deviations
+from pytest_rmqha.agreement.terms import AgreementTerms, apply_deviations
 from pytest_rmqha.checkers.delivery import LOSS, RECOVERY_POINT
 from pytest_rmqha.checkers.verdict import HOOKS, Outcome, install_hook, judge, recording
 from pytest_rmqha.client.ledger import Bitmap
@@ -56,7 +56,7 @@ def decide(seen, *points):
     stage = Stage("test", stack, stack.cluster, Mock(), 0.0, recovery_points=points)
     batch = SimpleNamespace(history=seen.history, vhosts=dict.fromkeys(TARGETS, "shop"), swept={*TARGETS})
     stage.workloads.append(SimpleNamespace(batches=[batch], check_loss=None))
-    agreement = Agreement(recovery_points=points)
+    agreement = AgreementTerms(recovery_points=points)
     with (
         install_hook(HOOKS.accept, lambda verdict: apply_deviations(agreement, ["G20"], verdict, date.min)),
         recording() as verdicts,

@@ -13,7 +13,7 @@ from pytest_rmqha.checkers.verdict import Outcome
 from pytest_rmqha.errors import ToolFailed
 from pytest_rmqha.expectations import Line
 from pytest_rmqha.node import read_partition_strategy
-from pytest_rmqha.workload.history import Connect, Gap, History
+from pytest_rmqha.workload.history import Connect, History, TrafficGap
 from tests.mutation.scenarios import SUITES
 
 REFUSED = "(404, \"NOT_FOUND - home node 'rabbit@rmq2' of durable queue 'plain' is down or inaccessible\")"
@@ -85,9 +85,9 @@ def test_an_ordinary_publishers_outage_counts_from_the_fault_and_is_no_part_of_t
     history = History(
         streams=(),
         gaps=(
-            Gap("ordinary", "publish", 1.0, 9.0),
-            Gap("ordinary", "publish", 98.0, 104.0),
-            Gap("p.load", "publish", 100.0, 140.0),
+            TrafficGap("ordinary", "publish", 1.0, 9.0),
+            TrafficGap("ordinary", "publish", 98.0, 104.0),
+            TrafficGap("p.load", "publish", 100.0, 140.0),
         ),
         connects=(
             Connect("ordinary", 50.0, 0.1, True),

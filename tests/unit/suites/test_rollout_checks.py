@@ -9,11 +9,12 @@ from unittest.mock import Mock
 
 import pytest
 
+from pytest_rmqha.backends.containers.rollout import Rollout
 from pytest_rmqha.backends.protocol import Release
 from pytest_rmqha.checkers.delivery import nothing_confirmed_is_lost
 from pytest_rmqha.client.ledger import Bitmap
 from pytest_rmqha.config.compose import reader
-from pytest_rmqha.config.deployment.compose_files import read_project
+from pytest_rmqha.config.deployment.compose.files import read_project
 from pytest_rmqha.config.loading.configuration import Configuration
 from pytest_rmqha.config.source import shipped
 from pytest_rmqha.errors import NoVerdict
@@ -22,8 +23,7 @@ from pytest_rmqha.queues.plan import Inventory, make_plan
 from pytest_rmqha.queues.queue import Queue
 from pytest_rmqha.rollout.state import compare_states
 from pytest_rmqha.rollout.steps import PROXIES, RolloutStep
-from pytest_rmqha.stack.rollout import Rollout
-from pytest_rmqha.workload.history import Gap, History, Stream
+from pytest_rmqha.workload.history import History, Stream, TrafficGap
 from tests.mutation.scenarios import SUITES
 from tests.support.fakes import World
 
@@ -56,7 +56,7 @@ def assess(experiment):
         taken = Bitmap.first(confirmed)
         stream = Stream("backlog.0", "orders", 1000, taken, Bitmap.first(1000) - taken)
         streams = replace(stream, delivered=Bitmap.first(min(confirmed, delivered))), Stream("live.0", "orders", 900)
-        workload = Mock(history=History(streams, gaps=(Gap("live.0", "publish", 1, 99),)))
+        workload = Mock(history=History(streams, gaps=(TrafficGap("live.0", "publish", 1, 99),)))
         load = experiment.QueueLoad(SimpleNamespace(workload=lambda **_: workload), targets)
         return experiment.assess_backlogs(load, targets, [queue(old if new is None else new)], (), 100)
 
@@ -155,8 +155,10 @@ def test_a_proxy_that_has_exited_gets_its_files_back_before_it_starts(experiment
     old, done = Release(Configuration.read(topology, [reference], reference), {}), world.containers.done
     stack = Mock(config_files={"lb1": []}, engine=Mock(state=world.containers.state))
     stack.project.replace.side_effect = lambda member: done.append(f"recreate {member}")
-    monkeypatch.setattr("pytest_rmqha.stack.adaptation.equip_clients", lambda _stack: None)
-    monkeypatch.setattr("pytest_rmqha.stack.bring_up.copy_files", lambda _stack, only: done.append(f"copy {only[0]}"))
+    monkeypatch.setattr("pytest_rmqha.backends.containers.adaptation.equip_clients", lambda _stack: None)
+    monkeypatch.setattr(
+        "pytest_rmqha.backends.containers.bring_up.copy_files", lambda _stack, only: done.append(f"copy {only[0]}")
+    )
     monkeypatch.setattr(experiment, "_time_reaction", lambda *_: 0.0)
     stage = SimpleNamespace(
         rollout=Rollout(stack, old, old, {}, {}),

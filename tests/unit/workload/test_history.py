@@ -10,7 +10,7 @@ import pytest
 
 from pytest_rmqha.client.ledger import Bitmap, Ledger
 from pytest_rmqha.client.meter import Meter
-from pytest_rmqha.workload.history import Connect, Gap, History, Sample, Stream
+from pytest_rmqha.workload.history import Connect, History, Sample, Stream, TrafficGap
 
 
 @pytest.fixture
@@ -80,7 +80,7 @@ def test_the_meters_numbers_arrive(monkeypatch: pytest.MonkeyPatch) -> None:
     meter.end("p.q", "publish")
     history = History.from_dump(dumped(Ledger(), meter))
 
-    assert history.gaps == (Gap("p.q", "publish", 100.1, 101.1),)
+    assert history.gaps == (TrafficGap("p.q", "publish", 100.1, 101.1),)
     assert history.gaps[0].seconds == pytest.approx(1.0)
     assert history.window == (100.0, 101.2)
     assert [n for _, n in history.rates["publish"]] == [5, 1]

@@ -7,12 +7,12 @@ from pathlib import Path
 
 import pytest
 
+from pytest_rmqha.backends.containers.backend import declared_topology
 from pytest_rmqha.config.compose.env_files import derive_project_name, load_variables
 from pytest_rmqha.config.compose.interpolation import interpolate_tree
 from pytest_rmqha.config.source import shipped
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.runs.settings import resolve
-from pytest_rmqha.stack.from_settings import declared_topology
 from pytest_rmqha.topology import Topology
 from tests.support.rewritten import TIMES
 

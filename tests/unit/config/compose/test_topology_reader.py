@@ -9,11 +9,11 @@ from typing import Any
 import pytest
 import yaml
 
+from pytest_rmqha.backends.containers.backend import declared_topology
 from pytest_rmqha.config.compose.reader import from_compose
 from pytest_rmqha.config.source import shipped
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.runs.settings import Settings, resolve
-from pytest_rmqha.stack.from_settings import declared_topology
 from pytest_rmqha.topology import BalancerSpec, BrokerSpec
 
 

@@ -9,8 +9,8 @@ import pytest
 import yaml
 
 from pytest_rmqha.checkers.notes import summarise_notes
-from pytest_rmqha.config.deployment.compose_project import import_compose
-from pytest_rmqha.config.deployment.compose_search import find_compose_files
+from pytest_rmqha.config.deployment.compose.project import import_compose
+from pytest_rmqha.config.deployment.compose.search import find_compose_files
 from pytest_rmqha.config.deployment.describe import describe
 from pytest_rmqha.config.deployment.overrides import Overrides
 from pytest_rmqha.config.loading.configuration import Configuration

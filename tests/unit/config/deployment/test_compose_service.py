@@ -9,10 +9,10 @@ from typing import Any
 import pytest
 import yaml
 
-from pytest_rmqha.config.deployment import compose_mounts
-from pytest_rmqha.config.deployment.compose_files import read_project
-from pytest_rmqha.config.deployment.compose_service import copy_service
-from pytest_rmqha.config.deployment.dockerfile import read_dockerfile, replace_base
+from pytest_rmqha.config.deployment.compose import mounts as compose_mounts
+from pytest_rmqha.config.deployment.compose.dockerfile import read_dockerfile, replace_base
+from pytest_rmqha.config.deployment.compose.files import read_project
+from pytest_rmqha.config.deployment.compose.service import copy_service
 from pytest_rmqha.config.deployment.notes import Notes
 from pytest_rmqha.config.source.deployment import ImageFile, Service
 from pytest_rmqha.errors import UserInputError

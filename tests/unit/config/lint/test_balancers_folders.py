@@ -10,7 +10,11 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from pytest_rmqha.adapters.engine import FileToPut
+from pytest_rmqha.backends.common.accounts import Secrets
+from pytest_rmqha.backends.containers import bring_up
+from pytest_rmqha.backends.containers.adapters.engine import FileToPut
+from pytest_rmqha.backends.containers.parts import Parts
+from pytest_rmqha.backends.containers.preflight import read, script
 from pytest_rmqha.config.diagnosis.suspects import suspects
 from pytest_rmqha.config.haproxy.binds import listens
 from pytest_rmqha.config.haproxy.parser import find_backup_servers, find_idle_timeouts
@@ -19,10 +23,6 @@ from pytest_rmqha.config.lint.consistency import check_members
 from pytest_rmqha.config.loading.site_settings import SiteSettings
 from pytest_rmqha.config.source.config_file import ConfigFile, join_haproxy_configs
 from pytest_rmqha.config.source.findings import UNCHECKED, WARNING
-from pytest_rmqha.stack import bring_up
-from pytest_rmqha.stack.accounts import Secrets
-from pytest_rmqha.stack.parts import Parts
-from pytest_rmqha.stack.preflight import read, script
 from pytest_rmqha.topology import BalancerSpec
 from tests.support.file_variants import QUICK, typed
 

@@ -7,6 +7,9 @@ from pathlib import Path
 import pytest
 import yaml
 
+from pytest_rmqha.backends.containers.addresses import allocate, list_names
+from pytest_rmqha.backends.containers.backend import validate_files
+from pytest_rmqha.backends.containers.project import find_broker_variables
 from pytest_rmqha.config.compose.reader import from_compose
 from pytest_rmqha.config.diagnosis.suspects import suspects
 from pytest_rmqha.config.lint.consistency import check_members
@@ -15,9 +18,6 @@ from pytest_rmqha.config.source import shipped
 from pytest_rmqha.expectations.line import Line
 from pytest_rmqha.faults.network import isolated, pair_cut
 from pytest_rmqha.session.capabilities import explain_missing
-from pytest_rmqha.stack.addresses import allocate, list_names
-from pytest_rmqha.stack.from_settings import validate_files
-from pytest_rmqha.stack.project import find_broker_variables
 from tests.support.fakes import World
 
 EXAMPLE = Path(__file__).parents[4] / "examples" / "five-brokers"

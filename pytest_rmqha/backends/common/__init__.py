@@ -1,0 +1,1 @@
+"""What the back ends for containers and for servers both use."""

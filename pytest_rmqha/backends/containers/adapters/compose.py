@@ -1,0 +1,180 @@
+"""Creates the Compose project of a run and starts it through testcontainers' ``DockerCompose``.
+
+This module adds a project name, time-outs and a separate process session. Teardown is left to ``leftovers``, which goes
+by label: Compose removes volumes by name, even those that the run did not create.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import hashlib
+import json
+import os
+import signal
+import subprocess
+from collections.abc import Callable, Mapping, Sequence
+from pathlib import Path
+from typing import Any
+
+from testcontainers.compose import DockerCompose
+
+from pytest_rmqha.adapters.deferred_signals import defer_signals
+from pytest_rmqha.backends.containers.adapters import endpoint
+from pytest_rmqha.backends.containers.adapters.engine_check import require_client, require_compose
+from pytest_rmqha.config.compose.container_settings import PROJECT
+from pytest_rmqha.config.compose.secrets import register_project_secrets
+from pytest_rmqha.errors import StackNotUp, UserInputError
+from pytest_rmqha.masking.known import learn
+from pytest_rmqha.masking.words import find_secrets_in_data
+
+LIMIT = 30.0
+UP_LIMIT = 180.0
+BUILD_LIMIT = 1800.0
+OVERRIDES = {
+    "DOCKER_DEFAULT_PLATFORM": "",  # the SDK pulls and builds for the engine's platform; empty also overrides .env
+    "BUILDX_NO_DEFAULT_ATTESTATIONS": "1",  # with the containerd image store, they give a cached build a new ID
+}
+
+
+def image_variables(images: Mapping[str, str]) -> dict[str, str]:
+    """Map the variables that a Compose file can use to their images, given the image of each role."""
+    names = {"broker": "RMQHA_BROKER_IMAGE", "balancer": "RMQHA_BALANCER_IMAGE"}
+    return {variable: images[role] for role, variable in names.items() if role in images}
+
+
+def read_config(file: Path, environment: Mapping[str, str]) -> dict[str, Any]:
+    """Return the output of ``docker compose config``, which is the only description of a topology."""
+    require_client()
+    register_project_secrets(file)
+    command = ["docker", "compose", "-p", PROJECT, "-f", str(file), "config", "--format", "json"]
+    try:
+        result = subprocess.run(
+            command,
+            capture_output=True,
+            text=True,
+            errors="replace",
+            timeout=LIMIT,
+            env={**endpoint.cli_environment(), **environment},
+        )
+    except subprocess.TimeoutExpired:
+        raise UserInputError(
+            "compose file",
+            f"{file}, for which 'docker compose config' did not finish within {LIMIT:.0f} s",
+            "a file that can be read without downloads",
+            "remove references to remote files (include, extends)",
+        ) from None
+    if result.returncode != 0:
+        endpoint.resolve().validate()
+        require_compose()
+        raise UserInputError(
+            "compose file",
+            str(file),
+            "a file that 'docker compose config' accepts",
+            f"correct this error: {_format_error(result.stderr)}",
+        )
+    try:
+        parsed: dict[str, Any] = json.loads(result.stdout)
+    except ValueError:
+        require_compose()
+        raise UserInputError(
+            "compose plug-in", "'config' output that is not JSON", "version 2 or later", "update it"
+        ) from None
+    learn(find_secrets_in_data(parsed))
+    return parsed
+
+
+def hash_services(config: Mapping[str, Any]) -> str:
+    """Return a SHA-256 of the services without builds, host paths and empty values, which vary between machines."""
+
+    def normalise(service: Mapping[str, Any]) -> dict[str, Any]:
+        volumes = [[volume.get("type"), volume.get("target")] for volume in service.get("volumes") or ()]
+        return {**{k: v for k, v in service.items() if v and k not in ("build", "volumes")}, "volumes": volumes}
+
+    services = {name: normalise(service or {}) for name, service in (config.get("services") or {}).items()}
+    return hashlib.sha256(json.dumps(services, sort_keys=True).encode()).hexdigest()
+
+
+def _format_error(stderr: str) -> str:
+    """Return Compose's error on one line, without its warnings."""
+    lines = [line for line in stderr.splitlines() if line.strip() and "level=warning" not in line]
+    return " ".join(" ".join(lines).split())[-400:].rstrip(".") or "no output"
+
+
+def _kill_group(process: subprocess.Popen[str]) -> None:
+    """Kill the process group: killing only the docker client would leave its Compose child running."""
+    with contextlib.suppress(ProcessLookupError):
+        os.killpg(process.pid, signal.SIGKILL)
+
+
+class _BoundedCompose(DockerCompose):
+    """A DockerCompose that uses ``run``, because its own commands have no time-out and receive Ctrl-C."""
+
+    run: Callable[[Sequence[str]], object]
+
+    def _run_command(self, cmd: Any, context: str | None = None) -> Any:  # noqa: ARG002
+        return self.run(cmd)
+
+
+class ComposeProject:
+    """The Compose project of one run. ``render`` returns its document, and ``folder`` is where Compose runs."""
+
+    def __init__(self, name: str, folder: Path, render: Callable[[], Mapping[str, Any]]) -> None:
+        self.name, self._folder, self._render = name, folder, render
+        self._compose = _BoundedCompose(context=str(folder), compose_file_name=["-"])
+        self._compose.run = self._run_up
+
+    def _run_up(self, command: Sequence[str]) -> str:
+        """Never recreate a container, which would lose its files. Compose does so if another run has moved its tag."""
+        at = command.index("up") + 1
+        return self._run_bounded([*command[:at], "--no-recreate", *command[at:]], "up", within=UP_LIMIT)
+
+    def _run(self, *arguments: str, within: float) -> str:
+        return self._run_bounded(["docker", "compose", "-f", "-", *arguments], " ".join(arguments), within=within)
+
+    def _run_bounded(self, command: Sequence[str], what: str, *, within: float) -> str:
+        """Return the command's output. On a time-out or an interrupt, kill it together with the Compose plug-in."""
+        document = json.dumps(self._render(), ensure_ascii=False)
+        with (
+            defer_signals() as deliver_signals,
+            subprocess.Popen(
+                command,
+                stdin=subprocess.PIPE,
+                stdout=subprocess.PIPE,
+                stderr=subprocess.PIPE,
+                encoding="utf-8",
+                errors="replace",
+                cwd=self._folder,
+                env={**endpoint.cli_environment(), **OVERRIDES, "COMPOSE_PROJECT_NAME": self.name},
+                start_new_session=True,  # Ctrl-C must reach only pytest, which then tears the stack down
+            ) as process,
+        ):
+            try:
+                deliver_signals()
+                out, stderr = process.communicate(document, timeout=within)
+            except subprocess.TimeoutExpired:
+                _kill_group(process)
+                raise StackNotUp(f"docker compose {what} did not finish within {within:.0f} s") from None
+            except BaseException:
+                _kill_group(process)
+                raise
+        if process.returncode != 0:
+            raise StackNotUp(f"docker compose {what} failed: {stderr.strip()[-800:]}")
+        return out
+
+    def create(self) -> None:
+        """Create networks and containers without starting them, so that files can be copied in first."""
+        self._run("create", "--pull", "never", within=60)
+
+    def replace(self, *services: str) -> None:
+        """Recreate stopped containers from the current document, with the same volumes; do not start them."""
+        self._run("up", "--no-start", "--no-deps", "--pull", "never", "--force-recreate", *services, within=60)
+
+    def build(self) -> None:
+        self._run("build", within=BUILD_LIMIT)
+
+    def start(self, *services: str) -> None:
+        """Start these services, or all. Raise StackNotUp if that takes more than three minutes."""
+        self._compose.services = list(services)
+        self._compose.pull = False
+        self._compose.wait = False
+        self._compose.start()

@@ -1,0 +1,260 @@
+"""The brokers' disks: ext4 file systems on loop devices, which the engine mounts as volumes. ``client/disk`` does the work.
+
+One container without ``SYS_ADMIN`` holds the devices open, so they are released whenever the run's containers are removed.
+A helper with ``SYS_ADMIN`` lives only for one cut or stall.
+
+Three markers confirm a cut. SYNCED must survive it. UNSYNCED is written before its first step, and LOAD after the last
+``sync``; both must be lost. The broker's container writes those two, because the kernel writes back each cgroup's data
+separately. They overwrite synced blocks, so a commit of the journal neither saves them nor is needed to save them.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import json
+import secrets
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from dataclasses import dataclass
+from typing import Any
+
+import docker.types
+from docker.models.containers import Container
+
+from pytest_rmqha.backends.containers.adapters.engine import ROLE_LABEL, Engine, as_tool_failure
+from pytest_rmqha.backends.containers.adapters.leftovers import STALL_ROLE
+from pytest_rmqha.clock import now
+from pytest_rmqha.errors import ToolFailed
+from pytest_rmqha.outside import ServiceState
+from pytest_rmqha.waiting import await_match, seconds, truncate
+
+FOLDER, SYNCED, UNSYNCED = "/disks", ".rmqha-synced", ".rmqha-unsynced"
+LOAD = ".rmqha-load"
+BLANK = "0" * 32
+WRITE_MARKERS = (
+    'set -e; umask 0; token=$1; shift; for marker; do printf %s "$token" 1<>"$marker"; done; '
+    "cat /proc/sys/vm/dirty_expire_centisecs"
+)
+"""``1<>`` does not truncate. ext4 would write a truncated file back as soon as it is closed."""
+DEFAULT_EXPIRY = 30.0
+"""Seconds after which Linux may write cached data back by default. No marker has to stay cached for longer."""
+OPTIONS = "discard,noinit_itable,nobarrier"
+"""Deleted data is returned to the machine. A power cut keeps whatever has reached the device, so it needs no flush."""
+NEED_SYS_ADMIN = ("cut", "stall", "thaw")
+RESERVE = 2 << 30  # bytes that stay free on the engine when every disk is full
+
+
+@dataclass(frozen=True, kw_only=True)
+class LoadMarker:
+    """An unsynced write that is as old as anything in a disk's cache."""
+
+    token: str
+    expires_at: float  # from then on, the kernel may write it back
+    container_started_at: str  # a restart unmounts the disk, which writes it back
+
+
+class LoopDisks:
+    """The disks of one run. ``folders`` maps each broker's service to its mount point.
+
+    ``obstacle`` says why there are no usable disks, if so.
+    """
+
+    def __init__(self, engine: Engine, image: str, folders: Mapping[str, str], obstacle: str = "") -> None:
+        self._engine, self._image, self.folders, self.obstacle = engine, image, folders, obstacle
+        self._tokens: dict[str, str] = {}
+        self._load_markers: dict[str, LoadMarker] = {}
+        self._marker_errors: dict[str, ToolFailed] = {}
+        self._stalls: dict[str, Container] = {}
+
+    def name(self, service: str) -> str:
+        """Return the name of the service's volume, which is also that of the file behind it."""
+        return f"rmqha-{self._engine.run}-disk-{service}"
+
+    def create(self, room: int) -> None:
+        """Create the disks, to which ``room`` bytes each may be written. Raise ToolFailed if the engine does not allow it."""
+        with as_tool_failure("the engine does not allow loop devices"):
+            holder = self._start(
+                ["hold", "", *map(self.name, self.folders)],
+                "disks",
+                cap_add=["MKNOD"],
+                devices=["/dev/loop-control"],
+                device_cgroup_rules=["b 7:* rwm"],
+                volumes=[FOLDER],
+            )
+            held = _await_report(holder)
+            if held["free"] < (needed := room * len(self.folders) + RESERVE):
+                raise ToolFailed(
+                    f"the engine has {held['free'] / 1e9:.1f} GB free, and disks need {needed / 1e9:.1f} GB"
+                )
+            for name, device in held["devices"].items():
+                options = {"type": "ext4", "device": device, "o": OPTIONS}
+                self._engine.client.volumes.create(name, driver_opts=options, labels=dict(self._engine.helper_labels))
+        self._run("thaw", list(self.folders))  # shows that the engine can mount them, and grants SYS_ADMIN
+        if held.get("needs_share"):
+            self._reserve_cache(held["devices"])
+
+    def _reserve_cache(self, devices: Mapping[str, str]) -> None:
+        """Start the helper that keeps the kernel from writing the disks back early. It can change no other device."""
+        numbers = []
+        mounts = []
+        for name, device in devices.items():
+            number = f"7:{device.removeprefix('/dev/loop')}"
+            numbers.append(number)
+            mounts.append(docker.types.Mount(f"{FOLDER}/{name}", f"/sys/devices/virtual/bdi/{number}", type="bind"))
+        with as_tool_failure("the engine does not allow reserving write cache for loop devices"):
+            # Like a stall, it has to undo its work, and clean-up stops a helper with this role instead of killing it.
+            _await_report(self._start(["reserve", ",".join(numbers), *devices], STALL_ROLE, mounts=mounts))
+
+    def sync(self, leave: int | None = None) -> None:
+        self._load_markers.clear()
+        self._marker_errors.clear()
+        self._mark_running(lambda service: self._write_markers(service, BLANK, UNSYNCED, LOAD))
+        self._run("sync", list(self.folders), "" if leave is None else leave)
+        self._mark_running(self._mark_load)
+
+    def _mark_running(self, mark: Callable[[str], object]) -> None:
+        """Call ``mark`` for each running service. Only a cut needs markers, so a failure is kept until then."""
+
+        def try_to_mark(service: str) -> None:
+            try:
+                if self._engine.state(service) == ServiceState.RUNNING:
+                    mark(service)
+            except ToolFailed as error:
+                self._marker_errors[service] = error
+
+        with ThreadPoolExecutor() as pool:
+            list(pool.map(try_to_mark, self.folders))
+
+    def _mark_load(self, service: str) -> None:
+        token = secrets.token_hex(16)
+        started_at = self._read_start_time(service)
+        written_at = now()
+        expiry = min(self._write_markers(service, token, LOAD), DEFAULT_EXPIRY)
+        self._load_markers[service] = LoadMarker(
+            token=token, expires_at=written_at + expiry, container_started_at=started_at
+        )
+
+    def _write_markers(self, service: str, token: str, *names: str) -> float:
+        """Write the token to these markers without syncing. Return for how many seconds the kernel may cache it."""
+        paths = [f"{self.folders[service]}/{name}" for name in names]
+        command = ("sh", "-c", WRITE_MARKERS, "sh", token, *paths)
+        result = self._engine.exec(service, *command)
+        if result.code:  # the container's user may own only a folder further down
+            result = self._engine.exec(service, *command, user="0")
+        return int(result.require(f"writing the markers for a power cut in {service}")) / 100
+
+    def _read_start_time(self, service: str) -> str:
+        return str(self._engine.container(service).attrs["State"]["StartedAt"])
+
+    def cut(self, services: Sequence[str], halt: Callable[[], object]) -> None:
+        token = secrets.token_hex(16)
+        self._tokens |= dict.fromkeys(services, token)
+        with ThreadPoolExecutor() as pool:
+            list(pool.map(self._mark_cut, services))
+        with self._helper("cut", services, token) as helper:
+            _await_report(helper)
+            halt()
+            helper.kill("SIGUSR1")
+        for service in services:
+            marker = self._load_markers.get(service)
+            if marker is not None and marker.expires_at <= now():
+                del self._load_markers[service]
+
+    def _mark_cut(self, service: str) -> None:
+        if service in self._marker_errors:
+            raise self._marker_errors[service]
+        marker = self._load_markers.get(service)
+        if marker is not None and marker.container_started_at != self._read_start_time(service):
+            del self._load_markers[service]
+        self._write_markers(service, self._tokens[service], UNSYNCED)
+
+    def has_lost_unsynced(self, service: str) -> bool:
+        """Read the markers from the stopped container, for which the engine mounts the disk again."""
+        if (token := self._tokens.get(service)) is None:
+            return False
+        if not self._has_kept(service, SYNCED, token) or self._has_kept(service, UNSYNCED, token):
+            return False
+        marker = self._load_markers.get(service)
+        return marker is None or not self._has_kept(service, LOAD, marker.token)
+
+    def _has_kept(self, service: str, name: str, token: str) -> bool:
+        return self._engine.read(service, f"{self.folders[service]}/{name}").startswith(token.encode())
+
+    def fill(self, service: str, leave: int | None) -> None:
+        self._load_markers.pop(service, None)  # ext4 writes its cache back when space runs out
+        self._run("fill", [service], "" if leave is None else leave)
+
+    def measure_free(self, service: str) -> int:
+        with self._helper("probe", [service]) as helper:
+            return int(_await_report(helper)["free"])
+
+    def stall(self, service: str, longest: float) -> None:
+        self._load_markers.pop(service, None)  # freezing a file system syncs it
+        with as_tool_failure(f"could not stall the disk of {service}"):
+            self._stalls[service] = self._start_helper("stall", [service], longest, STALL_ROLE)
+
+    def is_stalled(self, service: str) -> bool:
+        if (helper := self._stalls.get(service)) is None:
+            return False
+        with as_tool_failure(f"the stall of the disk of {service}"):
+            return bool(_await_report(helper)["is_stalled"]) and helper.status == "running"
+
+    def resume(self, service: str) -> None:
+        if (helper := self._stalls.pop(service, None)) is not None:
+            with as_tool_failure(f"could not end the stall of the disk of {service}"):
+                helper.stop(timeout=10)
+                self._run("thaw", [service])  # in case the helper was killed
+                helper.remove(force=True)
+
+    def _run(self, action: str, services: Sequence[str], argument: object = "") -> None:
+        with self._helper(action, services, argument):
+            pass
+
+    @contextlib.contextmanager
+    def _helper(self, action: str, services: Sequence[str], argument: object = "") -> Iterator[Container]:
+        """Run an action during the block, then wait for it to succeed."""
+        with as_tool_failure(f"{action} on the disk of {', '.join(services)}"):
+            helper = self._start_helper(action, services, argument, "helper")
+            try:
+                yield helper
+                if helper.wait(timeout=60)["StatusCode"]:
+                    raise _explain_failure(helper)
+            finally:
+                helper.remove(force=True)
+
+    def _start_helper(self, action: str, services: Sequence[str], argument: object, role: str) -> Container:
+        names = [*map(self.name, services)]
+        return self._start(
+            [action, str(argument), *names],
+            role,
+            cap_add=["DAC_OVERRIDE", *["SYS_ADMIN"] * (action in NEED_SYS_ADMIN)],
+            mounts=[docker.types.Mount(f"{FOLDER}/{name}", name, no_copy=True) for name in names],
+        )
+
+    def _start(self, command: Sequence[str], role: str, **options: Any) -> Container:
+        container = self._engine.client.containers.create(
+            self._image,
+            entrypoint=["python3", "-m", "rmqha_client.disk"],
+            command=list(command),
+            network_mode="none",
+            cap_drop=["ALL"],
+            labels={**self._engine.helper_labels, ROLE_LABEL: role},
+            **options,
+        )
+        container.start()
+        return container
+
+
+def _await_report(container: Container) -> Any:
+    def read() -> bytes:
+        container.reload()
+        if not (output := bytes(container.logs(stderr=False))) and container.status == "exited":
+            raise _explain_failure(container)
+        return output
+
+    return json.loads(await_match(read, bool, what="a disk's helper", within=seconds(60), every=0.03, error=ToolFailed))
+
+
+def _explain_failure(container: Container) -> ToolFailed:
+    lines = bytes(container.logs()).decode(errors="replace").strip().splitlines()
+    return ToolFailed(f"a disk's helper failed: {truncate(lines[-1] if lines else 'no output', 200)}")

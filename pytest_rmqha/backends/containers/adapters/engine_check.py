@@ -1,0 +1,201 @@
+"""Checks that the Docker engine is usable, before anything is created on it.
+
+The SDK and the docker client with its Compose plug-in must reach the same, sufficiently recent engine. Each problem
+raises UserInputError.
+"""
+
+from __future__ import annotations
+
+import os
+import re
+import shutil
+import socket
+import stat
+import subprocess
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Any
+
+import docker
+
+from pytest_rmqha.backends.containers.adapters import endpoint
+from pytest_rmqha.errors import UserInputError
+
+OLDEST_API = (1, 41)
+ENGINE = "Docker Engine 20.10 or later, which has API 1.41"
+START_REMEDY = "start it (as root on Debian: make engine), or set DOCKER_HOST to its address"
+CHECK_TIMEOUT = 10.0
+
+
+def require_engine() -> None:
+    """Check the client, its Compose plug-in and the engine. This takes about 0.25 s."""
+    require_compose()
+    _require_same_engine(client(CHECK_TIMEOUT))
+
+
+def require_client() -> None:
+    if shutil.which("docker") is None:
+        raise UserInputError(
+            "docker client",
+            "none on PATH",
+            "the program 'docker' with the compose v2 plug-in",
+            "install it (as root on Debian: make engine), or add its folder to PATH",
+        )
+
+
+def require_compose() -> str:
+    """Return the version of the Compose plug-in."""
+    require_client()
+    code, output = _run_docker("compose", "version", "--short")
+    version = re.fullmatch(r"v?(\d+)\.\S+|dev", output)  # a build from source, such as conda-forge's, says "dev"
+    if code != 0 or version is None:
+        raise UserInputError(
+            "compose plug-in",
+            "a docker client without the 'compose' command",
+            "compose v2 or later as a plug-in of the docker client",
+            "install it (as root on Debian: make engine; elsewhere the package docker-compose-plugin)",
+        )
+    if version[1] and int(version[1]) < 2:
+        raise UserInputError("compose plug-in", output, "version 2 or later", "update it")
+    return output.removeprefix("v")
+
+
+def client(timeout: float) -> docker.DockerClient:
+    """Check the engine and return an SDK client for it. ``timeout`` bounds each call, in seconds."""
+    endpoint.resolve().validate()
+    _require_open_socket()
+    info = _read_version(min(timeout, CHECK_TIMEOUT))
+    api = tuple(int(part) for part in re.findall(r"\d+", str(info.get("ApiVersion", ""))))
+    if not api:
+        remedy = f"{START_REMEDY}: {endpoint.HOSTS}"
+        raise UserInputError(
+            "docker engine", f"a response without an API version from {engine_address()}", ENGINE, remedy
+        )
+    if api < OLDEST_API:
+        raise UserInputError(
+            "docker engine",
+            f"version {info.get('Version', 'unknown')} with API {info['ApiVersion']} at {engine_address()}",
+            ENGINE,
+            "update the engine, or set DOCKER_HOST to a newer one",
+        )
+    if str(info.get("Os", "linux")) != "linux":
+        raise UserInputError("docker engine", f"{info['Os']} containers", "linux containers", "switch it to Linux")
+    return endpoint.connect(timeout)
+
+
+def engine_address() -> str:
+    """Return the address of the selected engine, without credentials."""
+    return endpoint.resolve().redacted_host
+
+
+def _require_open_socket() -> None:
+    """Connect to the socket directly, because the SDK wraps 'permission denied' in three other errors."""
+    if not engine_address().startswith("unix://"):
+        return
+    path = "/" + engine_address().removeprefix("unix://").lstrip("/")
+    try:
+        with socket.socket(socket.AF_UNIX) as connection:
+            connection.settimeout(CHECK_TIMEOUT)
+            connection.connect(path)
+    except PermissionError:
+        raise UserInputError(
+            "permission",
+            f"user id {os.geteuid()}, which may not open {path}",
+            "a user with access to the engine",
+            f"run as root, or join the group that owns the socket{_format_group(path)} and log in again",
+        ) from None
+    except FileNotFoundError:
+        raise UserInputError("docker engine", f"no socket {path}", ENGINE, _suggest_remedy()) from None
+    except OSError as error:
+        raise UserInputError(
+            "docker engine", f"no listener at {path} ({error.strerror or error})", ENGINE, _suggest_remedy()
+        ) from None
+
+
+def _read_version(timeout: float) -> dict[str, Any]:
+    """Return the engine's version data. The request has no API version in its path, which an old engine rejects."""
+    try:
+        api = docker.APIClient(
+            version=".".join(map(str, OLDEST_API)), **endpoint.resolve().sdk_arguments(), timeout=max(1, int(timeout))
+        )
+        try:
+            info = api.version(api_version=False)
+        finally:
+            api.close()
+    except Exception as error:  # includes paramiko's errors, which the SDK does not wrap
+        raise UserInputError(
+            "docker engine", f"no response from {engine_address()} ({_format_cause(error)})", ENGINE, _suggest_remedy()
+        ) from None
+    return info if isinstance(info, dict) else {}
+
+
+def _require_same_engine(engine: docker.DockerClient) -> None:
+    """Check that the client reaches the selected engine: ``docker`` may be a wrapper that ignores its environment."""
+    info = engine.info()
+    # Podman invents an ID for each request (pkg/api/handlers/compat/info.go).
+    fields = ("ID",) if info.get("ID") == engine.info().get("ID") else ("Name", "DockerRootDir")
+    code, output = _run_docker("info", "--format", " ".join(f"{{{{.{name}}}}}" for name in fields))
+    if code != 0:
+        raise UserInputError(
+            "docker client",
+            f"an error from 'docker info' ({output[-160:]})",
+            f"a client that reaches the engine at {engine_address()}",
+            "run 'docker info', then install Docker's own client in a version that matches the engine, or correct its context",
+        )
+    if output.split() != " ".join(str(info.get(name, "")) for name in fields).split():
+        raise UserInputError(
+            "docker client",
+            f"another engine ({' and '.join(fields)} {output})",
+            f"the engine that the Docker SDK uses, {engine_address()}",
+            "set DOCKER_HOST to the intended engine",
+        )
+
+
+def _suggest_remedy() -> str:
+    selected = endpoint.resolve()
+    if selected.host.startswith("ssh://"):
+        return f"check that 'ssh USER@HOST docker version' works without a prompt, or {endpoint.SSH_TUNNEL}"
+    if selected.is_custom_context:
+        return f"start the engine of the {selected.source}, or select another with DOCKER_CONTEXT or DOCKER_HOST"
+    return START_REMEDY
+
+
+def _run_docker(*arguments: str) -> tuple[int, str]:
+    """Return the docker client's exit code and its output on one line."""
+    try:
+        result = subprocess.run(
+            ["docker", *arguments],
+            capture_output=True,
+            text=True,
+            errors="replace",
+            timeout=CHECK_TIMEOUT,
+            env=endpoint.cli_environment(),
+        )
+    except subprocess.TimeoutExpired:
+        return 1, f"docker {arguments[0]} did not finish within {CHECK_TIMEOUT:.0f} s"
+    except OSError as error:
+        return 1, f"could not run docker: {error.strerror}"
+    return result.returncode, " ".join((result.stdout if result.returncode == 0 else result.stderr).split())
+
+
+def _format_cause(error: BaseException) -> str:
+    """Return the root cause of an SDK error on one line."""
+    chain = list(_walk_causes(error))
+    if any("timed out" in str(cause).lower() for cause in chain):
+        return "timed out"
+    plain = [cause.strerror for cause in chain if isinstance(cause, OSError) and cause.strerror]
+    return " ".join(str(plain[-1] if plain else chain[-1]).split())[:160]
+
+
+def _walk_causes(error: BaseException | None) -> Iterator[BaseException]:
+    while error is not None:
+        yield error
+        error = error.__cause__ or error.__context__
+
+
+def _format_group(path: str) -> str:
+    try:
+        found = Path(path).stat()
+        return f" (group id {found.st_gid}, mode {stat.S_IMODE(found.st_mode):03o})"
+    except OSError:
+        return ""

@@ -1,0 +1,244 @@
+"""The hosts of a run, and the network that joins them.
+
+A host is a container that holds a network namespace, which its services join, so its address outlives them. It has no Docker
+network. Its one interface is a veth pair to a bridge inside another container, the switch, so no packet has a path to the
+machine and no firewall rule of the machine sees one. The hosts share the switch's process namespace, which is how they hand
+it their end of the pair. Only a switch with an uplink is attached to a Docker network, which is internal.
+"""
+
+from __future__ import annotations
+
+import ipaddress
+import shlex
+from collections.abc import Mapping, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from dataclasses import dataclass, field
+from typing import Any
+
+import docker.errors
+from docker.types import IPAMConfig, IPAMPool
+
+from pytest_rmqha import dialling
+from pytest_rmqha.backends.containers.adapters.engine import (
+    HOST_ROLE,
+    ROLE_LABEL,
+    RUN_LABEL,
+    SERVICE,
+    Engine,
+    as_tool_failure,
+)
+from pytest_rmqha.backends.containers.adapters.seal import REPORT, Namespace, require_sealed
+from pytest_rmqha.client.resolver import ADDRESS as RESOLVER
+from pytest_rmqha.topology import HostSpec, Topology
+
+SWITCH = "rmqha-switch"
+BRIDGE, UPLINK = "br0", "eth0"
+BRIDGE_MAC = "02:00:00:00:00:01"
+"""Without an address of its own, a bridge changes it as ports come and go, which cuts the links between the brokers."""
+SUBNET_IN_USE = ("overlap", "is already used")  # in the errors of Docker and of Podman
+ADDED_LABEL = "rmqha.added-port"
+FIRST_PORT_INDEX, FIRST_ADDED_PORT = 100, 500
+"""If both ends of a veth pair have the same index, the kernel takes up to a second to report the carrier."""
+
+
+@dataclass(frozen=True)
+class Host:
+    """A host with its complete ``/etc/hosts``. ``redirects`` maps an (address, port) that it dials to another address.
+
+    Its attempts to connect to ``counted_ports`` are counted in the nftables table ``rmqha_attempts``. Its own resolver
+    answers the queries that it sends to ``replaced_nameservers``.
+    """
+
+    spec: HostSpec
+    services: tuple[str, ...]
+    hosts_file: str
+    redirects: Mapping[tuple[str, int], str] = field(default_factory=dict)
+    counted_ports: tuple[int, ...] = ()
+    replaced_nameservers: tuple[tuple[str, int], ...] = ()
+
+    @property
+    def holder(self) -> str:
+        return f"rmqha-host-{self.spec.address}"
+
+
+class ContainerHosts:
+    """The hosts of one run. ``switch_addresses`` are the gateway's and the link proxies'."""
+
+    def __init__(
+        self, engine: Engine, image: str, topology: Topology, hosts: Sequence[Host], switch_addresses: Sequence[str]
+    ) -> None:
+        self._engine, self._image, self._topology = engine, image, topology
+        self._hosts, self._switch_addresses = tuple(hosts), tuple(switch_addresses)
+        self._added: tuple[Host, ...] = ()
+        self._subnets = [ipaddress.ip_network(subnet) for subnet in (topology.subnet, *topology.other_subnets)]
+        self._killed: dict[str, list[str]] = {}
+        self.uplink = f"rmqha-{engine.run}"
+
+    def find(self, service: str) -> Host:
+        return next(host for host in self._hosts if service in host.services)
+
+    def network_mode(self, service: str) -> str:
+        """Return the Compose ``network_mode`` that puts a service on its host. Any other runs on the switch."""
+        holder = next((host.holder for host in (*self._hosts, *self._added) if service in host.services), SWITCH)
+        return f"container:{self._name(holder)}"
+
+    def create_uplink(self, machine_address: str) -> bool:
+        """Create the network through which the machine reaches the hosts. Return False if its subnet is in use."""
+        pool = IPAMPool(subnet=self._topology.subnet, gateway=machine_address)
+        with as_tool_failure("could not create the run's network"):
+            try:
+                self._engine.client.networks.create(
+                    self.uplink,
+                    driver="bridge",
+                    internal=True,
+                    ipam=IPAMConfig(pool_configs=[pool]),
+                    labels=dict(self._engine.helper_labels),
+                )
+            except docker.errors.APIError as error:
+                # A network that another run is creating at this moment has its subnet, but is not listed yet.
+                is_in_use = any(sign in str(error) for sign in SUBNET_IN_USE)
+                if not is_in_use and not self._engine.clashing_networks(self._topology.subnet):
+                    raise
+                return False
+        return True
+
+    def has_uplink(self) -> bool:
+        return bool(self._engine.container(SWITCH).attrs["HostConfig"]["NetworkMode"] != "none")
+
+    def start(self, *, with_uplink: bool) -> None:
+        """Start and connect the hosts. Raise ToolFailed unless their interfaces, routes and rules show no way out."""
+        self._killed.clear()
+        self._start_holder(SWITCH, HostSpec(SWITCH, self._switch_addresses[0]), with_uplink=with_uplink)
+        namespaces = self._start_hosts(self._hosts, 0)
+        ports = [f"port{number}" for number in range(len(self._hosts))] + [UPLINK] * with_uplink
+        script = [f"ip link add {BRIDGE} address {BRIDGE_MAC} type bridge mcast_snooping 0", f"ip link set {BRIDGE} up"]
+        script += [f"ip addr flush dev {UPLINK}"] * with_uplink
+        script += [f"ip link set {port} master {BRIDGE} up" for port in ports]
+        report = self._run(SWITCH, [*script, *self._address_script(BRIDGE, self._switch_addresses), REPORT])
+        require_sealed([Namespace("the switch", report, {BRIDGE, *ports}), *namespaces])
+
+    def add(self, hosts: Sequence[Host]) -> None:
+        """Connect further hosts to the running network, until ``remove_added``."""
+        self._added = tuple(hosts)
+        require_sealed(self._start_hosts(hosts, FIRST_ADDED_PORT))
+        self._run(SWITCH, [f"ip link set port{FIRST_ADDED_PORT + n} master {BRIDGE} up" for n in range(len(hosts))])
+
+    def remove_added(self) -> None:
+        filters: dict[str, Any] = {"label": [f"{RUN_LABEL}={self._engine.run}", ADDED_LABEL]}
+        with as_tool_failure("could not remove the application's hosts"), ThreadPoolExecutor() as pool:
+            if holders := self._engine.client.containers.list(all=True, filters=filters):
+                # The kernel removes a namespace's interfaces only later, and the next host needs the port's name.
+                self._run(SWITCH, [f"ip link del {holder.labels[ADDED_LABEL]} || true" for holder in holders])
+                list(pool.map(lambda holder: holder.remove(force=True), holders))
+        self._added = ()
+        self._engine.forget()
+
+    def _start_hosts(self, hosts: Sequence[Host], first_port: int) -> list[Namespace]:
+        with ThreadPoolExecutor(max_workers=len(hosts)) as pool:
+            reports = pool.map(self._start_host, range(first_port, first_port + len(hosts)), hosts)
+        return [
+            Namespace(f"host {host.spec.name}", report, {host.spec.interface}, self._topology.gateway)
+            for host, report in zip(hosts, reports, strict=True)
+        ]
+
+    def list_misplaced(self, services: Sequence[str]) -> list[str]:
+        """Return the services whose container was not created in the namespace of its host."""
+
+        def is_placed(service: str) -> bool:
+            wanted = self.network_mode(service)
+            holder = self._engine.client.containers.get(wanted.partition(":")[2])
+            return self._engine.container(service).attrs["HostConfig"]["NetworkMode"] in (
+                wanted,
+                f"container:{holder.id}",
+            )
+
+        with as_tool_failure("could not inspect the hosts"):
+            return [service for service in services if not is_placed(service)]
+
+    def power_off(self, service: str) -> None:
+        """Kill every service on the host of ``service``, and take its addresses away."""
+        host = self.find(service)
+        beside = [one for one in host.services if one != service and self._engine.state(one) in ("running", "paused")]
+        self._killed.setdefault(host.holder, []).extend(beside)
+        for one in (service, *beside):
+            self._engine.kill(one)
+        self._run(
+            host.holder, [f"ip link set {shlex.quote(host.spec.interface)} down", "ip -4 addr flush scope global"]
+        )
+        # Toxiproxy cannot close a proxy while it dials this host. Without a neighbour entry, a dial fails within 3 s.
+        self._run(SWITCH, [f"ip neigh flush to {host.spec.address}"])
+
+    def power_on(self, service: str) -> None:
+        """Bring the host back if it is off, and start the services that died beside the one that was killed."""
+        host = self.find(service)
+        if host.holder not in self._killed:
+            return
+        self._run(host.holder, self._up_script(host))
+        for one in self._killed.pop(host.holder):
+            self._engine.start(one)
+
+    def is_shared(self, service: str) -> bool:
+        return len(self.find(service).services) > 1
+
+    def answer(self, address: str, port: int) -> str:
+        return dialling.probe(address, port)
+
+    def _name(self, holder: str) -> str:
+        return f"rmqha-{self._engine.run}-{holder.removeprefix('rmqha-')}"
+
+    def _start_holder(self, holder: str, spec: HostSpec, *, with_uplink: bool = False, added_port: str = "") -> None:
+        client = self._engine.client
+        added = {ADDED_LABEL: added_port} if added_port else {}
+        attached = {self.uplink: client.api.create_endpoint_config(ipv4_address=spec.address)}
+        with as_tool_failure(f"could not start the host {spec.name}"):
+            client.containers.create(
+                self._image,
+                entrypoint=["python3", "-m", "rmqha_client.resolver"],
+                name=self._name(holder),
+                hostname=spec.name,
+                network=self.uplink if with_uplink else "none",
+                networking_config=attached if with_uplink else None,
+                pid_mode=None if holder == SWITCH else f"container:{self._name(SWITCH)}",
+                cap_add=["NET_ADMIN"],
+                sysctls={**dict(spec.sysctls), "net.ipv4.ip_forward": "0"},
+                labels={**self._engine.helper_labels, ROLE_LABEL: HOST_ROLE, SERVICE: holder, **added},
+                use_config_proxy=False,
+            ).start()
+
+    def _start_host(self, number: int, host: Host) -> str:
+        self._start_holder(host.holder, host.spec, added_port=f"port{number}" if host in self._added else "")
+        interface = shlex.quote(host.spec.interface)
+        resolver_file = "".join(f"nameserver {one}\n" for one in host.spec.nameservers or (RESOLVER,))
+        script = [
+            'printf %s "$1" >/etc/hosts; printf %s "$2" >/etc/resolv.conf',
+            f"ip link add name {interface} type veth peer name port{number} index {FIRST_PORT_INDEX + number} netns 1",
+            f"ip link set {interface} addrgenmode none 2>/dev/null || true",
+            *self._up_script(host),
+        ]
+        nat = [f"ip daddr {to} tcp dport {port} dnat to {via};" for (to, port), via in host.redirects.items()]
+        nat += [f"ip daddr {to} udp dport {port} dnat to {RESOLVER}:53;" for to, port in host.replaced_nameservers]
+        if nat:
+            chain = f"chain output {{ type nat hook output priority -100; {' '.join(nat)} }}"
+            script.append(f"nft 'table ip rmqha_links {{ {chain}; }}'")
+        if host.counted_ports:
+            rules = (f"tcp dport {port} tcp flags syn counter;" for port in host.counted_ports)
+            chain = f"chain output {{ type filter hook output priority 0; {' '.join(rules)} }}"
+            script.append(f"nft 'table ip rmqha_attempts {{ {chain}; }}'")
+        return self._run(host.holder, [*script, REPORT], host.hosts_file, resolver_file)
+
+    def _up_script(self, host: Host) -> list[str]:
+        interface = shlex.quote(host.spec.interface)
+        return [
+            f"ip link set {interface} up",
+            *self._address_script(interface, [host.spec.address]),
+            f"ip route replace default via {self._topology.gateway} dev {interface}",
+        ]
+
+    def _address_script(self, interface: str, addresses: Sequence[str]) -> list[str]:
+        """Return the commands that assign the addresses and make every subnet reachable on the same link."""
+        own = [next(net for net in self._subnets if ipaddress.ip_address(address) in net) for address in addresses]
+        script = [f"ip addr replace {a}/{net.prefixlen} dev {interface}" for a, net in zip(addresses, own, strict=True)]
+        return script + [f"ip route replace {net} dev {interface}" for net in self._subnets if net not in own]
+
+    def _run(self, holder: str, script: Sequence[str], *arguments: str) -> str:
+        return self._engine.run_on_host(holder, "\n".join(script), *arguments).require(f"set-up of {holder}")

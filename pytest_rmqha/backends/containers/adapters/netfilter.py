@@ -1,0 +1,111 @@
+"""Sets nftables rules in a container's network namespace, from the container that holds it.
+
+A syntax error would leave the traffic flowing, so every rule is read back.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass
+from typing import ClassVar
+
+from pytest_rmqha.backends.containers.adapters.engine import Engine
+from pytest_rmqha.errors import ToolFailed
+
+TABLE = "rmqha_fault"
+HOOKS = ("input", "output")
+
+
+@dataclass(frozen=True)
+class _Rules:
+    """Rules on the host of ``service``. ``TITLE`` names them in errors."""
+
+    TITLE: ClassVar[str]
+    engine: Engine
+    service: str
+
+    def _run(self, script: str, action: str, is_done: Callable[[str], bool] = lambda _out: True) -> str:
+        result = self.engine.run_on_host(self.service, script)
+        if result.code != 0 or not is_done(result.out):
+            output = (result.err or result.out).strip()[:400]
+            raise ToolFailed(f"{self.TITLE} on {self.service} could not be {action}: {output}")
+        return result.out
+
+    def _count_packets(self, family: str, table: str) -> int | None:
+        out = self._run(f"nft list tables; nft list table {family} {table} 2>/dev/null || true", "listed")
+        return sum(int(n) for n in re.findall(r"packets (\d+)", out)) if table in out else None
+
+
+class PacketFilter(_Rules):
+    """Drops packets to and from one member. A rule is a hook (input or output) and an nft match expression."""
+
+    TITLE = "the drop rules"
+
+    def drop(self, rules: Sequence[tuple[str, str]]) -> None:
+        """Install all rules in one transaction. If rules already exist, keep them and raise ToolFailed."""
+        if not rules or any(hook not in HOOKS for hook, _ in rules):
+            hooks = ", ".join(hook for hook, _ in rules) or "none"
+            raise ToolFailed(f"expected at least one input or output drop rule for {self.service}, got {hooks}")
+        lines = [f"create table inet {TABLE}", f"table inet {TABLE} {{"]
+        for hook in HOOKS:
+            lines.append(f"  chain {hook} {{\n    type filter hook {hook} priority -10; policy accept;")
+            lines += [f"    {match} counter drop" for where, match in rules if where == hook]
+            lines.append("  }")
+        lines.append("}")
+        script = "nft -f - <<'END'\n" + "\n".join(lines) + "\nEND\nnft list table inet " + TABLE
+        self._run(script, "installed", lambda out: out.count(" drop") == len(rules))
+
+    def lift(self) -> None:
+        """Remove the rules, if there are any. Raise ToolFailed if they remain."""
+        script = f"nft delete table inet {TABLE} 2>/dev/null || true; nft list tables"
+        self._run(script, "removed", lambda out: TABLE not in out)
+
+    def dropped(self) -> int | None:
+        """Return the number of dropped packets, or None if there are no rules. Raise ToolFailed if nft fails."""
+        return self._count_packets("inet", TABLE)
+
+
+@dataclass(frozen=True)
+class NetworkRedirect(_Rules):
+    """Redirects the traffic that ``service`` sends to ``target`` to ``via``; both are ``address:port``."""
+
+    TITLE = "the detour"
+    target: str
+    via: str
+
+    @property
+    def _table(self) -> str:
+        return "rmqha_detour_" + re.sub(r"\W", "_", self.target)
+
+    def put(self) -> None:
+        address, port = self.target.split(":")
+        lines = [
+            f"table ip {self._table} {{",
+            "  chain output {",
+            "    type nat hook output priority -100; policy accept;",
+            f"    ip daddr {address} tcp dport {port} counter dnat to {self.via}",
+            "  }",
+            "}",
+        ]
+        script = "nft -f - <<'END'\n" + "\n".join(lines) + f"\nEND\nnft list table ip {self._table}\n"
+        self._run(script + _reset_script(self.target), "installed", lambda out: "dnat to" in out)
+
+    def lift(self) -> None:
+        """Remove the redirection, if there is one. Raise ToolFailed if it remains."""
+        script = f"nft delete table ip {self._table} 2>/dev/null || true\n{_reset_script(self.target)}\nnft list tables"
+        self._run(script, "removed", lambda out: self._table not in out)
+
+    def connections(self) -> int | None:
+        return self._count_packets("ip", self._table)
+
+
+def _reset_script(target: str) -> str:
+    """Return a script that closes the connections to ``target``, redirected ones too, and fails if one remains."""
+    address, port = target.split(":")
+    to = f"state connected dst {address} dport = {port}"
+    return (
+        f"old=$(ss -Htn {to} | awk '{{print $4}}'); ss -K {to} >/dev/null; sleep 0.2\n"
+        f"for one in $old; do if ss -Htn {to} | awk '{{print $4}}' | grep -Fxq \"$one\"; "
+        'then echo "still connected: $one" >&2; exit 9; fi; done'
+    )

@@ -1,0 +1,36 @@
+"""Chooses the limit of open files for members whose Compose file sets none.
+
+Engines default to anything from 1 024, which starves a broker, to a billion, for which Erlang and HAProxy allocate tables.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from typing import Any
+
+import docker.errors
+import docker.types
+
+from pytest_rmqha.backends.containers.adapters.engine import ENGINE_ERRORS, run_once
+from pytest_rmqha.errors import ToolFailed
+
+LIMITS = {"broker": 65_536, "balancer": 524_288}
+"""These are a Debian server's limits: RabbitMQ's from its unit file, HAProxy's from systemd's default."""
+
+
+def granted_limits(client: Any, image: str, labels: Mapping[str, str]) -> dict[str, int]:
+    """Return ``LIMITS``, lowered to the engine's own hard limit where it may not raise that (rootless, or nested)."""
+    try:
+        try:
+            ceiling = _hard_limit(client, image, labels, max(LIMITS.values()))
+        except docker.errors.APIError:
+            ceiling = _hard_limit(client, image, labels, None)
+    except (*ENGINE_ERRORS, ValueError) as error:
+        raise ToolFailed(f"could not read the engine's limit of open files: {error}") from error
+    return {role: min(limit, ceiling) for role, limit in LIMITS.items()}
+
+
+def _hard_limit(client: Any, image: str, labels: Mapping[str, str], wanted: int | None) -> int:
+    ulimits = [docker.types.Ulimit(name="nofile", soft=wanted, hard=wanted)] if wanted else []
+    entrypoint, labels = ["sh", "-c", "ulimit -Hn"], {**labels, "rmqha.role": "helper"}
+    return int(run_once(client, image, within=20, entrypoint=entrypoint, ulimits=ulimits, labels=labels)[1])

@@ -1,0 +1,86 @@
+"""Runs a frequently polled command through one long-lived shell in a container.
+
+Each ``exec`` costs about 0.1 s of CPU time that the stack then lacks. Here each call costs one fork.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import io
+import shlex
+import threading
+import weakref
+from collections.abc import Sequence
+from typing import Any
+
+from pytest_rmqha.backends.containers.adapters.bounded import FRAME_HEADER, STDERR, ExecResult, close_stream
+from pytest_rmqha.errors import ToolFailed
+
+TIMEOUT = 5.0  # seconds per call
+END = b"\0"
+# The loop ends when its input closes. The command is sent as input, too: a permanent "haproxy" in the shell's command
+# line would hide a dead HAProxy from a keepalived check that uses ``pgrep -f haproxy``.
+LOOP = r"""while IFS= read -r asked; do eval "$asked" </dev/null; printf '\0%s\0' $?; done"""
+
+
+class PersistentShell:
+    """Runs ``command`` repeatedly in one container. The shell is restarted after any error."""
+
+    def __init__(self, api: Any, container: str, command: Sequence[str]) -> None:
+        self._api, self._container, self._command = api, container, tuple(command)
+        self._stream: tuple[Any, io.BufferedReader] | None = None
+        self._is_read_only = False
+        self._lock = threading.Lock()
+
+    def ask(self) -> ExecResult:
+        """Run the command. Raise ToolFailed if the shell is unavailable or silent for 5 s; ``exec`` may still work."""
+        with self._lock:
+            result = None
+            try:
+                if self._stream is None:
+                    self._stream = self._open()
+                socket, reader = self._stream
+                socket.sendall(f"{shlex.join(self._command)}\n".encode())
+                result = _read_result(reader)
+                return result
+            except Exception as error:  # any Docker, HTTP or socket error means that the shell is unusable
+                raise ToolFailed(f"no response to {' '.join(self._command)}: {error}") from error
+            finally:
+                if result is None:  # also after an interrupt, or the next call would read this call's output
+                    self._close()
+
+    def _open(self) -> tuple[Any, io.BufferedReader]:
+        if self._is_read_only:
+            raise ToolFailed("the connection to the engine is read-only")
+        created = self._api.exec_create(self._container, ["sh", "-c", LOOP], stdin=True)
+        raw = self._api.exec_start(created["Id"], socket=True)
+        socket = getattr(raw, "_sock", None)
+        if socket is None:  # an SSH connection
+            self._is_read_only = True
+            close_stream(raw)
+            return self._open()
+        self._close_stream = weakref.finalize(self, close_stream, raw)  # an engine drops its shells unclosed
+        socket.settimeout(TIMEOUT)
+        return socket, io.BufferedReader(raw)
+
+    def _close(self) -> None:
+        if self._stream is not None:
+            socket, reader = self._stream
+            self._stream = None
+            self._close_stream()
+            with contextlib.suppress(OSError):
+                reader.close()
+            with contextlib.suppress(OSError):
+                socket.close()
+
+
+def _read_result(reader: io.BufferedReader) -> ExecResult:
+    out, err = bytearray(), bytearray()
+    while out.count(END) < 2:
+        head = reader.read(FRAME_HEADER.size)
+        if len(head) < FRAME_HEADER.size:
+            raise ToolFailed("the shell closed its output")
+        kind, size = FRAME_HEADER.unpack(head)
+        (err if kind == STDERR else out).extend(reader.read(size))
+    stdout, code, _ = bytes(out).split(END)
+    return ExecResult(int(code), stdout.decode(errors="replace"), err.decode(errors="replace"))

@@ -1,0 +1,211 @@
+"""Runs an instance of the user's application inside the stack's network, each service on a host of its own."""
+
+from __future__ import annotations
+
+import contextlib
+import functools
+import re
+import secrets
+from collections.abc import Mapping
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+from typing import Any
+from urllib.parse import quote
+
+from pytest_rmqha.applications.activity import USER_PREFIX
+from pytest_rmqha.applications.output import OutputLedger
+from pytest_rmqha.backends.containers import project
+from pytest_rmqha.backends.containers.adapters.compose import ComposeProject
+from pytest_rmqha.backends.containers.adapters.engine import as_tool_failure
+from pytest_rmqha.backends.containers.adapters.hosts import Host
+from pytest_rmqha.backends.containers.adapters.log_follower import LogFollower
+from pytest_rmqha.backends.containers.addresses import allocate, render_hosts_file
+from pytest_rmqha.backends.containers.building import build_images
+from pytest_rmqha.backends.containers.definitions import copy_vhost
+from pytest_rmqha.backends.containers.images.spec import ImageSpec
+from pytest_rmqha.backends.containers.images.store import find_missing
+from pytest_rmqha.backends.containers.member_setup import list_copies, read_owner
+from pytest_rmqha.backends.containers.parts import Parts
+from pytest_rmqha.checkers.notes import format_list
+from pytest_rmqha.clock import now
+from pytest_rmqha.config.deployment.application import ApplicationFile, read_application
+from pytest_rmqha.config.loading.configuration import Configuration
+from pytest_rmqha.config.loading.origin import is_user_supplied
+from pytest_rmqha.config.rabbitmq.definitions import read_definitions
+from pytest_rmqha.errors import ToolFailed, UserInputError
+from pytest_rmqha.masking.known import learn
+from pytest_rmqha.topology import HostSpec
+
+PREFIX = "rmqha-app-"
+"""The application's services may have the same names as the stack's."""
+KEPT_LINES = 1000
+ENTRY_NAME = "rabbitmq.rmqha.test"
+"""This name resolves to every address of an entry point that has several."""
+
+
+def list_images(application: ApplicationFile) -> list[ImageSpec]:
+    tags = dict.fromkeys(service.image for service in application.services.values() if service.build is None)
+    return [ImageSpec("application", tag, "", {}, tag) for tag in tags]
+
+
+def require_images(application: ApplicationFile) -> None:
+    if absent := find_missing(list_images(application)):
+        got = f"no {', '.join(spec.tag for spec in absent)} on the engine"
+        expected = "images that were pulled or built before the run"
+        raise UserInputError("images of the application", got, expected, "pull or build them, or use 'rmqha verify'")
+
+
+def choose_vhost(application: ApplicationFile, configuration: Configuration) -> str:
+    """Return the vhost of which the application gets a copy: the one that it names, or the user's only one."""
+    own = (
+        file for file in configuration.definitions if configuration.own and is_user_supplied(file, configuration.own)
+    )
+    sections = (read_definitions(file).get(name, ()) for file in own for name in ("queues", "exchanges", "policies"))
+    vhosts = sorted({str(entry.get("vhost", "/")) for section in sections for entry in section})
+    if not application.vhost and len(vhosts) > 1:
+        expected = "the label rmqha.vhost, which selects the policies and queues that the application gets"
+        got = f"definitions with the vhosts {format_list(vhosts, 10)}"
+        raise UserInputError("vhost of the application", got, expected, "add the label to one of its services")
+    return application.vhost or "".join(vhosts)
+
+
+@functools.cache
+def _build(file: Path) -> Mapping[str, str]:
+    services = read_application(file).services
+    return build_images({name: one.build for name, one in services.items() if one.build}, {})
+
+
+class RunningContainers:
+    """The containers of one instance. Creating this starts nothing."""
+
+    def __init__(self, stack: Parts, file: Path, vhost: str) -> None:
+        self._stack, self._engine, self._path, self._vhost = stack, stack.engine, file, vhost
+        self._password = secrets.token_urlsafe(16)
+        learn([self._password])
+        self._entry = stack.front.split(",")
+        self._file = read_application(file, self._list_variables)
+        require_images(self._file)
+        self.judged, self.notes, self.ledger = self._file.judged, self._file.notes, OutputLedger(self._file.patterns)
+        self._ports = sorted({stack.services.front.port, stack.services.amqp.port})
+        self._hosts = self._plan_hosts()
+        self._project = ComposeProject(f"{stack.project.name}-app", stack.reports, self._render)
+        self._followers: list[LogFollower] = []
+
+    def create(self) -> None:
+        """Create the users, the hosts and the containers. This needs running brokers; ``start`` does not."""
+        api, hosts = self._stack.cluster.any_answering().api, self._stack.composition.hosts
+        self._remove_containers()  # a run that was killed may have left some on a kept stack
+        if source := choose_vhost(self._file, self._stack.configuration) or self._find_scripted_vhost():
+            copy_vhost(api, source, self._vhost, self._stack.timeline)
+        for name in self._file.services:
+            api.put_user(USER_PREFIX + name, self._password)
+            api.put_permissions(self._vhost, USER_PREFIX + name)
+        hosts.add(self._hosts)
+        self._project.create()
+        if misplaced := hosts.list_misplaced([PREFIX + name for name in self._file.services]):
+            raise ToolFailed(f"Compose created {', '.join(misplaced)} outside the run's network, so it was not started")
+        for name, service in self._file.services.items():
+            if files := list_copies(service.files, read_owner(self._engine, PREFIX + name), service.volumes):
+                self._engine.put(PREFIX + name, files)
+
+    def start(self) -> None:
+        for name in self._file.services:
+            record = functools.partial(self._record, name)
+            self._followers.append(LogFollower(self._engine.container(PREFIX + name), record))
+        self._project.start()
+
+    def find_exit_code(self, service: str) -> int | None:
+        if failed := next((follower.error for follower in self._followers if follower.error), None):
+            raise RuntimeError(f"the application's output could not be read: {failed}")
+        state = self._engine.container(PREFIX + service).attrs["State"]
+        return int(state["ExitCode"]) if state["Status"] in ("exited", "dead") else None
+
+    def count_restarts(self, service: str) -> int:
+        return int(self._engine.container(PREFIX + service).attrs["RestartCount"])
+
+    def count_attempts(self, service: str) -> int:
+        return sum(
+            map(int, re.findall(r"packets (\d+)", self._run_on_host(service, "nft list table ip rmqha_attempts")))
+        )
+
+    def count_sockets(self, service: str) -> int:
+        ports = " or ".join(f"dport = {port}" for port in self._ports)
+        return len(self._run_on_host(service, f"ss -Htn state established '( {ports} )'").splitlines())
+
+    def remove(self) -> None:
+        """Remove the containers. ``delete_users`` must wait until the brokers are back."""
+        for follower in self._followers:
+            follower.stop()
+        for name in self._file.services if self._followers else ():
+            with contextlib.suppress(ToolFailed):  # the evidence of a failure is saved after the instance has gone
+                self._stack.logs.earlier[PREFIX + name] = self._engine.logs(PREFIX + name, tail=KEPT_LINES)
+        self._followers.clear()
+        self._remove_containers()
+
+    def delete_users(self) -> None:
+        api = self._stack.cluster.any_answering().api
+        for user in api.get("users", 15):
+            if user["name"].startswith(USER_PREFIX):
+                api.ask("DELETE", f"users/{quote(user['name'], safe='')}", timeout=15)
+
+    def _remove_containers(self) -> None:
+        client = self._engine.client
+        label: dict[str, Any] = {"label": f"com.docker.compose.project={self._project.name}"}
+        with as_tool_failure("could not remove the application"), ThreadPoolExecutor() as pool:
+            list(pool.map(lambda one: one.remove(force=True, v=True), client.containers.list(all=True, filters=label)))
+            list(pool.map(lambda one: one.remove(), client.volumes.list(filters=label)))
+        self._stack.composition.hosts.remove_added()
+
+    def _record(self, service: str, line: str) -> None:
+        self.ledger.add(service, line, now())
+
+    def _run_on_host(self, service: str, script: str) -> str:
+        return self._engine.run_on_host(PREFIX + service, script).require(f"a query on the host of {service}")
+
+    def _list_variables(self, service: str) -> dict[str, str]:
+        endpoint, user = self._stack.services.front, USER_PREFIX + service
+        host = self._entry[0] if len(self._entry) == 1 else ENTRY_NAME
+        login = f"{quote(user, safe='')}:{self._password}"
+        return {
+            "AMQP_URL": f"{'amqps' if endpoint.tls else 'amqp'}://{login}@{host}:{endpoint.port}/{quote(self._vhost, safe='')}",
+            "AMQP_HOST": host,
+            "AMQP_HOSTS": ",".join(self._entry),
+            "AMQP_PORT": str(endpoint.port),
+            "AMQP_USER": user,
+            "AMQP_PASSWORD": self._password,
+            "AMQP_VHOST": self._vhost,
+        }
+
+    def _find_scripted_vhost(self) -> str:
+        """Return "/" if a deployment's start script has set policies there, which no file shows."""
+        if self._stack.configuration.deployment is None:
+            return ""
+        return "/" if any(one["vhost"] == "/" for one in self._stack.nodes[0].api.get("policies")) else ""
+
+    def _plan_hosts(self) -> list[Host]:
+        composition, file = self._stack.composition, self._file
+        taken = [*composition.all_addresses, *composition.on_uplink.values()]
+        addresses = allocate(composition.topology, taken, file.services).others
+        own = [(alias, addresses[name]) for name, aliases in file.names.items() for alias in aliases]
+        own += [(alias, address) for alias in (ENTRY_NAME, *file.broker_names) for address in self._entry]
+        hosts_file = render_hosts_file(render_hosts_file("", tuple(own)), composition.names)
+        return [
+            Host(HostSpec(file.names[name][0], address), (PREFIX + name,), hosts_file, counted_ports=tuple(self._ports))
+            for name, address in addresses.items()
+        ]
+
+    def _render(self) -> project.Document:
+        built = _build(self._path)
+        document = project.render_services({PREFIX + name: one for name, one in self._file.services.items()})
+        project.place_on_hosts(document, list(document["services"]), self._stack.composition.hosts.network_mode)
+        for name, service in self._file.services.items():
+            body = document["services"][PREFIX + name]
+            body["depends_on"] = {PREFIX + other: one for other, one in body["depends_on"].items()}
+            body |= {
+                "image": built.get(name, service.image),
+                "restart": service.restart,
+                "logging": {"driver": "json-file"},
+            }
+        project.limit_processes(document)
+        project.label(document, self._engine.helper_labels)
+        return document

@@ -1,0 +1,74 @@
+"""Chooses the image that stands in for the user's brokers, and keeps its own defaults out of the result.
+
+The official image has upstream's broker, but settings of its own in conf.d. Debian's build has no settings, but a patched
+default. compose/images/README.md lists both.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Sequence
+
+from pytest_rmqha.backends.containers.images.spec import PACKAGED, find_packaged_series, official_image
+from pytest_rmqha.config.rabbitmq.broker_settings import read_settings
+from pytest_rmqha.config.source.config_file import ConfigFile
+from pytest_rmqha.config.source.deployment import Deployment
+from pytest_rmqha.runs.settings import Settings, image_overrides, list_image_specs
+from pytest_rmqha.topology import Topology
+
+REWRITES_SETTINGS = ("3.8",)
+"""The official entrypoint of these series can write its defaults into rabbitmq.conf, where they cannot be hidden."""
+PERMITS_TRANSIENT_QUEUES = ("4.3",)
+"""Debian's build of these series permits transient queues that are not exclusive. Upstream's refuses them."""
+TRANSIENT_QUEUES = "transient_nonexcl_queues"
+UPSTREAM_DEFAULT = f"deprecated_features.permit.{TRANSIENT_QUEUES} = false"
+
+
+def prefers_official_image(settings: Settings, topology: Topology, deployment: Deployment | None) -> bool:
+    """Return whether the official image, if it is available, takes the place of Debian's build."""
+    if settings.is_reference or settings.servers is not None or "broker" in image_overrides(settings, topology):
+        return False
+    if deployment is not None and deployment.runs_debian_build:
+        return False
+    return settings.version in PACKAGED and settings.version not in REWRITES_SETTINGS
+
+
+def hides_image_settings(settings: Settings, topology: Topology, deployment: Deployment | None) -> bool:
+    """Return whether the image's conf.d is hidden. It applies only if the user's brokers may run from that image too."""
+    if deployment is not None and deployment.is_from_servers:
+        return True
+    return "broker" not in image_overrides(settings, topology)
+
+
+def needs_upstream_default(image: str, files: Sequence[ConfigFile], deployment: Deployment | None) -> bool:
+    """Return whether a broker with these files would permit transient queues only because of Debian's patch."""
+    if find_packaged_series(image) not in PERMITS_TRANSIENT_QUEUES:
+        return False
+    if deployment is not None and deployment.runs_debian_build:
+        return False
+    return not any(map(_mentions_transient_queues, read_settings(files).files))
+
+
+def _mentions_transient_queues(file: ConfigFile) -> bool:
+    return any(TRANSIENT_QUEUES in line for _, line in file.bare_lines)
+
+
+def describe_broker_image(settings: Settings, topology: Topology, deployment: Deployment | None) -> Iterator[str]:
+    """Yield a sentence for the choice of the image, and for each of its defaults that the run undoes."""
+    spec = next(spec for spec in list_image_specs(settings, topology) if spec.role == "broker")
+    packaged_series = find_packaged_series(spec.tag)
+    runs_debian_build = deployment is not None and deployment.runs_debian_build
+    if spec.override is None:
+        choice = f"RabbitMQ runs from the image {spec.tag}, whose patch release may differ from yours."
+        if runs_debian_build and packaged_series:
+            choice += " It is Debian's build, as on your servers."
+        elif runs_debian_build:
+            choice += " It is upstream's build, but your servers run Debian's."
+        elif packaged_series and prefers_official_image(settings, topology, deployment):
+            choice += f" It is Debian's build, which is used unless {official_image(settings.version)} can be pulled."
+        elif packaged_series:
+            choice += " It is Debian's build."
+        yield choice
+    if packaged_series in PERMITS_TRANSIENT_QUEUES and not runs_debian_build:
+        yield f"Unless your files set it, upstream's default replaces Debian's: {UPSTREAM_DEFAULT}."
+    if not packaged_series and hides_image_settings(settings, topology, deployment):
+        yield "The image's own files in /etc/rabbitmq/conf.d are hidden; the official ones open guest to the network."

@@ -1,0 +1,157 @@
+"""Checks that this machine and its Docker engine can run the tests."""
+
+from __future__ import annotations
+
+import os
+import secrets
+import shutil
+from collections.abc import Callable
+from dataclasses import dataclass
+from pathlib import Path
+
+import docker
+
+from pytest_rmqha.backends.containers.adapters import endpoint, engine_check, leftovers, podman
+from pytest_rmqha.backends.containers.adapters.disks import LoopDisks
+from pytest_rmqha.backends.containers.adapters.engine import Engine, run_once
+from pytest_rmqha.backends.containers.adapters.engine_check import require_compose
+from pytest_rmqha.backends.containers.disks import ROOM
+from pytest_rmqha.backends.containers.images.spec import image_specs
+from pytest_rmqha.backends.containers.images.store import find_missing
+from pytest_rmqha.errors import ToolFailed, UserInputError
+from pytest_rmqha.expectations import line
+from pytest_rmqha.waiting import truncate
+
+MEMORY, DISK = 4.0, 5.0
+NFT = "nft add table inet rmqha && nft 'add chain inet rmqha cut { type filter hook input priority 0 ; }' && nft list tables"
+INSTALL_HINT = "on Debian, run 'rmqha verify --install-engine' as root"
+
+CheckResult = tuple[bool | None, str]
+"""A result holds whether the check passed (None if unknown), and what was found."""
+
+
+@dataclass(frozen=True)
+class MachineRequirement:
+    """One requirement. ``stops`` is false if a run may still succeed without it."""
+
+    name: str
+    probe: Callable[[], CheckResult]
+    remedy: str
+    stops: bool = True
+
+
+def run(check: MachineRequirement) -> CheckResult:
+    """Run a check. If it raises, the result is unknown."""
+    try:
+        return check.probe()
+    except UserInputError as error:
+        return None, f"could not be checked ({error.what}: {error.got})"
+    except Exception as error:
+        return None, f"could not be checked ({type(error).__name__}: {truncate(' '.join(str(error).split()), 120)})"
+
+
+def _try(describe: Callable[[], str]) -> CheckResult:
+    """Return the result of a check that fails by raising UserInputError."""
+    try:
+        return True, describe()
+    except UserInputError as error:
+        return False, f"{error.what}: {error.got}"
+
+
+def _engine() -> str:
+    version = _client().version()
+    return f"{version['Version']}, API {version['ApiVersion']} (1.41 required)"
+
+
+def _permission() -> CheckResult:
+    user = f"user id {os.geteuid()}"
+    if not engine_check.engine_address().startswith("unix://"):
+        return True, f"{user}, engine at {engine_check.engine_address()}"
+    path = engine_check.engine_address().removeprefix("unix://")
+    if not Path(path).exists():
+        return False, f"{path} does not exist"
+    return os.access(path, os.R_OK | os.W_OK), f"{user}, {path}"
+
+
+def _same_engine() -> str:
+    engine_check.require_engine()
+    return f"the docker CLI and rmqha both use {endpoint.resolve()}"
+
+
+def _client() -> docker.DockerClient:
+    return engine_check.client(engine_check.CHECK_TIMEOUT)
+
+
+def _nftables() -> CheckResult:
+    """Create an nftables chain in a container's network namespace, as network faults do."""
+    balancer = next(spec for spec in image_specs(line.REFERENCE, {}) if spec.role == "balancer")
+    if find_missing([balancer]):
+        return None, "cannot be checked until the images are built (make images)"
+    options = {"entrypoint": ["sh"], "command": ["-c", NFT], "cap_add": ["NET_ADMIN"], "init": True}
+    code, output = run_once(endpoint.connect(timeout=30), balancer.tag, within=30, **options)
+    output = truncate(" ".join(output.split()), 120)
+    return code == 0, f"a chain can be created in a container: {output}" if code == 0 else output
+
+
+def _host_names() -> CheckResult:
+    client = _client()
+    if podman.is_podman(client):
+        image = next(spec for spec in image_specs(line.REFERENCE, {}) if spec.role == "client")
+        if find_missing([image]):
+            return None, "cannot be checked until the images are built (make images)"
+        labels = leftovers.build_owner_labels(f"doctor-{secrets.token_hex(4)}")
+        try:
+            podman.require_shared_identity(endpoint.connect(timeout=60), image.tag, labels)
+        except ToolFailed as error:
+            return False, str(error)
+    return True, "a container that joins the network of another gets its host name and /etc/hosts"
+
+
+def _power_cuts() -> CheckResult:
+    """Create and remove one disk, as a run does for each broker."""
+    client = next(spec for spec in image_specs(line.REFERENCE, {}) if spec.role == "client")
+    if find_missing([client]):
+        return None, "cannot be checked until the images are built (make images)"
+    engine = Engine(f"doctor-{secrets.token_hex(4)}")
+    engine.helper_labels = leftovers.build_owner_labels(engine.run)
+    try:
+        LoopDisks(engine, client.tag, {"broker": "/"}).create(3 * ROOM)
+    except ToolFailed as error:
+        return None, f"runs will not test them: {error}"
+    finally:
+        leftovers.take_down(engine.run)
+    return True, "the engine allows loop devices, and a helper with SYS_ADMIN"
+
+
+def _memory() -> CheckResult:
+    total = int(_client().info()["MemTotal"]) / 2**30
+    return total >= MEMORY, f"{total:.1f} GiB on the engine's host, {MEMORY:.0f} GiB required"
+
+
+def _disk() -> CheckResult:
+    root = Path(str(_client().info()["DockerRootDir"]))
+    if not root.is_dir():
+        return None, f"the engine's data directory {root} is not visible from here"
+    free = shutil.disk_usage(root).free / 2**30
+    return free >= DISK, f"{free:.1f} GiB free in {root}, {DISK:.0f} GiB required"
+
+
+CHECKS: tuple[MachineRequirement, ...] = (
+    MachineRequirement(
+        "docker engine", lambda: _try(_engine), f"install and start Docker Engine 20.10 or later ({INSTALL_HINT})"
+    ),
+    MachineRequirement("permission", _permission, "run as root or join the docker group, and start the engine"),
+    MachineRequirement(
+        "compose plug-in", lambda: _try(require_compose), f"install the Compose v2 plugin ({INSTALL_HINT})"
+    ),
+    MachineRequirement(
+        "one engine", lambda: _try(_same_engine), "set DOCKER_HOST to the intended engine (see: docker context ls)"
+    ),
+    MachineRequirement("host names", _host_names, podman.REMEDY),
+    MachineRequirement("nftables", _nftables, "use a kernel with nf_tables (network faults require it)"),
+    MachineRequirement(
+        "power cuts", _power_cuts, "use an engine that runs as root, on Linux 5.8 or later", stops=False
+    ),
+    MachineRequirement("memory", _memory, "give the engine's host more memory", stops=False),
+    MachineRequirement("disk", _disk, "free some disk space", stops=False),
+)

@@ -1,0 +1,245 @@
+"""Builds images, and the base file system and Toxiproxy server for them if these cannot be pulled."""
+
+from __future__ import annotations
+
+import io
+import json
+import os
+import re
+import shutil
+import subprocess
+import tarfile
+import tempfile
+import time
+from collections.abc import Mapping, Sequence
+from dataclasses import replace
+from pathlib import Path
+from typing import IO
+
+import docker
+import docker.errors
+import requests
+
+from pytest_rmqha.backends.containers.images.pulling import PROGRESS_INTERVAL, Log
+from pytest_rmqha.backends.containers.images.spec import TOXIPROXY, TOXIPROXY_IMAGE, TOXIPROXY_MODULE, ImageSpec
+from pytest_rmqha.errors import ToolFailed, UserInputError
+
+TOOL_LIMIT = 600.0
+MIRROR = os.environ.get("RMQHA_DEBIAN_MIRROR", "http://deb.debian.org/debian")
+GO_FALLBACK = "/usr/local/go/bin/go"
+GO_REQUIRED = (1, 23)  # by Toxiproxy's go.mod
+GO_TOOLCHAIN = "1.23.12"
+GO_VERSION = re.compile(r"\bgo(\d+)\.(\d+)")
+"""Matches the release in ``go version go1.19.8 linux/amd64``."""
+ARCHIVE = "http://archive.debian.org/debian"
+RETIRED_SUITES = ("bullseye",)
+"""The security repositories of these suites are gone, but Debian's images still name them."""
+USE_MAIN_REPOSITORY = r"""set -eu
+suite=$1
+shift
+rm -f /etc/apt/sources.list.d/debian.sources
+for mirror; do
+  echo "deb [check-valid-until=no] $mirror $suite main" >/etc/apt/sources.list
+  if apt-get update -qq --error-on=any; then
+    rm -rf /var/lib/apt/lists/*
+    exit 0
+  fi
+done
+echo "no mirror serves $suite: name one in RMQHA_DEBIAN_MIRROR"
+exit 1
+"""
+
+
+def build(
+    client: docker.DockerClient, spec: ImageSpec, more: Mapping[str, bytes], arguments: Mapping[str, str], say: Log
+) -> None:
+    """Build one image, reusing cached layers and reporting progress. Its base must be on the engine."""
+    # The SDK would run every credential helper of the user, and fail if one does. It has no option to prevent that.
+    client.api._set_auth_headers = lambda _headers: None  # type: ignore[attr-defined]
+    output: list[str] = []
+    last = time.monotonic()
+    try:
+        for event in client.api.build(
+            fileobj=context_archive({**spec.context, **more}),
+            custom_context=True,
+            tag=spec.tag,
+            rm=True,
+            forcerm=True,
+            timeout=int(TOOL_LIMIT),  # between two chunks of output; the SDK sets no limit
+            decode=True,
+            buildargs=dict(arguments),
+            labels={"rmqha.image": spec.role},
+        ):
+            if "error" in event:
+                raise ToolFailed(f"building {spec.tag} failed: {event['error']}\n{''.join(output[-15:])}")
+            output.append(str(event.get("stream", "")))
+            if time.monotonic() - last > PROGRESS_INTERVAL:
+                last = time.monotonic()
+                say(f"{spec.role}: still building ({' '.join(''.join(output[-3:]).split())[-70:]})")
+    except (docker.errors.DockerException, requests.exceptions.RequestException) as error:
+        raise ToolFailed(f"building {spec.tag} failed: {error}\n{''.join(output[-15:])}") from error
+
+
+def context_archive(context: Mapping[str, bytes]) -> io.BytesIO:
+    """Return a build context. Times and owners are zero, so that the same files give the same layer everywhere."""
+    buffer = io.BytesIO()
+    with tarfile.open(fileobj=buffer, mode="w") as archive:
+        for name in sorted(context):
+            entry = tarfile.TarInfo(name)
+            entry.size = len(context[name])
+            entry.mode = 0o755 if name.startswith(("start-", "toxiproxy")) else 0o644
+            archive.addfile(entry, io.BytesIO(context[name]))
+    buffer.seek(0)
+    return buffer
+
+
+def prepare_base(client: docker.DockerClient, spec: ImageSpec, pulled: str, say: Log) -> str:
+    """Return a base in which apt works: the pulled image or, for a retired suite, one that is derived from it."""
+    if spec.suite not in RETIRED_SUITES:
+        return pulled
+    say(f"base {spec.suite}: using only the main repository, because security updates have ended")
+    command = ["sh", "/use-main-repository", spec.suite, MIRROR]
+    if "RMQHA_DEBIAN_MIRROR" not in os.environ:
+        command.append(ARCHIVE)
+    dockerfile = f"FROM {pulled}\nCOPY use-main-repository /\nRUN {json.dumps(command)}\n"
+    context = {"Dockerfile": dockerfile.encode(), "use-main-repository": USE_MAIN_REPOSITORY.encode()}
+    build(client, replace(spec, role="base", tag=spec.own_base, context=context), {}, {}, say)
+    return spec.own_base
+
+
+def build_base(client: docker.DockerClient, spec: ImageSpec, say: Log) -> str:
+    """Build the suite's minimal root file system with mmdebstrap and import it as an image."""
+    if shutil.which("mmdebstrap") is None:
+        raise UserInputError(
+            "mmdebstrap",
+            "not installed",
+            f"mmdebstrap, or a registry to pull {spec.base} from",
+            "install mmdebstrap (as root on Debian: make engine) or use --registry",
+        )
+    say(f"base {spec.suite}: building from packages (about 30 s)")
+    options = ['--aptopt=Acquire::Check-Valid-Until "false"'] if spec.apt_options else []
+    with tempfile.TemporaryDirectory(prefix="rmqha-base-") as folder:
+        archive = Path(folder) / "root.tar"
+        run_tool(["mmdebstrap", "--variant=minbase", *options, spec.suite, str(archive), MIRROR], say)
+        name, _, suite = spec.own_base.partition(":")
+        try:
+            client.api.import_image(src=str(archive), repository=name, tag=suite, changes=["LABEL rmqha.image=base"])
+        except (docker.errors.DockerException, requests.exceptions.RequestException, OSError) as error:
+            raise ToolFailed(f"the engine could not import {spec.own_base}: {str(error)[:300]}") from error
+    return spec.own_base
+
+
+def toxiproxy_server(say: Log) -> bytes:
+    """Build the server for this machine's architecture, statically linked because its image holds nothing else."""
+    go = _find_go(say)
+    say("toxiproxy: building from its Go module")
+    with tempfile.TemporaryDirectory(prefix="rmqha-go-") as folder:
+        environment = {**os.environ, "CGO_ENABLED": "0", "GOBIN": folder}
+        if not _is_recent_go(go):
+            root = _download_toolchain(go, folder, say)
+            environment["GOROOT"] = str(root)
+            go = str(root / "bin" / "go")
+        flags = f"-X github.com/Shopify/toxiproxy/v2.Version={TOXIPROXY}"
+        run_tool([go, "install", "-ldflags", flags, TOXIPROXY_MODULE], say, environment)
+        return (Path(folder) / "server").read_bytes()
+
+
+def _find_go(say: Log) -> str:
+    """Return a Go that is recent enough or else any Go, which is installed if there is none and that is possible."""
+    installed = [go for go in map(shutil.which, ("go", GO_FALLBACK)) if go]
+    if installed:
+        return next(filter(_is_recent_go, installed), installed[0])
+    if os.geteuid() == 0 and shutil.which("apt-get"):
+        say("go: installing from packages")
+        environment = {**os.environ, "DEBIAN_FRONTEND": "noninteractive"}
+        run_tool(["apt-get", "update", "-qq"], say, environment)
+        run_tool(["apt-get", "install", "-y", "-qq", "--no-install-recommends", "golang-go"], say, environment)
+    go = shutil.which("go")
+    if go is None:
+        raise _explain_unusable_go("not installed")
+    return go
+
+
+def _explain_unusable_go(problem: str) -> UserInputError:
+    major, minor = GO_REQUIRED
+    expected = f"Go {major}.{minor} or later, or a registry to pull {TOXIPROXY_IMAGE} from"
+    return UserInputError("go", problem, expected, "install Go from https://go.dev/dl, or use --registry")
+
+
+def _query_go(go: str, *arguments: str) -> str:
+    """Return the output of a Go command. It runs in the root folder, where no go.mod selects another toolchain."""
+    try:
+        result = subprocess.run([go, *arguments], capture_output=True, text=True, timeout=60, cwd="/")
+    except (OSError, subprocess.TimeoutExpired) as error:
+        raise _explain_unusable_go(f"{go}, which cannot be run ({error})") from error
+    return result.stdout.strip()
+
+
+def _is_recent_go(go: str) -> bool:
+    release = GO_VERSION.search(_query_go(go, "version"))
+    return release is not None and (int(release[1]), int(release[2])) >= GO_REQUIRED
+
+
+def _download_toolchain(go: str, empty_folder: str, say: Log) -> Path:
+    """Let an old Go download and verify a newer toolchain, as Go does by itself from 1.21, and return its root."""
+    version = _query_go(go, "version") or go
+    cache = _query_go(go, "env", "GOMODCACHE")
+    if not cache:  # before Go 1.15
+        raise _explain_unusable_go(version)
+    selection = os.environ.get("GOTOOLCHAIN") or _query_go(go, "env", "GOTOOLCHAIN") or "auto"
+    if not selection.endswith("auto"):
+        raise _explain_unusable_go(f"{version}, and GOTOOLCHAIN={selection} forbids downloading another")
+    platform = _query_go(go, "env", "GOHOSTOS", "GOHOSTARCH").replace("\n", "-")
+    module = f"golang.org/toolchain@v0.0.1-go{GO_TOOLCHAIN}.{platform}"
+    root = Path(cache, module)
+    say(f"go: downloading Go {GO_TOOLCHAIN} (80 MB), because {version} is too old")
+    try:
+        run_tool([go, "mod", "download", module], say, {**os.environ, "GO111MODULE": "on"}, folder=empty_folder)
+        for program in (*root.glob("pkg/tool/*/*"), *root.glob("bin/*")):
+            program.chmod(0o555)  # modules do not record modes
+    except (ToolFailed, OSError) as error:
+        raise _explain_unusable_go(f"{version}, which could not download a newer Go ({error})") from error
+    return root
+
+
+def run_tool(
+    command: Sequence[str],
+    say: Log,
+    environment: Mapping[str, str] | None = None,
+    limit: float = TOOL_LIMIT,
+    folder: str | None = None,
+) -> None:
+    """Run a program and report progress. If it fails, raise ToolFailed with the end of its output."""
+    began = time.monotonic()
+    name = Path(command[0]).name
+    with tempfile.TemporaryFile() as output:
+        try:
+            process = subprocess.Popen(
+                command, stdin=subprocess.DEVNULL, stdout=output, stderr=subprocess.STDOUT, env=environment, cwd=folder
+            )
+        except OSError as error:
+            raise ToolFailed(f"could not run {name}: {error.strerror}") from error
+        try:
+            while process.poll() is None:
+                elapsed = time.monotonic() - began
+                if elapsed > limit:
+                    raise ToolFailed(f"{name} did not finish within {limit:.0f} s. {_read_tail(output)}")
+                try:
+                    process.wait(min(PROGRESS_INTERVAL, limit - elapsed + 0.1))
+                except subprocess.TimeoutExpired:
+                    say(f"{name}: still running after {time.monotonic() - began:.0f} s")
+        finally:
+            if process.poll() is None:
+                process.terminate()
+                try:
+                    process.wait(10)
+                except subprocess.TimeoutExpired:
+                    process.kill()
+                    process.wait()
+        if process.returncode != 0:
+            raise ToolFailed(f"{' '.join(command[:2])} exited with code {process.returncode}: {_read_tail(output)}")
+
+
+def _read_tail(output: IO[bytes]) -> str:
+    output.seek(0)
+    return output.read().decode(errors="replace").strip()[-600:]

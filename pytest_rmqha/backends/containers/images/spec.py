@@ -1,0 +1,143 @@
+"""Describes the images of a run. Each tag includes a digest of the build inputs, so a stale image is never used."""
+
+from __future__ import annotations
+
+import hashlib
+from collections.abc import Mapping
+from dataclasses import dataclass
+from importlib.metadata import files, version
+from pathlib import Path
+
+from pytest_rmqha.config.source import shipped
+from pytest_rmqha.errors import ToolFailed, UserInputError
+from pytest_rmqha.expectations.line import SERIES, find_newest_series
+
+TOXIPROXY = "2.12.0"
+TOXIPROXY_MODULE = f"github.com/Shopify/toxiproxy/v2/cmd/server@v{TOXIPROXY}"
+TOXIPROXY_IMAGE = f"ghcr.io/shopify/toxiproxy:{TOXIPROXY}"
+ROLES = ("broker", "balancer", "toxiproxy", "client")
+EXPIRED = ("forky",)
+
+
+@dataclass(frozen=True)
+class Packages:
+    """The Debian suite that packages a RabbitMQ release series, and also provides HAProxy and keepalived."""
+
+    suite: str
+    haproxy: str
+
+
+PACKAGED: Mapping[str, Packages] = {
+    "3.8": Packages("bullseye", "2.2"),
+    "3.10": Packages("bookworm", "2.6"),
+    "4.0": Packages("trixie", "3.0"),
+    "4.3": Packages("forky", "3.2"),
+}
+"""These release series are built from Debian packages. All others use the official image."""
+
+
+@dataclass(frozen=True)
+class ImageSpec:
+    """The specification of one image."""
+
+    role: str
+    tag: str
+    suite: str
+    context: Mapping[str, bytes]  # the files of the build context
+    override: str | None = None  # a user-supplied image, used unchanged
+    version: str | None = None  # the required version prefix of its main program
+    line: str = ""  # its RabbitMQ release series; empty if it serves all
+
+    @property
+    def is_official(self) -> bool:
+        """Return whether this is the official RabbitMQ image, which is pulled rather than built."""
+        return self.override is None and not self.context
+
+    @property
+    def base(self) -> str | None:
+        return None if self.role == "toxiproxy" else f"debian:{self.suite}-slim"
+
+    @property
+    def own_base(self) -> str:
+        """Return the tag of a base image that was built from packages."""
+        return f"rmqha/base:{self.suite}"
+
+    @property
+    def apt_options(self) -> str:
+        """Return options that accept an expired release file, as forky's is on frozen mirrors."""
+        return "-o Acquire::Check-Valid-Until=false" if self.suite in EXPIRED else ""
+
+
+def nearest_packages(line: str) -> Packages:
+    """Return the packages of the release series, or of the nearest older series that has any."""
+    near = find_newest_series(PACKAGED, line) if line in SERIES else None
+    if near is None:
+        raise UserInputError("RabbitMQ release series", line, ", ".join(SERIES), "choose one of them")
+    return PACKAGED[near]
+
+
+def official_image(line: str) -> str:
+    """Return the official image with the management plugin, which the harness needs."""
+    return f"rabbitmq:{line}-management"
+
+
+def find_packaged_series(tag: str) -> str | None:
+    """Return the release series of a broker image that was built from Debian's packages, or None for any other image."""
+    for series in PACKAGED:
+        if tag.startswith(f"rmqha/broker:{series}-"):
+            return series
+    return None
+
+
+def _digest(context: Mapping[str, bytes], *arguments: str) -> str:
+    digest = hashlib.sha256("\0".join(arguments).encode())
+    for name in sorted(context):
+        digest.update(name.encode() + b"\0" + hashlib.sha256(context[name]).digest())
+    return digest.hexdigest()[:12]
+
+
+def _folder(role: str) -> dict[str, bytes]:
+    folder = shipped.compose_folder() / "images" / role
+    return {p.name: p.read_bytes() for p in sorted(folder.iterdir()) if p.is_file()}
+
+
+def read_client_files() -> dict[str, bytes]:
+    """Return the client program and the locally installed pika, so that nothing is downloaded."""
+    source = Path(__file__).parents[3] / "client"
+    context = {f"client/{p.name}": p.read_bytes() for p in sorted(source.glob("*.py"))}
+    library = {
+        f"site/{file.as_posix()}": Path(str(file.locate())).read_bytes()
+        for file in files("pika") or []
+        if file.parts[0] == "pika" and file.suffix == ".py"
+    }
+    if not library:
+        raise ToolFailed("pika is installed without a list of its files: reinstall it with pip")
+    return context | library
+
+
+def image_specs(series: str, overrides: Mapping[str, str], *, official: bool = False) -> tuple[ImageSpec, ...]:
+    """Return the four images of a release series. ``overrides`` maps a role to a user-supplied image.
+
+    With ``official``, the broker's is the official image even if Debian packages the series.
+    """
+    unknown = sorted(set(overrides) - set(ROLES))
+    if unknown:
+        raise UserInputError("image for a role", ", ".join(unknown), ", ".join(ROLES), "name one of these roles")
+    packages = nearest_packages(series)
+    names = {"broker": series, "balancer": packages.suite, "toxiproxy": TOXIPROXY}
+    names["client"] = f"pika{version('pika')}"
+    versions = {"broker": f"{series}.", "balancer": f"{packages.haproxy}.", "toxiproxy": TOXIPROXY}
+    specs = []
+    for role in ROLES:
+        suite = packages.suite if role in ("broker", "balancer") else "bookworm"
+        line = series if role in ("broker", "balancer") else ""
+        if override := overrides.get(role):
+            specs.append(ImageSpec(role, override, suite, {}, override, line=line))
+        elif role == "broker" and (official or series not in PACKAGED):
+            specs.append(ImageSpec(role, official_image(series), suite, {}, None, versions[role], line))
+        else:
+            context = _folder(role) | (read_client_files() if role == "client" else {})
+            digest = _digest(context, role, TOXIPROXY if role == "toxiproxy" else suite)
+            tag = f"rmqha/{role}:{names[role]}-{digest}"
+            specs.append(ImageSpec(role, tag, suite, context, None, versions.get(role), line))
+    return tuple(specs)

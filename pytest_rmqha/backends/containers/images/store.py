@@ -1,0 +1,255 @@
+"""Finds, pulls or builds images. Only ``ensure`` creates any; a test run merely checks that they are present."""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import re
+import time
+from collections.abc import Iterator, Mapping, Sequence
+
+import docker
+import docker.errors
+import requests
+
+from pytest_rmqha.backends.containers.adapters import engine_check
+from pytest_rmqha.backends.containers.adapters.engine import run_once
+from pytest_rmqha.backends.containers.images.building import build, build_base, prepare_base, toxiproxy_server
+from pytest_rmqha.backends.containers.images.pulling import Log, Puller, is_exact
+from pytest_rmqha.backends.containers.images.spec import PACKAGED, TOXIPROXY_IMAGE, ImageSpec, official_image
+from pytest_rmqha.errors import ToolFailed, UserInputError
+from pytest_rmqha.expectations.line import REFERENCE, SERIES, find_newest_series, find_series, find_unknown_series
+
+ENGINE_ERRORS = (docker.errors.DockerException, requests.RequestException, OSError)
+PROGRAMS: Mapping[str, str] = {
+    "broker": "rabbitmqctl version; erl -noshell -eval 'io:format(\"Erlang ~s\",[erlang:system_info(otp_release)]),halt().'",
+    "balancer": "haproxy -v | head -n 1; keepalived --version 2>&1 | head -n 1; nft --version",
+    "client": "python3 -c 'import sys, pika, rmqha_client.session; print(sys.version.split()[0], \"pika\", pika.__version__)'",
+}
+
+
+def _engine(timeout: int) -> docker.DockerClient:
+    return engine_check.client(timeout)
+
+
+@contextlib.contextmanager
+def _reporting(failure: str) -> Iterator[None]:
+    """Turn an error of the engine into a ToolFailed that begins with ``failure``."""
+    try:
+        yield
+    except ENGINE_ERRORS as error:
+        raise ToolFailed(f"{failure}: {str(error)[:300]}") from error
+
+
+def _exists(client: docker.DockerClient, tag: str) -> bool:
+    with _reporting(f"could not inspect image {tag}"), contextlib.suppress(docker.errors.NotFound):
+        client.images.get(tag)
+        return True
+    return False
+
+
+def find_missing(specs: Sequence[ImageSpec]) -> tuple[ImageSpec, ...]:
+    """Return the images that are not on the engine."""
+    client = _engine(20)
+    return tuple(spec for spec in specs if not _exists(client, spec.tag))
+
+
+def is_present(tag: str) -> bool:
+    """Return whether an engine responds and has the image."""
+    try:
+        return _exists(_engine(20), tag)
+    except (UserInputError, ToolFailed):
+        return False  # a missing engine is reported by the code that needs it
+
+
+def require_present(specs: Sequence[ImageSpec]) -> Mapping[str, str]:
+    """Return the tag of each role. Raise UserInputError if any image is not on the engine."""
+    absent = find_missing(specs)
+    if absent:
+        options = "".join(f" --{spec.role}-image {spec.override}" for spec in absent if spec.override)
+        all_series = [spec.line for spec in specs if spec.line]
+        version = "".join(f" --version {name}" for name in all_series[:1] if name != default_series())
+        raise UserInputError(
+            "images",
+            f"no {', '.join(spec.tag for spec in absent)} on the engine",
+            "images that were pulled or built before the run",
+            f"run 'rmqha images build{options}{version}' first",
+        )
+    return {spec.role: spec.tag for spec in specs}
+
+
+def default_series() -> str:
+    """Return the default release series of ``rmqha images``."""
+    return os.environ.get("RMQ_VERSION") or REFERENCE
+
+
+def detect_version(image: str) -> str:
+    """Return the RabbitMQ version from the image's RABBITMQ_VERSION or official name, or an empty string."""
+    try:
+        declared = _read_declared_version(_engine(20), image)
+    except (UserInputError, ToolFailed):
+        declared = ""  # a missing engine is reported by the code that needs it
+    named = re.search(r"(?:^|/)rabbitmq:(\d+\.\d+)", image)
+    return declared or (named[1] if named else "")
+
+
+def _read_declared_version(client: docker.DockerClient, image: str) -> str:
+    with _reporting(f"could not inspect image {image}"):
+        variables = (client.images.get(image).attrs.get("Config") or {}).get("Env") or []
+    return str(dict(v.partition("=")[::2] for v in variables).get("RABBITMQ_VERSION", ""))
+
+
+def check_series(image: str, series: str) -> None:
+    """Raise UserInputError if the image declares another series, whose configuration and expectations differ."""
+    require_series(image, _read_declared_version(_engine(20), image), series)
+
+
+def require_series(image: str, version_found: str, series: str) -> None:
+    """Raise UserInputError unless ``version_found`` is empty or belongs to the release series.
+
+    For compatibility, the nearest older series that has packages is also accepted.
+    """
+    image_series = find_series(version_found)
+    if version_found and image_series is None:
+        expected = f"one of the release series {', '.join(SERIES)}"
+        remedy = (
+            "upgrade the brokers. To test the same files on a supported series, name its image with --rmq-image, or "
+            f"replace a deployment's official image with 'version: {SERIES[0]}' in rmqha.yaml"
+        )
+        raise UserInputError(
+            f"RabbitMQ version of {image}", f"{version_found}, which is not supported", expected, remedy
+        )
+    accepted = (image_series, find_unknown_series(version_found), find_newest_series(PACKAGED, version_found))
+    if version_found and series not in accepted:
+        raise UserInputError(
+            "RabbitMQ release series",
+            f"{series}, but {image} contains {version_found}",
+            f"the series of the image ({image_series})",
+            f"use --rmq-version={image_series}, or omit the option to detect the series from the image",
+        )
+
+
+def ensure(
+    specs: Sequence[ImageSpec], *, registry: str | None, say: Log, puller: Puller | None = None
+) -> Mapping[str, str]:
+    """Pull or build each missing image, reporting progress, and return the tag of each role."""
+    client = _engine(600)
+    puller = puller or Puller(registry, say)
+    for spec in specs:
+        if _exists(client, spec.tag):
+            say(f"{spec.role}: {spec.tag} is present")
+            continue
+        began = time.monotonic()
+        with puller.advising():
+            if spec.override is not None or spec.is_official:
+                _pull_and_tag(client, spec, puller)
+            elif spec.role == "toxiproxy":
+                _build_toxiproxy(client, spec, puller, say)
+            elif spec.role == "broker":
+                _build_broker(client, spec, puller, say)
+            else:
+                _build_from_debian(client, spec, puller, say)
+        say(f"{spec.role}: {spec.tag} ready after {time.monotonic() - began:.0f} s")
+    return {spec.role: spec.tag for spec in specs}
+
+
+def _build_from_debian(client: docker.DockerClient, spec: ImageSpec, puller: Puller, say: Log) -> None:
+    try:
+        arguments = {"BASE": ensure_base(client, spec, puller, say), "APT_OPTIONS": spec.apt_options}
+        say(f"{spec.role}: building {spec.tag} from {arguments['BASE']}")
+        build(client, spec, {}, arguments, say)
+    except ToolFailed as error:
+        if spec.role != "balancer":
+            raise
+        raise ToolFailed(
+            f"{error}\nTo do: if Debian no longer serves {spec.suite}, build the images of a newer series and name "
+            "its balancer with --rmq-balancer-image."
+        ) from error
+
+
+def _build_broker(client: docker.DockerClient, spec: ImageSpec, puller: Puller, say: Log) -> None:
+    """Build the broker from Debian's packages, or from the official image if they do not provide the release series."""
+    try:
+        _build_from_debian(client, spec, puller, say)
+        check_programs([spec])
+    except ToolFailed as error:
+        with _reporting(f"the unusable image {spec.tag} could not be removed"):
+            if _exists(client, spec.tag):
+                client.images.remove(spec.tag, force=True)
+        problem = f"Debian {spec.suite} did not provide RabbitMQ {spec.line}"
+        pulled = puller.pull(official_image(spec.line))
+        if pulled is None:
+            raise ToolFailed(
+                f"{problem}, and {official_image(spec.line)} could not be pulled. To do: name a registry that has it "
+                f"(--registry, RMQ_REGISTRY), or load it with 'docker load' and name it with --rmq-image.\n{error}"
+            ) from error
+        say(f"broker: using {pulled} because {problem}: {error}")
+        build(client, spec, {"Dockerfile": f"FROM {pulled}\n".encode()}, {}, say)
+
+
+def _pull_and_tag(client: docker.DockerClient, spec: ImageSpec, puller: Puller) -> None:
+    """Pull a user-supplied or official image, through the registry prefix if that applies, and tag it as specified."""
+    pulled = puller.pull(spec.tag, exactly=is_exact(spec.tag))
+    if pulled is None and spec.is_official:
+        raise UserInputError(
+            f"image of RabbitMQ {spec.line}",
+            f"{spec.tag}, which could not be pulled",
+            "the official image, because no Debian package provides that release series",
+            f"name a registry that has it (--registry), load it with 'docker load', or use one of the series {', '.join(PACKAGED)}",
+        )
+    if pulled is None:
+        raise UserInputError(
+            f"{spec.role} image",
+            spec.tag,
+            "an image on this engine or in a reachable registry",
+            "check its name, or load it with 'docker load'",
+        )
+    if pulled != spec.tag:
+        with _reporting(f"could not tag {pulled} as {spec.tag}"):
+            client.images.get(pulled).tag(spec.tag)
+
+
+def _build_toxiproxy(client: docker.DockerClient, spec: ImageSpec, puller: Puller, say: Log) -> None:
+    """Label the official Toxiproxy image or, if it cannot be pulled, build an equivalent from source."""
+    pulled = puller.pull(TOXIPROXY_IMAGE)
+    if pulled is None:
+        build(client, spec, {"toxiproxy": toxiproxy_server(say)}, {}, say)
+    else:
+        build(client, spec, {"Dockerfile": f"FROM {pulled}\n".encode()}, {}, say)
+
+
+def ensure_base(client: docker.DockerClient, spec: ImageSpec, puller: Puller, say: Log) -> str:
+    """Return the base image of the spec's Debian suite, which is pulled or built if it is missing."""
+    assert spec.base is not None
+    if _exists(client, spec.own_base):
+        return spec.own_base
+    name = puller.name(spec.base)
+    if _exists(client, name) or puller.pull(spec.base):
+        return prepare_base(client, spec, name, say)
+    return build_base(client, spec, say)
+
+
+def check_programs(specs: Sequence[ImageSpec]) -> Mapping[str, str]:
+    """Return the version output of the programs in each role's image.
+
+    Raise ToolFailed if a program fails or has another version, as happens when a suite such as forky moves on.
+    """
+    client = _engine(60)
+    found = {}
+    for spec in specs:
+        command = ["sh", "-c", PROGRAMS[spec.role]] if spec.role in PROGRAMS else ["/toxiproxy", "-version"]
+        code, output = _run(client, spec, command)
+        text = " / ".join(part.strip() for part in output.split("\n") if part.strip())
+        if code != 0:
+            raise ToolFailed(f"{spec.tag}: the version check exited with code {code}: {text[-300:]}")
+        if spec.version and f" {spec.version}" not in f" {text}":
+            raise ToolFailed(f"{spec.tag}: expected version {spec.version.rstrip('.')}, found {text[:200]}")
+        found[spec.role] = text
+    return found
+
+
+def _run(client: docker.DockerClient, spec: ImageSpec, command: list[str]) -> tuple[int, str]:
+    """Run a command in a temporary container without a network, and return its exit code and output."""
+    labels = {"rmqha.image": spec.role}
+    with _reporting(f"{spec.tag}: could not run its programs"):
+        return run_once(client, spec.tag, within=60, entrypoint=command[:1], command=command[1:], labels=labels)

@@ -1,0 +1,140 @@
+"""Keeps a stack running after its run, and lets a later run attach to it.
+
+A labelled empty volume marks the stack as kept, because container labels cannot be changed. Its secrets are read back
+from its containers and stored nowhere else.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import json
+import shlex
+from typing import Any
+
+import docker.errors
+
+from pytest_rmqha.adapters.haproxy import STATS_PORT, STATS_URI
+from pytest_rmqha.backends.common.accounts import SECRETS_FILE, Secrets
+from pytest_rmqha.backends.containers import bring_up
+from pytest_rmqha.backends.containers.adapters import leftovers
+from pytest_rmqha.backends.containers.adapters.disks import SYNCED
+from pytest_rmqha.backends.containers.adapters.engine import RUN_LABEL, Engine
+from pytest_rmqha.backends.containers.adapters.hosts import SWITCH
+from pytest_rmqha.backends.containers.disks import find_stray_data
+from pytest_rmqha.backends.containers.parts import DIGEST, Parts, digest
+from pytest_rmqha.errors import HarnessError, StackNotUp, ToolFailed, UserInputError
+from pytest_rmqha.expectations.line import REFERENCE
+from pytest_rmqha.steady import VHOST_PREFIX
+from pytest_rmqha.waiting import seconds
+
+DIRTY = "worn"
+"""This label value marks a stack that is kept for inspection only, because it has not recovered from a fault."""
+
+
+def keep(stack: Parts) -> list[str]:
+    """Mark the stack as kept and return access instructions. The load client stops until ``attach`` restarts it."""
+    name = f"{stack.project.name}-kept"
+    state = DIRTY if stack.worn else "1"
+    with contextlib.suppress(docker.errors.NotFound):  # labels are immutable, so replace an earlier marker
+        stack.engine.client.volumes.get(name).remove()
+    stack.engine.client.volumes.create(name=name, labels={**stack.engine.helper_labels, leftovers.KEPT: state})
+    stack.disconnect()
+    return format_access_instructions(stack)
+
+
+def format_access_instructions(stack: Parts) -> list[str]:
+    """Return the addresses of the stack and the commands to log in, reuse it and remove it, one per line."""
+    name, broker = stack.project.name, stack.nodes[0].service
+    lines = [
+        f"AMQP {stack.front}:{stack.services.front}, user rmqha-admin, management "
+        + ", ".join(stack.services.management.url(node.address) for node in stack.nodes),
+        f"  its password: docker exec {name}-{broker}-1 cat /run/rmqha/admin",
+    ]
+    lines += [
+        f"HAProxy on {b.service}: http://{b.address}:{STATS_PORT}{STATS_URI}, user and password: "
+        f"docker exec {name}-{b.service}-1 cat /etc/default/haproxy"
+        for b in stack.balancers
+    ]
+    lines += [f"shell: docker exec -it {name}-{member.service}-1 bash" for member in stack.topology.members]
+    if not stack.composition.hosts.has_uplink():
+        lines.append("this machine has no route to these addresses: connect from a shell")
+    options = "" if stack.line.name == REFERENCE else f" --rmq-version={stack.line.name}"
+    options += "" if stack.line.store_is_by_default else f" --rmq-store={stack.line.store}"
+    if (deployment := stack.configuration.deployment) is not None:
+        options += f" --rmq-deployment={shlex.quote(str(deployment.folder))}"
+    reuse = f"reuse it: pytest --rmq-reuse={stack.run}{options}"
+    if stack.worn:
+        reuse = "it cannot be reused: a scenario left it unhealthy"
+    if stack.configuration is not stack.tested.configuration:
+        reuse = "it cannot be reused: it runs the deployed files, to which the change was rolled back"
+    return [*lines, reuse, f"remove it: rmqha down {stack.run}"]
+
+
+def kept_runs() -> tuple[str, ...]:
+    return tuple(run.name for run in leftovers.find_runs() if run.kept and run.has_containers)
+
+
+def is_dirty(stack: Parts) -> bool:
+    filters: dict[str, Any] = {"label": [f"{RUN_LABEL}={stack.run}", f"{leftovers.KEPT}={DIRTY}"]}
+    return bool(stack.engine.client.volumes.list(filters=filters))
+
+
+def read_secrets(engine: Engine) -> Secrets:
+    return Secrets(**json.loads(engine.read(SWITCH, SECRETS_FILE)))
+
+
+def attach(stack: Parts) -> None:
+    """Attach to the kept stack ``stack.run``. Raise UserInputError if it is missing, unhealthy or different."""
+    kept = kept_runs()
+    if stack.run not in kept:
+        raise UserInputError(
+            "--rmq-reuse",
+            stack.run,
+            ", ".join(kept) or "a kept stack, but this engine has none",
+            "keep one with --rmq-keep=always or rmqha up",
+        )
+    if is_dirty(stack):
+        raise UserInputError(
+            "--rmq-reuse",
+            f"{stack.run}, which a scenario left unhealthy",
+            "a healthy stack",
+            f"remove it with 'rmqha down {stack.run}' and start a new one",
+        )
+    found = stack.engine.container(stack.nodes[0].service).labels.get(DIGEST, "")
+    if found != digest(stack):
+        raise UserInputError(
+            "--rmq-reuse",
+            f"{stack.run}, whose topology, images and configuration have digest {found[:12] or 'none'}",
+            f"a stack with this run's digest, {digest(stack)[:12]}",
+            "use the same --rmq-topology, --rmq-version, --rmq-store, images and --rmq-config, or start a new stack",
+        )
+    for member in stack.config_files if stack.configuration.deployment is None else ():
+        if changed := bring_up.find_changed_files(stack, member):
+            raise UserInputError(
+                "--rmq-reuse",
+                f"{stack.run}, whose {member} has different files at {', '.join(changed)}",
+                "a stack with the files of this run",
+                "remove it (rmqha down) and start a new one; an earlier run left it in a configuration variant",
+            )
+    with stack.timeline.waiting("steady state of the kept stack"):
+        stack.enter_network()
+        # Any existing scenario vhost was left by a run that was killed.
+        with contextlib.suppress(HarnessError):  # the wait below reports unresponsive brokers
+            stack.cluster.delete_vhosts(VHOST_PREFIX)
+        _start_client(stack)
+        stack.steady.wait(within=seconds(60), error=StackNotUp, what=f"the kept stack {stack.run} in steady state")
+    if stack.engine.holds(first := stack.nodes[0].service, f"{stack.disks.folders[first]}/{SYNCED}"):
+        stack.composition.disks = stack.disks
+        stack.disks.obstacle = stack.disks.obstacle or find_stray_data(stack.nodes, stack.disks)
+    else:
+        stack.disks.obstacle = stack.disks.obstacle or "the kept stack was started without disks"
+    stack.connect()
+
+
+def _start_client(stack: Parts) -> None:
+    """Restart the load client, which ended with the previous run."""
+    try:
+        stack.engine.stop("rmqha-client", grace=2)
+        stack.engine.start("rmqha-client")
+    except ToolFailed as error:
+        raise StackNotUp(f"could not start the load client of the kept stack: {error}") from error

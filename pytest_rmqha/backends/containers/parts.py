@@ -1,0 +1,259 @@
+"""The components of a run's stack: its files, its containers and the objects that control them."""
+
+from __future__ import annotations
+
+import hashlib
+import json
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+from pathlib import Path
+from urllib.parse import quote
+
+from pytest_rmqha import dialling
+from pytest_rmqha.adapters import tunnel
+from pytest_rmqha.adapters.haproxy import STATS_PORT, STATS_URI, StatisticsPage
+from pytest_rmqha.adapters.load_client import LoadClient
+from pytest_rmqha.adapters.management import Management
+from pytest_rmqha.backends.common.accounts import ADMIN, Secrets
+from pytest_rmqha.backends.common.member_logs import MemberLogs
+from pytest_rmqha.backends.common.running import RunningStack
+from pytest_rmqha.backends.common.watchers import Watchers
+from pytest_rmqha.backends.containers import disks, project
+from pytest_rmqha.backends.containers.adapters.archives import FileToPut
+from pytest_rmqha.backends.containers.adapters.compose import (
+    ComposeProject,
+    hash_services,
+    image_variables,
+    read_config,
+)
+from pytest_rmqha.backends.containers.adapters.disks import LoopDisks
+from pytest_rmqha.backends.containers.adapters.engine import Engine, as_tool_failure
+from pytest_rmqha.backends.containers.adapters.hosts import SWITCH
+from pytest_rmqha.backends.containers.adapters.leftovers import build_owner_labels
+from pytest_rmqha.backends.containers.adapters.netfilter import NetworkRedirect, PacketFilter
+from pytest_rmqha.backends.containers.adapters.toxiproxy import Proxies
+from pytest_rmqha.backends.containers.addresses import DISTRIBUTION_PORTS, LinkAddress
+from pytest_rmqha.backends.containers.certificate import Certificates
+from pytest_rmqha.backends.containers.composition import Composition
+from pytest_rmqha.backends.containers.next_version import NextVersion
+from pytest_rmqha.backends.protocol import Release
+from pytest_rmqha.balancers import Balancer
+from pytest_rmqha.client.proxy_header import ENDPOINTS_FILE
+from pytest_rmqha.client.tls import present_certificate
+from pytest_rmqha.cluster import Cluster, Node
+from pytest_rmqha.config.loading.configuration import Configuration
+from pytest_rmqha.config.source import shipped
+from pytest_rmqha.config.source.config_file import ConfigFile
+from pytest_rmqha.errors import HarnessError
+from pytest_rmqha.expectations.line import Line
+from pytest_rmqha.links import Detour, Link, Links
+from pytest_rmqha.steady import SteadyState
+from pytest_rmqha.timeline import Timeline
+from pytest_rmqha.topology import HAPROXY, BalancerSpec, BrokerSpec, Topology
+from pytest_rmqha.vip import Vip
+
+DIGEST = "rmqha.digest"
+FIRST_DETOUR_PORT = 21000
+
+
+@dataclass
+class Parts(RunningStack):
+    """The components of one stack. Creating it starts nothing.
+
+    ``worn`` means that a scenario left it unhealthy, so it needs a rebuild. ``took`` has the seconds per bring-up step.
+    ``deleted_queues`` are the vhosts and names of the user's queues that the run deleted as surplus.
+    ``compose_file`` is not used for a deployment, whose ``built_images`` are keyed by service.
+    ``expect_proxy`` has the endpoints that expect the PROXY protocol; ``certificates`` is set if the clients need one.
+    ``tested`` is the release that the stack was created with. Only a stack that ``rolls_out`` ever runs another.
+    ``disk_room`` is the number of bytes that each broker may write to a disk of its own; with 0 it gets none.
+    With ``hides_image_settings``, the brokers do not read the files that their image has in conf.d.
+    """
+
+    run: str
+    topology: Topology
+    images: Mapping[str, str]
+    configuration: Configuration
+    compose_file: Path
+    reports: Path
+    timeline: Timeline
+    line: Line
+    secrets: Secrets = field(default_factory=Secrets)
+    took: dict[str, float] = field(default_factory=dict)
+    dump_policy: str = "on-failure"
+    variant: str | None = None
+    leases: int = 0
+    worn: bool = False
+    failed_rebuilds: int = 0
+    next_version: NextVersion | None = None
+    deleted_queues: set[tuple[str, str]] = field(default_factory=set)
+    built_images: Mapping[str, str] = field(default_factory=dict)
+    rolls_out: bool = False
+    expect_proxy: set[tuple[str, int]] = field(default_factory=set)
+    certificates: Certificates | None = field(default=None, repr=False)
+    disk_room: int = 0
+    hides_image_settings: bool = False
+    engine: Engine = field(init=False, repr=False)
+
+    def __post_init__(self) -> None:
+        self.engine = Engine(self.run)
+        self.reports.mkdir(parents=True, exist_ok=True)
+        self.load_client = LoadClient(self.engine, self.timeline)
+        self.tested = Release(self.configuration, self.built_images)
+        self.assemble(self.tested)
+
+    def assemble(self, release: Release) -> None:
+        """Derive the containers and their handles from a release. The stack must be down."""
+        self.configuration, self.built_images = release.configuration, release.built_images
+        self.topology = self.configuration.topology
+        if (deployment := self.configuration.deployment) is None:
+            source, folder = read_config(self.compose_file, image_variables(self.images)), self.compose_file.parent
+        else:
+            source, folder = project.render_services(deployment.services), self.reports
+        self.compose_digest = hash_services(source)
+        self._read: dict[str | None, Configuration] = {None: self.configuration}
+        self.config_files = self.files_of_members()
+        self.imported = self.configuration.imported
+        self.engine.helper_labels = {**build_owner_labels(self.run), DIGEST: digest(self)}
+        cookie = self.secrets.cookie if self.configuration.needs_cookie else ""
+        variables = project.find_broker_variables(self.topology, self.line, self.configuration.members, cookie)
+        self.composition = Composition(
+            self.engine,
+            self.configuration,
+            source,
+            self.images,
+            variables,
+            dict(self.built_images),
+            replaces_brokers=self.next_version is not None or self.rolls_out,
+            hides_image_settings=self.hides_image_settings,
+        )
+        folders = disks.find_data_folders(self.configuration, source)
+        obstacle = disks.find_obstacle(folders, source) if self.disk_room else disks.TURNED_OFF
+        self.disks = LoopDisks(self.engine, self.images["client"], folders, obstacle)
+        self.link_map = self.composition.addresses.links
+        self.project = ComposeProject(f"rmqha-{self.run}", folder, self.composition.render)
+        self._tunnel: tunnel.Tunnel | None = None
+        if self.topology.is_sealed:
+            dialling.seal(self.composition.all_addresses)
+        self._make_handles()
+
+    @property
+    def folders(self) -> tuple[Path, ...]:
+        return self.configuration.folders
+
+    def files_of_members(self) -> Mapping[str, list[ConfigFile]]:
+        """Return each service's configuration files, with the current variant applied."""
+        if self.variant not in self._read:
+            self._read[self.variant] = self.configuration.with_folder(shipped.variant_folder(str(self.variant)))
+        return self._read[self.variant].members
+
+    def _make_handles(self) -> None:
+        self.nodes = tuple(map(self._make_node, self.topology.brokers))
+        self.cluster = Cluster(self.nodes, self.timeline)
+        programs = {self._make_balancer(spec): spec.program for spec in self.topology.balancers}
+        self.entry_proxies = tuple(programs)
+        self.balancers = tuple(balancer for balancer, program in programs.items() if program == HAPROXY)
+        self.vip = Vip(self.topology.vip, self.balancers) if self.topology.vip else None
+        self.other_vips = tuple(Vip(address, self.balancers) for address in self.configuration.other_vips)
+        self.proxies = proxies = Proxies(self.composition.addresses.switch) if self.link_map else None
+        self.links = None if proxies is None else Links(tuple(self._make_link(one, proxies) for one in self.link_map))
+        self.steady = SteadyState(
+            self.cluster,
+            self.balancers,
+            self.vip,
+            self.links,
+            self.other_vips,
+            queue_count=self.configuration.queue_count,
+            opaque_proxies=tuple(proxy for proxy in self.entry_proxies if proxy not in self.balancers),
+        )
+        self._detour_numbers: dict[str, int] = {}
+        self.watchers = Watchers(self.timeline, self.balancers, self.vip, other_vips=self.other_vips)
+        self.logs = MemberLogs(self.topology, self.engine, self.timeline)
+
+    def _make_node(self, spec: BrokerSpec) -> Node:
+        name, services = self.configuration.node_names[spec.service], self.services
+        api = Management(spec.address, ADMIN, self.secrets.admin, way=services.management, amqp=services.amqp)
+        hosts, scripted = self.composition.hosts, self.composition.has_start_script(spec.service)
+        return Node(
+            spec.service, spec.hostname, spec.address, api, self.engine, hosts, name, services, scripted, self.disks
+        )
+
+    def _make_balancer(self, spec: BalancerSpec) -> Balancer:
+        page = StatisticsPage(spec.address, "stats", self.secrets.statistics, STATS_PORT, STATS_URI)
+        elsewhere = self.configuration.servers_elsewhere(spec.service)
+        elsewhere |= self.tested.configuration.servers_elsewhere(spec.service)
+        packet_filter, hosts = self.filter_on(spec.service), self.composition.hosts
+        return Balancer(spec.service, spec.hostname, spec.address, self.engine, page, packet_filter, elsewhere, hosts)
+
+    def _make_link(self, link: LinkAddress, proxies: Proxies) -> Link:
+        names = tuple(link.proxy(port) for port in DISTRIBUTION_PORTS)
+        return Link(self.cluster.node(link.source), self.cluster.node(link.target), names, proxies)
+
+    def filter_on(self, service: str) -> PacketFilter:
+        return PacketFilter(self.engine, service)
+
+    def detour(self, source: str, target: str) -> Detour:
+        """Return the detour from service ``source`` to ``target`` (``address:port``). A pair keeps its proxy port."""
+        if self.proxies is None:
+            raise HarnessError("this topology has no link proxies; mark the scenario with rmq_requires('links')")
+        name = f"{source}>{target}"
+        port = FIRST_DETOUR_PORT + self._detour_numbers.setdefault(name, len(self._detour_numbers))
+        via = f"{self.composition.addresses.switch}:{port}"
+        address, _, target_port = target.rpartition(":")
+        if (address, int(target_port)) in self.expect_proxy:  # the link proxy passes the header on
+            self.announce_proxy_endpoints({*self.expect_proxy, (self.composition.addresses.switch, port)})
+        redirect = NetworkRedirect(self.engine, source, target, via)
+        return Detour(source, target, via, (name,), self.proxies, redirect)
+
+    def announce_proxy_endpoints(self, endpoints: set[tuple[str, int]]) -> None:
+        """Tell the load client, and the relay that carries pytest's connections, who expects the PROXY protocol."""
+        if endpoints or self.expect_proxy:
+            for service in (SWITCH, project.CLIENT):
+                self.engine.put(service, [FileToPut(ENDPOINTS_FILE, json.dumps(sorted(endpoints)).encode())])
+        self.expect_proxy = endpoints
+
+    def use_default_queue_type(self, vhost: str) -> None:
+        """Give a scenario's vhost the brokers' default queue type, for the user's own code."""
+        if queue_type := self.configuration.site.default_queue_type:
+            api, body = self.cluster.any_answering().api, {"default_queue_type": queue_type}
+            api.ask("PUT", f"vhosts/{quote(vhost, safe='')}", body, timeout=15)
+
+    def enter_network(self) -> None:
+        """Open the tunnel."""
+        if not self.composition.hosts.has_uplink():
+            # On the machine's own network, these addresses are those of another run or of real hosts.
+            dialling.seal(self.composition.all_addresses)
+        self._tunnel = tunnel.Tunnel(self.engine.open_streams(SWITCH, *tunnel.COMMAND))
+        dialling.use_tunnel(self._tunnel.locate)
+
+    def connect(self) -> None:
+        """Attach the load client, create its user, and start watching the balancers and the VIP."""
+        self.load_client.attach()
+        self.nodes[0].api.put_user("rmqha-load", self.secrets.load)
+        self.watchers.start()
+
+    def disconnect(self) -> None:
+        """Stop the watchers and the load client and leave the run's network. The stack keeps running."""
+        self.watchers.stop()
+        self.load_client.end()
+        if self._tunnel is not None:
+            dialling.use_tunnel(None)
+            self._tunnel.close()
+        present_certificate(None)
+
+
+def digest(stack: Parts) -> str:
+    """Return a SHA-256 that identifies the stack by its Compose file, images and configuration files."""
+    inputs: list[object] = [stack.topology, stack.compose_digest]
+    inputs += [(role, stack.engine.image_id(tag)) for role, tag in sorted(stack.images.items())]
+    inputs += [(name, _read_content(stack.engine, tag)) for name, tag in sorted(stack.built_images.items())]
+    inputs += [] if stack.line.store_is_by_default else [("store", stack.line.store)]
+    inputs += [(stack.imported.name, stack.imported.sha256)] if stack.imported is not None else []
+    inputs += [(m, f.target, f.mode, f.sha256) for m, files in sorted(stack.config_files.items()) for f in files]
+    return hashlib.sha256(repr(inputs).encode()).hexdigest()
+
+
+def _read_content(engine: Engine, tag: str) -> str:
+    """Return an image's layers and settings. Unlike its ID, they stay the same when a cached build is attested again."""
+    with as_tool_failure(f"could not inspect image {tag}"):
+        image = engine.client.images.get(tag).attrs
+    return json.dumps([image["RootFS"], image["Config"]], sort_keys=True)

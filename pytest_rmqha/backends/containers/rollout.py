@@ -1,0 +1,105 @@
+"""Boots the deployed files in place of the tested ones, and carries out the steps between the two on the running stack."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from dataclasses import dataclass, replace
+
+from pytest_rmqha import clock
+from pytest_rmqha.backends.common.accounts import ADMIN
+from pytest_rmqha.backends.containers import adaptation, bring_up, project
+from pytest_rmqha.backends.containers.adapters.archives import FileToPut
+from pytest_rmqha.backends.containers.backend import build_members
+from pytest_rmqha.backends.containers.definitions import import_file
+from pytest_rmqha.backends.containers.member_setup import read_owner
+from pytest_rmqha.backends.containers.stack import Stack
+from pytest_rmqha.backends.protocol import Release
+from pytest_rmqha.config.loading.configuration import Configuration
+from pytest_rmqha.config.source.config_file import ConfigFile
+from pytest_rmqha.errors import DefinitionsRejected, NoVerdict, StackNotUp, UnsupportedSetting, UserInputError
+from pytest_rmqha.rollout.state import State
+from pytest_rmqha.rollout.steps import BROKERS, RolloutStep, list_obstacles
+
+
+@dataclass(frozen=True)
+class Rollout:
+    """A stack that runs the ``deployed`` release. The two states are those after a fresh boot of each release."""
+
+    stack: Stack
+    deployed: Release
+    tested: Release
+    deployed_state: State
+    tested_state: State
+    booted_at: float = 0.0
+
+    def import_definitions(self, release: Release) -> str:
+        """Import the release's definitions, and return what the broker rejected, if anything.
+
+        They are also copied to the brokers, which may load them at their next boot.
+        """
+        stack, configuration = self.stack, release.configuration
+        targets = {file.target for file in configuration.definitions}
+        for broker, files in configuration.brokers.items():
+            self._replace_files(broker, [file for file in files if file.target in targets], ())
+        api = stack.cluster.any_answering().api
+        try:
+            for file in configuration.definitions:
+                import_file(api, file, stack.timeline)
+        except (DefinitionsRejected, UnsupportedSetting) as error:
+            return str(error.locations[0])
+        for vhost in api.get("vhosts", 30):
+            api.put_permissions(vhost["name"], ADMIN)
+        return ""
+
+    def install(self, step: RolloutStep) -> None:
+        """Put the step's files in place. The member must be running; its programs read them when they reload or start."""
+        self._replace_files(step.member, step.files, step.removed)
+
+    def prepare_start(self, step: RolloutStep, release: Release, *, is_installed: bool = True) -> None:
+        """Complete the change of a stopped member: a new container if the step needs one, and the files that it lacks."""
+        stack, configuration = self.stack, release.configuration
+        stack.topology, stack.configuration = configuration.topology, configuration
+        stack.config_files = {**stack.config_files, step.member: configuration.members[step.member]}
+        if step.recreates:
+            stack.composition.configuration = configuration
+            if configuration.deployment is not None:
+                stack.composition.source = project.render_services(configuration.deployment.services)
+            stack.composition.service_images = dict(release.built_images)
+            stack.logs.keep(step.member)
+            stack.project.replace(step.member)
+            stack.engine.forget()
+        if step.recreates or step.phase == BROKERS or not is_installed:
+            adaptation.equip_clients(stack)
+            bring_up.copy_files(stack, only=[step.member])
+
+    def _replace_files(self, member: str, files: Sequence[ConfigFile], removed: Sequence[str]) -> None:
+        stack = self.stack
+        if removed:
+            stack.engine.must(member, "rm", "-f", "--", *removed, user="root")
+        if files:
+            owner = read_owner(stack.engine, member)
+            stack.engine.put(member, [FileToPut(file.target, file.content, file.mode, *owner) for file in files])
+        replaced = {*removed, *(file.target for file in files)}
+        kept = [file for file in stack.config_files[member] if file.target not in replaced]
+        stack.config_files = {**stack.config_files, member: [*kept, *files]}
+
+
+def start_deployed(stack: Stack, deployed: Configuration) -> Rollout:
+    """Rebuild the stack from the deployed files. Raise NoVerdict if there is nothing running to roll the change out to."""
+    tested = stack.tested
+    if obstacles := list_obstacles(deployed, tested.configuration):
+        raise NoVerdict(
+            f"the rollout was not tested, because this change cannot be applied to a running test stack: it changes "
+            f"{'; '.join(obstacles)}. Verify it without --rmq-rollout, and a new RabbitMQ version with --rmq-upgrade-to"
+        )
+    assert stack.tested_state is not None
+    booted_at = clock.now()
+    try:
+        release = Release(deployed, build_members(deployed, stack.images))
+        stack.rebuild(release=release)
+    except (StackNotUp, UnsupportedSetting, UserInputError) as error:
+        raise NoVerdict(f"the rollout was not tested, because the deployed files do not come up: {error}") from error
+    # An address that only one of the two releases manages has no holder for a part of the rollout.
+    shared = tuple(vip for vip in stack.other_vips if vip.address in tested.configuration.other_vips)
+    stack.steady = replace(stack.steady, other_vips=shared)
+    return Rollout(stack, release, tested, stack.read_state(), stack.tested_state, booted_at)

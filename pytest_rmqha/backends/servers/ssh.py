@@ -1,0 +1,358 @@
+"""Runs commands on a host through the OpenSSH client, so that the user's keys, agent, jump hosts and ``ssh_config`` apply.
+
+A host has a master connection, which ends with this process, and gets another whenever sshd's ``MaxSessions`` is reached.
+Commands go to the standard input of long-lived shells: a new session would cost more than a poll, and its arguments would
+appear in sudo's log. The login shell only has to start ``sh``. Whatever it prints is discarded, up to a random start token.
+"""
+
+from __future__ import annotations
+
+import base64
+import contextlib
+import os
+import re
+import secrets
+import selectors
+import shlex
+import shutil
+import subprocess
+import tempfile
+import threading
+from collections.abc import Sequence
+from dataclasses import dataclass
+
+from pytest_rmqha.backends.containers.adapters.bounded import ExecResult, default_timeout
+from pytest_rmqha.clock import now
+from pytest_rmqha.config.deployment.collected import SshAccess
+from pytest_rmqha.errors import ToolFailed
+from pytest_rmqha.waiting import truncate
+
+OPTIONS = (
+    *("BatchMode=yes", "StrictHostKeyChecking=yes", "UpdateHostKeys=no", "ConnectTimeout=15", "ServerAliveInterval=2"),
+    *("ServerAliveCountMax=5", "ControlPersist=no", "ClearAllForwardings=yes", "ForwardAgent=no", "ForwardX11=no"),
+    *("RemoteCommand=none", "RequestTTY=no", "LogLevel=ERROR"),
+)
+AS_ROOT = 'if [ "$(id -u)" = 0 ]; then exec sh; else exec sudo -n sh; fi'
+SET_LOCALE = """\
+unset LANGUAGE LC_ALL LC_ADDRESS LC_COLLATE LC_CTYPE LC_IDENTIFICATION LC_MEASUREMENT LC_MESSAGES LC_MONETARY LC_NAME \
+LC_NUMERIC LC_PAPER LC_TELEPHONE LC_TIME
+export LANG=C
+if [ "$(env LC_ALL=C.UTF-8 locale charmap 2>/dev/null)" = UTF-8 ]; then export LC_ALL=C.UTF-8
+else export LC_CTYPE="$(locale -a 2>/dev/null | grep -iE 'utf-?8$' | head -n 1)" ERL_AFLAGS=+fnu
+fi
+"""
+"""Selects untranslated messages and UTF-8. Without C.UTF-8, any UTF-8 locale supplies the character set alone.
+
+``+fnu`` makes ``rabbitmqctl`` read its arguments as UTF-8 even on a host that has no such locale.
+"""
+PROLOGUE = f"""\
+set +xv
+{SET_LOCALE}
+export PATH="$PATH:/usr/sbin:/sbin" SYSTEMD_PAGER=; cd /
+command -v timeout >/dev/null || timeout() {{ shift 3; "$@"; }}
+"""
+SESSION_REFUSED = "Session open refused by peer"  # OpenSSH does not translate its messages
+MAX_SHELLS = 6  # sshd allows ten sessions on a connection by default
+MAX_OUTPUT = 200_000_000
+END_LENGTH = 60  # no end token is longer
+CONNECT_LIMIT = 45.0
+RETRY_AFTER = 0.5
+RETRY_FURTHER_AFTER = 30.0  # the period in which "ufw limit" counts connections
+TURN_LIMIT = 200.0  # longer than the slowest command may take
+Process = subprocess.Popen[bytes]
+
+
+class Unreachable(ToolFailed):
+    """The host cannot be reached, or the connection to it has ended."""
+
+
+class _NoFreeSession(Unreachable):
+    """The open connections have reached ``MaxSessions``, and the host accepts no further one."""
+
+
+@dataclass(eq=False)
+class _Master:
+    """A connection that sessions share. ``requests`` counts those that were asked for, besides its own."""
+
+    process: Process
+    folder: str
+    requests: int = 0
+
+    def close(self) -> None:
+        _end(self.process)
+        shutil.rmtree(self.folder, ignore_errors=True)
+
+
+class SshConnection:
+    """The commands on one host, as root or as the login user. Without ``access``, that host is this machine."""
+
+    def __init__(self, access: SshAccess | None, config: str = "", *, as_root: bool = True) -> None:
+        self.access = access
+        self.port = 22
+        """The port on which the host accepted the connection."""
+        self.peer_address = ""
+        """The address from which the host sees the connection come. Behind a jump host, it is that host's."""
+        self._config = config
+        self._shell = AS_ROOT if as_root else "exec sh"
+        self._room = threading.Semaphore(MAX_SHELLS)
+
+        self._shells_changed = threading.Condition()
+        self._idle: list[Process] = []
+        self._busy: set[Process] = set()
+
+        self._connecting = threading.Lock()  # a lock of its own, so that a slow login delays no open shell
+        self._masters: list[_Master] = []
+        self._failure = ""
+        self._retry_first_at = 0.0
+        self._retry_further_at = 0.0
+
+    def __str__(self) -> str:
+        return self.access.ssh if self.access else "this machine"
+
+    def run(self, *command: str, within: float | None = None, stdin: bytes | None = None) -> ExecResult:
+        """Run a command once, and return its result whatever the exit code. It is killed after ``within`` seconds."""
+        limit = within or default_timeout(command)
+        line = f"timeout -s KILL {limit:g} {shlex.join(command)}"
+        if stdin is None:
+            line = f"{line} </dev/null"
+        else:  # unlike printf, echo is built into every shell, so the input is in no process's arguments
+            line = f"echo '{base64.b64encode(stdin).decode()}' | base64 -d | {line}"
+
+        with self._room:
+            shell = self._take_shell(limit + 5)
+            began = now()
+            try:
+                result = self._execute(shell, line, limit + 5)
+            except BaseException:
+                _end(shell)
+                raise
+            finally:
+                self._return_shell(shell)
+        if result.code == 137 and now() - began >= limit:
+            raise ToolFailed(f"{truncate(shlex.join(command), 100)} on {self} did not finish within {limit:g} s")
+        return result
+
+    def must(self, script: str, *arguments: str, within: float | None = None) -> str:
+        """Run a shell script and return its output. Raise ToolFailed if it fails."""
+        result = self.run("sh", "-c", script, "sh", *arguments, within=within)
+        return result.require(f"{truncate(script.strip().splitlines()[0], 100)} on {self}")
+
+    def start(self, script: str) -> Process:
+        """Start a script, with pipes for its standard streams. They carry nothing but the script's own bytes."""
+        return self._open_session(script, CONNECT_LIMIT)
+
+    def close(self) -> None:
+        with self._shells_changed:
+            for shell in self._idle:
+                _end(shell)
+            self._idle = []
+        with self._connecting:
+            for master in self._masters:
+                master.close()
+            self._masters = []
+
+    def _take_shell(self, within: float) -> Process:
+        """Return an idle shell or a new one. If the host allows no more, wait for one that is in use."""
+        until = now() + TURN_LIMIT
+        while (shell := self._take_idle_shell()) is None:
+            try:
+                return self._open_shell(within)
+            except _NoFreeSession:
+                with self._shells_changed:
+                    if self._idle:
+                        continue
+                    # Another thread may have been granted the last session, and be about to use it.
+                    was_notified = self._shells_changed.wait(until - now() if self._busy else within)
+                    if now() >= until or not (was_notified or self._busy):
+                        raise
+        return shell
+
+    def _take_idle_shell(self) -> Process | None:
+        with self._shells_changed:
+            self._idle = [shell for shell in self._idle if shell.poll() is None]
+            if not self._idle:
+                return None
+            shell = self._idle.pop()
+            self._busy.add(shell)
+            return shell
+
+    def _return_shell(self, shell: Process) -> None:
+        with self._shells_changed:
+            self._busy.discard(shell)
+            if shell.poll() is None and shell.stdin and not shell.stdin.closed:
+                self._idle.append(shell)
+            self._shells_changed.notify_all()
+
+    def _open_shell(self, within: float) -> Process:
+        shell = self._open_session(self._shell, within)
+        try:
+            self._execute(shell, PROLOGUE, within)
+        except BaseException:
+            _end(shell)
+            raise
+        with self._shells_changed:
+            self._busy.add(shell)
+        return shell
+
+    def _open_session(self, script: str, within: float) -> Process:
+        """Start a script on the first connection that has room for it. A refused session has run nothing."""
+        if self.access is None:
+            return self._begin(_spawn(["sh"]), script, within)
+        full: list[_Master] = []
+        while True:
+            master = self._choose_master(self.access, full)
+            # Without the master, the client would silently open a connection of its own.
+            process = self._ssh(self.access, master.folder, ["-oControlMaster=no", "-oProxyCommand=false"])
+            try:
+                return self._begin(process, script, within)
+            except Unreachable as error:
+                if SESSION_REFUSED not in str(error):
+                    raise
+            if master.requests == 1:
+                master.close()
+                raise Unreachable(f"{self}: sshd allows only one session on a connection; set MaxSessions to 2 or more")
+            full.append(master)
+
+    def _choose_master(self, access: SshAccess, full: Sequence[_Master]) -> _Master:
+        """Return a live connection that is not among the full ones, and open one if necessary."""
+        with self._connecting:
+            for ended in [master for master in self._masters if master.process.poll() is not None]:
+                ended.close()
+                self._masters.remove(ended)
+            if all(master in full for master in self._masters):
+                self._add_master(access)
+            master = next(master for master in reversed(self._masters) if master not in full)
+            master.requests += 1
+            return master
+
+    def _add_master(self, access: SshAccess) -> None:
+        """Open a connection, unless that has just failed: the watchers would queue up behind a host that is down."""
+        retry_at = self._retry_further_at if self._masters else self._retry_first_at
+        if now() >= retry_at:
+            try:
+                self._masters.append(self._connect(access))
+                return
+            except Unreachable as error:
+                self._failure = str(error)
+            if self._masters:
+                self._retry_further_at = now() + RETRY_FURTHER_AFTER
+            else:
+                self._retry_first_at = now() + RETRY_AFTER
+        if self._masters:
+            raise _NoFreeSession(f"{self._failure} (a further connection was needed; raise sshd's MaxSessions)")
+        raise Unreachable(self._failure)
+
+    def _connect(self, access: SshAccess) -> _Master:
+        """Open a master connection. Its own session is a shell that waits for the end of its input."""
+        with contextlib.ExitStack() as on_failure:
+            folder = tempfile.mkdtemp(prefix="rmqha-ssh-", dir="/tmp")  # a socket's path must be short
+            on_failure.callback(shutil.rmtree, folder, ignore_errors=True)
+            process = self._ssh(access, folder, ["-oControlMaster=yes", *_list_login_options(access)])
+            on_failure.callback(_end, process)
+            endpoints = self._execute(process, 'echo "$SSH_CONNECTION"', CONNECT_LIMIT).out.split()
+            on_failure.pop_all()
+        if len(endpoints) == 4 and endpoints[3].isdecimal():  # the client's address and port, then the server's
+            self.peer_address = endpoints[0]
+            self.port = int(endpoints[3])
+        return _Master(process, folder)
+
+    def _ssh(self, access: SshAccess, folder: str, options: Sequence[str]) -> Process:
+        command = ["ssh"]
+        if config := self._config or access.ssh_config:
+            command += ["-F", config]
+        command += [f"-o{option}" for option in OPTIONS]
+        return _spawn([*command, "-S", f"{folder}/s", *options, "--", access.ssh, "sh"])
+
+    def _begin(self, shell: Process, script: str, within: float) -> Process:
+        """Replace a new shell with a script, and discard all that was printed before it."""
+        token = secrets.token_hex(8)
+        # The braces make the shell read the whole request before it answers, so it consumes none of the script's input.
+        request = f"{{ {SET_LOCALE}echo {token}; echo {token} >&2; exec sh -c {shlex.quote(script)}; }}\n"
+        try:
+            self._exchange(shell, request, re.compile(f"{token}\n".encode()), within, read_size=1)
+        except BaseException:
+            _end(shell)
+            raise
+        return shell
+
+    def _execute(self, shell: Process, script: str, within: float) -> ExecResult:
+        """Run a script in a shell, and return what it printed between a start token and an end token."""
+        start = secrets.token_hex(8)
+        end = secrets.token_hex(8)
+        request = f"echo {start}; echo {start} >&2; {script}\necho {end} $?; echo {end} 0 >&2\n"
+        out, err = self._exchange(shell, request, re.compile(rf"{end} \d+\n".encode()), within, start=f"{start}\n")
+        output, _, status = out.partition(end)
+        return ExecResult(int(status.split()[0]), output, err.partition(end)[0])
+
+    def _exchange(
+        self,
+        process: Process,
+        request: str,
+        end: re.Pattern[bytes],
+        within: float,
+        *,
+        start: str = "",
+        read_size: int = 1 << 20,
+    ) -> tuple[str, str]:
+        """Send a request, and read both output streams until each has reached its ``end``. Drop what precedes ``start``."""
+        assert process.stdin and process.stdout and process.stderr
+        out = bytearray()
+        err = bytearray()
+        complete_streams = 0
+        until = now() + within
+        with contextlib.suppress(OSError):  # the output below says why the process has ended
+            process.stdin.write(request.encode(errors="surrogateescape"))
+            process.stdin.flush()
+        with selectors.DefaultSelector() as waiting:
+            waiting.register(process.stdout, selectors.EVENT_READ, out)
+            waiting.register(process.stderr, selectors.EVENT_READ, err)
+            while waiting.get_map() and now() < until and len(out) + len(err) < MAX_OUTPUT:
+                for stream, _ in waiting.select(until - now()):
+                    part = os.read(stream.fd, read_size)
+                    stream.data.extend(part)
+                    is_complete = end.search(stream.data[-len(part) - END_LENGTH :]) is not None
+                    if is_complete:
+                        complete_streams += 1
+                    if is_complete or not part:
+                        waiting.unregister(stream.fileobj)
+        complaint = _decode_after(start, err)
+        if complete_streams < 2:
+            silence = f"no answer within {within:g} s" if now() >= until else "the connection ended"
+            last_words = " ".join(complaint.split())[-300:]
+            raise Unreachable(f"{self}: {last_words or silence}")
+        return _decode_after(start, out), complaint
+
+
+def _decode_after(token: str, output: bytearray) -> str:
+    """Return the text that follows the token, or all of it if the token is absent."""
+    text = output.decode(errors="replace")
+    return text.split(token, 1)[-1] if token else text
+
+
+def _list_login_options(access: SshAccess) -> list[str]:
+    options = []
+    for flag, value in (("-l", access.user), ("-p", access.port), ("-i", access.identity), ("-J", access.jump)):
+        if value:
+            options += [flag, str(value)]
+    for identity in access.further_identities:
+        options += ["-i", identity]
+    if access.known_hosts:
+        quoted_paths = " ".join(f'"{path}"' for path in access.known_hosts)
+        options.append(f"-oUserKnownHostsFile={quoted_paths}")
+    options += [f"-o{name}={value}" for name, value in access.options.items()]
+    return options
+
+
+def _spawn(command: Sequence[str]) -> Process:
+    """Without a terminal and a program to ask with, not even a jump host can prompt. Ctrl-C does not reach it either."""
+    pipe, environment = subprocess.PIPE, {**os.environ, "SSH_ASKPASS_REQUIRE": "never", "DISPLAY": ""}
+    try:
+        return subprocess.Popen(command, stdin=pipe, stdout=pipe, stderr=pipe, env=environment, start_new_session=True)
+    except OSError as error:
+        raise Unreachable(f"{command[0]} could not be started ({error.strerror}); install the OpenSSH client") from None
+
+
+def _end(process: Process) -> None:
+    process.terminate()
+    with contextlib.suppress(OSError, ValueError, subprocess.TimeoutExpired):
+        process.communicate(timeout=2)

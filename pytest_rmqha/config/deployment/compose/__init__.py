@@ -1,0 +1,1 @@
+"""Imports a Compose project as a deployment."""

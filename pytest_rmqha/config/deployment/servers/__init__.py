@@ -1,0 +1,1 @@
+"""Imports the configuration files of servers as a deployment."""

@@ -1,0 +1,1 @@
+"""What a session prints, and what it attaches to its reports."""

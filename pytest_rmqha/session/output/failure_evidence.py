@@ -1,0 +1,68 @@
+"""Attaches a failed test's evidence to its report: the error and the end of each member's log, as saved (redacted).
+
+The stack saves it under ``evidence/NAME`` in the run folder, unless ``--rmq-dump=never`` is set.
+"""
+
+from __future__ import annotations
+
+import contextlib
+import traceback
+from pathlib import Path
+
+from pytest_rmqha.adapters import allure
+from pytest_rmqha.backends.containers.stack import Stack
+from pytest_rmqha.checkers.notes import format_count
+
+MAX_LINES, MAX_CHARACTERS = 200, 60_000
+ERROR, LOGS = "error.txt", "-log.txt"
+
+
+def has_evidence(folder: Path, name: str) -> bool:
+    """Return whether evidence was saved for this experiment, scenario or start-up."""
+    error = folder / "evidence" / name / ERROR
+    return error.is_file() and error.stat().st_size > 0
+
+
+def attach(folder: Path, name: str) -> None:
+    """Attach the saved error and the end of each member's log, if any, to the current test."""
+    if has_evidence(folder, name):
+        evidence = folder / "evidence" / name
+        for file in (evidence / ERROR, *sorted(evidence.glob(f"*{LOGS}"))):
+            allure.attach_text(take_tail(file.read_text(errors="replace"), f"evidence/{name}/{file.name}"), file.name)
+
+
+def take_tail(text: str, path: str) -> str:
+    """Return the end of a log, within both limits. If it is shortened, a first line refers to the full file."""
+    shown = "".join(text.splitlines(keepends=True)[-MAX_LINES:])[-MAX_CHARACTERS:]
+    omitted = text.count("\n") - shown.count("\n")
+    return (
+        shown
+        if len(shown) == len(text)
+        else f"(shortened by {format_count(omitted, 'line')}; the full text is in {path})\n{shown}"
+    )
+
+
+def save_for_experiment(
+    stack: Stack, folder: Path, experiment: str, error: BaseException, since: float, until: float | None = None
+) -> tuple[str, ...]:
+    """Save and attach evidence when an experiment completed but one of its tests failed. It is saved only once.
+
+    Return the known RabbitMQ bugs that the logs show between ``since`` and ``until`` (monotonic seconds), unless the error
+    already names one. Later log entries belong to other experiments.
+    """
+    with contextlib.suppress(Exception):
+        if not has_evidence(folder, experiment):
+            stack.dump(experiment, "".join(traceback.format_exception(error)))
+        attach(folder, experiment)
+    with contextlib.suppress(Exception):
+        if not getattr(error, "known_defects", ()):
+            return stack.diagnoses(since, until)
+    return ()
+
+
+def save_for_start_up(stack: Stack, folder: Path, error: BaseException) -> None:
+    """Save and attach evidence of a failed start-up, if containers exist. After an interrupt, save logs only, for speed."""
+    with contextlib.suppress(Exception):
+        if stack.engine.services():
+            stack.dump("bring-up", f"{type(error).__name__}: {error}\n", logs_only=not isinstance(error, Exception))
+            attach(folder, "bring-up")

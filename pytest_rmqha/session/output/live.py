@@ -1,0 +1,263 @@
+"""Displays the live status line: redrawn in place on a terminal, and printed periodically elsewhere."""
+
+from __future__ import annotations
+
+import contextlib
+import os
+import sys
+import threading
+from collections.abc import Callable, Generator, Iterator, Mapping, Sequence
+from datetime import UTC, datetime
+
+import pytest
+
+from pytest_rmqha.clock import now
+from pytest_rmqha.masking.known import clean
+from pytest_rmqha.runs.estimates import Estimates
+from pytest_rmqha.session.experiments import group_by_experiment
+from pytest_rmqha.session.markers import MARKS
+from pytest_rmqha.session.output.causes import CausePrinter
+from pytest_rmqha.session.output.status import PlannedTest, Status, WorkersStatus
+from pytest_rmqha.timeline import Timeline
+
+REDRAW_INTERVAL = 0.5
+HEARTBEAT = 30.0
+RELAY_INTERVAL = 1.0
+MAKE_ROOM = "\x1bD\x1b[A"  # scroll by one line if necessary, keeping the cursor position
+DRAW = MAKE_ROOM + "\x1b7\r\n{}\x1b[K\x1b8"  # write below the reporter's line, then restore the cursor
+WIPE = "\x1b[J"
+
+OUTPUT: pytest.StashKey[int] = pytest.StashKey()
+LIVE: pytest.StashKey[Display] = pytest.StashKey()
+
+
+def prepare(config: pytest.Config) -> None:
+    """Duplicate the terminal's file descriptor. This must be called while output is not captured."""
+    with contextlib.suppress(OSError, ValueError, AttributeError):
+        config.stash[OUTPUT] = os.dup(sys.stdout.fileno())
+
+
+def begin(config: pytest.Config, items: Sequence[pytest.Item], estimates: Estimates) -> None:
+    """Start the display, unless there is no terminal reporter or -qq is given."""
+    if _is_wanted(config) and items:
+        fd = config.stash[OUTPUT]
+        status = Status(_build_steps(items, estimates), estimates.bring_up().seconds)
+        _start(config, Display(status, fd, terminal=is_terminal(fd, config, os.environ)))
+
+
+def begin_for_workers(config: pytest.Config, read: Callable[[], Sequence[tuple[str, str, float]]]) -> None:
+    """Start the display of a parallel run. ``read`` is that of ``WorkersStatus``."""
+    if _is_wanted(config):
+        fd = config.stash[OUTPUT]
+        _start(config, WorkersDisplay(WorkersStatus(read), fd, terminal=is_terminal(fd, config, os.environ)))
+
+
+def relay(
+    config: pytest.Config, items: Sequence[pytest.Item], estimates: Estimates, send: Callable[[str, float], None]
+) -> None:
+    """Pass a worker's status line and its remaining seconds to ``send``, instead of displaying them."""
+    if items:
+        _start(config, StatusSender(Status(_build_steps(items, estimates), estimates.bring_up().seconds), send))
+
+
+def _is_wanted(config: pytest.Config) -> bool:
+    return (
+        config.pluginmanager.hasplugin("terminalreporter") and config.get_verbosity() >= -1 and OUTPUT in config.stash
+    )
+
+
+def _start(config: pytest.Config, display: Display) -> None:
+    config.stash[LIVE] = display
+    config.pluginmanager.register(display, "rmqha-display")
+    if not isinstance(display, StatusSender):
+        config.pluginmanager.register(CausePrinter(config, display.hidden), "rmqha-causes")
+    display.start()
+
+
+def hidden(config: pytest.Config) -> contextlib.AbstractContextManager[None]:
+    """Keep the status line off the terminal during the block."""
+    return config.stash[LIVE].hidden() if LIVE in config.stash else contextlib.nullcontext()
+
+
+def follow(config: pytest.Config, timeline: Timeline, rates: Callable[[], str]) -> None:
+    """Show the phases of this timeline. The display thread calls ``rates`` up to twice a second, so it must not block."""
+    if LIVE in config.stash:
+        timeline.subscribe(config.stash[LIVE].status.on_event)
+        config.stash[LIVE].status.rates = rates
+
+
+def end(config: pytest.Config) -> None:
+    if LIVE in config.stash:
+        config.stash[LIVE].stop()
+        del config.stash[LIVE]
+    if OUTPUT in config.stash:
+        os.close(config.stash[OUTPUT])
+        del config.stash[OUTPUT]
+
+
+def _build_steps(items: Sequence[pytest.Item], estimates: Estimates) -> list[PlannedTest]:
+    durations = {
+        nodeid: (experiment.nodeids[0], estimates.of(experiment.nodeids, experiment.estimate).seconds)
+        for experiment in group_by_experiment(items)
+        for nodeid in experiment.nodeids
+    }
+    return [PlannedTest(item.nodeid, " ".join(item.stash[MARKS].ids), *durations[item.nodeid]) for item in items]
+
+
+def is_terminal(fd: int, config: pytest.Config, environment: Mapping[str, str]) -> bool:
+    """Return whether the line can be redrawn in place, which it cannot if tests or logging write to the terminal."""
+    shared = config.getoption("capture", "fd") == "no" or config.getoption("log_cli_level", None) or _log_cli(config)
+    plain = environment.get("TERM", "dumb") in ("", "dumb") or environment.get("CI", "") not in ("", "0", "false")
+    return os.isatty(fd) and not shared and not plain
+
+
+def _log_cli(config: pytest.Config) -> bool:
+    try:
+        return bool(config.getini("log_cli"))
+    except (KeyError, ValueError):
+        return False
+
+
+class Display:
+    """A plugin that shows ``status`` while a test runs. The caller keeps ownership of ``fd``."""
+
+    def __init__(self, status: Status, fd: int, *, terminal: bool, every: float | None = None) -> None:
+        self.status = status
+        self._fd = fd
+        self._terminal = terminal
+        self._every = every or (REDRAW_INTERVAL if terminal else HEARTBEAT)
+        self._lock = threading.Lock()
+        self._open = 0
+        self._drawn = False
+        self._at_line_start = False
+        self._stopped = threading.Event()
+        self._thread = threading.Thread(target=self._run, name="rmqha-display", daemon=True)
+
+    def start(self) -> None:
+        self._thread.start()
+
+    def stop(self) -> None:
+        self._stopped.set()
+        if self._thread.is_alive():
+            self._thread.join(timeout=2)
+        with self._lock:
+            self._wipe()
+            self._fd = -1
+
+    def _run(self) -> None:
+        due = now() + self._every
+        while not self._stopped.wait(min(self._every, REDRAW_INTERVAL)):
+            if now() >= due and self._show():
+                due = now() + self._every
+
+    def _show(self) -> bool:
+        """Draw the status; return False if it must not be shown at the moment."""
+        line = clean(self.status.line(self._columns() - 1 if self._terminal else None))
+        with self._lock:
+            if self._open <= 0 or self._fd < 0:
+                return False
+            self._write(DRAW.format(self._cut(line)) if self._terminal else self._format_heartbeat(line))
+            self._drawn = self._terminal
+        return True
+
+    def _format_heartbeat(self, line: str) -> str:
+        """Format a heartbeat line. It starts with a newline if the reporter's current line is unfinished."""
+        begin, self._at_line_start = "" if self._at_line_start else "\n", True
+        return f"{begin}rmqha {datetime.now(UTC):%H:%M:%S}Z {line}\n"
+
+    def _columns(self) -> int:
+        try:
+            return os.get_terminal_size(self._fd).columns or 80
+        except OSError:
+            return 80
+
+    def _cut(self, line: str) -> str:
+        columns = self._columns()
+        return line if len(line) < columns else line[: max(columns - 2, 1)] + "…"
+
+    def _write(self, text: str) -> None:
+        with contextlib.suppress(OSError):
+            os.write(self._fd, text.encode(errors="replace"))
+
+    @contextlib.contextmanager
+    def showing(self) -> Iterator[None]:
+        """Allow drawing during the block, and erase the status line afterwards."""
+        with self._lock:
+            self._open += 1
+            self._at_line_start = False
+        try:
+            yield
+        finally:
+            with self._lock:
+                self._open -= 1
+                self._wipe()
+
+    @contextlib.contextmanager
+    def hidden(self) -> Iterator[None]:
+        """Erase the status line, and prevent drawing during the block."""
+        with self._lock:
+            self._open -= 1000
+            self._wipe()
+        try:
+            yield
+        finally:
+            with self._lock:
+                self._open += 1000
+                self._at_line_start = False
+
+    def _wipe(self) -> None:
+        if self._drawn and self._fd >= 0:
+            self._write(WIPE)
+        self._drawn = False
+
+    @pytest.hookimpl(wrapper=True, tryfirst=True)
+    def pytest_runtest_protocol(self, item: pytest.Item) -> Generator[None, object, object]:
+        self.status.begin(item.nodeid)
+        try:
+            return (yield)
+        finally:
+            self.status.end(item.nodeid)
+
+    @pytest.hookimpl(wrapper=True, tryfirst=True)
+    def pytest_runtest_setup(self) -> Generator[None, object, object]:
+        with self.showing():
+            return (yield)
+
+    pytest_runtest_call = pytest_runtest_teardown = pytest_runtest_setup
+
+    def pytest_enter_pdb(self) -> None:
+        """Stop drawing while the debugger uses the terminal."""
+        with self._lock:
+            self._open -= 1000
+            self._wipe()
+
+    def pytest_leave_pdb(self) -> None:
+        with self._lock:
+            self._open += 1000
+
+
+class WorkersDisplay(Display):
+    """The display of a controller, which runs no test. It is shown except while a result is printed."""
+
+    def start(self) -> None:
+        self._open += 1
+        super().start()
+
+    @pytest.hookimpl(wrapper=True, tryfirst=True)
+    def pytest_runtest_logstart(self) -> Generator[None, None, None]:
+        with self.hidden():
+            return (yield)
+
+    pytest_runtest_logreport = pytest_runtest_logfinish = pytest_runtest_logstart
+
+
+class StatusSender(Display):
+    """Sends a worker's status to the controller."""
+
+    def __init__(self, status: Status, send: Callable[[str, float], None]) -> None:
+        super().__init__(status, -1, terminal=False, every=RELAY_INTERVAL)
+        self._send = send
+
+    def _show(self) -> bool:
+        self._send(clean(self.status.line(with_left=False)), self.status.left())
+        return True

@@ -1,0 +1,70 @@
+"""A stack that can't be built anew ends the session, is taken down whatever else fails, and keeps the files that it began with."""
+
+from __future__ import annotations
+
+from pathlib import Path
+from types import SimpleNamespace
+from typing import Any, cast
+
+import pytest
+
+from pytest_rmqha.backends.containers.adapters import leftovers
+from pytest_rmqha.backends.containers.stack import Stack
+from pytest_rmqha.config.loading.configuration import Configuration
+from pytest_rmqha.errors import StackNotUp
+from pytest_rmqha.session.stage_fixture import MAX_REBUILDS, make_ready
+from pytest_rmqha.topology import BrokerSpec, Topology
+
+
+class Unbuildable:
+    """As much of a stack as is asked for before a scenario; it never comes up again."""
+
+    def __init__(self) -> None:
+        self.worn, self.leases, self.failed_rebuilds, self.tried = True, 1, 0, 0
+
+    def rebuild(self, _variant: str | None) -> None:
+        self.failed_rebuilds += 1
+        self.tried += 1
+        raise StackNotUp("no broker came up")
+
+
+def test_after_two_vain_rebuilds_nothing_more_is_judged() -> None:
+    stack, marks = Unbuildable(), SimpleNamespace(fresh_cluster=False, variant=None)
+    for _ in range(MAX_REBUILDS):
+        with pytest.raises(StackNotUp):
+            make_ready(cast(Any, stack), cast(Any, marks))
+
+    with pytest.raises(pytest.exit.Exception, match="rebuilding the stack failed 2 times in a row") as ended:
+        make_ready(cast(Any, stack), cast(Any, marks))
+
+    assert (stack.tried, ended.value.returncode) == (2, pytest.ExitCode.TESTS_FAILED)
+
+
+def test_an_interrupt_while_it_disconnects_takes_it_down_all_the_same(monkeypatch: pytest.MonkeyPatch) -> None:
+    did: list[str] = []
+    monkeypatch.setattr(leftovers, "take_down", did.append)
+
+    def interrupted() -> None:
+        raise KeyboardInterrupt
+
+    stack = SimpleNamespace(disconnect=interrupted, run="r1")
+
+    with pytest.raises(KeyboardInterrupt):
+        Stack.down(cast(Any, stack))
+
+    assert did == ["r1"]
+
+
+def test_what_is_edited_while_the_run_goes_on_is_the_next_runs(tmp_path: Path) -> None:
+    topology = Topology(
+        "one", (BrokerSpec("rmq1", "rmq1", "198.18.40.40"),), (), None, "198.18.40.0/24", "198.18.40.1", "s"
+    )
+    file = tmp_path / "rabbitmq.conf"
+    file.write_text("before")
+    read = Configuration.read(topology, [tmp_path], tmp_path)
+    stack = cast(Any, SimpleNamespace(configuration=read, variant=None, _read={None: read}))
+    first = Stack.files_of_members(stack)
+    file.write_text("after")
+
+    assert [f.content for f in Stack.files_of_members(stack)["rmq1"]] == [b"before"]
+    assert Stack.files_of_members(stack) == first

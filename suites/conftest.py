@@ -1,21 +1,12 @@
-"""Turns on the lease's safety checks, and makes each of the plugin's fixtures ``rmq_x`` available as ``x``."""
+"""The released short names of the plugin's fixtures, for scenarios that users have added here."""
 
-import functools
 from collections.abc import Callable
-from dataclasses import replace
 from typing import Any
 
-import limits
 import pytest
 
-from pytest_rmqha.budgets import Budgets
 from pytest_rmqha.catalogue import SHIPPED
-from pytest_rmqha.expectations.line import Line
-from pytest_rmqha.lease import Stage
-from pytest_rmqha.session.mirroring import may_mirror
-from pytest_rmqha.session.notes import add_notes
-
-blamed = limits.blamed
+from pytest_rmqha.testing import Budgets, Diagnoser, Line, Stage
 
 
 def pytest_itemcollected(item: pytest.Item) -> None:
@@ -26,20 +17,8 @@ def pytest_itemcollected(item: pytest.Item) -> None:
 
 
 @pytest.fixture
-def observe(rmq_observe: Callable[..., Any]) -> Callable[..., Any]:
-    return rmq_observe
-
-
-@pytest.fixture
 def stage(rmq_stage: Stage) -> Stage:
     return rmq_stage
-
-
-@pytest.fixture
-def line(request: pytest.FixtureRequest, rmq_stack: Any) -> Line:
-    """Provide the capabilities of the RabbitMQ release series under test, as ``stage.line`` does."""
-    series: Line = rmq_stack.line
-    return replace(series, may_mirror=may_mirror(request.config, rmq_stack))
 
 
 @pytest.fixture
@@ -48,6 +27,20 @@ def budget(rmq_budget: Budgets) -> Budgets:
 
 
 @pytest.fixture
-def note(request: pytest.FixtureRequest) -> Callable[..., None]:
-    """Provide ``note(Note(...), ...)``, which adds assumptions and gaps to the summary and the sign-off document."""
-    return functools.partial(add_notes, request.node)
+def observe(rmq_observe: Callable[..., Any]) -> Callable[..., Any]:
+    return rmq_observe
+
+
+@pytest.fixture
+def blamed(rmq_diagnose: Diagnoser) -> Diagnoser:
+    return rmq_diagnose
+
+
+@pytest.fixture
+def line(rmq_series: Line) -> Line:
+    return rmq_series
+
+
+@pytest.fixture
+def note(rmq_note: Callable[..., None]) -> Callable[..., None]:
+    return rmq_note

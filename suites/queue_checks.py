@@ -8,19 +8,27 @@ from dataclasses import dataclass, replace
 from experiments.baseline.queue_leader_killed import LED_WITHIN, SYNCED_WITHIN, Round
 from experiments.workloads.queue_load import Messages
 from experiments.workloads.queue_loss import IF_INTENDED, RELAX_LIMIT, SHOWN, QueueLoss
-from limits import check, mark_time_limit
 
 from pytest_rmqha.checkers.ignored_settings import IgnoredSetting
-from pytest_rmqha.checkers.notes import KNOWN_RISK, Note, format_count, format_list
-from pytest_rmqha.checkers.verdict import Outcome, Verdict
-from pytest_rmqha.expectations.problems import Symptom
-from pytest_rmqha.lease import LeasedStack
-from pytest_rmqha.location import Diagnosis
 from pytest_rmqha.queues.overflow import LENGTH_LIMITS, drops_by_definition, format_duration
 from pytest_rmqha.queues.plan import ABSENCE, Target
 from pytest_rmqha.queues.queue import Queue
-from pytest_rmqha.waiting import with_grace
-from pytest_rmqha.workload.history import History, Stream
+from pytest_rmqha.testing import (
+    KNOWN_RISK,
+    Diagnosis,
+    History,
+    LeasedStack,
+    Note,
+    Outcome,
+    Stream,
+    Symptom,
+    Verdict,
+    check,
+    format_count,
+    format_list,
+    mark_time_limit,
+    with_grace,
+)
 from pytest_rmqha.workload.load import Load
 
 

@@ -28,32 +28,58 @@ from experiments.probes.certificates import check_certificates, list_certificate
 from experiments.probes.queue_warnings import read_warnings
 from experiments.workloads.queue_load import QueueLoad
 from experiments.workloads.user_queues import load_access, plan_load, read_inventory, restore_deleted, user_queues
-from limits import Blamed, Count, blame, check, check_time, mark_time_limit
-from oracle import build_checkers, build_safety_checkers, require, require_testable
 from queue_checks import QueueChecks, list_overflow_risks
 
 from pytest_rmqha import dialling
-from pytest_rmqha.balancers import Balancer
-from pytest_rmqha.budgets import Budgets
-from pytest_rmqha.checkers.notes import ASSUMPTION, NOT_TESTED, TESTED, Note, format_count, format_list
-from pytest_rmqha.checkers.observed import format_names
-from pytest_rmqha.checkers.verdict import Checker, Verdict, judge, verify
-from pytest_rmqha.errors import HarnessError, NoVerdict, ToolFailed
-from pytest_rmqha.expectations.problems import Symptom
-from pytest_rmqha.experiment import experiment
 from pytest_rmqha.faults import vip as vip_faults
-from pytest_rmqha.lease import LeasedStack, Stage
-from pytest_rmqha.objectives import BALANCER_FAILOVER, BROKER_KILL, SILENT_CLIENT
 from pytest_rmqha.queues.overflow import LENGTH_LIMITS, Fill, drops_by_definition, list_bounded, plan_fills
 from pytest_rmqha.queues.plan import Target, limits_in_reach
 from pytest_rmqha.session.agreement import get_objectives
 from pytest_rmqha.session.inapplicable import deselect
 from pytest_rmqha.session.stash import AGREEMENT
-from pytest_rmqha.timeline import Event
-from pytest_rmqha.waiting import Budget, matches_in_time, seconds, with_grace
-from pytest_rmqha.workload.history import Stream
+from pytest_rmqha.testing import (
+    ASSUMPTION,
+    BALANCER_FAILOVER,
+    BROKER_KILL,
+    NOT_TESTED,
+    SILENT_CLIENT,
+    TESTED,
+    Balancer,
+    Budget,
+    Budgets,
+    Checker,
+    Count,
+    Diagnoser,
+    Event,
+    HarnessError,
+    LeasedStack,
+    Note,
+    NoVerdict,
+    Stage,
+    Stream,
+    Symptom,
+    ToolFailed,
+    Verdict,
+    Workload,
+    blame,
+    build_checkers,
+    build_safety_checkers,
+    check,
+    check_time,
+    experiment,
+    format_count,
+    format_list,
+    format_names,
+    judge,
+    mark_time_limit,
+    matches_in_time,
+    require,
+    require_testable,
+    seconds,
+    verify,
+    with_grace,
+)
 from pytest_rmqha.workload.load import Load
-from pytest_rmqha.workload.workload import Workload
 
 pytestmark = pytest.mark.rmq_requires("two_nodes")
 
@@ -83,29 +109,31 @@ def queues(rmq_stack: LeasedStack) -> QueueChecks:
 
 
 @pytest.fixture
-def resources(request: pytest.FixtureRequest, rmq_stack: LeasedStack, note: Callable[..., None]) -> DeclaredResources:
+def resources(
+    request: pytest.FixtureRequest, rmq_stack: LeasedStack, rmq_note: Callable[..., None]
+) -> DeclaredResources:
     require(not rmq_stack.worn, "an earlier scenario left the stack unhealthy; see its result")
     seen = inspect_resources(rmq_stack, request.config.stash[AGREEMENT].lossy_queues)
     if not seen.declares_users and not seen.permitted_users:
-        note(Note(ASSUMPTION, "the configuration declares no application user; one is assumed to be added later"))
+        rmq_note(Note(ASSUMPTION, "the configuration declares no application user; one is assumed to be added later"))
     return seen
 
 
 @pytest.mark.rmq_scenario("G10")
 @pytest.mark.rmq_on_servers
 @experiment(seconds=1)
-def test_everything_that_the_files_declare_is_on_every_node(resources, idle_clients, blamed):
+def test_everything_that_the_files_declare_is_on_every_node(resources, idle_clients, rmq_diagnose):
     """Before any fault, each node must see all its peers and have every permanent object in the definitions files."""
-    judge_resources(resources, blamed)
+    judge_resources(resources, rmq_diagnose)
 
 
 @pytest.mark.rmq_scenario("G3")
 @pytest.mark.rmq_on_servers
-def test_each_durable_queue_has_its_replicas_and_all_are_in_sync(observe, queues, note):
+def test_each_durable_queue_has_its_replicas_and_all_are_in_sync(rmq_observe, queues, rmq_note):
     """With no fault, a user's classic queue needs 2 replicas in sync; a quorum queue or stream, 3 (2 on two nodes)."""
-    seen = observe(inspect_healthy_stack)
+    seen = rmq_observe(inspect_healthy_stack)
 
-    note(*seen.notes)
+    rmq_note(*seen.notes)
     require_testable(seen.queues, "lossy_queues in the agreement matches every queue")
     judge(queues.check_replicas(seen.queues, len(seen.nodes)))
 
@@ -113,40 +141,40 @@ def test_each_durable_queue_has_its_replicas_and_all_are_in_sync(observe, queues
 @pytest.mark.rmq_scenario("G6")
 @pytest.mark.rmq_requires("proxy_amqp")
 @pytest.mark.rmq_on_servers
-def test_connections_through_the_vip_are_served_and_spread_over_the_brokers(observe, blamed):
+def test_connections_through_the_vip_are_served_and_spread_over_the_brokers(rmq_observe, rmq_diagnose):
     """With no fault, 12 connections must all open. Every active broker must get some and, if not alone, at most 67 %.
     A broker that is an HAProxy ``backup`` server must be UP and get none."""
-    seen = observe(inspect_healthy_stack)
+    seen = rmq_observe(inspect_healthy_stack)
 
     require(seen.direct, "a broker could not be reached directly, so the entry point cannot be judged")
     all_served = seen.served == CONNECTIONS
     reason = f"{seen.served} of {CONNECTIONS} connections through the entry point were opened; all are required"
-    diagnosis = None if all_served else blamed(Symptom.CONNECTIONS_SERVED, seen.holders)
+    diagnosis = None if all_served else rmq_diagnose(Symptom.CONNECTIONS_SERVED, seen.holders)
     count = Count(seen.served, "connections", CONNECTIONS, is_minimum=True)
     judge(check("connections_through_the_vip", all_served, reason, diagnosis, count, timed=True))
     if seen.waiting:  # G5 checks that backups take over, by killing the active broker
         rule = f"backup brokers ({', '.join(seen.waiting)}) must be UP on every balancer"
         reason = f"{rule}: {'; '.join(seen.not_ready) or 'all are UP'}"
-        judge(check("backup_brokers_are_up", not seen.not_ready, reason, blamed(Symptom.MARKED_DOWN), timed=True))
+        judge(check("backup_brokers_are_up", not seen.not_ready, reason, rmq_diagnose(Symptom.MARKED_DOWN), timed=True))
     imbalance = seen.describe_imbalance(BUSIEST_SHARE)
     shares = f"connections by broker: {format_names(seen.by_broker)}"
     reason = "; ".join((*(imbalance or ["every active broker received a share"]), shares))
-    diagnosis = blamed(Symptom.CONNECTIONS_SPREAD, seen.holders) if imbalance else None
+    diagnosis = rmq_diagnose(Symptom.CONNECTIONS_SPREAD, seen.holders) if imbalance else None
     judge(check("connections_are_spread", not imbalance, reason, diagnosis, timed=True))
 
 
 @pytest.mark.rmq_scenario("G9")
 @pytest.mark.rmq_on_servers
-def test_no_default_login_and_no_open_page_through_the_vip(observe, blamed):
+def test_no_default_login_and_no_open_page_through_the_vip(rmq_observe, rmq_diagnose):
     """AMQP and the management API must refuse guest:guest; the API and HAProxy's statistics must require a login."""
-    seen = observe(inspect_healthy_stack)
+    seen = rmq_observe(inspect_healthy_stack)
 
     require(seen.endpoints_answered, "no endpoint responded")
     require(seen.guest_by_amqp != "unknown", "the broker's response did not show whether guest can log in over AMQP")
     exposed = seen.open_endpoints
     reason = f"{format_count(seen.endpoints_answered, 'endpoint')} probed; "
     reason += f"all must require a valid login, but {'; '.join(exposed)}" if exposed else "all require a valid login"
-    diagnosis = blamed(Symptom.OPEN_ENDPOINTS) if exposed else None
+    diagnosis = rmq_diagnose(Symptom.OPEN_ENDPOINTS) if exposed else None
     judge(check("no_open_doors", not exposed, reason, diagnosis, Count(len(exposed), "endpoints")))
     unread = "; ".join(seen.unread)
     require_testable(not unread, f"not probed, because the port could not be determined: {unread}")
@@ -154,45 +182,45 @@ def test_no_default_login_and_no_open_page_through_the_vip(observe, blamed):
 
 @pytest.mark.rmq_scenario("G15")
 @experiment(seconds=2)
-def test_every_route_works_through_every_broker(stage, note):
+def test_every_route_works_through_every_broker(rmq_stage, rmq_note):
     """One message is published on each of the user's bindings through each broker. The brokers must route it alike.
     Each shovel within the cluster must deliver the messages that are published to its source."""
-    with user_queues(stage) as found:
-        inventory = read_inventory(stage, found.queues)
-        shovels = follow_shovels(stage, inventory)
-        results, notes = publish_on_routes(stage, inventory)
-    missing_types = find_missing_types(stage.cluster.nodes, inventory)
+    with user_queues(rmq_stage) as found:
+        inventory = read_inventory(rmq_stage, found.queues)
+        shovels = follow_shovels(rmq_stage, inventory)
+        results, notes = publish_on_routes(rmq_stage, inventory)
+    missing_types = find_missing_types(rmq_stage.cluster.nodes, inventory)
 
-    note(*notes, *shovels.notes, *read_warnings(stage.cluster.nodes, found.queues).list_notes())
-    judge(check_exchange_types(missing_types, stage.stack), check_routes(results), *shovels.verdicts)
+    rmq_note(*notes, *shovels.notes, *read_warnings(rmq_stage.cluster.nodes, found.queues).list_notes())
+    judge(check_exchange_types(missing_types, rmq_stage.stack), check_routes(results), *shovels.verdicts)
 
 
 @pytest.mark.rmq_scenario("G17")
 @pytest.mark.rmq_on_servers
-def test_certificates_are_within_their_validity_period(observe, note):
+def test_certificates_are_within_their_validity_period(rmq_observe, rmq_note):
     """The certificate and intermediates on each TLS port of the proxies and brokers must be valid now."""
-    ports, now = observe(inspect_healthy_stack).tls_ports, datetime.now(UTC)
+    ports, now = rmq_observe(inspect_healthy_stack).tls_ports, datetime.now(UTC)
 
-    note(*list_certificate_notes(ports, now))
+    rmq_note(*list_certificate_notes(ports, now))
     judge(check_certificates(ports, now))
 
 
 @pytest.mark.rmq_scenario("G18")
 @experiment(seconds=2)
-def test_full_queue_behaves_as_defined(request, stage, budget, queues, note):
+def test_full_queue_behaves_as_defined(request, rmq_stage, rmq_budget, queues, rmq_note):
     """The user's bounded queues are filled beyond their length limit. Only those defined to drop messages may do so."""
-    load, failover = request.config.stash[AGREEMENT].load, budget.objectives(BROKER_KILL, "delivery")
+    load, failover = request.config.stash[AGREEMENT].load, rmq_budget.objectives(BROKER_KILL, "delivery")
 
-    with user_queues(stage) as found:
-        plan = plan_load(stage, found.queues)
+    with user_queues(rmq_stage) as found:
+        plan = plan_load(rmq_stage, found.queues)
         # One at a time, because a queue may dead-letter to another bounded one.
-        filled = [(fill, overfill(stage, fill)) for fill in plan_fills(plan)]
-    bounded = list_bounded(plan, stage.lossy_queues)
+        filled = [(fill, overfill(rmq_stage, fill)) for fill in plan_fills(plan)]
+    bounded = list_bounded(plan, rmq_stage.lossy_queues)
     if not bounded:
         deselect(request.node, "requires a queue that has a length limit and can be loaded")
-    log = read_warnings(stage.cluster.nodes, found.queues)
+    log = read_warnings(rmq_stage.cluster.nodes, found.queues)
 
-    note(*list_fill_coverage(bounded, filled), *log.list_notes(), *list_overflow_risks(bounded, load or Load()))
+    rmq_note(*list_fill_coverage(bounded, filled), *log.list_notes(), *list_overflow_risks(bounded, load or Load()))
     judge(
         queues.check_full_queues([(fill.target, stream) for fill, stream in filled]),
         queues.check_overflow_settings(bounded, log.warnings),
@@ -232,55 +260,57 @@ def list_fill_coverage(bounded: Sequence[Target], filled: Sequence[tuple[Fill, S
 
 @pytest.mark.rmq_scenario("G16")
 @experiment(seconds=11, symptoms=[Symptom.CONNECTIONS_SERVED])
-def test_every_amqp_port_serves_clients_while_each_broker_is_down(stage, note):
+def test_every_amqp_port_serves_clients_while_each_broker_is_down(rmq_stage, rmq_note):
     """Each broker is taken down in turn, while a client logs in at every AMQP port of the entry point."""
-    workload, within = stage.workload(), seconds(stage.objectives(BROKER_KILL, "connecting"))
+    workload, within = rmq_stage.workload(), seconds(rmq_stage.objectives(BROKER_KILL, "connecting"))
     workload.prepare()
-    ports, notes = list_amqp_ports(stage)
-    dead = [port for port in ports if not is_served(stage, workload, port, seconds(3) if port.may_refuse else within)]
+    ports, notes = list_amqp_ports(rmq_stage)
+    dead = [
+        port for port in ports if not is_served(rmq_stage, workload, port, seconds(3) if port.may_refuse else within)
+    ]
     working = [port for port in ports if port not in dead]
 
     unserved = defaultdict(list)
-    for node in stage.cluster.nodes:
-        for port in find_unserved_without(stage, node, workload, working, within):
+    for node in rmq_stage.cluster.nodes:
+        for port in find_unserved_without(rmq_stage, node, workload, working, within):
             unserved[port].append(str(node))
 
     notes += [Note(NOT_TESTED, REFUSED, (str(port),)) for port in dead if port.may_refuse]
     notes += [Note(TESTED, "tried while each broker was down", (str(port),)) for port in working]
-    note(*notes)
+    rmq_note(*notes)
     judge(check_ports(working, [port for port in dead if not port.may_refuse], unserved, within))
 
 
 @pytest.mark.rmq_scenario("G4")
 @pytest.mark.rmq_on_servers
-def test_each_durable_queue_outlives_its_home_node(observe, budget, blamed, queues, note):
+def test_each_durable_queue_outlives_its_home_node(rmq_observe, rmq_budget, rmq_diagnose, queues, rmq_note):
     """The node that leads one of each kind of the user's queues gets SIGKILL under load, and is started again.
     Each queue must get a new leader, resynchronise its replicas and lose no confirmed message."""
-    seen = observe(kill_leaders_of_user_queues)
+    seen = rmq_observe(kill_leaders_of_user_queues)
 
-    note(*seen.notes)
+    rmq_note(*seen.notes)
     for kill in seen.rounds:
         judge(
             queues.check_leaders(kill),
-            queues.check_synchronised(kill, blamed(Symptom.SYNCHRONISED)),
+            queues.check_synchronised(kill, rmq_diagnose(Symptom.SYNCHRONISED)),
             queues.check_live_messages(kill),
         )
-        verify(kill.history, *build_checkers_except_loss(budget, blamed))
+        verify(kill.history, *build_checkers_except_loss(rmq_budget, rmq_diagnose))
     require_every_kind(seen)
 
 
 @pytest.mark.rmq_scenario("G12")
 @pytest.mark.rmq_on_servers
-def test_backlog_is_kept_while_consumers_fail_over(observe, budget, queues, note):
+def test_backlog_is_kept_while_consumers_fail_over(rmq_observe, rmq_budget, queues, rmq_note):
     """The node that leads the user's queues gets SIGKILL, and their consumers then stay away from a backlog for 20 s.
     No TTL, expiry or length limit may drop it, and no timer may do so within the longest outage that is allowed.
     A shovel within the cluster must lose no confirmed message when the node that runs it gets SIGKILL."""
-    seen = observe(kill_leaders_of_user_queues)
+    seen = rmq_observe(kill_leaders_of_user_queues)
 
-    note(*seen.notes)
+    rmq_note(*seen.notes)
     judge(
         queues.check_backlog(seen.rounds),
-        queues.check_timers(seen.plan.targets, *budget.objectives.longest_absence),
+        queues.check_timers(seen.plan.targets, *rmq_budget.objectives.longest_absence),
         *seen.shovel_verdicts,
     )
     require_every_kind(seen)
@@ -288,28 +318,30 @@ def test_backlog_is_kept_while_consumers_fail_over(observe, budget, queues, note
 
 @pytest.mark.rmq_scenario("G5")
 @pytest.mark.rmq_on_servers
-def test_remaining_brokers_serve_all_clients(observe, budget, blamed, queues):
+def test_remaining_brokers_serve_all_clients(rmq_observe, rmq_budget, rmq_diagnose, queues):
     """After SIGKILL of the node that leads the user's queues, publishers must get confirms and 24 new clients connect."""
-    seen = observe(kill_leaders_of_user_queues)
+    seen = rmq_observe(kill_leaders_of_user_queues)
 
     for kill in seen.rounds:
         crowd = f"{kill.crowd} of {CROWD} new clients were served while {kill.victim} was down; all are required"
         served = f"publishers were {'' if kill.served_again else 'not '}served within {with_grace(SERVED_WITHIN)}"
         # No balancer can serve the publishers of a queue without a leader.
-        cause = queues.diagnose_replication(kill.leaderless) if kill.leaderless else blamed(Symptom.SESSIONS)
-        clients = check("survivors_accept_clients", kill.crowd == CROWD, crowd, blamed(Symptom.CONNECTIONS_SERVED))
+        cause = queues.diagnose_replication(kill.leaderless) if kill.leaderless else rmq_diagnose(Symptom.SESSIONS)
+        clients = check(
+            "survivors_accept_clients", kill.crowd == CROWD, crowd, rmq_diagnose(Symptom.CONNECTIONS_SERVED)
+        )
         load = check("survivors_serve_publishers", kill.served_again, f"{served} while {kill.victim} was down", cause)
         judge(
             mark_time_limit(clients, CROWD_WITHIN),
             mark_time_limit(load, SERVED_WITHIN),
             queues.check_live_messages(kill),
         )
-        verify(kill.history, *build_checkers_except_loss(budget, blamed))
+        verify(kill.history, *build_checkers_except_loss(rmq_budget, rmq_diagnose))
 
 
-def build_checkers_except_loss(budget: Budgets, blamed: Blamed) -> list[Checker]:
+def build_checkers_except_loss(budget: Budgets, diagnose: Diagnoser) -> list[Checker]:
     """Omit the check for loss: ``QueueChecks`` makes it, and can name the queue's own lines."""
-    _loss, *others = build_checkers(budget, BROKER_KILL, blamed, prober=False)
+    _loss, *others = build_checkers(budget, BROKER_KILL, diagnose, prober=False)
     return others
 
 
@@ -320,38 +352,38 @@ def require_every_kind(seen: LeaderKills) -> None:
 
 @pytest.mark.rmq_scenario("G7")
 @pytest.mark.rmq_requires("vip", "two_balancers")
-def test_each_balancer_takes_over_the_vip_and_serves_clients(observe, budget, blamed):
+def test_each_balancer_takes_over_the_vip_and_serves_clients(rmq_observe, rmq_budget, rmq_diagnose):
     """The VIP holder's host is killed, then HAProxy is frozen on each holder. The other balancer must take over."""
-    seen = observe(fail_over_each_balancer)
+    seen = rmq_observe(fail_over_each_balancer)
 
     for turn in seen.turns:
         took = math.inf if turn.taken_after is None else turn.taken_after
-        limit, cause = budget.of(BALANCER_FAILOVER, "failover"), f"fault on {turn.failed}: {turn.how}"
-        diagnosis = blamed(Symptom.TAKE_OVER, turn.slow_host) if took >= limit.seconds else None
+        limit, cause = rmq_budget.of(BALANCER_FAILOVER, "failover"), f"fault on {turn.failed}: {turn.how}"
+        diagnosis = rmq_diagnose(Symptom.TAKE_OVER, turn.slow_host) if took >= limit.seconds else None
         judge(check_time("the_vip_is_taken_over", took, limit, turn.successor, "take over the VIP", diagnosis, cause))
         for address, after in turn.others.items():
             took = math.inf if after is None else after
-            diagnosis = blamed(Symptom.TAKE_OVER, turn.successor) if took >= limit.seconds else None
+            diagnosis = rmq_diagnose(Symptom.TAKE_OVER, turn.successor) if took >= limit.seconds else None
             action = f"take over {address}"
             judge(check_time("each_vip_is_taken_over", took, limit, turn.successor, action, diagnosis, cause))
         outcome = f"{'served' if turn.served else 'not served'} within {with_grace(seconds(10))}"
         reason = f"clients were {outcome} of the failover to {turn.successor}"
-        diagnosis = None if turn.served else blamed(Symptom.CONNECTIONS_SERVED, turn.successor)
+        diagnosis = None if turn.served else rmq_diagnose(Symptom.CONNECTIONS_SERVED, turn.successor)
         judge(check("its_clients_are_served", turn.served, reason, diagnosis, timed=True))
-    verify(seen.history, *build_checkers(budget, BALANCER_FAILOVER, blamed))
+    verify(seen.history, *build_checkers(rmq_budget, BALANCER_FAILOVER, rmq_diagnose))
 
 
 @pytest.mark.rmq_scenario("G8")
 @pytest.mark.rmq_requires("vip", "two_balancers")
-def test_restarted_balancer_does_not_interrupt_clients(observe, blamed):
+def test_restarted_balancer_does_not_interrupt_clients(rmq_observe, rmq_diagnose):
     """The VIP holder's host is killed and booted again. It must not take the VIP back from its successor."""
-    seen = observe(fail_over_each_balancer)
+    seen = rmq_observe(fail_over_each_balancer)
 
     require(not seen.unseen, seen.unseen)
     count = seen.interrupted_by_return
     cost = format_count(count, "interruption")
     reason = f"the return of {seen.turns[0].failed} caused {cost} in {seen.watched:g} s (limit 0)"
-    diagnosis = blamed(Symptom.RETURN, seen.turns[0].failed) if count else None
+    diagnosis = rmq_diagnose(Symptom.RETURN, seen.turns[0].failed) if count else None
     judge(
         check("the_return_interrupts_nobody", not count, reason, diagnosis, Count(count, "interruptions"), timed=True)
     )
@@ -360,22 +392,22 @@ def test_restarted_balancer_does_not_interrupt_clients(observe, blamed):
 @pytest.mark.rmq_scenario("G13")
 @pytest.mark.rmq_requires("proxy_amqp", "no_vip_pair")
 @experiment(seconds=14, under_load=True)
-def test_the_entry_point_has_no_single_point_of_failure(stage, blamed):
+def test_the_entry_point_has_no_single_point_of_failure(rmq_stage, rmq_diagnose):
     """The host of each proxy is killed in turn. Running and new publishers must be served without it."""
-    queue = stage.quorum("quorum.entry", home=stage.cluster.nodes[0])
-    workload = stage.workload(queue)
+    queue = rmq_stage.quorum("quorum.entry", home=rmq_stage.cluster.nodes[0])
+    workload = rmq_stage.workload(queue)
     workload.prepare()
     workload.publish(queue, rate=50, window=500, patience=CONFIRM_TIMEOUT)
     workload.await_progress(within=seconds(20), deliveries=False)
 
-    verdicts = [kill_proxy_and_check(stage, workload, proxy) for proxy in stage.entry_proxies]
+    verdicts = [kill_proxy_and_check(rmq_stage, workload, proxy) for proxy in rmq_stage.entry_proxies]
     # Only now: a consumer's session would outlive its proxy, and hold messages until its heartbeat expires.
     workload.consume(queue)
     workload.await_progress(within=RESUMED_WITHIN)
     history = workload.collect()
 
     judge(*verdicts)
-    verify(history, *build_safety_checkers(blamed))
+    verify(history, *build_safety_checkers(rmq_diagnose))
 
 
 def kill_proxy_and_check(stage: Stage, workload: Workload, proxy: Balancer) -> Verdict:
@@ -431,28 +463,28 @@ def _check_service(proxy: Balancer, within: Budget, *, is_served: bool, is_alone
 @pytest.mark.rmq_scenario("G1")
 @pytest.mark.rmq_on_servers
 @experiment(seconds=1, symptoms=[Symptom.IDLE_CLIENT])
-def test_an_idle_client_survives_ninety_seconds(idle_clients, blamed):
+def test_an_idle_client_survives_ninety_seconds(idle_clients, rmq_diagnose):
     """Clients that send only heartbeats through the entry point must stay connected for 90 s without a fault."""
-    judge(blame(idle_clients.measure_survival(SURVIVED), blamed(Symptom.IDLE_CLIENT)))
+    judge(blame(idle_clients.measure_survival(SURVIVED), rmq_diagnose(Symptom.IDLE_CLIENT)))
 
 
 @pytest.mark.rmq_scenario("G2")
 @pytest.mark.rmq_on_servers
 @experiment(seconds=4, symptoms=[Symptom.SILENT_CLIENT])
-def test_a_client_that_falls_silent_is_noticed(idle_clients, budget, blamed):
+def test_a_client_that_falls_silent_is_noticed(idle_clients, rmq_budget, rmq_diagnose):
     """A client that keeps its socket open but sends nothing, not even heartbeats, must be disconnected in time."""
-    verdict = idle_clients.measure_detection(budget.of(SILENT_CLIENT, "noticed"))
-    judge(blame(verdict, blamed(Symptom.SILENT_CLIENT)))
+    verdict = idle_clients.measure_detection(rmq_budget.of(SILENT_CLIENT, "noticed"))
+    judge(blame(verdict, rmq_diagnose(Symptom.SILENT_CLIENT)))
 
 
 @pytest.mark.rmq_scenario("G11")
 @pytest.mark.rmq_on_servers
 @experiment(seconds=1)
-def test_everything_that_the_files_declare_is_still_on_every_node_at_the_end(resources, rmq_stack, blamed):
+def test_everything_that_the_files_declare_is_still_on_every_node_at_the_end(resources, rmq_stack, rmq_diagnose):
     """After the faults, each node must see all its peers and have every permanent object in the definitions files."""
     faults = find_faults_since_build(rmq_stack.timeline.events)
     require(faults, "no fault has been injected into this stack; run this test after scenarios that inject one")
-    judge_resources(resources, blamed)
+    judge_resources(resources, rmq_diagnose)
 
 
 def find_faults_since_build(events: Sequence[Event]) -> list[Event]:

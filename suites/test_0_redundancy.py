@@ -6,11 +6,9 @@ from collections.abc import Callable
 
 import pytest
 
-from pytest_rmqha.checkers.notes import NOT_TESTED, Note
-from pytest_rmqha.checkers.verdict import judge
-from pytest_rmqha.experiment import experiment
 from pytest_rmqha.session.redundancy import check_session
 from pytest_rmqha.session.stash import TOPOLOGY
+from pytest_rmqha.testing import NOT_TESTED, Note, experiment, judge
 
 NO_MAJORITY = (
     "network partitions and the other scenarios that need three brokers. Of two brokers, neither has a majority, "
@@ -21,9 +19,9 @@ NO_MAJORITY = (
 @pytest.mark.rmq_scenario("G14")
 @pytest.mark.rmq_on_servers
 @experiment(seconds=1)
-def test_enough_brokers_remain_when_one_is_lost(pytestconfig: pytest.Config, note: Callable[..., None]) -> None:
+def test_enough_brokers_remain_when_one_is_lost(pytestconfig: pytest.Config, rmq_note: Callable[..., None]) -> None:
     """Only the files are read. Losing any one host must leave brokers that do not pause and have any needed majority."""
     judge(check_session(pytestconfig))
 
     if len(pytestconfig.stash[TOPOLOGY].brokers) == 2:
-        note(Note(NOT_TESTED, NO_MAJORITY))
+        rmq_note(Note(NOT_TESTED, NO_MAJORITY))

@@ -19,33 +19,36 @@ from experiments.application import (
     locate_connections,
 )
 from experiments.partitions.isolated_backend import give_metadata_leadership
-from oracle import ALLOW_FAILED_BOOT, require
 
 from pytest_rmqha.applications.activity import ACK, AUTO_ACK, ROUTED, Activity
 from pytest_rmqha.applications.application import CONNECT_WITHIN
-from pytest_rmqha.budgets import Budgets
-from pytest_rmqha.checkers.verdict import judge
-from pytest_rmqha.cluster import Node
-from pytest_rmqha.errors import ToolFailed
 from pytest_rmqha.expectations.line import KHEPRI
-from pytest_rmqha.experiment import experiment
-from pytest_rmqha.faults.cluster import stopped_at_once
-from pytest_rmqha.faults.fault import Fault
-from pytest_rmqha.faults.network import isolated
-from pytest_rmqha.faults.node import killed
-from pytest_rmqha.faults.resource import memory_alarm
 from pytest_rmqha.faults.vip import host_killed
-from pytest_rmqha.objectives import (
+from pytest_rmqha.session.inapplicable import deselect
+from pytest_rmqha.testing import (
+    ALLOW_FAILED_BOOT,
     BALANCER_FAILOVER,
     BROKER_KILL,
     COLD_START,
     ISOLATED_BROKER,
     MEMORY_ALARM,
     SILENT_PARTITION,
+    Budgets,
+    Fault,
+    Node,
+    Replicas,
+    ToolFailed,
+    experiment,
+    isolated,
+    judge,
+    killed,
+    matches_in_time,
+    memory_alarm,
+    poll_until,
+    require,
+    seconds,
+    stopped_at_once,
 )
-from pytest_rmqha.replicas import Replicas
-from pytest_rmqha.session.inapplicable import deselect
-from pytest_rmqha.waiting import matches_in_time, poll_until, seconds
 
 pytestmark = pytest.mark.rmq_requires("app")
 
@@ -53,78 +56,82 @@ pytestmark = pytest.mark.rmq_requires("app")
 @pytest.mark.rmq_scenario("A1")
 @pytest.mark.rmq_requires("majority")
 @experiment(seconds=40)
-def test_its_broker_is_killed(stage, note):
+def test_its_broker_is_killed(rmq_stage, rmq_note):
     """Each broker to which the user's application has a working connection gets SIGKILL in turn (three at most).
     The application must publish and consume again in time, leak no connection and lose nothing it logged as sent."""
-    application = stage.start_application()
+    application = rmq_stage.start_application()
 
     def kill(node: Node) -> Fault:
         # The harder case: the exclusive queues of a killed metadata leader are not deleted until it returns (4.3.6).
-        if stage.line.store == KHEPRI:
-            give_metadata_leadership(node, stage.cluster)
-        return killed(stage.cluster, node)
+        if rmq_stage.line.store == KHEPRI:
+            give_metadata_leadership(node, rmq_stage.cluster)
+        return killed(rmq_stage.cluster, node)
 
-    verdicts, missed = hit_each(stage, application, partial(locate_connections, application.profile), kill, BROKER_KILL)
+    verdicts, missed = hit_each(
+        rmq_stage, application, partial(locate_connections, application.profile), kill, BROKER_KILL
+    )
 
-    note(*application.list_notes(), *missed)
+    rmq_note(*application.list_notes(), *missed)
     judge(*verdicts)
 
 
 @pytest.mark.rmq_scenario("A2")
 @pytest.mark.rmq_requires("majority")
 @experiment(seconds=30)
-def test_its_queue_leader_is_killed(request, stage, note):
+def test_its_queue_leader_is_killed(request, rmq_stage, rmq_note):
     """Each node that leads a queue of the user's application gets SIGKILL in turn (three at most).
     The application must publish and consume again in time, leak no connection and lose nothing it logged as sent."""
-    application = stage.start_application()
+    application = rmq_stage.start_application()
     if not application.profile.queues:
         deselect(request.node, "requires an application that uses a queue which outlives its connection")
 
     def locate_leaders(activity: Activity) -> dict[str, str]:
-        api, queues = stage.cluster.any_answering().api, application.profile.queues
+        api, queues = rmq_stage.cluster.any_answering().api, application.profile.queues
         busy = [one.resource for one in activity.counters if one.kind in (ACK, AUTO_ACK, ROUTED)]
         chosen = [queue for queue in queues if queue in busy] or queues
         return {f"queue {queue[1]}": leader for queue in chosen if (leader := Replicas.of(api.queue(*queue)).leader)}
 
-    verdicts, missed = hit_each(stage, application, locate_leaders, partial(killed, stage.cluster), BROKER_KILL)
+    verdicts, missed = hit_each(rmq_stage, application, locate_leaders, partial(killed, rmq_stage.cluster), BROKER_KILL)
 
-    note(*application.list_notes(), *missed)
+    rmq_note(*application.list_notes(), *missed)
     judge(*verdicts)
 
 
 @pytest.mark.rmq_scenario("A3")
 @pytest.mark.rmq_requires("majority", "links")
 @experiment(seconds=50)
-def test_its_broker_is_silently_isolated(stage, note):
+def test_its_broker_is_silently_isolated(rmq_stage, rmq_note):
     """Each broker that the user's application works through loses all peer traffic in turn, without a TCP reset.
     The application must publish and consume again in time, leak no connection and lose nothing it logged as sent."""
-    application = stage.start_application()
-    situation = ISOLATED_BROKER if stage.line.store == KHEPRI else SILENT_PARTITION
+    application = rmq_stage.start_application()
+    situation = ISOLATED_BROKER if rmq_stage.line.store == KHEPRI else SILENT_PARTITION
     locate = partial(locate_connections, application.profile)
 
-    isolate = partial(isolated, stage.cluster, stage.links, silently=True)
-    verdicts, missed = hit_each(stage, application, locate, isolate, situation)
+    isolate = partial(isolated, rmq_stage.cluster, rmq_stage.links, silently=True)
+    verdicts, missed = hit_each(rmq_stage, application, locate, isolate, situation)
 
-    note(*application.list_notes(), *missed)
+    rmq_note(*application.list_notes(), *missed)
     judge(*verdicts)
 
 
 @pytest.mark.rmq_scenario("A4")
 @pytest.mark.rmq_requires("vip_amqp", "two_balancers")
 @experiment(seconds=20)
-def test_the_vip_holder_is_killed(stage, note):
+def test_the_vip_holder_is_killed(rmq_stage, rmq_note):
     """The user's application must resume in time, leak no connection and lose nothing it logged as sent."""
-    application, holder = stage.start_application(), stage.vip.holder()
+    application, holder = rmq_stage.start_application(), rmq_stage.vip.holder()
     activity = application.read()
-    severed = {one.id for one in activity.connections if one.peer in (holder.address, stage.vip.address)}
+    severed = {one.id for one in activity.connections if one.peer in (holder.address, rmq_stage.vip.address)}
     is_hit = any(one.id in severed for one in activity.working)
     require(is_hit, f"no working connection of the application came through {holder}; it must connect to $AMQP_URL")
 
-    with stage.chaos.inject(host_killed(holder, stage.vip)):
-        verdicts = check_recovery(stage, application, BALANCER_FAILOVER, f"after {holder} was killed", severed=severed)
-    verdicts = finish_checks(stage, application, verdicts, again=BALANCER_FAILOVER)
+    with rmq_stage.chaos.inject(host_killed(holder, rmq_stage.vip)):
+        verdicts = check_recovery(
+            rmq_stage, application, BALANCER_FAILOVER, f"after {holder} was killed", severed=severed
+        )
+    verdicts = finish_checks(rmq_stage, application, verdicts, again=BALANCER_FAILOVER)
 
-    note(*application.list_notes())
+    rmq_note(*application.list_notes())
     judge(*verdicts)
 
 
@@ -132,27 +139,27 @@ def test_the_vip_holder_is_killed(stage, note):
 @pytest.mark.rmq_requires("all_disc")
 @ALLOW_FAILED_BOOT
 @experiment(seconds=35)
-def test_the_cluster_is_restarted(stage, note):
+def test_the_cluster_is_restarted(rmq_stage, rmq_note):
     """All brokers get SIGTERM at once under the user's application, and are started together 3 s after they exit.
     The application must publish and consume again in time, leak no connection and lose nothing it logged as sent."""
-    application = stage.start_application()
+    application = rmq_stage.start_application()
     require(application.read().connections, "the application was not connected")
 
-    with stage.chaos.inject(stopped_at_once(stage.cluster)):
-        hold_fault(stage)
-    verdicts = check_recovery(stage, application, COLD_START, "after the cluster was restarted")
-    verdicts = finish_checks(stage, application, verdicts)
+    with rmq_stage.chaos.inject(stopped_at_once(rmq_stage.cluster)):
+        hold_fault(rmq_stage)
+    verdicts = check_recovery(rmq_stage, application, COLD_START, "after the cluster was restarted")
+    verdicts = finish_checks(rmq_stage, application, verdicts)
 
-    note(*application.list_notes())
+    rmq_note(*application.list_notes())
     judge(*verdicts)
 
 
 @pytest.mark.rmq_scenario("A6")
 @experiment(seconds=25)
-def test_a_memory_alarm_blocks_it(request, stage, note):
+def test_a_memory_alarm_blocks_it(request, rmq_stage, rmq_note):
     """One broker's memory high watermark is lowered to 10 MB until the user's application has been blocked for 3 s.
     The application must then resume in time, leak no connection and lose nothing it logged as sent."""
-    application = stage.start_application()
+    application = rmq_stage.start_application()
     publishers = application.profile.publishers
     if not publishers:
         deselect(request.node, "requires an application that publishes steadily, as an alarm blocks only publishers")
@@ -162,17 +169,22 @@ def test_a_memory_alarm_blocks_it(request, stage, note):
         blocked.update(one.service for one in application.read(with_state=True).connections if one.is_blocked)
         return blocked
 
-    with stage.chaos.inject(memory_alarm(stage.cluster, application.broker)):
+    with rmq_stage.chaos.inject(memory_alarm(rmq_stage.cluster, application.broker)):
         what = "the application's publishers to be blocked"
         poll_until(find_blocked, publishers.issubset, what=what, within=seconds(15), every=0.5, ignore=(ToolFailed,))
-        hold_fault(stage)
-    limit, cleared = Budgets(objectives=stage.objectives).of(MEMORY_ALARM, "recovery"), find_last(stage, "fault.healed")
+        hold_fault(rmq_stage)
+    limit, cleared = (
+        Budgets(objectives=rmq_stage.objectives).of(MEMORY_ALARM, "recovery"),
+        find_last(rmq_stage, "fault.healed"),
+    )
     verdicts = application.check_recovery(cleared, limit, limit, when="after the alarm cleared")
     has_recovered = has_passed(verdicts)
-    verdicts = finish_checks(stage, application, verdicts)  # first, so that the lease sees a loss whatever is required
+    verdicts = finish_checks(
+        rmq_stage, application, verdicts
+    )  # first, so that the lease sees a loss whatever is required
 
     require(blocked & publishers or not has_recovered, "the alarm did not block any of its publishers")
-    note(*application.list_notes(), *list_missed("was not blocked by the memory alarm", publishers - blocked))
+    rmq_note(*application.list_notes(), *list_missed("was not blocked by the memory alarm", publishers - blocked))
     judge(*verdicts)
 
 
@@ -180,21 +192,21 @@ def test_a_memory_alarm_blocks_it(request, stage, note):
 @pytest.mark.rmq_requires("all_disc")
 @ALLOW_FAILED_BOOT
 @experiment(seconds=45)
-def test_it_starts_while_the_brokers_are_down(stage, note):
+def test_it_starts_while_the_brokers_are_down(rmq_stage, rmq_note):
     """A first instance shows what the application does. A second starts while all brokers are stopped (SIGTERM).
     Once they are back, it must publish and consume in time, leak no connection and lose nothing it logged as sent."""
-    profile = stage.start_application().profile
-    application = stage.create_application()
+    profile = rmq_stage.start_application().profile
+    application = rmq_stage.create_application()
     application.profile = profile
 
-    with stage.chaos.inject(stopped_at_once(stage.cluster)):
+    with rmq_stage.chaos.inject(stopped_at_once(rmq_stage.cluster)):
         application.start()
         what = "the application to try to connect"
         tried = matches_in_time(application.has_tried, bool, what=what, within=CONNECT_WITHIN, every=0.5)
-        hold_fault(stage)
+        hold_fault(rmq_stage)
     require(tried, f"the application did not try to connect within {CONNECT_WITHIN} while the brokers were down")
-    verdicts = check_recovery(stage, application, COLD_START, "after it had started before the brokers")
-    verdicts = finish_checks(stage, application, verdicts)
+    verdicts = check_recovery(rmq_stage, application, COLD_START, "after it had started before the brokers")
+    verdicts = finish_checks(rmq_stage, application, verdicts)
 
-    note(*application.list_notes())
+    rmq_note(*application.list_notes())
     judge(*verdicts)

@@ -6,22 +6,39 @@ import math
 import pytest
 from experiments.partitions.cuts import detection_budget, recovery_budget
 from experiments.waits import time_match
-from limits import Count, check, check_time
-from oracle import ALLOW_FAILED_BOOT, build_checkers, build_safety_checkers, require, require_confirmed
 
-from pytest_rmqha import clock
-from pytest_rmqha.checkers.availability import measure_stall_after
-from pytest_rmqha.checkers.notes import format_count
-from pytest_rmqha.checkers.verdict import Verdict, judge, verify
-from pytest_rmqha.cluster import Cluster, Node
-from pytest_rmqha.errors import HarnessError
-from pytest_rmqha.experiment import experiment
-from pytest_rmqha.faults.cluster import killed_at_once
-from pytest_rmqha.faults.fault import Fault
-from pytest_rmqha.faults.node import all_nodes_joined, frozen, killed
-from pytest_rmqha.lease import Stage
-from pytest_rmqha.objectives import COLD_START, REJOIN, SILENT_PARTITION
-from pytest_rmqha.waiting import Budget, seconds, with_grace
+from pytest_rmqha.faults.node import all_nodes_joined
+from pytest_rmqha.testing import (
+    ALLOW_FAILED_BOOT,
+    COLD_START,
+    REJOIN,
+    SILENT_PARTITION,
+    Budget,
+    Cluster,
+    Count,
+    Fault,
+    HarnessError,
+    Node,
+    Stage,
+    Verdict,
+    build_checkers,
+    build_safety_checkers,
+    check,
+    check_time,
+    clock,
+    experiment,
+    format_count,
+    frozen,
+    judge,
+    killed,
+    killed_at_once,
+    measure_stall_after,
+    require,
+    require_confirmed,
+    seconds,
+    verify,
+    with_grace,
+)
 
 pytestmark = pytest.mark.rmq_requires("majority", "quorum", "all_disc")
 BACKLOG, MESSAGES = "quorum.backlog", 500
@@ -33,14 +50,14 @@ WATCH_ON_MNESIA = seconds(8)
 @pytest.mark.rmq_profile("nightly")
 @pytest.mark.rmq_scenario("N13", kind="promise")
 @experiment(seconds=35)
-def test_without_a_majority_nothing_is_confirmed_and_nothing_is_lost(stage, budget, blamed):
+def test_without_a_majority_nothing_is_confirmed_and_nothing_is_lost(rmq_stage, rmq_budget, rmq_diagnose):
     """A majority of the nodes gets SIGKILL under a publisher on a survivor. Clients must resume when they return.
     Only quorum queues are loaded: a mirrored queue needs no majority, and can stay stopped after a pause."""
-    stage.judges_classic_queues = not stage.line.has_mirrors
-    cluster, survivor = stage.cluster, stage.cluster.nodes[0]
+    rmq_stage.judges_classic_queues = not rmq_stage.line.has_mirrors
+    cluster, survivor = rmq_stage.cluster, rmq_stage.cluster.nodes[0]
     majority = cluster.nodes[(len(cluster.nodes) - 1) // 2 :]
-    workload = stage.workload(stage.quorum("quorum.load", home=survivor))
-    stage.quorum(BACKLOG, home=majority[0])
+    workload = rmq_stage.workload(rmq_stage.quorum("quorum.load", home=survivor))
+    rmq_stage.quorum(BACKLOG, home=majority[0])
     workload.prepare()
     workload.publish_some(BACKLOG, MESSAGES, stream=BACKLOG)
     for queue in (workload.queue, BACKLOG):
@@ -48,7 +65,7 @@ def test_without_a_majority_nothing_is_confirmed_and_nothing_is_lost(stage, budg
 
     with workload.running(progress_within=seconds(60)):
         workload.pin_publisher(survivor)
-        with stage.chaos.inject(killed_at_once(cluster, majority)):
+        with rmq_stage.chaos.inject(killed_at_once(cluster, majority)):
             before, _ = workload.count_messages("pinned")
             confirmed = workload.count_confirms_within(3, after=1)
             attempted = workload.count_messages("pinned")[0] - before
@@ -61,14 +78,14 @@ def test_without_a_majority_nothing_is_confirmed_and_nothing_is_lost(stage, budg
 
     history = workload.history.without_waits_of("pinned")
     require_confirmed({s.name: s.confirmed.count() for s in history.streams if s.name == BACKLOG}, MESSAGES)
-    stall, limit = measure_stall_after(history, started_at), budget.of(COLD_START, "boot")
+    stall, limit = measure_stall_after(history, started_at), rmq_budget.of(COLD_START, "boot")
     judge(
         check_minority(str(survivor), attempted, confirmed, is_paused),
         check_time(
             "clients_return_with_the_majority", stall, limit, "clients", "resume after the start", history=history
         ),
     )
-    verify(history, *build_safety_checkers(blamed))
+    verify(history, *build_safety_checkers(rmq_diagnose))
 
 
 def check_minority(survivor: str, attempted: int, confirmed: int, is_paused: bool) -> Verdict:
@@ -83,32 +100,34 @@ def check_minority(survivor: str, attempted: int, confirmed: int, is_paused: boo
 @pytest.mark.rmq_profile("weekly")
 @pytest.mark.rmq_scenario("N11")
 @experiment(seconds=35)
-def test_a_leader_frozen_beyond_the_tick_time_is_replaced_and_rejoins(stage, budget, blamed):
+def test_a_leader_frozen_beyond_the_tick_time_is_replaced_and_rejoins(rmq_stage, rmq_budget, rmq_diagnose):
     """Freeze the leader's node until its peers give it up, as a suspended virtual machine would, and resume it.
 
     On Mnesia, it may continue as a separate cluster whatever the partition handling strategy (docs/known-behaviour.md).
     It is then restarted, which is the documented remedy. Mirrored queues can have two leaders meanwhile, so only a
     quorum queue is loaded.
     """
-    stage.judges_classic_queues = not stage.line.has_mirrors
-    cluster, victim = stage.cluster, stage.cluster.nodes[-1]
-    tick_time, can_split = cluster.tick_time(), stage.line.has_partition_strategies
-    workload = stage.workload(stage.quorum("quorum.load", home=victim)).shorten_heartbeats()
+    rmq_stage.judges_classic_queues = not rmq_stage.line.has_mirrors
+    cluster, victim = rmq_stage.cluster, rmq_stage.cluster.nodes[-1]
+    tick_time, can_split = cluster.tick_time(), rmq_stage.line.has_partition_strategies
+    workload = rmq_stage.workload(rmq_stage.quorum("quorum.load", home=victim)).shorten_heartbeats()
     cluster.await_written(workload.queue)
 
     with workload.running():
-        with stage.chaos.inject(_freeze_until_given_up(cluster, victim, tick_time)):
+        with rmq_stage.chaos.inject(_freeze_until_given_up(cluster, victim, tick_time)):
             cluster.await_leader(workload.queue, other_than=victim, within=seconds(15))
             workload.await_progress(within=recovery_budget(tick_time))
-        after = _time_rejoin(stage, clock.now(), WATCH_ON_MNESIA if can_split else with_grace(seconds(60)))
+        after = _time_rejoin(rmq_stage, clock.now(), WATCH_ON_MNESIA if can_split else with_grace(seconds(60)))
         if was_restarted := can_split and math.isinf(after):
-            stage.timeline.add("note", str(victim), f"not rejoined {WATCH_ON_MNESIA} after the freeze; it is restarted")
-            with stage.chaos.inject(killed(cluster, victim)):
+            rmq_stage.timeline.add(
+                "note", str(victim), f"not rejoined {WATCH_ON_MNESIA} after the freeze; it is restarted"
+            )
+            with rmq_stage.chaos.inject(killed(cluster, victim)):
                 restarted_at = clock.now()
-            after = _time_rejoin(stage, restarted_at, seconds(30))
+            after = _time_rejoin(rmq_stage, restarted_at, seconds(30))
 
-    judge(check_rejoin(str(victim), after, budget.of(REJOIN, "recovery"), was_restarted))
-    verify(workload.history, *build_checkers(budget, SILENT_PARTITION, blamed, tick_time=tick_time))
+    judge(check_rejoin(str(victim), after, rmq_budget.of(REJOIN, "recovery"), was_restarted))
+    verify(workload.history, *build_checkers(rmq_budget, SILENT_PARTITION, rmq_diagnose, tick_time=tick_time))
 
 
 def check_rejoin(victim: str, after: float, limit: Budget, was_restarted: bool) -> Verdict:

@@ -9,21 +9,31 @@ from experiments.node_failure import unacknowledged_messages as unsettled
 from experiments.node_failure.failover import await_replicas
 from experiments.node_failure.leader_killed import the_leaders_node_is_killed
 from experiments.probes.unreplicated_queues import MISMATCHED_POLICY, MISNAMED, NAMED
-from limits import check
-from oracle import build_checkers, require
 
-from pytest_rmqha.checkers.delivery import nothing_comes_from_nowhere, nothing_confirmed_is_lost
-from pytest_rmqha.checkers.observed import format_groups, format_names, loss_is_seen, observed
-from pytest_rmqha.checkers.verdict import judge, verify
-from pytest_rmqha.cluster import Node
-from pytest_rmqha.experiment import experiment
-from pytest_rmqha.faults.node import stopped
-from pytest_rmqha.lease import Stage
-from pytest_rmqha.objectives import BROKER_KILL
-from pytest_rmqha.replicas import Replicas
-from pytest_rmqha.waiting import poll_until, seconds
-from pytest_rmqha.workload.history import History, Stream
-from pytest_rmqha.workload.workload import Workload
+from pytest_rmqha.checkers.observed import observed
+from pytest_rmqha.testing import (
+    BROKER_KILL,
+    History,
+    Node,
+    Replicas,
+    Stage,
+    Stream,
+    Workload,
+    build_checkers,
+    check,
+    experiment,
+    format_groups,
+    format_names,
+    judge,
+    loss_is_seen,
+    nothing_comes_from_nowhere,
+    nothing_confirmed_is_lost,
+    poll_until,
+    require,
+    seconds,
+    stopped,
+    verify,
+)
 
 pytestmark = pytest.mark.rmq_requires("majority")
 FILLED, MORE = 500, 200
@@ -92,10 +102,10 @@ def _count_after_failover(stage: Stage, queue: str, down: Node) -> int:
 
 @pytest.mark.rmq_scenario("S1")
 @pytest.mark.rmq_requires("mirroring_policy")
-def test_two_restarts_without_syncing_lose_the_queue_when_unsynced_mirrors_may_be_promoted(observe):
+def test_two_restarts_without_syncing_lose_the_queue_when_unsynced_mirrors_may_be_promoted(rmq_observe):
     """A queue on two nodes has ``ha-sync-mode: manual``, and ``always`` promotes on both shutdown and failure.
     Each node in turn, the leader's first, gets SIGTERM and restarts. All 500 confirmed messages must be lost."""
-    seen = observe(two_restarts_with_and_without_a_sync_between)
+    seen = rmq_observe(two_restarts_with_and_without_a_sync_between)
 
     require(seen.confirmed["unsynced"] == FILLED, f"{seen.confirmed['unsynced']} of {FILLED} messages were confirmed")
     require(seen.unsynced_replicas_before_second, "the mirror was synchronised before the second restart")
@@ -106,10 +116,10 @@ def test_two_restarts_without_syncing_lose_the_queue_when_unsynced_mirrors_may_b
 
 @pytest.mark.rmq_scenario("S2")
 @pytest.mark.rmq_requires("mirroring_policy")
-def test_the_same_two_restarts_keep_everything_when_the_queue_is_synced_between(observe):
+def test_the_same_two_restarts_keep_everything_when_the_queue_is_synced_between(rmq_observe):
     """A queue on two nodes has ``ha-sync-mode: manual``, and ``always`` promotes on both shutdown and failure.
     Each node in turn gets SIGTERM and restarts, with an explicit sync between. All 500 messages must remain."""
-    seen = observe(two_restarts_with_and_without_a_sync_between)
+    seen = rmq_observe(two_restarts_with_and_without_a_sync_between)
 
     require(seen.confirmed["synced"] == FILLED, f"{seen.confirmed['synced']} of {FILLED} messages were confirmed")
     left = seen.left["synced"]
@@ -119,9 +129,11 @@ def test_the_same_two_restarts_keep_everything_when_the_queue_is_synced_between(
 
 @pytest.mark.rmq_scenario("S10")
 @pytest.mark.rmq_requires("mirroring_policy", "quorum")
-def test_a_queue_with_exactly_two_replicas_gets_a_new_unsynced_mirror_when_its_mirror_dies(observe, budget, blamed):
+def test_a_queue_with_exactly_two_replicas_gets_a_new_unsynced_mirror_when_its_mirror_dies(
+    rmq_observe, rmq_budget, rmq_diagnose
+):
     """A non-empty queue has ``ha-mode: exactly``, ``ha-params: 2`` and manual sync. Its mirror's node gets SIGKILL."""
-    seen = observe(the_leaders_node_is_killed)
+    seen = rmq_observe(the_leaders_node_is_killed)
 
     victim, before, after = seen.victim, seen.two_replicas_before.members, seen.two_replicas_during.members
     new, in_sync = after - before, seen.two_replicas_during.in_sync
@@ -132,32 +144,34 @@ def test_a_queue_with_exactly_two_replicas_gets_a_new_unsynced_mirror_when_its_m
         check("killed_mirror_is_replaced", is_replaced, replicas),
         check("new_mirror_is_unsynchronised", new and not new & in_sync, mirror),
     )
-    verify(seen.history, *build_checkers(budget, BROKER_KILL, blamed))
+    verify(seen.history, *build_checkers(rmq_budget, BROKER_KILL, rmq_diagnose))
 
 
 @pytest.mark.rmq_scenario("S3")
 @pytest.mark.rmq_profile("nightly")
 @pytest.mark.rmq_requires("mirroring_policy", "quorum")
 @experiment(seconds=38)
-def test_the_same_two_restarts_keep_everything_when_the_queue_synchronises_by_itself(stage, budget, blamed):
+def test_the_same_two_restarts_keep_everything_when_the_queue_synchronises_by_itself(
+    rmq_stage, rmq_budget, rmq_diagnose
+):
     """A queue on two nodes has ``ha-sync-mode: automatic``, and ``always`` promotes on both shutdown and failure.
     Each node in turn gets SIGTERM and restarts. The first must catch up by itself, then deliver everything."""
-    cluster = stage.cluster
+    cluster = rmq_stage.cluster
     first, second, third, *_ = cluster.nodes
-    workload, pair = stage.workload_led_by(third), [first.name, second.name]
-    queue = stage.mirrored("automatic", home=first, copies=2, ha_mode="nodes", ha_params=pair, **ALWAYS_PROMOTE)
+    workload, pair = rmq_stage.workload_led_by(third), [first.name, second.name]
+    queue = rmq_stage.mirrored("automatic", home=first, copies=2, ha_mode="nodes", ha_params=pair, **ALWAYS_PROMOTE)
     workload.prepare()
     workload.publish_some(queue, FILLED, stream="filled")
 
     with workload.running():
-        with stage.chaos.inject(stopped(cluster, first)):
+        with rmq_stage.chaos.inject(stopped(cluster, first)):
             interim_leader = cluster.await_leader(queue, other_than=first, within=seconds(15))
             in_sync = cluster.replicas(queue, interim_leader).in_sync
             workload.publish_some(queue, MORE, stream="more")
             workload.await_progress(within=seconds(15))
         what = f"{queue} to synchronise automatically on {first}, {second}"
         await_replicas(cluster, queue, lambda r: r.in_sync >= set(pair), what, limit=30)
-        with stage.chaos.inject(stopped(cluster, second)):
+        with rmq_stage.chaos.inject(stopped(cluster, second)):
             leader = cluster.await_leader(queue, other_than=second, within=seconds(15)).name
             kept = consume_backlog(workload, queue)
             workload.await_progress(within=seconds(15))
@@ -170,7 +184,7 @@ def test_the_same_two_restarts_keep_everything_when_the_queue_synchronises_by_it
         check("restarted_node_leads", leader == first.name, f"{leader} led at the second stop; expected {first.name}"),
         check("all_messages_remain", kept == confirmed, f"{kept} of {confirmed} messages remained on {first.name}"),
     )
-    verify(workload.history, *build_checkers(budget, BROKER_KILL, blamed))
+    verify(workload.history, *build_checkers(rmq_budget, BROKER_KILL, rmq_diagnose))
 
 
 def consume_backlog(workload: Workload, queue: str) -> int:
@@ -188,15 +202,15 @@ def consume_backlog(workload: Workload, queue: str) -> int:
 @pytest.mark.rmq_profile("nightly")
 @pytest.mark.rmq_requires("mirroring_policy")
 @experiment(seconds=16)
-def test_replicas_follow_a_policy_that_is_set_changed_and_removed_under_load(stage, budget, blamed):
+def test_replicas_follow_a_policy_that_is_set_changed_and_removed_under_load(rmq_stage, rmq_budget, rmq_diagnose):
     """No fault is injected, because removing replicas, including the leader's, is the risk under test."""
-    cluster = stage.cluster
+    cluster = rmq_stage.cluster
     home, second, third, *_ = cluster.nodes
     before = cluster.replicas(cluster.declare(OLD, home=home)).members
     cluster.policy(POLICY, f"^{NEW}$", ha_mode="exactly", ha_params=2, ha_sync_mode="automatic")
     cluster.declare(NEW, home=home)
-    new = await_policy(stage, "policy of exactly 2 before the queue", NEW, lambda r: len(r.members) == 2)
-    workload, nodes = stage.workload(OLD, NEW), {}
+    new = await_policy(rmq_stage, "policy of exactly 2 before the queue", NEW, lambda r: len(r.members) == 2)
+    workload, nodes = rmq_stage.workload(OLD, NEW), {}
     changes = (
         PolicyChange("all", {"ha_mode": "all"}, lambda r: len(r.members) == len(cluster.nodes)),
         PolicyChange("exactly 2", {"ha_mode": "exactly", "ha_params": 2}, lambda r: len(r.members) == 2),
@@ -207,7 +221,7 @@ def test_replicas_follow_a_policy_that_is_set_changed_and_removed_under_load(sta
 
     with workload.running():
         for number, change in enumerate(changes):
-            nodes[change.title] = change_policy(stage, workload, change, number)
+            nodes[change.title] = change_policy(rmq_stage, workload, change, number)
             workload.await_progress(within=seconds(15))
 
     require(before == {home.name}, f"without a policy the queue was not on {home.name} alone")
@@ -224,7 +238,7 @@ def test_replicas_follow_a_policy_that_is_set_changed_and_removed_under_load(sta
             and (queue == BORN or under["removed"] < {second.name, third.name})  # a removal moves no queue
         )
         judge(check("replicas_follow_the_policy", follows, f"replicas of {queue}, by policy: {format_groups(under)}"))
-    verify(workload.history, *build_checkers(budget, BROKER_KILL, blamed))
+    verify(workload.history, *build_checkers(rmq_budget, BROKER_KILL, rmq_diagnose))
 
 
 @dataclass(frozen=True)
@@ -268,10 +282,10 @@ def await_policy(stage: Stage, title: str, queue: str, wanted: Callable[[Replica
 @pytest.mark.rmq_scenario("S13")
 @pytest.mark.rmq_profile("nightly")
 @pytest.mark.rmq_requires("mirroring_policy", "quorum")
-def test_a_policy_whose_pattern_matches_nothing_mirrors_nothing(observe, budget, blamed):
+def test_a_policy_whose_pattern_matches_nothing_mirrors_nothing(rmq_observe, rmq_budget, rmq_diagnose):
     """A policy with ``ha-mode: all`` and the pattern ``^ha-`` matches ``ha-payments``, but misses ``payments.ha``.
     Their node gets SIGKILL. The missed queue must have no mirror, and be reported as down or inaccessible."""
-    seen = observe(unsettled.kill_leader_with_unsettled_messages)
+    seen = rmq_observe(unsettled.kill_leader_with_unsettled_messages)
     pair = seen.misnamed
 
     require(MISMATCHED_POLICY in pair.policies_in_vhost, f"the vhost has no policy {MISMATCHED_POLICY}")
@@ -285,16 +299,18 @@ def test_a_policy_whose_pattern_matches_nothing_mirrors_nothing(observe, budget,
     reason = f"{MISNAMED} must be unmirrored, and unavailable while {seen.victim} is down; policy: {policy or 'none'}; "
     reason += f"replicas: {format_names(nodes)}; response: {response}"
     judge(observed("a_policy_that_matches_nothing_mirrors_nothing", is_unmirrored, reason))
-    verify(seen.history, *build_checkers(budget, BROKER_KILL, blamed))
+    verify(seen.history, *build_checkers(rmq_budget, BROKER_KILL, rmq_diagnose))
 
 
 @pytest.mark.rmq_scenario("S14")
 @pytest.mark.rmq_profile("nightly")
 @pytest.mark.rmq_requires("quorum")
-def test_what_was_acknowledged_or_purged_does_not_come_back_from_a_promoted_mirror(observe, budget, blamed):
+def test_what_was_acknowledged_or_purged_does_not_come_back_from_a_promoted_mirror(
+    rmq_observe, rmq_budget, rmq_diagnose
+):
     """Half of one replicated queue is acknowledged and another is purged, and then their leader's node gets SIGKILL.
     The new leaders must deliver only the other half, and the messages that are published after the purge."""
-    seen = observe(unsettled.kill_leader_with_unsettled_messages)
+    seen = rmq_observe(unsettled.kill_leader_with_unsettled_messages)
 
     require(seen.acked == unsettled.HALF, f"{seen.acked} of {unsettled.HALF} messages were acknowledged")
     found, expected = seen.remaining_delivered, (unsettled.HALF, unsettled.AFTER)
@@ -304,4 +320,4 @@ def test_what_was_acknowledged_or_purged_does_not_come_back_from_a_promoted_mirr
         check("remaining_messages_are_delivered", found == expected, remaining),
         check("settled_messages_do_not_return", seen.came_back == dict.fromkeys(unsettled.SETTLED_STREAMS, 0), again),
     )
-    verify(seen.history, *build_checkers(budget, BROKER_KILL, blamed))
+    verify(seen.history, *build_checkers(rmq_budget, BROKER_KILL, rmq_diagnose))

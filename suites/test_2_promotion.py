@@ -12,21 +12,32 @@ from dataclasses import dataclass
 
 import pytest
 from experiments.probes.unreplicated_queues import ACCEPTED, describe_failure, is_out_of_reach
-from limits import Count, check
-from oracle import count_lost, require
 
-from pytest_rmqha import clock
-from pytest_rmqha.checkers.observed import format_names, loss_is_seen, observed
-from pytest_rmqha.checkers.verdict import Verdict, judge
-from pytest_rmqha.cluster import Cluster, Node
-from pytest_rmqha.errors import InvariantNotUpheld, ToolFailed
-from pytest_rmqha.experiment import experiment
-from pytest_rmqha.faults.fault import Fault
-from pytest_rmqha.faults.network import narrowed
-from pytest_rmqha.faults.node import killed, stopped
-from pytest_rmqha.lease import Stage
-from pytest_rmqha.waiting import await_match, seconds
-from pytest_rmqha.workload.history import Stream
+from pytest_rmqha.checkers.observed import observed
+from pytest_rmqha.testing import (
+    Cluster,
+    Count,
+    Fault,
+    InvariantNotUpheld,
+    Node,
+    Stage,
+    Stream,
+    ToolFailed,
+    Verdict,
+    await_match,
+    check,
+    clock,
+    count_lost,
+    experiment,
+    format_names,
+    judge,
+    killed,
+    loss_is_seen,
+    narrowed,
+    require,
+    seconds,
+    stopped,
+)
 
 pytestmark = [pytest.mark.rmq_requires("two_nodes", "mirrors"), pytest.mark.rmq_profile("weekly")]
 FILLED = 100
@@ -99,46 +110,46 @@ def check_unavailable_without_loss(seen: Unsynced, filled: int = FILLED) -> tupl
 
 
 @pytest.mark.rmq_scenario("S4")
-def test_an_empty_mirror_takes_over_from_a_killed_master_and_everything_is_lost(observe):
+def test_an_empty_mirror_takes_over_from_a_killed_master_and_everything_is_lost(rmq_observe):
     """The policy has ``ha-promote-on-failure: always``. The leader gets SIGKILL while no mirror is synchronised."""
-    judge(*check_promoted_with_loss(observe(the_master_is_killed)[ANY_LEADS]))
+    judge(*check_promoted_with_loss(rmq_observe(the_master_is_killed)[ANY_LEADS]))
 
 
 @pytest.mark.rmq_scenario("S5")
-def test_promote_when_synced_leaves_queue_unavailable_after_leader_is_killed(observe):
+def test_promote_when_synced_leaves_queue_unavailable_after_leader_is_killed(rmq_observe):
     """The policy has ``ha-promote-on-failure: when-synced``. The leader gets SIGKILL while no mirror is synchronised.
     No mirror may be promoted, and all 100 messages must return with the leader."""
-    judge(*check_unavailable_without_loss(observe(the_master_is_killed)[IN_SYNC_LEADS]))
+    judge(*check_unavailable_without_loss(rmq_observe(the_master_is_killed)[IN_SYNC_LEADS]))
 
 
 @pytest.mark.rmq_scenario("S6")
-def test_default_policy_leaves_unsynced_queue_unavailable_after_leader_stops(observe):
+def test_default_policy_leaves_unsynced_queue_unavailable_after_leader_stops(rmq_observe):
     """``ha-promote-on-shutdown`` is left at ``when-synced``. The leader gets SIGTERM while no mirror is synchronised.
     No mirror may be promoted, and all 100 messages must return with the leader."""
-    judge(*check_unavailable_without_loss(observe(the_master_is_stopped)[DEFAULTS]))
+    judge(*check_unavailable_without_loss(rmq_observe(the_master_is_stopped)[DEFAULTS]))
 
 
 @pytest.mark.rmq_scenario("S7")
-def test_an_empty_mirror_takes_over_from_a_stopped_master_if_a_policy_lets_it(observe):
+def test_an_empty_mirror_takes_over_from_a_stopped_master_if_a_policy_lets_it(rmq_observe):
     """The policy has ``ha-promote-on-shutdown: always``. The leader gets SIGTERM while no mirror is synchronised.
     A mirror must be promoted, and all 100 confirmed messages must be lost."""
-    judge(*check_promoted_with_loss(observe(the_master_is_stopped)[ANY_LEADS_THEN]))
+    judge(*check_promoted_with_loss(rmq_observe(the_master_is_stopped)[ANY_LEADS_THEN]))
 
 
 @pytest.mark.rmq_scenario("S8")
-def test_promote_on_failure_when_synced_overrides_promote_on_shutdown(observe):
+def test_promote_on_failure_when_synced_overrides_promote_on_shutdown(rmq_observe):
     """The policy has ``ha-promote-on-shutdown: always`` and ``ha-promote-on-failure: when-synced``.
     The leader gets SIGTERM while no mirror is synchronised. None may be promoted, and no message may be lost."""
-    judge(*check_unavailable_without_loss(observe(the_master_is_stopped)[FAILURE_WINS]))
+    judge(*check_unavailable_without_loss(rmq_observe(the_master_is_stopped)[FAILURE_WINS]))
 
 
 @pytest.mark.rmq_scenario("S9")
 @pytest.mark.rmq_requires("links")
 @experiment(seconds=75)
-def test_a_master_that_is_killed_in_the_middle_of_a_synchronisation_leaves_an_empty_mirror(stage):
+def test_a_master_that_is_killed_in_the_middle_of_a_synchronisation_leaves_an_empty_mirror(rmq_stage):
     """The leader gets SIGKILL during a sync that links of 100 kB/s prolong. With ``ha-promote-on-failure: always``,
     every message must be lost. With ``when-synced``, the queue must be unavailable, then return with all of them."""
-    seen = fail_leader(stage, KILL_POLICIES, killed, is_synchronising=True)
+    seen = fail_leader(rmq_stage, KILL_POLICIES, killed, is_synchronising=True)
 
     judge(*check_promoted_with_loss(seen[ANY_LEADS], MANY), *check_unavailable_without_loss(seen[IN_SYNC_LEADS], MANY))
 

@@ -6,19 +6,27 @@ import dataclasses
 
 import pytest
 from experiments.waits import await_counter
-from oracle import require
 
-from pytest_rmqha.checkers.observed import format_groups, format_names, loss_is_seen, observed
-from pytest_rmqha.checkers.verdict import judge
-from pytest_rmqha.cluster import Cluster, Node
-from pytest_rmqha.errors import ToolFailed
-from pytest_rmqha.experiment import experiment
-from pytest_rmqha.faults.fault import Fault
-from pytest_rmqha.faults.network import isolated
-from pytest_rmqha.faults.node import killed
-from pytest_rmqha.lease import Stage
-from pytest_rmqha.waiting import await_match, poll_until, seconds
-from pytest_rmqha.workload.history import Stream
+from pytest_rmqha.checkers.observed import observed
+from pytest_rmqha.testing import (
+    Cluster,
+    Fault,
+    Node,
+    Stage,
+    Stream,
+    ToolFailed,
+    await_match,
+    experiment,
+    format_groups,
+    format_names,
+    isolated,
+    judge,
+    killed,
+    loss_is_seen,
+    poll_until,
+    require,
+    seconds,
+)
 
 pytestmark = [pytest.mark.rmq_requires("three_nodes", "mirrors", "links"), pytest.mark.rmq_profile("weekly")]
 MORE = 200
@@ -80,21 +88,21 @@ def await_partition_reported(cluster: Cluster) -> dict[str, frozenset[str]]:
 @pytest.mark.rmq_scenario("P1")
 @pytest.mark.rmq_variant("ignore")
 @experiment(seconds=90)
-def test_ignore_strategy_stays_partitioned_and_restart_loses_messages(stage):
+def test_ignore_strategy_stays_partitioned_and_restart_loses_messages(rmq_stage):
     """A mirrored queue's leader has its peer connections closed, and keeps confirming while a mirror is promoted.
     The split must outlast the cut, and ``stop_app`` and ``start_app`` on that node must lose confirmed messages."""
-    keeper, cut_off, _ = stage.cluster.nodes
-    cut = isolated(stage.cluster, stage.links, cut_off)
+    keeper, cut_off, _ = rmq_stage.cluster.nodes
+    cut = isolated(rmq_stage.cluster, rmq_stage.links, cut_off)
     partitions = {}
 
     def heal_and_restart_one_side() -> None:
         cut.heal()
-        partitions.update(await_partition_reported(stage.cluster))
+        partitions.update(await_partition_reported(rmq_stage.cluster))
         cut_off.stop_app()
         cut_off.start_app()
 
     fault = dataclasses.replace(cut, title=f"{cut}, then restarted", heal=heal_and_restart_one_side)
-    pinned = confirm_on_both_sides(stage, fault, loser=cut_off, winner=keeper)
+    pinned = confirm_on_both_sides(rmq_stage, fault, loser=cut_off, winner=keeper)
 
     split = {node: sorted(peers) for node, peers in partitions.items()}
     reason = f"each node must still report a partition after the links are restored: {format_groups(split)}"
@@ -104,12 +112,14 @@ def test_ignore_strategy_stays_partitioned_and_restart_loses_messages(stage):
 @pytest.mark.rmq_scenario("P4")
 @pytest.mark.rmq_variant("autoheal")
 @experiment(seconds=90)
-def test_autoheal_drops_what_the_losing_side_had_confirmed(stage):
+def test_autoheal_drops_what_the_losing_side_had_confirmed(rmq_stage):
     """A mirrored queue's leader has its peer connections closed, and keeps confirming while a mirror is promoted.
     The other two nodes have more clients, so ``autoheal`` restarts the isolated one when the links are restored."""
-    keeper, cut_off, _ = stage.cluster.nodes
+    keeper, cut_off, _ = rmq_stage.cluster.nodes
 
-    pinned = confirm_on_both_sides(stage, isolated(stage.cluster, stage.links, cut_off), loser=cut_off, winner=keeper)
+    pinned = confirm_on_both_sides(
+        rmq_stage, isolated(rmq_stage.cluster, rmq_stage.links, cut_off), loser=cut_off, winner=keeper
+    )
 
     judge(loss_is_seen(pinned, 1))
 
@@ -117,12 +127,14 @@ def test_autoheal_drops_what_the_losing_side_had_confirmed(stage):
 @pytest.mark.rmq_scenario("P5")
 @pytest.mark.rmq_variant("autoheal")
 @experiment(seconds=90)
-def test_autoheal_lets_a_single_broker_win_that_has_most_clients(stage):
+def test_autoheal_lets_a_single_broker_win_that_has_most_clients(rmq_stage):
     """The node with most clients has its peer connections closed, and promotes its mirror of a queue led elsewhere.
     When the links are restored, ``autoheal`` restarts the other two, which must lose messages that they confirmed."""
-    keeper, cut_off, _ = stage.cluster.nodes
+    keeper, cut_off, _ = rmq_stage.cluster.nodes
 
-    pinned = confirm_on_both_sides(stage, isolated(stage.cluster, stage.links, cut_off), loser=keeper, winner=cut_off)
+    pinned = confirm_on_both_sides(
+        rmq_stage, isolated(rmq_stage.cluster, rmq_stage.links, cut_off), loser=keeper, winner=cut_off
+    )
 
     judge(loss_is_seen(pinned, 1))
 
@@ -130,11 +142,11 @@ def test_autoheal_lets_a_single_broker_win_that_has_most_clients(stage):
 @pytest.mark.rmq_scenario("P6")
 @pytest.mark.rmq_variant("pause-if-all-down")
 @experiment(seconds=80)
-def test_two_healthy_brokers_pause_when_the_only_listed_one_dies(stage):
+def test_two_healthy_brokers_pause_when_the_only_listed_one_dies(rmq_stage):
     """``pause_if_all_down`` lists only the last broker, which gets SIGKILL."""
-    cluster, (*others, listed) = stage.cluster, stage.cluster.nodes
+    cluster, (*others, listed) = rmq_stage.cluster, rmq_stage.cluster.nodes
 
-    with stage.chaos.inject(killed(cluster, listed)):
+    with rmq_stage.chaos.inject(killed(cluster, listed)):
         what, count = "every broker to pause", len(cluster.nodes)
         paused = poll_until(cluster.find_paused, lambda nodes: len(nodes) == count, what=what, within=seconds(20))
 

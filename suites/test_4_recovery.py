@@ -19,22 +19,39 @@ from experiments.restart.start_alone import (
     watch_waiting,
 )
 from experiments.restart.whole_cluster import check_healthy, check_messages_kept, restart_under_load, seconds_since_heal
-from limits import check, check_time
-from oracle import ALLOW_FAILED_BOOT, build_checkers, build_safety_checkers, require, require_confirmed
 
-from pytest_rmqha import clock
-from pytest_rmqha.checkers.observed import format_groups, format_names, format_remaining, observed
-from pytest_rmqha.checkers.verdict import judge, verify
-from pytest_rmqha.cluster import Cluster, Node
-from pytest_rmqha.errors import ToolFailed
-from pytest_rmqha.expectations.problems import Symptom
-from pytest_rmqha.experiment import experiment
-from pytest_rmqha.faults.cluster import start_in_order, stopped_whole
-from pytest_rmqha.faults.fault import Fault
-from pytest_rmqha.faults.node import killed, stopped
-from pytest_rmqha.objectives import BROKER_KILL, COLD_START, REJOIN
-from pytest_rmqha.outside import ServiceState
-from pytest_rmqha.waiting import await_match, seconds
+from pytest_rmqha.checkers.observed import observed
+from pytest_rmqha.testing import (
+    ALLOW_FAILED_BOOT,
+    BROKER_KILL,
+    COLD_START,
+    REJOIN,
+    Cluster,
+    Fault,
+    Node,
+    ServiceState,
+    Symptom,
+    ToolFailed,
+    await_match,
+    build_checkers,
+    build_safety_checkers,
+    check,
+    check_time,
+    clock,
+    experiment,
+    format_groups,
+    format_names,
+    format_remaining,
+    judge,
+    killed,
+    require,
+    require_confirmed,
+    seconds,
+    start_in_order,
+    stopped,
+    stopped_whole,
+    verify,
+)
 
 pytestmark = [pytest.mark.rmq_requires("majority", "quorum", "all_disc"), pytest.mark.rmq_profile("weekly")]
 
@@ -55,12 +72,12 @@ MAX_ATTEMPTS = 3
 @pytest.mark.rmq_requires("three_nodes", "mnesia")
 @pytest.mark.rmq_variant("short-wait")
 @experiment(seconds=120)
-def test_the_first_stopped_broker_started_alone_gives_up_and_says_why(stage):
+def test_the_first_stopped_broker_started_alone_gives_up_and_says_why(rmq_stage):
     """All nodes get SIGTERM in turn. Only the last has the latest state, so the first, started alone, waits for it.
     Its boot must fail after 2 tries of 5 s (by default, ten of 30 s). No persistent message may be lost."""
-    a, b, c = stage.cluster.nodes
+    a, b, c = rmq_stage.cluster.nodes
     boots = []
-    stop_all = stopped_whole(stage.cluster, stop=(a, b, c), start=(a, c, b))
+    stop_all = stopped_whole(rmq_stage.cluster, stop=(a, b, c), start=(a, c, b))
 
     def start_the_first_until_it_gives_up() -> None:
         started = start_timed(a)
@@ -71,7 +88,7 @@ def test_the_first_stopped_broker_started_alone_gives_up_and_says_why(stage):
             start_stopped_nodes((a,), c)
 
     title = "cluster stopped in the order 1, 2, 3; node 1 started alone until its boot fails, then 3 and 2"
-    restart = restart_under_load(stage, replace(stop_all, title=title, heal=start_the_first_until_it_gives_up))
+    restart = restart_under_load(rmq_stage, replace(stop_all, title=title, heal=start_the_first_until_it_gives_up))
 
     boot = boots[0]
     gave_up = boot.tries >= TRIES and boot.logged_failure and not boot.served
@@ -84,44 +101,46 @@ def test_the_first_stopped_broker_started_alone_gives_up_and_says_why(stage):
 @pytest.mark.rmq_scenario("B4")
 @pytest.mark.rmq_requires("three_nodes", "mnesia")
 @experiment(seconds=145, symptoms=[Symptom.FORMED])
-def test_brokers_started_in_the_order_of_the_stop_serve_nobody_before_the_last_one_is_there(stage, budget, blamed):
+def test_brokers_started_in_the_order_of_the_stop_serve_nobody_before_the_last_one_is_there(
+    rmq_stage, rmq_budget, rmq_diagnose
+):
     """Only the last broker to stop has the latest state, so the first two must serve no client before it starts."""
-    a, b, c = stage.cluster.nodes
+    a, b, c = rmq_stage.cluster.nodes
     waits, ports_of_first = [], []
-    stop_all = stopped_whole(stage.cluster, stop=(a, b, c), start=(a, b, c))
+    stop_all = stopped_whole(rmq_stage.cluster, stop=(a, b, c), start=(a, b, c))
 
     def start_one_by_one() -> None:
         try:
             for node in (a, b):
-                waits.append(watch_waiting(node, start_timed(node), stage.line))
+                waits.append(watch_waiting(node, start_timed(node), rmq_stage.line))
             ports_of_first.append(client_ports(listening_ports(a)))
         finally:
             start_in_order((a, b, c))
 
     title = "cluster stopped in the order 1, 2, 3 and started one node at a time in the same order"
-    restart = restart_under_load(stage, replace(stop_all, title=title, heal=start_one_by_one))
+    restart = restart_under_load(rmq_stage, replace(stop_all, title=title, heal=start_one_by_one))
 
     reason = f"two brokers must wait for the third: the first {waits[0]}; the second {waits[1]}"
     waited = all(wait.waited for wait in waits) and not ports_of_first[0]
     has_served = ports_of_first[0] or any(wait.served for wait in waits)
-    judge(check("each_waits_for_the_last_one", waited, reason, blamed(Symptom.FORMED), timed=not has_served))
-    judge(check_healthy(restart.healthy_after, budget, blamed))
-    judge(check_messages_kept(restart, blamed))
-    stall = extend_by_watch_time(budget.of(COLD_START, "publishing"), *waits)
-    verify(restart.history, *build_checkers(budget, COLD_START, blamed, stall=stall))
+    judge(check("each_waits_for_the_last_one", waited, reason, rmq_diagnose(Symptom.FORMED), timed=not has_served))
+    judge(check_healthy(restart.healthy_after, rmq_budget, rmq_diagnose))
+    judge(check_messages_kept(restart, rmq_diagnose))
+    stall = extend_by_watch_time(rmq_budget.of(COLD_START, "publishing"), *waits)
+    verify(restart.history, *build_checkers(rmq_budget, COLD_START, rmq_diagnose, stall=stall))
 
 
 @ALLOW_FAILED_BOOT
 @pytest.mark.rmq_scenario("B8")
 @pytest.mark.rmq_requires("three_nodes", "mnesia", "disposable")
 @experiment(seconds=75)
-def test_force_boot_loses_changes_made_after_the_node_stopped(stage):
+def test_force_boot_loses_changes_made_after_the_node_stopped(rmq_stage):
     """``force_boot`` starts the broker that was stopped first, and loses what was declared and confirmed after its stop."""
-    cluster, (a, b, c) = stage.cluster, stage.cluster.nodes
-    workload = stage.workload(cluster.declare(EARLY, home=a), quiet_clients=False)
-    stage.expect_loss(LATE, reason="the broker that is forced to boot does not know the queue")
+    cluster, (a, b, c) = rmq_stage.cluster, rmq_stage.cluster.nodes
+    workload = rmq_stage.workload(cluster.declare(EARLY, home=a), quiet_clients=False)
+    rmq_stage.expect_loss(LATE, reason="the broker that is forced to boot does not know the queue")
     workload.prepare()
-    stage.fill_queues(workload, [EARLY], MESSAGES)
+    rmq_stage.fill_queues(workload, [EARLY], MESSAGES)
     starts = []
 
     def force_the_first() -> None:
@@ -132,14 +151,14 @@ def test_force_boot_loses_changes_made_after_the_node_stopped(stage):
         finally:
             start_in_order((c, b, a))
 
-    with stage.chaos.inject(stopped(cluster, a)):
+    with rmq_stage.chaos.inject(stopped(cluster, a)):
         cluster.declare(LATE, home=c)
-        stage.fill_queues(workload, [LATE], MESSAGES)
+        rmq_stage.fill_queues(workload, [LATE], MESSAGES)
         knew = frozenset(str(node) for node in (b, c) if cluster.count_remaining(LATE, node) is not None)
         confirmed = {queue: workload.progress()[queue][0] for queue in (EARLY, LATE)}
         others = stopped_whole(cluster, stop=(b, c), start=(b, c))
         title = f"{b} and {c} stopped as well, {a} forced to boot before they start"
-        with stage.chaos.inject(replace(others, title=title, heal=force_the_first)):
+        with rmq_stage.chaos.inject(replace(others, title=title, heal=force_the_first)):
             pass
     left = {queue: cluster.count_remaining(queue, a) for queue in (EARLY, LATE)}
     workload.read_back(left)
@@ -163,32 +182,32 @@ def describe_boot(broker: str, start: SoloStart) -> str:
 @ALLOW_FAILED_BOOT
 @pytest.mark.rmq_scenario("B10")
 @experiment(seconds=55)
-def test_a_broker_killed_while_it_boots_joins_when_it_is_started_again(stage, budget, blamed):
+def test_a_broker_killed_while_it_boots_joins_when_it_is_started_again(rmq_stage, rmq_budget, rmq_diagnose):
     """A broker is killed, and twice more while it boots, as a service manager with a short start timeout would do."""
-    keeper, victim, *_ = stage.cluster.nodes
-    workload = stage.workload_led_by(keeper)
-    boot_stages = (is_reachable, is_reachable if stage.line.metadata_needs_majority else reports_waiting)
+    keeper, victim, *_ = rmq_stage.cluster.nodes
+    workload = rmq_stage.workload_led_by(keeper)
+    boot_stages = (is_reachable, is_reachable if rmq_stage.line.metadata_needs_majority else reports_waiting)
     served: list[Ports] = []  # client ports open at each kill; none if it was still booting
 
     with workload.running():
-        stage.cluster.await_written("quorum.load")
-        with stage.chaos.inject(interrupt_boot(stage.cluster, victim, boot_stages, served)):
+        rmq_stage.cluster.await_written("quorum.load")
+        with rmq_stage.chaos.inject(interrupt_boot(rmq_stage.cluster, victim, boot_stages, served)):
             workload.await_progress(within=seconds(15))
-        healthy_after = seconds_since_heal(stage.events)
+        healthy_after = seconds_since_heal(rmq_stage.events)
 
     require(not any(served), f"{victim} already listened on {format_names(set().union(*served))}")
-    recovery = budget.of(REJOIN, "recovery")
+    recovery = rmq_budget.of(REJOIN, "recovery")
     judge(check_time("joined_again", healthy_after, recovery, str(victim), "rejoin the cluster"))
-    verify(workload.history, *build_checkers(budget, BROKER_KILL, blamed))
+    verify(workload.history, *build_checkers(rmq_budget, BROKER_KILL, rmq_diagnose))
 
 
 @ALLOW_FAILED_BOOT
 @pytest.mark.rmq_scenario("B9")
 @pytest.mark.rmq_requires("three_nodes", "mirrors", "reference", "disposable")
-def test_cluster_boots_after_a_lost_node_is_forgotten_offline(observe):
+def test_cluster_boots_after_a_lost_node_is_forgotten_offline(rmq_observe):
     """All nodes get SIGKILL in turn, and the last loses its disk. After ``forget_cluster_node --offline``, the second
     must boot alone. Both survivors must forget the lost node, and its unreplicated queue must be gone."""
-    seen = observe(lose_disk_of_last_stopped_node)
+    seen = rmq_observe(lose_disk_of_last_stopped_node)
 
     require(seen.confirmed[PLAIN] == MESSAGES, f"{seen.confirmed[PLAIN]} of {MESSAGES} messages were confirmed")
     without = seen.without
@@ -206,10 +225,10 @@ def test_cluster_boots_after_a_lost_node_is_forgotten_offline(observe):
 @ALLOW_FAILED_BOOT
 @pytest.mark.rmq_scenario("S11")
 @pytest.mark.rmq_requires("three_nodes", "mirrors", "reference", "disposable")
-def test_a_mirror_that_was_stopped_takes_over_from_a_lost_master_with_all_messages(observe):
+def test_a_mirror_that_was_stopped_takes_over_from_a_lost_master_with_all_messages(rmq_observe):
     """All nodes get SIGKILL in turn, and the last, which leads a queue with ``ha-mode: all``, loses its disk.
     ``rabbitmqctl forget_cluster_node --offline`` on a survivor must promote a mirror with all 100 messages."""
-    seen = observe(lose_disk_of_last_stopped_node)
+    seen = rmq_observe(lose_disk_of_last_stopped_node)
 
     require(seen.led_before == seen.lost, f"{MIRRORED} was not led by the lost {seen.lost}")
     require(seen.confirmed[MIRRORED] == MESSAGES, f"{seen.confirmed[MIRRORED]} of {MESSAGES} messages were confirmed")

@@ -12,47 +12,68 @@ from experiments.restart.whole_cluster import (
     kept_by,
     restart_with_both_kinds,
 )
-from limits import Blamed
-from oracle import build_checkers, require
 
-from pytest_rmqha.budgets import Budgets
-from pytest_rmqha.checkers.observed import format_names, observed
-from pytest_rmqha.checkers.verdict import Verdict, judge, verify
-from pytest_rmqha.cluster import Cluster, Node
-from pytest_rmqha.faults.fault import Fault
-from pytest_rmqha.faults.node import app_stopped, killed, restarted, stopped
-from pytest_rmqha.lease import Stage
-from pytest_rmqha.objectives import COLD_START
+from pytest_rmqha.checkers.observed import observed
+from pytest_rmqha.testing import (
+    COLD_START,
+    Budgets,
+    Cluster,
+    Diagnoser,
+    Fault,
+    Node,
+    Stage,
+    Verdict,
+    app_stopped,
+    build_checkers,
+    format_names,
+    judge,
+    killed,
+    require,
+    restarted,
+    stopped,
+    verify,
+)
 
 pytestmark = pytest.mark.rmq_requires("single", "quorum")
 
 
 @pytest.mark.rmq_scenario("B13")
-def test_a_stopped_single_broker_keeps_durable_objects_and_persistent_messages_only(stage, budget, blamed):
+def test_a_stopped_single_broker_keeps_durable_objects_and_persistent_messages_only(
+    rmq_stage, rmq_budget, rmq_diagnose
+):
     """The node gets SIGTERM under load. A quorum queue must keep transient messages too, and Khepri every exchange."""
-    run_restart(stage, stopped, budget, blamed)
+    run_restart(rmq_stage, stopped, rmq_budget, rmq_diagnose)
 
 
 @pytest.mark.rmq_scenario("B13")
-def test_a_killed_single_broker_keeps_durable_objects_and_persistent_messages_only(stage, budget, blamed):
+def test_a_killed_single_broker_keeps_durable_objects_and_persistent_messages_only(rmq_stage, rmq_budget, rmq_diagnose):
     """The node gets SIGKILL under load. A quorum queue must keep transient messages too, and Khepri every exchange."""
-    run_restart(stage, killed, budget, blamed, sudden=True)
+    run_restart(rmq_stage, killed, rmq_budget, rmq_diagnose, sudden=True)
 
 
 @pytest.mark.rmq_scenario("B13")
-def test_a_stop_app_of_the_single_broker_keeps_durable_objects_and_persistent_messages_only(stage, budget, blamed):
+def test_a_stop_app_of_the_single_broker_keeps_durable_objects_and_persistent_messages_only(
+    rmq_stage, rmq_budget, rmq_diagnose
+):
     """``start_app`` follows, under load. A quorum queue must keep transient messages too, and Khepri every exchange."""
-    run_restart(stage, app_stopped, budget, blamed)
+    run_restart(rmq_stage, app_stopped, rmq_budget, rmq_diagnose)
 
 
 @pytest.mark.rmq_scenario("B13")
-def test_a_restarted_single_broker_keeps_durable_objects_and_persistent_messages_only(stage, budget, blamed):
+def test_a_restarted_single_broker_keeps_durable_objects_and_persistent_messages_only(
+    rmq_stage, rmq_budget, rmq_diagnose
+):
     """A start follows SIGTERM at once. A quorum queue must keep transient messages too, and Khepri every exchange."""
-    run_restart(stage, restarted, budget, blamed)
+    run_restart(rmq_stage, restarted, rmq_budget, rmq_diagnose)
 
 
 def run_restart(
-    stage: Stage, make_fault: Callable[[Cluster, Node], Fault], budget: Budgets, blamed: Blamed, *, sudden: bool = False
+    stage: Stage,
+    make_fault: Callable[[Cluster, Node], Fault],
+    budget: Budgets,
+    diagnose: Diagnoser,
+    *,
+    sudden: bool = False,
 ) -> None:
     """Inject and heal the fault under load, while durable and non-durable queues hold persistent and transient messages."""
     only = stage.cluster.nodes[0]
@@ -64,7 +85,7 @@ def run_restart(
     )
 
     judge(*check_durability(restart, kept_by(stage.line)))
-    verify(restart.history, *build_checkers(budget, COLD_START, blamed))
+    verify(restart.history, *build_checkers(budget, COLD_START, diagnose))
 
 
 def check_durability(seen: Durability, durable: Objects = KEPT) -> tuple[Verdict, ...]:

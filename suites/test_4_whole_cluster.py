@@ -15,101 +15,112 @@ from experiments.restart.whole_cluster import (
     restart_cluster_in_reverse_order,
     restart_under_load,
 )
-from limits import check
-from oracle import ALLOW_FAILED_BOOT, build_checkers, require
 
-from pytest_rmqha.checkers.observed import format_groups, format_names, observed
-from pytest_rmqha.checkers.verdict import judge, verify
-from pytest_rmqha.expectations.problems import Symptom
-from pytest_rmqha.experiment import experiment
-from pytest_rmqha.faults.cluster import killed_whole, start_in_order, stopped_whole
-from pytest_rmqha.objectives import COLD_START
+from pytest_rmqha.checkers.observed import observed
+from pytest_rmqha.testing import (
+    ALLOW_FAILED_BOOT,
+    COLD_START,
+    Symptom,
+    build_checkers,
+    check,
+    experiment,
+    format_groups,
+    format_names,
+    judge,
+    killed_whole,
+    require,
+    start_in_order,
+    stopped_whole,
+    verify,
+)
 
 pytestmark = [pytest.mark.rmq_requires("majority", "quorum", "all_disc"), ALLOW_FAILED_BOOT]
 
 
 @pytest.mark.rmq_scenario("B1")
 @pytest.mark.rmq_on_servers(several_members=True)
-def test_a_cluster_that_starts_with_the_node_stopped_last_keeps_everything(observe, budget, blamed):
+def test_a_cluster_that_starts_with_the_node_stopped_last_keeps_everything(rmq_observe, rmq_budget, rmq_diagnose):
     """All nodes get SIGTERM in turn under load, and start in reverse order. On Mnesia, the last must boot alone.
     A replicated and an unreplicated durable queue must each keep their 100 persistent messages."""
-    seen = observe(restart_cluster_in_reverse_order)
+    seen = rmq_observe(restart_cluster_in_reverse_order)
 
     if (alone := seen.alone) is not None:
         is_up = alone.as_documented
-        judge(check("the_last_stopped_starts_alone", is_up, str(alone), blamed(Symptom.FORMED), timed=True))
-    judge(check_healthy(seen.restart.healthy_after, budget, blamed))
-    judge(check_messages_kept(seen.restart, blamed))
-    verify(seen.restart.history, *build_checkers(budget, COLD_START, blamed))
+        judge(check("the_last_stopped_starts_alone", is_up, str(alone), rmq_diagnose(Symptom.FORMED), timed=True))
+    judge(check_healthy(seen.restart.healthy_after, rmq_budget, rmq_diagnose))
+    judge(check_messages_kept(seen.restart, rmq_diagnose))
+    verify(seen.restart.history, *build_checkers(rmq_budget, COLD_START, rmq_diagnose))
 
 
 @pytest.mark.rmq_scenario("B3")
 @pytest.mark.rmq_on_servers(several_members=True)
 @experiment(seconds=44, symptoms=[Symptom.FORMED])
-def test_the_first_stopped_node_waits_for_the_last_one_and_all_join(stage, budget, blamed):
+def test_the_first_stopped_node_waits_for_the_last_one_and_all_join(rmq_stage, rmq_budget, rmq_diagnose):
     """The brokers stop in turn. The first has stale metadata, so it must serve no client until the others start."""
-    first, *others = stage.cluster.nodes
+    first, *others = rmq_stage.cluster.nodes
     waits = []
-    stop_all = stopped_whole(stage.cluster, stop=stage.cluster.nodes, start=stage.cluster.nodes)
+    stop_all = stopped_whole(rmq_stage.cluster, stop=rmq_stage.cluster.nodes, start=rmq_stage.cluster.nodes)
 
     def start_the_first_alone() -> None:
         started = start_timed(first)
         try:
-            waits.append(watch_waiting(first, started, stage.line))
+            waits.append(watch_waiting(first, started, rmq_stage.line))
         finally:
             start_in_order(others[::-1])
 
     numbers = [str(number) for number in range(1, len(others) + 2)]
     then = f"{', '.join(numbers[:1:-1])} and 2"
     title = f"cluster stopped in the order {', '.join(numbers)}; node 1 started alone, then {then}"
-    restart = restart_under_load(stage, replace(stop_all, title=title, heal=start_the_first_alone))
+    restart = restart_under_load(rmq_stage, replace(stop_all, title=title, heal=start_the_first_alone))
 
     wait = waits[0]
     reason = f"the broker that was stopped first must wait for its peers; it was {wait}"
-    judge(check("the_first_stopped_waits", wait.waited, reason, blamed(Symptom.FORMED), timed=not wait.served))
-    judge(check_healthy(restart.healthy_after, budget, blamed))
-    judge(check_messages_kept(restart, blamed))
-    stall = extend_by_watch_time(budget.of(COLD_START, "publishing"), wait)
-    verify(restart.history, *build_checkers(budget, COLD_START, blamed, stall=stall))
+    judge(check("the_first_stopped_waits", wait.waited, reason, rmq_diagnose(Symptom.FORMED), timed=not wait.served))
+    judge(check_healthy(restart.healthy_after, rmq_budget, rmq_diagnose))
+    judge(check_messages_kept(restart, rmq_diagnose))
+    stall = extend_by_watch_time(rmq_budget.of(COLD_START, "publishing"), wait)
+    verify(restart.history, *build_checkers(rmq_budget, COLD_START, rmq_diagnose, stall=stall))
 
 
 @pytest.mark.rmq_scenario("B7")
 @pytest.mark.rmq_on_servers(several_members=True)
 @experiment(seconds=21, symptoms=[Symptom.FORMED])
-def test_killing_every_broker_at_once_keeps_what_was_confirmed_and_persistent(stage, budget, blamed):
+def test_killing_every_broker_at_once_keeps_what_was_confirmed_and_persistent(rmq_stage, rmq_budget, rmq_diagnose):
     """Every broker is killed under load and started again. Only quorum queues may keep transient messages."""
-    restart = restart_under_load(stage, killed_whole(stage.cluster), transient=TRANSIENT, sudden=True)
+    restart = restart_under_load(rmq_stage, killed_whole(rmq_stage.cluster), transient=TRANSIENT, sudden=True)
 
-    judge(check_healthy(restart.healthy_after, budget, blamed))
-    judge(check_messages_kept(restart, blamed))
-    verify(restart.history, *build_checkers(budget, COLD_START, blamed))
+    judge(check_healthy(restart.healthy_after, rmq_budget, rmq_diagnose))
+    judge(check_messages_kept(restart, rmq_diagnose))
+    verify(restart.history, *build_checkers(rmq_budget, COLD_START, rmq_diagnose))
 
 
 @pytest.mark.rmq_profile("nightly")
 @pytest.mark.rmq_scenario("B5")
-def test_a_cluster_stopped_and_started_all_at_once_boots_with_every_queue_running(observe, budget, blamed):
+def test_a_cluster_stopped_and_started_all_at_once_boots_with_every_queue_running(
+    rmq_observe, rmq_budget, rmq_diagnose
+):
     """All nodes get SIGTERM under load. An unreplicated durable queue must also keep its 100 persistent messages."""
-    seen = observe(restart_all_nodes_at_once)
+    seen = rmq_observe(restart_all_nodes_at_once)
 
     confirmed, delivered = seen.confirmed["persistent.durable"], seen.delivered["persistent.durable"]
     require(confirmed == PERSISTENT, f"{confirmed} of {PERSISTENT} messages were confirmed before the stop")
-    judge(check_healthy(seen.healthy_after, budget, blamed))
+    judge(check_healthy(seen.healthy_after, rmq_budget, rmq_diagnose))
     survived = f"{delivered} of {PERSISTENT} persistent messages survived the restart; all are required"
     judge(
-        seen.check_queues_run("every_durable_queue_runs", blamed(Symptom.FORMED)),
-        check("persistent_messages_are_left", delivered == PERSISTENT, survived, blamed(Symptom.FORMED)),
+        seen.check_queues_run("every_durable_queue_runs", rmq_diagnose(Symptom.FORMED)),
+        check("persistent_messages_are_left", delivered == PERSISTENT, survived, rmq_diagnose(Symptom.FORMED)),
     )
-    verify(seen.history, *build_checkers(budget, COLD_START, blamed))
+    verify(seen.history, *build_checkers(rmq_budget, COLD_START, rmq_diagnose))
 
 
 @pytest.mark.rmq_profile("nightly")
 @pytest.mark.rmq_scenario("B12")
-def test_cluster_restart_keeps_only_durable_objects_and_stored_messages(observe, line):
+def test_cluster_restart_keeps_only_durable_objects_and_stored_messages(rmq_observe, rmq_series):
     """All nodes get SIGTERM at once. Only durable queues, exchanges (on Khepri, all) and their bindings may return.
     A durable classic queue must keep only its persistent messages, and a quorum queue its transient ones too."""
-    seen = observe(restart_all_nodes_at_once)
+    seen = rmq_observe(restart_all_nodes_at_once)
 
-    confirmed, kept = seen.confirmed, kept_by(line)
+    confirmed, kept = seen.confirmed, kept_by(rmq_series)
     require(confirmed["transient.durable"] == TRANSIENT, "the durable queue did not confirm every transient message")
     if seen.non_durable_queue:
         is_filled = confirmed["persistent.nondurable"] == PERSISTENT
@@ -122,19 +133,19 @@ def test_cluster_restart_keeps_only_durable_objects_and_stored_messages(observe,
 
 @pytest.mark.rmq_profile("nightly")
 @pytest.mark.rmq_scenario("B6", kind="demonstration")
-def test_broker_started_alone_after_all_were_killed_waits_for_its_peers(observe):
+def test_broker_started_alone_after_all_were_killed_waits_for_its_peers(rmq_observe):
     """One node gets SIGKILL under load, and then all the others. The node that died first is started alone."""
-    seen = observe(kill_all_nodes_and_start_one)
+    seen = rmq_observe(kill_all_nodes_and_start_one)
 
     judge(observed("node_waits_for_its_peers", seen.peer_wait.waited, f"the broker must wait; it was {seen.peer_wait}"))
 
 
 @pytest.mark.rmq_profile("nightly")
 @pytest.mark.rmq_scenario("B6", kind="promise")
-def test_cluster_recovers_when_one_broker_starts_first_after_all_were_killed(observe, budget, blamed):
+def test_cluster_recovers_when_one_broker_starts_first_after_all_were_killed(rmq_observe, rmq_budget, rmq_diagnose):
     """One node gets SIGKILL under load, and then all the others. It is started alone, and they follow while it waits."""
-    seen = observe(kill_all_nodes_and_start_one)
+    seen = rmq_observe(kill_all_nodes_and_start_one)
 
-    judge(check_healthy(seen.healthy_after, budget, blamed))
-    stall = extend_by_watch_time(budget.of(COLD_START, "publishing"), seen.peer_wait)
-    verify(seen.history, *build_checkers(budget, COLD_START, blamed, stall=stall))
+    judge(check_healthy(seen.healthy_after, rmq_budget, rmq_diagnose))
+    stall = extend_by_watch_time(rmq_budget.of(COLD_START, "publishing"), seen.peer_wait)
+    verify(seen.history, *build_checkers(rmq_budget, COLD_START, rmq_diagnose, stall=stall))

@@ -11,25 +11,47 @@ from experiments.node_failure.leader_killed import the_leaders_node_is_killed
 from experiments.restart.start_alone import await_clustered, watch_excluded
 from experiments.restart.whole_cluster import ClusterName, restart_cluster_in_reverse_order
 from experiments.waits import await_counter, read_counter
-from limits import check, check_time
-from oracle import ALLOW_FAILED_BOOT, build_checkers, require, require_confirmed
 
-from pytest_rmqha import clock
-from pytest_rmqha.checkers.notes import format_count
-from pytest_rmqha.checkers.observed import format_groups, format_names, format_remaining, observed
-from pytest_rmqha.checkers.verdict import Verdict, judge, verify
-from pytest_rmqha.cluster import Cluster, Node
-from pytest_rmqha.errors import HarnessError, InvariantNotUpheld, ToolFailed
-from pytest_rmqha.experiment import experiment
-from pytest_rmqha.faults.fault import Fault
-from pytest_rmqha.faults.membership import another_cookie, grow_replicas, join_by_hand, left_by_reset, running_by_itself
-from pytest_rmqha.lease import LOAD_USER, Stage
-from pytest_rmqha.objectives import BROKER_KILL, FAULT_ELSEWHERE, REJOIN
+from pytest_rmqha.checkers.observed import observed
+from pytest_rmqha.faults.membership import running_by_itself
+from pytest_rmqha.lease import LOAD_USER
 from pytest_rmqha.outside import BrokerApi
-from pytest_rmqha.timeline import Event
-from pytest_rmqha.waiting import await_match, seconds
-from pytest_rmqha.workload.history import History
-from pytest_rmqha.workload.workload import Workload
+from pytest_rmqha.testing import (
+    ALLOW_FAILED_BOOT,
+    BROKER_KILL,
+    FAULT_ELSEWHERE,
+    REJOIN,
+    Cluster,
+    Event,
+    Fault,
+    HarnessError,
+    History,
+    InvariantNotUpheld,
+    Node,
+    Stage,
+    ToolFailed,
+    Verdict,
+    Workload,
+    another_cookie,
+    await_match,
+    build_checkers,
+    check,
+    check_time,
+    clock,
+    experiment,
+    format_count,
+    format_groups,
+    format_names,
+    format_remaining,
+    grow_replicas,
+    join_by_hand,
+    judge,
+    left_by_reset,
+    require,
+    require_confirmed,
+    seconds,
+    verify,
+)
 
 pytestmark = pytest.mark.rmq_requires("majority", "quorum")
 
@@ -48,25 +70,27 @@ PARKED, DOOMED, CONSUMER = "other-vhost.parked", "other-vhost.doomed", "c.other-
 
 @pytest.mark.rmq_scenario("C9")
 @pytest.mark.rmq_on_servers
-def test_definitions_declared_while_a_node_is_down_reach_every_node(observe, budget, blamed, rmq_topology):
+def test_definitions_declared_while_a_node_is_down_reach_every_node(
+    rmq_observe, rmq_budget, rmq_diagnose, rmq_topology
+):
     """A queue, an exchange, a binding, a policy and a user are declared between a node's SIGKILL and its restart."""
-    seen = observe(the_leaders_node_is_killed)
+    seen = rmq_observe(the_leaders_node_is_killed)
 
     exports, declared = seen.exports_after, seen.declared_during
     missing = {node: [name for kind in declared for name in declared[kind] - exports[node][kind]] for node in exports}
     is_complete = len(exports) == len(rmq_topology.brokers) and all(declared.values()) and not any(missing.values())
     reason = f"every broker must export what was declared during the outage ({format_groups(declared)}); missing: {format_groups(missing)}"
     judge(observed("definitions_reach_every_node", is_complete, reason))
-    verify(seen.history, *build_checkers(budget, BROKER_KILL, blamed))
+    verify(seen.history, *build_checkers(rmq_budget, BROKER_KILL, rmq_diagnose))
 
 
 @ALLOW_FAILED_BOOT
 @pytest.mark.rmq_scenario("C14")
 @pytest.mark.rmq_requires("all_disc")
-def test_a_cluster_name_is_the_same_on_every_node_and_through_the_vip_after_a_restart(observe):
+def test_a_cluster_name_is_the_same_on_every_node_and_through_the_vip_after_a_restart(rmq_observe):
     """The cluster is renamed through the management API; all nodes then get SIGTERM and start in reverse order.
     The new name must remain, unless the configuration sets ``cluster_name``, which each boot restores."""
-    seen = observe(restart_cluster_in_reverse_order)
+    seen = rmq_observe(restart_cluster_in_reverse_order)
 
     judge(check_cluster_name(seen.name))
 
@@ -91,21 +115,21 @@ def check_cluster_name(seen: ClusterName) -> Verdict:
 @pytest.mark.rmq_scenario("C4")
 @pytest.mark.rmq_requires("three_nodes", "links", "all_disc", "disposable")
 @experiment(seconds=31)
-def test_a_broker_leaves_by_reset_and_joins_again_by_hand_under_load(stage, budget, blamed):
+def test_a_broker_leaves_by_reset_and_joins_again_by_hand_under_load(rmq_stage, rmq_budget, rmq_diagnose):
     """A broker is reset and joined with ``join_cluster``. Members and replicas must be as they were before."""
-    cluster = stage.cluster
+    cluster = rmq_stage.cluster
     keeper, third, leaver = cluster.nodes
-    workload = stage.workload_led_by(keeper)
+    workload = rmq_stage.workload_led_by(keeper)
     before, copies_before = list_members(cluster.nodes), list_replicas(cluster, workload.queues)
 
     with workload.running():
-        with stage.chaos.inject(left_by_reset(cluster, stage.links, leaver, through=keeper)):
+        with rmq_stage.chaos.inject(left_by_reset(cluster, rmq_stage.links, leaver, through=keeper)):
             workload.await_progress(within=seconds(15))
             while_out = list_members((keeper, third))
-            alone = running_by_itself(leaver) if stage.line.forms_alone_in_time else frozenset()
+            alone = running_by_itself(leaver) if rmq_stage.line.forms_alone_in_time else frozenset()
             copies_while_out = await_copies(cluster, workload.queues, without=leaver)
             began = clock.now()
-            join_by_hand(stage.links, leaver, through=keeper)
+            join_by_hand(rmq_stage.links, leaver, through=keeper)
             await_clustered(cluster.nodes, within=seconds(60))
             grow_replicas(leaver, keeper)
             await_fully_replicated(cluster, workload.queues)
@@ -114,7 +138,7 @@ def test_a_broker_leaves_by_reset_and_joins_again_by_hand_under_load(stage, budg
 
     everyone, remaining = {node.name for node in cluster.nodes}, {keeper.name, third.name}
     require(all(copies == everyone for copies in copies_before.values()), "a queue had too few replicas at first")
-    is_reset = alone == ({leaver.name} if stage.line.forms_alone_in_time else set())
+    is_reset = alone == ({leaver.name} if rmq_stage.line.forms_alone_in_time else set())
     require(is_reset, f"before it rejoined, {leaver.name} saw {format_names(alone)} running")
     judge(
         check_groups("only_the_reset_node_leaves", "members after the reset", while_out, remaining),
@@ -123,8 +147,10 @@ def test_a_broker_leaves_by_reset_and_joins_again_by_hand_under_load(stage, budg
         check_groups("membership_is_restored", "members after the rejoin", after, everyone),
         check_groups("replicas_are_restored", "replicas after the rejoin", copies_after, everyone),
     )
-    judge(check_time("joined_again", joined_after, budget.of(REJOIN, "recovery"), leaver.name, "rejoin the cluster"))
-    verify(workload.history, *build_checkers(budget, BROKER_KILL, blamed))
+    judge(
+        check_time("joined_again", joined_after, rmq_budget.of(REJOIN, "recovery"), leaver.name, "rejoin the cluster")
+    )
+    verify(workload.history, *build_checkers(rmq_budget, BROKER_KILL, rmq_diagnose))
 
 
 def check_groups(name: str, subject: str, groups: Mapping[str, frozenset[str]], expected: set[str]) -> Verdict:
@@ -141,17 +167,17 @@ def check_groups(name: str, subject: str, groups: Mapping[str, frozenset[str]], 
 @pytest.mark.rmq_scenario("C7")
 @pytest.mark.rmq_requires("disposable")
 @experiment(seconds=35)
-def test_a_broker_with_another_cookie_is_kept_out_and_its_peers_say_why(stage, budget, blamed):
+def test_a_broker_with_another_cookie_is_kept_out_and_its_peers_say_why(rmq_stage, rmq_budget, rmq_diagnose):
     """A broker restarts with another Erlang cookie. A peer must log the refusal, and the broker must serve no client."""
-    keeper, *others, outsider = stage.cluster.nodes
-    workload = stage.workload_led_by(keeper)
+    keeper, *others, outsider = rmq_stage.cluster.nodes
+    workload = rmq_stage.workload_led_by(keeper)
 
-    with workload.running(), stage.chaos.inject(another_cookie(stage.cluster, outsider)):
-        injected = next(e for e in stage.events if e.kind == "fault.injected")
-        with stage.timeline.waiting("a peer to refuse the wrong cookie"):
+    with workload.running(), rmq_stage.chaos.inject(another_cookie(rmq_stage.cluster, outsider)):
+        injected = next(e for e in rmq_stage.events if e.kind == "fault.injected")
+        with rmq_stage.timeline.waiting("a peer to refuse the wrong cookie"):
             await_refusal(outsider, (keeper, *others), injected.at)
         workload.await_progress(within=seconds(15))
-        exclusion = watch_excluded(outsider, injected.at + float(str(injected.data["took"])), stage.line)
+        exclusion = watch_excluded(outsider, injected.at + float(str(injected.data["took"])), rmq_stage.line)
         running = {str(n): n.running_peers() for n in (keeper, *others)}
 
     views = f"running nodes: {format_groups(running)}"
@@ -164,17 +190,17 @@ def test_a_broker_with_another_cookie_is_kept_out_and_its_peers_say_why(stage, b
         observed("refused_node_serves_no_clients", not exclusion.served, ports),
     )
     require(exclusion.proves_exclusion, f"only {format_count(exclusion.polls, 'poll')} in {exclusion.lasted:.0f} s")
-    verify(workload.history, *build_checkers(budget, BROKER_KILL, blamed))
+    verify(workload.history, *build_checkers(rmq_budget, BROKER_KILL, rmq_diagnose))
 
 
 @ALLOW_FAILED_START
 @pytest.mark.rmq_profile("weekly")
 @pytest.mark.rmq_scenario("C15")
 @pytest.mark.rmq_requires("disposable")
-def test_bad_cookie_permissions_and_wrong_cookie_are_reported(observe, budget, blamed):
+def test_bad_cookie_permissions_and_wrong_cookie_are_reported(rmq_observe, rmq_budget, rmq_diagnose):
     """A node restarts with its Erlang cookie file world-readable, and then unreadable. Its log must name each cause.
     ``rabbitmqctl`` with a wrong ``--erlang-cookie`` must fail with ``Erlang distribution failed``."""
-    seen = observe(misconfigure_cookie_and_host_names)
+    seen = rmq_observe(misconfigure_cookie_and_host_names)
 
     require(seen.admitted.code == 0, f"rabbitmqctl with the correct cookie exited with {seen.admitted.code}")
     code, text = seen.refused.code, seen.refused.out + seen.refused.err
@@ -185,16 +211,16 @@ def test_bad_cookie_permissions_and_wrong_cookie_are_reported(observe, budget, b
         observed("a_broker_says_that_it_cannot_read_its_cookie", seen.unreadable, seen.unreadable or silent),
         observed("the_command_line_says_why_it_is_refused", code != 0 and REFUSED in text, reason),
     )
-    verify(seen.history, *build_checkers(budget, BROKER_KILL, blamed))
+    verify(seen.history, *build_checkers(rmq_budget, BROKER_KILL, rmq_diagnose))
 
 
 @ALLOW_FAILED_START
 @pytest.mark.rmq_profile("weekly")
 @pytest.mark.rmq_scenario("C15")
 @pytest.mark.rmq_requires("disposable")
-def test_a_broker_that_is_to_join_a_misspelt_host_is_refused_with_a_reason(observe):
+def test_a_broker_that_is_to_join_a_misspelt_host_is_refused_with_a_reason(rmq_observe):
     """After ``stop_app``, ``join_cluster`` names a host that does not exist. It must fail and report it unreachable."""
-    seen = observe(misconfigure_cookie_and_host_names)
+    seen = rmq_observe(misconfigure_cookie_and_host_names)
 
     code, text = seen.misspelt.code, seen.misspelt.out + seen.misspelt.err
     cause = reason_of(text)
@@ -206,9 +232,9 @@ def test_a_broker_that_is_to_join_a_misspelt_host_is_refused_with_a_reason(obser
 @pytest.mark.rmq_profile("weekly")
 @pytest.mark.rmq_scenario("C15")
 @pytest.mark.rmq_requires("disposable")
-def test_rabbitmqctl_reports_a_wrong_address_in_etc_hosts(observe):
+def test_rabbitmqctl_reports_a_wrong_address_in_etc_hosts(rmq_observe):
     """A peer's name resolves to a third node, so ``status`` for it must fail with ``Erlang distribution failed``."""
-    seen = observe(misconfigure_cookie_and_host_names)
+    seen = rmq_observe(misconfigure_cookie_and_host_names)
 
     require(seen.admitted.code == 0, f"rabbitmqctl with the correct address exited with {seen.admitted.code}")
     code, text = seen.misdirected.code, seen.misdirected.out + seen.misdirected.err
@@ -220,19 +246,19 @@ def test_rabbitmqctl_reports_a_wrong_address_in_etc_hosts(observe):
 @pytest.mark.rmq_scenario("C10")
 @pytest.mark.rmq_requires("three_nodes", "links", "mnesia", "all_disc", "disposable")
 @experiment(seconds=45)
-def test_node_reset_deletes_its_unreplicated_queues(stage):
+def test_node_reset_deletes_its_unreplicated_queues(rmq_stage):
     """``rabbitmqctl reset`` deletes a queue whose only replica is on that broker. A replicated queue keeps its messages."""
-    cluster = stage.cluster
+    cluster = rmq_stage.cluster
     keeper, _, leaver = cluster.nodes
-    queues = cluster.declare(ALONE, home=leaver), stage.replicated(REPLICATED, home=leaver)
-    workload = stage.workload(*queues, quiet_clients=False)
+    queues = cluster.declare(ALONE, home=leaver), rmq_stage.replicated(REPLICATED, home=leaver)
+    workload = rmq_stage.workload(*queues, quiet_clients=False)
     workload.prepare()
-    stage.expect_loss(ALONE, reason="their only replica is reset")
-    confirmed = stage.fill_queues(workload, queues, MESSAGES)
+    rmq_stage.expect_loss(ALONE, reason="their only replica is reset")
+    confirmed = rmq_stage.fill_queues(workload, queues, MESSAGES)
 
     before = count_queues_on(leaver)
-    with stage.chaos.inject(left_by_reset(cluster, stage.links, leaver, through=keeper)):
-        after = count_queues_on(leaver) if stage.line.forms_alone_in_time else None  # it cannot start alone
+    with rmq_stage.chaos.inject(left_by_reset(cluster, rmq_stage.links, leaver, through=keeper)):
+        after = count_queues_on(leaver) if rmq_stage.line.forms_alone_in_time else None  # it cannot start alone
         left = {queue: cluster.count_remaining(queue, keeper) for queue in queues}
     left_after = {queue: cluster.count_remaining(queue, leaver) for queue in queues}
     workload.read_back(left_after)
@@ -254,14 +280,14 @@ def test_node_reset_deletes_its_unreplicated_queues(stage):
 @pytest.mark.rmq_profile("nightly")
 @pytest.mark.rmq_scenario("C11")
 @experiment(seconds=4)
-def test_faults_in_one_vhost_do_not_affect_another(stage, budget, blamed):
+def test_faults_in_one_vhost_do_not_affect_another(rmq_stage, rmq_budget, rmq_diagnose):
     """A second vhost is filled, has its permissions revoked and is deleted, while the first carries the load.
 
     Both have a queue of the same name, so that a misrouted message is detected.
     """
-    home, parked = stage.cluster.nodes[0], PARKED_MESSAGES
-    api, other = home.api, f"{stage.cluster.vhost}.next"
-    workload = stage.workload(stage.replicated(QUEUE, home=home), stage.quorum("quorum.load", home=home))
+    home, parked = rmq_stage.cluster.nodes[0], PARKED_MESSAGES
+    api, other = home.api, f"{rmq_stage.cluster.vhost}.next"
+    workload = rmq_stage.workload(rmq_stage.replicated(QUEUE, home=home), rmq_stage.quorum("quorum.load", home=home))
     workload.prepare()
 
     with second_vhost(api, other), workload.running():
@@ -269,17 +295,17 @@ def test_faults_in_one_vhost_do_not_affect_another(stage, budget, blamed):
             workload.publish_some(QUEUE, parked, stream=PARKED)
         workload.await_progress(within=seconds(10))
         strayed = workload.progress()[PARKED][1]
-        with stage.chaos.inject(revoke_permissions(api, other)), using_vhost(workload, other):
+        with rmq_stage.chaos.inject(revoke_permissions(api, other)), using_vhost(workload, other):
             refused = declare_passively(workload)
         with using_vhost(workload, other):
             arrived = consume_parked(workload)
             workload.publish(QUEUE, stream=DOOMED, rate=100, confirms=False)
             await_counter(workload, DOOMED, "attempted", what=f"the first publish of {DOOMED}", within=seconds(10))
-        with stage.chaos.inject(delete_vhost(api, other)):
-            cut_off = await_cut_off(stage, DOOMED)
+        with rmq_stage.chaos.inject(delete_vhost(api, other)):
+            cut_off = await_cut_off(rmq_stage, DOOMED)
             workload.await_progress(within=seconds(10))
         attempted = read_counter(workload, DOOMED, "attempted")
-        disturbed = find_disconnected(stage.events)
+        disturbed = find_disconnected(rmq_stage.events)
     workload.leave_out(lambda stream: stream == DOOMED)
     history = without_stalls_of(workload.history, DOOMED)
 
@@ -292,7 +318,7 @@ def test_faults_in_one_vhost_do_not_affect_another(stage, budget, blamed):
     )
     reason = f"changes in another vhost must disconnect no client; disconnected: {format_names(disturbed)}"
     judge(check("other_vhosts_stay_connected", not disturbed, reason, timed=True))
-    verify(history, *build_checkers(budget, FAULT_ELSEWHERE, blamed))
+    verify(history, *build_checkers(rmq_budget, FAULT_ELSEWHERE, rmq_diagnose))
 
 
 @contextlib.contextmanager

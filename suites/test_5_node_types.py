@@ -9,23 +9,39 @@ from dataclasses import dataclass, replace
 import pytest
 from experiments.node_failure.leader_killed import declare_everything, exported_names
 from experiments.restart.start_alone import FailedBoot, start_stopped_nodes, start_timed, watch_failing_boot
-from oracle import build_checkers, require, require_confirmed
 
-from pytest_rmqha.checkers.notes import format_count
-from pytest_rmqha.checkers.observed import format_groups, format_names, format_remaining, observed
-from pytest_rmqha.checkers.verdict import Verdict, judge, verify
-from pytest_rmqha.cluster import Cluster, Node
-from pytest_rmqha.errors import NoVerdict, ToolFailed
-from pytest_rmqha.experiment import experiment
-from pytest_rmqha.faults.cluster import start_in_order, stopped_whole
-from pytest_rmqha.faults.membership import grow_replicas, join_by_hand, left_by_reset
-from pytest_rmqha.faults.node import app_stopped, killed, stopped
-from pytest_rmqha.faults.node_type import type_changed
-from pytest_rmqha.lease import Stage
-from pytest_rmqha.objectives import BROKER_KILL
-from pytest_rmqha.outside import ServiceState
-from pytest_rmqha.waiting import seconds
-from pytest_rmqha.workload.history import History
+from pytest_rmqha.checkers.observed import observed
+from pytest_rmqha.testing import (
+    BROKER_KILL,
+    Cluster,
+    History,
+    Node,
+    NoVerdict,
+    ServiceState,
+    Stage,
+    ToolFailed,
+    Verdict,
+    app_stopped,
+    build_checkers,
+    experiment,
+    format_count,
+    format_groups,
+    format_names,
+    format_remaining,
+    grow_replicas,
+    join_by_hand,
+    judge,
+    killed,
+    left_by_reset,
+    require,
+    require_confirmed,
+    seconds,
+    start_in_order,
+    stopped,
+    stopped_whole,
+    type_changed,
+    verify,
+)
 
 pytestmark = [pytest.mark.rmq_requires("three_nodes", "quorum", "ram", "disposable"), pytest.mark.rmq_profile("weekly")]
 
@@ -55,19 +71,19 @@ ALLOW_FAILED_START = pytest.mark.rmq_allows_log(
     ],
 )
 @experiment(seconds=35)
-def test_cluster_accepts_declarations_while_a_disc_node_is_down(stage, budget, blamed, _disc_nodes):
+def test_cluster_accepts_declarations_while_a_disc_node_is_down(rmq_stage, rmq_budget, rmq_diagnose, _disc_nodes):
     """A disc node is killed, and a RAM node receives declarations. Once it is back, every node must export them."""
-    cluster = stage.cluster
+    cluster = rmq_stage.cluster
     victim, keeper = nodes_of_type(cluster, DISC)[0], nodes_of_type(cluster, RAM)[0]
-    workload = stage.workload_led_by(victim)
+    workload = rmq_stage.workload_led_by(victim)
     declared, refused = {}, ""
 
     with workload.running():
         cluster.await_written("quorum.load")
-        with stage.chaos.inject(killed(cluster, victim)):
+        with rmq_stage.chaos.inject(killed(cluster, victim)):
             workload.await_progress(within=seconds(15))
             try:
-                declared = declare_everything(cluster, keeper, f"during.{stage.started:.0f}")
+                declared = declare_everything(cluster, keeper, f"during.{rmq_stage.started:.0f}")
             except ToolFailed as error:
                 refused = str(error)
     exports = {str(node): exported_names(node, cluster.vhost) for node in cluster.nodes}
@@ -77,7 +93,7 @@ def test_cluster_accepts_declarations_while_a_disc_node_is_down(stage, budget, b
     outcome = f"a declaration was refused ({refused})" if refused else accepted
     reason = f"{outcome} while {victim} was down; every node must have them; missing: {format_groups(missing)}"
     judge(observed("declarations_succeed_without_disc_node", bool(declared) and not any(missing.values()), reason))
-    verify(workload.history, *build_checkers(budget, BROKER_KILL, blamed))
+    verify(workload.history, *build_checkers(rmq_budget, BROKER_KILL, rmq_diagnose))
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -127,10 +143,10 @@ def kill_disc_node_then_restart_cluster(stage: Stage) -> RestartAfterDiscLoss:
 @ALLOW_FAILED_START
 @pytest.mark.rmq_scenario("C2")
 @pytest.mark.rmq_requires("one_disc")
-def test_restart_loses_queues_declared_while_the_only_disc_node_is_down(observe):
+def test_restart_loses_queues_declared_while_the_only_disc_node_is_down(rmq_observe):
     """The disc node gets SIGKILL, a durable queue is filled on a RAM node, the RAM nodes get SIGTERM, and all restart.
     That queue must be gone, while one that was declared before the kill must keep its 100 messages."""
-    seen = observe(kill_disc_node_then_restart_cluster)
+    seen = rmq_observe(kill_disc_node_then_restart_cluster)
 
     judge(*check_remaining_messages(seen, late=None))
 
@@ -138,19 +154,19 @@ def test_restart_loses_queues_declared_while_the_only_disc_node_is_down(observe)
 @ALLOW_FAILED_START
 @pytest.mark.rmq_scenario("C3")
 @pytest.mark.rmq_requires("two_discs")
-def test_restart_keeps_queues_declared_while_one_of_two_disc_nodes_is_down(observe):
+def test_restart_keeps_queues_declared_while_one_of_two_disc_nodes_is_down(rmq_observe):
     """One disc node gets SIGKILL, a durable queue is filled on the RAM node, the rest get SIGTERM, and all restart.
     The disc node that stopped last boots before the other. That queue and an older one must keep their messages."""
-    seen = observe(kill_disc_node_then_restart_cluster)
+    seen = rmq_observe(kill_disc_node_then_restart_cluster)
 
     judge(*check_remaining_messages(seen, late=MESSAGES))
 
 
 @ALLOW_FAILED_START
 @pytest.mark.rmq_scenario("B11")
-def test_a_ram_node_that_starts_first_can_not_boot_and_says_so(observe):
+def test_a_ram_node_that_starts_first_can_not_boot_and_says_so(rmq_observe):
     """With every node down, a RAM node is started alone. It must log ``failed_to_cluster_with`` and serve no client."""
-    seen = observe(kill_disc_node_then_restart_cluster)
+    seen = rmq_observe(kill_disc_node_then_restart_cluster)
 
     alone = seen.ram_alone
     reason = f"a RAM node that starts alone must fail and log why: {alone}"
@@ -191,9 +207,9 @@ def change_ram_node_to_disc_and_back(stage: Stage) -> TypeChange:
 
 
 @pytest.mark.rmq_scenario("C8", kind="promise")
-def test_a_ram_node_becomes_a_disc_node_and_back_and_what_others_have_is_kept(observe, budget, blamed):
+def test_a_ram_node_becomes_a_disc_node_and_back_and_what_others_have_is_kept(rmq_observe, rmq_budget, rmq_diagnose):
     """``change_cluster_node_type`` runs twice under load. A replicated queue that the node led must keep its messages."""
-    seen = observe(change_ram_node_to_disc_and_back)
+    seen = rmq_observe(change_ram_node_to_disc_and_back)
 
     before, _, after = seen.types
     reported = tuple(types[seen.changed] for types in seen.types)
@@ -205,13 +221,13 @@ def test_a_ram_node_becomes_a_disc_node_and_back_and_what_others_have_is_kept(ob
         observed("node_types_are_restored", after == before, others),
         observed("replicated_messages_are_kept", seen.left[REPLICATED] == MESSAGES, left),
     )
-    verify(seen.history, *build_checkers(budget, BROKER_KILL, blamed))
+    verify(seen.history, *build_checkers(rmq_budget, BROKER_KILL, rmq_diagnose))
 
 
 @pytest.mark.rmq_scenario("C8", kind="demonstration")
-def test_node_type_change_deletes_its_unreplicated_queues(observe):
+def test_node_type_change_deletes_its_unreplicated_queues(rmq_observe):
     """``change_cluster_node_type disc`` resets a RAM node, so a durable classic queue that only it hosts must be gone."""
-    seen = observe(change_ram_node_to_disc_and_back)
+    seen = rmq_observe(change_ram_node_to_disc_and_back)
 
     require(seen.confirmed[ALONE] == MESSAGES, f"{seen.confirmed[ALONE]} of {MESSAGES} messages were confirmed")
     reason = f"{ALONE} existed only on {seen.changed} and must be gone; messages: {format_remaining(seen.left)}"
@@ -221,17 +237,19 @@ def test_node_type_change_deletes_its_unreplicated_queues(observe):
 @pytest.mark.rmq_scenario("C12")
 @pytest.mark.rmq_requires("two_rams")
 @experiment(seconds=35)
-def test_a_durable_queue_on_a_ram_node_keeps_persistent_messages_and_ram_nodes_serve_clients(stage, budget, blamed):
+def test_a_durable_queue_on_a_ram_node_keeps_persistent_messages_and_ram_nodes_serve_clients(
+    rmq_stage, rmq_budget, rmq_diagnose
+):
     """One RAM node serves the load, while another, which hosts an unreplicated durable queue, is restarted."""
-    cluster = stage.cluster
+    cluster = rmq_stage.cluster
     rams = nodes_of_type(cluster, RAM)
     if len(rams) < 2:
         raise NoVerdict(f"{rams[0]} is the only RAM node; the scenario needs a second one to serve clients")
     home, front = rams[:2]
     queue = cluster.declare("durable.on.ram", home=home)
-    workload = stage.workload_led_by(front, host=front.address)
+    workload = rmq_stage.workload_led_by(front, host=front.address)
     workload.prepare()
-    stage.expect_loss("transient", reason="they are not written to disk")
+    rmq_stage.expect_loss("transient", reason="they are not written to disk")
     workload.publish_some(queue, PERSISTENT, stream="persistent")
     workload.publish_some(queue, TRANSIENT, stream="transient", persistent=False)
     cluster.await_messages(queue, PERSISTENT + TRANSIENT)
@@ -239,7 +257,7 @@ def test_a_durable_queue_on_a_ram_node_keeps_persistent_messages_and_ram_nodes_s
     with workload.running():
         publishers = {workload.stream_of(loaded) for loaded in workload.queues}
         served_by = {node for client, node in cluster.clients().items() if client in publishers}
-        with stage.chaos.inject(stopped(cluster, home)):
+        with rmq_stage.chaos.inject(stopped(cluster, home)):
             workload.await_progress(within=seconds(15))
         left = cluster.settled_messages(queue, front)
         workload.consume(queue)
@@ -248,24 +266,24 @@ def test_a_durable_queue_on_a_ram_node_keeps_persistent_messages_and_ram_nodes_s
     require(served_by == {front.name}, f"{format_names(served_by)} served the load, not {front.name} alone")
     reason = f"{left} of {PERSISTENT + TRANSIENT} messages remain; expected the {PERSISTENT} persistent ones"
     judge(observed("a_ram_node_keeps_persistent_messages", left == PERSISTENT, reason))
-    verify(workload.history, *build_checkers(budget, BROKER_KILL, blamed))
+    verify(workload.history, *build_checkers(rmq_budget, BROKER_KILL, rmq_diagnose))
 
 
 @pytest.mark.rmq_scenario("C13")
 @pytest.mark.rmq_requires("links", "one_disc", "two_rams")
 @experiment(seconds=60)
-def test_the_last_disc_node_can_not_go_and_a_ram_node_joins_through_another(stage):
+def test_the_last_disc_node_can_not_go_and_a_ram_node_joins_through_another(rmq_stage):
     """The last disc node can neither be reset nor become a RAM node. A reset node can join through a RAM node."""
-    cluster = stage.cluster
+    cluster = rmq_stage.cluster
     disc, (through, joins) = nodes_of_type(cluster, DISC)[0], nodes_of_type(cluster, RAM)[:2]
     before = read_node_types(cluster)
 
-    with stage.chaos.inject(app_stopped(cluster, disc)):
+    with rmq_stage.chaos.inject(app_stopped(cluster, disc)):
         commands = "reset", f"change_cluster_node_type {RAM}"
         results = {command: disc.try_run("rabbitmqctl", *command.split()) for command in commands}
     cluster.await_rejoined(disc, within=seconds(60))
-    with stage.chaos.inject(left_by_reset(cluster, stage.links, joins, through=disc, node_type=RAM)):
-        join_by_hand(stage.links, joins, through=through, node_type=RAM)
+    with rmq_stage.chaos.inject(left_by_reset(cluster, rmq_stage.links, joins, through=disc, node_type=RAM)):
+        join_by_hand(rmq_stage.links, joins, through=through, node_type=RAM)
         cluster.await_rejoined(joins, within=seconds(60))
         grow_replicas(joins, disc)
         after, members = read_node_types(cluster), {str(node): node.running_peers() for node in cluster.nodes}

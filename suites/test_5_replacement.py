@@ -5,21 +5,34 @@ from dataclasses import replace
 
 import pytest
 from experiments.restart.lost_disk import WIPE
-from limits import Count, check, check_time
-from oracle import build_checkers, require_confirmed
 
-from pytest_rmqha import clock, dialling
-from pytest_rmqha.checkers.observed import format_names
-from pytest_rmqha.checkers.verdict import Verdict, judge, verify
-from pytest_rmqha.cluster import Node
-from pytest_rmqha.errors import InvariantNotUpheld, ToolFailed
-from pytest_rmqha.experiment import experiment
-from pytest_rmqha.faults.membership import grow_replicas, join_by_hand
-from pytest_rmqha.faults.node import killed
-from pytest_rmqha.lease import Stage
-from pytest_rmqha.objectives import BROKER_KILL, REJOIN
-from pytest_rmqha.replicas import Replicas
-from pytest_rmqha.waiting import await_match, poll_until, seconds
+from pytest_rmqha import dialling
+from pytest_rmqha.testing import (
+    BROKER_KILL,
+    REJOIN,
+    Count,
+    InvariantNotUpheld,
+    Node,
+    Replicas,
+    Stage,
+    ToolFailed,
+    Verdict,
+    await_match,
+    build_checkers,
+    check,
+    check_time,
+    clock,
+    experiment,
+    format_names,
+    grow_replicas,
+    join_by_hand,
+    judge,
+    killed,
+    poll_until,
+    require_confirmed,
+    seconds,
+    verify,
+)
 
 BACKLOG, MESSAGES = "quorum.backlog", 500
 
@@ -28,30 +41,32 @@ BACKLOG, MESSAGES = "quorum.backlog", 500
 @pytest.mark.rmq_scenario("C5")
 @pytest.mark.rmq_requires("three_nodes", "links", "quorum", "all_disc", "disposable")
 @experiment(seconds=35)
-def test_a_blank_broker_replaces_a_dead_one_and_gets_a_replica_of_every_queue(stage, budget, blamed):
+def test_a_blank_broker_replaces_a_dead_one_and_gets_a_replica_of_every_queue(rmq_stage, rmq_budget, rmq_diagnose):
     """A killed broker is forgotten, a blank one starts under its name, and the quorum queues are grown onto it."""
-    cluster, (keeper, *_, dead) = stage.cluster, stage.cluster.nodes
+    cluster, (keeper, *_, dead) = rmq_stage.cluster, rmq_stage.cluster.nodes
     brokers, loses_data = frozenset(node.name for node in cluster.nodes), _holds_irreplaceable_queues(dead)
-    workload = stage.workload_led_by(dead)
-    queues = (*workload.queues, stage.quorum(BACKLOG, home=dead))
+    workload = rmq_stage.workload_led_by(dead)
+    queues = (*workload.queues, rmq_stage.quorum(BACKLOG, home=dead))
     workload.prepare()
     workload.publish_some(BACKLOG, MESSAGES, stream=BACKLOG)
     # A blank broker joins only if it has peer discovery or a start script, so the fault is gone once it has booted.
     kill = replace(killed(cluster, dead), is_gone=lambda: _has_booted(dead), gone_within=seconds(120))
 
-    stage.is_used_up = True  # until the broker is a full member again
+    rmq_stage.is_used_up = True  # until the broker is a full member again
     with workload.running():
-        with stage.chaos.inject(kill):
+        with rmq_stage.chaos.inject(kill):
             for queue in queues:
                 cluster.await_leader(queue, other_than=dead, within=seconds(15))
             workload.await_progress(within=seconds(20))
-            _forget(stage, dead, keeper, queues)
+            _forget(rmq_stage, dead, keeper, queues)
             dead.offline("sh", "-c", WIPE)
             workload.await_progress(within=seconds(20))
         booted_at = clock.now()
         if dead.name not in keeper.view():
-            stage.timeline.add("note", str(dead), "the blank broker did not join by itself, so it is joined by hand")
-            join_by_hand(stage.links, dead, through=keeper)
+            rmq_stage.timeline.add(
+                "note", str(dead), "the blank broker did not join by itself, so it is joined by hand"
+            )
+            join_by_hand(rmq_stage.links, dead, through=keeper)
         grow_replicas(dead, keeper)
         in_sync = poll_until(
             lambda: {queue: cluster.replicas(queue, keeper).in_sync for queue in queues},
@@ -62,13 +77,13 @@ def test_a_blank_broker_replaces_a_dead_one_and_gets_a_replica_of_every_queue(st
         )
         complete_after = clock.now() - booted_at
         workload.consume(BACKLOG)
-    stage.is_used_up = loses_data
+    rmq_stage.is_used_up = loses_data
 
     require_confirmed({s.name: s.confirmed.count() for s in workload.history.streams if s.name == BACKLOG}, MESSAGES)
     judge(check_replicas(in_sync, brokers))
-    limit = budget.of(REJOIN, "recovery")
+    limit = rmq_budget.of(REJOIN, "recovery")
     judge(check_time("joined_again", complete_after, limit, "the blank broker", "get its replicas"))
-    verify(workload.history, *build_checkers(budget, BROKER_KILL, blamed))
+    verify(workload.history, *build_checkers(rmq_budget, BROKER_KILL, rmq_diagnose))
 
 
 def check_replicas(in_sync: Mapping[str, frozenset[str]], brokers: frozenset[str]) -> Verdict:

@@ -7,19 +7,30 @@ from collections.abc import Iterator, Mapping
 from urllib.parse import quote
 
 import pytest
-from limits import Count, check, check_vip_stays
-from oracle import build_checkers, count_lost, require
 
-from pytest_rmqha.checkers.notes import format_count
-from pytest_rmqha.checkers.observed import format_names
-from pytest_rmqha.checkers.verdict import Verdict, judge, verify
-from pytest_rmqha.cluster import Cluster, Node
-from pytest_rmqha.errors import InvariantNotUpheld, ToolFailed
-from pytest_rmqha.experiment import experiment
-from pytest_rmqha.objectives import BROKER_KILL
-from pytest_rmqha.replicas import Replicas
-from pytest_rmqha.waiting import await_match, seconds
-from pytest_rmqha.workload.history import History
+from pytest_rmqha.testing import (
+    BROKER_KILL,
+    Cluster,
+    Count,
+    History,
+    InvariantNotUpheld,
+    Node,
+    Replicas,
+    ToolFailed,
+    Verdict,
+    await_match,
+    build_checkers,
+    check,
+    check_vip_stays,
+    count_lost,
+    experiment,
+    format_count,
+    format_names,
+    judge,
+    require,
+    seconds,
+    verify,
+)
 
 pytestmark = pytest.mark.rmq_requires("majority", "quorum", "mirroring_policy")
 
@@ -38,20 +49,20 @@ COUNT_MESSAGES = "{ok, Q} = rabbit_amqqueue:lookup(rabbit_misc:r(<<VHOST>>, queu
 @pytest.mark.rmq_profile("weekly")
 @pytest.mark.rmq_scenario("R8")
 @experiment(seconds=90)
-def test_a_mirrored_queue_moves_to_a_quorum_queue_under_load_and_loses_nothing(stage, budget, blamed):
+def test_a_mirrored_queue_moves_to_a_quorum_queue_under_load_and_loses_nothing(rmq_stage, rmq_budget, rmq_diagnose):
     """Consumers move first, a shovel forwards the old queue's messages, publishers follow, and the old queue is deleted."""
-    cluster = stage.cluster
+    cluster = rmq_stage.cluster
     home, other, *_ = cluster.nodes
-    stage.mirrored(OLD, home=home)
-    workload = stage.workload(stage.quorum("quorum.load", home=other))
-    before, holder = cluster.replicas(OLD), stage.find_vip_holder()
+    rmq_stage.mirrored(OLD, home=home)
+    workload = rmq_stage.workload(rmq_stage.quorum("quorum.load", home=other))
+    before, holder = cluster.replicas(OLD), rmq_stage.find_vip_holder()
 
     with workload.running(), shovel_plugin_enabled(cluster) as started:
         workload.publish(OLD, rate=RATE)
         workload.consume(OLD)
         workload.await_progress(within=seconds(15), streams=[workload.stream_of(OLD)])
 
-        stage.quorum(NEW, home=other)
+        rmq_stage.quorum(NEW, home=other)
         workload.stop(role=f"c.{OLD}")
         workload.publish_some(OLD, MESSAGES, stream=BACKLOG)
         workload.consume(NEW)
@@ -64,7 +75,7 @@ def test_a_mirrored_queue_moves_to_a_quorum_queue_under_load_and_loses_nothing(s
         after = cluster.replicas(NEW)
         remains = delete_old_queue(cluster)
         workload.await_progress(within=seconds(15), streams=[*map(workload.stream_of, (NEW, *workload.queues))])
-    moves, holders = stage.count_vip_moves(), (holder, stage.find_vip_holder())
+    moves, holders = rmq_stage.count_vip_moves(), (holder, rmq_stage.find_vip_holder())
 
     require(len(before.members) > 1, f"{OLD} was not mirrored: it was only on {format_names(before.members)}")
     deleted = f"{OLD} and its policy must be deleted; remaining: {format_names(remains)}"
@@ -76,7 +87,7 @@ def test_a_mirrored_queue_moves_to_a_quorum_queue_under_load_and_loses_nothing(s
         check("the_old_queue_is_gone", not remains, deleted),
         *check_vip_stays(holders, moves),
     )
-    verify(workload.history, *build_checkers(budget, BROKER_KILL, blamed))
+    verify(workload.history, *build_checkers(rmq_budget, BROKER_KILL, rmq_diagnose))
 
 
 def check_plugin(started: Mapping[str, bool]) -> Verdict:

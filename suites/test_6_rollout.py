@@ -5,21 +5,35 @@ from dataclasses import replace
 
 import pytest
 from experiments.maintenance.rollout import MAX_HOLD, Backlog, Pass, RolloutAndRollback, StepResult, roll_out_and_back
-from limits import blame, check
-from oracle import UNIVERSAL, build_checkers, require
 
-from pytest_rmqha.budgets import Budgets
 from pytest_rmqha.checkers.availability import gaps_under_load
-from pytest_rmqha.checkers.delivery import nothing_confirmed_is_lost
-from pytest_rmqha.checkers.notes import KNOWN_RISK, NOT_TESTED, TESTED, Note, format_count, format_list
-from pytest_rmqha.checkers.verdict import Outcome, Verdict, judge
-from pytest_rmqha.checkers.vip import TRANSITION, one_holder_outside_transitions
-from pytest_rmqha.location import Diagnosis
-from pytest_rmqha.objectives import BALANCER_FAILOVER, BROKER_KILL
+from pytest_rmqha.checkers.vip import TRANSITION
 from pytest_rmqha.results.model import RunbookStep
 from pytest_rmqha.rollout.state import StateComparison
 from pytest_rmqha.rollout.steps import BROKERS, PROXIES
 from pytest_rmqha.session.notes import add_runbook
+from pytest_rmqha.testing import (
+    BALANCER_FAILOVER,
+    BROKER_KILL,
+    KNOWN_RISK,
+    NOT_TESTED,
+    TESTED,
+    Budgets,
+    Diagnosis,
+    Note,
+    Outcome,
+    Verdict,
+    blame,
+    build_checkers,
+    check,
+    format_count,
+    format_list,
+    judge,
+    nothing_confirmed_is_lost,
+    one_holder_outside_transitions,
+    require,
+)
+from pytest_rmqha.testing.oracle import UNIVERSAL
 from pytest_rmqha.workload.history import PROBER
 
 pytestmark = [pytest.mark.rmq_requires("rollout", "majority", "all_disc"), pytest.mark.rmq_fresh_cluster]
@@ -28,42 +42,42 @@ BY_HAND = "An import neither deletes anything nor alters an existing queue or ex
 
 
 @pytest.mark.rmq_scenario("R7")
-def test_every_step_of_the_rollout_keeps_the_service(observe, budget, note, request):
+def test_every_step_of_the_rollout_keeps_the_service(rmq_observe, rmq_budget, rmq_note, request):
     """New files are applied under load: the definitions, then each changed proxy (standby first), then each broker.
     Each step must end healthy, within the outage limits and with one VIP holder; no confirmed message may be lost."""
-    seen = observe(roll_out_and_back)
+    seen = rmq_observe(roll_out_and_back)
 
     add_runbook(request.node, *(describe_step(seen, one) for one in seen.forward.outcomes))
-    note(*seen.notes, *list_short_holds(seen.forward))
+    rmq_note(*seen.notes, *list_short_holds(seen.forward))
     standard = seen.history.only(lambda name: name in seen.standard_streams)
     safety = nothing_confirmed_is_lost(seen.history), *(checker(standard) for checker in UNIVERSAL[1:])
-    judge(*check_steps(seen, seen.forward, budget, "rollout"), *safety, check_backlogs(seen.backlogs))
+    judge(*check_steps(seen, seen.forward, rmq_budget, "rollout"), *safety, check_backlogs(seen.backlogs))
 
 
 @pytest.mark.rmq_scenario("R10")
-def test_the_rollout_ends_like_a_fresh_boot(observe, note):
+def test_the_rollout_ends_like_a_fresh_boot(rmq_observe, rmq_note):
     """After new files are applied host by host, the running settings and definitions must match a fresh boot of them."""
-    seen = observe(roll_out_and_back)
+    seen = rmq_observe(roll_out_and_back)
 
     require(seen.applied is not None, "the rollout stopped before its end (R7)")
-    note(*list_compared(seen.forward, seen.applied))
+    rmq_note(*list_compared(seen.forward, seen.applied))
     judge(check_applied(seen.applied))
 
 
 @pytest.mark.rmq_scenario("R11")
-def test_every_step_of_the_rollback_keeps_the_service(observe, budget, note, request):
+def test_every_step_of_the_rollback_keeps_the_service(rmq_observe, rmq_budget, rmq_note, request):
     """After a rollout, the old files are restored under load: each changed broker, each proxy, then the definitions.
     Each step must end healthy and, if the rollout was complete, stay within the outage limits with one VIP holder."""
-    seen = observe(roll_out_and_back)
+    seen = rmq_observe(roll_out_and_back)
 
     add_runbook(request.node, *(describe_step(seen, one) for one in seen.back.outcomes))
     if left := seen.restored and seen.restored.differences:
-        note(Note(KNOWN_RISK, f"the rollback does not restore this. {BY_HAND}", tuple(map(str, left))))
+        rmq_note(Note(KNOWN_RISK, f"the rollback does not restore this. {BY_HAND}", tuple(map(str, left))))
     if seen.forward.state is None:  # the outage of the failed step lasts into its rollback
-        note(Note(NOT_TESTED, "the outages of the rollback, which undid only the steps up to the failed one"))
+        rmq_note(Note(NOT_TESTED, "the outages of the rollback, which undid only the steps up to the failed one"))
         judge(check_healthy(seen.back, "rollback"))
     else:
-        judge(*check_steps(seen, seen.back, budget, "rollback"))
+        judge(*check_steps(seen, seen.back, rmq_budget, "rollback"))
 
 
 def check_backlogs(backlogs: Sequence[Backlog]) -> Verdict:

@@ -4,17 +4,26 @@ from collections.abc import Mapping, Sequence
 
 import pytest
 from experiments.maintenance.rolling_upgrade import await_healthy, await_quorum_without
-from limits import check, check_vip_stays
-from oracle import build_checkers, require_confirmed
 
 from pytest_rmqha import dialling
-from pytest_rmqha.checkers.observed import format_names
-from pytest_rmqha.checkers.verdict import Verdict, judge, verify
-from pytest_rmqha.experiment import experiment
-from pytest_rmqha.faults.maintenance import drained, rebalance, rebalanced
-from pytest_rmqha.faults.node import stopped
-from pytest_rmqha.objectives import BROKER_KILL
-from pytest_rmqha.waiting import poll_until, seconds
+from pytest_rmqha.faults.maintenance import rebalance
+from pytest_rmqha.testing import (
+    BROKER_KILL,
+    Verdict,
+    build_checkers,
+    check,
+    check_vip_stays,
+    drained,
+    experiment,
+    format_names,
+    judge,
+    poll_until,
+    rebalanced,
+    require_confirmed,
+    seconds,
+    stopped,
+    verify,
+)
 
 pytestmark = [pytest.mark.rmq_requires("majority", "quorum"), pytest.mark.rmq_profile("nightly")]
 
@@ -25,36 +34,38 @@ DIRECT = "direct"
 @pytest.mark.rmq_scenario("R1")
 @pytest.mark.rmq_requires("all_disc")
 @experiment(seconds=55)
-def test_a_rolling_restart_loses_nothing(stage, budget, blamed):
+def test_a_rolling_restart_loses_nothing(rmq_stage, rmq_budget, rmq_diagnose):
     """Each broker in turn gets SIGTERM and is started again, once the stack is healthy. The VIP must not move.
     A backlog stays queued, so every replica must catch up."""
-    cluster, holder = stage.cluster, stage.find_vip_holder()
-    workload = stage.workload_led_by(cluster.nodes[0])
-    stage.replicated(BACKLOG, home=cluster.nodes[0])
+    cluster, holder = rmq_stage.cluster, rmq_stage.find_vip_holder()
+    workload = rmq_stage.workload_led_by(cluster.nodes[0])
+    rmq_stage.replicated(BACKLOG, home=cluster.nodes[0])
     workload.prepare()
     workload.publish_some(BACKLOG, MESSAGES, stream=BACKLOG)
 
     with workload.running():
         for node in cluster.nodes:
-            await_quorum_without(stage, node)
-            with stage.chaos.inject(stopped(cluster, node)):
+            await_quorum_without(rmq_stage, node)
+            with rmq_stage.chaos.inject(stopped(cluster, node)):
                 workload.await_progress(within=seconds(30))
-            await_healthy(stage)
+            await_healthy(rmq_stage)
         workload.consume(BACKLOG)
-    vip_verdicts = check_vip_stays((holder, stage.find_vip_holder()), stage.count_vip_moves())
+    vip_verdicts = check_vip_stays((holder, rmq_stage.find_vip_holder()), rmq_stage.count_vip_moves())
 
     require_confirmed({s.name: s.confirmed.count() for s in workload.history.streams if s.name == BACKLOG}, MESSAGES)
-    verify(workload.history, *build_checkers(budget, BROKER_KILL, blamed))
+    verify(workload.history, *build_checkers(rmq_budget, BROKER_KILL, rmq_diagnose))
     if vip_verdicts:
         judge(*vip_verdicts)
 
 
 @pytest.mark.rmq_scenario("R4")
 @experiment(seconds=15)
-def test_a_drained_broker_hands_over_its_clients_and_leaders_and_serves_again_when_revived(stage, budget, blamed):
+def test_a_drained_broker_hands_over_its_clients_and_leaders_and_serves_again_when_revived(
+    rmq_stage, rmq_budget, rmq_diagnose
+):
     """The leaders' broker enters maintenance mode. Only quorum queues must move: mirrored leaders stay in place."""
-    cluster, node = stage.cluster, stage.cluster.nodes[-1]
-    workload = stage.workload_led_by(node)
+    cluster, node = rmq_stage.cluster, rmq_stage.cluster.nodes[-1]
+    workload = rmq_stage.workload_led_by(node)
 
     def list_clients() -> tuple[str, ...]:
         return tuple(name for name, at in cluster.clients(excluded=(node,)).items() if at == node.name)
@@ -62,7 +73,7 @@ def test_a_drained_broker_hands_over_its_clients_and_leaders_and_serves_again_wh
     with workload.running():
         workload.publish("quorum.load", stream=DIRECT, host=node.address, rate=20, window=100)
         workload.await_progress(within=seconds(10), streams=[DIRECT])
-        with stage.chaos.inject(drained(node)):
+        with rmq_stage.chaos.inject(drained(node)):
             cluster.await_leader("quorum.load", other_than=node, within=seconds(15))
             what = f"{node} to close its connections"
             clients = poll_until(list_clients, lambda names: not names, what=what, within=seconds(10))
@@ -70,11 +81,11 @@ def test_a_drained_broker_hands_over_its_clients_and_leaders_and_serves_again_wh
             if port != "open":  # otherwise a consumer may have reconnected to it, and the checks name the cause
                 workload.await_progress(within=seconds(20))
         workload.await_progress(within=seconds(20), streams=[DIRECT])
-        await_healthy(stage)
+        await_healthy(rmq_stage)
 
     judge(*check_drain(str(node), port, clients))
     # The direct publisher can connect to no other broker, so its waits are no outage.
-    verify(workload.history.without_waits_of(DIRECT), *build_checkers(budget, BROKER_KILL, blamed))
+    verify(workload.history.without_waits_of(DIRECT), *build_checkers(rmq_budget, BROKER_KILL, rmq_diagnose))
 
 
 def check_drain(broker: str, port: str, clients: Sequence[str]) -> tuple[Verdict, Verdict]:
@@ -88,25 +99,25 @@ def check_drain(broker: str, port: str, clients: Sequence[str]) -> tuple[Verdict
 
 @pytest.mark.rmq_scenario("R6")
 @experiment(seconds=10)
-def test_a_rebalance_spreads_the_leaders_and_loses_nothing(stage, budget, blamed):
+def test_a_rebalance_spreads_the_leaders_and_loses_nothing(rmq_stage, rmq_budget, rmq_diagnose):
     """One node leads a quorum queue per broker. ``rabbitmq-queues rebalance`` under load must leave one on each."""
-    cluster = stage.cluster
-    queues = [stage.quorum(f"quorum.{number}", home=cluster.nodes[0]) for number in range(len(cluster.nodes))]
-    workload = stage.workload(*queues, rate=50)
+    cluster = rmq_stage.cluster
+    queues = [rmq_stage.quorum(f"quorum.{number}", home=cluster.nodes[0]) for number in range(len(cluster.nodes))]
+    workload = rmq_stage.workload(*queues, rate=50)
 
     def read_or_repeat() -> Mapping[str, str | None]:
         """Repeat the command if needed: it tries each queue once, and under load another member may win the election."""
         leaders = {queue: cluster.replicas(queue).leader for queue in queues}
         if not is_spread(leaders):
-            stage.timeline.add("note", "rebalance", "the leaders are not spread yet, so the command is repeated")
+            rmq_stage.timeline.add("note", "rebalance", "the leaders are not spread yet, so the command is repeated")
             rebalance(cluster)
         return leaders
 
-    with workload.running(), stage.chaos.inject(rebalanced(cluster, queues)):
+    with workload.running(), rmq_stage.chaos.inject(rebalanced(cluster, queues)):
         leaders = poll_until(read_or_repeat, is_spread, what="one leader on each broker", within=seconds(20), every=1)
 
     judge(check_spread(leaders))
-    verify(workload.history, *build_checkers(budget, BROKER_KILL, blamed))
+    verify(workload.history, *build_checkers(rmq_budget, BROKER_KILL, rmq_diagnose))
 
 
 def is_spread(leaders: Mapping[str, str | None]) -> bool:

@@ -5,24 +5,47 @@ from collections.abc import Iterator
 from dataclasses import replace
 
 import pytest
-from limits import check, check_time
-from oracle import ALLOW_FAILED_BOOT, build_checkers, build_safety_checkers
 
-from pytest_rmqha import clock, dialling
-from pytest_rmqha.balancers import Balancer
-from pytest_rmqha.checkers.notes import NOT_TESTED, Note
-from pytest_rmqha.checkers.verdict import Outcome, Verdict, is_accepted, judge, verify
-from pytest_rmqha.checkers.vip import TRANSITION, one_holder_outside_transitions
-from pytest_rmqha.errors import FaultWithheld, HarnessError, InvariantNotUpheld
-from pytest_rmqha.experiment import experiment
-from pytest_rmqha.faults.fault import Fault
-from pytest_rmqha.faults.service import crashed, rebooted
-from pytest_rmqha.faults.vip import keepalived_stopped
-from pytest_rmqha.lease import Stage
-from pytest_rmqha.node import Node
-from pytest_rmqha.objectives import BALANCER_FAILOVER, BALANCER_HANDOVER, HOST_REBOOT, SERVICE_RESTART
-from pytest_rmqha.waiting import Budget, matches_in_time, poll_until, seconds, watch_for, with_grace
-from pytest_rmqha.workload.workload import Workload
+from pytest_rmqha import dialling
+from pytest_rmqha.checkers.verdict import is_accepted
+from pytest_rmqha.checkers.vip import TRANSITION
+from pytest_rmqha.errors import FaultWithheld
+from pytest_rmqha.testing import (
+    ALLOW_FAILED_BOOT,
+    BALANCER_FAILOVER,
+    BALANCER_HANDOVER,
+    HOST_REBOOT,
+    NOT_TESTED,
+    SERVICE_RESTART,
+    Balancer,
+    Budget,
+    Fault,
+    HarnessError,
+    InvariantNotUpheld,
+    Node,
+    Note,
+    Outcome,
+    Stage,
+    Verdict,
+    Workload,
+    build_checkers,
+    build_safety_checkers,
+    check,
+    check_time,
+    clock,
+    crashed,
+    experiment,
+    judge,
+    keepalived_stopped,
+    matches_in_time,
+    one_holder_outside_transitions,
+    poll_until,
+    rebooted,
+    seconds,
+    verify,
+    watch_for,
+    with_grace,
+)
 
 pytestmark = [pytest.mark.rmq_requires("servers"), pytest.mark.rmq_on_servers, ALLOW_FAILED_BOOT]
 GIVEN_UP = ("dead", "failed")
@@ -38,25 +61,25 @@ VRRP_WATCH = seconds(8)
 @pytest.mark.rmq_scenario("H2")
 @pytest.mark.rmq_requires("two_nodes", "reboots")
 @experiment(seconds=170)
-def test_each_host_serves_again_after_a_reboot(stage, budget, blamed):
+def test_each_host_serves_again_after_a_reboot(rmq_stage, rmq_budget, rmq_diagnose):
     """Each host is rebooted in turn, under load. Its units must start, and its firewall must let its peers through."""
-    manager, limit = stage.manager, budget.of(SERVICE_RESTART, "recovery")
-    hosts = dict.fromkeys(manager.list_beside(one.service) for one in (*stage.balancers, *stage.cluster.nodes))
-    permits = Permits(stage)
+    manager, limit = rmq_stage.manager, rmq_budget.of(SERVICE_RESTART, "recovery")
+    hosts = dict.fromkeys(manager.list_beside(one.service) for one in (*rmq_stage.balancers, *rmq_stage.cluster.nodes))
+    permits = Permits(rmq_stage)
 
     for services in hosts:
         witnesses = [other[0] for other in hosts if other != services]
-        reboot = rebooted(manager, services, budget.of(HOST_REBOOT, "boot"), witnesses)
+        reboot = rebooted(manager, services, rmq_budget.of(HOST_REBOOT, "boot"), witnesses)
         if not permits.allow(reboot):
             continue
-        workload = load_through_the_entry_point(stage)
+        workload = load_through_the_entry_point(rmq_stage)
         with workload.running():
-            with stage.chaos.inject(reboot):
+            with rmq_stage.chaos.inject(reboot):
                 pass
-            verdicts = [*check_serves_again(stage, services, limit, "its reboot", AFTER_REBOOT)]
-            verdicts += [*check_firewall(stage, services), *check_entry_point(stage, services)]
-            judge_recovery(stage, verdicts)
-        verify(workload.history, *build_safety_checkers(blamed))
+            verdicts = [*check_serves_again(rmq_stage, services, limit, "its reboot", AFTER_REBOOT)]
+            verdicts += [*check_firewall(rmq_stage, services), *check_entry_point(rmq_stage, services)]
+            judge_recovery(rmq_stage, verdicts)
+        verify(workload.history, *build_safety_checkers(rmq_diagnose))
 
     permits.require_all()
 
@@ -64,26 +87,26 @@ def test_each_host_serves_again_after_a_reboot(stage, budget, blamed):
 @pytest.mark.rmq_scenario("H1")
 @pytest.mark.rmq_requires("two_nodes")
 @experiment(seconds=100)
-def test_service_manager_restarts_each_killed_program(stage, budget, blamed):
+def test_service_manager_restarts_each_killed_program(rmq_stage, rmq_budget, rmq_diagnose):
     """Each broker, HAProxy and keepalived gets SIGKILL in turn, under load. Its unit must start it again.
     It follows H2, so that systemd has loaded the units that are on the disk."""
-    manager, limit = stage.manager, budget.of(SERVICE_RESTART, "recovery")
-    permits = Permits(stage)
+    manager, limit = rmq_stage.manager, rmq_budget.of(SERVICE_RESTART, "recovery")
+    permits = Permits(rmq_stage)
 
-    for member in (*stage.balancers, *stage.cluster.nodes):
+    for member in (*rmq_stage.balancers, *rmq_stage.cluster.nodes):
         programs = manager.list_programs(member.service)
         programs = [program for program in programs if permits.allow(crashed(manager, member.service, program, limit))]
         if not programs:
             continue
-        workload = load_through_the_entry_point(stage)
+        workload = load_through_the_entry_point(rmq_stage)
         with workload.running():
             for program in programs:
                 fault = crashed(manager, member.service, program, limit)
                 # A killed keepalived leaves the VIP on its interface.
-                with stage.chaos.inject(stage.expect_two_holders(fault) if program == "keepalived" else fault):
-                    verdicts = [*check_serves_again(stage, (member.service,), limit, "its crash", AFTER_CRASH)]
-                judge_recovery(stage, verdicts)
-        verify(workload.history, *build_safety_checkers(blamed))
+                with rmq_stage.chaos.inject(rmq_stage.expect_two_holders(fault) if program == "keepalived" else fault):
+                    verdicts = [*check_serves_again(rmq_stage, (member.service,), limit, "its crash", AFTER_CRASH)]
+                judge_recovery(rmq_stage, verdicts)
+        verify(workload.history, *build_safety_checkers(rmq_diagnose))
 
     permits.require_all()
 
@@ -91,33 +114,35 @@ def test_service_manager_restarts_each_killed_program(stage, budget, blamed):
 @pytest.mark.rmq_scenario("H3")
 @pytest.mark.rmq_requires("vip", "two_balancers")
 @experiment(seconds=35)
-def test_vip_moves_to_each_balancer_through_its_firewall(stage, budget, blamed, note):
+def test_vip_moves_to_each_balancer_through_its_firewall(rmq_stage, rmq_budget, rmq_diagnose, rmq_note):
     """keepalived is stopped on each balancer in turn, the holder first. Another must have the VIP and serve the clients.
     When keepalived starts again, that holder's advertisements must get through the firewall.
     It follows H2, which loads the firewalls of a boot, but cannot notice that the preferred holder is deaf."""
-    workload, limit = load_through_the_entry_point(stage), budget.of(BALANCER_HANDOVER, "failover")
-    holders = {first := stage.vip.holder()}
+    workload, limit = load_through_the_entry_point(rmq_stage), rmq_budget.of(BALANCER_HANDOVER, "failover")
+    holders = {first := rmq_stage.vip.holder()}
 
     with workload.running():
-        for balancer in sorted(stage.balancers, key=lambda one: one != first):
-            with stage.chaos.inject(stop := keepalived_stopped(balancer, stage.vip)):
-                successor, took = await_successor(stage, balancer, limit)
+        for balancer in sorted(rmq_stage.balancers, key=lambda one: one != first):
+            with rmq_stage.chaos.inject(stop := keepalived_stopped(balancer, rmq_stage.vip)):
+                successor, took = await_successor(rmq_stage, balancer, limit)
                 moved = check_time("the_vip_moves", took, limit, "the VIP", f"leave {balancer}")
                 judge_recovery(
-                    stage, [moved, *([check_clients_are_served(workload, str(successor))] if successor else [])]
+                    rmq_stage, [moved, *([check_clients_are_served(workload, str(successor))] if successor else [])]
                 )
                 holders.add(successor)
-                with stage.manager.count_vrrp(balancer.service, stage.vip.router_id) as count:
+                with rmq_stage.manager.count_vrrp(balancer.service, rmq_stage.vip.router_id) as count:
                     stop.heal()
                     is_heard = matches_in_time(count, bool, what=f"an advertisement on {balancer}", within=VRRP_WATCH)
                 found = (
                     f"{'an' if is_heard else 'no'} advertisement of {successor} got through the firewall of {balancer}"
                 )
-                judge_recovery(stage, [add_fix(check("vrrp_passes", is_heard, found), allow_vrrp(balancer.service))])
+                judge_recovery(
+                    rmq_stage, [add_fix(check("vrrp_passes", is_heard, found), allow_vrrp(balancer.service))]
+                )
 
-    if idle := tuple(str(one) for one in stage.balancers if one not in holders):
-        note(Note(NOT_TESTED, "never held the VIP", idle))
-    verify(workload.history, *build_checkers(budget, BALANCER_FAILOVER, blamed))
+    if idle := tuple(str(one) for one in rmq_stage.balancers if one not in holders):
+        rmq_note(Note(NOT_TESTED, "never held the VIP", idle))
+    verify(workload.history, *build_checkers(rmq_budget, BALANCER_FAILOVER, rmq_diagnose))
 
 
 class Permits:

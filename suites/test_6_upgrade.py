@@ -11,20 +11,27 @@ from collections.abc import Mapping
 import pytest
 from experiments.maintenance.rolling_upgrade import await_healthy, await_quorum_without
 from experiments.workloads.user_queues import EFFECTIVE_POLICY, with_policies
-from limits import check, check_vip_stays
-from oracle import build_checkers, require
 
-from pytest_rmqha.checkers.notes import format_list
-from pytest_rmqha.checkers.verdict import Verdict, judge, verify
-from pytest_rmqha.errors import InvariantNotUpheld, NoVerdict
 from pytest_rmqha.expectations.line import find_series
-from pytest_rmqha.experiment import experiment
-from pytest_rmqha.faults.upgrade import upgraded
-from pytest_rmqha.lease import Stage
-from pytest_rmqha.objectives import BROKER_KILL
 from pytest_rmqha.steady import VHOST_PREFIX
-from pytest_rmqha.waiting import seconds
-from pytest_rmqha.workload.history import History
+from pytest_rmqha.testing import (
+    BROKER_KILL,
+    History,
+    InvariantNotUpheld,
+    NoVerdict,
+    Stage,
+    Verdict,
+    build_checkers,
+    check,
+    check_vip_stays,
+    experiment,
+    format_list,
+    judge,
+    require,
+    seconds,
+    upgraded,
+    verify,
+)
 
 pytestmark = pytest.mark.rmq_requires("upgrade", "majority", "quorum", "all_disc")
 
@@ -35,38 +42,40 @@ MESSAGES = 500
 @pytest.mark.rmq_fresh_cluster()
 @pytest.mark.rmq_scenario("R9")
 @experiment(seconds=180)
-def test_a_rolling_upgrade_loses_nothing_and_ends_with_every_broker_on_the_new_version(stage, budget, blamed):
+def test_a_rolling_upgrade_loses_nothing_and_ends_with_every_broker_on_the_new_version(
+    rmq_stage, rmq_budget, rmq_diagnose
+):
     """Feature flags are enabled before and after the brokers' upgrade. Messages wait in an unreplicated queue."""
-    cluster, target = stage.cluster, stage.upgrade_line
+    cluster, target = rmq_stage.cluster, rmq_stage.upgrade_line
     home, other, *_ = cluster.nodes
-    if stage.line.has_mirrors and not target.has_mirrors:
-        _refuse_mirrors(stage)
-    queues = [stage.quorum(QUORUM, home=home)]
-    queues += [stage.mirrored(MIRRORED, home=other)] if stage.line.has_mirrors and target.has_mirrors else []
+    if rmq_stage.line.has_mirrors and not target.has_mirrors:
+        _refuse_mirrors(rmq_stage)
+    queues = [rmq_stage.quorum(QUORUM, home=home)]
+    queues += [rmq_stage.mirrored(MIRRORED, home=other)] if rmq_stage.line.has_mirrors and target.has_mirrors else []
     cluster.declare(PARKED, home=home)
-    workload = stage.workload(*queues)
+    workload = rmq_stage.workload(*queues)
     workload.prepare()
     workload.publish_some(PARKED, MESSAGES, stream=PARKED)
-    before, holder = {str(node): node.version for node in cluster.nodes}, stage.find_vip_holder()
+    before, holder = {str(node): node.version for node in cluster.nodes}, rmq_stage.find_vip_holder()
 
     with workload.running():
         home.run("rabbitmqctl", "enable_feature_flag", "all")
         for node in cluster.nodes:
-            await_quorum_without(stage, node)
-            with stage.chaos.inject(upgraded(cluster, node, stage.upgrade)):
+            await_quorum_without(rmq_stage, node)
+            with rmq_stage.chaos.inject(upgraded(cluster, node, rmq_stage.upgrade)):
                 workload.await_progress(within=seconds(30))
-            await_healthy(stage)
+            await_healthy(rmq_stage)
         home.run("rabbitmqctl", "enable_feature_flag", "all")
-        await_healthy(stage)
+        await_healthy(rmq_stage)
         versions = {str(node): (before[str(node)], node.version) for node in cluster.nodes}
         parked = cluster.settled_messages(PARKED, home)
         workload.consume(PARKED)
-    moves, holders = stage.count_vip_moves(), (holder, stage.find_vip_holder())
+    moves, holders = rmq_stage.count_vip_moves(), (holder, rmq_stage.find_vip_holder())
 
     judge(
         check_versions(versions, target.name), check_parked(workload.history, parked), *check_vip_stays(holders, moves)
     )
-    verify(workload.history, *build_checkers(budget, BROKER_KILL, blamed))
+    verify(workload.history, *build_checkers(rmq_budget, BROKER_KILL, rmq_diagnose))
 
 
 def check_versions(versions: Mapping[str, tuple[str, str]], series: str) -> Verdict:

@@ -20,35 +20,57 @@ from experiments.balancers.failover import (
 from experiments.node_failure.leader_killed import the_leaders_node_is_killed
 from experiments.partitions.isolated_backend import move_metadata_leader_from
 from experiments.waits import await_stable
-from limits import Blamed, Count, attach_diagnosis, blame, check, check_time
-from oracle import build_checkers, build_safety_checkers, require
 
-from pytest_rmqha import clock
-from pytest_rmqha.balancers import Balancer
-from pytest_rmqha.budgets import Budgets
-from pytest_rmqha.checkers.availability import new_connections_are_served_within
-from pytest_rmqha.checkers.notes import KNOWN_RISK, Note, format_count
-from pytest_rmqha.checkers.observed import format_groups, format_names, format_seconds, observed
-from pytest_rmqha.checkers.verdict import judge, verify
-from pytest_rmqha.checkers.vip import (
-    TRANSITION,
-    find_slow_balancer,
-    interruptions,
+from pytest_rmqha.checkers.observed import observed
+from pytest_rmqha.checkers.vip import TRANSITION, find_slow_balancer, interruptions, stretches
+from pytest_rmqha.faults.vip import killed
+from pytest_rmqha.testing import (
+    BALANCER_FAILOVER,
+    BALANCER_HANDOVER,
+    BROKER_FREEZE,
+    BROKER_KILL,
+    KNOWN_RISK,
+    Balancer,
+    Budget,
+    Budgets,
+    Count,
+    Diagnoser,
+    Fault,
+    History,
+    InvariantNotUpheld,
+    Node,
+    Note,
+    NoVerdict,
+    Stage,
+    Symptom,
+    ToolFailed,
+    Workload,
+    attach_diagnosis,
+    blame,
+    build_checkers,
+    build_safety_checkers,
+    check,
+    check_time,
+    clock,
+    experiment,
+    format_count,
+    format_groups,
+    format_names,
+    format_seconds,
+    frozen,
+    haproxy_frozen,
+    haproxy_killed,
+    judge,
+    keepalived_stopped,
+    matches_in_time,
+    new_connections_are_served_within,
     one_holder_outside_transitions,
-    stretches,
+    poll_until,
+    require,
+    seconds,
+    verify,
+    with_grace,
 )
-from pytest_rmqha.cluster import Node
-from pytest_rmqha.errors import InvariantNotUpheld, NoVerdict, ToolFailed
-from pytest_rmqha.expectations.problems import Symptom
-from pytest_rmqha.experiment import experiment
-from pytest_rmqha.faults.fault import Fault
-from pytest_rmqha.faults.node import frozen
-from pytest_rmqha.faults.vip import haproxy_frozen, haproxy_killed, keepalived_stopped, killed
-from pytest_rmqha.lease import Stage
-from pytest_rmqha.objectives import BALANCER_FAILOVER, BALANCER_HANDOVER, BROKER_FREEZE, BROKER_KILL
-from pytest_rmqha.waiting import Budget, matches_in_time, poll_until, seconds, with_grace
-from pytest_rmqha.workload.history import History
-from pytest_rmqha.workload.workload import Workload
 
 pytestmark = pytest.mark.rmq_requires("quorum")
 REQUIRES_KEEPALIVED = pytest.mark.rmq_requires("vip", "two_balancers")
@@ -68,40 +90,40 @@ STABLE_FOR = 6.0  # seconds; preemption was measured at 3.4 s after BACKUP (3 ×
 @REQUIRES_KEEPALIVED
 @pytest.mark.rmq_on_servers
 @experiment(seconds=14, under_load=True)
-def test_stopping_keepalived_moves_the_vip_within_a_second(stage, budget, blamed, note):
+def test_stopping_keepalived_moves_the_vip_within_a_second(rmq_stage, rmq_budget, rmq_diagnose, rmq_note):
     """keepalived gets SIGTERM on the VIP's holder, so it advertises priority 0. The VIP must move once, in time."""
-    workload = stage.workload_led_by(*stage.cluster.nodes[:2]).shorten_heartbeats()
+    workload = rmq_stage.workload_led_by(*rmq_stage.cluster.nodes[:2]).shorten_heartbeats()
 
-    old_holder = run_failover(stage, workload, keepalived_stopped)
+    old_holder = run_failover(rmq_stage, workload, keepalived_stopped)
 
-    note(*describe_preemption(stage, old_holder))
-    judge_failover(stage, workload.history, old_holder, budget, blamed, BALANCER_HANDOVER)
+    rmq_note(*describe_preemption(rmq_stage, old_holder))
+    judge_failover(rmq_stage, workload.history, old_holder, rmq_budget, rmq_diagnose, BALANCER_HANDOVER)
 
 
 @pytest.mark.rmq_scenario("V2")
 @REQUIRES_KEEPALIVED
 @experiment(seconds=8, under_load=True)
-def test_killing_the_holders_host_moves_the_vip_once(stage, budget, blamed):
+def test_killing_the_holders_host_moves_the_vip_once(rmq_stage, rmq_budget, rmq_diagnose):
     """The holder's host dies under load and boots again. Its peer must take over in time and keep the VIP."""
-    workload = stage.workload_led_by(*stage.cluster.nodes[:2])
+    workload = rmq_stage.workload_led_by(*rmq_stage.cluster.nodes[:2])
 
-    old_holder = run_failover(stage, workload, killed)
+    old_holder = run_failover(rmq_stage, workload, killed)
 
-    judge_failover(stage, workload.history, old_holder, budget, blamed, BALANCER_FAILOVER)
+    judge_failover(rmq_stage, workload.history, old_holder, rmq_budget, rmq_diagnose, BALANCER_FAILOVER)
 
 
 @pytest.mark.rmq_scenario("V4")
 @REQUIRES_KEEPALIVED
 @pytest.mark.rmq_on_servers
 @experiment(seconds=6, under_load=True)
-def test_killing_haproxy_on_the_holder_moves_the_vip(stage, budget, blamed, note):
+def test_killing_haproxy_on_the_holder_moves_the_vip(rmq_stage, rmq_budget, rmq_diagnose, rmq_note):
     """Only HAProxy gets SIGKILL, so keepalived's check must notice. The VIP must move once, and clients must resume."""
-    workload = stage.workload_led_by(*stage.cluster.nodes[:2])
+    workload = rmq_stage.workload_led_by(*rmq_stage.cluster.nodes[:2])
 
-    old_holder = run_failover(stage, workload, haproxy_killed)
+    old_holder = run_failover(rmq_stage, workload, haproxy_killed)
 
-    note(*describe_preemption(stage, old_holder))
-    judge_failover(stage, workload.history, old_holder, budget, blamed, BALANCER_FAILOVER)
+    rmq_note(*describe_preemption(rmq_stage, old_holder))
+    judge_failover(rmq_stage, workload.history, old_holder, rmq_budget, rmq_diagnose, BALANCER_FAILOVER)
 
 
 def has_preempted(stage: Stage, old: Balancer) -> bool:
@@ -116,7 +138,7 @@ def describe_preemption(stage: Stage, old: Balancer) -> list[Note]:
 
 
 def judge_failover(
-    stage: Stage, history: History, old: Balancer, budget: Budgets, blamed: Blamed, situation: str
+    stage: Stage, history: History, old: Balancer, budget: Budgets, diagnose: Diagnoser, situation: str
 ) -> None:
     """Check that the VIP moved once, within the limit for ``situation``, and that clients were served again in time."""
     window, events, moves = (stage.started, clock.now()), tuple(stage.timeline.events), stage.count_vip_moves()
@@ -129,49 +151,49 @@ def judge_failover(
     reason = f"the VIP had {format_count(moves, 'interruption')}; expected exactly 1 failover"
     # The time without a holder is a service level. The reference configuration must finish within one transition.
     unheld = None if budget.objectives.is_reference else with_grace(limit)
-    take_over = blamed(Symptom.TAKE_OVER, host=slow if is_late else None)
-    cause = blamed(Symptom.RETURN, host=old.service) if moves > 1 else take_over
+    take_over = diagnose(Symptom.TAKE_OVER, host=slow if is_late else None)
+    cause = diagnose(Symptom.RETURN, host=old.service) if moves > 1 else take_over
     one_holder = one_holder_outside_transitions(events, TRANSITION, window=window, unheld=unheld)
     judge(
         check("the_vip_moves_once", moves == 1, reason, cause, timed=True),
         check_time("the_vip_is_taken_over", took, limit, "the VIP", "fail over", take_over),
-        blame(one_holder, take_over if is_late else blamed(Symptom.ONE_HOLDER)),
+        blame(one_holder, take_over if is_late else diagnose(Symptom.ONE_HOLDER)),
     )
     served = new_connections_are_served_within(budget.of(BALANCER_FAILOVER, "connecting"))
-    served = attach_diagnosis(served, blamed, Symptom.CONNECTIONS_SERVED)
-    verify(history, *build_checkers(budget, BALANCER_FAILOVER, blamed), served)
+    served = attach_diagnosis(served, diagnose, Symptom.CONNECTIONS_SERVED)
+    verify(history, *build_checkers(budget, BALANCER_FAILOVER, diagnose), served)
 
 
 @pytest.mark.rmq_scenario("V6")
 @REQUIRES_KEEPALIVED
 @pytest.mark.rmq_requires("vip_amqp")
-def test_both_balancers_hold_the_vip_while_vrrp_is_dropped(observe, budget, blamed):
+def test_both_balancers_hold_the_vip_while_vrrp_is_dropped(rmq_observe, rmq_budget, rmq_diagnose):
     """A packet filter on the holder drops VRRP both ways. Clients must lose nothing and be served in time."""
-    seen = observe(drop_vrrp_packets)
+    seen = rmq_observe(drop_vrrp_packets)
 
     holders = f"holders of the VIP while VRRP was dropped: {format_names(seen.during)}; expected 2"
     judge(check("two_holders_are_seen", len(seen.during) == 2, holders, timed=True))
-    verify(seen.history, *build_checkers(budget, BROKER_KILL, blamed))
+    verify(seen.history, *build_checkers(rmq_budget, BROKER_KILL, rmq_diagnose))
 
 
 @pytest.mark.rmq_scenario("V6", kind="promise")
 @REQUIRES_KEEPALIVED
 @pytest.mark.rmq_requires("vip_amqp")
 @pytest.mark.rmq_on_servers
-def test_vip_returns_to_one_holder_after_vrrp_is_restored(observe, budget, blamed):
+def test_vip_returns_to_one_holder_after_vrrp_is_restored(rmq_observe, rmq_budget, rmq_diagnose):
     """A packet filter on the holder drops VRRP both ways until both balancers hold the VIP, and is then removed.
     The client's ARP cache must point to the one remaining holder, and publishers must resume in time."""
-    judge_split_brain_recovery(observe(drop_vrrp_packets), budget, blamed)
+    judge_split_brain_recovery(rmq_observe(drop_vrrp_packets), rmq_budget, rmq_diagnose)
 
 
-def judge_split_brain_recovery(seen: TwoHolders, budget: Budgets, blamed: Blamed) -> None:
+def judge_split_brain_recovery(seen: TwoHolders, budget: Budgets, diagnose: Diagnoser) -> None:
     """Judge the recovery from a split brain, whatever caused it. ``recovery`` begins when the fault is healed."""
     require(len(seen.during) == 2, f"the VIP was never on two hosts at once (holders: {format_names(seen.during)})")
     one = one_holder_outside_transitions(seen.events, TRANSITION, window=seen.recovery)
     holders = format_names(seen.after)
     cache = f"the client's ARP cache {'points' if seen.neighbour_is_holder else 'does not point'} to the VIP's holder ({holders})"
-    diagnosis = blamed(Symptom.ONE_HOLDER)
-    stale = blamed(Symptom.ONE_HOLDER, host=None if seen.neighbour_is_holder else seen.after)
+    diagnosis = diagnose(Symptom.ONE_HOLDER)
+    stale = diagnose(Symptom.ONE_HOLDER, host=None if seen.neighbour_is_holder else seen.after)
     is_neighbour = seen.neighbour_is_holder is not None
     took, limit = seen.served_again_after, budget.of(BALANCER_FAILOVER, "recovery")
     left, action = f"VIP holders: {holders}; expected exactly 1", "resume after the split"
@@ -182,72 +204,74 @@ def judge_split_brain_recovery(seen: TwoHolders, budget: Budgets, blamed: Blamed
         check_time("clients_are_served_again", took, limit, "publishers", action, diagnosis, history=seen.history),
     )
     served = new_connections_are_served_within(budget.of(BROKER_KILL, "connecting"))
-    verify(seen.history, *build_checkers(budget, BROKER_KILL, blamed), served)
+    verify(seen.history, *build_checkers(budget, BROKER_KILL, diagnose), served)
 
 
 @pytest.mark.rmq_scenario("V11")
 @pytest.mark.rmq_requires("majority", "haproxy", "proxy_amqp")
 @pytest.mark.rmq_on_servers
-def test_a_killed_broker_is_marked_down_and_only_its_own_sessions_break(observe, budget, blamed):
+def test_a_killed_broker_is_marked_down_and_only_its_own_sessions_break(rmq_observe, rmq_budget, rmq_diagnose):
     """One node gets SIGKILL under load. Every HAProxy must mark it DOWN in time in every backend, and no other node."""
-    seen = observe(the_leaders_node_is_killed)
+    seen = rmq_observe(the_leaders_node_is_killed)
 
-    times, limit = seen.backend_down_after, budget.of(BROKER_KILL, "noticed")
+    times, limit = seen.backend_down_after, rmq_budget.of(BROKER_KILL, "noticed")
     last, action = max(times.values()), "mark the killed broker DOWN in every backend"
-    diagnosis = blamed(Symptom.MARKED_DOWN, host=find_late_hosts(times, limit))
+    diagnosis = rmq_diagnose(Symptom.MARKED_DOWN, host=find_late_hosts(times, limit))
     others = f"{'no' if seen.others_stayed_up else 'a'} healthy broker was marked DOWN; all must stay UP"
     judge(
         check_time("a_killed_broker_is_marked_down", last, limit, "HAProxy", action, diagnosis, format_seconds(times)),
-        check("no_other_is_marked_down", seen.others_stayed_up, others, blamed(Symptom.MARKED_DOWN), timed=True),
+        check("no_other_is_marked_down", seen.others_stayed_up, others, rmq_diagnose(Symptom.MARKED_DOWN), timed=True),
     )
     require(seen.clients_elsewhere, "every client was on the killed broker")
     cut = f"clients of other brokers must stay connected; disconnected: {format_names(seen.broken_elsewhere)}"
     count = Count(len(seen.broken_elsewhere), "clients")
-    diagnosis = blamed(Symptom.SESSIONS)
+    diagnosis = rmq_diagnose(Symptom.SESSIONS)
     judge(check("only_its_own_sessions_break", not seen.broken_elsewhere, cut, diagnosis, count, timed=True))
-    verify(seen.history, *build_checkers(budget, BROKER_KILL, blamed))
+    verify(seen.history, *build_checkers(rmq_budget, BROKER_KILL, rmq_diagnose))
 
 
 @pytest.mark.rmq_scenario("V12")
 @pytest.mark.rmq_requires("majority", "haproxy", "proxy_amqp")
 @pytest.mark.rmq_on_servers
 @experiment(seconds=10, symptoms=[Symptom.MARKED_DOWN, Symptom.SESSIONS])
-def test_a_frozen_broker_is_marked_down_and_its_clients_move(stage, budget, blamed):
+def test_a_frozen_broker_is_marked_down_and_its_clients_move(rmq_stage, rmq_budget, rmq_diagnose):
     """A frozen broker closes no connection, so HAProxy must notice the freeze and disconnect the broker's clients."""
-    keeper, *_, victim = stage.cluster.nodes
-    if stage.line.metadata_needs_majority:  # freezing the metadata leader affects more than its clients
-        victim = move_metadata_leader_from(keeper, stage.cluster)
-    workload = stage.workload_led_by(keeper)
-    amqp = {balancer: amqp_servers(balancer, victim) for balancer in stage.balancers}
-    healthy = list_other_servers(stage, victim)
+    keeper, *_, victim = rmq_stage.cluster.nodes
+    if rmq_stage.line.metadata_needs_majority:  # freezing the metadata leader affects more than its clients
+        victim = move_metadata_leader_from(keeper, rmq_stage.cluster)
+    workload = rmq_stage.workload_led_by(keeper)
+    amqp = {balancer: amqp_servers(balancer, victim) for balancer in rmq_stage.balancers}
+    healthy = list_other_servers(rmq_stage, victim)
 
     with workload.running():
-        serving = tuple(map(str, stage.find_serving_balancers()))
-        clients = stage.place_publishers(workload, "ha.load", victim, patience=CONFIRM_TIMEOUT)
-        with stage.chaos.inject(freeze_broker(stage, victim)):
-            frozen_at = next(e.at for e in stage.events if e.kind == "fault.injected")
+        serving = tuple(map(str, rmq_stage.find_serving_balancers()))
+        clients = rmq_stage.place_publishers(workload, "ha.load", victim, patience=CONFIRM_TIMEOUT)
+        with rmq_stage.chaos.inject(freeze_broker(rmq_stage, victim)):
+            frozen_at = next(e.at for e in rmq_stage.events if e.kind == "fault.injected")
             times = await_down(amqp, frozen_at)
             # The broker's other ports may have other health checks, so they are only reported.
-            ports = {str(b): read_states(b, b.servers_of(victim) - amqp[b]) for b in stage.balancers}
-            stayed = set(clients) - await_reconnected(stage, clients, frozen_at)
-            down = healthy & {e.subject for e in stage.events if e.kind == "backend" and e.data.get("state") == "DOWN"}
+            ports = {str(b): read_states(b, b.servers_of(victim) - amqp[b]) for b in rmq_stage.balancers}
+            stayed = set(clients) - await_reconnected(rmq_stage, clients, frozen_at)
+            down = healthy & {
+                e.subject for e in rmq_stage.events if e.kind == "backend" and e.data.get("state") == "DOWN"
+            }
 
     require(clients, "no client was connected to the frozen broker")
-    last, limit = max(times.values()), budget.of(BROKER_FREEZE, "noticed")
+    last, limit = max(times.values()), rmq_budget.of(BROKER_FREEZE, "noticed")
     action = f"mark the AMQP port of the frozen {victim} DOWN on every balancer"
     detail = f"{format_seconds(times)}; its other ports: {format_groups(ports)}"
     move = f"clients of the frozen {victim} must move within {MOVED_WITHIN}; not moved: {format_names(stayed)}"
     others = f"healthy brokers must stay UP; marked DOWN: {format_names(down)}"
-    late = blamed(Symptom.MARKED_DOWN, host=find_late_hosts(times, limit))
-    sessions = blamed(Symptom.SESSIONS, host=serving if stayed else None)
-    drained = blamed(Symptom.MARKED_DOWN, host={server.partition("/")[0] for server in down})
+    late = rmq_diagnose(Symptom.MARKED_DOWN, host=find_late_hosts(times, limit))
+    sessions = rmq_diagnose(Symptom.SESSIONS, host=serving if stayed else None)
+    drained = rmq_diagnose(Symptom.MARKED_DOWN, host={server.partition("/")[0] for server in down})
     judge(
         check_time("a_frozen_broker_is_marked_down", last, limit, "HAProxy", action, late, detail),
         check("its_clients_move", not stayed, move, sessions, Count(len(stayed), "clients"), timed=True),
         check("no_other_is_marked_down", not down, others, drained, Count(len(down), "servers"), timed=True),
     )
-    served = new_connections_are_served_within(budget.of(BROKER_KILL, "connecting"))
-    verify(workload.history, *build_checkers(budget, BROKER_KILL, blamed), served)
+    served = new_connections_are_served_within(rmq_budget.of(BROKER_KILL, "connecting"))
+    verify(workload.history, *build_checkers(rmq_budget, BROKER_KILL, rmq_diagnose), served)
 
 
 def freeze_broker(stage: Stage, victim: Node) -> Fault:
@@ -333,23 +357,23 @@ def find_late_hosts(seconds_by_host: Mapping[str, float], limit: Budget) -> list
 @pytest.mark.rmq_scenario("V3")
 @REQUIRES_KEEPALIVED
 @pytest.mark.rmq_requires("vip_amqp")
-def test_keepalived_killed_alone_leaves_the_vip_on_two_hosts(observe, budget, blamed):
+def test_keepalived_killed_alone_leaves_the_vip_on_two_hosts(rmq_observe, rmq_budget, rmq_diagnose):
     """keepalived gets SIGKILL on the holder, so it cannot remove the VIP from its interface when its peer takes over."""
-    seen = observe(kill_keepalived)
+    seen = rmq_observe(kill_keepalived)
 
     holders = f"holders of the VIP after keepalived was killed: {format_names(seen.during)}; expected {seen.before} and its peer"
     judge(check("two_holders_are_seen", len(seen.during) == 2 and seen.before in seen.during, holders, timed=True))
-    verify(seen.history, *build_checkers(budget, BROKER_KILL, blamed))
+    verify(seen.history, *build_checkers(rmq_budget, BROKER_KILL, rmq_diagnose))
 
 
 @pytest.mark.rmq_profile("nightly")
 @pytest.mark.rmq_scenario("V3", kind="promise")
 @REQUIRES_KEEPALIVED
 @pytest.mark.rmq_requires("vip_amqp")
-def test_vip_returns_to_one_holder_after_keepalived_restarts(observe, budget, blamed):
+def test_vip_returns_to_one_holder_after_keepalived_restarts(rmq_observe, rmq_budget, rmq_diagnose):
     """keepalived gets SIGKILL on the holder, which leaves the VIP on both balancers, and is then started again.
     The client's ARP cache must point to the one remaining holder, and publishers must resume in time."""
-    judge_split_brain_recovery(observe(kill_keepalived), budget, blamed)
+    judge_split_brain_recovery(rmq_observe(kill_keepalived), rmq_budget, rmq_diagnose)
 
 
 @pytest.mark.rmq_profile("nightly")
@@ -357,20 +381,20 @@ def test_vip_returns_to_one_holder_after_keepalived_restarts(observe, budget, bl
 @REQUIRES_KEEPALIVED
 @pytest.mark.rmq_on_servers
 @experiment(seconds=18)
-def test_freezing_haproxy_on_the_holder_moves_the_vip(stage, budget, blamed, note):
+def test_freezing_haproxy_on_the_holder_moves_the_vip(rmq_stage, rmq_budget, rmq_diagnose, rmq_note):
     """After SIGSTOP the process still exists, so keepalived's check notices only if it asks HAProxy for an answer."""
-    holder = stage.vip.holder()
-    workload = stage.workload_led_by(*stage.cluster.nodes[:2]).shorten_heartbeats()
+    holder = rmq_stage.vip.holder()
+    workload = rmq_stage.workload_led_by(*rmq_stage.cluster.nodes[:2]).shorten_heartbeats()
 
     with workload.running():
-        with stage.chaos.inject(haproxy_frozen(holder, stage.vip)):
-            if await_takeover(stage, stage.vip.other(holder)):
+        with rmq_stage.chaos.inject(haproxy_frozen(holder, rmq_stage.vip)):
+            if await_takeover(rmq_stage, rmq_stage.vip.other(holder)):
                 workload.await_progress(within=seconds(15))
-        await_preemption(stage, holder)
+        await_preemption(rmq_stage, holder)
         workload.await_progress(within=seconds(15))
 
-    note(*describe_preemption(stage, holder))
-    judge_failover(stage, workload.history, holder, budget, blamed, BALANCER_FAILOVER)
+    rmq_note(*describe_preemption(rmq_stage, holder))
+    judge_failover(rmq_stage, workload.history, holder, rmq_budget, rmq_diagnose, BALANCER_FAILOVER)
 
 
 @pytest.mark.rmq_profile("nightly")
@@ -378,14 +402,14 @@ def test_freezing_haproxy_on_the_holder_moves_the_vip(stage, budget, blamed, not
 @pytest.mark.rmq_scenario("V5", kind="demonstration")
 @REQUIRES_KEEPALIVED
 @experiment(seconds=53)
-def test_frozen_haproxy_keeps_the_vip_under_a_killall_check(stage, blamed):
+def test_frozen_haproxy_keeps_the_vip_under_a_killall_check(rmq_stage, rmq_diagnose):
     """``killall -0`` only checks that a process exists, so the VIP stays on a balancer that serves no client."""
-    holder = stage.vip.holder()
-    workload = stage.workload_led_by(*stage.cluster.nodes[:2]).shorten_heartbeats()
+    holder = rmq_stage.vip.holder()
+    workload = rmq_stage.workload_led_by(*rmq_stage.cluster.nodes[:2]).shorten_heartbeats()
 
     with workload.running():
-        with stage.chaos.inject(haproxy_frozen(holder, stage.vip)):
-            holders = watch_holders_during_outage(stage, workload, BLACK_HOLE)
+        with rmq_stage.chaos.inject(haproxy_frozen(holder, rmq_stage.vip)):
+            holders = watch_holders_during_outage(rmq_stage, workload, BLACK_HOLE)
             process_exists = holder.try_run("killall", "-0", "haproxy").code == 0
         workload.await_progress(within=seconds(30))
 
@@ -395,7 +419,7 @@ def test_frozen_haproxy_keeps_the_vip_under_a_killall_check(stage, blamed):
     longest = max((gap.seconds for gap in workload.history.gaps if gap.kind == "publish"), default=0.0)
     reason = f"a publisher waited {longest:.1f} s for a confirm (expected at least {BLACK_HOLE:g} s)"
     judge(observed("an_outage_is_seen", longest >= BLACK_HOLE, reason))
-    verify(workload.history, *build_safety_checkers(blamed))
+    verify(workload.history, *build_safety_checkers(rmq_diagnose))
 
 
 @pytest.mark.rmq_profile("nightly")
@@ -403,16 +427,16 @@ def test_frozen_haproxy_keeps_the_vip_under_a_killall_check(stage, blamed):
 @REQUIRES_KEEPALIVED
 @pytest.mark.rmq_requires("reference")
 @experiment(seconds=14)
-def test_restarted_master_leaves_the_vip_alone_under_nopreempt(stage, budget, blamed):
+def test_restarted_master_leaves_the_vip_alone_under_nopreempt(rmq_stage, rmq_budget, rmq_diagnose):
     """The host of the balancer with the higher VRRP priority is killed while it holds the VIP, and is booted again."""
-    master = find_master(stage.balancers)
-    move_vip_to(stage, master)
-    workload = stage.workload_led_by(*stage.cluster.nodes[:2]).shorten_heartbeats()
+    master = find_master(rmq_stage.balancers)
+    move_vip_to(rmq_stage, master)
+    workload = rmq_stage.workload_led_by(*rmq_stage.cluster.nodes[:2]).shorten_heartbeats()
 
-    window = kill_and_restart(stage, workload, master, takes_over=False)
+    window = kill_and_restart(rmq_stage, workload, master, takes_over=False)
 
-    moves = interruptions(stretches(tuple(stage.timeline.events), stage.vip.address, window))
-    is_back = stage.vip.holder() == master or math.isfinite(measure_preemption(stage, master))
+    moves = interruptions(stretches(tuple(rmq_stage.timeline.events), rmq_stage.vip.address, window))
+    is_back = rmq_stage.vip.holder() == master or math.isfinite(measure_preemption(rmq_stage, master))
     require_preemption_settings(master, {"nopreempt"})
     back = f"{master} {'took' if is_back else 'did not take'} the VIP back; under nopreempt it must not"
     reason = f"{format_count(moves, 'interruption')}; expected only the failover"
@@ -420,7 +444,7 @@ def test_restarted_master_leaves_the_vip_alone_under_nopreempt(stage, budget, bl
         check("the_master_does_not_preempt", not is_back, back, timed=True),
         check("the_vip_moves_once", moves == 1, reason, timed=True),
     )
-    judge_return(stage, workload.history, window, budget, blamed)
+    judge_return(rmq_stage, workload.history, window, rmq_budget, rmq_diagnose)
 
 
 @pytest.mark.rmq_profile("nightly")
@@ -434,16 +458,16 @@ def test_restarted_master_leaves_the_vip_alone_under_nopreempt(stage, budget, bl
     ],
 )
 @experiment(seconds=60, variant_seconds={"preempt-delay": 73})
-def test_restarted_master_preempts_and_interrupts_clients_again(stage, budget, blamed, is_delayed):
+def test_restarted_master_preempts_and_interrupts_clients_again(rmq_stage, rmq_budget, rmq_diagnose, is_delayed):
     """Without ``nopreempt``, one failure moves the VIP twice. ``preempt_delay`` only postpones the second move."""
-    master = find_master(stage.balancers)
-    move_vip_to(stage, master)
-    workload = stage.workload_led_by(*stage.cluster.nodes[:2]).shorten_heartbeats()
+    master = find_master(rmq_stage.balancers)
+    move_vip_to(rmq_stage, master)
+    workload = rmq_stage.workload_led_by(*rmq_stage.cluster.nodes[:2]).shorten_heartbeats()
 
-    window = kill_and_restart(stage, workload, master, takes_over=True)
+    window = kill_and_restart(rmq_stage, workload, master, takes_over=True)
 
-    moves = interruptions(stretches(tuple(stage.timeline.events), stage.vip.address, window))
-    holder, took = stage.vip.holder(), measure_preemption(stage, master)
+    moves = interruptions(stretches(tuple(rmq_stage.timeline.events), rmq_stage.vip.address, window))
+    holder, took = rmq_stage.vip.holder(), measure_preemption(rmq_stage, master)
     require_preemption_settings(master, {f"preempt_delay {PREEMPT_DELAY:g}"} if is_delayed else set())
     judge(check("the_master_preempts", holder == master, f"{master} must take the VIP back; {holder} holds it"))
     reason = f"{format_count(moves, 'interruption')}; expected 2: the failover and the return"
@@ -451,7 +475,7 @@ def test_restarted_master_preempts_and_interrupts_clients_again(stage, budget, b
     require(math.isfinite(took), f"the timeline does not show when {master} took the VIP back")
     reason = f"preemption took {took:.1f} s; expected {'at least' if is_delayed else 'under'} {PREEMPT_DELAY:g} s"
     judge(check("preemption_follows_preempt_delay", (took >= PREEMPT_DELAY) == is_delayed, reason))
-    judge_return(stage, workload.history, window, budget, blamed)
+    judge_return(rmq_stage, workload.history, window, rmq_budget, rmq_diagnose)
 
 
 def find_master(balancers: Sequence[Balancer]) -> Balancer:
@@ -507,7 +531,9 @@ def require_preemption_settings(master: Balancer, expected: set[str]) -> None:
     require(settings == expected, f"the master's preemption settings: {format_names(settings)}")
 
 
-def judge_return(stage: Stage, history: History, window: tuple[float, float], budget: Budgets, blamed: Blamed) -> None:
+def judge_return(
+    stage: Stage, history: History, window: tuple[float, float], budget: Budgets, diagnose: Diagnoser
+) -> None:
     judge(one_holder_outside_transitions(tuple(stage.timeline.events), TRANSITION, window=window))
     served = new_connections_are_served_within(budget.of(BALANCER_FAILOVER, "connecting"))
-    verify(history, *build_checkers(budget, BALANCER_FAILOVER, blamed), served)
+    verify(history, *build_checkers(budget, BALANCER_FAILOVER, diagnose), served)

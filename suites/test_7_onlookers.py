@@ -17,17 +17,28 @@ from experiments.balancers.monitoring import (
     kill_broker_then_haproxy,
 )
 from experiments.probes.logins import IN_A_ROW, Login
-from limits import Count, check, check_time
-from oracle import build_checkers, require
 
-from pytest_rmqha import clock
-from pytest_rmqha.checkers.notes import format_count, format_list
-from pytest_rmqha.checkers.observed import format_groups, format_names, format_seconds
-from pytest_rmqha.checkers.verdict import Verdict, judge, verify
-from pytest_rmqha.expectations.problems import Symptom
-from pytest_rmqha.location import Diagnosis
-from pytest_rmqha.objectives import BALANCER_FAILOVER, BROKER_KILL
-from pytest_rmqha.waiting import seconds
+from pytest_rmqha.testing import (
+    BALANCER_FAILOVER,
+    BROKER_KILL,
+    Count,
+    Diagnosis,
+    Symptom,
+    Verdict,
+    build_checkers,
+    check,
+    check_time,
+    clock,
+    format_count,
+    format_groups,
+    format_list,
+    format_names,
+    format_seconds,
+    judge,
+    require,
+    seconds,
+    verify,
+)
 
 pytestmark = [pytest.mark.rmq_requires("majority", "haproxy", "quorum"), pytest.mark.rmq_profile("nightly")]
 WRITTEN_WITHIN = seconds(2)
@@ -35,10 +46,12 @@ WRITTEN_WITHIN = seconds(2)
 
 @pytest.mark.rmq_scenario("V18")
 @pytest.mark.rmq_requires("proxy_amqp")
-def test_new_connections_spread_over_all_brokers_before_a_broker_dies_and_after_it_is_back(observe, budget, blamed):
+def test_new_connections_spread_over_all_brokers_before_a_broker_dies_and_after_it_is_back(
+    rmq_observe, rmq_budget, rmq_diagnose
+):
     """Of 24 connections that are opened before one node gets SIGKILL, each node must get at least 4.
     Of 24 more after its restart, it must get at least 4 and every other node some, which allows for ``leastconn``."""
-    seen = observe(kill_broker_then_haproxy)
+    seen = rmq_observe(kill_broker_then_haproxy)
 
     ramp = f"slowstart takes {seen.slowstart:g} s, but the scenario waits at most {LONGEST_RAMP:g} s"
     require(seen.slowstart <= LONGEST_RAMP, ramp)
@@ -53,30 +66,30 @@ def test_new_connections_spread_over_all_brokers_before_a_broker_dies_and_after_
     shares = f"{format_names(before)} before the fault; {format_names(back)} after it (existing: {format_names(seen.lasting)})"
     reason = f"{NEW_CONNECTIONS} new connections must be spread over all brokers: {shares}"
     reason += f"; {wrong}" if wrong else ""
-    judge(check("connections_spread", not wrong, reason, blamed(Symptom.CONNECTIONS_SPREAD), timed=True))
-    verify(seen.history, *build_checkers(budget, BROKER_KILL, blamed))
+    judge(check("connections_spread", not wrong, reason, rmq_diagnose(Symptom.CONNECTIONS_SPREAD), timed=True))
+    verify(seen.history, *build_checkers(rmq_budget, BROKER_KILL, rmq_diagnose))
 
 
 @pytest.mark.rmq_scenario("V19")
 @pytest.mark.rmq_requires("vip_management", "two_balancers")
 def test_the_management_api_behind_the_vip_lets_one_log_in_before_during_and_after_each_failover(
-    observe, budget, blamed
+    rmq_observe, rmq_budget, rmq_diagnose
 ):
     """A broker gets SIGKILL and returns, and then so does HAProxy on the VIP's holder. In each phase, four logins in
     a row must succeed and reach this cluster, and the management UI must be served."""
-    seen = observe(kill_broker_then_haproxy)
+    seen = rmq_observe(kill_broker_then_haproxy)
 
     logins = {when: snapshot.login for when, snapshot in seen.snapshots.items()}
-    diagnosis = blamed(Symptom.CONNECTIONS_SERVED)
+    diagnosis = rmq_diagnose(Symptom.CONNECTIONS_SERVED)
     times = {when: login.after for when, login in logins.items()}
-    killed, moved = budget.of(BROKER_KILL, "connecting"), budget.of(BALANCER_FAILOVER, "connecting")
+    killed, moved = rmq_budget.of(BROKER_KILL, "connecting"), rmq_budget.of(BALANCER_FAILOVER, "connecting")
     api, action = "the management API", f"accept {IN_A_ROW} consecutive logins after the kill of"
     judge(
         *check_management(logins, seen.cluster_names, diagnosis),
         check_time("login_after_broker_kill", times[DEAD], killed, api, f"{action} a broker", diagnosis),
         check_time("login_after_haproxy_kill", times[MOVED], moved, api, f"{action} HAProxy", diagnosis),
     )
-    verify(seen.history, *build_checkers(budget, BROKER_KILL, blamed))
+    verify(seen.history, *build_checkers(rmq_budget, BROKER_KILL, rmq_diagnose))
 
 
 def check_management(
@@ -103,10 +116,10 @@ def check_management(
 
 
 @pytest.mark.rmq_scenario("V20")
-def test_haproxy_statistics_match_the_state_of_each_broker(observe, budget, blamed):
+def test_haproxy_statistics_match_the_state_of_each_broker(rmq_observe, rmq_budget, rmq_diagnose):
     """A broker gets SIGKILL and returns, and then so does HAProxy on the VIP's holder, if there is one. In each phase,
     every running HAProxy must show a broker as UP if its AMQP and management ports are open, and otherwise as DOWN."""
-    seen = observe(kill_broker_then_haproxy)
+    seen = rmq_observe(kill_broker_then_haproxy)
 
     require(not seen.snapshots[DEAD].serving[str(seen.victim)], f"{seen.victim} still served clients after the kill")
     wrong = [
@@ -118,17 +131,19 @@ def test_haproxy_statistics_match_the_state_of_each_broker(observe, budget, blam
     mismatches = format_findings([finding for _, finding in wrong])
     pages = sum(len(snapshot.pages) for snapshot in seen.snapshots.values())
     reason = f"{format_count(pages, 'statistics page')} must match the brokers; mismatches: {mismatches}"
-    diagnosis = blamed(Symptom.MARKED_DOWN, host={balancer for balancer, _ in wrong})
+    diagnosis = rmq_diagnose(Symptom.MARKED_DOWN, host={balancer for balancer, _ in wrong})
     judge(check("statistics_match_state", not wrong, reason, diagnosis, Count(len(wrong), "pages"), timed=True))
-    verify(seen.history, *build_checkers(budget, BROKER_KILL, blamed))
+    verify(seen.history, *build_checkers(rmq_budget, BROKER_KILL, rmq_diagnose))
 
 
 @pytest.mark.rmq_scenario("V21")
 @pytest.mark.rmq_requires("reference", "vip", "two_balancers")
-def test_the_notify_script_writes_each_transition_of_both_balancers_completely_and_in_order(observe, budget, blamed):
+def test_the_notify_script_writes_each_transition_of_both_balancers_completely_and_in_order(
+    rmq_observe, rmq_budget, rmq_diagnose
+):
     """HAProxy gets SIGKILL on the VIP's holder and restarts. keepalived's ``notify`` script must log FAULT there,
     then MASTER on the peer within 2 s of the VIP's move, and then BACKUP on the former holder."""
-    seen = observe(kill_broker_then_haproxy)
+    seen = rmq_observe(kill_broker_then_haproxy)
 
     old, new = seen.logs.old_holder_notices, seen.logs.new_holder_notices
     states = [notice.state for notice in old], [notice.state for notice in new]
@@ -139,15 +154,17 @@ def test_the_notify_script_writes_each_transition_of_both_balancers_completely_a
     late = abs((new[0].at - clock.utc(seen.logs.taken_at)).total_seconds())
     reason = f"MASTER was logged {late:.1f} s from the VIP's move (limit {WRITTEN_WITHIN})"
     judge(check("notify_writes_each_transition", late < WRITTEN_WITHIN.seconds, reason, timed=True))
-    verify(seen.history, *build_checkers(budget, BROKER_KILL, blamed))
+    verify(seen.history, *build_checkers(rmq_budget, BROKER_KILL, rmq_diagnose))
 
 
 @pytest.mark.rmq_scenario("V23")
 @pytest.mark.rmq_requires("reference", "vip", "two_balancers")
-def test_haproxys_log_has_each_transition_of_a_broker_and_each_session_of_a_client(observe, budget, blamed):
+def test_haproxys_log_has_each_transition_of_a_broker_and_each_session_of_a_client(
+    rmq_observe, rmq_budget, rmq_diagnose
+):
     """A broker gets SIGKILL and returns, and then so does HAProxy on the VIP's holder. Each HAProxy must log only that
     broker going DOWN and UP, and must log in order the client sessions that ended while it served the VIP."""
-    seen = observe(kill_broker_then_haproxy)
+    seen = rmq_observe(kill_broker_then_haproxy)
 
     for balancer, transitions in seen.logs.transitions_seen.items():
         down_and_up = [server for server, states in transitions.items() if states == ("DOWN", "UP")]
@@ -161,7 +178,7 @@ def test_haproxys_log_has_each_transition_of_a_broker_and_each_session_of_a_clie
     for balancer, logged in seen.logs.sessions.items():
         require(logged.made > 5, f"only {format_count(logged.made, 'session')} went through {balancer}")
     judge(*check_session_log(seen.logs.sessions))
-    verify(seen.history, *build_checkers(budget, BROKER_KILL, blamed))
+    verify(seen.history, *build_checkers(rmq_budget, BROKER_KILL, rmq_diagnose))
 
 
 def check_session_log(sessions: Mapping[str, SessionLogCheck]) -> tuple[Verdict, ...]:

@@ -7,23 +7,39 @@ from functools import partial
 import pytest
 from experiments.maintenance.rolling_upgrade import await_healthy
 from experiments.waits import time_match
-from limits import Count, check, check_time, check_vip_stays
-from oracle import ALLOW_FAILED_BOOT, build_checkers, build_safety_checkers, require
 
-from pytest_rmqha import clock, dialling
-from pytest_rmqha.balancers import Balancer
-from pytest_rmqha.checkers.notes import format_count
-from pytest_rmqha.checkers.observed import format_names
-from pytest_rmqha.checkers.verdict import Verdict, judge, verify
-from pytest_rmqha.errors import InvariantNotUpheld, NoVerdict
-from pytest_rmqha.experiment import experiment
-from pytest_rmqha.faults.combine import together
-from pytest_rmqha.faults.vip import haproxy_reloaded, proxy_killed
-from pytest_rmqha.lease import Stage
-from pytest_rmqha.objectives import BALANCER_FAILOVER
-from pytest_rmqha.waiting import await_match, seconds, watch_for, with_grace
+from pytest_rmqha import dialling
+from pytest_rmqha.testing import (
+    ALLOW_FAILED_BOOT,
+    BALANCER_FAILOVER,
+    Balancer,
+    Count,
+    InvariantNotUpheld,
+    NoVerdict,
+    Stage,
+    Verdict,
+    Workload,
+    await_match,
+    build_checkers,
+    build_safety_checkers,
+    check,
+    check_time,
+    check_vip_stays,
+    clock,
+    experiment,
+    format_count,
+    format_names,
+    haproxy_reloaded,
+    judge,
+    proxy_killed,
+    require,
+    seconds,
+    together,
+    verify,
+    watch_for,
+    with_grace,
+)
 from pytest_rmqha.workload.history import PROBER, Connect
-from pytest_rmqha.workload.workload import Workload
 
 pytestmark = [pytest.mark.rmq_requires("proxy_amqp", "quorum"), pytest.mark.rmq_profile("nightly")]
 WATCH = 5.0  # seconds for keepalived's check to fail twice; a longer hard-stop-after ends the sessions unobserved
@@ -33,23 +49,23 @@ CONFIRM_TIMEOUT = 4.0  # seconds; a publisher notices a dead host only by its mi
 @pytest.mark.rmq_scenario("V10")
 @pytest.mark.rmq_requires("haproxy")
 @experiment(seconds=9)
-def test_reloading_haproxy_keeps_the_established_sessions(stage, budget, blamed):
+def test_reloading_haproxy_keeps_the_established_sessions(rmq_stage, rmq_budget, rmq_diagnose):
     """On SIGUSR2, the old worker must keep the established sessions and a new one accept new ones. The VIP must stay."""
-    holder = stage.find_vip_holder()
-    workload = stage.workload(stage.quorum("quorum.load"))
+    holder = rmq_stage.find_vip_holder()
+    workload = rmq_stage.workload(rmq_stage.quorum("quorum.load"))
 
     with workload.running():
-        reload = together(*map(haproxy_reloaded, stage.find_serving_balancers()))
+        reload = together(*map(haproxy_reloaded, rmq_stage.find_serving_balancers()))
         reloaded_at = clock.now()
-        with stage.chaos.inject(reload), stage.timeline.waiting("the effects of the reload"):
+        with rmq_stage.chaos.inject(reload), rmq_stage.timeline.waiting("the effects of the reload"):
             watch_for(WATCH, "the effects of the reload")
             if not reload.in_effect():  # from 3.1 on, a worker is forked before it reads the configuration
                 raise NoVerdict("the new HAProxy worker has exited, so the reload failed; see the balancer's log")
             workload.await_progress(within=seconds(15))
 
-    vip_stays = check_vip_stays((holder, stage.find_vip_holder()), stage.count_vip_moves())
+    vip_stays = check_vip_stays((holder, rmq_stage.find_vip_holder()), rmq_stage.count_vip_moves())
     judge(check_sessions(workload.history.connects, reloaded_at), *vip_stays)
-    verify(workload.history, *build_checkers(budget, BALANCER_FAILOVER, blamed))
+    verify(workload.history, *build_checkers(rmq_budget, BALANCER_FAILOVER, rmq_diagnose))
 
 
 def check_sessions(connects: Sequence[Connect], reloaded_at: float) -> Verdict:
@@ -67,29 +83,29 @@ def check_sessions(connects: Sequence[Connect], reloaded_at: float) -> Verdict:
 @ALLOW_FAILED_BOOT
 @pytest.mark.rmq_scenario("V17")
 @experiment(seconds=28)
-def test_clients_return_when_one_proxy_does_after_all_were_down(stage, budget, blamed):
+def test_clients_return_when_one_proxy_does_after_all_were_down(rmq_stage, rmq_budget, rmq_diagnose):
     """Kill every proxy's host. Start the former standby first, because it must claim the VIP without a peer."""
-    proxies, holder = stage.entry_proxies, stage.find_vip_holder()
+    proxies, holder = rmq_stage.entry_proxies, rmq_stage.find_vip_holder()
     standby = next((proxy for proxy in proxies if str(proxy) != holder), proxies[0])
-    workload = stage.workload(stage.quorum("quorum.load"), patience=CONFIRM_TIMEOUT).shorten_heartbeats()
+    workload = rmq_stage.workload(rmq_stage.quorum("quorum.load"), patience=CONFIRM_TIMEOUT).shorten_heartbeats()
     if kills_brokers := any(proxy.shares_host for proxy in proxies):
-        stage.cluster.await_written(workload.queue)
-    kills = (proxy_killed(proxy, partial(is_listening, stage, proxy)) for proxy in proxies)
+        rmq_stage.cluster.await_written(workload.queue)
+    kills = (proxy_killed(proxy, partial(is_listening, rmq_stage, proxy)) for proxy in proxies)
 
     with workload.running():
-        with stage.chaos.inject(together(*kills)):
+        with rmq_stage.chaos.inject(together(*kills)):
             confirmed = workload.count_confirms_within(2, after=0.5)
             # Brokers that share the proxies' hosts must boot first, so the return is not timed.
-            took = None if kills_brokers else start_and_time_confirm(stage, workload, standby)
-        await_healthy(stage)
+            took = None if kills_brokers else start_and_time_confirm(rmq_stage, workload, standby)
+        await_healthy(rmq_stage)
 
-    history, limit = workload.history, budget.of(BALANCER_FAILOVER, "recovery")
+    history, limit = workload.history, rmq_budget.of(BALANCER_FAILOVER, "recovery")
     bypass = f"the clients bypass the proxies: {format_count(confirmed, 'message')} confirmed while all were down"
     require(not confirmed, bypass)
     if took is not None:
         action = f"resume once {standby} accepted connections"
         judge(check_time("clients_return_with_one_proxy", took, limit, "the publisher", action, history=history))
-    verify(history, *build_safety_checkers(blamed))
+    verify(history, *build_safety_checkers(rmq_diagnose))
 
 
 def is_listening(stage: Stage, proxy: Balancer) -> bool:

@@ -7,14 +7,19 @@ from collections.abc import Sequence
 
 import pytest
 
-from pytest_rmqha.checkers.delivery import nothing_comes_from_nowhere, nothing_confirmed_is_lost
-from pytest_rmqha.checkers.verdict import verify
-from pytest_rmqha.cluster import Cluster, Node
-from pytest_rmqha.errors import HarnessError
-from pytest_rmqha.experiment import experiment
-from pytest_rmqha.faults.network import isolated
-from pytest_rmqha.lease import Stage
-from pytest_rmqha.waiting import matches_in_time, seconds
+from pytest_rmqha.testing import (
+    Cluster,
+    HarnessError,
+    Node,
+    Stage,
+    experiment,
+    isolated,
+    matches_in_time,
+    nothing_comes_from_nowhere,
+    nothing_confirmed_is_lost,
+    seconds,
+    verify,
+)
 
 SOURCE, TARGET = "quorum.source", "quorum.dead"
 ARGUMENTS = {
@@ -33,36 +38,36 @@ RETRY = "dead_letter_worker_publisher_confirm_timeout"
 @pytest.mark.rmq_scenario("K7")
 @pytest.mark.rmq_requires("majority", "links", "quorum", "safe_dead_lettering")
 @experiment(seconds=22)
-def test_at_least_once_dead_lettering_loses_nothing_in_a_partition(stage):
+def test_at_least_once_dead_lettering_loses_nothing_in_a_partition(rmq_stage):
     """Messages expire from one quorum queue into another, while the broker that leads both is isolated.
 
     The source has no consumer, so a message reaches the consumer only by expiring. The clients connect directly to a
     broker in the majority, because the balancers' reaction to a partition has its own scenarios.
     """
-    cluster, (keeper, *_, victim) = stage.cluster, stage.cluster.nodes
+    cluster, (keeper, *_, victim) = rmq_stage.cluster, rmq_stage.cluster.nodes
     for node in cluster.nodes:
-        _shorten_retry(stage, node)
-    stage.quorum(TARGET, home=victim)
+        _shorten_retry(rmq_stage, node)
+    rmq_stage.quorum(TARGET, home=victim)
     cluster.declare(SOURCE, home=victim, x_quorum_initial_group_size=len(cluster.nodes), **ARGUMENTS)
     cluster.await_synced(SOURCE, copies=len(cluster.nodes))
 
     def holds(queues: Sequence[str]) -> bool:
         return _may_retain_messages(cluster) or cluster.holds_messages(queues)
 
-    workload = stage.workload(TARGET, host=keeper.address, holds=holds)
+    workload = rmq_stage.workload(TARGET, host=keeper.address, holds=holds)
     workload.prepare()
 
     workload.consume(TARGET)
     workload.publish(TARGET, routing_key=SOURCE, rate=workload.rate)
     workload.await_progress(within=seconds(20))
-    with stage.chaos.inject(isolated(cluster, stage.links, victim)):
+    with rmq_stage.chaos.inject(isolated(cluster, rmq_stage.links, victim)):
         for queue in (SOURCE, TARGET):
             cluster.await_leader(queue, other_than=victim, within=seconds(15))
         workload.await_progress(within=seconds(30))
     workload.await_progress(within=seconds(30))
 
     if any(stream.lost.count() for stream in workload.collect().streams) and not _empties(cluster):
-        stage.timeline.add("note", SOURCE, "still holds messages, so those that are missing may not be lost")
+        rmq_stage.timeline.add("note", SOURCE, "still holds messages, so those that are missing may not be lost")
         workload.mark_unread([TARGET])
     # A dead letter that is sent again is a new message to its target, so unflagged duplicates and reordering are allowed.
     verify(workload.history, nothing_confirmed_is_lost, nothing_comes_from_nowhere)

@@ -7,16 +7,15 @@ from typing import Any
 
 import pytest
 from experiments.episode import run_episode
-from oracle import ALLOW_FAILED_BOOT
 
 from pytest_rmqha.campaign.draw import draw_schedules
 from pytest_rmqha.campaign.reader import read_schedule
 from pytest_rmqha.campaign.schedule import Schedule
 from pytest_rmqha.campaign.shrink import shrink
-from pytest_rmqha.checkers.notes import format_count
 from pytest_rmqha.results.model import Reduction
 from pytest_rmqha.session.episodes import FOLDER, Episodes
 from pytest_rmqha.session.stash import SETTINGS
+from pytest_rmqha.testing import ALLOW_FAILED_BOOT, format_count
 
 ATTEMPTS = 3
 

@@ -3,22 +3,34 @@
 from dataclasses import replace
 
 import pytest
-from limits import check, check_time
-from oracle import build_safety_checkers, require
 
-from pytest_rmqha import clock
-from pytest_rmqha.checkers.availability import measure_stall_after
-from pytest_rmqha.checkers.notes import KNOWN_RISK, Note
-from pytest_rmqha.checkers.verdict import judge, verify
-from pytest_rmqha.cluster import Node
-from pytest_rmqha.errors import NoVerdict
-from pytest_rmqha.experiment import experiment
-from pytest_rmqha.faults.disk import MEGABYTE, disk_filled, disk_stalled
-from pytest_rmqha.faults.node import killed
-from pytest_rmqha.lease import Stage
-from pytest_rmqha.objectives import BROKER_KILL, REJOIN
-from pytest_rmqha.outside import ServiceState
-from pytest_rmqha.waiting import await_match, poll_until, seconds, watch_for
+from pytest_rmqha.faults.disk import MEGABYTE
+from pytest_rmqha.testing import (
+    BROKER_KILL,
+    KNOWN_RISK,
+    REJOIN,
+    Node,
+    Note,
+    NoVerdict,
+    ServiceState,
+    Stage,
+    await_match,
+    build_safety_checkers,
+    check,
+    check_time,
+    clock,
+    disk_filled,
+    disk_stalled,
+    experiment,
+    judge,
+    killed,
+    measure_stall_after,
+    poll_until,
+    require,
+    seconds,
+    verify,
+    watch_for,
+)
 
 pytestmark = [pytest.mark.rmq_requires("disks", "majority", "quorum", "all_disc"), pytest.mark.rmq_profile("nightly")]
 HEADROOM, SIZE, MOST = 40 * MEGABYTE, 64 * 1024, 4000
@@ -28,23 +40,23 @@ SELF_RECOVERY = seconds(25)
 
 @pytest.mark.rmq_scenario("L12")
 @experiment(seconds=35)
-def test_disk_alarm_blocks_publishers_before_the_disk_is_full(stage, blamed):
+def test_disk_alarm_blocks_publishers_before_the_disk_is_full(rmq_stage, rmq_diagnose):
     """A leader's disk has 40 MiB more than its ``disk_free_limit``, and a backlog of up to 250 MiB uses them up."""
-    leader = stage.cluster.nodes[0]
-    workload = stage.workload(stage.quorum("quorum.backlog", home=leader))
+    leader = rmq_stage.cluster.nodes[0]
+    workload = rmq_stage.workload(rmq_stage.quorum("quorum.backlog", home=leader))
     workload.prepare()
     leave = read_own_state(leader)["disk_free_limit"] + HEADROOM
 
-    with stage.chaos.inject(disk_filled(leader, leave=leave)):
+    with rmq_stage.chaos.inject(disk_filled(leader, leave=leave)):
         await_free_space_report(leader, leave)
         workload.publish(workload.queue, body=SIZE, limit=MOST, rate=100, window=20, reconnect=False)
         poll_until(
-            lambda: was_blocked(stage) or not workload.status()["streams"]["p.quorum.backlog"]["alive"],
+            lambda: was_blocked(rmq_stage) or not workload.status()["streams"]["p.quorum.backlog"]["alive"],
             bool,
             what="the publisher to be blocked",
             within=seconds(90),
         )
-        is_blocked, free = was_blocked(stage), leader.get_disks().measure_free(leader.service)
+        is_blocked, free = was_blocked(rmq_stage), leader.get_disks().measure_free(leader.service)
         if is_blocked:  # a memory alarm blocks publishers too
             what = f"the disk alarm of {leader}"
             await_match(
@@ -59,7 +71,7 @@ def test_disk_alarm_blocks_publishers_before_the_disk_is_full(stage, blamed):
     state = f"after {published // MEGABYTE} MiB of messages, with {free // MEGABYTE} MiB free"
     reason = f"the publisher was {'' if is_blocked else 'not '}blocked {state}; it must be before the disk is full"
     judge(check("alarm_precedes_a_full_disk", is_blocked and free > 0, reason))
-    verify(history, *build_safety_checkers(blamed))
+    verify(history, *build_safety_checkers(rmq_diagnose))
 
 
 @pytest.mark.rmq_scenario("L13")
@@ -67,47 +79,56 @@ def test_disk_alarm_blocks_publishers_before_the_disk_is_full(stage, blamed):
     r"the broker ended with \d+ by itself|[Cc]rash dump is being written", reason="a broker may crash on a full disk"
 )
 @experiment(seconds=65)
-def test_broker_recovers_when_its_full_disk_is_freed(stage, budget, blamed, note):
+def test_broker_recovers_when_its_full_disk_is_freed(rmq_stage, rmq_budget, rmq_diagnose, rmq_note):
     """Another program fills a leader's disk for 15 s under load, so that writes fail with ENOSPC. Then it is freed.
     RabbitMQ gives up on a log that it cannot write, whatever its settings: the broker may then need one restart."""
-    leader = stage.cluster.nodes[0]
-    workload = stage.workload(stage.quorum("quorum.load", home=leader))
-    stage.cluster.await_written(workload.queue)
-    limit = budget.of(REJOIN, "recovery")
+    leader = rmq_stage.cluster.nodes[0]
+    workload = rmq_stage.workload(rmq_stage.quorum("quorum.load", home=leader))
+    rmq_stage.cluster.await_written(workload.queue)
+    limit = rmq_budget.of(REJOIN, "recovery")
 
     with workload.running(progress_within=limit):
-        with stage.chaos.inject(disk_filled(leader)):
+        with rmq_stage.chaos.inject(disk_filled(leader)):
             watch_for(FULL_FOR, "the full disk")
             freed_at = clock.now()
         what = f"{leader} to recover by itself"
-        if left := poll_until(stage.stack.steady.problems, lambda found: not found, what=what, within=SELF_RECOVERY):
-            with stage.chaos.inject(replace(killed(stage.cluster, leader), in_effect=lambda: has_exited(leader))):
+        if left := poll_until(
+            rmq_stage.stack.steady.problems, lambda found: not found, what=what, within=SELF_RECOVERY
+        ):
+            with rmq_stage.chaos.inject(
+                replace(killed(rmq_stage.cluster, leader), in_effect=lambda: has_exited(leader))
+            ):
                 pass
 
     if left:
-        note(Note(KNOWN_RISK, f"after its disk was full, a broker needs a restart: {SELF_RECOVERY} later, {left[0]}"))
+        rmq_note(
+            Note(KNOWN_RISK, f"after its disk was full, a broker needs a restart: {SELF_RECOVERY} later, {left[0]}")
+        )
     history = workload.history
     took = measure_stall_after(history, freed_at)
     judge(check_time("clients_resume", took, limit, "clients", "resume once the disk was freed", history=history))
-    verify(history, *build_safety_checkers(blamed))
+    verify(history, *build_safety_checkers(rmq_diagnose))
 
 
 @pytest.mark.rmq_scenario("L14")
 @experiment(seconds=40)
-def test_stalled_disk_of_a_leader_loses_no_confirmed_message(stage, budget, blamed):
+def test_stalled_disk_of_a_leader_loses_no_confirmed_message(rmq_stage, rmq_budget, rmq_diagnose):
     """No write to the leader's disk returns for 30 s. Clients may wait meanwhile, but must be served soon afterwards."""
-    leader = stage.cluster.nodes[0]
-    workload = stage.workload_led_by(leader)
+    leader = rmq_stage.cluster.nodes[0]
+    workload = rmq_stage.workload_led_by(leader)
 
-    with workload.running(), stage.chaos.inject(disk_stalled(stage.cluster, leader, duration=STALLED_FOR)) as stall:
+    with (
+        workload.running(),
+        rmq_stage.chaos.inject(disk_stalled(rmq_stage.cluster, leader, duration=STALLED_FOR)) as stall,
+    ):
         watch_for(STALLED_FOR, "the stalled disk")
         has_lasted, resumed_at = stall.in_effect(), clock.now()
 
     require(has_lasted, f"the stall ended before {STALLED_FOR} s had passed")
-    history, limit = workload.history, budget.of(BROKER_KILL, "recovery")
+    history, limit = workload.history, rmq_budget.of(BROKER_KILL, "recovery")
     took = measure_stall_after(history, resumed_at)
     judge(check_time("clients_resume", took, limit, "clients", "resume after the stall", history=history))
-    verify(history, *build_safety_checkers(blamed))
+    verify(history, *build_safety_checkers(rmq_diagnose))
 
 
 def has_exited(node: Node) -> bool:

@@ -8,23 +8,36 @@ import sys
 import pytest
 from experiments.balancers.failover import takeover_time
 from experiments.waits import time_match
-from limits import Count, check, check_time
-from oracle import ALLOW_FAILED_BOOT, build_safety_checkers, require
 
-from pytest_rmqha import clock
-from pytest_rmqha.balancers import Balancer
-from pytest_rmqha.checkers.verdict import Verdict, judge, verify
-from pytest_rmqha.cluster import Cluster
-from pytest_rmqha.errors import HarnessError
 from pytest_rmqha.execution.overload import excuse_time_limit
-from pytest_rmqha.experiment import experiment
-from pytest_rmqha.faults.cluster import stopped_at_once
-from pytest_rmqha.faults.node import killed
 from pytest_rmqha.faults.vip import host_killed
-from pytest_rmqha.lease import Stage
-from pytest_rmqha.objectives import BALANCER_FAILOVER, COLD_START, REJOIN
-from pytest_rmqha.waiting import Budget, poll_until, seconds, with_grace
-from pytest_rmqha.workload.workload import Workload
+from pytest_rmqha.testing import (
+    ALLOW_FAILED_BOOT,
+    BALANCER_FAILOVER,
+    COLD_START,
+    REJOIN,
+    Balancer,
+    Budget,
+    Cluster,
+    Count,
+    HarnessError,
+    Stage,
+    Verdict,
+    Workload,
+    build_safety_checkers,
+    check,
+    check_time,
+    clock,
+    experiment,
+    judge,
+    killed,
+    poll_until,
+    require,
+    seconds,
+    stopped_at_once,
+    verify,
+    with_grace,
+)
 
 pytestmark = pytest.mark.rmq_requires("majority", "quorum")
 QUEUE, MESSAGES = "quorum.backlog", 100_000
@@ -41,12 +54,12 @@ COUNT_MATCHES = 'cat /proc/net/tcp* | grep -c -e "$1" || true'
 @pytest.mark.rmq_scenario("L10")
 @pytest.mark.rmq_requires("all_disc")
 @experiment(seconds=85)
-def test_a_large_backlog_survives_a_leader_kill_and_a_cluster_restart(stage, budget, blamed):
+def test_a_large_backlog_survives_a_leader_kill_and_a_cluster_restart(rmq_stage, rmq_budget, rmq_diagnose):
     """The leader of 100,000 messages gets SIGKILL and must catch up on its return; then all nodes get SIGTERM at once.
     A quorum queue is used on every release series, because filling a mirrored one takes twice as long."""
-    stage.judges_classic_queues = not stage.line.has_mirrors
-    cluster, leader = stage.cluster, stage.cluster.nodes[-1]
-    workload = stage.workload(stage.quorum(QUEUE, home=leader), window=WINDOW)
+    rmq_stage.judges_classic_queues = not rmq_stage.line.has_mirrors
+    cluster, leader = rmq_stage.cluster, rmq_stage.cluster.nodes[-1]
+    workload = rmq_stage.workload(rmq_stage.quorum(QUEUE, home=leader), window=WINDOW)
     workload.prepare()
     workload.publish_some(QUEUE, MESSAGES, stream="backlog", host=leader.address, within=seconds(120), patience=60)
     cluster.await_written(QUEUE)
@@ -57,24 +70,24 @@ def test_a_large_backlog_survives_a_leader_kill_and_a_cluster_restart(stage, bud
     workload.publish(QUEUE, stream=LIVE, rate=20)
     workload.await_progress(within=seconds(20), deliveries=False, streams=[LIVE])
 
-    with stage.chaos.inject(killed(cluster, leader)):
+    with rmq_stage.chaos.inject(killed(cluster, leader)):
         successor = cluster.await_leader(QUEUE, other_than=leader, within=seconds(30))
         workload.publish_some(QUEUE, MISSED, stream="missed", host=successor.address, patience=60)
         require_all_confirmed(workload, "missed", MISSED)
         indexes, running = read_log_indexes(cluster), len(cluster.nodes) - 1
         require(len(indexes) == running, f"the log index of {QUEUE} could not be read on every running broker")
         started_at = clock.now()
-    synced = await_replicas(stage, max(indexes)) - started_at
-    with stage.chaos.inject(stopped_at_once(cluster)):
+    synced = await_replicas(rmq_stage, max(indexes)) - started_at
+    with rmq_stage.chaos.inject(stopped_at_once(cluster)):
         confirmed, started_at = workload.progress()[LIVE][0], clock.now()
-    booted = await_confirm(stage, workload, confirmed) - started_at
+    booted = await_confirm(rmq_stage, workload, confirmed) - started_at
     workload.consume(QUEUE, prefetch=WINDOW, timed=False)
     history = workload.collect(settle=seconds(120))
 
-    sync, boot = budget.of(REJOIN, "recovery"), budget.of(COLD_START, "boot")
+    sync, boot = rmq_budget.of(REJOIN, "recovery"), rmq_budget.of(COLD_START, "boot")
     held = f"the queue held {depth} messages"
     judge(
-        *(checker(history) for checker in build_safety_checkers(blamed)),
+        *(checker(history) for checker in build_safety_checkers(rmq_diagnose)),
         check_time("the_replica_catches_up", synced, sync, "the killed broker", "catch up", detail=held),
         check_time("the_backlog_boots", booted, boot, "the cluster", "confirm again", detail=held, history=history),
     )
@@ -111,35 +124,35 @@ def await_confirm(stage: Stage, workload: Workload, before: int) -> float:
 @pytest.mark.rmq_scenario("L6")
 @pytest.mark.rmq_requires("vip", "vip_amqp", "two_balancers")
 @experiment(seconds=30)
-def test_a_thousand_clients_reconnect_after_the_vip_moves(stage, budget, blamed):
+def test_a_thousand_clients_reconnect_after_the_vip_moves(rmq_stage, rmq_budget, rmq_diagnose):
     """Kill the VIP holder's host, so that all its clients reconnect at once."""
-    holder = stage.vip.holder()
-    successor = stage.vip.other(holder)
-    workload = stage.workload(stage.quorum("quorum.load"), quiet_clients=False).shorten_heartbeats()
+    holder = rmq_stage.vip.holder()
+    successor = rmq_stage.vip.other(holder)
+    workload = rmq_stage.workload(rmq_stage.quorum("quorum.load"), quiet_clients=False).shorten_heartbeats()
 
     with workload.running():
         began = clock.now()
         workload.crowd(ROLE, CLIENTS)
         before = await_clients(workload, stale=frozenset())
         baseline = clock.now() - began
-        require_clients_through(stage, workload, holder, before)
+        require_clients_through(rmq_stage, workload, holder, before)
         before |= workload.census(ROLE)[0]  # a client may have reconnected meanwhile
-        with stage.chaos.inject(host_killed(holder, stage.vip)):
-            stage.vip.await_holder(successor, within=seconds(10))
-            moved_at = min(takeover_time(stage, successor, began), clock.now())
+        with rmq_stage.chaos.inject(host_killed(holder, rmq_stage.vip)):
+            rmq_stage.vip.await_holder(successor, within=seconds(10))
+            moved_at = min(takeover_time(rmq_stage, successor, began), clock.now())
             after = await_clients(workload, stale=before)
             took = clock.now() - moved_at if len(after) == CLIENTS else math.inf
             error = workload.census(ROLE)[1]
             listed = poll_until(
-                lambda: len((workload.census(ROLE)[0] - before) & stage.cluster.clients().keys()),
+                lambda: len((workload.census(ROLE)[0] - before) & rmq_stage.cluster.clients().keys()),
                 lambda count: count >= len(after),
                 what="the brokers to list the new connections",
                 within=seconds(5),
             )
             workload.stop(role=ROLE)
 
-    verify(workload.history, *build_safety_checkers(blamed))
-    limit = budget.of(BALANCER_FAILOVER, "recovery")
+    verify(workload.history, *build_safety_checkers(rmq_diagnose))
+    limit = rmq_budget.of(BALANCER_FAILOVER, "recovery")
     judge(*check_reconnection(successor, took, limit, listed=listed, baseline=baseline, error=error))
 
 

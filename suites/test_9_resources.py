@@ -2,23 +2,34 @@
 
 import pytest
 from experiments.waits import await_counter, await_stable, count_confirms
-from limits import check, check_time
-from oracle import build_safety_checkers, require
 
-from pytest_rmqha import clock
-from pytest_rmqha.checkers.availability import measure_stall_after, new_connections_are_served_within
-from pytest_rmqha.checkers.notes import format_count
-from pytest_rmqha.checkers.observed import format_names
-from pytest_rmqha.checkers.verdict import judge, verify
-from pytest_rmqha.cluster import Node
-from pytest_rmqha.errors import InvariantNotUpheld, NoVerdict
-from pytest_rmqha.experiment import experiment
-from pytest_rmqha.faults.node import killed
-from pytest_rmqha.faults.resource import disk_alarm, memory_alarm
-from pytest_rmqha.lease import Stage
-from pytest_rmqha.objectives import BROKER_KILL, MEMORY_ALARM
-from pytest_rmqha.waiting import await_match, poll_until, seconds
-from pytest_rmqha.workload.workload import Workload
+from pytest_rmqha.testing import (
+    BROKER_KILL,
+    MEMORY_ALARM,
+    InvariantNotUpheld,
+    Node,
+    NoVerdict,
+    Stage,
+    Workload,
+    await_match,
+    build_safety_checkers,
+    check,
+    check_time,
+    clock,
+    disk_alarm,
+    experiment,
+    format_count,
+    format_names,
+    judge,
+    killed,
+    measure_stall_after,
+    memory_alarm,
+    new_connections_are_served_within,
+    poll_until,
+    require,
+    seconds,
+    verify,
+)
 
 pytestmark = [pytest.mark.rmq_requires("majority", "quorum"), pytest.mark.rmq_profile("nightly")]
 QUEUE, BACKLOG = "ha.backlog", 500
@@ -27,26 +38,28 @@ QUIET_PERIOD = 1.5
 
 @pytest.mark.rmq_scenario("L1")
 @experiment(seconds=11)
-def test_a_memory_alarm_on_one_broker_blocks_publishers_on_all_and_consumers_on_none(stage, budget, blamed):
+def test_a_memory_alarm_on_one_broker_blocks_publishers_on_all_and_consumers_on_none(
+    rmq_stage, rmq_budget, rmq_diagnose
+):
     """An alarm on one broker blocks the publishers of every broker, while a backlog can still be consumed."""
-    keeper, *_, alarmed = stage.cluster.nodes
-    workload = stage.workload_led_by(keeper)
-    stage.replicated(QUEUE, home=keeper)
+    keeper, *_, alarmed = rmq_stage.cluster.nodes
+    workload = rmq_stage.workload_led_by(keeper)
+    rmq_stage.replicated(QUEUE, home=keeper)
     workload.prepare()
     workload.publish_some(QUEUE, BACKLOG, stream="backlog")
 
     with workload.running():
-        direct = publish_on_each_broker(stage, workload, "ha.load", "on")
+        direct = publish_on_each_broker(rmq_stage, workload, "ha.load", "on")
         workload.await_progress(within=seconds(10), streams=list(direct))
         publishers = {*direct, *map(workload.stream_of, workload.queues)}
-        with stage.chaos.inject(memory_alarm(stage.cluster, alarmed)):
-            raised_at = next(e.at for e in stage.events if e.kind == "fault.injected")
-            await_all_notified(stage, "blocked", publishers, raised_at)
+        with rmq_stage.chaos.inject(memory_alarm(rmq_stage.cluster, alarmed)):
+            raised_at = next(e.at for e in rmq_stage.events if e.kind == "fault.injected")
+            await_all_notified(rmq_stage, "blocked", publishers, raised_at)
             before = await_last_confirm(workload)
             consumed = consume_backlog(workload)
             confirmed = count_confirms(workload) - before
-        cleared_at = next(e.at for e in stage.events if e.kind == "fault.healed")
-        took = await_all_notified(stage, "unblocked", publishers, cleared_at) - cleared_at
+        cleared_at = next(e.at for e in rmq_stage.events if e.kind == "fault.healed")
+        took = await_all_notified(rmq_stage, "unblocked", publishers, cleared_at) - cleared_at
         workload.await_progress(within=seconds(15), streams=sorted(publishers), deliveries=False)
 
     reached = {c.peer for c in workload.history.connects if c.ok and c.role in direct}
@@ -57,32 +70,34 @@ def test_a_memory_alarm_on_one_broker_blocks_publishers_on_all_and_consumers_on_
         check("nothing_is_confirmed_during_the_alarm", confirmed == 0, confirms),
         check("consumers_continue_during_the_alarm", consumed == BACKLOG, deliveries),
     )
-    limit = budget.of(MEMORY_ALARM, "recovery")
+    limit = rmq_budget.of(MEMORY_ALARM, "recovery")
     judge(check_time("publishers_are_let_on", took, limit, "publishers", "resume after the alarm"))
-    served = new_connections_are_served_within(budget.of(MEMORY_ALARM, "connecting"))
-    verify(workload.history, *build_safety_checkers(blamed), served)
+    served = new_connections_are_served_within(rmq_budget.of(MEMORY_ALARM, "connecting"))
+    verify(workload.history, *build_safety_checkers(rmq_diagnose), served)
 
 
 @pytest.mark.rmq_scenario("L2")
 @pytest.mark.rmq_requires("all_disc")
 @experiment(seconds=28)
-def test_a_disk_alarm_blocks_publishers_on_every_broker_even_after_the_leader_was_killed(stage, budget, blamed):
+def test_a_disk_alarm_blocks_publishers_on_every_broker_even_after_the_leader_was_killed(
+    rmq_stage, rmq_budget, rmq_diagnose
+):
     """One node's ``disk_free_limit`` is raised to a petabyte. The leader, on another node, gets SIGKILL and restarts.
     Only a quorum queue is loaded, because a mirror does not synchronise during an alarm."""
-    cluster, (*_, leader, alarmed) = stage.cluster, stage.cluster.nodes
-    workload = stage.workload(stage.quorum("quorum.load", home=leader))
+    cluster, (*_, leader, alarmed) = rmq_stage.cluster, rmq_stage.cluster.nodes
+    workload = rmq_stage.workload(rmq_stage.quorum("quorum.load", home=leader))
     cluster.await_written(workload.queue)
 
     with workload.running():
-        with stage.chaos.inject(disk_alarm(cluster, alarmed)):
-            before = find_unblocked(stage, workload, "before")
-            with stage.chaos.inject(killed(cluster, leader)):
+        with rmq_stage.chaos.inject(disk_alarm(cluster, alarmed)):
+            before = find_unblocked(rmq_stage, workload, "before")
+            with rmq_stage.chaos.inject(killed(cluster, leader)):
                 cluster.await_leader(workload.queue, other_than=leader, within=seconds(15))
-            after = find_unblocked(stage, workload, "after")
+            after = find_unblocked(rmq_stage, workload, "after")
             cleared_at = clock.now()
         workload.await_progress(within=seconds(30), streams=list(workload.progress()))
 
-    history, limit = workload.history, budget.of(BROKER_KILL, "recovery")
+    history, limit = workload.history, rmq_budget.of(BROKER_KILL, "recovery")
     took = measure_stall_after(history, cleared_at)
     rule = f"every broker must block new publishers during a disk alarm on {alarmed}"
     blocks = f"{rule}; not blocking: {format_names(before)}"
@@ -92,7 +107,7 @@ def test_a_disk_alarm_blocks_publishers_on_every_broker_even_after_the_leader_wa
         check("the_alarm_outlasts_a_restart", not after, still_blocks, timed=True),
         check_time("publishers_are_let_on", took, limit, "clients", "resume after the alarm", history=history),
     )
-    verify(history, *build_safety_checkers(blamed))
+    verify(history, *build_safety_checkers(rmq_diagnose))
 
 
 def publish_on_each_broker(stage: Stage, workload: Workload, queue: str, prefix: str) -> dict[str, Node]:

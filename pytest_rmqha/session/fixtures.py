@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+import functools
 import random
 from collections.abc import Callable
+from dataclasses import replace
 from typing import TYPE_CHECKING, Any, cast
 
 import pytest
@@ -16,10 +18,12 @@ if TYPE_CHECKING:
     from pytest_rmqha.balancers import Balancer
     from pytest_rmqha.budgets import Budgets
     from pytest_rmqha.cluster import Cluster
+    from pytest_rmqha.expectations.line import Line
     from pytest_rmqha.faults.chaos import Chaos
     from pytest_rmqha.lease import Stage
     from pytest_rmqha.links import Links
     from pytest_rmqha.runs.settings import Settings
+    from pytest_rmqha.testing.checks import Diagnoser
     from pytest_rmqha.timeline import Timeline
     from pytest_rmqha.topology import Topology
     from pytest_rmqha.vip import Vip
@@ -168,3 +172,28 @@ def rmq_app(request: pytest.FixtureRequest, rmq_stage: Stage) -> Callable[..., A
 def rmq_random(request: pytest.FixtureRequest) -> random.Random:
     """A random number generator for this test, reproducible with ``--rmq-seed``."""
     return random.Random(_get_settings(request).seed_of(request.node.nodeid))
+
+
+@pytest.fixture
+def rmq_series(request: pytest.FixtureRequest, rmq_stack: Stack) -> Line:
+    """The behaviour of the RabbitMQ release series under test."""
+    from pytest_rmqha.session.mirroring import may_mirror
+
+    return replace(rmq_stack.line, may_mirror=may_mirror(request.config, rmq_stack))
+
+
+@pytest.fixture
+def rmq_diagnose(rmq_stack: Stack) -> Diagnoser:
+    """A function that finds the configuration lines which can cause a symptom."""
+    from pytest_rmqha.testing.checks import make_diagnoser
+
+    return make_diagnoser(rmq_stack)
+
+
+@pytest.fixture
+def rmq_note(request: pytest.FixtureRequest) -> Callable[..., None]:
+    """A function that adds ``Note`` objects, such as assumptions, to the summary and the sign-off document."""
+    from pytest_rmqha.session.notes import add_notes
+
+    activate(request.config, is_late=True)
+    return functools.partial(add_notes, request.node)

@@ -4,20 +4,24 @@ from __future__ import annotations
 
 from collections.abc import Callable, Collection
 
-from oracle import require
-
-from pytest_rmqha import clock
 from pytest_rmqha.applications.activity import PUBLISH, Activity
-from pytest_rmqha.applications.application import Application
 from pytest_rmqha.applications.profile import Profile
-from pytest_rmqha.budgets import Budgets
-from pytest_rmqha.checkers.notes import NOT_TESTED, Note
-from pytest_rmqha.checkers.verdict import Outcome, Verdict
-from pytest_rmqha.cluster import Node
-from pytest_rmqha.faults.fault import Fault
-from pytest_rmqha.lease import Stage
-from pytest_rmqha.objectives import COLD_START
-from pytest_rmqha.waiting import poll_until, seconds
+from pytest_rmqha.testing import (
+    COLD_START,
+    NOT_TESTED,
+    Application,
+    Budgets,
+    Fault,
+    Node,
+    Note,
+    Outcome,
+    Stage,
+    Verdict,
+    clock,
+    poll_until,
+    require,
+    seconds,
+)
 
 MAX_ROUNDS = 3
 HELD_FOR = seconds(3)

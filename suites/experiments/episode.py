@@ -8,31 +8,43 @@ import re
 from collections.abc import Iterator
 from dataclasses import replace
 
-from limits import blame, check
-from oracle import UNIVERSAL
 from queue_checks import QueueChecks
 
 from experiments.application import check_recovery, finish_checks
 from experiments.workloads.queue_load import QueueLoad, choose_lasting, list_coverage, to_target
 from experiments.workloads.user_queues import load_access, user_queues
-from pytest_rmqha import clock
-from pytest_rmqha.budgets import Budgets
 from pytest_rmqha.campaign.analysis import METRICS, Injection, check_availability, leaves_service, list_periods
 from pytest_rmqha.campaign.faults import StepFaults
 from pytest_rmqha.campaign.schedule import DISK_FAULTS, Repertoire, Schedule
 from pytest_rmqha.checkers.logs import AllowedLog
-from pytest_rmqha.checkers.verdict import Outcome, Verdict
-from pytest_rmqha.checkers.vip import TRANSITION, one_holder_outside_transitions
-from pytest_rmqha.cluster import Node
-from pytest_rmqha.errors import HarnessError, InvariantNotUpheld, NoVerdict
+from pytest_rmqha.checkers.vip import TRANSITION
 from pytest_rmqha.execution.episode import RAN, RECOVERS, Episode
-from pytest_rmqha.expectations.problems import Symptom
 from pytest_rmqha.faults.node import all_nodes_joined
-from pytest_rmqha.lease import Stage
-from pytest_rmqha.location import Diagnosis
-from pytest_rmqha.objectives import BROKER_KILL, COLD_START, REJOIN
 from pytest_rmqha.queues.size import extend_for_queues, slow_down_for_queues
-from pytest_rmqha.waiting import Budget, matches_in_time, seconds, watch_for
+from pytest_rmqha.testing import (
+    BROKER_KILL,
+    COLD_START,
+    REJOIN,
+    Budget,
+    Budgets,
+    Diagnosis,
+    HarnessError,
+    InvariantNotUpheld,
+    Node,
+    NoVerdict,
+    Outcome,
+    Stage,
+    Symptom,
+    Verdict,
+    blame,
+    check,
+    clock,
+    matches_in_time,
+    one_holder_outside_transitions,
+    seconds,
+    watch_for,
+)
+from pytest_rmqha.testing.oracle import UNIVERSAL
 from pytest_rmqha.workload.workload import NoProgress
 
 START_SCRIPT = 60

@@ -4,11 +4,17 @@ import math
 from collections.abc import Callable
 from typing import Any, TypeVar
 
-from pytest_rmqha import clock
-from pytest_rmqha.errors import InvariantNotUpheld, NoVerdict
-from pytest_rmqha.lease import Stage
-from pytest_rmqha.waiting import Budget, await_match, matches_in_time, seconds
-from pytest_rmqha.workload.workload import Workload
+from pytest_rmqha.testing import (
+    Budget,
+    InvariantNotUpheld,
+    NoVerdict,
+    Stage,
+    Workload,
+    await_match,
+    clock,
+    matches_in_time,
+    seconds,
+)
 
 T = TypeVar("T")
 

@@ -12,12 +12,9 @@ from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from datetime import UTC, datetime
 
-from pytest_rmqha import clock
-from pytest_rmqha.balancers import Balancer
 from pytest_rmqha.clock import RemoteClock
-from pytest_rmqha.timeline import Event
-from pytest_rmqha.waiting import poll_until, seconds
-from pytest_rmqha.workload.history import PROBER, Connect, History
+from pytest_rmqha.testing import Balancer, Event, History, clock, poll_until, seconds
+from pytest_rmqha.workload.history import PROBER, Connect
 
 NOTIFY_LOG = "/var/log/keepalived/notify.log"
 NOTICE = re.compile(r"(?P<at>\S+Z) INSTANCE \S+ (?P<state>MASTER|BACKUP|FAULT|STOP) \d+")

@@ -10,22 +10,28 @@ from dataclasses import dataclass
 
 from experiments.baseline.balancer_failover import LONGEST_WATCH, preemption_window
 from experiments.waits import await_stable, count_confirms, makes_progress
-from pytest_rmqha import clock
-from pytest_rmqha.balancers import Balancer
 from pytest_rmqha.checkers.availability import gaps_under_load
 from pytest_rmqha.config.keepalived.parser import read
 from pytest_rmqha.config.keepalived.vrrp import read_vrrp
-from pytest_rmqha.errors import InvariantNotUpheld
-from pytest_rmqha.expectations.problems import Symptom, blaming
-from pytest_rmqha.experiment import experiment
-from pytest_rmqha.faults.fault import Fault
-from pytest_rmqha.faults.vip import keepalived_killed, vrrp_dropped
-from pytest_rmqha.lease import Stage
-from pytest_rmqha.timeline import Event
-from pytest_rmqha.vip import Vip
-from pytest_rmqha.waiting import Budget, matches_in_time, seconds
-from pytest_rmqha.workload.history import History
-from pytest_rmqha.workload.workload import Workload
+from pytest_rmqha.expectations.problems import blaming
+from pytest_rmqha.testing import (
+    Balancer,
+    Budget,
+    Event,
+    Fault,
+    History,
+    InvariantNotUpheld,
+    Stage,
+    Symptom,
+    Vip,
+    Workload,
+    clock,
+    experiment,
+    keepalived_killed,
+    matches_in_time,
+    seconds,
+    vrrp_dropped,
+)
 
 TAKEN_WITHIN = seconds(15)
 

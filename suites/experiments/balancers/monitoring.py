@@ -15,19 +15,25 @@ from experiments.balancers import balancer_logs as logs
 from experiments.balancers.failover import takeover_time
 from experiments.probes.backup_servers import backup_brokers
 from experiments.probes.logins import Login, probe_login
-from pytest_rmqha import clock, dialling
-from pytest_rmqha.balancers import Balancer
-from pytest_rmqha.cluster import Node
+from pytest_rmqha import dialling
 from pytest_rmqha.config.loading.origin import SECONDS
-from pytest_rmqha.errors import ToolFailed
-from pytest_rmqha.expectations.problems import Symptom
-from pytest_rmqha.experiment import experiment
 from pytest_rmqha.faults import node as node_faults
-from pytest_rmqha.faults.vip import haproxy_killed
-from pytest_rmqha.lease import Stage
-from pytest_rmqha.waiting import await_match, poll_until, seconds, watch_for
-from pytest_rmqha.workload.history import History
-from pytest_rmqha.workload.workload import Workload
+from pytest_rmqha.testing import (
+    Balancer,
+    History,
+    Node,
+    Stage,
+    Symptom,
+    ToolFailed,
+    Workload,
+    await_match,
+    clock,
+    experiment,
+    haproxy_killed,
+    poll_until,
+    seconds,
+    watch_for,
+)
 
 NEW_CONNECTIONS = 24
 MINIMUM_SHARE = NEW_CONNECTIONS // 6  # half of a broker's fair share

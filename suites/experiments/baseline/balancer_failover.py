@@ -15,20 +15,28 @@ from dataclasses import dataclass, field
 from typing import cast
 
 from experiments.waits import makes_progress
-from pytest_rmqha import clock
-from pytest_rmqha.balancers import Balancer
 from pytest_rmqha.checkers.vip import find_slow_balancer, interruptions, stretches
 from pytest_rmqha.config.keepalived.parser import read
-from pytest_rmqha.errors import BudgetSpent, InvariantNotUpheld, NoVerdict, ToolFailed
-from pytest_rmqha.expectations.problems import Symptom
-from pytest_rmqha.experiment import experiment
 from pytest_rmqha.faults import vip as vip_faults
-from pytest_rmqha.faults.fault import Fault
-from pytest_rmqha.lease import Stage
-from pytest_rmqha.vip import Vip
-from pytest_rmqha.waiting import await_match, matches_in_time, seconds
-from pytest_rmqha.workload.history import PROBER, History
-from pytest_rmqha.workload.workload import Workload
+from pytest_rmqha.testing import (
+    Balancer,
+    BudgetSpent,
+    Fault,
+    History,
+    InvariantNotUpheld,
+    NoVerdict,
+    Stage,
+    Symptom,
+    ToolFailed,
+    Vip,
+    Workload,
+    await_match,
+    clock,
+    experiment,
+    matches_in_time,
+    seconds,
+)
+from pytest_rmqha.workload.history import PROBER
 
 TAKEN_WITHIN = seconds(10)
 BETWEEN_FAULTS = 6.0  # seconds; connection failures less than 5 s apart would count as one outage

@@ -8,18 +8,23 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any
 
-from limits import Blamed, Count, check
-
-from pytest_rmqha.checkers.notes import format_count, format_list
-from pytest_rmqha.checkers.observed import format_names, observed
-from pytest_rmqha.checkers.verdict import judge
-from pytest_rmqha.cluster import Node
+from pytest_rmqha.checkers.observed import observed
 from pytest_rmqha.config.diagnosis.queue_settings import iter_policies
 from pytest_rmqha.config.rabbitmq.definitions import find_entry_line, matches_queue, read_definitions
 from pytest_rmqha.config.source.config_file import ConfigFile, Export
-from pytest_rmqha.expectations.problems import Symptom
-from pytest_rmqha.lease import LeasedStack
 from pytest_rmqha.queues.queue import LossyQueues
+from pytest_rmqha.testing import (
+    Count,
+    Diagnoser,
+    LeasedStack,
+    Node,
+    Symptom,
+    check,
+    format_count,
+    format_list,
+    format_names,
+    judge,
+)
 
 Declared = tuple[ConfigFile, str, Mapping[str, Any]]  # file, section and entry
 HARNESS_USERS = ("rmqha-admin", "rmqha-load")
@@ -60,7 +65,7 @@ def inspect_resources(stack: LeasedStack, lossy: Sequence[LossyQueues] = ()) -> 
     )
 
 
-def judge_resources(seen: DeclaredResources, blamed: Blamed) -> None:
+def judge_resources(seen: DeclaredResources, diagnose: Diagnoser) -> None:
     largest = max(seen.members.values(), key=len)
     isolated = [node for node, peers in seen.members.items() if peers != largest or len(peers) < len(seen.members)]
     missing = seen.missing
@@ -70,10 +75,10 @@ def judge_resources(seen: DeclaredResources, blamed: Blamed) -> None:
         found = f"missing: {format_list(missing, 3, '; ')}" if missing else "none is missing"
         reason = f"the definitions declare {format_count(seen.declared, 'object')}, required on every node; {found}"
         count = Count(len(missing), "objects")
-        judge(check("declared_things_are_there", not missing, reason, blamed(Symptom.DECLARED_THINGS), count))
+        judge(check("declared_things_are_there", not missing, reason, diagnose(Symptom.DECLARED_THINGS), count))
     if seen.declares_users:
         found = f"{format_count(len(seen.permitted_users), 'configured user')} with permissions in a vhost; at least 1 is required"
-        judge(check("somebody_can_log_in", seen.permitted_users, found, blamed(Symptom.LOGINS)))
+        judge(check("somebody_can_log_in", seen.permitted_users, found, diagnose(Symptom.LOGINS)))
 
 
 def self_deleting_queues(files: Sequence[ConfigFile]) -> set[tuple[Any, Any]]:

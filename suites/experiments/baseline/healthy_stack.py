@@ -12,18 +12,22 @@ from urllib.parse import urlsplit
 from experiments.probes.backup_servers import backup_brokers, describe_unready
 from experiments.probes.certificates import TlsPort, read_tls_ports
 from experiments.workloads.user_queues import is_judged, user_queues
-from pytest_rmqha.checkers.notes import Note, format_count
 from pytest_rmqha.config.haproxy.binds import ListeningPorts, listens
 from pytest_rmqha.config.haproxy.parser import split_words
 from pytest_rmqha.config.source.config_file import join_haproxy_configs
-from pytest_rmqha.errors import ToolFailed
-from pytest_rmqha.expectations.problems import Symptom
-from pytest_rmqha.experiment import experiment
-from pytest_rmqha.lease import Stage
 from pytest_rmqha.outside import ClientWire
 from pytest_rmqha.queues.queue import Queue
-from pytest_rmqha.waiting import poll_until, seconds
-from pytest_rmqha.workload.workload import Workload
+from pytest_rmqha.testing import (
+    Note,
+    Stage,
+    Symptom,
+    ToolFailed,
+    Workload,
+    experiment,
+    format_count,
+    poll_until,
+    seconds,
+)
 
 CONNECTIONS = 12
 BUSIEST_SHARE = 67

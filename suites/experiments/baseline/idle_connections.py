@@ -7,7 +7,6 @@ from collections.abc import Callable, Sequence
 from contextlib import suppress
 from dataclasses import replace
 
-from pytest_rmqha import clock
 from pytest_rmqha.checkers.patience import (
     FaultInterval,
     Wait,
@@ -17,10 +16,8 @@ from pytest_rmqha.checkers.patience import (
     scale_idle_time,
     silent_client_is_noticed,
 )
-from pytest_rmqha.checkers.verdict import Outcome, Verdict
-from pytest_rmqha.errors import HarnessError
-from pytest_rmqha.lease import LOAD_USER, LeasedStack
-from pytest_rmqha.waiting import Budget, poll_until, seconds
+from pytest_rmqha.lease import LOAD_USER
+from pytest_rmqha.testing import Budget, HarnessError, LeasedStack, Outcome, Verdict, clock, poll_until, seconds
 
 VHOST = "rmqha.patience"
 REQUEST_FILE, RESULT_FILE = "/run/rmqha/patience.json", "/run/rmqha/patience.jsonl"

@@ -16,21 +16,31 @@ from experiments.baseline.shovels import fail_over_shovels, follow_shovels
 from experiments.probes.backup_servers import sole_active_broker
 from experiments.workloads.queue_load import Messages, QueueLoad
 from experiments.workloads.user_queues import load_access, plan_load, restore_deleted, user_queues
-from pytest_rmqha import clock
-from pytest_rmqha.checkers.notes import NOT_TESTED, Note, format_list
-from pytest_rmqha.checkers.verdict import Verdict
-from pytest_rmqha.cluster import Node
-from pytest_rmqha.errors import BudgetSpent, HarnessError, NoVerdict, ToolFailed
-from pytest_rmqha.expectations.problems import Symptom
-from pytest_rmqha.experiment import experiment
-from pytest_rmqha.faults.node import killed
-from pytest_rmqha.lease import Stage
 from pytest_rmqha.queues.plan import ABSENCE, Inventory, Plan, Target, make_plan
 from pytest_rmqha.queues.queue import Queue
-from pytest_rmqha.replicas import Replicas
-from pytest_rmqha.waiting import Budget, await_match, seconds, with_grace
-from pytest_rmqha.workload.history import History
-from pytest_rmqha.workload.workload import Workload
+from pytest_rmqha.testing import (
+    NOT_TESTED,
+    Budget,
+    BudgetSpent,
+    HarnessError,
+    History,
+    Node,
+    Note,
+    NoVerdict,
+    Replicas,
+    Stage,
+    Symptom,
+    ToolFailed,
+    Verdict,
+    Workload,
+    await_match,
+    clock,
+    experiment,
+    format_list,
+    killed,
+    seconds,
+    with_grace,
+)
 
 T = TypeVar("T")
 Kind = Sequence[Target]

@@ -11,22 +11,33 @@ from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 from urllib.parse import quote
 
-from limits import Count, check
-
 from experiments.workloads.user_queues import TIMEOUT, delete, list_shovels
-from pytest_rmqha.checkers.notes import NOT_TESTED, TESTED, Note, format_count, format_list
-from pytest_rmqha.checkers.verdict import Outcome, Verdict
-from pytest_rmqha.cluster import Node
 from pytest_rmqha.config.diagnosis.suspects import locate
 from pytest_rmqha.config.source.config_file import ConfigFile, find_file
-from pytest_rmqha.errors import NoAnswer, ToolFailed
-from pytest_rmqha.lease import LeasedStack, Stage
-from pytest_rmqha.location import Diagnosis, Location
+from pytest_rmqha.errors import NoAnswer
 from pytest_rmqha.node import count_unacknowledged
 from pytest_rmqha.queues.plan import Inventory, build_routers
 from pytest_rmqha.queues.queue import describe
 from pytest_rmqha.queues.routing import BUILT_IN, Route, Router
-from pytest_rmqha.waiting import matches_in_time, seconds
+from pytest_rmqha.testing import (
+    NOT_TESTED,
+    TESTED,
+    Count,
+    Diagnosis,
+    LeasedStack,
+    Location,
+    Node,
+    Note,
+    Outcome,
+    Stage,
+    ToolFailed,
+    Verdict,
+    check,
+    format_count,
+    format_list,
+    matches_in_time,
+    seconds,
+)
 
 MAX_ROUTES = 300
 ROUTED, RETURNED = "routed", "returned as unroutable"

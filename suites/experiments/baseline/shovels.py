@@ -11,17 +11,28 @@ from dataclasses import dataclass, field, replace
 from experiments.baseline.routes import is_unroutable
 from experiments.workloads.shovel_load import ShovelLoad
 from experiments.workloads.user_queues import TIMEOUT, delete, list_shovels, load_access
-from pytest_rmqha.checkers.notes import KNOWN_RISK, NOT_TESTED, TESTED, Note, format_list
-from pytest_rmqha.checkers.verdict import Outcome, Verdict
-from pytest_rmqha.cluster import Node
-from pytest_rmqha.errors import HarnessError, NoVerdict
-from pytest_rmqha.faults.node import killed
-from pytest_rmqha.lease import LOAD_USER, Stage
+from pytest_rmqha.lease import LOAD_USER
 from pytest_rmqha.queues.passages import Passage, ShovelRouter
 from pytest_rmqha.queues.plan import Inventory
 from pytest_rmqha.queues.queue import Queue
 from pytest_rmqha.queues.shovel import Shovel, read_shovels
-from pytest_rmqha.waiting import Budget, poll_until, seconds
+from pytest_rmqha.testing import (
+    KNOWN_RISK,
+    NOT_TESTED,
+    TESTED,
+    Budget,
+    HarnessError,
+    Node,
+    Note,
+    NoVerdict,
+    Outcome,
+    Stage,
+    Verdict,
+    format_list,
+    killed,
+    poll_until,
+    seconds,
+)
 
 MESSAGES = 20
 RATE = 12

@@ -9,10 +9,7 @@ from __future__ import annotations
 from dataclasses import dataclass
 
 from experiments.waits import await_counter
-from pytest_rmqha.lease import Stage
-from pytest_rmqha.waiting import matches_in_time, seconds
-from pytest_rmqha.workload.history import History
-from pytest_rmqha.workload.workload import Workload
+from pytest_rmqha.testing import History, Stage, Workload, matches_in_time, seconds
 
 NAME = "ordinary"
 CONFIRM_TIMEOUT = 600.0

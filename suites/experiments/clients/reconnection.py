@@ -13,15 +13,24 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 
 from experiments.partitions.cuts import find_injection_time
-from pytest_rmqha import clock
-from pytest_rmqha.cluster import Cluster, Node
-from pytest_rmqha.errors import NoVerdict, ToolFailed
-from pytest_rmqha.experiment import experiment
-from pytest_rmqha.faults.node import killed
-from pytest_rmqha.lease import Stage
-from pytest_rmqha.waiting import Budget, await_match, matches_in_time, poll_until, seconds
-from pytest_rmqha.workload.history import History
-from pytest_rmqha.workload.workload import SHORT_HEARTBEAT, Workload
+from pytest_rmqha.testing import (
+    Budget,
+    Cluster,
+    History,
+    Node,
+    NoVerdict,
+    Stage,
+    ToolFailed,
+    Workload,
+    await_match,
+    clock,
+    experiment,
+    killed,
+    matches_in_time,
+    poll_until,
+    seconds,
+)
+from pytest_rmqha.workload.workload import SHORT_HEARTBEAT
 
 LIST, NAME = "brokers.rmqha", "broker.rmqha"
 BY_LIST, BY_NAME, BY_ENTRY_POINT = "by a list of brokers", "by a DNS name with a short TTL", "by the entry point"

@@ -16,14 +16,19 @@ from dataclasses import dataclass
 
 from experiments.waits import await_counter, read_counter
 from pytest_rmqha.client.ledger import Bitmap
-from pytest_rmqha.cluster import Cluster, Node
-from pytest_rmqha.errors import ToolFailed
-from pytest_rmqha.experiment import experiment
-from pytest_rmqha.faults.node import frozen, killed
-from pytest_rmqha.lease import Stage
-from pytest_rmqha.waiting import seconds
-from pytest_rmqha.workload.history import History, Stream
-from pytest_rmqha.workload.workload import Workload
+from pytest_rmqha.testing import (
+    Cluster,
+    History,
+    Node,
+    Stage,
+    Stream,
+    ToolFailed,
+    Workload,
+    experiment,
+    frozen,
+    killed,
+    seconds,
+)
 
 UNBOUND, UNDECLARED = "my-new-exchange", "my-new-queue"
 MESSAGE = {"properties": {}, "routing_key": "test", "payload": "hello, world", "payload_encoding": "string"}

@@ -2,10 +2,7 @@
 
 from __future__ import annotations
 
-from pytest_rmqha.cluster import Node
-from pytest_rmqha.errors import HarnessError, InvariantNotUpheld
-from pytest_rmqha.lease import Stage
-from pytest_rmqha.waiting import await_match, seconds
+from pytest_rmqha.testing import HarnessError, InvariantNotUpheld, Node, Stage, await_match, seconds
 
 
 def await_quorum_without(stage: Stage, node: Node) -> None:

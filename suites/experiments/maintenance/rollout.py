@@ -12,30 +12,37 @@ from dataclasses import dataclass, replace
 from experiments.maintenance.rolling_upgrade import await_quorum_without
 from experiments.workloads.queue_load import FILLING, MAX_FILLED, QueueLoad, list_coverage, to_target
 from experiments.workloads.user_queues import load_access, plan_load, user_queues, with_policies
-from pytest_rmqha import clock
 from pytest_rmqha.backends.protocol import Release
-from pytest_rmqha.balancers import Balancer
-from pytest_rmqha.checkers.notes import NOT_TESTED, Note
-from pytest_rmqha.errors import HarnessError, InvariantNotUpheld
-from pytest_rmqha.experiment import experiment
-from pytest_rmqha.faults.combine import together
-from pytest_rmqha.faults.fault import Fault
-from pytest_rmqha.faults.maintenance import drained_and_stopped, proxy_stopped
-from pytest_rmqha.faults.vip import haproxy_reloaded, keepalived_reloaded
-from pytest_rmqha.lease import Stage
-from pytest_rmqha.node import Node
 from pytest_rmqha.objectives import LATEST
-from pytest_rmqha.outside import ServiceState
 from pytest_rmqha.queues.plan import MESSAGE_BYTES, Target
 from pytest_rmqha.queues.queue import Queue
 from pytest_rmqha.rollout.backlog import get_lifetime, may_drop
 from pytest_rmqha.rollout.state import State, StateComparison, compare_states, find_temporary
 from pytest_rmqha.rollout.steps import BROKERS, DEFINITIONS, PROXIES, RolloutStep, plan_start, plan_steps
 from pytest_rmqha.rollout.timers import time_health_checks, time_vrrp
-from pytest_rmqha.timeline import Event
+from pytest_rmqha.testing import (
+    NOT_TESTED,
+    Balancer,
+    Event,
+    Fault,
+    HarnessError,
+    History,
+    InvariantNotUpheld,
+    Node,
+    Note,
+    ServiceState,
+    Stage,
+    clock,
+    drained_and_stopped,
+    experiment,
+    haproxy_reloaded,
+    keepalived_reloaded,
+    proxy_stopped,
+    seconds,
+    together,
+    watch_for,
+)
 from pytest_rmqha.topology import HAPROXY
-from pytest_rmqha.waiting import seconds, watch_for
-from pytest_rmqha.workload.history import History
 
 MIN_HOLD, MAX_HOLD = 3.0, 120.0
 SHORTEST = 2 * MIN_HOLD  # seconds for one step and its rollback

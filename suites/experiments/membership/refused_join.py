@@ -8,17 +8,21 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
-from pytest_rmqha import clock
-from pytest_rmqha.cluster import Cluster, Node
-from pytest_rmqha.errors import BudgetSpent
-from pytest_rmqha.experiment import experiment
-from pytest_rmqha.faults.fault import Fault
 from pytest_rmqha.faults.membership import COOKIE
-from pytest_rmqha.faults.node import app_stopped
-from pytest_rmqha.lease import Stage
 from pytest_rmqha.outside import CommandResult
-from pytest_rmqha.waiting import await_match, seconds
-from pytest_rmqha.workload.history import History
+from pytest_rmqha.testing import (
+    BudgetSpent,
+    Cluster,
+    Fault,
+    History,
+    Node,
+    Stage,
+    app_stopped,
+    await_match,
+    clock,
+    experiment,
+    seconds,
+)
 
 TOO_OPEN, UNREADABLE = "accessible by owner only", "eacces"
 OWNER_ONLY, WORLD_READABLE = "400", "644"

@@ -5,17 +5,22 @@ from __future__ import annotations
 from collections.abc import Callable
 from dataclasses import dataclass
 
-from limits import check
-
-from pytest_rmqha.checkers.observed import format_names
-from pytest_rmqha.checkers.verdict import Verdict
-from pytest_rmqha.cluster import Cluster, Node
-from pytest_rmqha.errors import InvariantNotUpheld, ToolFailed
-from pytest_rmqha.expectations import Line, expect_promotion
+from pytest_rmqha.expectations import expect_promotion
 from pytest_rmqha.expectations.queues import QueueOutcome
 from pytest_rmqha.expectations.scenarios import MIRRORED
-from pytest_rmqha.replicas import Replicas
-from pytest_rmqha.waiting import await_match, seconds
+from pytest_rmqha.testing import (
+    Cluster,
+    InvariantNotUpheld,
+    Line,
+    Node,
+    Replicas,
+    ToolFailed,
+    Verdict,
+    await_match,
+    check,
+    format_names,
+    seconds,
+)
 
 ACTIONS = {QueueOutcome.ELECTED: "elected", QueueOutcome.PROMOTED: "promoted"}
 

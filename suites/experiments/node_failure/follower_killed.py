@@ -7,16 +7,20 @@ from dataclasses import dataclass
 
 from experiments.node_failure.failover import await_replicas
 from experiments.waits import await_connected
-from pytest_rmqha import clock
-from pytest_rmqha.cluster import Cluster, Node
-from pytest_rmqha.errors import InvariantNotUpheld
-from pytest_rmqha.experiment import experiment
-from pytest_rmqha.faults.node import killed
-from pytest_rmqha.lease import Stage
-from pytest_rmqha.replicas import Replicas
-from pytest_rmqha.waiting import await_match, seconds
-from pytest_rmqha.workload.history import History
-from pytest_rmqha.workload.workload import Workload
+from pytest_rmqha.testing import (
+    Cluster,
+    History,
+    InvariantNotUpheld,
+    Node,
+    Replicas,
+    Stage,
+    Workload,
+    await_match,
+    clock,
+    experiment,
+    killed,
+    seconds,
+)
 
 MESSAGES = 3000
 

@@ -17,16 +17,24 @@ from experiments.node_failure.failover import Failover, await_failover, await_re
 from experiments.partitions.cuts import find_injection_time
 from experiments.probes import unreplicated_queues
 from experiments.waits import await_counter
-from pytest_rmqha.cluster import Cluster, Node
-from pytest_rmqha.errors import InvariantNotUpheld, NoVerdict
-from pytest_rmqha.expectations.problems import Symptom
-from pytest_rmqha.experiment import experiment
-from pytest_rmqha.faults.node import killed
-from pytest_rmqha.lease import Stage
-from pytest_rmqha.replicas import Replicas
-from pytest_rmqha.waiting import await_match, poll_until, seconds, with_grace
-from pytest_rmqha.workload.history import History, Stream
-from pytest_rmqha.workload.workload import Workload
+from pytest_rmqha.testing import (
+    Cluster,
+    History,
+    InvariantNotUpheld,
+    Node,
+    NoVerdict,
+    Replicas,
+    Stage,
+    Stream,
+    Symptom,
+    Workload,
+    await_match,
+    experiment,
+    killed,
+    poll_until,
+    seconds,
+    with_grace,
+)
 
 PLAIN_PERSISTENT = 200
 DOWN_WITHIN = seconds(15)

@@ -14,17 +14,24 @@ from dataclasses import dataclass
 from experiments.node_failure.failover import Failover, await_failover
 from experiments.probes.unreplicated_queues import MisnamedQueue, UnreplicatedQueues, publish_unconfirmed
 from experiments.waits import await_connected, await_delivered
-from pytest_rmqha import clock
-from pytest_rmqha.cluster import Cluster, Node
-from pytest_rmqha.errors import InvariantNotUpheld, ToolFailed
 from pytest_rmqha.expectations.line import QUORUM_MEMBERS
-from pytest_rmqha.experiment import experiment
-from pytest_rmqha.faults.fault import Fault
-from pytest_rmqha.faults.node import app_stopped, killed
-from pytest_rmqha.lease import Stage
-from pytest_rmqha.waiting import await_match, seconds
-from pytest_rmqha.workload.history import History, Stream
-from pytest_rmqha.workload.workload import Workload
+from pytest_rmqha.testing import (
+    Cluster,
+    Fault,
+    History,
+    InvariantNotUpheld,
+    Node,
+    Stage,
+    Stream,
+    ToolFailed,
+    Workload,
+    app_stopped,
+    await_match,
+    clock,
+    experiment,
+    killed,
+    seconds,
+)
 
 HALVED, PURGED = "ha.halved", "ha.purged"
 HALF, TO_PURGE, AFTER = 100, 200, 20

@@ -7,16 +7,24 @@ from collections.abc import Iterable
 from dataclasses import dataclass
 
 from experiments.waits import time_match
-from pytest_rmqha import clock, dialling
-from pytest_rmqha.cluster import Cluster, Node
-from pytest_rmqha.errors import HarnessError
-from pytest_rmqha.experiment import experiment
-from pytest_rmqha.faults.network import isolated
-from pytest_rmqha.lease import Stage
+from pytest_rmqha import dialling
 from pytest_rmqha.objectives import LATEST
-from pytest_rmqha.timeline import Event
-from pytest_rmqha.waiting import Budget, await_match, matches_in_time, seconds, with_grace
-from pytest_rmqha.workload.history import History
+from pytest_rmqha.testing import (
+    Budget,
+    Cluster,
+    Event,
+    HarnessError,
+    History,
+    Node,
+    Stage,
+    await_match,
+    clock,
+    experiment,
+    isolated,
+    matches_in_time,
+    seconds,
+    with_grace,
+)
 
 PAUSED_WITHIN = seconds(30)  # the time allowed for a pause after a clean cut, which needs no timeout to be detected
 MARGIN = 20.0

@@ -13,15 +13,23 @@ from dataclasses import dataclass
 from typing import Literal
 
 from experiments.partitions.cuts import find_injection_time
-from pytest_rmqha import clock
-from pytest_rmqha.balancers import Balancer
-from pytest_rmqha.cluster import Cluster, Node
-from pytest_rmqha.errors import BudgetSpent, HarnessError, ToolFailed
-from pytest_rmqha.experiment import experiment
-from pytest_rmqha.faults.network import isolated
-from pytest_rmqha.lease import Stage
-from pytest_rmqha.waiting import await_match, matches_in_time, poll_until, seconds
-from pytest_rmqha.workload.history import History
+from pytest_rmqha.testing import (
+    Balancer,
+    BudgetSpent,
+    Cluster,
+    HarnessError,
+    History,
+    Node,
+    Stage,
+    ToolFailed,
+    await_match,
+    clock,
+    experiment,
+    isolated,
+    matches_in_time,
+    poll_until,
+    seconds,
+)
 from pytest_rmqha.workload.workload import Counters
 
 LEADER = "ra_leaderboard:lookup_leader(rabbitmq_metadata)."

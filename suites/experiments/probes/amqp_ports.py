@@ -6,25 +6,33 @@ import re
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field, replace
 
-from limits import check
-
-from pytest_rmqha.checkers.notes import NOT_TESTED, Note, format_list
-from pytest_rmqha.checkers.verdict import Verdict
-from pytest_rmqha.cluster import Node
 from pytest_rmqha.config.diagnosis.suspects import locate
 from pytest_rmqha.config.haproxy.binds import DEFAULT_AMQP_PORTS, WILDCARD_HOSTS, Bind, is_open, read_binds
 from pytest_rmqha.config.haproxy.parser import list_backends, read_sections
 from pytest_rmqha.config.loading.nginx_streams import find_forwarded
 from pytest_rmqha.config.rabbitmq.broker_settings import read_settings
 from pytest_rmqha.config.rabbitmq.listeners import LOOPBACK, read_listeners
-from pytest_rmqha.errors import HarnessError, ToolFailed
-from pytest_rmqha.faults.listeners import ports_closed
-from pytest_rmqha.faults.node import killed
-from pytest_rmqha.lease import LeasedStack, Stage
-from pytest_rmqha.location import Diagnosis, Location
+from pytest_rmqha.testing import (
+    NOT_TESTED,
+    Budget,
+    Diagnosis,
+    HarnessError,
+    LeasedStack,
+    Location,
+    Node,
+    Note,
+    Stage,
+    ToolFailed,
+    Verdict,
+    Workload,
+    check,
+    format_list,
+    killed,
+    matches_in_time,
+    ports_closed,
+    seconds,
+)
 from pytest_rmqha.topology import ServiceEndpoint
-from pytest_rmqha.waiting import Budget, matches_in_time, seconds
-from pytest_rmqha.workload.workload import Workload
 
 FIX = "Give this port a server for every broker, on every balancer."
 FILTER = re.compile(r"\s*tcp-request\s+\w+\s+(?:reject|silent-drop)\b")

@@ -4,11 +4,9 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from pytest_rmqha.balancers import Balancer
-from pytest_rmqha.cluster import Node
 from pytest_rmqha.config.haproxy.parser import find_backup_servers
 from pytest_rmqha.config.source.config_file import join_haproxy_configs
-from pytest_rmqha.lease import Stage
+from pytest_rmqha.testing import Balancer, Node, Stage
 
 
 def backup_brokers(stage: Stage) -> tuple[Node, ...]:

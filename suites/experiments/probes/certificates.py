@@ -12,20 +12,28 @@ from dataclasses import dataclass
 from datetime import datetime
 from pathlib import PurePosixPath
 
-from limits import Count, check
-
 from experiments.probes.amqp_ports import list_binds, list_listeners
 from pytest_rmqha import dialling
 from pytest_rmqha.checkers.certificates import Certificate, format_date, read_chain
-from pytest_rmqha.checkers.notes import KNOWN_RISK, NOT_TESTED, Note, format_count, format_list
-from pytest_rmqha.checkers.verdict import Outcome, Verdict
 from pytest_rmqha.client.tls import create_unverified_context
 from pytest_rmqha.config.loading.haproxy_paths import find_haproxy_paths, read_crt_list
 from pytest_rmqha.config.loading.nginx_streams import find_forwarded
 from pytest_rmqha.config.rabbitmq.broker_settings import read_settings
 from pytest_rmqha.config.source.config_file import ConfigFile
-from pytest_rmqha.lease import LeasedStack
-from pytest_rmqha.location import Diagnosis, Location
+from pytest_rmqha.testing import (
+    KNOWN_RISK,
+    NOT_TESTED,
+    Count,
+    Diagnosis,
+    LeasedStack,
+    Location,
+    Note,
+    Outcome,
+    Verdict,
+    check,
+    format_count,
+    format_list,
+)
 
 TIMEOUT = 2.0
 CERTIFICATE_KEYS = {"amqp/ssl": "ssl_options.certfile", "https": "management.ssl.certfile"}

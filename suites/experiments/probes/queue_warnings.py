@@ -6,9 +6,8 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 
 from pytest_rmqha.checkers.ignored_settings import IgnoredSetting, find_ignored_settings, shows_warnings
-from pytest_rmqha.checkers.notes import KNOWN_RISK, NOT_TESTED, Note
-from pytest_rmqha.cluster import Node
 from pytest_rmqha.queues.queue import Queue, describe
+from pytest_rmqha.testing import KNOWN_RISK, NOT_TESTED, Node, Note
 
 
 @dataclass(frozen=True)

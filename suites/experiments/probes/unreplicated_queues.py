@@ -10,11 +10,8 @@ import re
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 
-from pytest_rmqha.cluster import Cluster, Node
-from pytest_rmqha.errors import InvariantNotUpheld, QueueTimeout, ToolFailed
-from pytest_rmqha.lease import Stage
-from pytest_rmqha.waiting import await_match, seconds
-from pytest_rmqha.workload.workload import Workload
+from pytest_rmqha.errors import QueueTimeout
+from pytest_rmqha.testing import Cluster, InvariantNotUpheld, Node, Stage, ToolFailed, Workload, await_match, seconds
 
 DURABLE, NON_DURABLE = "plain.durable", "plain.nondurable"
 PERSISTENT, TRANSIENT, AFTER_REDECLARE = 100, 40, 20

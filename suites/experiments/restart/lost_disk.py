@@ -9,15 +9,20 @@ from __future__ import annotations
 from dataclasses import dataclass, field, replace
 
 from experiments.restart.start_alone import SoloStart, await_clustered, start_timed, watch_solo_start
-from pytest_rmqha.cluster import Cluster, Node
-from pytest_rmqha.errors import ToolFailed
-from pytest_rmqha.experiment import experiment
-from pytest_rmqha.faults.cluster import killed_whole, start_in_order
-from pytest_rmqha.faults.fault import Fault
-from pytest_rmqha.faults.membership import grow_replicas
-from pytest_rmqha.lease import Stage
-from pytest_rmqha.outside import ServiceState
-from pytest_rmqha.waiting import await_match, seconds
+from pytest_rmqha.testing import (
+    Cluster,
+    Fault,
+    Node,
+    ServiceState,
+    Stage,
+    ToolFailed,
+    await_match,
+    experiment,
+    grow_replicas,
+    killed_whole,
+    seconds,
+    start_in_order,
+)
 
 MESSAGES = 100
 MIRRORED, PLAIN = "ha.led.by.the.lost", "only.on.the.lost"

@@ -12,24 +12,32 @@ from collections.abc import Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, replace
 
-from limits import check
-
 from experiments.restart.whole_cluster import seconds_since_heal
 from experiments.workloads.queue_load import QueueLoad
 from experiments.workloads.queue_loss import QueueLoss
 from experiments.workloads.user_queues import load_access
-from pytest_rmqha import clock
 from pytest_rmqha.checkers.delivery import LOSS, RECOVERY_POINT
-from pytest_rmqha.checkers.notes import format_list
-from pytest_rmqha.checkers.verdict import Outcome, Verdict
-from pytest_rmqha.errors import NoVerdict
-from pytest_rmqha.faults.fault import Fault
-from pytest_rmqha.lease import Stage
 from pytest_rmqha.queues.plan import MAX_BACKLOG, Target
 from pytest_rmqha.queues.queue import RecoveryPoint, find_recovery_point
 from pytest_rmqha.queues.size import extend_for_queues
-from pytest_rmqha.waiting import Budget, matches_in_time, poll_until, seconds, watch_for, with_grace
-from pytest_rmqha.workload.history import History, Stream
+from pytest_rmqha.testing import (
+    Budget,
+    Fault,
+    History,
+    NoVerdict,
+    Outcome,
+    Stage,
+    Stream,
+    Verdict,
+    check,
+    clock,
+    format_list,
+    matches_in_time,
+    poll_until,
+    seconds,
+    watch_for,
+    with_grace,
+)
 
 Counters = Mapping[str, Mapping[str, int]]
 LEAD = 2.0

@@ -16,15 +16,22 @@ import re
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, replace
 
-from pytest_rmqha import clock
-from pytest_rmqha.checkers.notes import format_count
-from pytest_rmqha.cluster import Node
-from pytest_rmqha.errors import BudgetSpent, InvariantNotUpheld, ToolFailed
-from pytest_rmqha.expectations.line import Line
-from pytest_rmqha.faults.cluster import start_in_order
 from pytest_rmqha.node import find_awaited_peers
-from pytest_rmqha.outside import ServiceState
-from pytest_rmqha.waiting import Budget, await_match, matches_in_time, seconds
+from pytest_rmqha.testing import (
+    Budget,
+    BudgetSpent,
+    InvariantNotUpheld,
+    Line,
+    Node,
+    ServiceState,
+    ToolFailed,
+    await_match,
+    clock,
+    format_count,
+    matches_in_time,
+    seconds,
+    start_in_order,
+)
 
 WAITING = "Waiting for Mnesia tables"
 FAILED, REMEDY = "Timeout contacting cluster nodes", "rabbitmqctl force_boot"

@@ -12,31 +12,43 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager, nullcontext, suppress
 from dataclasses import dataclass, replace
 
-from limits import Blamed, check, check_time, skip_diagnosis
-from oracle import require
-
 from experiments.probes.logins import probe_login
 from experiments.restart.start_alone import PeerWait, SoloStart, start_timed, watch_solo_start, watch_waiting
-from pytest_rmqha import clock
-from pytest_rmqha.budgets import Budgets
-from pytest_rmqha.checkers.observed import format_names, format_remaining, observed
-from pytest_rmqha.checkers.verdict import Verdict
-from pytest_rmqha.cluster import Cluster, Node
-from pytest_rmqha.errors import HarnessError, ToolFailed
-from pytest_rmqha.expectations.line import Line
-from pytest_rmqha.expectations.problems import Symptom
-from pytest_rmqha.experiment import experiment
-from pytest_rmqha.faults.cluster import killed_whole, start_in_order, stopped_at_once, stopped_whole
-from pytest_rmqha.faults.fault import Fault
-from pytest_rmqha.lease import Stage
-from pytest_rmqha.location import Diagnosis
+from pytest_rmqha.checkers.observed import observed
 from pytest_rmqha.node import read_partition_strategy
-from pytest_rmqha.objectives import COLD_START
 from pytest_rmqha.outside import BrokerApi
-from pytest_rmqha.timeline import Event
-from pytest_rmqha.waiting import matches_in_time, seconds
-from pytest_rmqha.workload.history import History
-from pytest_rmqha.workload.workload import Workload
+from pytest_rmqha.testing import (
+    COLD_START,
+    Budgets,
+    Cluster,
+    Diagnoser,
+    Diagnosis,
+    Event,
+    Fault,
+    HarnessError,
+    History,
+    Line,
+    Node,
+    Stage,
+    Symptom,
+    ToolFailed,
+    Verdict,
+    Workload,
+    check,
+    check_time,
+    clock,
+    experiment,
+    format_names,
+    format_remaining,
+    killed_whole,
+    matches_in_time,
+    require,
+    seconds,
+    skip_diagnosis,
+    start_in_order,
+    stopped_at_once,
+    stopped_whole,
+)
 
 PERSISTENT, TRANSIENT = 100, 40
 ERLANG_BINARY = re.compile(r'<<(?:"([A-Za-z0-9+/=]*)")?>>')
@@ -104,16 +116,16 @@ def seconds_since_heal(events: Sequence[Event]) -> float:
     return clock.now() - max(e.at + float(str(e.data.get("took", 0))) for e in healed)
 
 
-def check_healthy(healthy_after: float, budget: Budgets, blamed: Blamed) -> Verdict:
+def check_healthy(healthy_after: float, budget: Budgets, diagnose: Diagnoser) -> Verdict:
     limit = budget.of(COLD_START, "boot")
-    return check_time("whole_again", healthy_after, limit, "the cluster", "become healthy", blamed(Symptom.FORMED))
+    return check_time("whole_again", healthy_after, limit, "the cluster", "become healthy", diagnose(Symptom.FORMED))
 
 
 def check_messages_kept(
-    restart: ClusterRestart, blamed: Blamed = skip_diagnosis, name: str = "persistent_messages_are_left"
+    restart: ClusterRestart, diagnose: Diagnoser = skip_diagnosis, name: str = "persistent_messages_are_left"
 ) -> Verdict:
     reason = f"messages after the restart: {format_remaining(restart.left)}; expected {format_names(restart.expected)}"
-    return check(name, bool(restart.left) and restart.left == restart.expected, reason, blamed(Symptom.FORMED))
+    return check(name, bool(restart.left) and restart.left == restart.expected, reason, diagnose(Symptom.FORMED))
 
 
 @dataclass(frozen=True, kw_only=True)

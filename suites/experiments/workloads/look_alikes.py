@@ -5,10 +5,9 @@ from __future__ import annotations
 from collections.abc import Iterator
 from urllib.parse import quote
 
-from pytest_rmqha.checkers.notes import NOT_TESTED, TESTED, Note
-from pytest_rmqha.lease import Stage
 from pytest_rmqha.queues.plan import Inventory, make_plan
 from pytest_rmqha.queues.routing import Entry
+from pytest_rmqha.testing import NOT_TESTED, TESTED, Note, Stage
 
 TIMEOUT = 30
 POLICY_KEYS = ("pattern", "definition", "priority", "apply-to")

@@ -10,16 +10,25 @@ from typing import Any
 from experiments.waits import makes_progress
 from experiments.workloads.queue_loss import QueueLoss
 from experiments.workloads.user_queues import plan_load
-from pytest_rmqha.checkers.notes import NOT_TESTED, TESTED, Note
-from pytest_rmqha.checkers.verdict import Verdict
-from pytest_rmqha.cluster import Node
-from pytest_rmqha.errors import HarnessError, NoVerdict
-from pytest_rmqha.lease import Stage
 from pytest_rmqha.node import count_unacknowledged
 from pytest_rmqha.queues.plan import MESSAGE_BYTES, Inventory, Target, make_plan
 from pytest_rmqha.queues.queue import Queue
-from pytest_rmqha.waiting import Budget, await_match, matches_in_time, seconds
-from pytest_rmqha.workload.history import History, Stream
+from pytest_rmqha.testing import (
+    NOT_TESTED,
+    TESTED,
+    Budget,
+    HarnessError,
+    History,
+    Node,
+    Note,
+    NoVerdict,
+    Stage,
+    Stream,
+    Verdict,
+    await_match,
+    matches_in_time,
+    seconds,
+)
 from pytest_rmqha.workload.workload import HOLDS, Counters
 
 RATE, STEADY_RATE, TOTAL_RATE = 60, 20, 240

@@ -6,18 +6,22 @@ from collections import Counter
 from collections.abc import Collection, Sequence
 from dataclasses import dataclass, replace
 
-from pytest_rmqha.checkers.delivery import nothing_confirmed_is_lost
-from pytest_rmqha.checkers.notes import format_list
-from pytest_rmqha.checkers.verdict import Outcome, Verdict
 from pytest_rmqha.config.diagnosis.queue_settings import locate_settings
 from pytest_rmqha.config.diagnosis.replication import advise_replication
-from pytest_rmqha.expectations.problems import Symptom
-from pytest_rmqha.lease import LeasedStack
-from pytest_rmqha.location import Location
 from pytest_rmqha.queues.overflow import MESSAGE_SIZES
 from pytest_rmqha.queues.plan import LONG_TIMER, Target, limits_in_reach
 from pytest_rmqha.queues.queue import Queue
-from pytest_rmqha.workload.history import History, Stream
+from pytest_rmqha.testing import (
+    History,
+    LeasedStack,
+    Location,
+    Outcome,
+    Stream,
+    Symptom,
+    Verdict,
+    format_list,
+    nothing_confirmed_is_lost,
+)
 
 IF_INTENDED = "If that is intended, list the queue under lossy_queues in the --rmq-agreement file"
 RELAX_LIMIT = "Raise or remove the limit, or dead-letter to a durable queue."

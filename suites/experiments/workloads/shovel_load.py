@@ -10,21 +10,30 @@ from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
 from typing import Any
 
-from pytest_rmqha.checkers.delivery import LOSS, nothing_confirmed_is_lost
-from pytest_rmqha.checkers.notes import format_list
-from pytest_rmqha.checkers.verdict import Outcome, Verdict
+from pytest_rmqha.checkers.delivery import LOSS
 from pytest_rmqha.config.diagnosis.suspects import locate
 from pytest_rmqha.config.rabbitmq.definitions import find_entry_line, read_definitions
 from pytest_rmqha.config.source.config_file import ConfigFile
-from pytest_rmqha.errors import HarnessError, NoVerdict
-from pytest_rmqha.lease import Stage
-from pytest_rmqha.location import Location
 from pytest_rmqha.node import count_unacknowledged
 from pytest_rmqha.queues.passages import Passage
 from pytest_rmqha.queues.plan import MESSAGE_BYTES
 from pytest_rmqha.queues.queue import Queue, describe
-from pytest_rmqha.waiting import Budget, await_match, matches_in_time, poll_until, seconds
-from pytest_rmqha.workload.history import History
+from pytest_rmqha.testing import (
+    Budget,
+    HarnessError,
+    History,
+    Location,
+    NoVerdict,
+    Outcome,
+    Stage,
+    Verdict,
+    await_match,
+    format_list,
+    matches_in_time,
+    nothing_confirmed_is_lost,
+    poll_until,
+    seconds,
+)
 
 
 class ShovelLoad:

@@ -12,19 +12,16 @@ from urllib.parse import quote
 
 from experiments.baseline.declared_resources import self_deleting_queues
 from experiments.workloads.look_alikes import declare_look_alikes
-from pytest_rmqha.checkers.notes import ASSUMPTION, Note
-from pytest_rmqha.cluster import Cluster, Node
 from pytest_rmqha.config.rabbitmq.definitions import read_definitions
-from pytest_rmqha.errors import HarnessError, ToolFailed
 from pytest_rmqha.execution.host_names import list_host_names
-from pytest_rmqha.lease import LOAD_USER, Stage
+from pytest_rmqha.lease import LOAD_USER
 from pytest_rmqha.queues.assumed import EXPLANATION, assumed_definitions
 from pytest_rmqha.queues.passages import ShovelRouter
 from pytest_rmqha.queues.plan import Inventory, Plan, make_plan
 from pytest_rmqha.queues.queue import Queue, describe
 from pytest_rmqha.queues.shovel import Shovel, read_shovels
 from pytest_rmqha.steady import VHOST_PREFIX
-from pytest_rmqha.waiting import poll_until, seconds
+from pytest_rmqha.testing import ASSUMPTION, Cluster, HarnessError, Node, Note, Stage, ToolFailed, poll_until, seconds
 
 REPORTED_WITHIN = seconds(10)
 TIMEOUT = 30

@@ -134,7 +134,7 @@ def test_a_boot_that_fails_at_the_same_place_again_and_again_lost_no_race() -> N
 
 def test_the_suites_excuse_is_the_one_tried_here(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.syspath_prepend(str(SUITES))
-    mark = importlib.import_module("oracle").ALLOW_FAILED_BOOT.mark
+    mark = importlib.import_module("pytest_rmqha.testing.oracle").ALLOW_FAILED_BOOT.mark
 
     assert rmq_allows_log(*mark.args, **mark.kwargs).pattern == ALLOW_FAILED_BOOT.pattern
 

@@ -29,7 +29,7 @@ LINES = Diagnosis((Location("haproxy.cfg", 3, "check"),), ("on lb1, nothing list
 @pytest.fixture
 def limits(monkeypatch: pytest.MonkeyPatch) -> Any:
     monkeypatch.syspath_prepend(str(SUITES))
-    return importlib.import_module("limits")
+    return importlib.import_module("pytest_rmqha.testing.checks")
 
 
 @pytest.mark.parametrize(

@@ -20,7 +20,7 @@ from tests.mutation.scenarios import SUITES
 @pytest.fixture
 def oracle(monkeypatch: pytest.MonkeyPatch) -> Any:
     monkeypatch.syspath_prepend(str(SUITES))
-    return importlib.import_module("oracle")
+    return importlib.import_module("pytest_rmqha.testing.oracle")
 
 
 def named(checkers: Any) -> list[str]:

@@ -53,7 +53,7 @@ def run_outage(suite, monkeypatch, *, confirmed, served_after):
     stage = MagicMock(entry_proxies=(Mock(shares_host=False), Mock(shares_host=False)))
     stage.workload().shorten_heartbeats().count_confirms_within.return_value = confirmed
     monkeypatch.setattr(suite, "start_and_time_confirm", lambda *_: served_after)
-    monkeypatch.setattr("limits.excuse_slow_return", lambda verdict, _history: verdict)
+    monkeypatch.setattr("pytest_rmqha.testing.checks.excuse_slow_return", lambda verdict, _history: verdict)
     for name in ("together", "await_healthy", "verify"):
         monkeypatch.setattr(suite, name, Mock())
     with recording() as verdicts, contextlib.suppress(InvariantNotUpheld):

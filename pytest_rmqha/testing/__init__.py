@@ -1,0 +1,234 @@
+"""The one import for scenario authors. Every name in ``__all__`` is public; docs/api.md describes them."""
+
+from pytest_rmqha import clock
+from pytest_rmqha.applications.application import Application
+from pytest_rmqha.balancers import Balancer
+from pytest_rmqha.budgets import Budgets
+from pytest_rmqha.catalogue import Scenario
+from pytest_rmqha.checkers.availability import (
+    delivery_stalls_for_at_most,
+    measure_stall_after,
+    new_connections_are_served_within,
+    publishing_stalls_for_at_most,
+    quiet_clients_are_served_within,
+)
+from pytest_rmqha.checkers.delivery import nothing_comes_from_nowhere, nothing_confirmed_is_lost, repeats_say_so
+from pytest_rmqha.checkers.notes import ASSUMPTION, KNOWN_RISK, NOT_TESTED, TESTED, Note, format_count, format_list
+from pytest_rmqha.checkers.observed import format_groups, format_names, format_remaining, format_seconds, loss_is_seen
+from pytest_rmqha.checkers.ordering import order_is_kept
+from pytest_rmqha.checkers.verdict import Checker, Outcome, Verdict, judge, verify
+from pytest_rmqha.checkers.vip import one_holder_outside_transitions
+from pytest_rmqha.cluster import Cluster, Node
+from pytest_rmqha.errors import BudgetSpent, HarnessError, InvariantNotUpheld, NoVerdict, ToolFailed, UnsupportedSetting
+from pytest_rmqha.expectations.line import Line
+from pytest_rmqha.expectations.problems import Symptom
+from pytest_rmqha.experiment import experiment
+from pytest_rmqha.faults.cluster import killed_at_once, killed_whole, start_in_order, stopped_at_once, stopped_whole
+from pytest_rmqha.faults.combine import together
+from pytest_rmqha.faults.disk import disk_filled, disk_stalled, power_cut, power_cut_everywhere
+from pytest_rmqha.faults.fault import Fault
+from pytest_rmqha.faults.listeners import ports_closed
+from pytest_rmqha.faults.maintenance import drained, drained_and_stopped, proxy_stopped, rebalanced
+from pytest_rmqha.faults.membership import another_cookie, grow_replicas, join_by_hand, left_by_reset
+from pytest_rmqha.faults.network import isolated, narrowed, one_way_cut, pair_cut, slowed
+from pytest_rmqha.faults.node import app_stopped, frozen, host_killed, killed, restarted, stopped
+from pytest_rmqha.faults.node_type import type_changed
+from pytest_rmqha.faults.resource import disk_alarm, memory_alarm
+from pytest_rmqha.faults.service import crashed, rebooted
+from pytest_rmqha.faults.upgrade import upgraded
+from pytest_rmqha.faults.vip import (
+    haproxy_frozen,
+    haproxy_killed,
+    haproxy_reloaded,
+    keepalived_killed,
+    keepalived_reloaded,
+    keepalived_stopped,
+    proxy_killed,
+    vrrp_dropped,
+)
+from pytest_rmqha.faults.vip import host_killed as balancer_host_killed
+from pytest_rmqha.lease import LeasedStack, Stage
+from pytest_rmqha.location import Diagnosis, Location
+from pytest_rmqha.objectives import (
+    BALANCER_FAILOVER,
+    BALANCER_HANDOVER,
+    BROKER_FREEZE,
+    BROKER_KILL,
+    CLEAN_PARTITION,
+    COLD_START,
+    FAULT_ELSEWHERE,
+    HOST_REBOOT,
+    ISOLATED_BROKER,
+    MEMORY_ALARM,
+    REJOIN,
+    SERVICE_RESTART,
+    SILENT_CLIENT,
+    SILENT_PARTITION,
+)
+from pytest_rmqha.outside import ServiceState
+from pytest_rmqha.replicas import Replicas
+from pytest_rmqha.testing.checks import (
+    Count,
+    Diagnoser,
+    attach_diagnosis,
+    blame,
+    check,
+    check_time,
+    check_vip_stays,
+    mark_time_limit,
+    skip_diagnosis,
+)
+from pytest_rmqha.testing.oracle import (
+    ALLOW_FAILED_BOOT,
+    build_checkers,
+    build_safety_checkers,
+    count_lost,
+    require,
+    require_confirmed,
+    require_testable,
+)
+from pytest_rmqha.timeline import Event
+from pytest_rmqha.vip import Vip
+from pytest_rmqha.waiting import Budget, await_match, matches_in_time, poll_until, seconds, watch_for, with_grace
+from pytest_rmqha.workload.history import History, Stream
+from pytest_rmqha.workload.workload import Workload
+
+__all__ = [
+    "ALLOW_FAILED_BOOT",
+    "ASSUMPTION",
+    "BALANCER_FAILOVER",
+    "BALANCER_HANDOVER",
+    "BROKER_FREEZE",
+    "BROKER_KILL",
+    "CLEAN_PARTITION",
+    "COLD_START",
+    "FAULT_ELSEWHERE",
+    "HOST_REBOOT",
+    "ISOLATED_BROKER",
+    "KNOWN_RISK",
+    "MEMORY_ALARM",
+    "NOT_TESTED",
+    "REJOIN",
+    "SERVICE_RESTART",
+    "SILENT_CLIENT",
+    "SILENT_PARTITION",
+    "TESTED",
+    "Application",
+    "Balancer",
+    "Budget",
+    "BudgetSpent",
+    "Budgets",
+    "Checker",
+    "Cluster",
+    "Count",
+    "Diagnoser",
+    "Diagnosis",
+    "Event",
+    "Fault",
+    "HarnessError",
+    "History",
+    "InvariantNotUpheld",
+    "LeasedStack",
+    "Line",
+    "Location",
+    "NoVerdict",
+    "Node",
+    "Note",
+    "Outcome",
+    "Replicas",
+    "Scenario",
+    "ServiceState",
+    "Stage",
+    "Stream",
+    "Symptom",
+    "ToolFailed",
+    "UnsupportedSetting",
+    "Verdict",
+    "Vip",
+    "Workload",
+    "another_cookie",
+    "app_stopped",
+    "attach_diagnosis",
+    "await_match",
+    "balancer_host_killed",
+    "blame",
+    "build_checkers",
+    "build_safety_checkers",
+    "check",
+    "check_time",
+    "check_vip_stays",
+    "clock",
+    "count_lost",
+    "crashed",
+    "delivery_stalls_for_at_most",
+    "disk_alarm",
+    "disk_filled",
+    "disk_stalled",
+    "drained",
+    "drained_and_stopped",
+    "experiment",
+    "format_count",
+    "format_groups",
+    "format_list",
+    "format_names",
+    "format_remaining",
+    "format_seconds",
+    "frozen",
+    "grow_replicas",
+    "haproxy_frozen",
+    "haproxy_killed",
+    "haproxy_reloaded",
+    "host_killed",
+    "isolated",
+    "join_by_hand",
+    "judge",
+    "keepalived_killed",
+    "keepalived_reloaded",
+    "keepalived_stopped",
+    "killed",
+    "killed_at_once",
+    "killed_whole",
+    "left_by_reset",
+    "loss_is_seen",
+    "mark_time_limit",
+    "matches_in_time",
+    "measure_stall_after",
+    "memory_alarm",
+    "narrowed",
+    "new_connections_are_served_within",
+    "nothing_comes_from_nowhere",
+    "nothing_confirmed_is_lost",
+    "one_holder_outside_transitions",
+    "one_way_cut",
+    "order_is_kept",
+    "pair_cut",
+    "poll_until",
+    "ports_closed",
+    "power_cut",
+    "power_cut_everywhere",
+    "proxy_killed",
+    "proxy_stopped",
+    "publishing_stalls_for_at_most",
+    "quiet_clients_are_served_within",
+    "rebalanced",
+    "rebooted",
+    "repeats_say_so",
+    "require",
+    "require_confirmed",
+    "require_testable",
+    "restarted",
+    "seconds",
+    "skip_diagnosis",
+    "slowed",
+    "start_in_order",
+    "stopped",
+    "stopped_at_once",
+    "stopped_whole",
+    "together",
+    "type_changed",
+    "upgraded",
+    "verify",
+    "vrrp_dropped",
+    "watch_for",
+    "with_grace",
+]

@@ -1,0 +1,155 @@
+"""Builds verdicts from observations and time limits, and attaches a diagnosis to those that fail."""
+
+from __future__ import annotations
+
+import functools
+import math
+from collections.abc import Iterable
+from dataclasses import replace
+from typing import NamedTuple, Protocol
+
+from pytest_rmqha.checkers.notes import format_count
+from pytest_rmqha.checkers.observed import observed
+from pytest_rmqha.checkers.timers import excuse_slow_return
+from pytest_rmqha.checkers.verdict import Checker, Outcome, Verdict
+from pytest_rmqha.config.diagnosis.differences import find_outlier
+from pytest_rmqha.config.diagnosis.fallback import locate_files
+from pytest_rmqha.config.diagnosis.rule import CHECK_SCRIPTS
+from pytest_rmqha.config.diagnosis.rules import RULES
+from pytest_rmqha.expectations.problems import Symptom
+from pytest_rmqha.lease import LeasedStack
+from pytest_rmqha.location import Diagnosis
+from pytest_rmqha.objectives import describe_tick_time_cost
+from pytest_rmqha.waiting import Budget
+from pytest_rmqha.workload.history import History
+
+
+class Diagnoser(Protocol):
+    def __call__(self, symptom: Symptom, /, host: str | Iterable[str] | None = None) -> Diagnosis | None: ...
+
+
+class Count(NamedTuple):
+    """A count and its limit, which are stored with a verdict but do not decide it."""
+
+    value: int
+    unit: str
+    limit: int = 0
+    is_minimum: bool = False
+
+
+def make_diagnoser(stack: LeasedStack) -> Diagnoser:
+    """Return ``diagnose(symptom)``, which finds the suspect lines.
+
+    ``host`` is the service that misbehaved, or several. The diagnosis then quotes that host's log or check result, shows where its
+    files differ from its partner's, and leaves the partner's files out.
+    """
+
+    def diagnose(symptom: Symptom, host: str | Iterable[str] | None = None) -> Diagnosis:
+        if host:
+            found = stack.diagnose([symptom], [host] if isinstance(host, str) else host)
+            if symptom == Symptom.TAKE_OVER and not any(one.rule for one in found.locations):
+                # A check that both balancers share is no difference between them, and no rule knows every faulty one.
+                scripts = locate_files([CHECK_SCRIPTS], list(stack.config_files.values()))
+                if {one.file for one in found.locations}.isdisjoint(one.file for one in scripts):
+                    found = replace(found, locations=(*found.locations, *dict.fromkeys(scripts)))
+            return replace(found, symptoms=(symptom,))
+        locations = stack.suspects([symptom])
+        if not locations and any(rule.file in ("rabbitmq.conf", "definitions.json") for rule in RULES[symptom]):
+            locations = [difference.location for difference in find_outlier(stack.config_files)]
+        return Diagnosis(tuple(locations), symptoms=(symptom,))
+
+    return diagnose
+
+
+def check(
+    name: str,
+    holds: object,
+    reason: str,
+    diagnosis: Diagnosis | None = None,
+    count: Count | None = None,
+    *,
+    timed: bool = False,
+) -> Verdict:
+    """Return a verdict that passes if ``holds``. ``reason`` states what was observed and what is required, in either case.
+
+    Set ``timed`` if slowness alone can fail the check, through a wait that ends or a timer that is missed. A starved machine
+    cannot judge such a check. Never set it for a safety check.
+    """
+    verdict = replace(blame(observed(name, bool(holds), reason), diagnosis), depends_on_timing=timed)
+    if count is None:
+        return verdict
+    return replace(verdict, measured=count.value, budget=count.limit, unit=count.unit, is_minimum=count.is_minimum)
+
+
+def check_time(
+    name: str,
+    value: float,
+    budget: Budget | float,
+    subject: str,
+    action: str,
+    diagnosis: Diagnosis | None = None,
+    detail: str = "",
+    *,
+    history: History | None = None,
+) -> Verdict:
+    """Check that ``subject`` ("the VIP") took less than the limit to ``action`` ("fail over"). Infinity means never.
+
+    Pass the ``history`` if the subject is a load client, so that its own timers cannot fail the check.
+    """
+    limit, metric = (budget.seconds, budget.measure) if isinstance(budget, Budget) else (budget, "")
+    reason = f"{subject} did not {action} within {limit:g} s"
+    if math.isfinite(value):
+        reason = f"{subject} took {value:.1f} s to {action} (limit {limit:g} s)"
+    verdict = check(name, value < limit, f"{reason}; {detail}" if detail else reason, diagnosis)
+    verdict = replace(verdict, measured=round(value, 3), budget=limit, measure=metric, unit="s")
+    return excuse_slow_return(verdict, history) if history else verdict
+
+
+def check_vip_stays(holders: tuple[str, str], moves: int) -> tuple[Verdict, ...]:
+    """Check that the VIP did not move between its first and its last holder. Without a VIP there is no verdict."""
+    first, last = holders
+    reason = f"the VIP must not move; it was on {first}, then on {last}, with {format_count(moves, 'interruption')}"
+    return (check("the_vip_stays", first == last and not moves, reason, timed=True),) if first else ()
+
+
+def mark_time_limit(verdict: Verdict, limit: Budget) -> Verdict:
+    """Mark a verdict as one on a time limit, which an overloaded machine cannot judge."""
+    return replace(verdict, budget=limit.seconds, unit="s")
+
+
+def blame(verdict: Verdict, diagnosis: Diagnosis | None) -> Verdict:
+    """Attach the diagnosis if the check failed."""
+    if diagnosis is None or verdict.outcome is not Outcome.BROKEN:
+        return verdict
+    return replace(verdict, locations=diagnosis.locations, findings=diagnosis.findings, symptoms=diagnosis.symptoms)
+
+
+def attach_diagnosis(checker: Checker, blamed: Diagnoser, symptom: Symptom) -> Checker:
+    """Wrap a checker so that its failures carry the suspect lines for ``symptom``."""
+    diagnosis = blamed(symptom)
+
+    @functools.wraps(checker)
+    def run(history: History) -> Verdict:
+        return blame(checker(history), diagnosis)
+
+    return run
+
+
+def report_tick_time_cost(checker: Checker, tick_time: float) -> Checker:
+    """Wrap a checker of publishing stalls in a silent partition so that it reports the cost of a long tick time."""
+
+    @functools.wraps(checker)
+    def run(history: History) -> Verdict:
+        verdict = checker(history)
+        return add_cost(verdict, describe_tick_time_cost(verdict.measured or 0.0, tick_time))
+
+    return run
+
+
+def add_cost(verdict: Verdict, cost: str) -> Verdict:
+    """Add the cost of a setting, if there is one, whatever the outcome."""
+    return replace(verdict, reason=f"{verdict.reason}; {cost}", cost=cost) if cost else verdict
+
+
+def skip_diagnosis(_symptom: Symptom, host: str | Iterable[str] | None = None) -> None:
+    """Replace ``blamed`` where no diagnosis is wanted."""

@@ -1,0 +1,89 @@
+"""The universal oracle: the checks that apply to every scenario with a workload, whatever its fault."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+
+import pytest
+
+from pytest_rmqha.budgets import Budgets
+from pytest_rmqha.checkers.availability import (
+    delivery_stalls_for_at_most,
+    publishing_stalls_for_at_most,
+    quiet_clients_are_served_within,
+)
+from pytest_rmqha.checkers.delivery import nothing_comes_from_nowhere, nothing_confirmed_is_lost, repeats_say_so
+from pytest_rmqha.checkers.notes import format_count
+from pytest_rmqha.checkers.observed import format_names
+from pytest_rmqha.checkers.ordering import order_is_kept
+from pytest_rmqha.checkers.verdict import Checker
+from pytest_rmqha.errors import NoVerdict, UnsupportedSetting
+from pytest_rmqha.expectations.problems import Symptom
+from pytest_rmqha.testing.checks import Diagnoser, attach_diagnosis, report_tick_time_cost, skip_diagnosis
+from pytest_rmqha.waiting import Budget
+from pytest_rmqha.workload.history import Stream
+
+ALLOW_FAILED_BOOT = pytest.mark.rmq_allows_log(
+    r"(the broker ended with 1 by itself|Crash dump is being written).*"
+    r"\(boot failed: (incompatible_feature_flags|mnesia_check), time 1\)",
+    reason="a broker that boots at the same moment as its peers can fail once in this way; its service manager restarts it",
+)
+
+INTEGRITY_CHECKERS: tuple[Checker, ...] = (nothing_comes_from_nowhere, repeats_say_so, order_is_kept)
+"""The safety checkers that apply even where a loss is expected."""
+UNIVERSAL: tuple[Checker, ...] = (nothing_confirmed_is_lost, *INTEGRITY_CHECKERS)
+
+
+def build_checkers(
+    budget: Budgets,
+    situation: str,
+    blamed: Diagnoser = skip_diagnosis,
+    *,
+    prober: bool = True,
+    stall: Budget | None = None,
+    tick_time: float = 0.0,
+) -> tuple[Checker, ...]:
+    """Return the safety checkers, and limits on the longest gaps between confirms, deliveries and connections.
+
+    ``prober`` says whether the workload had a prober. ``stall`` overrides the publishers' limit where the scenario itself prolongs
+    the outage. ``tick_time`` is the brokers' ``net_ticktime``, where it determined the length of the outage.
+    """
+    stall = stall or budget.of(situation, "publishing")
+    delivery = budget.following(situation, "delivery", stall)
+    connecting = budget.following(situation, "connecting", stall)
+    publishing = report_tick_time_cost(publishing_stalls_for_at_most(stall), tick_time)
+    stalls = (publishing, delivery_stalls_for_at_most(delivery))
+    connects = (quiet_clients_are_served_within(connecting),) if prober else ()
+    return (
+        *build_safety_checkers(blamed),
+        *(attach_diagnosis(checker, blamed, Symptom.STALL) for checker in (*stalls, *connects)),
+    )
+
+
+def build_safety_checkers(blamed: Diagnoser = skip_diagnosis) -> tuple[Checker, ...]:
+    """Return only the safety checkers, for a workload that is allowed to stall."""
+    return (attach_diagnosis(nothing_confirmed_is_lost, blamed, Symptom.LOSS), *INTEGRITY_CHECKERS)
+
+
+def count_lost(stream: Stream) -> int:
+    """Count the lost confirmed messages. Raise NoVerdict if they may be in a queue that was not drained."""
+    if unseen := stream.unseen.count():
+        missing = format_count(unseen, "confirmed message")
+        raise NoVerdict(f"{missing} of {stream.name} did not arrive, and {stream.queue} could not be drained")
+    return stream.lost.count()
+
+
+def require(condition: object, reason: str) -> None:
+    """Raise NoVerdict unless a precondition of the scenario holds."""
+    if not condition:
+        raise NoVerdict(f"precondition not met: {reason}")
+
+
+def require_testable(condition: object, reason: str) -> None:
+    """Raise UnsupportedSetting unless a precondition holds that depends only on the files, so that a repetition cannot help."""
+    if not condition:
+        raise UnsupportedSetting(reason)
+
+
+def require_confirmed(confirmed: Mapping[str, int], sent: int) -> None:
+    require(set(confirmed.values()) == {sent}, f"expected {sent} confirms per queue, got {format_names(confirmed)}")

@@ -17,8 +17,8 @@ from pytest_rmqha.backends.containers.images.spec import PACKAGED
 from pytest_rmqha.commands.report import show
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.expectations.line import Line
-from pytest_rmqha.results.compare.comparison import RunFolder
-from pytest_rmqha.results.compare.matrix import matrix, name_series
+from pytest_rmqha.runs.compare.comparison import RunFolder
+from pytest_rmqha.runs.compare.matrix import matrix, name_series
 from pytest_rmqha.runs.folder import MANIFEST
 from pytest_rmqha.runs.manifest import read_manifest
 from pytest_rmqha.runs.settings import PROFILES

@@ -34,8 +34,8 @@ from pytest_rmqha.results.model import (
     Reason,
     ReasonCode,
     ScenarioRecord,
+    requires_profile,
 )
-from pytest_rmqha.runs.records import requires_profile
 
 _FIRST_PROMISES = [f"G{number}" for number in range(1, 12)]
 """Format 1 did not list the promises of its profile. Every version had these."""

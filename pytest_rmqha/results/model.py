@@ -23,6 +23,8 @@ PASSED, FAILED, UNDECIDED, HARNESS, SKIPPED = "passed", "failed", "undecided", "
 ACCEPTED = "accepted"
 """Every check was made, and each one that failed is an accepted deviation or recovery point."""
 WORST_FIRST = (FAILED, UNDECIDED, HARNESS, SKIPPED, ACCEPTED, PASSED)
+RESULTS = (FAILED, UNDECIDED, ACCEPTED, PASSED)
+"""The outcomes that users see, the worst first."""
 SUCCESSFUL = frozenset({PASSED, ACCEPTED})
 
 UNIVERSAL_CHECKS = frozenset(
@@ -554,3 +556,12 @@ class Manifest(StackIdentity):
 
 def worst(outcomes: Iterable[str]) -> str:
     return min(outcomes, key=WORST_FIRST.index, default=PASSED)
+
+
+def name_outcome(outcome: str) -> str:
+    """Return the outcome that users see, one of ``RESULTS``. A skip or an error of the harness is undecided."""
+    return outcome if outcome in RESULTS else UNDECIDED
+
+
+def requires_profile(profile: str) -> Reason:
+    return Reason(f"requires --rmq-profile={profile}", "profile", profile=profile)

@@ -13,8 +13,8 @@ from dataclasses import dataclass
 from pytest_rmqha.catalogue import DEMONSTRATION, PROMISE, place
 from pytest_rmqha.checkers.notes import format_list
 from pytest_rmqha.results.model import ACCEPTED, FAILED, PASSED, SUCCESSFUL, Deselected, Manifest, ScenarioRecord
-from pytest_rmqha.runs.merge import describe_unexplained_exit
 
+NORMAL_EXITS = (None, 0, 1, 2, 5)
 CONDITIONS, INCOMPLETE = "conditions", "incomplete"
 OPEN = (
     *("nothing", "undecided", "blind", "not_chosen", "shard", "elsewhere", "campaign", "not_reached", "not_collected"),
@@ -127,3 +127,17 @@ def _find_missing(manifest: Manifest, known: Iterable[ScenarioRecord | Deselecte
 
 def _sort_ids(ids: Iterable[str]) -> tuple[str, ...]:
     return tuple(sorted(dict.fromkeys(ids), key=place))
+
+
+def describe_unexplained_exit(manifest: Manifest) -> str:
+    """Describe an exit status that the results do not explain, so that a merge cannot hide it. Otherwise return ""."""
+    status, name = manifest.exit_status, manifest.run
+    if status not in NORMAL_EXITS:
+        return f"{name} ended with exit status {status}"
+    explained = (
+        bool(manifest.gaps or manifest.has_audit_findings or (manifest.ended_by and manifest.not_reached))
+        or any(record.outcome not in SUCCESSFUL for record in manifest.scenarios)
+        or any(one.has_failed for one in manifest.left_out)
+        or manifest.has_withheld
+    )
+    return f"{name} ended with exit status 1, and all its scenarios passed" if status == 1 and not explained else ""

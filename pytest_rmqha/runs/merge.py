@@ -33,6 +33,7 @@ from pytest_rmqha.results.model import (
     ScenarioRecord,
     ServersReport,
 )
+from pytest_rmqha.results.overall import describe_unexplained_exit
 from pytest_rmqha.runs import identity, shards
 from pytest_rmqha.runs.folder import MANIFEST
 
@@ -40,7 +41,6 @@ K = TypeVar("K")
 V = TypeVar("V")
 ASKED_BY = "rmqha report merge"
 VERDICTS = (FAILED, ACCEPTED, PASSED)
-NORMAL_EXITS = (None, 0, 1, 2, 5)
 PER_RUN = ("unfinished", "shard", "uncollected")
 SHARED = ("code_sha256", "images_asked", *identity.STACK_FIELDS, "settled_on")
 """A merge keeps the entries of these fields on which the runs agree."""
@@ -146,20 +146,6 @@ def move_evidence(workers: Sequence[Path], into: Path) -> None:
         for path in list(folder.glob("*/")):
             with contextlib.suppress(OSError):
                 path.rmdir()
-
-
-def describe_unexplained_exit(manifest: Manifest) -> str:
-    """Describe an exit status that the results do not explain, so that a merge cannot hide it. Otherwise return ""."""
-    status, name = manifest.exit_status, manifest.run
-    if status not in NORMAL_EXITS:
-        return f"{name} ended with exit status {status}"
-    explained = (
-        bool(manifest.gaps or manifest.has_audit_findings or (manifest.ended_by and manifest.not_reached))
-        or any(record.outcome not in SUCCESSFUL for record in manifest.scenarios)
-        or any(one.has_failed for one in manifest.left_out)
-        or manifest.has_withheld
-    )
-    return f"{name} ended with exit status 1, and all its scenarios passed" if status == 1 and not explained else ""
 
 
 def _group(pairs: Iterable[tuple[K, V]]) -> dict[K, list[V]]:

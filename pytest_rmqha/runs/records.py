@@ -10,7 +10,7 @@ from typing import TypedDict
 from pytest_rmqha.config.deployment.describe import Description
 from pytest_rmqha.location import Location
 from pytest_rmqha.results import model
-from pytest_rmqha.results.model import Deselected, Measured, Reason, ScenarioRecord
+from pytest_rmqha.results.model import Deselected, Measured, Reason, ScenarioRecord, requires_profile
 
 __all__ = ["NOT_CHOSEN", "Deselected", "Measured", "Run", "ScenarioRecord", "requires_profile"]
 
@@ -61,7 +61,3 @@ class Run:
     started: float
     rerun: str
     facts: Facts = field(default_factory=Facts)
-
-
-def requires_profile(profile: str) -> Reason:
-    return Reason(f"requires --rmq-profile={profile}", "profile", profile=profile)

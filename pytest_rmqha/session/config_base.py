@@ -14,10 +14,10 @@ from pytest_rmqha.config.diagnosis.suspects import find_symptoms
 from pytest_rmqha.config.loading.configuration import Configuration
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.masking.known import clean
-from pytest_rmqha.results.compare.files import CHANGED, deployed_changes
-from pytest_rmqha.results.compare.services import compare_services
 from pytest_rmqha.results.model import FileChange
 from pytest_rmqha.rollout.steps import list_obstacles, plan_steps
+from pytest_rmqha.runs.compare.files import CHANGED, deployed_changes
+from pytest_rmqha.runs.compare.services import compare_services
 from pytest_rmqha.runs.settings import Settings
 from pytest_rmqha.session.experiments import ExperimentGroup
 from pytest_rmqha.session.markers import MARKS

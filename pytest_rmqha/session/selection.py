@@ -18,7 +18,7 @@ from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.execution.lifecycle import get_backend
 from pytest_rmqha.execution.mirroring import declares_mirroring
 from pytest_rmqha.expectations.line import REFERENCE
-from pytest_rmqha.results.caveats import SINGLE_BROKER
+from pytest_rmqha.report.caveats import SINGLE_BROKER
 from pytest_rmqha.results.model import WITHHELD, Reason
 from pytest_rmqha.runs import shards
 from pytest_rmqha.runs.parsers import ShardSelection

@@ -15,8 +15,8 @@ from pytest_rmqha.backends.containers import backend as from_settings
 from pytest_rmqha.config.deployment.application import read_application
 from pytest_rmqha.config.source import shipped
 from pytest_rmqha.errors import UserInputError
-from pytest_rmqha.results.compare.comparison import compare_setups
 from pytest_rmqha.results.model import Manifest, StackIdentity
+from pytest_rmqha.runs.compare.comparison import compare_setups
 from pytest_rmqha.runs.identity import compare_stacks
 from pytest_rmqha.runs.manifest import read_manifest
 from pytest_rmqha.runs.merge import merge

@@ -15,8 +15,8 @@ from pytest_rmqha.config.deployment.loader import load_deployment
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.location import Location
 from pytest_rmqha.report.ci.annotations import Checkout
-from pytest_rmqha.results.compare.services import compare_services
 from pytest_rmqha.results.model import Manifest, StackIdentity
+from pytest_rmqha.runs.compare.services import compare_services
 from pytest_rmqha.runs.estimates import Estimates
 from pytest_rmqha.runs.identity import compare_stacks
 from pytest_rmqha.runs.manifest import read_manifest

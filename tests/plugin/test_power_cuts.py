@@ -6,11 +6,11 @@ from pathlib import Path
 import pytest
 
 from pytest_rmqha.report.ci.markdown import format_markdown
+from pytest_rmqha.report.document import build_document
 from pytest_rmqha.report.html import page
 from pytest_rmqha.report.locales.translator import LANGUAGES
 from pytest_rmqha.report.terminal.comparison import format_comparison
-from pytest_rmqha.results.compare.comparison import RunFolder, compare
-from pytest_rmqha.results.document import build_document
+from pytest_rmqha.runs.compare.comparison import RunFolder, compare
 from pytest_rmqha.runs.manifest import DOCUMENT, read_manifest
 from pytest_rmqha.session.output.allure_view import render_scenario
 from tests.plugin.conftest import ALL_THERE_IS

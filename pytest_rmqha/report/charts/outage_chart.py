@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
 
-from pytest_rmqha.results.document import Document
+from pytest_rmqha.report.document import Document
 from pytest_rmqha.results.metrics.phases import PhaseKind
 from pytest_rmqha.results.model import FaultOutage, Phase
 

@@ -7,9 +7,9 @@ from collections.abc import Iterator, Sequence
 
 from pytest_rmqha.checkers.notes import summarise_notes
 from pytest_rmqha.masking.words import sanitise
+from pytest_rmqha.report.caveats import list_substitutions
+from pytest_rmqha.report.document import Document
 from pytest_rmqha.report.terminal.final_line import format_final_lines
-from pytest_rmqha.results.caveats import list_substitutions
-from pytest_rmqha.results.document import Document
 from pytest_rmqha.results.model import FAILED, PASSED, ScenarioRecord
 
 _SPECIAL = re.compile(r"([\\`*_{}\[\]<>#|~&@])")

@@ -7,10 +7,10 @@ from collections.abc import Iterator, Mapping
 from datetime import datetime
 from pathlib import PurePath
 
+from pytest_rmqha.report.document import Document
+from pytest_rmqha.report.load import list_load_rows
 from pytest_rmqha.report.locales.translator import Words
-from pytest_rmqha.results.document import Document
 from pytest_rmqha.results.experiments import list_ids
-from pytest_rmqha.results.load import list_load_rows
 from pytest_rmqha.results.model import (
     PASSED,
     STALL_CHECKS,

@@ -6,12 +6,12 @@ import os
 from pathlib import Path
 
 from pytest_rmqha.errors import UserInputError
+from pytest_rmqha.report.document import SIGNS
 from pytest_rmqha.report.html import page
 from pytest_rmqha.report.html.rendering import quote_path, render
 from pytest_rmqha.report.locales.translator import LANGUAGES
-from pytest_rmqha.results.compare.comparison import RunFolder
-from pytest_rmqha.results.compare.matrix import Matrix
-from pytest_rmqha.results.document import SIGNS
+from pytest_rmqha.runs.compare.comparison import RunFolder
+from pytest_rmqha.runs.compare.matrix import Matrix
 from pytest_rmqha.runs.manifest import DOCUMENT
 
 

@@ -5,11 +5,11 @@ from __future__ import annotations
 from collections.abc import Sequence
 from pathlib import Path
 
+from pytest_rmqha.report.campaign import sum_coverage
 from pytest_rmqha.report.charts.outage_chart import build_outage_chart
+from pytest_rmqha.report.document import AcceptedFailure, Document, build_document
 from pytest_rmqha.report.html import content
 from pytest_rmqha.report.html.rendering import quote_path, render
-from pytest_rmqha.results.campaign import sum_coverage
-from pytest_rmqha.results.document import AcceptedFailure, Document, build_document
 from pytest_rmqha.results.model import Manifest
 from pytest_rmqha.runs.manifest import DOCUMENT
 

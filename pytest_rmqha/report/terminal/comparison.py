@@ -10,11 +10,11 @@ from pytest_rmqha.masking.words import sanitise
 from pytest_rmqha.report.locales.translator import LANGUAGES
 from pytest_rmqha.report.terminal.final_line import name_result
 from pytest_rmqha.report.terminal.layout import format_table, wrap
-from pytest_rmqha.results.compare.comparison import Comparison, ResultChange, RunFolder
-from pytest_rmqha.results.compare.matrix import Column, Matrix
-from pytest_rmqha.results.compare.outcomes import NOT_RUN
-from pytest_rmqha.results.compare.times import RULE
 from pytest_rmqha.results.model import ACCEPTED, FAILED, PASSED, UNDECIDED
+from pytest_rmqha.runs.compare.comparison import Comparison, ResultChange, RunFolder
+from pytest_rmqha.runs.compare.matrix import Column, Matrix
+from pytest_rmqha.runs.compare.outcomes import NOT_RUN
+from pytest_rmqha.runs.compare.times import RULE
 
 MAX_DIFF_LINES, TITLE_WIDTH = 20, 56
 WORDS = LANGUAGES["en"]

@@ -11,9 +11,9 @@ from pytest_rmqha.checkers.delivery import APPLICATION_LOSS
 from pytest_rmqha.checkers.notes import format_count, format_list
 from pytest_rmqha.location import REJECTED_DEFINITION, Location
 from pytest_rmqha.masking.known import clean
+from pytest_rmqha.report.caveats import describe_audit, describe_caveats
 from pytest_rmqha.report.locales.translator import LANGUAGES
 from pytest_rmqha.results.causes import Severity, rank_causes
-from pytest_rmqha.results.caveats import describe_audit, describe_caveats
 from pytest_rmqha.results.exit_code import WRONG_USE
 from pytest_rmqha.results.experiments import Impact, list_ids
 from pytest_rmqha.results.model import ACCEPTED, FAILED, PASSED, Manifest, ScenarioRecord

@@ -12,14 +12,14 @@ from pytest_rmqha.expectations.scenarios import describe_test
 from pytest_rmqha.location import MAX_SHOWN, Diagnosis
 from pytest_rmqha.masking.known import clean
 from pytest_rmqha.masking.words import sanitise
+from pytest_rmqha.report.campaign import sum_coverage
+from pytest_rmqha.report.document import describe_counts
+from pytest_rmqha.report.load import list_load_rows
 from pytest_rmqha.report.locales.translator import LANGUAGES
 from pytest_rmqha.report.terminal.final_line import format_final_lines
 from pytest_rmqha.report.terminal.layout import format_table, wrap
-from pytest_rmqha.results.campaign import sum_coverage
 from pytest_rmqha.results.causes import list_changes, list_problems
-from pytest_rmqha.results.document import describe_counts, name_outcome
 from pytest_rmqha.results.experiments import Experiment, group_experiments, is_demonstration, list_ids
-from pytest_rmqha.results.load import list_load_rows
 from pytest_rmqha.results.model import (
     FAILED,
     SUCCESSFUL,
@@ -29,6 +29,7 @@ from pytest_rmqha.results.model import (
     Error,
     Manifest,
     ScenarioRecord,
+    name_outcome,
     worst,
 )
 

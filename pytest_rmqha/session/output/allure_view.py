@@ -11,10 +11,10 @@ import pytest
 from pytest_rmqha.adapters import allure
 from pytest_rmqha.catalogue import CATALOGUE, CHAPTERS
 from pytest_rmqha.masking.words import sanitise
+from pytest_rmqha.report.caveats import describe_audit
 from pytest_rmqha.report.html import content, manual
 from pytest_rmqha.report.html.rendering import render
 from pytest_rmqha.report.locales.translator import LANGUAGES
-from pytest_rmqha.results.caveats import describe_audit
 from pytest_rmqha.results.model import FaultOutage, ScenarioRecord
 from pytest_rmqha.runs.shards import ON_EVERY_STACK
 from pytest_rmqha.session import recorder

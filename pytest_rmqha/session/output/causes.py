@@ -11,8 +11,7 @@ from pytest_rmqha.masking.known import clean
 from pytest_rmqha.report.terminal.layout import get_width, wrap
 from pytest_rmqha.report.terminal.summary import describe_problem
 from pytest_rmqha.results.causes import list_problems
-from pytest_rmqha.results.document import name_outcome
-from pytest_rmqha.results.model import ScenarioRecord
+from pytest_rmqha.results.model import ScenarioRecord, name_outcome
 
 CAUSES = "rmqha_causes"
 """An attribute of a test's report. It holds only plain values, so that it travels from a pytest-xdist worker."""

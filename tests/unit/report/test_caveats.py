@@ -10,9 +10,9 @@ from pytest_rmqha.checkers.notes import ASSUMPTION, KNOWN_RISK, LOSS_BY_DESIGN, 
 from pytest_rmqha.config.deployment.describe import Description
 from pytest_rmqha.location import Location
 from pytest_rmqha.report.ci.markdown import format_markdown
+from pytest_rmqha.report.document import build_document
 from pytest_rmqha.report.html import page
 from pytest_rmqha.report.terminal.final_line import format_final_lines
-from pytest_rmqha.results.document import build_document
 from pytest_rmqha.results.exit_code import NO_VERDICT, SAFE, get_exit_code
 from pytest_rmqha.results.model import Error
 from tests.support.manifests import manifest, parse, scenario

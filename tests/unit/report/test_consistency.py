@@ -9,8 +9,8 @@ import pytest
 
 from pytest_rmqha.catalogue import DEMONSTRATION
 from pytest_rmqha.report.ci.markdown import format_markdown
+from pytest_rmqha.report.document import build_document
 from pytest_rmqha.report.html import content, page
-from pytest_rmqha.results.document import build_document
 from pytest_rmqha.results.model import Check, Error, Manifest, ScenarioRecord
 from tests.unit.report.test_summary import LOSS, failed, record, summarise
 

@@ -15,10 +15,10 @@ import pytest
 
 from pytest_rmqha.checkers.notes import Note
 from pytest_rmqha.location import Location
+from pytest_rmqha.report.document import AcceptedFailure
 from pytest_rmqha.report.html import page
 from pytest_rmqha.report.html.rendering import TEMPLATES
 from pytest_rmqha.report.terminal.final_line import format_final_lines
-from pytest_rmqha.results.document import AcceptedFailure
 from pytest_rmqha.results.legacy import parse_check
 from pytest_rmqha.results.model import Check, ScenarioRecord
 from pytest_rmqha.runs.manifest import DOCUMENT, parse_manifest

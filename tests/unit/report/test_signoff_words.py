@@ -14,9 +14,8 @@ from pytest_rmqha.report.charts.outage_chart import COLOURS, GROUPS
 from pytest_rmqha.report.html.content import TRANSLATED_REASONS, translate_reason
 from pytest_rmqha.report.locales import texts_en, texts_zh
 from pytest_rmqha.report.locales.translator import LANGUAGES, Words
-from pytest_rmqha.results.document import RESULTS
 from pytest_rmqha.results.metrics.phases import PhaseKind
-from pytest_rmqha.results.model import Deselected, Reason
+from pytest_rmqha.results.model import RESULTS, Deselected, Reason
 from pytest_rmqha.results.overall import OPEN
 from pytest_rmqha.runs import records, shards
 from pytest_rmqha.runs.settings import LANGUAGES as SETTING

@@ -7,9 +7,9 @@ import pytest
 
 from pytest_rmqha.catalogue import DEMONSTRATION
 from pytest_rmqha.location import Location
+from pytest_rmqha.report.document import AcceptedFailure, build_document
 from pytest_rmqha.report.html import page
 from pytest_rmqha.results.causes import READ_EVIDENCE, REVIEW, UPGRADE, Change, list_changes, rank_causes
-from pytest_rmqha.results.document import AcceptedFailure, build_document
 from pytest_rmqha.results.model import Check, Error, Manifest, Setting
 from tests.unit.report.test_summary import failed, record, summarise
 

@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from pytest_rmqha import cli
-from pytest_rmqha.results.compare.times import RULE, Time
+from pytest_rmqha.runs.compare.times import RULE, Time
 from pytest_rmqha.runs.manifest import parse_manifest
 from tests.support.manifests import left_out, merge, scenario
 from tests.support.run_folders import LOST, PLAY, STALL, STOOD, folder_of, measured, older

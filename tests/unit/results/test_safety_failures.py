@@ -9,8 +9,8 @@ from itertools import permutations
 import pytest
 
 from pytest_rmqha import cli
+from pytest_rmqha.report.document import AcceptedFailure, build_document
 from pytest_rmqha.report.terminal.final_line import format_final_lines
-from pytest_rmqha.results.document import AcceptedFailure, build_document
 from pytest_rmqha.results.exit_code import NO_VERDICT, UNSAFE, get_exit_code
 from pytest_rmqha.results.model import SAFETY_CHECKS, Check
 from pytest_rmqha.results.overall import overall_result

@@ -11,10 +11,10 @@ from dataclasses import dataclass, field, replace
 
 from pytest_rmqha import catalogue
 from pytest_rmqha.expectations.line import SERIES, Line, parse_version
-from pytest_rmqha.results.compare.comparison import RunFolder
-from pytest_rmqha.results.compare.outcomes import NOT_COLLECTED, Ids, Result, collect_ids, collect_results
 from pytest_rmqha.results.model import FAILED, UNDECIDED, Manifest
 from pytest_rmqha.results.overall import OverallResult, overall_result
+from pytest_rmqha.runs.compare.comparison import RunFolder
+from pytest_rmqha.runs.compare.outcomes import NOT_COLLECTED, Ids, Result, collect_ids, collect_results
 from pytest_rmqha.runs.merge import merge
 
 

@@ -7,8 +7,7 @@ from dataclasses import dataclass
 
 from pytest_rmqha import catalogue
 from pytest_rmqha.catalogue import PROMISE
-from pytest_rmqha.results.document import name_outcome
-from pytest_rmqha.results.model import FAILED, PASSED, UNDECIDED, Manifest, ScenarioRecord, worst
+from pytest_rmqha.results.model import FAILED, PASSED, UNDECIDED, Manifest, ScenarioRecord, name_outcome, worst
 from pytest_rmqha.results.overall import OPEN_BY_REASON
 
 NOT_RUN = "not_run"

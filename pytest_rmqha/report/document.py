@@ -9,16 +9,24 @@ from pathlib import Path
 
 from pytest_rmqha import catalogue
 from pytest_rmqha.checkers.notes import Note, merge_notes
+from pytest_rmqha.report.caveats import describe_audit, describe_caveats
 from pytest_rmqha.report.locales.translator import LANGUAGES, Words
 from pytest_rmqha.results.causes import Change, list_changes
-from pytest_rmqha.results.caveats import describe_audit, describe_caveats
 from pytest_rmqha.results.experiments import Impact
 from pytest_rmqha.results.former_names import EXPERIMENT, read_table
-from pytest_rmqha.results.model import ACCEPTED, FAILED, PASSED, UNDECIDED, Manifest, ScenarioRecord
+from pytest_rmqha.results.model import (
+    ACCEPTED,
+    FAILED,
+    PASSED,
+    RESULTS,
+    UNDECIDED,
+    Manifest,
+    ScenarioRecord,
+    name_outcome,
+)
 from pytest_rmqha.results.overall import INCOMPLETE, OpenItem, OverallResult, overall_result
 from pytest_rmqha.runs.manifest import Evidence, read_evidence
 
-RESULTS = (FAILED, UNDECIDED, ACCEPTED, PASSED)
 POWER_CUTS = frozenset({"G19", "G20"})
 SIGNS = {
     "safe": "✓",
@@ -137,11 +145,6 @@ class Document:
 
     def describe_counts(self) -> str:
         return describe_counts(self.words, [replace(one, outcome=self.result(one)) for one in self.manifest.scenarios])
-
-
-def name_outcome(outcome: str) -> str:
-    """Return the outcome that users see, one of ``RESULTS``. A skip or an error of the harness is undecided."""
-    return outcome if outcome in RESULTS else UNDECIDED
 
 
 def describe_counts(words: Words, records: Sequence[ScenarioRecord]) -> str:

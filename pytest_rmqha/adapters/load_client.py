@@ -17,7 +17,7 @@ from concurrent.futures import TimeoutError as FutureTimeout
 from dataclasses import dataclass, field
 from typing import Any, Protocol
 
-from pytest_rmqha.backends.containers.adapters.bounded import close_stream, receive_frame
+from pytest_rmqha.adapters.frames import FramedSocket, receive_frame
 from pytest_rmqha.clock import RemoteClock, now
 from pytest_rmqha.errors import HarnessError, ToolFailed
 from pytest_rmqha.timeline import Timeline
@@ -31,11 +31,11 @@ READINGS = 5  # of the client's clocks in a row; the quickest exchange decides t
 
 
 class ClientPlace(Protocol):
-    """Where the client runs. ``attach`` returns the socket of its standard streams, with Docker's frame headers."""
+    """Where the client runs. ``attach`` returns the socket of its standard streams."""
 
     clock: RemoteClock
 
-    def attach(self, service: str) -> Any: ...
+    def attach(self, service: str) -> FramedSocket: ...
 
 
 @dataclass
@@ -86,7 +86,7 @@ class LoadClient:
 
 
 class Wire:
-    """The JSON-lines protocol over an attached socket or SocketIO. ``on_event`` is called in the reader thread.
+    """The JSON-lines protocol over the client's standard streams. ``on_event`` is called in the reader thread.
 
     Request ids are unique within the process, so a late response never matches another request, even on another wire.
     Each response carries a reading for ``clock``.
@@ -95,11 +95,11 @@ class Wire:
     _ids = itertools.count(1)
 
     def __init__(
-        self, raw: Any, on_event: Callable[[Mapping[str, Any]], None], clock: RemoteClock | None = None
+        self, connection: FramedSocket, on_event: Callable[[Mapping[str, Any]], None], clock: RemoteClock | None = None
     ) -> None:
-        self._close_stream = weakref.finalize(self, close_stream, raw)
+        self._close_stream = weakref.finalize(self, connection.close)
         self._clock = clock or RemoteClock()
-        self._socket: socket.socket = getattr(raw, "_sock", raw)
+        self._socket = connection
         self._socket.settimeout(None)
         self._on_event = on_event
         self._waiting: dict[int, Future[Mapping[str, Any]]] = {}
@@ -149,7 +149,8 @@ class Wire:
     def close(self) -> None:
         with contextlib.suppress(OSError):
             self._socket.shutdown(socket.SHUT_RDWR)
-        self._close_stream()
+        with contextlib.suppress(OSError):
+            self._close_stream()
 
     def _read(self) -> None:
         pending = b""

@@ -11,9 +11,8 @@ import queue
 import socket
 import threading
 import weakref
-from typing import Any
 
-from pytest_rmqha.backends.containers.adapters.bounded import STDERR, close_stream, receive_frame
+from pytest_rmqha.adapters.frames import STDERR, FramedSocket, receive_frame
 from pytest_rmqha.client.relay import OPEN, Channel, Relay
 from pytest_rmqha.errors import ToolFailed
 
@@ -24,11 +23,11 @@ PATIENCE = 15.0
 
 
 class Tunnel:
-    """The local end of the relay. ``raw`` is the socket of its standard streams, with Docker's frame headers."""
+    """The local end of the relay. ``connection`` carries the standard streams of ``COMMAND``."""
 
-    def __init__(self, raw: Any) -> None:
-        self._close_stream = weakref.finalize(self, close_stream, raw)
-        self._socket: socket.socket = getattr(raw, "_sock", raw)
+    def __init__(self, connection: FramedSocket) -> None:
+        self._close_stream = weakref.finalize(self, connection.close)
+        self._socket = connection
         self._socket.settimeout(None)
         self._output, self._errors = bytearray(), bytearray()
         self._numbers = itertools.count(1)
@@ -49,7 +48,8 @@ class Tunnel:
         with contextlib.suppress(OSError):
             self._socket.shutdown(socket.SHUT_RDWR)
         self._reader.join(timeout=2)
-        self._close_stream()
+        with contextlib.suppress(OSError):
+            self._close_stream()
 
     def _open(self, host: str, port: int, timeout: float) -> Channel:
         channel = self._relay.add_channel(next(self._numbers))

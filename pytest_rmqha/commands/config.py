@@ -8,8 +8,8 @@ import secrets
 import sys
 from pathlib import Path
 
+from pytest_rmqha.adapters.run_owner import build_owner_labels
 from pytest_rmqha.backends.containers.adapters import endpoint
-from pytest_rmqha.backends.containers.adapters.leftovers import build_owner_labels
 from pytest_rmqha.backends.containers.backend import (
     build_members,
     configuration,

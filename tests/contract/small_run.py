@@ -14,8 +14,9 @@ from pathlib import Path
 import docker.errors
 from docker.models.networks import Network
 
-from pytest_rmqha.backends.containers.adapters import leftovers
-from pytest_rmqha.backends.containers.adapters.engine import RUN_LABEL, Engine, FileToPut
+from pytest_rmqha.adapters import run_owner
+from pytest_rmqha.adapters.run_owner import RUN_LABEL
+from pytest_rmqha.backends.containers.adapters.engine import Engine, FileToPut
 from pytest_rmqha.errors import ToolFailed
 
 BOOT_ID = Path("/proc/sys/kernel/random/boot_id")
@@ -86,6 +87,6 @@ def owned(run: str) -> dict[str, str]:
         "rmqha.pid": str(os.getpid()),
         "rmqha.host": socket.gethostname(),
         "rmqha.boot-id": BOOT_ID.read_text().strip() if BOOT_ID.exists() else "",
-        "rmqha.start": leftovers.read_start_ticks(os.getpid()),
+        "rmqha.start": run_owner.read_start_ticks(os.getpid()),
         "rmqha.started": f"{time.time():.0f}",
     }

@@ -10,6 +10,7 @@ from pathlib import Path
 import docker.types
 import pytest
 
+from pytest_rmqha.adapters import run_owner
 from pytest_rmqha.backends.containers.adapters import leftovers
 from pytest_rmqha.backends.containers.adapters.disks import LoopDisks
 from pytest_rmqha.backends.containers.adapters.engine import SERVICE, Engine
@@ -23,7 +24,7 @@ MEGABYTE = 1 << 20
 
 def start_disk(run):
     image, engine = require_present(image_specs("3.10", {}))["client"], Engine(run)
-    engine.helper_labels = leftovers.build_owner_labels(run)
+    engine.helper_labels = run_owner.build_owner_labels(run)
     disks = LoopDisks(engine, image, {"writer": "/data"})
     disks.create(100 * MEGABYTE)
     mounts, labels = [docker.types.Mount("/data", disks.name("writer"))], {**engine.helper_labels, SERVICE: "writer"}

@@ -4,6 +4,7 @@ import secrets
 
 import pytest
 
+from pytest_rmqha.adapters import run_owner
 from pytest_rmqha.backends.containers.adapters import endpoint, leftovers, podman
 from pytest_rmqha.backends.containers.images.spec import image_specs
 from pytest_rmqha.backends.containers.images.store import require_present
@@ -16,6 +17,6 @@ def test_only_what_is_not_inherited_is_named_and_nothing_is_left(monkeypatch):
     image = require_present(image_specs("3.10", {}))["client"]
 
     with pytest.raises(ToolFailed, match="does not get its users, so"):
-        podman.require_shared_identity(endpoint.connect(60), image, leftovers.build_owner_labels(run))
+        podman.require_shared_identity(endpoint.connect(60), image, run_owner.build_owner_labels(run))
 
     assert not leftovers.find_runs(run)

@@ -18,6 +18,7 @@ from pathlib import Path
 
 from docker.types import IPAMConfig, IPAMPool
 
+from pytest_rmqha.adapters import run_owner
 from pytest_rmqha.backends.containers.adapters import leftovers
 from pytest_rmqha.backends.containers.adapters.archives import FileToPut
 from pytest_rmqha.backends.containers.adapters.engine import SERVICE, Engine
@@ -97,7 +98,7 @@ class Servers:
         self.site = SITES[site]
         self.folder, self.config = folder, folder / "ssh_config"
         self.engine = Engine(f"servers-{secrets.token_hex(3)}")
-        self.labels = leftovers.build_owner_labels(self.engine.run)
+        self.labels = run_owner.build_owner_labels(self.engine.run)
         self.subnet = free_subnet(self.engine)
         self.addresses = {name: str(self.subnet[11 + n]) for n, name in enumerate((*HOSTS, JUMP))}
         self.vip = str(self.subnet[100])

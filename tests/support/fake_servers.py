@@ -6,7 +6,7 @@ import os
 import re
 import shlex
 
-from pytest_rmqha.backends.containers.adapters.bounded import ExecResult
+from pytest_rmqha.adapters.commands import ExecResult
 from pytest_rmqha.backends.servers.server import LIST_TIMERS, Server
 from pytest_rmqha.backends.servers.ssh import SshConnection
 from pytest_rmqha.backends.servers.survey import Program, Survey

@@ -11,6 +11,7 @@ from pathlib import Path
 
 import docker
 
+from pytest_rmqha.adapters import run_owner
 from pytest_rmqha.backends.containers.adapters import endpoint, engine_check, leftovers, podman
 from pytest_rmqha.backends.containers.adapters.disks import LoopDisks
 from pytest_rmqha.backends.containers.adapters.engine import Engine, run_once
@@ -99,7 +100,7 @@ def _host_names() -> CheckResult:
         image = next(spec for spec in image_specs(line.REFERENCE, {}) if spec.role == "client")
         if find_missing([image]):
             return None, "cannot be checked until the images are built (make images)"
-        labels = leftovers.build_owner_labels(f"doctor-{secrets.token_hex(4)}")
+        labels = run_owner.build_owner_labels(f"doctor-{secrets.token_hex(4)}")
         try:
             podman.require_shared_identity(endpoint.connect(timeout=60), image.tag, labels)
         except ToolFailed as error:
@@ -113,7 +114,7 @@ def _power_cuts() -> CheckResult:
     if find_missing([client]):
         return None, "cannot be checked until the images are built (make images)"
     engine = Engine(f"doctor-{secrets.token_hex(4)}")
-    engine.helper_labels = leftovers.build_owner_labels(engine.run)
+    engine.helper_labels = run_owner.build_owner_labels(engine.run)
     try:
         LoopDisks(engine, client.tag, {"broker": "/"}).create(3 * ROOM)
     except ToolFailed as error:

@@ -14,11 +14,12 @@ from typing import Any
 import docker.errors
 
 from pytest_rmqha.adapters.haproxy import STATS_PORT, STATS_URI
+from pytest_rmqha.adapters.run_owner import RUN_LABEL
 from pytest_rmqha.backends.common.accounts import SECRETS_FILE, Secrets
 from pytest_rmqha.backends.containers import bring_up
 from pytest_rmqha.backends.containers.adapters import leftovers
 from pytest_rmqha.backends.containers.adapters.disks import SYNCED
-from pytest_rmqha.backends.containers.adapters.engine import RUN_LABEL, Engine
+from pytest_rmqha.backends.containers.adapters.engine import Engine
 from pytest_rmqha.backends.containers.adapters.hosts import SWITCH
 from pytest_rmqha.backends.containers.disks import find_stray_data
 from pytest_rmqha.backends.containers.parts import DIGEST, Parts, digest

@@ -14,6 +14,7 @@ from pytest_rmqha.adapters import tunnel
 from pytest_rmqha.adapters.haproxy import STATS_PORT, STATS_URI, StatisticsPage
 from pytest_rmqha.adapters.load_client import LoadClient
 from pytest_rmqha.adapters.management import Management
+from pytest_rmqha.adapters.run_owner import build_owner_labels
 from pytest_rmqha.backends.common.accounts import ADMIN, Secrets
 from pytest_rmqha.backends.common.member_logs import MemberLogs
 from pytest_rmqha.backends.common.running import RunningStack
@@ -29,7 +30,6 @@ from pytest_rmqha.backends.containers.adapters.compose import (
 from pytest_rmqha.backends.containers.adapters.disks import LoopDisks
 from pytest_rmqha.backends.containers.adapters.engine import Engine, as_tool_failure
 from pytest_rmqha.backends.containers.adapters.hosts import SWITCH
-from pytest_rmqha.backends.containers.adapters.leftovers import build_owner_labels
 from pytest_rmqha.backends.containers.adapters.netfilter import NetworkRedirect, PacketFilter
 from pytest_rmqha.backends.containers.adapters.toxiproxy import Proxies
 from pytest_rmqha.backends.containers.addresses import DISTRIBUTION_PORTS, LinkAddress

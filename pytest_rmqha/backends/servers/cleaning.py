@@ -10,7 +10,7 @@ from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
-from pytest_rmqha.backends.containers.adapters import leftovers
+from pytest_rmqha.adapters import run_owner
 from pytest_rmqha.backends.servers import survey
 from pytest_rmqha.backends.servers.own_objects import is_own_user
 from pytest_rmqha.backends.servers.server import LIST_TIMERS, Server
@@ -104,7 +104,7 @@ def get_marker(folder: Path) -> Path:
 
 def mark(folder: Path, run: str, ssh_config: Path | None = None) -> None:
     get_marker(folder).parent.mkdir(parents=True, exist_ok=True)
-    labels = {**leftovers.build_owner_labels(run), "folder": str(folder), "ssh_config": str(ssh_config or "")}
+    labels = {**run_owner.build_owner_labels(run), "folder": str(folder), "ssh_config": str(ssh_config or "")}
     get_marker(folder).write_text(json.dumps(labels))
 
 
@@ -117,7 +117,7 @@ def _read_marked_ssh_config(folder: Path) -> str:
 def list_marked(*, alive: bool) -> Iterator[Path]:
     for marker in sorted(get_marker(Path()).parent.glob("servers-*.json")):
         labels = json.loads(marker.read_text())
-        if leftovers.owner_is_alive(labels) == alive:
+        if run_owner.owner_is_alive(labels) == alive:
             yield Path(labels["folder"])
 
 

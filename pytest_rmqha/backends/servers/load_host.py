@@ -13,7 +13,8 @@ import zipfile
 from pathlib import Path
 from typing import IO
 
-from pytest_rmqha.backends.containers.adapters.bounded import FRAME_HEADER, ExecResult
+from pytest_rmqha.adapters.commands import ExecResult
+from pytest_rmqha.adapters.frames import FRAME_HEADER
 from pytest_rmqha.backends.containers.images.spec import read_client_files
 from pytest_rmqha.backends.servers.ssh import Process, SshConnection
 from pytest_rmqha.clock import RemoteClock

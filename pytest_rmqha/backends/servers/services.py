@@ -8,7 +8,7 @@ from dataclasses import dataclass, field
 from datetime import datetime
 from typing import NoReturn
 
-from pytest_rmqha.backends.containers.adapters.bounded import TOOLS, ExecResult, default_timeout
+from pytest_rmqha.adapters.commands import TOOLS, ExecResult, default_timeout
 from pytest_rmqha.backends.containers.project import CLIENT
 from pytest_rmqha.backends.servers import server as actions
 from pytest_rmqha.backends.servers.firewall import counting_vrrp

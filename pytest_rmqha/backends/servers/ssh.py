@@ -21,7 +21,7 @@ import threading
 from collections.abc import Sequence
 from dataclasses import dataclass
 
-from pytest_rmqha.backends.containers.adapters.bounded import ExecResult, default_timeout
+from pytest_rmqha.adapters.commands import ExecResult, default_timeout
 from pytest_rmqha.clock import now
 from pytest_rmqha.config.deployment.collected import SshAccess
 from pytest_rmqha.errors import ToolFailed

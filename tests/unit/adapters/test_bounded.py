@@ -19,15 +19,8 @@ import docker
 import docker.errors
 import pytest
 
-from pytest_rmqha.backends.containers.adapters.bounded import (
-    KILL_SCRIPT,
-    LIMIT,
-    MARKER_VARIABLE,
-    TOOLS_LIMIT,
-    ExecResult,
-    default_timeout,
-    run_in_container,
-)
+from pytest_rmqha.adapters.commands import LIMIT, TOOLS_LIMIT, ExecResult, default_timeout
+from pytest_rmqha.backends.containers.adapters.bounded import KILL_SCRIPT, MARKER_VARIABLE, run_in_container
 from pytest_rmqha.errors import ToolFailed
 from tests.support.waits import GIVE_UP
 

@@ -9,6 +9,7 @@ from pytest_rmqha.adapters.load_client import Wire
 from pytest_rmqha.adapters.tunnel import Tunnel
 from pytest_rmqha.backends.containers.adapters.bounded import run_in_container
 from pytest_rmqha.backends.containers.adapters.persistent_shell import PersistentShell
+from pytest_rmqha.backends.containers.adapters.streams import AttachedSocket
 from pytest_rmqha.errors import ToolFailed
 from tests.support.scripted_engine import run_engine
 
@@ -27,11 +28,11 @@ def drop_shell(api):
 
 
 def close_tunnel(api):
-    Tunnel(api.exec_start("waiting", socket=True)).close()
+    Tunnel(AttachedSocket(api.exec_start("waiting", socket=True))).close()
 
 
 def close_wire(api):
-    Wire(api.exec_start("waiting", socket=True), print).close()
+    Wire(AttachedSocket(api.exec_start("waiting", socket=True)), print).close()
 
 
 USES = (run_command, exceed_time_limit, drop_shell, close_tunnel, close_wire)

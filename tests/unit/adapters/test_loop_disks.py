@@ -6,8 +6,9 @@ from unittest.mock import Mock
 import docker.errors
 import pytest
 
+from pytest_rmqha.adapters import run_owner
+from pytest_rmqha.adapters.commands import ExecResult
 from pytest_rmqha.backends.containers.adapters import leftovers
-from pytest_rmqha.backends.containers.adapters.bounded import ExecResult
 from pytest_rmqha.backends.containers.adapters.disks import LOAD, RESERVE, SYNCED, UNSYNCED, LoopDisks
 from pytest_rmqha.backends.containers.adapters.engine import ROLE_LABEL
 from pytest_rmqha.client import disk as helper_program
@@ -20,7 +21,7 @@ NAMES = ["rmqha-r-disk-rmq1", "rmqha-r-disk-rmq2"]
 @pytest.fixture
 def engine(monkeypatch):
     """A fake engine. ``cached`` and ``stored`` are the markers in the cache and on the disk of rmq1."""
-    engine = Mock(run="r", helper_labels={leftovers.RUN: "r"}, free=2 * ROOM + RESERVE, code=0, helpers=[])
+    engine = Mock(run="r", helper_labels={run_owner.RUN_LABEL: "r"}, free=2 * ROOM + RESERVE, code=0, helpers=[])
     engine.configure_mock(needs_share=False, cached={}, stored={}, time=0, expiry="3000", writers=("", "0"))
     engine.state.return_value = "running"
     engine.container.return_value.attrs = {"State": {"StartedAt": "first"}}
@@ -78,7 +79,7 @@ def test_only_short_lived_helpers_get_sys_admin_and_only_the_holder_gets_devices
     }
     assert [one for one in engine.helpers if not one.remove.called] == [holder]
     for one in engine.helpers:
-        assert (one.options["cap_drop"], one.options["network_mode"], one.labels[leftovers.RUN]) == (
+        assert (one.options["cap_drop"], one.options["network_mode"], one.labels[run_owner.RUN_LABEL]) == (
             ["ALL"],
             "none",
             "r",

@@ -14,7 +14,7 @@ import pytest
 
 from pytest_rmqha import dialling
 from pytest_rmqha.adapters import http, tunnel
-from pytest_rmqha.backends.containers.adapters.bounded import FRAME_HEADER, STDERR
+from pytest_rmqha.adapters.frames import FRAME_HEADER, STDERR
 from pytest_rmqha.client import proxy_header, relay
 from pytest_rmqha.errors import ToolFailed
 from tests.support.waits import GIVE_UP, until

@@ -11,6 +11,7 @@ from typing import Any
 import pytest
 
 from pytest_rmqha.adapters.load_client import Wire
+from pytest_rmqha.backends.containers.adapters.streams import AttachedSocket
 from pytest_rmqha.errors import ToolFailed
 from tests.support.waits import GIVE_UP, until
 
@@ -279,7 +280,7 @@ def test_a_docker_socket_is_unwrapped() -> None:
     ours, theirs = socket.socketpair()
     with ours:
         raw = socket.SocketIO(theirs, "rw")
-        wire = Wire(raw, lambda _event: None)
+        wire = Wire(AttachedSocket(raw), lambda _event: None)
         wire.close()
         until(lambda: wire.closed, "the reader")
         assert raw.closed

@@ -5,7 +5,7 @@ import subprocess
 
 import pytest
 
-from pytest_rmqha.backends.containers.adapters.bounded import ExecResult
+from pytest_rmqha.adapters.commands import ExecResult
 from pytest_rmqha.backends.servers import collect, host_files
 from pytest_rmqha.backends.servers.survey import Program, Survey
 from pytest_rmqha.config.deployment.collected import SshAccess

@@ -9,27 +9,22 @@ from __future__ import annotations
 import contextlib
 import io
 import secrets
-import socket
-import struct
 import threading
 import time
 from collections.abc import Iterator, Sequence
-from dataclasses import dataclass
 from typing import Any
 
 import docker.errors
 import requests
 
+from pytest_rmqha.adapters.commands import ExecResult
+from pytest_rmqha.adapters.frames import FRAME_HEADER, STDERR
+from pytest_rmqha.backends.containers.adapters.streams import close_stream
 from pytest_rmqha.errors import ToolFailed
 
-LIMIT = 60.0  # seconds
-TOOLS_LIMIT = 180.0  # RabbitMQ's CLI tools: start_app waits 30 s per attempt for the tables of its peers
-TOOLS = ("rabbitmqctl", "rabbitmq-queues", "rabbitmq-diagnostics", "rabbitmq-upgrade")
 KILL_LIMIT = 5.0
 CODE_LIMIT = 1.0
 
-FRAME_HEADER = struct.Struct(">BxxxL")  # frame header: stream number and payload size
-STDERR = 2
 
 MARKER_VARIABLE = "RMQHA_EXEC"
 # Stop all processes before killing any: a shell whose child dies runs its next command. The search ends when all are
@@ -55,25 +50,6 @@ while [ "$new" ] && [ $rounds -lt 50 ]; do
 done 2>/dev/null
 [ -z "$all" ] || kill -s KILL $all 2>/dev/null
 """
-
-
-@dataclass(frozen=True)
-class ExecResult:
-    """The exit code, standard output and standard error of a command."""
-
-    code: int
-    out: str
-    err: str
-
-    def require(self, what: str) -> str:
-        """Return the output, or raise ToolFailed if the command failed."""
-        if self.code != 0:
-            raise ToolFailed(f"{what} exited with code {self.code}: {(self.err or self.out).strip()[-500:]}")
-        return self.out
-
-
-def default_timeout(command: Sequence[str]) -> float:
-    return TOOLS_LIMIT if command[:1] and command[0] in TOOLS else LIMIT
 
 
 def run_in_container(api: Any, container: str, command: Sequence[str], *, user: str, within: float) -> ExecResult:
@@ -116,20 +92,6 @@ def run_in_container(api: Any, container: str, command: Sequence[str], *, user: 
     return ExecResult(code, out.decode(errors="replace"), err.decode(errors="replace"))
 
 
-def close_stream(stream: Any) -> None:
-    """Close a stream or raw socket of docker-py, and the HTTP response that it belongs to.
-
-    docker-py leaves the response open, in a reference cycle with its socket. If the socket is closed or collected first,
-    the response's finaliser fails, which Python reports from 3.13. This waits for a thread that reads the response.
-    """
-    response = getattr(stream, "_response", None)
-    if response is not None:
-        with contextlib.suppress(OSError, ValueError):
-            response.close()
-    with contextlib.suppress(Exception):  # docker-py fails in several ways on a stream that has ended
-        stream.close()
-
-
 def _read_frames(stream: Any) -> Iterator[tuple[bytes | None, bytes | None]]:
     """Yield (standard output, standard error) for each frame.
 
@@ -152,21 +114,6 @@ def _require_size(read: bytes, size: int) -> bytes:
     if len(read) < size:
         raise ToolFailed("the connection to the engine closed in the middle of the command's output")
     return read
-
-
-def receive_frame(connection: socket.socket) -> tuple[int, bytes]:
-    """Return the stream number and payload of the next frame on a raw socket. Raise EOFError if it has closed."""
-
-    def receive(size: int) -> bytes:
-        data = b""
-        while len(data) < size:
-            if not (part := connection.recv(size - len(data))):
-                raise EOFError
-            data += part
-        return data
-
-    kind, size = FRAME_HEADER.unpack(receive(FRAME_HEADER.size))
-    return kind, receive(size)
 
 
 def _await_exit_code(api: Any, exec_id: str) -> int | None:

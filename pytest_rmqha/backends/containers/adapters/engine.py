@@ -16,15 +16,17 @@ import docker.errors
 import requests
 from docker.models.containers import Container
 
+from pytest_rmqha.adapters.commands import ExecResult, default_timeout
+from pytest_rmqha.adapters.run_owner import RUN_LABEL
 from pytest_rmqha.backends.containers.adapters import endpoint
 from pytest_rmqha.backends.containers.adapters.archives import FileToPut as FileToPut  # public name
 from pytest_rmqha.backends.containers.adapters.archives import contains_file, extract_file, pack_files
-from pytest_rmqha.backends.containers.adapters.bounded import ExecResult, default_timeout, run_in_container
+from pytest_rmqha.backends.containers.adapters.bounded import run_in_container
 from pytest_rmqha.backends.containers.adapters.persistent_shell import PersistentShell
+from pytest_rmqha.backends.containers.adapters.streams import AttachedSocket
 from pytest_rmqha.clock import RemoteClock, now
 from pytest_rmqha.errors import ToolFailed
 
-RUN_LABEL = "rmqha.run"
 SERVICE = "com.docker.compose.service"
 ROLE_LABEL, HOST_ROLE = "rmqha.role", "host"
 PAUSE_ATTEMPTS = 5
@@ -208,11 +210,11 @@ class Engine:
         with as_tool_failure(f"command on the host of {service}"):
             return run_in_container(self.client.api, target, command, user="", within=20)
 
-    def open_streams(self, service: str, *command: str) -> Any:
-        """Start a command, and return the raw socket of its standard streams. It must not write before it has read."""
+    def open_streams(self, service: str, *command: str) -> AttachedSocket:
+        """Start a command, and return the socket of its standard streams. It must not write before it has read."""
         with as_tool_failure(f"{' '.join(command)} in {service}"):
             created = self.client.api.exec_create(self.container(service).id, list(command), stdin=True)
-            return self.client.api.exec_start(created["Id"], socket=True)
+            return AttachedSocket(self.client.api.exec_start(created["Id"], socket=True))
 
     def on_host_of(self, service: str, *command: str) -> str:
         """Run a command in a helper with the image, host name, environment and volumes of a stopped container.
@@ -247,11 +249,11 @@ class Engine:
                 helper.remove(force=True)  # without its volumes, which are the service's
         return ExecResult(code, out, err).require(what)
 
-    def attach(self, service: str) -> Any:
-        """Return the raw socket of the main process's standard streams (8-byte frame headers, no earlier output)."""
+    def attach(self, service: str) -> AttachedSocket:
+        """Return the socket of the main process's standard streams (8-byte frame headers, no earlier output)."""
         params = {"stdin": 1, "stdout": 1, "stderr": 1, "stream": 1, "logs": 0}
         with as_tool_failure(f"attach to {service}"):
-            return self.container(service).attach_socket(params=params)
+            return AttachedSocket(self.container(service).attach_socket(params=params))
 
     def image_id(self, tag: str) -> str:
         with as_tool_failure(f"image {tag}"):

@@ -19,14 +19,8 @@ import docker.errors
 from docker.types import IPAMConfig, IPAMPool
 
 from pytest_rmqha import dialling
-from pytest_rmqha.backends.containers.adapters.engine import (
-    HOST_ROLE,
-    ROLE_LABEL,
-    RUN_LABEL,
-    SERVICE,
-    Engine,
-    as_tool_failure,
-)
+from pytest_rmqha.adapters.run_owner import RUN_LABEL
+from pytest_rmqha.backends.containers.adapters.engine import HOST_ROLE, ROLE_LABEL, SERVICE, Engine, as_tool_failure
 from pytest_rmqha.backends.containers.adapters.seal import REPORT, Namespace, require_sealed
 from pytest_rmqha.client.resolver import ADDRESS as RESOLVER
 from pytest_rmqha.topology import HostSpec, Topology

@@ -3,27 +3,22 @@
 from __future__ import annotations
 
 import contextlib
-import os
-import socket
-import time
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Iterable
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, replace
-from pathlib import Path
 from typing import Any
 
 import docker
 import docker.errors
 
+from pytest_rmqha.adapters.run_owner import RUN_LABEL, owner_is_alive
 from pytest_rmqha.backends.containers.adapters import endpoint
 from pytest_rmqha.backends.containers.adapters.engine import HOST_ROLE, ROLE_LABEL, SERVICE
 from pytest_rmqha.backends.containers.adapters.hosts import SWITCH
 from pytest_rmqha.errors import ToolFailed
 
-RUN = "rmqha.run"
 KEPT = "rmqha.kept"
 STALL_ROLE = "disk-stall"
-GRACE = 60.0
 
 
 @dataclass(frozen=True)
@@ -40,79 +35,10 @@ class LeftoverRun:
         return any(map(_is_container, self.resources))
 
 
-def build_owner_labels(run: str) -> dict[str, str]:
-    """Return the labels by which the resources of a run are found, and ``owner_is_alive`` recognises this process."""
-    boot = Path("/proc/sys/kernel/random/boot_id")
-    return {
-        RUN: run,
-        "rmqha.pid": str(os.getpid()),
-        "rmqha.host": socket.gethostname(),
-        "rmqha.boot-id": boot.read_text().strip() if boot.exists() else "",
-        "rmqha.start": read_start_ticks(os.getpid()),
-        "rmqha.started": f"{time.time():.0f}",
-    }
-
-
-def owner_is_alive(labels: Mapping[str, str]) -> bool:
-    """Return False only if the owner is provably dead. A run from another host counts as alive.
-
-    The label ``rmqha.start`` reveals a reused process id. Without it, the wall clock is compared, with ``GRACE``.
-    """
-    if labels.get("rmqha.host") != socket.gethostname():
-        return True
-    boot = Path("/proc/sys/kernel/random/boot_id")
-    if labels.get("rmqha.boot-id") and boot.exists() and boot.read_text().strip() != labels["rmqha.boot-id"]:
-        return False
-    if not labels.get("rmqha.pid", "").isdigit():
-        return True
-    pid = int(labels["rmqha.pid"])
-    try:
-        os.kill(pid, 0)
-    except ProcessLookupError:
-        return False
-    except PermissionError:
-        pass
-    state, start_ticks = _state_and_start(pid)
-    if state in ("Z", "X"):
-        return False
-    if not start_ticks:
-        return True
-    if labels.get("rmqha.start"):
-        return start_ticks == labels["rmqha.start"]
-    uptime = float(Path("/proc/uptime").read_text().split()[0])
-    started_at = time.time() - uptime + (int(start_ticks) + _read_boot_offset()) / os.sysconf("SC_CLK_TCK")
-    return started_at <= float(labels.get("rmqha.started", "inf")) + GRACE
-
-
-def read_start_ticks(pid: int) -> str:
-    """Return the start of a process in clock ticks since boot (field 22 of stat in proc(5)), or an empty string.
-
-    The time stamp of ``/proc/PID`` is unsuitable: it is the time of the first access.
-    """
-    return _state_and_start(pid)[1]
-
-
-def _state_and_start(pid: int) -> tuple[str, str]:
-    try:
-        fields = Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()
-        return fields[0], str(int(fields[19]) - _read_boot_offset())
-    except (OSError, IndexError):
-        return "", ""
-
-
-def _read_boot_offset() -> int:
-    """Return the ticks that this process's time namespace adds to start times, which would make live owners look dead."""
-    try:
-        seconds = Path("/proc/self/timens_offsets").read_text().split()[-2]
-    except OSError:
-        return 0
-    return int(seconds) * os.sysconf("SC_CLK_TCK")
-
-
 def find_runs(run: str = "") -> list[LeftoverRun]:
     """Return all runs, or the named one."""
     client = endpoint.connect(timeout=60)
-    label_filter: dict[str, Any] = {"label": f"{RUN}={run}" if run else RUN}
+    label_filter: dict[str, Any] = {"label": f"{RUN_LABEL}={run}" if run else RUN_LABEL}
     resources: dict[str, list[Any]] = {}
     labels: dict[str, dict[str, str]] = {}
     for resource in [
@@ -121,8 +47,8 @@ def find_runs(run: str = "") -> list[LeftoverRun]:
         *client.volumes.list(filters=label_filter),
     ]:
         own_labels = _labels(resource)
-        resources.setdefault(own_labels[RUN], []).append(resource)
-        labels[own_labels[RUN]] = {**own_labels, **labels.get(own_labels[RUN], {})}
+        resources.setdefault(own_labels[RUN_LABEL], []).append(resource)
+        labels[own_labels[RUN_LABEL]] = {**own_labels, **labels.get(own_labels[RUN_LABEL], {})}
     return [
         LeftoverRun(run, owner_is_alive(labels[run]), tuple(resources[run]), KEPT in labels[run]) for run in resources
     ]

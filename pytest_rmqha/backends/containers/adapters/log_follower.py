@@ -8,8 +8,8 @@ from collections.abc import Callable, Iterable, Iterator
 from datetime import datetime
 from typing import Any
 
-from pytest_rmqha.backends.containers.adapters.bounded import close_stream
 from pytest_rmqha.backends.containers.adapters.engine import ENGINE_ERRORS
+from pytest_rmqha.backends.containers.adapters.streams import close_stream
 
 MAX_LINE = 65536
 STAMP = len("2026-01-31T23:59:59.123456789Z")

@@ -13,7 +13,9 @@ import weakref
 from collections.abc import Sequence
 from typing import Any
 
-from pytest_rmqha.backends.containers.adapters.bounded import FRAME_HEADER, STDERR, ExecResult, close_stream
+from pytest_rmqha.adapters.commands import ExecResult
+from pytest_rmqha.adapters.frames import FRAME_HEADER, STDERR
+from pytest_rmqha.backends.containers.adapters.streams import close_stream
 from pytest_rmqha.errors import ToolFailed
 
 TIMEOUT = 5.0  # seconds per call

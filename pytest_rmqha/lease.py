@@ -169,6 +169,34 @@ class Stage:
         self.expected_splits.append(during.title)
         return during
 
+    def allow_logs(self, *lines: AllowedLog) -> None:
+        """Declare that the scenario causes these log lines on purpose."""
+        self.allowed_logs += lines
+
+    def tolerate_stopped_mirrors(self) -> None:
+        """Declare that the fault can stop a mirrored queue under any configuration.
+
+        If the stack mirrors queues, a classic queue that does not recover then causes a rebuild instead of a failure.
+        """
+        self.judges_classic_queues = not self.line.has_mirrors
+
+    def request_rebuild(self) -> None:
+        """Have the stack rebuilt after this scenario, even if it is healthy then."""
+        self.is_used_up = True
+
+    def cancel_rebuild(self) -> None:
+        """Withdraw ``request_rebuild``. An unhealthy stack is rebuilt all the same."""
+        self.is_used_up = False
+
+    def report_no_recovery(self) -> None:
+        """Tell the lease that the scenario has waited in vain for the stack to recover. The stack is not reused."""
+        self.chaos.stayed_down = True
+
+    def abandon_stack(self) -> None:
+        """Report no recovery and mark the scenario as aborted, so that the lease does not wait for the stack again."""
+        self.report_no_recovery()
+        self.is_broken_off = True
+
     @property
     def balancers(self) -> tuple[Balancer, ...]:
         """Return the balancers that run HAProxy. There may be none; see ``rmq_requires('haproxy')``."""
@@ -198,8 +226,14 @@ class Stage:
         return self.stack.vip
 
     @property
+    def is_disposable(self) -> bool:
+        """Return whether the stack is a copy on a network of its own, in which a scenario may change anything."""
+        return get_guard(self.stack) is None
+
+    @property
     def is_on_servers(self) -> bool:
-        return get_guard(self.stack) is not None
+        """Return the opposite of ``is_disposable``, which replaces this name."""
+        return not self.is_disposable
 
     @property
     def guard(self) -> Guard:

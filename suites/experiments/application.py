@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+import math
 from collections.abc import Callable, Collection
 
+from experiments.events import find_last_event
 from pytest_rmqha.applications.activity import PUBLISH, Activity
 from pytest_rmqha.applications.profile import Profile
 from pytest_rmqha.testing import (
@@ -35,39 +37,49 @@ def locate_connections(profile: Profile, activity: Activity) -> dict[str, str]:
 
     Publishing comes first, because that is where messages are lost.
     """
-    found: dict[str, str] = {}
-    for one in (one for one in activity.counters if one.kind == PUBLISH):
-        found.setdefault(f"the publisher of {one.connection.service}", one.connection.node)
-    for consumer in sorted(activity.consumers, key=lambda one: not one.acknowledges):
-        found.setdefault(f"the consumer of {consumer.connection.service}", consumer.connection.node)
-    for connection in (one for one in profile.activity.working if one in activity.connections):
-        found[f"the connection of {connection.service} to {connection.node}"] = connection.node
-    return found
+    nodes: dict[str, str] = {}
+    for counter in activity.counters:
+        if counter.kind == PUBLISH:
+            nodes.setdefault(f"the publisher of {counter.connection.service}", counter.connection.node)
+
+    acknowledging_first = sorted(activity.consumers, key=lambda consumer: not consumer.acknowledges)
+    for consumer in acknowledging_first:
+        nodes.setdefault(f"the consumer of {consumer.connection.service}", consumer.connection.node)
+
+    for connection in profile.activity.working:
+        if connection in activity.connections:
+            nodes[f"the connection of {connection.service} to {connection.node}"] = connection.node
+    return nodes
 
 
 def hit_each(
     stage: Stage, application: Application, locate: Targets, fault: Callable[[Node], Fault], situation: str
 ) -> tuple[list[Verdict], list[Note]]:
-    """Inject the fault on one broker after another, until every target has been on a broker at the moment of its fault.
+    """Inject the fault on one broker after another, until it has hit every target.
 
     Return the verdicts on recovery, leaks and loss, and a note on the targets that no fault reached.
     """
     verdicts: list[Verdict] = []
-    hit = set[str]()
+    hit: set[str] = set()
 
     def locate_pending() -> dict[str, str]:
-        found = locate(application.read()) if has_passed(verdicts) else {}
-        return {target: node for target, node in found.items() if target not in hit}
+        if not has_passed(verdicts):
+            return {}
+        nodes = locate(application.read())
+        return {target: node for target, node in nodes.items() if target not in hit}
 
     for _ in range(MAX_ROUNDS):
-        if not (pending := locate_pending()):
+        pending = locate_pending()
+        if not pending:
             break
-        victim = stage.cluster.node(next(iter(pending.values())))
+        most_important = next(iter(pending))
+        victim = stage.cluster.node(pending[most_important])
         hit |= {target for target, node in pending.items() if node == victim.name}
         with stage.chaos.inject(fault(victim)) as injected:
             verdicts += check_recovery(stage, application, situation, f"with {injected}", avoiding=victim)
         if has_passed(verdicts):
             verdicts += check_recovery(stage, application, situation, f"after {victim} had returned", since=clock.now())
+
     require(hit, "the application had no publisher, consumer or queue at which to aim the fault")
     missed = list_missed(f"was on none of the brokers that were hit in {MAX_ROUNDS} rounds", locate_pending())
     return finish_checks(stage, application, verdicts), missed
@@ -90,9 +102,11 @@ def check_recovery(
 ) -> list[Verdict]:
     """Check that the application publishes and consumes again within the limits of the situation."""
     budgets = Budgets(objectives=stage.objectives)
-    since = since or find_last(stage, "fault.healed" if situation == COLD_START else "fault.injected")
-    limits = (budgets.of(situation, "publishing"), budgets.of(situation, "delivery"))
-    return application.check_recovery(since, *limits, when=when, avoiding=avoiding, severed=severed)
+    if not since:
+        since = find_last(stage, "fault.healed" if situation == COLD_START else "fault.injected")
+    publishing = budgets.of(situation, "publishing")
+    delivery = budgets.of(situation, "delivery")
+    return application.check_recovery(since, publishing, delivery, when=when, avoiding=avoiding, severed=severed)
 
 
 def finish_checks(stage: Stage, application: Application, verdicts: list[Verdict], again: str = "") -> list[Verdict]:
@@ -100,21 +114,29 @@ def finish_checks(stage: Stage, application: Application, verdicts: list[Verdict
     if again and has_passed(verdicts):
         verdicts += check_recovery(stage, application, again, "after the fault was healed", since=clock.now())
     is_working = has_passed(verdicts)
-    verdicts += application.check_connections() if is_working else []
+    if is_working:
+        verdicts += application.check_connections()
     verdicts += application.check_messages(is_working=is_working)
     return verdicts
 
 
 def has_passed(verdicts: Collection[Verdict]) -> bool:
     """Return whether the application works. It may have been late, which an agreement can accept."""
-    return all(one.outcome is Outcome.HELD or 0 < (one.measured or 0) < float("inf") for one in verdicts)
+    return all(verdict.outcome is Outcome.HELD or _has_finite_measurement(verdict) for verdict in verdicts)
+
+
+def _has_finite_measurement(verdict: Verdict) -> bool:
+    return verdict.measured is not None and 0 < verdict.measured < math.inf
 
 
 def find_last(stage: Stage, kind: str) -> float:
-    return max(event.at for event in stage.events if event.kind == kind)
+    """Return the time of the scenario's latest event of this kind."""
+    return find_last_event(stage.events, kind).at
 
 
 def hold_fault(stage: Stage) -> None:
-    until, what = clock.now() + HELD_FOR.seconds, "the fault to act on the application"
+    """Let the active fault last for ``HELD_FOR``."""
+    until = clock.now() + HELD_FOR.seconds
+    what = "the fault to act on the application"
     with stage.timeline.waiting(what):
         poll_until(clock.now, lambda at: at >= until, what=what, within=HELD_FOR)

@@ -12,7 +12,7 @@ from queue_checks import QueueChecks
 
 from experiments.application import check_recovery, finish_checks
 from experiments.workloads.queue_load import QueueLoad, choose_lasting, list_coverage, to_target
-from experiments.workloads.user_queues import load_access, user_queues
+from experiments.workloads.user_queues import collect_affected_queues, load_access, user_queues
 from pytest_rmqha.campaign.analysis import METRICS, Injection, check_availability, leaves_service, list_periods
 from pytest_rmqha.campaign.faults import StepFaults
 from pytest_rmqha.campaign.schedule import DISK_FAULTS, Repertoire, Schedule
@@ -44,26 +44,24 @@ from pytest_rmqha.testing import (
     seconds,
     watch_for,
 )
-from pytest_rmqha.testing.oracle import UNIVERSAL
+from pytest_rmqha.testing.oracle import INTEGRITY_CHECKERS
 from pytest_rmqha.workload.workload import NoProgress
 
 START_SCRIPT = 60
 """Further seconds for recovery if a script stops each broker to join it, and boots it again."""
-RAM_NODE_WAITS = AllowedLog(
-    re.compile(r"the broker ended with 1 by itself|Crash dump is being written"),
-    "a RAM node cannot boot without a peer; the service manager restarts it",
-)
-FULL_DISK = AllowedLog(RAM_NODE_WAITS.pattern, "a broker may crash on a full disk")
+
+# Matches the lines of a crash, such as "Crash dump is being written to: erl_crash.dump".
+BROKER_CRASH = re.compile(r"the broker ended with 1 by itself|Crash dump is being written")
+RAM_NODE_WAITS = AllowedLog(BROKER_CRASH, "a RAM node cannot boot without a peer; the service manager restarts it")
+FULL_DISK = AllowedLog(BROKER_CRASH, "a broker may crash on a full disk")
 
 
 def run_episode(stage: Stage, episode: Episode, repertoire: Repertoire) -> None:
     """Run the episode's schedule, and add the observations to it as they are made, so that an abort keeps them."""
     budgets = Budgets(objectives=stage.objectives)
-    if any(broker.node_type == "ram" for broker in stage.stack.topology.brokers):
-        stage.allowed_logs += (RAM_NODE_WAITS,)
-    if any(step.fault == "fill-disk" for step in episode.schedule.steps):
-        stage.allowed_logs += (FULL_DISK,)
+    _allow_expected_crashes(stage, episode.schedule)
     application = stage.start_application() if stage.application_file else None
+
     with _load(stage, episode) as (load, leader):
         faults = StepFaults.resolve(stage, repertoire, leader)
         episode.roles = faults.describe_roles()
@@ -83,17 +81,20 @@ def run_episode(stage: Stage, episode: Episode, repertoire: Repertoire) -> None:
             stage.chaos.stayed_down = True  # the lease need not wait for it again
         episode.verdicts += _check_messages(stage, load)
 
-    standard = load.workload.history.only(lambda name: name == load.workload.stream_of(load.workload.queue))
-    episode.verdicts += [checker(standard) for checker in UNIVERSAL[1:]]
-    rejoin = _get_recovery_limit(stage, budgets, has_served=True).seconds
-    periods = list(list_periods(episode.injections, ended, repertoire, rejoin))
-    for served in filter(None, (check_availability(standard, periods, budgets, metric) for metric in METRICS)):
-        episode.verdicts.append(blame(served, Diagnosis(tuple(stage.stack.suspects([Symptom.STALL])))))
-    if stage.stack.vip:  # with both balancers down, having no holder is correct
-        events, unheld = stage.timeline.events, seconds(math.ceil(ended - began))
-        episode.verdicts.append(
-            one_holder_outside_transitions(events, TRANSITION, window=(began, ended), unheld=unheld)
-        )
+    standard_stream = load.workload.stream_of(load.workload.queue)
+    history = load.workload.history.only(lambda name: name == standard_stream)
+    episode.verdicts += [checker(history) for checker in INTEGRITY_CHECKERS]
+
+    rejoin_limit = _get_recovery_limit(stage, budgets, has_served=True).seconds
+    periods = list(list_periods(episode.injections, ended, repertoire, rejoin_limit))
+    for metric in METRICS:
+        if availability := check_availability(history, periods, budgets, metric):
+            diagnosis = Diagnosis(tuple(stage.stack.suspects([Symptom.STALL])))
+            episode.verdicts.append(blame(availability, diagnosis))
+
+    if stage.stack.vip:
+        episode.verdicts.append(_check_single_holder(stage, began, ended))
+
     if recovery.outcome is not Outcome.HELD:
         raise InvariantNotUpheld(recovery.reason)
     if application:
@@ -102,24 +103,44 @@ def run_episode(stage: Stage, episode: Episode, repertoire: Repertoire) -> None:
         episode.notes += application.list_notes()
 
 
+def _allow_expected_crashes(stage: Stage, schedule: Schedule) -> None:
+    if any(broker.node_type == "ram" for broker in stage.stack.topology.brokers):
+        stage.allowed_logs += (RAM_NODE_WAITS,)
+    if any(step.fault == "fill-disk" for step in schedule.steps):
+        stage.allowed_logs += (FULL_DISK,)
+
+
+def _check_single_holder(stage: Stage, began: float, ended: float) -> Verdict:
+    """Check that the VIP had at most one holder. With both balancers down, having none is correct."""
+    whole_episode = seconds(math.ceil(ended - began))
+    return one_holder_outside_transitions(
+        stage.timeline.events, TRANSITION, window=(began, ended), unheld=whole_episode
+    )
+
+
 @contextlib.contextmanager
 def _load(stage: Stage, episode: Episode) -> Iterator[tuple[QueueLoad, Node]]:
     """Load a test queue through the entry point, and fill the user's queues, which are read only after recovery.
 
-    The backlog exposes replicas that do not catch up. Publishers on every broker expose a side that confirms on its own.
+    The backlog exposes replicas that do not catch up. Publishers on every broker expose a side that confirms on its
+    own. Yield the load, and the node that leads the test queues.
     """
     cluster = stage.cluster
-    with user_queues(stage) as found:
-        own = choose_lasting(stage, found.queues)
-        episode.notes += [*found.notes, *list_coverage(found.queues, own, "the schedules")]
-        leader = cluster.node(str(own[0].queue.replicas.leader)) if own else cluster.nodes[-1]
-        live, backlog = (stage.quorum(name, home=leader) for name in ("quorum.load", "quorum.backlog"))
+    with user_queues(stage) as reported:
+        user_targets = choose_lasting(stage, reported.queues)
+        episode.notes += [*reported.notes, *list_coverage(reported.queues, user_targets, "the schedules")]
+        leader = cluster.node(str(user_targets[0].queue.replicas.leader)) if user_targets else cluster.nodes[-1]
+
+        live = stage.quorum("quorum.load", home=leader)
+        backlog = stage.quorum("quorum.backlog", home=leader)
         cluster.await_written(backlog)
         if any(step.fault in DISK_FAULTS for step in episode.schedule.steps):
             leader.get_disks().sync()
-        standard, test_queue = (to_target(leader.api.queue(cluster.vhost, name)) for name in (live, backlog))
-        filled = [*own, test_queue]
-        with load_access(stage, {queue for target in own for queue in target.affected_queues}):
+        standard = to_target(leader.api.queue(cluster.vhost, live))
+        test_queue = to_target(leader.api.queue(cluster.vhost, backlog))
+        filled = [*user_targets, test_queue]
+
+        with load_access(stage, collect_affected_queues(user_targets)):
             load = QueueLoad(stage, [*filled, standard], [live])
             workload = load.workload.shorten_heartbeats()
             workload.open()
@@ -132,16 +153,22 @@ def _load(stage: Stage, episode: Episode) -> Iterator[tuple[QueueLoad, Node]]:
 
 
 def _inject(stage: Stage, faults: StepFaults, schedule: Schedule, injections: list[Injection]) -> None:
-    """The schedule's clock stands still while a fault is being confirmed, so a slow machine cannot reorder the steps."""
-    active, at = {}, 0.0
+    """Inject and heal the schedule's faults, and add each to ``injections`` once it is healed.
+
+    The schedule's clock stands still while a fault is being confirmed, so a slow machine cannot reorder the steps.
+    """
+    active = {}
+    schedule_time = 0.0
     with contextlib.ExitStack() as heals:
         for action in schedule.list_actions():
-            watch_for(action.at - at, "the next step of the schedule")
-            at, step = action.at, schedule.steps[action.number]
+            watch_for(action.at - schedule_time, "the next step of the schedule")
+            schedule_time = action.at
+            step = schedule.steps[action.number]
             if action.is_injection:
-                began, is_masked = clock.now(), faults.is_masked(step)
+                began = clock.now()
+                is_masked = faults.is_masked(step)
                 fault = heals.enter_context(stage.chaos.inject(faults.build(step)))
-                active[action.number] = fault, Injection(step, began, math.inf, is_masked)
+                active[action.number] = fault, Injection(step=step, began=began, healed=math.inf, is_masked=is_masked)
             else:
                 fault, injection = active.pop(action.number)
                 stage.chaos.heal(fault)
@@ -149,14 +176,16 @@ def _inject(stage: Stage, faults: StepFaults, schedule: Schedule, injections: li
 
 
 def _get_recovery_limit(stage: Stage, budgets: Budgets, *, has_served: bool) -> Budget:
+    """Return the time allowed for a rejoin or, unless the cluster ``has_served`` throughout, for a cold start."""
     limit = budgets.of(REJOIN, "recovery") if has_served else budgets.of(COLD_START, "boot")
     script = START_SCRIPT if any(node.has_start_script for node in stage.cluster.nodes) else 0
     return extend_for_queues(seconds(limit.stated + script), stage.stack.steady.queue_count)
 
 
 def _await_recovery(stage: Stage, load: QueueLoad, limit: Budget) -> Verdict:
-    """Wait for the brokers to rejoin and for every publisher to be served. The lease checks the rest of steady state."""
-    began, what = clock.now(), "the stack to recover from the schedule"
+    """Wait for the brokers to rejoin and for every publisher to be served. The lease checks everything else."""
+    began = clock.now()
+    what = "the stack to recover from the schedule"
 
     def has_recovered() -> bool:
         is_whole = all_nodes_joined(stage.cluster) and stage.cluster.is_without_partitions_and_alarms()
@@ -170,13 +199,14 @@ def _await_recovery(stage: Stage, load: QueueLoad, limit: Budget) -> Verdict:
         verdict = check(RECOVERS, True, f"the stack took {took:.1f} s to recover after the last heal (limit {limit})")
         return replace(verdict, measured=round(took, 3), budget=limit.seconds, unit="s")
     problems = stage.stack.steady.problems()
-    found = "; ".join(problems[:3]) or "the brokers are healthy, but not every publisher receives confirms"
+    cause = "; ".join(problems[:3]) or "the brokers are healthy, but not every publisher receives confirms"
     diagnosis = stage.stack.diagnose({problem.measure for problem in problems if problem.measure}, (), stage.started)
-    reason = f"the stack did not recover within {limit} after the last heal: {found}"
+    reason = f"the stack did not recover within {limit} after the last heal: {cause}"
     return check(RECOVERS, False, reason, diagnosis, timed=True)
 
 
 def _check_messages(stage: Stage, load: QueueLoad) -> list[Verdict]:
+    """Drain the queues, and check that they lost no confirmed message."""
     verdicts = []
     load.read_back([queue for queue in load.readable if queue.name not in load.workload.queues])
     try:
@@ -186,4 +216,5 @@ def _check_messages(stage: Stage, load: QueueLoad) -> list[Verdict]:
     load.mark_unread()
     loss = QueueChecks(stage.stack).check_all_messages(load.workload.history, load.targets, "in this schedule")
     unsynchronised = stage.stack.suspects([Symptom.SYNCHRONISED]) if loss.outcome is Outcome.BROKEN else ()
-    return [replace(loss, locations=tuple(dict.fromkeys((*loss.locations, *unsynchronised)))), *verdicts]
+    locations = tuple(dict.fromkeys([*loss.locations, *unsynchronised]))
+    return [replace(loss, locations=locations), *verdicts]

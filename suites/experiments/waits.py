@@ -23,16 +23,21 @@ def await_stable(
     ask: Callable[[], T], duration: float, accepts: Callable[[T], bool] = lambda _: True, **options: Any
 ) -> T:
     """Return an accepted answer once it has not changed for ``duration`` seconds."""
-    changes: list[tuple[float, T]] = []
+    answer: T
+    changed_at: float | None = None
 
     def measure() -> float:
-        value = ask()
-        if not changes or value != changes[-1][1]:
-            changes.append((clock.now(), value))
-        return clock.now() - changes[-1][0] if accepts(value) else 0.0
+        nonlocal answer, changed_at
+        latest = ask()
+        if changed_at is None or latest != answer:
+            answer = latest
+            changed_at = clock.now()
+        if not accepts(latest):
+            return 0.0
+        return clock.now() - changed_at
 
     await_match(measure, lambda stable_for: stable_for >= duration, **options)
-    return changes[-1][1]
+    return answer
 
 
 def time_match(stage: Stage, ask: Callable[[], T], matches: Callable[[T], bool], what: str, **options: Any) -> float:
@@ -52,7 +57,20 @@ def makes_progress(workload: Workload, within: Budget, **options: Any) -> bool:
 
 
 def count_confirms(workload: Workload) -> int:
+    """Return the number of confirms over all streams."""
     return sum(confirmed for confirmed, _ in workload.progress().values())
+
+
+def count_confirmed(workload: Workload, stream: str) -> int:
+    """Return how many messages of a started stream were confirmed."""
+    confirmed, _ = workload.progress()[stream]
+    return confirmed
+
+
+def count_delivered(workload: Workload, stream: str) -> int:
+    """Return how many messages of a started stream were delivered."""
+    _, delivered = workload.progress()[stream]
+    return delivered
 
 
 def read_counter(workload: Workload, stream: str, counter: str) -> int:
@@ -67,9 +85,10 @@ def await_counter(workload: Workload, stream: str, counter: str, least: int = 1,
 
 def await_delivered(workload: Workload, stream: str, count: int, **options: Any) -> int:
     """Wait until exactly ``count`` messages of the stream have been delivered."""
-    return await_match(lambda: workload.progress()[stream][1], lambda delivered: delivered == count, **options)
+    return await_match(lambda: count_delivered(workload, stream), lambda delivered: delivered == count, **options)
 
 
 def await_connected(workload: Workload, role: str) -> None:
+    """Wait until the client with this role reports that it is connected."""
     what = f"{role} to connect"
     await_match(lambda: workload.status()["roles"][role]["connected"], bool, what=what, within=seconds(10), every=0.05)

@@ -1,4 +1,4 @@
-"""Faults on the balancer that holds the VIP: a failover, or a split brain after which clients must find the holder.
+"""Injects faults on the balancer that holds the VIP, which cause a failover or a split brain.
 
 With slow VRRP (``advert_int 10``) the second holder appears after half a minute, so the experiment waits for the split.
 The recovery is only measured; the scenarios judge it.
@@ -9,6 +9,7 @@ from collections.abc import Callable
 from dataclasses import dataclass
 
 from experiments.baseline.balancer_failover import LONGEST_WATCH, preemption_window
+from experiments.events import find_last_event, get_end_time, list_events
 from experiments.waits import await_stable, count_confirms, makes_progress
 from pytest_rmqha.checkers.availability import gaps_under_load
 from pytest_rmqha.config.keepalived.parser import read
@@ -58,27 +59,32 @@ def may_preempt(stage: Stage, balancer: Balancer) -> bool:
     """Return whether the balancer is a server that may take the VIP back. On a copy, G8 rules that out."""
     if not stage.is_on_servers:
         return False
-    vrrp = read_vrrp(stage.stack.config_files[balancer.service], balancer.hostname.partition(".")[0])
-    instances = vrrp.instances if vrrp else ()
-    return any(stage.vip.address in instance.vips and not instance.never_preempts for instance in instances)
+    short_name = balancer.hostname.partition(".")[0]
+    vrrp = read_vrrp(stage.stack.config_files[balancer.service], short_name)
+    if not vrrp:
+        return False
+    return any(stage.vip.address in instance.vips and not instance.never_preempts for instance in vrrp.instances)
 
 
 def await_preemption(stage: Stage, balancer: Balancer) -> None:
-    """Let a healed balancer take the VIP back, so that this scenario measures the outage and the next is not disturbed."""
-    if may_preempt(stage, balancer):
-        lines = read(stage.stack.config_files[balancer.service]).lines
-        window = min(preemption_window(line.text for line in lines), LONGEST_WATCH)
-        what = f"{balancer} to take the VIP back"
-        with stage.timeline.waiting(what):
-            matches_in_time(
-                stage.vip.holders, lambda holders: holders == (balancer,), what=what, within=seconds(window)
-            )
+    """Let a healed balancer take the VIP back, so that the outage falls into this scenario and not the next."""
+    if not may_preempt(stage, balancer):
+        return
+    lines = read(stage.stack.config_files[balancer.service]).lines
+    window = min(preemption_window(line.text for line in lines), LONGEST_WATCH)
+    what = f"{balancer} to take the VIP back"
+    with stage.timeline.waiting(what):
+        matches_in_time(stage.vip.holders, lambda holders: holders == (balancer,), what=what, within=seconds(window))
 
 
 def takeover_time(stage: Stage, balancer: Balancer, since: float) -> float:
     """Return when the balancer was first seen holding the VIP after ``since``, or infinity."""
-    own = (e for e in stage.events if e.kind == "vip" and e.data.get("member") == str(balancer) and e.data.get("held"))
-    return min((e.at for e in own if e.at > since), default=math.inf)
+    earliest = math.inf
+    for event in list_events(stage.events, "vip"):
+        is_holder = event.data.get("member") == str(balancer) and event.data.get("held")
+        if is_holder and event.at > since:
+            earliest = min(earliest, event.at)
+    return earliest
 
 
 def await_takeover(stage: Stage, successor: Balancer) -> bool:
@@ -119,11 +125,13 @@ class TwoHolders:
 
 @experiment(seconds=19)
 def drop_vrrp_packets(stage: Stage) -> TwoHolders:
+    """Drop VRRP advertisements, so that the standby takes the VIP as well."""
     return _run_split_brain(stage, vrrp_dropped)
 
 
 @experiment(seconds=15)
 def kill_keepalived(stage: Stage) -> TwoHolders:
+    """Kill keepalived on the holder, which leaves the VIP in place while the standby takes it as well."""
     return _run_split_brain(stage, keepalived_killed)
 
 
@@ -137,26 +145,28 @@ def _run_split_brain(stage: Stage, make_fault: Callable[[Balancer, Vip], Fault])
             makes_progress(workload, seconds(15))  # a timeout is no error, because the history records the outage
         after = _await_holders(stage, 1, ONE_AGAIN_WITHIN)
         makes_progress(workload, SERVED_AGAIN_WITHIN)
-        # On servers, the load client may be behind a router.
-        neighbour = None if stage.is_on_servers else len(after) == 1 and _arp_cache_points_to(stage, after[0])
+        neighbour_is_holder = None
+        if not stage.is_on_servers:  # otherwise the load client may be behind a router
+            neighbour_is_holder = len(after) == 1 and _arp_cache_points_to(stage, after[0])
 
-    heal = max((e for e in stage.events if e.kind == "fault.healed"), key=lambda e: e.at)
+    heal = find_last_event(stage.events, "fault.healed")
     return TwoHolders(
         history=workload.history,
         before=str(holder),
         during=frozenset(map(str, during)),
         after=frozenset(map(str, after)),
         served_again_after=longest_publish_stall(workload.history, heal.at),
-        neighbour_is_holder=neighbour,
+        neighbour_is_holder=neighbour_is_holder,
         events=tuple(stage.timeline.events),
-        recovery=(heal.at + float(str(heal.data.get("took", 0))), clock.now()),
+        recovery=(get_end_time(heal), clock.now()),
     )
 
 
 def longest_publish_stall(history: History, healed: float) -> float:
     """Return the longest publisher stall after ``healed``. Consumers rely on heartbeats and have their own limit."""
     gaps = gaps_under_load(history, "publish")
-    return max((gap.end - max(gap.start, healed) for gap in gaps if gap.end > healed), default=0.0)
+    stalls = [gap.end - max(gap.start, healed) for gap in gaps if gap.end > healed]
+    return max(stalls, default=0.0)
 
 
 def _await_holders(stage: Stage, count: int, within: Budget) -> tuple[Balancer, ...]:

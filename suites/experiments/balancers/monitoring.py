@@ -1,4 +1,4 @@
-"""Monitoring interfaces while a broker is killed and restarted, and then HAProxy is killed on the VIP holder.
+"""Reads the monitoring interfaces while a broker is killed and restarted, and then the VIP holder's HAProxy.
 
 Each step checks the management API behind the VIP (V19), the statistics pages (V20), the keepalived notify log (V21),
 the HAProxy log (V23) and the distribution of connections (V18). Without two balancers that share a VIP, only the
@@ -13,6 +13,7 @@ from dataclasses import dataclass
 
 from experiments.balancers import balancer_logs as logs
 from experiments.balancers.failover import takeover_time
+from experiments.events import find_last_injection, get_end_time
 from experiments.probes.backup_servers import backup_brokers
 from experiments.probes.logins import Login, probe_login
 from pytest_rmqha import dialling
@@ -36,13 +37,23 @@ from pytest_rmqha.testing import (
 )
 
 NEW_CONNECTIONS = 24
-MINIMUM_SHARE = NEW_CONNECTIONS // 6  # half of a broker's fair share
-BEFORE, DEAD, BACK, MOVED, AFTER = "before", "a broker is dead", "the broker is back", "HAProxy is dead", "after"
+SHARE_DIVISOR = 6  # each of three brokers must receive half of its fair share
+MINIMUM_SHARE = NEW_CONNECTIONS // SHARE_DIVISOR
 REPORTED_WITHIN = seconds(15)  # as long as V11 gives a balancer to mark a dead broker DOWN
-LONGEST_RAMP = 90.0
-_SLOWSTART = re.compile(r"\bslowstart\s+(\d+)(us|ms|s|m|h|d|)(?:\s|$)")
-Transitions = dict[str, dict[str, tuple[str, ...]]]
-Pages = dict[str, dict[str, frozenset[str]]]
+LONGEST_RAMP = 90.0  # seconds; a longer slowstart is not waited for
+
+# The steps of the experiment, as messages name them.
+BEFORE = "before"
+DEAD = "a broker is dead"
+BACK = "the broker is back"
+MOVED = "HAProxy is dead"
+AFTER = "after"
+
+# slowstart 30s
+_SLOWSTART = re.compile(r"\bslowstart\s+(?P<amount>\d+)(?P<unit>us|ms|s|m|h|d|)(?:\s|$)")
+
+Transitions = dict[str, dict[str, tuple[str, ...]]]  # balancer -> server -> its successive states
+Pages = dict[str, dict[str, frozenset[str]]]  # balancer -> broker -> states on the statistics page
 
 
 @dataclass(frozen=True)
@@ -50,7 +61,7 @@ class Snapshot:
     """The monitoring interfaces at one step. The last poll is kept, even if pages and brokers disagree."""
 
     login: Login  # through the VIP, timed from the fault or from the first attempt
-    pages: Pages  # balancer -> broker -> states on the statistics page
+    pages: Pages
     serving: dict[str, bool]  # broker -> whether its ports accept connections
 
 
@@ -83,12 +94,11 @@ class MonitoringResult:
 
 @experiment(seconds=25, symptoms=[Symptom.CONNECTIONS_SERVED, Symptom.CONNECTIONS_SPREAD, Symptom.MARKED_DOWN])
 def kill_broker_then_haproxy(stage: Stage) -> MonitoringResult:
+    """Inject both faults under load, and take a snapshot of the monitoring interfaces at each step."""
     keeper, victim, *_ = stage.cluster.nodes
     workload = stage.workload_led_by(keeper)
     holder = stage.vip.holder() if _has_vip_pair(stage) else None
-    ramp = slowstart(
-        line for b in stage.balancers for file in stage.stack.config_files[b.service] for line in file.lines
-    )
+    ramp = slowstart(_list_balancer_lines(stage))
     has_backups = bool(backup_brokers(stage))
     snapshots: dict[str, Snapshot] = {}
     shares: dict[str, dict[str, int]] = {}
@@ -98,21 +108,16 @@ def kill_broker_then_haproxy(stage: Stage) -> MonitoringResult:
         shares[BEFORE] = _open_connections(stage, workload, BEFORE)
         with stage.chaos.inject(node_faults.killed(stage.cluster, victim)):
             snapshots[DEAD] = _snapshot(stage, snapshots, stage.balancers, _injected_at(stage))
-        await_match(
-            lambda: [str(node) for node in stage.cluster.nodes if not _serves(node)],
-            lambda closed: not closed,
-            what="the AMQP and management ports of every broker to open",
-            within=seconds(15),
-        )
+
+        _await_open_ports(stage)
         snapshots[BACK] = _snapshot(stage, snapshots, stage.balancers, clock.now())
-        if 0 < ramp <= LONGEST_RAMP:
-            with stage.timeline.waiting(what := "the restarted broker to reach its full weight (slowstart)"):
-                watch_for(ramp, what)
+        _await_slowstart(stage, ramp)
         shares[BACK] = _open_connections(stage, workload, BACK)
         lasting = _count_connections(stage, BEFORE)
         undisturbed = clock.now()
         if holder:
             _kill_haproxy(stage, workload, holder, snapshots)
+
     return MonitoringResult(
         history=workload.history,
         victim=victim,
@@ -126,7 +131,32 @@ def kill_broker_then_haproxy(stage: Stage) -> MonitoringResult:
     )
 
 
+def _list_balancer_lines(stage: Stage) -> list[str]:
+    lines: list[str] = []
+    for balancer in stage.balancers:
+        for file in stage.stack.config_files[balancer.service]:
+            lines += file.lines
+    return lines
+
+
+def _await_open_ports(stage: Stage) -> None:
+    await_match(
+        lambda: [str(node) for node in stage.cluster.nodes if not _serves(node)],
+        lambda closed: not closed,
+        what="the AMQP and management ports of every broker to open",
+        within=seconds(15),
+    )
+
+
+def _await_slowstart(stage: Stage, ramp: float) -> None:
+    if 0 < ramp <= LONGEST_RAMP:
+        what = "the restarted broker to reach its full weight (slowstart)"
+        with stage.timeline.waiting(what):
+            watch_for(ramp, what)
+
+
 def _kill_haproxy(stage: Stage, workload: Workload, holder: Balancer, snapshots: dict[str, Snapshot]) -> None:
+    """Kill HAProxy on the holder, and add the snapshots during and after that fault to ``snapshots``."""
     other = stage.vip.other(holder)
     with stage.chaos.inject(haproxy_killed(holder, stage.vip)):
         snapshots[MOVED] = _snapshot(stage, snapshots, (other,), _injected_at(stage))
@@ -138,21 +168,26 @@ def _kill_haproxy(stage: Stage, workload: Workload, holder: Balancer, snapshots:
 
 def _read_logs(stage: Stage, history: History, holder: Balancer, undisturbed: float) -> BalancerLogs:
     """Read the balancers' logs. HAProxy was killed on ``holder`` after the time ``undisturbed``."""
-    other, address = stage.vip.other(holder), f"{stage.vip.address}:{stage.services.front.port}"
-    injected = max((e for e in stage.events if e.kind == "fault.injected"), key=lambda e: e.at)
-    killed = injected.at + float(str(injected.data["took"]))
-    quiet = tuple(e for e in stage.events if e.at < undisturbed)
+    successor = stage.vip.other(holder)
+    address = f"{stage.vip.address}:{stage.services.front.port}"
+    injection = find_last_injection(stage.events)
+    killed_at = get_end_time(injection)
+    events_before = tuple(event for event in stage.events if event.at < undisturbed)
     earlier = logs.sessions_ended_before(history, address, undisturbed)
-    later = [session for session in logs.sessions_through(history, address) if session.at > killed]
+    later = [session for session in logs.sessions_through(history, address) if session.at > killed_at]
     return BalancerLogs(
         old_holder_notices=logs.read_notices(holder, stage.started),
-        new_holder_notices=logs.read_notices(other, stage.started),
-        taken_at=takeover_time(stage, other, injected.at),
-        transitions_seen={str(b): logs.observed_transitions(b, quiet) for b in stage.balancers},
-        transitions_logged={str(b): logs.logged_transitions(b, stage.started) for b in stage.balancers},
+        new_holder_notices=logs.read_notices(successor, stage.started),
+        taken_at=takeover_time(stage, successor, injection.at),
+        transitions_seen={
+            str(balancer): logs.observed_transitions(balancer, events_before) for balancer in stage.balancers
+        },
+        transitions_logged={
+            str(balancer): logs.logged_transitions(balancer, stage.started) for balancer in stage.balancers
+        },
         sessions={
             str(holder): logs.check_session_log(holder, earlier, stage.started),
-            str(other): logs.check_session_log(other, later, stage.started),
+            str(successor): logs.check_session_log(successor, later, stage.started),
         },
     )
 
@@ -163,33 +198,45 @@ def _has_vip_pair(stage: Stage) -> bool:
 
 def slowstart(lines: Iterable[str]) -> float:
     """Return the longest ``slowstart`` in the configuration, in seconds, or 0 if none is set."""
-    stated = (match for line in lines if (match := _SLOWSTART.search(line.split("#")[0])))
-    return max((int(match[1]) * SECONDS[match[2]] for match in stated), default=0.0)
+    longest = 0.0
+    for line in lines:
+        without_comment = line.partition("#")[0]
+        if match := _SLOWSTART.search(without_comment):
+            longest = max(longest, int(match["amount"]) * SECONDS[match["unit"]])
+    return longest
 
 
-def _snapshot(stage: Stage, before: dict[str, Snapshot], balancers: Sequence[Balancer], since: float) -> Snapshot:
+def _snapshot(stage: Stage, earlier: dict[str, Snapshot], balancers: Sequence[Balancer], since: float) -> Snapshot:
     """Log in through the VIP, then wait until the statistics pages match the brokers. Timeouts do not raise.
 
     If the login failed before the first fault it is not retried, because that would delay the other scenarios.
     """
     if not _has_vip_pair(stage):
-        return Snapshot(Login(math.inf, why="no VIP can fail over"), *_await_pages(stage, balancers))
-    if BEFORE in before and not before[BEFORE].login.worked:
-        return Snapshot(before[BEFORE].login, *_await_pages(stage, balancers))
-    return Snapshot(probe_login(stage, since), *_await_pages(stage, balancers))
+        login = Login(math.inf, why="no VIP can fail over")
+    elif BEFORE in earlier and not earlier[BEFORE].login.worked:
+        login = earlier[BEFORE].login
+    else:
+        login = probe_login(stage, since)
+    pages, serving = _await_pages(stage, balancers)
+    return Snapshot(login, pages, serving)
 
 
 def _await_pages(stage: Stage, balancers: Sequence[Balancer]) -> tuple[Pages, dict[str, bool]]:
-    def ask() -> tuple[Pages, dict[str, bool]]:
-        serving = {str(node): _serves(node) for node in stage.cluster.nodes}
-        return {str(b): {str(node): b.sees(node) for node in stage.cluster.nodes} for b in balancers}, serving
+    """Return the statistics pages and which brokers serve, as soon as they agree or the time is up."""
 
-    return poll_until(
-        ask,
-        lambda seen: all(page == expected_page(seen[1]) for page in seen[0].values()),
-        what="the statistics pages to show the state of each broker",
-        within=REPORTED_WITHIN,
-    )
+    def read_states() -> tuple[Pages, dict[str, bool]]:
+        serving = {str(node): _serves(node) for node in stage.cluster.nodes}
+        pages = {}
+        for balancer in balancers:
+            pages[str(balancer)] = {str(node): balancer.sees(node) for node in stage.cluster.nodes}
+        return pages, serving
+
+    def agree(states: tuple[Pages, dict[str, bool]]) -> bool:
+        pages, serving = states
+        return all(page == expected_page(serving) for page in pages.values())
+
+    what = "the statistics pages to show the state of each broker"
+    return poll_until(read_states, agree, what=what, within=REPORTED_WITHIN)
 
 
 def expected_page(serving: dict[str, bool]) -> dict[str, frozenset[str]]:
@@ -204,12 +251,12 @@ def _serves(node: Node) -> bool:
 
 
 def _open_connections(stage: Stage, workload: Workload, when: str) -> dict[str, int]:
-    """Open ``NEW_CONNECTIONS`` connections through the entry point in sequence. Return how many each node received."""
+    """Open ``NEW_CONNECTIONS`` through the entry point in sequence. Return how many each node received."""
     for number in range(NEW_CONNECTIONS):
         workload.idle(f"{when}.{number}")
     return await_match(
         lambda: _count_connections(stage, when),
-        lambda found: sum(found.values()) == NEW_CONNECTIONS,
+        lambda counts: sum(counts.values()) == NEW_CONNECTIONS,
         what=f"{NEW_CONNECTIONS} new connections in the API",
         within=seconds(20),
         ignore=(ToolFailed,),
@@ -218,9 +265,9 @@ def _open_connections(stage: Stage, workload: Workload, when: str) -> dict[str, 
 
 def _count_connections(stage: Stage, when: str) -> dict[str, int]:
     """Return how many of the connections opened at step ``when`` each node has."""
-    found = Counter({node.name: 0 for node in stage.cluster.nodes})
-    found.update(node for name, node in stage.cluster.clients().items() if name.startswith(f"{when}."))
-    return dict(found)
+    counts = Counter({node.name: 0 for node in stage.cluster.nodes})
+    counts.update(node for name, node in stage.cluster.clients().items() if name.startswith(f"{when}."))
+    return dict(counts)
 
 
 def describe_imbalance(shares: dict[str, int], lasting: dict[str, int], back: str) -> str:
@@ -230,16 +277,17 @@ def describe_imbalance(shares: dict[str, int], lasting: dict[str, int], back: st
     provided that every broker receives some.
     """
     total = {node: shares[node] + lasting[node] for node in shares}
-    if unused := [node for node, count in shares.items() if not count]:
+    unused = [node for node, count in shares.items() if not count]
+    if unused:
         return f"{', '.join(unused)} received none of the new connections"
     if shares[back] < MINIMUM_SHARE:
         return (
             f"the restarted node {back} received {shares[back]} of the new connections; the minimum is {MINIMUM_SHARE}"
         )
-    if min(shares.values()) < MINIMUM_SHARE and min(total.values()) < sum(total.values()) // 6:
+    if min(shares.values()) < MINIMUM_SHARE and min(total.values()) < sum(total.values()) // SHARE_DIVISOR:
         return "neither the new connections nor the total are evenly distributed"
     return ""
 
 
 def _injected_at(stage: Stage) -> float:
-    return max(e.at for e in stage.events if e.kind == "fault.injected")
+    return find_last_injection(stage.events).at

@@ -1,4 +1,4 @@
-"""Failover of each balancer: the VIP holder's host is killed and restarted, then HAProxy is frozen on each holder.
+"""Fails over each balancer: the VIP holder's host is killed and restarted, then HAProxy is frozen on each holder.
 
 All faults are silent, because a clean shutdown would hide slow timers and checks that only test for a process.
 Heartbeats are short, so that the broker soon requeues the messages of abandoned consumer connections.
@@ -12,8 +12,10 @@ from __future__ import annotations
 import re
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field
+from enum import StrEnum
 from typing import cast
 
+from experiments.events import find_last_injection, list_events
 from experiments.waits import makes_progress
 from pytest_rmqha.checkers.vip import find_slow_balancer, interruptions, stretches
 from pytest_rmqha.config.keepalived.parser import read
@@ -40,13 +42,23 @@ from pytest_rmqha.workload.history import PROBER
 
 TAKEN_WITHIN = seconds(10)
 BETWEEN_FAULTS = 6.0  # seconds; connection failures less than 5 s apart would count as one outage
-SHORTEST_WATCH, LONGEST_WATCH = 12.0, 90.0
-"""Seconds: three 2 s advertisements, the skew time and a script's first results; and a scenario's longest wait."""
+SHORTEST_WATCH = 12.0  # seconds for three 2 s advertisements, the skew time and a script's first results
+LONGEST_WATCH = 90.0
 SLACK = 5.0
 ADVERTISEMENTS = 4  # three missed advertisements, and the skew time, which is less than one more
+
+# Matches "advert_int 0.5" and "interval 2", but not "garp_interval 2".
 TIMER = re.compile(r"(?<![\w-])(vrrp_startup_delay|preempt_delay|advert_int|interval|rise)\s+(\d+(?:\.\d+)?)(?![\w.])")
 TIMER_DEFAULTS = {"advert_int": 1.0, "interval": 1.0, "rise": 1.0}
+# Matches both of keepalived's forms: "# text" and "! text".
 COMMENT = re.compile(r"(?:^|\s)[#!].*")
+
+
+class TakeoverCause(StrEnum):
+    """The fault that makes a balancer lose the VIP."""
+
+    HOST_KILLED = "host killed"
+    HAPROXY_FROZEN = "haproxy frozen"
 
 
 @dataclass(frozen=True)
@@ -54,7 +66,7 @@ class Takeover:
     """One VIP takeover."""
 
     failed: str
-    how: str
+    how: TakeoverCause
     successor: str
     taken_after: float | None  # seconds until the successor alone held the VIP; None on a timeout
     served: bool  # whether clients were then served
@@ -75,29 +87,28 @@ class Takeovers:
 
 @experiment(seconds=29, symptoms=[Symptom.CONNECTIONS_SERVED, Symptom.RETURN, Symptom.TAKE_OVER], under_load=True)
 def fail_over_each_balancer(stage: Stage) -> Takeovers:
+    """Kill the VIP's holder under load and watch its return, then freeze HAProxy on each holder in turn."""
     vip = stage.vip
     watched = _preemption_window(stage)
     _await_pending_preemption(stage, watched)
-    queue = stage.quorum("quorum.turns", home=stage.cluster.nodes[0])
-    workload = stage.workload(queue).shorten_heartbeats()
-    workload.prepare()
-    workload.consume(queue)
-    workload.publish(queue, rate=workload.rate, window=500)
-    workload.probe(PROBER, every=0.5, timeout=5)
-    workload.await_progress(within=seconds(20))
+    workload = _start_workload(stage)
 
     first = vip.holder()
     successor = vip.other(first)
-    turns = [_run_takeover(stage, workload, vip_faults.killed(first, vip), "host killed", first, successor)]
+    kill = vip_faults.killed(first, vip)
+    turns = [_run_takeover(stage, workload, kill, TakeoverCause.HOST_KILLED, first, successor)]
     interrupted, unseen = _interrupted_by_return(stage, turns[0], watched)
+
     # With VIPs on both hosts, killing the successor moves the other addresses.
     if any(other.holder() == successor for other in stage.other_vips):
-        turns.append(_run_takeover(stage, workload, vip_faults.killed(successor, vip), "host killed", successor, first))
-        _await_end_of(stage, clock.now(), BETWEEN_FAULTS)
+        kill = vip_faults.killed(successor, vip)
+        turns.append(_run_takeover(stage, workload, kill, TakeoverCause.HOST_KILLED, successor, first))
+        _await_end_of_watch(stage, clock.now(), BETWEEN_FAULTS)
+
     for _ in stage.balancers:  # each has its own check script
         holder = vip.holder()
         frozen = vip_faults.haproxy_frozen(holder, vip)
-        turns.append(_run_takeover(stage, workload, frozen, "haproxy frozen", holder, vip.other(holder)))
+        turns.append(_run_takeover(stage, workload, frozen, TakeoverCause.HAPROXY_FROZEN, holder, vip.other(holder)))
 
     return Takeovers(
         history=workload.collect(),
@@ -108,24 +119,43 @@ def fail_over_each_balancer(stage: Stage) -> Takeovers:
     )
 
 
+def _start_workload(stage: Stage) -> Workload:
+    queue = stage.quorum("quorum.turns", home=stage.cluster.nodes[0])
+    workload = stage.workload(queue).shorten_heartbeats()
+    workload.prepare()
+    workload.consume(queue)
+    workload.publish(queue, rate=workload.rate, window=500)
+    workload.probe(PROBER, every=0.5, timeout=5)
+    workload.await_progress(within=seconds(20))
+    return workload
+
+
 def _run_takeover(
-    stage: Stage, workload: Workload, fault: Fault, how: str, failed: Balancer, successor: Balancer
+    stage: Stage, workload: Workload, fault: Fault, how: TakeoverCause, failed: Balancer, successor: Balancer
 ) -> Takeover:
+    """Keep the fault on ``failed`` until ``successor`` holds its VIPs and serves clients, or the time is up."""
     # A check on HAProxy need not move a VIP that another program serves.
-    moving = [other for other in stage.other_vips if how == "host killed" and other.held_by(failed)]
+    moving = [other for other in stage.other_vips if how == TakeoverCause.HOST_KILLED and other.held_by(failed)]
     with stage.chaos.inject(fault):
-        began = max(e.at for e in stage.events if e.kind == "fault.injected")
+        began = find_last_injection(stage.events).at
         with stage.timeline.waiting("the VIP to be taken over"):
             taken = _await_takeover(stage.vip, successor, began)
             others = {other.address: _await_takeover(other, successor, began) for other in moving}
         served = taken is not None and _is_served(stage, workload)
     slow_host = find_slow_balancer(stage.events, stage.vip.address, str(failed), str(successor))
     return Takeover(
-        str(failed), how, str(successor), taken_after=taken, served=served, others=others, slow_host=slow_host
+        failed=str(failed),
+        how=how,
+        successor=str(successor),
+        taken_after=taken,
+        served=served,
+        others=others,
+        slow_host=slow_host,
     )
 
 
 def _await_takeover(vip: Vip, successor: Balancer, since: float) -> float | None:
+    """Return the seconds from ``since`` until the successor alone holds the VIP, or None on a timeout."""
     try:
         vip.await_holder(successor, within=TAKEN_WITHIN)
     except InvariantNotUpheld:
@@ -136,9 +166,9 @@ def _await_takeover(vip: Vip, successor: Balancer, since: float) -> float | None
 def _is_served(stage: Stage, workload: Workload) -> bool:
     """Return whether clients make progress or, if AMQP is not behind the VIP, whether the management API answers."""
     if stage.services.amqp_at_vip is None:
-        label = "the management API to answer through the VIP"
+        what = "the management API to answer through the VIP"
         return matches_in_time(
-            stage.name_through_the_vip, bool, what=label, within=seconds(10), ignore=(ToolFailed, KeyError)
+            stage.name_through_the_vip, bool, what=what, within=seconds(10), ignore=(ToolFailed, KeyError)
         )
     return makes_progress(workload, seconds(10))
 
@@ -149,11 +179,15 @@ def _await_pending_preemption(stage: Stage, within: float) -> None:
         return
     services = {balancer.service for balancer in stage.balancers}
     events = stage.timeline.events
-    returned = [
-        e.at for e in events if e.kind == "fault.gone" and services & set(cast("Iterable[str]", e.data["targets"]))
-    ]
-    built = [e.at for e in events if e.kind == "note" and e.subject == "stack"] or [events[0].at]
-    _await_end_of(stage, max(returned + built), within)
+    # The balancers start when the stack is built or rebuilt, and when a fault on them ends.
+    start_times = [event.at for event in list_events(events, "note") if event.subject == "stack"]
+    if not start_times:
+        start_times.append(events[0].at)
+    for event in list_events(events, "fault.gone"):
+        targets = cast("Iterable[str]", event.data["targets"])
+        if services.intersection(targets):
+            start_times.append(event.at)
+    _await_end_of_watch(stage, max(start_times), within)
 
 
 def _interrupted_by_return(stage: Stage, turn: Takeover, watched: float) -> tuple[int, str]:
@@ -162,30 +196,36 @@ def _interrupted_by_return(stage: Stage, turn: Takeover, watched: float) -> tupl
         return 0, "the VIP was not taken over, so the balancer's return could not interrupt clients"
     if watched > LONGEST_WATCH:
         return 0, f"keepalived may preempt up to {watched:g} s after a restart; the watch ends at {LONGEST_WATCH:g} s"
-    _await_end_of(stage, clock.now(), watched)
+    _await_end_of_watch(stage, clock.now(), watched)
     address = stage.vip.address
-    injected_at = max(e.at for e in stage.events if e.kind == "fault.injected")
+    injected_at = find_last_injection(stage.events).at
     held = stretches(stage.timeline.events, address, (injected_at, clock.now()))
-    own = next((n for n, stretch in enumerate(held) if stretch.sole == turn.successor), len(held))
-    if own == len(held) or (held[-1].sole is None and held[-1].unknown):
+    sole_holders = [stretch.sole for stretch in held]
+    if turn.successor not in sole_holders or (held[-1].sole is None and held[-1].unknown):
         history = "; ".join(stretch.describe(injected_at) for stretch in held)
         return 0, f"the holder of {address} after the restart is unknown: {history}"
-    return interruptions(held[own:]), ""
+    takeover = sole_holders.index(turn.successor)
+    return interruptions(held[takeover:]), ""
 
 
-def _await_end_of(stage: Stage, since: float, watched: float) -> None:
-    until, label = since + seconds(watched).seconds, "a possible preemption by the restarted balancer"
+def _await_end_of_watch(stage: Stage, since: float, watched: float) -> None:
+    """Wait until ``watched`` seconds have passed since ``since``."""
+    until = since + seconds(watched).seconds
+    what = "a possible preemption by the restarted balancer"
     try:
-        with stage.timeline.waiting(label):
-            await_match(clock.now, lambda at: at >= until, what=label, within=seconds(watched), every=0.5)
+        with stage.timeline.waiting(what):
+            await_match(clock.now, lambda at: at >= until, what=what, within=seconds(watched), every=0.5)
     except BudgetSpent:
         raise NoVerdict("the wait for a possible preemption timed out") from None
 
 
 def _preemption_window(stage: Stage) -> float:
     """Return the preemption window over all balancers' configurations, with includes and ``@host`` lines."""
-    read_by = (read(stage.stack.config_files[balancer.service]) for balancer in stage.balancers)
-    return preemption_window(line.text for reading in read_by for line in reading.lines)
+    lines = []
+    for balancer in stage.balancers:
+        configuration = read(stage.stack.config_files[balancer.service])
+        lines += [line.text for line in configuration.lines]
+    return preemption_window(lines)
 
 
 def preemption_window(lines: Iterable[str]) -> float:
@@ -195,5 +235,5 @@ def preemption_window(lines: Iterable[str]) -> float:
         for key, value in TIMER.findall(COMMENT.sub("", line)):
             timers[key] = max(float(value), timers.get(key, 0.0))
     delays = timers.get("vrrp_startup_delay", 0.0) + timers.get("preempt_delay", 0.0)
-    own = ADVERTISEMENTS * timers["advert_int"] + timers["interval"] * timers["rise"] + SLACK
-    return delays + max(own, SHORTEST_WATCH)
+    election = ADVERTISEMENTS * timers["advert_int"] + timers["interval"] * timers["rise"] + SLACK
+    return delays + max(election, SHORTEST_WATCH)

@@ -1,4 +1,4 @@
-"""Comparison of the resources that the definitions declare with those that exist on each node."""
+"""Compares the resources that the definitions declare with those that exist on each node."""
 
 from __future__ import annotations
 
@@ -6,9 +6,8 @@ import functools
 import json
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
-from typing import Any
+from typing import Any, NamedTuple
 
-from pytest_rmqha.checkers.observed import observed
 from pytest_rmqha.config.diagnosis.queue_settings import iter_policies
 from pytest_rmqha.config.rabbitmq.definitions import find_entry_line, matches_queue, read_definitions
 from pytest_rmqha.config.source.config_file import ConfigFile, Export
@@ -26,9 +25,9 @@ from pytest_rmqha.testing import (
     judge,
 )
 
-Declared = tuple[ConfigFile, str, Mapping[str, Any]]  # file, section and entry
 HARNESS_USERS = ("rmqha-admin", "rmqha-load")
 DEFAULT_USER = "guest"
+# The fields that are compared, by section. The first one locates an entry in its file.
 KEYS: Mapping[str, tuple[str, ...]] = {
     "vhosts": ("name",),
     "users": ("name",),
@@ -38,6 +37,14 @@ KEYS: Mapping[str, tuple[str, ...]] = {
     "exchanges": ("name", "vhost", "type"),
     "bindings": ("source", "destination", "vhost", "routing_key"),
 }
+
+
+class DeclaredEntry(NamedTuple):
+    """An entry of a definitions file, and its section, such as ``queues``."""
+
+    file: ConfigFile
+    section: str
+    entry: Mapping[str, Any]
 
 
 @dataclass(frozen=True)
@@ -52,75 +59,128 @@ class DeclaredResources:
 
 
 def inspect_resources(stack: LeasedStack, lossy: Sequence[LossyQueues] = ()) -> DeclaredResources:
-    cluster, files = stack.cluster, stack.configuration.definitions
-    expected = [*expected_entries(files, lossy, stack.deleted_queues)]
-    missing = [f"{resource} on {node}" for node in cluster.nodes for resource in missing_on(node, expected)]
+    """Ask every node for its resources and its peers."""
+    cluster = stack.cluster
+    files = stack.configuration.definitions
+    expected = list(expected_entries(files, lossy, stack.deleted_queues))
+    missing = []
+    for node in cluster.nodes:
+        missing += [f"{resource} on {node}" for resource in missing_on(node, expected)]
+
     export = cluster.nodes[0].api.definitions()
+    permitted_users = frozenset(permission["user"] for permission in export["permissions"])
     return DeclaredResources(
         declared=len(expected),
         missing=tuple(missing),
-        permitted_users=frozenset({p["user"] for p in export["permissions"]} - {*HARNESS_USERS, DEFAULT_USER}),
+        permitted_users=permitted_users - {*HARNESS_USERS, DEFAULT_USER},
         members={str(node): node.running_peers() for node in cluster.nodes},
         declares_users=any(section == "users" and entry.get("name") != DEFAULT_USER for _, section, entry in expected),
     )
 
 
-def judge_resources(seen: DeclaredResources, diagnose: Diagnoser) -> None:
-    largest = max(seen.members.values(), key=len)
-    isolated = [node for node, peers in seen.members.items() if peers != largest or len(peers) < len(seen.members)]
-    missing = seen.missing
-    sizes = format_names({node: len(peers) for node, peers in seen.members.items()})
-    judge(observed("members_are_whole", not isolated, f"cluster members seen by each node: {sizes}; each must see all"))
-    if seen.declared:
-        found = f"missing: {format_list(missing, 3, '; ')}" if missing else "none is missing"
-        reason = f"the definitions declare {format_count(seen.declared, 'object')}, required on every node; {found}"
+def judge_resources(resources: DeclaredResources, diagnose: Diagnoser) -> None:
+    """Fail unless the cluster is complete, every node has the declared resources, and a user can log in."""
+    members = resources.members
+    largest = max(members.values(), key=len)
+    isolated = [node for node, peers in members.items() if peers != largest or len(peers) < len(members)]
+    sizes = format_names({node: len(peers) for node, peers in members.items()})
+    judge(check("members_are_whole", not isolated, f"cluster members seen by each node: {sizes}; each must see all"))
+
+    if resources.declared:
+        missing = resources.missing
+        objects = format_count(resources.declared, "object")
+        finding = f"missing: {format_list(missing, separator='; ')}" if missing else "none is missing"
+        reason = f"the definitions declare {objects}, required on every node; {finding}"
         count = Count(len(missing), "objects")
         judge(check("declared_things_are_there", not missing, reason, diagnose(Symptom.DECLARED_THINGS), count))
-    if seen.declares_users:
-        found = f"{format_count(len(seen.permitted_users), 'configured user')} with permissions in a vhost; at least 1 is required"
-        judge(check("somebody_can_log_in", seen.permitted_users, found, diagnose(Symptom.LOGINS)))
+
+    if resources.declares_users:
+        users = format_count(len(resources.permitted_users), "configured user")
+        reason = f"{users} with permissions in a vhost; at least 1 is required"
+        judge(check("somebody_can_log_in", resources.permitted_users, reason, diagnose(Symptom.LOGINS)))
+
+
+def list_section(files: Sequence[ConfigFile], section: str) -> list[Mapping[str, Any]]:
+    """Return the entries of one section, such as ``queues``, from all definitions files."""
+    entries: list[Mapping[str, Any]] = []
+    for file in files:
+        entries += read_definitions(file).get(section, ())
+    return entries
 
 
 def self_deleting_queues(files: Sequence[ConfigFile]) -> set[tuple[Any, Any]]:
     """Return the vhost and name of each declared queue that the broker deletes when unused. G12 judges those."""
-    expiring = [policy for file in files for _, _, policy in iter_policies(file) if "expires" in policy["definition"]]
-    return {
-        (queue.get("vhost"), queue.get("name"))
-        for file in files
-        for queue in read_definitions(file).get("queues", ())
-        if queue.get("auto_delete")
-        or "x-expires" in (queue.get("arguments") or {})
-        or any(matches_queue(policy, queue) for policy in expiring)
-    }
+    expiry_policies = []
+    for file in files:
+        expiry_policies += [policy for _, _, policy in iter_policies(file) if "expires" in policy["definition"]]
+
+    def is_self_deleting(queue: Mapping[str, Any]) -> bool:
+        arguments = queue.get("arguments") or {}
+        if queue.get("auto_delete") or "x-expires" in arguments:
+            return True
+        return any(matches_queue(policy, queue) for policy in expiry_policies)
+
+    queues = list_section(files, "queues")
+    return {(queue.get("vhost"), queue.get("name")) for queue in queues if is_self_deleting(queue)}
 
 
 def expected_entries(
     files: Sequence[ConfigFile], lossy: Sequence[LossyQueues], deleted: Iterable[tuple[str, str]] = ()
-) -> Iterator[Declared]:
-    """Yield the entries that must always exist: all but self-deleting, lossy and ``deleted`` ones, and their bindings."""
-    entries = [(file, name, one) for file in files for name, group in read_definitions(file).items() for one in group]
-    optional = {("queues", *key) for key in (*self_deleting_queues(files), *deleted)}
+) -> Iterator[DeclaredEntry]:
+    """Yield the entries that must always exist.
+
+    Self-deleting, lossy and ``deleted`` resources need not, and neither do their bindings.
+    """
+    entries = list(_read_entries(files))
+    optional = {("queues", vhost, name) for vhost, name in self_deleting_queues(files).union(deleted)}
     for file, section, entry in entries:
-        key = str(entry.get("vhost")), str(entry.get("name"))
+        vhost = str(entry.get("vhost"))
+        name = str(entry.get("name"))
         # An export lists whatever clients had declared at that moment; they declare it again when they reconnect.
         is_transient = entry.get("auto_delete") or (isinstance(file, Export) and entry.get("durable") is False)
-        if is_transient or (section == "queues" and any(one.matches(*key) for one in lossy)):
-            optional.add((section, *key))
-    for file, section, entry in entries:
-        ends = ((section, "name"), ("exchanges", "source"), (f"{entry.get('destination_type')}s", "destination"))
-        if section in KEYS and not any((end, entry.get("vhost"), entry.get(key)) in optional for end, key in ends):
-            yield file, section, entry
+        is_lossy = section == "queues" and any(pattern.matches(vhost, name) for pattern in lossy)
+        if is_transient or is_lossy:
+            optional.add((section, vhost, name))
+
+    for declared in entries:
+        if declared.section in KEYS and optional.isdisjoint(_list_dependencies(declared)):
+            yield declared
 
 
-def missing_on(node: Node, expected: Iterable[Declared]) -> Iterator[str]:
+def _read_entries(files: Sequence[ConfigFile]) -> Iterator[DeclaredEntry]:
+    for file in files:
+        for section, entries in read_definitions(file).items():
+            for entry in entries:
+                yield DeclaredEntry(file, section, entry)
+
+
+def _list_dependencies(declared: DeclaredEntry) -> list[tuple[str, Any, Any]]:
+    """Return the section, vhost and name of the entry itself and, in case it is a binding, of both its ends."""
+    entry = declared.entry
+    vhost = entry.get("vhost")
+    destination_section = f"{entry.get('destination_type')}s"
+    return [
+        (declared.section, vhost, entry.get("name")),
+        ("exchanges", vhost, entry.get("source")),
+        (destination_section, vhost, entry.get("destination")),
+    ]
+
+
+def missing_on(node: Node, expected: Iterable[DeclaredEntry]) -> Iterator[str]:
+    """Describe each expected entry that the node lacks. Only the fields that an entry states are compared."""
     export = {**node.api.definitions(), "queues": node.api.queues()}
 
     @functools.cache
-    def existing(section: str, keys: tuple[str, ...]) -> set[str]:
-        return {json.dumps([one.get(key) for key in keys]) for one in export.get(section, ())}
+    def list_existing(section: str, keys: tuple[str, ...]) -> set[str]:
+        return {_serialise_fields(entry, keys) for entry in export.get(section, ())}
 
     for file, section, entry in expected:
-        declared = {key: entry[key] for key in KEYS[section] if key in entry}
-        if json.dumps([*declared.values()]) not in existing(section, tuple(declared)):
-            what = ", ".join(f"{key} {value}" for key, value in declared.items())
-            yield f"{section}: {what} ({file.where(find_entry_line(file, section, entry, KEYS[section][0]))})"
+        keys = tuple(key for key in KEYS[section] if key in entry)
+        if _serialise_fields(entry, keys) not in list_existing(section, keys):
+            fields = ", ".join(f"{key} {entry[key]}" for key in keys)
+            line = find_entry_line(file, section, entry, KEYS[section][0])
+            yield f"{section}: {fields} ({file.where(line)})"
+
+
+def _serialise_fields(entry: Mapping[str, Any], keys: Sequence[str]) -> str:
+    return json.dumps([entry.get(key) for key in keys])

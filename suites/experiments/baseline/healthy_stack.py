@@ -1,12 +1,14 @@
-"""Observations of the stack without a fault: queues, connections, unauthenticated endpoints and certificates."""
+"""Observes the stack without a fault: queues, connections, unauthenticated endpoints and certificates."""
 
 from __future__ import annotations
 
 import json
 from collections import Counter
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
-from typing import Any
+from enum import StrEnum
+from http import HTTPStatus
+from typing import Any, NamedTuple
 from urllib.parse import urlsplit
 
 from experiments.probes.backup_servers import backup_brokers, describe_unready
@@ -14,7 +16,7 @@ from experiments.probes.certificates import TlsPort, read_tls_ports
 from experiments.workloads.user_queues import is_judged, user_queues
 from pytest_rmqha.config.haproxy.binds import ListeningPorts, listens
 from pytest_rmqha.config.haproxy.parser import split_words
-from pytest_rmqha.config.source.config_file import join_haproxy_configs
+from pytest_rmqha.config.source.config_file import ConfigFile, join_haproxy_configs
 from pytest_rmqha.outside import ClientWire
 from pytest_rmqha.queues.queue import Queue
 from pytest_rmqha.testing import (
@@ -30,11 +32,14 @@ from pytest_rmqha.testing import (
 )
 
 CONNECTIONS = 12
-BUSIEST_SHARE = 67
+BUSIEST_SHARE = 67  # per cent of the connections that one broker may receive
 MAX_BATCHES = 6
 """A balancer that draws at random misses one of three brokers in 2 % of batches; in six, one of seven in 0.01 %."""
 SERVED_WITHIN = seconds(10)
 STATS_PATHS = ("/haproxy?stats", "/haproxy-stats", "/stats", "/")
+
+# Runs on the load client's host, and prints a GuestLogin. The error names the AMQP method that did not arrive:
+# without connection.tune (10.30) the login was refused; without connection.open-ok (10.41), only the vhost was.
 GUEST_BY_AMQP = """
 import json, sys
 from rmqha_client.patience import opened
@@ -44,6 +49,8 @@ try:
 except Exception as error:
     print("out" if "10.30" in str(error) else "in" if "10.41" in str(error) else "unknown", error)
 """
+
+# Runs on the load client's host. It takes pairs of URL and login, and prints the fields of a ProbeAnswer for each.
 PROBE_HTTP = """
 import base64, http.client, json, os, ssl, sys, urllib.error, urllib.request
 unverified = ssl.create_default_context()
@@ -73,6 +80,31 @@ for url, user in json.loads(sys.argv[1]):
 """
 
 
+class GuestLogin(StrEnum):
+    """The result of an AMQP login as guest with the default password."""
+
+    ACCEPTED = "in"
+    REFUSED = "out"
+    UNKNOWN = "unknown"
+
+
+class ProbeAnswer(NamedTuple):
+    """The answer to one HTTP request."""
+
+    url: str
+    user: str  # "name:password", or empty for a request without a login
+    code: int  # 0 if the server did not answer
+    is_statistics: bool
+
+
+class EndpointFindings(NamedTuple):
+    """The result of all attempts to get in without a valid login."""
+
+    open_endpoints: tuple[str, ...]
+    answered: int
+    guest_by_amqp: GuestLogin
+
+
 @dataclass(frozen=True)
 class HealthyStack:
     """Observations of the stack before any fault."""
@@ -84,12 +116,12 @@ class HealthyStack:
     by_broker: Mapping[str, int]
     open_endpoints: tuple[str, ...]  # one message per endpoint that needs no valid login
     endpoints_answered: int  # endpoints that answered
-    guest_by_amqp: str  # "in", "out" or "unknown"
+    guest_by_amqp: GuestLogin
     unread: tuple[str, ...]  # haproxy.cfg lines whose port could not be determined
     waiting: tuple[str, ...] = ()  # backup brokers
     not_ready: tuple[str, ...] = ()  # one message per backup broker that is not UP
     notes: tuple[Note, ...] = ()
-    holders: tuple[str, ...] = ()
+    holders: tuple[str, ...] = ()  # the balancers that clients reach
     tls_ports: tuple[TlsPort, ...] = ()
 
     def describe_imbalance(self, busiest_share: int) -> tuple[str, ...]:
@@ -118,29 +150,32 @@ def _describe_imbalance(
     symptoms=[Symptom.CONNECTIONS_SERVED, Symptom.CONNECTIONS_SPREAD, Symptom.MARKED_DOWN, Symptom.OPEN_ENDPOINTS],
 )
 def inspect_healthy_stack(stage: Stage) -> HealthyStack:
+    """Open connections, read the user's queues, and probe the endpoints and their certificates."""
     workload = stage.workload()
     workload.prepare()
-    waiting = backup_brokers(stage)
-    served, by_broker = _sample_connections(stage, workload, [node.name for node in waiting])
-    direct = served > 0 or _connect_idle_clients(workload.wire, {"direct": stage.cluster.nodes[0].address}) > 0
+    backups = backup_brokers(stage)
+    served, by_broker = _sample_connections(stage, workload, [node.name for node in backups])
+    is_reachable = served > 0
+    if not is_reachable:
+        is_reachable = _connect_idle_clients(workload.wire, {"direct": stage.cluster.nodes[0].address}) > 0
     workload.stop(role="*", within=30)
     unread = _read_listeners(stage).unparsed
-    with user_queues(stage, only_to_read=True) as found:
-        queues = tuple(queue for queue in found.queues if is_judged(stage, queue))
+    with user_queues(stage, only_to_read=True) as reported:
+        queues = tuple(queue for queue in reported.queues if is_judged(stage, queue))
     open_endpoints, endpoints_answered, guest_by_amqp = _probe_endpoints(stage)
     return HealthyStack(
         queues=queues,
         nodes=tuple(node.name for node in stage.cluster.nodes),
         served=served,
-        direct=direct,
+        direct=is_reachable,
         by_broker=by_broker,
         open_endpoints=open_endpoints,
         endpoints_answered=endpoints_answered,
         guest_by_amqp=guest_by_amqp,
         unread=unread,
-        waiting=tuple(node.name for node in waiting),
-        not_ready=describe_unready(stage, waiting),
-        notes=found.notes,
+        waiting=tuple(node.name for node in backups),
+        not_ready=describe_unready(stage, backups),
+        notes=reported.notes,
         holders=tuple(map(str, stage.find_serving_balancers())),
         tls_ports=read_tls_ports(stage.stack),
     )
@@ -169,79 +204,138 @@ def _connect_idle_clients(wire: ClientWire, roles: Mapping[str, str | None]) -> 
         options: dict[str, Any] = {"host": host} if host else {}
         wire.ask("idle", role=role, **options)
 
-    def connected() -> int:
-        known = wire.ask("progress", within=10)["roles"]
-        return sum(bool(known[role]["connected"]) for role in roles)
+    def count_connected() -> int:
+        states = wire.ask("progress", within=10)["roles"]
+        return len([role for role in roles if states[role]["connected"]])
 
-    return poll_until(connected, lambda n: n == len(roles), what="idle clients to connect", within=SERVED_WITHIN)
+    what = "idle clients to connect"
+    return poll_until(count_connected, lambda count: count == len(roles), what=what, within=SERVED_WITHIN)
 
 
 def _count_by_broker(stage: Stage, prefix: str, served: int) -> Mapping[str, int]:
     """Return the connections per broker, waiting until the API lists all of them."""
 
-    def ask() -> Counter[str]:
+    def count_connections() -> Counter[str]:
         return Counter(node for name, node in stage.cluster.clients().items() if name.startswith(prefix))
 
     return poll_until(
-        ask,
-        lambda found: found.total() >= served,
+        count_connections,
+        lambda counts: counts.total() >= served,
         what=f"{served} connections in the API",
         within=seconds(8),
         ignore=(ToolFailed,),
     )
 
 
+def _list_config_files(stage: Stage) -> list[ConfigFile]:
+    files = []
+    for member_files in stage.stack.config_files.values():
+        files += member_files
+    return files
+
+
 def _read_listeners(stage: Stage) -> ListeningPorts:
-    files = (file for member in stage.stack.config_files.values() for file in member)
-    known = (variable for balancer in stage.stack.topology.balancers for variable in balancer.environment)
-    return listens(files, dict(known))
+    environment: dict[str, str] = {}
+    for balancer in stage.stack.topology.balancers:
+        environment.update(balancer.environment)
+    return listens(_list_config_files(stage), environment)
 
 
-def _probe_endpoints(stage: Stage) -> tuple[tuple[str, ...], int, str]:
-    """Probe every address of the entry point. Return the findings, the number of answers, and whether guest got in."""
-    client, endpoint = stage.stack.client, stage.services.front
-    requests = [request for address in stage.entry_addresses for request in _list_requests(stage, address)]
-    timeout = 20 + 2.0 * len(requests)  # enough even if every request times out
-    output = client.run("python3", "-c", PROBE_HTTP, json.dumps(requests), within=timeout)
-    answers = [json.loads(line) for line in output.splitlines()]
-    pages = {urlsplit(url).netloc: url for url, _, _, is_statistics in reversed(answers) if is_statistics}
-    # "stats uri /" serves the same page under every path.
-    found = [_describe_open_endpoint(*answer) for answer in answers if not answer[3] or answer[0] in pages.values()]
-    logins = []
+def _probe_endpoints(stage: Stage) -> EndpointFindings:
+    """Try to get in without a valid login at every address of the entry point, over HTTP and AMQP."""
+    answers = _probe_http(stage)
+    findings = _describe_open_pages(answers)
+    answered = len([answer for answer in answers if answer.code > 0])
+
+    logins = set()
     for host in stage.stack.front.split(","):
-        place = json.dumps({"host": host, "port": endpoint.port, "tls": endpoint.tls})
-        logins.append(client.run("python3", "-c", GUEST_BY_AMQP, place).partition(" ")[0].strip())
-        if logins[-1] == "in":
-            found.append(f"guest can log in with the default password at {host}:{endpoint.port}")
-    answered = sum(code > 0 for _, _, code, _ in answers) + sum(login in ("in", "out") for login in logins)
-    guest = "in" if "in" in logins else "out" if set(logins) == {"out"} else "unknown"
-    return tuple(dict.fromkeys(message for message in found if message)), answered, guest
+        login = _log_in_as_guest(stage, host)
+        logins.add(login)
+        if login is not GuestLogin.UNKNOWN:
+            answered += 1
+        if login is GuestLogin.ACCEPTED:
+            findings.append(f"guest can log in with the default password at {host}:{stage.services.front.port}")
+    return EndpointFindings(tuple(dict.fromkeys(findings)), answered, _choose_worst(logins))
+
+
+def _log_in_as_guest(stage: Stage, host: str) -> GuestLogin:
+    endpoint = stage.services.front
+    address = json.dumps({"host": host, "port": endpoint.port, "tls": endpoint.tls})
+    output = stage.stack.client.run("python3", "-c", GUEST_BY_AMQP, address)
+    first_word = output.partition(" ")[0].strip()
+    try:
+        return GuestLogin(first_word)
+    except ValueError:
+        return GuestLogin.UNKNOWN
+
+
+def _choose_worst(logins: set[GuestLogin]) -> GuestLogin:
+    if GuestLogin.ACCEPTED in logins:
+        return GuestLogin.ACCEPTED
+    if GuestLogin.UNKNOWN in logins:
+        return GuestLogin.UNKNOWN
+    return GuestLogin.REFUSED
+
+
+def _probe_http(stage: Stage) -> list[ProbeAnswer]:
+    requests = []
+    for address in stage.entry_addresses:
+        requests += _list_requests(stage, address)
+    timeout = 20 + 2.0 * len(requests)  # enough even if every request times out
+    output = stage.stack.client.run("python3", "-c", PROBE_HTTP, json.dumps(requests), within=timeout)
+    return [ProbeAnswer(*json.loads(line)) for line in output.splitlines()]
 
 
 def _list_requests(stage: Stage, address: str) -> list[tuple[str, str]]:
-    """Return (URL, login) for one address. An opaque proxy may forward the brokers' management port, so that is tried."""
-    requests = [*_statistics_urls(stage, address)]
-    if management := stage.services.management_at_vip if stage.balancers else stage.services.management:
+    """Return the URL and login of each request to one address."""
+    requests = [(url, "") for url in _list_statistics_urls(stage, address)]
+    # A proxy other than HAProxy may forward the brokers' management port, so that is tried.
+    management = stage.services.management_at_vip if stage.balancers else stage.services.management
+    if management:
         url = management.url(address)
         requests += [(f"{url}/api/whoami", "guest:guest"), (f"{url}/api/overview", "")]
     return requests
 
 
+def _describe_open_pages(answers: Sequence[ProbeAnswer]) -> list[str]:
+    findings = []
+    statistics_urls: dict[str, str] = {}
+    for answer in answers:
+        if answer.is_statistics:
+            # "stats uri /" serves the same page under every path, so only the first of each port counts.
+            first_url = statistics_urls.setdefault(urlsplit(answer.url).netloc, answer.url)
+            if answer.url != first_url:
+                continue
+        if finding := _describe_open_endpoint(answer.url, answer.user, answer.code, answer.is_statistics):
+            findings.append(finding)
+    return findings
+
+
 def _describe_open_endpoint(url: str, user: str, code: int, is_statistics: bool) -> str:
-    if code == 200 and is_statistics and not user:
+    if code == HTTPStatus.OK and is_statistics and not user:
         return f"the statistics page at {url} requires no login"
-    if code == 200 and "/api/" in url:
+    if code == HTTPStatus.OK and "/api/" in url:
         return f"guest can log in with the default password at {url}" if user else f"{url} requires no login"
     return ""
 
 
-def _statistics_urls(stage: Stage, address: str) -> Iterable[tuple[str, str]]:
-    """Return the URLs to probe: each non-AMQP HAProxy port, over HTTP and HTTPS, with configured and common paths."""
-    files = [file for member in stage.stack.config_files.values() for file in member]
-    known = [split_words(line) for file in join_haproxy_configs(files) for line in file.lines]
+def _list_statistics_urls(stage: Stage, address: str) -> list[str]:
+    """Return the URLs to probe: each non-AMQP HAProxy port, over HTTP and HTTPS, with every likely path."""
+    paths = _list_statistics_paths(stage)
     ports = _read_listeners(stage).ports - {stage.services.front.port}
-    paths = dict.fromkeys((*(words[2] for words in known if words[:2] == ["stats", "uri"] and words[2:]), *STATS_PATHS))
-    schemes = ("http", "https")  # the certificate is not verified
-    return [
-        (f"{scheme}://{address}:{port}{path}", "") for port in sorted(ports) for scheme in schemes for path in paths
-    ]
+    urls = []
+    for port in sorted(ports):
+        for scheme in ("http", "https"):  # the certificate is not verified
+            urls += [f"{scheme}://{address}:{port}{path}" for path in paths]
+    return urls
+
+
+def _list_statistics_paths(stage: Stage) -> list[str]:
+    """Return the configured paths of statistics pages, and then the common ones."""
+    configured = []
+    for file in join_haproxy_configs(_list_config_files(stage)):
+        for line in file.lines:
+            match split_words(line):
+                case ["stats", "uri", path, *_]:
+                    configured.append(path)
+    return list(dict.fromkeys([*configured, *STATS_PATHS]))

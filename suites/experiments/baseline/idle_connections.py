@@ -1,4 +1,7 @@
-"""Idle and silent clients that stay connected in the background for the entire session."""
+"""Keeps idle and silent clients connected in the background for the entire session.
+
+An idle client sends only heartbeats, and must stay connected. A silent one sends nothing, and must be disconnected.
+"""
 
 from __future__ import annotations
 
@@ -20,12 +23,20 @@ from pytest_rmqha.lease import LOAD_USER
 from pytest_rmqha.testing import Budget, HarnessError, LeasedStack, Outcome, Verdict, clock, poll_until, seconds
 
 VHOST = "rmqha.patience"
-REQUEST_FILE, RESULT_FILE = "/run/rmqha/patience.json", "/run/rmqha/patience.jsonl"
-IDLE, SILENT = 3, 1  # one idle client per broker; few, because autoheal counts connections
+REQUEST_FILE = "/run/rmqha/patience.json"
+RESULT_FILE = "/run/rmqha/patience.jsonl"
+IDLE_CLIENTS = 3  # one per broker; few, because autoheal counts connections
+SILENT_CLIENTS = 1
 GRACE = 20.0  # seconds that a silent client waits beyond its limit
 PROGRAM = f"python3 -m rmqha_client.patience {REQUEST_FILE}"
-PROCESS = f"^[^ ]* -m rmqha_client.patience {REQUEST_FILE}"  # the host may be the operator's, with other runs on it
-SHORT_HEARTBEAT, SHORT_WAIT, SHORT_RESULT_FILE = 1, 6, "/run/rmqha/patience-short.jsonl"
+# Matches the command line of PROGRAM, and no other: the host may be the operator's, with other runs on it.
+PROCESS = f"^[^ ]* -m rmqha_client.patience {REQUEST_FILE}"
+
+# A short run, in seconds, whose result is scaled up to the real heartbeat timeout.
+SHORT_HEARTBEAT = 1
+SHORT_WAIT = 6
+SHORT_RESULT_FILE = "/run/rmqha/patience-short.jsonl"
+
 Check = Callable[[Sequence[Wait], Sequence[FaultInterval], float, Budget], Verdict]
 
 
@@ -38,11 +49,12 @@ class IdleClients:
         self._give_up = seconds(silent_for.stated + GRACE)
 
     def begin(self) -> None:
+        """Create the clients' vhost, and start them in the background."""
         api = self._stack.cluster.any_answering().api
         api.put_vhost(VHOST)
         for user in ("rmqha-admin", LOAD_USER):
             api.put_permissions(VHOST, user)
-        self._write_request(idle=IDLE, silent=SILENT, give_up=self._give_up.seconds)
+        self._write_request(idle=IDLE_CLIENTS, silent=SILENT_CLIENTS, give_up=self._give_up.seconds)
         self._stack.client.run("sh", "-c", f"{PROGRAM} {RESULT_FILE} </dev/null >/dev/null 2>&1 &")
 
     def _write_request(self, **clients: float) -> None:
@@ -73,13 +85,19 @@ class IdleClients:
     def _read(self, path: str) -> tuple[Wait, ...]:
         """Return the connections on the run's clock, without those whose times a step of a clock may have changed."""
         output = self._stack.client.try_run("cat", path)
-        last = {line["name"]: Wait(**line) for line in map(json.loads, output.out.splitlines()) if line}
-        remote = self._stack.clock
-        waits = (
-            replace(wait, opened=remote.to_local(wait.opened), cut=wait.cut and remote.to_local(wait.cut))
-            for wait in last.values()
-        )
-        return tuple(wait for wait in waits if not remote.describe_doubt(wait.opened, wait.cut))
+        latest: dict[str, Wait] = {}  # a later line about a connection replaces the earlier one
+        for line in output.out.splitlines():
+            if record := json.loads(line):
+                latest[record["name"]] = Wait(**record)
+
+        remote_clock = self._stack.clock
+        waits = []
+        for wait in latest.values():
+            opened = remote_clock.to_local(wait.opened)
+            cut = remote_clock.to_local(wait.cut) if wait.cut else wait.cut
+            if not remote_clock.describe_doubt(opened, cut):
+                waits.append(replace(wait, opened=opened, cut=cut))
+        return tuple(waits)
 
     def _evaluate(self, check: Check, budget: Budget) -> Verdict:
         return check(self.waits(), find_fault_intervals(self._stack.timeline.events), clock.now(), budget)
@@ -87,16 +105,18 @@ class IdleClients:
     def _run_short(self, kind: str) -> tuple[Wait, ...]:
         """Run one client per broker with a short heartbeat timeout. Return nothing unless all of them connected."""
         count = len(self._stack.cluster.nodes)
-        self._write_request(**{"idle": 0, "silent": 0, kind: count}, give_up=SHORT_WAIT, heartbeat=SHORT_HEARTBEAT)
+        clients = {"idle": 0, "silent": 0}
+        clients[kind] = count
+        self._write_request(**clients, give_up=SHORT_WAIT, heartbeat=SHORT_HEARTBEAT)
         self._stack.client.run("sh", "-c", f"{PROGRAM} {SHORT_RESULT_FILE}")
-        short = self._read(SHORT_RESULT_FILE)
-        return short if len(short) == count else ()
+        waits = self._read(SHORT_RESULT_FILE)
+        return waits if len(waits) == count else ()
 
     def measure_survival(self, budget: Budget) -> Verdict:
         """Judge whether idle clients stay connected. A proxy has timers of its own, so it always needs the full time."""
         with suppress(HarnessError):
-            is_open = self._evaluate(idle_client_survives, budget).outcome is Outcome.UNDECIDED
-            if is_open and not self._stack.entry_proxies:
+            is_undecided = self._evaluate(idle_client_survives, budget).outcome is Outcome.UNDECIDED
+            if is_undecided and not self._stack.entry_proxies:
                 verdict = scale_idle_time(self._run_short("idle"), budget)
                 if verdict.outcome is Outcome.HELD:
                     return verdict

@@ -1,7 +1,7 @@
-"""Kill the leader of one user queue of each kind under load, then leave the queues without consumers.
+"""Kills the leader of one user queue of each kind under load, then leaves the queues without consumers.
 
-Quorum queue leaders are first moved to one broker. Classic queues and streams are not moved, so each other broker that leads one
-is killed in a separate round. The broker returns to a backlog, which exposes mirrors that do not synchronise.
+Quorum queue leaders are first moved to one broker. Classic queues and streams are not moved, so each other broker that
+leads one is killed in a separate round. The broker returns to a backlog, which exposes mirrors that do not synchronise.
 The brokers that run shovels are killed last, in rounds of their own.
 """
 
@@ -12,11 +12,19 @@ from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import TypeVar
 
-from experiments.baseline.shovels import fail_over_shovels, follow_shovels
+from experiments.baseline.shovels import ShovelResults, fail_over_shovels, follow_shovels
+from experiments.events import find_last_injection
 from experiments.probes.backup_servers import sole_active_broker
-from experiments.workloads.queue_load import Messages, QueueLoad
-from experiments.workloads.user_queues import load_access, plan_load, restore_deleted, user_queues
-from pytest_rmqha.queues.plan import ABSENCE, Inventory, Plan, Target, make_plan
+from experiments.workloads.queue_load import Messages, QueueLoad, to_target
+from experiments.workloads.user_queues import (
+    UserQueues,
+    collect_affected_queues,
+    load_access,
+    plan_load,
+    restore_deleted,
+    user_queues,
+)
+from pytest_rmqha.queues.plan import ABSENCE, Plan, Target
 from pytest_rmqha.queues.queue import Queue
 from pytest_rmqha.testing import (
     NOT_TESTED,
@@ -43,13 +51,17 @@ from pytest_rmqha.testing import (
 )
 
 T = TypeVar("T")
-Kind = Sequence[Target]
-CROWD = 24
+Kind = Sequence[Target]  # queues that are so similar that one can stand for all
+
+CROWD = 24  # the new connections that are opened while the broker is down
+SERVING_STATES = ("running", "idle", "flow")
 LED_WITHIN = seconds(15)
 SERVED_WITHIN = seconds(15)
 DELIVERED_WITHIN = seconds(25)
 CROWD_WITHIN = seconds(15)
 SYNCED_WITHIN = seconds(30)
+
+# Makes the node that evaluates it the leader of a quorum queue. The placeholders take the vhost and the name.
 TAKE_LEADERSHIP = (
     "{{ok, Q}} = rabbit_amqqueue:lookup(rabbit_misc:r(<<{}>>, queue, <<{}>>)), "
     "rabbit_quorum_queue:transfer_leadership(Q, node())."
@@ -72,6 +84,10 @@ class Round:
     def leaderless(self) -> list[Queue]:
         return [queue for queue, after in self.led_after.items() if after is None]
 
+    @property
+    def has_recovered(self) -> bool:
+        return not self.leaderless and not self.behind
+
 
 @dataclass(frozen=True)
 class LeaderKills:
@@ -86,162 +102,231 @@ class LeaderKills:
 
 @experiment(seconds=28, symptoms=[Symptom.CONNECTIONS_SERVED, Symptom.SESSIONS, Symptom.SYNCHRONISED], under_load=True)
 def kill_leaders_of_user_queues(stage: Stage) -> LeaderKills:
-    with user_queues(stage) as found:
-        plan = plan_load(stage, found.queues)
+    """Kill one broker after another, until each kind of queue has lost its leader or a queue has not recovered."""
+    with user_queues(stage) as reported:
+        plan = plan_load(stage, reported.queues)
         shovels = follow_shovels(stage, plan.inventory)
-        pending: list[Kind] = [*plan.kinds]
+        pending: list[Kind] = list(plan.kinds)
         rounds: list[Round] = []
-        serving = sole_active_broker(stage)  # backup servers take clients only if this broker is killed
+        first_victim = sole_active_broker(stage)  # backup servers take clients only if this broker is killed
         for _ in range(len(stage.cluster.nodes) + 1):
-            victim, targets = choose_victim(stage, pending, None if rounds else serving)
-            with load_access(stage, {queue for target in targets for queue in target.affected_queues}):
+            victim, targets = choose_victim(stage, pending, None if rounds else first_victim)
+            with load_access(stage, collect_affected_queues(targets)):
                 rounds.append(_run_round(stage, victim, targets))
-            pending = [kind for kind in pending if not any(target in kind for target in targets)]
-            if not pending or rounds[-1].leaderless or rounds[-1].behind:
+            pending = [kind for kind in pending if not _is_represented(kind, targets)]
+            if not pending or not rounds[-1].has_recovered:
                 break
             stage.stack.steady.wait(within=seconds(60), error=NoVerdict, what="a healthy stack before the next kill")
-        fail_over_shovels(stage, shovels, may_kill=not (rounds[-1].leaderless or rounds[-1].behind))
-    messages = [one for round_ in rounds for one in round_.messages]
-    moved = [one.target for one in messages if one.backlog and one.backlog.late.count()]
-    skipped = (str(target.queue) for kind in (*pending, plan.excess) for target in kind)
-    unread = (Note(NOT_TESTED, "the broker did not report its settings", (name,)) for name in found.unread)
-    coverage = plan.coverage([one.target for one in messages], moved, shovels.names)
-    notes = (*found.notes, *unread, *coverage, *shovels.notes)
+        fail_over_shovels(stage, shovels, may_kill=rounds[-1].has_recovered)
+
+    skipped = list(reported.unread)
+    for kind in (*pending, plan.excess):
+        skipped += [str(target.queue) for target in kind]
     return LeaderKills(
         plan=plan,
         rounds=tuple(rounds),
-        skipped=(*found.unread, *skipped),
-        notes=notes,
+        skipped=tuple(skipped),
+        notes=_list_notes(reported, plan, rounds, shovels),
         shovel_verdicts=tuple(shovels.verdicts),
     )
 
 
+def _is_represented(kind: Kind, targets: Sequence[Target]) -> bool:
+    return any(target in kind for target in targets)
+
+
+def _list_notes(reported: UserQueues, plan: Plan, rounds: Sequence[Round], shovels: ShovelResults) -> tuple[Note, ...]:
+    """Return the notes on which queues and shovels were tested."""
+    loaded = []
+    moved = []
+    for kill in rounds:
+        for messages in kill.messages:
+            loaded.append(messages.target)
+            if messages.backlog and messages.backlog.late.count():
+                moved.append(messages.target)
+
+    unread = [Note(NOT_TESTED, "the broker did not report its settings", (name,)) for name in reported.unread]
+    coverage = plan.coverage(loaded, moved, shovels.names)
+    return (*reported.notes, *unread, *coverage, *shovels.notes)
+
+
 def choose_victim(stage: Stage, kinds: Sequence[Kind], victim: Node | None) -> tuple[Node, list[Target]]:
-    """Return the broker to kill, and a queue of each kind that it leads."""
+    """Return the broker to kill, and a queue of each kind that it leads.
+
+    Unless a ``victim`` is given, it is the last of the brokers that can lead the most kinds.
+    """
     restore_deleted(stage)
-    replicas = {queue: queue.replicas for queue in map(Queue.from_api, stage.cluster.any_answering().api.queues())}
+    queues = [Queue.from_api(entry) for entry in stage.cluster.any_answering().api.queues()]
+    replicas = {queue: queue.replicas for queue in queues}
+    if victim is None:
+        victim = max(reversed(stage.cluster.nodes), key=lambda node: len(_choose_targets(node, kinds, replicas)))
+    targets = _choose_targets(victim, kinds, replicas)
 
-    def candidates(node: Node) -> list[Target]:
-        chosen = []
-        for kind in kinds:
-            hosted = [one for one in kind if one.queue in replicas and node.name in replicas[one.queue].members]
-            usable = [one for one in hosted if one.queue.type == "quorum" or replicas[one.queue].leader == node.name]
-            usable.sort(key=lambda one: (not one.route.exchange, replicas[one.queue].leader != node.name))
-            chosen += usable[:1]
-        return chosen
-
-    victim = victim or max(reversed(stage.cluster.nodes), key=lambda node: len(candidates(node)))
-    targets = candidates(victim)
-    for queue in {queue for one in targets for queue in one.affected_queues if queue.setting("expires")}:
-        with contextlib.suppress(ToolFailed):
-            victim.api.counts(queue.vhost, queue.name)  # restarts the timer, which has run since the import
-
-    def move_leaders() -> list[Queue]:
-        elsewhere = [one.queue for one in targets if _replicas(victim, one.queue).leader != victim.name]
-        for queue in elsewhere:
-            names = (",".join(map(str, name.encode())) for name in (queue.vhost, queue.name))
+    for queue in collect_affected_queues(targets):
+        if queue.setting("expires"):
             with contextlib.suppress(ToolFailed):
-                victim.evaluate(TAKE_LEADERSHIP.format(*names))
-        return elsewhere
+                victim.api.counts(queue.vhost, queue.name)  # restarts the timer, which has run since the import
 
-    elsewhere = _poll(move_leaders, lambda queues: not queues, seconds(20))
-    return victim, [target for target in targets if target.queue not in elsewhere]
+    led_elsewhere = _poll(lambda: _request_leadership(victim, targets), lambda queues: not queues, seconds(20))
+    return victim, [target for target in targets if target.queue not in led_elsewhere]
+
+
+def _choose_targets(node: Node, kinds: Sequence[Kind], replicas: Mapping[Queue, Replicas]) -> list[Target]:
+    """Return a queue of each kind that the node leads, or can be made to lead."""
+
+    def can_lead(queue: Queue) -> bool:
+        if queue not in replicas or node.name not in replicas[queue].members:
+            return False
+        return queue.type == "quorum" or replicas[queue].leader == node.name
+
+    def list_drawbacks(target: Target) -> tuple[bool, bool]:
+        uses_default_exchange = not target.route.exchange
+        must_be_moved = replicas[target.queue].leader != node.name
+        return uses_default_exchange, must_be_moved
+
+    chosen = []
+    for kind in kinds:
+        usable = [target for target in kind if can_lead(target.queue)]
+        if usable:
+            chosen.append(min(usable, key=list_drawbacks))
+    return chosen
+
+
+def _request_leadership(node: Node, targets: Sequence[Target]) -> list[Queue]:
+    """Ask the node to take over the queues that it does not lead yet, and return those."""
+    led_elsewhere = [target.queue for target in targets if _read_replicas(node, target.queue).leader != node.name]
+    for queue in led_elsewhere:
+        with contextlib.suppress(ToolFailed):
+            node.evaluate(TAKE_LEADERSHIP.format(_format_bytes(queue.vhost), _format_bytes(queue.name)))
+    return led_elsewhere
+
+
+def _format_bytes(name: str) -> str:
+    """Return a name as the content of an Erlang binary that needs no escaping: ``97,98`` for "ab"."""
+    return ",".join(str(byte) for byte in name.encode())
 
 
 def _run_round(stage: Stage, victim: Node, targets: Sequence[Target]) -> Round:
+    """Kill the victim under live traffic, leave a backlog while it is down, and read everything back later."""
     lasting = [target for target in targets if not target.is_short_lived]
     # Dead-lettering is at-most-once while the receiving queue elects a leader: loading it then would fail by chance.
-    live = [target for target in lasting if not target.forwards] or [declare_test_queue(stage, victim)]
-    load = QueueLoad(stage, [*dict.fromkeys((*targets, *live))])
+    live = [target for target in lasting if not target.forwards]
+    if not live:
+        live = [declare_test_queue(stage, victim)]
+    all_targets = list(dict.fromkeys([*targets, *live]))
+    load = QueueLoad(stage, all_targets)
     load.leave_backlog([target for target in targets if target.is_short_lived])
     load.start(live, victim)
-    before = {target.queue: _replicas(victim, target.queue) for target in (*lasting, *live)}
-    if elsewhere := [queue for queue, replicas in before.items() if replicas.leader != victim.name]:
-        raise NoVerdict(f"{victim} was not killed, because it no longer leads {format_list(elsewhere)}")
+    before = _require_leader(victim, [*lasting, *live])
 
     with stage.chaos.inject(killed(stage.cluster, victim)):
-        receiving = {q for one in lasting for q in one.dead_letter_queues if len(q.replicas.members) > 1}
-        led = _await_leaders(stage, [*{*before, *receiving}], victim)
-        available = [target for target in (*lasting, *live) if led[target.queue] is not None]
+        watched = {*before, *_collect_replicated_dead_letter_queues(lasting)}
+        led_after = _await_leaders(stage, list(watched), victim)
+        has_leaders = all(led_after[target.queue] is not None for target in live)
         for number in range(CROWD):
             load.workload.idle(f"crowd.{number}")
-        served_again = all(one in available for one in live) and load.is_served(live, SERVED_WITHIN, deliveries=False)
+        served_again = has_leaders and load.is_served(live, SERVED_WITHIN, deliveries=False)
         with stage.timeline.waiting("new clients to be served"):
-            crowd = _poll(lambda: _count_connected(load.workload), lambda n: n == CROWD, CROWD_WITHIN)
+            crowd = _poll(lambda: _count_connected(load.workload), lambda count: count == CROWD, CROWD_WITHIN)
+
         if served_again:
             load.is_served(live, DELIVERED_WITHIN, deliveries=True)  # the history records how long it took
         load.stop()
         if served_again:
-            load.leave_backlog([target for target in lasting if target in available])
+            load.leave_backlog([target for target in lasting if led_after[target.queue] is not None])
         due = clock.now() + ABSENCE
+
     with stage.timeline.waiting("replicas to catch up"):
-        behind = _poll(lambda: _find_lagging(stage, before), lambda left: not left, SYNCED_WITHIN)
+        behind = _poll(lambda: _find_lagging(stage, before), lambda lagging: not lagging, SYNCED_WITHIN)
     with stage.timeline.waiting("the period without consumers"):
         await_match(clock.now, lambda now: now >= due, what="the consumers' return", within=seconds(ABSENCE + 10))
-    history, messages = load.collect()
+    history, outcomes = load.collect()
     return Round(
         victim=str(victim),
         history=history,
-        messages=tuple(one for one in messages if one.target in targets),
-        led_after={queue: led[queue] for queue in before},
+        messages=tuple(outcome for outcome in outcomes if outcome.target in targets),
+        led_after={queue: led_after[queue] for queue in before},
         behind=behind,
         crowd=crowd,
         served_again=served_again,
     )
 
 
+def _require_leader(victim: Node, targets: Sequence[Target]) -> dict[Queue, Replicas]:
+    """Return the replicas of each queue. Raise NoVerdict unless the victim leads them all."""
+    by_queue = {target.queue: _read_replicas(victim, target.queue) for target in targets}
+    led_elsewhere = [queue for queue, replicas in by_queue.items() if replicas.leader != victim.name]
+    if led_elsewhere:
+        raise NoVerdict(f"{victim} was not killed, because it no longer leads {format_list(led_elsewhere)}")
+    return by_queue
+
+
+def _collect_replicated_dead_letter_queues(targets: Sequence[Target]) -> set[Queue]:
+    queues: set[Queue] = set()
+    for target in targets:
+        queues.update(queue for queue in target.dead_letter_queues if len(queue.replicas.members) > 1)
+    return queues
+
+
 def declare_test_queue(stage: Stage, home: Node) -> Target:
     """Declare a queue, so that brokers and balancers are under load even if no user queue can be loaded."""
     declare = stage.quorum if len(stage.cluster.nodes) > 2 else stage.replicated  # one of two is no majority
     name = declare(f"quorum.load.{len(stage.workloads)}", home=home)
-    return make_plan(Inventory([Queue.from_api(home.api.queue(stage.cluster.vhost, name))])).targets[0]
+    return to_target(home.api.queue(stage.cluster.vhost, name))
 
 
-def _replicas(via: Node, queue: Queue) -> Replicas:
+def _read_replicas(via: Node, queue: Queue) -> Replicas:
     return Replicas.of(via.api.queue(queue.vhost, queue.name))
 
 
 def _await_leaders(stage: Stage, queues: Sequence[Queue], victim: Node) -> Mapping[Queue, float | None]:
-    injected_at = max(e.at for e in stage.events if e.kind == "fault.injected")
-    led: dict[Queue, float] = {}
+    """Return the seconds from the kill until a surviving node led each queue, or None on a timeout."""
+    injected_at = find_last_injection(stage.events).at
+    led_after: dict[Queue, float] = {}
 
     def ask() -> dict[Queue, float]:
         via = stage.cluster.any_answering(excluded=(victim,))
         alive = via.running_peers() - {victim.name}
-        for queue in (queue for queue in queues if queue not in led):
+        for queue in queues:
+            if queue in led_after:
+                continue
             with contextlib.suppress(KeyError):  # unavailable or deleted; continue with the other queues
-                seen = _replicas(via, queue)
-                if seen.leader in alive and seen.state in ("running", "idle", "flow"):
-                    led[queue] = clock.now() - injected_at
-        return led
+                replicas = _read_replicas(via, queue)
+                if replicas.leader in alive and replicas.state in SERVING_STATES:
+                    led_after[queue] = clock.now() - injected_at
+        return led_after
 
     with stage.timeline.waiting("new queue leaders"):
-        _poll(ask, lambda found: len(found) == len(queues), with_grace(LED_WITHIN), otherwise=led)
-    return {queue: led.get(queue) for queue in queues}
+        _poll(ask, lambda delays: len(delays) == len(queues), with_grace(LED_WITHIN), otherwise=led_after)
+    return {queue: led_after.get(queue) for queue in queues}
 
 
 def _find_lagging(stage: Stage, before: Mapping[Queue, Replicas]) -> dict[Queue, str]:
-    found, via = {}, stage.cluster.any_answering()
-    for queue, had in before.items():
+    """Return the queues that are not as well replicated as ``before``, each with the reason."""
+    lagging = {}
+    via = stage.cluster.any_answering()
+    for queue, original in before.items():
         try:
-            seen = _replicas(via, queue)
+            current = _read_replicas(via, queue)
         except KeyError:
-            found[queue] = "was deleted or unavailable"
+            lagging[queue] = "was deleted or unavailable"
             continue
-        if late := seen.members - seen.in_sync:
-            found[queue] = f"was not synchronised on {', '.join(sorted(late))}"
-        elif len(seen.in_sync) < len(had.in_sync):
-            found[queue] = f"had {len(seen.in_sync)} of its {len(had.in_sync)} replicas"
-    return found
+        late = current.members - current.in_sync
+        if late:
+            lagging[queue] = f"was not synchronised on {', '.join(sorted(late))}"
+        elif len(current.in_sync) < len(original.in_sync):
+            lagging[queue] = f"had {len(current.in_sync)} of its {len(original.in_sync)} replicas"
+    return lagging
 
 
 def _count_connected(workload: Workload) -> int:
     roles = workload.status()["roles"]
-    return sum(bool(role["connected"]) for name, role in roles.items() if name.startswith("crowd."))
+    connected = [name for name, role in roles.items() if name.startswith("crowd.") and role["connected"]]
+    return len(connected)
 
 
 def _poll(ask: Callable[[], T], matches: Callable[[T], bool], within: Budget, otherwise: T | None = None) -> T:
-    """Return the first matching answer or, on a timeout, the last one. The scenario judges it."""
+    """Return the first matching answer. On a timeout, return ``otherwise`` or a last answer for the scenario."""
     try:
         return await_match(
             ask, matches, what="the expected queue or client state", within=within, ignore=(HarnessError, KeyError)

@@ -1,6 +1,6 @@
-"""Publish one message on each of the user's routes through each broker.
+"""Publishes one message on each of the user's routes through each broker.
 
-The management API publishes on a channel of the broker that is asked, as a mandatory message, and waits for the confirm.
+The management API publishes a mandatory message on a channel of the broker that is asked, and waits for the confirm.
 """
 
 from __future__ import annotations
@@ -40,8 +40,9 @@ from pytest_rmqha.testing import (
 )
 
 MAX_ROUTES = 300
-ROUTED, RETURNED = "routed", "returned as unroutable"
-QUEUE_IS_FULL = "Check queue limits"
+ROUTED = "routed"
+RETURNED = "returned as unroutable"
+QUEUE_IS_FULL = "Check queue limits"  # the API's error for a message that was routed, and then rejected
 
 
 @dataclass(frozen=True)
@@ -55,11 +56,14 @@ class RouteResult:
 
     @property
     def is_routed(self) -> bool:
-        return {*self.answers.values()} == {ROUTED}
+        return set(self.answers.values()) == {ROUTED}
 
     @property
     def failures(self) -> dict[str, str]:
-        """Return the brokers that failed, with their answers. A plugin or a queue's expiry can explain a returned message."""
+        """Return the brokers that failed, with their answers.
+
+        A returned message is no failure if a plugin's exchange or a queue's expiry can explain it.
+        """
         reach = self.router.reach(self.route)
         is_built_in = all(self.router.exchanges[name]["type"] in BUILT_IN for name in reach.exchanges)
         is_lasting = any(not (queue.auto_delete or queue.setting("expires")) for queue in reach.queues)
@@ -68,25 +72,34 @@ class RouteResult:
         return {broker: answer for broker, answer in self.answers.items() if answer not in allowed}
 
     def __str__(self) -> str:
-        return f'{describe("exchange", self.vhost, self.route.exchange or "amq.default")} with key "{self.route.key}"'
+        exchange = describe("exchange", self.vhost, self.route.exchange or "amq.default")
+        return f'{exchange} with key "{self.route.key}"'
 
 
 def publish_on_routes(stage: Stage, inventory: Inventory) -> tuple[list[RouteResult], list[Note]]:
-    """Publish on each route through every broker, then empty the queues. The notes say which exchanges that covered."""
-    nodes, routers = stage.cluster.nodes, build_routers(inventory)
+    """Publish on each route through every broker, then empty the queues. The notes list the exchanges covered."""
+    nodes = stage.cluster.nodes
+    routers = build_routers(inventory)
     routes = _order_routes(routers)
     chosen = routes[:MAX_ROUTES]
+
+    def publish_through(node: Node) -> list[str]:
+        return [_publish(node, vhost, route) for vhost, route in chosen]
+
     try:
         with ThreadPoolExecutor(len(nodes)) as pool:
-            answers = list(pool.map(lambda node: [_publish(node, *route) for route in chosen], nodes))
+            answers_by_node = list(pool.map(publish_through, nodes))
     finally:
         _purge(stage, inventory)
-    results = [
-        RouteResult(vhost, route, routers[vhost], dict(zip(map(str, nodes), by_broker, strict=True)))
-        for (vhost, route), *by_broker in zip(chosen, *answers, strict=True)
-    ]
-    notes = [*_list_coverage(inventory, results)]
-    if omitted := len(routes) - len(chosen):
+
+    results = []
+    for index, (vhost, route) in enumerate(chosen):
+        by_broker = {str(node): answers[index] for node, answers in zip(nodes, answers_by_node, strict=True)}
+        results.append(RouteResult(vhost=vhost, route=route, router=routers[vhost], answers=by_broker))
+
+    notes = list(_list_coverage(inventory, results))
+    omitted = len(routes) - len(chosen)
+    if omitted:
         notes.append(Note(NOT_TESTED, f"{omitted} of {len(routes)} routes: at most {MAX_ROUTES} are published on"))
     return results, notes
 
@@ -107,29 +120,35 @@ def _order_routes(routers: Mapping[str, Router]) -> list[tuple[str, Route]]:
         for route in router.list_routes():
             counts[vhost, route.exchange] += 1
             ranks[vhost, route] = counts[vhost, route.exchange]
-    return sorted(ranks, key=ranks.__getitem__)
+    return sorted(ranks, key=lambda vhost_and_route: ranks[vhost_and_route])
 
 
 def _publish(node: Node, vhost: str, route: Route) -> str:
-    path = f"exchanges/{quote(vhost, safe='')}/{quote(route.exchange or 'amq.default', safe='')}/publish"
+    """Publish one message through the node. Return ``ROUTED``, ``RETURNED`` or the broker's error."""
+    exchange = route.exchange or "amq.default"
+    path = f"exchanges/{quote(vhost, safe='')}/{quote(exchange, safe='')}/publish"
     properties = {"delivery_mode": 2, "headers": dict(route.headers)}
     body = {"properties": properties, "routing_key": route.key, "payload": "rmqha", "payload_encoding": "string"}
     try:
-        return ROUTED if node.api.ask("POST", path, body, timeout=TIMEOUT)["routed"] else RETURNED
+        answer = node.api.ask("POST", path, body, timeout=TIMEOUT)
+        return ROUTED if answer["routed"] else RETURNED
     except KeyError:  # an auto-delete exchange went with its last queue
         return RETURNED
     except NoAnswer:
         raise
     except ToolFailed as error:
-        return ROUTED if QUEUE_IS_FULL in str(error) else str(error).rpartition("/publish: ")[2]
+        if QUEUE_IS_FULL in str(error):
+            return ROUTED
+        _request, _, reason = str(error).rpartition("/publish: ")
+        return reason
 
 
 def _purge(stage: Stage, inventory: Inventory) -> None:
     """Empty the queues, first those that pass messages on. A later workload would take one for a phantom message."""
     queues = [queue for queue in inventory.queues if queue.type != "stream"]
-    sources = [q for q in queues if q.setting("dead-letter-exchange") is not None or q in inventory.consumed]
-    for queue in sources:
-        delete(stage, "queues", queue.vhost, queue.name, "contents")
+    for queue in queues:
+        if queue.setting("dead-letter-exchange") is not None or queue in inventory.consumed:
+            delete(stage, "queues", queue.vhost, queue.name, "contents")
     _await_shovels(stage, inventory)
     for queue in queues:
         delete(stage, "queues", queue.vhost, queue.name, "contents")
@@ -148,47 +167,78 @@ def _await_shovels(stage: Stage, inventory: Inventory) -> None:
 
 
 def find_missing_types(nodes: Sequence[Node], inventory: Inventory) -> dict[str, list[str]]:
-    """Return the exchange types in use that each broker lacks. This also covers internal exchanges without a route."""
-    known = {str(node): {one["name"] for one in node.api.get("overview", TIMEOUT)["exchange_types"]} for node in nodes}
-    used = {exchange["type"] for exchange in inventory.exchanges} & set().union(*known.values())
-    return {broker: sorted(used - types) for broker, types in known.items() if used - types}
+    """Return the exchange types in use that each broker lacks. This covers internal exchanges without a route."""
+    types_by_broker = {}
+    known_types: set[str] = set()
+    for node in nodes:
+        overview = node.api.get("overview", TIMEOUT)
+        types = {exchange_type["name"] for exchange_type in overview["exchange_types"]}
+        types_by_broker[str(node)] = types
+        known_types |= types
+
+    used = {exchange["type"] for exchange in inventory.exchanges} & known_types
+    return {broker: sorted(used - types) for broker, types in types_by_broker.items() if used - types}
 
 
 def _list_coverage(inventory: Inventory, results: Sequence[RouteResult]) -> Iterator[Note]:
-    passed = {(one.vhost, name) for one in results if one.is_routed for name in one.router.reach(one.route).exchanges}
-    sources = {(binding["vhost"], binding["source"]) for binding in inventory.bindings}
-    for key in ((exchange["vhost"], exchange["name"]) for exchange in inventory.exchanges if exchange["name"]):
-        if key in passed:
-            yield Note(TESTED, "routed a message through every broker", (describe("exchange", *key),))
-        elif key in sources or not key[1].startswith("amq."):
-            yield Note(NOT_TESTED, "routed no test message to a queue on every broker", (describe("exchange", *key),))
+    """Yield a note for each exchange, except for the default one and for built-in ones without bindings."""
+    tested = set()
+    for result in results:
+        if result.is_routed:
+            for name in result.router.reach(result.route).exchanges:
+                tested.add((result.vhost, name))
+
+    bound = {(binding["vhost"], binding["source"]) for binding in inventory.bindings}
+    for exchange in inventory.exchanges:
+        vhost = exchange["vhost"]
+        name = exchange["name"]
+        if not name:
+            continue
+        subject = describe("exchange", vhost, name)
+        if (vhost, name) in tested:
+            yield Note(TESTED, "routed a message through every broker", (subject,))
+        elif (vhost, name) in bound or not name.startswith("amq."):
+            yield Note(NOT_TESTED, "routed no test message to a queue on every broker", (subject,))
 
 
 def check_routes(results: Sequence[RouteResult]) -> Verdict:
+    """Check that no route fails through one broker while it works through another."""
     name = "every_broker_routes_alike"
-    failed = [one for one in results if one.failures]
-    differing = [one for one in failed if len(one.failures) < len(one.answers)]
-    found = [
-        f"{one} failed through {' and '.join(one.failures)}: {next(iter(one.failures.values()))}"
-        for one in differing or failed
-    ]
-    if failed and not differing:  # the test message may be at fault
-        return Verdict(Outcome.UNDECIDED, name, format_list(found, 3, "; "))
-    if not any(one.is_routed for one in results) and not failed:
+    failed = [result for result in results if result.failures]
+    differing = [result for result in failed if len(result.failures) < len(result.answers)]
+    count = Count(len(differing), "routes")
+    if differing:
+        return check(name, False, _describe_failures(differing), count=count)
+    if failed:  # on every broker, so the test message may be at fault
+        return Verdict(Outcome.UNDECIDED, name, _describe_failures(failed))
+    if not any(result.is_routed for result in results):
         return Verdict(Outcome.UNDECIDED, name, "no test message was routed to a queue through every broker")
-    reason = format_list(found, 3, "; ") or f"no broker failed on {format_count(len(results), 'route')}"
-    return check(name, not found, reason, count=Count(len(found), "routes"))
+    return check(name, True, f"no broker failed on {format_count(len(results), 'route')}", count=count)
+
+
+def _describe_failures(results: Sequence[RouteResult]) -> str:
+    descriptions = []
+    for result in results:
+        brokers = " and ".join(result.failures)
+        first_error = next(iter(result.failures.values()))
+        descriptions.append(f"{result} failed through {brokers}: {first_error}")
+    return format_list(descriptions, separator="; ")
 
 
 def check_exchange_types(missing: Mapping[str, Sequence[str]], stack: LeasedStack) -> Verdict:
-    found = [f"{broker} lacks the exchange type {format_list(types)}" for broker, types in missing.items()]
-    reason = "; ".join(found) or "every broker has the type of every exchange"
+    """Check that no broker lacks an exchange type. ``missing`` is the result of ``find_missing_types``."""
+    problems = [f"{broker} lacks the exchange type {format_list(types)}" for broker, types in missing.items()]
+    reason = "; ".join(problems) or "every broker has the type of every exchange"
     files = (find_file(stack.config_files[broker], "enabled_plugins") for broker in missing)
     diagnosis = Diagnosis(tuple(_locate_plugins(file) for file in files if file))
-    return check("every_broker_has_the_exchange_types", not found, reason, diagnosis)
+    return check("every_broker_has_the_exchange_types", not problems, reason, diagnosis)
 
 
 def _locate_plugins(file: ConfigFile) -> Location:
-    number, text = next(((number, text) for number, text in file.bare_lines if "[" in text), (0, ""))
+    """Return the line on which the list of plugins begins, or else the file itself."""
     why = "a broker cannot route through an exchange whose plugin it has not enabled"
-    return locate(file, number, text.strip(), why, "Enable the same plugins on every broker.")
+    fix = "Enable the same plugins on every broker."
+    for number, text in file.bare_lines:
+        if "[" in text:
+            return locate(file, number, text.strip(), why, fix)
+    return locate(file, 0, "", why, fix)

@@ -1,4 +1,4 @@
-"""Follow messages through the user's shovels: first without a fault, then while the broker that runs each is killed."""
+"""Follows messages through the user's shovels: without a fault, then while the broker that runs each is killed."""
 
 from __future__ import annotations
 
@@ -10,7 +10,14 @@ from dataclasses import dataclass, field, replace
 
 from experiments.baseline.routes import is_unroutable
 from experiments.workloads.shovel_load import ShovelLoad
-from experiments.workloads.user_queues import TIMEOUT, delete, list_shovels, load_access
+from experiments.workloads.user_queues import (
+    TIMEOUT,
+    collect_affected_queues,
+    delete,
+    list_shovels,
+    load_access,
+    unwrap_binary,
+)
 from pytest_rmqha.lease import LOAD_USER
 from pytest_rmqha.queues.passages import Passage, ShovelRouter
 from pytest_rmqha.queues.plan import Inventory
@@ -41,7 +48,7 @@ MOVED_WITHIN = seconds(15)
 TAKEN_OVER_WITHIN = seconds(40)
 RECOVERED_WITHIN = seconds(75)
 NOT_RUNNING = "it is not running; check its URIs and login, and that the plugin rabbitmq_shovel is enabled"
-RUNNING = (
+LIST_RUNNING_SHOVELS = (
     "base64:encode(iolist_to_binary(rabbit_json:encode([[V, N] || is_pid(whereis(rabbit_shovel_status)), "
     "S <- rabbit_shovel_status:status(), {V, N} <- [element(1, S)], {running, _} <- [element(3, S)]])))."
 )
@@ -50,20 +57,24 @@ RUNNING = (
 
 @dataclass
 class ShovelResults:
-    """``working`` are the passages that delivered their messages without a fault."""
+    """Collects the findings on shovels. ``working`` are the passages that delivered messages without a fault."""
 
     working: list[Passage] = field(default_factory=list)
     verdicts: list[Verdict] = field(default_factory=list)
     notes: list[Note] = field(default_factory=list)
 
     def note(self, kind: str, text: str, *subjects: Shovel | Queue) -> None:
+        """Add a note on the subjects, if there are any."""
         if subjects:
             self.notes.append(Note(kind, text, tuple(map(str, subjects))))
 
     @property
     def names(self) -> set[str]:
         """Return the shovels and queues that the notes account for."""
-        return set[str]().union(*(note.names for note in self.notes))
+        names: set[str] = set()
+        for note in self.notes:
+            names.update(note.names)
+        return names
 
 
 def follow_shovels(stage: Stage, inventory: Inventory) -> ShovelResults:
@@ -73,14 +84,16 @@ def follow_shovels(stage: Stage, inventory: Inventory) -> ShovelResults:
         shovels = read_shovels(stage.cluster.any_answering().api.get("parameters", TIMEOUT), ())
         results.note(NOT_TESTED, "on servers, nothing is published to your queues and shovels", *shovels)
         return results
+
     passages = _choose_passages(stage, inventory, results)
     if not passages:
         return results
-    with _access(stage, passages):
+    with _passage_access(stage, passages):
         load = ShovelLoad(stage, passages, "with every broker running")
         load.start(limit=MESSAGES)
         load.await_publishers()
         history = load.collect(MOVED_WITHIN)
+
     results.verdicts.append(load.check_loss(history))
     results.working = load.list_complete(history)
     for passage in passages:
@@ -101,24 +114,29 @@ def fail_over_shovels(stage: Stage, results: ShovelResults, *, may_kill: bool) -
             results.note(NOT_TESTED, f"a failover, because {obstacle}", passage.shovel)
         else:
             pending.append(passage)
+
     while pending:
         stage.stack.steady.wait(within=seconds(60), error=NoVerdict, what="a healthy stack before the next kill")
-        brokers = _await_running(stage, [passage.shovel for passage in pending], RECOVERED_WITHIN)
-        if stopped := [passage.shovel for passage in pending if passage.shovel not in brokers]:
+        shovels = [passage.shovel for passage in pending]
+        brokers = _await_running(stage, shovels, RECOVERED_WITHIN)
+        stopped = [shovel for shovel in shovels if shovel not in brokers]
+        if stopped:
             reason = f"{format_list(stopped)} did not run within {RECOVERED_WITHIN} of a broker's return; see the logs"
             results.verdicts.append(Verdict(Outcome.UNDECIDED, "shovels_run_again", reason))
-            results.note(
-                NOT_TESTED, "a failover, because a shovel had stopped", *(passage.shovel for passage in pending)
-            )
+            results.note(NOT_TESTED, "a failover, because a shovel had stopped", *shovels)
             return
         victim = brokers[pending[0].shovel]
         hosted = [passage for passage in pending if brokers[passage.shovel] == victim]
-        with _access(stage, hosted):
+        with _passage_access(stage, hosted):
             _kill_under_load(stage, victim, hosted, results)
         pending = [passage for passage in pending if passage not in hosted]
 
 
 def _kill_under_load(stage: Stage, victim: Node, passages: Sequence[Passage], results: ShovelResults) -> None:
+    """Kill the broker that runs these shovels, and add the verdicts and notes to ``results``.
+
+    A shovel that stalls while the broker is down is a known risk. One that is idle while it is up cannot be judged.
+    """
     load = ShovelLoad(stage, passages, f"when {victim} was killed")
     load.start(rate=RATE)
     idle = load.find_stalled(RECOVERED_WITHIN)
@@ -132,6 +150,7 @@ def _kill_under_load(stage: Stage, victim: Node, passages: Sequence[Passage], re
         names = format_list([passage.shovel for passage in dict.fromkeys(idle)])
         reason = f"{names} moved no message for {RECOVERED_WITHIN} before or after the kill of {victim}; see the logs"
         results.verdicts.append(Verdict(Outcome.UNDECIDED, "shovels_run_again", reason))
+
     for passage in load.list_complete(history):
         if passage not in idle:
             results.note(TESTED, "lost no message when the broker that ran it was killed", passage.shovel)
@@ -143,6 +162,7 @@ def _kill_under_load(stage: Stage, victim: Node, passages: Sequence[Passage], re
 
 
 def _choose_passages(stage: Stage, inventory: Inventory, results: ShovelResults) -> list[Passage]:
+    """Return the passages that messages can be followed through, and note in ``results`` why others cannot."""
     shovels = list_shovels(stage, inventory.parameters)
     running = _await_running(stage, [shovel for shovel in shovels if not shovel.obstacle], STARTED_WITHIN)
     for number, shovel in enumerate(shovels):
@@ -168,7 +188,8 @@ def _await_running(stage: Stage, shovels: Collection[Shovel], within: Budget) ->
     def find_brokers() -> dict[Shovel, Node]:
         brokers = {}
         for node in stage.cluster.nodes:
-            running = json.loads(base64.b64decode(node.evaluate(RUNNING).strip().strip('<">')))
+            encoded = unwrap_binary(node.evaluate(LIST_RUNNING_SHOVELS))
+            running = json.loads(base64.b64decode(encoded))
             for shovel in shovels:
                 if [shovel.vhost, shovel.name] in running:
                     brokers[shovel] = node
@@ -186,9 +207,9 @@ def _await_running(stage: Stage, shovels: Collection[Shovel], within: Budget) ->
 
 
 @contextlib.contextmanager
-def _access(stage: Stage, passages: Sequence[Passage]) -> Iterator[None]:
+def _passage_access(stage: Stage, passages: Sequence[Passage]) -> Iterator[None]:
     """Extend ``load_access`` to the vhost of a src-exchange, in which no queue may be affected."""
-    queues = set[Queue]().union(*(passage.affected_queues for passage in passages))
+    queues = collect_affected_queues(passages)
     with load_access(stage, queues), contextlib.ExitStack() as cleanup:
         for vhost in {passage.vhost for passage in passages} - {queue.vhost for queue in queues}:
             cleanup.callback(delete, stage, "permissions", vhost, LOAD_USER)

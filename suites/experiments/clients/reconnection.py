@@ -1,9 +1,9 @@
-"""Client reconnection after a broker is killed: through a broker list, a DNS name with a short TTL, and the entry point.
+"""Times how clients reconnect after a kill: through a broker list, a DNS name with a short TTL, and the entry point.
 
 Both names are entries in the load client's /etc/hosts. The list has every broker's address, the victim's first. The
-single name is repointed when the balancers mark the victim DOWN, as a monitor with the same checks would do, or after 8
-s at the latest: V11 judges slow balancers, and their delay must not be attributed to the clients. Without HAProxy, it is repointed
-once a surviving broker has noticed the kill.
+single name is repointed when the balancers mark the victim DOWN, as a monitor with the same checks would do, or after
+8 s at the latest: V11 judges slow balancers, and their delay must not be attributed to the clients. Without HAProxy, it
+is repointed once a surviving broker has noticed the kill.
 """
 
 from __future__ import annotations
@@ -12,6 +12,7 @@ import math
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 
+from experiments.events import list_client_events
 from experiments.partitions.cuts import find_injection_time
 from pytest_rmqha.testing import (
     Budget,
@@ -32,10 +33,13 @@ from pytest_rmqha.testing import (
 )
 from pytest_rmqha.workload.workload import SHORT_HEARTBEAT
 
-LIST, NAME = "brokers.rmqha", "broker.rmqha"
-BY_LIST, BY_NAME, BY_ENTRY_POINT = "by a list of brokers", "by a DNS name with a short TTL", "by the entry point"
+LIST_HOST = "brokers.rmqha"
+SINGLE_HOST = "broker.rmqha"
+BY_LIST = "by a list of brokers"
+BY_NAME = "by a DNS name with a short TTL"
+BY_ENTRY_POINT = "by the entry point"
 MAX_CONSUMERS = 12
-MONITOR = seconds(8)
+REPOINTED_WITHIN = seconds(8)
 QUEUE = "ha.consumed"
 
 # A broker counts the subscriptions of stale sessions until their heartbeats expire.
@@ -62,52 +66,63 @@ class Reconnections:
 
 @experiment(seconds=25)
 def kill_broker_of_clients(stage: Stage) -> Reconnections:
+    """Kill a broker that serves a consumer, and a publisher for each method of connecting."""
     keeper, victim, third, *_ = stage.cluster.nodes
     cluster = stage.cluster
-    elsewhere, consumed = stage.replicated("ha.load", home=keeper), stage.replicated(QUEUE, home=keeper)
+    elsewhere = stage.replicated("ha.load", home=keeper)
+    consumed = stage.replicated(QUEUE, home=keeper)
     workload = stage.workload(elsewhere, consumed)
     try:
-        _write_hosts(stage, {LIST: (victim, keeper, third), NAME: (victim,)})
+        _write_hosts(stage, {LIST_HOST: (victim, keeper, third), SINGLE_HOST: (victim,)})
         with workload.running():
-            methods = _start_publishers(stage, workload, victim)
-            where = cluster.clients()
-            on_victim = {method: where.get(stream) == victim.name for method, stream in methods.items()}
+            streams = _start_publishers(stage, workload, victim)
+            client_nodes = cluster.clients()
+            on_victim = {method: client_nodes.get(stream) == victim.name for method, stream in streams.items()}
             consumer, wanted = _place_consumer(victim, workload, cluster)
             before = _await_consumers(cluster, wanted)
             with stage.chaos.inject(killed(cluster, victim)):
                 killed_at = find_injection_time(stage.events)
                 _await_down(stage, victim)
-                _write_hosts(stage, {LIST: (victim, keeper, third), NAME: (keeper,)})
+                _write_hosts(stage, {LIST_HOST: (victim, keeper, third), SINGLE_HOST: (keeper,)})
                 changed_at = clock.now()
-                back = _await_events(stage, "first_confirm", tuple(methods.values()), killed_at)
-                again = _await_events(stage, "first_delivery", (consumer,), killed_at)
+                confirmed_at = _await_events(stage, "first_confirm", tuple(streams.values()), killed_at)
+                delivered_at = _await_events(stage, "first_delivery", (consumer,), killed_at)
             workload.await_progress(within=seconds(15))
             after = _await_consumers(cluster, wanted)
     finally:
         _write_hosts(stage, {})
+
     return Reconnections(
         history=workload.history,
-        back_after={method: back[stream] - killed_at for method, stream in methods.items()},
+        back_after={method: confirmed_at[stream] - killed_at for method, stream in streams.items()},
         name_changed_after=changed_at - killed_at,
         on_victim_before=on_victim,
         returned=consumer,
         wanted=wanted,
         consumers_before=before,
         consumers_after=after,
-        delivered_again_after=again[consumer] - killed_at,
+        delivered_again_after=delivered_at[consumer] - killed_at,
     )
 
 
 def _write_hosts(stage: Stage, names: dict[str, tuple[Node, ...]]) -> None:
     """Replace the load client's ``.rmqha`` host entries. The file is a mount, so it is written in place."""
-    lines = "".join(f"{node.address} {name}\\n" for name, nodes in names.items() for node in nodes)
-    script = f"grep -v '\\.rmqha$' /etc/hosts >/tmp/hosts; printf '{lines}' >>/tmp/hosts; cat /tmp/hosts >/etc/hosts"
-    stage.stack.client.run("sh", "-c", f"echo 'multi on' >/etc/host.conf; {script}")
+    entries = ""
+    for name, nodes in names.items():
+        for node in nodes:
+            entries += f"{node.address} {name}\\n"
+    commands = [
+        "echo 'multi on' >/etc/host.conf",  # resolve a name to all its addresses, not only to the first
+        "grep -v '\\.rmqha$' /etc/hosts >/tmp/hosts",
+        f"printf '{entries}' >>/tmp/hosts",
+        "cat /tmp/hosts >/etc/hosts",
+    ]
+    stage.stack.client.run("sh", "-c", "; ".join(commands))
 
 
 def _start_publishers(stage: Stage, workload: Workload, victim: Node) -> dict[str, str]:
     """Return a publisher's stream per connection method. Their queue is led elsewhere, to time only reconnection."""
-    for stream, host in (("by.list", LIST), ("by.name", NAME)):
+    for stream, host in (("by.list", LIST_HOST), ("by.name", SINGLE_HOST)):
         workload.publish("ha.load", stream=stream, host=host, rate=20, window=100)
     for stream in ("by.list", "by.name"):
         _await_connected(stage.cluster, stream)
@@ -118,6 +133,7 @@ def _start_publishers(stage: Stage, workload: Workload, victim: Node) -> dict[st
 
 
 def _await_connected(cluster: Cluster, client: str) -> str:
+    """Return the name of the client's node, once the API lists its connection."""
     return await_match(
         lambda: cluster.clients().get(client, ""),
         bool,
@@ -158,59 +174,63 @@ def _await_consumers(cluster: Cluster, wanted: int) -> int:
 def _await_down(stage: Stage, node: Node) -> bool:
     """Return whether every balancer marked the node DOWN in time."""
     return matches_in_time(
-        lambda: [b.sees(node) for b in stage.balancers],
+        lambda: [balancer.sees(node) for balancer in stage.balancers],
         lambda pages: all(page == {"DOWN"} for page in pages),
         what=f"{node} to be marked DOWN on every balancer",
-        within=MONITOR,
+        within=REPOINTED_WITHIN,
     )
 
 
 def _await_events(stage: Stage, kind: str, clients: tuple[str, ...], since: float) -> dict[str, float]:
     """Return when each client first reported the event ``kind`` after ``since``, or infinity on a timeout."""
 
-    def ask() -> dict[str, float]:
-        found: dict[str, float] = {}
-        for event in stage.events:
-            if event.kind == "client" and event.text == kind and event.subject in clients and event.at > since:
-                found.setdefault(event.subject, event.at)
-        return found
+    def find_first_times() -> dict[str, float]:
+        times: dict[str, float] = {}
+        for event in list_client_events(stage.events, kind):
+            if event.subject in clients and event.at > since:
+                times.setdefault(event.subject, event.at)
+        return times
 
-    found = poll_until(
-        ask,
-        lambda found: set(found) == set(clients),
+    times = poll_until(
+        find_first_times,
+        lambda times: set(times) == set(clients),
         what=f"{kind} of {', '.join(clients)} after the kill",
         within=seconds(20),
     )
-    return {client: found.get(client, math.inf) for client in clients}
+    return {client: times.get(client, math.inf) for client in clients}
 
 
 def await_more_subscriptions(cluster: Cluster, queues: Sequence[str], *, than: int) -> int:
+    """Return the number of subscriptions to the queues once it exceeds ``than``, or on a timeout."""
     return _poll_count(cluster, queues, lambda count: count > than, COUNTED_WITHIN)
 
 
 def await_stable_subscriptions(cluster: Cluster, queues: Sequence[str], wanted: int) -> int:
     """Wait for the count to stay at ``wanted``: a stale and a missing consumer can briefly cancel each other out."""
-    since: list[float] = []
+    correct_since: float | None = None
 
     def has_settled(count: int) -> bool:
+        nonlocal correct_since
         if count != wanted:
-            since.clear()
-        elif not since:
-            since.append(clock.now())
-        return bool(since) and clock.now() - since[0] >= STABLE_FOR
+            correct_since = None
+            return False
+        if correct_since is None:
+            correct_since = clock.now()
+        return clock.now() - correct_since >= STABLE_FOR
 
     return _poll_count(cluster, queues, has_settled, GONE_WITHIN)
 
 
 def _poll_count(cluster: Cluster, queues: Sequence[str], wanted: Callable[[int], bool], within: Budget) -> int:
     """Return the first count that satisfies ``wanted``, the last one on a timeout, or 0 if no broker answered."""
-    seen = [0]
+    last_count = 0
 
     def poll() -> int:
+        nonlocal last_count
         api = cluster.any_answering().api
-        seen.append(sum(api.consumers(cluster.vhost, queue) for queue in queues))
-        return seen[-1]
+        last_count = sum(api.consumers(cluster.vhost, queue) for queue in queues)
+        return last_count
 
     what = "the expected number of subscriptions"
     matches_in_time(poll, wanted, what=what, within=within, every=0.5, ignore=(ToolFailed, KeyError))
-    return seen[-1]
+    return last_count

@@ -1,4 +1,4 @@
-"""Unsafe client practices, compared with a safe client on a broker that is briefly frozen and then killed.
+"""Compares unsafe client practices with a safe client on a broker that is briefly frozen and then killed.
 
 Publishing without confirms, automatic acknowledgement and transient messages each lose messages. The queues are not
 replicated, so that replication hides nothing. All but the transient one are hosted on another broker, so what they lose
@@ -30,12 +30,22 @@ from pytest_rmqha.testing import (
     seconds,
 )
 
-UNBOUND, UNDECLARED = "my-new-exchange", "my-new-queue"
+UNBOUND_EXCHANGE = "my-new-exchange"
+UNDECLARED_QUEUE = "my-new-queue"
 MESSAGE = {"properties": {}, "routing_key": "test", "payload": "hello, world", "payload_encoding": "string"}
 GET_ONE = {"count": 1, "ackmode": "ack_requeue_false", "encoding": "auto"}
-CAREFUL, UNCONFIRMED, AUTO_ACKED, TRANSIENT = "careful", "unconfirmed", "auto-acked", "transient"
-PERSISTENT, BESIDE = "persistent, beside the transient ones", 50
-BACKLOG, BODY = 12_000, 4_000
+NOT_FOUND = re.compile(r"not.found", re.IGNORECASE)  # "NOT_FOUND" or "Object Not Found"
+
+# Each of these names both a queue and the stream of messages that is published to it.
+CAREFUL = "careful"
+UNCONFIRMED = "unconfirmed"
+AUTO_ACKED = "auto-acked"
+TRANSIENT = "transient"
+
+PERSISTENT = "persistent, beside the transient ones"  # a second stream to the queue TRANSIENT
+BESIDE = 50  # the messages of that stream
+BACKLOG = 12_000  # the messages that wait for the auto-acknowledging consumer
+BACKLOG_MESSAGE_BYTES = 4_000
 TRANSIENT_MESSAGES = 300
 SENT_WHILE_FROZEN = 200
 
@@ -49,20 +59,23 @@ class UnroutableResult:
 
 
 def publish_and_get(cluster: Cluster) -> UnroutableResult:
-    api, vhost = cluster.any_answering().api, cluster.vhost
-    api.put_exchange(vhost, UNBOUND)
-    published = api.ask("POST", f"exchanges/{vhost}/{UNBOUND}/publish", MESSAGE, timeout=15)
+    """Publish to an exchange without bindings, and read from a queue that does not exist."""
+    api = cluster.any_answering().api
+    vhost = cluster.vhost
+    api.put_exchange(vhost, UNBOUND_EXCHANGE)
+    published = api.ask("POST", f"exchanges/{vhost}/{UNBOUND_EXCHANGE}/publish", MESSAGE, timeout=15)
     try:
-        got = str(api.ask("POST", f"queues/{vhost}/{UNDECLARED}/get", GET_ONE, timeout=15))
+        got = str(api.ask("POST", f"queues/{vhost}/{UNDECLARED_QUEUE}/get", GET_ONE, timeout=15))
     except KeyError as missing:
-        got = f"NOT_FOUND: {' '.join(getattr(missing, '__notes__', ()))}"
+        details = " ".join(getattr(missing, "__notes__", ()))
+        got = f"NOT_FOUND: {details}"
     except ToolFailed as refused:
         got = str(refused)
     return UnroutableResult(published=dict(published), got=got)
 
 
 def is_not_found(answer: str) -> bool:
-    return re.search(r"not.found", answer, re.IGNORECASE) is not None
+    return NOT_FOUND.search(answer) is not None
 
 
 @dataclass(frozen=True)
@@ -83,24 +96,26 @@ class UnsafeClients:
 
 @experiment(seconds=22)
 def kill_broker_of_unsafe_clients(stage: Stage) -> UnsafeClients:
+    """Freeze the clients' broker until messages are in transit, then kill it, and count what arrives."""
     keeper, victim, *_ = stage.cluster.nodes
     unroutable = publish_and_get(stage.cluster)
     workload = _prepare(stage, keeper, victim)
     stage.expect_loss(AUTO_ACKED, TRANSIENT, reason="their clients are unsafe")
     _start_clients(workload, victim)
     workload.consume(AUTO_ACKED, host=victim.address, ack=False)
-    _await(workload, AUTO_ACKED, "delivered", 1)
+    _await_count(workload, AUTO_ACKED, "delivered", 1)
 
     with stage.chaos.inject(frozen(stage.cluster, victim)):
         taken = read_counter(workload, AUTO_ACKED, "delivered")
-        already = read_counter(workload, UNCONFIRMED, "attempted")
-        _await(workload, UNCONFIRMED, "attempted", already + SENT_WHILE_FROZEN)
+        sent_before = read_counter(workload, UNCONFIRMED, "attempted")
+        _await_count(workload, UNCONFIRMED, "attempted", sent_before + SENT_WHILE_FROZEN)
         with stage.chaos.inject(killed(stage.cluster, victim)):
-            sent = read_counter(workload, UNCONFIRMED, "attempted") - already
+            sent = read_counter(workload, UNCONFIRMED, "attempted") - sent_before
+
     for queue in (UNCONFIRMED, TRANSIENT):
         workload.consume(queue)
     # The safe client has resumed once it gets another confirm.
-    _await(workload, CAREFUL, "confirmed", read_counter(workload, CAREFUL, "confirmed") + 1)
+    _await_count(workload, CAREFUL, "confirmed", read_counter(workload, CAREFUL, "confirmed") + 1)
     history = workload.collect()
     streams = {stream.name: stream for stream in history.streams}
     unconfirmed = streams[UNCONFIRMED]
@@ -128,20 +143,20 @@ def _prepare(stage: Stage, keeper: Node, victim: Node) -> Workload:
     workload.prepare()
     workload.publish_some(TRANSIENT, TRANSIENT_MESSAGES, stream=TRANSIENT, persistent=False)
     workload.publish_some(TRANSIENT, BESIDE, stream=PERSISTENT)
-    workload.publish_some(AUTO_ACKED, BACKLOG, stream=AUTO_ACKED, body=BODY, within=seconds(60))
+    workload.publish_some(AUTO_ACKED, BACKLOG, stream=AUTO_ACKED, body=BACKLOG_MESSAGE_BYTES, within=seconds(60))
     return workload
 
 
 def _start_clients(workload: Workload, victim: Node) -> None:
     """Connect the safe client and the publisher without confirms to the victim."""
-    at = victim.address
-    workload.consume(CAREFUL, host=at)
-    workload.publish(CAREFUL, stream=CAREFUL, host=at, rate=100, window=500)
-    workload.publish(UNCONFIRMED, stream=UNCONFIRMED, host=at, rate=500, confirms=False, reconnect=False)
-    _await(workload, CAREFUL, "delivered", 1)
-    _await(workload, UNCONFIRMED, "attempted", 100)
+    address = victim.address
+    workload.consume(CAREFUL, host=address)
+    workload.publish(CAREFUL, stream=CAREFUL, host=address, rate=100, window=500)
+    workload.publish(UNCONFIRMED, stream=UNCONFIRMED, host=address, rate=500, confirms=False, reconnect=False)
+    _await_count(workload, CAREFUL, "delivered", 1)
+    _await_count(workload, UNCONFIRMED, "attempted", 100)
 
 
-def _await(workload: Workload, stream: str, counter: str, least: int) -> None:
+def _await_count(workload: Workload, stream: str, counter: str, least: int) -> None:
     what = f"stream {stream} to have {least} or more messages {counter}"
     await_counter(workload, stream, counter, least, what=what, within=seconds(15), every=0.02)

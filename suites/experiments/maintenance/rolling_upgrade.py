@@ -14,9 +14,8 @@ def await_quorum_without(stage: Stage, node: Node) -> None:
         return
     result = node.try_run("rabbitmq-upgrade", "await_online_quorum_plus_one")
     if result.code != 0:
-        raise InvariantNotUpheld(
-            f"stopping {node} would leave a queue without a majority: {(result.err or result.out).strip()[-300:]}"
-        )
+        output = (result.err or result.out).strip()
+        raise InvariantNotUpheld(f"stopping {node} would leave a queue without a majority: {output[-300:]}")
 
 
 def await_healthy(stage: Stage) -> None:

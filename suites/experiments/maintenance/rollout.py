@@ -1,4 +1,4 @@
-"""Apply a change to the deployed stack under load, one host at a time, then roll it back.
+"""Applies a change to the deployed stack under load, one host at a time, then rolls it back.
 
 As an operator would, the rollout stops at the first step that leaves the stack unhealthy, and undoes the steps so far.
 """
@@ -8,10 +8,17 @@ from __future__ import annotations
 import contextlib
 from collections.abc import Collection, Iterator, Sequence
 from dataclasses import dataclass, replace
+from typing import NamedTuple
 
 from experiments.maintenance.rolling_upgrade import await_quorum_without
 from experiments.workloads.queue_load import FILLING, MAX_FILLED, QueueLoad, list_coverage, to_target
-from experiments.workloads.user_queues import load_access, plan_load, user_queues, with_policies
+from experiments.workloads.user_queues import (
+    collect_affected_queues,
+    load_access,
+    plan_load,
+    user_queues,
+    with_policies,
+)
 from pytest_rmqha.backends.protocol import Release
 from pytest_rmqha.objectives import LATEST
 from pytest_rmqha.queues.plan import MESSAGE_BYTES, Target
@@ -32,6 +39,7 @@ from pytest_rmqha.testing import (
     Note,
     ServiceState,
     Stage,
+    Stream,
     clock,
     drained_and_stopped,
     experiment,
@@ -44,7 +52,9 @@ from pytest_rmqha.testing import (
 )
 from pytest_rmqha.topology import HAPROXY
 
-MIN_HOLD, MAX_HOLD = 3.0, 120.0
+# The seconds for which the mixed state after a step is held, so that its timers can fire.
+MIN_HOLD = 3.0
+MAX_HOLD = 120.0
 SHORTEST = 2 * MIN_HOLD  # seconds for one step and its rollback
 HEALTHY_WITHIN = {DEFINITIONS: seconds(30), PROXIES: seconds(10), BROKERS: seconds(60)}
 MAY_DROP = "its TTL or length limit could drop messages during the rollout, so their loss was not judged"
@@ -73,8 +83,11 @@ class Pass:
     state: State | None
 
     def describe_stop(self, name: str) -> str:
+        """Describe the step at which the pass stopped, or return "" if it was completed."""
         last = self.outcomes[-1]
-        return last.problem and f"the {name} stopped at step {len(self.outcomes)}, “{last.step}”: {last.problem}"
+        if not last.problem:
+            return ""
+        return f"the {name} stopped at step {len(self.outcomes)}, “{last.step}”: {last.problem}"
 
 
 @dataclass(frozen=True)
@@ -92,7 +105,10 @@ class Backlog:
 
 @dataclass(frozen=True)
 class RolloutAndRollback:
-    """``applied`` and ``restored`` compare the end of each pass with a fresh boot. They are None if it stopped before."""
+    """Observations of both passes.
+
+    ``applied`` and ``restored`` compare the end of each pass with a fresh boot. They are None if it stopped before.
+    """
 
     forward: Pass
     back: Pass
@@ -105,76 +121,123 @@ class RolloutAndRollback:
     restored: StateComparison | None
 
 
+@dataclass(frozen=True)
+class RolloutTraffic:
+    """The load that runs through both passes."""
+
+    load: QueueLoad
+    filled: Sequence[Target]  # the queues that hold a backlog
+    user_queues: Sequence[Queue]  # all of them, filled or not
+    began: float  # the time before the first message of the backlogs
+
+
+class BacklogAssessment(NamedTuple):
+    """The part of the load that can be judged, given each queue's own limits."""
+
+    history: History  # without the losses and waits that those limits explain
+    backlogs: tuple[Backlog, ...]
+    exempt: list[Target]  # the queues that were allowed to drop messages
+
+
 @experiment(seconds=150, under_load=True)
 def roll_out_and_back(stage: Stage) -> RolloutAndRollback:
+    """Roll the tested files out under load, roll them back, and compare each end state with a fresh boot."""
     rollout = stage.rollout
-    old, new = rollout.deployed, rollout.tested
-    with _load(stage) as (load, filled, queues, began):
-        standard = tuple(map(load.workload.stream_of, load.workload.queues))
-        steps = _put_standby_first(stage, plan_steps(old.configuration, new.configuration))
-        forward = _run_pass(stage, load, steps, new)
-        changed = _read_queues(stage, filled, may_fail=forward.state is None)
+    with _run_traffic(stage) as traffic:
+        load = traffic.load
+        standard_streams = tuple(load.workload.stream_of(queue) for queue in load.workload.queues)
+        steps = plan_steps(rollout.deployed.configuration, rollout.tested.configuration)
+        forward = _run_pass(stage, load, _put_standby_first(stage, steps), rollout.tested)
+        changed = _read_queues(stage, traffic.filled, may_fail=forward.state is None)
 
-        # The phases are undone in reverse, so that the rollback passes through the states of the rollout.
-        undo = plan_steps(new.configuration, old.configuration)
-        if forward.state is None:
-            undo = [step for done in reversed(forward.outcomes) for step in undo if step.member == done.step.member]
-        else:
-            undo = sorted(_put_standby_first(stage, undo), key=lambda step: -step.phase)
-        back = _run_pass(stage, load, undo, old)
+        back = _run_pass(stage, load, _plan_rollback(stage, forward), rollout.deployed)
         if back.state is None and stage.stack.steady.problems():  # the queues cannot be read back
-            stops = (run.describe_stop(name) for name, run in (("rollout", forward), ("rollback", back)))
-            raise InvariantNotUpheld("; ".join(filter(None, stops)))
+            stops = [forward.describe_stop("rollout"), back.describe_stop("rollback")]
+            raise InvariantNotUpheld("; ".join(stop for stop in stops if stop))
 
-    boots = rollout.deployed_state, rollout.tested_state
-    temporary = find_temporary(boots, clock.now() - rollout.booted_at, stage.stack.deleted_queues)
-    expired = [one.queue for one in filled if one.queue not in changed and str(one.queue) in temporary]
-    history, backlogs, exempt = assess_backlogs(load, filled, changed, expired, clock.now() - began)
-    waiting, judged = ({gap.role for gap in one.gaps} for one in (load.workload.history, history))
-    load.workload.leave_out_waits(*waiting - judged)  # a full queue's rejections are not an outage
-    if dropping := load.list_streams(exempt):
-        stage.expect_loss(*sorted(dropping), reason=MAY_DROP)
-        load.workload.leave_out(dropping.__contains__)  # or the report would count expired messages as lost
-    held = [target for target in filled if any(one.queue == target.queue and one.is_evidence for one in backlogs)]
-    notes = list_coverage([queue for queue in queues if all(queue != one.queue for one in exempt)], held, "the rollout")
-    notes += [Note(NOT_TESTED, MAY_DROP, (str(one.queue),)) for one in exempt]
+    boot_states = (rollout.deployed_state, rollout.tested_state)
+    temporary = find_temporary(boot_states, clock.now() - rollout.booted_at, stage.stack.deleted_queues)
+    vanished = [target.queue for target in traffic.filled if target.queue not in changed]
+    expired = [queue for queue in vanished if str(queue) in temporary]
+    assessment = assess_backlogs(load, traffic.filled, changed, expired, clock.now() - traffic.began)
+    _excuse_queue_limits(stage, load, assessment)
+
     return RolloutAndRollback(
         forward=forward,
         back=back,
-        history=history,
-        standard_streams=standard,
+        history=assessment.history,
+        standard_streams=standard_streams,
         events=tuple(stage.timeline.events),
-        notes=tuple(notes),
-        backlogs=backlogs,
+        notes=_list_notes(traffic, assessment),
+        backlogs=assessment.backlogs,
         applied=_compare(forward, rollout.deployed_state, rollout.tested_state, back.state, temporary),
         restored=_compare(back, rollout.tested_state, rollout.deployed_state, forward.state, temporary),
     )
 
 
-@contextlib.contextmanager
-def _load(stage: Stage) -> Iterator[tuple[QueueLoad, list[Target], Sequence[Queue], float]]:
-    """Run the standard load, and fill a test queue and the user's replicated queues, which are read only at the end.
+def _plan_rollback(stage: Stage, forward: Pass) -> list[RolloutStep]:
+    """Return the steps that undo the rollout in reverse, so that the rollback passes through the same states."""
+    steps = plan_steps(stage.rollout.tested.configuration, stage.rollout.deployed.configuration)
+    if forward.state is not None:
+        return sorted(_put_standby_first(stage, steps), key=lambda step: -step.phase)
 
-    Yield the load, the filled queues, all of the user's queues, and the time before the first message.
-    """
-    standard = [stage.quorum("quorum.load"), *([stage.mirrored("ha.load")] if stage.line.has_mirrors else [])]
+    needed = []
+    for outcome in reversed(forward.outcomes):
+        needed += [step for step in steps if step.member == outcome.step.member]
+    return needed
+
+
+def _excuse_queue_limits(stage: Stage, load: QueueLoad, assessment: BacklogAssessment) -> None:
+    """Keep the report from counting a full queue's rejections as an outage, or expired messages as lost."""
+    waiting_roles = {gap.role for gap in load.workload.history.gaps}
+    judged_roles = {gap.role for gap in assessment.history.gaps}
+    excused_roles = waiting_roles - judged_roles
+    load.workload.leave_out_waits(*excused_roles)
+
+    exempt_streams = load.list_streams(assessment.exempt)
+    if exempt_streams:
+        stage.expect_loss(*sorted(exempt_streams), reason=MAY_DROP)
+        load.workload.leave_out(lambda stream: stream in exempt_streams)
+
+
+def _list_notes(traffic: RolloutTraffic, assessment: BacklogAssessment) -> tuple[Note, ...]:
+    """Return the notes on which of the user's queues held a backlog."""
+    with_evidence = {backlog.queue for backlog in assessment.backlogs if backlog.is_evidence}
+    tested = [target for target in traffic.filled if target.queue in with_evidence]
+    exempt = [target.queue for target in assessment.exempt]
+    judged = [queue for queue in traffic.user_queues if queue not in exempt]
+
+    notes = list_coverage(judged, tested, "the rollout")
+    notes += [Note(NOT_TESTED, MAY_DROP, (str(queue),)) for queue in exempt]
+    return tuple(notes)
+
+
+@contextlib.contextmanager
+def _run_traffic(stage: Stage) -> Iterator[RolloutTraffic]:
+    """Run the standard load, and fill a test queue and the user's replicated queues, which are read only at the end."""
+    standard = [stage.quorum("quorum.load")]
+    if stage.line.has_mirrors:
+        standard.append(stage.mirrored("ha.load"))
     api = stage.cluster.any_answering().api
-    names = (stage.replicated("ha.backlog"), *standard)
-    backlog, *others = (to_target(api.queue(stage.cluster.vhost, name)) for name in names)
-    with user_queues(stage) as found:
-        filled = [backlog, *choose_filled(plan_load(stage, found.queues).kinds)]
-        with load_access(stage, {queue for target in filled for queue in target.affected_queues}):
-            load = QueueLoad(stage, [*filled, *others], standard)
+    backlog_queue = stage.replicated("ha.backlog")
+    backlog_target = to_target(api.queue(stage.cluster.vhost, backlog_queue))
+    standard_targets = [to_target(api.queue(stage.cluster.vhost, name)) for name in standard]
+
+    with user_queues(stage) as reported:
+        plan = plan_load(stage, reported.queues)
+        filled = [backlog_target, *choose_filled(plan.kinds)]
+        with load_access(stage, collect_affected_queues(filled)):
+            load = QueueLoad(stage, [*filled, *standard_targets], standard)
             with load.workload.running():
                 began = clock.now()
                 load.fill(filled)
-                yield load, filled, found.queues, began
+                yield RolloutTraffic(load=load, filled=filled, user_queues=reported.queues, began=began)
                 load.read_back([target.queue for target in filled])
             load.mark_unread()
 
 
 def choose_filled(kinds: Sequence[Sequence[Target]]) -> list[Target]:
-    """Return one of each kind of replicated queue that can keep a backlog through a rollout, the longest-lived first."""
+    """Return one of each kind of replicated queue that can keep a backlog throughout, the longest-lived first."""
 
     def rank(target: Target) -> tuple[float, float]:
         return -get_lifetime(target.queue), -target.queue.capacity(MESSAGE_BYTES)
@@ -187,49 +250,73 @@ def choose_filled(kinds: Sequence[Sequence[Target]]) -> list[Target]:
             and not may_drop(queue, SHORTEST, FILLING)
         )
 
-    best = sorted((min(kind, key=rank) for kind in kinds), key=rank)
-    return [one for one in best if can_keep(one.queue)][:MAX_FILLED]
+    best_of_each_kind = [min(kind, key=rank) for kind in kinds]
+    usable = [target for target in best_of_each_kind if can_keep(target.queue)]
+    return sorted(usable, key=rank)[:MAX_FILLED]
 
 
 def assess_backlogs(
     load: QueueLoad, filled: Sequence[Target], changed: Sequence[Queue], expired: Collection[Queue], duration: float
-) -> tuple[History, tuple[Backlog, ...], list[Target]]:
-    """Return the history without what a queue's own limits explain, the backlogs to judge, and the exempt queues.
+) -> BacklogAssessment:
+    """Separate what must be judged from what a queue's own limits explain.
 
-    ``changed`` are the filled queues under their new policies, and ``duration`` is the longest that a message has waited.
+    ``changed`` are the filled queues under their new policies. ``duration`` is the longest that a message has waited.
     """
-    history, backlogs, exempt = load.workload.history, [], []
-    streams = {one.queue: [s for s in history.streams if s.name in load.list_streams([one])] for one in filled}
+    history = load.workload.history
+    backlogs = []
+    exempt = []
     for target in filled:
-        queue, names = target.queue, load.list_streams([target])
-        versions = [queue, *(one for one in changed if one == queue)]
-        offered = sum(s.attempted for one in filled if queue in one.affected_queues for s in streams[one.queue])
-        if queue in expired or any(may_drop(one, duration, offered) for one in versions):
+        queue = target.queue
+        versions = [queue] + [version for version in changed if version == queue]
+        sources = [source for source in filled if queue in source.affected_queues]
+        offered = sum(stream.attempted for stream in _find_streams(load, sources))
+        if queue in expired or any(may_drop(version, duration, offered) for version in versions):
             exempt.append(target)
             continue
         # A full queue rightly rejects its publishers.
-        if any(offered > one.capacity(MESSAGE_BYTES) for one in versions):
-            history = history.without_waits_of(*names)
-        # The slow publisher competes for the room in a short queue, so its messages count there.
-        required = int(min(FILLING, max(1, queue.capacity(MESSAGE_BYTES) / 2)))
-        counted = (s for s in streams[queue] if required < FILLING or s.name.startswith("backlog."))
-        backlogs.append(Backlog(queue, sum(s.confirmed.count() for s in counted), required))
-    return history.only(lambda name: name not in load.list_streams(exempt)), tuple(backlogs), exempt
+        if any(offered > version.capacity(MESSAGE_BYTES) for version in versions):
+            history = history.without_waits_of(*load.list_streams([target]))
+        backlogs.append(_count_backlog(queue, _find_streams(load, [target])))
+
+    exempt_streams = load.list_streams(exempt)
+    history = history.only(lambda name: name not in exempt_streams)
+    return BacklogAssessment(history, tuple(backlogs), exempt)
+
+
+def _find_streams(load: QueueLoad, targets: Sequence[Target]) -> list[Stream]:
+    names = load.list_streams(targets)
+    return [stream for stream in load.workload.history.streams if stream.name in names]
+
+
+def _count_backlog(queue: Queue, streams: Sequence[Stream]) -> Backlog:
+    half_full = max(1, queue.capacity(MESSAGE_BYTES) / 2)
+    required = int(min(FILLING, half_full))
+    # The slow publisher competes for the room in a short queue, so its messages count there.
+    is_short = required < FILLING
+    counted = [stream for stream in streams if is_short or stream.name.startswith("backlog.")]
+    confirmed = sum(stream.confirmed.count() for stream in counted)
+    return Backlog(queue, confirmed, required)
 
 
 def _read_queues(stage: Stage, targets: Sequence[Target], *, may_fail: bool) -> list[Queue]:
+    """Return the queues with their current policies, or none if reading them ``may_fail`` and does."""
     keys = {(target.queue.vhost, target.queue.name) for target in targets}
-    with contextlib.suppress(HarnessError) if may_fail else contextlib.nullcontext():
-        return [*map(Queue.from_api, with_policies(stage.cluster, lambda one: (one["vhost"], one["name"]) in keys))]
-    return []
+    try:
+        entries = with_policies(stage.cluster, lambda entry: (entry["vhost"], entry["name"]) in keys)
+        return [Queue.from_api(entry) for entry in entries]
+    except HarnessError:
+        if may_fail:
+            return []
+        raise
 
 
 def _compare(
     run: Pass, before: State, wanted: State, restored: State | None, temporary: set[str]
 ) -> StateComparison | None:
+    """Compare the state at the end of a pass with the ``wanted`` one. Return None if the pass stopped before."""
     if run.state is None:
         return None
-    restarted = [one.step.member for one in run.outcomes if one.step.phase == BROKERS]
+    restarted = [outcome.step.member for outcome in run.outcomes if outcome.step.phase == BROKERS]
     return compare_states(before, wanted, run.state, restarted=restarted, temporary=temporary, restored=restored)
 
 
@@ -239,9 +326,12 @@ def _put_standby_first(stage: Stage, steps: Sequence[RolloutStep]) -> list[Rollo
 
 
 def _run_pass(stage: Stage, load: QueueLoad, steps: Sequence[RolloutStep], release: Release) -> Pass:
+    """Apply the steps in turn, and stop at the first that leaves the stack unhealthy."""
     outcomes = []
     for step in steps:
-        began, timers, problem = clock.now(), 0.0, ""
+        began = clock.now()
+        timers = 0.0
+        problem = ""
         if step.member and _get_member(stage, step).state() != ServiceState.RUNNING:
             step = plan_start(step, release.configuration)
         try:
@@ -253,21 +343,24 @@ def _run_pass(stage: Stage, load: QueueLoad, steps: Sequence[RolloutStep], relea
             load.workload.await_progress(within=seconds(30))
         except InvariantNotUpheld as error:
             problem = str(error.args[0])
-        outcomes.append(StepResult(step, (began, clock.now()), timers, problem))
+        outcomes.append(StepResult(step=step, window=(began, clock.now()), timers=timers, problem=problem))
         if problem:
             return Pass(tuple(outcomes), None)
     return Pass(tuple(outcomes), stage.stack.read_state())
 
 
 def _get_member(stage: Stage, step: RolloutStep) -> Balancer | Node:
-    proxy = next((one for one in stage.entry_proxies if one.service == step.member), None)
-    return proxy or stage.cluster.node(step.member)
+    for proxy in stage.entry_proxies:
+        if proxy.service == step.member:
+            return proxy
+    return stage.cluster.node(step.member)
 
 
 def _apply(stage: Stage, step: RolloutStep, release: Release) -> None:
+    """Apply one step: import the definitions, or give a member its files and then reload or restart it."""
     rollout = stage.rollout
     if step.phase == DEFINITIONS:
-        _import(stage, release)
+        _import_definitions(stage, release)
         return
     member = _get_member(stage, step)
     stop = drained_and_stopped(stage.cluster, member) if isinstance(member, Node) else proxy_stopped(member)
@@ -275,15 +368,18 @@ def _apply(stage: Stage, step: RolloutStep, release: Release) -> None:
         with stage.chaos.inject(_kept_down(stop, member)):
             rollout.prepare_start(step, release, is_installed=False)
         return
+
     if isinstance(member, Node) and member.answers():
         await_quorum_without(stage, member)
     rollout.install(step)
     if step.reloads and isinstance(member, Balancer):
-        reloads = (haproxy_reloaded if program == HAPROXY else keepalived_reloaded for program in step.reloads)
-        with stage.chaos.inject(together(*(reload(member) for reload in reloads))):
-            return
-    with stage.chaos.inject(stop):
-        rollout.prepare_start(step, release)
+        reloads = [haproxy_reloaded if program == HAPROXY else keepalived_reloaded for program in step.reloads]
+        faults = [reload(member) for reload in reloads]
+        with stage.chaos.inject(together(*faults)):
+            pass
+    else:
+        with stage.chaos.inject(stop):
+            rollout.prepare_start(step, release)
 
 
 def _kept_down(stop: Fault, member: Balancer | Node) -> Fault:
@@ -301,26 +397,35 @@ def _kept_down(stop: Fault, member: Balancer | Node) -> Fault:
     )
 
 
-def _import(stage: Stage, release: Release) -> None:
+def _import_definitions(stage: Stage, release: Release) -> None:
     """Import as a fault, so that reports show it with its outage. The end state proves what it changed."""
-    answers: list[str] = []
+    refused: str | None = None  # what the cluster did not import; None until it has answered
+
+    def inject() -> None:
+        nonlocal refused
+        refused = stage.rollout.import_definitions(release)
+
     fault = Fault(
         title="definitions imported",
-        inject=lambda: answers.append(stage.rollout.import_definitions(release)),
+        inject=inject,
         heal=lambda: None,
-        in_effect=lambda: bool(answers),
+        in_effect=lambda: refused is not None,
         is_gone=lambda: True,
     )
     with stage.chaos.inject(fault):
-        if answers[0]:
-            raise InvariantNotUpheld(f"the running cluster did not import {answers[0]}. {IMPORTED_FIRST}")
+        if refused:
+            raise InvariantNotUpheld(f"the running cluster did not import {refused}. {IMPORTED_FIRST}")
 
 
 def _time_reaction(stage: Stage, step: RolloutStep) -> float:
-    both = stage.rollout.deployed.configuration, stage.rollout.tested.configuration
-    timers = [MIN_HOLD, time_health_checks(*both)]
+    """Return the seconds that the slowest timer needs to react to the mixed state after this step."""
+    deployed = stage.rollout.deployed.configuration
+    tested = stage.rollout.tested.configuration
+    timers = [MIN_HOLD, time_health_checks(deployed, tested)]
     if step.phase == PROXIES:
-        timers.append(time_vrrp(*both))
-    if step.phase == BROKERS and len(ticks := {node.tick_time() for node in stage.cluster.nodes}) > 1:
-        timers.append(LATEST * min(ticks))  # a peer with a longer tick time may seem silent by then
+        timers.append(time_vrrp(deployed, tested))
+    if step.phase == BROKERS:
+        tick_times = {node.tick_time() for node in stage.cluster.nodes}
+        if len(tick_times) > 1:
+            timers.append(LATEST * min(tick_times))  # a peer with a longer tick time may seem silent by then
     return max(timers)

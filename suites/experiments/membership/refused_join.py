@@ -1,4 +1,4 @@
-"""Common mistakes in forming a cluster by hand, each of which RabbitMQ refuses.
+"""Makes common mistakes in forming a cluster by hand, each of which RabbitMQ refuses.
 
 They are a misspelt host in ``join_cluster``, a wrong address in ``/etc/hosts``, a CLI call with the wrong cookie, and a
 cookie file that other users can read or that the broker cannot.
@@ -24,8 +24,13 @@ from pytest_rmqha.testing import (
     seconds,
 )
 
-TOO_OPEN, UNREADABLE = "accessible by owner only", "eacces"
-OWNER_ONLY, WORLD_READABLE = "400", "644"
+# What a broker logs about a cookie file that others can read, and about one that it cannot read itself.
+TOO_OPEN = "accessible by owner only"
+UNREADABLE = "eacces"
+
+OWNER_ONLY = "400"
+WORLD_READABLE = "644"
+
 MISDIRECTED = """
 cp /etc/hosts /tmp/hosts.kept
 wrong=$(getent hosts "$2" | cut -d' ' -f1)
@@ -35,7 +40,8 @@ code=$?
 cat /tmp/hosts.kept >/etc/hosts
 exit $code
 """
-"""Queries a node whose host name resolves to another host. /etc/hosts is a mount, so it is written in place."""
+"""Queries the node $1 while its host name resolves to the host $2. /etc/hosts is a mount, so it is written in place."""
+
 WRONG_COOKIE = "NOTTHECOOKIEOFTHISCLUSTER"
 REFUSED = "Erlang distribution failed"
 """The actual diagnosis. Every CLI failure also lists possible causes, which always mention cookies."""
@@ -59,6 +65,7 @@ class RefusedJoins:
 
 @experiment(seconds=85)
 def misconfigure_cookie_and_host_names(stage: Stage) -> RefusedJoins:
+    """Make each mistake in turn under load, and record the response."""
     keeper, third, *_, victim = stage.cluster.nodes
     workload = stage.workload_led_by(keeper)
 
@@ -78,6 +85,7 @@ def misconfigure_cookie_and_host_names(stage: Stage) -> RefusedJoins:
             _set_cookie_permissions(victim, "root", "000")
             unreadable = _await_cookie_error(victim, began, UNREADABLE)
             workload.await_progress(within=seconds(15))
+
     return RefusedJoins(
         history=workload.history,
         too_open=too_open,
@@ -92,18 +100,24 @@ def misconfigure_cookie_and_host_names(stage: Stage) -> RefusedJoins:
 
 def reason_of(text: str) -> str:
     """Return the last line of a failed ``join_cluster`` that gives the reason, or ""."""
-    return next((line.strip() for line in reversed(text.splitlines()) if any(one in line for one in UNREACHABLE)), "")
+    for line in reversed(text.splitlines()):
+        if any(error in line for error in UNREACHABLE):
+            return line.strip()
+    return ""
 
 
 def _await_cookie_error(node: Node, since: float, why: str) -> str:
     """Return the log line about the cookie file, or "" on a timeout. The broker is restarted 10 s after it exits."""
 
-    def is_cookie_error(line: str) -> bool:
-        return why in line and "cookie" in line.lower()
+    def find_error() -> str:
+        for line in node.read_log(since):
+            if why in line and "cookie" in line.lower():
+                return line
+        return ""
 
     try:
         return await_match(
-            lambda: next(filter(is_cookie_error, node.read_log(since)), ""),
+            find_error,
             bool,
             what=f"{node} to log an error about its cookie file",
             within=seconds(30),
@@ -120,23 +134,23 @@ def _set_cookie_permissions(node: Node, owner: str, mode: str) -> None:
 def _expose_cookie_file(cluster: Cluster, node: Node) -> Fault:
     """Make the cookie file readable by other users and kill the broker, so that it cannot restart."""
 
-    def state() -> list[str]:
+    def read_owner_and_mode() -> list[str]:
         return node.run("stat", "-c", "%u %a", COOKIE).split()
 
-    owner, _ = state()
+    owner, _ = read_owner_and_mode()
 
     def inject() -> None:
         _set_cookie_permissions(node, owner, WORLD_READABLE)
         node.run("pkill", "-KILL", "-x", "beam.smp")
 
     def is_away() -> bool:
-        return state() == [owner, WORLD_READABLE] and not any(
-            node.name in peer.running_peers() for peer in cluster.others(node)
-        )
+        if read_owner_and_mode() != [owner, WORLD_READABLE]:
+            return False
+        return not any(node.name in peer.running_peers() for peer in cluster.others(node))
 
     def is_back() -> bool:
-        all_nodes = {n.name for n in cluster.nodes}
-        return all(n.running_peers() == all_nodes for n in cluster.nodes)
+        all_nodes = {member.name for member in cluster.nodes}
+        return all(member.running_peers() == all_nodes for member in cluster.nodes)
 
     return Fault(
         title=f"the cookie file of {node} readable by others",

@@ -45,17 +45,26 @@ def await_failover(cluster: Cluster, victim: Node, in_sync_before: frozenset[str
     )
 
 
-def check_new_leaders(seen: Failover, line: Line, *, ends: str = "crash") -> tuple[Verdict, Verdict]:
+def check_new_leaders(failover: Failover, line: Line, *, ends: str = "crash") -> tuple[Verdict, Verdict]:
     """Check the new leaders of the replicated queue (mirrored, if the series has mirrors) and of the quorum queue."""
-    kind, policy = ("classic", MIRRORED) if line.has_mirrors else ("quorum", {})
-    expected = expect_promotion(line, kind, policy, ends=ends)
-    action, in_sync = ACTIONS[QueueOutcome(expected.outcome)], seen.mirrors_in_sync_before
-    replicated = f"{seen.mirror_promoted} was {action} ({expected.reason}); required: one of {format_names(in_sync)}, which were synchronised"
-    quorum = f"the quorum queue is led by {seen.quorum_leader_elected}; required: a node other than {seen.victim}"
-    name = "a_mirror_in_sync_is_promoted" if line.has_mirrors else "a_member_in_sync_is_elected"
+    if line.has_mirrors:
+        name = "a_mirror_in_sync_is_promoted"
+        expected = expect_promotion(line, "classic", MIRRORED, ends=ends)
+    else:
+        name = "a_member_in_sync_is_elected"
+        expected = expect_promotion(line, "quorum", {}, ends=ends)
+
+    action = ACTIONS[QueueOutcome(expected.outcome)]
+    in_sync = failover.mirrors_in_sync_before
+    replicated_reason = (
+        f"{failover.mirror_promoted} was {action} ({expected.reason}); "
+        f"required: one of {format_names(in_sync)}, which were synchronised"
+    )
+    quorum_leader = failover.quorum_leader_elected
+    quorum_reason = f"the quorum queue is led by {quorum_leader}; required: a node other than {failover.victim}"
     return (
-        check(name, seen.mirror_promoted in in_sync, replicated),
-        check("another_leader_is_elected", seen.quorum_leader_elected != seen.victim, quorum),
+        check(name, failover.mirror_promoted in in_sync, replicated_reason),
+        check("another_leader_is_elected", quorum_leader != failover.victim, quorum_reason),
     )
 
 

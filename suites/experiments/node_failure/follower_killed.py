@@ -1,4 +1,4 @@
-"""Kill a node that leads no loaded queue, after measuring throughput through a leader and through another node."""
+"""Kills a node that leads no loaded queue, after measuring throughput through a leader and through another node."""
 
 from __future__ import annotations
 
@@ -39,7 +39,8 @@ class Throughput:
 
     def find_peers(self, history: History) -> set[str]:
         """Return the addresses that the publisher and the consumer connected to."""
-        return {c.peer.rsplit(":", 1)[0] for c in history.connects if c.ok and c.role in self.roles}
+        endpoints = [attempt.peer for attempt in history.connects if attempt.ok and attempt.role in self.roles]
+        return {endpoint.rsplit(":", 1)[0] for endpoint in endpoints}
 
     def __str__(self) -> str:
         route = "its leader" if self.is_leader else self.through.name
@@ -60,6 +61,7 @@ class FollowerKilled:
 
 @experiment(seconds=20)
 def a_followers_node_is_killed(stage: Stage) -> FollowerKilled:
+    """Measure the throughput of each type of queue, then kill and restart a follower under load."""
     home, other, *_, victim = stage.cluster.nodes
     cluster = stage.cluster
     workload = stage.workload_led_by(home)
@@ -67,7 +69,11 @@ def a_followers_node_is_killed(stage: Stage) -> FollowerKilled:
     if stage.line.has_mirrors:
         measured.append(stage.mirrored("rate.mirrored", home=home))
     workload.prepare()
-    measurements = [_measure_throughput(stage, workload, queue, node) for queue in measured for node in (home, other)]
+
+    measurements = []
+    for queue in measured:
+        for node in (home, other):
+            measurements.append(_measure_throughput(stage, workload, queue, node))
     before = {queue: cluster.replicas(queue) for queue in workload.queues}
 
     with workload.running():
@@ -75,6 +81,7 @@ def a_followers_node_is_killed(stage: Stage) -> FollowerKilled:
             during = {queue: _await_replica_offline(cluster, queue, victim) for queue in workload.queues}
             workload.await_progress(within=seconds(15))
         after = {queue: cluster.await_synced(queue, copies=len(cluster.nodes)) for queue in workload.queues}
+
     return FollowerKilled(
         history=workload.history,
         victim=victim.name,
@@ -86,7 +93,8 @@ def a_followers_node_is_killed(stage: Stage) -> FollowerKilled:
 
 
 def _measure_throughput(stage: Stage, workload: Workload, queue: str, node: Node) -> Throughput:
-    stream, role = f"{queue}.{node}", f"c.{queue}.{node}"
+    stream = f"{queue}.{node}"
+    role = f"c.{queue}.{node}"
     is_leader = stage.cluster.replicas(queue).leader == node.name
     workload.consume(queue, role=role, host=node.address)
     await_connected(workload, role)
@@ -102,13 +110,20 @@ def _measure_throughput(stage: Stage, workload: Workload, queue: str, node: Node
             every=0.02,
             error=InvariantNotUpheld,
         )
+
     took = clock.now() - began
     workload.stop(role=role, within=30)
     return Throughput(
-        queue, node, is_leader, roles=(stream, role), confirmed=confirmed, delivered=delivered, seconds=took
+        queue=queue,
+        through=node,
+        is_leader=is_leader,
+        roles=(stream, role),
+        confirmed=confirmed,
+        delivered=delivered,
+        seconds=took,
     )
 
 
 def _await_replica_offline(cluster: Cluster, queue: str, victim: Node) -> Replicas:
     what = f"the replica of {queue} on {victim} to go offline"
-    return await_replicas(cluster, queue, lambda r: victim.name not in r.in_sync, what, limit=15)
+    return await_replicas(cluster, queue, lambda replicas: victim.name not in replicas.in_sync, what, limit=15)

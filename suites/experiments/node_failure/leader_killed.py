@@ -1,4 +1,4 @@
-"""Kill the node that leads the loaded queues, and restart it.
+"""Kills the node that leads the loaded queues, and restarts it.
 
 It also hosts an unreplicated queue, a mirror of a two-replica queue and a flooding publisher. N1, N5, N15, S10, V11,
 C9, K1 and K12 share this experiment.
@@ -11,8 +11,9 @@ import secrets
 from collections.abc import Mapping
 from dataclasses import dataclass
 
-from experiments.clients import default_publisher as ordinary
+from experiments.clients import default_publisher
 from experiments.clients.default_publisher import DefaultPublisherResult
+from experiments.events import list_client_events, list_down_events, list_events
 from experiments.node_failure.failover import Failover, await_failover, await_replicas
 from experiments.partitions.cuts import find_injection_time
 from experiments.probes import unreplicated_queues
@@ -36,7 +37,7 @@ from pytest_rmqha.testing import (
     with_grace,
 )
 
-PLAIN_PERSISTENT = 200
+PLAIN_PERSISTENT = 200  # messages that wait in the unreplicated queue, and in the one with two replicas
 DOWN_WITHIN = seconds(15)
 
 
@@ -73,69 +74,77 @@ class LeaderKilled:
 
 @experiment(seconds=34, symptoms=[Symptom.MARKED_DOWN, Symptom.SESSIONS], under_load=True)
 def the_leaders_node_is_killed(stage: Stage) -> LeaderKilled:
+    """Kill the leader's node under load, and observe queues, clients, balancers and definitions."""
     keeper, victim, *_ = stage.cluster.nodes
     cluster = stage.cluster
-    ha, quorum = stage.replicated("ha.load", home=victim), stage.quorum("quorum.load", home=victim)
-    elsewhere, flooded = stage.replicated("ha.elsewhere", home=keeper), stage.replicated("ha.flooded", home=keeper)
-    two = _declare_with_mirror_on(victim, keeper, stage) if stage.line.has_mirrors else ""
+    replicated = stage.replicated("ha.load", home=victim)
+    quorum = stage.quorum("quorum.load", home=victim)
+    led_elsewhere = stage.replicated("ha.elsewhere", home=keeper)
+    flooded = stage.replicated("ha.flooded", home=keeper)
+    pair_queue = _declare_with_mirror_on(victim, keeper, stage) if stage.line.has_mirrors else ""
     plain = cluster.declare("plain.durable", home=victim)
-    workload = stage.workload(ha, quorum, elsewhere)
+    workload = stage.workload(replicated, quorum, led_elsewhere)
     servers = _servers_of(stage, victim)
-    in_sync = cluster.replicas(ha).in_sync
-    two_before = cluster.replicas(two) if two else None
+    in_sync = cluster.replicas(replicated).in_sync
+    pair_before = cluster.replicas(pair_queue) if pair_queue else None
     workload.prepare()
     workload.publish_some(plain, PLAIN_PERSISTENT, stream="plain")
-    if two:
-        workload.publish_some(two, PLAIN_PERSISTENT, stream="two")
+    if pair_queue:
+        workload.publish_some(pair_queue, PLAIN_PERSISTENT, stream="two")
 
     with workload.running():
-        clients = stage.place_publishers(workload, elsewhere, victim)
-        ordinary.begin(workload, quorum)
-        placed = dict(cluster.clients(excluded=(victim,)))
+        clients = stage.place_publishers(workload, led_elsewhere, victim)
+        default_publisher.begin(workload, quorum)
+        client_nodes = dict(cluster.clients(excluded=(victim,)))
         _flood(workload, flooded, victim)
         with stage.chaos.inject(killed(cluster, victim)):
             failover = await_failover(cluster, victim, in_sync)
             workload.await_progress(within=seconds(15))
             reconnected = _await_reconnected(stage, clients)
             _, redeclared = unreplicated_queues.try_declarations(stage, workload, plain, victim)
-            elsewhere_after = cluster.leader_of(elsewhere).name
-            during = _await_new_mirror(cluster, two, keeper, victim) if two else None
-            down = await_marked_down(stage, servers)
+            leader_elsewhere = cluster.leader_of(led_elsewhere).name
+            pair_during = _await_new_mirror(cluster, pair_queue, keeper, victim) if pair_queue else None
+            down_after = await_marked_down(stage, servers)
             declared = declare_everything(cluster, keeper, f"rmqha-during.{stage.started:.0f}")
-        served_at_last = ordinary.is_served(workload)
-        ordinary.end(workload)
-        unknown = _count_unanswered(workload, "flood")
+        served_at_last = default_publisher.is_served(workload)
+        default_publisher.end(workload)
+        unanswered = _count_unanswered(workload, "flood")
         workload.republish("flood", host=workload.access.host)
         counts = {str(node): cluster.settled_messages(plain, node) for node in cluster.nodes}
-        for queue in filter(None, (plain, flooded, two)):
-            workload.consume(queue)
+        workload.consume(plain)
+        workload.consume(flooded)
+        if pair_queue:
+            workload.consume(pair_queue)
+
     history = workload.history
     return LeaderKilled(
-        history=history.without_waits_of(ordinary.NAME),
+        history=history.without_waits_of(default_publisher.NAME),
         victim=victim.name,
         failover=failover,
-        leaders_elsewhere=(keeper.name, elsewhere_after),
+        leaders_elsewhere=(keeper.name, leader_elsewhere),
         clients_on_victim=clients,
         reconnected=reconnected,
         plain_redeclared=redeclared,
         plain_counts_after=counts,
-        two_replicas_before=two_before,
-        two_replicas_during=during,
-        backend_down_after=down,
+        two_replicas_before=pair_before,
+        two_replicas_during=pair_during,
+        backend_down_after=down_after,
         others_stayed_up=only_victim_was_down(stage, servers),
-        clients_elsewhere=sum(node != victim.name for node in placed.values()),
-        broken_elsewhere=_find_disconnected_elsewhere(stage, placed, victim),
+        clients_elsewhere=len([node for node in client_nodes.values() if node != victim.name]),
+        broken_elsewhere=_find_disconnected_elsewhere(stage, client_nodes, victim),
         declared_during=declared,
-        exports_after={str(n): exported_names(n, cluster.vhost) for n in cluster.nodes},
-        unknown_after_kill=unknown,
-        flood=next(s for s in history.streams if s.name == "flood"),
-        ordinary=ordinary.summarise(stage, history, served_at_last),
+        exports_after={str(node): exported_names(node, cluster.vhost) for node in cluster.nodes},
+        unknown_after_kill=unanswered,
+        flood=next(stream for stream in history.streams if stream.name == "flood"),
+        ordinary=default_publisher.summarise(stage, history, served_at_last),
     )
 
 
 def _await_new_mirror(cluster: Cluster, queue: str, home: Node, victim: Node) -> Replicas:
     def is_replaced(replicas: Replicas) -> bool:
-        return bool(replicas.members - {home.name}) and victim.name not in replicas.members | replicas.in_sync
+        mirrors = replicas.members - {home.name}
+        is_victim_listed = victim.name in replicas.members or victim.name in replicas.in_sync
+        return bool(mirrors) and not is_victim_listed
 
     what = f"a new mirror of {queue} to replace the one on {victim}"
     return await_replicas(cluster, queue, is_replaced, what, limit=15)
@@ -159,14 +168,16 @@ def _flood(workload: Workload, queue: str, node: Node) -> None:
 
 def _count_unanswered(workload: Workload, stream: str) -> int:
     counters = workload.status()["streams"][stream]
-    return int(counters["attempted"]) - int(counters["confirmed"]) - int(counters["nacked"]) - int(counters["returned"])
+    answered = int(counters["confirmed"]) + int(counters["nacked"]) + int(counters["returned"])
+    return int(counters["attempted"]) - answered
 
 
 def _await_reconnected(stage: Stage, clients: tuple[str, ...]) -> set[str]:
+    """Wait for these clients to reconnect, and return all that have connected since the kill."""
     killed_at = find_injection_time(stage.events)
     return await_match(
-        lambda: {e.subject for e in stage.events if e.kind == "client" and e.text == "connected" and e.at > killed_at},
-        lambda back: set(clients) <= back,
+        lambda: {event.subject for event in list_client_events(stage.events, "connected") if event.at > killed_at},
+        lambda reconnected: set(clients) <= reconnected,
         what=f"{', '.join(clients)} to reconnect",
         within=with_grace(seconds(15)),
         error=InvariantNotUpheld,
@@ -176,49 +187,58 @@ def _await_reconnected(stage: Stage, clients: tuple[str, ...]) -> set[str]:
 def _find_disconnected_elsewhere(stage: Stage, placed: Mapping[str, str], victim: Node) -> tuple[str, ...]:
     """Return the clients of other nodes that were disconnected while the victim was down, except by own timeouts."""
     injected_at = find_injection_time(stage.events)
-    healed = next(e.at for e in stage.events if e.kind == "fault.healed")
-    during = [e for e in stage.events if e.kind == "client" and injected_at < e.at < healed]
-    timed_out = {e.subject for e in during if e.text in ("confirm_timeout", "delivery_timeout")}
-    cut = {e.subject for e in during if e.text == "disconnected"} - timed_out
-    return tuple(sorted(name for name in cut if placed.get(name) not in (None, victim.name)))
+    healed_at = list_events(stage.events, "fault.healed")[0].at
+    during = [event for event in list_events(stage.events, "client") if injected_at < event.at < healed_at]
+    timed_out = {event.subject for event in during if event.text in ("confirm_timeout", "delivery_timeout")}
+    disconnected = {event.subject for event in during if event.text == "disconnected"} - timed_out
+    on_other_nodes = {client for client, node in placed.items() if node != victim.name}
+    return tuple(sorted(disconnected & on_other_nodes))
 
 
 def await_marked_down(stage: Stage, servers: Mapping[str, frozenset[str]]) -> dict[str, float]:
     """Return the seconds from the kill until each balancer had all its ``servers`` DOWN, or infinity on a timeout."""
     injected_at = find_injection_time(stage.events)
 
-    def ask() -> dict[str, float]:
-        first: dict[str, float] = {}
-        for e in stage.events:
-            if e.kind == "backend" and e.at > injected_at and e.data.get("state") == "DOWN":
-                first.setdefault(e.subject, e.at - injected_at)
-        return {b: max(first.get(f"{b}/{server}", math.inf) for server in own) for b, own in servers.items()}
+    def measure_delays() -> dict[str, float]:
+        by_server: dict[str, float] = {}
+        for event in list_down_events(stage.events):
+            if event.at > injected_at:
+                by_server.setdefault(event.subject, event.at - injected_at)
+
+        by_balancer = {}
+        for balancer, names in servers.items():
+            by_balancer[balancer] = max(by_server.get(f"{balancer}/{name}", math.inf) for name in names)
+        return by_balancer
 
     return poll_until(
-        ask,
-        lambda seen: math.inf not in seen.values(),
+        measure_delays,
+        lambda delays: math.inf not in delays.values(),
         what="the killed broker to be marked DOWN on every balancer",
         within=with_grace(DOWN_WITHIN),
     )
 
 
 def _servers_of(stage: Stage, victim: Node) -> dict[str, frozenset[str]]:
-    found = {str(balancer): balancer.servers_of(victim) for balancer in stage.balancers}
-    if without := [balancer for balancer, servers in found.items() if not servers]:
-        raise NoVerdict(f"no server at {victim.address} is configured on {' and '.join(without)}")
-    return found
+    """Return the victim's servers on each balancer. Raise NoVerdict if a balancer has none."""
+    by_balancer = {str(balancer): balancer.servers_of(victim) for balancer in stage.balancers}
+    lacking = [balancer for balancer, servers in by_balancer.items() if not servers]
+    if lacking:
+        raise NoVerdict(f"no server at {victim.address} is configured on {' and '.join(lacking)}")
+    return by_balancer
 
 
 def only_victim_was_down(stage: Stage, servers: Mapping[str, frozenset[str]]) -> bool:
     """Return whether only the victim's servers were marked DOWN."""
-    own = {f"{balancer}/{server}" for balancer, names in servers.items() for server in names}
-    downs = (e for e in stage.events if e.kind == "backend" and e.data.get("state") == "DOWN")
-    return all(e.subject in own for e in downs)
+    victim_servers: set[str] = set()
+    for balancer, names in servers.items():
+        victim_servers.update(f"{balancer}/{name}" for name in names)
+    return all(event.subject in victim_servers for event in list_down_events(stage.events))
 
 
 def declare_everything(cluster: Cluster, via: Node, user: str) -> dict[str, frozenset[str]]:
     """Declare one resource of each kind. ``user`` must be unique, because users outlive the scenario's vhost."""
-    api, vhost = via.api, cluster.vhost
+    api = via.api
+    vhost = cluster.vhost
     api.put_queue(vhost, "during.queue", {})
     api.put_exchange(vhost, "during.exchange")
     api.put_binding(vhost, "during.exchange", "during.queue", "during.key")
@@ -236,11 +256,9 @@ def declare_everything(cluster: Cluster, via: Node, user: str) -> dict[str, froz
 def exported_names(node: Node, vhost: str) -> dict[str, frozenset[str]]:
     """Return the names in the node's definitions export, by kind: all users, and the resources of ``vhost``."""
     export = node.api.definitions()
-    found = {
-        kind: frozenset(o["name"] for o in export[kind] if o.get("vhost", vhost) == vhost)
-        for kind in ("queues", "exchanges", "policies", "users")
-    }
-    found["bindings"] = frozenset(
-        f"{b['source']}→{b['destination']}" for b in export["bindings"] if b["vhost"] == vhost
-    )
-    return found
+    names = {}
+    for kind in ("queues", "exchanges", "policies", "users"):
+        names[kind] = frozenset(entry["name"] for entry in export[kind] if entry.get("vhost", vhost) == vhost)
+    bindings = [binding for binding in export["bindings"] if binding["vhost"] == vhost]
+    names["bindings"] = frozenset(f"{binding['source']}→{binding['destination']}" for binding in bindings)
+    return names

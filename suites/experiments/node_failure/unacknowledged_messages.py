@@ -1,4 +1,4 @@
-"""Fail the leader's node with messages in every state: just confirmed, unacknowledged, acknowledged and purged.
+"""Fails the leader's node with messages in every state: just confirmed, unacknowledged, acknowledged and purged.
 
 Messages that must not reappear are published without confirms, ahead of confirmed ones in the same queue. Any that
 another replica restored would therefore be delivered first. The node also hosts unreplicated queues. N4, N7, N15, N18,
@@ -11,9 +11,10 @@ import dataclasses
 from collections import Counter
 from dataclasses import dataclass
 
+from experiments.events import list_client_events
 from experiments.node_failure.failover import Failover, await_failover
 from experiments.probes.unreplicated_queues import MisnamedQueue, UnreplicatedQueues, publish_unconfirmed
-from experiments.waits import await_connected, await_delivered
+from experiments.waits import await_connected, await_delivered, count_delivered, read_counter
 from pytest_rmqha.expectations.line import QUORUM_MEMBERS
 from pytest_rmqha.testing import (
     Cluster,
@@ -33,14 +34,22 @@ from pytest_rmqha.testing import (
     seconds,
 )
 
-HALVED, PURGED = "ha.halved", "ha.purged"
-HALF, TO_PURGE, AFTER = 100, 200, 20
-SETTLED_STREAMS = ("halved.acked", "purged.before")
-ONE = ("ha.one", "quorum.one")
-BATCHES = ("ha.batch", "quorum.batch")
-IN_LINE, IN_LINE_MESSAGES = "quorum.in-line", 20  # the queue with a single active consumer
+HALVED = "ha.halved"  # a queue of which the first half is acknowledged before the kill
+HALF = 100
 
+PURGED = "ha.purged"  # a queue that is purged before the kill
+TO_PURGE = 200
+AFTER = 20  # the messages that it gets after the kill
+
+SETTLED_STREAMS = ("halved.acked", "purged.before")  # the messages that must not reappear
+
+ONE = ("ha.one", "quorum.one")  # queues that confirm a single message just before the kill
+
+BATCHES = ("ha.batch", "quorum.batch")  # queues whose consumer holds a batch without acknowledging it
 BATCH = 50
+
+IN_LINE = "quorum.in-line"  # the queue with a single active consumer
+IN_LINE_MESSAGES = 20
 
 
 @dataclass(frozen=True)
@@ -72,6 +81,7 @@ class UnsettledMessages:
 
 @experiment(seconds=28)
 def kill_leader_with_unsettled_messages(stage: Stage) -> UnsettledMessages:
+    """Bring messages into each state, kill their queues' leader, and observe what the new leaders deliver."""
     cluster = stage.cluster
     keeper, victim, *_ = cluster.nodes
     workload = stage.workload_led_by(victim)
@@ -89,12 +99,13 @@ def kill_leader_with_unsettled_messages(stage: Stage) -> UnsettledMessages:
     delivered_to_active = start_single_active_consumers(stage, workload, victim, keeper)
     timeout = keeper.gives_up_consumers_after()
 
-    dead_at: list[float] = []
+    dead_at: list[float] = []  # the fault adds the time at which the node was down
     with workload.running():
         with stage.chaos.inject(_kill_after_confirm(cluster, victim, workload, dead_at)):
-            queues = (*workload.queues, *ONE, *BATCHES)
-            leaders = {q: cluster.await_leader(q, other_than=victim, within=seconds(15)).name for q in queues}
-            one = _consume_single_messages(workload)
+            leaders = {}
+            for queue in (*workload.queues, *ONE, *BATCHES):
+                leaders[queue] = cluster.await_leader(queue, other_than=victim, within=seconds(15)).name
+            single_deliveries = _consume_single_messages(workload)
             _await_takeover(workload, timeout)
             taken_over_after = clock.now() - dead_at[0]
             counts = delivery_counts(cluster, "quorum.batch", keeper, timeout)
@@ -109,19 +120,19 @@ def kill_leader_with_unsettled_messages(stage: Stage) -> UnsettledMessages:
         unreplicated.probe_after_outage()
 
     unreplicated.count_deliveries()
-    came_back = {s.name: s.delivered.count() for s in workload.history.streams if s.name in SETTLED_STREAMS}
+    settled = [stream for stream in workload.history.streams if stream.name in SETTLED_STREAMS]
+    came_back = {stream.name: stream.delivered.count() for stream in settled}
     workload.leave_out(lambda stream: stream in SETTLED_STREAMS)
     history = workload.history.without_waits_of("in-line.first", "in-line.next")
-    first_confirms = (e for e in stage.events if e.kind == "client" and e.text == "first_confirm")
     return UnsettledMessages(
         history=history,
         victim=victim.name,
         leaders=leaders,
-        killed_after=dead_at[0] - max(e.at for e in first_confirms if e.subject in {f"one.{q}" for q in ONE}),
-        one_delivered=one,
+        killed_after=dead_at[0] - _find_last_single_confirm(stage),
+        one_delivered=single_deliveries,
         redelivered=redelivered,
         delivery_counts=counts,
-        batches={s.queue: s for s in history.streams if s.queue in BATCHES},
+        batches={stream.queue: stream for stream in history.streams if stream.queue in BATCHES},
         acked=acked,
         remaining_delivered=remaining,
         came_back=came_back,
@@ -135,6 +146,8 @@ def kill_leader_with_unsettled_messages(stage: Stage) -> UnsettledMessages:
 
 @dataclass(frozen=True)
 class AppStopped:
+    """Observations of ``stop_app`` on the leader's node."""
+
     history: History
     failover: Failover
     state: str  # of the broker's service, while the application was stopped
@@ -161,7 +174,8 @@ def the_leaders_app_is_stopped(stage: Stage) -> AppStopped:
             failover = await_failover(cluster, victim, in_sync)
             redelivered = count_redelivered(stage, workload, batch)
             unreplicated.probe_during_outage()
-            state, is_running = victim.state(), victim.evaluate("rabbit:is_running().").strip()
+            state = victim.state()
+            is_running = victim.evaluate("rabbit:is_running().").strip()
             workload.await_progress(within=seconds(15))
         release_batch(workload, batch)
         unreplicated.probe_after_outage()
@@ -201,8 +215,8 @@ def _consume_remaining(workload: Workload) -> tuple[int, ...]:
         workload.consume(queue)
     workload.publish_some(PURGED, AFTER, stream="purged.after")
     return await_match(
-        lambda: tuple(workload.progress()[stream][1] for stream in ("halved.kept", "purged.after")),
-        lambda seen: seen == (HALF, AFTER),
+        lambda: tuple(count_delivered(workload, stream) for stream in ("halved.kept", "purged.after")),
+        lambda delivered: delivered == (HALF, AFTER),
         what="the new leaders to deliver the remaining messages and those published after the purge",
         within=seconds(20),
         error=InvariantNotUpheld,
@@ -216,7 +230,7 @@ def _kill_after_confirm(cluster: Cluster, victim: Node, workload: Workload, dead
         for queue in ONE:
             workload.publish(queue, stream=f"one.{queue}", limit=1)
         await_match(
-            lambda: [workload.progress().get(f"one.{queue}", (0, 0))[0] for queue in ONE],
+            lambda: [read_counter(workload, f"one.{queue}", "confirmed") for queue in ONE],
             lambda confirmed: confirmed == [1] * len(ONE),
             what="one confirm from each queue",
             within=seconds(10),
@@ -229,11 +243,18 @@ def _kill_after_confirm(cluster: Cluster, victim: Node, workload: Workload, dead
     return dataclasses.replace(fault, title=f"{fault.title} right after a confirm", inject=inject)
 
 
+def _find_last_single_confirm(stage: Stage) -> float:
+    """Return when the later of the two single messages was confirmed."""
+    streams = {f"one.{queue}" for queue in ONE}
+    confirms = list_client_events(stage.events, "first_confirm")
+    return max(event.at for event in confirms if event.subject in streams)
+
+
 def _consume_single_messages(workload: Workload) -> dict[str, int]:
     for queue in ONE:
         workload.consume(queue)
     return await_match(
-        lambda: {queue: workload.progress()[f"one.{queue}"][1] for queue in ONE},
+        lambda: {queue: count_delivered(workload, f"one.{queue}") for queue in ONE},
         lambda delivered: all(delivered.values()),
         what="a surviving node to deliver the confirmed message of each queue",
         within=seconds(20),
@@ -245,18 +266,22 @@ def start_single_active_consumers(stage: Stage, workload: Workload, lost: Node, 
     """Start the active consumer on ``lost`` and a waiting one on the leader. Return the first one's deliveries."""
     stage.cluster.declare(IN_LINE, home=keeper, x_queue_type="quorum", x_single_active_consumer=True)
     stage.cluster.await_synced(IN_LINE, copies=min(len(stage.cluster.nodes), QUORUM_MEMBERS))
-    for role, node in (("first", lost), ("next", keeper)):
-        workload.consume(IN_LINE, role=f"in-line.{role}", host=node.address, reconnect=role == "next")
-        await_connected(workload, f"in-line.{role}")
+
+    workload.consume(IN_LINE, role="in-line.first", host=lost.address, reconnect=False)
+    await_connected(workload, "in-line.first")
+    workload.consume(IN_LINE, role="in-line.next", host=keeper.address, reconnect=True)
+    await_connected(workload, "in-line.next")
+
     workload.publish_some(IN_LINE, IN_LINE_MESSAGES, stream="in-line.before")
     what = "deliveries to the active consumer"
     return await_delivered(workload, "in-line.before", IN_LINE_MESSAGES, what=what, within=seconds(10))
 
 
 def _await_takeover(workload: Workload, timeout: float) -> None:
-    """Wait until the waiting consumer receives new messages. ``timeout`` is the delay that the configuration allows."""
+    """Wait until the waiting consumer receives new messages. The configuration allows a delay of ``timeout``."""
     workload.publish_some(IN_LINE, IN_LINE_MESSAGES, stream="in-line")
-    what, within = "deliveries to the waiting consumer", seconds(20 + timeout)
+    what = "deliveries to the waiting consumer"
+    within = seconds(20 + timeout)
     await_delivered(workload, "in-line", IN_LINE_MESSAGES, what=what, within=within, error=InvariantNotUpheld)
 
 
@@ -283,8 +308,8 @@ def count_redelivered(stage: Stage, workload: Workload, queue: str) -> int:
 
 
 def _count_repeated(workload: Workload, queue: str) -> int:
-    stream = next(Stream.of(s) for s in workload.ledger()["streams"] if s["name"] == f"batch.{queue}")
-    return stream.repeated.count()
+    entries = {entry["name"]: entry for entry in workload.ledger()["streams"]}
+    return Stream.of(entries[f"batch.{queue}"]).repeated.count()
 
 
 def delivery_counts(cluster: Cluster, queue: str, via: Node, timeout: float) -> dict[int, int]:
@@ -298,7 +323,7 @@ def delivery_counts(cluster: Cluster, queue: str, via: Node, timeout: float) -> 
         body = {"count": 2 * BATCH, "ackmode": "reject_requeue_true", "encoding": "auto"}
         return list(via.api.ask("POST", f"queues/{cluster.vhost}/{queue}/get", body, timeout=10))
 
-    found = await_match(
+    messages = await_match(
         peek,
         bool,
         what=f"the batch of {queue} to be requeued",
@@ -307,7 +332,7 @@ def delivery_counts(cluster: Cluster, queue: str, via: Node, timeout: float) -> 
         ignore=(ToolFailed, KeyError),
         error=InvariantNotUpheld,
     )
-    return dict(Counter(_delivery_count(message) for message in found))
+    return dict(Counter(_delivery_count(message) for message in messages))
 
 
 def release_batch(workload: Workload, queue: str) -> None:

@@ -10,6 +10,7 @@ from experiments.waits import time_match
 from pytest_rmqha import dialling
 from pytest_rmqha.objectives import LATEST
 from pytest_rmqha.testing import (
+    Balancer,
     Budget,
     Cluster,
     Event,
@@ -65,21 +66,22 @@ def isolate_broker_silently(stage: Stage) -> Isolation:
     with workload.running():
         workload.pin_publisher(victim, pinned_queue)
         with stage.chaos.inject(isolated(stage.cluster, stage.links, victim, silently=True)):
-            before = workload.count_messages()
+            attempted_before, confirmed_before = workload.count_messages()
             paused_after = await_pause(stage, victim, detection_budget(tick_time))
-            attempted, confirmed = (now - then for now, then in zip(workload.count_messages(), before, strict=True))
+            attempted, confirmed = workload.count_messages()
             if math.isfinite(paused_after):
                 _await_drained(stage, victim)
             workload.await_progress(within=recovery_budget(tick_time))
-            answered = all(n.answers() for n in (keeper, *others))
+            answered = all(node.answers() for node in (keeper, *others))
         workload.stop(stream="pinned", within=22)
         workload.consume(pinned_queue, role="c.pinned")
+
     return Isolation(
         history=workload.history,
         paused_after=paused_after,
         others_answered=answered,
-        attempted_while_cut=attempted,
-        confirmed_while_cut=confirmed,
+        attempted_while_cut=attempted - attempted_before,
+        confirmed_while_cut=confirmed - confirmed_before,
         tick_time=tick_time,
     )
 
@@ -131,7 +133,8 @@ def await_pause(stage: Stage, node: Node, within: Budget = PAUSED_WITHIN) -> flo
     def has_paused() -> bool:
         return dialling.probe(node.address, node.services.amqp.port) != "open"
 
-    return time_match(stage, has_paused, bool, f"{node} to pause", within=with_grace(within), every=0.1) - cut_at
+    paused_at = time_match(stage, has_paused, bool, f"{node} to pause", within=with_grace(within), every=0.1)
+    return paused_at - cut_at
 
 
 def await_any_pause(cluster: Cluster, cut_at: float, within: Budget) -> float:
@@ -142,9 +145,13 @@ def await_any_pause(cluster: Cluster, cut_at: float, within: Budget) -> float:
 
 def _await_drained(stage: Stage, node: Node) -> None:
     """Wait until every HAProxy that lists the node, if any, has marked it DOWN."""
+
+    def still_routes(balancer: Balancer) -> bool:
+        return bool(balancer.servers_of(node)) and balancer.sees(node) != {"DOWN"}
+
     await_match(
-        lambda: [b for b in stage.balancers if b.servers_of(node) and b.sees(node) != {"DOWN"}],
-        lambda still: not still,
+        lambda: [balancer for balancer in stage.balancers if still_routes(balancer)],
+        lambda balancers: not balancers,
         what=f"{node} to be marked DOWN on every balancer",
         within=with_grace(seconds(15)),
         ignore=(HarnessError,),

@@ -1,4 +1,4 @@
-"""A broker that is isolated from its peers but still reachable from the balancers.
+"""Isolates a broker from its peers, while the balancers can still reach it.
 
 With Khepri no broker pauses. The isolated one keeps listening, and its publishers wait for confirms that never arrive.
 Only the balancers can keep clients away from it.
@@ -12,6 +12,7 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Literal
 
+from experiments.events import list_down_events
 from experiments.partitions.cuts import find_injection_time
 from pytest_rmqha.testing import (
     Balancer,
@@ -32,8 +33,12 @@ from pytest_rmqha.testing import (
 )
 from pytest_rmqha.workload.workload import Counters
 
-LEADER = "ra_leaderboard:lookup_leader(rabbitmq_metadata)."
+# Erlang expressions that name the leader of the metadata store, and make the leader hand over to another node.
+FIND_LEADER = "ra_leaderboard:lookup_leader(rabbitmq_metadata)."
 TRANSFER_LEADERSHIP = "ra:transfer_leadership({rabbitmq_metadata, node()}, {rabbitmq_metadata, '%s'})."
+# {rabbitmq_metadata,'rabbit@rmq-1'}
+LEADER_ANSWER = re.compile(r"\{rabbitmq_metadata,\s*'?(?P<node>[^'}]+)'?\}")
+
 DRAINED_WITHIN = seconds(25)
 HOLD_WITHOUT_HAPROXY = seconds(8)
 """About as long as HAProxy needs to drain the broker, so that the pinned publisher attempts as many messages."""
@@ -59,6 +64,7 @@ class IsolatedBackend:
 
     @property
     def through_the_vip(self) -> History:
+        """Return the history without the outages of the pinned publisher and its consumer."""
         return self.history.without_waits_of("pinned", "c.pinned")
 
 
@@ -79,21 +85,26 @@ def isolate_backend(stage: Stage, role: Literal["leader", "follower"], *, silent
     with workload.running():
         workload.pin_publisher(victim, pinned_queue)
         held = stage.place_publishers(workload, "quorum.load", victim, patience=CONFIRM_TIMEOUT)
-        before = workload.count_messages()  # a silent cut is confirmed only seconds after it begins
+        # Count now, because a silent cut is confirmed only seconds after it begins.
+        attempted_before, confirmed_before = workload.count_messages()
         with stage.chaos.inject(isolated(cluster, stage.links, victim, silently=silently)):
-            cut = find_injection_time(stage.events)
-            drained_after = _await_drained(stage, victim, cut) if stage.balancers else None
-            if not stage.balancers:
-                until = cut + HOLD_WITHOUT_HAPROXY.seconds
+            cut_at = find_injection_time(stage.events)
+            if stage.balancers:
+                drained_after = _await_drained(stage, victim, cut_at)
+            else:
+                drained_after = None
+                until = cut_at + HOLD_WITHOUT_HAPROXY.seconds
                 await_match(clock.now, lambda at: at >= until, what="the end of the partition", within=DRAINED_WITHIN)
+
             newcomers = [f"new.{number}" for number in range(NEWCOMERS)]
             for name in newcomers:
                 workload.publish("quorum.load", stream=name, limit=1, rate=0, window=1, patience=CONFIRM_TIMEOUT)
             waiting = _find_unconfirmed(newcomers, workload.progress)
-            others = _others_down(stage, victim, cut)
-            attempted, confirmed = (now - then for now, then in zip(workload.count_messages(), before, strict=True))
+            others = _find_others_down(stage, victim, cut_at)
+            attempted, confirmed = workload.count_messages()
         workload.stop(stream="pinned", within=22)
         workload.consume(pinned_queue, role="c.pinned")
+
     return IsolatedBackend(
         history=workload.history,
         victim=str(victim),
@@ -102,18 +113,19 @@ def isolate_backend(stage: Stage, role: Literal["leader", "follower"], *, silent
         waiting=waiting,
         held=held,
         others=others,
-        attempted_while_cut=attempted,
-        confirmed_while_cut=confirmed,
+        attempted_while_cut=attempted - attempted_before,
+        confirmed_while_cut=confirmed - confirmed_before,
     )
 
 
 def metadata_leader(cluster: Cluster) -> Node:
     """Return the leader of the metadata store."""
     node = cluster.any_answering()
-    output = node.evaluate(LEADER)
-    if (found := re.search(r"\{rabbitmq_metadata,\s*'?([^'}]+)'?\}", output)) is None:
+    output = node.evaluate(FIND_LEADER)
+    match = LEADER_ANSWER.search(output)
+    if match is None:
         raise ToolFailed(f"could not read the metadata store's leader from {node}: {output.strip()[:100]!r}")
-    return cluster.node(found[1])
+    return cluster.node(match["node"])
 
 
 def move_metadata_leader_from(spared: Node, cluster: Cluster) -> Node:
@@ -130,22 +142,24 @@ def move_metadata_leader_from(spared: Node, cluster: Cluster) -> Node:
 def give_metadata_leadership(successor: Node, cluster: Cluster) -> None:
     """Try to make ``successor`` the leader of the metadata store."""
     with contextlib.suppress(BudgetSpent, ToolFailed):
-        if (leader := metadata_leader(cluster)) != successor:
+        leader = metadata_leader(cluster)
+        if leader != successor:
             leader.evaluate(TRANSFER_LEADERSHIP % successor.name)
             what = f"{successor} to lead the metadata store"
             await_match(lambda: metadata_leader(cluster), lambda now: now == successor, what=what, within=seconds(5))
 
 
-def _await_drained(stage: Stage, victim: Node, cut: float) -> float | None:
+def _await_drained(stage: Stage, victim: Node, cut_at: float) -> float | None:
+    """Return the seconds from the cut until every balancer has the victim DOWN, or None on a timeout."""
     servers = {balancer: balancer.servers_of(victim, victim.services.amqp.port) for balancer in stage.balancers}
     is_drained = matches_in_time(
-        lambda: [str(b) for b, own in servers.items() if not _is_down(b, own)],
-        lambda still: not still,
+        lambda: [str(balancer) for balancer, names in servers.items() if not _is_down(balancer, names)],
+        lambda balancers: not balancers,
         what=f"{victim} to be marked DOWN on every balancer",
         within=DRAINED_WITHIN,
         ignore=(HarnessError,),
     )
-    return clock.now() - cut if is_drained else None
+    return clock.now() - cut_at if is_drained else None
 
 
 def _is_down(balancer: Balancer, servers: frozenset[str]) -> bool:
@@ -154,14 +168,19 @@ def _is_down(balancer: Balancer, servers: frozenset[str]) -> bool:
 
 
 def _find_unconfirmed(streams: list[str], progress: Callable[[], Counters]) -> tuple[str, ...]:
+    """Wait for a confirm on each stream, and return those that get none in time."""
+
     def ask() -> tuple[str, ...]:
-        known = progress()
-        return tuple(name for name in streams if not known.get(name, (0, 0))[0])
+        served = {name for name, (confirmed, _) in progress().items() if confirmed}
+        return tuple(name for name in streams if name not in served)
 
     return poll_until(ask, lambda left: not left, what="a confirm for every new client", within=seconds(5))
 
 
-def _others_down(stage: Stage, victim: Node, cut: float) -> tuple[str, ...]:
-    own = {f"{b}/{server}" for b in stage.balancers for server in b.servers_of(victim)}
-    downs = (e for e in stage.events if e.kind == "backend" and e.at > cut and e.data.get("state") == "DOWN")
-    return tuple(sorted({e.subject for e in downs} - own))
+def _find_others_down(stage: Stage, victim: Node, cut_at: float) -> tuple[str, ...]:
+    """Return the servers of other brokers that were marked DOWN after the cut."""
+    victim_servers: set[str] = set()
+    for balancer in stage.balancers:
+        victim_servers.update(f"{balancer}/{server}" for server in balancer.servers_of(victim))
+    marked_down = {event.subject for event in list_down_events(stage.events) if event.at > cut_at}
+    return tuple(sorted(marked_down - victim_servers))

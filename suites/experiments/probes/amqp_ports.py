@@ -1,4 +1,4 @@
-"""The AMQP ports of the entry point, including those of a standby balancer, and logins at them while a broker is down."""
+"""Lists the AMQP ports of the entry point and of a standby balancer, and logs in at them while a broker is down."""
 
 from __future__ import annotations
 
@@ -14,6 +14,7 @@ from pytest_rmqha.config.rabbitmq.broker_settings import read_settings
 from pytest_rmqha.config.rabbitmq.listeners import LOOPBACK, read_listeners
 from pytest_rmqha.testing import (
     NOT_TESTED,
+    Balancer,
     Budget,
     Diagnosis,
     HarnessError,
@@ -35,110 +36,184 @@ from pytest_rmqha.testing import (
 from pytest_rmqha.topology import ServiceEndpoint
 
 FIX = "Give this port a server for every broker, on every balancer."
-FILTER = re.compile(r"\s*tcp-request\s+\w+\s+(?:reject|silent-drop)\b")
+# tcp-request connection reject if !office
+REJECT_RULE = re.compile(r"\s*tcp-request\s+\w+\s+(?:reject|silent-drop)\b")
 
 NOTICED_WITHIN = seconds(30)
 
 
 @dataclass(frozen=True)
 class AmqpPort:
-    """``host`` may list several addresses, which clients try in turn. A port that selects its clients ``may_refuse`` ours."""
+    """A port at which clients can reach a broker."""
 
-    name: str
-    host: str
+    name: str  # of its owner, as messages show it
+    host: str  # may list several addresses, which clients try in turn
     endpoint: ServiceEndpoint
-    may_refuse: bool = field(default=False, compare=False)
-    locations: tuple[Location, ...] = field(default=(), compare=False)
+    may_refuse: bool = field(default=False, compare=False)  # it selects its clients, and may turn ours away
+    locations: tuple[Location, ...] = field(default=(), compare=False)  # its bind lines
 
     def __str__(self) -> str:
         return f"port {self.endpoint} of {self.name}"
 
 
 def list_binds(stack: LeasedStack, service: str) -> list[Bind]:
-    return list(read_binds(stack.config_files[service], dict(stack.topology.member(service).environment)))
+    """Return the bind lines of a balancer's HAProxy."""
+    environment = dict(stack.topology.member(service).environment)
+    return list(read_binds(stack.config_files[service], environment))
 
 
 def list_listeners(stack: LeasedStack) -> list[ServiceEndpoint]:
-    brokers = [(stack.config_files[one.service], dict(one.environment)) for one in stack.topology.brokers]
-    return [*dict.fromkeys(one for broker in brokers for one in read_listeners(*broker).amqp)]
+    """Return the distinct AMQP listeners that the brokers' files configure."""
+    listeners: list[ServiceEndpoint] = []
+    for broker in stack.topology.brokers:
+        listeners += read_listeners(stack.config_files[broker.service], dict(broker.environment)).amqp
+    return list(dict.fromkeys(listeners))
 
 
 def list_amqp_ports(stage: Stage) -> tuple[list[AmqpPort], list[Note]]:
     """Return the ports that can be dialled, and a note for each that cannot."""
-    stack, listeners = stage.stack, list_listeners(stage.stack)
+    stack = stage.stack
+    listeners = list_listeners(stack)
     if stage.services.amqp_at_vip is None:
-        public = (one for one in listeners if one == stage.services.amqp or _is_public(stage, one.port))
-        is_strict = _checks_revocation(stack)
-        return [
-            AmqpPort("the brokers", stack.front, one, is_strict and one.tls and one != stage.services.amqp)
-            for one in public
-        ], []
+        return _list_broker_ports(stage, listeners), []
 
-    vips = [vip.address for vip in (stack.vip, *stage.other_vips) if vip]
-    hosts = (*WILDCARD_HOSTS, *vips, *stage.entry_addresses)
-    binds = {balancer: list_binds(stack, balancer.service) for balancer in stage.balancers}
-    groups: dict[tuple[str, ServiceEndpoint], list[Bind]] = {(stack.front, stage.services.front): []}
-    for bind in (bind for found in binds.values() for bind in found if bind.is_open and bind.host in hosts):
-        if endpoint := bind.find_route(listeners, DEFAULT_AMQP_PORTS):
-            groups.setdefault((bind.host if bind.host in vips else stack.front, endpoint), []).append(bind)
-
-    standbys = [balancer for balancer in stage.balancers if stack.vip and balancer not in stack.vip.holders()]
-    ports, notes = [], []
-    for (host, endpoint), group in groups.items():
-        is_main = (host, endpoint) == (stack.front, stage.services.front)
-        may_refuse = any(map(_selects_clients, group))
-        name = "the entry point" if host == stack.front else host
-        ports.append(AmqpPort(name, host, endpoint, may_refuse and not is_main, _locate(group)))
-        for standby in standbys:
-            own = [bind for bind in binds[standby] if bind.port == endpoint.port]
-            port = AmqpPort(f"the standby {standby}", standby.address, endpoint, may_refuse, _locate(own or group))
-            if not own or any(bind.host in WILDCARD_HOSTS for bind in own):
-                ports.append(port)
-            elif not is_main:  # G7 moves the VIP and uses the main port
-                notes.append(
-                    Note(NOT_TESTED, "it is bound only to a VIP that the balancer does not hold", (str(port),))
-                )
-    for proxy in (one for one in stage.entry_proxies if one not in stage.balancers):
-        # Its access rules are not read, so a further port that never serves the test client is not blamed.
-        forwarded = [*find_forwarded(stack.config_files[proxy.service], listeners)]
-        further = (one for one in forwarded if one.port != stage.services.front.port)
-        ports += [AmqpPort("the entry point", stack.front, one, may_refuse=True) for one in further]
+    ports, notes = _list_haproxy_ports(stage, listeners)
+    other_proxies = [proxy for proxy in stage.entry_proxies if proxy not in stage.balancers]
+    for proxy in other_proxies:
+        forwarded = list(find_forwarded(stack.config_files[proxy.service], listeners))
+        for endpoint in forwarded:
+            if endpoint.port != stage.services.front.port:
+                # Its access rules are not read, so a further port that never serves the test client is not blamed.
+                ports.append(AmqpPort(name="the entry point", host=stack.front, endpoint=endpoint, may_refuse=True))
         if not forwarded:
             notes.append(Note(NOT_TESTED, "any further AMQP ports, because its files were not read", (str(proxy),)))
     return list(dict.fromkeys(ports)), notes
 
 
+def _list_broker_ports(stage: Stage, listeners: Sequence[ServiceEndpoint]) -> list[AmqpPort]:
+    """Return the ports of a stack whose clients connect to the brokers directly."""
+    checks_revocation = _checks_revocation(stage.stack)
+    ports = []
+    for endpoint in listeners:
+        is_main = endpoint == stage.services.amqp
+        if is_main or _is_public(stage, endpoint.port):
+            may_refuse = checks_revocation and endpoint.tls and not is_main
+            ports.append(AmqpPort(name="the brokers", host=stage.stack.front, endpoint=endpoint, may_refuse=may_refuse))
+    return ports
+
+
+def _list_haproxy_ports(stage: Stage, listeners: Sequence[ServiceEndpoint]) -> tuple[list[AmqpPort], list[Note]]:
+    """Return the main port and HAProxy's further ones, each followed by the same port of every standby."""
+    stack = stage.stack
+    binds = {balancer: list_binds(stack, balancer.service) for balancer in stage.balancers}
+    groups = _group_amqp_binds(stage, binds, listeners)
+    standbys = [balancer for balancer in stage.balancers if stack.vip and balancer not in stack.vip.holders()]
+
+    ports = []
+    notes = []
+    for (host, endpoint), group in groups.items():
+        is_main = host == stack.front and endpoint == stage.services.front
+        selects_clients = any(_selects_clients(bind) for bind in group)
+        entry_port = AmqpPort(
+            name="the entry point" if host == stack.front else host,
+            host=host,
+            endpoint=endpoint,
+            may_refuse=selects_clients and not is_main,
+            locations=_locate(group),
+        )
+        ports.append(entry_port)
+
+        for standby in standbys:
+            standby_binds = [bind for bind in binds[standby] if bind.port == endpoint.port]
+            standby_port = AmqpPort(
+                name=f"the standby {standby}",
+                host=standby.address,
+                endpoint=endpoint,
+                may_refuse=selects_clients,
+                locations=_locate(standby_binds or group),
+            )
+            if not standby_binds or any(bind.host in WILDCARD_HOSTS for bind in standby_binds):
+                ports.append(standby_port)
+            elif not is_main:  # G7 moves the VIP and uses the main port
+                reason = "it is bound only to a VIP that the balancer does not hold"
+                notes.append(Note(NOT_TESTED, reason, (str(standby_port),)))
+    return ports, notes
+
+
+def _group_amqp_binds(
+    stage: Stage, binds: Mapping[Balancer, Sequence[Bind]], listeners: Sequence[ServiceEndpoint]
+) -> dict[tuple[str, ServiceEndpoint], list[Bind]]:
+    """Group the binds that lead to a broker by the host and port that clients dial. The main port is always first."""
+    stack = stage.stack
+    vips = [vip.address for vip in (stack.vip, *stage.other_vips) if vip]
+    reachable_hosts = (*WILDCARD_HOSTS, *vips, *stage.entry_addresses)
+
+    groups: dict[tuple[str, ServiceEndpoint], list[Bind]] = {(stack.front, stage.services.front): []}
+    for balancer_binds in binds.values():
+        for bind in balancer_binds:
+            if not bind.is_open or bind.host not in reachable_hosts:
+                continue
+            if endpoint := bind.find_route(listeners, DEFAULT_AMQP_PORTS):
+                host = bind.host if bind.host in vips else stack.front
+                groups.setdefault((host, endpoint), []).append(bind)
+    return groups
+
+
 def _checks_revocation(stack: LeasedStack) -> bool:
     """Return whether a broker wants a revocation list for the test clients' certificate, which it cannot fetch."""
-    settings = (read_settings(stack.config_files[one.service]).values for one in stack.topology.brokers)
-    return any((one := values.get("ssl_options.crl_check")) and one.value in ("true", "peer") for values in settings)
+    for broker in stack.topology.brokers:
+        setting = read_settings(stack.config_files[broker.service]).values.get("ssl_options.crl_check")
+        if setting and setting.value in ("true", "peer"):
+            return True
+    return False
 
 
 def _is_public(stage: Stage, port: int) -> bool:
     listeners = stage.cluster.any_answering().api.get("overview", 30)["listeners"]
-    return any(one["port"] == port and not one["ip_address"].startswith(LOOPBACK) for one in listeners)
+    return any(listener["port"] == port and not listener["ip_address"].startswith(LOOPBACK) for listener in listeners)
 
 
 def _selects_clients(bind: Bind) -> bool:
     """Return whether a rule may turn clients away. Those of another public frontend do not apply to this one."""
+    if bind.by_request or "strict-sni" in bind.options:
+        return True
+    foreign_lines = _find_lines_of_other_frontends(bind)
+    lines = [text for number, text in enumerate(bind.file.lines, 1) if number not in foreign_lines]
+    return any(REJECT_RULE.match(text) for text in lines)
+
+
+def _find_lines_of_other_frontends(bind: Bind) -> set[int]:
     sections = read_sections(bind.file)
-    backends = {name for section in sections for name in list_backends(section)}
-    fronts = ({number for number, _, _ in one.lines} for one in sections if is_open(one) and one.name not in backends)
-    foreign = {number for lines in fronts if bind.line not in lines for number in lines}
-    rules = (text for number, text in enumerate(bind.file.lines, 1) if number not in foreign)
-    return bind.by_request or "strict-sni" in bind.options or any(map(FILTER.match, rules))
+    backends: set[str] = set()
+    for section in sections:
+        backends.update(list_backends(section))
+
+    foreign_lines: set[int] = set()
+    for section in sections:
+        numbers = {number for number, _, _ in section.lines}
+        is_public_frontend = is_open(section) and section.name not in backends
+        if is_public_frontend and bind.line not in numbers:
+            foreign_lines |= numbers
+    return foreign_lines
 
 
 def _locate(binds: Sequence[Bind]) -> tuple[Location, ...]:
-    lines = ((bind, bind.file.lines[bind.line - 1].strip()) for bind in binds)
-    return tuple(dict.fromkeys(locate(bind.file, bind.line, text, why="", fix=FIX) for bind, text in lines))
+    locations = []
+    for bind in binds:
+        text = bind.file.lines[bind.line - 1].strip()
+        locations.append(locate(bind.file, bind.line, text, why="", fix=FIX))
+    return tuple(dict.fromkeys(locations))
 
 
 def find_unserved_without(
     stage: Stage, node: Node, workload: Workload, ports: Sequence[AmqpPort], within: Budget
 ) -> list[AmqpPort]:
-    """Close the broker's ports, which is quick. Kill it instead where that is not known to be the same to the proxies."""
-    if len(stage.entry_proxies) == len(stage.balancers):
+    """Return the ports that serve no clients while this broker is down.
+
+    Closing the broker's ports is quick. It is killed instead where that is not known to be the same to the proxies.
+    """
+    has_only_haproxy = len(stage.entry_proxies) == len(stage.balancers)
+    if has_only_haproxy:
         with stage.chaos.inject(ports_closed(node)):
             is_noticed = _await_health_checks(stage, node)
             unserved = [port for port in ports if not is_served(stage, workload, port, within)]
@@ -150,7 +225,10 @@ def find_unserved_without(
 
 
 def _await_health_checks(stage: Stage, down: Node) -> bool:
-    """Wait until HAProxy has noticed the fault, and the end of the previous one. Only then does it route as in an outage."""
+    """Return whether HAProxy notices the fault, and the end of the previous one, in time.
+
+    Only then does it route as in an outage.
+    """
 
     def is_settled() -> bool:
         for balancer in stage.balancers:
@@ -158,7 +236,9 @@ def _await_health_checks(stage: Stage, down: Node) -> bool:
             gone = balancer.servers_of(down)
             up = {server for server, state in states.items() if state.startswith("UP")}
             checked = {server for server, state in states.items() if state != "no check"}
-            if up & gone or checked - gone - up:
+            wrongly_up = up & gone
+            wrongly_down = checked - gone - up
+            if wrongly_up or wrongly_down:
                 return False
         return True
 
@@ -187,14 +267,22 @@ def is_served(stage: Stage, workload: Workload, port: AmqpPort, within: Budget) 
 def check_ports(
     ports: Sequence[AmqpPort], dead: Sequence[AmqpPort], unserved: Mapping[AmqpPort, Sequence[str]], within: Budget
 ) -> Verdict:
-    """``ports`` served clients before the faults, and ``dead`` did not. ``unserved`` names the brokers that a port needs."""
-    found = [f"{port} did not serve clients although every broker was up" for port in dead]
-    found += [
-        f"{port} did not serve clients within {within} while {' or '.join(brokers)} was down"
-        for port, brokers in unserved.items()
-    ]
-    reason = format_list(found, 3, "; ") or f"{format_list(ports)} served clients while each broker was down"
-    lines = dict.fromkeys(line for port in (*dead, *unserved) for line in port.locations)
+    """Check that no port depends on a single broker.
+
+    ``ports`` served clients before the faults, and ``dead`` did not. ``unserved`` names the brokers that a port needs.
+    """
+    problems = []
+    locations: list[Location] = []
+    for port in dead:
+        problems.append(f"{port} did not serve clients although every broker was up")
+        locations += port.locations
+    for port, brokers in unserved.items():
+        names = " or ".join(brokers)
+        problems.append(f"{port} did not serve clients within {within} while {names} was down")
+        locations += port.locations
+
+    reason = format_list(problems, separator="; ") or f"{format_list(ports)} served clients while each broker was down"
+    diagnosis = Diagnosis(tuple(dict.fromkeys(locations)))
     # A slow machine does not explain a port that fails beside one that served its clients throughout.
     has_control = any(port not in unserved for port in ports)
-    return check("every_port_outlives_each_broker", not found, reason, Diagnosis(tuple(lines)), timed=not has_control)
+    return check("every_port_outlives_each_broker", not problems, reason, diagnosis, timed=not has_control)

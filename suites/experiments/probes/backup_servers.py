@@ -1,4 +1,4 @@
-"""Active/passive setups, in which HAProxy lists some brokers as ``backup`` servers."""
+"""Recognises active/passive setups, in which HAProxy lists some brokers as ``backup`` servers."""
 
 from __future__ import annotations
 
@@ -11,18 +11,27 @@ from pytest_rmqha.testing import Balancer, Node, Stage
 
 def backup_brokers(stage: Stage) -> tuple[Node, ...]:
     """Return the brokers whose AMQP servers are all backups on every balancer that clients reach."""
-    holders = stage.find_serving_balancers()
-    return tuple(node for node in stage.cluster.nodes if holders and all(_is_backup(stage, b, node) for b in holders))
+    balancers = stage.find_serving_balancers()
+    if not balancers:
+        return ()
+
+    backups = []
+    for node in stage.cluster.nodes:
+        if all(_is_backup(stage, balancer, node) for balancer in balancers):
+            backups.append(node)
+    return tuple(backups)
 
 
 def describe_unready(stage: Stage, standby: Sequence[Node]) -> tuple[str, ...]:
     """Describe each backup broker that a balancer could not route clients to."""
-    return tuple(
-        f"{balancer} reports {node} as {', '.join(sorted(seen)) or 'missing'}"
-        for balancer in stage.balancers
-        for node in standby
-        if (seen := balancer.sees(node)) != {"UP"}
-    )
+    problems = []
+    for balancer in stage.balancers:
+        for node in standby:
+            states = balancer.sees(node)
+            if states != {"UP"}:
+                description = ", ".join(sorted(states)) or "missing"
+                problems.append(f"{balancer} reports {node} as {description}")
+    return tuple(problems)
 
 
 def sole_active_broker(stage: Stage) -> Node | None:
@@ -34,6 +43,8 @@ def sole_active_broker(stage: Stage) -> Node | None:
 
 def _is_backup(stage: Stage, balancer: Balancer, node: Node) -> bool:
     files = stage.stack.config_files[balancer.service]
-    backups = {server for text in join_haproxy_configs(files) for server in find_backup_servers(text)}
+    backups: set[str] = set()
+    for file in join_haproxy_configs(files):
+        backups.update(find_backup_servers(file))
     servers = balancer.servers_of(node, node.services.amqp.port)
     return bool(servers) and servers <= backups

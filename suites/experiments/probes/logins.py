@@ -1,4 +1,7 @@
-"""Management logins through the entry point. Several must succeed in a row, because one alone may miss a dead broker."""
+"""Logs in to the management API through the entry point.
+
+Several logins must succeed in a row, because one alone may miss a dead broker.
+"""
 
 from __future__ import annotations
 
@@ -14,6 +17,8 @@ from pytest_rmqha.topology import ServiceEndpoint
 IN_A_ROW = 4  # the first login, and one more per broker
 LOGIN_WITHIN = seconds(20)  # longer than any limit on the first login
 PAGE_WITHIN = seconds(5)
+HTTP_TIMEOUT = 3
+MAX_PAGE_BYTES = 65536
 
 
 @dataclass(frozen=True)
@@ -35,23 +40,27 @@ def probe_login(stage: Stage, since: float) -> Login:
 
     A failure is returned, not raised, because a stack need not expose its management API there.
     """
-    streak: list[tuple[float, str]] = []
-    failed: list[str] = []
+    streak: list[tuple[float, str]] = []  # the delay and the cluster name of each login since the last failure
+    last_error = ""
 
-    def ask() -> int:
+    def log_in() -> int:
+        nonlocal last_error
         try:
             name = stage.name_through_the_vip()
             streak.append((clock.now() - since, name))
         except (HarnessError, KeyError) as error:
             streak.clear()
-            failed[:] = [f"{type(error).__name__}: {error}"]
+            last_error = f"{type(error).__name__}: {error}"
         return len(streak)
 
     what = f"{IN_A_ROW} logins in a row at the management API through the entry point"
-    if not matches_in_time(ask, lambda length: length >= IN_A_ROW, what=what, within=LOGIN_WITHIN, every=0.1):
-        why = failed[0] if failed else f"only {len(streak)} of {IN_A_ROW} logins completed in {LOGIN_WITHIN}"
+    if not matches_in_time(log_in, lambda length: length >= IN_A_ROW, what=what, within=LOGIN_WITHIN, every=0.1):
+        why = last_error or f"only {len(streak)} of {IN_A_ROW} logins completed in {LOGIN_WITHIN}"
         return Login(math.inf, why=why)
-    return Login(streak[0][0], frozenset(name for _, name in streak), _await_page(stage))
+
+    first_delay, _ = streak[0]
+    names = frozenset(name for _, name in streak)
+    return Login(after=first_delay, names=names, page=_await_page(stage))
 
 
 def _await_page(stage: Stage) -> bool:
@@ -67,15 +76,15 @@ def _await_page(stage: Stage) -> bool:
 
 def is_management_page(address: str, endpoint: ServiceEndpoint) -> bool:
     """Return whether / serves the management UI, which needs no login (3.8 to 4.3). Raise OSError if unreachable."""
-    host, port = dialling.locate(address, endpoint.port, 3)
+    host, port = dialling.locate(address, endpoint.port, HTTP_TIMEOUT)
     connection: http.client.HTTPConnection
     if endpoint.tls:
-        connection = http.client.HTTPSConnection(host, port, timeout=3, context=create_unverified_context())
+        connection = http.client.HTTPSConnection(host, port, timeout=HTTP_TIMEOUT, context=create_unverified_context())
     else:
-        connection = http.client.HTTPConnection(host, port, timeout=3)
+        connection = http.client.HTTPConnection(host, port, timeout=HTTP_TIMEOUT)
     try:
         connection.request("GET", f"{endpoint.prefix}/", headers={"Host": f"{address}:{endpoint.port}"})
         answer = connection.getresponse()
-        return answer.status == 200 and b"rabbitmq" in answer.read(65536).lower()
+        return answer.status == 200 and b"rabbitmq" in answer.read(MAX_PAGE_BYTES).lower()
     finally:
         connection.close()

@@ -26,6 +26,7 @@ class QueueWarnings:
 
 
 def read_warnings(nodes: Sequence[Node], queues: Sequence[Queue]) -> QueueWarnings:
+    """Search the whole log of each broker for warnings about these queues."""
     logs = {str(node): node.read_whole_log() for node in nodes}
     names = {(queue.vhost, queue.name) for queue in queues}
     logged = find_ignored_settings("\n".join(logs.values()))

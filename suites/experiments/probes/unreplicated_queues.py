@@ -1,4 +1,4 @@
-"""Unreplicated queues: what clients see while the hosting node is down, and what remains afterwards.
+"""Probes unreplicated queues: what clients see while the hosting node is down, and what remains afterwards.
 
 A durable and a non-durable queue each hold persistent and transient messages. Those that are expected to be lost are
 published without confirms; the queue's message count proves that they arrived.
@@ -13,28 +13,58 @@ from concurrent.futures import ThreadPoolExecutor
 from pytest_rmqha.errors import QueueTimeout
 from pytest_rmqha.testing import Cluster, InvariantNotUpheld, Node, Stage, ToolFailed, Workload, await_match, seconds
 
-DURABLE, NON_DURABLE = "plain.durable", "plain.nondurable"
-PERSISTENT, TRANSIENT, AFTER_REDECLARE = 100, 40, 20
+DURABLE = "plain.durable"
+NON_DURABLE = "plain.nondurable"
+
+# The numbers of messages, and the names of their streams.
+PERSISTENT = 100
+TRANSIENT = 40
+AFTER_REDECLARE = 20
 VANISHING = ("durable.transient", "nondurable.persistent", "nondurable.transient")
 STREAMS = ("durable.persistent", *VANISHING, "nondurable.redeclared")
-MISNAMED, NAMED = "payments.ha", "ha-payments"
-MISMATCHED_POLICY, MISMATCHED_PATTERN = "mirrors-for-payments", "^ha-"
+
+# Two queues, and a mirroring policy that matches only the second.
+MISNAMED = "payments.ha"
+NAMED = "ha-payments"
+MISMATCHED_POLICY = "mirrors-for-payments"
+MISMATCHED_PATTERN = "^ha-"
+
 ACCEPTED = "accepted"
+# An AMQP reply code, as in "(404, 'NOT_FOUND ...')" or "(406)".
 BROKER_REFUSAL = re.compile(r"\(4\d\d[,)]")
+# NOT_FOUND - home node 'rabbit@rmq2' of durable queue 'orders' in vhost '/' is down or inaccessible
 UNAVAILABLE = re.compile(r"NOT_FOUND.*(down or inaccessible|process is stopped by supervisor)", re.DOTALL)
 HTTP_TIMEOUT = "ReadTimeout"  # the HTTP library's exception, as the management adapter quotes it
 API_TIMEOUT = 5.0
 
 
 class Silence(str):
-    """The response to a query that timed out, as from 3.11 on for a queue whose node is down (docs/known-behaviour.md)."""
+    """The response to a query that timed out.
+
+    From 3.11 on, that happens for a queue whose node is down (docs/known-behaviour.md).
+    """
 
 
 class UnreplicatedQueues:
     """The queues on ``home``, and what each step observes. A release series may refuse the non-durable queue."""
 
+    # Set by fill()
+    nodes_before: dict[str, frozenset[str]]  # queue -> the nodes that host it
+    # Set by probe_during_outage()
+    durable_responses: tuple[str, str]  # to a passive and an active declaration
+    non_durable_response: str
+    non_durable_home: str | None
+    # Set by probe_after_outage(), for the durable queue
+    counts_after: dict[str, int]  # node -> the messages that it reports
+    nodes_after: frozenset[str]
+    # Set by count_deliveries()
+    delivered: dict[str, int]  # by stream
+
     def __init__(self, stage: Stage, workload: Workload, home: Node) -> None:
-        self._stage, self._cluster, self._workload, self.home = stage, stage.cluster, workload, home
+        self._stage = stage
+        self._cluster = stage.cluster
+        self._workload = workload
+        self.home = home
         self.queues = (DURABLE, NON_DURABLE) if stage.line.allows_transient_queues else (DURABLE,)
 
     def fill(self) -> None:
@@ -77,22 +107,30 @@ class UnreplicatedQueues:
 
     def count_deliveries(self) -> None:
         """Count the finished workload's deliveries, and remove the streams that must be lost from its history."""
-        self.delivered = {s.name: s.delivered.count() for s in self._workload.history.streams if s.name in STREAMS}
+        streams = self._workload.history.streams
+        self.delivered = {stream.name: stream.delivered.count() for stream in streams if stream.name in STREAMS}
         self._workload.leave_out(lambda stream: stream in VANISHING)
 
 
 class MisnamedQueue:
-    """Two queues on ``home``, of which ``MISNAMED`` misses the mirroring policy's pattern, and what each step observes."""
+    """Two queues on ``home``, of which ``MISNAMED`` misses the mirroring policy, and what each step observes."""
+
+    # Set by probe_during_outage()
+    matched_queue_leader: str
+    passive_response: str
 
     def __init__(self, cluster: Cluster, home: Node) -> None:
         """Set the policy and declare both queues."""
-        self._cluster, self._home = cluster, home
+        self._cluster = cluster
+        self._home = home
         cluster.policy(MISMATCHED_POLICY, MISMATCHED_PATTERN, ha_mode="all", ha_sync_mode="automatic")
         for queue in (MISNAMED, NAMED):
             cluster.declare(queue, home=home)
         cluster.await_synced(NAMED, copies=len(cluster.nodes))
-        self.policies_in_vhost = {str(p["name"]) for p in cluster.any_answering().api.get(f"policies/{cluster.vhost}")}
-        self.policy_in_force = {queue: _policy_of(home, cluster.vhost, queue) for queue in (MISNAMED, NAMED)}
+
+        policies = cluster.any_answering().api.get(f"policies/{cluster.vhost}")
+        self.policies_in_vhost = {str(policy["name"]) for policy in policies}
+        self.policy_in_force = {queue: _read_policy_name(home, cluster.vhost, queue) for queue in (MISNAMED, NAMED)}
         self.copies = {queue: cluster.replicas(queue).members for queue in (MISNAMED, NAMED)}
 
     def probe_during_outage(self, workload: Workload) -> None:
@@ -101,10 +139,12 @@ class MisnamedQueue:
         self.passive_response = try_declare(workload, MISNAMED, passive=True)
 
 
-def _policy_of(node: Node, vhost: str, queue: str) -> str:
+def _read_policy_name(node: Node, vhost: str, queue: str) -> str:
     """Return the queue's current policy name. The management API reports it several seconds late."""
-    found = f'{{ok, Q}} = rabbit_amqqueue:lookup(rabbit_misc:r(<<"{vhost}">>, queue, <<"{queue}">>))'
-    return "".join(node.evaluate(f"{found}, rabbit_policy:name(Q).").split('"')[1:2])
+    lookup = f'{{ok, Q}} = rabbit_amqqueue:lookup(rabbit_misc:r(<<"{vhost}">>, queue, <<"{queue}">>))'
+    output = node.evaluate(f"{lookup}, rabbit_policy:name(Q).")
+    parts = output.split('"')  # <<"name">>, or an atom if no policy applies
+    return parts[1] if len(parts) > 1 else ""
 
 
 def publish_unconfirmed(workload: Workload, queue: str, count: int, *, stream: str, persistent: bool = True) -> None:
@@ -119,7 +159,8 @@ def try_declarations(stage: Stage, workload: Workload, queue: str, home: Node) -
     """
     if stage.line.answers_for_dead_homes:
         return try_declare(workload, queue, passive=True), try_declare(workload, queue)
-    api, vhost = stage.cluster.any_answering(excluded=(home,)).api, stage.cluster.vhost
+    api = stage.cluster.any_answering(excluded=(home,)).api
+    vhost = stage.cluster.vhost
     # From 4.0 on, a redeclaration must repeat every original argument, including the leader locator.
     body = {"durable": True, "auto_delete": False, "arguments": {stage.line.home_argument: "client-local"}}
     with ThreadPoolExecutor(1) as pool:  # each request may take 5 s to time out
@@ -139,17 +180,20 @@ def _capture_response(ask: Callable[[], object]) -> str:
 
 
 def describe_failure(error: Exception) -> str:
+    """Return the error's message, marked as ``Silence`` if the queue did not answer."""
     return Silence(error) if isinstance(error, QueueTimeout) else str(error)
 
 
 def is_out_of_reach(answer: str, *, may_be_silent: bool) -> bool:
-    return bool(
-        UNAVAILABLE.search(answer) or (may_be_silent and (isinstance(answer, Silence) or HTTP_TIMEOUT in answer))
-    )
+    """Return whether the answer shows that the queue's node is down. A timeout counts if it ``may_be_silent``."""
+    if UNAVAILABLE.search(answer):
+        return True
+    has_timed_out = isinstance(answer, Silence) or HTTP_TIMEOUT in answer
+    return may_be_silent and has_timed_out
 
 
 def try_declare(workload: Workload, queue: str, *, durable: bool = True, passive: bool = False) -> str:
-    """Return the response to a declaration through the entry point: "accepted" or the refusal. Retry lost connections."""
+    """Declare a queue through the entry point, and return ``ACCEPTED`` or the refusal. Retry lost connections."""
 
     def ask() -> str:
         wanted = {"name": queue, "durable": durable, "arguments": {}, "passive": passive}

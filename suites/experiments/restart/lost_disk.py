@@ -1,4 +1,4 @@
-"""Recovery when the disk of the last broker to stop is lost.
+"""Recovers a cluster when the disk of the last broker to stop is lost.
 
 ``forget_cluster_node --offline`` on the previous one promotes stopped mirrors and lets it boot first. The lost broker
 then rejoins as a new node.
@@ -25,7 +25,9 @@ from pytest_rmqha.testing import (
 )
 
 MESSAGES = 100
-MIRRORED, PLAIN = "ha.led.by.the.lost", "only.on.the.lost"
+MIRRORED = "ha.led.by.the.lost"
+PLAIN = "only.on.the.lost"
+# Deletes a broker's data directory.
 WIPE = 'rm -rf "${RABBITMQ_MNESIA_BASE:-/var/lib/rabbitmq/mnesia}"'
 
 
@@ -46,68 +48,70 @@ class LostDisk:
     lost: str
     survivors: frozenset[str]
     confirmed: dict[str, int]
-    led_before: str | None
-    without: SurvivorState
+    led_before: str | None  # the mirrored queue's first leader
+    survivor_state: SurvivorState
     left_after: dict[str, int | None]  # messages by queue after a new broker has replaced the lost one
 
 
 @experiment(seconds=90)
 def lose_disk_of_last_stopped_node(stage: Stage) -> LostDisk:
+    """Fill a mirrored and an unreplicated queue on one broker, lose its disk, and count what is left."""
     cluster = stage.cluster
-    a, b, lost = cluster.nodes
+    first, second, lost = cluster.nodes
     queues = stage.mirrored(MIRRORED, home=lost), cluster.declare(PLAIN, home=lost)
     workload = stage.workload(*queues, quiet_clients=False)
     workload.prepare()
     stage.expect_loss(PLAIN, reason="their only replica was on the lost disk")
     confirmed = stage.fill_queues(workload, queues, MESSAGES)
-    led_before, without = cluster.replicas(MIRRORED).leader, SurvivorState()
+    led_before = cluster.replicas(MIRRORED).leader
+    survivor_state = SurvivorState()
 
-    a.flush_metadata()
-    b.flush_metadata()
-    with stage.chaos.inject(_lose_last_broker(cluster, (a, b), lost, without)):
-        pass
+    first.flush_metadata()
+    second.flush_metadata()
+    with stage.chaos.inject(_lose_last_broker(cluster, (first, second), lost, survivor_state)):
+        pass  # the heal is the recovery under test
     cluster.await_synced(MIRRORED, copies=3)
-    left = {queue: cluster.count_remaining(queue, a) for queue in queues}
+    left = {queue: cluster.count_remaining(queue, first) for queue in queues}
     workload.read_back(left)
-    survivors = frozenset({a.name, b.name})
+    survivors = frozenset({first.name, second.name})
     return LostDisk(
         lost=lost.name,
         survivors=survivors,
         confirmed=confirmed,
         led_before=led_before,
-        without=without,
+        without=survivor_state,
         left_after=left,
     )
 
 
-def _lose_last_broker(cluster: Cluster, survivors: tuple[Node, Node], lost: Node, seen: SurvivorState) -> Fault:
+def _lose_last_broker(cluster: Cluster, survivors: tuple[Node, Node], lost: Node, state: SurvivorState) -> Fault:
     """Kill the brokers in turn and wipe the last one's disk.
 
-    The heal follows the operator's procedure, and records the survivors' state in ``seen``.
+    The heal follows the operator's procedure, and records the survivors' state in ``state``.
     """
-    a, b = survivors
+    first, second = survivors
 
     def inject() -> None:
-        a.kill()
-        _await_seen_down(a, by=(b, lost))
-        b.kill()
+        first.kill()
+        _await_seen_down(first, by=(second, lost))
+        second.kill()
         lost.kill()
         lost.offline("sh", "-c", WIPE)
 
     def heal() -> None:
-        if b.state() != ServiceState.RUNNING:
-            b.offline("rabbitmqctl", "forget_cluster_node", "--offline", lost.name)
-            seen.alone = watch_solo_start(b, start_timed(b))
+        if second.state() != ServiceState.RUNNING:
+            second.offline("rabbitmqctl", "forget_cluster_node", "--offline", lost.name)
+            state.alone = watch_solo_start(second, start_timed(second))
         if lost.state() != ServiceState.RUNNING:
-            start_in_order((a,))
+            start_in_order((first,))
             await_clustered(survivors, within=seconds(90))
-            seen.members = {str(node): frozenset(node.view()) for node in survivors}
-            seen.left = {queue: cluster.count_remaining(queue, b) for queue in (MIRRORED, PLAIN)}
-            seen.led_by = cluster.replicas(MIRRORED, b).leader
-            b.run("rabbitmq-queues", "shrink", lost.name)
+            state.members = {str(node): frozenset(node.view()) for node in survivors}
+            state.left = {queue: cluster.count_remaining(queue, second) for queue in (MIRRORED, PLAIN)}
+            state.led_by = cluster.replicas(MIRRORED, second).leader
+            second.run("rabbitmq-queues", "shrink", lost.name)
             start_in_order((lost,))
         cluster.await_rejoined(lost, within=seconds(90))
-        grow_replicas(lost, b)
+        grow_replicas(lost, second)
 
     title = f"every broker killed one after the other, and the disk of {lost} lost"
     return replace(killed_whole(cluster), title=title, inject=inject, heal=heal)
@@ -115,7 +119,7 @@ def _lose_last_broker(cluster: Cluster, survivors: tuple[Node, Node], lost: Node
 
 def _await_seen_down(node: Node, by: tuple[Node, ...]) -> None:
     await_match(
-        lambda: [one.running_peers() for one in by],
+        lambda: [peer.running_peers() for peer in by],
         lambda views: not any(node.name in view for view in views),
         what=f"the peers of {node} to report it down",
         within=seconds(15),

@@ -1,4 +1,4 @@
-"""A power cut under load, and the check of what it cost: the lost messages, and how long before the cut they were published.
+"""Cuts the power under load, and checks which messages were lost and how long before the cut they were published.
 
 No consumer runs before the cut, because a message that was delivered at once would hide that it never reached a disk.
 """
@@ -12,13 +12,14 @@ from collections.abc import Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, replace
 
+from experiments.events import find_last_injection
 from experiments.restart.whole_cluster import seconds_since_heal
 from experiments.workloads.queue_load import QueueLoad
 from experiments.workloads.queue_loss import QueueLoss
-from experiments.workloads.user_queues import load_access
+from experiments.workloads.user_queues import collect_affected_queues, load_access
 from pytest_rmqha.checkers.delivery import LOSS, RECOVERY_POINT
 from pytest_rmqha.queues.plan import MAX_BACKLOG, Target
-from pytest_rmqha.queues.queue import RecoveryPoint, find_recovery_point
+from pytest_rmqha.queues.queue import Queue, RecoveryPoint, find_recovery_point
 from pytest_rmqha.queues.size import extend_for_queues
 from pytest_rmqha.testing import (
     Budget,
@@ -39,18 +40,36 @@ from pytest_rmqha.testing import (
     with_grace,
 )
 
-Counters = Mapping[str, Mapping[str, int]]
 LEAD = 2.0
+"""Seconds for which the load runs before the cut, at least."""
 WRITEBACK = 35.0
 """Seconds within which Linux writes cached data by default: ``dirty_expire_centisecs`` and one more interval."""
 FREEZE = 0.5
 """Seconds between the request to freeze a broker and its last confirm."""
-MOST = MAX_BACKLOG - 10
+MAX_MESSAGES = MAX_BACKLOG - 10
+"""The most messages that are published to one queue."""
+SAMPLE_INTERVAL = 0.1
 SERVED_WITHIN = seconds(30)
 REMEDY = (
     "Use a quorum queue, which syncs before it confirms, or accept the loss under recovery_points in the "
     "--rmq-agreement file"
 )
+
+
+@dataclass(frozen=True)
+class CounterSample:
+    """The counters of every stream at one moment."""
+
+    at: float
+    streams: Mapping[str, Mapping[str, int]]
+
+    @property
+    def attempted(self) -> dict[str, int]:
+        return {name: counters["attempted"] for name, counters in self.streams.items()}
+
+    @property
+    def confirmed(self) -> dict[str, int]:
+        return {name: counters["confirmed"] for name, counters in self.streams.items()}
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -74,8 +93,9 @@ class PowerCut:
 
     def has_recovery_point(self, stream: Stream) -> bool:
         """Return whether the loss has both ends: an older message survived, and so did all that followed the cut."""
-        lost = [*stream.lost.ones()]
-        return next(stream.confirmed.ones()) < lost[0] and lost[-1] < self.attempted[stream.name]
+        lost = list(stream.lost.ones())
+        first_confirmed = next(stream.confirmed.ones())
+        return first_confirmed < lost[0] and lost[-1] < self.attempted[stream.name]
 
     def describe_loss(self, stream: Stream) -> str:
         loss = f"{self.targets[stream.name].queue} lost {stream.lost.count()} of {stream.confirmed.count()} messages"
@@ -91,51 +111,88 @@ def cut_power_under_load(
     stage: Stage, fault: Fault, targets: Sequence[Target], healthy_within: Budget = seconds(60)
 ) -> PowerCut:
     """Publish to the queues, cut the power, boot the hosts, and read the queues back."""
-    with load_access(stage, {queue for target in targets for queue in target.affected_queues}):
+    has_survivors = any(node.service not in fault.targets for node in stage.cluster.nodes)
+    with load_access(stage, collect_affected_queues(targets)):
         _write_declarations(stage, targets)
         load = QueueLoad(stage, targets)
-        began, streams = clock.now(), load.publish_steadily(MOST)
+        began = clock.now()
+        targets_by_stream = load.publish_steadily(MAX_MESSAGES)
+
+        # The sampling ends once the fault is injected, while the outage goes on.
         with contextlib.ExitStack() as outage:
             with _sampling(load) as samples:
                 if not _is_served(load):
                     raise NoVerdict("the power was not cut, because not every publisher was served beforehand")
                 await_exposure(stage, targets)
                 outage.enter_context(stage.chaos.inject(fault))
-            cut_at = max(event.at for event in stage.events if event.kind == "fault.injected")
-            if has_survivors := any(node.service not in fault.targets for node in stage.cluster.nodes):
+            cut_at = find_last_injection(stage.events).at
+            if has_survivors:
                 _is_served(load)  # so that new leaders confirm messages that the returning broker must catch up with
-        what = "a healthy stack after its boot"
-        within = extend_for_queues(with_grace(healthy_within), stage.stack.steady.queue_count)
-        problems = poll_until(stage.stack.steady.problems, lambda found: not found, what=what, within=within)
-        healthy_after, is_served = seconds_since_heal(stage.events), not problems and _is_served(load)
-        has_spent_load = max(_count(load.workload.status()["streams"], "attempted").values()) >= MOST
-        load.workload.stop(stream="*")
-        # A queue that has not come back must not hide what the others have lost.
-        load.readable = [queue for queue in load.readable if not any(f"{queue} " in text for text in problems)]
-        history, _ = load.collect()
-    before = [(at, one) for at, one in samples if at <= cut_at]
-    after = next(one for at, one in samples if at > cut_at)
-    frozen = next((one for at, one in samples if has_survivors and at > cut_at + FREEZE), samples[-1][1])
-    earlier = next((_count(one, "confirmed") for at, one in reversed(before) if at <= cut_at - LEAD), {})
+
+        problems = _await_healthy(stage, healthy_within)
+        healthy_after = seconds_since_heal(stage.events)
+        is_served = not problems and _is_served(load)
+        has_spent_load = max(_take_sample(load).attempted.values()) >= MAX_MESSAGES
+        history = _read_back(load, problems)
+
+    attempts = [(cut_at - sample.at, sample.attempted) for sample in samples if sample.at <= cut_at]
+    sample_at_cut = _find_sample_after(samples, cut_at + FREEZE) if has_survivors else samples[-1]
     return PowerCut(
         history=history,
-        targets=streams,
-        attempts=[(cut_at - began, {}), *((cut_at - at, _count(one, "attempted")) for at, one in before)],
-        attempted=_count(frozen, "attempted"),
+        targets=targets_by_stream,
+        attempts=[(cut_at - began, {}), *attempts],
+        attempted=sample_at_cut.attempted,
         has_spent_load=has_spent_load,
-        idle=[str(streams[name].queue) for name in streams if after[name]["confirmed"] == earlier.get(name, 0)],
+        idle=_find_idle_queues(targets_by_stream, samples, cut_at),
         problems=problems,
         healthy_after=healthy_after,
         is_served=is_served,
     )
 
 
+def _await_healthy(stage: Stage, limit: Budget) -> Sequence[str]:
+    """Wait for the stack to become healthy, and return the problems that remain."""
+    what = "a healthy stack after its boot"
+    within = extend_for_queues(with_grace(limit), stage.stack.steady.queue_count)
+    return poll_until(stage.stack.steady.problems, lambda problems: not problems, what=what, within=within)
+
+
+def _read_back(load: QueueLoad, problems: Sequence[str]) -> History:
+    """Stop publishing and drain the healthy queues. One that has not come back must not hide what the others lost."""
+
+    def has_problem(queue: Queue) -> bool:
+        return any(f"{queue} " in problem for problem in problems)
+
+    load.workload.stop(stream="*")
+    load.readable = [queue for queue in load.readable if not has_problem(queue)]
+    history, _ = load.collect()
+    return history
+
+
+def _find_sample_after(samples: Sequence[CounterSample], moment: float) -> CounterSample:
+    """Return the first sample after this moment, or else the last one."""
+    for sample in samples:
+        if sample.at > moment:
+            return sample
+    return samples[-1]
+
+
+def _find_idle_queues(targets: Mapping[str, Target], samples: Sequence[CounterSample], cut_at: float) -> list[str]:
+    """Return the queues that confirmed nothing in the last ``LEAD`` seconds before the cut."""
+    early_samples = [sample for sample in samples if sample.at <= cut_at - LEAD]
+    before = early_samples[-1].confirmed if early_samples else {}
+    after = _find_sample_after(samples, cut_at).confirmed
+    return [str(target.queue) for stream, target in targets.items() if after[stream] == before.get(stream, 0)]
+
+
 def await_exposure(stage: Stage, targets: Sequence[Target]) -> None:
     """Let the load run for longer than an agreed recovery point, or a loss could never exceed it.
 
-    The engine's kernel is not the servers', and may cache data for minutes, so imitate the default writeback at its latest.
+    The engine's kernel is not the servers', and may cache data for minutes, so imitate the default writeback at its
+    latest.
     """
-    agreed = max((point.seconds for target in targets if (point := _find_point(stage, target))), default=0)
+    points = [_find_point(stage, target) for target in targets]
+    agreed = max((point.seconds for point in points if point), default=0)
     watch_for(LEAD, "the load before the power cut")
     if agreed >= WRITEBACK:
         stage.cluster.nodes[0].get_disks().sync()
@@ -144,15 +201,15 @@ def await_exposure(stage: Stage, targets: Sequence[Target]) -> None:
 
 
 @contextlib.contextmanager
-def _sampling(load: QueueLoad) -> Iterator[list[tuple[float, Counters]]]:
-    """Record every stream's counters ten times a second, also while the fault is being injected, and once at the end."""
-    samples: list[tuple[float, Counters]] = []
+def _sampling(load: QueueLoad) -> Iterator[list[CounterSample]]:
+    """Record every stream's counters in the background throughout the block, and once more at its end."""
+    samples: list[CounterSample] = []
     is_over = threading.Event()
 
     def record() -> None:
         while True:
-            is_last = is_over.wait(0.1)
-            samples.append((clock.now(), load.workload.status()["streams"]))
+            is_last = is_over.wait(SAMPLE_INTERVAL)
+            samples.append(_take_sample(load))
             if is_last:
                 return
 
@@ -165,13 +222,14 @@ def _sampling(load: QueueLoad) -> Iterator[list[tuple[float, Counters]]]:
         recording.result()
 
 
-def _count(counters: Counters, kind: str) -> dict[str, int]:
-    return {name: one[kind] for name, one in counters.items()}
+def _take_sample(load: QueueLoad) -> CounterSample:
+    return CounterSample(clock.now(), load.workload.status()["streams"])
 
 
 def _write_declarations(stage: Stage, targets: Sequence[Target]) -> None:
     """Imitate a cluster that has run for some time: only the load is still cached when the power fails."""
-    if quorum := [target.queue for target in targets if target.queue.type == "quorum"]:
+    quorum = [target.queue for target in targets if target.queue.type == "quorum"]
+    if quorum:
         stage.cluster.await_written(quorum[-1].name, quorum[-1].vhost)
     else:
         stage.cluster.at_once(lambda node: node.flush_metadata())
@@ -179,11 +237,15 @@ def _write_declarations(stage: Stage, targets: Sequence[Target]) -> None:
 
 
 def _is_served(load: QueueLoad) -> bool:
+    """Return whether every publisher that still has messages to send gets a new confirm in time."""
     before = load.workload.progress()
 
     def has_advanced() -> bool:
-        now = load.workload.status()["streams"]
-        return all(one["confirmed"] > before[name][0] or one["attempted"] >= MOST for name, one in now.items())
+        for name, counters in load.workload.status()["streams"].items():
+            confirmed_before, _ = before[name]
+            if counters["confirmed"] <= confirmed_before and counters["attempted"] < MAX_MESSAGES:
+                return False
+        return True
 
     return matches_in_time(has_advanced, bool, what="a confirm for every publisher", within=SERVED_WITHIN, every=0.1)
 
@@ -198,42 +260,80 @@ def split_by_recovery_point(stage: Stage, kind: Sequence[Target]) -> list[list[T
     for target in kind:
         point = _find_point(stage, target)
         parts.setdefault(point.seconds if point else None, []).append(target)
-    return [*parts.values()]
+    return list(parts.values())
 
 
-def check_loss(stage: Stage, seen: PowerCut) -> Iterator[Verdict]:
-    """Check that no confirmed message is lost. A loss within an agreed recovery point is judged apart, as a condition."""
-    losing = {stream.name: stream for stream in seen.history.streams if stream.lost.count()}
-    excused, exceeded = [], []
-    for name, stream in losing.items():
-        queue, point = seen.targets[name].queue, _find_point(stage, seen.targets[name])
-        age = math.ceil(10 * seen.measure_age(stream)) / 10 if seen.has_recovery_point(stream) else math.inf
-        if point and age <= point.seconds:
-            excused.append(name)
-            stage.expect_loss(name, reason=f"the agreement accepts a recovery point of {point.seconds:g} s for {queue}")
-            assumed = f", assuming that Linux writes cached data within {WRITEBACK:g} s" * (point.seconds >= WRITEBACK)
-            failed = check(RECOVERY_POINT, False, seen.describe_loss(stream) + assumed)
-            verdict = replace(failed, is_safety=True, unit="s")
-            yield replace(verdict, measured=age, budget=0, measure=RECOVERY_POINT, queue=(queue.vhost, queue.name))
+def check_loss(stage: Stage, cut: PowerCut) -> Iterator[Verdict]:
+    """Check that no confirmed message is lost. A loss within an agreed recovery point gets a verdict of its own."""
+    excused_names = []
+    unexcused = []
+    for stream in cut.history.streams:
+        if not stream.lost.count():
+            continue
+        point = _find_point(stage, cut.targets[stream.name])
+        if point and _measure_recovery_point(cut, stream) <= point.seconds:
+            excused_names.append(stream.name)
+            yield _excuse_loss(stage, cut, stream, point)
         else:
-            exceeded.append(seen.describe_loss(stream) + (f" (agreed: {point.seconds:g} s)" if point else ""))
-    rest = seen.history.only(lambda name: name not in excused)
-    if exceeded:
-        loss = QueueLoss(stage.stack)
-        verdict = loss.check(rest, [], "in the power cut")
-        queues = [seen.targets[name].queue for name in losing if name not in excused]
-        reason = f"{verdict.reason}: {format_list(exceeded, separator='; ')}"
-        has_quorum = any(queue.type == "quorum" for queue in queues)
-        fix = "A quorum queue syncs before it confirms: look for a setting that disables that" if has_quorum else REMEDY
-        lines = [line for one in queues for line in loss.locate(one, ["name"], f"its type is {one.type}", fix=fix)]
-        yield replace(verdict, reason=reason, locations=tuple(dict.fromkeys(lines)), fix=fix)
-    elif unsure := [str(seen.targets[one.name].queue) for one in seen.history.streams if one.unseen.count()]:
-        yield Verdict(
-            Outcome.UNDECIDED, LOSS, f"{format_list(unsure)} could not be read to the end after the power cut"
-        )
-    elif seen.idle:
-        yield Verdict(
-            Outcome.UNDECIDED, LOSS, f"{format_list(seen.idle)} confirmed nothing in the {LEAD:g} s before the cut"
-        )
-    elif rest.streams:
-        yield QueueLoss(stage.stack).check(rest, [], "in the power cut")
+            unexcused.append(stream)
+
+    history = cut.history.only(lambda name: name not in excused_names)
+    unread = [cut.targets[stream.name].queue for stream in cut.history.streams if stream.unseen.count()]
+    if unexcused:
+        yield _report_loss(stage, cut, history, unexcused)
+    elif unread:
+        reason = f"{format_list(unread)} could not be read to the end after the power cut"
+        yield Verdict(Outcome.UNDECIDED, LOSS, reason)
+    elif cut.idle:
+        reason = f"{format_list(cut.idle)} confirmed nothing in the {LEAD:g} s before the cut"
+        yield Verdict(Outcome.UNDECIDED, LOSS, reason)
+    elif history.streams:
+        yield QueueLoss(stage.stack).check(history, [], "in the power cut")
+
+
+def _measure_recovery_point(cut: PowerCut, stream: Stream) -> float:
+    """Return how far back the loss reaches, rounded up to a tenth of a second, or infinity if it is unbounded."""
+    if not cut.has_recovery_point(stream):
+        return math.inf
+    return math.ceil(10 * cut.measure_age(stream)) / 10
+
+
+def _excuse_loss(stage: Stage, cut: PowerCut, stream: Stream, point: RecoveryPoint) -> Verdict:
+    """Declare the loss as expected, and return the failed verdict that the agreement then accepts as a condition."""
+    queue = cut.targets[stream.name].queue
+    stage.expect_loss(stream.name, reason=f"the agreement accepts a recovery point of {point.seconds:g} s for {queue}")
+
+    reason = cut.describe_loss(stream)
+    if point.seconds >= WRITEBACK:
+        reason += f", assuming that Linux writes cached data within {WRITEBACK:g} s"
+    return replace(
+        check(RECOVERY_POINT, False, reason),
+        is_safety=True,
+        unit="s",
+        measured=_measure_recovery_point(cut, stream),
+        budget=0,
+        measure=RECOVERY_POINT,
+        queue=(queue.vhost, queue.name),
+    )
+
+
+def _report_loss(stage: Stage, cut: PowerCut, history: History, streams: Sequence[Stream]) -> Verdict:
+    """Return the failed verdict for the streams whose loss no agreement covers."""
+    descriptions = []
+    for stream in streams:
+        description = cut.describe_loss(stream)
+        if point := _find_point(stage, cut.targets[stream.name]):
+            description += f" (agreed: {point.seconds:g} s)"
+        descriptions.append(description)
+
+    loss = QueueLoss(stage.stack)
+    verdict = loss.check(history, [], "in the power cut")
+    reason = f"{verdict.reason}: {format_list(descriptions, separator='; ')}"
+
+    queues = [cut.targets[stream.name].queue for stream in streams]
+    has_quorum = any(queue.type == "quorum" for queue in queues)
+    fix = "A quorum queue syncs before it confirms: look for a setting that disables that" if has_quorum else REMEDY
+    locations = []
+    for queue in queues:
+        locations += loss.locate(queue, ["name"], f"its type is {queue.type}", fix=fix)
+    return replace(verdict, reason=reason, locations=tuple(dict.fromkeys(locations)), fix=fix)

@@ -1,4 +1,4 @@
-"""Probes for a broker that is started without its peers.
+"""Watches a broker that is started without its peers.
 
 A broker counts as waiting if it logs so and serves nothing for 5 s: every boot logs the line, and one that continues
 serves 0.7 to 1.3 s later (3.10.8). At any log level, it also counts as waiting if only its distribution port listens
@@ -34,13 +34,20 @@ from pytest_rmqha.testing import (
 )
 
 WAITING = "Waiting for Mnesia tables"
-FAILED, REMEDY = "Timeout contacting cluster nodes", "rabbitmqctl force_boot"
-"""The cause and the remedy that a failed boot logs (rabbit_prelaunch_errors.erl, v3.10.8)."""
+# The cause and the remedy that a failed boot logs (rabbit_prelaunch_errors.erl, v3.10.8).
+FAILED = "Timeout contacting cluster nodes"
+REMEDY = "rabbitmqctl force_boot"
+
+# Reads the Raft state of the metadata store. Khepri logs nothing for minutes, but its member keeps requesting votes.
 ELECTION = "[element(2, Member) || Member <- ets:lookup(ra_state, rabbitmq_metadata)]."
-"""Khepri logs nothing for minutes, but its member keeps requesting votes (``pre_vote``, ``candidate``)."""
-EPMD, DISTRIBUTION = 4369, 25672
+REQUESTS_VOTES = re.compile(r"pre_vote|candidate")  # [pre_vote]
+
+EPMD = 4369
+DISTRIBUTION = 25672
 EPHEMERAL = 32768  # the start of the kernel's default ip_local_port_range
-MIN_REPORTED_WAIT, MIN_SILENT_WAIT = 5.0, 70.0
+
+MIN_REPORTED_WAIT = 5.0
+MIN_SILENT_WAIT = 70.0
 USUAL_WATCH = 45.0
 MAX_WATCH = seconds(90)
 EXCLUDED_FOR = 35.0
@@ -50,7 +57,12 @@ A normal boot serves within 15 s. ``watch_waiting`` needs 70 s because dead peer
 time, whereas a peer that refuses the cookie answers at once.
 """
 
+# A row of /proc/net/tcp in the state LISTEN (0A), with its address and port: "0: 00000000:1628 00000000:0000 0A ..."
 LISTENING = re.compile(r"^\s*\d+:\s+([0-9A-F]+):([0-9A-F]{4})\s+\S+\s+0A\s", re.MULTILINE)
+IPV4_DIGITS = 8
+IPV4_MAPPED_PREFIX = "0" * 16 + "FFFF0000"
+IPV6_LOOPBACK = "0" * 24 + "01000000"
+
 NORMAL_BOOT = 20.0
 """Seconds for a boot on two busy cores. Mnesia is queried only after that, because a query slows the boot."""
 
@@ -82,48 +94,61 @@ class PeerWait:
             f"only its distribution port listened for the last {self.silent_for:.0f} s",
         ]
         if self.served:
-            parts.append(f"it accepted clients on {', '.join(str(port) for port in sorted(self.served))}")
+            ports = ", ".join(str(port) for port in sorted(self.served))
+            parts.append(f"it accepted clients on {ports}")
         return ", ".join(parts)
 
 
-def extend_by_watch_time(budget: Budget, *wait: PeerWait) -> Budget:
+def extend_by_watch_time(budget: Budget, *waits: PeerWait) -> Budget:
     """Return ``budget`` plus the watch time beyond 45 s, during which the experiment itself kept the peers down."""
-    return replace(budget, stated=budget.stated + max(0.0, sum(one.lasted for one in wait) - USUAL_WATCH))
+    watched = sum(wait.lasted for wait in waits)
+    excess = max(0.0, watched - USUAL_WATCH)
+    return replace(budget, stated=budget.stated + excess)
 
 
 def watch_waiting(node: Node, since: float, line: Line | None = None) -> PeerWait:
     """Watch a broker, started at ``since`` (monotonic seconds), until it waits, serves, or 90 s have passed."""
-    return _watch(node, since, line, lambda seen: seen.waited, f"{node} to wait for its peers", MAX_WATCH)
+    return _watch(node, since, line, lambda wait: wait.waited, f"{node} to wait for its peers", MAX_WATCH)
 
 
 def watch_excluded(node: Node, since: float, line: Line | None = None) -> PeerWait:
     """Watch a refused broker, started at ``since``, until it serves, has waited for 5 s, or 35 s have passed."""
     what = f"{node} to stay out of the cluster"
-    return _watch(node, since, line, lambda seen: seen.proves_exclusion, what, seconds(EXCLUDED_FOR + 20))
+    return _watch(node, since, line, lambda wait: wait.proves_exclusion, what, seconds(EXCLUDED_FOR + 20))
 
 
 def _watch(
     node: Node, since: float, line: Line | None, is_enough: Callable[[PeerWait], bool], what: str, within: Budget
 ) -> PeerWait:
-    """Failed polls are ignored. If the distribution port closes, the broker has restarted and the count is reset."""
-    seen = PeerWait(reported=False, served=frozenset(), silent_for=0.0, lasted=0.0)
-    silent_since: list[float] = []
-    reported_since: list[float] = []
+    """Poll a broker until it serves clients, the evidence ``is_enough``, or the time is up.
+
+    Failed polls are ignored. If the distribution port closes, the broker has restarted and its silence begins anew.
+    """
+    evidence = PeerWait(reported=False, served=frozenset(), silent_for=0.0, lasted=0.0)
+    silent_since: float | None = None
+    reported_since: float | None = None
 
     def poll() -> PeerWait:
-        nonlocal seen
-        ports, at = listening_ports(node), clock.now()
+        nonlocal evidence, silent_since, reported_since
+        ports = listening_ports(node)
+        now = clock.now()
         if node.distribution_port not in ports:
-            silent_since.clear()
-        elif not silent_since:
-            silent_since.append(at)
-        if not reported_since and reports_waiting(node, since, line):
-            reported_since.append(at)
-        silent_for = at - silent_since[0] if silent_since else 0.0
-        reported_for = at - reported_since[0] if reported_since else 0.0
-        served = seen.served | client_ports(ports, node)
-        seen = PeerWait(bool(reported_since), served, silent_for, at - since, reported_for, seen.polls + 1)
-        return seen
+            silent_since = None
+        elif silent_since is None:
+            silent_since = now
+
+        if reported_since is None and reports_waiting(node, since, line):
+            reported_since = now
+
+        evidence = PeerWait(
+            reported=reported_since is not None,
+            served=evidence.served | client_ports(ports, node),
+            silent_for=0.0 if silent_since is None else now - silent_since,
+            lasted=now - since,
+            reported_for=0.0 if reported_since is None else now - reported_since,
+            polls=evidence.polls + 1,
+        )
+        return evidence
 
     matches_in_time(
         poll,
@@ -133,15 +158,15 @@ def _watch(
         every=0.5,
         ignore=(ToolFailed,),
     )
-    return seen
+    return evidence
 
 
 def reports_waiting(node: Node, since: float, line: Line | None = None) -> bool:
     """Return whether the broker has logged that it waits for Mnesia tables or, with Khepri, is requesting votes."""
     if line is None or not line.metadata_needs_majority:
-        return any(WAITING in line for line in node.read_log(since))
+        return any(WAITING in log_line for log_line in node.read_log(since))
     try:
-        return re.search(r"pre_vote|candidate", node.evaluate(ELECTION)) is not None
+        return REQUESTS_VOTES.search(node.evaluate(ELECTION)) is not None
     except ToolFailed:  # the Erlang VM is not running yet
         return False
 
@@ -151,8 +176,12 @@ def client_ports(ports: frozenset[int], node: Node | None = None) -> frozenset[i
 
     Early in its boot a broker briefly listens on an ephemeral port, to check whether its node name is in use.
     """
-    epmd, distribution = (node.epmd_port, node.distribution_port) if node else (EPMD, DISTRIBUTION)
-    return frozenset(port for port in ports - {epmd, distribution} if port < EPHEMERAL or distribution in ports)
+    epmd = node.epmd_port if node else EPMD
+    distribution = node.distribution_port if node else DISTRIBUTION
+    others = frozenset(ports - {epmd, distribution})
+    if distribution in ports:
+        return others
+    return frozenset(port for port in others if port < EPHEMERAL)
 
 
 def start_timed(node: Node) -> float:
@@ -175,8 +204,9 @@ def listening_ports(node: Node) -> frozenset[int]:
 
 def _is_loopback(address: str) -> bool:
     """Test an address from /proc/net, whose words are in host byte order: 127.0.0.11 is 0B00007F."""
-    is_v4 = len(address) == 8 or address.startswith("0" * 16 + "FFFF0000")
-    return address.endswith("7F") if is_v4 else address == "0" * 24 + "01000000"
+    if len(address) == IPV4_DIGITS or address.startswith(IPV4_MAPPED_PREFIX):
+        return address.endswith("7F")
+    return address == IPV6_LOOPBACK
 
 
 @dataclass(frozen=True)
@@ -213,7 +243,7 @@ def watch_solo_start(node: Node, since: float) -> SoloStart:
     try:
         return await_match(
             poll,
-            lambda seen: seen.as_documented,
+            lambda start: start.as_documented,
             what=f"{node} to start without its peers",
             within=MAX_WATCH,
             ignore=(ToolFailed,),
@@ -240,25 +270,31 @@ class FailedBoot:
 
 def watch_failing_boot(node: Node, since: float, *, failed: str = FAILED, remedy: str = REMEDY) -> FailedBoot:
     """Watch a broker, started at ``since``, until it logs ``failed`` and ``remedy``, serves, or 90 s have passed."""
-    seen = FailedBoot()
+    evidence = FailedBoot()
 
     def poll() -> FailedBoot:
-        nonlocal seen
-        served = seen.served
+        nonlocal evidence
+        served = evidence.served
         with contextlib.suppress(ToolFailed):  # the container may exit with the broker
             served |= client_ports(listening_ports(node), node)
-        before, why, after = "\n".join(node.read_log(since)).partition(failed)
-        seen = FailedBoot(before.count(WAITING), bool(why) and remedy in after, served, clock.now() - since)
-        return seen
+        log = "\n".join(node.read_log(since))
+        before_failure, failure, after_failure = log.partition(failed)
+        evidence = FailedBoot(
+            tries=before_failure.count(WAITING),
+            logged_failure=bool(failure) and remedy in after_failure,
+            served=served,
+            lasted=clock.now() - since,
+        )
+        return evidence
 
     matches_in_time(
         poll,
-        lambda now: now.logged_failure or bool(now.served),
+        lambda boot: boot.logged_failure or bool(boot.served),
         what=f"the boot of {node} to fail",
         within=MAX_WATCH,
         every=0.5,
     )
-    return seen
+    return evidence
 
 
 def start_stopped_nodes(nodes: Sequence[Node], needed: Node) -> None:

@@ -1,4 +1,4 @@
-"""Restarts of the entire cluster under load, and the queues, exchanges, bindings and messages that survive them.
+"""Restarts the entire cluster under load, and observes which queues, exchanges, bindings and messages survive.
 
 Queues without consumers hold a known number of messages, so that the survivors can be counted.
 """
@@ -12,9 +12,9 @@ from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager, nullcontext, suppress
 from dataclasses import dataclass, replace
 
+from experiments.events import get_end_time, list_events
 from experiments.probes.logins import probe_login
 from experiments.restart.start_alone import PeerWait, SoloStart, start_timed, watch_solo_start, watch_waiting
-from pytest_rmqha.checkers.observed import observed
 from pytest_rmqha.node import read_partition_strategy
 from pytest_rmqha.outside import BrokerApi
 from pytest_rmqha.testing import (
@@ -50,10 +50,15 @@ from pytest_rmqha.testing import (
     stopped_whole,
 )
 
-PERSISTENT, TRANSIENT = 100, 40
+# The numbers of messages that wait in a queue.
+PERSISTENT = 100
+TRANSIENT = 40
+
+# Base64 in an Erlang binary: <<"cHJvZA==">>, or <<>> if it is empty.
 ERLANG_BINARY = re.compile(r'<<(?:"([A-Za-z0-9+/=]*)")?>>')
 
-DURABLE, NON_DURABLE = "durable", "nondurable"
+DURABLE = "durable"
+NON_DURABLE = "nondurable"
 KEPT = frozenset({"durable.queue", "durable.exchange", "durable.exchange→durable.queue"})
 MAY_BE_LOST = ("transient.durable", "persistent.nondurable")
 SURVIVING = {
@@ -64,7 +69,7 @@ SURVIVING = {
 }
 """Messages by stream that a restart keeps. Those of the non-durable queue disappear with it."""
 
-Objects = frozenset[str]
+Objects = frozenset[str]  # the names of queues, exchanges and bindings
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -78,13 +83,15 @@ class ClusterRestart:
 
 
 def restart_under_load(stage: Stage, fault: Fault, *, transient: int = 0, sudden: bool = False) -> ClusterRestart:
-    """Inject and heal the fault under load, with 100 persistent messages in a replicated and in an unreplicated queue.
+    """Inject and heal the fault under load, with 100 persistent messages in a replicated and an unreplicated queue.
 
     Each also gets ``transient`` transient messages, which only a quorum queue keeps.
     Set ``sudden`` if the fault leaves the brokers no time to write.
     """
     first = stage.cluster.nodes[0]
-    parked = (stage.replicated("parked.ha", home=first), stage.cluster.declare("parked.plain", home=first))
+    replicated = stage.replicated("parked.ha", home=first)
+    plain = stage.cluster.declare("parked.plain", home=first)
+    parked = (replicated, plain)
     workload = stage.workload_led_by(first)
     workload.prepare()
     if transient:
@@ -105,18 +112,23 @@ def restart_under_load(stage: Stage, fault: Fault, *, transient: int = 0, sudden
         left = {queue: stage.cluster.settled_messages(queue, first) for queue in parked}
         for queue in parked:
             workload.consume(queue)
+
     workload.leave_out(lambda stream: stream.startswith("transient."))
-    replicated, plain = parked
-    expected = {replicated: PERSISTENT + (0 if stage.line.has_mirrors else transient), plain: PERSISTENT}
+
+    expected = {replicated: PERSISTENT, plain: PERSISTENT}
+    if not stage.line.has_mirrors:
+        expected[replicated] += transient
     return ClusterRestart(history=workload.history, left=left, expected=expected, healthy_after=healthy_after)
 
 
 def seconds_since_heal(events: Sequence[Event]) -> float:
-    healed = [e for e in events if e.kind == "fault.healed"]
-    return clock.now() - max(e.at + float(str(e.data.get("took", 0))) for e in healed)
+    """Return the seconds since the last heal was complete."""
+    healed_at = max(get_end_time(heal) for heal in list_events(events, "fault.healed"))
+    return clock.now() - healed_at
 
 
 def check_healthy(healthy_after: float, budget: Budgets, diagnose: Diagnoser) -> Verdict:
+    """Check that the cluster became healthy within the limit for a cold start."""
     limit = budget.of(COLD_START, "boot")
     return check_time("whole_again", healthy_after, limit, "the cluster", "become healthy", diagnose(Symptom.FORMED))
 
@@ -124,6 +136,7 @@ def check_healthy(healthy_after: float, budget: Budgets, diagnose: Diagnoser) ->
 def check_messages_kept(
     restart: ClusterRestart, diagnose: Diagnoser = skip_diagnosis, name: str = "persistent_messages_are_left"
 ) -> Verdict:
+    """Check that each parked queue has exactly the expected number of messages."""
     reason = f"messages after the restart: {format_remaining(restart.left)}; expected {format_names(restart.expected)}"
     return check(name, bool(restart.left) and restart.left == restart.expected, reason, diagnose(Symptom.FORMED))
 
@@ -150,36 +163,45 @@ class OrderedRestart:
 
 @experiment(seconds=41, symptoms=[Symptom.FORMED])
 def restart_cluster_in_reverse_order(stage: Stage) -> OrderedRestart:
-    """Restart in the documented order. If metadata needs a majority, start the others without waiting for the first."""
+    """Restart in the documented order. If metadata needs a majority, do not wait for the first broker to run."""
     cluster = stage.cluster
     backwards = cluster.nodes[::-1]
-    alone: list[SoloStart] = []
-    together = _count_stopped_last(cluster)
+    stopped_last = _count_stopped_last(cluster)
+    solo_starts: list[SoloStart] = []
 
     def start_the_last_then_the_others() -> None:
         started = clock.now()
-        start_in_order(backwards[:together])
+        start_in_order(backwards[:stopped_last])
         try:
             if not stage.line.metadata_needs_majority:
-                alone.append(watch_solo_start(backwards[0], started))
+                solo_starts.append(watch_solo_start(backwards[0], started))
         finally:
-            start_in_order(backwards[together:])
+            start_in_order(backwards[stopped_last:])
 
     stop_all = stopped_whole(cluster, stop=cluster.nodes, start=backwards)
     fault = replace(stop_all, heal=start_the_last_then_the_others)
     with ThreadPoolExecutor(max_workers=len(cluster.nodes)) as pool:
-        configured = frozenset(filter(None, pool.map(configured_name, cluster.nodes)))
-    name = f"renamed-{stage.started:.0f}"
-    with nullcontext() if stage.is_on_servers else _cluster_renamed(cluster, name):
-        restart = restart_under_load(stage, fault)
+        configured = frozenset(name for name in pool.map(configured_name, cluster.nodes) if name)
 
+    new_name = f"renamed-{stage.started:.0f}"
+    may_rename = not stage.is_on_servers
+    asks_entry_point = may_rename and stage.services.management_at_vip is not None
+    renaming = _cluster_renamed(cluster, new_name) if may_rename else nullcontext()
+    with renaming:
+        restart = restart_under_load(stage, fault)
         reported = [str(node.api.get("cluster-name")["name"]) for node in cluster.nodes]
-        is_behind = stage.services.management_at_vip is not None and not stage.is_on_servers
-        names = (*reported, *(sorted(probe_login(stage, clock.now()).names or {""}) if is_behind else ()))
-    found = ClusterName(
-        set_to=name, configured=configured, reported=names, brokers=len(cluster.nodes), management_at_the_vip=is_behind
+        if asks_entry_point:
+            login = probe_login(stage, clock.now())
+            reported += sorted(login.names) if login.names else [""]
+
+    cluster_name = ClusterName(
+        set_to=new_name,
+        configured=configured,
+        reported=tuple(reported),
+        brokers=len(cluster.nodes),
+        management_at_the_vip=asks_entry_point,
     )
-    return OrderedRestart(restart=restart, alone=alone[0] if alone else None, name=found)
+    return OrderedRestart(restart=restart, alone=solo_starts[0] if solo_starts else None, name=cluster_name)
 
 
 def _count_stopped_last(cluster: Cluster) -> int:
@@ -189,7 +211,9 @@ def _count_stopped_last(cluster: Cluster) -> int:
     started together.
     """
     minority = len(cluster.nodes) // 2
-    return minority if minority > 1 and read_partition_strategy(cluster.nodes[0].evaluate) == "pause_minority" else 1
+    if minority > 1 and read_partition_strategy(cluster.nodes[0].evaluate) == "pause_minority":
+        return minority
+    return 1
 
 
 @contextmanager
@@ -197,8 +221,8 @@ def _cluster_renamed(cluster: Cluster, name: str) -> Iterator[None]:
     """Rename the cluster within the block. A failure to restore the name does not mask the experiment's own error."""
     original = cluster.any_answering().api.get("cluster-name")["name"]
 
-    def rename(what: str) -> None:
-        cluster.any_answering().api.ask("PUT", "cluster-name", {"name": what})
+    def rename(new_name: str) -> None:
+        cluster.any_answering().api.ask("PUT", "cluster-name", {"name": new_name})
 
     rename(name)
     try:
@@ -212,11 +236,12 @@ def _cluster_renamed(cluster: Cluster, name: str) -> Iterator[None]:
 
 def configured_name(node: Node) -> str:
     """Return the ``cluster_name`` in the node's running configuration, or ""."""
-    name = 'rabbit_data_coercion:to_binary(application:get_env(rabbit, cluster_name, ""))'
-    output = node.evaluate(f"base64:encode({name}).")
-    if (found := ERLANG_BINARY.search(output)) is None:
+    read_setting = 'rabbit_data_coercion:to_binary(application:get_env(rabbit, cluster_name, ""))'
+    output = node.evaluate(f"base64:encode({read_setting}).")
+    match = ERLANG_BINARY.search(output)
+    if match is None:
         raise ToolFailed(f"could not read the configured cluster_name of {node}: {output.strip()[:100]!r}")
-    return base64.b64decode(found[1] or "").decode(errors="replace")
+    return base64.b64decode(match[1] or "").decode(errors="replace")
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -268,28 +293,36 @@ class Durability:
 
     def require_objects(self) -> None:
         """Raise NoVerdict unless every node listed every resource before the restart."""
-        count = 8 if self.non_durable_queue else 5
+        exchanges = 2
+        queues = 2 if self.non_durable_queue else 1
+        bindings = exchanges * queues
+        count = exchanges + queues + bindings
         for node, before in self.objects_before.items():
             reason = f"expected {count} objects before the fault, found {format_names(before)} on {node}"
             require(len(before) == count and before > KEPT, reason)
 
     def check_queues_run(self, name: str, diagnosis: Diagnosis | None = None) -> Verdict:
-        states = {queue: state or "unknown" for queue, state in self.states.items() if state != "running"}
-        missing = self.durable - (self.states.keys() - states.keys())
+        """Check that every durable queue is running after the restart."""
+        running = {queue for queue, state in self.states.items() if state == "running"}
+        other_states = {queue: state or "unknown" for queue, state in self.states.items() if queue not in running}
+        missing = self.durable - running
         reason = f"every durable queue must be running; not running: {format_names(missing)}"
-        reason += f" (states: {format_names(states)})" if states else ""
+        if other_states:
+            reason += f" (states: {format_names(other_states)})"
         all_exist = not self.states or self.durable <= set(self.states)  # there are no states if no broker answered
         return check(name, not missing, reason, diagnosis, timed=all_exist)
 
     def check_messages(self, name: str) -> Verdict:
         """Check that the persistent messages survived, and the transient ones only in the quorum queue."""
         left = {stream: self.delivered[stream] for stream in SURVIVING}
-        return observed(name, left == SURVIVING, f"delivered: {format_names(left)}; expected {format_names(SURVIVING)}")
+        return check(name, left == SURVIVING, f"delivered: {format_names(left)}; expected {format_names(SURVIVING)}")
 
 
 @experiment(seconds=27, symptoms=[Symptom.FORMED])
 def restart_all_nodes_at_once(stage: Stage) -> Durability:
-    first, allowed = stage.cluster.nodes[0], stage.line.allows_transient_queues
+    """Stop all brokers gracefully at the same moment, and start them again."""
+    first = stage.cluster.nodes[0]
+    allowed = stage.line.allows_transient_queues
     workload = stage.workload_led_by(first)
     return restart_with_both_kinds(stage, workload, stopped_at_once, home=first, non_durable_queue=allowed)
 
@@ -311,13 +344,7 @@ def restart_with_both_kinds(
     declare_both_kinds(cluster, home, non_durable_queue)
     parked = stage.quorum("quorum.parked", home=home)
     workload.prepare()
-    stage.expect_loss(*MAY_BE_LOST, reason="they or their queue are transient")
-    workload.publish_some("durable.queue", PERSISTENT, stream="persistent.durable")
-    workload.publish_some("durable.queue", TRANSIENT, stream="transient.durable", persistent=False)
-    if non_durable_queue:
-        workload.publish_some("nondurable.queue", PERSISTENT, stream="persistent.nondurable")
-    workload.publish_some(parked, PERSISTENT, stream="persistent.quorum")
-    workload.publish_some(parked, TRANSIENT, stream="transient.quorum", persistent=False)
+    _publish_both_kinds(stage, workload, parked, non_durable_queue=non_durable_queue)
     before = {str(node): objects_of(node, cluster.vhost) for node in cluster.nodes}
     if sudden:
         cluster.await_written(parked)
@@ -330,6 +357,7 @@ def restart_with_both_kinds(
         after = {str(node): objects_of(node, cluster.vhost) for node in cluster.nodes}
         for queue in ("durable.queue", parked):
             workload.consume(queue)
+
     streams = workload.history.streams
     workload.leave_out(lambda stream: stream in MAY_BE_LOST)
     return Durability(
@@ -345,9 +373,22 @@ def restart_with_both_kinds(
     )
 
 
+def _publish_both_kinds(stage: Stage, workload: Workload, quorum_queue: str, *, non_durable_queue: bool) -> None:
+    """Leave persistent and transient messages in the queues."""
+    stage.expect_loss(*MAY_BE_LOST, reason="they or their queue are transient")
+    workload.publish_some("durable.queue", PERSISTENT, stream="persistent.durable")
+    workload.publish_some("durable.queue", TRANSIENT, stream="transient.durable", persistent=False)
+    if non_durable_queue:
+        workload.publish_some("nondurable.queue", PERSISTENT, stream="persistent.nondurable")
+    workload.publish_some(quorum_queue, PERSISTENT, stream="persistent.quorum")
+    workload.publish_some(quorum_queue, TRANSIENT, stream="transient.quorum", persistent=False)
+
+
 def kept_by(line: Line) -> Objects:
     """Return the resources that survive a restart: the durable ones and, with Khepri, every exchange."""
-    return KEPT | {"nondurable.exchange", "nondurable.exchange→durable.queue"} if line.keeps_every_exchange else KEPT
+    if line.keeps_every_exchange:
+        return KEPT | {"nondurable.exchange", "nondurable.exchange→durable.queue"}
+    return KEPT
 
 
 def declare_both_kinds(cluster: Cluster, home: Node | None = None, non_durable_queue: bool = True) -> None:
@@ -365,10 +406,12 @@ def declare_both_kinds(cluster: Cluster, home: Node | None = None, non_durable_q
 
 def objects_of(node: Node, vhost: str) -> Objects:
     """Return those of the resources that the node lists. A binding is written ``exchange→queue``."""
-    queues = [str(q["name"]) for q in node.api.queues(vhost)]
-    exchanges = [str(e["name"]) for e in node.api.get(f"exchanges/{vhost}")]
-    bindings = [f"{b['source']}→{b['destination']}" for b in node.api.get(f"bindings/{vhost}") if b["source"]]
-    return frozenset(name for name in (*queues, *exchanges, *bindings) if name.startswith((DURABLE, NON_DURABLE)))
+    names = [str(queue["name"]) for queue in node.api.queues(vhost)]
+    names += [str(exchange["name"]) for exchange in node.api.get(f"exchanges/{vhost}")]
+    for binding in node.api.get(f"bindings/{vhost}"):
+        if binding["source"]:
+            names.append(f"{binding['source']}→{binding['destination']}")
+    return frozenset(name for name in names if name.startswith((DURABLE, NON_DURABLE)))
 
 
 def await_queue_states(cluster: Cluster) -> dict[str, str]:
@@ -382,13 +425,13 @@ def await_queue_states(cluster: Cluster) -> dict[str, str]:
     def poll() -> dict[str, str]:
         nonlocal states
         api = cluster.any_answering().api
-        reported = {str(q["name"]): str(q.get("state") or "") for q in api.queues(cluster.vhost)}
+        reported = {str(queue["name"]): str(queue.get("state") or "") for queue in api.queues(cluster.vhost)}
         states = {name: state or _probe_state(api, cluster.vhost, name) for name, state in reported.items()}
         return states
 
     matches_in_time(
         poll,
-        lambda seen: set(seen.values()) == {"running"},
+        lambda current: set(current.values()) == {"running"},
         what="every queue to be running",
         within=seconds(30),
         ignore=(ToolFailed, KeyError),

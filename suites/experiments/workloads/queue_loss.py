@@ -26,11 +26,13 @@ from pytest_rmqha.testing import (
 IF_INTENDED = "If that is intended, list the queue under lossy_queues in the --rmq-agreement file"
 RELAX_LIMIT = "Raise or remove the limit, or dead-letter to a durable queue."
 USE_REJECT_PUBLISH = "Use reject-publish in both argument and policy: quorum queues do not support reject-publish-dlx."
-SHOWN = 3
+SHOWN = 3  # the most queues that a message or a diagnosis names
 
 
 @dataclass(frozen=True)
 class QueueLoss:
+    """Checks for lost messages, and finds the responsible lines in the definitions of ``stack``."""
+
     stack: LeasedStack
 
     def check(
@@ -44,48 +46,67 @@ class QueueLoss:
         counts: Counter[Queue] = Counter()
         for target, stream in losing:
             counts[target.queue] += stream.lost.count()
-        where = [f"{n} in {queue}{', which the broker deleted' * (queue in deleted)}" for queue, n in counts.items()]
         reason = f"{verdict.measured} of {verdict.total} confirmed messages were lost {when}"
-        reason += f": {format_list(where)}" if where else ""
+        if counts:
+            reason += f": {_describe_losses(counts, deleted)}"
+
         overflowed = [target.queue for target, stream in losing if _was_not_rejected(target.queue, stream)]
         limits = self.locate_limits([target for target, _ in losing], LONG_TIMER)
-        if locations := (*self.locate_overflow(overflowed), *limits):
+        locations = (*self.locate_overflow(overflowed), *limits)
+        if locations:
             return replace(verdict, reason=f"{reason}. {IF_INTENDED}", locations=locations)
-        locations = (*self.stack.suspects([Symptom.LOSS, Symptom.DROPPED]), *self.locate_declarations([*counts]))
-        return replace(verdict, reason=reason, locations=locations)
+
+        suspects = self.stack.suspects([Symptom.LOSS, Symptom.DROPPED])
+        declarations = self.locate_declarations(list(counts))
+        return replace(verdict, reason=reason, locations=(*suspects, *declarations))
 
     def locate_limits(self, targets: Sequence[Target], absence: float) -> tuple[Location, ...]:
-        found = []
+        """Return the lines with limits that can drop messages while consumers are away for ``absence`` seconds."""
+        locations = []
         for target in targets[:SHOWN]:
             for queue in (target.queue, *target.dead_letter_queues):
-                found += self.locate(queue, limits_in_reach(queue, absence), fix=RELAX_LIMIT)
+                locations += self.locate(queue, limits_in_reach(queue, absence), fix=RELAX_LIMIT)
             if not target.dead_letter_queues:
                 why = f'does not route the key "{target.route.key}" to a durable queue'
-                found += self.locate(target.queue, ["dead-letter-exchange"], why, fix="Bind a durable queue to it.")
-        return tuple(dict.fromkeys(found))
+                locations += self.locate(target.queue, ["dead-letter-exchange"], why, fix="Bind a durable queue to it.")
+        return tuple(dict.fromkeys(locations))
 
     def locate_overflow(self, queues: Sequence[Queue]) -> tuple[Location, ...]:
+        """Return the lines with the overflow settings of queues that dropped messages instead of rejecting them."""
         why = "the queue must reject publishes when it is full, but drops its oldest messages"
-        found = []
+        locations = []
         for queue in queues[:SHOWN]:
-            found += self.locate(queue, ["overflow"], why, fix=USE_REJECT_PUBLISH)
-        return tuple(dict.fromkeys(found))
+            locations += self.locate(queue, ["overflow"], why, fix=USE_REJECT_PUBLISH)
+        return tuple(dict.fromkeys(locations))
 
     def locate_declarations(self, queues: Sequence[Queue]) -> tuple[Location, ...]:
         """Return the lines that declare the queues, each with the change that replicates it."""
-        found = []
+        locations = []
         for queue in queues[:SHOWN]:
             why = f"the broker runs it as a {queue.type} queue"
-            found += self.locate(queue, ["name"], why, fix=self.advise(queue))
-        return tuple(dict.fromkeys(found))
+            locations += self.locate(queue, ["name"], why, fix=self.advise(queue))
+        return tuple(dict.fromkeys(locations))
 
     def advise(self, queue: Queue) -> str:
+        """Return the change that replicates the queue in the release series under test."""
         return advise_replication(queue, self.stack.line)
 
     def locate(self, queue: Queue, keys: Sequence[str], why: str = "", *, fix: str) -> list[Location]:
+        """Return the lines of the definitions that set these keys for the queue."""
         return locate_settings(self.stack.configuration.definitions, queue, keys, why, fix)
 
 
+def _describe_losses(counts: Counter[Queue], deleted: Collection[Queue]) -> str:
+    losses = []
+    for queue, count in counts.items():
+        loss = f"{count} in {queue}"
+        if queue in deleted:
+            loss += ", which the broker deleted"
+        losses.append(loss)
+    return format_list(losses)
+
+
 def _was_not_rejected(queue: Queue, stream: Stream) -> bool:
+    """Return whether a queue that should reject publishes when it is full confirmed more than it can hold."""
     is_beyond_limit = stream.confirmed.count() > queue.capacity(max(MESSAGE_SIZES))
     return queue.rejects_publishes and is_beyond_limit and not stream.nacked.count()

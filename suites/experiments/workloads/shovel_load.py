@@ -1,4 +1,4 @@
-"""A load that is published before the user's shovels and consumed behind them.
+"""Publishes messages before the user's shovels, and consumes them behind the shovels.
 
 Only loss is checked. A shovel that restarts sends messages again, out of order and without the redelivered flag.
 """
@@ -67,6 +67,7 @@ class ShovelLoad:
             )
 
     def await_publishers(self) -> None:
+        """Wait until each publisher has sent all its messages and had them answered."""
         await_match(
             lambda: self.workload.status()["streams"],
             lambda streams: not any(stream["alive"] for stream in streams.values()),
@@ -82,7 +83,8 @@ class ShovelLoad:
         def list_stalled() -> list[Passage]:
             stalled = []
             for stream in self._read_history().streams:
-                if max(stream.delivered.ones(), default=-1) < before[stream.name]["attempted"]:
+                last_delivered = max(stream.delivered.ones(), default=-1)
+                if last_delivered < before[stream.name]["attempted"]:
                     stalled.append(self.passages[stream.name])
             return stalled
 
@@ -102,10 +104,13 @@ class ShovelLoad:
                 within=within,
                 every=0.3,
             )
+
         unread = []
         for stream in self._read_history().streams:
-            if stream.lost.count() and any(map(self._may_hold, self.passages[stream.name].trail.queues)):
+            queues = self.passages[stream.name].trail.queues
+            if stream.lost.count() and any(self._may_hold(queue) for queue in queues):
                 unread.append(stream.queue)
+
         self.workload.collect()
         self.workload.mark_unread(unread)
         return self.workload.history
@@ -129,7 +134,10 @@ class ShovelLoad:
             node = self.stage.cluster.any_answering()
             if node.api.queue(queue.vhost, queue.name).get("messages"):
                 return True
-            return bool(count_unacknowledged(node.evaluate, queue.vhost) or node.api.counts(queue.vhost, queue.name)[0])
+            if count_unacknowledged(node.evaluate, queue.vhost):
+                return True
+            ready = node.api.counts(queue.vhost, queue.name)[0]
+            return bool(ready)
         except KeyError:
             return False
         except HarnessError as error:
@@ -155,11 +163,13 @@ def check_passages(
             doubts.append(f"{stream.unseen.count()} messages did not get through {chain}, and may still be queued")
         elif not stream.confirmed.count():
             doubts.append(f"no message for {chain} was confirmed")
+
     if losses:
         lost = f"{verdict.measured} of {verdict.total} confirmed messages were lost {when}"
         return replace(verdict, reason=f"{lost}: {format_list(losses)}", locations=tuple(dict.fromkeys(locations)))
     if doubts:
-        return Verdict(Outcome.UNDECIDED, LOSS, f"{when}, {format_list(doubts, 3, '; ')}; see the brokers' logs")
+        details = format_list(doubts, separator="; ")
+        return Verdict(Outcome.UNDECIDED, LOSS, f"{when}, {details}; see the brokers' logs")
     return replace(verdict, reason=f"every confirmed message arrived behind its shovel {when}")
 
 
@@ -167,7 +177,8 @@ def _describe_loss(passage: Passage) -> str:
     trail = passage.trail
     if trail.end:
         return f"they did not arrive in {trail.end}"
-    return f'{describe("exchange", trail.vhost, trail.route.exchange)} routes the key "{trail.route.key}" to no queue'
+    exchange = describe("exchange", trail.vhost, trail.route.exchange)
+    return f'{exchange} routes the key "{trail.route.key}" to no queue'
 
 
 def _locate_shovel(files: Sequence[ConfigFile], passage: Passage) -> Iterator[Location]:
@@ -185,8 +196,14 @@ def _locate_shovel(files: Sequence[ConfigFile], passage: Passage) -> Iterator[Lo
         for entry in read_definitions(file).get("parameters", []):
             if (entry.get("component"), entry.get("vhost"), entry.get("name")) == ("shovel", shovel.vhost, shovel.name):
                 settings = {**entry["value"], "name": shovel.name}
-                key = next(
-                    key for key in ("dest-exchange-key", "dest-exchange", "dest-queue", "name") if key in settings
-                )
+                key = _choose_quoted_key(set(settings))
                 text = f'"{key}": {json.dumps(settings[key], ensure_ascii=False)}'
                 yield locate(file, find_entry_line(file, "parameters", entry, key), text, why, fix)
+
+
+def _choose_quoted_key(keys: set[str]) -> str:
+    """Return the most specific of a shovel's keys that describe its destination, or else ``name``."""
+    for key in ("dest-exchange-key", "dest-exchange", "dest-queue"):
+        if key in keys:
+            return key
+    return "name"

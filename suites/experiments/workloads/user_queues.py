@@ -1,23 +1,22 @@
-"""Access to the user's queues, which are restored to their declared state after an experiment."""
+"""Gives access to the user's queues, and restores their declared state after an experiment."""
 
 from __future__ import annotations
 
 import base64
 import contextlib
 import json
-from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any
 from urllib.parse import quote
 
-from experiments.baseline.declared_resources import self_deleting_queues
+from experiments.baseline.declared_resources import list_section, self_deleting_queues
 from experiments.workloads.look_alikes import declare_look_alikes
-from pytest_rmqha.config.rabbitmq.definitions import read_definitions
 from pytest_rmqha.execution.host_names import list_host_names
 from pytest_rmqha.lease import LOAD_USER
 from pytest_rmqha.queues.assumed import EXPLANATION, assumed_definitions
-from pytest_rmqha.queues.passages import ShovelRouter
-from pytest_rmqha.queues.plan import Inventory, Plan, make_plan
+from pytest_rmqha.queues.passages import Passage, ShovelRouter
+from pytest_rmqha.queues.plan import Inventory, Plan, Target, make_plan
 from pytest_rmqha.queues.queue import Queue, describe
 from pytest_rmqha.queues.shovel import Shovel, read_shovels
 from pytest_rmqha.steady import VHOST_PREFIX
@@ -25,7 +24,7 @@ from pytest_rmqha.testing import ASSUMPTION, Cluster, HarnessError, Node, Note, 
 
 REPORTED_WITHIN = seconds(10)
 TIMEOUT = 30
-Entry = Mapping[str, Any]
+Entry = Mapping[str, Any]  # an object of the management API or of a definitions file
 
 EFFECTIVE_POLICY = "effective_policy_definition"
 POLICIES = (
@@ -55,47 +54,75 @@ def user_queues(stage: Stage, *, only_to_read: bool = False) -> Iterator[UserQue
     """
     notes: tuple[Note, ...] = ()
     if stage.is_on_servers:
-        real = tuple(sorted(map(Queue.from_api, with_policies(stage.cluster, _is_users)), key=str))
-        if only_to_read and any(is_judged(stage, queue) for queue in real):
-            yield UserQueues(real, (), ())
+        real_queues = _parse_queues(with_policies(stage.cluster, _belongs_to_user))
+        if only_to_read and any(is_judged(stage, queue) for queue in real_queues):
+            yield UserQueues(real_queues, unread=(), notes=())
             return
-        exchanges, bindings, policies = (_list(stage, one, _is_users) for one in ("exchanges", "bindings", "policies"))
-        notes = tuple(declare_look_alikes(stage, Inventory(real, exchanges, bindings, policies)))
-    temporary, is_wanted = restore_deleted(stage), _select(stage)
-    entries = with_policies(stage.cluster, is_wanted)
-    assumed: Mapping[str, Sequence[Entry]] = {}
+        notes = _imitate(stage, real_queues)
+
+    temporary = restore_deleted(stage)
+    is_loadable = _get_loadable_filter(stage)
+    entries = with_policies(stage.cluster, is_loadable)
+    assumed = _declare_assumed(stage, _parse_queues(entries))
     try:
-        if assumed := _declare_assumed(stage, [*map(Queue.from_api, entries)]):
-            entries = with_policies(stage.cluster, is_wanted)
-        read = {(entry["vhost"], entry["name"]) for entry in entries if EFFECTIVE_POLICY in entry}
-        expected = temporary | {(entry["vhost"], entry["name"]) for entry in entries if entry.get("durable")}
-        unread = (key for key in sorted(expected - read) if not any(one.matches(*key) for one in stage.lossy_queues))
-        names = tuple(describe("queue", one["vhost"], one["name"]) for one in assumed.get("queues", ()))
-        yield UserQueues(
-            tuple(sorted(map(Queue.from_api, entries), key=str)),
-            tuple(describe("queue", *key) for key in unread),
-            (*notes, Note(ASSUMPTION, EXPLANATION, names)) if assumed else notes,
-        )
+        if assumed:
+            entries = with_policies(stage.cluster, is_loadable)
+            names = tuple(describe("queue", entry["vhost"], entry["name"]) for entry in assumed["queues"])
+            notes = (*notes, Note(ASSUMPTION, EXPLANATION, names))
+        yield UserQueues(_parse_queues(entries), unread=_list_unread(stage, entries, temporary), notes=notes)
     finally:
         for section in ("queues", "exchanges"):
             for entry in assumed.get(section, ()):
                 delete(stage, section, entry["vhost"], entry["name"])
 
 
+def _parse_queues(entries: Sequence[Entry]) -> tuple[Queue, ...]:
+    queues = [Queue.from_api(entry) for entry in entries]
+    return tuple(sorted(queues, key=str))
+
+
+def _get_key(entry: Entry) -> tuple[str, str]:
+    return entry["vhost"], entry["name"]
+
+
+def _imitate(stage: Stage, queues: Sequence[Queue]) -> tuple[Note, ...]:
+    """Declare look-alikes of the user's real queues, and return the notes on them."""
+    inventory = Inventory(
+        queues=queues,
+        exchanges=_read_section(stage, "exchanges", _belongs_to_user),
+        bindings=_read_section(stage, "bindings", _belongs_to_user),
+        policies=_read_section(stage, "policies", _belongs_to_user),
+    )
+    return tuple(declare_look_alikes(stage, inventory))
+
+
+def _list_unread(stage: Stage, entries: Sequence[Entry], temporary: set[tuple[str, str]]) -> tuple[str, ...]:
+    """Describe the queues that should be judged, but whose settings the broker did not report."""
+    reported = {_get_key(entry) for entry in entries if EFFECTIVE_POLICY in entry}
+    durable = {_get_key(entry) for entry in entries if entry.get("durable")}
+    unread = sorted((temporary | durable) - reported)
+    return tuple(describe("queue", vhost, name) for vhost, name in unread if not _is_lossy(stage, vhost, name))
+
+
 def is_judged(stage: Stage, queue: Queue) -> bool:
-    return queue.durable and not any(one.matches(queue.vhost, queue.name) for one in stage.lossy_queues)
+    """Return whether the queue must keep its messages: it is durable, and the agreement does not call it lossy."""
+    return queue.durable and not _is_lossy(stage, queue.vhost, queue.name)
+
+
+def _is_lossy(stage: Stage, vhost: str, name: str) -> bool:
+    return any(pattern.matches(vhost, name) for pattern in stage.lossy_queues)
 
 
 def with_policies(cluster: Cluster, wanted: Callable[[Entry], bool]) -> Sequence[Entry]:
     """Return the wanted queues once the API has their policies, which come with the statistics, or after 10 s."""
 
-    def ask() -> Sequence[Entry]:
+    def read_queues() -> Sequence[Entry]:
         node = cluster.any_answering()
         return fill_in_policies(tuple(filter(wanted, node.api.queues())), node)
 
     return poll_until(
-        ask,
-        lambda found: all(EFFECTIVE_POLICY in queue for queue in found),
+        read_queues,
+        lambda queues: all(EFFECTIVE_POLICY in queue for queue in queues),
         what="the policies of each queue in the API",
         within=REPORTED_WITHIN,
         every=0.3,
@@ -104,18 +131,30 @@ def with_policies(cluster: Cluster, wanted: Callable[[Entry], bool]) -> Sequence
 
 
 def read_inventory(stage: Stage, queues: Sequence[Queue]) -> Inventory:
+    """Return the queues together with everything that routes messages to or from them."""
     consumers = stage.cluster.any_answering().api.get("consumers", TIMEOUT)
-    consumed = {(one["queue"]["vhost"], one["queue"]["name"]) for one in consumers}
-    sections = ("exchanges", "bindings", "policies", "parameters")
-    exchanges, bindings, policies, parameters = (_list(stage, section) for section in sections)
+    consumed = {(consumer["queue"]["vhost"], consumer["queue"]["name"]) for consumer in consumers}
+    exchanges = _read_section(stage, "exchanges")
+    bindings = _read_section(stage, "bindings")
+    policies = _read_section(stage, "policies")
+    parameters = _read_section(stage, "parameters")
+
     for shovel in list_shovels(stage, parameters):
         if shovel.is_internal:  # the API lists no consumer while it reconnects after a fault
             consumed.add((shovel.source_vhost, shovel.source_queue))
     with_consumers = {queue for queue in queues if (queue.vhost, queue.name) in consumed}
-    return Inventory(queues, exchanges, bindings, policies, parameters, with_consumers)
+    return Inventory(
+        queues=queues,
+        exchanges=exchanges,
+        bindings=bindings,
+        policies=policies,
+        parameters=parameters,
+        consumed=with_consumers,
+    )
 
 
 def list_shovels(stage: Stage, parameters: Sequence[Entry]) -> list[Shovel]:
+    """Return the shovels among the runtime parameters."""
     __tracebackhide__ = True  # parameters hold passwords
     if not parameters:
         return []
@@ -130,25 +169,37 @@ def plan_load(stage: Stage, queues: Sequence[Queue]) -> Plan:
 
 
 def restore_deleted(stage: Stage) -> set[tuple[str, str]]:
-    """Redeclare durable auto-delete and expiring queues, as their applications would. Return their vhosts and names."""
+    """Redeclare durable auto-delete and expiring queues, as their applications would.
+
+    Return the vhost and name of every such queue, whether or not it had been deleted.
+    """
     files = stage.stack.configuration.definitions
     temporary = self_deleting_queues(files)
     if not temporary or stage.is_on_servers:
         return set()
-    bodies = [read_definitions(file) for file in files]
-    queues, exchanges, bindings = (
-        [entry for body in bodies for entry in body.get(section, ())] for section in ("queues", "exchanges", "bindings")
-    )
-    durable = temporary & {(one.get("vhost"), one.get("name")) for one in queues if one.get("durable", True)}
+
+    queues = list_section(files, "queues")
+    durable = temporary & {(queue.get("vhost"), queue.get("name")) for queue in queues if queue.get("durable", True)}
     api = stage.cluster.any_answering().api
-    if missing := durable - {(one["vhost"], one["name"]) for one in api.queues()}:
+    missing = durable - {_get_key(queue) for queue in api.queues()}
+    if missing:
+        exchanges = list_section(files, "exchanges")
+        bindings = list_section(files, "bindings")
         body = {
-            "queues": [one for one in queues if (one["vhost"], one["name"]) in missing],
-            "exchanges": [one for one in exchanges if one.get("auto_delete")],
-            "bindings": [one for one in bindings if (one["vhost"], one["destination"]) in missing],
+            "queues": [queue for queue in queues if _get_key(queue) in missing],
+            "exchanges": [exchange for exchange in exchanges if exchange.get("auto_delete")],
+            "bindings": [binding for binding in bindings if (binding["vhost"], binding["destination"]) in missing],
         }
         api.ask("POST", "definitions", body, timeout=TIMEOUT + len(missing))
     return durable
+
+
+def collect_affected_queues(targets: Iterable[Target | Passage]) -> set[Queue]:
+    """Return every queue that a load on these targets can reach."""
+    queues: set[Queue] = set()
+    for target in targets:
+        queues.update(target.affected_queues)
+    return queues
 
 
 @contextlib.contextmanager
@@ -167,58 +218,90 @@ def load_access(stage: Stage, queues: Collection[Queue]) -> Iterator[None]:
 
 
 def delete(stage: Stage, *path: str) -> None:
-    """Clean up through the API. A failure must not hide the verdict: the steady state check reports a broken queue."""
+    """Delete an object through the API, as a clean-up.
+
+    A failure must not hide the verdict, and is ignored: the steady state check reports a broken queue.
+    """
     with contextlib.suppress(HarnessError, KeyError):
         stage.cluster.any_answering().api.ask("DELETE", "/".join(quote(part, safe="") for part in path), timeout=15)
 
 
 def _declare_assumed(stage: Stage, queues: Sequence[Queue]) -> Mapping[str, Sequence[Entry]]:
+    """Declare assumed queues where the user has no testable ones. Return their definitions, or {} if none is needed."""
     api = stage.cluster.any_answering().api
-    covered = {queue.vhost for queue in queues if is_judged(stage, queue) and queue.type != "stream"}
-    vhosts = [one["name"] for one in api.get("vhosts", TIMEOUT) if _select(stage)({"vhost": one["name"]})]
-    applied = {(queue.vhost, queue.policy) for queue in queues} if covered else set()
-    policies = [
-        p for p in _list(stage, "policies") if p["vhost"] not in covered and (p["vhost"], p["name"]) not in applied
-    ]
-    if covered and not policies:
+    is_loadable = _get_loadable_filter(stage)
+    vhosts = [vhost["name"] for vhost in api.get("vhosts", TIMEOUT) if is_loadable({"vhost": vhost["name"]})]
+    definitions = _define_assumed(stage, queues, vhosts)
+    if not definitions:
         return {}
-    vhost = None if covered else max(vhosts, default="/")
-    definitions = assumed_definitions(vhost, policies, _list(stage, "exchanges"), _list(stage, "bindings"))
-    existing = {(queue.vhost, queue.name) for queue in queues}
-    definitions["queues"] = [one for one in definitions["queues"] if (one["vhost"], one["name"]) not in existing]
-    if not definitions["queues"]:
-        return {}
+
     if not vhosts:
         api.put_vhost("/")
-    for name in {entry["vhost"] for entry in definitions["queues"]}:
-        own = {section: [one for one in entries if one["vhost"] == name] for section, entries in definitions.items()}
-        api.ask("POST", f"definitions/{quote(name, safe='')}" if stage.is_on_servers else "definitions", own, TIMEOUT)
+    for vhost in {queue["vhost"] for queue in definitions["queues"]}:
+        body = {}
+        for section, entries in definitions.items():
+            body[section] = [entry for entry in entries if entry["vhost"] == vhost]
+        path = f"definitions/{quote(vhost, safe='')}" if stage.is_on_servers else "definitions"
+        api.ask("POST", path, body, TIMEOUT)
     return definitions
 
 
-def _list(stage: Stage, section: str, wanted: Callable[[Entry], bool] | None = None) -> list[Entry]:
-    return [*filter(wanted or _select(stage), stage.cluster.any_answering().api.get(section, TIMEOUT))]
+def _define_assumed(stage: Stage, queues: Sequence[Queue], vhosts: Sequence[str]) -> Mapping[str, Sequence[Entry]]:
+    """Return the definitions of the assumed queues that are needed beside ``queues``, or {}."""
+    covered_vhosts = {queue.vhost for queue in queues if is_judged(stage, queue) and queue.type != "stream"}
+    policies = [policy for policy in _read_section(stage, "policies") if policy["vhost"] not in covered_vhosts]
+    if covered_vhosts:
+        applied = {(queue.vhost, queue.policy) for queue in queues}
+        policies = [policy for policy in policies if _get_key(policy) not in applied]
+        if not policies:
+            return {}
+
+    default_vhost = None if covered_vhosts else max(vhosts, default="/")
+    definitions = assumed_definitions(
+        default_vhost, policies, _read_section(stage, "exchanges"), _read_section(stage, "bindings")
+    )
+    existing = {(queue.vhost, queue.name) for queue in queues}
+    definitions["queues"] = [entry for entry in definitions["queues"] if _get_key(entry) not in existing]
+    return definitions if definitions["queues"] else {}
 
 
-def _select(stage: Stage) -> Callable[[Entry], bool]:
+def _read_section(stage: Stage, section: str, wanted: Callable[[Entry], bool] | None = None) -> list[Entry]:
+    """Return the wanted objects of one section of the API. By default, these are the ones that may be loaded."""
+    is_wanted = wanted or _get_loadable_filter(stage)
+    api = stage.cluster.any_answering().api
+    return [entry for entry in api.get(section, TIMEOUT) if is_wanted(entry)]
+
+
+def _get_loadable_filter(stage: Stage) -> Callable[[Entry], bool]:
     """Return the test for the objects that a scenario may load: the user's, or on servers their look-alikes."""
-    return (lambda entry: entry["vhost"].startswith(f"{stage.cluster.vhost}.")) if stage.is_on_servers else _is_users
+    if stage.is_on_servers:
+        return lambda entry: entry["vhost"].startswith(f"{stage.cluster.vhost}.")
+    return _belongs_to_user
 
 
-def _is_users(entry: Entry) -> bool:
+def _belongs_to_user(entry: Entry) -> bool:
     return not entry["vhost"].startswith(VHOST_PREFIX) and not entry.get("exclusive")
 
 
 def fill_in_policies(queues: Sequence[Entry], node: Node) -> Sequence[Entry]:
     """Return the API's queues, with missing quorum queue policies read from the broker if it answers."""
-    lacking = {(q["vhost"], q["name"]) for q in queues if EFFECTIVE_POLICY not in q and "online" in q}
+    quorum_queues = [queue for queue in queues if "online" in queue]
+    lacking = {_get_key(queue) for queue in quorum_queues if EFFECTIVE_POLICY not in queue}
     if not lacking:
         return queues
     try:
-        rows = json.loads(base64.b64decode(node.evaluate(POLICIES).strip().strip('<">'), validate=True))
+        encoded = unwrap_binary(node.evaluate(POLICIES))
+        rows = json.loads(base64.b64decode(encoded, validate=True))
     except (ToolFailed, ValueError):
         return queues
-    reported = {
-        (v, name): {"policy": policy, EFFECTIVE_POLICY: keys} for v, name, policy, keys in rows if (v, name) in lacking
-    }
-    return tuple({**q, **reported.get((q["vhost"], q["name"]), {})} for q in queues)
+
+    additions = {}
+    for vhost, name, policy, definition in rows:
+        if (vhost, name) in lacking:
+            additions[vhost, name] = {"policy": policy, EFFECTIVE_POLICY: definition}
+    return tuple({**queue, **additions.get(_get_key(queue), {})} for queue in queues)
+
+
+def unwrap_binary(output: str) -> str:
+    """Return the text of a printed Erlang binary: ``W10=`` for ``<<"W10=">>``."""
+    return output.strip().strip('<">')

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import importlib
 import json
+import socket
 import subprocess
 import sys
 import threading
@@ -39,12 +40,22 @@ def port() -> Iterator[int]:
     server.server_close()
 
 
-def test_a_path_without_an_answer_hides_no_open_page(port: int, monkeypatch: pytest.MonkeyPatch) -> None:
+@pytest.fixture
+def closed_port() -> Iterator[int]:
+    """Provide a port that is reserved for the test, and refuses connections."""
+    with socket.socket() as reserved:
+        reserved.bind(("127.0.0.1", 0))
+        yield reserved.getsockname()[1]
+
+
+def test_a_path_without_an_answer_hides_no_open_page(
+    port: int, closed_port: int, monkeypatch: pytest.MonkeyPatch
+) -> None:
     monkeypatch.syspath_prepend(str(SUITES))
     script = importlib.import_module("experiments.baseline.healthy_stack").PROBE_HTTP
     doors = [
         [f"{scheme}://127.0.0.1:{at}{path}", ""]
-        for at in (port, 1)
+        for at in (port, closed_port)
         for scheme in ("http", "https")
         for path in ("/", "/stats")
     ]
@@ -56,4 +67,4 @@ def test_a_path_without_an_answer_hides_no_open_page(port: int, monkeypatch: pyt
     answers = {url: (code, is_page) for url, _, code, is_page in map(json.loads, output.stdout.splitlines())}
     assert answers[f"http://127.0.0.1:{port}/stats"] == (200, True)
     assert answers[f"http://127.0.0.1:{port}/"] == (0, False)
-    assert "https://127.0.0.1:1/stats" not in answers, "nobody listens there: once is enough"
+    assert f"https://127.0.0.1:{closed_port}/stats" not in answers, "nobody listens there: once is enough"

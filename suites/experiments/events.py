@@ -1,0 +1,38 @@
+"""Looks up the events that a scenario has left on the timeline."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+
+from pytest_rmqha.testing import Event
+
+
+def list_events(events: Iterable[Event], kind: str) -> list[Event]:
+    """Return the events of one kind, in their order."""
+    return [event for event in events if event.kind == kind]
+
+
+def list_client_events(events: Iterable[Event], text: str) -> list[Event]:
+    """Return the events in which a load client reported ``text``, such as ``connected``."""
+    return [event for event in list_events(events, "client") if event.text == text]
+
+
+def list_down_events(events: Iterable[Event]) -> list[Event]:
+    """Return the events in which a balancer marked a server DOWN."""
+    return [event for event in list_events(events, "backend") if event.data.get("state") == "DOWN"]
+
+
+def find_last_event(events: Iterable[Event], kind: str) -> Event:
+    """Return the latest event of this kind. There must be one."""
+    return max(list_events(events, kind), key=lambda event: event.at)
+
+
+def find_last_injection(events: Iterable[Event]) -> Event:
+    """Return the injection of the latest fault."""
+    return find_last_event(events, "fault.injected")
+
+
+def get_end_time(event: Event) -> float:
+    """Return when an injection or a heal was complete. The event's own time is that of its beginning."""
+    duration = float(str(event.data.get("took", 0)))
+    return event.at + duration

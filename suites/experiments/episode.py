@@ -78,7 +78,7 @@ def run_episode(stage: Stage, episode: Episode, repertoire: Repertoire) -> None:
         ended = clock.now()
         episode.verdicts.append(recovery)
         if recovery.outcome is not Outcome.HELD:
-            stage.chaos.stayed_down = True  # the lease need not wait for it again
+            stage.report_no_recovery()  # the lease need not wait for it again
         episode.verdicts += _check_messages(stage, load)
 
     standard_stream = load.workload.stream_of(load.workload.queue)
@@ -105,9 +105,9 @@ def run_episode(stage: Stage, episode: Episode, repertoire: Repertoire) -> None:
 
 def _allow_expected_crashes(stage: Stage, schedule: Schedule) -> None:
     if any(broker.node_type == "ram" for broker in stage.stack.topology.brokers):
-        stage.allowed_logs += (RAM_NODE_WAITS,)
+        stage.allow_logs(RAM_NODE_WAITS)
     if any(step.fault == "fill-disk" for step in schedule.steps):
-        stage.allowed_logs += (FULL_DISK,)
+        stage.allow_logs(FULL_DISK)
 
 
 def _check_single_holder(stage: Stage, began: float, ended: float) -> Verdict:

@@ -57,7 +57,7 @@ def run_failover(stage: Stage, workload: Workload, make_fault: Callable[[Balance
 
 def may_preempt(stage: Stage, balancer: Balancer) -> bool:
     """Return whether the balancer is a server that may take the VIP back. On a copy, G8 rules that out."""
-    if not stage.is_on_servers:
+    if stage.is_disposable:
         return False
     short_name = balancer.hostname.partition(".")[0]
     vrrp = read_vrrp(stage.stack.config_files[balancer.service], short_name)
@@ -146,7 +146,7 @@ def _run_split_brain(stage: Stage, make_fault: Callable[[Balancer, Vip], Fault])
         after = _await_holders(stage, 1, ONE_AGAIN_WITHIN)
         makes_progress(workload, SERVED_AGAIN_WITHIN)
         neighbour_is_holder = None
-        if not stage.is_on_servers:  # otherwise the load client may be behind a router
+        if stage.is_disposable:  # otherwise the load client may be behind a router
             neighbour_is_holder = len(after) == 1 and _arp_cache_points_to(stage, after[0])
 
     heal = find_last_event(stage.events, "fault.healed")

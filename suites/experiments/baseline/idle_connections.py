@@ -113,7 +113,7 @@ class IdleClients:
         return waits if len(waits) == count else ()
 
     def measure_survival(self, budget: Budget) -> Verdict:
-        """Judge whether idle clients stay connected. A proxy has timers of its own, so it always needs the full time."""
+        """Judge whether idle clients stay connected. A proxy has its own timers, so it always needs the full time."""
         with suppress(HarnessError):
             is_undecided = self._evaluate(idle_client_survives, budget).outcome is Outcome.UNDECIDED
             if is_undecided and not self._stack.entry_proxies:

@@ -80,7 +80,7 @@ class ShovelResults:
 def follow_shovels(stage: Stage, inventory: Inventory) -> ShovelResults:
     """Send a few messages through each shovel of a healthy stack. On servers, the shovels are only listed."""
     results = ShovelResults()
-    if stage.is_on_servers:
+    if not stage.is_disposable:
         shovels = read_shovels(stage.cluster.any_answering().api.get("parameters", TIMEOUT), ())
         results.note(NOT_TESTED, "on servers, nothing is published to your queues and shovels", *shovels)
         return results

@@ -49,7 +49,7 @@ class LostDisk:
     survivors: frozenset[str]
     confirmed: dict[str, int]
     led_before: str | None  # the mirrored queue's first leader
-    survivor_state: SurvivorState
+    without: SurvivorState  # before the lost broker was replaced
     left_after: dict[str, int | None]  # messages by queue after a new broker has replaced the lost one
 
 

@@ -108,13 +108,13 @@ def extend_by_watch_time(budget: Budget, *waits: PeerWait) -> Budget:
 
 def watch_waiting(node: Node, since: float, line: Line | None = None) -> PeerWait:
     """Watch a broker, started at ``since`` (monotonic seconds), until it waits, serves, or 90 s have passed."""
-    return _watch(node, since, line, lambda wait: wait.waited, f"{node} to wait for its peers", MAX_WATCH)
+    return _watch(node, since, line, lambda wait: wait.waited, what=f"{node} to wait for its peers", within=MAX_WATCH)
 
 
 def watch_excluded(node: Node, since: float, line: Line | None = None) -> PeerWait:
     """Watch a refused broker, started at ``since``, until it serves, has waited for 5 s, or 35 s have passed."""
     what = f"{node} to stay out of the cluster"
-    return _watch(node, since, line, lambda wait: wait.proves_exclusion, what, seconds(EXCLUDED_FOR + 20))
+    return _watch(node, since, line, lambda wait: wait.proves_exclusion, what=what, within=seconds(EXCLUDED_FOR + 20))
 
 
 def _watch(

@@ -184,7 +184,7 @@ def restart_cluster_in_reverse_order(stage: Stage) -> OrderedRestart:
         configured = frozenset(name for name in pool.map(configured_name, cluster.nodes) if name)
 
     new_name = f"renamed-{stage.started:.0f}"
-    may_rename = not stage.is_on_servers
+    may_rename = stage.is_disposable
     asks_entry_point = may_rename and stage.services.management_at_vip is not None
     renaming = _cluster_renamed(cluster, new_name) if may_rename else nullcontext()
     with renaming:

@@ -53,7 +53,7 @@ def user_queues(stage: Stage, *, only_to_read: bool = False) -> Iterator[UserQue
     On servers it yields look-alikes, unless the caller wants the queues ``only_to_read``.
     """
     notes: tuple[Note, ...] = ()
-    if stage.is_on_servers:
+    if not stage.is_disposable:
         real_queues = _parse_queues(with_policies(stage.cluster, _belongs_to_user))
         if only_to_read and any(is_judged(stage, queue) for queue in real_queues):
             yield UserQueues(real_queues, unread=(), notes=())
@@ -175,7 +175,7 @@ def restore_deleted(stage: Stage) -> set[tuple[str, str]]:
     """
     files = stage.stack.configuration.definitions
     temporary = self_deleting_queues(files)
-    if not temporary or stage.is_on_servers:
+    if not temporary or not stage.is_disposable:
         return set()
 
     queues = list_section(files, "queues")
@@ -241,7 +241,7 @@ def _declare_assumed(stage: Stage, queues: Sequence[Queue]) -> Mapping[str, Sequ
         body = {}
         for section, entries in definitions.items():
             body[section] = [entry for entry in entries if entry["vhost"] == vhost]
-        path = f"definitions/{quote(vhost, safe='')}" if stage.is_on_servers else "definitions"
+        path = "definitions" if stage.is_disposable else f"definitions/{quote(vhost, safe='')}"
         api.ask("POST", path, body, TIMEOUT)
     return definitions
 
@@ -274,7 +274,7 @@ def _read_section(stage: Stage, section: str, wanted: Callable[[Entry], bool] | 
 
 def _get_loadable_filter(stage: Stage) -> Callable[[Entry], bool]:
     """Return the test for the objects that a scenario may load: the user's, or on servers their look-alikes."""
-    if stage.is_on_servers:
+    if not stage.is_disposable:
         return lambda entry: entry["vhost"].startswith(f"{stage.cluster.vhost}.")
     return _belongs_to_user
 

@@ -45,7 +45,7 @@ def stage_of(world: World, line: str = "3.10") -> Any:
     load = MagicMock()
     load.running.return_value = contextlib.nullcontext()
     return SimpleNamespace(
-        is_on_servers=False,
+        is_disposable=True,
         cluster=world.cluster,
         links=world.links,
         line=Line(line),

@@ -60,7 +60,7 @@ def test_unconfirmed_or_queued_messages_are_undecided(messages):
 
 
 def test_shovels_on_servers_are_only_listed(shovels):
-    stage = MagicMock(is_on_servers=True)
+    stage = MagicMock(is_disposable=False)
     stage.cluster.any_answering().api.get.return_value = INVENTORY.parameters
     stage.reset_mock()
 
@@ -73,7 +73,7 @@ def test_shovels_on_servers_are_only_listed(shovels):
 def test_shovel_that_is_not_running_is_listed(shovels, monkeypatch):
     monkeypatch.setattr(shovels, "_await_running", lambda *_: {})
 
-    results = shovels.follow_shovels(MagicMock(is_on_servers=False), INVENTORY)
+    results = shovels.follow_shovels(MagicMock(is_disposable=True), INVENTORY)
 
     assert [note.text for note in results.notes] == [shovels.NOT_RUNNING] * 2
     assert results.verdicts == []

@@ -39,7 +39,7 @@ def experiments(monkeypatch: pytest.MonkeyPatch) -> Any:
 class Split:
     """A stage whose fault makes two holders; ``left``: who holds the VIP after it, ``cached``: what the client's ARP says."""
 
-    is_on_servers = False
+    is_disposable = True
 
     def __init__(self, left: list[str], cached: str, served: bool = True) -> None:
         self.world, self.left, self.cached, self.served = World(), left, cached, served

@@ -11,7 +11,7 @@ RESULTS := reports/allure-results
 PY := .venv/bin/python
 PYTEST := .venv/bin/pytest
 
-.PHONY: help verify nightly matrix test lint unit live sabotage audit servers lines gate bench soak options scenarios claims report images apps engine environment sshd clean
+.PHONY: help verify nightly matrix test lint unit live sabotage audit servers lines mutants gate picture bench soak options scenarios claims report images apps engine environment sshd clean
 
 help:  ## list the targets
 	@grep -hE '^[a-z]+:.*##' $(MAKEFILE_LIST) | sed 's/:.*## /\t/' | expand -t 14
@@ -80,8 +80,12 @@ lines: engine environment  ## for each release series, form a cluster, send load
 	@.venv/bin/rmqha images build --all-lines
 	$(PY) scripts/lines.py
 
-gate: images  ## run the mutants that have no recorded result yet (see tests/mutation/README.md)
+mutants: images  ## run the mutants that have no current result (see tests/mutation/README.md)
+	@.venv/bin/rmqha images build --version=4.3
 	$(PY) -m tests.mutation.run_mutants --missing
+
+# The released name of `make mutants`.
+gate: mutants
 
 bench: images  ## measure the harness: start-up time, message rates, ledger and overhead (RUN=folder of a run)
 	@$(PY) -m scripts.bench $(if $(RUN),--run $(RUN))
@@ -97,6 +101,9 @@ scenarios: environment  ## generate docs/scenarios.md from the tests in suites/
 
 claims: environment  ## generate examples/howto-2016/claims.md, which compares an old how-to's claims with the scenarios
 	@$(PY) -m scripts.claims
+
+picture: environment  ## save the README's picture of a report (RUN=folder of a run; needs Chromium)
+	@$(PY) -m scripts.picture $(RUN)
 
 report: environment  ## build the Allure report from the latest results (installs npm as root on Debian)
 	@command -v npx >/dev/null || [ "$$(id -u)" != 0 ] || { timeout 60 apt-get update -qq && \

@@ -2,17 +2,13 @@
 
 from __future__ import annotations
 
-import os
-import subprocess
-import sys
-import sysconfig
 from pathlib import Path
 
 import pytest
 
 from tests.plugin.conftest import CONFTEST
+from tests.support.installed import COPIED_SCENARIOS, copy_scenarios, install_wheel, run_installed
 
-ROOT = Path(__file__).resolve().parents[2]
 pytestmark = pytest.mark.xdist_group("wheel")  # one of the processes builds it, for all
 SCENARIOS = ("N1", "S1", "P3", "B7", "C9", "V12", "K1")
 NO_ENGINE = """
@@ -26,32 +22,14 @@ def pytest_runtest_setup():
 """
 
 
-def said(*command: str | Path, cwd: Path) -> str:
-    """Without this checkout: only what is installed counts."""
-    alone = {name: value for name, value in os.environ.items() if name != "PYTHONPATH"}
-    done = subprocess.run(command, cwd=cwd, capture_output=True, text=True, timeout=240, env=alone)
-    assert done.returncode == 0, done.stdout[-2000:] + done.stderr[-2000:]
-    return done.stdout
-
-
 @pytest.fixture(scope="module")
 def fresh(tmp_path_factory: pytest.TempPathFactory) -> Path:
     """The folder with the programs of an environment that has our wheel."""
-    place = tmp_path_factory.mktemp("wheel")
-    said(sys.executable, "-m", "build", "--wheel", "--no-isolation", "--outdir", place, ROOT, cwd=place)
-    wheel = next(place.glob("*.whl"))
-    said(sys.executable, "-m", "venv", "--without-pip", "fresh", cwd=place)
-    programs = place / "fresh" / "bin"
-    # A pip of its own would take longer than all else here.
-    pip = (sys.executable, "-m", "pip", "--python", programs / "python")
-    said(*pip, "install", "-q", "--no-deps", "--no-index", wheel, cwd=place)
-    site = next((place / "fresh").glob("lib/python*/site-packages"))
-    (site / "dependencies.pth").write_text(sysconfig.get_path("purelib") + "\n")  # only ours comes from the wheel
-    return programs
+    return install_wheel(tmp_path_factory.mktemp("wheel"))
 
 
 def test_scenarios_are_collected_from_an_installed_wheel(fresh: Path, tmp_path: Path) -> None:
-    places = said(
+    places = run_installed(
         fresh / "python",
         "-c",
         "from pytest_rmqha import plugin; from pytest_rmqha.config.source import shipped; "
@@ -61,12 +39,14 @@ def test_scenarios_are_collected_from_an_installed_wheel(fresh: Path, tmp_path: 
     assert all(place.startswith(str(fresh.parent)) and Path(place).exists() for place in places[:3]), places
     assert places[3].split() == ["1node", "2disc1ram", "3node", "3node-ram"]
 
-    plan = said(fresh / "python", "-m", "pytest", places[1], "--rmq-plan", "-v", "-p", "no:cacheprovider", cwd=tmp_path)
+    plan = run_installed(
+        fresh / "python", "-m", "pytest", places[1], "--rmq-plan", "-v", "-p", "no:cacheprovider", cwd=tmp_path
+    )
     assert [name for name in SCENARIOS if name not in plan] == []
 
 
 def test_the_installed_command_plans_from_an_empty_folder(fresh: Path, tmp_path: Path) -> None:
-    plan = said(fresh / "rmqha", "verify", "--rmq-plan", "-v", "-p", "no:cacheprovider", cwd=tmp_path)
+    plan = run_installed(fresh / "rmqha", "verify", "--rmq-plan", "-v", "-p", "no:cacheprovider", cwd=tmp_path)
     assert [name for name in SCENARIOS if name not in plan] == []
     assert list(tmp_path.iterdir()) == []
 
@@ -75,7 +55,7 @@ def test_somebodys_own_project_in_the_folder_does_not_count(fresh: Path, tmp_pat
     (tmp_path / "pytest.ini").write_text("[pytest]\naddopts = --of-another-plugin\nrmq_profile = none\ntestpaths = x\n")
     for name in ("conftest", "yaml", "docker", "test_theirs"):
         (tmp_path / f"{name}.py").write_text("raise SystemExit('this file is not ours')\n")
-    plan = said(fresh / "rmqha", "verify", "--rmq-plan", "-v", "-k", "not test_theirs", cwd=tmp_path)
+    plan = run_installed(fresh / "rmqha", "verify", "--rmq-plan", "-v", "-k", "not test_theirs", cwd=tmp_path)
     assert [name for name in SCENARIOS if name not in plan] == []
 
 
@@ -92,10 +72,22 @@ def test_no_path_leads_from_the_current_folder_into_the_installation(
     )
     words = ("-p", "no_engine", "-k", "test_each_durable_queue_has", *options)
 
-    output = said(fresh / "python", "-c", script, *words, cwd=tmp_path)
+    output = run_installed(fresh / "python", "-c", script, *words, cwd=tmp_path)
 
     assert "\nsuites/test_0_promises.py" in output
     assert "\nERROR suites/test_0_promises.py::" in output
     assert "../" not in output
     (manifest,) = tmp_path.glob("reports/*/manifest.json")
     assert '"nodeid": "suites/test_0_promises.py::' in manifest.read_text()
+
+
+def test_copied_scenarios_are_collected_in_an_empty_project(fresh, tmp_path):
+    copy_scenarios(tmp_path)
+    pytest_command = (fresh / "python", "-m", "pytest", "--rmq-profile=weekly", "--rmq-plan", "-v")
+
+    plan = run_installed(*pytest_command, cwd=tmp_path)
+
+    assert "3 items" in plan
+    for scenario_id, file in COPIED_SCENARIOS.items():
+        assert scenario_id in plan
+        assert f"{file}::test_" in plan

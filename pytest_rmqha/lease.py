@@ -57,11 +57,6 @@ class Guard(Protocol):
         """Return why the fault would be withheld now, or ""."""
 
 
-def get_guard(stack: object) -> Guard | None:
-    """Return the guard, which only a stack of servers has."""
-    return getattr(stack, "guard", None)
-
-
 class LeasedStack(Protocol):
     """The part of the stack that a lease uses. ``worn`` means that it is unhealthy and needs a rebuild."""
 
@@ -77,6 +72,10 @@ class LeasedStack(Protocol):
     topology: Topology
     config_files: Mapping[str, list[ConfigFile]]
     deleted_queues: set[tuple[str, str]]
+
+    @property
+    def guard(self) -> Guard | None:
+        """Return the guard, or None if the stack is disposable."""
 
     @property
     def configuration(self) -> DeclaredFiles: ...
@@ -102,12 +101,12 @@ class LeasedStack(Protocol):
     def api_at(self, address: str) -> BrokerApi: ...
     def entry_api(self) -> BrokerApi: ...
     def filter_on(self, service: str) -> Filter: ...
-    def prepare_application(self, file: Path, vhost: str) -> ApplicationContainers: ...
-    def upgrade(self, service: str) -> None: ...
+    def prepare_application(self, file: Path, vhost: str, /) -> ApplicationContainers: ...
+    def upgrade(self, service: str, /) -> None: ...
     def suspects(self, measures: Iterable[str]) -> list[Location]: ...
     def diagnose(self, measures: Iterable[str], hosts: Iterable[str] = (), since: float = 0.0) -> Diagnosis: ...
     def replace_stalled_watchers(self) -> tuple[str, ...]: ...
-    def detour(self, source: str, target: str) -> Detour: ...
+    def detour(self, source: str, target: str, /) -> Detour: ...
     def unexpected_logs(self, since: float, allowed: Sequence[AllowedLog]) -> tuple[str, ...]: ...
     def diagnoses(self, since: float, until: float | None = None) -> tuple[str, ...]: ...
     def note_changes(self, since: float, vhost: str) -> None: ...
@@ -228,7 +227,7 @@ class Stage:
     @property
     def is_disposable(self) -> bool:
         """Return whether the stack is a copy on a network of its own, in which a scenario may change anything."""
-        return get_guard(self.stack) is None
+        return self.stack.guard is None
 
     @property
     def is_on_servers(self) -> bool:
@@ -237,7 +236,8 @@ class Stage:
 
     @property
     def guard(self) -> Guard:
-        if (guard := get_guard(self.stack)) is None:
+        guard = self.stack.guard
+        if guard is None:
             raise HarnessError("a copy has no service manager; mark the scenario with rmq_requires('servers')")
         return guard
 

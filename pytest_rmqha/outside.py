@@ -35,8 +35,11 @@ class CommandResult(Protocol):
     def err(self) -> str: ...
 
 
-class Containers(Protocol):
-    """The services of a run, addressed by name. ``clock`` converts the times that they report."""
+class ServiceControl(Protocol):
+    """Controls the services of a run by name, whether they are containers or systemd units.
+
+    ``clock`` converts the times that they report.
+    """
 
     clock: RemoteClock
 
@@ -46,7 +49,7 @@ class Containers(Protocol):
     def stop(self, service: str, grace: float = 30) -> None: ...
     def start(self, service: str) -> None: ...
     def pause(self, service: str) -> float:
-        """Pause the container and return the monotonic time of the successful request."""
+        """Freeze the service and return the monotonic time of the successful request."""
 
     def unpause(self, service: str) -> None: ...
     def exec(self, service: str, *command: str, user: str = "") -> CommandResult: ...
@@ -214,3 +217,4 @@ class ClientWire(Protocol):
 
 # Released names.
 Said = CommandResult
+Containers = ServiceControl

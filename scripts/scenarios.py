@@ -15,7 +15,8 @@ from pathlib import Path
 import pytest
 
 from pytest_rmqha import catalogue
-from pytest_rmqha.backends.containers.backend import configuration, declared_topology
+from pytest_rmqha.backends.common.files import load_configuration
+from pytest_rmqha.backends.containers.backend import declared_topology
 from pytest_rmqha.config.loading.configuration import Configuration
 from pytest_rmqha.config.source import shipped
 from pytest_rmqha.expectations.line import SERIES, format_series
@@ -77,7 +78,7 @@ def load_reference_stack(topology: str, series: str) -> tuple[Settings, Configur
     here = Path.cwd()
     settings = resolve(lambda option: options.get(option.name), {}, lambda _: None, here=here, beside_ini=here)
     settings = replace(settings, app=Path("app.yaml"))  # selection asks only whether there is one
-    return settings, configuration(settings, declared_topology(settings, with_docker=False))
+    return settings, load_configuration(settings, declared_topology(settings, with_docker=False))
 
 
 def format_rows(scenario: catalogue.Scenario, tests: Sequence[pytest.Item], stacks: Stacks) -> Iterator[str]:

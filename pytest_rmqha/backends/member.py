@@ -5,8 +5,10 @@ from __future__ import annotations
 from dataclasses import dataclass
 
 from pytest_rmqha.clock import RemoteClock
-from pytest_rmqha.outside import CommandResult, Containers
+from pytest_rmqha.outside import CommandResult, ServiceControl
 
+CLIENT = "rmqha-client"
+"""The service name of the load client."""
 MAX_LOG_LINES = 20_000
 STAMP = "%Y-%m-%dT%H:%M:%S.%f"
 
@@ -15,7 +17,7 @@ class Member:
     """The base of ``Node``, ``Balancer`` and ``ClientHost``."""
 
     service: str
-    containers: Containers
+    containers: ServiceControl
 
     @property
     def clock(self) -> RemoteClock:
@@ -59,4 +61,4 @@ class ClientHost(Member):
     """The host of the load client, from which a scenario sees the stack as an application does."""
 
     service: str
-    containers: Containers
+    containers: ServiceControl

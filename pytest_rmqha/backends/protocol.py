@@ -1,18 +1,24 @@
-"""What a back end implements. ``stack/from_settings`` does so for containers, and ``servers/backend`` for servers.
+"""Defines what a back end implements. ``containers/backend`` and ``servers/backend`` do so, and ``choice`` picks one.
 
-``Backend`` creates a stack, and ``ManagedStack`` is its life cycle. Scenarios see it as a ``LeasedStack``, whose members reach
-their services, logs, hosts and packet filters through the protocols in ``outside``.
+A ``Backend`` creates a stack, and ``ManagedStack`` is the life cycle of that stack. Scenarios see it as a
+``LeasedStack``, whose members reach their services, logs and hosts through the protocols in ``outside``.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Protocol, TypeVar
+from typing import Protocol
 
+from pytest_rmqha.config.deployment.describe import Description
 from pytest_rmqha.config.loading.configuration import Configuration
+from pytest_rmqha.config.source.config_file import ConfigFile
+from pytest_rmqha.config.source.deployment import Deployment
 from pytest_rmqha.lease import LeasedStack
+from pytest_rmqha.outside import ServiceControl
+from pytest_rmqha.rollout.state import State
+from pytest_rmqha.rollout.steps import RolloutStep
 from pytest_rmqha.runs.records import Facts
 from pytest_rmqha.runs.settings import Settings
 from pytest_rmqha.topology import Topology
@@ -34,15 +40,74 @@ class Release:
     built_images: Mapping[str, str]
 
 
-class ManagedStack(LeasedStack, Protocol):
-    """A stack as its owner sees it. Only a ``disposable`` one is rebuilt or enters a variant."""
+@dataclass(frozen=True)
+class MachineSize:
+    """The machine on which a back end starts stacks. ``memory`` is its total, in bytes."""
 
-    failed_rebuilds: int
+    cores: int
+    memory: int
+    kernel: str
+
+
+class RolloutControl(Protocol):
+    """Takes a stack that runs the ``deployed`` release to the ``tested`` one and back. It is ``Stage.rollout``."""
 
     @property
+    def deployed(self) -> Release: ...
+    @property
+    def tested(self) -> Release: ...
+    @property
+    def deployed_state(self) -> State: ...
+    @property
+    def tested_state(self) -> State: ...
+    @property
+    def booted_at(self) -> float: ...
+    def import_definitions(self, release: Release) -> str: ...
+    def install(self, step: RolloutStep) -> None: ...
+    def prepare_start(self, step: RolloutStep, release: Release, *, is_installed: bool = True) -> None: ...
+
+
+class ManagedStack(LeasedStack, Protocol):
+    """A stack as its owner sees it. Only a ``disposable`` one is rebuilt, varied, rolled out to or kept."""
+
+    failed_rebuilds: int
+    """The number of rebuilds that have failed in a row."""
+    dump_policy: str
+    """The value of ``--rmq-dump``."""
+    imported: ConfigFile | None
+    """The definitions that are imported through the API, because no broker loads them at its boot."""
+
+    @property
+    def engine(self) -> ServiceControl: ...
+    @property
     def configuration(self) -> Configuration: ...
-    def rebuild(self, variant: str | None = None) -> None: ...
+    @property
+    def tested_configuration(self) -> Configuration:
+        """Return the files under test. After the start of a rollout, ``configuration`` may be the deployed ones."""
+
+    def follow_load(self, on_load: Callable[[float, int, int], None]) -> None:
+        """Have ``on_load`` called, in another thread, with the time and the confirmed and delivered totals."""
+
+    def describe_files(self) -> Facts:
+        """Return the manifest entries that are known before the stack runs."""
+
+    def run_preflight(self, settings: Settings, /) -> list[str]:
+        """Let the programs check the user's files. Return their warnings, or raise UserInputError on errors."""
+
+    def start(self, settings: Settings, /) -> None:
+        """Bring the stack to steady state."""
+
+    def describe_stack(self, app: Path | None = None, /) -> Facts:
+        """Return the manifest entries of the running stack, and of the application in ``app``."""
+
+    def use_default_queue_type(self, vhost: str) -> None: ...
+    def dump(self, name: str, error: str = "", *, logs_only: bool = False) -> None: ...
+    def rebuild(self, variant: str | None = None, /) -> None: ...
     def enter_variant(self, name: str | None) -> None: ...
+    def start_rollout(self, deployed: Configuration, /) -> RolloutControl: ...
+    def keep(self) -> list[str]:
+        """Leave the stack running, and return the instructions for using and removing it."""
+
     def disconnect(self) -> None:
         """Stop watching the stack, and leave it running."""
 
@@ -50,21 +115,38 @@ class ManagedStack(LeasedStack, Protocol):
         """Remove everything that the run created."""
 
 
-_Stack = TypeVar("_Stack", bound=ManagedStack)
+class Backend(Protocol):
+    """The steps from settings to a stack, in order, and then what a run says about them. A module implements it.
 
-
-class Backend(Protocol[_Stack]):
-    """The steps from settings to a running stack, in order. ``CAPABILITIES`` are the optional ones that it has."""
+    The steps raise UserInputError for anything that the user must correct. Only ``make_stack`` changes something.
+    """
 
     CAPABILITIES: frozenset[str]
+    """The ``OPTIONAL_CAPABILITIES`` that it has."""
+    HAS_PREFLIGHT: bool
+    """Whether errors in the user's files stop a run before its stack starts."""
 
-    def declared_topology(self, settings: Settings) -> Topology: ...
-    def resolve_series(self, settings: Settings, topology: Topology) -> Settings: ...
-    def validate_machine(self, settings: Settings, topology: Topology) -> None: ...
+    def read_topology(self, settings: Settings, /) -> Topology: ...
+    def preview_topology(self, settings: Settings, /) -> Topology:
+        """Return the topology from the files alone, without running any program."""
+
+    def resolve_series(self, settings: Settings, topology: Topology, /) -> Settings: ...
+    def validate_files(self, files: Configuration, /) -> None: ...
+    def validate_application(self, file: Path, files: Configuration, /) -> None: ...
+    def validate_machine(self, settings: Settings, topology: Topology, /) -> None: ...
     def make_stack(
-        self, settings: Settings, files: Configuration, run: str, reports: Path, say: Callable[[str], None]
-    ) -> _Stack: ...
-    def run_preflight(self, stack: _Stack, settings: Settings) -> list[str]: ...
-    def start_stack(self, stack: _Stack, settings: Settings) -> None: ...
-    def describe_stack(self, stack: _Stack, app: Path | None = None) -> Facts: ...
-    def keep_stack(self, stack: _Stack) -> list[str]: ...
+        self, settings: Settings, files: Configuration, run: str, reports: Path, say: Callable[[str], None], /
+    ) -> ManagedStack:
+        """Create the stack without starting it. ``say`` receives progress messages."""
+
+    def measure_machine(self) -> MachineSize | None:
+        """Return the size of the machine that would carry parallel stacks, if it is known."""
+
+    def describe_machine(self) -> str:
+        """Return the header line that says where the stack runs, or an empty string."""
+
+    def describe_deployment(self, deployment: Deployment, settings: Settings, /) -> Description:
+        """Describe a deployment with what the back end assumes about it and replaces in it."""
+
+    def describe_brokers(self, settings: Settings, topology: Topology, /) -> Iterable[str]:
+        """Return sentences on what stands in for the brokers of a configuration folder."""

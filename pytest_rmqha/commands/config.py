@@ -9,15 +9,15 @@ import sys
 from pathlib import Path
 
 from pytest_rmqha.adapters.run_owner import build_owner_labels
+from pytest_rmqha.backends.common.files import load_configuration
 from pytest_rmqha.backends.containers.adapters import endpoint
 from pytest_rmqha.backends.containers.backend import (
-    build_members,
-    configuration,
     declared_topology,
     resolve_series,
     validate_files,
 )
 from pytest_rmqha.backends.containers.images import store as image_store
+from pytest_rmqha.backends.containers.member_images import build_members
 from pytest_rmqha.backends.containers.preflight import preflight
 from pytest_rmqha.backends.containers.substitutions import describe_as_run
 from pytest_rmqha.checkers.notes import format_count
@@ -67,7 +67,7 @@ def run_export(arguments: argparse.Namespace) -> int:
             "DIR", target, "a new or an empty folder", "choose another folder; existing files are never overwritten"
         )
     topology = declared_topology(settings, with_docker=False)
-    written = plan_export(configuration(settings, topology))
+    written = plan_export(load_configuration(settings, topology))
     try:
         for name, file in written.items():
             place = target / name
@@ -122,7 +122,7 @@ def run_check(arguments: argparse.Namespace) -> int:
         settings = resolve_series(settings, topology)
     except UserInputError as error:
         raise _rename_options(error) from None
-    files = configuration(settings, topology)
+    files = load_configuration(settings, topology)
     validate_files(files)
     specs = list_image_specs(settings, topology)
     print(endpoint.describe(), file=sys.stderr)

@@ -17,7 +17,7 @@ from pytest_rmqha.errors import FaultWithheld, HarnessError, InvariantNotUpheld,
 from pytest_rmqha.execution.safety import check_safety
 from pytest_rmqha.expectations.problems import Symptom
 from pytest_rmqha.faults.chaos import Chaos
-from pytest_rmqha.lease import LOAD_USER, LeasedStack, Stage, get_guard
+from pytest_rmqha.lease import LOAD_USER, LeasedStack, Stage
 from pytest_rmqha.steady import VHOST_PREFIX
 from pytest_rmqha.waiting import seconds
 
@@ -159,14 +159,14 @@ def _checking_safety(stage: Stage) -> Iterator[None]:
         yield
     finally:
         stage.safety = check_safety(stage)
-        stage.stack.worn |= stage.is_on_servers and any(one.outcome is Outcome.BROKEN for one in stage.safety)
+        stage.stack.worn |= not stage.is_disposable and any(one.outcome is Outcome.BROKEN for one in stage.safety)
 
 
 def _audit(stack: LeasedStack, stage: Stage) -> None:
     """Run every audit. Raise the first failure of the stack, or else the first error, with the others as notes."""
     failures = _collect_failures(lambda: _reset(stack), lambda: _await_steady(stack, stage))
     stack.worn = bool(failures) or stage.is_used_up
-    if guard := get_guard(stack):
+    if guard := stack.guard:
         failures += _collect_failures(guard.after_scenario)
         stack.worn |= bool(failures) or stage.chaos.stayed_down
     failures += _collect_failures(lambda: _check_watchers(stack, stage), lambda: _audit_logs(stack, stage))

@@ -8,11 +8,10 @@ import secrets
 from collections.abc import Callable, Iterator
 from datetime import UTC, datetime
 from pathlib import Path
-from typing import Any
 
-from pytest_rmqha.backends.containers import backend as from_settings
-from pytest_rmqha.backends.containers.stack import Stack
-from pytest_rmqha.backends.protocol import Backend, ManagedStack
+from pytest_rmqha.backends.choice import get_backend
+from pytest_rmqha.backends.common.files import load_configuration
+from pytest_rmqha.backends.protocol import ManagedStack
 from pytest_rmqha.config.loading.configuration import Configuration
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.execution.scenario import OpenStack
@@ -20,16 +19,6 @@ from pytest_rmqha.runs.settings import ONLY_WITH_SERVERS, Settings, resolve
 
 IMAGES = ("image", "balancer_image", "client_image", "toxiproxy_image")
 STACK_OPTIONS = ("deployment", "topology", "version", "store", *IMAGES, "config", "disks", "reports")
-
-
-def get_backend(settings: Settings) -> Backend[Any]:
-    if settings.servers is None:
-        containers: Backend[Stack] = from_settings
-        return containers
-    from pytest_rmqha.backends.servers import backend, stack
-
-    servers: Backend[stack.ServerStack] = backend
-    return servers
 
 
 def read_settings(**options: object) -> Settings:
@@ -44,10 +33,10 @@ def read_settings(**options: object) -> Settings:
 def load_files(settings: Settings) -> tuple[Settings, Configuration]:
     """Return the settings with their release series, and the files. Raise UserInputError if no stack can be started."""
     backend = get_backend(settings)
-    topology = backend.declared_topology(settings)
+    topology = backend.read_topology(settings)
     settings = backend.resolve_series(settings, topology)
-    files = from_settings.configuration(settings, topology)
-    from_settings.validate_files(files, is_copy=settings.servers is None)
+    files = load_configuration(settings, topology)
+    backend.validate_files(files)
     backend.validate_machine(settings, topology)
     return settings, files
 
@@ -86,9 +75,8 @@ def open_stack(
 
 def start(stack: ManagedStack, settings: Settings, on_checked: Callable[[list[str]], object]) -> None:
     """Check the user's files, pass their warnings to ``on_checked``, and bring the stack to steady state."""
-    backend = get_backend(settings)
-    on_checked(backend.run_preflight(stack, settings))
-    backend.start_stack(stack, settings)
+    on_checked(stack.run_preflight(settings))
+    stack.start(settings)
 
 
 def leave_or_keep(stack: ManagedStack, settings: Settings, *, is_up: bool, failed: bool) -> list[str]:
@@ -99,7 +87,7 @@ def leave_or_keep(stack: ManagedStack, settings: Settings, *, is_up: bool, faile
     with contextlib.ExitStack() as ending:
         ending.callback(stack.disconnect if settings.reuse else stack.down)
         if is_up and (settings.reuse or settings.keep == "always" or (settings.keep == "on-failure" and failed)):
-            lines = get_backend(settings).keep_stack(stack)
+            lines = stack.keep()
             ending.pop_all()
             return lines
     return []

@@ -16,7 +16,7 @@ from pytest_rmqha.execution.mirroring import detect_mirroring
 from pytest_rmqha.execution.overload import describe_overload_so_far, excuse_time_limits, watch_for_overload
 from pytest_rmqha.execution.stated_load import carry_load, judge_load
 from pytest_rmqha.faults.chaos import Chaos
-from pytest_rmqha.lease import LeasedStack, Stage, get_guard
+from pytest_rmqha.lease import LeasedStack, Stage
 from pytest_rmqha.objectives import Objectives
 from pytest_rmqha.runs.settings import Settings
 from pytest_rmqha.workload.load import Load
@@ -37,7 +37,7 @@ def open_stage(
     """Lease the stack and watch for starvation. The caller must judge ``stage.safety`` afterwards."""
     queues = stack.steady.queue_count
     chaos = partial(Chaos, stack.timeline, on_step=allure.step, queue_count=queues)
-    guard = get_guard(stack)
+    guard = stack.guard
     leased = lease(stack, name, partial(chaos, permit=guard.before_fault) if guard else chaos, allowed_logs)
     with watch_for_overload(leased, queues, is_loaded=is_loaded) as stage:
         stage.application_file, stage.demonstrates = settings.app, settings.is_reference

@@ -8,15 +8,14 @@ from pathlib import Path
 
 import pytest
 
-from pytest_rmqha.backends.containers import backend as from_settings
-from pytest_rmqha.backends.containers.adapters import endpoint
+from pytest_rmqha.backends.choice import get_backend, is_disposable
+from pytest_rmqha.backends.common.files import load_configuration
 from pytest_rmqha.campaign.reader import read_schedule
 from pytest_rmqha.campaign.schedule import CHECKS, Repertoire
 from pytest_rmqha.catalogue import CATALOGUE, Scenario
 from pytest_rmqha.config.loading.configuration import Configuration
 from pytest_rmqha.config.source import shipped
 from pytest_rmqha.errors import ConsentRequired, HarnessError, UserInputError
-from pytest_rmqha.execution.lifecycle import get_backend
 from pytest_rmqha.results.model import Shard
 from pytest_rmqha.runs import paths, shards
 from pytest_rmqha.runs import records as runs_records
@@ -67,7 +66,7 @@ def settle(config: pytest.Config, items: list[pytest.Item]) -> None:
     """Reduce the scenarios in ``items`` to the selected ones, in running order. Other tests stay in place."""
     capabilities = get_user_capabilities(config)
     scenarios = selection.read_marks(items, get_user_scenarios(config), capabilities)
-    if config.stash[SETTINGS].servers and (
+    if not is_disposable(config.stash[SETTINGS]) and (
         plain := [one for one in items if _uses_stack([one]) and one not in scenarios]
     ):
         expected, remedy = (
@@ -133,11 +132,14 @@ def _load_input(config: pytest.Config, items: Sequence[pytest.Item]) -> Configur
     agreement.load_session_agreement(config, {**CATALOGUE, **get_user_scenarios(config)})
     config.stash[TOPOLOGY] = topology = config.hook.pytest_rmqha_topology(config=config)
     agreement.record_agreement(config)
-    config.stash[SETTINGS] = settings = from_settings.resolve_series(config.stash[SETTINGS], topology)
-    files = from_settings.configuration(settings, topology)
-    from_settings.validate_files(files, is_copy=settings.servers is None)
+
+    backend = get_backend(config.stash[SETTINGS])
+    settings = backend.resolve_series(config.stash[SETTINGS], topology)
+    config.stash[SETTINGS] = settings
+    files = load_configuration(settings, topology)
+    backend.validate_files(files)
     if settings.app is not None:
-        from_settings.validate_application(settings.app, files)
+        backend.validate_application(settings.app, files)
     if settings.replay is not None:
         _validate_schedule(settings.replay, topology, items)
     config.stash[CONFIGURATION] = files
@@ -152,15 +154,18 @@ def _validate_schedule(file: Path, topology: Topology, items: Sequence[pytest.It
 
 
 def _check_machine(config: pytest.Config, items: Sequence[pytest.Item]) -> None:
-    if not is_dry_run(config) and _uses_stack(items):
-        settings = config.stash[SETTINGS]
-        if settings.servers is None:
-            config.stash[ENGINE] = endpoint.describe()
-        try:
-            get_backend(settings).validate_machine(settings, config.stash[TOPOLOGY])
-        except ConsentRequired as proposal:
-            proposal.summary += "\n\n" + plan.format_duration(group_by_experiment(items), ending.estimates(config))
-            raise
+    """Check that the back end can provide a stack, if one of the tests will ask for it."""
+    if is_dry_run(config) or not _uses_stack(items):
+        return
+    settings = config.stash[SETTINGS]
+    backend = get_backend(settings)
+    if description := backend.describe_machine():
+        config.stash[ENGINE] = description
+    try:
+        backend.validate_machine(settings, config.stash[TOPOLOGY])
+    except ConsentRequired as proposal:
+        proposal.summary += "\n\n" + plan.format_duration(group_by_experiment(items), ending.estimates(config))
+        raise
 
 
 def note_not_chosen(items: list[pytest.Item]) -> None:

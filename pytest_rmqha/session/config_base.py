@@ -7,7 +7,7 @@ from dataclasses import replace
 
 import pytest
 
-from pytest_rmqha.backends.containers import backend as from_settings
+from pytest_rmqha.backends.common.files import load_unchecked_configuration
 from pytest_rmqha.catalogue import BALANCERS
 from pytest_rmqha.checkers.notes import NOT_TESTED, Note, format_count, summarise_notes
 from pytest_rmqha.config.diagnosis.suspects import find_symptoms
@@ -64,9 +64,9 @@ def read_deployed(settings: Settings, files: Configuration) -> Configuration:
             "pass the folder with your change as --rmq-config or --rmq-deployment",
         )
     if settings.deployment is None:
-        return from_settings.unchecked_configuration(replace(settings, config=base), files.topology)
+        return load_unchecked_configuration(replace(settings, config=base), files.topology)
     path = base / settings.deployment.name if settings.deployment.is_file() else base
-    return from_settings.unchecked_configuration(replace(settings, deployment=path), files.topology)
+    return load_unchecked_configuration(replace(settings, deployment=path), files.topology)
 
 
 def has_nothing_to_roll_out(settings: Settings, files: Configuration) -> bool:

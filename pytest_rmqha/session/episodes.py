@@ -15,7 +15,7 @@ from pathlib import Path
 import pytest
 
 from pytest_rmqha.adapters import allure
-from pytest_rmqha.backends.containers.stack import Stack
+from pytest_rmqha.backends.protocol import ManagedStack
 from pytest_rmqha.campaign.analysis import METRICS, SERVED, list_pairs
 from pytest_rmqha.campaign.schedule import Repertoire, Schedule
 from pytest_rmqha.checkers.notes import NOT_TESTED, Note, merge_notes
@@ -45,7 +45,9 @@ MAX_UNSUCCESSFUL = 20
 class Episodes:
     """The episodes of one test. ``experiment(stage, episode, repertoire)`` runs one, and records its observations in it."""
 
-    def __init__(self, item: pytest.Item, stack: Stack, experiment: Callable[[Stage, Episode, Repertoire], None]):
+    def __init__(
+        self, item: pytest.Item, stack: ManagedStack, experiment: Callable[[Stage, Episode, Repertoire], None]
+    ):
         self.item, self.stack, self.experiment = item, stack, experiment
         settings = item.config.stash[SETTINGS]
         self.repertoire = Repertoire.of(stack.topology, with_disks=settings.campaign_disks or bool(settings.replay))

@@ -14,7 +14,7 @@ from pytest_rmqha.session.activation import activate
 
 if TYPE_CHECKING:
     from pytest_rmqha.applications.application import Application
-    from pytest_rmqha.backends.containers.stack import Stack
+    from pytest_rmqha.backends.protocol import ManagedStack
     from pytest_rmqha.balancers import Balancer
     from pytest_rmqha.budgets import Budgets
     from pytest_rmqha.cluster import Cluster
@@ -54,28 +54,28 @@ def rmq_settings(request: pytest.FixtureRequest) -> Settings:
 @pytest.fixture(scope="session")
 def rmq_topology(request: pytest.FixtureRequest, rmq_settings: Settings) -> Topology:
     """The topology of the stack: its hosts, members and entry point."""
-    from pytest_rmqha.backends.containers.backend import declared_topology
+    from pytest_rmqha.backends.choice import get_backend
     from pytest_rmqha.session.stash import TOPOLOGY
 
     if TOPOLOGY in request.config.stash:
         return request.config.stash[TOPOLOGY]
-    return declared_topology(rmq_settings, with_docker=True)
+    return get_backend(rmq_settings).read_topology(rmq_settings)
 
 
 @pytest.fixture(scope="session")
-def rmq_stack(request: pytest.FixtureRequest, rmq_settings: Settings, rmq_topology: Topology) -> Stack:  # noqa: ARG001
+def rmq_stack(request: pytest.FixtureRequest, rmq_settings: Settings, rmq_topology: Topology) -> ManagedStack:  # noqa: ARG001
     """Provide the running stack in steady state. It is removed at the end of the session, however that ends."""
-    return cast("Stack", _delegate(request))
+    return cast("ManagedStack", _delegate(request))
 
 
 @pytest.fixture
-def rmq_stage(request: pytest.FixtureRequest, rmq_stack: Stack) -> Stage:  # noqa: ARG001
+def rmq_stage(request: pytest.FixtureRequest, rmq_stack: ManagedStack) -> Stage:  # noqa: ARG001
     """The stage, leased for this test alone. The stack is healed and audited within the test's call phase."""
     return cast("Stage", _delegate(request))
 
 
 @pytest.fixture
-def rmq_observe(request: pytest.FixtureRequest, rmq_stack: Stack) -> Callable[[Callable[[Stage], Any]], Any]:  # noqa: ARG001
+def rmq_observe(request: pytest.FixtureRequest, rmq_stack: ManagedStack) -> Callable[[Callable[[Stage], Any]], Any]:  # noqa: ARG001
     """``rmq_observe(experiment)`` runs ``experiment(stage)`` once per session and returns its result on every call.
 
     One fault can thus serve several scenarios, each with its own test. If the experiment raises or the stack does not
@@ -85,7 +85,7 @@ def rmq_observe(request: pytest.FixtureRequest, rmq_stack: Stack) -> Callable[[C
 
 
 @pytest.fixture(scope="session")
-def rmq_timeline(rmq_stack: Stack) -> Timeline:
+def rmq_timeline(rmq_stack: ManagedStack) -> Timeline:
     """All events of the run, on one clock."""
     return rmq_stack.timeline
 
@@ -142,7 +142,7 @@ def rmq_workload(rmq_stage: Stage) -> Callable[..., Any]:
 
 
 @pytest.fixture
-def rmq_amqp_url(rmq_stage: Stage, rmq_stack: Stack) -> str:
+def rmq_amqp_url(rmq_stage: Stage, rmq_stack: ManagedStack) -> str:
     """An AMQP URL for code in this process, with a vhost and a user of its own. It leads through the entry point."""
     import secrets
 
@@ -175,7 +175,7 @@ def rmq_random(request: pytest.FixtureRequest) -> random.Random:
 
 
 @pytest.fixture
-def rmq_series(request: pytest.FixtureRequest, rmq_stack: Stack) -> Line:
+def rmq_series(request: pytest.FixtureRequest, rmq_stack: ManagedStack) -> Line:
     """The behaviour of the RabbitMQ release series under test."""
     from pytest_rmqha.session.mirroring import may_mirror
 
@@ -183,7 +183,7 @@ def rmq_series(request: pytest.FixtureRequest, rmq_stack: Stack) -> Line:
 
 
 @pytest.fixture
-def rmq_diagnose(rmq_stack: Stack) -> Diagnoser:
+def rmq_diagnose(rmq_stack: ManagedStack) -> Diagnoser:
     """A function that finds the configuration lines which can cause a symptom."""
     from pytest_rmqha.testing.checks import make_diagnoser
 

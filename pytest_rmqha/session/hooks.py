@@ -13,8 +13,7 @@ from datetime import UTC, datetime
 
 import pytest
 
-from pytest_rmqha.backends.containers import backend as from_settings
-from pytest_rmqha.backends.containers.substitutions import describe_as_run
+from pytest_rmqha.backends.choice import get_backend, is_disposable
 from pytest_rmqha.config.deployment.describe import format_description
 from pytest_rmqha.config.lint.peers import describe_two_node_cluster
 from pytest_rmqha.errors import UserInputError
@@ -83,7 +82,7 @@ def begin(config: pytest.Config, *, is_late: bool) -> None:
         _check_consent(config, settings)
     except UserInputError as error:
         raise pytest.UsageError(str(error)) from None
-    if settings.servers:
+    if not is_disposable(settings):
         server_reports.begin_private_session(config)
     started = time.time()
     name = f"{datetime.fromtimestamp(started, UTC):%Y%m%d-%H%M%S}-{secrets.token_hex(2)}"
@@ -125,7 +124,7 @@ def _check_consent(config: pytest.Config, settings: Settings) -> None:
             raise UserInputError(
                 option.option, "it from a file or a variable", "consent on the command line", "type it there"
             )
-    if settings.servers and any(config.getoption(name, None) for name in ("numprocesses", "tx")):
+    if not is_disposable(settings) and any(config.getoption(name, None) for name in ("numprocesses", "tx")):
         raise UserInputError("--rmq-servers", "parallel workers", "one session, as there is one cluster", "omit -n")
 
 
@@ -164,7 +163,11 @@ def pytest_report_collectionfinish(config: pytest.Config) -> list[str]:
             [] if settings.is_reference else ["configuration: reference files only; use --rmq-deployment to test yours"]
         )
         return [*engine, *images, *hint, *describe_two_node_cluster(files.brokers, settings.line)]
-    described = format_description(describe_as_run(files.deployment, settings)) if files.deployment else []
+    described = (
+        format_description(get_backend(config.stash[SETTINGS]).describe_deployment(files.deployment, settings))
+        if files.deployment
+        else []
+    )
     return [
         *engine,
         *images,
@@ -190,7 +193,9 @@ def pytest_itemcollected(item: pytest.Item) -> None:
 
 @pytest.hookimpl(trylast=True)
 def pytest_rmqha_topology(config: pytest.Config) -> Topology:
-    return from_settings.declared_topology(config.stash[SETTINGS], with_docker=not is_dry_run(config))
+    settings = config.stash[SETTINGS]
+    backend = get_backend(settings)
+    return backend.preview_topology(settings) if is_dry_run(config) else backend.read_topology(settings)
 
 
 @pytest.hookimpl(tryfirst=True)
@@ -201,7 +206,7 @@ def pytest_runtestloop(session: pytest.Session) -> object:
 def pytest_collection_finish(session: pytest.Session) -> None:
     """Start the run. pytest also calls this after a usage error, in which case nothing is written."""
     config = session.config
-    if config.stash[SETTINGS].servers and server_reports.has_started(config):
+    if not is_disposable(config.stash[SETTINGS]) and server_reports.has_started(config):
         server_reports.require_private(config)
     config.stash[CHOSEN] = chosen = [item for item in session.items if is_scenario(item)]
     if chosen and not is_dry_run(config) and not hasattr(config, "workerinput"):
@@ -211,7 +216,9 @@ def pytest_collection_finish(session: pytest.Session) -> None:
         config.stash[RUN].facts["narrowed"] = narrowed(config)
         if ACCEPTED in config.stash:
             if deployment := config.stash[CONFIGURATION].deployment:
-                config.stash[RUN].facts["deployment"] = describe_as_run(deployment, config.stash[SETTINGS])
+                config.stash[RUN].facts["deployment"] = get_backend(config.stash[SETTINGS]).describe_deployment(
+                    deployment, config.stash[SETTINGS]
+                )
             if is_serial:
                 recorder.write_progress(config, [item.nodeid for item in chosen])
 
@@ -262,7 +269,7 @@ def pytest_runtest_makereport(
     if record is not None:
         allure_view.finish(item, record)
         item.config.hook.pytest_rmqha_scenario_ended(config=item.config, record=record)
-        if item.config.stash[SETTINGS].servers and _must_spare_servers(item, record):
+        if not is_disposable(item.config.stash[SETTINGS]) and _must_spare_servers(item, record):
             item.session.shouldfail = f"the servers get no further fault after {' '.join(record.ids)}"
     return report
 
@@ -283,7 +290,7 @@ def pytest_collection_on_servers(session: pytest.Session) -> Generator[None, obj
         return (yield)
     finally:
         config = session.config
-        if config.stash[SETTINGS].servers and not server_reports.has_started(config):
+        if not is_disposable(config.stash[SETTINGS]) and not server_reports.has_started(config):
             server_reports.keep_previous(config)
 
 

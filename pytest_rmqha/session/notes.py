@@ -6,7 +6,7 @@ from datetime import UTC, date, datetime
 
 import pytest
 
-from pytest_rmqha.backends.containers.broker_image import describe_broker_image
+from pytest_rmqha.backends.choice import get_backend
 from pytest_rmqha.checkers.notes import ASSUMPTION, KNOWN_RISK, NOT_TESTED, Note, merge_notes
 from pytest_rmqha.config.deployment.manual_setup import NOT_APPLIED
 from pytest_rmqha.config.diagnosis.queue_settings import iter_policies
@@ -71,7 +71,7 @@ def list_image_notes(settings: Settings, configuration: Configuration) -> list[N
     """Return the choice of the broker image for a configuration folder. A deployment lists it as a substitution."""
     if settings.is_reference or configuration.deployment is not None:
         return []
-    sentences = describe_broker_image(settings, configuration.topology, None)
+    sentences = get_backend(settings).describe_brokers(settings, configuration.topology)
     return [Note(ASSUMPTION, sentence.removesuffix(".")) for sentence in sentences]
 
 

@@ -11,7 +11,8 @@ from dataclasses import replace
 import pytest
 
 from pytest_rmqha.backends import machine
-from pytest_rmqha.backends.containers.stack import Stack
+from pytest_rmqha.backends.choice import is_disposable
+from pytest_rmqha.backends.protocol import ManagedStack
 from pytest_rmqha.checkers.notes import NOT_TESTED, Note, format_count
 from pytest_rmqha.errors import BudgetSpent, HarnessError
 from pytest_rmqha.execution.host_names import list_host_names
@@ -30,7 +31,7 @@ BATCH = 50
 TIMEOUT = 30
 
 
-def reduce_queues(item: pytest.Item, stack: Stack) -> None:
+def reduce_queues(item: pytest.Item, stack: ManagedStack) -> None:
     """Reduce a new cluster to ``MANY_QUEUES`` per core, and note the deleted queues on the test.
 
     A stack that outlives the run keeps all queues, or the next run would miss them.
@@ -41,7 +42,7 @@ def reduce_queues(item: pytest.Item, stack: Stack) -> None:
         stack.steady.queue_count <= limit
         or stack.leases
         or settings.reuse
-        or settings.servers
+        or not is_disposable(settings)
         or settings.keep != "never"
     ):
         return

@@ -10,12 +10,12 @@ from typing import Any
 import pytest
 
 from pytest_rmqha import catalogue
+from pytest_rmqha.backends.choice import get_backend, is_disposable
 from pytest_rmqha.catalogue import PARTITIONS, Scenario
 from pytest_rmqha.checkers.notes import format_count
 from pytest_rmqha.config.loading.configuration import Configuration
 from pytest_rmqha.config.source import shipped
 from pytest_rmqha.errors import UserInputError
-from pytest_rmqha.execution.lifecycle import get_backend
 from pytest_rmqha.execution.mirroring import declares_mirroring
 from pytest_rmqha.expectations.line import REFERENCE
 from pytest_rmqha.report.caveats import SINGLE_BROKER
@@ -116,9 +116,9 @@ def _explain_inapplicable(
         return Reason("strikes several members at once, which --allow-clients rules out", WITHHELD)
     if "reboots" in marks.requires and settings.no_reboot:
         return Reason("reboots the hosts, which --no-reboot rules out", WITHHELD)
-    if settings.servers and not marks.on_servers:
+    if not is_disposable(settings) and not marks.on_servers:
         return explain_unsupported(marks.capabilities, get_backend(settings).CAPABILITIES)
-    if PROFILES.index(marks.profile) > PROFILES.index(settings.profile) and not settings.servers:
+    if PROFILES.index(marks.profile) > PROFILES.index(settings.profile) and is_disposable(settings):
         return requires_profile(marks.profile)
     if marks.kind == catalogue.DEMONSTRATION and not settings.is_reference:
         return Reason("demonstrations run only on the reference stack", "demonstration")

@@ -9,8 +9,9 @@ from dataclasses import replace
 import pytest
 
 from pytest_rmqha.adapters import allure
-from pytest_rmqha.backends.containers.backend import configuration, describe_files
-from pytest_rmqha.backends.containers.stack import Stack
+from pytest_rmqha.backends.choice import get_backend, is_disposable
+from pytest_rmqha.backends.common.files import load_configuration
+from pytest_rmqha.backends.protocol import ManagedStack
 from pytest_rmqha.config.lint.consistency import check_stack
 from pytest_rmqha.config.source.findings import CORRECT, UNCHECKED, Finding
 from pytest_rmqha.errors import (
@@ -38,19 +39,19 @@ from pytest_rmqha.timeline import Journal
 from pytest_rmqha.topology import Topology
 
 MAX_LINT_FINDINGS = 2
-STACK: pytest.StashKey[Stack] = pytest.StashKey()
+STACK: pytest.StashKey[ManagedStack] = pytest.StashKey()
 """Set once the stack has reached steady state."""
 CPU: pytest.StashKey[CpuMonitor] = pytest.StashKey()
 """Measures from that moment on."""
 
 
 @pytest.fixture(scope="session", name="_rmq_stack")
-def rmq_stack(request: pytest.FixtureRequest, rmq_settings: Settings, rmq_topology: Topology) -> Iterator[Stack]:
+def rmq_stack(request: pytest.FixtureRequest, rmq_settings: Settings, rmq_topology: Topology) -> Iterator[ManagedStack]:
     """Implement the fixture of this name in ``fixtures``."""
-    run, backend = request.config.stash[RUN], lifecycle.get_backend(rmq_settings)
+    run, backend = request.config.stash[RUN], get_backend(rmq_settings)
     try:
-        files = request.config.stash.get(CONFIGURATION, None) or configuration(rmq_settings, rmq_topology)
-        stack: Stack = backend.make_stack(
+        files = request.config.stash.get(CONFIGURATION, None) or load_configuration(rmq_settings, rmq_topology)
+        stack: ManagedStack = backend.make_stack(
             rmq_settings, files, run.name, run.folder, lambda text: print(f"rmqha: {text}")
         )
     except UserInputError as error:
@@ -63,12 +64,12 @@ def rmq_stack(request: pytest.FixtureRequest, rmq_settings: Settings, rmq_topolo
     journal = Journal(stack.timeline, run.folder)
     try:
         rates = LoadRates()
-        stack.load_client.on_load = rates.counted
+        stack.follow_load(rates.counted)
         live.follow(request.config, stack.timeline, rates)
-        run.facts |= describe_files(stack)
+        run.facts |= stack.describe_files()
         lifecycle.start(stack, rmq_settings, lambda warnings: run.facts.update({"preflight": warnings}))
         run.facts["bring_up_seconds"] = round(time.monotonic() - began, 1)
-        run.facts |= backend.describe_stack(stack, rmq_settings.app)
+        run.facts |= stack.describe_stack(rmq_settings.app)
         resumed_run.refuse_another_stack(request.config)
         allure_view.describe_stack(request.config)
         request.config.stash[STACK], request.config.stash[CPU] = stack, CpuMonitor(files.queue_count)
@@ -110,8 +111,8 @@ def rmq_stack(request: pytest.FixtureRequest, rmq_settings: Settings, rmq_topolo
             if instructions := lifecycle.leave_or_keep(stack, rmq_settings, is_up=is_up, failed=failed):
                 run.facts["kept"] = instructions
         finally:
-            if rmq_settings.servers:  # now with every change, and the final audit
-                run.facts |= backend.describe_stack(stack)
+            if not is_disposable(rmq_settings):  # now with every change, and the final audit
+                run.facts |= stack.describe_stack()
                 allure_view.describe_stack(request.config, is_final=True)
         if interrupts is not None:
             interrupts.defers = False
@@ -121,7 +122,7 @@ def rmq_stack(request: pytest.FixtureRequest, rmq_settings: Settings, rmq_topolo
 @pytest.hookimpl(tryfirst=True)
 def pytest_runtest_setup(item: pytest.Item) -> None:
     """List the adaptations in every record, so that no selection, shard or merge drops them."""
-    if CONFIGURATION in item.config.stash and not item.config.stash[SETTINGS].servers:
+    if CONFIGURATION in item.config.stash and is_disposable(item.config.stash[SETTINGS]):
         add_notes(item, *item.config.stash[CONFIGURATION].site.notes)
 
 

@@ -10,8 +10,7 @@ from typing import Any
 import pytest
 
 from pytest_rmqha.adapters import allure
-from pytest_rmqha.backends.containers.rollout import Rollout, start_deployed
-from pytest_rmqha.backends.containers.stack import Stack
+from pytest_rmqha.backends.protocol import ManagedStack, RolloutControl
 from pytest_rmqha.checkers.verdict import Outcome, Verdict, judge, recording
 from pytest_rmqha.errors import (
     DiagnosedError,
@@ -56,7 +55,7 @@ _SAFETY: pytest.StashKey[list[Verdict]] = pytest.StashKey()
 
 
 @pytest.fixture(name="_rmq_stage")
-def rmq_stage(request: pytest.FixtureRequest, rmq_stack: Stack) -> Stage:
+def rmq_stage(request: pytest.FixtureRequest, rmq_stack: ManagedStack) -> Stage:
     """Implement the fixture of this name in ``fixtures``."""
     item = request.node
     _require_disks(item, rmq_stack)
@@ -68,7 +67,7 @@ def rmq_stage(request: pytest.FixtureRequest, rmq_stack: Stack) -> Stage:
     return stage
 
 
-def _require_disks(item: pytest.Item, stack: Stack) -> None:
+def _require_disks(item: pytest.Item, stack: ManagedStack) -> None:
     """Whether the engine allows disks is known only once the stack runs."""
     if "disks" in item.stash[MARKS].requires and (obstacle := stack.cluster.nodes[0].without_disk):
         note_untested_power_cuts(item.config, obstacle)
@@ -249,7 +248,7 @@ def _rmq_observations() -> Observations:
 
 @pytest.fixture(name="_rmq_observe")
 def rmq_observe(
-    request: pytest.FixtureRequest, rmq_stack: Stack, _rmq_observations: Observations
+    request: pytest.FixtureRequest, rmq_stack: ManagedStack, _rmq_observations: Observations
 ) -> Callable[[Callable[[Stage], Any]], Any]:
     """Implement the fixture of this name in ``fixtures``."""
 
@@ -268,7 +267,7 @@ def rmq_observe(
 
 
 @contextlib.contextmanager
-def open_lease(item: pytest.Item, stack: Stack, name: str, load: Load | None) -> Iterator[Stage]:
+def open_lease(item: pytest.Item, stack: ManagedStack, name: str, load: Load | None) -> Iterator[Stage]:
     """Lease the stack for an experiment of this test, with ``load`` running beside it."""
     config, marks = item.config, item.stash[MARKS]
     rollout = _start_rollout(config, stack) if "rollout" in marks.requires else None
@@ -296,15 +295,15 @@ def _describe_overload(item: pytest.Item) -> str:
     return item.config.stash[CPU].describe_overload() if is_watched else ""
 
 
-def _start_rollout(config: pytest.Config, stack: Stack) -> Rollout:
+def _start_rollout(config: pytest.Config, stack: ManagedStack) -> RolloutControl:
     try:
-        return start_deployed(stack, read_deployed(config.stash[SETTINGS], stack.tested.configuration))
+        return stack.start_rollout(read_deployed(config.stash[SETTINGS], stack.tested_configuration))
     except UserInputError as error:
         reason = f"the rollout was not tested, because the deployed files are unusable: {error}"
         raise UnsupportedSetting(reason) from None
 
 
-def make_ready(stack: Stack, marks: Marks) -> None:
+def make_ready(stack: ManagedStack, marks: Marks) -> None:
     """Rebuild the cluster if it is dirty or the test requires a fresh one, and switch to the variant of the test."""
     if stack.failed_rebuilds >= MAX_REBUILDS:
         pytest.exit(

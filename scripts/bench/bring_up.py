@@ -14,8 +14,9 @@ from contextlib import contextmanager
 from datetime import UTC, datetime
 from pathlib import Path
 
+from pytest_rmqha.backends.common.files import load_configuration
 from pytest_rmqha.backends.containers.adapters.compose import read_config
-from pytest_rmqha.backends.containers.backend import configuration, make_stack, resolve_series, start_stack
+from pytest_rmqha.backends.containers.backend import make_stack, resolve_series
 from pytest_rmqha.backends.containers.stack import Stack
 from pytest_rmqha.config.compose.reader import from_compose
 from pytest_rmqha.runs.settings import Settings
@@ -30,7 +31,7 @@ def new_stack(settings: Settings, reports: Path) -> Stack:
     topology = from_compose(read_config(settings.topology_file, {}), settings.topology_name)
     settings = resolve_series(settings, topology)
     name = f"{datetime.now(UTC):%Y%m%d-%H%M%S}-{secrets.token_hex(2)}"
-    return make_stack(settings, configuration(settings, topology), name, reports / name)
+    return make_stack(settings, load_configuration(settings, topology), name, reports / name)
 
 
 @contextmanager
@@ -39,7 +40,7 @@ def running_stack(settings: Settings, reports: Path) -> Iterator[tuple[Stack, fl
     began = time.monotonic()
     stack = new_stack(settings, reports)
     try:
-        start_stack(stack, settings)
+        stack.start(settings)
         yield stack, time.monotonic() - began
     finally:
         stack.down()

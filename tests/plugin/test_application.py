@@ -11,7 +11,7 @@ from typing import Any
 
 import pytest
 
-from pytest_rmqha.backends.containers import backend as from_settings
+from pytest_rmqha.backends.containers import stack as container_stack
 from pytest_rmqha.config.deployment.application import read_application
 from pytest_rmqha.config.source import shipped
 from pytest_rmqha.errors import UserInputError
@@ -40,10 +40,10 @@ services:
 """
 WITHOUT_STACK = """
 from unittest.mock import MagicMock
-from pytest_rmqha.session import collecting
+from pytest_rmqha.backends.containers import backend
 
-collecting.endpoint.describe = lambda: "no engine"
-collecting.from_settings.validate_machine = MagicMock()
+backend.describe_machine = lambda: "no engine"
+backend.validate_machine = MagicMock()
 
 @pytest.fixture
 def rmq_stack(): return MagicMock()
@@ -177,13 +177,13 @@ def test_checkouts_of_one_application_merge_and_resume_until_it_changes(session:
 
 
 def test_a_rebuilt_image_is_another_application(app: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(from_settings, "image_tags", lambda _: {})
-    monkeypatch.setattr(from_settings, "read_versions", lambda _: {})
+    monkeypatch.setattr(container_stack, "image_tags", lambda _: {})
+    monkeypatch.setattr(container_stack, "read_versions", lambda _: {})
 
     def identify(shop_id: str) -> StackIdentity:
         engine = SimpleNamespace(image_digests=dict, image_id={"shop:1": shop_id, "postgres:16": "sha256:0"}.get)
         stack: Any = SimpleNamespace(took={}, engine=engine, compose_digest="0")
-        facts: Any = from_settings.describe_stack(stack, app)
+        facts: Any = container_stack.Stack.describe_stack(stack, app)
         return StackIdentity(images=facts["images"], image_tags=facts["image_tags"])
 
     rows = compare_stacks(identify("sha256:a"), identify("sha256:b"))

@@ -33,10 +33,11 @@ from unittest.mock import MagicMock, Mock
 from pytest_rmqha.session import collecting, stack_fixture
 
 stack = MagicMock(cluster=Mock(nodes=[Mock(without_disk={obstacle!r})]))
-backend = Mock(make_stack=lambda *_: stack, describe_stack=lambda *_: {{"stack": {{}}}})
+stack.describe_files = dict
+stack.describe_stack = lambda *_: {{"stack": {{}}}}
 collecting._check_machine = lambda *_: None
-stack_fixture.lifecycle = MagicMock(get_backend=lambda _: backend)
-stack_fixture.describe_files = lambda *_: {{}}
+stack_fixture.lifecycle = MagicMock()
+stack_fixture.get_backend = lambda _: Mock(make_stack=lambda *_: stack)
 for name in ("live", "Journal", "failure_evidence"):
     setattr(stack_fixture, name, MagicMock())
 

@@ -15,13 +15,15 @@ from pytest_rmqha.backends.containers import backend as from_settings
 from pytest_rmqha.backends.containers.stack import Stack
 from pytest_rmqha.timeline import Timeline
 
+def make_stack(settings, files, *_):
+    stack = MagicMock(timeline=Timeline(), configuration=files, describe_files=dict, run_preflight=lambda _: [])
+    stack.start = lambda _: Stack.up(stack)
+    return stack
+
 from_settings.validate_machine = MagicMock()
-stack_fixture.describe_files = lambda stack: {}
-from_settings.run_preflight = lambda *_: []
+from_settings.make_stack = make_stack
 stack_fixture.lifecycle.leave_or_keep = lambda *_, **__: []
 stack_fixture.failure_evidence = MagicMock()
-from_settings.make_stack = lambda settings, files, *_: MagicMock(timeline=Timeline(), configuration=files)
-from_settings.start_stack = lambda stack, settings: Stack.up(stack)
 """
 SCENARIOS = """
 @pytest.mark.rmq_scenario("N1")

@@ -14,16 +14,16 @@ from pytest_rmqha.session import stack_fixture
 from pytest_rmqha.backends.containers import backend as from_settings
 from pytest_rmqha.timeline import Timeline
 
-def checked(stack, settings):
+def checked(settings):
     refuse([Finding(f"{settings.config}/haproxy.cfg", 3, "error", "unknown keyword 'blance'", "haproxy"),
             Finding(f"{settings.config}/haproxy.cfg", 1, "warning", "no time-out")])
 
 from_settings.validate_machine = lambda settings, topology: None
-from_settings.run_preflight = checked
-stack_fixture.describe_files = lambda stack: {}
 stack_fixture.lifecycle.leave_or_keep = lambda *_, **__: None
 stack_fixture.failure_evidence = SimpleNamespace(save_for_start_up=lambda *_: None)
-from_settings.make_stack = lambda settings, *_: SimpleNamespace(timeline=Timeline(), load_client=SimpleNamespace())
+from_settings.make_stack = lambda settings, *_: SimpleNamespace(
+    timeline=Timeline(), follow_load=lambda _: None, describe_files=dict, run_preflight=checked
+)
 """
 
 

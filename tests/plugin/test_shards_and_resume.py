@@ -238,15 +238,20 @@ from pytest_rmqha.backends.containers import backend as readiness
 from pytest_rmqha.timeline import Timeline
 
 readiness.validate_machine = lambda settings, topology: None
-readiness.run_preflight = lambda stack, settings: []
-readiness.start_stack = lambda stack, settings: None
 session_stack.lifecycle.leave_or_keep = lambda *_, **__: None
-session_stack.describe_files = lambda stack: {}
-readiness.describe_stack = lambda *_: {
+describe_stack = lambda *_: {
     "image_tags": {"lb1": "mine:latest"}, "images": {"lb1": os.environ["IMAGE_ID"]}, "stack": {"haproxy": os.environ["HAPROXY"]}
 }
 cluster = SimpleNamespace(nodes=[SimpleNamespace(without_disk="")])
-readiness.make_stack = lambda *_: SimpleNamespace(timeline=Timeline(), load_client=SimpleNamespace(), cluster=cluster)
+readiness.make_stack = lambda *_: SimpleNamespace(
+    timeline=Timeline(),
+    cluster=cluster,
+    follow_load=lambda _: None,
+    describe_files=dict,
+    run_preflight=lambda _: [],
+    start=lambda _: None,
+    describe_stack=describe_stack,
+)
 """
 ON_A_STACK = ENDING.replace("test_a()", "test_a(rmq_stack)").replace("test_b()", "test_b(rmq_stack)")
 

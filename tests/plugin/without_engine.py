@@ -1,7 +1,8 @@
-"""A pytest plugin for sessions of our tests: the real fixtures, evidence and manifest on a stack whose containers are made up.
+"""A pytest plugin for the sessions that tests start: real fixtures, evidence and manifest, on a stack without Docker.
 
-The programs in it are as talkative as can be: whatever they are asked, they repeat the file that ``SAYS`` names. ``UP``: what
-the stack does when it is brought up.
+Whatever its fake programs are asked, they answer with the file that the variable ``SAYS`` names, so that a test can
+check which of that text reaches the reports. The variable ``UP`` makes the bring-up fail: "fails" is a timeout,
+"rejects" a rejected import of definitions, and "refused" an error in the preflight.
 """
 
 from __future__ import annotations
@@ -17,7 +18,7 @@ import yaml
 
 from pytest_rmqha.adapters import http
 from pytest_rmqha.adapters.management import Management
-from pytest_rmqha.backends.containers import backend as from_settings
+from pytest_rmqha.backends.containers import backend, stack
 from pytest_rmqha.backends.containers.adapters import compose
 from pytest_rmqha.backends.containers.definitions import import_file
 from pytest_rmqha.backends.containers.stack import Stack
@@ -29,7 +30,7 @@ from pytest_rmqha.errors import StackNotUp
 SAYS, UP = "TEST_SAYS", "TEST_UP"
 
 
-def said() -> str:
+def read_answer() -> str:
     return Path(os.environ[SAYS]).read_text()
 
 
@@ -40,7 +41,7 @@ def pytest_addoption(parser: pytest.Parser) -> None:
 
 
 class Engine:
-    """Two members, each of which repeats everything."""
+    """Fakes two members, which answer every request with the same text."""
 
     helper_labels: dict[str, str] = {}  # noqa: RUF012
 
@@ -48,13 +49,13 @@ class Engine:
         return ("rmq1", "lb1")
 
     def logs(self, _service: str) -> str:
-        return said()
+        return read_answer()
 
     def state(self, _service: str) -> str:
         return "running"
 
     def exec(self, *_command: str) -> Any:
-        return SimpleNamespace(out=said(), err=said())
+        return SimpleNamespace(out=read_answer(), err=read_answer())
 
 
 class Broker:
@@ -75,42 +76,45 @@ class WithoutEngine(Stack):
         self.reports.mkdir(parents=True, exist_ok=True)
 
     def up(self) -> None:
-        self.timeline.add("note", "rmq1", said(), lines=said().splitlines())
+        self.timeline.add("note", "rmq1", read_answer(), lines=read_answer().splitlines())
         if os.environ.get(UP) == "fails":
-            raise StackNotUp(f"waited in vain for rmq1: {said()}")
+            raise StackNotUp(f"waited in vain for rmq1: {read_answer()}")
         if os.environ.get(UP) == "rejects":
             assert self.configuration.export is not None
             http.request = reject_request
             import_file(Management("127.0.0.1", "admin", ""), self.configuration.export, self.timeline)
 
+    def describe_stack(self, _app: Path | None = None) -> Any:
+        return {"stack": {"rabbitmq": "3.10.8"}}
+
     def down(self) -> None:
-        """There is nothing."""
+        """Do nothing, because nothing was created."""
 
 
 def reject_request(*_: Any, **__: Any) -> Any:
-    body = {"error": "bad_request", "reason": said()}
+    body = {"error": "bad_request", "reason": read_answer()}
     return SimpleNamespace(status_code=400, text=json.dumps(body), json=lambda: body)
 
 
 def compose_config(command: list[str], **_: Any) -> Any:
-    """``docker compose config``, as far as our file needs it."""
+    """Imitate ``docker compose config``, as far as the shipped Compose file needs it."""
     file = Path(command[command.index("-f") + 1])
-    known = load_variables(file, os.environ, Path.cwd())
-    found: Any = interpolate_tree(yaml.safe_load(file.read_text()), known, file, "")
-    for service in found["services"].values():
+    variables = load_variables(file, os.environ, Path.cwd())
+    project: Any = interpolate_tree(yaml.safe_load(file.read_text()), variables, file, "")
+    for service in project["services"].values():
         for name in service.pop("env_file", []):
             lines = (file.parent / name).read_text().splitlines()
             service["environment"] |= dict(line.split("=", 1) for line in lines)
-    return SimpleNamespace(returncode=0, stdout=json.dumps(found), stderr="")
+    return SimpleNamespace(returncode=0, stdout=json.dumps(project), stderr="")
 
 
-def findings(*_: Any, **__: Any) -> list[Finding]:
+def fake_preflight(*_: Any, **__: Any) -> list[Finding]:
     if os.environ.get(UP) == "rejects":
         return []
     severity = ERROR if os.environ.get(UP) == "refused" else WARNING
     return [
         Finding("theirs/haproxy.cfg", 7, severity, f"unknown keyword '{line}'", "haproxy -c")
-        for line in said().split("\n")
+        for line in read_answer().split("\n")
     ]
 
 
@@ -119,28 +123,27 @@ def nothing(*_: Any) -> Any:
 
 
 def take_away_the_engine() -> None:
-    """From this process; never from that of our tests."""
+    """Replace all that needs Docker. This is never undone, so call it only in a child process."""
     compose.require_client = nothing  # type: ignore[assignment]
     compose.subprocess = SimpleNamespace(run=compose_config)  # type: ignore[assignment]
-    from_settings.Stack = WithoutEngine  # type: ignore[misc]
-    from_settings.validate_machine = nothing
-    from_settings.check_running_version = nothing
-    from_settings.preflight = findings
-    from_settings.bring_up = SimpleNamespace(refuse_ram_nodes=nothing)  # type: ignore[assignment]
-    from_settings.leftovers = SimpleNamespace(sweep=nothing)  # type: ignore[assignment]
-    from_settings.image_store = SimpleNamespace(
+    backend.Stack = WithoutEngine  # type: ignore[misc]
+    backend.validate_machine = nothing
+    stack.check_running_version = nothing
+    stack.preflight = fake_preflight
+    backend.leftovers = SimpleNamespace(sweep=nothing)  # type: ignore[assignment]
+    backend.image_store = SimpleNamespace(
         is_present=lambda _: False,
         require_present=lambda _: {"broker": "b"},
         check_series=lambda *_: None,
         detect_version=lambda _: "",
         require_series=nothing,
     )
-    from_settings.describe_stack = lambda *_: {"stack": {"rabbitmq": "3.10.8"}}
 
 
 def for_commands() -> None:
-    """In a process that has imported the commands already."""
+    """Replace all that needs Docker in a process that has imported the commands already."""
     from pytest_rmqha.commands import config
 
     take_away_the_engine()
-    config.preflight, config.image_store = findings, from_settings.image_store  # type: ignore[assignment]
+    config.preflight = fake_preflight
+    config.image_store = backend.image_store  # type: ignore[assignment]

@@ -4,8 +4,8 @@ import os
 import signal
 import sys
 
-from pytest_rmqha.backends.containers import backend as from_settings
-from pytest_rmqha.backends.servers import server
+from pytest_rmqha.backends.common.files import load_configuration
+from pytest_rmqha.backends.servers import backend, server
 from pytest_rmqha.execution.lifecycle import open_stack, read_settings
 from pytest_rmqha.faults import cluster, network, node, vip
 from pytest_rmqha.waiting import seconds
@@ -29,8 +29,8 @@ if __name__ == "__main__":
     server.UNDO_AFTER = seconds(float(undo_after))
     settings = read_settings(servers=folder, confirm=CLUSTER, client_host=JUMP)
     # Unlike load_files, this does not wait for the traffic of other clients.
-    topology = from_settings.declared_topology(settings)
-    settings = from_settings.resolve_series(settings, topology)
-    files = from_settings.configuration(settings, topology)
+    topology = backend.read_topology(settings)
+    settings = backend.resolve_series(settings, topology)
+    files = load_configuration(settings, topology)
     with open_stack(settings, files) as stack, stack.lease(name) as stage, stage.chaos.inject(FAULTS[name](stage)):
         os.kill(os.getpid(), signal.SIGKILL)

@@ -280,6 +280,7 @@ class FakeStack:
         self.wire: ClientWire | None = wire
         self.front = world.vip.address
         self.load_password = "secret"
+        self.guard = None
         self.api = world.apis[0]
         self.dumps: list[str] = []
         self.blind: tuple[str, ...] = ()

@@ -5,7 +5,8 @@ from __future__ import annotations
 from collections.abc import Iterable
 from pathlib import Path
 
-from pytest_rmqha.backends.containers.backend import configuration, declared_topology
+from pytest_rmqha.backends.common.files import load_configuration
+from pytest_rmqha.backends.containers.backend import declared_topology
 from pytest_rmqha.config.diagnosis.suspects import find_suspects, suspects
 from pytest_rmqha.config.lint.consistency import check_members
 from pytest_rmqha.config.loading.configuration import Configuration
@@ -22,7 +23,7 @@ def read(folder: Path, topology: str = "3node", line: str = "3.10") -> tuple[Top
     here = Path.cwd()
     settings = resolve(lambda knob: asked.get(knob.name), {}, lambda _: None, here=here, beside_ini=here)
     declared = declared_topology(settings, with_docker=False)
-    return declared, configuration(settings, declared)
+    return declared, load_configuration(settings, declared)
 
 
 def said(folder: Path, topology: str = "3node", line: str = "3.10") -> str:

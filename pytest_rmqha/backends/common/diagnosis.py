@@ -24,7 +24,7 @@ from pytest_rmqha.expectations.line import Line
 from pytest_rmqha.expectations.problems import Symptom
 from pytest_rmqha.location import Diagnosis, Location
 from pytest_rmqha.node import Node
-from pytest_rmqha.outside import Containers
+from pytest_rmqha.outside import ServiceControl
 from pytest_rmqha.topology import Services, Topology
 from pytest_rmqha.waiting import truncate
 
@@ -41,7 +41,7 @@ class Diagnosed(Protocol):
     config_files: Mapping[str, list[ConfigFile]]
     imported: ConfigFile | None
     line: Line
-    engine: Containers
+    engine: ServiceControl
     nodes: tuple[Node, ...]
     balancers: tuple[Balancer, ...]
 

@@ -8,7 +8,7 @@ from pathlib import Path
 
 from pytest_rmqha.cluster import Cluster
 from pytest_rmqha.errors import HarnessError
-from pytest_rmqha.outside import Containers
+from pytest_rmqha.outside import ServiceControl
 from pytest_rmqha.topology import Topology
 
 BALANCER_COMMANDS = {
@@ -22,7 +22,7 @@ API_PATHS = ("nodes", "overview", "queues", "connections", "policies")
 
 
 def collect(
-    engine: Containers,
+    engine: ServiceControl,
     topology: Topology,
     cluster: Cluster,
     folder: Path,
@@ -59,6 +59,6 @@ def collect(
             save(f"{node}-{question}.json", lambda n=node, q=question: json.dumps(n.api.get(q, timeout=3), indent=1))  # type: ignore[misc]
 
 
-def _run_script(engine: Containers, service: str, script: str) -> str:
+def _run_script(engine: ServiceControl, service: str, script: str) -> str:
     result = engine.exec(service, "sh", "-c", script)
     return result.out + result.err

@@ -9,7 +9,7 @@ from dataclasses import dataclass, field
 from datetime import datetime
 
 from pytest_rmqha.checkers.logs import AllowedLog, find_known_bugs, find_unexpected_lines, format_log_lines
-from pytest_rmqha.outside import Containers
+from pytest_rmqha.outside import ServiceControl
 from pytest_rmqha.timeline import Timeline
 from pytest_rmqha.topology import Topology
 
@@ -33,7 +33,7 @@ class MemberLogs:
     """The logs of all members, read from the engine on demand. ``since`` and ``until`` are monotonic times."""
 
     topology: Topology
-    engine: Containers
+    engine: ServiceControl
     timeline: Timeline
     earlier: dict[str, str] = field(default_factory=dict, compare=False, repr=False)
     """The logs of replaced containers, by service."""

@@ -3,8 +3,11 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Mapping, Sequence
+from itertools import chain
 from pathlib import Path
+from urllib.parse import quote
 
+from pytest_rmqha.adapters.commit import read_commit
 from pytest_rmqha.adapters.load_client import LoadClient
 from pytest_rmqha.adapters.management import Management
 from pytest_rmqha.backends.common import evidence
@@ -12,13 +15,13 @@ from pytest_rmqha.backends.common.accounts import ADMIN, Secrets
 from pytest_rmqha.backends.common.diagnosis import diagnose
 from pytest_rmqha.backends.common.member_logs import MemberLogs
 from pytest_rmqha.backends.common.watchers import Watchers
-from pytest_rmqha.backends.containers.project import CLIENT
-from pytest_rmqha.backends.member import ClientHost
+from pytest_rmqha.backends.member import CLIENT, ClientHost
 from pytest_rmqha.balancers import Balancer
 from pytest_rmqha.checkers.logs import AllowedLog
 from pytest_rmqha.cluster import Cluster, Node
 from pytest_rmqha.config.diagnosis.suspects import find_suspects
 from pytest_rmqha.config.loading.configuration import Configuration
+from pytest_rmqha.config.loading.folder import compute_digests
 from pytest_rmqha.config.loading.passwords import extract_secrets
 from pytest_rmqha.config.source.config_file import ConfigFile
 from pytest_rmqha.expectations.line import Line
@@ -26,9 +29,10 @@ from pytest_rmqha.lease import Guard
 from pytest_rmqha.links import Links
 from pytest_rmqha.location import Diagnosis, Location
 from pytest_rmqha.masking.known import clean
-from pytest_rmqha.outside import ClientWire, Containers
+from pytest_rmqha.outside import ClientWire, ServiceControl
 from pytest_rmqha.rollout.state import State, read_state
 from pytest_rmqha.runs import saved_config
+from pytest_rmqha.runs.records import Facts
 from pytest_rmqha.steady import SteadyState
 from pytest_rmqha.timeline import Timeline
 from pytest_rmqha.topology import ServiceEndpoint, Services, Topology
@@ -48,7 +52,7 @@ class RunningStack:
     secrets: Secrets
     dump_policy: str
     timeline: Timeline
-    engine: Containers
+    engine: ServiceControl
     load_client: LoadClient
     nodes: tuple[Node, ...]
     cluster: Cluster
@@ -85,21 +89,44 @@ class RunningStack:
     def api_at(self, address: str) -> Management:
         """Return a management API client for a broker's address or for the entry point."""
         services = self.services
-        if all(address != broker.address for broker in self.topology.brokers):
-            endpoint, amqp = services.management_at_vip or services.management, services.front
-        else:
-            endpoint, amqp = services.management, services.amqp
-        return self._make_api(address, endpoint, amqp)
+        if any(address == broker.address for broker in self.topology.brokers):
+            return self._make_api(address, services.management, services.amqp)
+        return self._make_api(address, services.management_at_vip or services.management, services.front)
 
     def entry_api(self) -> Management:
         """Return a management API client for the entry point's first address, which a broker may share."""
-        address, services = self.topology.entry_addresses[0], self.services
-        endpoint = services.management_at_vip or services.management
-        return self._make_api(address, endpoint, services.front)
+        endpoint = self.services.management_at_vip or self.services.management
+        return self._make_api(self.topology.entry_addresses[0], endpoint, self.services.front)
 
     @property
     def client(self) -> ClientHost:
         return ClientHost(CLIENT, self.engine)
+
+    @property
+    def tested_configuration(self) -> Configuration:
+        return self.configuration
+
+    def follow_load(self, on_load: Callable[[float, int, int], None]) -> None:
+        self.load_client.on_load = on_load
+
+    def use_default_queue_type(self, vhost: str) -> None:
+        """Give a scenario's vhost the brokers' default queue type, for the user's own code."""
+        queue_type = self.configuration.site.default_queue_type
+        if queue_type:
+            api = self.cluster.any_answering().api
+            api.ask("PUT", f"vhosts/{quote(vhost, safe='')}", {"default_queue_type": queue_type}, timeout=15)
+
+    def describe_files(self) -> Facts:
+        """Return the manifest entries that need no running stack: digests, and the commit of the user's folder."""
+        digests = {member: compute_digests(files) for member, files in self.config_files.items()}
+        facts: Facts = {"config_sha256": digests}
+        if self.imported is not None:
+            facts["imported_sha256"] = {self.imported.name: self.imported.sha256}
+        if self.configuration.own is not None:
+            commit = read_commit(self.configuration.own)
+            if commit is not None:
+                facts["config_commit"] = commit
+        return facts
 
     def dump(self, name: str, error: str = "", *, logs_only: bool = False) -> None:
         """Save the stack's logs and state in the run's folder, with secrets masked, as ``--rmq-dump`` allows."""
@@ -129,7 +156,9 @@ class RunningStack:
 
     def suspects(self, measures: Iterable[str]) -> list[Location]:
         """Return the configuration lines that can cause these symptoms."""
-        members = [*self.config_files.values(), *([[self.imported]] if self.imported is not None else [])]
+        members = list(self.config_files.values())
+        if self.imported is not None:
+            members.append([self.imported])
         return find_suspects(measures, members, line=self.line)
 
     def diagnose(self, measures: Iterable[str], hosts: Iterable[str] = (), since: float = 0.0) -> Diagnosis:
@@ -161,5 +190,5 @@ class RunningStack:
 
     def _build_mask(self) -> Callable[[str], str]:
         """Return a function that masks the run's secrets, the files' passwords and all other known secrets."""
-        stated = extract_secrets(file for files in self.config_files.values() for file in files)
+        stated = extract_secrets(chain.from_iterable(self.config_files.values()))
         return lambda text: clean(self.secrets.mask(text, stated))

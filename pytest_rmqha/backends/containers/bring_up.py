@@ -40,12 +40,12 @@ from pytest_rmqha.config.rabbitmq.definitions import read_definitions
 from pytest_rmqha.config.source.config_file import ConfigFile, build_drop_in_options, find_file
 from pytest_rmqha.config.source.deployment import ImageFile, Service
 from pytest_rmqha.errors import InvariantNotUpheld, StackNotUp, ToolFailed, UnsupportedSetting, UserInputError
-from pytest_rmqha.expectations.line import KHEPRI, KHEPRI_FLAG, MNESIA, SERIES, Line, format_series
+from pytest_rmqha.expectations.line import KHEPRI, KHEPRI_FLAG, MNESIA
 from pytest_rmqha.expectations.problems import Measure, blaming
 from pytest_rmqha.faults import membership
 from pytest_rmqha.node import Node
 from pytest_rmqha.outside import ServiceState
-from pytest_rmqha.topology import HAPROXY, BalancerSpec, BrokerSpec, Topology
+from pytest_rmqha.topology import HAPROXY, BalancerSpec, BrokerSpec
 from pytest_rmqha.waiting import Budget, await_match, format_value, seconds
 
 T = TypeVar("T")
@@ -232,20 +232,6 @@ def record_restarts(stack: Parts) -> None:
     for broker in stack.topology.brokers:
         if count := len(ENDED.findall(stack.engine.logs(broker.service))):
             stack.timeline.add("note", broker.service, f"restarted during bring-up (failed boots: {count})")
-
-
-def refuse_ram_nodes(topology: Topology, line: Line) -> None:
-    """Raise UserInputError if the topology has RAM nodes and the release series does not support them."""
-    ram = [broker.service for broker in topology.brokers if broker.node_type == RAM]
-    if not ram or line.has_ram_nodes:
-        return
-    supported = format_series([name for name in SERIES if Line(name).has_ram_nodes])
-    raise UserInputError(
-        f"node types of topology {topology.name}",
-        f"RAM nodes ({', '.join(ram)}) with RabbitMQ {line}",
-        f"disc nodes only, or one of the release series {supported}",
-        "select another series with --rmq-version, or use a topology without RAM nodes",
-    )
 
 
 def join_manually(stack: Parts) -> bool:

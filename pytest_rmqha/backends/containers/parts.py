@@ -7,7 +7,6 @@ import json
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
-from urllib.parse import quote
 
 from pytest_rmqha import dialling
 from pytest_rmqha.adapters import tunnel
@@ -210,12 +209,6 @@ class Parts(RunningStack):
             for service in (SWITCH, project.CLIENT):
                 self.engine.put(service, [FileToPut(ENDPOINTS_FILE, json.dumps(sorted(endpoints)).encode())])
         self.expect_proxy = endpoints
-
-    def use_default_queue_type(self, vhost: str) -> None:
-        """Give a scenario's vhost the brokers' default queue type, for the user's own code."""
-        if queue_type := self.configuration.site.default_queue_type:
-            api, body = self.cluster.any_answering().api, {"default_queue_type": queue_type}
-            api.ask("PUT", f"vhosts/{quote(vhost, safe='')}", body, timeout=15)
 
     def enter_network(self) -> None:
         """Open the tunnel."""

@@ -12,6 +12,7 @@ from pathlib import PurePosixPath
 from typing import Any
 
 from pytest_rmqha.backends.containers.addresses import DISTRIBUTION_PORTS
+from pytest_rmqha.backends.member import CLIENT as CLIENT_SERVICE
 from pytest_rmqha.config.compose.container_settings import PROJECT
 from pytest_rmqha.config.rabbitmq.broker_environment import may_be_set
 from pytest_rmqha.config.source.config_file import ConfigFile
@@ -19,7 +20,7 @@ from pytest_rmqha.config.source.deployment import Service
 from pytest_rmqha.expectations.line import KHEPRI_FLAG, MNESIA, Line
 from pytest_rmqha.topology import Pairs, Topology
 
-CLIENT, TOXIPROXY = "rmqha-client", "rmqha-toxiproxy"
+CLIENT, TOXIPROXY = CLIENT_SERVICE, "rmqha-toxiproxy"
 COOKIE = "RABBITMQ_ERLANG_COOKIE"
 DATA = "/var/lib/rabbitmq"
 DROP_INS = PurePosixPath("/etc/rabbitmq/conf.d")

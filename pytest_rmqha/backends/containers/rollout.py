@@ -1,22 +1,20 @@
-"""Boots the deployed files in place of the tested ones, and carries out the steps between the two on the running stack."""
+"""Carries out the steps between the deployed files and the tested ones on a running stack."""
 
 from __future__ import annotations
 
 from collections.abc import Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 
-from pytest_rmqha import clock
 from pytest_rmqha.backends.common.accounts import ADMIN
 from pytest_rmqha.backends.containers import adaptation, bring_up, project
 from pytest_rmqha.backends.containers.adapters.archives import FileToPut
-from pytest_rmqha.backends.containers.backend import build_members
 from pytest_rmqha.backends.containers.definitions import import_file
 from pytest_rmqha.backends.containers.member_setup import read_owner
-from pytest_rmqha.backends.containers.stack import Stack
+from pytest_rmqha.backends.containers.parts import Parts
 from pytest_rmqha.backends.protocol import Release
 from pytest_rmqha.config.loading.configuration import Configuration
 from pytest_rmqha.config.source.config_file import ConfigFile
-from pytest_rmqha.errors import DefinitionsRejected, NoVerdict, StackNotUp, UnsupportedSetting, UserInputError
+from pytest_rmqha.errors import DefinitionsRejected, NoVerdict, UnsupportedSetting
 from pytest_rmqha.rollout.state import State
 from pytest_rmqha.rollout.steps import BROKERS, RolloutStep, list_obstacles
 
@@ -25,7 +23,7 @@ from pytest_rmqha.rollout.steps import BROKERS, RolloutStep, list_obstacles
 class Rollout:
     """A stack that runs the ``deployed`` release. The two states are those after a fresh boot of each release."""
 
-    stack: Stack
+    stack: Parts
     deployed: Release
     tested: Release
     deployed_state: State
@@ -84,22 +82,11 @@ class Rollout:
         stack.config_files = {**stack.config_files, member: [*kept, *files]}
 
 
-def start_deployed(stack: Stack, deployed: Configuration) -> Rollout:
-    """Rebuild the stack from the deployed files. Raise NoVerdict if there is nothing running to roll the change out to."""
-    tested = stack.tested
-    if obstacles := list_obstacles(deployed, tested.configuration):
+def refuse_obstacles(deployed: Configuration, tested: Configuration) -> None:
+    """Raise NoVerdict if a running stack cannot follow the change."""
+    obstacles = list_obstacles(deployed, tested)
+    if obstacles:
         raise NoVerdict(
-            f"the rollout was not tested, because this change cannot be applied to a running test stack: it changes "
+            "the rollout was not tested, because this change cannot be applied to a running test stack: it changes "
             f"{'; '.join(obstacles)}. Verify it without --rmq-rollout, and a new RabbitMQ version with --rmq-upgrade-to"
         )
-    assert stack.tested_state is not None
-    booted_at = clock.now()
-    try:
-        release = Release(deployed, build_members(deployed, stack.images))
-        stack.rebuild(release=release)
-    except (StackNotUp, UnsupportedSetting, UserInputError) as error:
-        raise NoVerdict(f"the rollout was not tested, because the deployed files do not come up: {error}") from error
-    # An address that only one of the two releases manages has no holder for a part of the rollout.
-    shared = tuple(vip for vip in stack.other_vips if vip.address in tested.configuration.other_vips)
-    stack.steady = replace(stack.steady, other_vips=shared)
-    return Rollout(stack, release, tested, stack.read_state(), stack.tested_state, booted_at)

@@ -1,4 +1,4 @@
-"""Brings a stack up step by step, timing each step, and takes it down again."""
+"""The ``ManagedStack`` of containers: checks its files, brings it up step by step, rebuilds it and takes it down."""
 
 from __future__ import annotations
 
@@ -10,18 +10,37 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 
 from pytest_rmqha.backends import machine
-from pytest_rmqha.backends.containers import adaptation, bring_up, control, listening, project, variants
+from pytest_rmqha.backends.containers import (
+    adaptation,
+    application,
+    bring_up,
+    control,
+    kept,
+    listening,
+    project,
+    rollout,
+    variants,
+)
 from pytest_rmqha.backends.containers.adapters import leftovers
 from pytest_rmqha.backends.containers.adapters.engine import ENGINE_ERRORS
 from pytest_rmqha.backends.containers.adapters.hosts import SWITCH
 from pytest_rmqha.backends.containers.application import RunningContainers
 from pytest_rmqha.backends.containers.exits import ExitMonitor
+from pytest_rmqha.backends.containers.member_images import build_members
 from pytest_rmqha.backends.containers.parts import Parts
+from pytest_rmqha.backends.containers.preflight import preflight
+from pytest_rmqha.backends.containers.versions import check_running_version, image_tags, read_versions
 from pytest_rmqha.backends.protocol import Release
-from pytest_rmqha.clock import RemoteClock
-from pytest_rmqha.errors import HarnessError, StackNotUp, ToolFailed
+from pytest_rmqha.clock import RemoteClock, now
+from pytest_rmqha.config.deployment.application import read_application
+from pytest_rmqha.config.lint.definitions import check_importable
+from pytest_rmqha.config.loading.configuration import Configuration
+from pytest_rmqha.config.source.findings import refuse
+from pytest_rmqha.errors import HarnessError, NoVerdict, StackNotUp, ToolFailed, UnsupportedSetting, UserInputError
 from pytest_rmqha.expectations.line import Line
 from pytest_rmqha.rollout.state import State
+from pytest_rmqha.runs.records import Facts
+from pytest_rmqha.runs.settings import Settings
 from pytest_rmqha.waiting import seconds
 
 
@@ -39,6 +58,57 @@ class Stack(Parts):
         return self.engine.clock
 
     engine_clock = clock
+
+    @property
+    def tested_configuration(self) -> Configuration:
+        return self.tested.configuration
+
+    def run_preflight(self, settings: Settings) -> list[str]:
+        """Let the programs check the user's files (about 3 s). Return the warnings, or raise UserInputError."""
+        if settings.own_files is None or settings.reuse:
+            return []
+        images = {**self.images, **self.built_images}
+        labels = self.engine.helper_labels
+        findings = preflight(self.topology, images, self.config_files, labels, settings.version, imported=self.imported)
+        if self.imported is not None:
+            findings += check_importable(self.imported, settings.version)
+        refuse(findings)
+        return [str(finding) for finding in findings]
+
+    def start(self, settings: Settings) -> None:
+        """Start the stack, or attach to the kept one. Its files are saved first, in case it never becomes healthy."""
+        self.keep_files()
+        if settings.reuse:
+            kept.attach(self)
+        else:
+            self.up()
+        check_running_version(self, settings)
+
+    def describe_stack(self, app: Path | None = None) -> Facts:
+        """Return the manifest entries: bring-up times, versions, and the images of the stack and the application."""
+        application_tags = {}
+        if app:
+            for name, service in read_application(app).services.items():
+                if service.build is None:
+                    application_tags[application.PREFIX + name] = service.image
+
+        images = dict(self.engine.image_digests())
+        for name, tag in application_tags.items():
+            images[name] = self.engine.image_id(tag)
+        return {
+            "bring_up": {label: round(took, 1) for label, took in self.took.items()},
+            "images": images,
+            "image_tags": {**image_tags(self.engine), **application_tags},
+            "made_of": {"compose": self.compose_digest},
+            "stack": read_versions(self),
+        }
+
+    def keep(self) -> list[str]:
+        """Leave the stack running, and return the instructions for using and removing it."""
+        # If the original files cannot be restored, the stack is kept as it is: attaching checks its files.
+        with suppress(HarnessError):
+            self.enter_variant(None)
+        return list(kept.keep(self))
 
     def read_proc(self, name: str) -> str:
         """Read through the switch: with Docker Desktop or a remote engine, the machine is not that of this process."""
@@ -100,6 +170,31 @@ class Stack(Parts):
         self.steady = replace(self.steady, queue_count=self.configuration.queue_count)
         self.up()
         self.leases, self.worn, self.failed_rebuilds = 0, False, 0
+
+    def start_rollout(self, deployed: Configuration) -> rollout.Rollout:
+        """Rebuild the stack from the deployed files. Raise NoVerdict if the change cannot be rolled out to them."""
+        rollout.refuse_obstacles(deployed, self.tested.configuration)
+        assert self.tested_state is not None
+        booted_at = now()
+        try:
+            release = Release(deployed, build_members(deployed, self.images))
+            self.rebuild(release=release)
+        except (StackNotUp, UnsupportedSetting, UserInputError) as error:
+            raise NoVerdict(
+                f"the rollout was not tested, because the deployed files do not come up: {error}"
+            ) from error
+
+        # An address that only one of the two releases manages has no holder for a part of the rollout.
+        shared_vips = tuple(vip for vip in self.other_vips if vip.address in self.tested.configuration.other_vips)
+        self.steady = replace(self.steady, other_vips=shared_vips)
+        return rollout.Rollout(
+            stack=self,
+            deployed=release,
+            tested=self.tested,
+            deployed_state=self.read_state(),
+            tested_state=self.tested_state,
+            booted_at=booted_at,
+        )
 
     def up(self) -> None:
         adaptation.refuse_obstacles(self)

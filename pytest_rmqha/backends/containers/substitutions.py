@@ -25,8 +25,6 @@ def describe_as_run(deployment: Deployment, settings: Settings) -> Description:
     given = {"broker": settings.image, "balancer": settings.balancer_image if topology.balancers else None}
     obsolete = {text for role, image in given.items() if image for text in deployment.image_notes.get(role, ())}
     assumptions = [text for text in found.assumptions if text not in obsolete]
-    if settings.servers is not None:
-        return replace(found, substitutions=(), assumptions=())
     substitutions = [text for text in found.substitutions if text not in obsolete]
     stated = dict(topology.images)
     is_other_series = parse_version(deployment.version) != parse_version(settings.broker_series)

@@ -4,9 +4,16 @@ from __future__ import annotations
 
 import contextlib
 from collections.abc import Callable, Sequence
+from dataclasses import replace
 from pathlib import Path
 
-from pytest_rmqha.backends.containers import backend as from_settings
+from pytest_rmqha.backends.common.files import (
+    adopt_deployment_series,
+    collect_problems,
+    load_configuration,
+    read_deployment_topology,
+    resolve_store,
+)
 from pytest_rmqha.backends.servers import collect, survey
 from pytest_rmqha.backends.servers.consent import Inspection, inspect_servers, require_no_traffic
 from pytest_rmqha.backends.servers.inventory import list_hosts
@@ -16,26 +23,53 @@ from pytest_rmqha.backends.servers.server import Server
 from pytest_rmqha.backends.servers.ssh import SshConnection
 from pytest_rmqha.backends.servers.stack import ServerStack
 from pytest_rmqha.config.deployment.collected import require_collected
+from pytest_rmqha.config.deployment.describe import Description, describe
+from pytest_rmqha.config.deployment.problems import Problems
 from pytest_rmqha.config.loading.configuration import Configuration
+from pytest_rmqha.config.source.deployment import Deployment
 from pytest_rmqha.errors import ToolFailed, UserInputError
 from pytest_rmqha.expectations.line import find_series
 from pytest_rmqha.masking.known import learn
 from pytest_rmqha.results.model import ServerChange
 from pytest_rmqha.runs.folder import refuse_unwritable
-from pytest_rmqha.runs.records import Facts
 from pytest_rmqha.runs.settings import Settings
 from pytest_rmqha.topology import HAPROXY, Topology
 
 CAPABILITIES = frozenset({"links", "servers", "reboots"})
 TOOLS = ("systemd-run", "journalctl", "nft", "ss", "bash", "awk", "timeout")
-declared_topology, resolve_series = from_settings.declared_topology, from_settings.resolve_series
+HAS_PREFLIGHT = False
+
+
+def read_topology(settings: Settings) -> Topology:
+    """Return the topology of the collected folder. No server is contacted."""
+    return read_deployment_topology(settings, validate_files)
+
+
+preview_topology = read_topology
+
+
+def resolve_series(settings: Settings, topology: Topology) -> Settings:
+    """Return the settings with the release series and the metadata store of the collected folder."""
+    settings = adopt_deployment_series(settings, validate_files)
+    return resolve_store(settings, topology)
+
+
+def validate_files(files: Configuration, problems: Problems | None = None) -> None:
+    """Raise UserInputError for a configuration that cannot be tested, as far as the files alone show."""
+    problems = problems or Problems()
+    collect_problems(files, problems)
+    problems.raise_if_any()
+
+
+def validate_application(_file: Path, _files: Configuration) -> None:
+    raise UserInputError("--rmq-app", "servers", "a copy", "omit it")
 
 
 def validate_machine(settings: Settings, topology: Topology) -> None:
     """Raise UserInputError unless the run has consent and the servers are fit for it. Nothing is changed."""
     if settings.confirm is not None:
         refuse_unwritable(settings.reports)
-    files = from_settings.configuration(settings, topology)
+    files = load_configuration(settings, topology)
     if files.site.trust_files or any(one.program != HAPROXY for one in topology.balancers):
         got = "a listener that requires client certificates" if files.site.trust_files else "a proxy other than HAProxy"
         raise UserInputError("servers", got, "HAProxy, and logins with a password", "test a copy with rmqha verify")
@@ -139,23 +173,20 @@ def _require_same_files(hosts: Sequence[survey.Survey], folder: Path) -> None:
         raise UserInputError("servers", f"files that may not be in effect:{unloaded}\n", "none", remedy)
 
 
-def run_preflight(_stack: ServerStack, _settings: Settings) -> list[str]:
-    """Return no warnings: the programs have accepted their files, as connecting has shown."""
+def measure_machine() -> None:
+    """Return nothing: there is one cluster, so no run is parallel."""
+
+
+def describe_machine() -> str:
+    """Return nothing: the description of the deployment names the hosts."""
+    return ""
+
+
+def describe_deployment(deployment: Deployment, _settings: Settings) -> Description:
+    """Describe the servers. They run as they are, so nothing is assumed or replaced."""
+    return replace(describe(deployment), substitutions=(), assumptions=())
+
+
+def describe_brokers(_settings: Settings, _topology: Topology) -> list[str]:
+    """Return nothing: no image stands in for the brokers."""
     return []
-
-
-def start_stack(stack: ServerStack, _settings: Settings) -> None:
-    stack.keep_files()
-    stack.up()
-
-
-def describe_stack(stack: ServerStack, _app: Path | None = None) -> Facts:
-    versions = {
-        program: version for server in reversed(stack.hosts) for program, version in server.survey.versions.items()
-    }
-    names = {"topology": stack.topology.name, "run": stack.run, "vip": stack.topology.vip or "none"}
-    return {"stack": names | versions, "servers": stack.describe()}
-
-
-def keep_stack(_stack: ServerStack) -> list[str]:
-    raise UserInputError("--rmq-keep", "servers", "a copy", "omit it")

@@ -9,7 +9,7 @@ from datetime import datetime
 from typing import NoReturn
 
 from pytest_rmqha.adapters.commands import TOOLS, ExecResult, default_timeout
-from pytest_rmqha.backends.containers.project import CLIENT
+from pytest_rmqha.backends.member import CLIENT
 from pytest_rmqha.backends.servers import server as actions
 from pytest_rmqha.backends.servers.firewall import counting_vrrp
 from pytest_rmqha.backends.servers.load_host import LoadHost

@@ -39,6 +39,7 @@ from pytest_rmqha.errors import HarnessError, ToolFailed, UserInputError
 from pytest_rmqha.lease import LOAD_USER
 from pytest_rmqha.links import Link, Links
 from pytest_rmqha.results.model import ServerDifference, ServerHost, ServersReport
+from pytest_rmqha.runs.records import Facts
 from pytest_rmqha.runs.settings import Settings
 from pytest_rmqha.steady import SteadyState
 from pytest_rmqha.timeline import Timeline
@@ -162,6 +163,14 @@ class ServerStack(RunningStack):
         api.record = self.engine.servers[service].record
         return api
 
+    def run_preflight(self, _settings: Settings) -> list[str]:
+        """Return no warnings: the programs have accepted their files, as connecting has shown."""
+        return []
+
+    def start(self, _settings: Settings) -> None:
+        self.keep_files()
+        self.up()
+
     def up(self) -> None:
         """Start the load client and add the run's users. Raise UserInputError if the stack is not healthy."""
         load_host, first = self.engine.load_host, self.engine.servers[self.nodes[0].service]
@@ -256,6 +265,13 @@ class ServerStack(RunningStack):
             if not path.is_symlink():
                 path.chmod(0o700 if path.is_dir() else 0o600)
 
+    def describe_stack(self, _app: Path | None = None) -> Facts:
+        """Return the manifest entries. If the versions of a program differ, the first host's stands for the stack."""
+        summary = {"topology": self.topology.name, "run": self.run, "vip": self.topology.vip or "none"}
+        for server in reversed(self.hosts):
+            summary.update(server.survey.versions)
+        return {"stack": summary, "servers": self.describe()}
+
     def describe(self) -> ServersReport:
         surveys = {server.survey.name: server.survey for server in self.hosts}
         addresses = {str(self.engine.servers[service]): address for service, address in self.engine.addresses.items()}
@@ -270,6 +286,9 @@ class ServerStack(RunningStack):
             unexplained_addresses=self.inspection.unexplained,
         )
 
+    def keep(self) -> NoReturn:
+        raise UserInputError("--rmq-keep", "servers", "a copy", "omit it")
+
     def enter_variant(self, name: str | None) -> None:
         if name is not None:
             self.rebuild(name)
@@ -277,7 +296,8 @@ class ServerStack(RunningStack):
     def rebuild(self, *_: object) -> NoReturn:
         raise HarnessError("servers are never rebuilt, reconfigured or upgraded, so no further scenario can run")
 
-    upgrade = detour = prepare_application = rebuild
+    # Scenarios that need these require a disposable stack, so they are deselected.
+    upgrade = detour = prepare_application = start_rollout = rebuild
 
 
 def _answers(path: LinkPath, timeout: float) -> bool:

@@ -10,7 +10,7 @@ import traceback
 from pathlib import Path
 
 from pytest_rmqha.adapters import allure
-from pytest_rmqha.backends.containers.stack import Stack
+from pytest_rmqha.backends.protocol import ManagedStack
 from pytest_rmqha.checkers.notes import format_count
 
 MAX_LINES, MAX_CHARACTERS = 200, 60_000
@@ -43,7 +43,7 @@ def take_tail(text: str, path: str) -> str:
 
 
 def save_for_experiment(
-    stack: Stack, folder: Path, experiment: str, error: BaseException, since: float, until: float | None = None
+    stack: ManagedStack, folder: Path, experiment: str, error: BaseException, since: float, until: float | None = None
 ) -> tuple[str, ...]:
     """Save and attach evidence when an experiment completed but one of its tests failed. It is saved only once.
 
@@ -60,7 +60,7 @@ def save_for_experiment(
     return ()
 
 
-def save_for_start_up(stack: Stack, folder: Path, error: BaseException) -> None:
+def save_for_start_up(stack: ManagedStack, folder: Path, error: BaseException) -> None:
     """Save and attach evidence of a failed start-up, if containers exist. After an interrupt, save logs only, for speed."""
     with contextlib.suppress(Exception):
         if stack.engine.services():

@@ -6,6 +6,7 @@ from collections import Counter
 from collections.abc import Iterator, Sequence
 from pathlib import Path
 
+from pytest_rmqha.backends.choice import get_backend
 from pytest_rmqha.checkers.notes import format_count
 from pytest_rmqha.config.deployment.application import read_application
 from pytest_rmqha.config.lint.consistency import check_stack
@@ -53,7 +54,7 @@ def check_files(files: Configuration, settings: Settings) -> list[Finding]:
     if not files.own:
         return []
     findings = check_stack(files.topology, files.members, settings.version, files.imported)
-    if files.imported is not None and settings.servers is None:
+    if files.imported is not None and get_backend(settings).HAS_PREFLIGHT:
         findings += check_importable(files.imported, settings.version)
     return list(dict.fromkeys(findings))
 
@@ -61,7 +62,7 @@ def check_files(files: Configuration, settings: Settings) -> list[Finding]:
 def predict_refusal(findings: Sequence[Finding], settings: Settings) -> str:
     """Return the last line of a plan whose run would stop at the preflight, or an empty string."""
     errors = select_errors(findings)
-    has_preflight = settings.servers is None and not settings.reuse
+    has_preflight = get_backend(settings).HAS_PREFLIGHT and not settings.reuse
     if not errors or not has_preflight:
         return ""
     return f"A run would be refused. Correct the {format_count(len(errors), 'preflight error')} above."

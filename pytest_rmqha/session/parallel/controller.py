@@ -16,7 +16,7 @@ from typing import Any, NoReturn, cast
 
 import pytest
 
-from pytest_rmqha.backends.containers.adapters import leftovers
+from pytest_rmqha.backends.choice import remove_worker_stack
 from pytest_rmqha.clock import now
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.masking.known import clean, learn
@@ -388,7 +388,7 @@ class Peer:
             if self.is_remote:
                 remote.clean_up(self.node, self.run if self.has_stack else "", self.own_folder)
             elif self.has_stack:
-                leftovers.take_down(self.run)
+                remove_worker_stack(self.run)
         except Exception as error:
             problem = remote.describe_error(error)
             return f"the stack of {self.name} could not be removed ({problem}); run rmqha clean on its machine"

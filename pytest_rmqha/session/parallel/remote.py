@@ -41,11 +41,11 @@ else:
 """
 CLEAN_UP = """
 import shutil
-from pytest_rmqha.backends.containers.adapters import leftovers
+from pytest_rmqha.backends.choice import remove_worker_stack
 run, folder = channel.receive()
 shutil.rmtree(folder, ignore_errors=True)
 if run:
-    leftovers.take_down(run)
+    remove_worker_stack(run)
 """
 
 

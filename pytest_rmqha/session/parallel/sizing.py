@@ -1,4 +1,4 @@
-"""Decides, before any test is collected, whether a session is a scenario run and how many stacks the engine can carry."""
+"""Decides, before any test is collected, whether a session is a scenario run and how many stacks fit the machine."""
 
 from __future__ import annotations
 
@@ -6,15 +6,12 @@ import contextlib
 import os
 import platform
 import re
-from collections.abc import Mapping
 from pathlib import Path
-from typing import Any
 
 import pytest
 
-from pytest_rmqha.backends.containers import backend as from_settings
-from pytest_rmqha.backends.containers.adapters import endpoint
-from pytest_rmqha.backends.containers.adapters.engine import ENGINE_ERRORS
+from pytest_rmqha.backends.choice import get_backend
+from pytest_rmqha.backends.protocol import MachineSize
 from pytest_rmqha.config.source import shipped
 from pytest_rmqha.errors import HarnessError, UserInputError
 from pytest_rmqha.runs.settings import Settings
@@ -37,14 +34,16 @@ def choose_workers(config: pytest.Config, settings: Settings) -> int | None:
     """Return the number of workers for ``-n auto``, or None to leave it to pytest-xdist."""
     if os.environ.get("PYTEST_XDIST_AUTO_NUM_WORKERS"):
         return None
-    info: Mapping[str, Any] = {}
-    if is_known := is_scenario_run(config, settings):
+    machine = None
+    is_known = is_scenario_run(config, settings)
+    if is_known:
+        backend = get_backend(settings)
         with contextlib.suppress(UserInputError, HarnessError):  # collection reports it
-            topology = from_settings.declared_topology(settings, with_docker=False)
-            settings = from_settings.resolve_series(settings, topology)
-        with contextlib.suppress(UserInputError, HarnessError, *ENGINE_ERRORS):  # so does the start of the stack
-            info = endpoint.connect(10).info()
-    config.stash[CAPACITY] = count_stacks(settings.version, *find_resources(info))
+            settings = backend.resolve_series(settings, backend.preview_topology(settings))
+        machine = backend.measure_machine()
+
+    cores, memory = find_resources(machine)
+    config.stash[CAPACITY] = count_stacks(settings.version, cores, memory)
     return config.stash[CAPACITY] if is_known else None
 
 
@@ -54,13 +53,21 @@ def count_stacks(series: str, cores: int, memory: int | None) -> int:
     return max(1, by_cores if memory is None else min(by_cores, int(memory / MEMORY_PER_STACK)))
 
 
-def find_resources(info: Mapping[str, Any]) -> tuple[int, int | None]:
-    """Return the cores and the available bytes of memory of the engine with this ``docker info``, or else of this machine."""
-    cores, memory = info.get("NCPU"), info.get("MemTotal")
-    if cores and memory and (info.get("KernelVersion"), memory) != (platform.release(), _read_memory("MemTotal")):
-        return cores, memory - MEMORY_OF_SYSTEM
-    cores = len(os.sched_getaffinity(0)) if hasattr(os, "sched_getaffinity") else os.cpu_count() or 1
-    return cores, _read_memory("MemAvailable")
+def find_resources(machine: MachineSize | None) -> tuple[int, int | None]:
+    """Return the cores and the available bytes of memory of the back end's machine, or else of this one."""
+    if machine is not None and not _is_this_machine(machine):
+        return machine.cores, machine.memory - MEMORY_OF_SYSTEM
+    return _count_own_cores(), _read_memory("MemAvailable")
+
+
+def _is_this_machine(machine: MachineSize) -> bool:
+    return machine.kernel == platform.release() and machine.memory == _read_memory("MemTotal")
+
+
+def _count_own_cores() -> int:
+    if hasattr(os, "sched_getaffinity"):
+        return len(os.sched_getaffinity(0))
+    return os.cpu_count() or 1
 
 
 def _read_memory(name: str) -> int | None:

@@ -312,6 +312,6 @@ def test_every_command_reads_the_version_option_and_variable(
 
 def test_a_folder_with_only_a_topology_is_imported(tmp_path: Path) -> None:
     (tmp_path / "topology.json").write_bytes((shipped.compose_folder() / "reference/topology.json").read_bytes())
-    files = config.configuration(config._resolve_settings(config=str(tmp_path)), three_nodes())
+    files = config.load_configuration(config._resolve_settings(config=str(tmp_path)), three_nodes())
     config.validate_files(files)
     assert files.imported is not None and files.imported.origin == tmp_path / "topology.json"

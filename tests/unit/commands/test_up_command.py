@@ -12,11 +12,16 @@ import pytest
 
 from pytest_rmqha.backends.containers import backend as from_settings
 from pytest_rmqha.backends.containers import kept
+from pytest_rmqha.backends.containers import stack as container_stack
 from pytest_rmqha.commands import up
+from pytest_rmqha.execution import lifecycle
 from pytest_rmqha.waiting import await_match, seconds
 
 
 class Stack:
+    start = container_stack.Stack.start
+    keep = container_stack.Stack.keep
+
     def __init__(self, strikes: bool) -> None:
         self.strikes, self.did = strikes, list[str]()
 
@@ -26,11 +31,11 @@ class Stack:
             os.kill(os.getpid(), signal.SIGTERM)
             await_match(lambda: False, bool, what="the brokers", within=seconds(5))
 
-    def checked(self, *_: object) -> list[str]:
+    def run_preflight(self, *_: object) -> list[str]:
         self.did.append("checked")
         return ["haproxy.cfg: a warning"]
 
-    def keep(self, *_: object) -> list[str]:
+    def mark_as_kept(self, *_: object) -> list[str]:
         self.did.append("kept")
         return ["get in so"]
 
@@ -47,17 +52,13 @@ class Stack:
 def brought_up(monkeypatch: pytest.MonkeyPatch, tmp_path: Path, *, strikes: bool) -> tuple[Stack, Any]:
     """(the stack, exit code or what was raised)"""
     stack = Stack(strikes)
-    said: dict[str, Any] = {
-        "make_stack": lambda *_: stack,
-        "run_preflight": stack.checked,
-        "check_running_version": lambda *_: stack.did.append("version"),
-    }
-    for name, value in said.items():
-        monkeypatch.setattr(from_settings, name, value)
-    for name in ("declared_topology", "configuration", "validate_files", "validate_machine"):
+    monkeypatch.setattr(from_settings, "make_stack", lambda *_: stack)
+    monkeypatch.setattr(container_stack, "check_running_version", lambda *_: stack.did.append("version"))
+    monkeypatch.setattr(lifecycle, "load_configuration", lambda *_: object())
+    for name in ("read_topology", "validate_files", "validate_machine"):
         monkeypatch.setattr(from_settings, name, lambda *_, **__: object())
     monkeypatch.setattr(from_settings, "resolve_series", lambda settings, _topology: settings)
-    monkeypatch.setattr(kept, "keep", stack.keep)
+    monkeypatch.setattr(kept, "keep", stack.mark_as_kept)
     monkeypatch.chdir(tmp_path)
     try:
         return stack, up.run_up(argparse.Namespace())

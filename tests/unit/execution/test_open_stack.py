@@ -64,15 +64,16 @@ def test_a_dirty_stack_is_rebuilt_first(stack):
     ],
 )
 def test_the_stack_is_removed_unless_it_is_kept(monkeypatch, keep, error, is_kept):
-    backend = Mock(run_preflight=lambda *_: [], keep_stack=Mock(return_value=[]))
-    backend.start_stack.side_effect = error if error is StackNotUp else None
+    managed = Mock(run_preflight=lambda _: [], keep=Mock(return_value=[]))
+    backend = Mock(make_stack=lambda *_: managed)
+    managed.start.side_effect = error if error is StackNotUp else None
     monkeypatch.setattr(lifecycle, "get_backend", lambda _: backend)
 
     with pytest.raises(error) if error else contextlib.nullcontext(), open_stack(read_settings(keep=keep), Mock()):
         if error:
             raise error
 
-    assert (backend.keep_stack.called, backend.make_stack.return_value.down.called) == (is_kept, not is_kept)
+    assert (managed.keep.called, managed.down.called) == (is_kept, not is_kept)
 
 
 def test_an_option_that_would_have_no_effect_is_refused():

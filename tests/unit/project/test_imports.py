@@ -1,17 +1,19 @@
-"""Holds the directions of docs/architecture.md: its list of layers is read, not repeated.
+"""Enforces the directions of imports. The layers are read from docs/architecture.md.
 
-A module that the list doesn't name belongs to the last layer, so nothing below may import it. The load client is a
-world of its own.
+A module that the document does not name belongs to the last layer, so no earlier one may import it. Imports are found
+by parsing, so those inside functions and under TYPE_CHECKING count too.
 
-Imports are found by parsing, so those inside functions and under TYPE_CHECKING count too.
+Modules are named by their path in the package, such as ``checkers/verdict``.
 """
 
 from __future__ import annotations
 
 import ast
+import graphlib
+import importlib.util
 import re
 import sys
-from collections.abc import Iterator
+from collections import defaultdict
 from functools import cache
 from pathlib import Path
 
@@ -19,179 +21,196 @@ import pytest
 
 ROOT = Path(__file__).resolve().parents[3]
 PACKAGE = ROOT / "pytest_rmqha"
-LAYERS_IN_THE_DOC = re.compile(r"^## Layers.*?\n(.*?)^## ", re.MULTILINE | re.DOTALL)
-ONE_LAYER = re.compile(r"^(\d+)\. (.*?)(?=^\d+\. |\Z)", re.MULTILINE | re.DOTALL)
+PACKAGE_FILES = [path for path in sorted(PACKAGE.rglob("*.py")) if not path.is_relative_to(PACKAGE / "data")]
+SUITE_FILES = sorted((ROOT / "suites").rglob("*.py"))
+MODULES = {path.relative_to(PACKAGE).with_suffix("").as_posix(): path for path in PACKAGE_FILES}
 
-OUTSIDE_WORLD = {"docker", "testcontainers", "pika", "toxiproxy", "requests", "urllib", "urllib3", "http", "allure"}
+LAYER = re.compile(r"^(\d+)\. ([^—]*)", re.MULTILINE)  # "5. `adapters` ", up to the dash
+QUOTED_NAME = re.compile(r"`([\w/]+)`")  # "`checkers/verdict`"
+
+NETWORK_LIBRARIES = {"docker", "testcontainers", "pika", "toxiproxy", "requests", "urllib", "urllib3", "http", "allure"}
+MAY_USE_NETWORK = ("adapters/", "backends/common/", "backends/containers/", "client/")
 PYTEST = {"pytest", "_pytest", "pluggy"}
-ENGINE_ROOMS = ("adapters/", "images/", "stack/")
-STRANGERS = ("faults", "workload", "checkers")
+INDEPENDENT_FOLDERS = {"faults", "workload", "checkers"}
 CONFIG_ORDER = ("source", "compose", "rabbitmq", "haproxy", "keepalived", "loading", "lint", "deployment", "diagnosis")
 
-
-def layers(text: str) -> dict[str, int]:
-    """Module or folder, as ``checkers/verdict``, -> its layer."""
-    section = LAYERS_IN_THE_DOC.search(text)
-    assert section, "docs/architecture.md has no section ## Layers"
-    found: dict[str, int] = {}
-    for number, body in ONE_LAYER.findall(section[1]):
-        for name in re.findall(r"`([\w/]+)`", body.split("—")[0]):
-            found.setdefault(name.rstrip("/"), int(number))
-    return found
+BACK_ENDS = ("backends/containers", "backends/servers")
+MAY_USE_BACK_ENDS = ("backends/choice", "commands/")
+ALLOWED_BACK_END_IMPORTS = {
+    ("adapters/engine", "backends/containers/adapters/archives"),  # the released name FileToPut
+    ("runs/settings", "backends/containers/images/spec"),  # the names of the images are part of a run's identity
+}
 
 
-LAYERS = layers((ROOT / "docs" / "architecture.md").read_text(encoding="utf-8"))
+def read_layers() -> dict[str, int]:
+    """Return the layer of each module or folder that the document names."""
+    document = (ROOT / "docs" / "architecture.md").read_text(encoding="utf-8")
+    section = document.partition("\n## Layers")[2].partition("\n## ")[0]
+    layers: dict[str, int] = {}
+    for number, names in LAYER.findall(section):
+        for name in QUOTED_NAME.findall(names):
+            layers.setdefault(name.rstrip("/"), int(number))
+    assert layers, "docs/architecture.md has no list under ## Layers"
+    return layers
+
+
+LAYERS = read_layers()
 LAST = max(LAYERS.values())
-MODULES = sorted(
-    path.relative_to(PACKAGE).with_suffix("").as_posix()
-    for path in PACKAGE.rglob("*.py")
-    if path.relative_to(PACKAGE).parts[0] != "data"
-)
 
 
 def layer_of(module: str) -> int:
-    """The layer of the most specific name that the document has; the package itself is below all."""
+    """Return the layer of the most specific name in the document. The package itself comes before all layers."""
     if module == "__init__":
         return 0
-    parts = module.removesuffix("/__init__").split("/")
-    return next((LAYERS[name] for n in range(len(parts), 0, -1) if (name := "/".join(parts[:n])) in LAYERS), LAST)
+    name = module
+    while name and name not in LAYERS:
+        name = name.rpartition("/")[0]
+    return LAYERS.get(name, LAST)
 
 
 @cache
-def imported(module: str) -> frozenset[str]:
-    """Every module that one imports, dotted; of ``from a.b import c`` both a.b and a.b.c."""
-    return frozenset(_imported(module))
+def list_nodes(path: Path) -> list[ast.AST]:
+    """Return the imports, classes and attribute accesses of a file."""
+    tree = ast.parse(path.read_text(encoding="utf-8"))
+    kinds = (ast.Import, ast.ImportFrom, ast.ClassDef, ast.Attribute)
+    return [node for node in ast.walk(tree) if isinstance(node, kinds)]
 
 
-def _imported(module: str) -> Iterator[str]:
-    path = PACKAGE / f"{module}.py"
-    for node in ast.walk(ast.parse(path.read_text(encoding="utf-8"))):
+@cache
+def list_imports(path: Path) -> frozenset[str]:
+    """Return the dotted names that a file imports. ``from a.b import c`` counts as both a.b and a.b.c."""
+    package = ".".join(path.relative_to(ROOT).parent.parts)
+    names: set[str] = set()
+    for node in list_nodes(path):
         if isinstance(node, ast.Import):
-            yield from (alias.name for alias in node.names)
+            names.update(alias.name for alias in node.names)
         elif isinstance(node, ast.ImportFrom):
-            base = node.module or ""
-            if node.level:
-                inside = ("pytest_rmqha", *module.split("/")[:-1])
-                base = ".".join((*inside[: len(inside) - node.level + 1], *filter(None, [base])))
-            yield base
-            yield from (f"{base}.{alias.name}" for alias in node.names)
+            base = importlib.util.resolve_name("." * node.level + (node.module or ""), package)
+            names.add(base)
+            names.update(f"{base}.{alias.name}" for alias in node.names)
+    return frozenset(names)
 
 
-def own_imports(module: str) -> set[str]:
-    """Our own modules that one imports, as paths; a name that is no module is left out."""
-    ours = (name for name in imported(module) if name.startswith("pytest_rmqha."))
-    found = {name.removeprefix("pytest_rmqha.").replace(".", "/") for name in ours}
-    return {name for name in found if name in MODULES or f"{name}/__init__" in MODULES}
+def own_imports(path: Path) -> set[str]:
+    """Return the modules and folders of the package that a file imports."""
+    modules = set()
+    for name in list_imports(path):
+        package, _, module = name.replace(".", "/").partition("/")
+        if package == "pytest_rmqha" and (module in MODULES or f"{module}/__init__" in MODULES):
+            modules.add(module)
+    return modules
 
 
-def foreign_imports(module: str) -> set[str]:
-    return {name.split(".")[0] for name in imported(module)}
+def imported_packages(path: Path) -> set[str]:
+    return {name.partition(".")[0] for name in list_imports(path)}
+
+
+@cache
+def list_edges() -> list[tuple[str, str]]:
+    """Return every import within the package, as the importing module and the imported one."""
+    edges = []
+    for module, path in MODULES.items():
+        edges += [(module, target) for target in sorted(own_imports(path))]
+    return edges
+
+
+def list_importers(packages: set[str]) -> list[str]:
+    return [module for module, path in MODULES.items() if imported_packages(path) & packages]
 
 
 def test_the_document_names_layers() -> None:
     assert LAYERS["errors"] == 1
     assert LAYERS["checkers/verdict"] == 2
     assert LAYERS["faults"] == 3
-    assert LAYERS["adapters"] < LAYERS["stack"] < LAYERS["plugin"] == LAST
+    assert LAYERS["adapters"] < LAYERS["backends/containers"] < LAYERS["plugin"] == LAST
     assert layer_of("checkers/delivery") == 3
 
 
-def test_a_module_without_a_layer_is_of_the_last() -> None:
+def test_unlisted_module_belongs_to_the_last_layer() -> None:
     assert layer_of("a_new_module") == LAST
 
 
-def test_every_layer_is_of_something_there_is() -> None:
-    gone = [name for name in LAYERS if not (PACKAGE / name).is_dir() and name not in MODULES]
-    assert not gone, f"docs/architecture.md names what is not there: {', '.join(gone)}"
+def test_every_name_in_the_layers_exists() -> None:
+    assert [name for name in LAYERS if not (PACKAGE / name).is_dir() and name not in MODULES] == []
 
 
-@pytest.mark.parametrize("module", MODULES)
-def test_imports_point_up_the_list(module: str) -> None:
-    own = layer_of(module)
-    wrong = [f"{name} (layer {layer_of(name)})" for name in sorted(own_imports(module)) if layer_of(name) > own]
-    assert not wrong, f"{module} (layer {own}) imports {', '.join(wrong)}"
+def test_no_module_imports_from_a_later_layer() -> None:
+    assert [(module, target) for module, target in list_edges() if layer_of(target) > layer_of(module)] == []
 
 
-@pytest.mark.parametrize("module", [m for m in MODULES if not m.startswith((*ENGINE_ROOMS, "client/"))])
-def test_the_outside_world_is_met_in_its_own_rooms_only(module: str) -> None:
-    assert not foreign_imports(module) & OUTSIDE_WORLD
+def test_only_adapters_back_ends_and_the_client_import_network_libraries() -> None:
+    assert [module for module in list_importers(NETWORK_LIBRARIES) if not module.startswith(MAY_USE_NETWORK)] == []
 
 
-@pytest.mark.parametrize("module", [m for m in MODULES if m.startswith("client/")])
-def test_the_client_imports_itself_and_pika_alone(module: str) -> None:
-    assert not foreign_imports(module) & (OUTSIDE_WORLD - {"pika"})
-    assert all(name.startswith("client") for name in own_imports(module))
+def test_the_client_imports_only_itself_and_pika() -> None:
+    for module, path in MODULES.items():
+        if module.startswith("client/"):
+            assert imported_packages(path) & NETWORK_LIBRARIES <= {"pika"}, module
+            assert all(target.startswith("client") for target in own_imports(path)), module
 
 
-@pytest.mark.parametrize("module", [m for m in MODULES if layer_of(m) < LAST])
-def test_only_the_last_layer_imports_pytest(module: str) -> None:
-    assert not foreign_imports(module) & PYTEST
+def test_only_the_last_layer_imports_pytest() -> None:
+    assert [module for module in list_importers(PYTEST) if layer_of(module) < LAST] == []
 
 
-@pytest.mark.parametrize("module", [m for m in MODULES if m.split("/")[0] in STRANGERS])
-def test_faults_workload_and_checkers_never_import_one_another(module: str) -> None:
-    family = module.split("/")[0]
-    met = {name for name in own_imports(module) if name.split("/")[0] in STRANGERS and name.split("/")[0] != family}
-    shared = {"workload", "workload/history"} if family == "checkers" else set[str]()
-    assert not met - shared
+def test_faults_workload_and_checkers_never_import_one_another() -> None:
+    for module, target in list_edges():
+        if module.startswith("checkers/") and target in ("workload", "workload/history"):
+            continue
+        folders = {module.partition("/")[0], target.partition("/")[0]}
+        assert len(folders & INDEPENDENT_FOLDERS) < 2, f"{module} imports {target}"
+
+
+@pytest.mark.parametrize("back_end", BACK_ENDS)
+def test_only_the_choice_and_the_commands_import_a_back_end(back_end: str) -> None:
+    """This covers the other back end, common/, adapters/, session/, execution/ and testing/."""
+    forbidden = set()
+    for module, target in list_edges():
+        if target.startswith(back_end) and not module.startswith((back_end, *MAY_USE_BACK_ENDS)):
+            forbidden.add((module, target))
+    assert forbidden - ALLOWED_BACK_END_IMPORTS == set()
 
 
 def test_the_suites_do_not_know_the_back_end() -> None:
-    forbidden = re.compile(r"containers|engine|(pytest_rmqha\.(adapters|images|stack)|docker|testcontainers)(\..*)?")
-    files = sorted((ROOT / "suites").rglob("*.py"))
-    found = [
-        f"{file.relative_to(ROOT)}: {name}"
-        for file in files
-        for node in ast.walk(ast.parse(file.read_text(encoding="utf-8")))
-        for name in _list_names(node)
-        if forbidden.fullmatch(name)
-    ]
-    assert files and not found
+    forbidden = (*BACK_ENDS, "backends/common", "backends/choice", "adapters")
+    assert SUITE_FILES
+    for path in SUITE_FILES:
+        attributes = {node.attr for node in list_nodes(path) if isinstance(node, ast.Attribute)}
+        assert not attributes & {"containers", "engine"}, path
+        assert not imported_packages(path) & {"docker", "testcontainers"}, path
+        assert [target for target in own_imports(path) if target.startswith(forbidden)] == [], path
 
 
-def _list_names(node: ast.AST) -> list[str]:
-    if isinstance(node, ast.Import | ast.ImportFrom):
-        prefix = f"{node.module}." if isinstance(node, ast.ImportFrom) else ""
-        return [prefix + alias.name for alias in node.names]
-    return [node.attr] if isinstance(node, ast.Attribute) else []
+def test_no_class_name_is_defined_twice() -> None:
+    places = defaultdict(list)
+    for path in [*PACKAGE_FILES, *SUITE_FILES]:
+        for node in list_nodes(path):
+            if isinstance(node, ast.ClassDef) and node.col_offset == 0:  # a local class has no name outside its function
+                places[node.name].append(f"{path.relative_to(ROOT)}:{node.lineno}")
+    assert {name: where for name, where in places.items() if len(where) > 1} == {}
 
 
-def test_building_blocks_are_standard_library_only() -> None:
-    for module in (m for m in MODULES if layer_of(m) == 1):
-        third_party = foreign_imports(module) - sys.stdlib_module_names - {"pytest_rmqha"}
-        assert not third_party, module
+def test_the_first_layer_imports_only_the_standard_library() -> None:
+    for module, path in MODULES.items():
+        if layer_of(module) == 1:
+            assert imported_packages(path) - sys.stdlib_module_names <= {"pytest_rmqha"}, module
 
 
-def test_no_module_imports_itself_in_a_circle() -> None:
-    """Imports under TYPE_CHECKING count: two modules that need each other are one, or lack a third."""
-    edges = {module: own_imports(module) for module in MODULES}
-    done: set[str] = set()
-
-    def walk(module: str, path: tuple[str, ...]) -> None:
-        assert module not in path, f"import circle: {' -> '.join((*path[path.index(module) :], module))}"
-        if module not in done:
-            for other in sorted(edges.get(module, ())):
-                walk(other, (*path, module))
-            done.add(module)
-
-    for module in MODULES:
-        walk(module, ())
+def test_imports_have_no_cycle() -> None:
+    graph = {module: own_imports(path) for module, path in MODULES.items()}
+    graphlib.TopologicalSorter(graph).prepare()  # raises CycleError, which names the modules
 
 
-def test_the_root_is_a_hall_and_no_attic() -> None:
+def test_the_package_root_has_at_most_25_modules() -> None:
     assert len([module for module in MODULES if "/" not in module]) <= 25
 
 
 @pytest.mark.parametrize("folder", CONFIG_ORDER)
 def test_config_folders_import_only_earlier_ones(folder: str) -> None:
     allowed = CONFIG_ORDER[: CONFIG_ORDER.index(folder) + 1]
-    wrong = [
-        f"{module} imports {name}"
-        for module in MODULES
-        for name in sorted(own_imports(module))
-        if module.startswith(f"config/{folder}/") and name.startswith("config/") and name.split("/")[1] not in allowed
-    ]
-    assert not wrong
+    for module, target in list_edges():
+        if module.startswith(f"config/{folder}/") and target.startswith("config/"):
+            assert target.split("/")[1] in allowed, f"{module} imports {target}"
 
 
 def test_every_config_folder_has_a_place_in_the_order() -> None:

@@ -8,7 +8,8 @@ from typing import Any
 
 import pytest
 
-from pytest_rmqha.backends.containers.backend import configuration, declared_topology
+from pytest_rmqha.backends.common.files import load_configuration
+from pytest_rmqha.backends.containers.backend import declared_topology
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.results.model import Manifest, Reason
 from pytest_rmqha.runs import identity
@@ -139,10 +140,10 @@ def test_the_digest_follows_the_files_that_members_read(tmp_path: Path) -> None:
     own = settings(config=str(tmp_path))
     shape = declared_topology(own, with_docker=False)
 
-    digest = config_digest(own, configuration(own, shape))
-    assert digest == config_digest(own, configuration(own, shape))
-    assert digest != config_digest(settings(), configuration(settings(), shape))
+    digest = config_digest(own, load_configuration(own, shape))
+    assert digest == config_digest(own, load_configuration(own, shape))
+    assert digest != config_digest(settings(), load_configuration(settings(), shape))
     (tmp_path / "haproxy.cfg").write_text("global\n  daemon\n")
-    assert digest != config_digest(own, configuration(own, shape))
+    assert digest != config_digest(own, load_configuration(own, shape))
     four = dataclasses.replace(own, version="4.3")
-    assert config_digest(four, configuration(four, shape)) != config_digest(own, configuration(own, shape))
+    assert config_digest(four, load_configuration(four, shape)) != config_digest(own, load_configuration(own, shape))

@@ -9,7 +9,6 @@ from typing import cast
 import pytest
 
 from pytest_rmqha.backends.common.accounts import Secrets
-from pytest_rmqha.backends.containers.backend import start_stack
 from pytest_rmqha.backends.containers.stack import Stack
 from pytest_rmqha.config.source.config_file import ConfigFile
 from pytest_rmqha.errors import StackNotUp
@@ -90,5 +89,5 @@ def test_files_are_kept_even_if_the_stack_never_stands() -> None:
 
     never = cast(Stack, SimpleNamespace(keep_files=lambda: did.append("kept"), up=up))
     with pytest.raises(StackNotUp):
-        start_stack(never, cast(Settings, SimpleNamespace(reuse=None)))
+        Stack.start(never, cast(Settings, SimpleNamespace(reuse=None)))
     assert did == ["kept", "up"]

@@ -23,7 +23,7 @@ def site(tmp_path, monkeypatch):
     monkeypatch.chdir(tmp_path)
     monkeypatch.setenv("XDG_STATE_HOME", str(tmp_path))
     monkeypatch.setattr(survey, "connect", lambda *_: contextlib.nullcontext([*map(site.connect, site.hosts)]))
-    monkeypatch.setattr(backend, "Connection", lambda *_, **__: FakeConnection("jump", {"uname": "jump"}))
+    monkeypatch.setattr(backend, "SshConnection", lambda *_, **__: FakeConnection("jump", {"uname": "jump"}))
     monkeypatch.setattr(backend, "_require_same_files", Mock())
     monkeypatch.setattr(stack, "SETTLED_WITHIN", seconds(0))
     return site

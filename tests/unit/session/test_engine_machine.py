@@ -3,11 +3,13 @@
 import platform
 from contextlib import nullcontext
 from types import SimpleNamespace
+from unittest.mock import Mock
 
 import pytest
 
 from pytest_rmqha import clock
 from pytest_rmqha.backends import machine
+from pytest_rmqha.backends.containers import backend
 from pytest_rmqha.backends.containers.stack import Stack
 from pytest_rmqha.checkers.verdict import Outcome
 from pytest_rmqha.execution import overload
@@ -70,8 +72,9 @@ def test_step_during_a_lease_leaves_it_undecided(engine, before, during, expecte
 def test_stacks_are_counted_for_the_engine(monkeypatch, info, stacks):
     monkeypatch.setattr(sizing, "_read_memory", {"MemTotal": 64 * 2**30, "MemAvailable": 6 * 2**30}.get)
     monkeypatch.setattr("os.sched_getaffinity", lambda _: range(16), raising=False)
+    monkeypatch.setattr(backend.endpoint, "connect", lambda _: Mock(info=lambda: info))
 
-    assert sizing.count_stacks("4.3", *sizing.find_resources(info)) == stacks
+    assert sizing.count_stacks("4.3", *sizing.find_resources(backend.measure_machine())) == stacks
 
 
 def as_machine(engine):

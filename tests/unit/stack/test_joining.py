@@ -10,7 +10,8 @@ from typing import Any
 import pytest
 import yaml
 
-from pytest_rmqha.backends.containers.bring_up import join_manually, refuse_ram_nodes
+from pytest_rmqha.backends.common.files import refuse_ram_nodes
+from pytest_rmqha.backends.containers.bring_up import join_manually
 from pytest_rmqha.config.compose.reader import from_compose
 from pytest_rmqha.config.source import shipped
 from pytest_rmqha.errors import StackNotUp, UserInputError

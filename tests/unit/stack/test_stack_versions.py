@@ -9,9 +9,9 @@ from unittest.mock import Mock
 import docker.errors
 import pytest
 
-from pytest_rmqha.backends.containers import backend as from_settings
 from pytest_rmqha.backends.containers import kept, versions
 from pytest_rmqha.backends.containers.adapters.engine import Engine
+from pytest_rmqha.backends.containers.stack import Stack
 from pytest_rmqha.commands.verify import parse_settings
 from pytest_rmqha.errors import ToolFailed, UserInputError
 
@@ -64,7 +64,7 @@ def start_stack(running: list[str], *options: str) -> None:
         for number, version in enumerate(running, 1)
     ]
     stack: Any = Mock(nodes=nodes, images={"broker": "broker:1"}, topology=SimpleNamespace(images=()))
-    from_settings.start_stack(stack, parse_settings(options))
+    Stack.start(stack, parse_settings(options))
 
 
 @pytest.mark.parametrize("options", [[], ["--rmq-reuse=20270101-120000-abcd"]])

@@ -5,11 +5,11 @@ from __future__ import annotations
 import hashlib
 from collections.abc import Mapping
 from dataclasses import dataclass
-from importlib.metadata import files, version
-from pathlib import Path
+from importlib.metadata import version
 
+from pytest_rmqha.backends.common.client_files import read_client_files
 from pytest_rmqha.config.source import shipped
-from pytest_rmqha.errors import ToolFailed, UserInputError
+from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.expectations.line import SERIES, find_newest_series
 
 TOXIPROXY = "2.12.0"
@@ -99,20 +99,6 @@ def _digest(context: Mapping[str, bytes], *arguments: str) -> str:
 def _folder(role: str) -> dict[str, bytes]:
     folder = shipped.compose_folder() / "images" / role
     return {p.name: p.read_bytes() for p in sorted(folder.iterdir()) if p.is_file()}
-
-
-def read_client_files() -> dict[str, bytes]:
-    """Return the client program and the locally installed pika, so that nothing is downloaded."""
-    source = Path(__file__).parents[3] / "client"
-    context = {f"client/{p.name}": p.read_bytes() for p in sorted(source.glob("*.py"))}
-    library = {
-        f"site/{file.as_posix()}": Path(str(file.locate())).read_bytes()
-        for file in files("pika") or []
-        if file.parts[0] == "pika" and file.suffix == ".py"
-    }
-    if not library:
-        raise ToolFailed("pika is installed without a list of its files: reinstall it with pip")
-    return context | library
 
 
 def image_specs(series: str, overrides: Mapping[str, str], *, official: bool = False) -> tuple[ImageSpec, ...]:

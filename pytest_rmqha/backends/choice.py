@@ -1,0 +1,27 @@
+"""Chooses the back end. ``session/`` and ``execution/`` reach the back ends only through this module."""
+
+from __future__ import annotations
+
+from pytest_rmqha.backends.containers import backend as containers
+from pytest_rmqha.backends.containers.adapters import leftovers
+from pytest_rmqha.backends.protocol import Backend
+from pytest_rmqha.runs.settings import Settings
+
+
+def get_backend(settings: Settings) -> Backend:
+    """Return the back end for these settings. Here mypy verifies that both, and their stacks, fit the protocols."""
+    if settings.servers is None:
+        return containers
+    from pytest_rmqha.backends.servers import backend as servers  # most runs do not need it
+
+    return servers
+
+
+def is_disposable(settings: Settings) -> bool:
+    """Return whether the run has a stack of its own, which it may adapt, damage and rebuild."""
+    return "disposable" in get_backend(settings).CAPABILITIES
+
+
+def remove_worker_stack(run: str) -> None:
+    """Remove the stack that a dead worker has left on this machine. Only containers run in parallel."""
+    leftovers.take_down(run)

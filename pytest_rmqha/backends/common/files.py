@@ -1,0 +1,162 @@
+"""Loads and checks the user's files, and finds their release series, as far as every back end does it alike."""
+
+from __future__ import annotations
+
+import functools
+from collections.abc import Callable
+from dataclasses import replace
+from itertools import chain
+from pathlib import Path
+
+from pytest_rmqha.config.deployment.loader import load_deployment
+from pytest_rmqha.config.deployment.overrides import read_overrides
+from pytest_rmqha.config.deployment.problems import Problems
+from pytest_rmqha.config.deployment.servers.importer import ImportRefused
+from pytest_rmqha.config.lint.logins import require_password_login
+from pytest_rmqha.config.loading.configuration import Configuration
+from pytest_rmqha.config.loading.folder import check_folder
+from pytest_rmqha.config.loading.passwords import extract_secrets
+from pytest_rmqha.config.rabbitmq.broker_environment import reject_duplicate_node_names
+from pytest_rmqha.config.rabbitmq.plugins import require_management_plugin
+from pytest_rmqha.config.source.deployment import Deployment
+from pytest_rmqha.errors import UserInputError
+from pytest_rmqha.expectations.line import SERIES, Line, find_series, format_series
+from pytest_rmqha.masking.known import learn
+from pytest_rmqha.queues.limit import refuse_too_many_queues
+from pytest_rmqha.runs.settings import (
+    DEFAULT,
+    OF_IMAGE,
+    Settings,
+    configuration_folders,
+)
+from pytest_rmqha.topology import Topology
+
+FileValidator = Callable[[Configuration, Problems], None]
+"""A back end's check of the files. It raises what it finds together with the problems that it is given."""
+
+
+@functools.cache
+def read_deployment(path: Path) -> Deployment:
+    """Import a deployment once, so that later edits affect only the next run."""
+    return load_deployment(path)
+
+
+def read_deployment_topology(settings: Settings, validate: FileValidator) -> Topology:
+    """Return the deployment's topology. If the import is refused, raise all that is wrong with the files at once."""
+    assert settings.deployment is not None
+    try:
+        return read_deployment(settings.deployment).topology
+    except ImportRefused as refusal:
+        if not is_series_stated(settings) and not settings.image:
+            _check_version(refusal.draft, refusal.problems)
+        _raise_with_later_problems(refusal.draft, refusal.problems, validate)
+        raise
+
+
+def load_configuration(settings: Settings, topology: Topology) -> Configuration:
+    """Load the run's configuration. Raise UserInputError if the user's folder does not fit the topology."""
+    if settings.config is not None:
+        check_folder(settings.config, topology)
+    return load_unchecked_configuration(settings, topology)
+
+
+def load_unchecked_configuration(settings: Settings, topology: Topology) -> Configuration:
+    """Load the run's configuration without checking it, and register its secrets for masking."""
+    if settings.deployment is not None:
+        configuration = Configuration.of_deployment(read_deployment(settings.deployment))
+    else:
+        configuration = Configuration.read(topology, configuration_folders(settings), settings.config)
+
+    files = list(chain.from_iterable(configuration.members.values()))
+    if configuration.imported is not None:
+        files.append(configuration.imported)
+    learn(extract_secrets(files))
+    return configuration
+
+
+def collect_problems(files: Configuration, problems: Problems) -> None:
+    """Add to ``problems`` the reasons why no back end can test these files."""
+    with problems.collecting():
+        refuse_too_many_queues(files.queue_count)
+    with problems.collecting():
+        reject_duplicate_node_names(files.node_names)
+    for broker_files in files.brokers.values():
+        with problems.collecting():
+            require_password_login(broker_files)
+        with problems.collecting():
+            require_management_plugin(broker_files)
+    with problems.collecting():
+        _ = files.services  # reading the endpoints raises if they are unusable
+
+
+def is_series_stated(settings: Settings) -> bool:
+    return settings.sources["version"] != DEFAULT
+
+
+def adopt_series(settings: Settings, version: str, source: str) -> Settings:
+    """Return the settings with the series of a version that was found in ``source``, if that series is supported."""
+    if find_series(version) is None:
+        return settings
+    sources = dict(settings.sources)
+    if not is_series_stated(settings):
+        sources["version"] = f"{OF_IMAGE}{source}"
+    return replace(settings.with_version(version), sources=sources)
+
+
+def adopt_deployment_series(settings: Settings, validate: FileValidator) -> Settings:
+    """Return the settings with the deployment's series, unless they state one. Raise UserInputError if it has none.
+
+    The default series is never assumed for a deployment, because the series behave too differently.
+    """
+    if settings.deployment is None or is_series_stated(settings):
+        return settings
+    deployment = read_deployment(settings.deployment)
+    if find_series(deployment.version) is None:
+        problems = Problems()
+        _check_version(deployment, problems)
+        _raise_with_later_problems(deployment, problems, validate)
+    return adopt_series(settings, deployment.version, "the deployment")
+
+
+def resolve_store(settings: Settings, topology: Topology) -> Settings:
+    """Return the settings with their metadata store. Raise UserInputError if the series or node types rule it out."""
+    if settings.deployment is not None and not settings.store and len(Line(settings.version).stores) > 1:
+        settings = replace(settings, store=read_deployment(settings.deployment).store or None)
+    settings.refuse_other_store()
+    refuse_ram_nodes(topology, settings.line)
+    return settings
+
+
+def refuse_ram_nodes(topology: Topology, line: Line) -> None:
+    """Raise UserInputError if the topology has RAM nodes and the release series does not support them."""
+    ram = [broker.service for broker in topology.brokers if broker.node_type == "ram"]
+    if not ram or line.has_ram_nodes:
+        return
+    supported = format_series([name for name in SERIES if Line(name).has_ram_nodes])
+    raise UserInputError(
+        f"node types of topology {topology.name}",
+        f"RAM nodes ({', '.join(ram)}) with RabbitMQ {line}",
+        f"disc nodes only, or one of the release series {supported}",
+        "select another series with --rmq-version, or use a topology without RAM nodes",
+    )
+
+
+def _check_version(deployment: Deployment, problems: Problems) -> None:
+    if deployment.version and find_series(deployment.version):
+        return
+    overrides = read_overrides(deployment.folder)
+    what = f"RabbitMQ version of {deployment.folder}"
+    if overrides.version:
+        what += f" in {overrides.locate('version')}"
+    got = deployment.version or "no version in any of its files"
+    remedy = (
+        "add --rmq-version=SERIES, write 'version: SERIES' in rmqha.yaml, or add a definitions export to the folder"
+    )
+    problems.add(UserInputError(what, got, f"one of the release series {', '.join(SERIES)}", remedy))
+
+
+def _raise_with_later_problems(deployment: Deployment, problems: Problems, validate: FileValidator) -> None:
+    """Raise the problems together with those of the later checks, so that one round of corrections is enough."""
+    files = Configuration.of_deployment(deployment)
+    learn(extract_secrets(chain.from_iterable(files.members.values())))
+    validate(files, problems)

@@ -5,15 +5,7 @@ from typing import Any
 
 import pytest
 
-from pytest_rmqha.catalogue import SHIPPED
 from pytest_rmqha.testing import Budgets, Diagnoser, Line, Stage
-
-
-def pytest_itemcollected(item: pytest.Item) -> None:
-    """Mark every shipped scenario, so that none can forget a safety check. Users' own scenarios opt in."""
-    ids = [name for mark in item.iter_markers("rmq_scenario") for name in mark.args]
-    if any(scenario.id in ids for scenario in SHIPPED):
-        item.add_marker(pytest.mark.rmq_safety_checks)
 
 
 @pytest.fixture

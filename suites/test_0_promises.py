@@ -10,9 +10,9 @@ from dataclasses import replace
 from datetime import UTC, datetime
 
 import pytest
-from experiments.baseline.balancer_failover import fail_over_each_balancer
+from experiments.baseline.balancer_failover import Takeover, fail_over_each_balancer
 from experiments.baseline.declared_resources import DeclaredResources, inspect_resources, judge_resources
-from experiments.baseline.healthy_stack import BUSIEST_SHARE, CONNECTIONS, inspect_healthy_stack
+from experiments.baseline.healthy_stack import BUSIEST_SHARE, CONNECTIONS, HealthyStack, inspect_healthy_stack
 from experiments.baseline.idle_connections import IdleClients
 from experiments.baseline.queue_leader_killed import (
     CROWD,
@@ -31,7 +31,6 @@ from experiments.workloads.user_queues import load_access, plan_load, read_inven
 from queue_checks import QueueChecks, list_overflow_risks
 
 from pytest_rmqha import dialling
-from pytest_rmqha.faults import vip as vip_faults
 from pytest_rmqha.queues.overflow import LENGTH_LIMITS, Fill, drops_by_definition, list_bounded, plan_fills
 from pytest_rmqha.queues.plan import Target, limits_in_reach
 from pytest_rmqha.session.agreement import get_objectives
@@ -73,6 +72,7 @@ from pytest_rmqha.testing import (
     judge,
     mark_time_limit,
     matches_in_time,
+    proxy_killed,
     require,
     require_testable,
     seconds,
@@ -81,10 +81,13 @@ from pytest_rmqha.testing import (
 )
 from pytest_rmqha.workload.load import Load
 
-pytestmark = pytest.mark.rmq_requires("two_nodes")
+pytestmark = [pytest.mark.rmq_safety_checks, pytest.mark.rmq_requires("two_nodes")]
 
-SURVIVED = seconds(90)
-REFUSED = "it did not serve the test client, and may select its clients by address, server name or certificate"
+
+IDLE_FOR = seconds(90)
+REFUSAL_NOTE = "it did not serve the test client, and may select its clients by address, server name or certificate"
+WATCH_SELECTIVE_PORT = seconds(3)
+"""Used for a port that may refuse the test client on purpose."""
 
 SERVED_BY_OTHER_PROXY_WITHIN = seconds(15)
 WATCH_WITHOUT_PROXY = seconds(5)
@@ -113,16 +116,16 @@ def resources(
     request: pytest.FixtureRequest, rmq_stack: LeasedStack, rmq_note: Callable[..., None]
 ) -> DeclaredResources:
     require(not rmq_stack.worn, "an earlier scenario left the stack unhealthy; see its result")
-    seen = inspect_resources(rmq_stack, request.config.stash[AGREEMENT].lossy_queues)
-    if not seen.declares_users and not seen.permitted_users:
+    declared = inspect_resources(rmq_stack, request.config.stash[AGREEMENT].lossy_queues)
+    if not declared.declares_users and not declared.permitted_users:
         rmq_note(Note(ASSUMPTION, "the configuration declares no application user; one is assumed to be added later"))
-    return seen
+    return declared
 
 
 @pytest.mark.rmq_scenario("G10")
 @pytest.mark.rmq_on_servers
 @experiment(seconds=1)
-def test_everything_that_the_files_declare_is_on_every_node(resources, idle_clients, rmq_diagnose):
+def test_declared_objects_exist_on_every_node(resources, idle_clients, rmq_diagnose):
     """Before any fault, each node must see all its peers and have every permanent object in the definitions files."""
     judge_resources(resources, rmq_diagnose)
 
@@ -131,11 +134,11 @@ def test_everything_that_the_files_declare_is_on_every_node(resources, idle_clie
 @pytest.mark.rmq_on_servers
 def test_each_durable_queue_has_its_replicas_and_all_are_in_sync(rmq_observe, queues, rmq_note):
     """With no fault, a user's classic queue needs 2 replicas in sync; a quorum queue or stream, 3 (2 on two nodes)."""
-    seen = rmq_observe(inspect_healthy_stack)
+    baseline = rmq_observe(inspect_healthy_stack)
 
-    rmq_note(*seen.notes)
-    require_testable(seen.queues, "lossy_queues in the agreement matches every queue")
-    judge(queues.check_replicas(seen.queues, len(seen.nodes)))
+    rmq_note(*baseline.notes)
+    require_testable(baseline.queues, "lossy_queues in the agreement matches every queue")
+    judge(queues.check_replicas(baseline.queues, len(baseline.nodes)))
 
 
 @pytest.mark.rmq_scenario("G6")
@@ -144,39 +147,60 @@ def test_each_durable_queue_has_its_replicas_and_all_are_in_sync(rmq_observe, qu
 def test_connections_through_the_vip_are_served_and_spread_over_the_brokers(rmq_observe, rmq_diagnose):
     """With no fault, 12 connections must all open. Every active broker must get some and, if not alone, at most 67 %.
     A broker that is an HAProxy ``backup`` server must be UP and get none."""
-    seen = rmq_observe(inspect_healthy_stack)
+    baseline = rmq_observe(inspect_healthy_stack)
 
-    require(seen.direct, "a broker could not be reached directly, so the entry point cannot be judged")
-    all_served = seen.served == CONNECTIONS
-    reason = f"{seen.served} of {CONNECTIONS} connections through the entry point were opened; all are required"
-    diagnosis = None if all_served else rmq_diagnose(Symptom.CONNECTIONS_SERVED, seen.holders)
-    count = Count(seen.served, "connections", CONNECTIONS, is_minimum=True)
-    judge(check("connections_through_the_vip", all_served, reason, diagnosis, count, timed=True))
-    if seen.waiting:  # G5 checks that backups take over, by killing the active broker
-        rule = f"backup brokers ({', '.join(seen.waiting)}) must be UP on every balancer"
-        reason = f"{rule}: {'; '.join(seen.not_ready) or 'all are UP'}"
-        judge(check("backup_brokers_are_up", not seen.not_ready, reason, rmq_diagnose(Symptom.MARKED_DOWN), timed=True))
-    imbalance = seen.describe_imbalance(BUSIEST_SHARE)
-    shares = f"connections by broker: {format_names(seen.by_broker)}"
-    reason = "; ".join((*(imbalance or ["every active broker received a share"]), shares))
-    diagnosis = rmq_diagnose(Symptom.CONNECTIONS_SPREAD, seen.holders) if imbalance else None
-    judge(check("connections_are_spread", not imbalance, reason, diagnosis, timed=True))
+    require(baseline.direct, "a broker could not be reached directly, so the entry point cannot be judged")
+    judge(check_connections_served(baseline, rmq_diagnose))
+    if baseline.waiting:  # G5 checks that backups take over, by killing the active broker
+        judge(check_backups_are_up(baseline, rmq_diagnose))
+    judge(check_connections_spread(baseline, rmq_diagnose))
+
+
+def check_connections_served(baseline: HealthyStack, diagnose: Diagnoser) -> Verdict:
+    all_served = baseline.served == CONNECTIONS
+    reason = f"{baseline.served} of {CONNECTIONS} connections through the entry point were opened; all are required"
+    diagnosis = None if all_served else diagnose(Symptom.CONNECTIONS_SERVED, baseline.holders)
+    count = Count(baseline.served, "connections", limit=CONNECTIONS, is_minimum=True)
+    return check("connections_through_the_vip", all_served, reason, diagnosis, count, timed=True)
+
+
+def check_backups_are_up(baseline: HealthyStack, diagnose: Diagnoser) -> Verdict:
+    backups = ", ".join(baseline.waiting)
+    states = "; ".join(baseline.not_ready) or "all are UP"
+    reason = f"backup brokers ({backups}) must be UP on every balancer: {states}"
+    return check("backup_brokers_are_up", not baseline.not_ready, reason, diagnose(Symptom.MARKED_DOWN), timed=True)
+
+
+def check_connections_spread(baseline: HealthyStack, diagnose: Diagnoser) -> Verdict:
+    imbalance = baseline.describe_imbalance(BUSIEST_SHARE)
+    summary = "; ".join(imbalance) if imbalance else "every active broker received a share"
+    reason = f"{summary}; connections by broker: {format_names(baseline.by_broker)}"
+    diagnosis = diagnose(Symptom.CONNECTIONS_SPREAD, baseline.holders) if imbalance else None
+    return check("connections_are_spread", not imbalance, reason, diagnosis, timed=True)
 
 
 @pytest.mark.rmq_scenario("G9")
 @pytest.mark.rmq_on_servers
 def test_no_default_login_and_no_open_page_through_the_vip(rmq_observe, rmq_diagnose):
     """AMQP and the management API must refuse guest:guest; the API and HAProxy's statistics must require a login."""
-    seen = rmq_observe(inspect_healthy_stack)
+    baseline = rmq_observe(inspect_healthy_stack)
 
-    require(seen.endpoints_answered, "no endpoint responded")
-    require(seen.guest_by_amqp != "unknown", "the broker's response did not show whether guest can log in over AMQP")
-    exposed = seen.open_endpoints
-    reason = f"{format_count(seen.endpoints_answered, 'endpoint')} probed; "
-    reason += f"all must require a valid login, but {'; '.join(exposed)}" if exposed else "all require a valid login"
-    diagnosis = rmq_diagnose(Symptom.OPEN_ENDPOINTS) if exposed else None
+    require(baseline.endpoints_answered, "no endpoint responded")
+    require(
+        baseline.guest_by_amqp != "unknown", "the broker's response did not show whether guest can log in over AMQP"
+    )
+
+    exposed = baseline.open_endpoints
+    probed = format_count(baseline.endpoints_answered, "endpoint")
+    if exposed:
+        reason = f"{probed} probed; all must require a valid login, but {'; '.join(exposed)}"
+        diagnosis = rmq_diagnose(Symptom.OPEN_ENDPOINTS)
+    else:
+        reason = f"{probed} probed; all require a valid login"
+        diagnosis = None
     judge(check("no_open_doors", not exposed, reason, diagnosis, Count(len(exposed), "endpoints")))
-    unread = "; ".join(seen.unread)
+
+    unread = "; ".join(baseline.unread)
     require_testable(not unread, f"not probed, because the port could not be determined: {unread}")
 
 
@@ -185,13 +209,14 @@ def test_no_default_login_and_no_open_page_through_the_vip(rmq_observe, rmq_diag
 def test_every_route_works_through_every_broker(rmq_stage, rmq_note):
     """One message is published on each of the user's bindings through each broker. The brokers must route it alike.
     Each shovel within the cluster must deliver the messages that are published to its source."""
-    with user_queues(rmq_stage) as found:
-        inventory = read_inventory(rmq_stage, found.queues)
+    with user_queues(rmq_stage) as declared:
+        inventory = read_inventory(rmq_stage, declared.queues)
         shovels = follow_shovels(rmq_stage, inventory)
         results, notes = publish_on_routes(rmq_stage, inventory)
     missing_types = find_missing_types(rmq_stage.cluster.nodes, inventory)
+    log = read_warnings(rmq_stage.cluster.nodes, declared.queues)
 
-    rmq_note(*notes, *shovels.notes, *read_warnings(rmq_stage.cluster.nodes, found.queues).list_notes())
+    rmq_note(*notes, *shovels.notes, *log.list_notes())
     judge(check_exchange_types(missing_types, rmq_stage.stack), check_routes(results), *shovels.verdicts)
 
 
@@ -199,7 +224,8 @@ def test_every_route_works_through_every_broker(rmq_stage, rmq_note):
 @pytest.mark.rmq_on_servers
 def test_certificates_are_within_their_validity_period(rmq_observe, rmq_note):
     """The certificate and intermediates on each TLS port of the proxies and brokers must be valid now."""
-    ports, now = rmq_observe(inspect_healthy_stack).tls_ports, datetime.now(UTC)
+    ports = rmq_observe(inspect_healthy_stack).tls_ports
+    now = datetime.now(UTC)
 
     rmq_note(*list_certificate_notes(ports, now))
     judge(check_certificates(ports, now))
@@ -209,16 +235,17 @@ def test_certificates_are_within_their_validity_period(rmq_observe, rmq_note):
 @experiment(seconds=2)
 def test_full_queue_behaves_as_defined(request, rmq_stage, rmq_budget, queues, rmq_note):
     """The user's bounded queues are filled beyond their length limit. Only those defined to drop messages may do so."""
-    load, failover = request.config.stash[AGREEMENT].load, rmq_budget.objectives(BROKER_KILL, "delivery")
+    load = request.config.stash[AGREEMENT].load
+    failover = rmq_budget.objectives(BROKER_KILL, "delivery")
 
-    with user_queues(rmq_stage) as found:
-        plan = plan_load(rmq_stage, found.queues)
+    with user_queues(rmq_stage) as declared:
+        plan = plan_load(rmq_stage, declared.queues)
         # One at a time, because a queue may dead-letter to another bounded one.
         filled = [(fill, overfill(rmq_stage, fill)) for fill in plan_fills(plan)]
     bounded = list_bounded(plan, rmq_stage.lossy_queues)
     if not bounded:
         deselect(request.node, "requires a queue that has a length limit and can be loaded")
-    log = read_warnings(rmq_stage.cluster.nodes, found.queues)
+    log = read_warnings(rmq_stage.cluster.nodes, declared.queues)
 
     rmq_note(*list_fill_coverage(bounded, filled), *log.list_notes(), *list_overflow_risks(bounded, load or Load()))
     judge(
@@ -233,28 +260,38 @@ def test_full_queue_behaves_as_defined(request, rmq_stage, rmq_budget, queues, r
 
 def overfill(stage: Stage, fill: Fill) -> Stream:
     """Publish beyond the queue's length limit, then drain it. Return what became of the messages."""
-    role = "dropping" if drops_by_definition(fill.target) else "backlog"
-    if role == "dropping":
+    is_dropping = drops_by_definition(fill.target)
+    role = "dropping" if is_dropping else "backlog"
+    if is_dropping:
         stage.expect_loss("dropping.*", reason=f"{fill.target.queue} is defined to drop messages when it is full")
+
     restore_deleted(stage)
-    for queue in (queue for queue in fill.target.affected_queues if queue.setting("expires")):
-        with suppress(ToolFailed):
-            stage.cluster.any_answering().api.counts(queue.vhost, queue.name)  # restarts the timer
+    for queue in fill.target.affected_queues:
+        if queue.setting("expires"):
+            with suppress(ToolFailed):
+                stage.cluster.any_answering().api.counts(queue.vhost, queue.name)  # restarts the timer
+
     with load_access(stage, fill.target.affected_queues):
         load = QueueLoad(stage, [fill.target])
         load.overfill(fill.target, role, fill.count, fill.size)
         load.collect()
     (stream,) = load.workload.history.streams
-    load.workload.leave_out(lambda _: role == "dropping")  # or the report would count them as lost messages
+    load.workload.leave_out(lambda _: is_dropping)  # or the report would count them as lost messages
     return stream
 
 
 def list_fill_coverage(bounded: Sequence[Target], filled: Sequence[tuple[Fill, Stream]]) -> Iterator[Note]:
-    reached = [fill for fill, stream in filled if (stream.nacked | stream.lost | stream.late).count()]
-    covered = {target.queue for fill in reached for target in fill.kind}
-    yield from (Note(TESTED, "filled to its length limit", (str(fill.target.queue),)) for fill in reached)
-    for queue in (target.queue for target in bounded if target.queue not in covered):
-        if not {*LENGTH_LIMITS} & {*limits_in_reach(queue)}:
+    """Yield notes on which queues were filled to their length limit, and on those whose limit no scenario reaches."""
+    covered_queues = set()
+    for fill, stream in filled:
+        overflow = stream.nacked | stream.lost | stream.late
+        if overflow.count():
+            covered_queues |= {target.queue for target in fill.kind}
+            yield Note(TESTED, "filled to its length limit", (str(fill.target.queue),))
+
+    for target in bounded:
+        queue = target.queue
+        if queue not in covered_queues and set(LENGTH_LIMITS).isdisjoint(limits_in_reach(queue)):
             yield Note(NOT_TESTED, "what happens at its length limit, which the workload does not reach", (str(queue),))
 
 
@@ -262,12 +299,15 @@ def list_fill_coverage(bounded: Sequence[Target], filled: Sequence[tuple[Fill, S
 @experiment(seconds=11, symptoms=[Symptom.CONNECTIONS_SERVED])
 def test_every_amqp_port_serves_clients_while_each_broker_is_down(rmq_stage, rmq_note):
     """Each broker is taken down in turn, while a client logs in at every AMQP port of the entry point."""
-    workload, within = rmq_stage.workload(), seconds(rmq_stage.objectives(BROKER_KILL, "connecting"))
+    workload = rmq_stage.workload()
+    within = seconds(rmq_stage.objectives(BROKER_KILL, "connecting"))
     workload.prepare()
     ports, notes = list_amqp_ports(rmq_stage)
-    dead = [
-        port for port in ports if not is_served(rmq_stage, workload, port, seconds(3) if port.may_refuse else within)
-    ]
+    dead = []
+    for port in ports:
+        patience = WATCH_SELECTIVE_PORT if port.may_refuse else within
+        if not is_served(rmq_stage, workload, port, patience):
+            dead.append(port)
     working = [port for port in ports if port not in dead]
 
     unserved = defaultdict(list)
@@ -275,10 +315,11 @@ def test_every_amqp_port_serves_clients_while_each_broker_is_down(rmq_stage, rmq
         for port in find_unserved_without(rmq_stage, node, workload, working, within):
             unserved[port].append(str(node))
 
-    notes += [Note(NOT_TESTED, REFUSED, (str(port),)) for port in dead if port.may_refuse]
+    notes += [Note(NOT_TESTED, REFUSAL_NOTE, (str(port),)) for port in dead if port.may_refuse]
     notes += [Note(TESTED, "tried while each broker was down", (str(port),)) for port in working]
     rmq_note(*notes)
-    judge(check_ports(working, [port for port in dead if not port.may_refuse], unserved, within))
+    broken = [port for port in dead if not port.may_refuse]
+    judge(check_ports(working, broken, unserved, within))
 
 
 @pytest.mark.rmq_scenario("G4")
@@ -286,17 +327,17 @@ def test_every_amqp_port_serves_clients_while_each_broker_is_down(rmq_stage, rmq
 def test_each_durable_queue_outlives_its_home_node(rmq_observe, rmq_budget, rmq_diagnose, queues, rmq_note):
     """The node that leads one of each kind of the user's queues gets SIGKILL under load, and is started again.
     Each queue must get a new leader, resynchronise its replicas and lose no confirmed message."""
-    seen = rmq_observe(kill_leaders_of_user_queues)
+    kills = rmq_observe(kill_leaders_of_user_queues)
 
-    rmq_note(*seen.notes)
-    for kill in seen.rounds:
+    rmq_note(*kills.notes)
+    for kill in kills.rounds:
         judge(
             queues.check_leaders(kill),
             queues.check_synchronised(kill, rmq_diagnose(Symptom.SYNCHRONISED)),
             queues.check_live_messages(kill),
         )
         verify(kill.history, *build_checkers_except_loss(rmq_budget, rmq_diagnose))
-    require_every_kind(seen)
+    require_every_kind(kills)
 
 
 @pytest.mark.rmq_scenario("G12")
@@ -305,35 +346,37 @@ def test_backlog_is_kept_while_consumers_fail_over(rmq_observe, rmq_budget, queu
     """The node that leads the user's queues gets SIGKILL, and their consumers then stay away from a backlog for 20 s.
     No TTL, expiry or length limit may drop it, and no timer may do so within the longest outage that is allowed.
     A shovel within the cluster must lose no confirmed message when the node that runs it gets SIGKILL."""
-    seen = rmq_observe(kill_leaders_of_user_queues)
+    kills = rmq_observe(kill_leaders_of_user_queues)
 
-    rmq_note(*seen.notes)
+    rmq_note(*kills.notes)
     judge(
-        queues.check_backlog(seen.rounds),
-        queues.check_timers(seen.plan.targets, *rmq_budget.objectives.longest_absence),
-        *seen.shovel_verdicts,
+        queues.check_backlog(kills.rounds),
+        queues.check_timers(kills.plan.targets, *rmq_budget.objectives.longest_absence),
+        *kills.shovel_verdicts,
     )
-    require_every_kind(seen)
+    require_every_kind(kills)
 
 
 @pytest.mark.rmq_scenario("G5")
 @pytest.mark.rmq_on_servers
 def test_remaining_brokers_serve_all_clients(rmq_observe, rmq_budget, rmq_diagnose, queues):
-    """After SIGKILL of the node that leads the user's queues, publishers must get confirms and 24 new clients connect."""
-    seen = rmq_observe(kill_leaders_of_user_queues)
+    """The leader of the user's queues gets SIGKILL. Publishers must get confirms and 24 new clients connect."""
+    kills = rmq_observe(kill_leaders_of_user_queues)
 
-    for kill in seen.rounds:
-        crowd = f"{kill.crowd} of {CROWD} new clients were served while {kill.victim} was down; all are required"
-        served = f"publishers were {'' if kill.served_again else 'not '}served within {with_grace(SERVED_WITHIN)}"
+    for kill in kills.rounds:
+        outcome = "served" if kill.served_again else "not served"
+        reason = f"publishers were {outcome} within {with_grace(SERVED_WITHIN)} while {kill.victim} was down"
         # No balancer can serve the publishers of a queue without a leader.
-        cause = queues.diagnose_replication(kill.leaderless) if kill.leaderless else rmq_diagnose(Symptom.SESSIONS)
-        clients = check(
-            "survivors_accept_clients", kill.crowd == CROWD, crowd, rmq_diagnose(Symptom.CONNECTIONS_SERVED)
-        )
-        load = check("survivors_serve_publishers", kill.served_again, f"{served} while {kill.victim} was down", cause)
+        diagnosis = queues.diagnose_replication(kill.leaderless) if kill.leaderless else rmq_diagnose(Symptom.SESSIONS)
+        publishers = check("survivors_serve_publishers", kill.served_again, reason, diagnosis)
+
+        reason = f"{kill.crowd} of {CROWD} new clients were served while {kill.victim} was down; all are required"
+        diagnosis = rmq_diagnose(Symptom.CONNECTIONS_SERVED)
+        clients = check("survivors_accept_clients", kill.crowd == CROWD, reason, diagnosis)
+
         judge(
             mark_time_limit(clients, CROWD_WITHIN),
-            mark_time_limit(load, SERVED_WITHIN),
+            mark_time_limit(publishers, SERVED_WITHIN),
             queues.check_live_messages(kill),
         )
         verify(kill.history, *build_checkers_except_loss(rmq_budget, rmq_diagnose))
@@ -345,48 +388,58 @@ def build_checkers_except_loss(budget: Budgets, diagnose: Diagnoser) -> list[Che
     return others
 
 
-def require_every_kind(seen: LeaderKills) -> None:
-    require(not seen.skipped, f"{format_list(seen.skipped)} could not be loaded; the summary has the reasons")
-    require_testable(seen.plan.kinds, "none of the queues can be loaded; the summary lists them with the reasons")
+def require_every_kind(kills: LeaderKills) -> None:
+    require(not kills.skipped, f"{format_list(kills.skipped)} could not be loaded; the summary has the reasons")
+    require_testable(kills.plan.kinds, "none of the queues can be loaded; the summary lists them with the reasons")
 
 
 @pytest.mark.rmq_scenario("G7")
 @pytest.mark.rmq_requires("vip", "two_balancers")
 def test_each_balancer_takes_over_the_vip_and_serves_clients(rmq_observe, rmq_budget, rmq_diagnose):
     """The VIP holder's host is killed, then HAProxy is frozen on each holder. The other balancer must take over."""
-    seen = rmq_observe(fail_over_each_balancer)
+    failovers = rmq_observe(fail_over_each_balancer)
 
-    for turn in seen.turns:
-        took = math.inf if turn.taken_after is None else turn.taken_after
-        limit, cause = rmq_budget.of(BALANCER_FAILOVER, "failover"), f"fault on {turn.failed}: {turn.how}"
-        diagnosis = rmq_diagnose(Symptom.TAKE_OVER, turn.slow_host) if took >= limit.seconds else None
-        judge(check_time("the_vip_is_taken_over", took, limit, turn.successor, "take over the VIP", diagnosis, cause))
-        for address, after in turn.others.items():
-            took = math.inf if after is None else after
-            diagnosis = rmq_diagnose(Symptom.TAKE_OVER, turn.successor) if took >= limit.seconds else None
-            action = f"take over {address}"
-            judge(check_time("each_vip_is_taken_over", took, limit, turn.successor, action, diagnosis, cause))
-        outcome = f"{'served' if turn.served else 'not served'} within {with_grace(seconds(10))}"
-        reason = f"clients were {outcome} of the failover to {turn.successor}"
-        diagnosis = None if turn.served else rmq_diagnose(Symptom.CONNECTIONS_SERVED, turn.successor)
-        judge(check("its_clients_are_served", turn.served, reason, diagnosis, timed=True))
-    verify(seen.history, *build_checkers(rmq_budget, BALANCER_FAILOVER, rmq_diagnose))
+    for takeover in failovers.turns:
+        judge_takeover(takeover, rmq_budget.of(BALANCER_FAILOVER, "failover"), rmq_diagnose)
+    verify(failovers.history, *build_checkers(rmq_budget, BALANCER_FAILOVER, rmq_diagnose))
+
+
+def judge_takeover(takeover: Takeover, limit: Budget, diagnose: Diagnoser) -> None:
+    """Check that the successor took over every virtual address in time, and then served the clients."""
+    successor = takeover.successor
+    cause = f"fault on {takeover.failed}: {takeover.how}"
+
+    took = math.inf if takeover.taken_after is None else takeover.taken_after
+    diagnosis = diagnose(Symptom.TAKE_OVER, takeover.slow_host) if took >= limit.seconds else None
+    judge(check_time("the_vip_is_taken_over", took, limit, successor, "take over the VIP", diagnosis, detail=cause))
+
+    for address, taken_after in takeover.others.items():
+        took = math.inf if taken_after is None else taken_after
+        diagnosis = diagnose(Symptom.TAKE_OVER, successor) if took >= limit.seconds else None
+        action = f"take over {address}"
+        judge(check_time("each_vip_is_taken_over", took, limit, successor, action, diagnosis, detail=cause))
+
+    outcome = "served" if takeover.served else "not served"
+    reason = f"clients were {outcome} within {with_grace(seconds(10))} of the failover to {successor}"
+    diagnosis = None if takeover.served else diagnose(Symptom.CONNECTIONS_SERVED, successor)
+    judge(check("its_clients_are_served", takeover.served, reason, diagnosis, timed=True))
 
 
 @pytest.mark.rmq_scenario("G8")
 @pytest.mark.rmq_requires("vip", "two_balancers")
 def test_restarted_balancer_does_not_interrupt_clients(rmq_observe, rmq_diagnose):
     """The VIP holder's host is killed and booted again. It must not take the VIP back from its successor."""
-    seen = rmq_observe(fail_over_each_balancer)
+    failovers = rmq_observe(fail_over_each_balancer)
 
-    require(not seen.unseen, seen.unseen)
-    count = seen.interrupted_by_return
-    cost = format_count(count, "interruption")
-    reason = f"the return of {seen.turns[0].failed} caused {cost} in {seen.watched:g} s (limit 0)"
-    diagnosis = rmq_diagnose(Symptom.RETURN, seen.turns[0].failed) if count else None
-    judge(
-        check("the_return_interrupts_nobody", not count, reason, diagnosis, Count(count, "interruptions"), timed=True)
-    )
+    require(not failovers.unseen, failovers.unseen)
+
+    returned_host = failovers.turns[0].failed
+    interruptions = failovers.interrupted_by_return
+    cost = format_count(interruptions, "interruption")
+    reason = f"the return of {returned_host} caused {cost} in {failovers.watched:g} s (limit 0)"
+    diagnosis = rmq_diagnose(Symptom.RETURN, returned_host) if interruptions else None
+    count = Count(interruptions, "interruptions")
+    judge(check("the_return_interrupts_nobody", not interruptions, reason, diagnosis, count, timed=True))
 
 
 @pytest.mark.rmq_scenario("G13")
@@ -420,13 +473,13 @@ def kill_proxy_and_check(stage: Stage, workload: Workload, proxy: Balancer) -> V
     streams = (workload.stream_of(workload.queue), *newcomers)
 
     def count_confirms() -> list[int]:
-        progress = workload.progress()
-        return [progress.get(stream, (0, 0))[0] for stream in streams]
+        confirms = {stream: confirmed for stream, (confirmed, _) in workload.progress().items()}
+        return [confirms.get(stream, 0) for stream in streams]
 
     def listens() -> bool:
         return dialling.probe(address, stage.services.front.port) == "open"
 
-    with stage.chaos.inject(vip_faults.proxy_killed(proxy, listens)):
+    with stage.chaos.inject(proxy_killed(proxy, listens)):
         before = count_confirms()
         for stream in newcomers:
             workload.publish(workload.queue, stream=stream, rate=5, window=10, patience=CONFIRM_TIMEOUT)
@@ -445,14 +498,15 @@ def kill_proxy_and_check(stage: Stage, workload: Workload, proxy: Balancer) -> V
 
 def _check_service(proxy: Balancer, within: Budget, *, is_served: bool, is_alone: bool) -> Verdict:
     """Check that clients were served. A failure carries the observed outage, so that an agreement can accept it."""
-    name, down = "clients_are_served_without_the_proxy", f"while the host of {proxy} ({proxy.address}) was down"
+    name = "clients_are_served_without_the_proxy"
+    down = f"while the host of {proxy} ({proxy.address}) was down"
     if is_served:
         return check(name, True, f"running and new clients were served {down}")
-    remedy = (
-        "Add a second proxy, and share a VIP between the two or give clients both addresses"
-        if is_alone
-        else "Check that the other proxies reach the brokers, and that a majority of brokers runs on other hosts"
-    )
+
+    if is_alone:
+        remedy = "Add a second proxy, and share a VIP between the two or give clients both addresses"
+    else:
+        remedy = "Check that the other proxies reach the brokers, and that a majority of brokers runs on other hosts"
     reason = f"{proxy} is a single point of failure: clients were not served in {within} {down}"
     deviation = f"scenario: G13, measure: failover, seconds: {within.stated:g}"
     fix = f"{remedy}. To accept the risk, add a deviation to the agreement ({deviation})."
@@ -465,7 +519,8 @@ def _check_service(proxy: Balancer, within: Budget, *, is_served: bool, is_alone
 @experiment(seconds=1, symptoms=[Symptom.IDLE_CLIENT])
 def test_an_idle_client_survives_ninety_seconds(idle_clients, rmq_diagnose):
     """Clients that send only heartbeats through the entry point must stay connected for 90 s without a fault."""
-    judge(blame(idle_clients.measure_survival(SURVIVED), rmq_diagnose(Symptom.IDLE_CLIENT)))
+    verdict = idle_clients.measure_survival(IDLE_FOR)
+    judge(blame(verdict, rmq_diagnose(Symptom.IDLE_CLIENT)))
 
 
 @pytest.mark.rmq_scenario("G2")
@@ -480,7 +535,7 @@ def test_a_client_that_falls_silent_is_noticed(idle_clients, rmq_budget, rmq_dia
 @pytest.mark.rmq_scenario("G11")
 @pytest.mark.rmq_on_servers
 @experiment(seconds=1)
-def test_everything_that_the_files_declare_is_still_on_every_node_at_the_end(resources, rmq_stack, rmq_diagnose):
+def test_declared_objects_remain_on_every_node_after_the_faults(resources, rmq_stack, rmq_diagnose):
     """After the faults, each node must see all its peers and have every permanent object in the definitions files."""
     faults = find_faults_since_build(rmq_stack.timeline.events)
     require(faults, "no fault has been injected into this stack; run this test after scenarios that inject one")
@@ -488,5 +543,7 @@ def test_everything_that_the_files_declare_is_still_on_every_node_at_the_end(res
 
 
 def find_faults_since_build(events: Sequence[Event]) -> list[Event]:
-    built = max((e.at for e in events if e.kind == "note" and e.subject == "stack"), default=0.0)
-    return [e for e in events if e.kind == "fault.gone" and e.at > built]
+    """Return an event for each fault that has ended since the stack was last built."""
+    build_times = [event.at for event in events if event.kind == "note" and event.subject == "stack"]
+    built_at = max(build_times, default=0.0)
+    return [event for event in events if event.kind == "fault.gone" and event.at > built_at]

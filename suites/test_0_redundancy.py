@@ -10,6 +10,8 @@ from pytest_rmqha.session.redundancy import check_session
 from pytest_rmqha.session.stash import TOPOLOGY
 from pytest_rmqha.testing import NOT_TESTED, Note, experiment, judge
 
+pytestmark = pytest.mark.rmq_safety_checks
+
 NO_MAJORITY = (
     "network partitions and the other scenarios that need three brokers. Of two brokers, neither has a majority, "
     "so in a partition both may confirm messages that one of them later discards"
@@ -20,7 +22,7 @@ NO_MAJORITY = (
 @pytest.mark.rmq_on_servers
 @experiment(seconds=1)
 def test_enough_brokers_remain_when_one_is_lost(pytestconfig: pytest.Config, rmq_note: Callable[..., None]) -> None:
-    """Only the files are read. Losing any one host must leave brokers that do not pause and have any needed majority."""
+    """Only the files are read. Losing any host must leave brokers that do not pause and have any needed majority."""
     judge(check_session(pytestconfig))
 
     if len(pytestconfig.stash[TOPOLOGY].brokers) == 2:

@@ -23,7 +23,6 @@ from experiments.partitions.isolated_backend import give_metadata_leadership
 from pytest_rmqha.applications.activity import ACK, AUTO_ACK, ROUTED, Activity
 from pytest_rmqha.applications.application import CONNECT_WITHIN
 from pytest_rmqha.expectations.line import KHEPRI
-from pytest_rmqha.faults.vip import host_killed
 from pytest_rmqha.session.inapplicable import deselect
 from pytest_rmqha.testing import (
     ALLOW_FAILED_BOOT,
@@ -38,6 +37,7 @@ from pytest_rmqha.testing import (
     Node,
     Replicas,
     ToolFailed,
+    balancer_host_killed,
     experiment,
     isolated,
     judge,
@@ -50,13 +50,13 @@ from pytest_rmqha.testing import (
     stopped_at_once,
 )
 
-pytestmark = pytest.mark.rmq_requires("app")
+pytestmark = [pytest.mark.rmq_safety_checks, pytest.mark.rmq_requires("app")]
 
 
 @pytest.mark.rmq_scenario("A1")
 @pytest.mark.rmq_requires("majority")
 @experiment(seconds=40)
-def test_its_broker_is_killed(rmq_stage, rmq_note):
+def test_application_recovers_when_its_broker_is_killed(rmq_stage, rmq_note):
     """Each broker to which the user's application has a working connection gets SIGKILL in turn (three at most).
     The application must publish and consume again in time, leak no connection and lose nothing it logged as sent."""
     application = rmq_stage.start_application()
@@ -67,9 +67,8 @@ def test_its_broker_is_killed(rmq_stage, rmq_note):
             give_metadata_leadership(node, rmq_stage.cluster)
         return killed(rmq_stage.cluster, node)
 
-    verdicts, missed = hit_each(
-        rmq_stage, application, partial(locate_connections, application.profile), kill, BROKER_KILL
-    )
+    locate = partial(locate_connections, application.profile)
+    verdicts, missed = hit_each(rmq_stage, application, locate, kill, BROKER_KILL)
 
     rmq_note(*application.list_notes(), *missed)
     judge(*verdicts)
@@ -78,7 +77,7 @@ def test_its_broker_is_killed(rmq_stage, rmq_note):
 @pytest.mark.rmq_scenario("A2")
 @pytest.mark.rmq_requires("majority")
 @experiment(seconds=30)
-def test_its_queue_leader_is_killed(request, rmq_stage, rmq_note):
+def test_application_recovers_when_its_queue_leader_is_killed(request, rmq_stage, rmq_note):
     """Each node that leads a queue of the user's application gets SIGKILL in turn (three at most).
     The application must publish and consume again in time, leak no connection and lose nothing it logged as sent."""
     application = rmq_stage.start_application()
@@ -86,12 +85,20 @@ def test_its_queue_leader_is_killed(request, rmq_stage, rmq_note):
         deselect(request.node, "requires an application that uses a queue which outlives its connection")
 
     def locate_leaders(activity: Activity) -> dict[str, str]:
-        api, queues = rmq_stage.cluster.any_answering().api, application.profile.queues
-        busy = [one.resource for one in activity.counters if one.kind in (ACK, AUTO_ACK, ROUTED)]
-        chosen = [queue for queue in queues if queue in busy] or queues
-        return {f"queue {queue[1]}": leader for queue in chosen if (leader := Replicas.of(api.queue(*queue)).leader)}
+        """Return the leader of each busy queue, or of every queue if none is busy."""
+        api = rmq_stage.cluster.any_answering().api
+        queues = application.profile.queues
+        busy_resources = [counter.resource for counter in activity.counters if counter.kind in (ACK, AUTO_ACK, ROUTED)]
+        busy_queues = [queue for queue in queues if queue in busy_resources]
+        leaders = {}
+        for vhost, name in busy_queues or queues:
+            leader = Replicas.of(api.queue(vhost, name)).leader
+            if leader:
+                leaders[f"queue {name}"] = leader
+        return leaders
 
-    verdicts, missed = hit_each(rmq_stage, application, locate_leaders, partial(killed, rmq_stage.cluster), BROKER_KILL)
+    kill = partial(killed, rmq_stage.cluster)
+    verdicts, missed = hit_each(rmq_stage, application, locate_leaders, kill, BROKER_KILL)
 
     rmq_note(*application.list_notes(), *missed)
     judge(*verdicts)
@@ -100,7 +107,7 @@ def test_its_queue_leader_is_killed(request, rmq_stage, rmq_note):
 @pytest.mark.rmq_scenario("A3")
 @pytest.mark.rmq_requires("majority", "links")
 @experiment(seconds=50)
-def test_its_broker_is_silently_isolated(rmq_stage, rmq_note):
+def test_application_recovers_when_its_broker_is_silently_isolated(rmq_stage, rmq_note):
     """Each broker that the user's application works through loses all peer traffic in turn, without a TCP reset.
     The application must publish and consume again in time, leak no connection and lose nothing it logged as sent."""
     application = rmq_stage.start_application()
@@ -117,18 +124,19 @@ def test_its_broker_is_silently_isolated(rmq_stage, rmq_note):
 @pytest.mark.rmq_scenario("A4")
 @pytest.mark.rmq_requires("vip_amqp", "two_balancers")
 @experiment(seconds=20)
-def test_the_vip_holder_is_killed(rmq_stage, rmq_note):
+def test_application_recovers_when_the_vip_holder_is_killed(rmq_stage, rmq_note):
     """The user's application must resume in time, leak no connection and lose nothing it logged as sent."""
-    application, holder = rmq_stage.start_application(), rmq_stage.vip.holder()
+    application = rmq_stage.start_application()
+    holder = rmq_stage.vip.holder()
     activity = application.read()
-    severed = {one.id for one in activity.connections if one.peer in (holder.address, rmq_stage.vip.address)}
-    is_hit = any(one.id in severed for one in activity.working)
+    holder_addresses = (holder.address, rmq_stage.vip.address)
+    severed = {connection.id for connection in activity.connections if connection.peer in holder_addresses}
+    is_hit = any(connection.id in severed for connection in activity.working)
     require(is_hit, f"no working connection of the application came through {holder}; it must connect to $AMQP_URL")
 
-    with rmq_stage.chaos.inject(host_killed(holder, rmq_stage.vip)):
-        verdicts = check_recovery(
-            rmq_stage, application, BALANCER_FAILOVER, f"after {holder} was killed", severed=severed
-        )
+    with rmq_stage.chaos.inject(balancer_host_killed(holder, rmq_stage.vip)):
+        when = f"after {holder} was killed"
+        verdicts = check_recovery(rmq_stage, application, BALANCER_FAILOVER, when, severed=severed)
     verdicts = finish_checks(rmq_stage, application, verdicts, again=BALANCER_FAILOVER)
 
     rmq_note(*application.list_notes())
@@ -139,7 +147,7 @@ def test_the_vip_holder_is_killed(rmq_stage, rmq_note):
 @pytest.mark.rmq_requires("all_disc")
 @ALLOW_FAILED_BOOT
 @experiment(seconds=35)
-def test_the_cluster_is_restarted(rmq_stage, rmq_note):
+def test_application_recovers_when_the_cluster_is_restarted(rmq_stage, rmq_note):
     """All brokers get SIGTERM at once under the user's application, and are started together 3 s after they exit.
     The application must publish and consume again in time, leak no connection and lose nothing it logged as sent."""
     application = rmq_stage.start_application()
@@ -156,7 +164,7 @@ def test_the_cluster_is_restarted(rmq_stage, rmq_note):
 
 @pytest.mark.rmq_scenario("A6")
 @experiment(seconds=25)
-def test_a_memory_alarm_blocks_it(request, rmq_stage, rmq_note):
+def test_application_recovers_from_a_memory_alarm(request, rmq_stage, rmq_note):
     """One broker's memory high watermark is lowered to 10 MB until the user's application has been blocked for 3 s.
     The application must then resume in time, leak no connection and lose nothing it logged as sent."""
     application = rmq_stage.start_application()
@@ -166,24 +174,25 @@ def test_a_memory_alarm_blocks_it(request, rmq_stage, rmq_note):
     blocked: set[str] = set()
 
     def find_blocked() -> set[str]:
-        blocked.update(one.service for one in application.read(with_state=True).connections if one.is_blocked)
+        for connection in application.read(with_state=True).connections:
+            if connection.is_blocked:
+                blocked.add(connection.service)
         return blocked
 
     with rmq_stage.chaos.inject(memory_alarm(rmq_stage.cluster, application.broker)):
         what = "the application's publishers to be blocked"
         poll_until(find_blocked, publishers.issubset, what=what, within=seconds(15), every=0.5, ignore=(ToolFailed,))
         hold_fault(rmq_stage)
-    limit, cleared = (
-        Budgets(objectives=rmq_stage.objectives).of(MEMORY_ALARM, "recovery"),
-        find_last(rmq_stage, "fault.healed"),
-    )
-    verdicts = application.check_recovery(cleared, limit, limit, when="after the alarm cleared")
-    has_recovered = has_passed(verdicts)
-    verdicts = finish_checks(
-        rmq_stage, application, verdicts
-    )  # first, so that the lease sees a loss whatever is required
 
-    require(blocked & publishers or not has_recovered, "the alarm did not block any of its publishers")
+    limit = Budgets(objectives=rmq_stage.objectives).of(MEMORY_ALARM, "recovery")
+    cleared_at = find_last(rmq_stage, "fault.healed")
+    verdicts = application.check_recovery(cleared_at, limit, limit, when="after the alarm cleared")
+    has_recovered = has_passed(verdicts)
+    # This precedes the precondition, so that the lease sees a loss even if the scenario is undecided.
+    verdicts = finish_checks(rmq_stage, application, verdicts)
+
+    if has_recovered:
+        require(blocked & publishers, "the alarm did not block any of its publishers")
     rmq_note(*application.list_notes(), *list_missed("was not blocked by the memory alarm", publishers - blocked))
     judge(*verdicts)
 
@@ -192,7 +201,7 @@ def test_a_memory_alarm_blocks_it(request, rmq_stage, rmq_note):
 @pytest.mark.rmq_requires("all_disc")
 @ALLOW_FAILED_BOOT
 @experiment(seconds=45)
-def test_it_starts_while_the_brokers_are_down(rmq_stage, rmq_note):
+def test_application_can_start_while_the_brokers_are_down(rmq_stage, rmq_note):
     """A first instance shows what the application does. A second starts while all brokers are stopped (SIGTERM).
     Once they are back, it must publish and consume in time, leak no connection and lose nothing it logged as sent."""
     profile = rmq_stage.start_application().profile
@@ -204,7 +213,9 @@ def test_it_starts_while_the_brokers_are_down(rmq_stage, rmq_note):
         what = "the application to try to connect"
         tried = matches_in_time(application.has_tried, bool, what=what, within=CONNECT_WITHIN, every=0.5)
         hold_fault(rmq_stage)
+
     require(tried, f"the application did not try to connect within {CONNECT_WITHIN} while the brokers were down")
+
     verdicts = check_recovery(rmq_stage, application, COLD_START, "after it had started before the brokers")
     verdicts = finish_checks(rmq_stage, application, verdicts)
 

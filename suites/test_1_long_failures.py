@@ -26,6 +26,7 @@ from pytest_rmqha.testing import (
     check,
     check_time,
     clock,
+    count_confirmed,
     experiment,
     format_count,
     frozen,
@@ -40,10 +41,12 @@ from pytest_rmqha.testing import (
     with_grace,
 )
 
-pytestmark = pytest.mark.rmq_requires("majority", "quorum", "all_disc")
-BACKLOG, MESSAGES = "quorum.backlog", 500
-ENOUGH_ATTEMPTS = 100
-WATCH_ON_MNESIA = seconds(8)
+pytestmark = [pytest.mark.rmq_safety_checks, pytest.mark.rmq_requires("majority", "quorum", "all_disc")]
+
+BACKLOG = "quorum.backlog"
+MESSAGES = 500
+ENOUGH_ATTEMPTS = 100  # with fewer publishes, the absence of confirms proves nothing
+WATCH_ON_MNESIA = seconds(8)  # a resumed node that has not rejoined by then is restarted
 
 
 @ALLOW_FAILED_BOOT
@@ -53,9 +56,11 @@ WATCH_ON_MNESIA = seconds(8)
 def test_without_a_majority_nothing_is_confirmed_and_nothing_is_lost(rmq_stage, rmq_budget, rmq_diagnose):
     """A majority of the nodes gets SIGKILL under a publisher on a survivor. Clients must resume when they return.
     Only quorum queues are loaded: a mirrored queue needs no majority, and can stay stopped after a pause."""
-    rmq_stage.judges_classic_queues = not rmq_stage.line.has_mirrors
-    cluster, survivor = rmq_stage.cluster, rmq_stage.cluster.nodes[0]
-    majority = cluster.nodes[(len(cluster.nodes) - 1) // 2 :]
+    rmq_stage.tolerate_stopped_mirrors()
+    cluster = rmq_stage.cluster
+    survivor = cluster.nodes[0]
+    minority_size = (len(cluster.nodes) - 1) // 2
+    majority = cluster.nodes[minority_size:]
     workload = rmq_stage.workload(rmq_stage.quorum("quorum.load", home=survivor))
     rmq_stage.quorum(BACKLOG, home=majority[0])
     workload.prepare()
@@ -66,9 +71,9 @@ def test_without_a_majority_nothing_is_confirmed_and_nothing_is_lost(rmq_stage, 
     with workload.running(progress_within=seconds(60)):
         workload.pin_publisher(survivor)
         with rmq_stage.chaos.inject(killed_at_once(cluster, majority)):
-            before, _ = workload.count_messages("pinned")
+            attempted_before, _ = workload.count_messages("pinned")
             confirmed = workload.count_confirms_within(3, after=1)
-            attempted = workload.count_messages("pinned")[0] - before
+            attempted_after, _ = workload.count_messages("pinned")
             is_paused = str(survivor) in cluster.find_paused()
             started_at = clock.now()
         workload.await_progress(within=seconds(60))
@@ -77,13 +82,14 @@ def test_without_a_majority_nothing_is_confirmed_and_nothing_is_lost(rmq_stage, 
         workload.stop(stream="pinned", within=2)
 
     history = workload.history.without_waits_of("pinned")
-    require_confirmed({s.name: s.confirmed.count() for s in history.streams if s.name == BACKLOG}, MESSAGES)
-    stall, limit = measure_stall_after(history, started_at), rmq_budget.of(COLD_START, "boot")
+    require_confirmed(count_confirmed(history, BACKLOG), MESSAGES)
+
+    stall = measure_stall_after(history, started_at)
+    limit = rmq_budget.of(COLD_START, "boot")
+    action = "resume after the start"
     judge(
-        check_minority(str(survivor), attempted, confirmed, is_paused),
-        check_time(
-            "clients_return_with_the_majority", stall, limit, "clients", "resume after the start", history=history
-        ),
+        check_minority(str(survivor), attempted_after - attempted_before, confirmed, is_paused),
+        check_time("clients_return_with_the_majority", stall, limit, "clients", action, history=history),
     )
     verify(history, *build_safety_checkers(rmq_diagnose))
 
@@ -92,8 +98,9 @@ def check_minority(survivor: str, attempted: int, confirmed: int, is_paused: boo
     """Check that nothing was confirmed, provided that the survivor was offered messages or had paused."""
     offered = f"{survivor} was offered {format_count(attempted, 'message')}"
     require(is_paused or attempted >= ENOUGH_ATTEMPTS, f"{offered}, fewer than {ENOUGH_ATTEMPTS}")
-    reason = f"a quorum queue confirmed {format_count(confirmed, 'message')} without a majority (limit 0); "
-    reason += f"{survivor} paused" if is_paused else offered
+
+    evidence = f"{survivor} paused" if is_paused else offered
+    reason = f"a quorum queue confirmed {format_count(confirmed, 'message')} without a majority (limit 0); {evidence}"
     return check("a_minority_confirms_nothing", not confirmed, reason, count=Count(confirmed, "messages"))
 
 
@@ -107,9 +114,11 @@ def test_a_leader_frozen_beyond_the_tick_time_is_replaced_and_rejoins(rmq_stage,
     It is then restarted, which is the documented remedy. Mirrored queues can have two leaders meanwhile, so only a
     quorum queue is loaded.
     """
-    rmq_stage.judges_classic_queues = not rmq_stage.line.has_mirrors
-    cluster, victim = rmq_stage.cluster, rmq_stage.cluster.nodes[-1]
-    tick_time, can_split = cluster.tick_time(), rmq_stage.line.has_partition_strategies
+    rmq_stage.tolerate_stopped_mirrors()
+    cluster = rmq_stage.cluster
+    victim = cluster.nodes[-1]
+    tick_time = cluster.tick_time()
+    can_split = rmq_stage.line.has_partition_strategies
     workload = rmq_stage.workload(rmq_stage.quorum("quorum.load", home=victim)).shorten_heartbeats()
     cluster.await_written(workload.queue)
 
@@ -117,32 +126,39 @@ def test_a_leader_frozen_beyond_the_tick_time_is_replaced_and_rejoins(rmq_stage,
         with rmq_stage.chaos.inject(_freeze_until_given_up(cluster, victim, tick_time)):
             cluster.await_leader(workload.queue, other_than=victim, within=seconds(15))
             workload.await_progress(within=recovery_budget(tick_time))
-        after = _time_rejoin(rmq_stage, clock.now(), WATCH_ON_MNESIA if can_split else with_grace(seconds(60)))
-        if was_restarted := can_split and math.isinf(after):
-            rmq_stage.timeline.add(
-                "note", str(victim), f"not rejoined {WATCH_ON_MNESIA} after the freeze; it is restarted"
-            )
+
+        within = WATCH_ON_MNESIA if can_split else with_grace(seconds(60))
+        rejoined_after = _time_rejoin(rmq_stage, clock.now(), within)
+        needs_restart = can_split and math.isinf(rejoined_after)
+        if needs_restart:
+            text = f"not rejoined {WATCH_ON_MNESIA} after the freeze; it is restarted"
+            rmq_stage.timeline.add("note", str(victim), text)
             with rmq_stage.chaos.inject(killed(cluster, victim)):
                 restarted_at = clock.now()
-            after = _time_rejoin(rmq_stage, restarted_at, seconds(30))
+            rejoined_after = _time_rejoin(rmq_stage, restarted_at, seconds(30))
 
-    judge(check_rejoin(str(victim), after, rmq_budget.of(REJOIN, "recovery"), was_restarted))
+    judge(check_rejoin(str(victim), rejoined_after, rmq_budget.of(REJOIN, "recovery"), needs_restart))
     verify(workload.history, *build_checkers(rmq_budget, SILENT_PARTITION, rmq_diagnose, tick_time=tick_time))
 
 
 def check_rejoin(victim: str, after: float, limit: Budget, was_restarted: bool) -> Verdict:
-    action = f"rejoin after {'its restart' if was_restarted else 'the freeze'}"
+    if not was_restarted:
+        return check_time("a_frozen_broker_rejoins", after, limit, victim, "rejoin after the freeze")
     split = f"it was still separate {WATCH_ON_MNESIA} after the freeze, which on Mnesia needs an operator to restart it"
-    return check_time("a_frozen_broker_rejoins", after, limit, victim, action, detail=split if was_restarted else "")
+    return check_time("a_frozen_broker_rejoins", after, limit, victim, "rejoin after its restart", detail=split)
 
 
 def _freeze_until_given_up(cluster: Cluster, node: Node, tick_time: float) -> Fault:
     """Return a freeze that is in effect once every peer reports the node down, and gone as soon as the node runs."""
     freeze = frozen(cluster, node)
+
+    def is_given_up() -> bool:
+        return freeze.in_effect() and all(node.name not in peer.running_peers() for peer in cluster.others(node))
+
     return dataclasses.replace(
         freeze,
         title=f"{node} frozen beyond the tick time of {tick_time:g} s",
-        in_effect=lambda: freeze.in_effect() and all(node.name not in n.running_peers() for n in cluster.others(node)),
+        in_effect=is_given_up,
         is_gone=freeze.undone,
         within=detection_budget(tick_time),
     )
@@ -151,11 +167,12 @@ def _freeze_until_given_up(cluster: Cluster, node: Node, tick_time: float) -> Fa
 def _time_rejoin(stage: Stage, since: float, within: Budget) -> float:
     """Return the seconds until the cluster is whole, or infinity.
 
-    A resumed node still believes in its peers, but they have given it up, so a single poll of all nodes cannot be stale.
+    A resumed node still lists its peers, but they have given it up, so a single poll of all nodes cannot be stale.
     """
 
     def is_whole() -> bool:
         return all_nodes_joined(stage.cluster) and stage.cluster.is_without_partitions_and_alarms()
 
     what = "all brokers to see each other without a partition"
-    return time_match(stage, is_whole, bool, what, within=within, every=0.5, ignore=(HarnessError,)) - since
+    rejoined_at = time_match(stage, is_whole, bool, what, within=within, every=0.5, ignore=(HarnessError,))
+    return rejoined_at - since

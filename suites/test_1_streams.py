@@ -20,7 +20,11 @@ from pytest_rmqha.testing import (
     verify,
 )
 
-STREAMS = SHARED, PINNED = "stream.shared", "stream.pinned"
+pytestmark = pytest.mark.rmq_safety_checks
+
+SHARED = "stream.shared"  # consumed through the entry point
+PINNED = "stream.pinned"  # consumed on the broker that is killed
+STREAMS = (SHARED, PINNED)
 READER = "reader.pinned"
 START = {"x-stream-offset": "first"}
 
@@ -53,18 +57,18 @@ def test_a_stream_survives_its_leader_and_consumers_resume_at_their_offset(rmq_s
     workload.await_progress(within=seconds(40))
     history = workload.collect()
 
-    has_resumed = any(c.ok and c.role == READER and c.at > killed_at for c in history.connects)
+    has_resumed = any(connect.ok and connect.role == READER and connect.at > killed_at for connect in history.connects)
     require(has_resumed, "the consumer on the killed broker did not connect again")
     verify(history, *build_checkers(rmq_budget, BROKER_KILL, rmq_diagnose, prober=False))
 
 
 def consume_on(node: Node, stage: Stage, workload: Workload) -> None:
     """Start a consumer that knows every broker, until it has chosen ``node``. Each begins with the next address."""
-    brokers = ",".join(one.address for one in stage.cluster.nodes)
+    brokers = ",".join(broker.address for broker in stage.cluster.nodes)
     for _ in stage.cluster.nodes:
         workload.consume(PINNED, role=READER, host=brokers, arguments=START)
         clients = await_match(
-            stage.cluster.clients, lambda found: READER in found, what="the consumer to connect", within=seconds(10)
+            stage.cluster.clients, lambda names: READER in names, what="the consumer to connect", within=seconds(10)
         )
         if clients[READER] == node.name:
             return

@@ -10,7 +10,6 @@ from experiments.node_failure.failover import await_replicas
 from experiments.node_failure.leader_killed import the_leaders_node_is_killed
 from experiments.probes.unreplicated_queues import MISMATCHED_POLICY, MISNAMED, NAMED
 
-from pytest_rmqha.checkers.observed import observed
 from pytest_rmqha.testing import (
     BROKER_KILL,
     History,
@@ -35,11 +34,16 @@ from pytest_rmqha.testing import (
     verify,
 )
 
-pytestmark = pytest.mark.rmq_requires("majority")
-FILLED, MORE = 500, 200
+pytestmark = [pytest.mark.rmq_safety_checks, pytest.mark.rmq_requires("majority")]
+
+FILLED = 500  # messages that are published before the first restart
+MORE = 200  # messages that are published while the first node is down
 ALWAYS_PROMOTE: dict[str, Any] = {"ha_promote_on_shutdown": "always", "ha_promote_on_failure": "always"}
 UNSAFE = {"ha_mode": "nodes", "ha_sync_mode": "manual", **ALWAYS_PROMOTE}
-POLICY, OLD, NEW, BORN = "replicas", "mirrored.later", "mirrored.from-birth", "mirrored.born-under"
+POLICY = "replicas"
+OLD = "mirrored.later"  # declared before any policy
+NEW = "mirrored.from-birth"  # declared under the first policy
+BORN = "mirrored.born-under"  # the prefix of the queues that are declared after each change of the policy
 
 
 @dataclass(frozen=True)
@@ -84,9 +88,9 @@ def two_restarts_with_and_without_a_sync_between(stage: Stage) -> ManualSyncRest
     for queue in workload.queues:
         workload.consume(queue)
     history = workload.collect()
-    streams = {s.queue: s for s in history.streams}
+    streams = {stream.queue: stream for stream in history.streams}
     return ManualSyncRestarts(
-        confirmed={q: s.confirmed.count() for q, s in streams.items()},
+        confirmed={queue: stream.confirmed.count() for queue, stream in streams.items()},
         left=left,
         unsynced=streams.get("unsynced"),
         unsynced_replicas_before_second=len(behind.members - behind.in_sync),
@@ -102,63 +106,72 @@ def _count_after_failover(stage: Stage, queue: str, down: Node) -> int:
 
 @pytest.mark.rmq_scenario("S1")
 @pytest.mark.rmq_requires("mirroring_policy")
-def test_two_restarts_without_syncing_lose_the_queue_when_unsynced_mirrors_may_be_promoted(rmq_observe):
+def test_two_restarts_without_sync_lose_all_messages(rmq_observe):
     """A queue on two nodes has ``ha-sync-mode: manual``, and ``always`` promotes on both shutdown and failure.
     Each node in turn, the leader's first, gets SIGTERM and restarts. All 500 confirmed messages must be lost."""
-    seen = rmq_observe(two_restarts_with_and_without_a_sync_between)
+    restarts = rmq_observe(two_restarts_with_and_without_a_sync_between)
 
-    require(seen.confirmed["unsynced"] == FILLED, f"{seen.confirmed['unsynced']} of {FILLED} messages were confirmed")
-    require(seen.unsynced_replicas_before_second, "the mirror was synchronised before the second restart")
-    left = seen.left["unsynced"]
+    require(
+        restarts.confirmed["unsynced"] == FILLED,
+        f"{restarts.confirmed['unsynced']} of {FILLED} messages were confirmed",
+    )
+    require(restarts.unsynced_replicas_before_second, "the mirror was synchronised before the second restart")
+
+    left = restarts.left["unsynced"]
     judge(check("unsynchronised_queue_is_empty", left == 0, f"{left} of {FILLED} messages remained; expected 0"))
-    judge(loss_is_seen(seen.unsynced, FILLED))
+    judge(loss_is_seen(restarts.unsynced, FILLED))
 
 
 @pytest.mark.rmq_scenario("S2")
 @pytest.mark.rmq_requires("mirroring_policy")
-def test_the_same_two_restarts_keep_everything_when_the_queue_is_synced_between(rmq_observe):
+def test_two_restarts_with_manual_sync_keep_all_messages(rmq_observe):
     """A queue on two nodes has ``ha-sync-mode: manual``, and ``always`` promotes on both shutdown and failure.
     Each node in turn gets SIGTERM and restarts, with an explicit sync between. All 500 messages must remain."""
-    seen = rmq_observe(two_restarts_with_and_without_a_sync_between)
+    restarts = rmq_observe(two_restarts_with_and_without_a_sync_between)
 
-    require(seen.confirmed["synced"] == FILLED, f"{seen.confirmed['synced']} of {FILLED} messages were confirmed")
-    left = seen.left["synced"]
+    require(
+        restarts.confirmed["synced"] == FILLED, f"{restarts.confirmed['synced']} of {FILLED} messages were confirmed"
+    )
+    left = restarts.left["synced"]
     judge(check("all_messages_remain", left == FILLED, f"{left} of {FILLED} messages remained; all are required"))
-    verify(seen.history_of_synced, nothing_confirmed_is_lost, nothing_comes_from_nowhere)
+    verify(restarts.history_of_synced, nothing_confirmed_is_lost, nothing_comes_from_nowhere)
 
 
 @pytest.mark.rmq_scenario("S10")
 @pytest.mark.rmq_requires("mirroring_policy", "quorum")
-def test_a_queue_with_exactly_two_replicas_gets_a_new_unsynced_mirror_when_its_mirror_dies(
-    rmq_observe, rmq_budget, rmq_diagnose
-):
+def test_killed_mirror_is_replaced_under_ha_mode_exactly(rmq_observe, rmq_budget, rmq_diagnose):
     """A non-empty queue has ``ha-mode: exactly``, ``ha-params: 2`` and manual sync. Its mirror's node gets SIGKILL."""
-    seen = rmq_observe(the_leaders_node_is_killed)
+    kill = rmq_observe(the_leaders_node_is_killed)
 
-    victim, before, after = seen.victim, seen.two_replicas_before.members, seen.two_replicas_during.members
-    new, in_sync = after - before, seen.two_replicas_during.in_sync
+    victim = kill.victim
+    before = kill.two_replicas_before.members
+    after = kill.two_replicas_during.members
+    new = after - before
+    in_sync = kill.two_replicas_during.in_sync
     is_replaced = len(before) == len(after) == 2 and victim in before - after
-    replicas = f"replicas: {format_names(before)}, then {format_names(after)}; expected 2, first with and then without {victim}"
+    replicas = (
+        f"replicas: {format_names(before)}, then {format_names(after)}; "
+        f"expected 2, first with and then without {victim}"
+    )
     mirror = f"expected a new, unsynchronised mirror; new: {format_names(new)}; synchronised: {format_names(in_sync)}"
     judge(
         check("killed_mirror_is_replaced", is_replaced, replicas),
-        check("new_mirror_is_unsynchronised", new and not new & in_sync, mirror),
+        check("new_mirror_is_unsynchronised", new and new.isdisjoint(in_sync), mirror),
     )
-    verify(seen.history, *build_checkers(rmq_budget, BROKER_KILL, rmq_diagnose))
+    verify(kill.history, *build_checkers(rmq_budget, BROKER_KILL, rmq_diagnose))
 
 
 @pytest.mark.rmq_scenario("S3")
 @pytest.mark.rmq_profile("nightly")
 @pytest.mark.rmq_requires("mirroring_policy", "quorum")
 @experiment(seconds=38)
-def test_the_same_two_restarts_keep_everything_when_the_queue_synchronises_by_itself(
-    rmq_stage, rmq_budget, rmq_diagnose
-):
+def test_two_restarts_with_automatic_sync_keep_all_messages(rmq_stage, rmq_budget, rmq_diagnose):
     """A queue on two nodes has ``ha-sync-mode: automatic``, and ``always`` promotes on both shutdown and failure.
     Each node in turn gets SIGTERM and restarts. The first must catch up by itself, then deliver everything."""
     cluster = rmq_stage.cluster
     first, second, third, *_ = cluster.nodes
-    workload, pair = rmq_stage.workload_led_by(third), [first.name, second.name]
+    workload = rmq_stage.workload_led_by(third)
+    pair = [first.name, second.name]
     queue = rmq_stage.mirrored("automatic", home=first, copies=2, ha_mode="nodes", ha_params=pair, **ALWAYS_PROMOTE)
     workload.prepare()
     workload.publish_some(queue, FILLED, stream="filled")
@@ -170,7 +183,7 @@ def test_the_same_two_restarts_keep_everything_when_the_queue_synchronises_by_it
             workload.publish_some(queue, MORE, stream="more")
             workload.await_progress(within=seconds(15))
         what = f"{queue} to synchronise automatically on {first}, {second}"
-        await_replicas(cluster, queue, lambda r: r.in_sync >= set(pair), what, limit=30)
+        await_replicas(cluster, queue, lambda replicas: replicas.in_sync >= set(pair), what, limit=30)
         with rmq_stage.chaos.inject(stopped(cluster, second)):
             leader = cluster.await_leader(queue, other_than=second, within=seconds(15)).name
             kept = consume_backlog(workload, queue)
@@ -189,9 +202,14 @@ def test_the_same_two_restarts_keep_everything_when_the_queue_synchronises_by_it
 
 def consume_backlog(workload: Workload, queue: str) -> int:
     """Consume both streams and return the number of messages delivered. A shortfall is not an error here."""
+
+    def count_delivered(stream: str) -> int:
+        _, delivered = workload.progress()[stream]
+        return delivered
+
     workload.consume(queue)
     return poll_until(
-        lambda: sum(workload.progress()[stream][1] for stream in ("filled", "more")),
+        lambda: count_delivered("filled") + count_delivered("more"),
         lambda count: count == FILLED + MORE,
         what=f"all {FILLED + MORE} messages of {queue} to be delivered by its remaining node",
         within=seconds(15),
@@ -209,26 +227,29 @@ def test_replicas_follow_a_policy_that_is_set_changed_and_removed_under_load(rmq
     before = cluster.replicas(cluster.declare(OLD, home=home)).members
     cluster.policy(POLICY, f"^{NEW}$", ha_mode="exactly", ha_params=2, ha_sync_mode="automatic")
     cluster.declare(NEW, home=home)
-    new = await_policy(rmq_stage, "policy of exactly 2 before the queue", NEW, lambda r: len(r.members) == 2)
-    workload, nodes = rmq_stage.workload(OLD, NEW), {}
+    new = await_policy(rmq_stage, "policy of exactly 2 before the queue", NEW, has_two_members)
+    workload = rmq_stage.workload(OLD, NEW)
+    placements = {}
     changes = (
-        PolicyChange("all", {"ha_mode": "all"}, lambda r: len(r.members) == len(cluster.nodes)),
-        PolicyChange("exactly 2", {"ha_mode": "exactly", "ha_params": 2}, lambda r: len(r.members) == 2),
+        PolicyChange("all", {"ha_mode": "all"}, lambda replicas: len(replicas.members) == len(cluster.nodes)),
+        PolicyChange("exactly 2", {"ha_mode": "exactly", "ha_params": 2}, has_two_members),
         place_on("nodes with the leader", home.name, third.name),
         place_on("nodes without the leader", second.name, third.name),
-        PolicyChange("removed", None, lambda r: r.members == {r.leader}),
+        PolicyChange("removed", None, lambda replicas: replicas.members == {replicas.leader}),
     )
 
     with workload.running():
         for number, change in enumerate(changes):
-            nodes[change.title] = change_policy(rmq_stage, workload, change, number)
+            placements[change.title] = change_policy(rmq_stage, workload, change, number)
             workload.await_progress(within=seconds(15))
 
     require(before == {home.name}, f"without a policy the queue was not on {home.name} alone")
+
     reason = f"a new queue is on {format_names(new.members)}; expected 2 nodes"
     judge(check("new_queue_follows_the_policy", len(new.members) == 2, reason))
+
     for queue in (OLD, NEW, BORN):
-        under = {title: found[queue] for title, found in nodes.items()}
+        under = {title: nodes_by_queue[queue] for title, nodes_by_queue in placements.items()}
         follows = (
             under["all"] == {node.name for node in cluster.nodes}
             and len(under["exactly 2"]) == 2
@@ -250,8 +271,13 @@ class PolicyChange:
     wanted: Callable[[Replicas], bool]
 
 
+def has_two_members(replicas: Replicas) -> bool:
+    return len(replicas.members) == 2
+
+
 def place_on(title: str, *names: str) -> PolicyChange:
-    return PolicyChange(title, {"ha_mode": "nodes", "ha_params": list(names)}, lambda r: r.members == set(names))
+    definition = {"ha_mode": "nodes", "ha_params": list(names)}
+    return PolicyChange(title, definition, lambda replicas: replicas.members == set(names))
 
 
 def change_policy(stage: Stage, workload: Workload, change: PolicyChange, number: int) -> dict[str, frozenset[str]]:
@@ -285,39 +311,44 @@ def await_policy(stage: Stage, title: str, queue: str, wanted: Callable[[Replica
 def test_a_policy_whose_pattern_matches_nothing_mirrors_nothing(rmq_observe, rmq_budget, rmq_diagnose):
     """A policy with ``ha-mode: all`` and the pattern ``^ha-`` matches ``ha-payments``, but misses ``payments.ha``.
     Their node gets SIGKILL. The missed queue must have no mirror, and be reported as down or inaccessible."""
-    seen = rmq_observe(unsettled.kill_leader_with_unsettled_messages)
-    pair = seen.misnamed
+    kill = rmq_observe(unsettled.kill_leader_with_unsettled_messages)
+    pair = kill.misnamed
 
     require(MISMATCHED_POLICY in pair.policies_in_vhost, f"the vhost has no policy {MISMATCHED_POLICY}")
     require(pair.policy_in_force[NAMED] == MISMATCHED_POLICY, f"{MISMATCHED_POLICY} does not apply to {NAMED}")
     require(
-        len(pair.copies[NAMED]) == 3 and pair.matched_queue_leader != seen.victim,
-        f"{NAMED} is on {format_names(pair.copies[NAMED])}; it needs 3 replicas and a leader other than {seen.victim}",
+        len(pair.copies[NAMED]) == 3 and pair.matched_queue_leader != kill.victim,
+        f"{NAMED} is on {format_names(pair.copies[NAMED])}; it needs 3 replicas and a leader other than {kill.victim}",
     )
-    policy, nodes, response = pair.policy_in_force[MISNAMED], pair.copies[MISNAMED], pair.passive_response
-    is_unmirrored = not policy and nodes == {seen.victim} and "down or inaccessible" in response
-    reason = f"{MISNAMED} must be unmirrored, and unavailable while {seen.victim} is down; policy: {policy or 'none'}; "
+
+    policy = pair.policy_in_force[MISNAMED]
+    nodes = pair.copies[MISNAMED]
+    response = pair.passive_response
+    is_unmirrored = not policy and nodes == {kill.victim} and "down or inaccessible" in response
+    reason = f"{MISNAMED} must be unmirrored, and unavailable while {kill.victim} is down; policy: {policy or 'none'}; "
     reason += f"replicas: {format_names(nodes)}; response: {response}"
-    judge(observed("a_policy_that_matches_nothing_mirrors_nothing", is_unmirrored, reason))
-    verify(seen.history, *build_checkers(rmq_budget, BROKER_KILL, rmq_diagnose))
+    judge(check("a_policy_that_matches_nothing_mirrors_nothing", is_unmirrored, reason))
+    verify(kill.history, *build_checkers(rmq_budget, BROKER_KILL, rmq_diagnose))
 
 
 @pytest.mark.rmq_scenario("S14")
 @pytest.mark.rmq_profile("nightly")
 @pytest.mark.rmq_requires("quorum")
-def test_what_was_acknowledged_or_purged_does_not_come_back_from_a_promoted_mirror(
-    rmq_observe, rmq_budget, rmq_diagnose
-):
+def test_acknowledged_and_purged_messages_stay_gone_after_failover(rmq_observe, rmq_budget, rmq_diagnose):
     """Half of one replicated queue is acknowledged and another is purged, and then their leader's node gets SIGKILL.
     The new leaders must deliver only the other half, and the messages that are published after the purge."""
-    seen = rmq_observe(unsettled.kill_leader_with_unsettled_messages)
+    kill = rmq_observe(unsettled.kill_leader_with_unsettled_messages)
 
-    require(seen.acked == unsettled.HALF, f"{seen.acked} of {unsettled.HALF} messages were acknowledged")
-    found, expected = seen.remaining_delivered, (unsettled.HALF, unsettled.AFTER)
-    remaining = f"deliveries of unacknowledged messages and of those sent after the purge: {found}; expected {expected}"
-    again = f"deliveries of acknowledged or purged messages: {format_names(seen.came_back)} (limit 0)"
-    judge(
-        check("remaining_messages_are_delivered", found == expected, remaining),
-        check("settled_messages_do_not_return", seen.came_back == dict.fromkeys(unsettled.SETTLED_STREAMS, 0), again),
+    require(kill.acked == unsettled.HALF, f"{kill.acked} of {unsettled.HALF} messages were acknowledged")
+
+    delivered = kill.remaining_delivered
+    expected = (unsettled.HALF, unsettled.AFTER)
+    remaining = (
+        f"deliveries of unacknowledged messages and of those sent after the purge: {delivered}; expected {expected}"
     )
-    verify(seen.history, *build_checkers(rmq_budget, BROKER_KILL, rmq_diagnose))
+    again = f"deliveries of acknowledged or purged messages: {format_names(kill.came_back)} (limit 0)"
+    judge(
+        check("remaining_messages_are_delivered", delivered == expected, remaining),
+        check("settled_messages_do_not_return", kill.came_back == dict.fromkeys(unsettled.SETTLED_STREAMS, 0), again),
+    )
+    verify(kill.history, *build_checkers(rmq_budget, BROKER_KILL, rmq_diagnose))

@@ -7,13 +7,12 @@ from __future__ import annotations
 
 import contextlib
 import re
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 
 import pytest
 from experiments.probes.unreplicated_queues import ACCEPTED, describe_failure, is_out_of_reach
 
-from pytest_rmqha.checkers.observed import observed
 from pytest_rmqha.testing import (
     Cluster,
     Count,
@@ -39,27 +38,39 @@ from pytest_rmqha.testing import (
     stopped,
 )
 
-pytestmark = [pytest.mark.rmq_requires("two_nodes", "mirrors"), pytest.mark.rmq_profile("weekly")]
-FILLED = 100
-ANY_LEADS, IN_SYNC_LEADS = "any.may.lead", "only.in.sync"
-DEFAULTS, ANY_LEADS_THEN, FAILURE_WINS = "defaults", "any.may.lead.then", "any.may.lead.then.but.not.after.a.failure"
+pytestmark = [
+    pytest.mark.rmq_safety_checks,
+    pytest.mark.rmq_requires("two_nodes", "mirrors"),
+    pytest.mark.rmq_profile("weekly"),
+]
+
+FILLED = 100  # messages in each queue
+
+# Each queue has a policy of its own.
+ALWAYS_ON_FAILURE = "any.may.lead"
+WHEN_SYNCED = "only.in.sync"
+DEFAULTS = "defaults"
+ALWAYS_ON_SHUTDOWN = "any.may.lead.then"
+CONFLICTING = "any.may.lead.then.but.not.after.a.failure"
 Policies = Mapping[str, Mapping[str, str]]
 KILL_POLICIES: Policies = {
-    ANY_LEADS: {"ha_promote_on_failure": "always"},
-    IN_SYNC_LEADS: {"ha_promote_on_failure": "when-synced"},
+    ALWAYS_ON_FAILURE: {"ha_promote_on_failure": "always"},
+    WHEN_SYNCED: {"ha_promote_on_failure": "when-synced"},
 }
 STOP_POLICIES: Policies = {
     DEFAULTS: {},
-    ANY_LEADS_THEN: {"ha_promote_on_shutdown": "always"},
-    FAILURE_WINS: {"ha_promote_on_shutdown": "always", "ha_promote_on_failure": "when-synced"},
+    ALWAYS_ON_SHUTDOWN: {"ha_promote_on_shutdown": "always"},
+    CONFLICTING: {"ha_promote_on_shutdown": "always", "ha_promote_on_failure": "when-synced"},
 }
-MANY, BODY, NARROWED, BATCH = 12_000, 500, 100, 2
-"""Message count, body bytes, link speed in kB/s, and the smallest batch size that RabbitMQ honours.
 
-A leader sends 4,000 batches before it waits for its mirrors. That is 4 MB, or 40 s at this speed.
-"""
+# A leader sends 4,000 batches before it waits for its mirrors. With these values that is 4 MB, which takes 40 s.
+MANY = 12_000  # messages in a queue whose synchronisation is interrupted
+BODY = 500  # bytes
+NARROWED = 100  # kB/s
+BATCH = 2  # the smallest batch size that RabbitMQ honours
+
 SYNC_IN_PROGRESS = re.compile(r"Synchronising: (mirrors \[|\d+ messages\s*$)")
-"""The log names the mirrors at the start. A slow synchronisation then logs the number of messages sent."""
+"""Matches ``Synchronising: mirrors [...`` at the start, and ``Synchronising: 800 messages`` if it is slow."""
 LED_WITHIN = seconds(8)
 
 
@@ -84,85 +95,103 @@ def the_master_is_stopped(stage: Stage) -> dict[str, Unsynced]:
     return fail_leader(stage, STOP_POLICIES, stopped)
 
 
-def require_unsynchronised(seen: Unsynced, filled: int) -> None:
-    confirmed = seen.stream.confirmed.count()
+def require_unsynchronised(queue: Unsynced, filled: int) -> None:
+    confirmed = queue.stream.confirmed.count()
     require(confirmed == filled, f"{confirmed} of {filled} messages were confirmed")
-    require(not seen.in_sync, f"already synchronised before the fault: {format_names(seen.in_sync)}")
+    require(not queue.in_sync, f"already synchronised before the fault: {format_names(queue.in_sync)}")
 
 
-def check_promoted_with_loss(seen: Unsynced, filled: int = FILLED) -> tuple[Verdict, ...]:
-    require_unsynchronised(seen, filled)
-    reason = f"{seen.new_leader or 'no node'} led the queue while its leader was down; expected a mirror"
-    return check("an_empty_mirror_leads", seen.new_leader, reason), loss_is_seen(seen.stream, filled)
+def check_promoted_with_loss(queue: Unsynced, filled: int = FILLED) -> tuple[Verdict, ...]:
+    require_unsynchronised(queue, filled)
+    reason = f"{queue.new_leader or 'no node'} led the queue while its leader was down; expected a mirror"
+    return check("an_empty_mirror_leads", queue.new_leader, reason), loss_is_seen(queue.stream, filled)
 
 
-def check_unavailable_without_loss(seen: Unsynced, filled: int = FILLED) -> tuple[Verdict, ...]:
+def check_unavailable_without_loss(queue: Unsynced, filled: int = FILLED) -> tuple[Verdict, ...]:
     """A time-out counts as unavailable, so the broker must have responded for another queue."""
-    require_unsynchronised(seen, filled)
-    require(seen.control_answered, "the broker responded for no queue, not even for one with a leader")
-    reason = f"{seen.new_leader or 'no node'} led the queue while its leader was down; it must be unavailable (response: {seen.answer})"
-    lost, refused = count_lost(seen.stream), is_out_of_reach(seen.answer, may_be_silent=True)
+    require_unsynchronised(queue, filled)
+    require(queue.control_answered, "the broker responded for no queue, not even for one with a leader")
+
+    leader = queue.new_leader or "no node"
+    reason = f"{leader} led the queue while its leader was down; it must be unavailable (response: {queue.answer})"
+    lost = count_lost(queue.stream)
+    refused = is_out_of_reach(queue.answer, may_be_silent=True)
     loss = f"{lost} of {filled} messages lost (limit 0)"
     return (
-        observed("queue_has_no_leader", seen.new_leader is None and refused, reason),
+        check("queue_has_no_leader", queue.new_leader is None and refused, reason),
         check("messages_return_with_the_leader", not lost, loss, count=Count(lost, "messages")),
     )
 
 
 @pytest.mark.rmq_scenario("S4")
-def test_an_empty_mirror_takes_over_from_a_killed_master_and_everything_is_lost(rmq_observe):
+def test_promote_on_failure_always_loses_unsynced_messages(rmq_observe):
     """The policy has ``ha-promote-on-failure: always``. The leader gets SIGKILL while no mirror is synchronised."""
-    judge(*check_promoted_with_loss(rmq_observe(the_master_is_killed)[ANY_LEADS]))
+    queues = rmq_observe(the_master_is_killed)
+
+    judge(*check_promoted_with_loss(queues[ALWAYS_ON_FAILURE]))
 
 
 @pytest.mark.rmq_scenario("S5")
 def test_promote_when_synced_leaves_queue_unavailable_after_leader_is_killed(rmq_observe):
     """The policy has ``ha-promote-on-failure: when-synced``. The leader gets SIGKILL while no mirror is synchronised.
     No mirror may be promoted, and all 100 messages must return with the leader."""
-    judge(*check_unavailable_without_loss(rmq_observe(the_master_is_killed)[IN_SYNC_LEADS]))
+    queues = rmq_observe(the_master_is_killed)
+
+    judge(*check_unavailable_without_loss(queues[WHEN_SYNCED]))
 
 
 @pytest.mark.rmq_scenario("S6")
 def test_default_policy_leaves_unsynced_queue_unavailable_after_leader_stops(rmq_observe):
     """``ha-promote-on-shutdown`` is left at ``when-synced``. The leader gets SIGTERM while no mirror is synchronised.
     No mirror may be promoted, and all 100 messages must return with the leader."""
-    judge(*check_unavailable_without_loss(rmq_observe(the_master_is_stopped)[DEFAULTS]))
+    queues = rmq_observe(the_master_is_stopped)
+
+    judge(*check_unavailable_without_loss(queues[DEFAULTS]))
 
 
 @pytest.mark.rmq_scenario("S7")
-def test_an_empty_mirror_takes_over_from_a_stopped_master_if_a_policy_lets_it(rmq_observe):
+def test_promote_on_shutdown_always_loses_unsynced_messages(rmq_observe):
     """The policy has ``ha-promote-on-shutdown: always``. The leader gets SIGTERM while no mirror is synchronised.
     A mirror must be promoted, and all 100 confirmed messages must be lost."""
-    judge(*check_promoted_with_loss(rmq_observe(the_master_is_stopped)[ANY_LEADS_THEN]))
+    queues = rmq_observe(the_master_is_stopped)
+
+    judge(*check_promoted_with_loss(queues[ALWAYS_ON_SHUTDOWN]))
 
 
 @pytest.mark.rmq_scenario("S8")
 def test_promote_on_failure_when_synced_overrides_promote_on_shutdown(rmq_observe):
     """The policy has ``ha-promote-on-shutdown: always`` and ``ha-promote-on-failure: when-synced``.
     The leader gets SIGTERM while no mirror is synchronised. None may be promoted, and no message may be lost."""
-    judge(*check_unavailable_without_loss(rmq_observe(the_master_is_stopped)[FAILURE_WINS]))
+    queues = rmq_observe(the_master_is_stopped)
+
+    judge(*check_unavailable_without_loss(queues[CONFLICTING]))
 
 
 @pytest.mark.rmq_scenario("S9")
 @pytest.mark.rmq_requires("links")
 @experiment(seconds=75)
-def test_a_master_that_is_killed_in_the_middle_of_a_synchronisation_leaves_an_empty_mirror(rmq_stage):
+def test_leader_killed_during_sync_leaves_an_empty_mirror(rmq_stage):
     """The leader gets SIGKILL during a sync that links of 100 kB/s prolong. With ``ha-promote-on-failure: always``,
     every message must be lost. With ``when-synced``, the queue must be unavailable, then return with all of them."""
-    seen = fail_leader(rmq_stage, KILL_POLICIES, killed, is_synchronising=True)
+    queues = fail_leader(rmq_stage, KILL_POLICIES, killed, is_synchronising=True)
 
-    judge(*check_promoted_with_loss(seen[ANY_LEADS], MANY), *check_unavailable_without_loss(seen[IN_SYNC_LEADS], MANY))
+    judge(
+        *check_promoted_with_loss(queues[ALWAYS_ON_FAILURE], MANY),
+        *check_unavailable_without_loss(queues[WHEN_SYNCED], MANY),
+    )
 
 
 def fail_leader(
     stage: Stage, policies: Policies, fault: Callable[[Cluster, Node], Fault], *, is_synchronising: bool = False
 ) -> dict[str, Unsynced]:
-    """Fill a queue per policy, add unsynchronised mirrors, fail the leader, and consume what is left after its return."""
-    cluster, victim = stage.cluster, stage.cluster.nodes[1]
+    """Fill a queue per policy, add unsynchronised mirrors and fail the leader. Once it is back, consume the rest."""
+    cluster = stage.cluster
+    victim = cluster.nodes[1]
     for queue in policies:
         cluster.declare(queue, home=victim)
     workload = stage.workload(*policies)
-    stage.expect_loss(*map(workload.stream_of, (ANY_LEADS, ANY_LEADS_THEN)), reason="an empty mirror is promoted")
+    lossy_streams = [workload.stream_of(queue) for queue in (ALWAYS_ON_FAILURE, ALWAYS_ON_SHUTDOWN)]
+    stage.expect_loss(*lossy_streams, reason="an empty mirror is promoted")
     workload.prepare()
     for queue, policy in policies.items():
         workload.publish_some(queue, MANY if is_synchronising else FILLED, body=BODY)
@@ -180,7 +209,9 @@ def fail_leader(
         faults.enter_context(stage.chaos.inject(fault(cluster, victim)))
         new_leaders = {queue: _await_new_leader(cluster, queue, victim) for queue in policies}
         answers = {queue: _probe_queue(cluster, queue, victim) for queue in policies}
-    for queue in policies:  # a mirror under manual synchronisation may stay unsynchronised even if the queue is empty
+
+    # A mirror under manual synchronisation may stay unsynchronised even if the queue is empty.
+    for queue in policies:
         cluster.await_members(queue, *cluster.nodes)  # an earlier sync would skip the returning mirror
         cluster.any_answering().api.queue_action(cluster.vhost, queue, "sync")
         cluster.await_synced(queue, copies=len(cluster.nodes))
@@ -208,14 +239,14 @@ def _probe_queue(cluster: Cluster, queue: str, victim: Node) -> str:
 
 
 def _start_synchronisation(cluster: Cluster, leader: Node, queues: Iterable[str]) -> None:
-    """Start synchronising, and return once the log shows it in progress. A synchronising leader answers no queries."""
+    """Start synchronising, and wait until the log shows it in progress. A synchronising leader answers no queries."""
     began = clock.now()
     for queue in queues:
         leader.api.queue_action(cluster.vhost, queue, "sync")
 
     def last_lines() -> dict[str, str]:
         lines = leader.read_log(began)
-        return {queue: next((line for line in reversed(lines) if f"'{queue}'" in line), "") for queue in queues}
+        return {queue: _find_last_mention(lines, queue) for queue in queues}
 
     await_match(
         last_lines,
@@ -223,6 +254,13 @@ def _start_synchronisation(cluster: Cluster, leader: Node, queues: Iterable[str]
         what="every queue to start synchronising",
         within=seconds(10),
     )
+
+
+def _find_last_mention(lines: Sequence[str], queue: str) -> str:
+    for line in reversed(lines):
+        if f"'{queue}'" in line:
+            return line
+    return ""
 
 
 def _await_new_leader(cluster: Cluster, queue: str, victim: Node) -> str | None:

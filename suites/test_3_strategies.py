@@ -7,7 +7,6 @@ import dataclasses
 import pytest
 from experiments.waits import await_counter
 
-from pytest_rmqha.checkers.observed import observed
 from pytest_rmqha.testing import (
     Cluster,
     Fault,
@@ -16,7 +15,9 @@ from pytest_rmqha.testing import (
     Stream,
     ToolFailed,
     await_match,
+    check,
     experiment,
+    find_stream,
     format_groups,
     format_names,
     isolated,
@@ -28,8 +29,13 @@ from pytest_rmqha.testing import (
     seconds,
 )
 
-pytestmark = [pytest.mark.rmq_requires("three_nodes", "mirrors", "links"), pytest.mark.rmq_profile("weekly")]
-MORE = 200
+pytestmark = [
+    pytest.mark.rmq_safety_checks,
+    pytest.mark.rmq_requires("three_nodes", "mirrors", "links"),
+    pytest.mark.rmq_profile("weekly"),
+]
+
+MORE = 200  # confirms that the losing side must give while the queue has two leaders
 WINNER_CLIENTS = 20
 
 
@@ -38,7 +44,8 @@ def confirm_on_both_sides(stage: Stage, cut: Fault, *, loser: Node, winner: Node
 
     Return that publisher's messages. The winner gets more clients, because ``autoheal`` restarts the side with fewer.
     """
-    queue, load = stage.replicated("ha.pinned", home=loser), stage.replicated("ha.load", home=winner)
+    queue = stage.replicated("ha.pinned", home=loser)
+    load = stage.replicated("ha.load", home=winner)
     workload = stage.workload(load)
     # The balancer may route the standard publisher to either side.
     stage.expect_loss("pinned", workload.stream_of(load), reason="the losing side of the partition confirms them")
@@ -49,14 +56,15 @@ def confirm_on_both_sides(stage: Stage, cut: Fault, *, loser: Node, winner: Node
         workload.pin_publisher(loser, queue)
         with stage.chaos.inject(cut):
             new_leader = await_leader_on_side(loser, queue, winner, stage.cluster)
-            before = workload.count_messages()[1]
+            _, before = workload.count_messages()
             what = f"{MORE} confirms from the losing side"
             await_counter(workload, "pinned", "confirmed", before + MORE, what=what, within=seconds(15))
-            confirmed = workload.count_messages()[1] - before
+            _, after = workload.count_messages()
         workload.stop(stream="pinned", within=22)
         workload.consume(queue, role="c.pinned")
-    require(confirmed, f"the losing side confirmed nothing while {new_leader} also led the queue")
-    return next(stream for stream in workload.history.streams if stream.name == "pinned")
+
+    require(after != before, f"the losing side confirmed nothing while {new_leader} also led the queue")
+    return find_stream(workload.history, "pinned")
 
 
 def await_leader_on_side(loser: Node, queue: str, side: Node, cluster: Cluster) -> str:
@@ -71,12 +79,14 @@ def await_leader_on_side(loser: Node, queue: str, side: Node, cluster: Cluster) 
 
 
 def await_partition_reported(cluster: Cluster) -> dict[str, frozenset[str]]:
-    def partitions() -> dict[str, frozenset[str]]:
-        views = {str(node): node.view().get(node.name, {}) for node in cluster.nodes}
-        return {node: frozenset(map(str, view.get("partitions") or ())) for node, view in views.items()}
+    """Wait for every broker to report a partition. Return the peers from which each one is partitioned."""
+
+    def read_partitions(node: Node) -> frozenset[str]:
+        own_state = node.view().get(node.name, {})
+        return frozenset(str(peer) for peer in own_state.get("partitions") or ())
 
     return poll_until(
-        partitions,
+        lambda: {str(node): read_partitions(node) for node in cluster.nodes},
         lambda split: all(split.values()),
         what="every broker to report the partition",
         within=seconds(30),
@@ -106,7 +116,8 @@ def test_ignore_strategy_stays_partitioned_and_restart_loses_messages(rmq_stage)
 
     split = {node: sorted(peers) for node, peers in partitions.items()}
     reason = f"each node must still report a partition after the links are restored: {format_groups(split)}"
-    judge(observed("cluster_stays_partitioned", bool(split) and all(split.values()), reason), loss_is_seen(pinned, 1))
+    is_still_split = bool(split) and all(split.values())
+    judge(check("cluster_stays_partitioned", is_still_split, reason), loss_is_seen(pinned, 1))
 
 
 @pytest.mark.rmq_scenario("P4")
@@ -116,10 +127,9 @@ def test_autoheal_drops_what_the_losing_side_had_confirmed(rmq_stage):
     """A mirrored queue's leader has its peer connections closed, and keeps confirming while a mirror is promoted.
     The other two nodes have more clients, so ``autoheal`` restarts the isolated one when the links are restored."""
     keeper, cut_off, _ = rmq_stage.cluster.nodes
+    cut = isolated(rmq_stage.cluster, rmq_stage.links, cut_off)
 
-    pinned = confirm_on_both_sides(
-        rmq_stage, isolated(rmq_stage.cluster, rmq_stage.links, cut_off), loser=cut_off, winner=keeper
-    )
+    pinned = confirm_on_both_sides(rmq_stage, cut, loser=cut_off, winner=keeper)
 
     judge(loss_is_seen(pinned, 1))
 
@@ -131,10 +141,9 @@ def test_autoheal_lets_a_single_broker_win_that_has_most_clients(rmq_stage):
     """The node with most clients has its peer connections closed, and promotes its mirror of a queue led elsewhere.
     When the links are restored, ``autoheal`` restarts the other two, which must lose messages that they confirmed."""
     keeper, cut_off, _ = rmq_stage.cluster.nodes
+    cut = isolated(rmq_stage.cluster, rmq_stage.links, cut_off)
 
-    pinned = confirm_on_both_sides(
-        rmq_stage, isolated(rmq_stage.cluster, rmq_stage.links, cut_off), loser=keeper, winner=cut_off
-    )
+    pinned = confirm_on_both_sides(rmq_stage, cut, loser=keeper, winner=cut_off)
 
     judge(loss_is_seen(pinned, 1))
 
@@ -144,12 +153,17 @@ def test_autoheal_lets_a_single_broker_win_that_has_most_clients(rmq_stage):
 @experiment(seconds=80)
 def test_two_healthy_brokers_pause_when_the_only_listed_one_dies(rmq_stage):
     """``pause_if_all_down`` lists only the last broker, which gets SIGKILL."""
-    cluster, (*others, listed) = rmq_stage.cluster, rmq_stage.cluster.nodes
+    cluster = rmq_stage.cluster
+    *others, listed = cluster.nodes
 
     with rmq_stage.chaos.inject(killed(cluster, listed)):
-        what, count = "every broker to pause", len(cluster.nodes)
-        paused = poll_until(cluster.find_paused, lambda nodes: len(nodes) == count, what=what, within=seconds(20))
+        paused = poll_until(
+            cluster.find_paused,
+            lambda nodes: len(nodes) == len(cluster.nodes),
+            what="every broker to pause",
+            within=seconds(20),
+        )
 
-    healthy = frozenset(map(str, others))
+    healthy = {str(node) for node in others}
     reason = f"{format_names(healthy)} must pause without {listed}; paused: {format_names(paused)}"
-    judge(observed("the_majority_pauses", healthy <= paused, reason))
+    judge(check("the_majority_pauses", healthy <= paused, reason))

@@ -16,11 +16,11 @@ from experiments.restart.whole_cluster import check_healthy
 from experiments.workloads.queue_load import to_target
 from experiments.workloads.user_queues import UserQueues, plan_load, user_queues
 
-from pytest_rmqha.checkers.observed import observed
 from pytest_rmqha.queues.plan import Target, limits_in_reach
 from pytest_rmqha.testing import (
     ALLOW_FAILED_BOOT,
     COLD_START,
+    INTEGRITY_CHECKERS,
     NOT_TESTED,
     TESTED,
     Budgets,
@@ -39,9 +39,13 @@ from pytest_rmqha.testing import (
     require,
     verify,
 )
-from pytest_rmqha.testing.oracle import UNIVERSAL
 
-pytestmark = [pytest.mark.rmq_requires("disks", "two_nodes", "all_disc"), ALLOW_FAILED_BOOT]
+pytestmark = [
+    pytest.mark.rmq_safety_checks,
+    pytest.mark.rmq_requires("disks", "two_nodes", "all_disc"),
+    ALLOW_FAILED_BOOT,
+]
+
 LONGEST_WAIT = 300  # seconds that a message may spend in its queue before it is read back
 
 
@@ -49,32 +53,40 @@ LONGEST_WAIT = 300  # seconds that a message may spend in its queue before it is
 @experiment(seconds=20, symptoms=[Symptom.FORMED], under_load=True)
 def test_power_cut_on_a_leaders_host_loses_no_confirmed_message(rmq_stage, rmq_budget, rmq_diagnose, rmq_note):
     """The host that leads the user's queues loses power under load. It must boot and rejoin by itself."""
-    with user_queues(rmq_stage) as found:
-        kinds = choose_kinds(rmq_stage, found, rmq_note)
+    with user_queues(rmq_stage) as declared:
+        kinds = choose_kinds(rmq_stage, declared, rmq_note)
         victim, led = choose_victim(rmq_stage, kinds, None)
-        others = [kind[0] for kind in kinds if not any(target in kind for target in led)]
-        targets = [*(led or [declare_test_queue(rmq_stage, victim)]), *others]
-        seen = cut_power_under_load(
-            rmq_stage, power_cut(rmq_stage.cluster, victim), targets, rmq_budget.of(COLD_START, "boot")
-        )
+        led_elsewhere = []  # one queue of each kind that the victim does not lead
+        for kind in kinds:
+            if not any(target in kind for target in led):
+                led_elsewhere.append(kind[0])
+        on_victim = led if led else [declare_test_queue(rmq_stage, victim)]
 
-    rmq_note(*(Note(TESTED, "its leader's host lost power", (str(target.queue),)) for target in led))
-    rmq_note(*(Note(NOT_TESTED, "a power cut on its leader's host alone", (str(target.queue),)) for target in others))
-    judge_power_cut(rmq_stage, seen, rmq_budget, rmq_diagnose)
+        fault = power_cut(rmq_stage.cluster, victim)
+        outage = cut_power_under_load(rmq_stage, fault, [*on_victim, *led_elsewhere], rmq_budget.of(COLD_START, "boot"))
+
+    for target in led:
+        rmq_note(Note(TESTED, "its leader's host lost power", (str(target.queue),)))
+    for target in led_elsewhere:
+        rmq_note(Note(NOT_TESTED, "a power cut on its leader's host alone", (str(target.queue),)))
+    judge_power_cut(rmq_stage, outage, rmq_budget, rmq_diagnose)
 
 
 @pytest.mark.rmq_scenario("G20")
 @experiment(seconds=25, symptoms=[Symptom.FORMED], under_load=True)
 def test_power_cut_on_all_hosts_loses_no_confirmed_message(rmq_stage, rmq_budget, rmq_diagnose, rmq_note):
-    """Every host loses power at once under load, the proxies' too. The stack must boot by itself, with its definitions."""
-    with user_queues(rmq_stage) as found:
-        own = [kind[0] for kind in choose_kinds(rmq_stage, found, rmq_note)]
-        targets = own or [declare_synced_queue(rmq_stage)]
-        cut = power_cut_everywhere(rmq_stage.cluster, rmq_stage.entry_proxies)
-        seen = cut_power_under_load(rmq_stage, cut, targets, rmq_budget.of(COLD_START, "boot"))
+    """Every host loses power at once under load, the proxies' too. The stack must boot by itself,
+    with its definitions."""
+    with user_queues(rmq_stage) as declared:
+        user_targets = [kind[0] for kind in choose_kinds(rmq_stage, declared, rmq_note)]
+        targets = user_targets if user_targets else [declare_synced_queue(rmq_stage)]
 
-    rmq_note(*(Note(TESTED, "all hosts lost power", (str(target.queue),)) for target in own))
-    judge_power_cut(rmq_stage, seen, rmq_budget, rmq_diagnose)
+        fault = power_cut_everywhere(rmq_stage.cluster, rmq_stage.entry_proxies)
+        outage = cut_power_under_load(rmq_stage, fault, targets, rmq_budget.of(COLD_START, "boot"))
+
+    for target in user_targets:
+        rmq_note(Note(TESTED, "all hosts lost power", (str(target.queue),)))
+    judge_power_cut(rmq_stage, outage, rmq_budget, rmq_diagnose)
 
 
 @pytest.mark.rmq_profile("nightly")
@@ -84,44 +96,59 @@ def test_power_cut_on_all_hosts_loses_no_confirmed_message(rmq_stage, rmq_budget
 def test_classic_queue_loses_confirmed_messages_in_a_power_cut(rmq_stage):
     """A durable classic queue confirms persistent messages before they reach the disk, so a power cut loses them."""
     home = rmq_stage.cluster.nodes[0]
-    target = to_target(home.api.queue(rmq_stage.cluster.vhost, rmq_stage.cluster.declare("classic.load", home=home)))
+    queue = rmq_stage.cluster.declare("classic.load", home=home)
+    target = to_target(home.api.queue(rmq_stage.cluster.vhost, queue))
     rmq_stage.expect_loss("live.*", reason="a classic queue does not sync before it confirms")
 
-    seen = cut_power_under_load(rmq_stage, power_cut_everywhere(rmq_stage.cluster), [target])
+    outage = cut_power_under_load(rmq_stage, power_cut_everywhere(rmq_stage.cluster), [target])
 
-    (stream,) = seen.history.streams
-    found = seen.describe_loss(stream) if count_lost(stream) else "no confirmed message was lost"
-    judge(observed("classic_queue_loses_messages", count_lost(stream) > 0, found))
+    (stream,) = outage.history.streams
+    lost = count_lost(stream)
+    reason = outage.describe_loss(stream) if lost else "no confirmed message was lost"
+    judge(check("classic_queue_loses_messages", lost > 0, reason))
 
 
 def declare_synced_queue(stage: Stage) -> Target:
-    """Declare a quorum queue, even on two brokers: a loss in a mirrored queue of ours would not be the stack's fault."""
+    """Declare a quorum queue, even on two brokers: the stack is not to blame for a loss in a mirrored queue of ours."""
     home = stage.cluster.nodes[0]
-    return to_target(home.api.queue(stage.cluster.vhost, stage.quorum("quorum.load", home=home)))
+    queue = stage.quorum("quorum.load", home=home)
+    return to_target(home.api.queue(stage.cluster.vhost, queue))
 
 
-def choose_kinds(stage: Stage, found: UserQueues, note: Callable[..., None]) -> list[Sequence[Target]]:
+def choose_kinds(stage: Stage, declared: UserQueues, note: Callable[..., None]) -> list[Sequence[Target]]:
     """Return the kinds of the user's queues that keep a backlog until it is read. In others, a loss proves nothing."""
-    plan = plan_load(stage, found.queues)
-    kinds = [[one for one in kind if not limits_in_reach(one.queue, LONGEST_WAIT)] for kind in plan.kinds]
-    if brief := tuple(str(one.queue) for one in plan.targets if limits_in_reach(one.queue, LONGEST_WAIT)):
-        note(Note(NOT_TESTED, "a power cut, because its limits or timers would drop the backlog meanwhile", brief))
-    note(*found.notes)
-    return [part for kind in kinds for part in split_by_recovery_point(stage, kind)]
+    plan = plan_load(stage, declared.queues)
+    dropping = tuple(str(target.queue) for target in plan.targets if not keeps_backlog(target))
+    if dropping:
+        note(Note(NOT_TESTED, "a power cut, because its limits or timers would drop the backlog meanwhile", dropping))
+    note(*declared.notes)
+
+    kinds: list[Sequence[Target]] = []
+    for kind in plan.kinds:
+        targets = [target for target in kind if keeps_backlog(target)]
+        kinds.extend(split_by_recovery_point(stage, targets))
+    return kinds
 
 
-def judge_power_cut(stage: Stage, seen: PowerCut, budget: Budgets, diagnose: Diagnoser) -> None:
-    served = f"publishers were {'' if seen.is_served else 'not '}served within {SERVED_WITHIN} of the stack's recovery"
-    if seen.problems:
-        stage.chaos.stayed_down = stage.is_broken_off = True  # the lease need not wait for it again
-        reason = f"the stack did not become healthy after its boot: {format_list(seen.problems, separator='; ')}"
-        judge(*check_loss(stage, seen), check("whole_again", False, reason, diagnose(Symptom.FORMED), timed=True))
+def keeps_backlog(target: Target) -> bool:
+    return not limits_in_reach(target.queue, LONGEST_WAIT)
+
+
+def judge_power_cut(stage: Stage, outage: PowerCut, budget: Budgets, diagnose: Diagnoser) -> None:
+    """Check that the stack booted by itself, serves publishers again, and has kept its messages and definitions."""
+    if outage.problems:
+        stage.abandon_stack()
+        reason = f"the stack did not become healthy after its boot: {format_list(outage.problems, separator='; ')}"
+        judge(*check_loss(stage, outage), check("whole_again", False, reason, diagnose(Symptom.FORMED), timed=True))
+
+    outcome = "served" if outage.is_served else "not served"
+    served = f"publishers were {outcome} within {SERVED_WITHIN} of the stack's recovery"
     judge(
-        *check_loss(stage, seen),
-        check_healthy(seen.healthy_after, budget, diagnose),
-        mark_time_limit(check("publishers_are_served_again", seen.is_served, served), SERVED_WITHIN),
+        *check_loss(stage, outage),
+        check_healthy(outage.healthy_after, budget, diagnose),
+        mark_time_limit(check("publishers_are_served_again", outage.is_served, served), SERVED_WITHIN),
     )
-    require(not seen.has_spent_load, "a publisher had sent its last message, so its recovery was not observed")
+    require(not outage.has_spent_load, "a publisher had sent its last message, so its recovery was not observed")
     judge_resources(inspect_resources(stage.stack, stage.lossy_queues), diagnose)
-    if any(stream.delivered.count() for stream in seen.history.streams):
-        verify(seen.history, *UNIVERSAL[1:])
+    if any(stream.delivered.count() for stream in outage.history.streams):
+        verify(outage.history, *INTEGRITY_CHECKERS)

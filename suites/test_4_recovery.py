@@ -19,8 +19,8 @@ from experiments.restart.start_alone import (
     watch_waiting,
 )
 from experiments.restart.whole_cluster import check_healthy, check_messages_kept, restart_under_load, seconds_since_heal
+from experiments.waits import read_counter
 
-from pytest_rmqha.checkers.observed import observed
 from pytest_rmqha.testing import (
     ALLOW_FAILED_BOOT,
     BROKER_KILL,
@@ -53,10 +53,16 @@ from pytest_rmqha.testing import (
     verify,
 )
 
-pytestmark = [pytest.mark.rmq_requires("majority", "quorum", "all_disc"), pytest.mark.rmq_profile("weekly")]
+pytestmark = [
+    pytest.mark.rmq_safety_checks,
+    pytest.mark.rmq_requires("majority", "quorum", "all_disc"),
+    pytest.mark.rmq_profile("weekly"),
+]
+
 
 TRIES = 2  # the retry limit that compose/variants/short-wait configures
-EARLY, LATE = "before.the.stop", "after.the.stop"
+EARLY = "before.the.stop"
+LATE = "after.the.stop"
 Ports = frozenset[int]
 BootStage = Callable[[Node, float], bool]
 """Returns whether a broker that was started at the given time has reached a stage of its boot."""
@@ -75,24 +81,24 @@ MAX_ATTEMPTS = 3
 def test_the_first_stopped_broker_started_alone_gives_up_and_says_why(rmq_stage):
     """All nodes get SIGTERM in turn. Only the last has the latest state, so the first, started alone, waits for it.
     Its boot must fail after 2 tries of 5 s (by default, ten of 30 s). No persistent message may be lost."""
-    a, b, c = rmq_stage.cluster.nodes
+    first, second, third = rmq_stage.cluster.nodes
     boots = []
-    stop_all = stopped_whole(rmq_stage.cluster, stop=(a, b, c), start=(a, c, b))
+    stop_all = stopped_whole(rmq_stage.cluster, stop=(first, second, third), start=(first, third, second))
 
     def start_the_first_until_it_gives_up() -> None:
-        started = start_timed(a)
+        started = start_timed(first)
         try:
-            boots.append(watch_failing_boot(a, started))
+            boots.append(watch_failing_boot(first, started))
         finally:
-            start_in_order((c, b))
-            start_stopped_nodes((a,), c)
+            start_in_order((third, second))
+            start_stopped_nodes((first,), third)
 
     title = "cluster stopped in the order 1, 2, 3; node 1 started alone until its boot fails, then 3 and 2"
     restart = restart_under_load(rmq_stage, replace(stop_all, title=title, heal=start_the_first_until_it_gives_up))
 
     boot = boots[0]
     gave_up = boot.tries >= TRIES and boot.logged_failure and not boot.served
-    judge(observed("boot_fails_without_peers", gave_up, f"a broker that starts alone must give up and log why: {boot}"))
+    judge(check("boot_fails_without_peers", gave_up, f"a broker that starts alone must give up and log why: {boot}"))
     judge(check_messages_kept(restart, name="failed_boot_loses_no_messages"))
     verify(restart.history, *build_safety_checkers())
 
@@ -101,21 +107,20 @@ def test_the_first_stopped_broker_started_alone_gives_up_and_says_why(rmq_stage)
 @pytest.mark.rmq_scenario("B4")
 @pytest.mark.rmq_requires("three_nodes", "mnesia")
 @experiment(seconds=145, symptoms=[Symptom.FORMED])
-def test_brokers_started_in_the_order_of_the_stop_serve_nobody_before_the_last_one_is_there(
-    rmq_stage, rmq_budget, rmq_diagnose
-):
+def test_brokers_started_in_stop_order_wait_for_the_last_one(rmq_stage, rmq_budget, rmq_diagnose):
     """Only the last broker to stop has the latest state, so the first two must serve no client before it starts."""
-    a, b, c = rmq_stage.cluster.nodes
-    waits, ports_of_first = [], []
-    stop_all = stopped_whole(rmq_stage.cluster, stop=(a, b, c), start=(a, b, c))
+    first, second, third = rmq_stage.cluster.nodes
+    waits = []
+    ports_of_first = []
+    stop_all = stopped_whole(rmq_stage.cluster, stop=(first, second, third), start=(first, second, third))
 
     def start_one_by_one() -> None:
         try:
-            for node in (a, b):
+            for node in (first, second):
                 waits.append(watch_waiting(node, start_timed(node), rmq_stage.line))
-            ports_of_first.append(client_ports(listening_ports(a)))
+            ports_of_first.append(client_ports(listening_ports(first)))
         finally:
-            start_in_order((a, b, c))
+            start_in_order((first, second, third))
 
     title = "cluster stopped in the order 1, 2, 3 and started one node at a time in the same order"
     restart = restart_under_load(rmq_stage, replace(stop_all, title=title, heal=start_one_by_one))
@@ -126,6 +131,7 @@ def test_brokers_started_in_the_order_of_the_stop_serve_nobody_before_the_last_o
     judge(check("each_waits_for_the_last_one", waited, reason, rmq_diagnose(Symptom.FORMED), timed=not has_served))
     judge(check_healthy(restart.healthy_after, rmq_budget, rmq_diagnose))
     judge(check_messages_kept(restart, rmq_diagnose))
+
     stall = extend_by_watch_time(rmq_budget.of(COLD_START, "publishing"), *waits)
     verify(restart.history, *build_checkers(rmq_budget, COLD_START, rmq_diagnose, stall=stall))
 
@@ -135,9 +141,10 @@ def test_brokers_started_in_the_order_of_the_stop_serve_nobody_before_the_last_o
 @pytest.mark.rmq_requires("three_nodes", "mnesia", "disposable")
 @experiment(seconds=75)
 def test_force_boot_loses_changes_made_after_the_node_stopped(rmq_stage):
-    """``force_boot`` starts the broker that was stopped first, and loses what was declared and confirmed after its stop."""
-    cluster, (a, b, c) = rmq_stage.cluster, rmq_stage.cluster.nodes
-    workload = rmq_stage.workload(cluster.declare(EARLY, home=a), quiet_clients=False)
+    """``force_boot`` starts the broker that stopped first, and loses what was declared and confirmed after its stop."""
+    cluster = rmq_stage.cluster
+    first, second, third = cluster.nodes
+    workload = rmq_stage.workload(cluster.declare(EARLY, home=first), quiet_clients=False)
     rmq_stage.expect_loss(LATE, reason="the broker that is forced to boot does not know the queue")
     workload.prepare()
     rmq_stage.fill_queues(workload, [EARLY], MESSAGES)
@@ -145,32 +152,33 @@ def test_force_boot_loses_changes_made_after_the_node_stopped(rmq_stage):
 
     def force_the_first() -> None:
         try:
-            if a.state() != ServiceState.RUNNING:
-                a.offline("rabbitmqctl", "force_boot")
-                starts.append(watch_solo_start(a, start_timed(a)))
+            if first.state() != ServiceState.RUNNING:
+                first.offline("rabbitmqctl", "force_boot")
+                starts.append(watch_solo_start(first, start_timed(first)))
         finally:
-            start_in_order((c, b, a))
+            start_in_order((third, second, first))
 
-    with rmq_stage.chaos.inject(stopped(cluster, a)):
-        cluster.declare(LATE, home=c)
+    with rmq_stage.chaos.inject(stopped(cluster, first)):
+        cluster.declare(LATE, home=third)
         rmq_stage.fill_queues(workload, [LATE], MESSAGES)
-        knew = frozenset(str(node) for node in (b, c) if cluster.count_remaining(LATE, node) is not None)
-        confirmed = {queue: workload.progress()[queue][0] for queue in (EARLY, LATE)}
-        others = stopped_whole(cluster, stop=(b, c), start=(b, c))
-        title = f"{b} and {c} stopped as well, {a} forced to boot before they start"
+        informed = {str(node) for node in (second, third) if cluster.count_remaining(LATE, node) is not None}
+        confirmed = {queue: read_counter(workload, queue, "confirmed") for queue in (EARLY, LATE)}
+        others = stopped_whole(cluster, stop=(second, third), start=(second, third))
+        title = f"{second} and {third} stopped as well, {first} forced to boot before they start"
         with rmq_stage.chaos.inject(replace(others, title=title, heal=force_the_first)):
             pass
-    left = {queue: cluster.count_remaining(queue, a) for queue in (EARLY, LATE)}
+    left = {queue: cluster.count_remaining(queue, first) for queue in (EARLY, LATE)}
     workload.read_back(left)
 
     require_confirmed(confirmed, MESSAGES)
-    require(len(knew) == 2, f"the later queue was known only to {format_names(knew)}")
+    require(len(informed) == 2, f"the later queue was known only to {format_names(informed)}")
+
     later = f"{left[LATE] or 0} of {MESSAGES} messages confirmed after its stop remain; expected 0"
     earlier = f"{left[EARLY] or 0} of {MESSAGES} messages confirmed before its stop remain; all are required"
     judge(
-        observed("forced_node_boots_alone", starts[0].after is not None, describe_boot("the forced broker", starts[0])),
-        observed("later_queue_is_lost", not left[LATE], later),
-        observed("earlier_queue_is_kept", left[EARLY] == MESSAGES, earlier),
+        check("forced_node_boots_alone", starts[0].after is not None, describe_boot("the forced broker", starts[0])),
+        check("later_queue_is_lost", not left[LATE], later),
+        check("earlier_queue_is_kept", left[EARLY] == MESSAGES, earlier),
     )
 
 
@@ -186,7 +194,8 @@ def test_a_broker_killed_while_it_boots_joins_when_it_is_started_again(rmq_stage
     """A broker is killed, and twice more while it boots, as a service manager with a short start timeout would do."""
     keeper, victim, *_ = rmq_stage.cluster.nodes
     workload = rmq_stage.workload_led_by(keeper)
-    boot_stages = (is_reachable, is_reachable if rmq_stage.line.metadata_needs_majority else reports_waiting)
+    second_stage = is_reachable if rmq_stage.line.metadata_needs_majority else reports_waiting
+    boot_stages = (is_reachable, second_stage)
     served: list[Ports] = []  # client ports open at each kill; none if it was still booting
 
     with workload.running():
@@ -195,7 +204,9 @@ def test_a_broker_killed_while_it_boots_joins_when_it_is_started_again(rmq_stage
             workload.await_progress(within=seconds(15))
         healthy_after = seconds_since_heal(rmq_stage.events)
 
-    require(not any(served), f"{victim} already listened on {format_names(set().union(*served))}")
+    open_ports = set().union(*served)
+    require(not open_ports, f"{victim} already listened on {format_names(open_ports)}")
+
     recovery = rmq_budget.of(REJOIN, "recovery")
     judge(check_time("joined_again", healthy_after, recovery, str(victim), "rejoin the cluster"))
     verify(workload.history, *build_checkers(rmq_budget, BROKER_KILL, rmq_diagnose))
@@ -207,38 +218,49 @@ def test_a_broker_killed_while_it_boots_joins_when_it_is_started_again(rmq_stage
 def test_cluster_boots_after_a_lost_node_is_forgotten_offline(rmq_observe):
     """All nodes get SIGKILL in turn, and the last loses its disk. After ``forget_cluster_node --offline``, the second
     must boot alone. Both survivors must forget the lost node, and its unreplicated queue must be gone."""
-    seen = rmq_observe(lose_disk_of_last_stopped_node)
+    recovery = rmq_observe(lose_disk_of_last_stopped_node)
 
-    require(seen.confirmed[PLAIN] == MESSAGES, f"{seen.confirmed[PLAIN]} of {MESSAGES} messages were confirmed")
-    without = seen.without
-    forgotten = bool(without.members) and all(names == seen.survivors for names in without.members.values())
-    only = f"{PLAIN} existed only on {seen.lost} and must be gone; messages: {format_remaining(seen.left_after)}"
-    members = f"the survivors must forget {seen.lost}; members by node: {format_groups(without.members)}"
-    alone = without.alone
+    require(recovery.confirmed[PLAIN] == MESSAGES, f"{recovery.confirmed[PLAIN]} of {MESSAGES} messages were confirmed")
+
+    survivors_only = recovery.without
+    forgotten = bool(survivors_only.members) and all(
+        names == recovery.survivors for names in survivors_only.members.values()
+    )
+    deleted = (
+        f"{PLAIN} existed only on {recovery.lost} and must be gone; messages: {format_remaining(recovery.left_after)}"
+    )
+    members = f"the survivors must forget {recovery.lost}; members by node: {format_groups(survivors_only.members)}"
+    alone = survivors_only.alone
     judge(
         check("a_survivor_boots", alone.after is not None, describe_boot("a survivor", alone), timed=True),
-        observed("lost_node_is_forgotten", forgotten, members),
-        observed("queue_of_lost_node_is_deleted", seen.left_after[PLAIN] is None, only),
+        check("lost_node_is_forgotten", forgotten, members),
+        check("queue_of_lost_node_is_deleted", recovery.left_after[PLAIN] is None, deleted),
     )
 
 
 @ALLOW_FAILED_BOOT
 @pytest.mark.rmq_scenario("S11")
 @pytest.mark.rmq_requires("three_nodes", "mirrors", "reference", "disposable")
-def test_a_mirror_that_was_stopped_takes_over_from_a_lost_master_with_all_messages(rmq_observe):
+def test_offline_forget_promotes_a_stopped_mirror_with_all_messages(rmq_observe):
     """All nodes get SIGKILL in turn, and the last, which leads a queue with ``ha-mode: all``, loses its disk.
     ``rabbitmqctl forget_cluster_node --offline`` on a survivor must promote a mirror with all 100 messages."""
-    seen = rmq_observe(lose_disk_of_last_stopped_node)
+    recovery = rmq_observe(lose_disk_of_last_stopped_node)
 
-    require(seen.led_before == seen.lost, f"{MIRRORED} was not led by the lost {seen.lost}")
-    require(seen.confirmed[MIRRORED] == MESSAGES, f"{seen.confirmed[MIRRORED]} of {MESSAGES} messages were confirmed")
-    left = (seen.without.left[MIRRORED], seen.left_after[MIRRORED])
-    reason = (
-        f"{seen.without.led_by or 'no node'} leads {MIRRORED} with {left[0] or 0} messages, and {left[1] or 0} after a blank "
-        f"broker joined; a survivor must lead it with all {MESSAGES}"
+    require(recovery.led_before == recovery.lost, f"{MIRRORED} was not led by the lost {recovery.lost}")
+    require(
+        recovery.confirmed[MIRRORED] == MESSAGES,
+        f"{recovery.confirmed[MIRRORED]} of {MESSAGES} messages were confirmed",
     )
-    is_promoted = seen.without.led_by in seen.survivors and left == (MESSAGES, MESSAGES)
-    judge(observed("a_stopped_mirror_is_promoted", is_promoted, reason))
+
+    leader = recovery.without.led_by
+    left_at_first = recovery.without.left[MIRRORED]
+    left_at_end = recovery.left_after[MIRRORED]
+    reason = (
+        f"{leader or 'no node'} leads {MIRRORED} with {left_at_first or 0} messages, "
+        f"and {left_at_end or 0} after a blank broker joined; a survivor must lead it with all {MESSAGES}"
+    )
+    is_promoted = leader in recovery.survivors and left_at_first == left_at_end == MESSAGES
+    judge(check("a_stopped_mirror_is_promoted", is_promoted, reason))
 
 
 def interrupt_boot(cluster: Cluster, node: Node, boot_stages: Sequence[BootStage], served: list[Ports]) -> Fault:
@@ -249,7 +271,8 @@ def interrupt_boot(cluster: Cluster, node: Node, boot_stages: Sequence[BootStage
 
     def inject() -> None:
         node.kill()
-        served.extend(_start_and_kill(node, has_reached) for has_reached in boot_stages)
+        for has_reached in boot_stages:
+            served.append(_start_and_kill(node, has_reached))
 
     title = f"{node} killed, and {len(boot_stages)} times again while it boots"
     return replace(killed(cluster, node), title=title, inject=inject)
@@ -273,11 +296,16 @@ def _await_boot(node: Node, since: float, has_reached: BootStage) -> Ports:
 
     def poll() -> tuple[bool, Ports]:
         ports = listening_ports(node)
-        return DISTRIBUTION in ports and has_reached(node, since), client_ports(ports)
+        is_at_stage = DISTRIBUTION in ports and has_reached(node, since)
+        return is_at_stage, client_ports(ports)
+
+    def is_at_or_past_stage(progress: tuple[bool, Ports]) -> bool:
+        is_at_stage, open_ports = progress
+        return is_at_stage or bool(open_ports)
 
     _, served = await_match(
         poll,
-        lambda seen: seen[0] or bool(seen[1]),
+        is_at_or_past_stage,
         what=f"{node} to reach the middle of its boot",
         within=seconds(30),
         every=0.05,

@@ -16,7 +16,6 @@ from experiments.restart.whole_cluster import (
     restart_under_load,
 )
 
-from pytest_rmqha.checkers.observed import observed
 from pytest_rmqha.testing import (
     ALLOW_FAILED_BOOT,
     COLD_START,
@@ -34,7 +33,11 @@ from pytest_rmqha.testing import (
     verify,
 )
 
-pytestmark = [pytest.mark.rmq_requires("majority", "quorum", "all_disc"), ALLOW_FAILED_BOOT]
+pytestmark = [
+    pytest.mark.rmq_safety_checks,
+    pytest.mark.rmq_requires("majority", "quorum", "all_disc"),
+    ALLOW_FAILED_BOOT,
+]
 
 
 @pytest.mark.rmq_scenario("B1")
@@ -42,14 +45,15 @@ pytestmark = [pytest.mark.rmq_requires("majority", "quorum", "all_disc"), ALLOW_
 def test_a_cluster_that_starts_with_the_node_stopped_last_keeps_everything(rmq_observe, rmq_budget, rmq_diagnose):
     """All nodes get SIGTERM in turn under load, and start in reverse order. On Mnesia, the last must boot alone.
     A replicated and an unreplicated durable queue must each keep their 100 persistent messages."""
-    seen = rmq_observe(restart_cluster_in_reverse_order)
+    cold_start = rmq_observe(restart_cluster_in_reverse_order)
 
-    if (alone := seen.alone) is not None:
+    alone = cold_start.alone
+    if alone is not None:
         is_up = alone.as_documented
         judge(check("the_last_stopped_starts_alone", is_up, str(alone), rmq_diagnose(Symptom.FORMED), timed=True))
-    judge(check_healthy(seen.restart.healthy_after, rmq_budget, rmq_diagnose))
-    judge(check_messages_kept(seen.restart, rmq_diagnose))
-    verify(seen.restart.history, *build_checkers(rmq_budget, COLD_START, rmq_diagnose))
+    judge(check_healthy(cold_start.restart.healthy_after, rmq_budget, rmq_diagnose))
+    judge(check_messages_kept(cold_start.restart, rmq_diagnose))
+    verify(cold_start.restart.history, *build_checkers(rmq_budget, COLD_START, rmq_diagnose))
 
 
 @pytest.mark.rmq_scenario("B3")
@@ -68,9 +72,10 @@ def test_the_first_stopped_node_waits_for_the_last_one_and_all_join(rmq_stage, r
         finally:
             start_in_order(others[::-1])
 
-    numbers = [str(number) for number in range(1, len(others) + 2)]
-    then = f"{', '.join(numbers[:1:-1])} and 2"
-    title = f"cluster stopped in the order {', '.join(numbers)}; node 1 started alone, then {then}"
+    node_count = len(rmq_stage.cluster.nodes)
+    stop_order = ", ".join(str(number) for number in range(1, node_count + 1))
+    last_to_third = ", ".join(str(number) for number in range(node_count, 2, -1))
+    title = f"cluster stopped in the order {stop_order}; node 1 started alone, then {last_to_third} and 2"
     restart = restart_under_load(rmq_stage, replace(stop_all, title=title, heal=start_the_first_alone))
 
     wait = waits[0]
@@ -78,6 +83,7 @@ def test_the_first_stopped_node_waits_for_the_last_one_and_all_join(rmq_stage, r
     judge(check("the_first_stopped_waits", wait.waited, reason, rmq_diagnose(Symptom.FORMED), timed=not wait.served))
     judge(check_healthy(restart.healthy_after, rmq_budget, rmq_diagnose))
     judge(check_messages_kept(restart, rmq_diagnose))
+
     stall = extend_by_watch_time(rmq_budget.of(COLD_START, "publishing"), wait)
     verify(restart.history, *build_checkers(rmq_budget, COLD_START, rmq_diagnose, stall=stall))
 
@@ -96,21 +102,21 @@ def test_killing_every_broker_at_once_keeps_what_was_confirmed_and_persistent(rm
 
 @pytest.mark.rmq_profile("nightly")
 @pytest.mark.rmq_scenario("B5")
-def test_a_cluster_stopped_and_started_all_at_once_boots_with_every_queue_running(
-    rmq_observe, rmq_budget, rmq_diagnose
-):
+def test_every_queue_runs_after_simultaneous_cluster_restart(rmq_observe, rmq_budget, rmq_diagnose):
     """All nodes get SIGTERM under load. An unreplicated durable queue must also keep its 100 persistent messages."""
-    seen = rmq_observe(restart_all_nodes_at_once)
+    restart = rmq_observe(restart_all_nodes_at_once)
 
-    confirmed, delivered = seen.confirmed["persistent.durable"], seen.delivered["persistent.durable"]
+    confirmed = restart.confirmed["persistent.durable"]
+    delivered = restart.delivered["persistent.durable"]
     require(confirmed == PERSISTENT, f"{confirmed} of {PERSISTENT} messages were confirmed before the stop")
-    judge(check_healthy(seen.healthy_after, rmq_budget, rmq_diagnose))
+    judge(check_healthy(restart.healthy_after, rmq_budget, rmq_diagnose))
+
     survived = f"{delivered} of {PERSISTENT} persistent messages survived the restart; all are required"
     judge(
-        seen.check_queues_run("every_durable_queue_runs", rmq_diagnose(Symptom.FORMED)),
+        restart.check_queues_run("every_durable_queue_runs", rmq_diagnose(Symptom.FORMED)),
         check("persistent_messages_are_left", delivered == PERSISTENT, survived, rmq_diagnose(Symptom.FORMED)),
     )
-    verify(seen.history, *build_checkers(rmq_budget, COLD_START, rmq_diagnose))
+    verify(restart.history, *build_checkers(rmq_budget, COLD_START, rmq_diagnose))
 
 
 @pytest.mark.rmq_profile("nightly")
@@ -118,34 +124,37 @@ def test_a_cluster_stopped_and_started_all_at_once_boots_with_every_queue_runnin
 def test_cluster_restart_keeps_only_durable_objects_and_stored_messages(rmq_observe, rmq_series):
     """All nodes get SIGTERM at once. Only durable queues, exchanges (on Khepri, all) and their bindings may return.
     A durable classic queue must keep only its persistent messages, and a quorum queue its transient ones too."""
-    seen = rmq_observe(restart_all_nodes_at_once)
+    restart = rmq_observe(restart_all_nodes_at_once)
 
-    confirmed, kept = seen.confirmed, kept_by(rmq_series)
+    confirmed = restart.confirmed
+    kept = kept_by(rmq_series)
     require(confirmed["transient.durable"] == TRANSIENT, "the durable queue did not confirm every transient message")
-    if seen.non_durable_queue:
+    if restart.non_durable_queue:
         is_filled = confirmed["persistent.nondurable"] == PERSISTENT
         require(is_filled, "the non-durable queue did not confirm every message")
-    seen.require_objects()
-    found = f"objects after the restart: {format_groups(seen.objects_after)}; expected {format_names(kept)}"
-    judge(observed("objects_kept", all(after == kept for after in seen.objects_after.values()), found))
-    judge(seen.check_messages("only_stored_messages_survive"))
+    restart.require_objects()
+    reason = f"objects after the restart: {format_groups(restart.objects_after)}; expected {format_names(kept)}"
+    all_kept = all(objects == kept for objects in restart.objects_after.values())
+    judge(check("objects_kept", all_kept, reason))
+    judge(restart.check_messages("only_stored_messages_survive"))
 
 
 @pytest.mark.rmq_profile("nightly")
 @pytest.mark.rmq_scenario("B6", kind="demonstration")
 def test_broker_started_alone_after_all_were_killed_waits_for_its_peers(rmq_observe):
     """One node gets SIGKILL under load, and then all the others. The node that died first is started alone."""
-    seen = rmq_observe(kill_all_nodes_and_start_one)
+    restart = rmq_observe(kill_all_nodes_and_start_one)
 
-    judge(observed("node_waits_for_its_peers", seen.peer_wait.waited, f"the broker must wait; it was {seen.peer_wait}"))
+    wait = restart.peer_wait
+    judge(check("node_waits_for_its_peers", wait.waited, f"the broker must wait; it was {wait}"))
 
 
 @pytest.mark.rmq_profile("nightly")
 @pytest.mark.rmq_scenario("B6", kind="promise")
 def test_cluster_recovers_when_one_broker_starts_first_after_all_were_killed(rmq_observe, rmq_budget, rmq_diagnose):
-    """One node gets SIGKILL under load, and then all the others. It is started alone, and they follow while it waits."""
-    seen = rmq_observe(kill_all_nodes_and_start_one)
+    """One node gets SIGKILL under load, then all the others. It is started alone, and they follow while it waits."""
+    restart = rmq_observe(kill_all_nodes_and_start_one)
 
-    judge(check_healthy(seen.healthy_after, rmq_budget, rmq_diagnose))
-    stall = extend_by_watch_time(rmq_budget.of(COLD_START, "publishing"), seen.peer_wait)
-    verify(seen.history, *build_checkers(rmq_budget, COLD_START, rmq_diagnose, stall=stall))
+    judge(check_healthy(restart.healthy_after, rmq_budget, rmq_diagnose))
+    stall = extend_by_watch_time(rmq_budget.of(COLD_START, "publishing"), restart.peer_wait)
+    verify(restart.history, *build_checkers(rmq_budget, COLD_START, rmq_diagnose, stall=stall))

@@ -12,7 +12,6 @@ from experiments.restart.start_alone import await_clustered, watch_excluded
 from experiments.restart.whole_cluster import ClusterName, restart_cluster_in_reverse_order
 from experiments.waits import await_counter, read_counter
 
-from pytest_rmqha.checkers.observed import observed
 from pytest_rmqha.faults.membership import running_by_itself
 from pytest_rmqha.lease import LOAD_USER
 from pytest_rmqha.outside import BrokerApi
@@ -28,6 +27,7 @@ from pytest_rmqha.testing import (
     History,
     InvariantNotUpheld,
     Node,
+    Replicas,
     Stage,
     ToolFailed,
     Verdict,
@@ -39,6 +39,8 @@ from pytest_rmqha.testing import (
     check_time,
     clock,
     experiment,
+    find_clients,
+    find_event,
     format_count,
     format_groups,
     format_names,
@@ -47,17 +49,21 @@ from pytest_rmqha.testing import (
     join_by_hand,
     judge,
     left_by_reset,
+    read_end_time,
     require,
     require_confirmed,
     seconds,
     verify,
 )
 
-pytestmark = pytest.mark.rmq_requires("majority", "quorum")
+pytestmark = [pytest.mark.rmq_safety_checks, pytest.mark.rmq_requires("majority", "quorum")]
 
-ALONE, REPLICATED = "on.one.broker", "on.every.broker"
+
+UNREPLICATED = "on.one.broker"
+REPLICATED = "on.every.broker"
 MESSAGES = 100
-REFUSAL = "rejected. Invalid challenge reply"
+NUMBER = re.compile(r"\d+")  # the "2" in what rabbitmqctl eval prints
+REFUSAL = "rejected. Invalid challenge reply"  # what a broker logs about a peer with another cookie
 ALLOW_FAILED_START = pytest.mark.rmq_allows_log(
     r"the broker ended with (1|137) by itself|Crash dump is being written",
     reason="a broker does not start if its cookie file is readable by others; the service manager restarts it",
@@ -65,7 +71,9 @@ ALLOW_FAILED_START = pytest.mark.rmq_allows_log(
 
 QUEUE = "ha.load"
 PARKED_MESSAGES = 200
-PARKED, DOOMED, CONSUMER = "other-vhost.parked", "other-vhost.doomed", "c.other-vhost"
+PARKED = "other-vhost.parked"  # the messages that wait in the second vhost
+DOOMED = "other-vhost.doomed"  # the publisher that is connected when that vhost is deleted
+CONSUMER = "c.other-vhost"
 
 
 @pytest.mark.rmq_scenario("C9")
@@ -74,41 +82,57 @@ def test_definitions_declared_while_a_node_is_down_reach_every_node(
     rmq_observe, rmq_budget, rmq_diagnose, rmq_topology
 ):
     """A queue, an exchange, a binding, a policy and a user are declared between a node's SIGKILL and its restart."""
-    seen = rmq_observe(the_leaders_node_is_killed)
+    kill = rmq_observe(the_leaders_node_is_killed)
 
-    exports, declared = seen.exports_after, seen.declared_during
-    missing = {node: [name for kind in declared for name in declared[kind] - exports[node][kind]] for node in exports}
+    exports = kill.exports_after
+    declared = kill.declared_during
+    missing: dict[str, list[str]] = {node: [] for node in exports}
+    for node, exported in exports.items():
+        for kind, names in declared.items():
+            missing[node].extend(names - exported[kind])
+
     is_complete = len(exports) == len(rmq_topology.brokers) and all(declared.values()) and not any(missing.values())
-    reason = f"every broker must export what was declared during the outage ({format_groups(declared)}); missing: {format_groups(missing)}"
-    judge(observed("definitions_reach_every_node", is_complete, reason))
-    verify(seen.history, *build_checkers(rmq_budget, BROKER_KILL, rmq_diagnose))
+    reason = (
+        f"every broker must export what was declared during the outage ({format_groups(declared)}); "
+        f"missing: {format_groups(missing)}"
+    )
+    judge(check("definitions_reach_every_node", is_complete, reason))
+    verify(kill.history, *build_checkers(rmq_budget, BROKER_KILL, rmq_diagnose))
 
 
 @ALLOW_FAILED_BOOT
 @pytest.mark.rmq_scenario("C14")
 @pytest.mark.rmq_requires("all_disc")
-def test_a_cluster_name_is_the_same_on_every_node_and_through_the_vip_after_a_restart(rmq_observe):
+def test_every_node_reports_the_same_cluster_name_after_restart(rmq_observe):
     """The cluster is renamed through the management API; all nodes then get SIGTERM and start in reverse order.
     The new name must remain, unless the configuration sets ``cluster_name``, which each boot restores."""
-    seen = rmq_observe(restart_cluster_in_reverse_order)
+    cold_start = rmq_observe(restart_cluster_in_reverse_order)
 
-    judge(check_cluster_name(seen.name))
+    judge(check_cluster_name(cold_start.name))
 
 
-def check_cluster_name(seen: ClusterName) -> Verdict:
+def check_cluster_name(renaming: ClusterName) -> Verdict:
     """Check that every node reports the name that was set, or the configured name, which each boot restores."""
-    set_to, names = seen.set_to, seen.reported
-    sources = seen.brokers + seen.management_at_the_vip
-    expected = seen.configured or {set_to}
-    rule = f"; each boot restores {format_names(expected)} from the configuration" if seen.configured else ""
-    given = set(names) - {""}  # the entry point gives no name if no login succeeded in time
-    return check(
-        "one_cluster_name",
-        len(names) == sources and len(set(names)) == 1 and expected.issuperset(names),
-        f"the cluster name was set to {set_to}{rule}; all nodes{' and the entry point' if seen.management_at_the_vip else ''} must "
-        f"report it ({len(names)} of {sources} responded: {format_names({name or 'no name' for name in names})})",
-        timed="" in names and len(given) == 1 and given <= expected,
-    )
+    names = renaming.reported
+    expected = renaming.configured or {renaming.set_to}
+    if renaming.management_at_the_vip:
+        sources = "all nodes and the entry point"
+        source_count = renaming.brokers + 1
+    else:
+        sources = "all nodes"
+        source_count = renaming.brokers
+    all_agree = len(names) == source_count and len(set(names)) == 1 and expected.issuperset(names)
+
+    # The entry point gives no name if no login succeeded in time.
+    given = set(names) - {""}
+    is_only_late = "" in names and len(given) == 1 and given <= expected
+
+    reason = f"the cluster name was set to {renaming.set_to}"
+    if renaming.configured:
+        reason += f"; each boot restores {format_names(expected)} from the configuration"
+    responses = format_names({name or "no name" for name in names})
+    reason += f"; {sources} must report it ({len(names)} of {source_count} responded: {responses})"
+    return check("one_cluster_name", all_agree, reason, timed=is_only_late)
 
 
 @pytest.mark.rmq_profile("nightly")
@@ -120,7 +144,8 @@ def test_a_broker_leaves_by_reset_and_joins_again_by_hand_under_load(rmq_stage, 
     cluster = rmq_stage.cluster
     keeper, third, leaver = cluster.nodes
     workload = rmq_stage.workload_led_by(keeper)
-    before, copies_before = list_members(cluster.nodes), list_replicas(cluster, workload.queues)
+    before = list_members(cluster.nodes)
+    copies_before = list_replicas(cluster, workload.queues)
 
     with workload.running():
         with rmq_stage.chaos.inject(left_by_reset(cluster, rmq_stage.links, leaver, through=keeper)):
@@ -134,12 +159,15 @@ def test_a_broker_leaves_by_reset_and_joins_again_by_hand_under_load(rmq_stage, 
             grow_replicas(leaver, keeper)
             await_fully_replicated(cluster, workload.queues)
             joined_after = clock.now() - began
-        after, copies_after = list_members(cluster.nodes), list_replicas(cluster, workload.queues)
+        after = list_members(cluster.nodes)
+        copies_after = list_replicas(cluster, workload.queues)
 
-    everyone, remaining = {node.name for node in cluster.nodes}, {keeper.name, third.name}
+    everyone = {node.name for node in cluster.nodes}
+    remaining = {keeper.name, third.name}
     require(all(copies == everyone for copies in copies_before.values()), "a queue had too few replicas at first")
-    is_reset = alone == ({leaver.name} if rmq_stage.line.forms_alone_in_time else set())
-    require(is_reset, f"before it rejoined, {leaver.name} saw {format_names(alone)} running")
+    if rmq_stage.line.forms_alone_in_time:
+        require(alone == {leaver.name}, f"before it rejoined, {leaver.name} saw {format_names(alone)} running")
+
     judge(
         check_groups("only_the_reset_node_leaves", "members after the reset", while_out, remaining),
         check_groups("replicas_stay_on_remaining_nodes", "replicas after the reset", copies_while_out, remaining),
@@ -147,16 +175,16 @@ def test_a_broker_leaves_by_reset_and_joins_again_by_hand_under_load(rmq_stage, 
         check_groups("membership_is_restored", "members after the rejoin", after, everyone),
         check_groups("replicas_are_restored", "replicas after the rejoin", copies_after, everyone),
     )
-    judge(
-        check_time("joined_again", joined_after, rmq_budget.of(REJOIN, "recovery"), leaver.name, "rejoin the cluster")
-    )
+
+    limit = rmq_budget.of(REJOIN, "recovery")
+    judge(check_time("joined_again", joined_after, limit, leaver.name, "rejoin the cluster"))
     verify(workload.history, *build_checkers(rmq_budget, BROKER_KILL, rmq_diagnose))
 
 
 def check_groups(name: str, subject: str, groups: Mapping[str, frozenset[str]], expected: set[str]) -> Verdict:
     """Check that every node or queue lists exactly the expected nodes."""
     reason = f"{subject}: {format_groups(groups)}; expected {format_names(expected)} for each"
-    return observed(name, all(nodes == expected for nodes in groups.values()), reason)
+    return check(name, all(nodes == expected for nodes in groups.values()), reason)
 
 
 @pytest.mark.rmq_allows_log(
@@ -168,26 +196,26 @@ def check_groups(name: str, subject: str, groups: Mapping[str, frozenset[str]], 
 @pytest.mark.rmq_requires("disposable")
 @experiment(seconds=35)
 def test_a_broker_with_another_cookie_is_kept_out_and_its_peers_say_why(rmq_stage, rmq_budget, rmq_diagnose):
-    """A broker restarts with another Erlang cookie. A peer must log the refusal, and the broker must serve no client."""
+    """A broker restarts with another Erlang cookie. It must serve no client, and a peer must log the refusal."""
     keeper, *others, outsider = rmq_stage.cluster.nodes
     workload = rmq_stage.workload_led_by(keeper)
 
     with workload.running(), rmq_stage.chaos.inject(another_cookie(rmq_stage.cluster, outsider)):
-        injected = next(e for e in rmq_stage.events if e.kind == "fault.injected")
+        injected = find_event(rmq_stage.events, "fault.injected")
         with rmq_stage.timeline.waiting("a peer to refuse the wrong cookie"):
             await_refusal(outsider, (keeper, *others), injected.at)
         workload.await_progress(within=seconds(15))
-        exclusion = watch_excluded(outsider, injected.at + float(str(injected.data["took"])), rmq_stage.line)
-        running = {str(n): n.running_peers() for n in (keeper, *others)}
+        exclusion = watch_excluded(outsider, read_end_time(injected), rmq_stage.line)
+        running = {str(node): node.running_peers() for node in (keeper, *others)}
 
     views = f"running nodes: {format_groups(running)}"
     is_out = all(outsider.name not in peers for peers in running.values())
     is_whole = all(len(peers) == len(running) for peers in running.values())
     ports = f"a refused broker must serve no client; open ports: {format_names(exclusion.served)}"
     judge(
-        observed("refused_node_stays_out", is_out, f"{outsider.name} must not join; {views}"),
-        observed("other_nodes_stay_clustered", is_whole, f"the cluster must not split; {views}"),
-        observed("refused_node_serves_no_clients", not exclusion.served, ports),
+        check("refused_node_stays_out", is_out, f"{outsider.name} must not join; {views}"),
+        check("other_nodes_stay_clustered", is_whole, f"the cluster must not split; {views}"),
+        check("refused_node_serves_no_clients", not exclusion.served, ports),
     )
     require(exclusion.proves_exclusion, f"only {format_count(exclusion.polls, 'poll')} in {exclusion.lasted:.0f} s")
     verify(workload.history, *build_checkers(rmq_budget, BROKER_KILL, rmq_diagnose))
@@ -200,32 +228,40 @@ def test_a_broker_with_another_cookie_is_kept_out_and_its_peers_say_why(rmq_stag
 def test_bad_cookie_permissions_and_wrong_cookie_are_reported(rmq_observe, rmq_budget, rmq_diagnose):
     """A node restarts with its Erlang cookie file world-readable, and then unreadable. Its log must name each cause.
     ``rabbitmqctl`` with a wrong ``--erlang-cookie`` must fail with ``Erlang distribution failed``."""
-    seen = rmq_observe(misconfigure_cookie_and_host_names)
+    attempts = rmq_observe(misconfigure_cookie_and_host_names)
 
-    require(seen.admitted.code == 0, f"rabbitmqctl with the correct cookie exited with {seen.admitted.code}")
-    code, text = seen.refused.code, seen.refused.out + seen.refused.err
-    reason = f"rabbitmqctl with a wrong cookie must fail and say why; it exited with {code}: {' '.join(text.split())}"
+    require(attempts.admitted.code == 0, f"rabbitmqctl with the correct cookie exited with {attempts.admitted.code}")
+
+    code = attempts.refused.code
+    text = attempts.refused.out + attempts.refused.err
+    reason = f"rabbitmqctl with a wrong cookie must fail and say why; it exited with {code}: {to_one_line(text)}"
     silent = "the broker's log must name the cookie file, but does not"
     judge(
-        observed("a_broker_says_why_it_does_not_start", seen.too_open, seen.too_open or silent),
-        observed("a_broker_says_that_it_cannot_read_its_cookie", seen.unreadable, seen.unreadable or silent),
-        observed("the_command_line_says_why_it_is_refused", code != 0 and REFUSED in text, reason),
+        check("a_broker_says_why_it_does_not_start", attempts.too_open, attempts.too_open or silent),
+        check("a_broker_says_that_it_cannot_read_its_cookie", attempts.unreadable, attempts.unreadable or silent),
+        check("the_command_line_says_why_it_is_refused", code != 0 and REFUSED in text, reason),
     )
-    verify(seen.history, *build_checkers(rmq_budget, BROKER_KILL, rmq_diagnose))
+    verify(attempts.history, *build_checkers(rmq_budget, BROKER_KILL, rmq_diagnose))
+
+
+def to_one_line(text: str) -> str:
+    return " ".join(text.split())
 
 
 @ALLOW_FAILED_START
 @pytest.mark.rmq_profile("weekly")
 @pytest.mark.rmq_scenario("C15")
 @pytest.mark.rmq_requires("disposable")
-def test_a_broker_that_is_to_join_a_misspelt_host_is_refused_with_a_reason(rmq_observe):
+def test_join_cluster_reports_an_unknown_host(rmq_observe):
     """After ``stop_app``, ``join_cluster`` names a host that does not exist. It must fail and report it unreachable."""
-    seen = rmq_observe(misconfigure_cookie_and_host_names)
+    attempts = rmq_observe(misconfigure_cookie_and_host_names)
 
-    code, text = seen.misspelt.code, seen.misspelt.out + seen.misspelt.err
+    code = attempts.misspelt.code
+    text = attempts.misspelt.out + attempts.misspelt.err
     cause = reason_of(text)
-    reason = f"join_cluster {seen.unknown_node} must fail and say why; it exited with {code}: {cause or ' '.join(text.split())}"
-    judge(observed("a_misspelt_host_is_refused_with_a_reason", code != 0 and bool(cause), reason))
+    output = cause or to_one_line(text)
+    reason = f"join_cluster {attempts.unknown_node} must fail and say why; it exited with {code}: {output}"
+    judge(check("a_misspelt_host_is_refused_with_a_reason", code != 0 and bool(cause), reason))
 
 
 @ALLOW_FAILED_START
@@ -234,12 +270,14 @@ def test_a_broker_that_is_to_join_a_misspelt_host_is_refused_with_a_reason(rmq_o
 @pytest.mark.rmq_requires("disposable")
 def test_rabbitmqctl_reports_a_wrong_address_in_etc_hosts(rmq_observe):
     """A peer's name resolves to a third node, so ``status`` for it must fail with ``Erlang distribution failed``."""
-    seen = rmq_observe(misconfigure_cookie_and_host_names)
+    attempts = rmq_observe(misconfigure_cookie_and_host_names)
 
-    require(seen.admitted.code == 0, f"rabbitmqctl with the correct address exited with {seen.admitted.code}")
-    code, text = seen.misdirected.code, seen.misdirected.out + seen.misdirected.err
-    reason = f"rabbitmqctl with a wrong address must fail and say why; it exited with {code}: {' '.join(text.split())}"
-    judge(observed("a_wrong_address_in_hosts_is_refused_with_a_reason", code != 0 and REFUSED in text, reason))
+    require(attempts.admitted.code == 0, f"rabbitmqctl with the correct address exited with {attempts.admitted.code}")
+
+    code = attempts.misdirected.code
+    text = attempts.misdirected.out + attempts.misdirected.err
+    reason = f"rabbitmqctl with a wrong address must fail and say why; it exited with {code}: {to_one_line(text)}"
+    judge(check("a_wrong_address_in_hosts_is_refused_with_a_reason", code != 0 and REFUSED in text, reason))
 
 
 @pytest.mark.rmq_profile("weekly")
@@ -247,13 +285,13 @@ def test_rabbitmqctl_reports_a_wrong_address_in_etc_hosts(rmq_observe):
 @pytest.mark.rmq_requires("three_nodes", "links", "mnesia", "all_disc", "disposable")
 @experiment(seconds=45)
 def test_node_reset_deletes_its_unreplicated_queues(rmq_stage):
-    """``rabbitmqctl reset`` deletes a queue whose only replica is on that broker. A replicated queue keeps its messages."""
+    """``rabbitmqctl reset`` deletes a queue that only that broker hosts. A replicated queue keeps its messages."""
     cluster = rmq_stage.cluster
     keeper, _, leaver = cluster.nodes
-    queues = cluster.declare(ALONE, home=leaver), rmq_stage.replicated(REPLICATED, home=leaver)
+    queues = cluster.declare(UNREPLICATED, home=leaver), rmq_stage.replicated(REPLICATED, home=leaver)
     workload = rmq_stage.workload(*queues, quiet_clients=False)
     workload.prepare()
-    rmq_stage.expect_loss(ALONE, reason="their only replica is reset")
+    rmq_stage.expect_loss(UNREPLICATED, reason="their only replica is reset")
     confirmed = rmq_stage.fill_queues(workload, queues, MESSAGES)
 
     before = count_queues_on(leaver)
@@ -265,15 +303,16 @@ def test_node_reset_deletes_its_unreplicated_queues(rmq_stage):
 
     require_confirmed(confirmed, MESSAGES)
     require(before >= len(confirmed), f"{leaver} had only {format_count(before, 'queue')} before its reset")
-    gone = left[ALONE] is None and left_after[ALONE] is None
+
+    gone = left[UNREPLICATED] is None and left_after[UNREPLICATED] is None
     counts = f"after the reset: {format_remaining(left)}; after the rejoin: {format_remaining(left_after)}"
     intact = f"{REPLICATED} must keep {MESSAGES} messages; {counts}"
     if after is not None:
         blank = f"{leaver} had {format_count(before, 'queue')} before its reset and {after} after; expected 0"
-        judge(observed("the_broker_is_blank", after == 0, blank))
+        judge(check("the_broker_is_blank", after == 0, blank))
     judge(
-        observed("unreplicated_queue_is_deleted", gone, f"{ALONE} must be gone; {counts}"),
-        observed("replicated_queue_is_kept", left[REPLICATED] == left_after[REPLICATED] == MESSAGES, intact),
+        check("unreplicated_queue_is_deleted", gone, f"{UNREPLICATED} must be gone; {counts}"),
+        check("replicated_queue_is_kept", left[REPLICATED] == left_after[REPLICATED] == MESSAGES, intact),
     )
 
 
@@ -285,23 +324,27 @@ def test_faults_in_one_vhost_do_not_affect_another(rmq_stage, rmq_budget, rmq_di
 
     Both have a queue of the same name, so that a misrouted message is detected.
     """
-    home, parked = rmq_stage.cluster.nodes[0], PARKED_MESSAGES
-    api, other = home.api, f"{rmq_stage.cluster.vhost}.next"
+    home = rmq_stage.cluster.nodes[0]
+    parked = PARKED_MESSAGES
+    api = home.api
+    other_vhost = f"{rmq_stage.cluster.vhost}.next"
     workload = rmq_stage.workload(rmq_stage.replicated(QUEUE, home=home), rmq_stage.quorum("quorum.load", home=home))
     workload.prepare()
 
-    with second_vhost(api, other), workload.running():
-        with using_vhost(workload, other):
+    with second_vhost(api, other_vhost), workload.running():
+        with using_vhost(workload, other_vhost):
             workload.publish_some(QUEUE, parked, stream=PARKED)
         workload.await_progress(within=seconds(10))
-        strayed = workload.progress()[PARKED][1]
-        with rmq_stage.chaos.inject(revoke_permissions(api, other)), using_vhost(workload, other):
-            refused = declare_passively(workload)
-        with using_vhost(workload, other):
+        _, strayed = workload.progress()[PARKED]
+
+        with rmq_stage.chaos.inject(revoke_permissions(api, other_vhost)), using_vhost(workload, other_vhost):
+            response = declare_passively(workload)
+
+        with using_vhost(workload, other_vhost):
             arrived = consume_parked(workload)
             workload.publish(QUEUE, stream=DOOMED, rate=100, confirms=False)
             await_counter(workload, DOOMED, "attempted", what=f"the first publish of {DOOMED}", within=seconds(10))
-        with rmq_stage.chaos.inject(delete_vhost(api, other)):
+        with rmq_stage.chaos.inject(delete_vhost(api, other_vhost)):
             cut_off = await_cut_off(rmq_stage, DOOMED)
             workload.await_progress(within=seconds(10))
         attempted = read_counter(workload, DOOMED, "attempted")
@@ -310,12 +353,14 @@ def test_faults_in_one_vhost_do_not_affect_another(rmq_stage, rmq_budget, rmq_di
     history = without_stalls_of(workload.history, DOOMED)
 
     require(attempted and cut_off, "the other vhost had no publisher when it was deleted")
-    is_refused = "refused for user" in refused.lower() or "access_refused" in refused.lower()
+
+    is_refused = "refused for user" in response.lower() or "access_refused" in response.lower()
     judge(
-        observed("access_is_refused", is_refused, f"a user without permissions must be refused; response: {refused}"),
-        observed("no_message_crosses_vhosts", strayed == 0, f"{strayed} of {parked} messages reached the wrong vhost"),
-        observed("other_vhost_delivers", arrived == parked, f"{arrived} of its {parked} messages were delivered"),
+        check("access_is_refused", is_refused, f"a user without permissions must be refused; response: {response}"),
+        check("no_message_crosses_vhosts", strayed == 0, f"{strayed} of {parked} messages reached the wrong vhost"),
+        check("other_vhost_delivers", arrived == parked, f"{arrived} of its {parked} messages were delivered"),
     )
+
     reason = f"changes in another vhost must disconnect no client; disconnected: {format_names(disturbed)}"
     judge(check("other_vhosts_stay_connected", not disturbed, reason, timed=True))
     verify(history, *build_checkers(rmq_budget, FAULT_ELSEWHERE, rmq_diagnose))
@@ -353,7 +398,7 @@ def revoke_permissions(api: BrokerApi, vhost: str) -> Fault:
     """Revoke the load user's permissions in the other vhost."""
 
     def is_allowed() -> bool:
-        return any(p["user"] == LOAD_USER for p in api.get(f"vhosts/{vhost}/permissions"))
+        return any(permission["user"] == LOAD_USER for permission in api.get(f"vhosts/{vhost}/permissions"))
 
     return Fault(
         title=f"permissions of {LOAD_USER} in {vhost} revoked",
@@ -369,7 +414,7 @@ def delete_vhost(api: BrokerApi, vhost: str) -> Fault:
     """Delete the other vhost. The heal recreates it with an empty queue."""
 
     def exists() -> bool:
-        return vhost in {str(v["name"]) for v in api.get("vhosts")}
+        return vhost in {str(listed["name"]) for listed in api.get("vhosts")}
 
     return Fault(
         title=f"vhost {vhost} deleted",
@@ -399,12 +444,9 @@ def consume_parked(workload: Workload) -> int:
 
 
 def await_cut_off(stage: Stage, stream: str) -> bool:
-    deleted_at = max(e.at for e in stage.events if e.kind == "fault.injected")
+    deleted_at = max(event.at for event in stage.events if event.kind == "fault.injected")
     return await_match(
-        lambda: any(
-            e.kind == "client" and e.subject == stream and e.text == "disconnected" and e.at > deleted_at
-            for e in stage.events
-        ),
+        lambda: stream in find_clients(stage.events, "disconnected", since=deleted_at),
         bool,
         what=f"{stream} to be disconnected when its vhost is deleted",
         within=seconds(15),
@@ -413,20 +455,20 @@ def await_cut_off(stage: Stage, stream: str) -> bool:
 
 def find_disconnected(events: Sequence[Event]) -> tuple[str, ...]:
     """Return this vhost's clients that were disconnected since the first fault."""
-    injected_at = min(e.at for e in events if e.kind == "fault.injected")
-    lost = {e.subject for e in events if e.kind == "client" and e.text == "disconnected" and e.at > injected_at}
-    return tuple(sorted(lost - {PARKED, DOOMED, CONSUMER}))
+    injected_at = min(event.at for event in events if event.kind == "fault.injected")
+    disconnected = find_clients(events, "disconnected", since=injected_at)
+    return tuple(sorted(disconnected - {PARKED, DOOMED, CONSUMER}))
 
 
 def without_stalls_of(history: History, role: str) -> History:
-    """Unlike ``History.without_waits_of``, keep the record of when the client was active."""
+    """Remove a client's stalls. Unlike ``History.without_waits_of``, keep the record of when it was active."""
     gaps = tuple(gap for gap in history.gaps if gap.role != role)
     connects = tuple(connect for connect in history.connects if connect.role != role)
     return replace(history, gaps=gaps, connects=connects)
 
 
 def list_members(nodes: tuple[Node, ...]) -> dict[str, frozenset[str]]:
-    return {str(n): frozenset(n.view()) for n in nodes}
+    return {str(node): frozenset(node.view()) for node in nodes}
 
 
 def list_replicas(cluster: Cluster, queues: tuple[str, ...]) -> dict[str, frozenset[str]]:
@@ -436,7 +478,7 @@ def list_replicas(cluster: Cluster, queues: tuple[str, ...]) -> dict[str, frozen
 def await_copies(cluster: Cluster, queues: tuple[str, ...], *, without: Node) -> dict[str, frozenset[str]]:
     return await_match(
         lambda: list_replicas(cluster, queues),
-        lambda found: not any(without.name in members for members in found.values()),
+        lambda by_queue: not any(without.name in members for members in by_queue.values()),
         what=f"the replicas on {without} to be removed after it left",
         within=seconds(15),
         ignore=(ToolFailed, KeyError),
@@ -445,10 +487,14 @@ def await_copies(cluster: Cluster, queues: tuple[str, ...], *, without: Node) ->
 
 
 def await_fully_replicated(cluster: Cluster, queues: tuple[str, ...]) -> None:
-    all_nodes = frozenset(n.name for n in cluster.nodes)
+    all_nodes = frozenset(node.name for node in cluster.nodes)
+
+    def is_complete(replicas: Replicas) -> bool:
+        return replicas.members == all_nodes and replicas.in_sync >= all_nodes
+
     await_match(
         lambda: {queue: cluster.replicas(queue) for queue in queues},
-        lambda found: all(r.members == all_nodes and r.in_sync >= all_nodes for r in found.values()),
+        lambda by_queue: all(is_complete(replicas) for replicas in by_queue.values()),
         what="a synchronised replica of every queue on every node after the manual join",
         within=seconds(30),
         ignore=(ToolFailed, KeyError),
@@ -457,8 +503,14 @@ def await_fully_replicated(cluster: Cluster, queues: tuple[str, ...]) -> None:
 
 
 def await_refusal(outsider: Node, peers: tuple[Node, ...], since: float) -> None:
+    def read_refusals() -> list[str]:
+        refusals = []
+        for peer in peers:
+            refusals += [line for line in peer.read_log(since) if REFUSAL in line and outsider.name in line]
+        return refusals
+
     await_match(
-        lambda: [line for peer in peers for line in peer.read_log(since) if REFUSAL in line and outsider.name in line],
+        read_refusals,
         bool,
         what=f"a peer to log its refusal of {outsider.name}",
         within=seconds(40),
@@ -470,6 +522,7 @@ def await_refusal(outsider: Node, peers: tuple[Node, ...], since: float) -> None
 def count_queues_on(node: Node) -> int:
     """Count the queues through ``rabbitmqctl eval``, because a reset broker has no API user."""
     output = node.evaluate("length(rabbit_amqqueue:list()).")
-    if (number := re.search(r"\d+", output)) is None:
+    number = NUMBER.search(output)
+    if number is None:
         raise ToolFailed(f"could not read the number of queues on {node}: {output.strip()[:100]!r}")
     return int(number[0])

@@ -22,6 +22,7 @@ from pytest_rmqha.testing import (
     check,
     check_time,
     clock,
+    count_confirmed,
     experiment,
     format_names,
     grow_replicas,
@@ -34,7 +35,10 @@ from pytest_rmqha.testing import (
     verify,
 )
 
-BACKLOG, MESSAGES = "quorum.backlog", 500
+pytestmark = pytest.mark.rmq_safety_checks
+
+BACKLOG = "quorum.backlog"
+MESSAGES = 500
 
 
 @pytest.mark.rmq_profile("nightly")
@@ -43,8 +47,10 @@ BACKLOG, MESSAGES = "quorum.backlog", 500
 @experiment(seconds=35)
 def test_a_blank_broker_replaces_a_dead_one_and_gets_a_replica_of_every_queue(rmq_stage, rmq_budget, rmq_diagnose):
     """A killed broker is forgotten, a blank one starts under its name, and the quorum queues are grown onto it."""
-    cluster, (keeper, *_, dead) = rmq_stage.cluster, rmq_stage.cluster.nodes
-    brokers, loses_data = frozenset(node.name for node in cluster.nodes), _holds_irreplaceable_queues(dead)
+    cluster = rmq_stage.cluster
+    keeper, *_, dead = cluster.nodes
+    brokers = frozenset(node.name for node in cluster.nodes)
+    loses_data = _holds_irreplaceable_queues(dead)
     workload = rmq_stage.workload_led_by(dead)
     queues = (*workload.queues, rmq_stage.quorum(BACKLOG, home=dead))
     workload.prepare()
@@ -52,7 +58,7 @@ def test_a_blank_broker_replaces_a_dead_one_and_gets_a_replica_of_every_queue(rm
     # A blank broker joins only if it has peer discovery or a start script, so the fault is gone once it has booted.
     kill = replace(killed(cluster, dead), is_gone=lambda: _has_booted(dead), gone_within=seconds(120))
 
-    rmq_stage.is_used_up = True  # until the broker is a full member again
+    rmq_stage.request_rebuild()  # until the broker is a full member again
     with workload.running():
         with rmq_stage.chaos.inject(kill):
             for queue in queues:
@@ -61,26 +67,28 @@ def test_a_blank_broker_replaces_a_dead_one_and_gets_a_replica_of_every_queue(rm
             _forget(rmq_stage, dead, keeper, queues)
             dead.offline("sh", "-c", WIPE)
             workload.await_progress(within=seconds(20))
+
         booted_at = clock.now()
         if dead.name not in keeper.view():
-            rmq_stage.timeline.add(
-                "note", str(dead), "the blank broker did not join by itself, so it is joined by hand"
-            )
+            text = "the blank broker did not join by itself, so it is joined by hand"
+            rmq_stage.timeline.add("note", str(dead), text)
             join_by_hand(rmq_stage.links, dead, through=keeper)
         grow_replicas(dead, keeper)
         in_sync = poll_until(
             lambda: {queue: cluster.replicas(queue, keeper).in_sync for queue in queues},
-            lambda found: all(nodes == brokers for nodes in found.values()),
+            lambda by_queue: all(nodes == brokers for nodes in by_queue.values()),
             what="a synchronised replica of every queue on every broker",
             within=seconds(30),
             ignore=(ToolFailed,),
         )
         complete_after = clock.now() - booted_at
         workload.consume(BACKLOG)
-    rmq_stage.is_used_up = loses_data
+    if not loses_data:
+        rmq_stage.cancel_rebuild()
 
-    require_confirmed({s.name: s.confirmed.count() for s in workload.history.streams if s.name == BACKLOG}, MESSAGES)
+    require_confirmed(count_confirmed(workload.history, BACKLOG), MESSAGES)
     judge(check_replicas(in_sync, brokers))
+
     limit = rmq_budget.of(REJOIN, "recovery")
     judge(check_time("joined_again", complete_after, limit, "the blank broker", "get its replicas"))
     verify(workload.history, *build_checkers(rmq_budget, BROKER_KILL, rmq_diagnose))
@@ -89,14 +97,14 @@ def test_a_blank_broker_replaces_a_dead_one_and_gets_a_replica_of_every_queue(rm
 def check_replicas(in_sync: Mapping[str, frozenset[str]], brokers: frozenset[str]) -> Verdict:
     missing = {queue: brokers - nodes for queue, nodes in in_sync.items() if brokers - nodes}
     reason = f"every queue must have a synchronised replica on every broker; missing: {format_names(missing)}"
-    return check(
-        "the_replicas_are_complete_again", not missing, reason, count=Count(len(missing), "queues"), timed=True
-    )
+    count = Count(len(missing), "queues")
+    return check("the_replicas_are_complete_again", not missing, reason, count=count, timed=True)
 
 
 def _holds_irreplaceable_queues(node: Node) -> bool:
-    """Return whether the node has a queue's only replica, or a stream, which ``rabbitmq-queues grow`` does not restore."""
-    return any(q.get("type") == "stream" or Replicas.of(q).members == {node.name} for q in node.api.queues())
+    """Return whether the node has a queue's only replica, or a stream: ``rabbitmq-queues grow`` restores neither."""
+    queues = node.api.queues()
+    return any(queue.get("type") == "stream" or Replicas.of(queue).members == {node.name} for queue in queues)
 
 
 def _has_booted(node: Node) -> bool:
@@ -107,8 +115,11 @@ def _forget(stage: Stage, dead: Node, keeper: Node, queues: tuple[str, ...]) -> 
     """Remove the broker's replicas and membership, and confirm both: ``shrink`` exits with 0 even if a queue fails."""
 
     def list_traces() -> list[str]:
-        found = [queue for queue in queues if dead.name in stage.cluster.replicas(queue, keeper).members]
-        return found + [f"the members that {n} lists" for n in stage.cluster.others(dead) if dead.name in n.view()]
+        traces = [queue for queue in queues if dead.name in stage.cluster.replicas(queue, keeper).members]
+        for peer in stage.cluster.others(dead):
+            if dead.name in peer.view():
+                traces.append(f"the members that {peer} lists")
+        return traces
 
     with stage.timeline.waiting(f"{dead} to be forgotten"):
         # 4.3 refuses to shrink on a stopped node; there, forgetting the node removes its replicas.

@@ -1,4 +1,4 @@
-"""Chapter 6, planned maintenance: migrating from mirrored queues to quorum queues (docs/from-mirrored-to-quorum.md)."""
+"""Chapter 6, planned maintenance: moving from mirrored queues to quorum queues (docs/from-mirrored-to-quorum.md)."""
 
 from __future__ import annotations
 
@@ -32,30 +32,41 @@ from pytest_rmqha.testing import (
     verify,
 )
 
-pytestmark = pytest.mark.rmq_requires("majority", "quorum", "mirroring_policy")
+pytestmark = [pytest.mark.rmq_safety_checks, pytest.mark.rmq_requires("majority", "quorum", "mirroring_policy")]
 
-BACKLOG, MESSAGES, RATE = "backlog", 2000, 150
 
-OLD, NEW, SHOVEL = "orders.mirrored", "orders.quorum", "old-to-new"
+BACKLOG = "backlog"
+MESSAGES = 2000
+RATE = 150
+
+OLD = "orders.mirrored"
+NEW = "orders.quorum"
+SHOVEL = "old-to-new"
 PLUGIN = "rabbitmq_shovel"
 IS_PLUGIN_RUNNING = f"lists:keymember({PLUGIN}, 1, application:which_applications())."
+"""Erlang that returns whether the plugin is among the running applications."""
 ENABLED_PLUGINS = "element(2, application:get_env(rabbit, enabled_plugins_file))."
+"""Erlang that returns the path of the file that lists the enabled plugins."""
 DISABLE_PLUGIN = f'[ ! -e "$1.kept" ] || {{ rabbitmq-plugins disable {PLUGIN}; mv "$1.kept" "$1"; }}'
-"""Restores the plugins file, because ``rabbitmq-plugins`` rewrites it without its comments."""
-COUNT_MESSAGES = "{ok, Q} = rabbit_amqqueue:lookup(rabbit_misc:r(<<VHOST>>, queue, <<QUEUE>>)), proplists:get_value(messages, rabbit_amqqueue:info(Q, [messages]))."
-"""Counts ready and unacknowledged messages. The management API reports them several seconds late."""
+"""If the plugins file $1 was saved, disables the plugin and restores it: ``rabbitmq-plugins`` drops its comments."""
+COUNT_MESSAGES = (
+    "{ok, Q} = rabbit_amqqueue:lookup(rabbit_misc:r(<<VHOST>>, queue, <<QUEUE>>)), "
+    "proplists:get_value(messages, rabbit_amqqueue:info(Q, [messages]))."
+)
+"""Erlang that counts ready and unacknowledged messages. The management API reports them several seconds late."""
 
 
 @pytest.mark.rmq_profile("weekly")
 @pytest.mark.rmq_scenario("R8")
 @experiment(seconds=90)
 def test_a_mirrored_queue_moves_to_a_quorum_queue_under_load_and_loses_nothing(rmq_stage, rmq_budget, rmq_diagnose):
-    """Consumers move first, a shovel forwards the old queue's messages, publishers follow, and the old queue is deleted."""
+    """Consumers move first, a shovel forwards the backlog, publishers follow, and the old queue is deleted."""
     cluster = rmq_stage.cluster
     home, other, *_ = cluster.nodes
     rmq_stage.mirrored(OLD, home=home)
     workload = rmq_stage.workload(rmq_stage.quorum("quorum.load", home=other))
-    before, holder = cluster.replicas(OLD), rmq_stage.find_vip_holder()
+    before = cluster.replicas(OLD)
+    holder = rmq_stage.find_vip_holder()
 
     with workload.running(), shovel_plugin_enabled(cluster) as started:
         workload.publish(OLD, rate=RATE)
@@ -70,17 +81,22 @@ def test_a_mirrored_queue_moves_to_a_quorum_queue_under_load_and_loses_nothing(r
             workload.await_progress(within=seconds(30), streams=[workload.stream_of(OLD)])
             workload.stop(stream=workload.stream_of(OLD))
             left = await_empty(cluster, OLD)
+
         workload.publish(NEW, rate=RATE)
         workload.await_progress(within=seconds(15), streams=[workload.stream_of(NEW)])
         after = cluster.replicas(NEW)
         remains = delete_old_queue(cluster)
-        workload.await_progress(within=seconds(15), streams=[*map(workload.stream_of, (NEW, *workload.queues))])
-    moves, holders = rmq_stage.count_vip_moves(), (holder, rmq_stage.find_vip_holder())
+        remaining_streams = [workload.stream_of(queue) for queue in (NEW, *workload.queues)]
+        workload.await_progress(within=seconds(15), streams=remaining_streams)
+    moves = rmq_stage.count_vip_moves()
+    holders = (holder, rmq_stage.find_vip_holder())
 
     require(len(before.members) > 1, f"{OLD} was not mirrored: it was only on {format_names(before.members)}")
+
     deleted = f"{OLD} and its policy must be deleted; remaining: {format_names(remains)}"
+    plugin_verdicts = [check_plugin(started)] if started else []
     judge(
-        *([check_plugin(started)] if started else []),
+        *plugin_verdicts,
         check("the_old_queue_is_empty", left == 0, f"{OLD} must be empty; its message count is {left}"),
         check_messages(workload.history),
         check_replicas(after, len(before.members)),
@@ -101,16 +117,20 @@ def check_messages(history: History) -> Verdict:
     confirmed = {name: streams[name].confirmed.count() for name in (BACKLOG, f"p.{OLD}", f"p.{NEW}") if name in streams}
     require(confirmed.get(BACKLOG) == MESSAGES, f"{confirmed.get(BACKLOG, 0)} of {MESSAGES} messages were confirmed")
     require(len(confirmed) == 3 and all(confirmed.values()), f"3 streams need confirms: {format_names(confirmed)}")
-    lost = {name: count for name in confirmed if (count := count_lost(streams[name]))}
+
+    lost = {}
+    for name in confirmed:
+        count = count_lost(streams[name])
+        if count:
+            lost[name] = count
     reason = f"confirmed messages: {format_names(confirmed)}; lost: {format_names(lost)} (limit 0)"
     return check("all_messages_reach_the_new_queue", not lost, reason, count=Count(sum(lost.values()), "messages"))
 
 
 def check_replicas(new: Replicas, required: int) -> Verdict:
     reason = f"{NEW} has {format_count(len(new.in_sync), 'synchronised member')}; required: {required}"
-    return check(
-        "the_new_queue_is_replicated", len(new.in_sync) >= required, reason, timed=len(new.members) >= required
-    )
+    may_be_catching_up = len(new.members) >= required
+    return check("the_new_queue_is_replicated", len(new.in_sync) >= required, reason, timed=may_be_catching_up)
 
 
 @contextlib.contextmanager
@@ -119,31 +139,33 @@ def shovel_plugin_enabled(cluster: Cluster) -> Iterator[dict[str, bool]]:
 
     Yield for each of those brokers whether the plugin started without a restart.
     """
-    without = [node for node in cluster.nodes if not _runs_shovels(node)]
-    processes = {node: _process_id(node) for node in without}
+    disabled_on = [node for node in cluster.nodes if not _runs_shovels(node)]
+    processes = {node: _read_process_id(node) for node in disabled_on}
     try:
-        for node in without:
-            file = _enabled_plugins(node)
+        for node in disabled_on:
+            file = _find_plugins_file(node)
             node.run("cp", "-p", file, f"{file}.kept")
             node.run("rabbitmq-plugins", "enable", PLUGIN)
-        yield {str(node): _runs_shovels(node) and _process_id(node) == process for node, process in processes.items()}
+        yield {
+            str(node): _runs_shovels(node) and _read_process_id(node) == process for node, process in processes.items()
+        }
     finally:
-        cluster.at_once(_disable_plugin, without)
+        cluster.at_once(_disable_plugin, disabled_on)
 
 
 def _disable_plugin(node: Node) -> None:
-    node.run("sh", "-ec", DISABLE_PLUGIN, "sh", _enabled_plugins(node))
+    node.run("sh", "-ec", DISABLE_PLUGIN, "sh", _find_plugins_file(node))
 
 
 def _runs_shovels(node: Node) -> bool:
     return node.evaluate(IS_PLUGIN_RUNNING).strip() == "true"
 
 
-def _process_id(node: Node) -> str:
+def _read_process_id(node: Node) -> str:
     return node.evaluate("os:getpid().").strip()
 
 
-def _enabled_plugins(node: Node) -> str:
+def _find_plugins_file(node: Node) -> str:
     return node.evaluate(ENABLED_PLUGINS).strip().strip('"')
 
 
@@ -151,13 +173,14 @@ def _enabled_plugins(node: Node) -> str:
 def shovel_running(cluster: Cluster) -> Iterator[None]:
     """Run a shovel from the old queue to the new one. A URI without a host bypasses balancers and logins."""
     vhost = quote(cluster.vhost, safe="")
-    path, here = f"parameters/shovel/{vhost}/{SHOVEL}", f"amqp:///{vhost}"
+    path = f"parameters/shovel/{vhost}/{SHOVEL}"
+    local_uri = f"amqp:///{vhost}"
     value = {
         "src-protocol": "amqp091",
-        "src-uri": here,
+        "src-uri": local_uri,
         "src-queue": OLD,
         "dest-protocol": "amqp091",
-        "dest-uri": here,
+        "dest-uri": local_uri,
         "dest-queue": NEW,
         "ack-mode": "on-confirm",
     }
@@ -183,14 +206,20 @@ def await_empty(cluster: Cluster, queue: str) -> int:
 def delete_old_queue(cluster: Cluster) -> tuple[str, ...]:
     """Delete the empty old queue and its policy. Return what any broker still lists of them."""
     vhost = quote(cluster.vhost, safe="")
-    queue, policy = f"queues/{vhost}/{OLD}", f"policies/{vhost}/for-{OLD}"
+    queue = f"queues/{vhost}/{OLD}"
+    policy = f"policies/{vhost}/for-{OLD}"
     api = cluster.any_answering().api
     api.ask("DELETE", f"{queue}?if-empty=true", timeout=15)
     api.ask("DELETE", policy, timeout=15)
+
+    def list_remains() -> tuple[str, ...]:
+        remains = []
+        for node in cluster.nodes:
+            remains += [f"{path} on {node}" for path in (queue, policy) if _exists_on(node, path)]
+        return tuple(remains)
+
     return await_match(
-        lambda: tuple(
-            f"{path} on {node}" for node in cluster.nodes for path in (queue, policy) if _exists_on(node, path)
-        ),
+        list_remains,
         lambda remains: not remains,
         what=f"{OLD} and its policy to be deleted on every broker",
         within=seconds(10),
@@ -209,12 +238,15 @@ def _exists_on(node: Node, path: str) -> bool:
 
 def count_messages(cluster: Cluster, queue: str) -> int:
     """Return the message count from the queue process itself (0.2 s). Raise ToolFailed if it reports none."""
-    expression = COUNT_MESSAGES.replace("VHOST", _bytes(cluster.vhost)).replace("QUEUE", _bytes(queue))
+    expression = COUNT_MESSAGES.replace("VHOST", _to_erlang_bytes(cluster.vhost)).replace(
+        "QUEUE", _to_erlang_bytes(queue)
+    )
     output = cluster.any_answering().evaluate(expression).strip()
     if not output.isdecimal():
         raise ToolFailed(f"could not read the message count of {queue}: {output[:100]!r}")
     return int(output)
 
 
-def _bytes(text: str) -> str:
+def _to_erlang_bytes(text: str) -> str:
+    """Format a text as the content of an Erlang binary, which needs no quoting: "ab" becomes ``97,98``."""
     return ",".join(str(byte) for byte in text.encode())

@@ -13,6 +13,7 @@ from pytest_rmqha.testing import (
     build_checkers,
     check,
     check_vip_stays,
+    count_confirmed,
     drained,
     experiment,
     format_names,
@@ -25,10 +26,16 @@ from pytest_rmqha.testing import (
     verify,
 )
 
-pytestmark = [pytest.mark.rmq_requires("majority", "quorum"), pytest.mark.rmq_profile("nightly")]
+pytestmark = [
+    pytest.mark.rmq_safety_checks,
+    pytest.mark.rmq_requires("majority", "quorum"),
+    pytest.mark.rmq_profile("nightly"),
+]
 
-BACKLOG, MESSAGES = "ha.backlog", 500
-DIRECT = "direct"
+
+BACKLOG = "ha.backlog"
+MESSAGES = 500
+DIRECT = "direct"  # a publisher that connects to the drained broker itself
 
 
 @pytest.mark.rmq_scenario("R1")
@@ -37,7 +44,8 @@ DIRECT = "direct"
 def test_a_rolling_restart_loses_nothing(rmq_stage, rmq_budget, rmq_diagnose):
     """Each broker in turn gets SIGTERM and is started again, once the stack is healthy. The VIP must not move.
     A backlog stays queued, so every replica must catch up."""
-    cluster, holder = rmq_stage.cluster, rmq_stage.find_vip_holder()
+    cluster = rmq_stage.cluster
+    holder = rmq_stage.find_vip_holder()
     workload = rmq_stage.workload_led_by(cluster.nodes[0])
     rmq_stage.replicated(BACKLOG, home=cluster.nodes[0])
     workload.prepare()
@@ -52,7 +60,7 @@ def test_a_rolling_restart_loses_nothing(rmq_stage, rmq_budget, rmq_diagnose):
         workload.consume(BACKLOG)
     vip_verdicts = check_vip_stays((holder, rmq_stage.find_vip_holder()), rmq_stage.count_vip_moves())
 
-    require_confirmed({s.name: s.confirmed.count() for s in workload.history.streams if s.name == BACKLOG}, MESSAGES)
+    require_confirmed(count_confirmed(workload.history, BACKLOG), MESSAGES)
     verify(workload.history, *build_checkers(rmq_budget, BROKER_KILL, rmq_diagnose))
     if vip_verdicts:
         judge(*vip_verdicts)
@@ -60,15 +68,14 @@ def test_a_rolling_restart_loses_nothing(rmq_stage, rmq_budget, rmq_diagnose):
 
 @pytest.mark.rmq_scenario("R4")
 @experiment(seconds=15)
-def test_a_drained_broker_hands_over_its_clients_and_leaders_and_serves_again_when_revived(
-    rmq_stage, rmq_budget, rmq_diagnose
-):
+def test_drained_broker_hands_over_clients_and_leaders(rmq_stage, rmq_budget, rmq_diagnose):
     """The leaders' broker enters maintenance mode. Only quorum queues must move: mirrored leaders stay in place."""
-    cluster, node = rmq_stage.cluster, rmq_stage.cluster.nodes[-1]
+    cluster = rmq_stage.cluster
+    node = cluster.nodes[-1]
     workload = rmq_stage.workload_led_by(node)
 
     def list_clients() -> tuple[str, ...]:
-        return tuple(name for name, at in cluster.clients(excluded=(node,)).items() if at == node.name)
+        return tuple(client for client, broker in cluster.clients(excluded=(node,)).items() if broker == node.name)
 
     with workload.running():
         workload.publish("quorum.load", stream=DIRECT, host=node.address, rate=20, window=100)
@@ -106,7 +113,7 @@ def test_a_rebalance_spreads_the_leaders_and_loses_nothing(rmq_stage, rmq_budget
     workload = rmq_stage.workload(*queues, rate=50)
 
     def read_or_repeat() -> Mapping[str, str | None]:
-        """Repeat the command if needed: it tries each queue once, and under load another member may win the election."""
+        """Repeat the command if needed: it tries each queue once, and under load another member may be elected."""
         leaders = {queue: cluster.replicas(queue).leader for queue in queues}
         if not is_spread(leaders):
             rmq_stage.timeline.add("note", "rebalance", "the leaders are not spread yet, so the command is repeated")
@@ -126,7 +133,6 @@ def is_spread(leaders: Mapping[str, str | None]) -> bool:
 
 
 def check_spread(leaders: Mapping[str, str | None]) -> Verdict:
-    found = format_names({queue: leader or "no leader" for queue, leader in leaders.items()})
-    return check(
-        "the_leaders_are_spread", is_spread(leaders), f"each broker must lead one queue; leaders: {found}", timed=True
-    )
+    listed = format_names({queue: leader or "no leader" for queue, leader in leaders.items()})
+    reason = f"each broker must lead one queue; leaders: {listed}"
+    return check("the_leaders_are_spread", is_spread(leaders), reason, timed=True)

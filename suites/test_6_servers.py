@@ -1,4 +1,4 @@
-"""Promises that only the delivered servers can keep (``rmqha accept``): their units, their boot and their firewalls."""
+"""Promises that only the delivered servers can keep (``rmqha accept``): their units, boot and firewalls."""
 
 import math
 from collections.abc import Iterator
@@ -47,15 +47,22 @@ from pytest_rmqha.testing import (
     with_grace,
 )
 
-pytestmark = [pytest.mark.rmq_requires("servers"), pytest.mark.rmq_on_servers, ALLOW_FAILED_BOOT]
-GIVEN_UP = ("dead", "failed")
+pytestmark = [
+    pytest.mark.rmq_safety_checks,
+    pytest.mark.rmq_requires("servers"),
+    pytest.mark.rmq_on_servers,
+    ALLOW_FAILED_BOOT,
+]
+
+GIVEN_UP = ("dead", "failed")  # the states in which systemd will not start a unit by itself
+PROBLEMS_SHOWN = 3
 AFTER_CRASH = "add Restart=on-failure"
 AFTER_REBOOT = (
     "enable it if it is not started. If it has failed, see journalctl -b: a program that binds an address "
     "needs After=network-online.target, and net.ipv4.ip_nonlocal_bind = 1 in /etc/sysctl.d for the VIP"
 )
 VRRP_WATCH = seconds(8)
-"""A balancer that hears no advertisements claims the VIP after three of their intervals, plus its check's rise time."""
+"""A balancer that hears no advertisements claims the VIP after three of their intervals plus its check's rise time."""
 
 
 @pytest.mark.rmq_scenario("H2")
@@ -63,8 +70,11 @@ VRRP_WATCH = seconds(8)
 @experiment(seconds=170)
 def test_each_host_serves_again_after_a_reboot(rmq_stage, rmq_budget, rmq_diagnose):
     """Each host is rebooted in turn, under load. Its units must start, and its firewall must let its peers through."""
-    manager, limit = rmq_stage.manager, rmq_budget.of(SERVICE_RESTART, "recovery")
-    hosts = dict.fromkeys(manager.list_beside(one.service) for one in (*rmq_stage.balancers, *rmq_stage.cluster.nodes))
+    manager = rmq_stage.manager
+    limit = rmq_budget.of(SERVICE_RESTART, "recovery")
+    members = (*rmq_stage.balancers, *rmq_stage.cluster.nodes)
+    # A host is identified by its services, so that one with several members is rebooted only once.
+    hosts = dict.fromkeys(manager.list_beside(member.service) for member in members)
     permits = Permits(rmq_stage)
 
     for services in hosts:
@@ -76,8 +86,11 @@ def test_each_host_serves_again_after_a_reboot(rmq_stage, rmq_budget, rmq_diagno
         with workload.running():
             with rmq_stage.chaos.inject(reboot):
                 pass
-            verdicts = [*check_serves_again(rmq_stage, services, limit, "its reboot", AFTER_REBOOT)]
-            verdicts += [*check_firewall(rmq_stage, services), *check_entry_point(rmq_stage, services)]
+            verdicts = [
+                check_serves_again(rmq_stage, services, limit, "its reboot", AFTER_REBOOT),
+                *check_firewall(rmq_stage, services),
+                *check_entry_point(rmq_stage, services),
+            ]
             judge_recovery(rmq_stage, verdicts)
         verify(workload.history, *build_safety_checkers(rmq_diagnose))
 
@@ -90,22 +103,26 @@ def test_each_host_serves_again_after_a_reboot(rmq_stage, rmq_budget, rmq_diagno
 def test_service_manager_restarts_each_killed_program(rmq_stage, rmq_budget, rmq_diagnose):
     """Each broker, HAProxy and keepalived gets SIGKILL in turn, under load. Its unit must start it again.
     It follows H2, so that systemd has loaded the units that are on the disk."""
-    manager, limit = rmq_stage.manager, rmq_budget.of(SERVICE_RESTART, "recovery")
+    manager = rmq_stage.manager
+    limit = rmq_budget.of(SERVICE_RESTART, "recovery")
     permits = Permits(rmq_stage)
 
     for member in (*rmq_stage.balancers, *rmq_stage.cluster.nodes):
-        programs = manager.list_programs(member.service)
-        programs = [program for program in programs if permits.allow(crashed(manager, member.service, program, limit))]
+        programs = []
+        for program in manager.list_programs(member.service):
+            if permits.allow(crashed(manager, member.service, program, limit)):
+                programs.append(program)
         if not programs:
             continue
         workload = load_through_the_entry_point(rmq_stage)
         with workload.running():
             for program in programs:
                 fault = crashed(manager, member.service, program, limit)
-                # A killed keepalived leaves the VIP on its interface.
-                with rmq_stage.chaos.inject(rmq_stage.expect_two_holders(fault) if program == "keepalived" else fault):
-                    verdicts = [*check_serves_again(rmq_stage, (member.service,), limit, "its crash", AFTER_CRASH)]
-                judge_recovery(rmq_stage, verdicts)
+                if program == "keepalived":  # when killed, it leaves the VIP on its interface
+                    fault = rmq_stage.expect_two_holders(fault)
+                with rmq_stage.chaos.inject(fault):
+                    verdict = check_serves_again(rmq_stage, (member.service,), limit, "its crash", AFTER_CRASH)
+                judge_recovery(rmq_stage, [verdict])
         verify(workload.history, *build_safety_checkers(rmq_diagnose))
 
     permits.require_all()
@@ -115,38 +132,39 @@ def test_service_manager_restarts_each_killed_program(rmq_stage, rmq_budget, rmq
 @pytest.mark.rmq_requires("vip", "two_balancers")
 @experiment(seconds=35)
 def test_vip_moves_to_each_balancer_through_its_firewall(rmq_stage, rmq_budget, rmq_diagnose, rmq_note):
-    """keepalived is stopped on each balancer in turn, the holder first. Another must have the VIP and serve the clients.
+    """keepalived is stopped on each balancer in turn, the holder first. Another must take the VIP and serve clients.
     When keepalived starts again, that holder's advertisements must get through the firewall.
     It follows H2, which loads the firewalls of a boot, but cannot notice that the preferred holder is deaf."""
-    workload, limit = load_through_the_entry_point(rmq_stage), rmq_budget.of(BALANCER_HANDOVER, "failover")
-    holders = {first := rmq_stage.vip.holder()}
+    workload = load_through_the_entry_point(rmq_stage)
+    limit = rmq_budget.of(BALANCER_HANDOVER, "failover")
+    first_holder = rmq_stage.vip.holder()
+    holders = {first_holder}
+    holder_first = sorted(rmq_stage.balancers, key=lambda balancer: balancer != first_holder)
 
     with workload.running():
-        for balancer in sorted(rmq_stage.balancers, key=lambda one: one != first):
-            with rmq_stage.chaos.inject(stop := keepalived_stopped(balancer, rmq_stage.vip)):
+        for balancer in holder_first:
+            stop = keepalived_stopped(balancer, rmq_stage.vip)
+            with rmq_stage.chaos.inject(stop):
                 successor, took = await_successor(rmq_stage, balancer, limit)
-                moved = check_time("the_vip_moves", took, limit, "the VIP", f"leave {balancer}")
-                judge_recovery(
-                    rmq_stage, [moved, *([check_clients_are_served(workload, str(successor))] if successor else [])]
-                )
+                verdicts = [check_time("the_vip_moves", took, limit, "the VIP", f"leave {balancer}")]
+                if successor:
+                    verdicts.append(check_clients_are_served(workload, str(successor)))
+                judge_recovery(rmq_stage, verdicts)
                 holders.add(successor)
+
                 with rmq_stage.manager.count_vrrp(balancer.service, rmq_stage.vip.router_id) as count:
                     stop.heal()
                     is_heard = matches_in_time(count, bool, what=f"an advertisement on {balancer}", within=VRRP_WATCH)
-                found = (
-                    f"{'an' if is_heard else 'no'} advertisement of {successor} got through the firewall of {balancer}"
-                )
-                judge_recovery(
-                    rmq_stage, [add_fix(check("vrrp_passes", is_heard, found), allow_vrrp(balancer.service))]
-                )
+                judge_recovery(rmq_stage, [check_vrrp_passes(str(successor), balancer, is_heard=is_heard)])
 
-    if idle := tuple(str(one) for one in rmq_stage.balancers if one not in holders):
+    idle = tuple(str(balancer) for balancer in rmq_stage.balancers if balancer not in holders)
+    if idle:
         rmq_note(Note(NOT_TESTED, "never held the VIP", idle))
     verify(workload.history, *build_checkers(rmq_budget, BALANCER_FAILOVER, rmq_diagnose))
 
 
 class Permits:
-    """Lets a scenario test the hosts that it may strike. If it has to spare any, its promise is left out afterwards."""
+    """Lets a scenario test the hosts that it may strike. If it has to spare any, its promise is left out at the end."""
 
     def __init__(self, stage: Stage) -> None:
         self._guard = stage.guard
@@ -154,46 +172,55 @@ class Permits:
         self._withheld: dict[str, list[str]] = {}
 
     def allow(self, fault: Fault) -> bool:
-        if refusal := self._guard.explain_refusal(fault):
+        """Return whether the fault may be injected, and remember the answer."""
+        refusal = self._guard.explain_refusal(fault)
+        if refusal:
             self._withheld.setdefault(refusal, []).append(f"“{fault}”")
             return False
         self._allowed.append(f"“{fault}”")
         return True
 
     def require_all(self) -> None:
+        """Raise FaultWithheld if any fault was refused."""
+        if not self._withheld:
+            return
         reasons = [f"not injected: {', '.join(faults)}, because {why}" for why, faults in self._withheld.items()]
-        if reasons and self._allowed:
+        if self._allowed:
             reasons.append(f"The checks passed for {', '.join(self._allowed)}")
-        if reasons:
-            raise FaultWithheld(". ".join(reasons))
+        raise FaultWithheld(". ".join(reasons))
 
 
 def load_through_the_entry_point(stage: Stage) -> Workload:
-    name, home = f"load.{len(stage.workloads)}", stage.cluster.nodes[0]
+    name = f"load.{len(stage.workloads)}"
+    home = stage.cluster.nodes[0]
     if len(stage.cluster.nodes) > 2:
-        stage.cluster.await_written(queue := stage.quorum(f"quorum.{name}", home=home))
+        queue = stage.quorum(f"quorum.{name}", home=home)
+        stage.cluster.await_written(queue)
     else:  # one of two is no majority
         queue = stage.replicated(f"ha.{name}", home=home)
         stage.cluster.at_once(lambda node: node.flush_metadata())
     return stage.workload(queue).shorten_heartbeats()
 
 
-def check_serves_again(
-    stage: Stage, services: tuple[str, ...], limit: Budget, event: str, remedy: str
-) -> Iterator[Verdict]:
+def check_serves_again(stage: Stage, services: tuple[str, ...], limit: Budget, event: str, remedy: str) -> Verdict:
     """Wait until the stack is healthy without any help, or until systemd has given up on one of the host's units."""
-    began, manager, host = clock.now(), stage.manager, services[0]
-    units = [(service, program) for service in services for program in manager.list_programs(service)]
+    began = clock.now()
+    manager = stage.manager
+    host = services[0]
+    units = []
+    for service in services:
+        units += [(service, program) for program in manager.list_programs(service)]
 
     def find_problems() -> tuple[list[str], list[str]]:
-        states = (manager.describe_unit(*unit) for unit in units)
-        down = [
-            f"{name} is {'not started' if state == 'dead' else state}" for name, state, _ in states if state in GIVEN_UP
-        ]
-        return down, [] if down else [*stage.stack.steady.problems()]
+        """Return the units that are down and, if there are none, the stack's other problems."""
+        down = describe_stopped_units(stage, units)
+        if down:
+            return down, []
+        return [], list(stage.stack.steady.problems())
 
-    def is_decided(found: tuple[list[str], list[str]]) -> bool:
-        return bool(found[0]) or not found[1]
+    def is_decided(findings: tuple[list[str], list[str]]) -> bool:
+        down, problems = findings
+        return bool(down) or not problems
 
     what = f"{host} to serve again by itself"
     with stage.timeline.waiting(what):
@@ -202,50 +229,78 @@ def check_serves_again(
         )
     if down:
         verdict = check("units_start_by_themselves", False, f"on {host}, {' and '.join(down)} after {event}")
-        yield replace(verdict, fix=f"Correct the unit on {host}: {remedy}.")
-    else:
-        took, detail = math.inf if problems else clock.now() - began, "; ".join(problems[:3])
-        yield check_time("serves_again", took, limit, host, f"serve again after {event}", detail=detail)
+        return add_fix(verdict, f"Correct the unit on {host}: {remedy}.")
+
+    took = math.inf if problems else clock.now() - began
+    detail = "; ".join(problems[:PROBLEMS_SHOWN])
+    return check_time("serves_again", took, limit, host, f"serve again after {event}", detail=detail)
+
+
+def describe_stopped_units(stage: Stage, units: list[tuple[str, str]]) -> list[str]:
+    descriptions = []
+    for service, program in units:
+        name, state, _ = stage.manager.describe_unit(service, program)
+        if state in GIVEN_UP:
+            condition = "not started" if state == "dead" else state
+            descriptions.append(f"{name} is {condition}")
+    return descriptions
 
 
 def check_firewall(stage: Stage, services: tuple[str, ...]) -> Iterator[Verdict]:
-    """A broker behind a closed port still joins by dialling out, and a deaf balancer needs some seconds to claim the VIP."""
-    for node in (node for node in stage.cluster.nodes if node.service in services):
-        ports = (node.epmd_port, node.distribution_port)
-        attempts = [(peer, port) for peer in stage.cluster.others(node) for port in ports]
-        closed = [
-            f"{peer} to port {port}"
-            for peer, port in attempts
-            if stage.manager.dial(peer.service, node.address, port) != "open"
-        ]
-        found = f"after the reboot of {node}, " + (
-            f"no connection from {', '.join(closed)}" if closed else "its peers can connect"
-        )
-        fix = f"Open ports {node.epmd_port} and {node.distribution_port} in the firewall that {node} loads at boot."
-        yield add_fix(check("peers_can_connect", not closed, found), fix)
+    """Check that a rebooted host lets its peers through.
+
+    A healthy stack does not prove it: a broker behind a closed port still joins by dialling out, and a balancer that
+    hears no advertisements needs some seconds to claim the VIP.
+    """
+    for node in stage.cluster.nodes:
+        if node.service in services:
+            yield check_peers_can_connect(stage, node)
     if stage.stack.vip and any(balancer.service in services for balancer in stage.balancers):
-        began = clock.now()
-        watch_for(VRRP_WATCH.seconds, "a second holder of the VIP")
-        verdict = one_holder_outside_transitions(stage.timeline.events, TRANSITION, window=(began, clock.now()))
-        yield add_fix(
-            replace(verdict, reason=f"after the reboot of {services[0]}, {verdict.reason}"), allow_vrrp(services[0])
-        )
+        yield check_no_second_holder(stage, services[0])
+
+
+def check_peers_can_connect(stage: Stage, node: Node) -> Verdict:
+    ports = (node.epmd_port, node.distribution_port)
+    closed = []
+    for peer in stage.cluster.others(node):
+        for port in ports:
+            if stage.manager.dial(peer.service, node.address, port) != "open":
+                closed.append(f"{peer} to port {port}")
+
+    outcome = f"no connection from {', '.join(closed)}" if closed else "its peers can connect"
+    verdict = check("peers_can_connect", not closed, f"after the reboot of {node}, {outcome}")
+    fix = f"Open ports {node.epmd_port} and {node.distribution_port} in the firewall that {node} loads at boot."
+    return add_fix(verdict, fix)
+
+
+def check_no_second_holder(stage: Stage, host: str) -> Verdict:
+    began = clock.now()
+    watch_for(VRRP_WATCH.seconds, "a second holder of the VIP")
+    verdict = one_holder_outside_transitions(stage.timeline.events, TRANSITION, window=(began, clock.now()))
+    verdict = replace(verdict, reason=f"after the reboot of {host}, {verdict.reason}")
+    return add_fix(verdict, advise_on_vrrp(host))
+
+
+def check_vrrp_passes(sender: str, receiver: Balancer, *, is_heard: bool) -> Verdict:
+    how_many = "an" if is_heard else "no"
+    reason = f"{how_many} advertisement of {sender} got through the firewall of {receiver}"
+    return add_fix(check("vrrp_passes", is_heard, reason), advise_on_vrrp(receiver.service))
 
 
 def check_entry_point(stage: Stage, services: tuple[str, ...]) -> Iterator[Verdict]:
-    """Without a VIP, clients have several addresses, and silently leave one that a firewall has closed."""
-    addresses, port = stage.stack.front.split(","), stage.stack.services.front.port
+    """Check the host's client port. Clients with several addresses silently leave one that a firewall has closed."""
+    addresses = stage.stack.front.split(",")
+    port = stage.stack.services.front.port
     members: tuple[Balancer | Node, ...] = (*stage.balancers, *stage.cluster.nodes)
     for member in members:
         if member.service in services and member.address in addresses:
             answer = dialling.probe(member.address, port, 5)
-            verdict = check(
-                "clients_can_connect", answer == "open", f"after the reboot of {member}, its port {port} is {answer}"
-            )
+            reason = f"after the reboot of {member}, its port {port} is {answer}"
+            verdict = check("clients_can_connect", answer == "open", reason)
             yield add_fix(verdict, f"Open port {port} in the firewall that {member} loads at boot.")
 
 
-def allow_vrrp(host: str) -> str:
+def advise_on_vrrp(host: str) -> str:
     return f"Allow IP protocol 112 in the firewall that {host} loads at boot."
 
 
@@ -261,7 +316,9 @@ def await_successor(stage: Stage, balancer: Balancer, limit: Budget) -> tuple[Ba
 
     began = clock.now()
     holders = poll_until(stage.vip.holders, has_moved, what=f"the VIP to leave {balancer}", within=with_grace(limit))
-    return (holders[0], clock.now() - began) if has_moved(holders) else (None, math.inf)
+    if not has_moved(holders):
+        return None, math.inf
+    return holders[0], clock.now() - began
 
 
 def check_clients_are_served(workload: Workload, holder: str) -> Verdict:
@@ -273,8 +330,8 @@ def check_clients_are_served(workload: Workload, holder: str) -> Verdict:
 
 
 def judge_recovery(stage: Stage, verdicts: list[Verdict]) -> None:
-    """After a failure, no further fault is injected. The units are started, so that the servers are left serving."""
+    """Judge the verdicts. A failure prevents further faults and starts the units, so that the servers serve again."""
     if any(verdict.outcome is Outcome.BROKEN and not is_accepted(verdict) for verdict in verdicts):
-        stage.chaos.stayed_down = True
+        stage.report_no_recovery()
         stage.clean_up.callback(stage.manager.start_stopped_units)
     judge(*verdicts)

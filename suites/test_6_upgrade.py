@@ -24,6 +24,7 @@ from pytest_rmqha.testing import (
     build_checkers,
     check,
     check_vip_stays,
+    count_confirmed,
     experiment,
     format_list,
     judge,
@@ -33,30 +34,34 @@ from pytest_rmqha.testing import (
     verify,
 )
 
-pytestmark = pytest.mark.rmq_requires("upgrade", "majority", "quorum", "all_disc")
+pytestmark = [pytest.mark.rmq_safety_checks, pytest.mark.rmq_requires("upgrade", "majority", "quorum", "all_disc")]
 
-QUORUM, MIRRORED, PARKED = "upgrade.quorum", "upgrade.mirrored", "upgrade.parked"
+
+QUORUM = "upgrade.quorum"
+MIRRORED = "upgrade.mirrored"
+PARKED = "upgrade.parked"
 MESSAGES = 500
 
 
 @pytest.mark.rmq_fresh_cluster()
 @pytest.mark.rmq_scenario("R9")
 @experiment(seconds=180)
-def test_a_rolling_upgrade_loses_nothing_and_ends_with_every_broker_on_the_new_version(
-    rmq_stage, rmq_budget, rmq_diagnose
-):
+def test_rolling_upgrade_reaches_the_new_version_without_loss(rmq_stage, rmq_budget, rmq_diagnose):
     """Feature flags are enabled before and after the brokers' upgrade. Messages wait in an unreplicated queue."""
-    cluster, target = rmq_stage.cluster, rmq_stage.upgrade_line
+    cluster = rmq_stage.cluster
+    target = rmq_stage.upgrade_line
     home, other, *_ = cluster.nodes
     if rmq_stage.line.has_mirrors and not target.has_mirrors:
         _refuse_mirrors(rmq_stage)
     queues = [rmq_stage.quorum(QUORUM, home=home)]
-    queues += [rmq_stage.mirrored(MIRRORED, home=other)] if rmq_stage.line.has_mirrors and target.has_mirrors else []
+    if rmq_stage.line.has_mirrors and target.has_mirrors:
+        queues.append(rmq_stage.mirrored(MIRRORED, home=other))
     cluster.declare(PARKED, home=home)
     workload = rmq_stage.workload(*queues)
     workload.prepare()
     workload.publish_some(PARKED, MESSAGES, stream=PARKED)
-    before, holder = {str(node): node.version for node in cluster.nodes}, rmq_stage.find_vip_holder()
+    before = {str(node): node.version for node in cluster.nodes}
+    holder = rmq_stage.find_vip_holder()
 
     with workload.running():
         home.run("rabbitmqctl", "enable_feature_flag", "all")
@@ -70,10 +75,13 @@ def test_a_rolling_upgrade_loses_nothing_and_ends_with_every_broker_on_the_new_v
         versions = {str(node): (before[str(node)], node.version) for node in cluster.nodes}
         parked = cluster.settled_messages(PARKED, home)
         workload.consume(PARKED)
-    moves, holders = rmq_stage.count_vip_moves(), (holder, rmq_stage.find_vip_holder())
+    moves = rmq_stage.count_vip_moves()
+    holders = (holder, rmq_stage.find_vip_holder())
 
     judge(
-        check_versions(versions, target.name), check_parked(workload.history, parked), *check_vip_stays(holders, moves)
+        check_versions(versions, target.name),
+        check_parked(workload.history, parked),
+        *check_vip_stays(holders, moves),
     )
     verify(workload.history, *build_checkers(rmq_budget, BROKER_KILL, rmq_diagnose))
 
@@ -81,14 +89,14 @@ def test_a_rolling_upgrade_loses_nothing_and_ends_with_every_broker_on_the_new_v
 def check_versions(versions: Mapping[str, tuple[str, str]], series: str) -> Verdict:
     """Check each broker's version before and after: all must have changed to the same one, of this release series."""
     changes = ", ".join(f"{name} went from {before} to {after}" for name, (before, after) in versions.items())
-    after = {after for _, after in versions.values()}
+    new_versions = {after for _, after in versions.values()}
     are_new = all(before != after for before, after in versions.values())
-    is_target = len(after) == 1 and find_series(min(after)) == series
+    is_target = len(new_versions) == 1 and all(find_series(version) == series for version in new_versions)
     return check("every_broker_runs_the_new_version", are_new and is_target, f"{changes}; expected {series}")
 
 
 def check_parked(history: History, parked: int) -> Verdict:
-    confirmed = {stream.name: stream.confirmed.count() for stream in history.streams}.get(PARKED, 0)
+    confirmed = count_confirmed(history, PARKED).get(PARKED, 0)
     require(confirmed == MESSAGES, f"{confirmed} of {MESSAGES} messages were confirmed before the upgrade")
     left = f"{parked} of {MESSAGES} messages in an unreplicated queue survived the upgrade; all are required"
     return check("unreplicated_queue_keeps_its_messages", parked == MESSAGES, left)
@@ -97,11 +105,17 @@ def check_parked(history: History, parked: int) -> Verdict:
 def _refuse_mirrors(stage: Stage) -> None:
     """Raise InvariantNotUpheld if a user queue is mirrored: the upgrade would leave it with a single replica."""
     queues = with_policies(stage.cluster, lambda queue: not queue["vhost"].startswith(VHOST_PREFIX))
-    if unknown := [queue["name"] for queue in queues if EFFECTIVE_POLICY not in queue]:
+    unknown = [queue["name"] for queue in queues if EFFECTIVE_POLICY not in queue]
+    if unknown:
         raise NoVerdict(
             f"cannot determine whether queues are mirrored: no broker reported the policies of {format_list(unknown)}"
         )
-    mirrored = [f"{q['name']} in {q['vhost']}" for q in queues if "ha-mode" in (q[EFFECTIVE_POLICY] or {})]
+
+    mirrored = []
+    for queue in queues:
+        policy = queue[EFFECTIVE_POLICY] or {}
+        if "ha-mode" in policy:
+            mirrored.append(f"{queue['name']} in {queue['vhost']}")
     if mirrored:
         raise InvariantNotUpheld(
             f"RabbitMQ {stage.upgrade_line.name} has no mirrored queues and would leave a single copy of "

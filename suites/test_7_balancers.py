@@ -1,4 +1,4 @@
-"""Chapter 7, balancers and VIP: the VIP fails over once, to one holder, and health checks follow the brokers' state."""
+"""Chapter 7, balancers and VIP: the VIP fails over once, to one holder, and health checks follow the brokers."""
 
 import dataclasses
 import math
@@ -21,9 +21,7 @@ from experiments.node_failure.leader_killed import the_leaders_node_is_killed
 from experiments.partitions.isolated_backend import move_metadata_leader_from
 from experiments.waits import await_stable
 
-from pytest_rmqha.checkers.observed import observed
 from pytest_rmqha.checkers.vip import TRANSITION, find_slow_balancer, interruptions, stretches
-from pytest_rmqha.faults.vip import killed
 from pytest_rmqha.testing import (
     BALANCER_FAILOVER,
     BALANCER_HANDOVER,
@@ -46,6 +44,7 @@ from pytest_rmqha.testing import (
     ToolFailed,
     Workload,
     attach_diagnosis,
+    balancer_host_killed,
     blame,
     build_checkers,
     build_safety_checkers,
@@ -53,6 +52,8 @@ from pytest_rmqha.testing import (
     check_time,
     clock,
     experiment,
+    find_clients,
+    find_event,
     format_count,
     format_groups,
     format_names,
@@ -72,7 +73,8 @@ from pytest_rmqha.testing import (
     with_grace,
 )
 
-pytestmark = pytest.mark.rmq_requires("quorum")
+pytestmark = [pytest.mark.rmq_safety_checks, pytest.mark.rmq_requires("quorum")]
+
 REQUIRES_KEEPALIVED = pytest.mark.rmq_requires("vip", "two_balancers")
 PREEMPT_DELAY = 10.0  # compose/variants/preempt-delay
 CONFIRM_TIMEOUT = 60.0  # seconds; longer than a freeze, so a client that reconnects was disconnected by a balancer
@@ -82,7 +84,7 @@ DOWN_WITHIN = seconds(15)
 MOVED_WITHIN = seconds(2)
 
 CONFIGURATION = "/etc/keepalived/keepalived.conf"
-PRIORITY = re.compile(r"^\s*priority\s+(\d+)", re.MULTILINE)
+PRIORITY = re.compile(r"^\s*priority\s+(\d+)", re.MULTILINE)  # "    priority 101"
 STABLE_FOR = 6.0  # seconds; preemption was measured at 3.4 s after BACKUP (3 × advert_int plus skew time)
 
 
@@ -107,7 +109,7 @@ def test_killing_the_holders_host_moves_the_vip_once(rmq_stage, rmq_budget, rmq_
     """The holder's host dies under load and boots again. Its peer must take over in time and keep the VIP."""
     workload = rmq_stage.workload_led_by(*rmq_stage.cluster.nodes[:2])
 
-    old_holder = run_failover(rmq_stage, workload, killed)
+    old_holder = run_failover(rmq_stage, workload, balancer_host_killed)
 
     judge_failover(rmq_stage, workload.history, old_holder, rmq_budget, rmq_diagnose, BALANCER_FAILOVER)
 
@@ -138,27 +140,34 @@ def describe_preemption(stage: Stage, old: Balancer) -> list[Note]:
 
 
 def judge_failover(
-    stage: Stage, history: History, old: Balancer, budget: Budgets, diagnose: Diagnoser, situation: str
+    stage: Stage, history: History, old_holder: Balancer, budget: Budgets, diagnose: Diagnoser, situation: str
 ) -> None:
     """Check that the VIP moved once, within the limit for ``situation``, and that clients were served again in time."""
-    window, events, moves = (stage.started, clock.now()), tuple(stage.timeline.events), stage.count_vip_moves()
-    if has_preempted(stage, old):  # the limits on the clients' outage apply to that move too
+    window = (stage.started, clock.now())
+    events = tuple(stage.timeline.events)
+    moves = stage.count_vip_moves()
+    if has_preempted(stage, old_holder):  # the limits on the clients' outage apply to that move too
         moves -= 1
-    fault, new = next(e for e in stage.events if e.kind == "fault.injected"), stage.vip.other(old)
-    took, limit = takeover_time(stage, new, fault.at) - fault.at, budget.of(situation, "failover")
+
+    fault = find_event(stage.events, "fault.injected")
+    new_holder = stage.vip.other(old_holder)
+    took = takeover_time(stage, new_holder, fault.at) - fault.at
+    limit = budget.of(situation, "failover")
     is_late = took >= limit.seconds
-    slow = find_slow_balancer(stage.events, stage.vip.address, old.service, new.service)
+    slow_host = find_slow_balancer(stage.events, stage.vip.address, old_holder.service, new_holder.service)
+
     reason = f"the VIP had {format_count(moves, 'interruption')}; expected exactly 1 failover"
     # The time without a holder is a service level. The reference configuration must finish within one transition.
     unheld = None if budget.objectives.is_reference else with_grace(limit)
-    take_over = diagnose(Symptom.TAKE_OVER, host=slow if is_late else None)
-    cause = diagnose(Symptom.RETURN, host=old.service) if moves > 1 else take_over
+    take_over = diagnose(Symptom.TAKE_OVER, host=slow_host if is_late else None)
+    cause = diagnose(Symptom.RETURN, host=old_holder.service) if moves > 1 else take_over
     one_holder = one_holder_outside_transitions(events, TRANSITION, window=window, unheld=unheld)
     judge(
         check("the_vip_moves_once", moves == 1, reason, cause, timed=True),
         check_time("the_vip_is_taken_over", took, limit, "the VIP", "fail over", take_over),
         blame(one_holder, take_over if is_late else diagnose(Symptom.ONE_HOLDER)),
     )
+
     served = new_connections_are_served_within(budget.of(BALANCER_FAILOVER, "connecting"))
     served = attach_diagnosis(served, diagnose, Symptom.CONNECTIONS_SERVED)
     verify(history, *build_checkers(budget, BALANCER_FAILOVER, diagnose), served)
@@ -169,11 +178,11 @@ def judge_failover(
 @pytest.mark.rmq_requires("vip_amqp")
 def test_both_balancers_hold_the_vip_while_vrrp_is_dropped(rmq_observe, rmq_budget, rmq_diagnose):
     """A packet filter on the holder drops VRRP both ways. Clients must lose nothing and be served in time."""
-    seen = rmq_observe(drop_vrrp_packets)
+    split = rmq_observe(drop_vrrp_packets)
 
-    holders = f"holders of the VIP while VRRP was dropped: {format_names(seen.during)}; expected 2"
-    judge(check("two_holders_are_seen", len(seen.during) == 2, holders, timed=True))
-    verify(seen.history, *build_checkers(rmq_budget, BROKER_KILL, rmq_diagnose))
+    holders = f"holders of the VIP while VRRP was dropped: {format_names(split.during)}; expected 2"
+    judge(check("two_holders_are_seen", len(split.during) == 2, holders, timed=True))
+    verify(split.history, *build_checkers(rmq_budget, BROKER_KILL, rmq_diagnose))
 
 
 @pytest.mark.rmq_scenario("V6", kind="promise")
@@ -186,25 +195,36 @@ def test_vip_returns_to_one_holder_after_vrrp_is_restored(rmq_observe, rmq_budge
     judge_split_brain_recovery(rmq_observe(drop_vrrp_packets), rmq_budget, rmq_diagnose)
 
 
-def judge_split_brain_recovery(seen: TwoHolders, budget: Budgets, diagnose: Diagnoser) -> None:
+def judge_split_brain_recovery(split: TwoHolders, budget: Budgets, diagnose: Diagnoser) -> None:
     """Judge the recovery from a split brain, whatever caused it. ``recovery`` begins when the fault is healed."""
-    require(len(seen.during) == 2, f"the VIP was never on two hosts at once (holders: {format_names(seen.during)})")
-    one = one_holder_outside_transitions(seen.events, TRANSITION, window=seen.recovery)
-    holders = format_names(seen.after)
-    cache = f"the client's ARP cache {'points' if seen.neighbour_is_holder else 'does not point'} to the VIP's holder ({holders})"
+    require(len(split.during) == 2, f"the VIP was never on two hosts at once (holders: {format_names(split.during)})")
+
+    one_holder = one_holder_outside_transitions(split.events, TRANSITION, window=split.recovery)
+    holders = format_names(split.after)
     diagnosis = diagnose(Symptom.ONE_HOLDER)
-    stale = diagnose(Symptom.ONE_HOLDER, host=None if seen.neighbour_is_holder else seen.after)
-    is_neighbour = seen.neighbour_is_holder is not None
-    took, limit = seen.served_again_after, budget.of(BALANCER_FAILOVER, "recovery")
-    left, action = f"VIP holders: {holders}; expected exactly 1", "resume after the split"
+    reason = f"VIP holders: {holders}; expected exactly 1"
+    verdicts = [
+        blame(one_holder, diagnosis),
+        check("one_holder_is_left", len(split.after) == 1, reason, diagnosis, timed=True),
+    ]
+
+    knows_holder = split.neighbour_is_holder  # None if the client is not on the VIP's network
+    cache_diagnosis = diagnose(Symptom.ONE_HOLDER, host=None if knows_holder else split.after)
+    if knows_holder is not None:
+        points = "points" if knows_holder else "does not point"
+        reason = f"the client's ARP cache {points} to the VIP's holder ({holders})"
+        verdicts.append(check("clients_know_the_holder", knows_holder, reason, cache_diagnosis, timed=True))
+
+    took = split.served_again_after
+    limit = budget.of(BALANCER_FAILOVER, "recovery")
+    action = "resume after the split"
     judge(
-        blame(one, diagnosis),
-        check("one_holder_is_left", len(seen.after) == 1, left, diagnosis, timed=True),
-        *[check("clients_know_the_holder", seen.neighbour_is_holder, cache, stale, timed=True)] * is_neighbour,
-        check_time("clients_are_served_again", took, limit, "publishers", action, diagnosis, history=seen.history),
+        *verdicts,
+        check_time("clients_are_served_again", took, limit, "publishers", action, diagnosis, history=split.history),
     )
+
     served = new_connections_are_served_within(budget.of(BROKER_KILL, "connecting"))
-    verify(seen.history, *build_checkers(budget, BROKER_KILL, diagnose), served)
+    verify(split.history, *build_checkers(budget, BROKER_KILL, diagnose), served)
 
 
 @pytest.mark.rmq_scenario("V11")
@@ -212,22 +232,28 @@ def judge_split_brain_recovery(seen: TwoHolders, budget: Budgets, diagnose: Diag
 @pytest.mark.rmq_on_servers
 def test_a_killed_broker_is_marked_down_and_only_its_own_sessions_break(rmq_observe, rmq_budget, rmq_diagnose):
     """One node gets SIGKILL under load. Every HAProxy must mark it DOWN in time in every backend, and no other node."""
-    seen = rmq_observe(the_leaders_node_is_killed)
+    kill = rmq_observe(the_leaders_node_is_killed)
 
-    times, limit = seen.backend_down_after, rmq_budget.of(BROKER_KILL, "noticed")
-    last, action = max(times.values()), "mark the killed broker DOWN in every backend"
+    times = kill.backend_down_after
+    limit = rmq_budget.of(BROKER_KILL, "noticed")
+    slowest = max(times.values())
+    action = "mark the killed broker DOWN in every backend"
     diagnosis = rmq_diagnose(Symptom.MARKED_DOWN, host=find_late_hosts(times, limit))
-    others = f"{'no' if seen.others_stayed_up else 'a'} healthy broker was marked DOWN; all must stay UP"
+    how_many = "no" if kill.others_stayed_up else "a"
+    others = f"{how_many} healthy broker was marked DOWN; all must stay UP"
     judge(
-        check_time("a_killed_broker_is_marked_down", last, limit, "HAProxy", action, diagnosis, format_seconds(times)),
-        check("no_other_is_marked_down", seen.others_stayed_up, others, rmq_diagnose(Symptom.MARKED_DOWN), timed=True),
+        check_time(
+            "a_killed_broker_is_marked_down", slowest, limit, "HAProxy", action, diagnosis, detail=format_seconds(times)
+        ),
+        check("no_other_is_marked_down", kill.others_stayed_up, others, rmq_diagnose(Symptom.MARKED_DOWN), timed=True),
     )
-    require(seen.clients_elsewhere, "every client was on the killed broker")
-    cut = f"clients of other brokers must stay connected; disconnected: {format_names(seen.broken_elsewhere)}"
-    count = Count(len(seen.broken_elsewhere), "clients")
+    require(kill.clients_elsewhere, "every client was on the killed broker")
+
+    reason = f"clients of other brokers must stay connected; disconnected: {format_names(kill.broken_elsewhere)}"
+    count = Count(len(kill.broken_elsewhere), "clients")
     diagnosis = rmq_diagnose(Symptom.SESSIONS)
-    judge(check("only_its_own_sessions_break", not seen.broken_elsewhere, cut, diagnosis, count, timed=True))
-    verify(seen.history, *build_checkers(rmq_budget, BROKER_KILL, rmq_diagnose))
+    judge(check("only_its_own_sessions_break", not kill.broken_elsewhere, reason, diagnosis, count, timed=True))
+    verify(kill.history, *build_checkers(rmq_budget, BROKER_KILL, rmq_diagnose))
 
 
 @pytest.mark.rmq_scenario("V12")
@@ -247,29 +273,42 @@ def test_a_frozen_broker_is_marked_down_and_its_clients_move(rmq_stage, rmq_budg
         serving = tuple(map(str, rmq_stage.find_serving_balancers()))
         clients = rmq_stage.place_publishers(workload, "ha.load", victim, patience=CONFIRM_TIMEOUT)
         with rmq_stage.chaos.inject(freeze_broker(rmq_stage, victim)):
-            frozen_at = next(e.at for e in rmq_stage.events if e.kind == "fault.injected")
+            frozen_at = find_event(rmq_stage.events, "fault.injected").at
             times = await_down(amqp, frozen_at)
             # The broker's other ports may have other health checks, so they are only reported.
-            ports = {str(b): read_states(b, b.servers_of(victim) - amqp[b]) for b in rmq_stage.balancers}
+            ports = {}
+            for balancer in rmq_stage.balancers:
+                other_servers = balancer.servers_of(victim) - amqp[balancer]
+                ports[str(balancer)] = read_states(balancer, other_servers)
             stayed = set(clients) - await_reconnected(rmq_stage, clients, frozen_at)
-            down = healthy & {
-                e.subject for e in rmq_stage.events if e.kind == "backend" and e.data.get("state") == "DOWN"
-            }
+            down = healthy & list_servers_marked_down(rmq_stage)
 
     require(clients, "no client was connected to the frozen broker")
-    last, limit = max(times.values()), rmq_budget.of(BROKER_FREEZE, "noticed")
+
+    slowest = max(times.values())
+    limit = rmq_budget.of(BROKER_FREEZE, "noticed")
     action = f"mark the AMQP port of the frozen {victim} DOWN on every balancer"
     detail = f"{format_seconds(times)}; its other ports: {format_groups(ports)}"
-    move = f"clients of the frozen {victim} must move within {MOVED_WITHIN}; not moved: {format_names(stayed)}"
-    others = f"healthy brokers must stay UP; marked DOWN: {format_names(down)}"
-    late = rmq_diagnose(Symptom.MARKED_DOWN, host=find_late_hosts(times, limit))
-    sessions = rmq_diagnose(Symptom.SESSIONS, host=serving if stayed else None)
-    drained = rmq_diagnose(Symptom.MARKED_DOWN, host={server.partition("/")[0] for server in down})
+    move_reason = f"clients of the frozen {victim} must move within {MOVED_WITHIN}; not moved: {format_names(stayed)}"
+    others_reason = f"healthy brokers must stay UP; marked DOWN: {format_names(down)}"
+    late_diagnosis = rmq_diagnose(Symptom.MARKED_DOWN, host=find_late_hosts(times, limit))
+    sessions_diagnosis = rmq_diagnose(Symptom.SESSIONS, host=serving if stayed else None)
+    others_diagnosis = rmq_diagnose(Symptom.MARKED_DOWN, host={server.partition("/")[0] for server in down})
     judge(
-        check_time("a_frozen_broker_is_marked_down", last, limit, "HAProxy", action, late, detail),
-        check("its_clients_move", not stayed, move, sessions, Count(len(stayed), "clients"), timed=True),
-        check("no_other_is_marked_down", not down, others, drained, Count(len(down), "servers"), timed=True),
+        check_time("a_frozen_broker_is_marked_down", slowest, limit, "HAProxy", action, late_diagnosis, detail=detail),
+        check(
+            "its_clients_move", not stayed, move_reason, sessions_diagnosis, Count(len(stayed), "clients"), timed=True
+        ),
+        check(
+            "no_other_is_marked_down",
+            not down,
+            others_reason,
+            others_diagnosis,
+            Count(len(down), "servers"),
+            timed=True,
+        ),
     )
+
     served = new_connections_are_served_within(rmq_budget.of(BROKER_KILL, "connecting"))
     verify(workload.history, *build_checkers(rmq_budget, BROKER_KILL, rmq_diagnose), served)
 
@@ -281,14 +320,15 @@ def freeze_broker(stage: Stage, victim: Node) -> Fault:
     under any strategy (docs/known-behaviour.md). Do not query the peers during the freeze: their management API would
     block and prolong it.
     """
-    fault, peers = frozen(stage.cluster, victim), stage.cluster.others(victim)
+    fault = frozen(stage.cluster, victim)
+    peers = stage.cluster.others(victim)
     restarted = False
 
     def is_gone() -> bool:
         nonlocal restarted
         if fault.is_gone():
             return True
-        if not restarted and any(seen.get("partitions") for peer in peers for seen in peer.view().values()):
+        if not restarted and any(reports_partition(peer) for peer in peers):
             restarted = True
             stage.timeline.add("note", str(victim), "restarted because it resumed as a separate partition")
             victim.kill()
@@ -298,22 +338,31 @@ def freeze_broker(stage: Stage, victim: Node) -> Fault:
     return dataclasses.replace(fault, is_gone=is_gone)
 
 
+def reports_partition(node: Node) -> bool:
+    return any(member.get("partitions") for member in node.view().values())
+
+
+def list_servers_marked_down(stage: Stage) -> set[str]:
+    """Return "balancer/backend/server" for each server that has gone DOWN during the scenario."""
+    return {event.subject for event in stage.events if event.kind == "backend" and event.data.get("state") == "DOWN"}
+
+
 def amqp_servers(balancer: Balancer, broker: Node) -> frozenset[str]:
     """Return "backend/server" for each server on the broker's AMQP port, or on any port if there is none."""
-    found = balancer.servers_of(broker, broker.services.amqp.port) or balancer.servers_of(broker)
-    if not found:
+    servers = balancer.servers_of(broker, broker.services.amqp.port) or balancer.servers_of(broker)
+    if not servers:
         raise NoVerdict(f"{balancer} has no server at {broker.address}, so its health check cannot be observed")
-    return found
+    return servers
 
 
 def list_other_servers(stage: Stage, victim: Node) -> set[str]:
     """Return the other brokers' AMQP servers. One that a balancer does not list cannot be marked DOWN there."""
-    return {
-        f"{balancer}/{server}"
-        for balancer in stage.balancers
-        for node in stage.cluster.others(victim)
-        for server in balancer.servers_of(node, node.services.amqp.port)
-    }
+    servers = set()
+    for balancer in stage.balancers:
+        for node in stage.cluster.others(victim):
+            for server in balancer.servers_of(node, node.services.amqp.port):
+                servers.add(f"{balancer}/{server}")
+    return servers
 
 
 def read_states(balancer: Balancer, servers: frozenset[str]) -> frozenset[str]:
@@ -325,15 +374,19 @@ def await_down(servers: Mapping[Balancer, frozenset[str]], since: float) -> dict
     """Return the seconds until each balancer had marked all these servers DOWN, or infinity."""
     down: dict[str, float] = {}
 
-    def ask() -> dict[str, float]:
-        for balancer, own in servers.items():
-            if read_states(balancer, own) == {"DOWN"}:
+    def record_times() -> dict[str, float]:
+        for balancer, own_servers in servers.items():
+            if read_states(balancer, own_servers) == {"DOWN"}:
                 down.setdefault(str(balancer), clock.now() - since)
         return down
 
-    what, within = "the frozen broker to be marked DOWN on every balancer", with_grace(DOWN_WITHIN)
     matches_in_time(
-        ask, lambda seen: len(seen) == len(servers), what=what, within=within, every=0.1, ignore=(ToolFailed,)
+        record_times,
+        lambda times: len(times) == len(servers),
+        what="the frozen broker to be marked DOWN on every balancer",
+        within=with_grace(DOWN_WITHIN),
+        every=0.1,
+        ignore=(ToolFailed,),
     )
     return {str(balancer): down.get(str(balancer), math.inf) for balancer in servers}
 
@@ -341,12 +394,13 @@ def await_down(servers: Mapping[Balancer, frozenset[str]], since: float) -> dict
 def await_reconnected(stage: Stage, clients: tuple[str, ...], since: float) -> set[str]:
     """Return the clients that have reconnected by ``MOVED_WITHIN`` from now."""
 
-    def ask() -> set[str]:
-        new = {e.subject for e in stage.events if e.kind == "client" and e.text == "connected" and e.at > since}
-        return new & set(clients)
+    def list_reconnected() -> set[str]:
+        return find_clients(stage.events, "connected", since=since) & set(clients)
 
     what = f"clients of the frozen broker ({', '.join(clients)}) to reconnect"
-    return poll_until(ask, lambda names: len(names) == len(clients), what=what, within=MOVED_WITHIN, every=0.05)
+    return poll_until(
+        list_reconnected, lambda names: len(names) == len(clients), what=what, within=MOVED_WITHIN, every=0.05
+    )
 
 
 def find_late_hosts(seconds_by_host: Mapping[str, float], limit: Budget) -> list[str]:
@@ -358,12 +412,15 @@ def find_late_hosts(seconds_by_host: Mapping[str, float], limit: Budget) -> list
 @REQUIRES_KEEPALIVED
 @pytest.mark.rmq_requires("vip_amqp")
 def test_keepalived_killed_alone_leaves_the_vip_on_two_hosts(rmq_observe, rmq_budget, rmq_diagnose):
-    """keepalived gets SIGKILL on the holder, so it cannot remove the VIP from its interface when its peer takes over."""
-    seen = rmq_observe(kill_keepalived)
+    """keepalived gets SIGKILL on the holder, so it cannot remove the VIP from its interface at the failover."""
+    split = rmq_observe(kill_keepalived)
 
-    holders = f"holders of the VIP after keepalived was killed: {format_names(seen.during)}; expected {seen.before} and its peer"
-    judge(check("two_holders_are_seen", len(seen.during) == 2 and seen.before in seen.during, holders, timed=True))
-    verify(seen.history, *build_checkers(rmq_budget, BROKER_KILL, rmq_diagnose))
+    holders = (
+        f"holders of the VIP after keepalived was killed: {format_names(split.during)}; "
+        f"expected {split.before} and its peer"
+    )
+    judge(check("two_holders_are_seen", len(split.during) == 2 and split.before in split.during, holders, timed=True))
+    verify(split.history, *build_checkers(rmq_budget, BROKER_KILL, rmq_diagnose))
 
 
 @pytest.mark.rmq_profile("nightly")
@@ -414,11 +471,13 @@ def test_frozen_haproxy_keeps_the_vip_under_a_killall_check(rmq_stage, rmq_diagn
         workload.await_progress(within=seconds(30))
 
     require(process_exists, "the HAProxy process had exited instead of being frozen")
+
     stays = f"the VIP must stay on {holder}; holders: {format_names(holders)}"
     judge(check("the_vip_stays", holders == {str(holder)}, stays))
+
     longest = max((gap.seconds for gap in workload.history.gaps if gap.kind == "publish"), default=0.0)
     reason = f"a publisher waited {longest:.1f} s for a confirm (expected at least {BLACK_HOLE:g} s)"
-    judge(observed("an_outage_is_seen", longest >= BLACK_HOLE, reason))
+    judge(check("an_outage_is_seen", longest >= BLACK_HOLE, reason))
     verify(workload.history, *build_safety_checkers(rmq_diagnose))
 
 
@@ -435,10 +494,12 @@ def test_restarted_master_leaves_the_vip_alone_under_nopreempt(rmq_stage, rmq_bu
 
     window = kill_and_restart(rmq_stage, workload, master, takes_over=False)
 
-    moves = interruptions(stretches(tuple(rmq_stage.timeline.events), rmq_stage.vip.address, window))
+    moves = count_interruptions(rmq_stage, window)
     is_back = rmq_stage.vip.holder() == master or math.isfinite(measure_preemption(rmq_stage, master))
     require_preemption_settings(master, {"nopreempt"})
-    back = f"{master} {'took' if is_back else 'did not take'} the VIP back; under nopreempt it must not"
+
+    outcome = "took" if is_back else "did not take"
+    back = f"{master} {outcome} the VIP back; under nopreempt it must not"
     reason = f"{format_count(moves, 'interruption')}; expected only the failover"
     judge(
         check("the_master_does_not_preempt", not is_back, back, timed=True),
@@ -466,24 +527,36 @@ def test_restarted_master_preempts_and_interrupts_clients_again(rmq_stage, rmq_b
 
     window = kill_and_restart(rmq_stage, workload, master, takes_over=True)
 
-    moves = interruptions(stretches(tuple(rmq_stage.timeline.events), rmq_stage.vip.address, window))
-    holder, took = rmq_stage.vip.holder(), measure_preemption(rmq_stage, master)
+    moves = count_interruptions(rmq_stage, window)
+    holder = rmq_stage.vip.holder()
+    took = measure_preemption(rmq_stage, master)
     require_preemption_settings(master, {f"preempt_delay {PREEMPT_DELAY:g}"} if is_delayed else set())
     judge(check("the_master_preempts", holder == master, f"{master} must take the VIP back; {holder} holds it"))
+
     reason = f"{format_count(moves, 'interruption')}; expected 2: the failover and the return"
-    judge(observed("a_second_interruption_is_seen", moves == 2, reason))
+    judge(check("a_second_interruption_is_seen", moves == 2, reason))
     require(math.isfinite(took), f"the timeline does not show when {master} took the VIP back")
-    reason = f"preemption took {took:.1f} s; expected {'at least' if is_delayed else 'under'} {PREEMPT_DELAY:g} s"
+
+    bound = "at least" if is_delayed else "under"
+    reason = f"preemption took {took:.1f} s; expected {bound} {PREEMPT_DELAY:g} s"
     judge(check("preemption_follows_preempt_delay", (took >= PREEMPT_DELAY) == is_delayed, reason))
     judge_return(rmq_stage, workload.history, window, rmq_budget, rmq_diagnose)
 
 
+def count_interruptions(stage: Stage, window: tuple[float, float]) -> int:
+    return interruptions(stretches(tuple(stage.timeline.events), stage.vip.address, window))
+
+
 def find_master(balancers: Sequence[Balancer]) -> Balancer:
     """Return the balancer with the higher VRRP priority."""
-    found = {one: int(match[1]) for one in balancers if (match := PRIORITY.search(one.run("cat", CONFIGURATION)))}
-    if len(set(found.values())) < 2:
+    priorities = {}
+    for balancer in balancers:
+        match = PRIORITY.search(balancer.run("cat", CONFIGURATION))
+        if match:
+            priorities[balancer] = int(match[1])
+    if len(set(priorities.values())) < 2:
         raise NoVerdict("the balancers do not have different priorities; set 'priority' in each keepalived.conf")
-    return max(found, key=lambda balancer: found[balancer])
+    return max(priorities, key=lambda balancer: priorities[balancer])
 
 
 def move_vip_to(stage: Stage, master: Balancer) -> None:
@@ -495,16 +568,18 @@ def move_vip_to(stage: Stage, master: Balancer) -> None:
 
 
 def kill_and_restart(stage: Stage, workload: Workload, master: Balancer, *, takes_over: bool) -> tuple[float, float]:
-    """Restart the master once its peer serves the workload, and wait for the VIP to settle. Return the start and end."""
-    other, began = stage.vip.other(master), clock.now()
+    """Restart the master once its peer serves the load, and wait for the VIP to settle. Return the start and end."""
+    other = stage.vip.other(master)
+    began = clock.now()
     with workload.running():
-        with stage.chaos.inject(killed(master, stage.vip)):
+        with stage.chaos.inject(balancer_host_killed(master, stage.vip)):
             stage.vip.await_holder(other, within=seconds(15))
             workload.await_progress(within=seconds(15))
-        with stage.timeline.waiting(f"the VIP {f'to return to {master}' if takes_over else f'to stay on {other}'}"):
-            if takes_over:
+        if takes_over:
+            with stage.timeline.waiting(f"the VIP to return to {master}"):
                 stage.vip.await_holder(master, within=seconds(40))
-            else:
+        else:
+            with stage.timeline.waiting(f"the VIP to stay on {other}"):
                 await_stable(
                     stage.vip.holders,
                     STABLE_FOR,
@@ -521,7 +596,7 @@ def kill_and_restart(stage: Stage, workload: Workload, master: Balancer, *, take
 
 def measure_preemption(stage: Stage, master: Balancer) -> float:
     """Return the seconds from the master's boot until it held the VIP again, or infinity."""
-    booted = max(e.at for e in stage.events if e.kind == "fault.healed")
+    booted = max(event.at for event in stage.events if event.kind == "fault.healed")
     return takeover_time(stage, master, booted) - booted
 
 

@@ -41,7 +41,12 @@ from pytest_rmqha.testing import (
 )
 from pytest_rmqha.workload.history import PROBER, Connect
 
-pytestmark = [pytest.mark.rmq_requires("proxy_amqp", "quorum"), pytest.mark.rmq_profile("nightly")]
+pytestmark = [
+    pytest.mark.rmq_safety_checks,
+    pytest.mark.rmq_requires("proxy_amqp", "quorum"),
+    pytest.mark.rmq_profile("nightly"),
+]
+
 WATCH = 5.0  # seconds for keepalived's check to fail twice; a longer hard-stop-after ends the sessions unobserved
 CONFIRM_TIMEOUT = 4.0  # seconds; a publisher notices a dead host only by its missing confirms
 
@@ -50,12 +55,13 @@ CONFIRM_TIMEOUT = 4.0  # seconds; a publisher notices a dead host only by its mi
 @pytest.mark.rmq_requires("haproxy")
 @experiment(seconds=9)
 def test_reloading_haproxy_keeps_the_established_sessions(rmq_stage, rmq_budget, rmq_diagnose):
-    """On SIGUSR2, the old worker must keep the established sessions and a new one accept new ones. The VIP must stay."""
+    """On SIGUSR2, the old worker must keep its sessions and a new worker accept new ones. The VIP must stay."""
     holder = rmq_stage.find_vip_holder()
     workload = rmq_stage.workload(rmq_stage.quorum("quorum.load"))
 
     with workload.running():
-        reload = together(*map(haproxy_reloaded, rmq_stage.find_serving_balancers()))
+        balancers = rmq_stage.find_serving_balancers()
+        reload = together(*(haproxy_reloaded(balancer) for balancer in balancers))
         reloaded_at = clock.now()
         with rmq_stage.chaos.inject(reload), rmq_stage.timeline.waiting("the effects of the reload"):
             watch_for(WATCH, "the effects of the reload")
@@ -70,14 +76,16 @@ def test_reloading_haproxy_keeps_the_established_sessions(rmq_stage, rmq_budget,
 
 def check_sessions(connects: Sequence[Connect], reloaded_at: float) -> Verdict:
     """Check that no client that was connected at the reload had to connect again."""
-    before = {c.role for c in connects if c.ok and c.at + c.seconds < reloaded_at} - {PROBER}
-    require(before, "no client was connected when HAProxy was reloaded")
-    again = before & {c.role for c in connects if c.at >= reloaded_at}
-    reason = (
-        f"{len(again)} of {format_count(len(before), 'session')} ended in the {WATCH:g} s after the reload (limit 0)"
-    )
-    reason += f": {format_names(again)}; look for hard-stop-after in haproxy.cfg" if again else ""
-    return check("sessions_survive_a_reload", not again, reason, count=Count(len(again), "clients"), timed=True)
+    established = {connect.role for connect in connects if connect.ok and connect.at + connect.seconds < reloaded_at}
+    established.discard(PROBER)
+    require(established, "no client was connected when HAProxy was reloaded")
+
+    ended = established & {connect.role for connect in connects if connect.at >= reloaded_at}
+    sessions = format_count(len(established), "session")
+    reason = f"{len(ended)} of {sessions} ended in the {WATCH:g} s after the reload (limit 0)"
+    if ended:
+        reason += f": {format_names(ended)}; look for hard-stop-after in haproxy.cfg"
+    return check("sessions_survive_a_reload", not ended, reason, count=Count(len(ended), "clients"), timed=True)
 
 
 @ALLOW_FAILED_BOOT
@@ -85,10 +93,13 @@ def check_sessions(connects: Sequence[Connect], reloaded_at: float) -> Verdict:
 @experiment(seconds=28)
 def test_clients_return_when_one_proxy_does_after_all_were_down(rmq_stage, rmq_budget, rmq_diagnose):
     """Kill every proxy's host. Start the former standby first, because it must claim the VIP without a peer."""
-    proxies, holder = rmq_stage.entry_proxies, rmq_stage.find_vip_holder()
-    standby = next((proxy for proxy in proxies if str(proxy) != holder), proxies[0])
+    proxies = rmq_stage.entry_proxies
+    holder = rmq_stage.find_vip_holder()
+    standbys = [proxy for proxy in proxies if str(proxy) != holder]
+    standby = standbys[0] if standbys else proxies[0]
     workload = rmq_stage.workload(rmq_stage.quorum("quorum.load"), patience=CONFIRM_TIMEOUT).shorten_heartbeats()
-    if kills_brokers := any(proxy.shares_host for proxy in proxies):
+    kills_brokers = any(proxy.shares_host for proxy in proxies)
+    if kills_brokers:
         rmq_stage.cluster.await_written(workload.queue)
     kills = (proxy_killed(proxy, partial(is_listening, rmq_stage, proxy)) for proxy in proxies)
 
@@ -99,7 +110,8 @@ def test_clients_return_when_one_proxy_does_after_all_were_down(rmq_stage, rmq_b
             took = None if kills_brokers else start_and_time_confirm(rmq_stage, workload, standby)
         await_healthy(rmq_stage)
 
-    history, limit = workload.history, rmq_budget.of(BALANCER_FAILOVER, "recovery")
+    history = workload.history
+    limit = rmq_budget.of(BALANCER_FAILOVER, "recovery")
     bypass = f"the clients bypass the proxies: {format_count(confirmed, 'message')} confirmed while all were down"
     require(not confirmed, bypass)
     if took is not None:
@@ -116,7 +128,12 @@ def is_listening(stage: Stage, proxy: Balancer) -> bool:
 def start_and_time_confirm(stage: Stage, workload: Workload, proxy: Balancer) -> float:
     """Start the proxy, and return the seconds from the opening of the entry point to the next confirm, or infinity."""
     stream = workload.stream_of(workload.queue)
-    before = workload.progress()[stream][0]
+
+    def count_confirms() -> int:
+        confirmed, _ = workload.progress()[stream]
+        return confirmed
+
+    before = count_confirms()
     stage.timeline.add("note", str(proxy), "started while every other proxy stays down")
     proxy.start()
     what = f"{proxy} alone to accept connections at the entry point"
@@ -128,8 +145,10 @@ def start_and_time_confirm(stage: Stage, workload: Workload, proxy: Balancer) ->
             within=with_grace(seconds(30)),
             error=InvariantNotUpheld,
         )
-    opened_at, what, within = clock.now(), f"a confirm through {proxy}", with_grace(seconds(20))
-    served_at = time_match(stage, lambda: workload.progress()[stream][0], lambda n: n > before, what, within=within)
+
+    opened_at = clock.now()
+    what = f"a confirm through {proxy}"
+    served_at = time_match(stage, count_confirms, lambda count: count > before, what, within=with_grace(seconds(20)))
     if math.isfinite(served_at):
         workload.await_progress(within=seconds(30))
     return served_at - opened_at

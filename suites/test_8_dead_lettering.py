@@ -21,7 +21,10 @@ from pytest_rmqha.testing import (
     verify,
 )
 
-SOURCE, TARGET = "quorum.source", "quorum.dead"
+pytestmark = pytest.mark.rmq_safety_checks
+
+SOURCE = "quorum.source"
+TARGET = "quorum.dead"
 ARGUMENTS = {
     "x_queue_type": "quorum",
     "x_message_ttl": 300,
@@ -31,7 +34,9 @@ ARGUMENTS = {
     "x_overflow": "reject-publish",  # otherwise the strategy silently falls back to at-most-once
 }
 RETRY = "dead_letter_worker_publisher_confirm_timeout"
-"""The milliseconds after which an unconfirmed dead letter is sent again (rabbit_fifo_dlx_worker.erl; default: 3 minutes)."""
+"""The setting for how long an unconfirmed dead letter waits until it is sent again (rabbit_fifo_dlx_worker.erl)."""
+DEFAULT_RETRY_MS = 180_000
+SHORT_RETRY_MS = 5000
 
 
 @pytest.mark.rmq_profile("weekly")
@@ -44,7 +49,8 @@ def test_at_least_once_dead_lettering_loses_nothing_in_a_partition(rmq_stage):
     The source has no consumer, so a message reaches the consumer only by expiring. The clients connect directly to a
     broker in the majority, because the balancers' reaction to a partition has its own scenarios.
     """
-    cluster, (keeper, *_, victim) = rmq_stage.cluster, rmq_stage.cluster.nodes
+    cluster = rmq_stage.cluster
+    keeper, *_, victim = cluster.nodes
     for node in cluster.nodes:
         _shorten_retry(rmq_stage, node)
     rmq_stage.quorum(TARGET, home=victim)
@@ -56,36 +62,38 @@ def test_at_least_once_dead_lettering_loses_nothing_in_a_partition(rmq_stage):
 
     workload = rmq_stage.workload(TARGET, host=keeper.address, holds=holds)
     workload.prepare()
-
     workload.consume(TARGET)
     workload.publish(TARGET, routing_key=SOURCE, rate=workload.rate)
     workload.await_progress(within=seconds(20))
+
     with rmq_stage.chaos.inject(isolated(cluster, rmq_stage.links, victim)):
         for queue in (SOURCE, TARGET):
             cluster.await_leader(queue, other_than=victim, within=seconds(15))
         workload.await_progress(within=seconds(30))
     workload.await_progress(within=seconds(30))
+    streams = workload.collect().streams
 
-    if any(stream.lost.count() for stream in workload.collect().streams) and not _empties(cluster):
+    has_missing_messages = any(stream.lost.count() for stream in streams)
+    if has_missing_messages and not _becomes_empty(cluster):
         rmq_stage.timeline.add("note", SOURCE, "still holds messages, so those that are missing may not be lost")
         workload.mark_unread([TARGET])
-    # A dead letter that is sent again is a new message to its target, so unflagged duplicates and reordering are allowed.
+    # A dead letter that is sent again is new to its target, so unflagged duplicates and reordering are allowed.
     verify(workload.history, nothing_confirmed_is_lost, nothing_comes_from_nowhere)
 
 
 def _shorten_retry(stage: Stage, node: Node) -> None:
     """Retry after 5 s until the scenario ends. A worker reads the setting when it starts."""
-    before = int(node.evaluate(f"application:get_env(rabbit, {RETRY}, 180000)."))
+    before = int(node.evaluate(f"application:get_env(rabbit, {RETRY}, {DEFAULT_RETRY_MS})."))
 
     def restore() -> None:
         with contextlib.suppress(HarnessError):  # a broker that is down reads its own value at the next boot
             node.evaluate(f"application:set_env(rabbit, {RETRY}, {before}).")
 
     stage.clean_up.callback(restore)
-    node.evaluate(f"application:set_env(rabbit, {RETRY}, 5000).")
+    node.evaluate(f"application:set_env(rabbit, {RETRY}, {SHORT_RETRY_MS}).")
 
 
-def _empties(cluster: Cluster) -> bool:
+def _becomes_empty(cluster: Cluster) -> bool:
     """Wait for the source to be empty, because its statistics lag."""
     what = f"{SOURCE} to be empty"
     return matches_in_time(lambda: not _may_retain_messages(cluster), bool, what=what, within=seconds(15))

@@ -1,4 +1,4 @@
-"""Chapter 9, combined faults: a random campaign (``--rmq-campaign``), and the replay of a schedule (``--rmq-replay``)."""
+"""Chapter 9, combined faults: a random campaign (``--rmq-campaign``), and a replayed schedule (``--rmq-replay``)."""
 
 import itertools
 import time
@@ -17,20 +17,22 @@ from pytest_rmqha.session.episodes import FOLDER, Episodes
 from pytest_rmqha.session.stash import SETTINGS
 from pytest_rmqha.testing import ALLOW_FAILED_BOOT, format_count
 
-ATTEMPTS = 3
+pytestmark = pytest.mark.rmq_safety_checks
+
+ATTEMPTS = 3  # replays in which a failure may recur before there is nothing to shrink
 
 
 def pytest_generate_tests(metafunc: pytest.Metafunc) -> None:
     """Give each shard or worker a campaign of its own. The test's name is part of its seed."""
     settings = metafunc.config.stash[SETTINGS]
     if "stream" in metafunc.fixturenames and settings.campaign and settings.shard:
-        metafunc.parametrize(
-            "stream", [f"{number}." for number in range(1, settings.shard.count + 1)], ids=lambda s: s[:-1]
-        )
+        numbers = [str(number) for number in range(1, settings.shard.count + 1)]
+        metafunc.parametrize("stream", [f"{number}." for number in numbers], ids=numbers)
 
 
 @pytest.fixture
 def stream() -> str:
+    """Provide the prefix of the episode numbers, which is empty unless several campaigns run."""
     return ""
 
 
@@ -50,7 +52,9 @@ def test_random_combinations_of_faults_lose_nothing(episodes, stream, rmq_settin
     with episodes.judging():
         for number, schedule in enumerate(draw_schedules(rmq_random, episodes.repertoire), 1):
             episodes.run(f"episode-{stream}{number}", schedule)
-            if time.monotonic() >= until or episodes.is_full or (episodes.has_failed and pytestconfig.option.maxfail):
+            if time.monotonic() >= until or episodes.is_full:
+                break
+            if episodes.has_failed and pytestconfig.option.maxfail:
                 break
 
 
@@ -73,22 +77,37 @@ def shrink_failure(episodes: Episodes, schedule: Schedule, until: float) -> None
     """Reproduce the failure, then save the shortest schedule that was seen to fail the same check."""
     for attempt in range(1, ATTEMPTS + 1):
         episode = episodes.run(f"replay-{attempt}", schedule)
-        check = schedule.check or next(iter(episode.failed_checks), "")
+        check = schedule.check
+        if not check and episode.failed_checks:
+            check = episode.failed_checks[0]
         if episode.fails(check) or not episodes.require_check(episode) or time.monotonic() >= until:
             break
-    if not episode.fails(check):
-        episodes.add_result(reduction=Reduction(check, len(schedule.steps), len(schedule.steps), 0, attempt))
-        episodes.leave_undecided(
-            f"there is nothing to shrink: no failure recurred in {format_count(attempt, 'replay')}"
-        )
-        return
+
+    if episode.fails(check):
+        save_shortest_schedule(episodes, schedule, check, until)
+    else:
+        size = len(schedule.steps)
+        episodes.add_result(reduction=Reduction(check=check, before=size, after=size, failures=0, replays=attempt))
+        replays = format_count(attempt, "replay")
+        episodes.leave_undecided(f"there is nothing to shrink: no failure recurred in {replays}")
+
+
+def save_shortest_schedule(episodes: Episodes, schedule: Schedule, check: str, until: float) -> None:
     trials = itertools.count(1)
 
     def fails(candidate: Schedule) -> bool | None:
         return episodes.run(f"trial-{next(trials)}", candidate, is_trial=True).fails(check)
 
-    found = shrink(replace(schedule, check=check), fails, until - time.monotonic(), time.monotonic)
-    file = episodes.save("shrunk", found.schedule, f"Reproduces in {found.failures} of {found.replays} replays.")
-    sizes, rate = (len(schedule.steps), len(found.schedule.steps)), (found.failures, found.replays)
-    steps = tuple(map(str, found.schedule.steps))
-    episodes.add_result(reduction=Reduction(check, *sizes, *rate, found.is_minimal, f"{FOLDER}/{file.name}", steps))
+    shrunk = shrink(replace(schedule, check=check), fails, until - time.monotonic(), time.monotonic)
+    file = episodes.save("shrunk", shrunk.schedule, f"Reproduces in {shrunk.failures} of {shrunk.replays} replays.")
+    reduction = Reduction(
+        check=check,
+        before=len(schedule.steps),
+        after=len(shrunk.schedule.steps),
+        failures=shrunk.failures,
+        replays=shrunk.replays,
+        is_minimal=shrunk.is_minimal,
+        file=f"{FOLDER}/{file.name}",
+        steps=tuple(str(step) for step in shrunk.schedule.steps),
+    )
+    episodes.add_result(reduction=reduction)

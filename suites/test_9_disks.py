@@ -22,6 +22,7 @@ from pytest_rmqha.testing import (
     disk_filled,
     disk_stalled,
     experiment,
+    find_clients,
     judge,
     killed,
     measure_stall_after,
@@ -32,10 +33,19 @@ from pytest_rmqha.testing import (
     watch_for,
 )
 
-pytestmark = [pytest.mark.rmq_requires("disks", "majority", "quorum", "all_disc"), pytest.mark.rmq_profile("nightly")]
-HEADROOM, SIZE, MOST = 40 * MEGABYTE, 64 * 1024, 4000
-FULL_FOR, STALLED_FOR = 15, 30
-SELF_RECOVERY = seconds(25)
+pytestmark = [
+    pytest.mark.rmq_safety_checks,
+    pytest.mark.rmq_requires("disks", "majority", "quorum", "all_disc"),
+    pytest.mark.rmq_profile("nightly"),
+]
+
+HEADROOM = 40 * MEGABYTE  # the free space above disk_free_limit
+MESSAGE_BYTES = 64 * 1024
+MAX_MESSAGES = 4000
+PUBLISHER = "p.quorum.backlog"
+FULL_FOR = 15  # seconds
+STALLED_FOR = 30  # seconds
+SELF_RECOVERY = seconds(25)  # a broker that has not recovered by then is restarted
 
 
 @pytest.mark.rmq_scenario("L12")
@@ -45,31 +55,32 @@ def test_disk_alarm_blocks_publishers_before_the_disk_is_full(rmq_stage, rmq_dia
     leader = rmq_stage.cluster.nodes[0]
     workload = rmq_stage.workload(rmq_stage.quorum("quorum.backlog", home=leader))
     workload.prepare()
-    leave = read_own_state(leader)["disk_free_limit"] + HEADROOM
+    initial_free = read_own_state(leader)["disk_free_limit"] + HEADROOM
 
-    with rmq_stage.chaos.inject(disk_filled(leader, leave=leave)):
-        await_free_space_report(leader, leave)
-        workload.publish(workload.queue, body=SIZE, limit=MOST, rate=100, window=20, reconnect=False)
-        poll_until(
-            lambda: was_blocked(rmq_stage) or not workload.status()["streams"]["p.quorum.backlog"]["alive"],
-            bool,
-            what="the publisher to be blocked",
-            within=seconds(90),
-        )
-        is_blocked, free = was_blocked(rmq_stage), leader.get_disks().measure_free(leader.service)
+    def has_stopped_publishing() -> bool:
+        return was_blocked(rmq_stage) or not workload.status()["streams"][PUBLISHER]["alive"]
+
+    with rmq_stage.chaos.inject(disk_filled(leader, leave=initial_free)):
+        await_free_space_report(leader, initial_free)
+        workload.publish(workload.queue, body=MESSAGE_BYTES, limit=MAX_MESSAGES, rate=100, window=20, reconnect=False)
+        poll_until(has_stopped_publishing, bool, what="the publisher to be blocked", within=seconds(90))
+        is_blocked = was_blocked(rmq_stage)
+        free = leader.get_disks().measure_free(leader.service)
         if is_blocked:  # a memory alarm blocks publishers too
-            what = f"the disk alarm of {leader}"
-            await_match(
-                lambda: read_own_state(leader)["disk_free_alarm"], bool, what=what, within=seconds(15), error=NoVerdict
-            )
-        published = workload.count_messages("p.quorum.backlog")[1] * SIZE
+            await_disk_alarm(leader)
+        _, confirmed = workload.count_messages(PUBLISHER)
     workload.stop(stream="*")
     workload.consume(workload.queue)
     history = workload.collect()
 
-    require(is_blocked or free < leave - HEADROOM, f"{free // MEGABYTE} MiB stayed free, which is above the limit")
+    require(
+        is_blocked or free < initial_free - HEADROOM, f"{free // MEGABYTE} MiB stayed free, which is above the limit"
+    )
+
+    published = confirmed * MESSAGE_BYTES
     state = f"after {published // MEGABYTE} MiB of messages, with {free // MEGABYTE} MiB free"
-    reason = f"the publisher was {'' if is_blocked else 'not '}blocked {state}; it must be before the disk is full"
+    outcome = "blocked" if is_blocked else "not blocked"
+    reason = f"the publisher was {outcome} {state}; it must be before the disk is full"
     judge(check("alarm_precedes_a_full_disk", is_blocked and free > 0, reason))
     verify(history, *build_safety_checkers(rmq_diagnose))
 
@@ -91,19 +102,20 @@ def test_broker_recovers_when_its_full_disk_is_freed(rmq_stage, rmq_budget, rmq_
         with rmq_stage.chaos.inject(disk_filled(leader)):
             watch_for(FULL_FOR, "the full disk")
             freed_at = clock.now()
-        what = f"{leader} to recover by itself"
-        if left := poll_until(
-            rmq_stage.stack.steady.problems, lambda found: not found, what=what, within=SELF_RECOVERY
-        ):
-            with rmq_stage.chaos.inject(
-                replace(killed(rmq_stage.cluster, leader), in_effect=lambda: has_exited(leader))
-            ):
-                pass
-
-    if left:
-        rmq_note(
-            Note(KNOWN_RISK, f"after its disk was full, a broker needs a restart: {SELF_RECOVERY} later, {left[0]}")
+        problems = poll_until(
+            rmq_stage.stack.steady.problems,
+            lambda remaining: not remaining,
+            what=f"{leader} to recover by itself",
+            within=SELF_RECOVERY,
         )
+        if problems:
+            kill = replace(killed(rmq_stage.cluster, leader), in_effect=lambda: has_exited(leader))
+            with rmq_stage.chaos.inject(kill):
+                pass  # the heal starts the broker again
+
+    if problems:
+        risk = f"after its disk was full, a broker needs a restart: {SELF_RECOVERY} later, {problems[0]}"
+        rmq_note(Note(KNOWN_RISK, risk))
     history = workload.history
     took = measure_stall_after(history, freed_at)
     judge(check_time("clients_resume", took, limit, "clients", "resume once the disk was freed", history=history))
@@ -113,7 +125,7 @@ def test_broker_recovers_when_its_full_disk_is_freed(rmq_stage, rmq_budget, rmq_
 @pytest.mark.rmq_scenario("L14")
 @experiment(seconds=40)
 def test_stalled_disk_of_a_leader_loses_no_confirmed_message(rmq_stage, rmq_budget, rmq_diagnose):
-    """No write to the leader's disk returns for 30 s. Clients may wait meanwhile, but must be served soon afterwards."""
+    """No write to the leader's disk returns for 30 s. Clients may wait meanwhile, but must resume soon afterwards."""
     leader = rmq_stage.cluster.nodes[0]
     workload = rmq_stage.workload_led_by(leader)
 
@@ -122,10 +134,13 @@ def test_stalled_disk_of_a_leader_loses_no_confirmed_message(rmq_stage, rmq_budg
         rmq_stage.chaos.inject(disk_stalled(rmq_stage.cluster, leader, duration=STALLED_FOR)) as stall,
     ):
         watch_for(STALLED_FOR, "the stalled disk")
-        has_lasted, resumed_at = stall.in_effect(), clock.now()
+        has_lasted = stall.in_effect()
+        resumed_at = clock.now()
 
     require(has_lasted, f"the stall ended before {STALLED_FOR} s had passed")
-    history, limit = workload.history, rmq_budget.of(BROKER_KILL, "recovery")
+
+    history = workload.history
+    limit = rmq_budget.of(BROKER_KILL, "recovery")
     took = measure_stall_after(history, resumed_at)
     judge(check_time("clients_resume", took, limit, "clients", "resume after the stall", history=history))
     verify(history, *build_safety_checkers(rmq_diagnose))
@@ -150,5 +165,10 @@ def await_free_space_report(node: Node, free: int) -> None:
     )
 
 
+def await_disk_alarm(node: Node) -> None:
+    what = f"the disk alarm of {node}"
+    await_match(lambda: read_own_state(node)["disk_free_alarm"], bool, what=what, within=seconds(15), error=NoVerdict)
+
+
 def was_blocked(stage: Stage) -> bool:
-    return any(event.kind == "client" and event.text == "blocked" for event in stage.events)
+    return bool(find_clients(stage.events, "blocked"))

@@ -10,7 +10,6 @@ from experiments.balancers.failover import takeover_time
 from experiments.waits import time_match
 
 from pytest_rmqha.execution.overload import excuse_time_limit
-from pytest_rmqha.faults.vip import host_killed
 from pytest_rmqha.testing import (
     ALLOW_FAILED_BOOT,
     BALANCER_FAILOVER,
@@ -24,6 +23,7 @@ from pytest_rmqha.testing import (
     Stage,
     Verdict,
     Workload,
+    balancer_host_killed,
     build_safety_checkers,
     check,
     check_time,
@@ -39,14 +39,18 @@ from pytest_rmqha.testing import (
     with_grace,
 )
 
-pytestmark = pytest.mark.rmq_requires("majority", "quorum")
-QUEUE, MESSAGES = "quorum.backlog", 100_000
+pytestmark = [pytest.mark.rmq_safety_checks, pytest.mark.rmq_requires("majority", "quorum")]
+
+QUEUE = "quorum.backlog"
+MESSAGES = 100_000
 MISSED = 2000  # messages that the killed broker has to catch up on
-WINDOW = 2000
+WINDOW = 2000  # messages that a client may have in flight
 LIVE = "live"  # a publisher that runs throughout
-LOG_INDEX = re.compile(r'Log Index">>,\s*(\d+)')
-ROLE, CLIENTS = "storm", 1000
+LOG_INDEX = re.compile(r'Log Index">>,\s*(\d+)')  # {<<"Last Log Index">>,102003}
+ROLE = "storm"
+CLIENTS = 1000
 COUNT_MATCHES = 'cat /proc/net/tcp* | grep -c -e "$1" || true'
+"""Counts the kernel's TCP sockets that match the pattern $1. grep exits with 1 if there is none."""
 
 
 @ALLOW_FAILED_BOOT
@@ -57,13 +61,15 @@ COUNT_MATCHES = 'cat /proc/net/tcp* | grep -c -e "$1" || true'
 def test_a_large_backlog_survives_a_leader_kill_and_a_cluster_restart(rmq_stage, rmq_budget, rmq_diagnose):
     """The leader of 100,000 messages gets SIGKILL and must catch up on its return; then all nodes get SIGTERM at once.
     A quorum queue is used on every release series, because filling a mirrored one takes twice as long."""
-    rmq_stage.judges_classic_queues = not rmq_stage.line.has_mirrors
-    cluster, leader = rmq_stage.cluster, rmq_stage.cluster.nodes[-1]
+    rmq_stage.tolerate_stopped_mirrors()
+    cluster = rmq_stage.cluster
+    leader = cluster.nodes[-1]
     workload = rmq_stage.workload(rmq_stage.quorum(QUEUE, home=leader), window=WINDOW)
     workload.prepare()
     workload.publish_some(QUEUE, MESSAGES, stream="backlog", host=leader.address, within=seconds(120), patience=60)
     cluster.await_written(QUEUE)
     require_all_confirmed(workload, "backlog", MESSAGES)
+
     depth = cluster.settled_messages(QUEUE, leader)
     require(depth >= MESSAGES, f"{QUEUE} held {depth} of {MESSAGES} messages before the fault")
     require(cluster.leader_of(QUEUE) == leader, f"{leader} was not killed, because it no longer leads {QUEUE}")
@@ -74,34 +80,46 @@ def test_a_large_backlog_survives_a_leader_kill_and_a_cluster_restart(rmq_stage,
         successor = cluster.await_leader(QUEUE, other_than=leader, within=seconds(30))
         workload.publish_some(QUEUE, MISSED, stream="missed", host=successor.address, patience=60)
         require_all_confirmed(workload, "missed", MISSED)
-        indexes, running = read_log_indexes(cluster), len(cluster.nodes) - 1
+        indexes = read_log_indexes(cluster)
+        running = len(cluster.nodes) - 1
         require(len(indexes) == running, f"the log index of {QUEUE} could not be read on every running broker")
         started_at = clock.now()
-    synced = await_replicas(rmq_stage, max(indexes)) - started_at
+    synced_after = await_replicas(rmq_stage, max(indexes)) - started_at
+
     with rmq_stage.chaos.inject(stopped_at_once(cluster)):
-        confirmed, started_at = workload.progress()[LIVE][0], clock.now()
-    booted = await_confirm(rmq_stage, workload, confirmed) - started_at
+        confirmed = count_confirms(workload, LIVE)
+        started_at = clock.now()
+    booted_after = await_confirm(rmq_stage, workload, confirmed) - started_at
     workload.consume(QUEUE, prefetch=WINDOW, timed=False)
     history = workload.collect(settle=seconds(120))
 
-    sync, boot = rmq_budget.of(REJOIN, "recovery"), rmq_budget.of(COLD_START, "boot")
+    sync_limit = rmq_budget.of(REJOIN, "recovery")
+    boot_limit = rmq_budget.of(COLD_START, "boot")
     held = f"the queue held {depth} messages"
+    safety = [checker(history) for checker in build_safety_checkers(rmq_diagnose)]
     judge(
-        *(checker(history) for checker in build_safety_checkers(rmq_diagnose)),
-        check_time("the_replica_catches_up", synced, sync, "the killed broker", "catch up", detail=held),
-        check_time("the_backlog_boots", booted, boot, "the cluster", "confirm again", detail=held, history=history),
+        *safety,
+        check_time("the_replica_catches_up", synced_after, sync_limit, "the killed broker", "catch up", detail=held),
+        check_time(
+            "the_backlog_boots", booted_after, boot_limit, "the cluster", "confirm again", detail=held, history=history
+        ),
     )
 
 
 def read_log_indexes(cluster: Cluster) -> list[int]:
-    """Return the last log index of each running replica. The management API calls a replica online before it has caught up."""
+    """Return the last log index of each running replica. The management API calls one online while it is behind."""
     status = cluster.any_answering().evaluate(f'rabbit_quorum_queue:status(<<"{cluster.vhost}">>, <<"{QUEUE}">>).')
     return [int(index) for index in LOG_INDEX.findall(status)]
 
 
+def count_confirms(workload: Workload, stream: str) -> int:
+    confirmed, _ = workload.progress()[stream]
+    return confirmed
+
+
 def require_all_confirmed(workload: Workload, stream: str, sent: int) -> None:
-    """``publish_some`` also accepts rejections as answers, and a rejected message can be neither lost nor caught up on."""
-    confirmed = workload.progress()[stream][0]
+    """Require a confirm for every message. ``publish_some`` also accepts a rejection, which leaves nothing to lose."""
+    confirmed = count_confirms(workload, stream)
     require(confirmed >= sent, f"{QUEUE} confirmed {confirmed} of the {sent} messages of stream {stream}; expected all")
 
 
@@ -109,15 +127,18 @@ def await_replicas(stage: Stage, last: int) -> float:
     """Return the time at which every replica's log had reached the index ``last``, or infinity."""
 
     def is_synced() -> bool:
-        return sum(index >= last for index in read_log_indexes(stage.cluster)) == len(stage.cluster.nodes)
+        caught_up = [index for index in read_log_indexes(stage.cluster) if index >= last]
+        return len(caught_up) == len(stage.cluster.nodes)
 
     what = f"every replica of {QUEUE} to catch up"
     return time_match(stage, is_synced, bool, what, within=with_grace(seconds(60)), ignore=(HarnessError,))
 
 
 def await_confirm(stage: Stage, workload: Workload, before: int) -> float:
-    what, within = f"a confirm from {QUEUE}", with_grace(seconds(120))
-    return time_match(stage, lambda: workload.progress()[LIVE][0], lambda n: n > before, what, within=within)
+    """Return the time at which the live publisher had more than ``before`` confirms, or infinity."""
+    what = f"a confirm from {QUEUE}"
+    within = with_grace(seconds(120))
+    return time_match(stage, lambda: count_confirms(workload, LIVE), lambda count: count > before, what, within=within)
 
 
 @pytest.mark.rmq_profile("nightly")
@@ -136,15 +157,16 @@ def test_a_thousand_clients_reconnect_after_the_vip_moves(rmq_stage, rmq_budget,
         before = await_clients(workload, stale=frozenset())
         baseline = clock.now() - began
         require_clients_through(rmq_stage, workload, holder, before)
-        before |= workload.census(ROLE)[0]  # a client may have reconnected meanwhile
-        with rmq_stage.chaos.inject(host_killed(holder, rmq_stage.vip)):
+        before |= list_connections(workload)  # a client may have reconnected meanwhile
+
+        with rmq_stage.chaos.inject(balancer_host_killed(holder, rmq_stage.vip)):
             rmq_stage.vip.await_holder(successor, within=seconds(10))
             moved_at = min(takeover_time(rmq_stage, successor, began), clock.now())
             after = await_clients(workload, stale=before)
             took = clock.now() - moved_at if len(after) == CLIENTS else math.inf
-            error = workload.census(ROLE)[1]
+            _, error = workload.census(ROLE)
             listed = poll_until(
-                lambda: len((workload.census(ROLE)[0] - before) & rmq_stage.cluster.clients().keys()),
+                lambda: count_listed(rmq_stage.cluster, list_connections(workload) - before),
                 lambda count: count >= len(after),
                 what="the brokers to list the new connections",
                 within=seconds(5),
@@ -159,8 +181,9 @@ def test_a_thousand_clients_reconnect_after_the_vip_moves(rmq_stage, rmq_budget,
 def check_reconnection(
     successor: Balancer, took: float, limit: Budget, *, listed: int, baseline: float, error: str
 ) -> tuple[Verdict, ...]:
-    """Check that all clients returned in time. A late return is undecided if connecting was slow even without a fault."""
-    subject, action = f"{CLIENTS} clients", f"reconnect through {successor}"
+    """Check that all clients returned in time. A late return is undecided if connecting was slow without a fault."""
+    subject = f"{CLIENTS} clients"
+    action = f"reconnect through {successor}"
     detail = "" if math.isfinite(took) else f"last error: {error or 'none'}"
     in_time = check_time("all_clients_reconnect", took, limit, subject, action, detail=detail)
     reason = f"the brokers listed a new connection for {listed} of {subject}; all are required"
@@ -168,22 +191,39 @@ def check_reconnection(
     counted = check("the_brokers_list_every_client", listed == CLIENTS, reason, count=count, timed=True)
     if baseline < limit.seconds / 2:
         return in_time, counted
+
     slow = f"this machine needed {baseline:.1f} s to connect {subject} without a fault"
-    return (excuse_time_limit(in_time, slow), *([counted] if math.isfinite(took) else []))
+    excused = excuse_time_limit(in_time, slow)
+    if math.isfinite(took):
+        return excused, counted
+    return (excused,)
+
+
+def list_connections(workload: Workload) -> frozenset[str]:
+    """Return the names of the clients' open connections. A name changes with each reconnection."""
+    names, _ = workload.census(ROLE)
+    return names
+
+
+def count_listed(cluster: Cluster, connections: frozenset[str]) -> int:
+    """Count those of the connections that the brokers list."""
+    return len(connections & cluster.clients().keys())
 
 
 def require_clients_through(stage: Stage, workload: Workload, holder: Balancer, connections: frozenset[str]) -> None:
-    served = min(len(connections & stage.cluster.clients().keys()), count_sessions(stage, holder))
+    served = min(count_listed(stage.cluster, connections), count_sessions(stage, holder))
+    _, error = workload.census(ROLE)
     require(
         served >= CLIENTS,
         f"only {served} of {CLIENTS} clients were connected through {holder} before the fault (last error: "
-        f"{workload.census(ROLE)[1] or 'none'}); check maxconn, connection limits and the limits of open files",
+        f"{error or 'none'}); check maxconn, connection limits and the limits of open files",
     )
 
 
 def count_sessions(stage: Stage, balancer: Balancer) -> int:
     """Count the established connections to the VIP's AMQP port in the kernel of the balancer's host."""
     address = int.from_bytes(ipaddress.IPv4Address(stage.vip.address).packed, sys.byteorder)
+    # The local address, the remote address and the state, as in "640012C6:1628 020012C6:D431 01 ".
     established = f"{address:08X}:{stage.services.front.port:04X} [0-9A-F:]* 01 "
     return int(balancer.run("sh", "-c", COUNT_MATCHES, "sh", established))
 
@@ -193,7 +233,7 @@ def await_clients(workload: Workload, stale: frozenset[str]) -> frozenset[str]:
     what = f"{CLIENTS} clients to connect"
     with workload.timeline.waiting(what):
         return poll_until(
-            lambda: workload.census(ROLE)[0] - stale,
+            lambda: list_connections(workload) - stale,
             lambda names: len(names) == CLIENTS,
             what=what,
             within=with_grace(seconds(20)),

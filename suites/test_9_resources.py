@@ -18,10 +18,13 @@ from pytest_rmqha.testing import (
     clock,
     disk_alarm,
     experiment,
+    find_clients,
+    find_event,
     format_count,
     format_names,
     judge,
     killed,
+    list_client_events,
     measure_stall_after,
     memory_alarm,
     new_connections_are_served_within,
@@ -31,16 +34,20 @@ from pytest_rmqha.testing import (
     verify,
 )
 
-pytestmark = [pytest.mark.rmq_requires("majority", "quorum"), pytest.mark.rmq_profile("nightly")]
-QUEUE, BACKLOG = "ha.backlog", 500
-QUIET_PERIOD = 1.5
+pytestmark = [
+    pytest.mark.rmq_safety_checks,
+    pytest.mark.rmq_requires("majority", "quorum"),
+    pytest.mark.rmq_profile("nightly"),
+]
+
+QUEUE = "ha.backlog"
+BACKLOG = 500
+QUIET_PERIOD = 1.5  # seconds without a confirm after which no message is in flight
 
 
 @pytest.mark.rmq_scenario("L1")
 @experiment(seconds=11)
-def test_a_memory_alarm_on_one_broker_blocks_publishers_on_all_and_consumers_on_none(
-    rmq_stage, rmq_budget, rmq_diagnose
-):
+def test_memory_alarm_blocks_all_publishers_but_no_consumer(rmq_stage, rmq_budget, rmq_diagnose):
     """An alarm on one broker blocks the publishers of every broker, while a backlog can still be consumed."""
     keeper, *_, alarmed = rmq_stage.cluster.nodes
     workload = rmq_stage.workload_led_by(keeper)
@@ -51,27 +58,32 @@ def test_a_memory_alarm_on_one_broker_blocks_publishers_on_all_and_consumers_on_
     with workload.running():
         direct = publish_on_each_broker(rmq_stage, workload, "ha.load", "on")
         workload.await_progress(within=seconds(10), streams=list(direct))
-        publishers = {*direct, *map(workload.stream_of, workload.queues)}
+        publishers = set(direct) | {workload.stream_of(queue) for queue in workload.queues}
+
         with rmq_stage.chaos.inject(memory_alarm(rmq_stage.cluster, alarmed)):
-            raised_at = next(e.at for e in rmq_stage.events if e.kind == "fault.injected")
+            raised_at = find_event(rmq_stage.events, "fault.injected").at
             await_all_notified(rmq_stage, "blocked", publishers, raised_at)
             before = await_last_confirm(workload)
             consumed = consume_backlog(workload)
             confirmed = count_confirms(workload) - before
-        cleared_at = next(e.at for e in rmq_stage.events if e.kind == "fault.healed")
+
+        cleared_at = find_event(rmq_stage.events, "fault.healed").at
         took = await_all_notified(rmq_stage, "unblocked", publishers, cleared_at) - cleared_at
         workload.await_progress(within=seconds(15), streams=sorted(publishers), deliveries=False)
 
-    reached = {c.peer for c in workload.history.connects if c.ok and c.role in direct}
+    reached = {connect.peer for connect in workload.history.connects if connect.ok and connect.role in direct}
     require(len(reached) == len(direct), f"the direct publishers reached only {format_names(reached)}")
+
     confirms = f"{format_count(confirmed, 'message')} confirmed during the alarm; expected 0"
     deliveries = f"{consumed} of {BACKLOG} messages were consumed during the alarm; all are required"
     judge(
         check("nothing_is_confirmed_during_the_alarm", confirmed == 0, confirms),
         check("consumers_continue_during_the_alarm", consumed == BACKLOG, deliveries),
     )
+
     limit = rmq_budget.of(MEMORY_ALARM, "recovery")
     judge(check_time("publishers_are_let_on", took, limit, "publishers", "resume after the alarm"))
+
     served = new_connections_are_served_within(rmq_budget.of(MEMORY_ALARM, "connecting"))
     verify(workload.history, *build_safety_checkers(rmq_diagnose), served)
 
@@ -79,12 +91,11 @@ def test_a_memory_alarm_on_one_broker_blocks_publishers_on_all_and_consumers_on_
 @pytest.mark.rmq_scenario("L2")
 @pytest.mark.rmq_requires("all_disc")
 @experiment(seconds=28)
-def test_a_disk_alarm_blocks_publishers_on_every_broker_even_after_the_leader_was_killed(
-    rmq_stage, rmq_budget, rmq_diagnose
-):
+def test_disk_alarm_blocks_all_publishers_across_a_leader_kill(rmq_stage, rmq_budget, rmq_diagnose):
     """One node's ``disk_free_limit`` is raised to a petabyte. The leader, on another node, gets SIGKILL and restarts.
     Only a quorum queue is loaded, because a mirror does not synchronise during an alarm."""
-    cluster, (*_, leader, alarmed) = rmq_stage.cluster, rmq_stage.cluster.nodes
+    cluster = rmq_stage.cluster
+    *_, leader, alarmed = cluster.nodes
     workload = rmq_stage.workload(rmq_stage.quorum("quorum.load", home=leader))
     cluster.await_written(workload.queue)
 
@@ -97,7 +108,8 @@ def test_a_disk_alarm_blocks_publishers_on_every_broker_even_after_the_leader_wa
             cleared_at = clock.now()
         workload.await_progress(within=seconds(30), streams=list(workload.progress()))
 
-    history, limit = workload.history, rmq_budget.of(BROKER_KILL, "recovery")
+    history = workload.history
+    limit = rmq_budget.of(BROKER_KILL, "recovery")
     took = measure_stall_after(history, cleared_at)
     rule = f"every broker must block new publishers during a disk alarm on {alarmed}"
     blocks = f"{rule}; not blocking: {format_names(before)}"
@@ -119,14 +131,14 @@ def publish_on_each_broker(stage: Stage, workload: Workload, queue: str, prefix:
 
 
 def await_all_notified(stage: Stage, method: str, publishers: set[str], since: float) -> float:
-    """Return when the last publisher received ``connection.blocked`` or ``connection.unblocked``. Fail if one does not."""
+    """Wait for every publisher to receive ``connection.<method>``, or fail. Return when the last one did."""
 
-    def ask() -> dict[str, float]:
-        events = (e for e in stage.events if e.kind == "client" and e.text == method and e.at > since)
+    def read_times() -> dict[str, float]:
+        events = list_client_events(stage.events, method, since=since)
         return {event.subject: event.at for event in events if event.subject in publishers}
 
     what = f"every publisher to be {method}"
-    times = await_match(ask, lambda by: set(by) >= publishers, what=what, within=seconds(15), error=InvariantNotUpheld)
+    times = await_match(read_times, publishers.issubset, what=what, within=seconds(15), error=InvariantNotUpheld)
     return max(times.values())
 
 
@@ -140,12 +152,13 @@ def await_last_confirm(workload: Workload) -> int:
 
 def consume_backlog(workload: Workload) -> int:
     workload.consume(QUEUE)
-    what, within = f"{BACKLOG} messages to be consumed while publishers are blocked", seconds(15)
+    what = f"{BACKLOG} messages to be consumed while publishers are blocked"
+    within = seconds(15)
     return await_counter(workload, "backlog", "delivered", BACKLOG, what=what, within=within, error=InvariantNotUpheld)
 
 
 def find_unblocked(stage: Stage, workload: Workload, name: str) -> tuple[str, ...]:
-    """Connect a new publisher directly to each broker, and return the brokers that do not send ``connection.blocked``."""
+    """Connect a new publisher directly to each broker. Return the brokers that do not send ``connection.blocked``."""
     brokers = publish_on_each_broker(stage, workload, workload.queue, name)
 
     def list_idle() -> list[str]:
@@ -153,11 +166,11 @@ def find_unblocked(stage: Stage, workload: Workload, name: str) -> tuple[str, ..
         return [stream for stream in brokers if not streams[stream]["attempted"]]
 
     def list_unblocked() -> tuple[str, ...]:
-        blocked = {event.subject for event in stage.events if event.kind == "client" and event.text == "blocked"}
+        blocked = find_clients(stage.events, "blocked")
         return tuple(str(node) for stream, node in brokers.items() if stream not in blocked)
 
     what = "every broker to block a new publisher"
     with stage.timeline.waiting(what):
         # A broker blocks only connections that publish.
         await_match(list_idle, lambda idle: not idle, what="a first publish", within=seconds(20), error=NoVerdict)
-        return poll_until(list_unblocked, lambda found: not found, what=what, within=seconds(10))
+        return poll_until(list_unblocked, lambda unblocked: not unblocked, what=what, within=seconds(10))

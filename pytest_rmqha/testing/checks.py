@@ -9,7 +9,6 @@ from dataclasses import replace
 from typing import NamedTuple, Protocol
 
 from pytest_rmqha.checkers.notes import format_count
-from pytest_rmqha.checkers.observed import observed
 from pytest_rmqha.checkers.timers import excuse_slow_return
 from pytest_rmqha.checkers.verdict import Checker, Outcome, Verdict
 from pytest_rmqha.config.diagnosis.differences import find_outlier
@@ -23,8 +22,12 @@ from pytest_rmqha.objectives import describe_tick_time_cost
 from pytest_rmqha.waiting import Budget
 from pytest_rmqha.workload.history import History
 
+BROKER_FILES = ("rabbitmq.conf", "definitions.json")
+
 
 class Diagnoser(Protocol):
+    """Finds the configuration lines that may have caused a symptom. The fixture ``rmq_diagnose`` provides one."""
+
     def __call__(self, symptom: Symptom, /, host: str | Iterable[str] | None = None) -> Diagnosis | None: ...
 
 
@@ -40,25 +43,45 @@ class Count(NamedTuple):
 def make_diagnoser(stack: LeasedStack) -> Diagnoser:
     """Return ``diagnose(symptom)``, which finds the suspect lines.
 
-    ``host`` is the service that misbehaved, or several. The diagnosis then quotes that host's log or check result, shows where its
-    files differ from its partner's, and leaves the partner's files out.
+    ``host`` is the service that misbehaved, or several. The diagnosis then quotes that host's log or check result,
+    shows where its files differ from its partner's, and leaves the partner's files out.
     """
 
     def diagnose(symptom: Symptom, host: str | Iterable[str] | None = None) -> Diagnosis:
-        if host:
-            found = stack.diagnose([symptom], [host] if isinstance(host, str) else host)
-            if symptom == Symptom.TAKE_OVER and not any(one.rule for one in found.locations):
-                # A check that both balancers share is no difference between them, and no rule knows every faulty one.
-                scripts = locate_files([CHECK_SCRIPTS], list(stack.config_files.values()))
-                if {one.file for one in found.locations}.isdisjoint(one.file for one in scripts):
-                    found = replace(found, locations=(*found.locations, *dict.fromkeys(scripts)))
-            return replace(found, symptoms=(symptom,))
-        locations = stack.suspects([symptom])
-        if not locations and any(rule.file in ("rabbitmq.conf", "definitions.json") for rule in RULES[symptom]):
-            locations = [difference.location for difference in find_outlier(stack.config_files)]
-        return Diagnosis(tuple(locations), symptoms=(symptom,))
+        if not host:
+            return _diagnose_stack(stack, symptom)
+        hosts = [host] if isinstance(host, str) else host
+        return _diagnose_hosts(stack, symptom, hosts)
 
     return diagnose
+
+
+def _diagnose_stack(stack: LeasedStack, symptom: Symptom) -> Diagnosis:
+    """Return the lines that the rules suspect or, failing that, those in which one broker differs from the others."""
+    locations = stack.suspects([symptom])
+    if not locations and any(rule.file in BROKER_FILES for rule in RULES[symptom]):
+        locations = [difference.location for difference in find_outlier(stack.config_files)]
+    return Diagnosis(tuple(locations), symptoms=(symptom,))
+
+
+def _diagnose_hosts(stack: LeasedStack, symptom: Symptom, hosts: Iterable[str]) -> Diagnosis:
+    diagnosis = stack.diagnose([symptom], hosts)
+    if symptom == Symptom.TAKE_OVER and not any(location.rule for location in diagnosis.locations):
+        diagnosis = _add_check_scripts(stack, diagnosis)
+    return replace(diagnosis, symptoms=(symptom,))
+
+
+def _add_check_scripts(stack: LeasedStack, diagnosis: Diagnosis) -> Diagnosis:
+    """Add keepalived's check scripts to the suspects, unless one of their files is already among them.
+
+    A check that both balancers share is no difference between them, and no rule knows every faulty one.
+    """
+    scripts = locate_files([CHECK_SCRIPTS], list(stack.config_files.values()))
+    suspect_files = {location.file for location in diagnosis.locations}
+    if any(script.file in suspect_files for script in scripts):
+        return diagnosis
+    distinct_scripts = dict.fromkeys(scripts)
+    return replace(diagnosis, locations=(*diagnosis.locations, *distinct_scripts))
 
 
 def check(
@@ -70,12 +93,13 @@ def check(
     *,
     timed: bool = False,
 ) -> Verdict:
-    """Return a verdict that passes if ``holds``. ``reason`` states what was observed and what is required, in either case.
+    """Return a verdict that passes if ``holds``. ``reason`` states what was observed and required, in either case.
 
-    Set ``timed`` if slowness alone can fail the check, through a wait that ends or a timer that is missed. A starved machine
-    cannot judge such a check. Never set it for a safety check.
+    Set ``timed`` if slowness alone can fail the check, through a wait that ends or a timer that is missed. A starved
+    machine cannot judge such a check. Never set it for a safety check.
     """
-    verdict = replace(blame(observed(name, bool(holds), reason), diagnosis), depends_on_timing=timed)
+    outcome = Outcome.HELD if holds else Outcome.BROKEN
+    verdict = blame(Verdict(outcome, name, reason, depends_on_timing=timed), diagnosis)
     if count is None:
         return verdict
     return replace(verdict, measured=count.value, budget=count.limit, unit=count.unit, is_minimum=count.is_minimum)
@@ -96,11 +120,21 @@ def check_time(
 
     Pass the ``history`` if the subject is a load client, so that its own timers cannot fail the check.
     """
-    limit, metric = (budget.seconds, budget.measure) if isinstance(budget, Budget) else (budget, "")
-    reason = f"{subject} did not {action} within {limit:g} s"
+    if isinstance(budget, Budget):
+        limit = budget.seconds
+        metric = budget.measure
+    else:
+        limit = budget
+        metric = ""
+
     if math.isfinite(value):
         reason = f"{subject} took {value:.1f} s to {action} (limit {limit:g} s)"
-    verdict = check(name, value < limit, f"{reason}; {detail}" if detail else reason, diagnosis)
+    else:
+        reason = f"{subject} did not {action} within {limit:g} s"
+    if detail:
+        reason += f"; {detail}"
+
+    verdict = check(name, value < limit, reason, diagnosis)
     verdict = replace(verdict, measured=round(value, 3), budget=limit, measure=metric, unit="s")
     return excuse_slow_return(verdict, history) if history else verdict
 
@@ -108,8 +142,10 @@ def check_time(
 def check_vip_stays(holders: tuple[str, str], moves: int) -> tuple[Verdict, ...]:
     """Check that the VIP did not move between its first and its last holder. Without a VIP there is no verdict."""
     first, last = holders
+    if not first:
+        return ()
     reason = f"the VIP must not move; it was on {first}, then on {last}, with {format_count(moves, 'interruption')}"
-    return (check("the_vip_stays", first == last and not moves, reason, timed=True),) if first else ()
+    return (check("the_vip_stays", first == last and not moves, reason, timed=True),)
 
 
 def mark_time_limit(verdict: Verdict, limit: Budget) -> Verdict:
@@ -152,4 +188,4 @@ def add_cost(verdict: Verdict, cost: str) -> Verdict:
 
 
 def skip_diagnosis(_symptom: Symptom, host: str | Iterable[str] | None = None) -> None:
-    """Replace ``blamed`` where no diagnosis is wanted."""
+    """Stand in for a ``Diagnoser`` where no diagnosis is wanted."""

@@ -26,8 +26,10 @@ from pytest_rmqha.workload.history import Stream
 ALLOW_FAILED_BOOT = pytest.mark.rmq_allows_log(
     r"(the broker ended with 1 by itself|Crash dump is being written).*"
     r"\(boot failed: (incompatible_feature_flags|mnesia_check), time 1\)",
-    reason="a broker that boots at the same moment as its peers can fail once in this way; its service manager restarts it",
+    reason="a broker that boots at the same moment as its peers can fail once in this way; "
+    "its service manager restarts it",
 )
+"""Allows a first failed boot, such as "the broker ended with 1 by itself (boot failed: mnesia_check, time 1)"."""
 
 INTEGRITY_CHECKERS: tuple[Checker, ...] = (nothing_comes_from_nowhere, repeats_say_so, order_is_kept)
 """The safety checkers that apply even where a loss is expected."""
@@ -45,19 +47,30 @@ def build_checkers(
 ) -> tuple[Checker, ...]:
     """Return the safety checkers, and limits on the longest gaps between confirms, deliveries and connections.
 
-    ``prober`` says whether the workload had a prober. ``stall`` overrides the publishers' limit where the scenario itself prolongs
-    the outage. ``tick_time`` is the brokers' ``net_ticktime``, where it determined the length of the outage.
+    ``prober`` says whether the workload had a prober. ``stall`` overrides the publishers' limit where the scenario
+    itself prolongs the outage. ``tick_time`` is the brokers' ``net_ticktime``, where it determined the outage.
     """
+    availability = build_availability_checkers(budget, situation, prober=prober, stall=stall, tick_time=tick_time)
+    safety = build_safety_checkers(blamed)
+    diagnosed = [attach_diagnosis(checker, blamed, Symptom.STALL) for checker in availability]
+    return (*safety, *diagnosed)
+
+
+def build_availability_checkers(
+    budget: Budgets, situation: str, *, prober: bool = True, stall: Budget | None = None, tick_time: float = 0.0
+) -> list[Checker]:
+    """Return only the time limits of ``build_checkers``, without a diagnosis."""
     stall = stall or budget.of(situation, "publishing")
     delivery = budget.following(situation, "delivery", stall)
     connecting = budget.following(situation, "connecting", stall)
-    publishing = report_tick_time_cost(publishing_stalls_for_at_most(stall), tick_time)
-    stalls = (publishing, delivery_stalls_for_at_most(delivery))
-    connects = (quiet_clients_are_served_within(connecting),) if prober else ()
-    return (
-        *build_safety_checkers(blamed),
-        *(attach_diagnosis(checker, blamed, Symptom.STALL) for checker in (*stalls, *connects)),
-    )
+
+    checkers = [
+        report_tick_time_cost(publishing_stalls_for_at_most(stall), tick_time),
+        delivery_stalls_for_at_most(delivery),
+    ]
+    if prober:
+        checkers.append(quiet_clients_are_served_within(connecting))
+    return checkers
 
 
 def build_safety_checkers(blamed: Diagnoser = skip_diagnosis) -> tuple[Checker, ...]:
@@ -67,7 +80,8 @@ def build_safety_checkers(blamed: Diagnoser = skip_diagnosis) -> tuple[Checker, 
 
 def count_lost(stream: Stream) -> int:
     """Count the lost confirmed messages. Raise NoVerdict if they may be in a queue that was not drained."""
-    if unseen := stream.unseen.count():
+    unseen = stream.unseen.count()
+    if unseen:
         missing = format_count(unseen, "confirmed message")
         raise NoVerdict(f"{missing} of {stream.name} did not arrive, and {stream.queue} could not be drained")
     return stream.lost.count()
@@ -80,10 +94,11 @@ def require(condition: object, reason: str) -> None:
 
 
 def require_testable(condition: object, reason: str) -> None:
-    """Raise UnsupportedSetting unless a precondition holds that depends only on the files, so that a repetition cannot help."""
+    """Raise UnsupportedSetting unless the files meet a precondition. Repeating the scenario would not help."""
     if not condition:
         raise UnsupportedSetting(reason)
 
 
 def require_confirmed(confirmed: Mapping[str, int], sent: int) -> None:
+    """Raise NoVerdict unless each queue confirmed exactly the ``sent`` messages."""
     require(set(confirmed.values()) == {sent}, f"expected {sent} confirms per queue, got {format_names(confirmed)}")

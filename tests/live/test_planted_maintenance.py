@@ -13,10 +13,10 @@ LOSS = "nothing_confirmed_is_lost"
 AGREEMENT = "objectives: [{situation: broker_rejoins, measure: recovery, seconds: 10}]"  # shortens the wait of N11
 CASES = {  # id -> part of the test's name, and the checks that must fail
     "R1": ("a_rolling_restart_loses", {LOSS}),
-    "R4": ("a_drained_broker_hands", {"a_drained_broker_refuses_clients", "a_drained_broker_closes_its_connections"}),
+    "R4": ("drained_broker_hands", {"a_drained_broker_refuses_clients", "a_drained_broker_closes_its_connections"}),
     "V10": ("reloading_haproxy", {"sessions_survive_a_reload"}),
     "N13": ("without_a_majority_nothing", {"a_minority_confirms_nothing"}),
-    "L2": ("a_disk_alarm_blocks", {"the_alarm_outlasts_a_restart"}),
+    "L2": ("disk_alarm_blocks_all", {"the_alarm_outlasts_a_restart"}),
     "K7": ("at_least_once_dead_lettering", {LOSS}),
     "N19": ("a_stream_survives", {LOSS}),
     "N11": ("a_leader_frozen_beyond", {"a_frozen_broker_rejoins"}),

@@ -1,9 +1,11 @@
 """What the lease's safety checks make of a test, a session and its resumption. The stack is a fake."""
 
+import importlib
 from pathlib import Path
 
 import pytest
 
+from pytest_rmqha.config.source.shipped import suites_folder
 from pytest_rmqha.report.terminal.final_line import format_final_lines
 from pytest_rmqha.results.exit_code import get_exit_code
 from pytest_rmqha.results.overall import OpenItem, overall_result
@@ -123,3 +125,13 @@ def test_every_shipped_scenario_has_the_marker(request, monkeypatch):
     result = in_session("suites", "--collect-only", "-q", "--rmq-profile=weekly", "-m", "not rmq_safety_checks")
 
     assert result.ret == pytest.ExitCode.NO_TESTS_COLLECTED, result.outlines
+
+
+@pytest.mark.parametrize("file", sorted(suites_folder().glob("test_*.py")), ids=lambda file: file.stem)
+def test_shipped_file_sets_the_marker_itself_so_that_a_copy_keeps_it(file, monkeypatch):
+    monkeypatch.syspath_prepend(file.parent)
+
+    declared = importlib.import_module(file.stem).pytestmark
+
+    marks = declared if isinstance(declared, list) else [declared]
+    assert "rmq_safety_checks" in [mark.name for mark in marks]

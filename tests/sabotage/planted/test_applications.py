@@ -24,7 +24,7 @@ def test_the_ordinary_application(rmq_stage: Stage) -> None:
     rmq_stage.application_file = PIKA / "resilient.yaml"
 
     with recording() as verdicts:
-        shipped.test_its_broker_is_killed(rmq_stage, note=lambda *_: None)
+        shipped.test_application_recovers_when_its_broker_is_killed(rmq_stage, rmq_note=lambda *_: None)
 
     checked = {verdict.checker for verdict in verdicts}
     assert {"application_publishes_again", "application_consumes_again", APPLICATION_LOSS} <= checked

@@ -126,7 +126,7 @@ def test_the_catalogue_knows_which_promises_the_suites_answer() -> None:
     found: dict[str, set[str]] = {profile: set() for profile in PROFILES}
     for file in sorted({*SUITES.glob("test_*.py")} - {SUITES / "test_9_campaign.py"}):  # which is in no profile
         text = file.read_text(encoding="utf-8")
-        of_file = re.search(r'^pytestmark = .*rmq_profile\("(\w+)"\)', text, re.MULTILINE)
+        of_file = re.search(r'^pytestmark = (?:.+\n)*?.*rmq_profile\("(\w+)"\)', text, re.MULTILINE)
         default = ast.Constant(of_file[1] if of_file else "gate")
         for node in ast.parse(text).body:
             marks = _marks(node) if isinstance(node, ast.FunctionDef) else {}

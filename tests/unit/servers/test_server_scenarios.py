@@ -50,9 +50,7 @@ def test_host_must_serve_again_by_itself(suite, stage, state, problems, outcome,
     stage.manager.describe_unit.return_value = ("keepalived.service", state, 1)
     stage.stack.steady.problems.return_value = problems
 
-    [verdict] = suite.check_serves_again(
-        stage, ("edge1",), SOON if problems else seconds(30), "its reboot", "enable it"
-    )
+    verdict = suite.check_serves_again(stage, ("edge1",), SOON if problems else seconds(30), "its reboot", "enable it")
 
     assert verdict.outcome is outcome and reason in verdict.reason
     assert not stage.manager.start_program.called and not stage.manager.start_stopped_units.called
@@ -99,12 +97,12 @@ def test_successor_must_be_the_only_holder(suite, stage, monkeypatch, holders):
 
 def test_unserved_clients_fail_and_stop_further_faults(suite, stage):
     suite.judge_recovery(stage, [suite.check_clients_are_served(Mock(), "edge2")])
-    assert not stage.chaos.stayed_down
+    stage.report_no_recovery.assert_not_called()
 
     stalled = Mock(await_progress=Mock(side_effect=InvariantNotUpheld("nothing was confirmed")))
     with pytest.raises(InvariantNotUpheld, match="edge2 holds the VIP, but nothing was confirmed"):
         suite.judge_recovery(stage, [suite.check_clients_are_served(stalled, "edge2")])
-    assert stage.chaos.stayed_down
+    stage.report_no_recovery.assert_called_once_with()
     stage.clean_up.callback.assert_called_once_with(stage.manager.start_stopped_units)
 
 

@@ -199,7 +199,7 @@ def scenarios() -> Iterator[Any]:
     for file in sorted(SUITES.glob("test_*.py")):
         module = importlib.import_module(file.stem)
         for name, function in vars(module).items():
-            if name.startswith("test") and "observe" in inspect.signature(function).parameters:
+            if name.startswith("test") and "rmq_observe" in inspect.signature(function).parameters:
                 one = item(function)
                 marks = [mark for mark in getattr(function, "pytestmark", []) if mark.name == "parametrize"]
                 params = {str(n): value for mark in marks for n, value in enumerate(_flat(mark.args[1]))}

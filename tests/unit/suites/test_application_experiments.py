@@ -42,11 +42,11 @@ def build_publishers(*nodes):
     ("experiment", "profile", "reason"),
     [
         (
-            "test_a_memory_alarm_blocks_it",
+            "test_application_recovers_from_a_memory_alarm",
             Profile({Duty("a", SUBSCRIBE, ORDERS): 0}),
             "publishes steadily",
         ),
-        ("test_its_queue_leader_is_killed", Profile({Duty("a", LISTEN): 0}), "uses a queue"),
+        ("test_application_recovers_when_its_queue_leader_is_killed", Profile({Duty("a", LISTEN): 0}), "uses a queue"),
     ],
 )
 def test_a_fault_that_cannot_affect_the_application_does_not_apply(experiments, experiment, profile, reason):
@@ -66,7 +66,7 @@ def test_the_broker_of_each_working_connection_is_killed(experiments, monkeypatc
     monkeypatch.setattr(experiments, "killed", lambda cluster, node: victims.append(node.name))
 
     notes = []
-    experiments.test_its_broker_is_killed(stage, lambda *given: notes.extend(given))
+    experiments.test_application_recovers_when_its_broker_is_killed(stage, lambda *given: notes.extend(given))
 
     assert (victims, [note.names for note in notes]) == (nodes[:3], missed)
 
@@ -79,7 +79,7 @@ def test_an_idle_connection_through_the_vip_holder_proves_nothing(experiments):
     stage.start_application.return_value.read.return_value = activity
 
     with pytest.raises(NoVerdict, match="no working connection"):
-        experiments.test_the_vip_holder_is_killed(stage, MagicMock())
+        experiments.test_application_recovers_when_the_vip_holder_is_killed(stage, MagicMock())
 
 
 def test_messages_are_checked_although_the_alarm_blocked_no_publisher(experiments, monkeypatch):
@@ -88,6 +88,6 @@ def test_messages_are_checked_although_the_alarm_blocked_no_publisher(experiment
         monkeypatch.setattr(experiments, name, MagicMock())
 
     with pytest.raises(NoVerdict, match="did not block"):
-        experiments.test_a_memory_alarm_blocks_it(MagicMock(), stage, MagicMock())
+        experiments.test_application_recovers_from_a_memory_alarm(MagicMock(), stage, MagicMock())
 
     stage.start_application.return_value.check_messages.assert_called_once()

@@ -48,9 +48,7 @@ def test_every_broker_must_block_publishers_before_and_after_the_kill(monkeypatc
     monkeypatch.setattr(suite, "verify", Mock())
 
     with recording() as verdicts, contextlib.suppress(InvariantNotUpheld):
-        suite.test_a_disk_alarm_blocks_publishers_on_every_broker_even_after_the_leader_was_killed(
-            stage, Mock(of=lambda *_: 10), Mock()
-        )
+        suite.test_disk_alarm_blocks_all_publishers_across_a_leader_kill(stage, Mock(of=lambda *_: 10), Mock())
 
     assert len(verdicts) == 3
     assert [verdict.checker for verdict in verdicts if verdict.outcome is not Outcome.HELD] == broken

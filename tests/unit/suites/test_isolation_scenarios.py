@@ -82,12 +82,12 @@ def test_partial_partition_must_pause_exactly_its_two_brokers(chapter, world, mo
     stage, paused = make_stage(world, "pause_minority"), {"rmq2", "rmq3"}
     monkeypatch.setattr(chapter, "await_pair_paused", lambda _cluster: frozenset(paused))
 
-    chapter.test_after_a_partial_partition_everybody_is_served_again(stage, BUDGET, no_diagnosis)
+    chapter.test_cluster_recovers_from_partial_partition(stage, BUDGET, no_diagnosis)
 
     assert stage.injected == ["link rmq2–rmq3 cleanly cut"]
     paused.add("rmq1")
     with pytest.raises(InvariantNotUpheld, match="between rmq2 and rmq3 was cut"):
-        chapter.test_after_a_partial_partition_everybody_is_served_again(stage, BUDGET, no_diagnosis)
+        chapter.test_cluster_recovers_from_partial_partition(stage, BUDGET, no_diagnosis)
 
 
 @pytest.mark.parametrize(("role", "silently", "victim"), [("leader", True, "rmq2"), ("follower", False, "rmq3")])

@@ -84,13 +84,13 @@ def test_only_what_the_line_under_test_has_is_blamed(limits: Any, line: str, is_
     stack = SimpleNamespace(config_files={"rmq1": [conf]}, imported=None, line=Line(line))
     stack.suspects = lambda symptoms: Stack.suspects(stack, symptoms)
 
-    assert ("cluster_partition_handling" in str(limits.blamed.__wrapped__(stack)("partition"))) is is_blamed
+    assert ("cluster_partition_handling" in str(limits.make_diagnoser(stack)("partition"))) is is_blamed
 
 
 def test_a_named_host_is_diagnosed(limits: Any) -> None:
     stack = SimpleNamespace(config_files={}, imported=None, diagnose=lambda *given: Diagnosis(findings=given))
 
-    assert limits.blamed.__wrapped__(stack)("take-over", host="lb2").findings == (["take-over"], ["lb2"])
+    assert limits.make_diagnoser(stack)("take-over", host="lb2").findings == (["take-over"], ["lb2"])
 
 
 def test_a_timed_count_keeps_its_value_and_unit(limits: Any) -> None:
@@ -166,6 +166,6 @@ def test_failed_takeover_names_the_check_script_unless_a_rule_explains_it(limits
     files = read(base("4.3", tmp_path / "config"), line="4.3")[1]
     stack = SimpleNamespace(config_files=files.members, diagnose=lambda *_: Diagnosis(found))
 
-    locations = limits.blamed.__wrapped__(stack)("take-over", host="lb1").locations
+    locations = limits.make_diagnoser(stack)("take-over", host="lb1").locations
 
     assert [one.position for one in locations] == [*(one.position for one in found), *added]

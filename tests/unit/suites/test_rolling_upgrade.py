@@ -104,7 +104,7 @@ def test_mirrored_queues_are_refused_before_anything_is_done_to_a_broker(module:
     world.has_queue("ha.orders", vhost="orders", effective_policy_definition={"ha-mode": "all"})
 
     with pytest.raises(InvariantNotUpheld, match=r"4.1 has no mirrored queues .* of ha.orders in orders: move them"):
-        module("test_6_upgrade").test_a_rolling_upgrade_loses_nothing_and_ends_with_every_broker_on_the_new_version(
+        module("test_6_upgrade").test_rolling_upgrade_reaches_the_new_version_without_loss(
             stage_of(world, "3.13", "4.1"), None, None
         )
     assert world.containers.done == []
@@ -150,7 +150,7 @@ def run_upgrade(module: Any, stage: Any, *, confirmed: int = 500, parked: int = 
         recording() as verdicts,
         contextlib.suppress(InvariantNotUpheld),
     ):
-        suite.test_a_rolling_upgrade_loses_nothing_and_ends_with_every_broker_on_the_new_version(stage, None, None)
+        suite.test_rolling_upgrade_reaches_the_new_version_without_loss(stage, None, None)
     assert verdicts
     return verdicts
 

@@ -5,7 +5,15 @@ from typing import Any
 
 import pytest
 
+from pytest_rmqha.catalogue import SHIPPED
 from pytest_rmqha.testing import Budgets, Diagnoser, Line, Stage
+
+
+def pytest_itemcollected(item: pytest.Item) -> None:
+    """Turn on the safety checks for any test with a shipped id, including one that a user has added here."""
+    ids = [name for mark in item.iter_markers("rmq_scenario") for name in mark.args]
+    if any(scenario.id in ids for scenario in SHIPPED):
+        item.add_marker(pytest.mark.rmq_safety_checks)
 
 
 @pytest.fixture

@@ -30,10 +30,14 @@ MEDIA_TYPES = {
     ".csv": "text/csv",
     ".html": "text/html",
 }
-"""Suffix -> media type. Older versions of Allure have the wrong type for SVG."""
+"""The media type of each suffix. Older versions of Allure have the wrong type for SVG."""
 STEPS = {"inject": "inject “{}” and confirm its effect", "heal": "heal “{}” and confirm that it is gone"}
 PASSED = (None, "passed")  # a successful fixture teardown has no status
 SHOWN_LABELS = frozenset({"epic", "feature", "story", "tag", "severity"})
+UNSAFE_IN_FILE_NAME = re.compile(r"[^A-Za-z0-9_.-]+")
+"""Matches the brackets in ``kill[leader]``."""
+ERROR_MESSAGE = r"^(?:\w+\.)*(?:{class_names})\b[\s\S]*"
+"""Matches ``pytest_rmqha.errors.ToolFailed: no answer``, given the class name ``ToolFailed``."""
 
 
 class SecretFilter:
@@ -72,7 +76,8 @@ class ScenarioFilter:
         result.labels = [label for label in result.labels if label.name in SHOWN_LABELS]
         if result.status in PASSED and not result.descriptionHtml:
             # Allure gives an interrupted test the status of its setup. pytest does not count such a test.
-            result.status, result.statusDetails = "skipped", StatusDetails(message="The run ended during this test.")
+            result.status = "skipped"
+            result.statusDetails = StatusDetails(message="The run ended during this test.")
 
     @allure_commons.hookimpl(tryfirst=True)
     def report_container(self, container: Any) -> None:
@@ -94,8 +99,9 @@ def step(act: str, title: str) -> AbstractContextManager[Any]:
     """Return a report step for an injection or a heal, as in ``Chaos(on_step=step)``."""
     if not _in_main_thread():
         return contextlib.nullcontext()
-    made: AbstractContextManager[Any] = allure.step(STEPS.get(act, act + ": {}").format(title))
-    return made
+    template = STEPS.get(act, act + ": {}")
+    report_step: AbstractContextManager[Any] = allure.step(template.format(title))
+    return report_step
 
 
 def attach_file(path: Path, name: str) -> None:
@@ -117,9 +123,11 @@ def is_active() -> bool:
 
 def begin_scenario(title: str) -> bool:
     """Mark the current test as a scenario. Return False if it is marked already or Allure is not active."""
-    result, manager = _find_result(), allure_commons.plugin_manager
+    result = _find_result()
     if result is None:
         return False
+
+    manager = allure_commons.plugin_manager
     if not manager.has_plugin(ScenarioFilter.__name__):
         manager.register(ScenarioFilter(), ScenarioFilter.__name__)
     scenarios = manager.get_plugin(ScenarioFilter.__name__).scenarios
@@ -147,7 +155,7 @@ def label(*, ids: Sequence[str], chapter: str, titles: Mapping[str, str], kind: 
 
 
 def distinguish(stack: str) -> None:
-    """Name the stack of a test that runs on several. Allure would take the results for retries, and show only the last."""
+    """Name the stack of a test that runs on several. Allure would otherwise take its results for retries."""
     if _in_main_thread():
         allure.dynamic.parameter("stack", stack)
 
@@ -161,9 +169,9 @@ def categories() -> list[dict[str, Any]]:
     """
     return [
         {"name": "Product: the stack under test is not safe", "matchedStatuses": ["failed"]},
-        _match_errors("Infrastructure: the stack or a tool was unavailable", StackNotUp, ToolFailed),
-        _match_errors("Harness: undecided for lack of evidence", NoVerdict),
-        _match_errors("Harness: the test could not be carried out", HarnessError),
+        _build_category("Infrastructure: the stack or a tool was unavailable", StackNotUp, ToolFailed),
+        _build_category("Harness: undecided for lack of evidence", NoVerdict),
+        _build_category("Harness: the test could not be carried out", HarnessError),
         {"name": "Harness: an unexpected error", "matchedStatuses": ["broken"]},
     ]
 
@@ -183,8 +191,8 @@ def write_environment(folder: str | None, facts: Mapping[str, object]) -> None:
 def write_performance(folder: str | None, name: str, rows: Sequence[Mapping[str, object]]) -> None:
     """Write the metrics of one experiment. Allure 3 reads every ``*-perf.json``."""
     if folder and rows:
-        file = re.sub(r"[^A-Za-z0-9_.-]+", "-", name)
-        _write(folder, f"{file}-perf.json", json.dumps(list(rows), indent=2) + "\n")
+        stem = UNSAFE_IN_FILE_NAME.sub("-", name)
+        _write(folder, f"{stem}-perf.json", json.dumps(list(rows), indent=2) + "\n")
 
 
 def replay(landed: Sequence[str], experiment: str) -> None:
@@ -202,21 +210,29 @@ def _in_main_thread() -> bool:
 def _find_result() -> Any:
     if not _in_main_thread():
         return None
-    loggers = (getattr(plugin, "allure_logger", None) for plugin in allure_commons.plugin_manager.get_plugins())
-    return next((logger.get_test(None) for logger in loggers if logger), None)
+    for plugin in allure_commons.plugin_manager.get_plugins():
+        logger = getattr(plugin, "allure_logger", None)
+        if logger:
+            return logger.get_test(None)
+    return None
 
 
 def _has_content(fixture: Any) -> bool:
     return fixture.status not in PASSED or bool(fixture.steps or fixture.attachments)
 
 
-def _match_errors(name: str, *errors: type[Exception]) -> dict[str, Any]:
-    names = "|".join(sorted({cls.__name__ for error in errors for cls in _list_subclasses(error)}))
-    return {"name": name, "matchedStatuses": ["broken"], "messageRegex": rf"^(?:\w+\.)*(?:{names})\b[\s\S]*"}
+def _build_category(name: str, *errors: type[Exception]) -> dict[str, Any]:
+    """Return the category of the tests that broke with one of these errors, or with a subclass."""
+    class_names = "|".join(sorted(_collect_class_names(errors)))
+    return {"name": name, "matchedStatuses": ["broken"], "messageRegex": ERROR_MESSAGE.format(class_names=class_names)}
 
 
-def _list_subclasses(error: type[Exception]) -> set[type[Exception]]:
-    return {error}.union(*(_list_subclasses(child) for child in error.__subclasses__()))
+def _collect_class_names(errors: Sequence[type[Exception]]) -> set[str]:
+    names = set()
+    for error in errors:
+        names.add(error.__name__)
+        names |= _collect_class_names(error.__subclasses__())
+    return names
 
 
 def _format_key(name: str) -> str:
@@ -229,6 +245,6 @@ def _format_value(fact: object) -> str:
 
 
 def _write(folder: str, name: str, text: str) -> None:
-    place = Path(folder)
-    place.mkdir(parents=True, exist_ok=True)
-    (place / name).write_text(text, encoding="utf-8")
+    directory = Path(folder)
+    directory.mkdir(parents=True, exist_ok=True)
+    (directory / name).write_text(text, encoding="utf-8")

@@ -20,7 +20,9 @@ def read_commit(folder: Path) -> dict[str, object] | None:
 
 def read_origin(folder: Path) -> str:
     """Return the URL that a checkout was cloned from, or an empty string."""
-    return (_git(folder, "config", "--get", "remote.origin.url") or "") if (folder / ".git").exists() else ""
+    if not (folder / ".git").exists():
+        return ""
+    return _git(folder, "config", "--get", "remote.origin.url") or ""
 
 
 def _git(folder: Path, *arguments: str) -> str | None:

@@ -16,18 +16,25 @@ def defer_signals() -> Iterator[Callable[[], None]]:
 
     This protects the start of a process: an interrupt inside ``Popen`` would leave it running with an unknown id.
     """
-    seen: list[int] = []
-    numbers = SIGNALS if threading.current_thread() is threading.main_thread() else ()
-    previous = {number: signal.signal(number, lambda arrived, _frame: seen.append(arrived)) for number in numbers}
+    pending: list[int] = []
+
+    def remember(number: int, _frame: object) -> None:
+        pending.append(number)
+
+    previous_handlers = {}
+    if threading.current_thread() is threading.main_thread():
+        for number in SIGNALS:
+            previous_handlers[number] = signal.signal(number, remember)
 
     def deliver() -> None:
-        nonlocal previous, seen
-        for number, handler in previous.items():
+        for number, handler in previous_handlers.items():
             signal.signal(number, handler if handler is not None else signal.SIG_DFL)
-        previous = {}
-        deferred, seen = seen, []
-        for arrived in deferred:
-            signal.raise_signal(arrived)
+        previous_handlers.clear()
+
+        deferred = pending.copy()
+        pending.clear()  # a handler may raise, and the end of the block must not deliver the signals again
+        for deferred_signal in deferred:
+            signal.raise_signal(deferred_signal)
 
     try:
         yield deliver

@@ -6,6 +6,7 @@ import csv
 import io
 from collections.abc import Mapping
 from dataclasses import dataclass
+from http import HTTPStatus
 
 import requests
 
@@ -17,7 +18,11 @@ from pytest_rmqha.waiting import truncate
 IGNORED = ("FRONTEND", "BACKEND")
 COLUMNS = ("pxname", "svname", "status")
 SERVER = "2"  # column "type": 0 frontend, 1 backend, 2 server, 3 listener (HAProxy management guide, 9.1)
-STATS_PORT, STATS_URI, STATS_FILE = 18888, "/rmqha", "/run/rmqha/statistics.cfg"
+
+# The statistics page that the harness adds to each balancer.
+STATS_PORT = 18888
+STATS_URI = "/rmqha"
+STATS_FILE = "/run/rmqha/statistics.cfg"
 
 
 def render_stats_config(user: str, password: str) -> str:
@@ -49,20 +54,24 @@ def parse(text: str, column: str = "status") -> Mapping[str, str]:
     states = {}
     try:
         if not {*COLUMNS, column} <= set(rows.fieldnames or ()):
-            raise ToolFailed(f"expected HAProxy statistics as CSV, got {truncate(text.strip(), 120) or 'nothing'!r}")
+            excerpt = truncate(text.strip(), 120) or "nothing"
+            raise ToolFailed(f"expected HAProxy statistics as CSV, got {excerpt!r}")
         for row in rows:
             if row["svname"] in IGNORED or row.get("type", SERVER) != SERVER:
                 continue
+            server = f"{row['pxname']}/{row['svname']}"
             if not row["status"]:
-                raise ToolFailed(f"the HAProxy statistics are truncated at {row['pxname']}/{row['svname']}")
-            states[f"{row['pxname']}/{row['svname']}"] = _normalise_state(row.get(column) or "")
+                raise ToolFailed(f"the HAProxy statistics are truncated at {server}")
+            states[server] = _normalise_state(row.get(column) or "")
     except csv.Error as error:
         raise ToolFailed(f"expected HAProxy statistics as CSV, got {truncate(text.strip(), 120)!r}: {error}") from error
     return states
 
 
 def _normalise_state(state: str) -> str:
-    return state if state == UNRESOLVED else state.removeprefix("* ").split(" ")[0]
+    if state == UNRESOLVED:
+        return state
+    return state.removeprefix("* ").split(" ")[0]
 
 
 @dataclass(frozen=True)
@@ -91,7 +100,7 @@ class StatisticsPage:
             response = http.request("GET", url, auth=(self.user, self.password), timeout=self.timeout)
         except requests.RequestException as error:
             raise ToolFailed(f"statistics page of {self.host}: {type(error).__name__}") from error
-        if response.status_code != 200:
+        if response.status_code != HTTPStatus.OK:
             raise ToolFailed(f"statistics page of {self.host}: HTTP {response.status_code}")
         try:
             return parse(response.text, column)

@@ -17,18 +17,21 @@ from pytest_rmqha.client.tls import find_certificate
 
 def is_refusal(error: BaseException | None) -> bool:
     """Return whether a request failed because the connection was refused, rather than hanging or breaking."""
-    while error is not None and not isinstance(error, ConnectionRefusedError):
+    while error is not None:
+        if isinstance(error, ConnectionRefusedError):
+            return True
         error = error.__cause__ or error.__context__
-    return error is not None
+    return False
 
 
 def locate(host: str, port: int, timeout: float) -> tuple[str, int]:
     """Return the address for one request, and fail as requests itself would."""
     try:
         return dialling.locate(host, port, timeout)
+    except TimeoutError as error:
+        raise requests.ConnectTimeout(str(error)) from error
     except OSError as error:
-        kind = requests.ConnectTimeout if isinstance(error, TimeoutError) else requests.ConnectionError
-        raise kind(str(error)) from error
+        raise requests.ConnectionError(str(error)) from error
 
 
 def request(method: str, url: str, *, timeout: float | tuple[float, float], **options: Any) -> requests.Response:
@@ -36,9 +39,10 @@ def request(method: str, url: str, *, timeout: float | tuple[float, float], **op
     parts = urlsplit(url)
     connect_timeout = timeout[0] if isinstance(timeout, tuple) else timeout
     host, port = locate(str(parts.hostname), parts.port or 80, connect_timeout)
-    local = parts._replace(netloc=f"{host}:{port}").geturl()
+    local_url = parts._replace(netloc=f"{host}:{port}").geturl()
     with requests.Session() as session:
-        session.trust_env = session.verify = False
+        session.trust_env = False
+        session.verify = False
         session.cert = find_certificate()
         headers = {"Host": parts.netloc}
-        return session.request(method, local, timeout=timeout, headers=headers, allow_redirects=False, **options)
+        return session.request(method, local_url, timeout=timeout, headers=headers, allow_redirects=False, **options)

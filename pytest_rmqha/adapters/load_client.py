@@ -1,4 +1,4 @@
-"""Connects to the load client's container: requests, responses and the events that it reports.
+"""Connects to the load client: requests, responses and the events that it reports.
 
 The client's times are converted to the run's clock here, and nowhere else.
 """
@@ -15,19 +15,22 @@ from collections.abc import Callable, Mapping
 from concurrent.futures import Future
 from concurrent.futures import TimeoutError as FutureTimeout
 from dataclasses import dataclass, field
-from typing import Any, Protocol
+from typing import Any, NoReturn, Protocol
 
-from pytest_rmqha.adapters.frames import FramedSocket, receive_frame
+from pytest_rmqha.adapters.frames import STDOUT, FramedSocket, receive_frame
 from pytest_rmqha.clock import RemoteClock, now
 from pytest_rmqha.errors import HarnessError, ToolFailed
 from pytest_rmqha.timeline import Timeline
 from pytest_rmqha.workload.load import PREFIX
 
-STOP_TIME, RESPONSE_TIME = 10.0, 2.0  # seconds for the client to close its connections, and for a response to arrive
+STOP_TIME = 10.0  # seconds for the client to close its connections
+RESPONSE_TIME = 2.0  # seconds for a response to arrive
 RESERVED = {"stop": STOP_TIME + RESPONSE_TIME, "republish": RESPONSE_TIME, "get": STOP_TIME + RESPONSE_TIME}
+"""The verbs that block, each with the seconds that the client needs after it has given up waiting."""
 
 SERVICE = "rmqha-client"
 READINGS = 5  # of the client's clocks in a row; the quickest exchange decides the accuracy
+KEPT_STDERR_FRAMES = 200
 
 
 class ClientPlace(Protocol):
@@ -56,7 +59,8 @@ class LoadClient:
         self.wire.ask("hello", within=20)
         self.engine.clock.synchronise = self._read_clocks
         self._read_clocks()
-        if offset := self.engine.clock.monotonic.seconds:
+        offset = self.engine.clock.monotonic.seconds
+        if offset:
             self.timeline.add("note", "clock", f"the engine's clock differs by {offset:+.3f} s", offset=offset)
 
     def _read_clocks(self) -> None:
@@ -79,10 +83,9 @@ class LoadClient:
             return
         if PREFIX in str(event.get("role")):  # experiments read the timeline as a record of their own clients
             return
-        details = {k: v for k, v in event.items() if k not in ("event", "at", "role")}
-        self.timeline.add(
-            "client", str(event.get("role", "client")), str(event["event"]), at=event.get("at"), **details
-        )
+        details = {key: value for key, value in event.items() if key not in ("event", "at", "role")}
+        role = str(event.get("role", "client"))
+        self.timeline.add("client", role, str(event["event"]), at=event.get("at"), **details)
 
 
 class Wire:
@@ -104,7 +107,7 @@ class Wire:
         self._on_event = on_event
         self._waiting: dict[int, Future[Mapping[str, Any]]] = {}
         self._lock = threading.Lock()
-        self.closed: str | None = None
+        self.closed: str | None = None  # why the stream ended, once it has
         self.stderr: list[str] = []
         self._reader = threading.Thread(target=self._read, name="rmqha-client-wire", daemon=True)
         self._reader.start()
@@ -116,20 +119,12 @@ class Wire:
         would otherwise delay the next one.
         """
         __tracebackhide__ = True  # arguments may hold a password; pytest would print them
-        request_id, sent = next(self._ids), now()
+        request_id = next(self._ids)
+        sent_at = now()
         if verb in RESERVED:
             arguments["within"] = max(1.0, within - RESERVED[verb])
-        future: Future[Mapping[str, Any]] = Future()
-        with self._lock:
-            if self.closed:
-                raise ToolFailed(f"the load client is gone ({self.closed}); the request was {verb!r}")
-            self._waiting[request_id] = future
-            line = json.dumps({"id": request_id, "do": verb, **arguments}).encode() + b"\n"
-            try:
-                self._socket.sendall(line)
-            except OSError as error:
-                del self._waiting[request_id]
-                raise ToolFailed(f"the load client is gone ({error}); the request was {verb!r}") from error
+
+        future = self._send(request_id, verb, arguments)
         try:
             response = future.result(timeout=within)
         except FutureTimeout:
@@ -137,9 +132,10 @@ class Wire:
         finally:
             with self._lock:
                 self._waiting.pop(request_id, None)
+
         if "clocks" in response:
             with self._lock:
-                self._clock.add(sent, response["clocks"], now())
+                self._clock.add(sent_at, response["clocks"], now())
             if "dump" in response:
                 response = {**response, "dump": convert_times(response["dump"], self._clock.to_local)}
         if not response.get("ok"):
@@ -152,37 +148,59 @@ class Wire:
         with contextlib.suppress(OSError):
             self._close_stream()
 
+    def _send(self, request_id: int, verb: str, arguments: Mapping[str, Any]) -> Future[Mapping[str, Any]]:
+        """Write a request, and return the future in which the reader thread puts the response."""
+        __tracebackhide__ = True
+        future: Future[Mapping[str, Any]] = Future()
+        with self._lock:
+            if self.closed:
+                raise ToolFailed(f"the load client is gone ({self.closed}); the request was {verb!r}")
+            self._waiting[request_id] = future
+            line = json.dumps({"id": request_id, "do": verb, **arguments}).encode() + b"\n"
+            try:
+                self._socket.sendall(line)
+            except OSError as error:
+                del self._waiting[request_id]
+                raise ToolFailed(f"the load client is gone ({error}); the request was {verb!r}") from error
+        return future
+
     def _read(self) -> None:
-        pending = b""
-        reason = "its stream ended"
+        """Dispatch messages until the stream ends, then fail the requests that are still waiting."""
         try:
-            while True:
-                stream, body = receive_frame(self._socket)
-                if stream != 1:
-                    self.stderr.append(body.decode(errors="replace"))
-                    del self.stderr[:-200]
-                    continue
-                *lines, pending = (pending + body).split(b"\n")
-                for line in lines:
-                    if line.strip():
-                        self._dispatch(json.loads(line))
+            self._dispatch_forever()
         except (EOFError, OSError):
-            pass
+            reason = "its stream ended"
         except ValueError as error:
             reason = f"it sent something that is not a JSON line: {error}"
         except Exception as error:  # pending requests must fail immediately, whatever ended this thread
             reason = f"its message could not be processed: {type(error).__name__}: {error}"
+
         with self._lock:
             self.closed = reason
             for future in self._waiting.values():
                 if not future.done():
                     future.set_exception(ToolFailed(f"the load client is gone: {reason}"))
 
+    def _dispatch_forever(self) -> NoReturn:
+        incomplete_line = b""
+        while True:
+            stream_number, payload = receive_frame(self._socket)
+            if stream_number != STDOUT:
+                self.stderr.append(payload.decode(errors="replace"))
+                del self.stderr[:-KEPT_STDERR_FRAMES]
+                continue
+            *lines, incomplete_line = (incomplete_line + payload).split(b"\n")
+            for line in lines:
+                if line.strip():
+                    self._dispatch(json.loads(line))
+
     def _dispatch(self, message: Mapping[str, Any]) -> None:
         if "event" in message:
-            # After a step that no response has revealed yet, an event would land in a later scenario.
-            at = {"at": min(self._clock.to_local(message["at"]), now())} if "at" in message else {}
-            self._on_event({**message, **at})
+            event = {**message}
+            if "at" in event:
+                # After a jump of the client's clock that no response has revealed yet, the time may lie in the future.
+                event["at"] = min(self._clock.to_local(event["at"]), now())
+            self._on_event(event)
             return
         with self._lock:
             future = self._waiting.get(int(message["id"]))
@@ -192,11 +210,13 @@ class Wire:
 
 def convert_times(dump: Mapping[str, Any], convert: Callable[[float], float]) -> dict[str, Any]:
     """Return a dump with each time of ``Meter.dump`` converted. The window of a workload that never began stays 0."""
-    found = dict(dump)
+    converted = dict(dump)
     for key in ("gaps", "activity"):
-        found[key] = [[role, kind, convert(start), convert(end)] for role, kind, start, end in dump[key]]
+        converted[key] = [[role, kind, convert(start), convert(end)] for role, kind, start, end in dump[key]]
     for key in ("rates", "latencies"):
-        found[key] = {kind: [[convert(at), value] for at, value in rows] for kind, rows in dump[key].items()}
-    found["connects"] = [{**one, "at": convert(one["at"])} for one in dump["connects"]]
-    found["window"] = [at and convert(at) for at in dump["window"]]
-    return found
+        converted[key] = {}
+        for kind, samples in dump[key].items():
+            converted[key][kind] = [[convert(at), value] for at, value in samples]
+    converted["connects"] = [{**attempt, "at": convert(attempt["at"])} for attempt in dump["connects"]]
+    converted["window"] = [convert(at) if at else at for at in dump["window"]]
+    return converted

@@ -9,6 +9,7 @@ import re
 import secrets
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
+from http import HTTPStatus
 from typing import Any
 from urllib.parse import quote
 
@@ -23,6 +24,18 @@ from pytest_rmqha.topology import AMQP, MANAGEMENT, ServiceEndpoint
 JSON = Any
 SEEDED = ("vhost-limits", "operator_policy")
 """The parameters that ``default_limits`` and ``default_policies`` give to each new vhost."""
+
+CONNECT_TIMEOUT = 2  # seconds
+CHANGE_TIMEOUT = 15  # seconds for a change, which involves the other nodes
+QUOTED_CHARACTERS = 300  # of a response in an error message
+QUOTED_WORDS = 20  # of an Erlang term that holds no sentence
+
+ERLANG_TERM = re.compile(r'\{\s*:?\w+\s*,|<<"')
+"""Matches the start of ``{error, ...}``, of Elixir's ``{:error, ...}``, or of ``<<"text">>``."""
+QUOTED_TEXT = re.compile(r'"((?:[^"\\]|\\.)*)"')
+"""Matches ``"no such vhost"``, and captures the text between the quotes."""
+WORD = re.compile(r"[^\W_]+")
+"""Matches ``not`` and ``found`` in ``not_found``."""
 
 
 class Refused(NoAnswer, PortRefused):
@@ -46,20 +59,50 @@ class Rejected(ToolFailed):
 def extract_words(answer: str) -> str:
     """Return the sentence in a broker's answer, without the Erlang term around it."""
     answer = " ".join(answer.split())
-    if not re.search(r'\{\s*:?\w+\s*,|<<"', answer):
+    if not ERLANG_TERM.search(answer):
         return answer
-    sentences = [text for text in re.findall(r'"((?:[^"\\]|\\.)*)"', answer) if " " in text]
-    return "; ".join(sentences) or " ".join(re.findall(r"[^\W_]+", answer)[:20])
+    sentences = [text for text in QUOTED_TEXT.findall(answer) if " " in text]
+    if sentences:
+        return "; ".join(sentences)
+    return " ".join(WORD.findall(answer)[:QUOTED_WORDS])
 
 
 def hash_password(password: str) -> str:
     """Return the salted SHA-256 that RabbitMQ stores. Credential validators check only passwords in clear text."""
     salt = secrets.token_bytes(4)
-    return base64.b64encode(salt + hashlib.sha256(salt + password.encode()).digest()).decode()
+    digest = hashlib.sha256(salt + password.encode()).digest()
+    return base64.b64encode(salt + digest).decode()
 
 
 def _quote(text: str) -> str:
     return quote(text, safe="")
+
+
+def _explain_not_found(request: str, path: str, response: requests.Response) -> NoAnswer | KeyError:
+    """Return the error for a 404, which means either a missing object or a booting broker.
+
+    A booting broker listens before it serves the API, and returns 404 as text or, a moment later, as JSON.
+    """
+    is_collection = "/" not in path  # such as nodes or queues, which always exist
+    is_json = response.headers.get("content-type", "").startswith("application/json")
+    if is_collection or not is_json:
+        return NoAnswer(f"{request}: the port is open, but the API is not ready")
+    missing = KeyError(path)
+    missing.add_note(response.text[:QUOTED_CHARACTERS])  # an unreachable queue is also a 404; the body says which
+    return missing
+
+
+def _explain_error_status(request: str, response: requests.Response) -> ToolFailed:
+    message = f"{request}: {response.status_code} {response.text[:QUOTED_CHARACTERS]}"
+    if response.status_code == HTTPStatus.UNAUTHORIZED:
+        return Unauthorised(message)
+    if response.status_code >= HTTPStatus.INTERNAL_SERVER_ERROR:
+        return ToolFailed(message)
+    rejected = Rejected(message)
+    with contextlib.suppress(ValueError, KeyError, TypeError):
+        rejected.answer = str(response.json()["reason"])
+        rejected.reason = extract_words(rejected.answer)
+    return rejected
 
 
 class Management:
@@ -76,42 +119,35 @@ class Management:
         way: ServiceEndpoint = MANAGEMENT,
         amqp: ServiceEndpoint = AMQP,
     ) -> None:
-        self.base = f"{(replace(way, port=port) if port else way).url(host)}/api"
+        endpoint = replace(way, port=port) if port else way
+        self.base = f"{endpoint.url(host)}/api"
         self.timeout = timeout
         self._auth = (user, password)
         self._amqp = AmqpEndpoint(host, user, password, amqp.port, amqp.tls)
 
     def ask(self, method: str, path: str, body: JSON = None, timeout: float | None = None) -> JSON:
+        """Send a request and return the decoded response, or None if that is empty.
+
+        Raise KeyError if the object does not exist, and ToolFailed or one of its subclasses for any other failure.
+        """
         __tracebackhide__ = True  # a body may hold a password; pytest would print it
-        limit = timeout or self.timeout
+        url = f"{self.base}/{path}"
+        read_timeout = timeout or self.timeout
+        connect_timeout = min(read_timeout, CONNECT_TIMEOUT)
         try:
-            response = http.request(
-                method, f"{self.base}/{path}", auth=self._auth, json=body, timeout=(min(limit, 2), limit)
-            )
+            response = http.request(method, url, auth=self._auth, json=body, timeout=(connect_timeout, read_timeout))
         except requests.RequestException as error:
-            kind = Refused if http.is_refusal(error) else NoAnswer
-            raise kind(f"{method} {self.base}/{path}: {type(error).__name__}") from error
-        if response.status_code == 404:
-            # A booting broker listens before it serves the API, and returns 404 as text or, a moment later, as JSON.
-            # A collection (nodes, queues) always exists; only an object in one can be missing.
-            if "/" not in path or not response.headers.get("content-type", "").startswith("application/json"):
-                raise NoAnswer(f"{method} {self.base}/{path}: the port is open, but the API is not ready")
-            missing = KeyError(path)
-            missing.add_note(response.text[:300])  # an unreachable queue is also a 404; the body says which
-            raise missing
-        if response.status_code >= 400:
-            message = f"{method} {self.base}/{path}: {response.status_code} {response.text[:300]}"
-            if response.status_code == 401 or response.status_code >= 500:
-                raise (Unauthorised if response.status_code == 401 else ToolFailed)(message)
-            rejected = Rejected(message)
-            with contextlib.suppress(ValueError, KeyError, TypeError):
-                rejected.answer = str(response.json()["reason"])
-                rejected.reason = extract_words(rejected.answer)
-            raise rejected
+            error_class = Refused if http.is_refusal(error) else NoAnswer
+            raise error_class(f"{method} {url}: {type(error).__name__}") from error
+
+        if response.status_code == HTTPStatus.NOT_FOUND:
+            raise _explain_not_found(f"{method} {url}", path, response)
+        if response.status_code >= HTTPStatus.BAD_REQUEST:
+            raise _explain_error_status(f"{method} {url}", response)
         try:
             return response.json() if response.content else None
         except ValueError as error:
-            raise ToolFailed(f"{method} {self.base}/{path}: not JSON: {response.text[:300]!r}") from error
+            raise ToolFailed(f"{method} {url}: not JSON: {response.text[:QUOTED_CHARACTERS]!r}") from error
 
     def get(self, path: str, timeout: float | None = None) -> JSON:
         return self.ask("GET", path, timeout=timeout)
@@ -141,10 +177,16 @@ class Management:
     def put_vhost(self, vhost: str) -> None:
         """Create a vhost. One of the run's own inherits no queue type, limits or operator policies from the node."""
         is_own = vhost.startswith(VHOST_PREFIX)
-        self.ask("PUT", f"vhosts/{_quote(vhost)}", {"default_queue_type": "classic"} if is_own else {}, timeout=15)
-        for path in (f"parameters/{component}/{_quote(vhost)}" for component in SEEDED if is_own):
-            for parameter in self.get(path, 15):
-                self.ask("DELETE", f"{path}/{_quote(parameter['name'])}", timeout=15)
+        body = {"default_queue_type": "classic"} if is_own else {}
+        self.ask("PUT", f"vhosts/{_quote(vhost)}", body, timeout=CHANGE_TIMEOUT)
+        if is_own:
+            self._delete_seeded_parameters(vhost)
+
+    def _delete_seeded_parameters(self, vhost: str) -> None:
+        for component in SEEDED:
+            path = f"parameters/{component}/{_quote(vhost)}"
+            for parameter in self.get(path, CHANGE_TIMEOUT):
+                self.ask("DELETE", f"{path}/{_quote(parameter['name'])}", timeout=CHANGE_TIMEOUT)
 
     def delete_vhost(self, vhost: str) -> None:
         with contextlib.suppress(KeyError):
@@ -152,18 +194,18 @@ class Management:
 
     def put_permissions(self, vhost: str, user: str) -> None:
         body = {"configure": ".*", "write": ".*", "read": ".*"}
-        self.ask("PUT", f"permissions/{_quote(vhost)}/{_quote(user)}", body, timeout=15)
+        self.ask("PUT", f"permissions/{_quote(vhost)}/{_quote(user)}", body, timeout=CHANGE_TIMEOUT)
 
     def put_user(self, user: str, password: str, tags: str = "") -> None:
         __tracebackhide__ = True
         body = {"password_hash": hash_password(password), "hashing_algorithm": "rabbit_password_hashing_sha256"}
-        self.ask("PUT", f"users/{_quote(user)}", {**body, "tags": tags}, timeout=15)
+        self.ask("PUT", f"users/{_quote(user)}", {**body, "tags": tags}, timeout=CHANGE_TIMEOUT)
 
     def put_policy(
         self, vhost: str, name: str, pattern: str, definition: Mapping[str, JSON], apply_to: str = "queues"
     ) -> None:
         body = {"pattern": pattern, "definition": dict(definition), "apply-to": apply_to, "priority": 1}
-        self.ask("PUT", f"policies/{_quote(vhost)}/{_quote(name)}", body, timeout=15)
+        self.ask("PUT", f"policies/{_quote(vhost)}/{_quote(name)}", body, timeout=CHANGE_TIMEOUT)
 
     def put_queue(
         self, vhost: str, name: str, arguments: Mapping[str, JSON], durable: bool = True, node: str | None = None
@@ -171,19 +213,21 @@ class Management:
         body: dict[str, JSON] = {"durable": durable, "auto_delete": False, "arguments": dict(arguments)}
         if node is not None:
             body["node"] = node
-        self.ask("PUT", f"queues/{_quote(vhost)}/{_quote(name)}", body, timeout=15)
+        self.ask("PUT", f"queues/{_quote(vhost)}/{_quote(name)}", body, timeout=CHANGE_TIMEOUT)
 
     def delete_queue(self, vhost: str, name: str) -> None:
         with contextlib.suppress(KeyError):
             self.ask("DELETE", f"queues/{_quote(vhost)}/{_quote(name)}", timeout=30)
 
     def put_exchange(self, vhost: str, name: str, kind: str = "direct") -> None:
-        self.ask("PUT", f"exchanges/{_quote(vhost)}/{_quote(name)}", {"type": kind, "durable": True}, timeout=15)
+        self.ask(
+            "PUT", f"exchanges/{_quote(vhost)}/{_quote(name)}", {"type": kind, "durable": True}, timeout=CHANGE_TIMEOUT
+        )
 
     def put_binding(self, vhost: str, exchange: str, queue: str, key: str) -> None:
         path = f"bindings/{_quote(vhost)}/e/{_quote(exchange)}/q/{_quote(queue)}"
-        self.ask("POST", path, {"routing_key": key}, timeout=15)
+        self.ask("POST", path, {"routing_key": key}, timeout=CHANGE_TIMEOUT)
 
     def queue_action(self, vhost: str, name: str, action: str) -> None:
         """Request ``sync`` or ``cancel_sync``."""
-        self.ask("POST", f"queues/{_quote(vhost)}/{_quote(name)}/actions", {"action": action}, timeout=15)
+        self.ask("POST", f"queues/{_quote(vhost)}/{_quote(name)}/actions", {"action": action}, timeout=CHANGE_TIMEOUT)

@@ -6,10 +6,10 @@ The figures in the management API can be up to 5 s old.
 from __future__ import annotations
 
 import contextlib
-import queue as handover
 import threading
 from collections.abc import Callable
 from dataclasses import dataclass, field
+from queue import Empty, Queue
 from typing import Any
 
 import pika
@@ -20,7 +20,8 @@ from pytest_rmqha import dialling
 from pytest_rmqha.client.tls import create_unverified_context
 from pytest_rmqha.errors import QueueTimeout, ToolFailed
 
-TIMEOUT = 5.0
+TIMEOUT = 5.0  # seconds for a whole query
+CONNECT_TIMEOUT = 2
 Query = Callable[[BlockingChannel, str], tuple[int, int]]
 
 
@@ -40,14 +41,16 @@ class AmqpEndpoint:
 
     def consumers(self, vhost: str, queue: str) -> int:
         """Return the consumer count without touching a message. A quorum queue with a silent leader reports 0."""
-        return self._query_with_timeout(vhost, queue, _declare_passively)[1]
+        _, consumers = self._query_with_timeout(vhost, queue, _declare_passively)
+        return consumers
 
     def _query_with_timeout(self, vhost: str, queue: str, query: Query) -> tuple[int, int]:
-        replies: handover.Queue[tuple[int, int] | Exception] = handover.Queue(1)
+        """Run the query in a thread, because pika's blocking calls have no time limit."""
+        replies: Queue[tuple[int, int] | Exception] = Queue(1)
         threading.Thread(target=lambda: replies.put(self._query(vhost, queue, query)), daemon=True).start()
         try:
             reply = replies.get(timeout=TIMEOUT)
-        except handover.Empty:
+        except Empty:
             raise QueueTimeout(f"queue {queue} did not respond at {self.host} within {TIMEOUT:g} s") from None
         if isinstance(reply, Exception):
             raise ToolFailed(f"queue {queue} at {self.host}: {type(reply).__name__} {reply}") from reply
@@ -58,12 +61,12 @@ class AmqpEndpoint:
             virtual_host=vhost,
             ssl_options=pika.SSLOptions(create_unverified_context()) if self.tls else None,
             credentials=pika.PlainCredentials(self.user, self.password),
-            socket_timeout=2,
+            socket_timeout=CONNECT_TIMEOUT,
             stack_timeout=TIMEOUT,
             client_properties={"connection_name": "rmqha.counts"},
         )
         try:
-            parameters.host, parameters.port = dialling.locate(self.host, self.port, 2)
+            parameters.host, parameters.port = dialling.locate(self.host, self.port, CONNECT_TIMEOUT)
             connection = pika.BlockingConnection(parameters)
             try:
                 return query(connection.channel(), queue)

@@ -1,4 +1,4 @@
-"""Reaches the stack through the engine's own connection, so this machine needs no route to it."""
+"""Reaches the stack through the standard streams of a relay inside it, so this machine needs no route to it."""
 
 from __future__ import annotations
 
@@ -20,6 +20,9 @@ COMMAND = ("python3", "-m", "rmqha_client.relay")
 LOOPBACK = "127.0.0.1"
 PATIENCE = 15.0
 """The seconds that the relay may take beyond a connection's own time-out, and that a caller may take to connect."""
+CONNECTED = b""
+"""The relay's answer when it has connected. Otherwise it sends the name of an error, such as ``ECONNREFUSED``."""
+KEPT_ERROR_BYTES = 300
 
 
 class Tunnel:
@@ -29,14 +32,15 @@ class Tunnel:
         self._close_stream = weakref.finalize(self, connection.close)
         self._socket = connection
         self._socket.settimeout(None)
-        self._output, self._errors = bytearray(), bytearray()
-        self._numbers = itertools.count(1)
+        self._output = bytearray()
+        self._errors = bytearray()
+        self._channel_numbers = itertools.count(1)
         self._relay = Relay(self._read, self._socket.sendall)
         self._reader = threading.Thread(target=self._serve, name="rmqha-tunnel", daemon=True)
         self._reader.start()
 
     def locate(self, host: str, port: int, timeout: float) -> tuple[str, int]:
-        """Connect inside the stack, and return a loopback address that accepts one connection and joins it to that one."""
+        """Connect inside the stack, and return a loopback address at which one caller can use that connection."""
         channel = self._open(host, port, timeout)
         listener = socket.create_server((LOOPBACK, 0))
         listener.settimeout(PATIENCE)
@@ -52,20 +56,20 @@ class Tunnel:
             self._close_stream()
 
     def _open(self, host: str, port: int, timeout: float) -> Channel:
-        channel = self._relay.add_channel(next(self._numbers))
+        channel = self._relay.add_channel(next(self._channel_numbers))
         outcome = None
         with contextlib.suppress(OSError, queue.Empty):
             if self._reader.is_alive():
                 self._relay.send(channel.number, OPEN, json.dumps([host, port, timeout]).encode())
                 outcome = channel.inbox.get(timeout=timeout + PATIENCE)
-        if outcome == b"":
+        if outcome == CONNECTED:
             return channel
         channel.close()
         if outcome is None:
             reason = self._errors.decode(errors="replace").strip() or "it does not respond"
             raise ToolFailed(f"the tunnel into the stack's network has failed: {reason}")
-        number = getattr(errno, outcome.decode(), errno.EHOSTUNREACH)
-        raise OSError(number, os.strerror(number))
+        error_number = getattr(errno, outcome.decode(), errno.EHOSTUNREACH)
+        raise OSError(error_number, os.strerror(error_number))
 
     def _serve(self) -> None:
         with contextlib.suppress(OSError, EOFError):
@@ -73,12 +77,15 @@ class Tunnel:
 
     def _read(self, size: int) -> bytes:
         while len(self._output) < size:
-            kind, payload = receive_frame(self._socket)
-            (self._errors if kind == STDERR else self._output).extend(payload)
-            del self._errors[:-300]
-        taken = bytes(self._output[:size])
+            stream_number, payload = receive_frame(self._socket)
+            if stream_number == STDERR:
+                self._errors.extend(payload)
+                del self._errors[:-KEPT_ERROR_BYTES]
+            else:
+                self._output.extend(payload)
+        data = bytes(self._output[:size])
         del self._output[:size]
-        return taken
+        return data
 
 
 def _accept_once(listener: socket.socket, channel: Channel) -> None:

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import contextlib
 import functools
-import re
 import secrets
 from collections.abc import Mapping
 from concurrent.futures import ThreadPoolExecutor
@@ -19,6 +18,7 @@ from pytest_rmqha.backends.containers.adapters.compose import ComposeProject
 from pytest_rmqha.backends.containers.adapters.engine import as_tool_failure
 from pytest_rmqha.backends.containers.adapters.hosts import Host
 from pytest_rmqha.backends.containers.adapters.log_follower import LogFollower
+from pytest_rmqha.backends.containers.adapters.netfilter import sum_packets
 from pytest_rmqha.backends.containers.addresses import allocate, render_hosts_file
 from pytest_rmqha.backends.containers.building import build_images
 from pytest_rmqha.backends.containers.definitions import copy_vhost
@@ -34,6 +34,7 @@ from pytest_rmqha.config.loading.origin import is_user_supplied
 from pytest_rmqha.config.rabbitmq.definitions import read_definitions
 from pytest_rmqha.errors import ToolFailed, UserInputError
 from pytest_rmqha.masking.known import learn
+from pytest_rmqha.outside import ServiceState
 from pytest_rmqha.topology import HostSpec
 
 PREFIX = "rmqha-app-"
@@ -45,47 +46,65 @@ ENTRY_NAME = "rabbitmq.rmqha.test"
 
 def list_images(application: ApplicationFile) -> list[ImageSpec]:
     tags = dict.fromkeys(service.image for service in application.services.values() if service.build is None)
-    return [ImageSpec("application", tag, "", {}, tag) for tag in tags]
+    return [ImageSpec(role="application", tag=tag, suite="", context={}, override=tag) for tag in tags]
 
 
 def require_images(application: ApplicationFile) -> None:
-    if absent := find_missing(list_images(application)):
-        got = f"no {', '.join(spec.tag for spec in absent)} on the engine"
+    absent = find_missing(list_images(application))
+    if absent:
+        tags = ", ".join(spec.tag for spec in absent)
+        got = f"no {tags} on the engine"
         expected = "images that were pulled or built before the run"
         raise UserInputError("images of the application", got, expected, "pull or build them, or use 'rmqha verify'")
 
 
 def choose_vhost(application: ApplicationFile, configuration: Configuration) -> str:
     """Return the vhost of which the application gets a copy: the one that it names, or the user's only one."""
-    own = (
-        file for file in configuration.definitions if configuration.own and is_user_supplied(file, configuration.own)
-    )
-    sections = (read_definitions(file).get(name, ()) for file in own for name in ("queues", "exchanges", "policies"))
-    vhosts = sorted({str(entry.get("vhost", "/")) for section in sections for entry in section})
-    if not application.vhost and len(vhosts) > 1:
+    vhosts = _list_user_vhosts(configuration)
+    if application.vhost:
+        return application.vhost
+    if len(vhosts) > 1:
         expected = "the label rmqha.vhost, which selects the policies and queues that the application gets"
         got = f"definitions with the vhosts {format_list(vhosts, 10)}"
         raise UserInputError("vhost of the application", got, expected, "add the label to one of its services")
-    return application.vhost or "".join(vhosts)
+    return vhosts[0] if vhosts else ""
+
+
+def _list_user_vhosts(configuration: Configuration) -> list[str]:
+    """Return the vhosts in which the user's own definitions have queues, exchanges or policies."""
+    vhosts = set()
+    for file in configuration.definitions:
+        if not configuration.own or not is_user_supplied(file, configuration.own):
+            continue
+        definitions = read_definitions(file)
+        for section in ("queues", "exchanges", "policies"):
+            for entry in definitions.get(section, ()):
+                vhosts.add(str(entry.get("vhost", "/")))
+    return sorted(vhosts)
 
 
 @functools.cache
 def _build(file: Path) -> Mapping[str, str]:
     services = read_application(file).services
-    return build_images({name: one.build for name, one in services.items() if one.build}, {})
+    return build_images({name: service.build for name, service in services.items() if service.build}, {})
 
 
 class RunningContainers:
     """The containers of one instance. Creating this starts nothing."""
 
     def __init__(self, stack: Parts, file: Path, vhost: str) -> None:
-        self._stack, self._engine, self._path, self._vhost = stack, stack.engine, file, vhost
+        self._stack = stack
+        self._engine = stack.engine
+        self._path = file
+        self._vhost = vhost
         self._password = secrets.token_urlsafe(16)
         learn([self._password])
-        self._entry = stack.front.split(",")
+        self._entry_addresses = stack.front.split(",")
         self._file = read_application(file, self._list_variables)
         require_images(self._file)
-        self.judged, self.notes, self.ledger = self._file.judged, self._file.notes, OutputLedger(self._file.patterns)
+        self.judged = self._file.judged
+        self.notes = self._file.notes
+        self.ledger = OutputLedger(self._file.patterns)
         self._ports = sorted({stack.services.front.port, stack.services.amqp.port})
         self._hosts = self._plan_hosts()
         self._project = ComposeProject(f"{stack.project.name}-app", stack.reports, self._render)
@@ -93,19 +112,24 @@ class RunningContainers:
 
     def create(self) -> None:
         """Create the users, the hosts and the containers. This needs running brokers; ``start`` does not."""
-        api, hosts = self._stack.cluster.any_answering().api, self._stack.composition.hosts
+        api = self._stack.cluster.any_answering().api
+        hosts = self._stack.composition.hosts
         self._remove_containers()  # a run that was killed may have left some on a kept stack
-        if source := choose_vhost(self._file, self._stack.configuration) or self._find_scripted_vhost():
+        source = choose_vhost(self._file, self._stack.configuration) or self._find_scripted_vhost()
+        if source:
             copy_vhost(api, source, self._vhost, self._stack.timeline)
         for name in self._file.services:
             api.put_user(USER_PREFIX + name, self._password)
             api.put_permissions(self._vhost, USER_PREFIX + name)
+
         hosts.add(self._hosts)
         self._project.create()
-        if misplaced := hosts.list_misplaced([PREFIX + name for name in self._file.services]):
+        misplaced = hosts.list_misplaced([PREFIX + name for name in self._file.services])
+        if misplaced:
             raise ToolFailed(f"Compose created {', '.join(misplaced)} outside the run's network, so it was not started")
         for name, service in self._file.services.items():
-            if files := list_copies(service.files, read_owner(self._engine, PREFIX + name), service.volumes):
+            files = list_copies(service.files, read_owner(self._engine, PREFIX + name), service.volumes)
+            if files:
                 self._engine.put(PREFIX + name, files)
 
     def start(self) -> None:
@@ -115,18 +139,19 @@ class RunningContainers:
         self._project.start()
 
     def find_exit_code(self, service: str) -> int | None:
-        if failed := next((follower.error for follower in self._followers if follower.error), None):
-            raise RuntimeError(f"the application's output could not be read: {failed}")
+        """Return the exit code of a service that has ended, or else None."""
+        for follower in self._followers:
+            if follower.error:
+                raise RuntimeError(f"the application's output could not be read: {follower.error}")
         state = self._engine.container(PREFIX + service).attrs["State"]
-        return int(state["ExitCode"]) if state["Status"] in ("exited", "dead") else None
+        return int(state["ExitCode"]) if state["Status"] in (ServiceState.STOPPED, ServiceState.DEAD) else None
 
     def count_restarts(self, service: str) -> int:
         return int(self._engine.container(PREFIX + service).attrs["RestartCount"])
 
     def count_attempts(self, service: str) -> int:
-        return sum(
-            map(int, re.findall(r"packets (\d+)", self._run_on_host(service, "nft list table ip rmqha_attempts")))
-        )
+        """Return how often the service has tried to connect to an AMQP port."""
+        return sum_packets(self._run_on_host(service, "nft list table ip rmqha_attempts"))
 
     def count_sockets(self, service: str) -> int:
         ports = " or ".join(f"dport = {port}" for port in self._ports)
@@ -136,11 +161,16 @@ class RunningContainers:
         """Remove the containers. ``delete_users`` must wait until the brokers are back."""
         for follower in self._followers:
             follower.stop()
-        for name in self._file.services if self._followers else ():
-            with contextlib.suppress(ToolFailed):  # the evidence of a failure is saved after the instance has gone
-                self._stack.logs.earlier[PREFIX + name] = self._engine.logs(PREFIX + name, tail=KEPT_LINES)
+        if self._followers:
+            self._keep_logs()
         self._followers.clear()
         self._remove_containers()
+
+    def _keep_logs(self) -> None:
+        """Hand the logs to the stack, because the evidence of a failure is saved after the instance has gone."""
+        for name in self._file.services:
+            with contextlib.suppress(ToolFailed):
+                self._stack.logs.earlier[PREFIX + name] = self._engine.logs(PREFIX + name, tail=KEPT_LINES)
 
     def delete_users(self) -> None:
         api = self._stack.cluster.any_answering().api
@@ -152,8 +182,10 @@ class RunningContainers:
         client = self._engine.client
         label: dict[str, Any] = {"label": f"com.docker.compose.project={self._project.name}"}
         with as_tool_failure("could not remove the application"), ThreadPoolExecutor() as pool:
-            list(pool.map(lambda one: one.remove(force=True, v=True), client.containers.list(all=True, filters=label)))
-            list(pool.map(lambda one: one.remove(), client.volumes.list(filters=label)))
+            containers = client.containers.list(all=True, filters=label)
+            list(pool.map(lambda container: container.remove(force=True, v=True), containers))
+            volumes = client.volumes.list(filters=label)
+            list(pool.map(lambda volume: volume.remove(), volumes))
         self._stack.composition.hosts.remove_added()
 
     def _record(self, service: str, line: str) -> None:
@@ -163,13 +195,16 @@ class RunningContainers:
         return self._engine.run_on_host(PREFIX + service, script).require(f"a query on the host of {service}")
 
     def _list_variables(self, service: str) -> dict[str, str]:
-        endpoint, user = self._stack.services.front, USER_PREFIX + service
-        host = self._entry[0] if len(self._entry) == 1 else ENTRY_NAME
+        endpoint = self._stack.services.front
+        user = USER_PREFIX + service
+        host = self._entry_addresses[0] if len(self._entry_addresses) == 1 else ENTRY_NAME
         login = f"{quote(user, safe='')}:{self._password}"
+        scheme = "amqps" if endpoint.tls else "amqp"
+        path = quote(self._vhost, safe="")
         return {
-            "AMQP_URL": f"{'amqps' if endpoint.tls else 'amqp'}://{login}@{host}:{endpoint.port}/{quote(self._vhost, safe='')}",
+            "AMQP_URL": f"{scheme}://{login}@{host}:{endpoint.port}/{path}",
             "AMQP_HOST": host,
-            "AMQP_HOSTS": ",".join(self._entry),
+            "AMQP_HOSTS": ",".join(self._entry_addresses),
             "AMQP_PORT": str(endpoint.port),
             "AMQP_USER": user,
             "AMQP_PASSWORD": self._password,
@@ -180,29 +215,44 @@ class RunningContainers:
         """Return "/" if a deployment's start script has set policies there, which no file shows."""
         if self._stack.configuration.deployment is None:
             return ""
-        return "/" if any(one["vhost"] == "/" for one in self._stack.nodes[0].api.get("policies")) else ""
+        policies = self._stack.nodes[0].api.get("policies")
+        return "/" if any(policy["vhost"] == "/" for policy in policies) else ""
 
     def _plan_hosts(self) -> list[Host]:
-        composition, file = self._stack.composition, self._file
+        composition = self._stack.composition
+        file = self._file
         taken = [*composition.all_addresses, *composition.on_uplink.values()]
         addresses = allocate(composition.topology, taken, file.services).others
-        own = [(alias, addresses[name]) for name, aliases in file.names.items() for alias in aliases]
-        own += [(alias, address) for alias in (ENTRY_NAME, *file.broker_names) for address in self._entry]
-        hosts_file = render_hosts_file(render_hosts_file("", tuple(own)), composition.names)
+        hosts_file = self._render_hosts_file(addresses)
         return [
-            Host(HostSpec(file.names[name][0], address), (PREFIX + name,), hosts_file, counted_ports=tuple(self._ports))
+            Host(
+                spec=HostSpec(file.names[name][0], address),
+                services=(PREFIX + name,),
+                hosts_file=hosts_file,
+                counted_ports=tuple(self._ports),
+            )
             for name, address in addresses.items()
         ]
 
+    def _render_hosts_file(self, addresses: Mapping[str, str]) -> str:
+        """Return the application's ``/etc/hosts``, in which its own names take precedence over the stack's."""
+        own_names = []
+        for service, aliases in self._file.names.items():
+            own_names += [(alias, addresses[service]) for alias in aliases]
+        for alias in (ENTRY_NAME, *self._file.broker_names):
+            own_names += [(alias, address) for address in self._entry_addresses]
+        own_entries = render_hosts_file("", tuple(own_names))
+        return render_hosts_file(own_entries, self._stack.composition.names)
+
     def _render(self) -> project.Document:
-        built = _build(self._path)
-        document = project.render_services({PREFIX + name: one for name, one in self._file.services.items()})
+        built_images = _build(self._path)
+        document = project.render_services({PREFIX + name: service for name, service in self._file.services.items()})
         project.place_on_hosts(document, list(document["services"]), self._stack.composition.hosts.network_mode)
         for name, service in self._file.services.items():
             body = document["services"][PREFIX + name]
-            body["depends_on"] = {PREFIX + other: one for other, one in body["depends_on"].items()}
+            body["depends_on"] = {PREFIX + other: condition for other, condition in body["depends_on"].items()}
             body |= {
-                "image": built.get(name, service.image),
+                "image": built_images.get(name, service.image),
                 "restart": service.restart,
                 "logging": {"driver": "json-file"},
             }

@@ -1,4 +1,4 @@
-"""The steps of bring-up: copy the files, start the link proxies, form the cluster, add users and import the definitions."""
+"""Provides the steps of bring-up, from creating the containers to importing the definitions."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ import contextlib
 import functools
 import itertools
 import json
-from collections.abc import Callable, Collection, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import asdict
 from typing import Any, TypeVar
@@ -25,6 +25,7 @@ from pytest_rmqha.backends.containers.addresses import DISTRIBUTION_PORTS
 from pytest_rmqha.backends.containers.definitions import import_file
 from pytest_rmqha.backends.containers.disks import HIGHEST_LIMIT, find_stray_data
 from pytest_rmqha.backends.containers.member_setup import (
+    ROOT_ID,
     Member,
     generate_certificates,
     list_copies,
@@ -49,9 +50,12 @@ from pytest_rmqha.topology import HAPROXY, BalancerSpec, BrokerSpec
 from pytest_rmqha.waiting import Budget, await_match, format_value, seconds
 
 T = TypeVar("T")
-RAM, DISC = "ram", "disc"
+RAM = "ram"
+DISC = "disc"
 BROKER_USER = "rabbitmq"
 CHECK_VARIABLE = b"${BROKER_CHECK}"
+COOKIE_SUFFIX = "/.erlang.cookie"
+# Erlang that adds the administrator. It reads the password from a file, so that no command line holds it.
 ADD_ADMIN = (
     '{ok, P} = file:read_file("/run/rmqha/admin"), U = <<"' + ADMIN + '">>, '
     "M = rabbit_password_hashing_sha256, H = base64:encode(rabbit_password:hash(M, string:trim(P))), "
@@ -61,17 +65,11 @@ ADD_ADMIN = (
 
 
 def create_containers(stack: Parts) -> None:
-    """Start the hosts and create the services on them, without starting any. Raise ToolFailed if one could get out."""
+    """Start the hosts and create the services on them, stopped. Raise ToolFailed if the network is not sealed."""
     _refuse_unfit_podman(stack)
-    composition, topology = stack.composition, stack.topology
-    with_uplink = not topology.is_sealed and composition.hosts.create_uplink(composition.addresses.machine)
-    if composition.on_uplink and not with_uplink:
-        raise UserInputError(
-            f"subnet of topology {topology.name}",
-            f"{topology.subnet}, already used by {', '.join(stack.engine.clashing_networks(topology.subnet))}",
-            f"a subnet that overlaps no other Docker network, for {', '.join(composition.on_uplink)}",
-            "stop the other run (rmqha clean), remove that network, or give the topology another subnet",
-        )
+    composition = stack.composition
+    with_uplink = _create_uplink(stack)
+
     with ThreadPoolExecutor(max_workers=2) as pool:
         hosts = pool.submit(composition.hosts.start, with_uplink=with_uplink)
         disks = pool.submit(_create_disks, stack)
@@ -79,11 +77,31 @@ def create_containers(stack: Parts) -> None:
         disks.result()
         stack.project.create()
         hosts.result()
-    if misplaced := composition.hosts.list_misplaced(composition.placed):
+    misplaced = composition.hosts.list_misplaced(composition.placed)
+    if misplaced:
         raise ToolFailed(f"Compose created {', '.join(misplaced)} outside the run's network, so nothing was started")
-    stack.engine.put(SWITCH, [FileToPut(SECRETS_FILE, json.dumps(asdict(stack.secrets)).encode(), 0o600)])
+
+    secrets = json.dumps(asdict(stack.secrets))
+    stack.engine.put(SWITCH, [FileToPut(SECRETS_FILE, secrets.encode(), 0o600)])
     stack.enter_network()
     copy_files(stack)
+
+
+def _create_uplink(stack: Parts) -> bool:
+    """Create the Docker network if possible, and return whether it exists. Raise if services cannot do without it."""
+    composition = stack.composition
+    topology = stack.topology
+    if not topology.is_sealed and composition.hosts.create_uplink(composition.addresses.machine):
+        return True
+    if composition.on_uplink:
+        clashing = ", ".join(stack.engine.clashing_networks(topology.subnet))
+        raise UserInputError(
+            f"subnet of topology {topology.name}",
+            f"{topology.subnet}, already used by {clashing}",
+            f"a subnet that overlaps no other Docker network, for {', '.join(composition.on_uplink)}",
+            "stop the other run (rmqha clean), remove that network, or give the topology another subnet",
+        )
+    return False
 
 
 def _refuse_unfit_podman(stack: Parts) -> None:
@@ -96,7 +114,7 @@ def _refuse_unfit_podman(stack: Parts) -> None:
 
 
 def _create_disks(stack: Parts) -> None:
-    """Where the engine does not allow disks, the brokers keep their data in ordinary volumes."""
+    """Create the brokers' disks. If the engine does not allow that, they keep their data in ordinary volumes."""
     try:
         if not stack.disks.obstacle:
             stack.disks.create(stack.disk_room)
@@ -106,7 +124,7 @@ def _create_disks(stack: Parts) -> None:
 
 
 def settle_disks(stack: Parts) -> None:
-    """Cap the disks at the brokers' ``disk_free_limit`` plus their room, and write out what the first boot has left cached.
+    """Cap the disks at the brokers' ``disk_free_limit`` plus their room, and sync what the first boot wrote.
 
     Otherwise a power cut could empty the Erlang cookie, which a cluster in production wrote long ago.
     """
@@ -126,7 +144,8 @@ def copy_files(stack: Parts, only: Collection[str] | None = None) -> None:
         if isinstance(member, BrokerSpec):
             copy_broker_files(stack, member.service, files)
         else:
-            _copy(stack, member, _list_balancer_secrets(stack, member) if member.program == HAPROXY else (), files)
+            secrets = _list_balancer_secrets(stack, member) if member.program == HAPROXY else []
+            _copy(stack, member, secrets, files)
 
     members = [member for member in stack.topology.members if only is None or member.service in only]
     with ThreadPoolExecutor(max_workers=len(stack.topology.members)) as pool:
@@ -135,16 +154,17 @@ def copy_files(stack: Parts, only: Collection[str] | None = None) -> None:
 
 def _list_balancer_secrets(stack: Parts, balancer: BalancerSpec) -> list[FileToPut]:
     secrets = stack.secrets
-    known = {"STATS_USER": "stats", "STATS_PASSWORD": secrets.statistics, "BROKER_CHECK": secrets.basic_check}
+    variables = {"STATS_USER": "stats", "STATS_PASSWORD": secrets.statistics, "BROKER_CHECK": secrets.basic_check}
     if stack.configuration.deployment is not None:
-        known = {name: value for name, value in known.items() if name not in dict(balancer.environment)}
-    known["EXTRAOPTS"] = (
-        f"'{' '.join([*build_drop_in_options(stack.config_files[balancer.service]), '-f', STATS_FILE])}'"
-    )
-    variables = "".join(f"{name}={value}\n" for name, value in known.items())
+        variables = {name: value for name, value in variables.items() if name not in dict(balancer.environment)}
+    drop_in_options = build_drop_in_options(stack.config_files[balancer.service])
+    options = " ".join([*drop_in_options, "-f", STATS_FILE])
+    variables["EXTRAOPTS"] = f"'{options}'"
+
+    defaults_file = "".join(f"{name}={value}\n" for name, value in variables.items())
     return [
         FileToPut("/etc/keepalived/auth_pass.conf", f"auth_pass {secrets.vrrp}\n".encode(), 0o600),
-        FileToPut("/etc/default/haproxy", variables.encode(), 0o600),
+        FileToPut("/etc/default/haproxy", defaults_file.encode(), 0o600),
         FileToPut(STATS_FILE, render_stats_config("stats", secrets.statistics).encode()),  # HAProxy may not run as root
     ]
 
@@ -152,73 +172,108 @@ def _list_balancer_secrets(stack: Parts, balancer: BalancerSpec) -> list[FileToP
 def copy_broker_files(stack: Parts, service: str, files: Sequence[ConfigFile]) -> None:
     """Copy the configuration, the Erlang cookie and the administrator's password into a broker's container."""
     uid, gid = read_broker_ids(stack, service)
-    cookies = [f for f in files if f.target.endswith("/.erlang.cookie") and not isinstance(f, ImageFile)]
-    secrets = [FileToPut("/run/rmqha/admin", stack.secrets.admin.encode(), 0o444)]
-    secrets += [FileToPut(file.target, file.content, 0o400, uid, gid) for file in cookies]
     member = stack.topology.member(service)
-    cookie = stack.secrets.cookie if stack.configuration.needs_cookie else dict(member.environment).get(COOKIE)
-    # Erlang needs the file even beside the variable. If a start script's rabbitmqctl creates it first, as root, the boot fails.
-    if cookie and (stack.configuration.needs_cookie or not any(f.target.endswith("/.erlang.cookie") for f in files)):
-        secrets.append(FileToPut(f"{DATA}/.erlang.cookie", cookie.encode(), 0o400, uid, gid))
-    _copy(stack, member, secrets, [file for file in files if file not in cookies])
+    cookie_files = [file for file in files if file.target.endswith(COOKIE_SUFFIX) and not isinstance(file, ImageFile)]
+    other_files = [file for file in files if file not in cookie_files]
+
+    secrets = [FileToPut("/run/rmqha/admin", stack.secrets.admin.encode(), 0o444)]
+    for file in cookie_files:
+        secrets.append(FileToPut(file.target, file.content, mode=0o400, uid=uid, gid=gid))
+    cookie = _choose_cookie(stack, member, files)
+    if cookie:
+        secrets.append(FileToPut(DATA + COOKIE_SUFFIX, cookie.encode(), mode=0o400, uid=uid, gid=gid))
+
+    _copy(stack, member, secrets, other_files)
     adaptation.restore_upstream_default(stack, service, files)
+
+
+def _choose_cookie(stack: Parts, broker: Member, files: Sequence[ConfigFile]) -> str | None:
+    """Return the cookie for which the run has to create a file, if any."""
+    if stack.configuration.needs_cookie:
+        return stack.secrets.cookie
+    if any(file.target.endswith(COOKIE_SUFFIX) for file in files):
+        return None
+    # Erlang needs the file even beside the variable. If a start script's rabbitmqctl creates it first, as root,
+    # the boot fails.
+    return dict(broker.environment).get(COOKIE)
 
 
 def read_broker_ids(stack: Parts, service: str) -> tuple[int, int]:
     """Return the UID and GID of the broker's process. An entrypoint that starts as root switches to rabbitmq."""
-    owner = read_owner(stack.engine, service)
-    return owner if owner[0] else read_user_ids(stack.engine, service, BROKER_USER)
+    uid, gid = read_owner(stack.engine, service)
+    if uid == ROOT_ID:
+        return read_user_ids(stack.engine, service, BROKER_USER)
+    return uid, gid
 
 
 def _copy(stack: Parts, member: Member, secrets: Sequence[FileToPut], files: Sequence[ConfigFile]) -> None:
-    service, engine = member.service, stack.engine
-    owner = read_owner(engine, service)
-    deployment = stack.configuration.deployment if owner[0] else None
-    copies = list_copies(files, owner, deployment.services[service].volumes if deployment else ())
+    service = member.service
+    engine = stack.engine
+    uid, gid = read_owner(engine, service)
+    volumes: Sequence[str] = ()
+    if uid != ROOT_ID and stack.configuration.deployment:
+        volumes = stack.configuration.deployment.services[service].volumes
+
+    copies = list_copies(files, (uid, gid), volumes)
     engine.put(service, [*secrets, *copies])  # the user's files win
     generate_certificates(
-        member, files, lambda path: engine.holds(service, path), lambda more: engine.put(service, more)
+        member,
+        files,
+        has=lambda path: engine.holds(service, path),
+        put=lambda generated: engine.put(service, generated),
     )
     adaptation.adapt_member(stack, service)
 
 
 def start_links(stack: Parts) -> None:
+    """Start Toxiproxy, with a proxy for each distribution port in each direction between two brokers."""
     assert stack.proxies is not None
     stack.engine.start(TOXIPROXY)
-    version, what = stack.proxies.version, "the Toxiproxy API"
-    await_match(version, bool, what=what, within=seconds(10), every=0.05, error=ToolFailed, ignore=(ToolFailed,))
-    stack.proxies.populate(
-        [
-            {
-                "name": link.proxy(name),
-                "listen": f"{link.address}:{port}",
-                "upstream": f"{link.upstream}:{port}",
-                "enabled": True,
-            }
-            for link in stack.link_map
-            for name, port in DISTRIBUTION_PORTS.items()
-        ]
+    await_match(
+        stack.proxies.version,
+        bool,
+        what="the Toxiproxy API",
+        within=seconds(10),
+        every=0.05,
+        error=ToolFailed,
+        ignore=(ToolFailed,),
     )
+
+    proxies = []
+    for link in stack.link_map:
+        for port_name, port in DISTRIBUTION_PORTS.items():
+            listen = f"{link.address}:{port}"
+            upstream = f"{link.upstream}:{port}"
+            proxies.append({"name": link.proxy(port_name), "listen": listen, "upstream": upstream, "enabled": True})
+    stack.proxies.populate(proxies)
 
 
 def start_members(stack: Parts) -> None:
-    """Start every service. Brokers that join by a script do so in turn: simultaneous joins can wedge Mnesia (3.10.8)."""
+    """Start every service."""
     deployment = stack.configuration.deployment
-    joining = [node for node in stack.nodes if deployment and _joins(deployment.services[node.service])]
-    if len(joining) > 1:
-        stack.project.start(*(node.service for node in stack.nodes if node not in joining[1:]))
-        for earlier, node in itertools.pairwise(joining):
-            with contextlib.suppress(StackNotUp):  # it may be waiting for this one; the wait for all brokers decides
-                _await(
-                    functools.partial(_has_joined, stack, earlier), bool, f"the start script of {earlier}", seconds(90)
-                )
-            stack.project.start(node.service)
+    if deployment:
+        joining = [node for node in stack.nodes if _joins_by_script(deployment.services[node.service])]
+        if len(joining) > 1:
+            _start_in_turn(stack, joining)
     stack.project.start()
 
 
-def _joins(service: Service) -> bool:
-    texts = [str(service.settings.get(key)) for key in ("command", "entrypoint")]
-    return any("join_cluster" in text for text in (*texts, *(file.text for file in service.files if file.is_script)))
+def _start_in_turn(stack: Parts, joining: Sequence[Node]) -> None:
+    """Start the brokers so that their scripts join one after another. Simultaneous joins can wedge Mnesia (3.10.8)."""
+    delayed = joining[1:]
+    first_services = [node.service for node in stack.nodes if node not in delayed]
+    stack.project.start(*first_services)
+    for previous, node in itertools.pairwise(joining):
+        has_joined = functools.partial(_has_joined, stack, previous)
+        with contextlib.suppress(StackNotUp):  # it may be waiting for this one; the wait for all brokers decides
+            _await(has_joined, bool, f"the start script of {previous}", seconds(90))
+        stack.project.start(node.service)
+
+
+def _joins_by_script(service: Service) -> bool:
+    commands = [str(service.settings.get(key)) for key in ("command", "entrypoint")]
+    scripts = [file.text for file in service.files if file.is_script]
+    return any("join_cluster" in text for text in commands + scripts)
 
 
 def _has_joined(stack: Parts, node: Node) -> bool:
@@ -230,7 +285,8 @@ def _has_joined(stack: Parts, node: Node) -> bool:
 def record_restarts(stack: Parts) -> None:
     """Note failed boots on the timeline. The log audit reports only those that happen during a scenario."""
     for broker in stack.topology.brokers:
-        if count := len(ENDED.findall(stack.engine.logs(broker.service))):
+        count = len(ENDED.findall(stack.engine.logs(broker.service)))
+        if count:
             stack.timeline.add("note", broker.service, f"restarted during bring-up (failed boots: {count})")
 
 
@@ -240,9 +296,11 @@ def join_manually(stack: Parts) -> bool:
     Nothing is done unless the topology is joined by hand and every broker has booted on its own.
     """
     types = {broker.service: broker.node_type for broker in stack.topology.brokers}
-    first = next((node for node in stack.nodes if types[node.service] == DISC), None)
-    if not stack.topology.is_joined_by_hand or first is None or stack.links is None:
+    disc_nodes = [node for node in stack.nodes if types[node.service] == DISC]
+    if not stack.topology.is_joined_by_hand or not disc_nodes or stack.links is None:
         return False
+
+    first = disc_nodes[0]
     try:
         if any(membership.running_by_itself(node) != {node.name} for node in stack.nodes):
             return False
@@ -264,7 +322,8 @@ def add_admin(stack: Parts) -> None:
 def add_check_user(stack: Parts) -> None:
     """Create the user for HAProxy's health check if a haproxy.cfg refers to ``${BROKER_CHECK}``."""
     balancers = (*stack.configuration.balancers.values(), *stack.tested.configuration.balancers.values())
-    if any(CHECK_VARIABLE in file.content for files in balancers for file in files):
+    files = itertools.chain.from_iterable(balancers)
+    if any(CHECK_VARIABLE in file.content for file in files):
         stack.nodes[0].api.put_user(CHECK_USER, stack.secrets.check, tags="policymaker")
 
 
@@ -295,7 +354,8 @@ def _require_one_cluster(nodes: Sequence[Node]) -> None:
     if not outside or not nodes[0].answers():
         return
     inside = [node.service for node in nodes if node.service not in outside]
-    with blaming([Measure.FORMED], outside if len(outside) <= len(inside) else inside):
+    minority = min(outside, inside, key=len)
+    with blaming([Measure.FORMED], minority):
         raise StackNotUp(
             f"timed out waiting for all brokers to join the cluster: a user that was added on {inside[0]} is "
             f"unknown on {', '.join(outside)}"
@@ -331,40 +391,65 @@ def import_topology(stack: Parts, check: Callable[[], None] = lambda: None) -> N
 
     ``check`` runs before each poll and may raise to end the wait.
     """
-    all_nodes = frozenset(n.name for n in stack.nodes)
-    views: dict[str, frozenset[str]] = {}
-
-    def incomplete_views() -> str:
-        check()
-        views.update((node.service, node.running_peers()) for node in stack.nodes)
-        return "; ".join(f"{name} sees {format_value(view)}" for name, view in views.items() if view != all_nodes)
-
-    in_a_minority = (n.service for n in stack.nodes if 2 * len(views.get(n.service, all_nodes)) <= len(all_nodes))
-    with blaming([Measure.FORMED], in_a_minority):
-        _await(incomplete_views, lambda found: not found, "all brokers to join the cluster")
+    all_nodes = frozenset(node.name for node in stack.nodes)
+    _await_cluster(stack, all_nodes, check)
     select_metadata_store(stack)
     _await_vhosts(stack, all_nodes)
+
     api = stack.nodes[0].api
     if stack.configuration.export is not None:
         _delete_default_guest(stack)
         import_file(api, stack.configuration.export, stack.timeline)
         _await_vhosts(stack, all_nodes)
     if stack.imported is not None:
-        if stack.configuration.deployment is not None and read_definitions(stack.imported).get("users"):
-            _delete_guest(stack)
-        entries = (entry for section in read_definitions(stack.imported).values() for entry in section)
-        if any(entry.get("vhost") == "/" for entry in entries) and "/" not in {v["name"] for v in api.get("vhosts")}:
-            api.put_vhost("/")  # a broker that loads definitions at boot creates no default vhost
+        _prepare_import(stack, stack.imported)
         import_file(api, stack.imported, stack.timeline)
         _await_vhosts(stack, all_nodes)
+
     for vhost in api.get("vhosts", 30):  # the steady state check queries their queues
         api.put_permissions(vhost["name"], ADMIN)
+
+
+def _await_cluster(stack: Parts, all_nodes: frozenset[str], check: Callable[[], None]) -> None:
+    """Wait until every broker sees all nodes. On failure, blame the brokers that see no majority."""
+    views: dict[str, frozenset[str]] = {}
+
+    def describe_incomplete_views() -> str:
+        check()
+        for node in stack.nodes:
+            views[node.service] = node.running_peers()
+        return "; ".join(f"{name} sees {format_value(view)}" for name, view in views.items() if view != all_nodes)
+
+    def find_minority() -> Iterator[str]:
+        # This generator runs only after a failure, so it reads the last views.
+        for service, view in views.items():
+            if len(view) <= len(all_nodes) / 2:
+                yield service
+
+    with blaming([Measure.FORMED], find_minority()):
+        _await(describe_incomplete_views, lambda problems: not problems, "all brokers to join the cluster")
+
+
+def _prepare_import(stack: Parts, file: ConfigFile) -> None:
+    """Make the default user and the default vhost fit the definitions that are about to be imported."""
+    __tracebackhide__ = True  # definitions hold passwords
+    definitions = read_definitions(file)
+    if stack.configuration.deployment is not None and definitions.get("users"):
+        _delete_guest(stack)
+
+    entries = itertools.chain.from_iterable(definitions.values())
+    if any(entry.get("vhost") == "/" for entry in entries):
+        api = stack.nodes[0].api
+        existing_vhosts = {vhost["name"] for vhost in api.get("vhosts")}
+        if "/" not in existing_vhosts:
+            api.put_vhost("/")  # a broker that loads definitions at boot creates no default vhost
 
 
 def _delete_default_guest(stack: Parts) -> None:
     """Delete the guest user that the reference rabbitmq.conf creates: the export decides whether it exists."""
     settings = find_file(stack.config_files[stack.nodes[0].service], CONF)
-    if (own := stack.configuration.own) is not None and settings is not None and not is_user_supplied(settings, own):
+    own = stack.configuration.own
+    if own is not None and settings is not None and not is_user_supplied(settings, own):
         _delete_guest(stack)
 
 
@@ -383,42 +468,54 @@ def select_metadata_store(stack: Parts) -> None:
     series = stack.line
     if len(series.stores) == 1:
         return
-    if series.store == KHEPRI and not series.store_is_by_default and _stores(stack) != {KHEPRI}:
+    if series.store == KHEPRI and not series.store_is_by_default and _read_stores(stack) != {KHEPRI}:
         first = stack.nodes[0].service
         stack.engine.must(first, "rabbitmqctl", "enable_feature_flag", "--experimental", KHEPRI_FLAG)
-    found = _await(lambda: _stores(stack), lambda stores: len(stores) == 1, "all brokers to use one metadata store")
-    if found != {series.store}:
+
+    [store] = _await(
+        lambda: _read_stores(stack), lambda stores: len(stores) == 1, "all brokers to use one metadata store"
+    )
+    if store != series.store:
+        origin = "the default of" if series.store_is_by_default else "as selected for"
         raise UserInputError(
             "metadata store of the brokers",
-            f"{', '.join(found)} on the running brokers",
-            f"{series.store}, {'the default of' if series.store_is_by_default else 'as selected for'} RabbitMQ {series.name}",
-            f"add --rmq-store={', '.join(found)}, or correct the feature flag {KHEPRI_FLAG} in the configuration or the image",
+            f"{store} on the running brokers",
+            f"{series.store}, {origin} RabbitMQ {series.name}",
+            f"add --rmq-store={store}, or correct the feature flag {KHEPRI_FLAG} in the configuration or the image",
         )
 
 
-def _stores(stack: Parts) -> set[str]:
-    """Return the metadata stores in use. A broker counts as on Mnesia until its migration is complete."""
-    return {KHEPRI if any(map(_is_khepri, node.api.get("feature-flags"))) else MNESIA for node in stack.nodes}
+def _read_stores(stack: Parts) -> set[str]:
+    return {_read_store(node) for node in stack.nodes}
 
 
-def _is_khepri(flag: Mapping[str, Any]) -> bool:
-    return flag.get("name") == KHEPRI_FLAG and flag.get("state") == "enabled"
+def _read_store(node: Node) -> str:
+    """Return a broker's metadata store. It counts as Mnesia until the migration is complete."""
+    for flag in node.api.get("feature-flags"):
+        if flag.get("name") == KHEPRI_FLAG and flag.get("state") == "enabled":
+            return KHEPRI
+    return MNESIA
 
 
 def find_changed_files(stack: Parts, member: str) -> list[str]:
     """Return the paths in a member's container whose content differs from the run's configuration."""
-    found = {file: stack.engine.read(member, file.target) for file in stack.config_files[member]}
-    return [f.target for f, content in found.items() if content.partition(adaptation.ADDED)[0] != f.content]
+    contents = {file: stack.engine.read(member, file.target) for file in stack.config_files[member]}
+    changed = []
+    for file, content in contents.items():
+        without_additions, _, _ = content.partition(adaptation.ADDED)
+        if without_additions != file.content:
+            changed.append(file.target)
+    return changed
 
 
 def require_unchanged_files(stack: Parts) -> None:
-    """Raise UserInputError if a member's entrypoint has overwritten its configuration files. A deployment's may do so."""
+    """Raise UserInputError if a member's entrypoint has overwritten its files. A deployment's may do so."""
     if stack.configuration.deployment is not None:
         return
     members = list(stack.config_files)
     with ThreadPoolExecutor(max_workers=len(members)) as pool:  # sequential reads take 1.3 s
-        found = dict(zip(members, pool.map(lambda member: find_changed_files(stack, member), members), strict=True))
-    for member, changed in found.items():
+        changes = list(pool.map(lambda member: find_changed_files(stack, member), members))
+    for member, changed in zip(members, changes, strict=True):
         if changed:
             raise UserInputError(
                 f"configuration of {member}",
@@ -436,22 +533,21 @@ def _await_vhosts(stack: Parts, all_nodes: frozenset[str]) -> None:
     """
     api = stack.nodes[0].api
 
-    def not_running() -> list[tuple[str, str]]:
-        return [
-            (vhost["name"], node)
-            for vhost in api.get("vhosts")
-            for node in sorted(all_nodes)
-            if vhost.get("cluster_state", {}).get(node) != "running"
-        ]
+    def list_stopped() -> list[tuple[str, str]]:
+        stopped = []
+        for vhost in api.get("vhosts"):
+            states = vhost.get("cluster_state", {})
+            stopped += [(vhost["name"], node) for node in sorted(all_nodes) if states.get(node) != "running"]
+        return stopped
 
     def describe() -> list[str]:
-        return [f"vhost {name} is not running on {node}" for name, node in not_running()]
+        return [f"vhost {name} is not running on {node}" for name, node in list_stopped()]
 
     what = "every vhost to start on every broker"
     try:
-        _await(describe, lambda found: not found, what, seconds(10))
+        _await(describe, lambda problems: not problems, what, seconds(10))
     except StackNotUp:
-        for name, node in not_running():
+        for name, node in list_stopped():
             stack.timeline.add("note", node, f"vhost {name} did not start automatically; starting it")
             api.ask("POST", f"vhosts/{quote(name, safe='')}/start/{node}", timeout=20)
-        _await(describe, lambda found: not found, what, seconds(50))
+        _await(describe, lambda problems: not problems, what, seconds(50))

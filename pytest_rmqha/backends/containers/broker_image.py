@@ -1,7 +1,7 @@
 """Chooses the image that stands in for the user's brokers, and keeps its own defaults out of the result.
 
-The official image has upstream's broker, but settings of its own in conf.d. Debian's build has no settings, but a patched
-default. compose/images/README.md lists both.
+The official image has upstream's broker, but settings of its own in conf.d. Debian's build has no settings, but a
+patched default. compose/images/README.md lists both.
 """
 
 from __future__ import annotations
@@ -33,7 +33,7 @@ def prefers_official_image(settings: Settings, topology: Topology, deployment: D
 
 
 def hides_image_settings(settings: Settings, topology: Topology, deployment: Deployment | None) -> bool:
-    """Return whether the image's conf.d is hidden. It applies only if the user's brokers may run from that image too."""
+    """Return whether the image's conf.d is hidden. It stays only if the user's brokers may use that image."""
     if deployment is not None and deployment.is_from_servers:
         return True
     return "broker" not in image_overrides(settings, topology)
@@ -45,7 +45,7 @@ def needs_upstream_default(image: str, files: Sequence[ConfigFile], deployment: 
         return False
     if deployment is not None and deployment.runs_debian_build:
         return False
-    return not any(map(_mentions_transient_queues, read_settings(files).files))
+    return not any(_mentions_transient_queues(file) for file in read_settings(files).files)
 
 
 def _mentions_transient_queues(file: ConfigFile) -> bool:

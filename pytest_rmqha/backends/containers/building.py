@@ -19,40 +19,47 @@ from pytest_rmqha.runs.identity import USER_BUILD
 
 def build_images(builds: Mapping[str, Build], bases: Mapping[str, str]) -> dict[str, str]:
     """Build each service's image, on the base in ``bases`` if there is one, and return the tags by service."""
+    if not builds:
+        return {}
     sections = {name: _render(build, bases.get(name, build.base)) for name, build in builds.items()}
-    tags = {
-        name: f"{USER_BUILD}{hashlib.sha256(repr(one).encode()).hexdigest()[:16]}" for name, one in sections.items()
-    }
-    distinct = {tag: name for name, tag in tags.items()}
-    services = {name: (tag, sections[name]) for tag, name in distinct.items()}
-    if services:
-        try:
-            with _lock(min(build.context for build in builds.values())):
-                _build(services)
-        except StackNotUp as error:
-            expected = "a Dockerfile that builds on this engine"
-            remedy = "correct it, or build the image yourself and name it in the Compose file"
-            raise UserInputError(f"build of {', '.join(services)}", str(error), expected, remedy) from None
+    tags = {name: _make_tag(section) for name, section in sections.items()}
+
+    # Services with equal build sections share a tag, so only one of them is built.
+    service_by_tag = {tag: name for name, tag in tags.items()}
+    distinct_sections = {name: sections[name] for name in service_by_tag.values()}
+    first_context = min(build.context for build in builds.values())
+    try:
+        with _lock(first_context):
+            _build(distinct_sections, tags)
+    except StackNotUp as error:
+        expected = "a Dockerfile that builds on this engine"
+        remedy = "correct it, or build the image yourself and name it in the Compose file"
+        raise UserInputError(f"build of {', '.join(distinct_sections)}", str(error), expected, remedy) from None
     return tags
 
 
-def _build(builds: Mapping[str, tuple[str, Mapping[str, object]]]) -> None:
+def _make_tag(section: Mapping[str, object]) -> str:
+    digest = hashlib.sha256(repr(section).encode()).hexdigest()
+    return USER_BUILD + digest[:16]
+
+
+def _build(sections: Mapping[str, Mapping[str, object]], tags: Mapping[str, str]) -> None:
     """Build from saved Dockerfiles: the classic builder ignores an inline one, and bake expands ``%{`` in it.
 
     Compose runs in their folder, because bake reads only the context and its working directory without asking.
     """
     services = {}
     with tempfile.TemporaryDirectory(prefix="rmqha-build-") as folder:
-        for number, (name, (tag, section)) in enumerate(builds.items()):
+        for number, (name, section) in enumerate(sections.items()):
             file = Path(folder).resolve() / f"{number}.Dockerfile"
             file.write_text(str(section["dockerfile"]), encoding="utf-8")
-            services[name] = {"image": tag, "build": escape({**section, "dockerfile": str(file)})}
+            services[name] = {"image": tags[name], "build": escape({**section, "dockerfile": str(file)})}
         ComposeProject("rmqha-build", Path(folder), lambda: {"services": services}).build()
 
 
 @contextlib.contextmanager
 def _lock(context: Path) -> Iterator[None]:
-    """Let runs build one after another. Simultaneous builds would give one tag two images; a later one finds the cache."""
+    """Let runs build one after another. Simultaneous builds would give one tag two images."""
     with contextlib.ExitStack() as held:
         with contextlib.suppress(OSError):
             descriptor = os.open(context, os.O_RDONLY)
@@ -62,7 +69,16 @@ def _lock(context: Path) -> Iterator[None]:
 
 
 def _render(build: Build, base: str) -> dict[str, object]:
-    start, end = build.base_span
-    text = build.dockerfile if base == build.base else build.dockerfile[:start] + base + build.dockerfile[end:]
-    target = {"target": build.target} if build.target else {}
-    return {"context": str(build.context), "dockerfile": text, "args": dict(build.arguments), **target}
+    """Return a Compose ``build:`` section for this base image, with the Dockerfile's text in place of its path."""
+    dockerfile = build.dockerfile
+    if base != build.base:
+        start, end = build.base_span
+        dockerfile = dockerfile[:start] + base + dockerfile[end:]
+    section: dict[str, object] = {
+        "context": str(build.context),
+        "dockerfile": dockerfile,
+        "args": dict(build.arguments),
+    }
+    if build.target:
+        section["target"] = build.target
+    return section

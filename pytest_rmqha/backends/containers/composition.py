@@ -23,39 +23,44 @@ KEEPALIVED_NEEDS = ("NET_ADMIN", "NET_RAW", "NET_BROADCAST")
 
 @dataclass
 class Composition:
-    """The plan of a run's containers. ``source`` is the user's project, and ``images`` are keyed by role.
-
-    ``service_images`` replace the image of single services: those that were built, and upgraded brokers. ``disks``
-    is set once they exist.
-    """
+    """The plan of a run's containers: their addresses, their hosts and the Compose project."""
 
     engine: Engine
     configuration: Configuration
-    source: Mapping[str, Any]
-    images: Mapping[str, str]
-    variables: Mapping[str, str]
-    service_images: dict[str, str] = field(default_factory=dict)
-    open_files: Mapping[str, int] = field(default_factory=dict)
-    replaces_brokers: bool = False
-    disks: LoopDisks | None = None
-    hides_image_settings: bool = False
+    source: Mapping[str, Any]  # the user's Compose project
+    images: Mapping[str, str]  # by role
+    variables: Mapping[str, str]  # added to every broker's environment
+    service_images: dict[str, str] = field(default_factory=dict)  # of services that were built or upgraded
+    open_files: Mapping[str, int] = field(default_factory=dict)  # the limit of each role
+    replaces_brokers: bool = False  # if so, their data must outlive their containers
+    disks: LoopDisks | None = None  # set once they exist
+    hides_image_settings: bool = False  # whether an empty conf.d covers that of the broker's image
 
     def __post_init__(self) -> None:
         topology = self.topology
-        stated = project.list_other_services(self.source, topology)
-        taken = [*self.configuration.other_vips, *stated.values()]
-        self.addresses = allocate(topology, taken, (name for name, address in stated.items() if not address))
-        self.on_uplink = {**stated, **self.addresses.others}
+        other_services = project.list_other_services(self.source, topology)
+        without_address = [name for name, address in other_services.items() if not address]
+        taken = [*self.configuration.other_vips, *other_services.values()]
+        self.addresses = allocate(topology, taken, without_address)
+        self.on_uplink = {
+            **other_services,
+            **self.addresses.others,
+        }  # the addresses of the services that are no members
         self.names = list_names(topology, self.configuration.node_names)
+
         hosts = [self._plan_host(spec) for spec in topology.hosts]
-        client = HostSpec(project.CLIENT, self.addresses.client)
-        hosts.append(
-            Host(client, (project.CLIENT,), render_hosts_file("", (*self.names, (client.name, client.address))))
-        )
-        switch = [self.addresses.switch, topology.gateway, *(link.address for link in self.addresses.links)]
-        self.hosts = ContainerHosts(self.engine, self.images["client"], topology, hosts, switch)
-        self.placed = [*(name for host in hosts for name in host.services), *[project.TOXIPROXY] * bool(topology.links)]
-        self.all_addresses = [*switch, *taken, *topology.entry_addresses, *(host.spec.address for host in hosts)]
+        hosts.append(self._plan_client_host())
+        switch_addresses = [self.addresses.switch, topology.gateway]
+        switch_addresses += [link.address for link in self.addresses.links]
+        self.hosts = ContainerHosts(self.engine, self.images["client"], topology, hosts, switch_addresses)
+
+        self.placed: list[str] = []  # the services that run on a host or on the switch
+        self.all_addresses = [*switch_addresses, *taken, *topology.entry_addresses]
+        for host in hosts:
+            self.placed.extend(host.services)
+            self.all_addresses.append(host.spec.address)
+        if topology.links:
+            self.placed.append(project.TOXIPROXY)
 
     @property
     def topology(self) -> Topology:
@@ -73,46 +78,60 @@ class Composition:
         return restart_loop.is_start_script(self.source["services"][broker], image)
 
     def render(self) -> project.Document:
-        topology, document = self.topology, copy.deepcopy(dict(self.source))
-        for role, members in (("broker", topology.brokers), ("balancer", topology.balancers)):
-            for member in members:
-                body = document["services"][member.service]
-                body["image"] = self.image_of(member.service)
-                body.pop("platform", None)  # the image was pulled or built for the engine's
-                if self.open_files:
-                    limit = dict.fromkeys(("soft", "hard"), self.open_files[role])
-                    body["ulimits"] = {"nofile": limit, **(body.get("ulimits") or {})}
-        for broker in topology.brokers:
+        """Return the Compose project of the run."""
+        document = copy.deepcopy(dict(self.source))
+        for broker in self.topology.brokers:
+            self._set_image_and_limit(document, broker.service, "broker")
             self._complete_broker(document, broker.service)
         if self.disks is not None:
             mount_disks(document, self.disks)
-        for balancer in topology.balancers if self.configuration.deployment is not None else ():
-            self._complete_proxy(document["services"][balancer.service], balancer.program)
+        for balancer in self.topology.balancers:
+            self._set_image_and_limit(document, balancer.service, "balancer")
+            if self.configuration.deployment is not None:
+                self._complete_proxy(document["services"][balancer.service], balancer.program)
+
         project.limit_processes(document)
-        project.add_harness(document, self.images, with_links=bool(topology.links))
-        project.place_on_hosts(document, self.placed, self.hosts.network_mode)
-        (document.get("networks") or {}).pop(topology.network, None)
-        if self.on_uplink:
-            project.attach_to_uplink(document, topology.network, self.hosts.uplink, self.on_uplink, self.names)
+        project.add_harness(document, self.images, with_links=bool(self.topology.links))
+        self._replace_network(document)
         project.label(document, self.engine.helper_labels)
         return document
 
+    def _set_image_and_limit(self, document: project.Document, service: str, role: str) -> None:
+        body = document["services"][service]
+        body["image"] = self.image_of(service)
+        body.pop("platform", None)  # the image was pulled or built for the engine's
+        if self.open_files:
+            limit = self.open_files[role]
+            stated_limits = body.get("ulimits") or {}
+            body["ulimits"] = {"nofile": {"soft": limit, "hard": limit}, **stated_limits}
+
+    def _replace_network(self, document: project.Document) -> None:
+        """Move the members from the user's network to their hosts, and the other services to the uplink."""
+        project.place_on_hosts(document, self.placed, self.hosts.network_mode)
+        if document.get("networks"):
+            document["networks"].pop(self.topology.network, None)
+        if self.on_uplink:
+            project.attach_to_uplink(document, self.topology.network, self.hosts.uplink, self.on_uplink, self.names)
+
     def _complete_broker(self, document: project.Document, service: str) -> None:
-        body, deployment = document["services"][service], self.configuration.deployment
+        body = document["services"][service]
+        deployment = self.configuration.deployment
         body["environment"] = {**(body.get("environment") or {}), **self.variables}
         if deployment is None or not project.reads_log_file(deployment.services[service]):
             body["environment"] |= project.LOG_TO_CONSOLE
         if self.replaces_brokers:
             project.add_data_volume(document, service)
+
         image = self.engine.image_config(body["image"])
-        if restart_loop.OWN_ENTRYPOINT not in (image.get("Entrypoint") or ()):
-            restarts = deployment is None or deployment.services[service].restart != "no"
-            script = restart_loop.render_script(restarts=restarts, has_start_script=self.has_start_script(service))
-            body["entrypoint"] = restart_loop.wrap_entrypoint(body, image, script)
-            if self.hides_image_settings and service not in self._list_built_services():
-                project.hide_image_settings(document, service)
-        else:
+        if restart_loop.OWN_ENTRYPOINT in (image.get("Entrypoint") or ()):
             body.pop("user", None)  # our entrypoint needs root, and drops its privileges itself
+            return
+
+        restarts = deployment is None or deployment.services[service].restart != "no"
+        script = restart_loop.render_script(restarts=restarts, has_start_script=self.has_start_script(service))
+        body["entrypoint"] = restart_loop.wrap_entrypoint(body, image, script)
+        if self.hides_image_settings and service not in self._list_built_services():
+            project.hide_image_settings(document, service)
 
     def _list_built_services(self) -> list[str]:
         """Return the services with a Dockerfile, which may copy the user's own settings into the image."""
@@ -128,22 +147,52 @@ class Composition:
             body["command"] = [*command, "-f", STATS_FILE]
 
     def _plan_host(self, spec: HostSpec) -> Host:
-        """Return the host, whose connections to the distribution ports of other brokers lead through the link proxies."""
+        """Return the host with the members that share its address."""
         members = [member for member in self.topology.members if member.address == spec.address]
         services = tuple(member.service for member in members)
-        stated = [pair for member in members for pair in member.hosts if pair[1] != PLACEHOLDER_ADDRESS]
-        site = self.configuration.site
-        names = tuple(dict.fromkeys((*self.names, *self._list_uplink_names(), *stated, *site.names.items())))
-        asked = (one for service in services for one in site.nameservers.get(service, ()))
-        absent = tuple(dict.fromkeys(one for one in asked if one[0] not in self.on_uplink.values()))
-        links = [link for link in self.addresses.links if link.source in services]
-        redirects = {(link.upstream, port): link.address for link in links for port in DISTRIBUTION_PORTS.values()}
-        return Host(spec, services, render_hosts_file(spec.hosts_file, names), redirects, replaced_nameservers=absent)
+
+        names = [*self.names, *self._list_uplink_names()]
+        for member in members:
+            names += [(name, address) for name, address in member.hosts if address != PLACEHOLDER_ADDRESS]
+        names += self.configuration.site.names.items()
+        distinct_names = tuple(dict.fromkeys(names))
+
+        return Host(
+            spec=spec,
+            services=services,
+            hosts_file=render_hosts_file(spec.hosts_file, distinct_names),
+            redirects=self._plan_redirects(services),
+            replaced_nameservers=self._list_absent_nameservers(services),
+        )
+
+    def _plan_client_host(self) -> Host:
+        spec = HostSpec(project.CLIENT, self.addresses.client)
+        names = (*self.names, (spec.name, spec.address))
+        return Host(spec, (project.CLIENT,), render_hosts_file("", names))
+
+    def _plan_redirects(self, services: tuple[str, ...]) -> dict[tuple[str, int], str]:
+        """Map the distribution ports of other brokers to the link proxies through which these services reach them."""
+        redirects = {}
+        for link in self.addresses.links:
+            if link.source in services:
+                for port in DISTRIBUTION_PORTS.values():
+                    redirects[link.upstream, port] = link.address
+        return redirects
+
+    def _list_absent_nameservers(self, services: tuple[str, ...]) -> tuple[tuple[str, int], ...]:
+        """Return the name servers that these services ask, but that are no part of the stack."""
+        absent = []
+        for service in services:
+            for address, port in self.configuration.site.nameservers.get(service, ()):
+                if address not in self.on_uplink.values():
+                    absent.append((address, port))
+        return tuple(dict.fromkeys(absent))
 
     def _list_uplink_names(self) -> list[tuple[str, str]]:
-        found = []
+        names = []
         for service, address in self.on_uplink.items():
             body = self.source["services"][service]
-            aliases = (body["networks"][self.topology.network] or {}).get("aliases") or ()
-            found += [(name, address) for name in (service, body.get("container_name"), *aliases) if name]
-        return found
+            attachment = body["networks"][self.topology.network] or {}
+            aliases = attachment.get("aliases") or ()
+            names += [(name, address) for name in (service, body.get("container_name"), *aliases) if name]
+        return names

@@ -1,13 +1,13 @@
-"""Tries what every scenario relies on, once and before any fault, so that a setting which forbids it stops the run once.
+"""Tries what every scenario relies on before any fault, so that a setting which forbids it stops the run early.
 
-The entry point is not tried, and a failure that no setting explains is left to the scenarios: both may be the stack's fault.
+The entry point is not tried, and a failure that no setting explains is left to the scenarios: both may be the stack's
+fault.
 """
 
 from __future__ import annotations
 
 import contextlib
-from collections.abc import Iterator
-from dataclasses import replace
+from collections.abc import Iterator, Mapping
 from functools import partial
 
 from pytest_rmqha.adapters.management import Rejected, extract_words
@@ -28,13 +28,22 @@ OWN_VHOSTS = 3
 """Those of the idle clients, of a scenario and of the agreement's load exist at the same time."""
 WITHIN = seconds(5)
 COUNTED = dict(zip(HEADROOM, ("vhosts", "queues", "exchanges"), strict=True))
+"""Maps each limit in rabbitmq.conf to the collection of the management API that it restricts."""
+
+# The keys of rabbitmq.conf that may explain each failure.
+# A vhost is refused, as with default_limits.small.max_queues:
 _VHOST_KEYS = r"vhost_max|cluster_exchange_limit|default_(limits|policies)\..*|default_users\..*\.vhost_pattern"
+# A queue is refused or gets another type, as with default_queue_type:
 _QUEUE_KEYS = r"cluster_queue_limit|default_queue_type|default_limits\..*"
+# A client is refused, as with auth_backends.1.authz or ssl_options.verify_fun:
 _CLIENT_KEYS = r"auth_backends\.\d+\.authz"
 _TLS_KEYS = r"ssl_options\.(cacerts|verify_fun|partial_chain|signature_algs).*"
+# The console is silent, as with log.console.level:
 _LOG_KEYS = r"log\.(console|console\.level|default\.level|file\.level)"
+
 LOG_PROBE = "rmqha checks that this log can be read"
-# The warning shows later checks whether the log's level includes warnings. error_logger reaches the log on every series.
+# Erlang that logs LOG_PROBE on every node, as a warning and as an error. The warning shows later checks whether the
+# log's level includes warnings. error_logger reaches the log on every series.
 WRITE_LOG_PROBE = (
     f'[spawn(Node, fun() -> group_leader(whereis(init), self()), error_logger:Level("{LOG_PROBE}") end) '
     "|| Node <- [node() | nodes()], Level <- [warning_msg, error_msg]], ok."
@@ -64,7 +73,8 @@ def _check_limits(stack: Parts) -> None:
     """Fail if the user's own objects fit only because the copy has raised a limit, or if the run's do not fit."""
     for limit in stack.configuration.site.limits.get(stack.nodes[0].service, ()):
         kind = COUNTED[limit.key]
-        if (count := len(stack.nodes[0].api.get(kind, 30))) > int(limit.value):
+        count = len(stack.nodes[0].api.get(kind, 30))
+        if count > int(limit.value):
             error = StackNotUp(f"it has {count} {kind}, but {limit.key} allows {limit.value}")
             error.locations = (locate_line(limit.file, limit.line, fix=f"Set {limit.key} to at least {count}."),)
             raise error
@@ -97,8 +107,9 @@ def _check_upstream_default(stack: Parts) -> None:
             continue
         if node.evaluate(f"rabbit_deprecated_features:is_permitted({TRANSIENT_QUEUES}).").strip() != "false":
             raise UnsupportedSetting(
-                f"{node} runs Debian's build and permits transient queues, which upstream's build refuses. Permit or deny "
-                f"the deprecated feature {TRANSIENT_QUEUES} in your files, or name the official image with --rmq-image"
+                f"{node} runs Debian's build and permits transient queues, which upstream's build refuses. "
+                f"Permit or deny the deprecated feature {TRANSIENT_QUEUES} in your files, "
+                "or name the official image with --rmq-image"
             )
 
 
@@ -108,17 +119,20 @@ def _create_objects(stack: Parts) -> None:
         api.put_vhost(VHOST)
         for user in (ADMIN, LOAD_USER):
             api.put_permissions(VHOST, user)
-    for kind in QUEUE_TYPES:
-        with _explaining(stack, f"a {kind} queue", _QUEUE_KEYS):
-            api.put_queue(VHOST, kind, {} if kind == "classic" else {"x-queue-type": kind})  # as the scenarios do
-        if (found := api.queue(VHOST, kind).get("type", kind)) != kind:
+    for queue_type in QUEUE_TYPES:
+        with _explaining(stack, f"a {queue_type} queue", _QUEUE_KEYS):
+            arguments = {} if queue_type == "classic" else {"x-queue-type": queue_type}  # as the scenarios do
+            api.put_queue(VHOST, queue_type, arguments)
+        actual_type = api.queue(VHOST, queue_type).get("type", queue_type)
+        if actual_type != queue_type:
             raise UnsupportedSetting(
-                f"the run declared a {kind} queue and got a {found} queue", _locate(stack, _QUEUE_KEYS)
+                f"the run declared a {queue_type} queue and got a {actual_type} queue", _locate(stack, _QUEUE_KEYS)
             )
 
 
 @contextlib.contextmanager
 def _explaining(stack: Parts, what: str, keys: str) -> Iterator[None]:
+    """Turn a broker's refusal to create ``what`` into an error that points at the settings which match ``keys``."""
     try:
         yield
     except Rejected as error:
@@ -129,14 +143,23 @@ def _explaining(stack: Parts, what: str, keys: str) -> Iterator[None]:
 def _exchange_messages(stack: Parts) -> None:
     """Pass a message through each queue on each broker. A broker that differs from the others is the stack's fault."""
     assert stack.wire is not None
-    endpoint, failures = stack.services.amqp, []
-    access = Access("", LOAD_USER, stack.load_password, VHOST, endpoint.port, tls=endpoint.tls)
+    endpoint = stack.services.amqp
+    failures = []
     for node in stack.nodes:
+        access = Access(
+            host=node.address,
+            user=LOAD_USER,
+            password=stack.load_password,
+            vhost=VHOST,
+            port=endpoint.port,
+            tls=endpoint.tls,
+        )
         try:
-            _pass_messages(Workload(stack.wire, stack.timeline, replace(access, host=node.address), QUEUE_TYPES))
+            _pass_messages(Workload(stack.wire, stack.timeline, access, QUEUE_TYPES))
         except HarnessError as error:
             failures.append(f"{node}: {extract_words(str(error))}")
     stack.wire.ask("reset", within=30)
+
     suspects = _locate(stack, f"{_CLIENT_KEYS}|{_TLS_KEYS}" if endpoint.tls else _CLIENT_KEYS)
     if len(failures) == len(stack.nodes) and suspects:
         raise UnsupportedSetting(f"the test clients cannot pass a message through any broker ({failures[0]})", suspects)
@@ -149,14 +172,16 @@ def _pass_messages(workload: Workload) -> None:
     workload.declare([{"name": queue, "passive": True} for queue in workload.queues])  # a refused login fails at once
     for queue in workload.queues:
         workload.publish(queue, limit=1, rate=0)
-    what = "a confirm from each queue"
-    await_match(
-        workload.progress, lambda found: all(n for n, _ in found.values()), what=what, within=WITHIN, every=0.02
-    )
+    await_match(workload.progress, _all_have_confirms, what="a confirm from each queue", within=WITHIN, every=0.02)
     for queue in workload.queues:
         await_match(partial(workload.get, queue, limit=1), bool, what=f"a message from {queue}", within=WITHIN)
 
 
+def _all_have_confirms(progress: Mapping[str, tuple[int, int]]) -> bool:
+    return all(confirmed for confirmed, _delivered in progress.values())
+
+
 def _locate(stack: Parts, keys: str) -> list[Location]:
-    found = find_settings(stack.configuration.brokers, keys)
-    return [locate_line(one.file, one.line, fix="Remove or relax this setting for this run.") for one in found]
+    settings = find_settings(stack.configuration.brokers, keys)
+    fix = "Remove or relax this setting for this run."
+    return [locate_line(setting.file, setting.line, fix=fix) for setting in settings]

@@ -19,7 +19,7 @@ from pytest_rmqha.waiting import seconds
 BATCH_SIZES = {"queues": 50, "exchanges": 500, "bindings": 500, "parameters": 500}
 """The sections are imported in this order. Parameters are last because a shovel declares missing queues."""
 BATCH_WITHIN = seconds(120)
-NEEDED_BY_QUEUES = ("operator_policy", "vhost-limits")
+NEEDED_BY_QUEUES = ("operator_policy", "vhost-limits")  # the parameters that must exist before any queue
 BROKER_UNAVAILABLE = re.compile(r"(?<![\w-])(timeout|timed out|noproc|nodedown|noconnection|cluster_not_formed)\b")
 """The API answers 400 to its own failures too, as in ``{timeout,{gen_server,call,...}}``."""
 
@@ -36,37 +36,49 @@ def import_file(api: BrokerApi, file: ConfigFile, timeline: Timeline) -> None:
                 api.ask("POST", "definitions", body, timeout=BATCH_WITHIN.seconds)
             except NoAnswer as error:
                 raise NoVerdict(
-                    f"the broker did not import {progress} of {file.name} within {BATCH_WITHIN}. This machine is probably "
-                    f"too slow for these definitions: use more cores, or --rmq-budget-scale ({error})"
+                    f"the broker did not import {progress} of {file.name} within {BATCH_WITHIN}. "
+                    "This machine is probably too slow for these definitions: "
+                    f"use more cores, or --rmq-budget-scale ({error})"
                 ) from None
             except ToolFailed as error:
-                if not isinstance(error, Rejected) or not error.answer:
-                    raise ToolFailed(f"the import of {progress} of {file.origin} failed: {error}") from None
-                rejection = explain_rejection([file], error.answer)
-                if not rejection.is_recognised and BROKER_UNAVAILABLE.search(error.answer):
-                    raise NoVerdict(
-                        f"the broker was not ready to import {progress} of {file.name} ({error.reason}). "
-                        "Repeat the run on a less busy machine"
-                    ) from None
-                if rejection.needs_plugin:
-                    message = "the definitions need a plugin that the tested brokers lack"
-                    raise UnsupportedSetting(message, [rejection.location]) from None
-                raise DefinitionsRejected("the broker rejects the definitions", [rejection.location]) from None
+                raise _explain_failed_import(error, file, progress) from None
+
+
+def _explain_failed_import(error: ToolFailed, file: ConfigFile, progress: str) -> Exception:
+    """Return the error to raise, which depends on whether the broker or the definitions are at fault."""
+    __tracebackhide__ = True
+    if not isinstance(error, Rejected) or not error.answer:
+        return ToolFailed(f"the import of {progress} of {file.origin} failed: {error}")
+
+    rejection = explain_rejection([file], error.answer)
+    if not rejection.is_recognised and BROKER_UNAVAILABLE.search(error.answer):
+        return NoVerdict(
+            f"the broker was not ready to import {progress} of {file.name} ({error.reason}). "
+            "Repeat the run on a less busy machine"
+        )
+    if rejection.needs_plugin:
+        return UnsupportedSetting("the definitions need a plugin that the tested brokers lack", [rejection.location])
+    return DefinitionsRejected("the broker rejects the definitions", [rejection.location])
 
 
 def copy_vhost(api: BrokerApi, source: str, target: str, timeline: Timeline) -> None:
-    """Give the vhost ``target`` the policies, exchanges, queues and bindings of ``source``, and its default queue type."""
+    """Give the vhost ``target`` the default queue type, policies, exchanges, queues and bindings of ``source``."""
     definitions = api.definitions()
-    if (vhost := next((one for one in api.get("vhosts", 15) if one["name"] == source), None)) is None:
-        known = ", ".join(one["name"] for one in definitions["vhosts"] if one["name"] != target)
-        raise UserInputError("label rmqha.vhost", source, f"a vhost of the stack ({known})", "correct the label")
-    if (queue_type := vhost.get("default_queue_type", "undefined")) != "undefined":
+    vhosts = {vhost["name"]: vhost for vhost in api.get("vhosts", 15)}
+    if source not in vhosts:
+        choices = ", ".join(vhost["name"] for vhost in definitions["vhosts"] if vhost["name"] != target)
+        raise UserInputError("label rmqha.vhost", source, f"a vhost of the stack ({choices})", "correct the label")
+
+    queue_type = vhosts[source].get("default_queue_type", "undefined")
+    if queue_type != "undefined":
         api.ask("PUT", f"vhosts/{quote(target, safe='')}", {"default_queue_type": queue_type}, timeout=15)
-    copies = {
-        section: [{**one, "vhost": target} for one in definitions.get(section, ()) if one.get("vhost") == source]
-        for section in ("policies", "parameters", "queues", "exchanges", "bindings")
-    }
-    copies["parameters"] = [one for one in copies["parameters"] if one.get("component") in NEEDED_BY_QUEUES]
+
+    copies = {}
+    for section in ("policies", "parameters", "queues", "exchanges", "bindings"):
+        originals = [entry for entry in definitions.get(section, ()) if entry.get("vhost") == source]
+        copies[section] = [{**entry, "vhost": target} for entry in originals]
+    copies["parameters"] = [entry for entry in copies["parameters"] if entry.get("component") in NEEDED_BY_QUEUES]
+
     with timeline.waiting(f"a copy of vhost {source}"):
         for _, body in split_into_batches(copies):
             api.ask("POST", "definitions", body, timeout=BATCH_WITHIN.seconds)
@@ -75,12 +87,14 @@ def copy_vhost(api: BrokerApi, source: str, target: str, timeline: Timeline) -> 
 def split_into_batches(definitions: Mapping[str, Any]) -> Iterator[tuple[str, dict[str, Any]]]:
     """Split definitions into requests, each with a description of what it holds."""
     parameters = definitions.get("parameters") or []
-    early = [one for one in parameters if one.get("component") in NEEDED_BY_QUEUES]
-    late = [one for one in parameters if one.get("component") not in NEEDED_BY_QUEUES]
-    rest = {key: value for key, value in definitions.items() if key not in BATCH_SIZES}
-    yield "users, vhosts and policies", {**rest, "parameters": early}
+    early_parameters = [entry for entry in parameters if entry.get("component") in NEEDED_BY_QUEUES]
+    late_parameters = [entry for entry in parameters if entry.get("component") not in NEEDED_BY_QUEUES]
+    unbatched = {key: value for key, value in definitions.items() if key not in BATCH_SIZES}
+    yield "users, vhosts and policies", {**unbatched, "parameters": early_parameters}
+
+    remaining = {**definitions, "parameters": late_parameters}
     for section, size in BATCH_SIZES.items():
-        entries = late if section == "parameters" else definitions.get(section) or []
+        entries = remaining.get(section) or []
         for first in range(0, len(entries), size):
             batch = entries[first : first + size]
             yield f"{section} {first + 1} to {first + len(batch)} of {len(entries)}", {section: batch}

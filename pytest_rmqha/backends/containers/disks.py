@@ -12,61 +12,106 @@ from pytest_rmqha.backends.containers.adapters.disks import SYNCED, LoopDisks
 from pytest_rmqha.backends.containers.project import DATA
 from pytest_rmqha.config.loading.configuration import Configuration
 from pytest_rmqha.config.rabbitmq.broker_environment import get_variable
+from pytest_rmqha.config.source.config_file import ConfigFile
 from pytest_rmqha.node import Node
 from pytest_rmqha.workload.load import Load
 
 TURNED_OFF = "disks are turned off (--rmq-disks=off)"
 ROOM = 2 << 30
 """Bytes that a broker may write before its disk alarm, without a stated load. Two write-ahead logs take half of it."""
+UNCONSUMED_SECONDS = 120
+"""For so long, a stated load may be published without being consumed."""
+
 HIGHEST_LIMIT = "lists:max([rpc:call(N, rabbit_disk_monitor, get_disk_free_limit, []) || N <- [node() | nodes()]])."
+"""Erlang that returns the highest ``disk_free_limit`` in the cluster, in bytes."""
 ELSEWHERE = (
     "Device = fun(Path) -> case file:read_file_info(Path) of {ok, I} -> element(10, I); _ -> none end end, "
     "[rabbit_data_coercion:to_list(Folder) || {App, Key} <- [{mnesia, dir}, {rabbit, data_dir}, {ra, data_dir}, "
     "{ra, wal_data_dir}, {osiris, data_dir}], {ok, Folder} <- [application:get_env(App, Key)], "
     "not lists:member(Device(Folder), [none, Device(<<MARKER>>)])]."
 )
-"""Lists the broker's data folders that are not on the same device as the marker."""
+"""Erlang that lists the broker's data folders on another device than the file MARKER. Element 10 is the device."""
+QUOTED_FOLDER = re.compile(r'"([^"]+)"')
+"""Captures each folder in ``["/data/quorum","/data/stream"]``."""
 
 
 def measure_room(load: Load | None) -> int:
-    """Allow for a backlog in the log and in the segments, and for two minutes of traffic that cannot be consumed."""
-    return ROOM + (2 * (load.backlog + 120 * load.rate) * load.message_size if load else 0)
+    """Return the bytes that a broker may write. Each waiting message counts twice: in the log and in a segment."""
+    if not load:
+        return ROOM
+    waiting_messages = load.backlog + UNCONSUMED_SECONDS * load.rate
+    return ROOM + 2 * waiting_messages * load.message_size
 
 
 def find_data_folders(files: Configuration, project: Mapping[str, Any]) -> dict[str, str]:
     """Return the mount point of each broker's disk: the volume that holds its data, or else the data's own folder."""
-    found = {}
+    mount_points = {}
     for broker in files.topology.brokers:
-        own, environment = files.members[broker.service], dict(broker.environment)
-        folder, base = (PurePosixPath(get_variable(key, own, environment)[0]) for key in ("MNESIA_DIR", "MNESIA_BASE"))
-        data = next(path for path in (folder.parent, base, PurePosixPath(DATA, "mnesia")) if path.is_absolute())
-        targets = (mount["target"] for mount in project["services"][broker.service].get("volumes") or ())
-        found[broker.service] = max(filter(data.is_relative_to, (DATA, *targets)), key=len, default=str(data))
-    return found
+        data_folder = _find_data_folder(files.members[broker.service], dict(broker.environment))
+        targets = [mount["target"] for mount in _list_mounts(project, broker.service)]
+        enclosing = [target for target in (DATA, *targets) if data_folder.is_relative_to(target)]
+        mount_points[broker.service] = max(enclosing, key=len, default=str(data_folder))
+    return mount_points
+
+
+def _find_data_folder(files: Sequence[ConfigFile], environment: Mapping[str, str]) -> PurePosixPath:
+    """Return the folder that contains the node's own data directory."""
+    node_folder = PurePosixPath(get_variable("MNESIA_DIR", files, environment)[0])
+    base_folder = PurePosixPath(get_variable("MNESIA_BASE", files, environment)[0])
+    if node_folder.is_absolute():
+        return node_folder.parent
+    if base_folder.is_absolute():
+        return base_folder
+    return PurePosixPath(DATA, "mnesia")
 
 
 def find_obstacle(folders: Mapping[str, str], project: Mapping[str, Any]) -> str:
     """Return why a disk cannot take the place of some broker's data folder, or ""."""
-    services = project["services"]
-    mounts = [(name, mount) for name, body in services.items() for mount in body.get("volumes") or ()]
     for service, folder in folders.items():
-        mount: Mapping[str, Any] = next(
-            (one for name, one in mounts if name == service and one["target"] == folder), {}
-        )
-        volume = (project.get("volumes") or {}).get(mount.get("source")) or {}
-        in_memory = [str(one).partition(":")[0] for one in services[service].get("tmpfs") or ()]
-        if folder in (*in_memory, "/") or mount.get("type", "volume") != "volume" or volume.get("driver_opts"):
+        mount = _find_mount(project, service, folder)
+        if folder == "/" or _is_tmpfs(project, service, folder) or not _is_plain_volume(project, mount):
             return f"{folder} of {service} is not a plain volume"
-        if mount.get("source") and any(
-            name != service and one.get("source") == mount["source"] for name, one in mounts
-        ):
+        if mount.get("source") and _is_shared(project, service, mount["source"]):
             return f"{service} shares its data volume with another service"
     return ""
 
 
+def _list_mounts(project: Mapping[str, Any], service: str) -> Sequence[Mapping[str, Any]]:
+    return project["services"][service].get("volumes") or ()
+
+
+def _find_mount(project: Mapping[str, Any], service: str, folder: str) -> Mapping[str, Any]:
+    """Return the service's mount at this folder, or an empty mapping."""
+    for mount in _list_mounts(project, service):
+        if mount["target"] == folder:
+            return mount
+    return {}
+
+
+def _is_tmpfs(project: Mapping[str, Any], service: str, folder: str) -> bool:
+    entries = project["services"][service].get("tmpfs") or ()  # each is FOLDER[:OPTIONS]
+    return any(str(entry).partition(":")[0] == folder for entry in entries)
+
+
+def _is_plain_volume(project: Mapping[str, Any], mount: Mapping[str, Any]) -> bool:
+    volumes = project.get("volumes") or {}
+    volume = volumes.get(mount.get("source")) or {}
+    return mount.get("type", "volume") == "volume" and not volume.get("driver_opts")
+
+
+def _is_shared(project: Mapping[str, Any], service: str, volume: str) -> bool:
+    for other_service in project["services"]:
+        sources = [mount.get("source") for mount in _list_mounts(project, other_service)]
+        if other_service != service and volume in sources:
+            return True
+    return False
+
+
 def mount_disks(document: dict[str, Any], disks: LoopDisks) -> None:
+    """Mount each broker's disk in the Compose project, in place of any volume at its folder."""
     for service, folder in disks.folders.items():
-        body, name = document["services"][service], disks.name(service)
+        body = document["services"][service]
+        name = disks.name(service)
         mounts = {mount["target"]: mount for mount in body.get("volumes") or ()}
         mounts[folder] = {**mounts.get(folder, {}), "type": "volume", "source": name, "target": folder}
         body["volumes"] = list(mounts.values())
@@ -75,13 +120,19 @@ def mount_disks(document: dict[str, Any], disks: LoopDisks) -> None:
 
 def find_stray_data(nodes: Sequence[Node], disks: LoopDisks) -> str:
     """Return which broker keeps data beside its disk, where a power cut would spare it, or ""."""
-
-    def describe(node: Node) -> str:
-        marker = ",".join(map(str, f"{disks.folders[node.service]}/{SYNCED}".encode()))
-        if (found := node.evaluate(ELSEWHERE.replace("MARKER", marker)).strip()) == "[]":
-            return ""
-        folders = ", ".join(dict.fromkeys(re.findall(r'"([^"]+)"', found))) or found
-        return f"{node} keeps data in {folders}, outside its disk at {disks.folders[node.service]}"
-
     with ThreadPoolExecutor() as pool:
-        return next(filter(None, pool.map(describe, nodes)), "")
+        for description in pool.map(lambda node: _describe_stray_data(node, disks.folders[node.service]), nodes):
+            if description:
+                return description
+    return ""
+
+
+def _describe_stray_data(node: Node, mount_point: str) -> str:
+    marker_path = f"{mount_point}/{SYNCED}"
+    marker_bytes = ",".join(str(byte) for byte in marker_path.encode())  # as numbers, a path needs no quoting
+    answer = node.evaluate(ELSEWHERE.replace("MARKER", marker_bytes)).strip()
+    if answer == "[]":
+        return ""
+    distinct_folders = dict.fromkeys(QUOTED_FOLDER.findall(answer))
+    folders = ", ".join(distinct_folders) or answer
+    return f"{node} keeps data in {folders}, outside its disk at {mount_point}"

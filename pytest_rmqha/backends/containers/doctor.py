@@ -23,8 +23,15 @@ from pytest_rmqha.errors import ToolFailed, UserInputError
 from pytest_rmqha.expectations import line
 from pytest_rmqha.waiting import truncate
 
-MEMORY, DISK = 4.0, 5.0
-NFT = "nft add table inet rmqha && nft 'add chain inet rmqha cut { type filter hook input priority 0 ; }' && nft list tables"
+GIB = 2**30
+MEMORY = 4.0  # GiB
+DISK = 5.0  # GiB
+CREATE_CHAIN = (
+    "nft add table inet rmqha && "
+    "nft 'add chain inet rmqha cut { type filter hook input priority 0 ; }' && "
+    "nft list tables"
+)
+NEEDS_IMAGES = "cannot be checked until the images are built (make images)"
 INSTALL_HINT = "on Debian, run 'rmqha verify --install-engine' as root"
 
 CheckResult = tuple[bool | None, str]
@@ -48,10 +55,22 @@ def run(check: MachineRequirement) -> CheckResult:
     except UserInputError as error:
         return None, f"could not be checked ({error.what}: {error.got})"
     except Exception as error:
-        return None, f"could not be checked ({type(error).__name__}: {truncate(' '.join(str(error).split()), 120)})"
+        return None, f"could not be checked ({type(error).__name__}: {_shorten(str(error))})"
 
 
-def _try(describe: Callable[[], str]) -> CheckResult:
+def _shorten(text: str) -> str:
+    return truncate(" ".join(text.split()), 120)
+
+
+def _find_image(role: str) -> str | None:
+    """Return the tag of the reference stack's image for a role, or None if the engine lacks it."""
+    specs = {spec.role: spec for spec in image_specs(line.REFERENCE, {})}
+    if find_missing([specs[role]]):
+        return None
+    return specs[role].tag
+
+
+def _pass_unless_raised(describe: Callable[[], str]) -> CheckResult:
     """Return the result of a check that fails by raising UserInputError."""
     try:
         return True, describe()
@@ -59,12 +78,12 @@ def _try(describe: Callable[[], str]) -> CheckResult:
         return False, f"{error.what}: {error.got}"
 
 
-def _engine() -> str:
+def _describe_engine() -> str:
     version = _client().version()
     return f"{version['Version']}, API {version['ApiVersion']} (1.41 required)"
 
 
-def _permission() -> CheckResult:
+def _check_permission() -> CheckResult:
     user = f"user id {os.geteuid()}"
     if not engine_check.engine_address().startswith("unix://"):
         return True, f"{user}, engine at {engine_check.engine_address()}"
@@ -74,7 +93,7 @@ def _permission() -> CheckResult:
     return os.access(path, os.R_OK | os.W_OK), f"{user}, {path}"
 
 
-def _same_engine() -> str:
+def _describe_shared_engine() -> str:
     engine_check.require_engine()
     return f"the docker CLI and rmqha both use {endpoint.resolve()}"
 
@@ -83,40 +102,41 @@ def _client() -> docker.DockerClient:
     return engine_check.client(engine_check.CHECK_TIMEOUT)
 
 
-def _nftables() -> CheckResult:
+def _check_nftables() -> CheckResult:
     """Create an nftables chain in a container's network namespace, as network faults do."""
-    balancer = next(spec for spec in image_specs(line.REFERENCE, {}) if spec.role == "balancer")
-    if find_missing([balancer]):
-        return None, "cannot be checked until the images are built (make images)"
-    options = {"entrypoint": ["sh"], "command": ["-c", NFT], "cap_add": ["NET_ADMIN"], "init": True}
-    code, output = run_once(endpoint.connect(timeout=30), balancer.tag, within=30, **options)
-    output = truncate(" ".join(output.split()), 120)
-    return code == 0, f"a chain can be created in a container: {output}" if code == 0 else output
+    image = _find_image("balancer")
+    if image is None:
+        return None, NEEDS_IMAGES
+    options = {"entrypoint": ["sh"], "command": ["-c", CREATE_CHAIN], "cap_add": ["NET_ADMIN"], "init": True}
+    code, output = run_once(endpoint.connect(timeout=30), image, within=30, **options)
+    if code != 0:
+        return False, _shorten(output)
+    return True, f"a chain can be created in a container: {_shorten(output)}"
 
 
-def _host_names() -> CheckResult:
+def _check_host_names() -> CheckResult:
     client = _client()
     if podman.is_podman(client):
-        image = next(spec for spec in image_specs(line.REFERENCE, {}) if spec.role == "client")
-        if find_missing([image]):
-            return None, "cannot be checked until the images are built (make images)"
+        image = _find_image("client")
+        if image is None:
+            return None, NEEDS_IMAGES
         labels = run_owner.build_owner_labels(f"doctor-{secrets.token_hex(4)}")
         try:
-            podman.require_shared_identity(endpoint.connect(timeout=60), image.tag, labels)
+            podman.require_shared_identity(endpoint.connect(timeout=60), image, labels)
         except ToolFailed as error:
             return False, str(error)
     return True, "a container that joins the network of another gets its host name and /etc/hosts"
 
 
-def _power_cuts() -> CheckResult:
+def _check_power_cuts() -> CheckResult:
     """Create and remove one disk, as a run does for each broker."""
-    client = next(spec for spec in image_specs(line.REFERENCE, {}) if spec.role == "client")
-    if find_missing([client]):
-        return None, "cannot be checked until the images are built (make images)"
+    image = _find_image("client")
+    if image is None:
+        return None, NEEDS_IMAGES
     engine = Engine(f"doctor-{secrets.token_hex(4)}")
     engine.helper_labels = run_owner.build_owner_labels(engine.run)
     try:
-        LoopDisks(engine, client.tag, {"broker": "/"}).create(3 * ROOM)
+        LoopDisks(engine, image, {"broker": "/"}).create(3 * ROOM)  # as much as three brokers need
     except ToolFailed as error:
         return None, f"runs will not test them: {error}"
     finally:
@@ -124,35 +144,41 @@ def _power_cuts() -> CheckResult:
     return True, "the engine allows loop devices, and a helper with SYS_ADMIN"
 
 
-def _memory() -> CheckResult:
-    total = int(_client().info()["MemTotal"]) / 2**30
+def _check_memory() -> CheckResult:
+    total = int(_client().info()["MemTotal"]) / GIB
     return total >= MEMORY, f"{total:.1f} GiB on the engine's host, {MEMORY:.0f} GiB required"
 
 
-def _disk() -> CheckResult:
+def _check_disk() -> CheckResult:
     root = Path(str(_client().info()["DockerRootDir"]))
     if not root.is_dir():
         return None, f"the engine's data directory {root} is not visible from here"
-    free = shutil.disk_usage(root).free / 2**30
+    free = shutil.disk_usage(root).free / GIB
     return free >= DISK, f"{free:.1f} GiB free in {root}, {DISK:.0f} GiB required"
 
 
 CHECKS: tuple[MachineRequirement, ...] = (
     MachineRequirement(
-        "docker engine", lambda: _try(_engine), f"install and start Docker Engine 20.10 or later ({INSTALL_HINT})"
+        "docker engine",
+        lambda: _pass_unless_raised(_describe_engine),
+        f"install and start Docker Engine 20.10 or later ({INSTALL_HINT})",
     ),
-    MachineRequirement("permission", _permission, "run as root or join the docker group, and start the engine"),
+    MachineRequirement("permission", _check_permission, "run as root or join the docker group, and start the engine"),
     MachineRequirement(
-        "compose plug-in", lambda: _try(require_compose), f"install the Compose v2 plugin ({INSTALL_HINT})"
+        "compose plug-in",
+        lambda: _pass_unless_raised(require_compose),
+        f"install the Compose v2 plugin ({INSTALL_HINT})",
     ),
     MachineRequirement(
-        "one engine", lambda: _try(_same_engine), "set DOCKER_HOST to the intended engine (see: docker context ls)"
+        "one engine",
+        lambda: _pass_unless_raised(_describe_shared_engine),
+        "set DOCKER_HOST to the intended engine (see: docker context ls)",
     ),
-    MachineRequirement("host names", _host_names, podman.REMEDY),
-    MachineRequirement("nftables", _nftables, "use a kernel with nf_tables (network faults require it)"),
+    MachineRequirement("host names", _check_host_names, podman.REMEDY),
+    MachineRequirement("nftables", _check_nftables, "use a kernel with nf_tables (network faults require it)"),
     MachineRequirement(
-        "power cuts", _power_cuts, "use an engine that runs as root, on Linux 5.8 or later", stops=False
+        "power cuts", _check_power_cuts, "use an engine that runs as root, on Linux 5.8 or later", stops=False
     ),
-    MachineRequirement("memory", _memory, "give the engine's host more memory", stops=False),
-    MachineRequirement("disk", _disk, "free some disk space", stops=False),
+    MachineRequirement("memory", _check_memory, "give the engine's host more memory", stops=False),
+    MachineRequirement("disk", _check_disk, "free some disk space", stops=False),
 )

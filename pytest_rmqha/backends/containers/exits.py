@@ -15,11 +15,11 @@ from pytest_rmqha.node import Node
 from pytest_rmqha.outside import ServiceState
 from pytest_rmqha.waiting import seconds
 
-INTERVAL = 1.0
+INTERVAL = 1.0  # seconds between two queries of the engine
 GRACE = seconds(5)
 """How long a program may be absent: a notify script may be restarting it."""
 STARTED = {"haproxy": re.compile(r"\[(ALERT|WARNING|NOTICE)\]"), "keepalived": re.compile(r"Starting Keepalived")}
-"""Proof that a program was started. A custom image may wait for the brokers first."""
+"""Output such as ``[NOTICE]`` proves that a program was started. A custom image may wait for the brokers first."""
 
 
 class ExitMonitor:
@@ -34,20 +34,23 @@ class ExitMonitor:
         vip: bool = True,
     ) -> None:
         self._programs = STARTED if vip else {}  # a proxy's own image may lack pgrep; the proxy is its main process
-        self._nodes, self._balancers, self._clock = nodes, balancers, clock
+        self._nodes = nodes
+        self._balancers = balancers
+        self._clock = clock
         self._checked_at = -math.inf
         self._absent_since: dict[str, float] = {}
 
     def check(self) -> None:
-        """Raise StackNotUp if a program has exited and nothing has restarted it. Asks the engine at most once a second."""
-        at = self._clock()
-        if at - self._checked_at < INTERVAL:
+        """Raise StackNotUp if a program has exited and nothing has restarted it."""
+        checked_at = self._clock()
+        if checked_at - self._checked_at < INTERVAL:
             return
-        self._checked_at = at
+        self._checked_at = checked_at
         with contextlib.suppress(ToolFailed):
             absent = list(self._find_absent())
-            self._absent_since = {problem: self._absent_since.get(problem, at) for problem in absent}
-            if at - min(self._absent_since.values(), default=at) >= GRACE.seconds:
+            self._absent_since = {problem: self._absent_since.get(problem, checked_at) for problem in absent}
+            longest_absence = checked_at - min(self._absent_since.values(), default=checked_at)
+            if longest_absence >= GRACE.seconds:
                 with blaming((problem.measure for problem in absent), find_misbehaving_hosts(absent)):
                     raise StackNotUp("; ".join(absent))
 

@@ -23,6 +23,7 @@ from pytest_rmqha.backends.containers.adapters.engine import Engine
 from pytest_rmqha.backends.containers.adapters.hosts import SWITCH
 from pytest_rmqha.backends.containers.disks import find_stray_data
 from pytest_rmqha.backends.containers.parts import DIGEST, Parts, digest
+from pytest_rmqha.backends.member import CLIENT
 from pytest_rmqha.errors import HarnessError, StackNotUp, ToolFailed, UserInputError
 from pytest_rmqha.expectations.line import REFERENCE
 from pytest_rmqha.steady import VHOST_PREFIX
@@ -45,30 +46,39 @@ def keep(stack: Parts) -> list[str]:
 
 def format_access_instructions(stack: Parts) -> list[str]:
     """Return the addresses of the stack and the commands to log in, reuse it and remove it, one per line."""
-    name, broker = stack.project.name, stack.nodes[0].service
+    project = stack.project.name
+    management_urls = ", ".join(stack.services.management.url(node.address) for node in stack.nodes)
     lines = [
-        f"AMQP {stack.front}:{stack.services.front}, user rmqha-admin, management "
-        + ", ".join(stack.services.management.url(node.address) for node in stack.nodes),
-        f"  its password: docker exec {name}-{broker}-1 cat /run/rmqha/admin",
+        f"AMQP {stack.front}:{stack.services.front}, user rmqha-admin, management {management_urls}",
+        f"  its password: docker exec {project}-{stack.nodes[0].service}-1 cat /run/rmqha/admin",
     ]
-    lines += [
-        f"HAProxy on {b.service}: http://{b.address}:{STATS_PORT}{STATS_URI}, user and password: "
-        f"docker exec {name}-{b.service}-1 cat /etc/default/haproxy"
-        for b in stack.balancers
-    ]
-    lines += [f"shell: docker exec -it {name}-{member.service}-1 bash" for member in stack.topology.members]
+    for balancer in stack.balancers:
+        lines.append(
+            f"HAProxy on {balancer.service}: http://{balancer.address}:{STATS_PORT}{STATS_URI}, user and password: "
+            f"docker exec {project}-{balancer.service}-1 cat /etc/default/haproxy"
+        )
+    for member in stack.topology.members:
+        lines.append(f"shell: docker exec -it {project}-{member.service}-1 bash")
     if not stack.composition.hosts.has_uplink():
         lines.append("this machine has no route to these addresses: connect from a shell")
-    options = "" if stack.line.name == REFERENCE else f" --rmq-version={stack.line.name}"
-    options += "" if stack.line.store_is_by_default else f" --rmq-store={stack.line.store}"
-    if (deployment := stack.configuration.deployment) is not None:
-        options += f" --rmq-deployment={shlex.quote(str(deployment.folder))}"
-    reuse = f"reuse it: pytest --rmq-reuse={stack.run}{options}"
-    if stack.worn:
-        reuse = "it cannot be reused: a scenario left it unhealthy"
+    return [*lines, _format_reuse(stack), f"remove it: rmqha down {stack.run}"]
+
+
+def _format_reuse(stack: Parts) -> str:
     if stack.configuration is not stack.tested.configuration:
-        reuse = "it cannot be reused: it runs the deployed files, to which the change was rolled back"
-    return [*lines, reuse, f"remove it: rmqha down {stack.run}"]
+        return "it cannot be reused: it runs the deployed files, to which the change was rolled back"
+    if stack.worn:
+        return "it cannot be reused: a scenario left it unhealthy"
+
+    command = f"pytest --rmq-reuse={stack.run}"
+    if stack.line.name != REFERENCE:
+        command += f" --rmq-version={stack.line.name}"
+    if not stack.line.store_is_by_default:
+        command += f" --rmq-store={stack.line.store}"
+    deployment = stack.configuration.deployment
+    if deployment is not None:
+        command += f" --rmq-deployment={shlex.quote(str(deployment.folder))}"
+    return f"reuse it: {command}"
 
 
 def kept_runs() -> tuple[str, ...]:
@@ -86,6 +96,23 @@ def read_secrets(engine: Engine) -> Secrets:
 
 def attach(stack: Parts) -> None:
     """Attach to the kept stack ``stack.run``. Raise UserInputError if it is missing, unhealthy or different."""
+    _require_kept_and_healthy(stack)
+    _require_same_digest(stack)
+    if stack.configuration.deployment is None:
+        _require_same_files(stack)
+
+    with stack.timeline.waiting("steady state of the kept stack"):
+        stack.enter_network()
+        # Any existing scenario vhost was left by a run that was killed.
+        with contextlib.suppress(HarnessError):  # the wait below reports unresponsive brokers
+            stack.cluster.delete_vhosts(VHOST_PREFIX)
+        _start_client(stack)
+        stack.steady.wait(within=seconds(60), error=StackNotUp, what=f"the kept stack {stack.run} in steady state")
+    _adopt_disks(stack)
+    stack.connect()
+
+
+def _require_kept_and_healthy(stack: Parts) -> None:
     kept = kept_runs()
     if stack.run not in kept:
         raise UserInputError(
@@ -101,41 +128,48 @@ def attach(stack: Parts) -> None:
             "a healthy stack",
             f"remove it with 'rmqha down {stack.run}' and start a new one",
         )
-    found = stack.engine.container(stack.nodes[0].service).labels.get(DIGEST, "")
-    if found != digest(stack):
+
+
+def _require_same_digest(stack: Parts) -> None:
+    kept_digest = stack.engine.container(stack.nodes[0].service).labels.get(DIGEST, "")
+    if kept_digest != digest(stack):
+        short_digest = kept_digest[:12] or "none"
         raise UserInputError(
             "--rmq-reuse",
-            f"{stack.run}, whose topology, images and configuration have digest {found[:12] or 'none'}",
+            f"{stack.run}, whose topology, images and configuration have digest {short_digest}",
             f"a stack with this run's digest, {digest(stack)[:12]}",
             "use the same --rmq-topology, --rmq-version, --rmq-store, images and --rmq-config, or start a new stack",
         )
-    for member in stack.config_files if stack.configuration.deployment is None else ():
-        if changed := bring_up.find_changed_files(stack, member):
+
+
+def _require_same_files(stack: Parts) -> None:
+    for member in stack.config_files:
+        changed = bring_up.find_changed_files(stack, member)
+        if changed:
             raise UserInputError(
                 "--rmq-reuse",
                 f"{stack.run}, whose {member} has different files at {', '.join(changed)}",
                 "a stack with the files of this run",
                 "remove it (rmqha down) and start a new one; an earlier run left it in a configuration variant",
             )
-    with stack.timeline.waiting("steady state of the kept stack"):
-        stack.enter_network()
-        # Any existing scenario vhost was left by a run that was killed.
-        with contextlib.suppress(HarnessError):  # the wait below reports unresponsive brokers
-            stack.cluster.delete_vhosts(VHOST_PREFIX)
-        _start_client(stack)
-        stack.steady.wait(within=seconds(60), error=StackNotUp, what=f"the kept stack {stack.run} in steady state")
-    if stack.engine.holds(first := stack.nodes[0].service, f"{stack.disks.folders[first]}/{SYNCED}"):
-        stack.composition.disks = stack.disks
-        stack.disks.obstacle = stack.disks.obstacle or find_stray_data(stack.nodes, stack.disks)
-    else:
-        stack.disks.obstacle = stack.disks.obstacle or "the kept stack was started without disks"
-    stack.connect()
+
+
+def _adopt_disks(stack: Parts) -> None:
+    """Use the kept stack's disks, if a marker shows that it has any."""
+    disks = stack.disks
+    broker = stack.nodes[0].service
+    if stack.engine.holds(broker, f"{disks.folders[broker]}/{SYNCED}"):
+        stack.composition.disks = disks
+        if not disks.obstacle:
+            disks.obstacle = find_stray_data(stack.nodes, disks)
+    elif not disks.obstacle:
+        disks.obstacle = "the kept stack was started without disks"
 
 
 def _start_client(stack: Parts) -> None:
     """Restart the load client, which ended with the previous run."""
     try:
-        stack.engine.stop("rmqha-client", grace=2)
-        stack.engine.start("rmqha-client")
+        stack.engine.stop(CLIENT, grace=2)
+        stack.engine.start(CLIENT)
     except ToolFailed as error:
         raise StackNotUp(f"could not start the load client of the kept stack: {error}") from error

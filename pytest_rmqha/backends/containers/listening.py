@@ -5,6 +5,7 @@ from __future__ import annotations
 import itertools
 import re
 from collections.abc import Callable, Iterable, Mapping, Sequence
+from typing import NoReturn
 
 from pytest_rmqha import dialling
 from pytest_rmqha.backends.containers.parts import Parts
@@ -22,67 +23,94 @@ MAX_FAILED_BOOTS = 3
 LOGS_EVERY = 15
 """The logs are read once per this many polls of the ports."""
 BOOT_ERROR = re.compile(r"(?:Error during startup: |\s(?:exit|error|throw):)([{a-z][^\n\x1b]*)")
-"""Matches ``exit:{error,<<"Validation failed">>}``. ``find_failed_boots`` truncates it, perhaps before the entry's name."""
+"""Matches ``exit:{error,<<"Validation failed">>}``. ``find_failed_boots`` may cut off the entry's name."""
 IMPORT_FRAME = re.compile(r"\brabbit_definitions\w*:")
 """Matches ``rabbit_definitions:add_policy/3`` in a stack trace."""
 
 
 def await_listeners(stack: Parts, check: Callable[[], None] = lambda: None) -> None:
-    """Wait until every broker listens and its start script has finished. ``check`` runs before each poll and may raise to end the wait."""
+    """Wait until every broker listens and its start script has finished.
+
+    ``check`` runs before each poll and may raise to end the wait.
+    """
+    amqp_port = stack.services.amqp.port
+    management_port = stack.services.management.port
     closed: dict[Node, list[int]] = {}
-    wanted = (stack.services.amqp.port, stack.services.management.port)
-    ports = " and ".join(map(str, wanted))
     polls = itertools.count(1)
 
-    def find_closed() -> str:
+    def poll() -> str:
         nonlocal closed
         check()
-        for node in stack.nodes:
-            if node.state() == ServiceState.STOPPED:
-                with blaming([Symptom.FORMED], [node.service]):
-                    _refuse_definitions(stack, node, "exited while booting")
-                    raise StackNotUp(f"broker {node} exited while booting\n{stack.engine.logs(node.service, 15)}")
-        found = {node: [port for port in wanted if not _is_open(node.address, port)] for node in stack.nodes}
-        closed = {node: ports for node, ports in found.items() if ports}
+        _refuse_exited_brokers(stack)
+        closed = _find_closed_ports(stack.nodes, (amqp_port, management_port))
         if next(polls) % LOGS_EVERY == 0:
             _refuse_failing_boots(stack, closed)
-        waiting = [f"{node} is not listening on {format_value(ports)}" for node, ports in closed.items()]
-        return ", ".join(
-            waiting
-            or [f"the start script of {node} has not finished" for node in stack.nodes if node.runs_start_script()]
-        )
+        return _describe_pending(stack.nodes, closed)
 
+    what = f"every broker to listen on {amqp_port} and {management_port}"
     try:
-        await_match(
-            find_closed, lambda c: not c, what=f"every broker to listen on {ports}", within=seconds(120), every=0.3
-        )
+        await_match(poll, lambda pending: not pending, what=what, within=seconds(120), every=0.3)
     except BudgetSpent as timeout:
-        hosts = [node.service for node in closed]
-        if closed and all(_is_running(stack, node.service) for node in stack.nodes):
-            if len(closed) < len(stack.nodes):
-                with blaming((), hosts):
-                    raise _make_unreachable_error(stack, closed) from None
-            raise UserInputError(
-                "broker ports",
-                f"running brokers, none of which listens on both {ports}",
-                f"AMQP on {wanted[0]} and the management API on {wanted[1]}, which the harness uses",
-                "enable the AMQP listener and the rabbitmq_management plugin",
-            ) from None
+        _raise_for_timeout(stack, closed, timeout)
+
+
+def _find_closed_ports(nodes: Sequence[Node], ports: Sequence[int]) -> dict[Node, list[int]]:
+    """Return the closed ports of each broker that has any."""
+    closed: dict[Node, list[int]] = {}
+    for node in nodes:
+        for port in ports:
+            if not _is_open(node.address, port):
+                closed.setdefault(node, []).append(port)
+    return closed
+
+
+def _describe_pending(nodes: Sequence[Node], closed: Mapping[Node, Sequence[int]]) -> str:
+    """Return what remains to be waited for, or an empty string."""
+    if closed:
+        return ", ".join(f"{node} is not listening on {format_value(ports)}" for node, ports in closed.items())
+    return ", ".join(f"the start script of {node} has not finished" for node in nodes if node.runs_start_script())
+
+
+def _raise_for_timeout(stack: Parts, closed: Mapping[Node, Sequence[int]], timeout: BudgetSpent) -> NoReturn:
+    """Raise the error that fits: the brokers are still starting, some are unreachable, or none listens."""
+    hosts = [node.service for node in closed]
+    if not closed or not all(_is_running(stack, node.service) for node in stack.nodes):
         with blaming([Symptom.FORMED], hosts):
             raise StackNotUp(str(timeout)) from None
+    if len(closed) < len(stack.nodes):
+        with blaming((), hosts):
+            raise _make_unreachable_error(stack, closed) from None
+
+    amqp_port = stack.services.amqp.port
+    management_port = stack.services.management.port
+    raise UserInputError(
+        "broker ports",
+        f"running brokers, none of which listens on both {amqp_port} and {management_port}",
+        f"AMQP on {amqp_port} and the management API on {management_port}, which the harness uses",
+        "enable the AMQP listener and the rabbitmq_management plugin",
+    ) from None
+
+
+def _refuse_exited_brokers(stack: Parts) -> None:
+    for node in stack.nodes:
+        if node.state() == ServiceState.STOPPED:
+            with blaming([Symptom.FORMED], [node.service]):
+                _refuse_definitions(stack, node, "exited while booting")
+                last_lines = stack.engine.logs(node.service, 15)
+                raise StackNotUp(f"broker {node} exited while booting\n{last_lines}")
 
 
 def _refuse_failing_boots(stack: Parts, nodes: Iterable[Node]) -> None:
     """Raise StackNotUp for a broker that keeps failing to boot. The restart loop keeps its container running."""
     for node in nodes:
-        failed = find_failed_boots(stack.engine.logs(node.service))
+        errors = find_failed_boots(stack.engine.logs(node.service))
         with blaming([Symptom.FORMED], [node.service]):
-            if len(failed) > 1 and failed[-1] == failed[-2]:
+            if len(errors) > 1 and errors[-1] == errors[-2]:
                 _refuse_definitions(stack, node, "failed to boot twice")
-                raise StackNotUp(f"{node} failed to boot twice with the same error: {failed[-1]}")
-            if len(failed) >= MAX_FAILED_BOOTS:
-                _refuse_definitions(stack, node, f"failed to boot {len(failed)} times")
-                raise StackNotUp(f"{node} failed to boot {len(failed)} times: {failed[-1]}")
+                raise StackNotUp(f"{node} failed to boot twice with the same error: {errors[-1]}")
+            if len(errors) >= MAX_FAILED_BOOTS:
+                _refuse_definitions(stack, node, f"failed to boot {len(errors)} times")
+                raise StackNotUp(f"{node} failed to boot {len(errors)} times: {errors[-1]}")
 
 
 def _refuse_definitions(stack: Parts, node: Node, symptom: str) -> None:
@@ -102,11 +130,11 @@ def _refuse_definitions(stack: Parts, node: Node, symptom: str) -> None:
 def _make_unreachable_error(stack: Parts, closed: Mapping[Node, Sequence[int]]) -> StackNotUp:
     """Blame the files of the running brokers that are unreachable while others are reachable."""
     files = stack.config_files
-    reached = [files[node.service] for node in stack.nodes if node not in closed]
+    reachable_files = [files[node.service] for node in stack.nodes if node not in closed]
     messages = (f"broker {node} is running but unreachable on {format_value(ports)}" for node, ports in closed.items())
     error = StackNotUp("; ".join(messages))
     for node in closed:
-        error.locations += (*find_suspects([Symptom.LISTENING], [files[node.service]], stack.line, reached),)
+        error.locations += tuple(find_suspects([Symptom.LISTENING], [files[node.service]], stack.line, reachable_files))
     return error
 
 

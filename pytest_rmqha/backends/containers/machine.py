@@ -45,7 +45,8 @@ def make_ready(settings: Settings, *, registry: str | None, say: Say) -> None:
 
 def check_requirements(checks: Sequence[MachineRequirement], say: Say) -> list[MachineRequirement]:
     """Raise one ToolFailed for all unmet requirements. Return the undecided checks, which may need an image."""
-    unknown, unmet = [], dict[str, str]()
+    unknown = []
+    unmet: dict[str, str] = {}  # by detail, because several checks can fail for the same reason
     for check in checks:
         passed, detail = doctor.run(check)
         detail = detail.removeprefix(f"{check.name}: ")
@@ -62,13 +63,16 @@ def check_requirements(checks: Sequence[MachineRequirement], say: Say) -> list[M
 
 
 def get_images(settings: Settings, *, registry: str | None, say: Say) -> None:
+    """Pull or build the images that the run lacks. Only a missing image that the user named is the user's error."""
     topology = from_settings.declared_topology(settings, with_docker=True)
     settings = from_settings.resolve_series(settings, topology)
     if settings.is_series_assumed:
         say(f"ASSUMED: {describe_assumed_series(settings.version)}")
     settings = from_settings.pull_official_image(settings, topology, registry=registry, say=say)
     specs = [*list_image_specs(settings, topology), *list_broker_images(settings)]
-    specs += list_images(read_application(settings.app)) if settings.app else []
+    if settings.app:
+        specs += list_images(read_application(settings.app))
+
     for spec in find_missing(specs):
         try:
             ensure([spec], registry=registry, say=say)

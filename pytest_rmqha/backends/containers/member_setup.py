@@ -1,4 +1,4 @@
-"""Setup shared by a member's container and its preflight container, so that both accept the same files."""
+"""Sets up a member's container and its preflight container in the same way, so that both accept the same files."""
 
 from __future__ import annotations
 
@@ -23,39 +23,52 @@ from pytest_rmqha.config.source.config_file import ConfigFile
 from pytest_rmqha.config.source.deployment import ImageFile
 from pytest_rmqha.topology import BalancerSpec, BrokerSpec, Topology
 
-LIMIT = 60.0
+LIMIT = 60.0  # seconds for a preflight script
+ROOT_ID = 0
 Member = BrokerSpec | BalancerSpec
 
 
 def generate_certificates(
     member: Member, files: Sequence[ConfigFile], has: Callable[[str], bool], put: Callable[[list[FileToPut]], object]
 ) -> tuple[MissingCertificate, ...]:
-    """Generate each certificate that the configuration names but nothing provides, and return those paths."""
-    known = {"HOSTNAME": member.hostname, **dict(member.environment)}
-    named = find_missing_certificates(files, [target for _, target in member.mounts], known)
-    missing = tuple(one for one in named if not has(one.path))
+    """Generate each certificate that the configuration names but nothing provides, and return those.
+
+    ``has`` tells whether the container has a path, and ``put`` copies files into it.
+    """
+    variables = {"HOSTNAME": member.hostname, **dict(member.environment)}
+    mount_points = [target for _, target in member.mounts]
+    candidates = find_missing_certificates(files, mount_points, variables)
+    missing = tuple(certificate for certificate in candidates if not has(certificate.path))
     if missing:
-        put([FileToPut(one.place, generate_pem()) for one in missing])
+        put([FileToPut(certificate.place, generate_pem()) for certificate in missing])
     return missing
 
 
 def parse_user_ids(user: str, passwd: str) -> tuple[int, int]:
     """Return a user's UID and GID, or root's if it is missing; the entrypoint must then fix the cookie's owner."""
     for line in passwd.splitlines():
-        name, *fields = line.split(":")
-        if name == user and len(fields) >= 3 and fields[1].isdigit() and fields[2].isdigit():
-            return int(fields[1]), int(fields[2])
-    return 0, 0
+        try:
+            name, _password, uid, gid, *_ = line.split(":")
+        except ValueError:
+            continue
+        if name == user and uid.isdigit() and gid.isdigit():
+            return int(uid), int(gid)
+    return ROOT_ID, ROOT_ID
 
 
 def read_user_ids(engine: Engine, service: str, user: str) -> tuple[int, int]:
     """Return the UID and GID of ``USER[:GROUP]`` in a container. A group counts only if it is a number."""
     name, _, group = user.partition(":")
-    if name.isdigit() or not name:
-        uid, gid = int(name or 0), 0
-    else:
-        uid, gid = parse_user_ids(name, engine.read(service, "/etc/passwd").decode(errors="replace"))
-    return uid, int(group) if group.isdigit() else gid
+    uid = ROOT_ID
+    gid = ROOT_ID
+    if name.isdigit():
+        uid = int(name)
+    elif name:
+        passwd = engine.read(service, "/etc/passwd").decode(errors="replace")
+        uid, gid = parse_user_ids(name, passwd)
+    if group.isdigit():
+        gid = int(group)
+    return uid, gid
 
 
 def read_owner(engine: Engine, service: str) -> tuple[int, int]:
@@ -65,8 +78,15 @@ def read_owner(engine: Engine, service: str) -> tuple[int, int]:
 
 def list_copies(files: Sequence[ConfigFile], owner: tuple[int, int], folders: Sequence[str] = ()) -> list[FileToPut]:
     """Return the files to copy. They and the volumes at ``folders`` belong to the container's user, as on a host."""
-    handed_over = [FileToPut(f"{folder}/", b"", 0o755, *owner) for folder in folders if owner[0]]
-    return handed_over + [FileToPut(f.target, f.content, f.mode, *owner) for f in files if not isinstance(f, ImageFile)]
+    uid, gid = owner
+    copies = []
+    if uid != ROOT_ID:
+        for folder in folders:
+            copies.append(FileToPut(f"{folder}/", b"", mode=0o755, uid=uid, gid=gid))
+    for file in files:
+        if not isinstance(file, ImageFile):
+            copies.append(FileToPut(file.target, file.content, mode=file.mode, uid=uid, gid=gid))
+    return copies
 
 
 def hosts_file(topology: Topology, files: Mapping[str, Sequence[ConfigFile]]) -> str:
@@ -87,39 +107,51 @@ class PreflightContainer:
     environment: Mapping[str, str]
 
     def run(
-        self, text: str, put: Sequence[FileToPut], files: Sequence[ConfigFile]
+        self, script: str, copies: Sequence[FileToPut], files: Sequence[ConfigFile]
     ) -> tuple[str, tuple[MissingCertificate, ...]]:
-        """Run a script and remove the container. Return the output and the certificates generated for it."""
-        nofile = self.member.nofile if isinstance(self.member, BalancerSpec) else None
-        if nofile is None and isinstance(self.member, BalancerSpec):
-            limit = granted_limits(self.client, self.image, self.labels)["balancer"]
-            nofile = limit, limit
-        container = self.client.containers.create(
+        """Run a script and remove the container. Return the output and the certificates generated for ``files``."""
+        container = self._create(script)
+
+        def put(new_files: Sequence[FileToPut]) -> None:
+            container.put_archive("/", pack_files(new_files))
+
+        try:
+            put(copies)
+            generated = generate_certificates(self.member, files, partial(has_file, container), put)
+            container.start()
+            with contextlib.suppress(requests.exceptions.RequestException):  # the output shows what did not finish
+                container.wait(timeout=LIMIT)
+            return bytes(container.logs()).decode(errors="replace"), generated
+        finally:
+            container.remove(force=True, v=True)
+
+    def _create(self, script: str) -> Any:
+        mounts = [
+            docker.types.Mount(target, source, type="bind", read_only=True) for source, target in self.member.mounts
+        ]
+        return self.client.containers.create(
             self.image,
             entrypoint=["sh", "-c"],
-            command=[text],
+            command=[script],
             user="root",
             network_mode="none",
             hostname=self.member.hostname,
             cap_add=["NET_ADMIN"],
             init=True,
             pids_limit=MAX_PROCESSES,
-            ulimits=[docker.types.Ulimit(name="nofile", soft=nofile[0], hard=nofile[1])] if nofile else [],
-            mounts=[docker.types.Mount(to, source, type="bind", read_only=True) for source, to in self.member.mounts],
+            ulimits=self._list_ulimits(),
+            mounts=mounts,
             environment={**dict(self.member.environment), **self.environment},
             labels={**self.labels, "rmqha.role": "preflight"},
         )
-        try:
-            container.put_archive("/", pack_files(put))
-            generated = generate_certificates(
-                self.member,
-                files,
-                partial(has_file, container),
-                lambda more: container.put_archive("/", pack_files(more)),
-            )
-            container.start()
-            with contextlib.suppress(requests.exceptions.RequestException):
-                container.wait(timeout=LIMIT)
-            return bytes(container.logs()).decode(errors="replace"), generated
-        finally:
-            container.remove(force=True, v=True)
+
+    def _list_ulimits(self) -> list[docker.types.Ulimit]:
+        """Return a balancer's limit of open files, as it will be in the run. A broker's checks need none."""
+        if not isinstance(self.member, BalancerSpec):
+            return []
+        if self.member.nofile is None:
+            hard = granted_limits(self.client, self.image, self.labels)["balancer"]
+            soft = hard
+        else:
+            soft, hard = self.member.nofile
+        return [docker.types.Ulimit(name="nofile", soft=soft, hard=hard)]

@@ -50,10 +50,12 @@ def resolve_upgrade(settings: Settings, running: str) -> Settings:
 
 
 def list_broker_images(settings: Settings) -> tuple[ImageSpec, ...]:
+    """Return the image to which the brokers are upgraded, or nothing without an upgrade."""
     if settings.upgrade_to is None:
         return ()
-    own = {} if settings.upgrade_to in SERIES else {"broker": settings.upgrade_to}
-    return tuple(spec for spec in image_specs(settings.upgrade_line or settings.version, own) if spec.role == "broker")
+    overrides = {} if settings.upgrade_to in SERIES else {"broker": settings.upgrade_to}
+    specs = image_specs(settings.upgrade_line or settings.version, overrides)
+    return tuple(spec for spec in specs if spec.role == "broker")
 
 
 def require_upgrade_image(settings: Settings) -> None:

@@ -1,21 +1,28 @@
-"""A restart loop for broker images that have none, such as the official ones.
+"""Provides a restart loop for broker images that have none, such as the official ones.
 
-The loop runs inside the container, as a service manager runs on a host. A fault that kills or stops the container ends the loop
-too, so the broker stays down until it is healed. Docker's restart policy would not do: commands cannot run in the container
-between attempts.
+The loop runs inside the container, as a service manager runs on a host. A fault that kills or stops the container ends
+the loop too, so the broker stays down until it is healed. Docker's restart policy would not do: commands cannot run in
+the container between attempts.
 """
 
 from __future__ import annotations
 
+import posixpath
 from collections.abc import Mapping
 from typing import Any
 
+from pytest_rmqha.backends.containers.project import escape
+
 OWN_ENTRYPOINT = "/usr/local/bin/start-broker"
 MAX_RESTARTS = 10
+
+# FORWARD_SIGNAL and SIGNAL_THE_BROKER each define ``stop``, which LOOP calls on SIGTERM.
 FORWARD_SIGNAL = "stop() { stopping=yes; kill -TERM $child 2>/dev/null; }\n"
-# A start script rarely forwards SIGTERM, so a clean stop must signal the Erlang VM itself.
+# A start script rarely forwards SIGTERM, so a clean stop must signal the Erlang VM itself. ``running`` takes
+# /proc/PID/stat files, and prints the ids of the live Erlang VMs among them.
 SIGNAL_THE_BROKER = """\
-running() { for stat; do read -r pid name state _ <$stat && [ "$name" = "(beam.smp)" ] && [ $state != Z ] && echo $pid; done 2>/dev/null; }
+running() { for stat; do read -r pid name state _ <$stat && \
+[ "$name" = "(beam.smp)" ] && [ $state != Z ] && echo $pid; done 2>/dev/null; }
 stop() {
   brokers=$(running /proc/[0-9]*/stat)
   for pid in $brokers; do kill -TERM $pid; done
@@ -23,7 +30,9 @@ stop() {
   exit 0
 }
 """
-# Without RUNNING_UNDER_SYSTEMD, rabbitmq-server exits with 0 even after a failed boot. The log audit matches the messages (ENDED).
+# Runs its arguments, and again 10 s after each failure, up to $limit times. A signal interrupts ``wait``, so that is
+# repeated until the child has gone. Without RUNNING_UNDER_SYSTEMD, rabbitmq-server exits with 0 even after a failed
+# boot. The log audit matches the messages (ENDED).
 LOOP = """\
 export RUNNING_UNDER_SYSTEMD=true
 stopping= child= restarts=0
@@ -43,28 +52,32 @@ while [ -z "$stopping" ]; do
 done
 exit 0
 """
+STANDARD_PROGRAMS = ("docker-entrypoint.sh", "rabbitmq-server", "start-broker")
 
 
 def render_script(*, restarts: bool = True, has_start_script: bool = False) -> str:
-    stop = SIGNAL_THE_BROKER if has_start_script else FORWARD_SIGNAL
-    return f"limit={MAX_RESTARTS if restarts else 0}\n{stop}{LOOP}"
+    limit = MAX_RESTARTS if restarts else 0
+    stop_function = SIGNAL_THE_BROKER if has_start_script else FORWARD_SIGNAL
+    return f"limit={limit}\n{stop_function}{LOOP}"
 
 
 def wrap_entrypoint(service: Mapping[str, Any], image: Mapping[str, Any], script: str = render_script()) -> list[str]:
-    """Return a Compose entrypoint that runs the service's original process in the loop.
+    """Return a Compose entrypoint that runs the service's original process in the loop."""
+    return ["sh", "-c", escape(script), "start-broker", *_find_original_entrypoint(service, image)]
 
-    Docker appends the service's ``command``, but drops the image's ``Cmd`` once the entrypoint is overridden. The dollar signs
-    in ``service`` are escaped already.
-    """
-    original = service.get("entrypoint")
-    if original is None:
-        arguments = () if service.get("command") else image.get("Cmd") or ()
-        original = [word.replace("$", "$$") for word in (*(image.get("Entrypoint") or ()), *arguments)]
-    return ["sh", "-c", script.replace("$", "$$"), "start-broker", *original]
+
+def _find_original_entrypoint(service: Mapping[str, Any], image: Mapping[str, Any]) -> list[str]:
+    """Return the words that precede the service's ``command``, escaped for Compose, as ``service`` already is."""
+    if service.get("entrypoint") is not None:
+        return list(service["entrypoint"])
+    words = list(image.get("Entrypoint") or ())
+    if not service.get("command"):
+        words += image.get("Cmd") or ()  # Docker drops the image's command once the entrypoint is overridden
+    return [escape(word) for word in words]
 
 
 def is_start_script(service: Mapping[str, Any], image: Mapping[str, Any]) -> bool:
     """Return whether the container's process is something other than the broker as its image normally starts it."""
-    words = [*wrap_entrypoint(service, image)[4:], *(service.get("command") or ())]
-    plain = ("docker-entrypoint.sh", "rabbitmq-server", "start-broker")
-    return any(word.rpartition("/")[2] not in plain for word in words)
+    words = _find_original_entrypoint(service, image)
+    words += service.get("command") or ()
+    return any(posixpath.basename(word) not in STANDARD_PROGRAMS for word in words)

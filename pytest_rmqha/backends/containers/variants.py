@@ -2,9 +2,12 @@
 
 from __future__ import annotations
 
+from collections.abc import Sequence
+
 from pytest_rmqha.backends.containers import bring_up
 from pytest_rmqha.backends.containers.parts import Parts
 from pytest_rmqha.cluster import Node
+from pytest_rmqha.config.source.config_file import ConfigFile
 from pytest_rmqha.errors import StackNotUp
 from pytest_rmqha.waiting import seconds
 
@@ -16,35 +19,53 @@ def enter(stack: Parts, name: str | None) -> None:
 
     The affected brokers stop and start together. Raise StackNotUp unless the stack is healthy within 120 s.
     """
-    before = {member: {f.target: (f.sha256, f.mode) for f in files} for member, files in stack.config_files.items()}
+    old_files = stack.config_files
     stack.variant = name
-    after = stack.files_of_members()
-    changed = [m for m, files in after.items() if {f.target: (f.sha256, f.mode) for f in files} != before[m]]
-    stack.config_files = after
+    new_files = stack.files_of_members()
+    changed = [member for member in new_files if _fingerprint(new_files[member]) != _fingerprint(old_files[member])]
+    stack.config_files = new_files
     if not changed:
         return
+
+    title = name or "the reference"
     stack.worn = True  # until it is healthy with the new files
     stack.timeline.add("note", name or "reference", f"configuration of {', '.join(changed)} changed")
-    brokers = [node for node in stack.nodes if node.service in changed]
-    balancers = [b for b in stack.balancers if b.service in changed]
-    with stack.timeline.waiting(f"restart of {', '.join(changed)} with {name or 'the reference'}"):
+    with stack.timeline.waiting(f"restart of {', '.join(changed)} with {title}"):
         for member in changed:
-            gone = before[member].keys() - {f.target for f in after[member]}
-            if gone:
-                stack.engine.must(member, "rm", "-f", *sorted(gone))
-        stack.cluster.at_once(Node.stop, brokers)
-        for balancer in balancers:
-            stack.engine.stop(balancer.service, grace=5)
-            balancer.kill()  # keepalived may not have had the time to release the VIP
-        bring_up.copy_files(stack, only=changed)
-        for member in changed:
-            if different := bring_up.find_changed_files(stack, member):
-                raise StackNotUp(
-                    f"{member} has files that differ from {name or 'the reference'}: {', '.join(different)}"
-                )
-        for balancer in balancers:
-            balancer.start()
-        stack.cluster.at_once(Node.start, brokers)
-        when = f"with {name or 'the reference'}"
+            _delete_obsolete_files(stack, member, old_files[member])
+        _restart_with_new_files(stack, changed, title)
+        when = f"with {title}"
         stack.steady.wait(within=RESTART_WITHIN, error=StackNotUp, what=f"steady state {when}", when=when)
     stack.worn = False
+
+
+def _fingerprint(files: Sequence[ConfigFile]) -> dict[str, tuple[str, int]]:
+    return {file.target: (file.sha256, file.mode) for file in files}
+
+
+def _delete_obsolete_files(stack: Parts, member: str, old_files: Sequence[ConfigFile]) -> None:
+    old_paths = {file.target for file in old_files}
+    new_paths = {file.target for file in stack.config_files[member]}
+    obsolete_paths = sorted(old_paths - new_paths)
+    if obsolete_paths:
+        stack.engine.must(member, "rm", "-f", *obsolete_paths)
+
+
+def _restart_with_new_files(stack: Parts, members: Sequence[str], title: str) -> None:
+    brokers = [node for node in stack.nodes if node.service in members]
+    balancers = [balancer for balancer in stack.balancers if balancer.service in members]
+
+    stack.cluster.at_once(Node.stop, brokers)
+    for balancer in balancers:
+        stack.engine.stop(balancer.service, grace=5)
+        balancer.kill()  # keepalived may not have had the time to release the VIP
+
+    bring_up.copy_files(stack, only=members)
+    for member in members:
+        differing_paths = bring_up.find_changed_files(stack, member)
+        if differing_paths:
+            raise StackNotUp(f"{member} has files that differ from {title}: {', '.join(differing_paths)}")
+
+    for balancer in balancers:
+        balancer.start()
+    stack.cluster.at_once(Node.start, brokers)

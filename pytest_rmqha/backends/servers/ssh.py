@@ -1,8 +1,9 @@
-"""Runs commands on a host through the OpenSSH client, so that the user's keys, agent, jump hosts and ``ssh_config`` apply.
+"""Runs commands on a host through the OpenSSH client, with the user's keys, agent, jump hosts and ``ssh_config``.
 
-A host has a master connection, which ends with this process, and gets another whenever sshd's ``MaxSessions`` is reached.
-Commands go to the standard input of long-lived shells: a new session would cost more than a poll, and its arguments would
-appear in sudo's log. The login shell only has to start ``sh``. Whatever it prints is discarded, up to a random start token.
+A host has a master connection, which ends with this process, and gets another whenever sshd's ``MaxSessions`` is
+reached. Commands go to the standard input of long-lived shells: a new session would cost more than a poll, and its
+arguments would appear in sudo's log. The login shell only has to start ``sh``. Whatever it prints is discarded, up to a
+random start token.
 """
 
 from __future__ import annotations
@@ -28,9 +29,19 @@ from pytest_rmqha.errors import ToolFailed
 from pytest_rmqha.waiting import truncate
 
 OPTIONS = (
-    *("BatchMode=yes", "StrictHostKeyChecking=yes", "UpdateHostKeys=no", "ConnectTimeout=15", "ServerAliveInterval=2"),
-    *("ServerAliveCountMax=5", "ControlPersist=no", "ClearAllForwardings=yes", "ForwardAgent=no", "ForwardX11=no"),
-    *("RemoteCommand=none", "RequestTTY=no", "LogLevel=ERROR"),
+    "BatchMode=yes",
+    "StrictHostKeyChecking=yes",
+    "UpdateHostKeys=no",
+    "ConnectTimeout=15",
+    "ServerAliveInterval=2",
+    "ServerAliveCountMax=5",
+    "ControlPersist=no",
+    "ClearAllForwardings=yes",
+    "ForwardAgent=no",
+    "ForwardX11=no",
+    "RemoteCommand=none",
+    "RequestTTY=no",
+    "LogLevel=ERROR",
 )
 AS_ROOT = 'if [ "$(id -u)" = 0 ]; then exec sh; else exec sudo -n sh; fi'
 SET_LOCALE = """\
@@ -51,6 +62,8 @@ set +xv
 export PATH="$PATH:/usr/sbin:/sbin" SYSTEMD_PAGER=; cd /
 command -v timeout >/dev/null || timeout() {{ shift 3; "$@"; }}
 """
+"""Prepares a new shell. On a host without ``timeout``, a function of that name runs the command without a limit."""
+
 SESSION_REFUSED = "Session open refused by peer"  # OpenSSH does not translate its messages
 MAX_SHELLS = 6  # sshd allows ten sessions on a connection by default
 MAX_OUTPUT = 200_000_000
@@ -59,6 +72,9 @@ CONNECT_LIMIT = 45.0
 RETRY_AFTER = 0.5
 RETRY_FURTHER_AFTER = 30.0  # the period in which "ufw limit" counts connections
 TURN_LIMIT = 200.0  # longer than the slowest command may take
+ANSWER_MARGIN = 5  # seconds for a shell to answer after its command's time limit
+EXIT_KILLED = 137  # the exit code after SIGKILL
+
 Process = subprocess.Popen[bytes]
 
 
@@ -94,7 +110,7 @@ class SshConnection:
         """The address from which the host sees the connection come. Behind a jump host, it is that host's."""
         self._config = config
         self._shell = AS_ROOT if as_root else "exec sh"
-        self._room = threading.Semaphore(MAX_SHELLS)
+        self._shell_slots = threading.Semaphore(MAX_SHELLS)
 
         self._shells_changed = threading.Condition()
         self._idle: list[Process] = []
@@ -118,24 +134,25 @@ class SshConnection:
         else:  # unlike printf, echo is built into every shell, so the input is in no process's arguments
             line = f"echo '{base64.b64encode(stdin).decode()}' | base64 -d | {line}"
 
-        with self._room:
-            shell = self._take_shell(limit + 5)
+        with self._shell_slots:
+            shell = self._take_shell(limit + ANSWER_MARGIN)
             began = now()
             try:
-                result = self._execute(shell, line, limit + 5)
+                result = self._execute(shell, line, limit + ANSWER_MARGIN)
             except BaseException:
                 _end(shell)
                 raise
             finally:
                 self._return_shell(shell)
-        if result.code == 137 and now() - began >= limit:
+        if result.code == EXIT_KILLED and now() - began >= limit:
             raise ToolFailed(f"{truncate(shlex.join(command), 100)} on {self} did not finish within {limit:g} s")
         return result
 
     def must(self, script: str, *arguments: str, within: float | None = None) -> str:
         """Run a shell script and return its output. Raise ToolFailed if it fails."""
         result = self.run("sh", "-c", script, "sh", *arguments, within=within)
-        return result.require(f"{truncate(script.strip().splitlines()[0], 100)} on {self}")
+        first_line = script.strip().splitlines()[0]
+        return result.require(f"{truncate(first_line, 100)} on {self}")
 
     def start(self, script: str) -> Process:
         """Start a script, with pipes for its standard streams. They carry nothing but the script's own bytes."""
@@ -153,7 +170,7 @@ class SshConnection:
 
     def _take_shell(self, within: float) -> Process:
         """Return an idle shell or a new one. If the host allows no more, wait for one that is in use."""
-        until = now() + TURN_LIMIT
+        deadline = now() + TURN_LIMIT
         while (shell := self._take_idle_shell()) is None:
             try:
                 return self._open_shell(within)
@@ -162,8 +179,9 @@ class SshConnection:
                     if self._idle:
                         continue
                     # Another thread may have been granted the last session, and be about to use it.
-                    was_notified = self._shells_changed.wait(until - now() if self._busy else within)
-                    if now() >= until or not (was_notified or self._busy):
+                    patience = deadline - now() if self._busy else within
+                    was_notified = self._shells_changed.wait(patience)
+                    if now() >= deadline or not (was_notified or self._busy):
                         raise
         return shell
 
@@ -221,7 +239,8 @@ class SshConnection:
                 self._masters.remove(ended)
             if all(master in full for master in self._masters):
                 self._add_master(access)
-            master = next(master for master in reversed(self._masters) if master not in full)
+            with_room = [master for master in self._masters if master not in full]
+            master = with_room[-1]
             master.requests += 1
             return master
 
@@ -258,7 +277,8 @@ class SshConnection:
 
     def _ssh(self, access: SshAccess, folder: str, options: Sequence[str]) -> Process:
         command = ["ssh"]
-        if config := self._config or access.ssh_config:
+        config = self._config or access.ssh_config
+        if config:
             command += ["-F", config]
         command += [f"-o{option}" for option in OPTIONS]
         return _spawn([*command, "-S", f"{folder}/s", *options, "--", access.ssh, "sh"])
@@ -280,9 +300,11 @@ class SshConnection:
         start = secrets.token_hex(8)
         end = secrets.token_hex(8)
         request = f"echo {start}; echo {start} >&2; {script}\necho {end} $?; echo {end} 0 >&2\n"
-        out, err = self._exchange(shell, request, re.compile(rf"{end} \d+\n".encode()), within, start=f"{start}\n")
+        end_line = re.compile(rf"{end} \d+\n".encode())  # the token and an exit code, as in "3fa9c2d17b6e8a40 0"
+        out, err = self._exchange(shell, request, end_line, within, start=f"{start}\n")
         output, _, status = out.partition(end)
-        return ExecResult(int(status.split()[0]), output, err.partition(end)[0])
+        error_output, _, _ = err.partition(end)
+        return ExecResult(code=int(status.split()[0]), out=output, err=error_output)
 
     def _exchange(
         self,
@@ -294,33 +316,36 @@ class SshConnection:
         start: str = "",
         read_size: int = 1 << 20,
     ) -> tuple[str, str]:
-        """Send a request, and read both output streams until each has reached its ``end``. Drop what precedes ``start``."""
+        """Send a request, and read both output streams up to ``end``. Drop what precedes ``start``."""
         assert process.stdin and process.stdout and process.stderr
         out = bytearray()
         err = bytearray()
         complete_streams = 0
-        until = now() + within
+        deadline = now() + within
         with contextlib.suppress(OSError):  # the output below says why the process has ended
             process.stdin.write(request.encode(errors="surrogateescape"))
             process.stdin.flush()
-        with selectors.DefaultSelector() as waiting:
-            waiting.register(process.stdout, selectors.EVENT_READ, out)
-            waiting.register(process.stderr, selectors.EVENT_READ, err)
-            while waiting.get_map() and now() < until and len(out) + len(err) < MAX_OUTPUT:
-                for stream, _ in waiting.select(until - now()):
+
+        with selectors.DefaultSelector() as selector:
+            selector.register(process.stdout, selectors.EVENT_READ, out)
+            selector.register(process.stderr, selectors.EVENT_READ, err)
+            while selector.get_map() and now() < deadline and len(out) + len(err) < MAX_OUTPUT:
+                for stream, _ in selector.select(deadline - now()):
                     part = os.read(stream.fd, read_size)
                     stream.data.extend(part)
-                    is_complete = end.search(stream.data[-len(part) - END_LENGTH :]) is not None
+                    tail = stream.data[-len(part) - END_LENGTH :]  # the end token may span two reads
+                    is_complete = end.search(tail) is not None
                     if is_complete:
                         complete_streams += 1
                     if is_complete or not part:
-                        waiting.unregister(stream.fileobj)
-        complaint = _decode_after(start, err)
+                        selector.unregister(stream.fileobj)
+
+        error_output = _decode_after(start, err)
         if complete_streams < 2:
-            silence = f"no answer within {within:g} s" if now() >= until else "the connection ended"
-            last_words = " ".join(complaint.split())[-300:]
-            raise Unreachable(f"{self}: {last_words or silence}")
-        return _decode_after(start, out), complaint
+            fallback = f"no answer within {within:g} s" if now() >= deadline else "the connection ended"
+            error_tail = " ".join(error_output.split())[-300:]
+            raise Unreachable(f"{self}: {error_tail or fallback}")
+        return _decode_after(start, out), error_output
 
 
 def _decode_after(token: str, output: bytearray) -> str:
@@ -344,8 +369,9 @@ def _list_login_options(access: SshAccess) -> list[str]:
 
 
 def _spawn(command: Sequence[str]) -> Process:
-    """Without a terminal and a program to ask with, not even a jump host can prompt. Ctrl-C does not reach it either."""
-    pipe, environment = subprocess.PIPE, {**os.environ, "SSH_ASKPASS_REQUIRE": "never", "DISPLAY": ""}
+    """Start a process that Ctrl-C does not reach, and that cannot prompt, not even for a jump host."""
+    pipe = subprocess.PIPE
+    environment = {**os.environ, "SSH_ASKPASS_REQUIRE": "never", "DISPLAY": ""}
     try:
         return subprocess.Popen(command, stdin=pipe, stdout=pipe, stderr=pipe, env=environment, start_new_session=True)
     except OSError as error:

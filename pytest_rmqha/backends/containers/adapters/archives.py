@@ -11,7 +11,7 @@ from dataclasses import dataclass
 
 @dataclass(frozen=True)
 class FileToPut:
-    """A file to copy into a container, with its absolute path, mode and numeric owner. A final "/" makes it a directory."""
+    """A file to copy into a container. ``path`` is absolute, and a final "/" makes it a directory."""
 
     path: str
     content: bytes
@@ -25,7 +25,10 @@ def pack_files(files: Sequence[FileToPut]) -> bytes:
     with tarfile.open(fileobj=buffer, mode="w") as archive:
         for file in files:
             entry = tarfile.TarInfo(file.path.lstrip("/"))
-            entry.size, entry.mode, entry.uid, entry.gid = len(file.content), file.mode, file.uid, file.gid
+            entry.size = len(file.content)
+            entry.mode = file.mode
+            entry.uid = file.uid
+            entry.gid = file.gid
             entry.type = tarfile.DIRTYPE if file.path.endswith("/") else tarfile.REGTYPE
             entry.mtime = int(time.time())
             archive.addfile(entry, io.BytesIO(file.content))
@@ -40,6 +43,9 @@ def contains_file(chunks: Iterable[bytes]) -> bool:
 def extract_file(chunks: Iterable[bytes]) -> bytes | None:
     """Return the content of the first file in the archive, or None if it has none."""
     with tarfile.open(fileobj=io.BytesIO(b"".join(chunks))) as archive:
-        entry = next((m for m in archive if m.isfile()), None)
-        found = archive.extractfile(entry) if entry is not None else None
-        return found.read() if found is not None else None
+        for entry in archive:
+            if entry.isfile():
+                file = archive.extractfile(entry)
+                assert file is not None
+                return file.read()
+    return None

@@ -11,7 +11,7 @@ import io
 import secrets
 import threading
 import time
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from typing import Any
 
 import docker.errors
@@ -22,9 +22,9 @@ from pytest_rmqha.adapters.frames import FRAME_HEADER, STDERR
 from pytest_rmqha.backends.containers.adapters.streams import close_stream
 from pytest_rmqha.errors import ToolFailed
 
-KILL_LIMIT = 5.0
-CODE_LIMIT = 1.0
-
+KILL_LIMIT = 5.0  # seconds for KILL_SCRIPT
+CODE_LIMIT = 1.0  # seconds for the engine to learn an exit code
+QUOTED_CHARACTERS = 300  # of a command or its output in an error message
 
 MARKER_VARIABLE = "RMQHA_EXEC"
 # Stop all processes before killing any: a shell whose child dies runs its next command. The search ends when all are
@@ -57,7 +57,7 @@ def run_in_container(api: Any, container: str, command: Sequence[str], *, user: 
     token = secrets.token_hex(8)
     created = api.exec_create(container, list(command), user=user, environment={MARKER_VARIABLE: token})
     stream = api.exec_start(created["Id"], stream=True, demux=True)
-    timed_out, shown = threading.Event(), " ".join(command)[:300]
+    timed_out = threading.Event()
 
     def abort() -> None:
         timed_out.set()
@@ -68,10 +68,9 @@ def run_in_container(api: Any, container: str, command: Sequence[str], *, user: 
         except Exception:  # the stream has just ended
             return
 
-    watchdog = threading.Timer(within, abort)
-    watchdog.daemon = True
-    watchdog.start()
-    out, err = bytearray(), bytearray()
+    watchdog = _start_watchdog(within, abort)
+    out = bytearray()
+    err = bytearray()
     try:
         for stdout, stderr in _read_frames(stream):
             out += stdout or b""
@@ -82,14 +81,23 @@ def run_in_container(api: Any, container: str, command: Sequence[str], *, user: 
     finally:
         watchdog.cancel()
         close_stream(stream)
+
+    command_line = " ".join(command)[:QUOTED_CHARACTERS]
     if timed_out.is_set():
         _kill(api, container, token)
-        output = (err or out).decode(errors="replace").strip()[-300:] or "none"
-        raise ToolFailed(f"{shown} did not finish within {within:g} s and was killed; output: {output}")
+        output = (err or out).decode(errors="replace").strip()[-QUOTED_CHARACTERS:] or "none"
+        raise ToolFailed(f"{command_line} did not finish within {within:g} s and was killed; output: {output}")
     code = _await_exit_code(api, created["Id"])
     if code is None:
-        raise ToolFailed(f"{shown} closed its output but is still running, so it has no exit code")
+        raise ToolFailed(f"{command_line} closed its output but is still running, so it has no exit code")
     return ExecResult(code, out.decode(errors="replace"), err.decode(errors="replace"))
+
+
+def _start_watchdog(delay: float, action: Callable[[], object]) -> threading.Timer:
+    watchdog = threading.Timer(delay, action)
+    watchdog.daemon = True
+    watchdog.start()
+    return watchdog
 
 
 def _read_frames(stream: Any) -> Iterator[tuple[bytes | None, bytes | None]]:
@@ -98,40 +106,49 @@ def _read_frames(stream: Any) -> Iterator[tuple[bytes | None, bytes | None]]:
     docker-py reads the raw socket, so it loses output that arrived with the response headers. This reads through the
     HTTP client's buffer instead. An SSH stream has no such buffer and is left to docker-py.
     """
-    reader = getattr(getattr(getattr(getattr(stream, "_response", None), "raw", None), "_fp", None), "fp", None)
-    raw_socket = getattr(getattr(reader, "raw", None), "_sock", None)
-    if not isinstance(reader, io.BufferedReader) or raw_socket is None:
+    try:
+        reader = stream._response.raw._fp.fp  # through requests, urllib3 and http.client
+        raw_socket = reader.raw._sock
+    except AttributeError:
+        raw_socket = None
+    if raw_socket is None or not isinstance(reader, io.BufferedReader):
         yield from stream
         return
+
     raw_socket.settimeout(None)  # only the watchdog sets a limit: a command may be silent for a long time
-    while head := reader.read(FRAME_HEADER.size):
-        kind, size = FRAME_HEADER.unpack(_require_size(head, FRAME_HEADER.size))
+    while header := reader.read(FRAME_HEADER.size):
+        stream_number, size = FRAME_HEADER.unpack(_require_size(header, FRAME_HEADER.size))
         payload = _require_size(reader.read(size), size)
-        yield (None, payload) if kind == STDERR else (payload, None)
+        if stream_number == STDERR:
+            yield None, payload
+        else:
+            yield payload, None
 
 
-def _require_size(read: bytes, size: int) -> bytes:
-    if len(read) < size:
+def _require_size(data: bytes, size: int) -> bytes:
+    if len(data) < size:
         raise ToolFailed("the connection to the engine closed in the middle of the command's output")
-    return read
+    return data
 
 
 def _await_exit_code(api: Any, exec_id: str) -> int | None:
     """Poll for the exit code, which the engine may learn some time after the output has ended."""
     deadline = time.monotonic() + CODE_LIMIT
-    while (code := api.exec_inspect(exec_id)["ExitCode"]) is None and time.monotonic() < deadline:
+    while True:
+        code = api.exec_inspect(exec_id)["ExitCode"]
+        if code is not None:
+            return int(code)
+        if time.monotonic() >= deadline:
+            return None
         time.sleep(0.05)
-    return code if code is None else int(code)
 
 
 def _kill(api: Any, container: str, token: str) -> None:
-    """Kill the command if possible; it is not in a paused container or in an image without a shell."""
+    """Try to kill the command. That cannot work in a paused container or in an image without a shell."""
     with contextlib.suppress(docker.errors.DockerException, requests.RequestException, ToolFailed):
         created = api.exec_create(container, ["sh", "-c", KILL_SCRIPT.replace("TOKEN", token)], user="0")
         stream = api.exec_start(created["Id"], stream=True, demux=True)
-        watchdog = threading.Timer(KILL_LIMIT, stream.close)
-        watchdog.daemon = True
-        watchdog.start()
+        watchdog = _start_watchdog(KILL_LIMIT, stream.close)
         try:
             for _ in stream:
                 pass

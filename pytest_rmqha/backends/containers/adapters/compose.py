@@ -27,7 +27,9 @@ from pytest_rmqha.errors import StackNotUp, UserInputError
 from pytest_rmqha.masking.known import learn
 from pytest_rmqha.masking.words import find_secrets_in_data
 
-LIMIT = 30.0
+# Time limits of Compose's commands, in seconds.
+CONFIG_LIMIT = 30.0
+CREATE_LIMIT = 60.0
 UP_LIMIT = 180.0
 BUILD_LIMIT = 1800.0
 OVERRIDES = {
@@ -53,13 +55,13 @@ def read_config(file: Path, environment: Mapping[str, str]) -> dict[str, Any]:
             capture_output=True,
             text=True,
             errors="replace",
-            timeout=LIMIT,
+            timeout=CONFIG_LIMIT,
             env={**endpoint.cli_environment(), **environment},
         )
     except subprocess.TimeoutExpired:
         raise UserInputError(
             "compose file",
-            f"{file}, for which 'docker compose config' did not finish within {LIMIT:.0f} s",
+            f"{file}, for which 'docker compose config' did not finish within {CONFIG_LIMIT:.0f} s",
             "a file that can be read without downloads",
             "remove references to remote files (include, extends)",
         ) from None
@@ -85,19 +87,26 @@ def read_config(file: Path, environment: Mapping[str, str]) -> dict[str, Any]:
 
 def hash_services(config: Mapping[str, Any]) -> str:
     """Return a SHA-256 of the services without builds, host paths and empty values, which vary between machines."""
+    services = config.get("services") or {}
+    normalised = {name: _normalise_service(service or {}) for name, service in services.items()}
+    return hashlib.sha256(json.dumps(normalised, sort_keys=True).encode()).hexdigest()
 
-    def normalise(service: Mapping[str, Any]) -> dict[str, Any]:
-        volumes = [[volume.get("type"), volume.get("target")] for volume in service.get("volumes") or ()]
-        return {**{k: v for k, v in service.items() if v and k not in ("build", "volumes")}, "volumes": volumes}
 
-    services = {name: normalise(service or {}) for name, service in (config.get("services") or {}).items()}
-    return hashlib.sha256(json.dumps(services, sort_keys=True).encode()).hexdigest()
+def _normalise_service(service: Mapping[str, Any]) -> dict[str, Any]:
+    settings = {key: value for key, value in service.items() if value and key != "build"}
+    volumes = service.get("volumes") or ()
+    settings["volumes"] = [[volume.get("type"), volume.get("target")] for volume in volumes]
+    return settings
 
 
 def _format_error(stderr: str) -> str:
     """Return Compose's error on one line, without its warnings."""
-    lines = [line for line in stderr.splitlines() if line.strip() and "level=warning" not in line]
-    return " ".join(" ".join(lines).split())[-400:].rstrip(".") or "no output"
+    words = []
+    for line in stderr.splitlines():
+        if "level=warning" not in line:
+            words += line.split()
+    message = " ".join(words)
+    return message[-400:].rstrip(".") or "no output"
 
 
 def _kill_group(process: subprocess.Popen[str]) -> None:
@@ -119,14 +128,17 @@ class ComposeProject:
     """The Compose project of one run. ``render`` returns its document, and ``folder`` is where Compose runs."""
 
     def __init__(self, name: str, folder: Path, render: Callable[[], Mapping[str, Any]]) -> None:
-        self.name, self._folder, self._render = name, folder, render
+        self.name = name
+        self._folder = folder
+        self._render = render
         self._compose = _BoundedCompose(context=str(folder), compose_file_name=["-"])
         self._compose.run = self._run_up
 
     def _run_up(self, command: Sequence[str]) -> str:
         """Never recreate a container, which would lose its files. Compose does so if another run has moved its tag."""
-        at = command.index("up") + 1
-        return self._run_bounded([*command[:at], "--no-recreate", *command[at:]], "up", within=UP_LIMIT)
+        arguments = list(command)
+        arguments.insert(arguments.index("up") + 1, "--no-recreate")
+        return self._run_bounded(arguments, "up", within=UP_LIMIT)
 
     def _run(self, *arguments: str, within: float) -> str:
         return self._run_bounded(["docker", "compose", "-f", "-", *arguments], " ".join(arguments), within=within)
@@ -163,11 +175,13 @@ class ComposeProject:
 
     def create(self) -> None:
         """Create networks and containers without starting them, so that files can be copied in first."""
-        self._run("create", "--pull", "never", within=60)
+        self._run("create", "--pull", "never", within=CREATE_LIMIT)
 
     def replace(self, *services: str) -> None:
         """Recreate stopped containers from the current document, with the same volumes; do not start them."""
-        self._run("up", "--no-start", "--no-deps", "--pull", "never", "--force-recreate", *services, within=60)
+        self._run(
+            "up", "--no-start", "--no-deps", "--pull", "never", "--force-recreate", *services, within=CREATE_LIMIT
+        )
 
     def build(self) -> None:
         self._run("build", within=BUILD_LIMIT)

@@ -1,7 +1,9 @@
-"""The brokers' disks: ext4 file systems on loop devices, which the engine mounts as volumes. ``client/disk`` does the work.
+"""Provides the brokers' disks: ext4 file systems on loop devices, which the engine mounts as volumes.
 
-One container without ``SYS_ADMIN`` holds the devices open, so they are released whenever the run's containers are removed.
-A helper with ``SYS_ADMIN`` lives only for one cut or stall.
+The work is done by ``client/disk``, which runs in helper containers and reports in JSON.
+
+One container without ``SYS_ADMIN`` holds the devices open, so they are released whenever the run's containers are
+removed. A helper with ``SYS_ADMIN`` lives only for one cut or stall.
 
 Three markers confirm a cut. SYNCED must survive it. UNSYNCED is written before its first step, and LOAD after the last
 ``sync``; both must be lost. The broker's container writes those two, because the kernel writes back each cgroup's data
@@ -28,20 +30,26 @@ from pytest_rmqha.errors import ToolFailed
 from pytest_rmqha.outside import ServiceState
 from pytest_rmqha.waiting import await_match, seconds, truncate
 
-FOLDER, SYNCED, UNSYNCED = "/disks", ".rmqha-synced", ".rmqha-unsynced"
+FOLDER = "/disks"  # where a helper finds the disks
+SYNCED = ".rmqha-synced"
+UNSYNCED = ".rmqha-unsynced"
 LOAD = ".rmqha-load"
-BLANK = "0" * 32
+BLANK = "0" * 32  # as long as a token
 WRITE_MARKERS = (
     'set -e; umask 0; token=$1; shift; for marker; do printf %s "$token" 1<>"$marker"; done; '
     "cat /proc/sys/vm/dirty_expire_centisecs"
 )
-"""``1<>`` does not truncate. ext4 would write a truncated file back as soon as it is closed."""
+"""Writes a token into each marker, and prints for how many centiseconds the kernel may cache it.
+
+``1<>`` does not truncate. ext4 would write a truncated file back as soon as it is closed.
+"""
 DEFAULT_EXPIRY = 30.0
 """Seconds after which Linux may write cached data back by default. No marker has to stay cached for longer."""
 OPTIONS = "discard,noinit_itable,nobarrier"
 """Deleted data is returned to the machine. A power cut keeps whatever has reached the device, so it needs no flush."""
 NEED_SYS_ADMIN = ("cut", "stall", "thaw")
 RESERVE = 2 << 30  # bytes that stay free on the engine when every disk is full
+LOOP_MAJOR = 7  # the major number of Linux's loop devices
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -60,7 +68,10 @@ class LoopDisks:
     """
 
     def __init__(self, engine: Engine, image: str, folders: Mapping[str, str], obstacle: str = "") -> None:
-        self._engine, self._image, self.folders, self.obstacle = engine, image, folders, obstacle
+        self._engine = engine
+        self._image = image
+        self.folders = folders
+        self.obstacle = obstacle
         self._tokens: dict[str, str] = {}
         self._load_markers: dict[str, LoadMarker] = {}
         self._marker_errors: dict[str, ToolFailed] = {}
@@ -71,34 +82,36 @@ class LoopDisks:
         return f"rmqha-{self._engine.run}-disk-{service}"
 
     def create(self, room: int) -> None:
-        """Create the disks, to which ``room`` bytes each may be written. Raise ToolFailed if the engine does not allow it."""
+        """Create the disks, with ``room`` bytes each. Raise ToolFailed if the engine does not allow it."""
+        names = [self.name(service) for service in self.folders]
         with as_tool_failure("the engine does not allow loop devices"):
             holder = self._start(
-                ["hold", "", *map(self.name, self.folders)],
+                ["hold", "", *names],
                 "disks",
                 cap_add=["MKNOD"],
                 devices=["/dev/loop-control"],
-                device_cgroup_rules=["b 7:* rwm"],
+                device_cgroup_rules=[f"b {LOOP_MAJOR}:* rwm"],
                 volumes=[FOLDER],
             )
-            held = _await_report(holder)
-            if held["free"] < (needed := room * len(self.folders) + RESERVE):
-                raise ToolFailed(
-                    f"the engine has {held['free'] / 1e9:.1f} GB free, and disks need {needed / 1e9:.1f} GB"
-                )
-            for name, device in held["devices"].items():
+            report = _await_report(holder)
+            free = report["free"]
+            needed = room * len(self.folders) + RESERVE
+            if free < needed:
+                raise ToolFailed(f"the engine has {free / 1e9:.1f} GB free, and disks need {needed / 1e9:.1f} GB")
+            for name, device in report["devices"].items():
                 options = {"type": "ext4", "device": device, "o": OPTIONS}
                 self._engine.client.volumes.create(name, driver_opts=options, labels=dict(self._engine.helper_labels))
+
         self._run("thaw", list(self.folders))  # shows that the engine can mount them, and grants SYS_ADMIN
-        if held.get("needs_share"):
-            self._reserve_cache(held["devices"])
+        if report.get("needs_share"):
+            self._reserve_cache(report["devices"])
 
     def _reserve_cache(self, devices: Mapping[str, str]) -> None:
         """Start the helper that keeps the kernel from writing the disks back early. It can change no other device."""
         numbers = []
         mounts = []
         for name, device in devices.items():
-            number = f"7:{device.removeprefix('/dev/loop')}"
+            number = f"{LOOP_MAJOR}:{device.removeprefix('/dev/loop')}"
             numbers.append(number)
             mounts.append(docker.types.Mount(f"{FOLDER}/{name}", f"/sys/devices/virtual/bdi/{number}", type="bind"))
         with as_tool_failure("the engine does not allow reserving write cache for loop devices"):
@@ -106,6 +119,7 @@ class LoopDisks:
             _await_report(self._start(["reserve", ",".join(numbers), *devices], STALL_ROLE, mounts=mounts))
 
     def sync(self, leave: int | None = None) -> None:
+        """Write every disk's cache back and renew the markers. With ``leave``, only so many bytes stay free."""
         self._load_markers.clear()
         self._marker_errors.clear()
         self._mark_running(lambda service: self._write_markers(service, BLANK, UNSYNCED, LOAD))
@@ -141,12 +155,14 @@ class LoopDisks:
         result = self._engine.exec(service, *command)
         if result.code:  # the container's user may own only a folder further down
             result = self._engine.exec(service, *command, user="0")
-        return int(result.require(f"writing the markers for a power cut in {service}")) / 100
+        centiseconds = result.require(f"writing the markers for a power cut in {service}")
+        return int(centiseconds) / 100
 
     def _read_start_time(self, service: str) -> str:
         return str(self._engine.container(service).attrs["State"]["StartedAt"])
 
     def cut(self, services: Sequence[str], halt: Callable[[], object]) -> None:
+        """Cut the power of the services' disks, so that unsynced writes are lost. ``halt`` stops their processes."""
         token = secrets.token_hex(16)
         self._tokens |= dict.fromkeys(services, token)
         with ThreadPoolExecutor() as pool:
@@ -170,7 +186,8 @@ class LoopDisks:
 
     def has_lost_unsynced(self, service: str) -> bool:
         """Read the markers from the stopped container, for which the engine mounts the disk again."""
-        if (token := self._tokens.get(service)) is None:
+        token = self._tokens.get(service)
+        if token is None:
             return False
         if not self._has_kept(service, SYNCED, token) or self._has_kept(service, UNSYNCED, token):
             return False
@@ -194,13 +211,15 @@ class LoopDisks:
             self._stalls[service] = self._start_helper("stall", [service], longest, STALL_ROLE)
 
     def is_stalled(self, service: str) -> bool:
-        if (helper := self._stalls.get(service)) is None:
+        helper = self._stalls.get(service)
+        if helper is None:
             return False
         with as_tool_failure(f"the stall of the disk of {service}"):
-            return bool(_await_report(helper)["is_stalled"]) and helper.status == "running"
+            return bool(_await_report(helper)["is_stalled"]) and helper.status == ServiceState.RUNNING
 
     def resume(self, service: str) -> None:
-        if (helper := self._stalls.pop(service, None)) is not None:
+        helper = self._stalls.pop(service, None)
+        if helper is not None:
             with as_tool_failure(f"could not end the stall of the disk of {service}"):
                 helper.stop(timeout=10)
                 self._run("thaw", [service])  # in case the helper was killed
@@ -223,11 +242,14 @@ class LoopDisks:
                 helper.remove(force=True)
 
     def _start_helper(self, action: str, services: Sequence[str], argument: object, role: str) -> Container:
-        names = [*map(self.name, services)]
+        names = [self.name(service) for service in services]
+        capabilities = ["DAC_OVERRIDE"]
+        if action in NEED_SYS_ADMIN:
+            capabilities.append("SYS_ADMIN")
         return self._start(
             [action, str(argument), *names],
             role,
-            cap_add=["DAC_OVERRIDE", *["SYS_ADMIN"] * (action in NEED_SYS_ADMIN)],
+            cap_add=capabilities,
             mounts=[docker.types.Mount(f"{FOLDER}/{name}", name, no_copy=True) for name in names],
         )
 
@@ -246,15 +268,20 @@ class LoopDisks:
 
 
 def _await_report(container: Container) -> Any:
-    def read() -> bytes:
+    """Wait for the JSON that a helper prints when it is ready. Raise ToolFailed if it exits without any."""
+
+    def read_output() -> bytes:
         container.reload()
-        if not (output := bytes(container.logs(stderr=False))) and container.status == "exited":
+        output = bytes(container.logs(stderr=False))
+        if not output and container.status == ServiceState.STOPPED:
             raise _explain_failure(container)
         return output
 
-    return json.loads(await_match(read, bool, what="a disk's helper", within=seconds(60), every=0.03, error=ToolFailed))
+    report = await_match(read_output, bool, what="a disk's helper", within=seconds(60), every=0.03, error=ToolFailed)
+    return json.loads(report)
 
 
 def _explain_failure(container: Container) -> ToolFailed:
     lines = bytes(container.logs()).decode(errors="replace").strip().splitlines()
-    return ToolFailed(f"a disk's helper failed: {truncate(lines[-1] if lines else 'no output', 200)}")
+    last_line = lines[-1] if lines else "no output"
+    return ToolFailed(f"a disk's helper failed: {truncate(last_line, 200)}")

@@ -29,6 +29,15 @@ SSH_TUNNEL = (
     "and set DOCKER_HOST=unix://$HOME/engine.sock"
 )
 
+SUPPORTED_ADDRESS = re.compile(r"(?:unix|tcp|ssh|https?|npipe|http\+unix)://.")
+"""Matches the start of ``tcp://engine:2376``."""
+ADDRESS_WITHOUT_SECRET = re.compile(r"(http\+)?unix://.*|ssh://[^:?]+@[^@?]+")
+"""Matches ``unix:///run/user@1/docker.sock`` and ``ssh://deploy@engine``, in which "@" follows no password."""
+CREDENTIALS = re.compile(r"^(\w+://)?.*@")
+"""Matches ``tcp://user:password@``, and captures the scheme."""
+QUERY = re.compile(r"\?.*")
+"""Matches ``?token=abc``."""
+
 
 @dataclass(frozen=True)
 class Endpoint:
@@ -52,14 +61,16 @@ class Endpoint:
     @property
     def redacted_host(self) -> str:
         """The address without credentials or a query. An SSH user name is kept."""
-        if re.fullmatch(r"(http\+)?unix://.*|ssh://[^:?]+@[^@?]+", self.host):
+        if ADDRESS_WITHOUT_SECRET.fullmatch(self.host):
             return self.host
-        return re.sub(r"\?.*", "?***", re.sub(r"^(\w+://)?.*@", r"\1***@", self.host))
+        without_credentials = CREDENTIALS.sub(r"\1***@", self.host)
+        return QUERY.sub("?***", without_credentials)
 
     def validate(self) -> None:
         """Raise UserInputError if the SDK cannot use this address."""
-        remedy = f"correct it, or {'set DOCKER_CONTEXT=default' if self.context else 'unset it'} for the local engine"
-        if not re.match(r"(?:unix|tcp|ssh|https?|npipe|http\+unix)://.", self.host):
+        alternative = "set DOCKER_CONTEXT=default" if self.context else "unset it"
+        remedy = f"correct it, or {alternative} for the local engine"
+        if not SUPPORTED_ADDRESS.match(self.host):
             raise UserInputError(self.source, self.redacted_host, HOSTS, remedy)
         if self.redacted_host != self.host:
             raise UserInputError(self.source, self.redacted_host, f"{HOSTS}, without credentials or a query", remedy)
@@ -74,12 +85,14 @@ class Endpoint:
     def sdk_arguments(self) -> dict[str, Any]:
         """Return the keyword arguments that connect an SDK client to this engine."""
         self.validate()
-        return {"base_url": self.host, "tls": self.tls if self.is_custom_context else kwargs_from_env().get("tls")}
+        tls = self.tls if self.is_custom_context else kwargs_from_env().get("tls")
+        return {"base_url": self.host, "tls": tls}
 
 
 def resolve() -> Endpoint:
-    """Return the selected engine. A context is read once, so ``docker context use`` does not affect a running process."""
-    if host := os.environ.get("DOCKER_HOST"):
+    """Return the selected engine. A context is read once, so ``docker context use`` does not affect a run."""
+    host = os.environ.get("DOCKER_HOST")
+    if host:
         return Endpoint(host)
     folder = os.environ.get("DOCKER_CONFIG") or os.path.expanduser("~/.docker")  # noqa: PTH111 - Path raises without a home
     return _read_context(Path(folder), os.environ.get("DOCKER_CONTEXT", ""))
@@ -94,7 +107,9 @@ def cli_environment() -> dict[str, str]:
     """Return the environment in which the docker CLI uses the selected engine."""
     endpoint = resolve()
     inherited = {name: value for name, value in os.environ.items() if name not in ("DOCKER_HOST", "DOCKER_CONTEXT")}
-    return inherited | ({"DOCKER_CONTEXT": endpoint.context} if endpoint.context else {"DOCKER_HOST": endpoint.host})
+    if endpoint.context:
+        return {**inherited, "DOCKER_CONTEXT": endpoint.context}
+    return {**inherited, "DOCKER_HOST": endpoint.host}
 
 
 def describe() -> str:
@@ -107,9 +122,10 @@ def _read_context(folder: Path, name: str) -> Endpoint:
     name = name or _read_current_context(folder)
     if name == "default":
         return Endpoint(DEFAULT_HOST, name)
-    key = hashlib.sha256(name.encode()).hexdigest()
+    key = hashlib.sha256(name.encode()).hexdigest()  # the CLI names a context's folders so
     try:
-        stored = json.loads((folder / "contexts/meta" / key / "meta.json").read_bytes())["Endpoints"]["docker"]
+        metadata = json.loads((folder / "contexts/meta" / key / "meta.json").read_bytes())
+        stored = metadata["Endpoints"]["docker"]
         host = str(stored["Host"])
         tls = _read_tls(folder / "contexts/tls" / key / "docker", verify=not stored.get("SkipTLSVerify"))
     except (OSError, ValueError, KeyError, TypeError):
@@ -124,7 +140,8 @@ def _read_context(folder: Path, name: str) -> Endpoint:
 
 def _read_current_context(folder: Path) -> str:
     try:
-        return str(json.loads((folder / "config.json").read_bytes())["currentContext"] or "default")
+        config = json.loads((folder / "config.json").read_bytes())
+        return str(config["currentContext"] or "default")
     except (OSError, ValueError, KeyError, TypeError):  # the CLI also ignores a file that it cannot read
         return "default"
 
@@ -133,5 +150,5 @@ def _read_tls(folder: Path, *, verify: bool) -> TLSConfig | None:
     files = {file.stem: str(file) for file in folder.glob("*.pem")}
     if verify and not files:
         return None
-    pair = (files["cert"], files["key"]) if "cert" in files else None
-    return TLSConfig(client_cert=pair, ca_cert=files.get("ca"), verify=verify)
+    client_cert = (files["cert"], files["key"]) if "cert" in files else None
+    return TLSConfig(client_cert=client_cert, ca_cert=files.get("ca"), verify=verify)

@@ -26,9 +26,11 @@ from pytest_rmqha.backends.containers.adapters.persistent_shell import Persisten
 from pytest_rmqha.backends.containers.adapters.streams import AttachedSocket
 from pytest_rmqha.clock import RemoteClock, now
 from pytest_rmqha.errors import ToolFailed
+from pytest_rmqha.outside import ServiceState
 
 SERVICE = "com.docker.compose.service"
-ROLE_LABEL, HOST_ROLE = "rmqha.role", "host"
+ROLE_LABEL = "rmqha.role"
+HOST_ROLE = "host"
 PAUSE_ATTEMPTS = 5
 ENGINE_ERRORS = (docker.errors.DockerException, requests.RequestException)
 
@@ -69,29 +71,32 @@ class Engine:
         self.run = run
         self.client = endpoint.connect(timeout)
         self.clock = RemoteClock()
-        self._by_service: dict[str, str] = {}
+        self._container_ids: dict[str, str] = {}
         self._shells: dict[tuple[str, ...], PersistentShell] = {}
         self.helper_labels: Mapping[str, str] = {RUN_LABEL: run}
 
     def container(self, service: str) -> Container:
         """Return the container of a Compose service, even if it has exited."""
-        known = self._find_id(service)
+        container_id = self._find_id(service)
         with as_tool_failure(f"could not inspect the container of service {service}"):
-            return self.client.containers.get(known)
+            return self.client.containers.get(container_id)
 
     def _find_id(self, service: str) -> str:
-        if (known := self._by_service.get(service)) is None:
-            found = self.client.containers.list(
-                all=True, ignore_removed=True, filters={"label": [f"{RUN_LABEL}={self.run}", f"{SERVICE}={service}"]}
-            )
-            if len(found) != 1:
-                raise ToolFailed(f"expected one container of service {service} in run {self.run}, found {len(found)}")
-            known = self._by_service[service] = str(found[0].id)
-        return known
+        container_id = self._container_ids.get(service)
+        if container_id is not None:
+            return container_id
+
+        labels = [f"{RUN_LABEL}={self.run}", f"{SERVICE}={service}"]
+        containers = self.client.containers.list(all=True, ignore_removed=True, filters={"label": labels})
+        if len(containers) != 1:
+            raise ToolFailed(f"expected one container of service {service} in run {self.run}, found {len(containers)}")
+        container_id = str(containers[0].id)
+        self._container_ids[service] = container_id
+        return container_id
 
     def forget(self) -> None:
         """Clear the caches after containers have been removed."""
-        self._by_service.clear()
+        self._container_ids.clear()
         self._shells.clear()
 
     def state(self, service: str) -> str:
@@ -139,7 +144,7 @@ class Engine:
                 return requested_at
 
     def unpause(self, service: str) -> None:
-        if self.state(service) == "paused":
+        if self.state(service) == ServiceState.FROZEN:
             with as_tool_failure(f"unpause {service}"):
                 self.container(service).unpause()
 
@@ -174,10 +179,10 @@ class Engine:
         """Return a file from a container, running or not. Raise ToolFailed if there is no such file."""
         with as_tool_failure(f"{path} of {service}"):
             chunks, _ = self.container(service).get_archive(path)
-            found = extract_file(chunks)
-        if found is None:
+            content = extract_file(chunks)
+        if content is None:
             raise ToolFailed(f"{path} of {service} is not a file")
-        return found
+        return content
 
     def holds(self, service: str, path: str) -> bool:
         with as_tool_failure(f"{path} of {service}"):
@@ -185,7 +190,8 @@ class Engine:
 
     def put(self, service: str, files: list[FileToPut]) -> None:
         """Copy files into a container. This also works before its first start and on a remote engine."""
-        what = f"could not copy {', '.join(file.path for file in files)} into {service}"
+        paths = ", ".join(file.path for file in files)
+        what = f"could not copy {paths} into {service}"
         with as_tool_failure(what):
             if not self.container(service).put_archive("/", pack_files(files)):
                 raise ToolFailed(what)
@@ -195,18 +201,21 @@ class Engine:
 
     def logs(self, service: str, tail: int = 5000, since: datetime | None = None, until: datetime | None = None) -> str:
         """Return the last ``tail`` lines, or all lines after the time-zone-aware ``since``."""
-        after, before = (at.timestamp() if at is not None else None for at in (since, until))
         with as_tool_failure(f"logs of {service}"):
-            found: bytes = self.container(service).logs(
-                tail=tail if since is None else "all", timestamps=True, since=after, until=before
+            output: bytes = self.container(service).logs(
+                tail=tail if since is None else "all",
+                timestamps=True,
+                since=since.timestamp() if since else None,
+                until=until.timestamp() if until else None,
             )
-        return found.decode(errors="replace")
+        return output.decode(errors="replace")
 
     def run_on_host(self, service: str, script: str, *arguments: str) -> ExecResult:
-        """Run a shell script in the container that holds the service's network namespace, which has ip, nft and ss."""
+        """Run a shell script in the container that holds the service's network. It has ip, nft and ss."""
         container = self.container(service)
         kind, _, holder = str(container.attrs["HostConfig"]["NetworkMode"]).partition(":")
-        target, command = holder if kind == "container" else str(container.id), ("sh", "-ec", script, "sh", *arguments)
+        target = holder if kind == "container" else str(container.id)
+        command = ("sh", "-ec", script, "sh", *arguments)
         with as_tool_failure(f"command on the host of {service}"):
             return run_in_container(self.client.api, target, command, user="", within=20)
 
@@ -224,7 +233,7 @@ class Engine:
         """
         what = f"{' '.join(command)} on the host of {service}"
         stopped = self.container(service)
-        if stopped.status not in ("exited", "created"):
+        if stopped.status not in (ServiceState.STOPPED, ServiceState.CREATED):
             raise ToolFailed(f"{what}: the service is {stopped.status}, but must be stopped")
         config = stopped.attrs["Config"]
         with as_tool_failure(what):
@@ -238,7 +247,7 @@ class Engine:
                 network_mode="none",
                 volumes_from=[str(stopped.id)],
                 init=True,
-                labels={**self.helper_labels, "rmqha.role": "helper"},
+                labels={**self.helper_labels, ROLE_LABEL: "helper"},
             )
             try:
                 helper.start()
@@ -267,14 +276,16 @@ class Engine:
         """Return the container of each service. Hosts and helper containers are not included."""
         label_filter: dict[str, Any] = {"label": f"{RUN_LABEL}={self.run}"}
         with as_tool_failure(f"the containers of run {self.run}"):
-            found = self.client.containers.list(all=True, ignore_removed=True, filters=label_filter)
-        return {
-            str(c.labels[SERVICE]): c for c in found if SERVICE in c.labels and c.labels.get(ROLE_LABEL) != HOST_ROLE
-        }
+            containers = self.client.containers.list(all=True, ignore_removed=True, filters=label_filter)
+        members = {}
+        for container in containers:
+            if SERVICE in container.labels and container.labels.get(ROLE_LABEL) != HOST_ROLE:
+                members[str(container.labels[SERVICE])] = container
+        return members
 
     def image_digests(self) -> Mapping[str, str]:
         """Return the image id of each service."""
-        return {service: str(c.attrs["Image"]) for service, c in self.members().items()}
+        return {service: str(container.attrs["Image"]) for service, container in self.members().items()}
 
     def services(self) -> tuple[str, ...]:
         return tuple(sorted(self.members()))
@@ -284,7 +295,8 @@ class Engine:
         wanted = ipaddress.ip_network(subnet)
         clashing = []
         for network in self.client.networks.list():
-            for pool in (network.attrs.get("IPAM") or {}).get("Config") or []:
+            addressing = network.attrs.get("IPAM") or {}
+            for pool in addressing.get("Config") or []:
                 if pool.get("Subnet") and ipaddress.ip_network(pool["Subnet"]).overlaps(wanted):
                     clashing.append(f"{network.name} ({pool['Subnet']})")
         return tuple(clashing)

@@ -25,6 +25,12 @@ OLDEST_API = (1, 41)
 ENGINE = "Docker Engine 20.10 or later, which has API 1.41"
 START_REMEDY = "start it (as root on Debian: make engine), or set DOCKER_HOST to its address"
 CHECK_TIMEOUT = 10.0
+QUOTED_CHARACTERS = 160  # of another program's error message
+
+COMPOSE_VERSION = re.compile(r"v?(?P<major>\d+)\.\S+|dev")
+"""Matches ``v2.26.1``, and the ``dev`` of a build from source, such as conda-forge's."""
+NUMBER = re.compile(r"\d+")
+"""Matches each part of the API version ``1.41``."""
 
 
 def require_engine() -> None:
@@ -47,7 +53,7 @@ def require_compose() -> str:
     """Return the version of the Compose plug-in."""
     require_client()
     code, output = _run_docker("compose", "version", "--short")
-    version = re.fullmatch(r"v?(\d+)\.\S+|dev", output)  # a build from source, such as conda-forge's, says "dev"
+    version = COMPOSE_VERSION.fullmatch(output)
     if code != 0 or version is None:
         raise UserInputError(
             "compose plug-in",
@@ -55,7 +61,7 @@ def require_compose() -> str:
             "compose v2 or later as a plug-in of the docker client",
             "install it (as root on Debian: make engine; elsewhere the package docker-compose-plugin)",
         )
-    if version[1] and int(version[1]) < 2:
+    if version["major"] and int(version["major"]) < 2:
         raise UserInputError("compose plug-in", output, "version 2 or later", "update it")
     return output.removeprefix("v")
 
@@ -65,13 +71,13 @@ def client(timeout: float) -> docker.DockerClient:
     endpoint.resolve().validate()
     _require_open_socket()
     info = _read_version(min(timeout, CHECK_TIMEOUT))
-    api = tuple(int(part) for part in re.findall(r"\d+", str(info.get("ApiVersion", ""))))
-    if not api:
+    api_version = tuple(int(part) for part in NUMBER.findall(str(info.get("ApiVersion", ""))))
+    if not api_version:
         remedy = f"{START_REMEDY}: {endpoint.HOSTS}"
         raise UserInputError(
             "docker engine", f"a response without an API version from {engine_address()}", ENGINE, remedy
         )
-    if api < OLDEST_API:
+    if api_version < OLDEST_API:
         raise UserInputError(
             "docker engine",
             f"version {info.get('Version', 'unknown')} with API {info['ApiVersion']} at {engine_address()}",
@@ -133,16 +139,21 @@ def _require_same_engine(engine: docker.DockerClient) -> None:
     """Check that the client reaches the selected engine: ``docker`` may be a wrapper that ignores its environment."""
     info = engine.info()
     # Podman invents an ID for each request (pkg/api/handlers/compat/info.go).
-    fields = ("ID",) if info.get("ID") == engine.info().get("ID") else ("Name", "DockerRootDir")
-    code, output = _run_docker("info", "--format", " ".join(f"{{{{.{name}}}}}" for name in fields))
+    has_stable_id = info.get("ID") == engine.info().get("ID")
+    fields = ("ID",) if has_stable_id else ("Name", "DockerRootDir")
+    template = " ".join("{{." + name + "}}" for name in fields)
+    code, output = _run_docker("info", "--format", template)
     if code != 0:
         raise UserInputError(
             "docker client",
-            f"an error from 'docker info' ({output[-160:]})",
+            f"an error from 'docker info' ({output[-QUOTED_CHARACTERS:]})",
             f"a client that reaches the engine at {engine_address()}",
-            "run 'docker info', then install Docker's own client in a version that matches the engine, or correct its context",
+            "run 'docker info', then install Docker's own client in a version that matches the engine, "
+            "or correct its context",
         )
-    if output.split() != " ".join(str(info.get(name, "")) for name in fields).split():
+
+    expected_output = " ".join(str(info.get(name, "")) for name in fields)
+    if output.split() != expected_output.split():
         raise UserInputError(
             "docker client",
             f"another engine ({' and '.join(fields)} {output})",
@@ -175,7 +186,8 @@ def _run_docker(*arguments: str) -> tuple[int, str]:
         return 1, f"docker {arguments[0]} did not finish within {CHECK_TIMEOUT:.0f} s"
     except OSError as error:
         return 1, f"could not run docker: {error.strerror}"
-    return result.returncode, " ".join((result.stdout if result.returncode == 0 else result.stderr).split())
+    output = result.stdout if result.returncode == 0 else result.stderr
+    return result.returncode, " ".join(output.split())
 
 
 def _format_cause(error: BaseException) -> str:
@@ -183,8 +195,9 @@ def _format_cause(error: BaseException) -> str:
     chain = list(_walk_causes(error))
     if any("timed out" in str(cause).lower() for cause in chain):
         return "timed out"
-    plain = [cause.strerror for cause in chain if isinstance(cause, OSError) and cause.strerror]
-    return " ".join(str(plain[-1] if plain else chain[-1]).split())[:160]
+    system_errors = [cause.strerror for cause in chain if isinstance(cause, OSError) and cause.strerror]
+    root_cause = system_errors[-1] if system_errors else chain[-1]
+    return " ".join(str(root_cause).split())[:QUOTED_CHARACTERS]
 
 
 def _walk_causes(error: BaseException | None) -> Iterator[BaseException]:
@@ -195,7 +208,7 @@ def _walk_causes(error: BaseException | None) -> Iterator[BaseException]:
 
 def _format_group(path: str) -> str:
     try:
-        found = Path(path).stat()
-        return f" (group id {found.st_gid}, mode {stat.S_IMODE(found.st_mode):03o})"
+        status = Path(path).stat()
+        return f" (group id {status.st_gid}, mode {stat.S_IMODE(status.st_mode):03o})"
     except OSError:
         return ""

@@ -1,9 +1,10 @@
-"""The hosts of a run, and the network that joins them.
+"""Creates the hosts of a run, and the network that joins them.
 
-A host is a container that holds a network namespace, which its services join, so its address outlives them. It has no Docker
-network. Its one interface is a veth pair to a bridge inside another container, the switch, so no packet has a path to the
-machine and no firewall rule of the machine sees one. The hosts share the switch's process namespace, which is how they hand
-it their end of the pair. Only a switch with an uplink is attached to a Docker network, which is internal.
+A host is a container that holds a network namespace, which its services join, so its address outlives them. It has no
+Docker network. Its one interface is a veth pair to a bridge inside another container, the switch, so no packet has a
+path to the machine and no firewall rule of the machine sees one. The hosts share the switch's process namespace, which
+is how they hand it their end of the pair. Only a switch with an uplink is attached to a Docker network, which is
+internal.
 """
 
 from __future__ import annotations
@@ -23,15 +24,18 @@ from pytest_rmqha.adapters.run_owner import RUN_LABEL
 from pytest_rmqha.backends.containers.adapters.engine import HOST_ROLE, ROLE_LABEL, SERVICE, Engine, as_tool_failure
 from pytest_rmqha.backends.containers.adapters.seal import REPORT, Namespace, require_sealed
 from pytest_rmqha.client.resolver import ADDRESS as RESOLVER
+from pytest_rmqha.outside import ServiceState
 from pytest_rmqha.topology import HostSpec, Topology
 
 SWITCH = "rmqha-switch"
-BRIDGE, UPLINK = "br0", "eth0"
+BRIDGE = "br0"
+UPLINK = "eth0"
 BRIDGE_MAC = "02:00:00:00:00:01"
 """Without an address of its own, a bridge changes it as ports come and go, which cuts the links between the brokers."""
 SUBNET_IN_USE = ("overlap", "is already used")  # in the errors of Docker and of Podman
-ADDED_LABEL = "rmqha.added-port"
-FIRST_PORT_INDEX, FIRST_ADDED_PORT = 100, 500
+ADDED_LABEL = "rmqha.added-port"  # marks a host that was added later, and names its port on the switch
+FIRST_ADDED_PORT = 500
+FIRST_PORT_INDEX = 100
 """If both ends of a veth pair have the same index, the kernel takes up to a second to report the carrier."""
 
 
@@ -52,6 +56,7 @@ class Host:
 
     @property
     def holder(self) -> str:
+        """The service name of the container that holds this host's network namespace."""
         return f"rmqha-host-{self.spec.address}"
 
 
@@ -61,11 +66,14 @@ class ContainerHosts:
     def __init__(
         self, engine: Engine, image: str, topology: Topology, hosts: Sequence[Host], switch_addresses: Sequence[str]
     ) -> None:
-        self._engine, self._image, self._topology = engine, image, topology
-        self._hosts, self._switch_addresses = tuple(hosts), tuple(switch_addresses)
+        self._engine = engine
+        self._image = image
+        self._topology = topology
+        self._hosts = tuple(hosts)
+        self._switch_addresses = tuple(switch_addresses)
         self._added: tuple[Host, ...] = ()
         self._subnets = [ipaddress.ip_network(subnet) for subnet in (topology.subnet, *topology.other_subnets)]
-        self._killed: dict[str, list[str]] = {}
+        self._killed: dict[str, list[str]] = {}  # for each host that is off, the other services that died with it
         self.uplink = f"rmqha-{engine.run}"
 
     def find(self, service: str) -> Host:
@@ -73,8 +81,10 @@ class ContainerHosts:
 
     def network_mode(self, service: str) -> str:
         """Return the Compose ``network_mode`` that puts a service on its host. Any other runs on the switch."""
-        holder = next((host.holder for host in (*self._hosts, *self._added) if service in host.services), SWITCH)
-        return f"container:{self._name(holder)}"
+        for host in (*self._hosts, *self._added):
+            if service in host.services:
+                return f"container:{self._container_name(host.holder)}"
+        return f"container:{self._container_name(SWITCH)}"
 
     def create_uplink(self, machine_address: str) -> bool:
         """Create the network through which the machine reaches the hosts. Return False if its subnet is in use."""
@@ -100,27 +110,37 @@ class ContainerHosts:
         return bool(self._engine.container(SWITCH).attrs["HostConfig"]["NetworkMode"] != "none")
 
     def start(self, *, with_uplink: bool) -> None:
-        """Start and connect the hosts. Raise ToolFailed unless their interfaces, routes and rules show no way out."""
+        """Start and connect the hosts. Raise ToolFailed if a packet could leave their network."""
         self._killed.clear()
         self._start_holder(SWITCH, HostSpec(SWITCH, self._switch_addresses[0]), with_uplink=with_uplink)
-        namespaces = self._start_hosts(self._hosts, 0)
-        ports = [f"port{number}" for number in range(len(self._hosts))] + [UPLINK] * with_uplink
+        host_namespaces = self._start_hosts(self._hosts, first_port=0)
+        switch_namespace = self._create_bridge(with_uplink=with_uplink)
+        require_sealed([switch_namespace, *host_namespaces])
+
+    def _create_bridge(self, *, with_uplink: bool) -> Namespace:
+        """Join the hosts' ports, and the uplink if there is one, in a bridge on the switch."""
+        ports = [f"port{number}" for number in range(len(self._hosts))]
         script = [f"ip link add {BRIDGE} address {BRIDGE_MAC} type bridge mcast_snooping 0", f"ip link set {BRIDGE} up"]
-        script += [f"ip addr flush dev {UPLINK}"] * with_uplink
+        if with_uplink:
+            ports.append(UPLINK)
+            script.append(f"ip addr flush dev {UPLINK}")
         script += [f"ip link set {port} master {BRIDGE} up" for port in ports]
-        report = self._run(SWITCH, [*script, *self._address_script(BRIDGE, self._switch_addresses), REPORT])
-        require_sealed([Namespace("the switch", report, {BRIDGE, *ports}), *namespaces])
+        script += self._address_script(BRIDGE, self._switch_addresses)
+        report = self._run(SWITCH, [*script, REPORT])
+        return Namespace("the switch", report, {BRIDGE, *ports})
 
     def add(self, hosts: Sequence[Host]) -> None:
         """Connect further hosts to the running network, until ``remove_added``."""
         self._added = tuple(hosts)
         require_sealed(self._start_hosts(hosts, FIRST_ADDED_PORT))
-        self._run(SWITCH, [f"ip link set port{FIRST_ADDED_PORT + n} master {BRIDGE} up" for n in range(len(hosts))])
+        port_numbers = range(FIRST_ADDED_PORT, FIRST_ADDED_PORT + len(hosts))
+        self._run(SWITCH, [f"ip link set port{number} master {BRIDGE} up" for number in port_numbers])
 
     def remove_added(self) -> None:
         filters: dict[str, Any] = {"label": [f"{RUN_LABEL}={self._engine.run}", ADDED_LABEL]}
         with as_tool_failure("could not remove the application's hosts"), ThreadPoolExecutor() as pool:
-            if holders := self._engine.client.containers.list(all=True, filters=filters):
+            holders = self._engine.client.containers.list(all=True, filters=filters)
+            if holders:
                 # The kernel removes a namespace's interfaces only later, and the next host needs the port's name.
                 self._run(SWITCH, [f"ip link del {holder.labels[ADDED_LABEL]} || true" for holder in holders])
                 list(pool.map(lambda holder: holder.remove(force=True), holders))
@@ -131,34 +151,37 @@ class ContainerHosts:
         with ThreadPoolExecutor(max_workers=len(hosts)) as pool:
             reports = pool.map(self._start_host, range(first_port, first_port + len(hosts)), hosts)
         return [
-            Namespace(f"host {host.spec.name}", report, {host.spec.interface}, self._topology.gateway)
+            Namespace(
+                name=f"host {host.spec.name}",
+                report=report,
+                interfaces={host.spec.interface},
+                gateway=self._topology.gateway,
+            )
             for host, report in zip(hosts, reports, strict=True)
         ]
 
     def list_misplaced(self, services: Sequence[str]) -> list[str]:
         """Return the services whose container was not created in the namespace of its host."""
-
-        def is_placed(service: str) -> bool:
-            wanted = self.network_mode(service)
-            holder = self._engine.client.containers.get(wanted.partition(":")[2])
-            return self._engine.container(service).attrs["HostConfig"]["NetworkMode"] in (
-                wanted,
-                f"container:{holder.id}",
-            )
-
         with as_tool_failure("could not inspect the hosts"):
-            return [service for service in services if not is_placed(service)]
+            return [service for service in services if not self._is_on_its_host(service)]
+
+    def _is_on_its_host(self, service: str) -> bool:
+        expected_mode = self.network_mode(service)
+        holder = self._engine.client.containers.get(expected_mode.removeprefix("container:"))
+        actual_mode = self._engine.container(service).attrs["HostConfig"]["NetworkMode"]
+        return actual_mode in (expected_mode, f"container:{holder.id}")
 
     def power_off(self, service: str) -> None:
         """Kill every service on the host of ``service``, and take its addresses away."""
         host = self.find(service)
-        beside = [one for one in host.services if one != service and self._engine.state(one) in ("running", "paused")]
-        self._killed.setdefault(host.holder, []).extend(beside)
-        for one in (service, *beside):
-            self._engine.kill(one)
-        self._run(
-            host.holder, [f"ip link set {shlex.quote(host.spec.interface)} down", "ip -4 addr flush scope global"]
-        )
+        alive_states = (ServiceState.RUNNING, ServiceState.FROZEN)
+        neighbours = [name for name in host.services if name != service and self._engine.state(name) in alive_states]
+        self._killed.setdefault(host.holder, []).extend(neighbours)
+        for name in (service, *neighbours):
+            self._engine.kill(name)
+
+        interface = shlex.quote(host.spec.interface)
+        self._run(host.holder, [f"ip link set {interface} down", "ip -4 addr flush scope global"])
         # Toxiproxy cannot close a proxy while it dials this host. Without a neighbour entry, a dial fails within 3 s.
         self._run(SWITCH, [f"ip neigh flush to {host.spec.address}"])
 
@@ -168,8 +191,8 @@ class ContainerHosts:
         if host.holder not in self._killed:
             return
         self._run(host.holder, self._up_script(host))
-        for one in self._killed.pop(host.holder):
-            self._engine.start(one)
+        for neighbour in self._killed.pop(host.holder):
+            self._engine.start(neighbour)
 
     def is_shared(self, service: str) -> bool:
         return len(self.find(service).services) > 1
@@ -177,48 +200,48 @@ class ContainerHosts:
     def answer(self, address: str, port: int) -> str:
         return dialling.probe(address, port)
 
-    def _name(self, holder: str) -> str:
+    def _container_name(self, holder: str) -> str:
         return f"rmqha-{self._engine.run}-{holder.removeprefix('rmqha-')}"
 
     def _start_holder(self, holder: str, spec: HostSpec, *, with_uplink: bool = False, added_port: str = "") -> None:
         client = self._engine.client
-        added = {ADDED_LABEL: added_port} if added_port else {}
-        attached = {self.uplink: client.api.create_endpoint_config(ipv4_address=spec.address)}
+        labels = {**self._engine.helper_labels, ROLE_LABEL: HOST_ROLE, SERVICE: holder}
+        if added_port:
+            labels[ADDED_LABEL] = added_port
+        uplink_config = {self.uplink: client.api.create_endpoint_config(ipv4_address=spec.address)}
         with as_tool_failure(f"could not start the host {spec.name}"):
             client.containers.create(
                 self._image,
                 entrypoint=["python3", "-m", "rmqha_client.resolver"],
-                name=self._name(holder),
+                name=self._container_name(holder),
                 hostname=spec.name,
                 network=self.uplink if with_uplink else "none",
-                networking_config=attached if with_uplink else None,
-                pid_mode=None if holder == SWITCH else f"container:{self._name(SWITCH)}",
+                networking_config=uplink_config if with_uplink else None,
+                pid_mode=None if holder == SWITCH else f"container:{self._container_name(SWITCH)}",
                 cap_add=["NET_ADMIN"],
                 sysctls={**dict(spec.sysctls), "net.ipv4.ip_forward": "0"},
-                labels={**self._engine.helper_labels, ROLE_LABEL: HOST_ROLE, SERVICE: holder, **added},
+                labels=labels,
                 use_config_proxy=False,
             ).start()
 
     def _start_host(self, number: int, host: Host) -> str:
-        self._start_holder(host.holder, host.spec, added_port=f"port{number}" if host in self._added else "")
+        """Start a host, connect it to the switch's port of this number, and return the output of ``REPORT``."""
+        port = f"port{number}"
+        self._start_holder(host.holder, host.spec, added_port=port if host in self._added else "")
+
         interface = shlex.quote(host.spec.interface)
-        resolver_file = "".join(f"nameserver {one}\n" for one in host.spec.nameservers or (RESOLVER,))
+        nameservers = host.spec.nameservers or (RESOLVER,)
+        resolver_file = "".join(f"nameserver {address}\n" for address in nameservers)
         script = [
             'printf %s "$1" >/etc/hosts; printf %s "$2" >/etc/resolv.conf',
-            f"ip link add name {interface} type veth peer name port{number} index {FIRST_PORT_INDEX + number} netns 1",
+            # Process 1 belongs to the switch, so "netns 1" puts the other end of the pair there.
+            f"ip link add name {interface} type veth peer name {port} index {FIRST_PORT_INDEX + number} netns 1",
             f"ip link set {interface} addrgenmode none 2>/dev/null || true",
             *self._up_script(host),
+            *_render_nft_commands(host),
+            REPORT,
         ]
-        nat = [f"ip daddr {to} tcp dport {port} dnat to {via};" for (to, port), via in host.redirects.items()]
-        nat += [f"ip daddr {to} udp dport {port} dnat to {RESOLVER}:53;" for to, port in host.replaced_nameservers]
-        if nat:
-            chain = f"chain output {{ type nat hook output priority -100; {' '.join(nat)} }}"
-            script.append(f"nft 'table ip rmqha_links {{ {chain}; }}'")
-        if host.counted_ports:
-            rules = (f"tcp dport {port} tcp flags syn counter;" for port in host.counted_ports)
-            chain = f"chain output {{ type filter hook output priority 0; {' '.join(rules)} }}"
-            script.append(f"nft 'table ip rmqha_attempts {{ {chain}; }}'")
-        return self._run(host.holder, [*script, REPORT], host.hosts_file, resolver_file)
+        return self._run(host.holder, script, host.hosts_file, resolver_file)
 
     def _up_script(self, host: Host) -> list[str]:
         interface = shlex.quote(host.spec.interface)
@@ -230,9 +253,38 @@ class ContainerHosts:
 
     def _address_script(self, interface: str, addresses: Sequence[str]) -> list[str]:
         """Return the commands that assign the addresses and make every subnet reachable on the same link."""
-        own = [next(net for net in self._subnets if ipaddress.ip_address(address) in net) for address in addresses]
-        script = [f"ip addr replace {a}/{net.prefixlen} dev {interface}" for a, net in zip(addresses, own, strict=True)]
-        return script + [f"ip route replace {net} dev {interface}" for net in self._subnets if net not in own]
+        script = []
+        own_subnets = []
+        for address in addresses:
+            subnet = next(subnet for subnet in self._subnets if ipaddress.ip_address(address) in subnet)
+            own_subnets.append(subnet)
+            script.append(f"ip addr replace {address}/{subnet.prefixlen} dev {interface}")
+        for subnet in self._subnets:
+            if subnet not in own_subnets:
+                script.append(f"ip route replace {subnet} dev {interface}")
+        return script
 
     def _run(self, holder: str, script: Sequence[str], *arguments: str) -> str:
         return self._engine.run_on_host(holder, "\n".join(script), *arguments).require(f"set-up of {holder}")
+
+
+def _render_nft_commands(host: Host) -> list[str]:
+    """Return the commands that redirect and count the host's outgoing traffic."""
+    redirections = []
+    for (address, port), proxy in host.redirects.items():
+        redirections.append(f"ip daddr {address} tcp dport {port} dnat to {proxy};")
+    for address, port in host.replaced_nameservers:
+        redirections.append(f"ip daddr {address} udp dport {port} dnat to {RESOLVER}:53;")
+    counters = [f"tcp dport {port} tcp flags syn counter;" for port in host.counted_ports]
+
+    commands = []
+    if redirections:
+        commands.append(_render_output_table("rmqha_links", redirections, chain_type="nat", priority=-100))
+    if counters:
+        commands.append(_render_output_table("rmqha_attempts", counters, chain_type="filter", priority=0))
+    return commands
+
+
+def _render_output_table(table: str, rules: Sequence[str], *, chain_type: str, priority: int) -> str:
+    chain = f"chain output {{ type {chain_type} hook output priority {priority}; {' '.join(rules)} }}"
+    return f"nft 'table ip {table} {{ {chain}; }}'"

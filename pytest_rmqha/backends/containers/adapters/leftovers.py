@@ -17,8 +17,8 @@ from pytest_rmqha.backends.containers.adapters.engine import HOST_ROLE, ROLE_LAB
 from pytest_rmqha.backends.containers.adapters.hosts import SWITCH
 from pytest_rmqha.errors import ToolFailed
 
-KEPT = "rmqha.kept"
-STALL_ROLE = "disk-stall"
+KEPT = "rmqha.kept"  # the label of the volume that marks a run as kept
+STALL_ROLE = "disk-stall"  # the role of a helper that must be stopped gently, to undo its work
 
 
 @dataclass(frozen=True)
@@ -32,26 +32,30 @@ class LeftoverRun:
 
     @property
     def has_containers(self) -> bool:
-        return any(map(_is_container, self.resources))
+        return any(_is_container(resource) for resource in self.resources)
 
 
 def find_runs(run: str = "") -> list[LeftoverRun]:
     """Return all runs, or the named one."""
     client = endpoint.connect(timeout=60)
     label_filter: dict[str, Any] = {"label": f"{RUN_LABEL}={run}" if run else RUN_LABEL}
-    resources: dict[str, list[Any]] = {}
-    labels: dict[str, dict[str, str]] = {}
-    for resource in [
+    resources = [
         *client.containers.list(all=True, ignore_removed=True, filters=label_filter),
         *client.networks.list(filters=label_filter),
         *client.volumes.list(filters=label_filter),
-    ]:
-        own_labels = _labels(resource)
-        resources.setdefault(own_labels[RUN_LABEL], []).append(resource)
-        labels[own_labels[RUN_LABEL]] = {**own_labels, **labels.get(own_labels[RUN_LABEL], {})}
-    return [
-        LeftoverRun(run, owner_is_alive(labels[run]), tuple(resources[run]), KEPT in labels[run]) for run in resources
     ]
+    by_run: dict[str, list[Any]] = {}
+    for resource in resources:
+        name = _labels(resource)[RUN_LABEL]
+        by_run.setdefault(name, []).append(resource)
+    return [_inspect_run(name, run_resources) for name, run_resources in by_run.items()]
+
+
+def _inspect_run(name: str, resources: list[Any]) -> LeftoverRun:
+    labels: dict[str, str] = {}
+    for resource in reversed(resources):  # where labels differ, the first resource decides
+        labels.update(_labels(resource))
+    return LeftoverRun(name=name, alive=owner_is_alive(labels), resources=tuple(resources), kept=KEPT in labels)
 
 
 def remove(run: LeftoverRun, say: Callable[[str], None]) -> bool:
@@ -72,9 +76,10 @@ def take_down(run: str) -> None:
 
 
 def _take_down(run: str) -> None:
-    for left in find_runs(run):
-        resources = tuple(resource for resource in left.resources if KEPT not in _labels(resource))
-        if errors := _remove_resources(replace(left, resources=resources), lambda _: None):
+    for leftover in find_runs(run):
+        resources = tuple(resource for resource in leftover.resources if KEPT not in _labels(resource))
+        errors = _remove_resources(replace(leftover, resources=resources), lambda _: None)
+        if errors:
             raise ToolFailed("; ".join(errors))
 
 
@@ -82,37 +87,47 @@ def _remove_resources(run: LeftoverRun, say: Callable[[str], None]) -> list[str]
     """Return an error message for each resource that could not be removed."""
     errors = []
 
-    def remove_one(resource: Any) -> None:
+    def try_to_remove(resource: Any) -> None:
         name = f"{getattr(resource, 'name', resource.id)} of run {run.name}"
         try:
-            if _is_container(resource):
-                resource.remove(force=True, v=True)
-            else:
-                _disconnect_all(resource)
-                resource.remove()
+            _remove_resource(resource)
         except docker.errors.NotFound:
             return
         except docker.errors.APIError as error:
-            errors.append(message := f"could not remove {name}: {error.explanation or error}")
+            message = f"could not remove {name}: {error.explanation or error}"
+            errors.append(message)
             say(message)
         else:
             say(f"removed {name}")
 
-    # A helper that is killed leaves its disk frozen, and a broker that writes to it cannot be killed.
-    for stall in (resource for resource in run.resources if _labels(resource).get("rmqha.role") == STALL_ROLE):
-        with contextlib.suppress(docker.errors.APIError):
-            stall.stop(timeout=10)
+    _stop_stalls(run.resources)
     with ThreadPoolExecutor(max_workers=8) as pool:
         for containers in _order_for_removal(filter(_is_container, run.resources)):
-            list(pool.map(remove_one, containers))
+            list(pool.map(try_to_remove, containers))
         for resource in run.resources:
             if not _is_container(resource):
-                remove_one(resource)
+                try_to_remove(resource)
     return errors
 
 
+def _stop_stalls(resources: Iterable[Any]) -> None:
+    """Stop the helpers that stall disks. A killed one leaves its disk frozen, and its broker impossible to kill."""
+    for resource in resources:
+        if _labels(resource).get(ROLE_LABEL) == STALL_ROLE:
+            with contextlib.suppress(docker.errors.APIError):
+                resource.stop(timeout=10)
+
+
+def _remove_resource(resource: Any) -> None:
+    if _is_container(resource):
+        resource.remove(force=True, v=True)
+    else:
+        _disconnect_all(resource)
+        resource.remove()
+
+
 def _order_for_removal(containers: Iterable[Any]) -> tuple[list[Any], ...]:
-    """Return the services, the hosts and the switch. Podman removes no container whose namespaces another has joined."""
+    """Return the services, the hosts and the switch. Podman removes no container whose namespaces are in use."""
     services = []
     hosts = []
     switches = []
@@ -132,7 +147,9 @@ def _is_container(resource: Any) -> bool:
 
 
 def _labels(resource: Any) -> dict[str, str]:
-    return dict(resource.labels if hasattr(resource, "labels") else (resource.attrs.get("Labels") or {}))
+    if hasattr(resource, "labels"):  # only containers have this property
+        return dict(resource.labels)
+    return dict(resource.attrs.get("Labels") or {})
 
 
 def _disconnect_all(resource: Any) -> None:

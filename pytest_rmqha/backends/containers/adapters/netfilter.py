@@ -15,6 +15,15 @@ from pytest_rmqha.errors import ToolFailed
 
 TABLE = "rmqha_fault"
 HOOKS = ("input", "output")
+PACKET_COUNTER = re.compile(r"packets (\d+)")
+"""Matches the count in ``counter packets 12 bytes 720``."""
+PUNCTUATION = re.compile(r"\W")
+"""Matches the dots and the colon in ``10.0.0.1:5672``."""
+
+
+def sum_packets(listing: str) -> int:
+    """Return the total of the packet counters in the output of ``nft list``."""
+    return sum(int(count) for count in PACKET_COUNTER.findall(listing))
 
 
 @dataclass(frozen=True)
@@ -33,8 +42,8 @@ class _Rules:
         return result.out
 
     def _count_packets(self, family: str, table: str) -> int | None:
-        out = self._run(f"nft list tables; nft list table {family} {table} 2>/dev/null || true", "listed")
-        return sum(int(n) for n in re.findall(r"packets (\d+)", out)) if table in out else None
+        listing = self._run(f"nft list tables; nft list table {family} {table} 2>/dev/null || true", "listed")
+        return sum_packets(listing) if table in listing else None
 
 
 class PacketFilter(_Rules):
@@ -50,10 +59,10 @@ class PacketFilter(_Rules):
         lines = [f"create table inet {TABLE}", f"table inet {TABLE} {{"]
         for hook in HOOKS:
             lines.append(f"  chain {hook} {{\n    type filter hook {hook} priority -10; policy accept;")
-            lines += [f"    {match} counter drop" for where, match in rules if where == hook]
+            lines += [f"    {match} counter drop" for rule_hook, match in rules if rule_hook == hook]
             lines.append("  }")
         lines.append("}")
-        script = "nft -f - <<'END'\n" + "\n".join(lines) + "\nEND\nnft list table inet " + TABLE
+        script = _install_script(lines, f"inet {TABLE}")
         self._run(script, "installed", lambda out: out.count(" drop") == len(rules))
 
     def lift(self) -> None:
@@ -76,7 +85,7 @@ class NetworkRedirect(_Rules):
 
     @property
     def _table(self) -> str:
-        return "rmqha_detour_" + re.sub(r"\W", "_", self.target)
+        return "rmqha_detour_" + PUNCTUATION.sub("_", self.target)
 
     def put(self) -> None:
         address, port = self.target.split(":")
@@ -88,8 +97,8 @@ class NetworkRedirect(_Rules):
             "  }",
             "}",
         ]
-        script = "nft -f - <<'END'\n" + "\n".join(lines) + f"\nEND\nnft list table ip {self._table}\n"
-        self._run(script + _reset_script(self.target), "installed", lambda out: "dnat to" in out)
+        script = _install_script(lines, f"ip {self._table}") + "\n" + _reset_script(self.target)
+        self._run(script, "installed", lambda out: "dnat to" in out)
 
     def lift(self) -> None:
         """Remove the redirection, if there is one. Raise ToolFailed if it remains."""
@@ -100,12 +109,19 @@ class NetworkRedirect(_Rules):
         return self._count_packets("ip", self._table)
 
 
+def _install_script(lines: Sequence[str], table: str) -> str:
+    """Return a script that loads the rules in one transaction, and then prints their table."""
+    return "\n".join(["nft -f - <<'END'", *lines, "END", f"nft list table {table}"])
+
+
 def _reset_script(target: str) -> str:
     """Return a script that closes the connections to ``target``, redirected ones too, and fails if one remains."""
     address, port = target.split(":")
-    to = f"state connected dst {address} dport = {port}"
+    selection = f"state connected dst {address} dport = {port}"
+    list_local_ends = f"ss -Htn {selection} | awk '{{print $4}}'"
+    # Clients reconnect at once, so only a connection that existed before counts as remaining.
     return (
-        f"old=$(ss -Htn {to} | awk '{{print $4}}'); ss -K {to} >/dev/null; sleep 0.2\n"
-        f"for one in $old; do if ss -Htn {to} | awk '{{print $4}}' | grep -Fxq \"$one\"; "
+        f"old=$({list_local_ends}); ss -K {selection} >/dev/null; sleep 0.2\n"
+        f'for one in $old; do if {list_local_ends} | grep -Fxq "$one"; '
         'then echo "still connected: $one" >&2; exit 9; fi; done'
     )

@@ -1,6 +1,7 @@
 """Chooses the limit of open files for members whose Compose file sets none.
 
-Engines default to anything from 1 024, which starves a broker, to a billion, for which Erlang and HAProxy allocate tables.
+Engines default to anything from 1 024, which starves a broker, to a billion, for which Erlang and HAProxy allocate
+tables.
 """
 
 from __future__ import annotations
@@ -11,7 +12,7 @@ from typing import Any
 import docker.errors
 import docker.types
 
-from pytest_rmqha.backends.containers.adapters.engine import ENGINE_ERRORS, run_once
+from pytest_rmqha.backends.containers.adapters.engine import ENGINE_ERRORS, ROLE_LABEL, run_once
 from pytest_rmqha.errors import ToolFailed
 
 LIMITS = {"broker": 65_536, "balancer": 524_288}
@@ -31,6 +32,14 @@ def granted_limits(client: Any, image: str, labels: Mapping[str, str]) -> dict[s
 
 
 def _hard_limit(client: Any, image: str, labels: Mapping[str, str], wanted: int | None) -> int:
+    """Return the hard limit in a container that asks for ``wanted`` open files, or for the engine's default."""
     ulimits = [docker.types.Ulimit(name="nofile", soft=wanted, hard=wanted)] if wanted else []
-    entrypoint, labels = ["sh", "-c", "ulimit -Hn"], {**labels, "rmqha.role": "helper"}
-    return int(run_once(client, image, within=20, entrypoint=entrypoint, ulimits=ulimits, labels=labels)[1])
+    _, output = run_once(
+        client,
+        image,
+        within=20,
+        entrypoint=["sh", "-c", "ulimit -Hn"],
+        ulimits=ulimits,
+        labels={**labels, ROLE_LABEL: "helper"},
+    )
+    return int(output)

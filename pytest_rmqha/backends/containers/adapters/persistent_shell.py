@@ -19,17 +19,20 @@ from pytest_rmqha.backends.containers.adapters.streams import close_stream
 from pytest_rmqha.errors import ToolFailed
 
 TIMEOUT = 5.0  # seconds per call
-END = b"\0"
+END = b"\0"  # LOOP prints it before and after the exit code
 # The loop ends when its input closes. The command is sent as input, too: a permanent "haproxy" in the shell's command
 # line would hide a dead HAProxy from a keepalived check that uses ``pgrep -f haproxy``.
 LOOP = r"""while IFS= read -r asked; do eval "$asked" </dev/null; printf '\0%s\0' $?; done"""
+READ_ONLY = "the connection to the engine is read-only"
 
 
 class PersistentShell:
     """Runs ``command`` repeatedly in one container. The shell is restarted after any error."""
 
     def __init__(self, api: Any, container: str, command: Sequence[str]) -> None:
-        self._api, self._container, self._command = api, container, tuple(command)
+        self._api = api
+        self._container = container
+        self._command = tuple(command)
         self._stream: tuple[Any, io.BufferedReader] | None = None
         self._is_read_only = False
         self._lock = threading.Lock()
@@ -52,15 +55,16 @@ class PersistentShell:
                     self._close()
 
     def _open(self) -> tuple[Any, io.BufferedReader]:
+        """Start the shell, and return the socket for its input and a reader for its output."""
         if self._is_read_only:
-            raise ToolFailed("the connection to the engine is read-only")
+            raise ToolFailed(READ_ONLY)
         created = self._api.exec_create(self._container, ["sh", "-c", LOOP], stdin=True)
         raw = self._api.exec_start(created["Id"], socket=True)
         socket = getattr(raw, "_sock", None)
         if socket is None:  # an SSH connection
             self._is_read_only = True
             close_stream(raw)
-            return self._open()
+            raise ToolFailed(READ_ONLY)
         self._close_stream = weakref.finalize(self, close_stream, raw)  # an engine drops its shells unclosed
         socket.settimeout(TIMEOUT)
         return socket, io.BufferedReader(raw)
@@ -77,12 +81,17 @@ class PersistentShell:
 
 
 def _read_result(reader: io.BufferedReader) -> ExecResult:
-    out, err = bytearray(), bytearray()
+    out = bytearray()
+    err = bytearray()
     while out.count(END) < 2:
-        head = reader.read(FRAME_HEADER.size)
-        if len(head) < FRAME_HEADER.size:
+        header = reader.read(FRAME_HEADER.size)
+        if len(header) < FRAME_HEADER.size:
             raise ToolFailed("the shell closed its output")
-        kind, size = FRAME_HEADER.unpack(head)
-        (err if kind == STDERR else out).extend(reader.read(size))
+        stream_number, size = FRAME_HEADER.unpack(header)
+        payload = reader.read(size)
+        if stream_number == STDERR:
+            err.extend(payload)
+        else:
+            out.extend(payload)
     stdout, code, _ = bytes(out).split(END)
     return ExecResult(int(code), stdout.decode(errors="replace"), err.decode(errors="replace"))

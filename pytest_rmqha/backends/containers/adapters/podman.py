@@ -22,6 +22,7 @@ SHARED_FILES = {
     "/etc/hosts": "/etc/hosts",
     "/etc/resolv.conf": "/etc/resolv.conf",
 }
+# The host's name is written into its other two files as well, so that one search shows what the service shares.
 MARK_FILES = f"echo '# {NAME}' | tee -a /etc/hosts /etc/resolv.conf"
 
 
@@ -40,6 +41,7 @@ def require_shared_identity(client: docker.DockerClient, image: str, labels: Map
         removal.callback(host.remove, force=True)
         host.start()
         host.exec_run(["sh", "-c", MARK_FILES])
+
         service = client.containers.create(
             image,
             entrypoint=["grep", "--no-messages", "--files-with-matches", NAME, *SHARED_FILES],
@@ -50,7 +52,8 @@ def require_shared_identity(client: docker.DockerClient, image: str, labels: Map
         service.start()
         service.wait(timeout=30)
         inherited = bytes(service.logs()).decode(errors="replace").split()
-    if missing := [name for path, name in SHARED_FILES.items() if path not in inherited]:
+    missing = [name for path, name in SHARED_FILES.items() if path not in inherited]
+    if missing:
         raise ToolFailed(
             f"with this Podman, a container that joins the network of another does not get its {format_list(missing)}, "
             "so the brokers cannot find each other"

@@ -7,6 +7,7 @@ its own subclass, every status is checked, and every change is read back.
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
+from http import HTTPStatus
 from typing import Any
 
 import requests
@@ -18,33 +19,41 @@ from pytest_rmqha.errors import ToolFailed
 
 CLOSED = "closed:"  # prefix that ``close`` adds to the upstream of a disabled proxy, and ``enable`` removes
 NO_WEB_PROXY = {"http": None, "all": None}  # a proxy from the environment cannot reach the members of a run
+QUOTED_CHARACTERS = 200  # of a response in an error message
 
 
 class Proxies:
     """The proxies of one server. A change that the server does not confirm raises ToolFailed."""
 
     def __init__(self, host: str, port: int = 8474, timeout: float = 3) -> None:
-        self.host, self.port, self.timeout = host, port, timeout
+        self.host = host
+        self.port = port
+        self.timeout = timeout
 
     def _request(self, method: str, path: str, body: Any = None, *, patience: int = 1) -> Any:
+        """Send a request and return the decoded response. ``patience`` multiplies the time-out."""
+        what = f"toxiproxy: {method} {path}"
         options: dict[str, Any] = {"timeout": patience * self.timeout, "proxies": NO_WEB_PROXY}
-        options |= {} if body is None else {"json": body}
+        if body is not None:
+            options["json"] = body
+
         try:
             host, port = http.locate(self.host, self.port, self.timeout)
             consumer = type("Consumer", (APIConsumer,), {"host": host, "port": port})
             response = getattr(consumer, method.lower())(path, **options)
         except requests.RequestException as error:
-            raise ToolFailed(f"toxiproxy: {method} {path}: {type(error).__name__}") from error
+            raise ToolFailed(f"{what}: {type(error).__name__}") from error
         except (InvalidToxic, NotFound, ProxyExists) as error:
             if method == "DELETE" and isinstance(error, NotFound):
                 return None
-            raise ToolFailed(f"toxiproxy: {method} {path}: {type(error).__name__} {str(error)[:200]}") from error
-        if response.status_code >= 400:
-            raise ToolFailed(f"toxiproxy: {method} {path}: {response.status_code} {response.text[:200]}")
+            raise ToolFailed(f"{what}: {type(error).__name__} {str(error)[:QUOTED_CHARACTERS]}") from error
+
+        if response.status_code >= HTTPStatus.BAD_REQUEST:
+            raise ToolFailed(f"{what}: {response.status_code} {response.text[:QUOTED_CHARACTERS]}")
         try:
             return response.json() if response.content else None
         except ValueError as error:
-            raise ToolFailed(f"toxiproxy: {method} {path}: not JSON: {response.text[:200]!r}") from error
+            raise ToolFailed(f"{what}: not JSON: {response.text[:QUOTED_CHARACTERS]!r}") from error
 
     def version(self) -> str:
         response = self._request("GET", "/version")
@@ -52,9 +61,10 @@ class Proxies:
 
     def populate(self, proxies: Sequence[Mapping[str, Any]]) -> None:
         """Create the proxies (name, listen, upstream, enabled) in one call."""
-        self._request("POST", "/populate", [dict(p) for p in proxies])
+        self._request("POST", "/populate", [dict(proxy) for proxy in proxies])
         current = self._request("GET", "/proxies")
-        if missing := [p["name"] for p in proxies if p["name"] not in current]:
+        missing = [proxy["name"] for proxy in proxies if proxy["name"] not in current]
+        if missing:
             raise ToolFailed(f"toxiproxy did not create {', '.join(missing)}")
 
     def read(self, name: str) -> Mapping[str, Any]:
@@ -78,7 +88,8 @@ class Proxies:
         self._request("POST", f"/proxies/{name}", wanted)
         current = self.read(name)
         if any(current[key] != value for key, value in wanted.items()):
-            raise ToolFailed(f"toxiproxy: proxy {name} was not {'enabled' if on else 'disabled'} as requested")
+            state = "enabled" if on else "disabled"
+            raise ToolFailed(f"toxiproxy: proxy {name} was not {state} as requested")
 
     def close(self, names: Sequence[str]) -> None:
         """Disable the proxies in one call, within milliseconds; separate calls take about 60 ms.
@@ -87,7 +98,8 @@ class Proxies:
         upstream gets the prefix ``CLOSED``.
         """
         current = self._request("GET", "/proxies")
-        if missing := [name for name in names if name not in current]:
+        missing = [name for name in names if name not in current]
+        if missing:
             raise ToolFailed(f"toxiproxy: cannot close {', '.join(missing)}: no such proxy")
         closed = [
             {
@@ -100,19 +112,20 @@ class Proxies:
         ]
         self._request("POST", "/populate", closed, patience=5)  # a proxy that is dialling a dead host takes 3 s to stop
         current = self._request("GET", "/proxies")
-        if still := [name for name in names if current[name]["enabled"]]:
-            raise ToolFailed(f"toxiproxy: still enabled after being closed: {', '.join(still)}")
+        still_enabled = [name for name in names if current[name]["enabled"]]
+        if still_enabled:
+            raise ToolFailed(f"toxiproxy: still enabled after being closed: {', '.join(still_enabled)}")
 
     def add_toxic(self, proxy: str, toxic: str, kind: str, stream: str, attributes: Mapping[str, Any]) -> None:
         body = {"name": toxic, "type": kind, "stream": stream, "toxicity": 1.0, "attributes": dict(attributes)}
         self._request("POST", f"/proxies/{proxy}/toxics", body)
-        if toxic not in [t["name"] for t in self.read(proxy)["toxics"]]:
+        if toxic not in self.toxics(proxy):
             raise ToolFailed(f"toxiproxy: toxic {toxic} is not on proxy {proxy} after it was added")
 
     def remove_toxic(self, proxy: str, toxic: str) -> None:
         self._request("DELETE", f"/proxies/{proxy}/toxics/{toxic}")
-        if toxic in [t["name"] for t in self.read(proxy)["toxics"]]:
+        if toxic in self.toxics(proxy):
             raise ToolFailed(f"toxiproxy: toxic {toxic} is still on proxy {proxy} after it was removed")
 
     def toxics(self, proxy: str) -> tuple[str, ...]:
-        return tuple(t["name"] for t in self.read(proxy)["toxics"])
+        return tuple(toxic["name"] for toxic in self.read(proxy)["toxics"])

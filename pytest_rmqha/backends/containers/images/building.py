@@ -34,6 +34,7 @@ GO_VERSION = re.compile(r"\bgo(\d+)\.(\d+)")
 ARCHIVE = "http://archive.debian.org/debian"
 RETIRED_SUITES = ("bullseye",)
 """The security repositories of these suites are gone, but Debian's images still name them."""
+# Takes a suite and mirrors, and points apt at the main repository of the first mirror that serves the suite.
 USE_MAIN_REPOSITORY = r"""set -eu
 suite=$1
 shift
@@ -53,13 +54,16 @@ exit 1
 def build(
     client: docker.DockerClient, spec: ImageSpec, more: Mapping[str, bytes], arguments: Mapping[str, str], say: Log
 ) -> None:
-    """Build one image, reusing cached layers and reporting progress. Its base must be on the engine."""
+    """Build one image, reusing cached layers and reporting progress. Its base must be on the engine.
+
+    ``more`` adds or replaces files in the spec's build context, and ``arguments`` are the build arguments.
+    """
     # The SDK would run every credential helper of the user, and fail if one does. It has no option to prevent that.
     client.api._set_auth_headers = lambda _headers: None  # type: ignore[attr-defined]
     output: list[str] = []
-    last = time.monotonic()
+    reported_at = time.monotonic()
     try:
-        for event in client.api.build(
+        events = client.api.build(
             fileobj=context_archive({**spec.context, **more}),
             custom_context=True,
             tag=spec.tag,
@@ -69,15 +73,27 @@ def build(
             decode=True,
             buildargs=dict(arguments),
             labels={"rmqha.image": spec.role},
-        ):
+        )
+        for event in events:
             if "error" in event:
-                raise ToolFailed(f"building {spec.tag} failed: {event['error']}\n{''.join(output[-15:])}")
+                raise _explain_failed_build(spec, event["error"], output)
             output.append(str(event.get("stream", "")))
-            if time.monotonic() - last > PROGRESS_INTERVAL:
-                last = time.monotonic()
-                say(f"{spec.role}: still building ({' '.join(''.join(output[-3:]).split())[-70:]})")
+            if time.monotonic() - reported_at > PROGRESS_INTERVAL:
+                reported_at = time.monotonic()
+                say(f"{spec.role}: still building ({_format_progress(output)})")
     except (docker.errors.DockerException, requests.exceptions.RequestException) as error:
-        raise ToolFailed(f"building {spec.tag} failed: {error}\n{''.join(output[-15:])}") from error
+        raise _explain_failed_build(spec, error, output) from error
+
+
+def _explain_failed_build(spec: ImageSpec, reason: object, output: Sequence[str]) -> ToolFailed:
+    last_output = "".join(output[-15:])
+    return ToolFailed(f"building {spec.tag} failed: {reason}\n{last_output}")
+
+
+def _format_progress(output: Sequence[str]) -> str:
+    """Return the end of a build's output, on one short line."""
+    last_words = "".join(output[-3:]).split()
+    return " ".join(last_words)[-70:]
 
 
 def context_archive(context: Mapping[str, bytes]) -> io.BytesIO:
@@ -145,10 +161,15 @@ def toxiproxy_server(say: Log) -> bytes:
 
 
 def _find_go(say: Log) -> str:
-    """Return a Go that is recent enough or else any Go, which is installed if there is none and that is possible."""
-    installed = [go for go in map(shutil.which, ("go", GO_FALLBACK)) if go]
+    """Return the path of Go, preferring a recent one. If there is none, try to install it."""
+    candidates = [shutil.which("go"), shutil.which(GO_FALLBACK)]
+    installed = [path for path in candidates if path]
+    for path in installed:
+        if _is_recent_go(path):
+            return path
     if installed:
-        return next(filter(_is_recent_go, installed), installed[0])
+        return installed[0]
+
     if os.geteuid() == 0 and shutil.which("apt-get"):
         say("go: installing from packages")
         environment = {**os.environ, "DEBIAN_FRONTEND": "noninteractive"}
@@ -229,15 +250,21 @@ def run_tool(
                 except subprocess.TimeoutExpired:
                     say(f"{name}: still running after {time.monotonic() - began:.0f} s")
         finally:
-            if process.poll() is None:
-                process.terminate()
-                try:
-                    process.wait(10)
-                except subprocess.TimeoutExpired:
-                    process.kill()
-                    process.wait()
+            _stop(process)
         if process.returncode != 0:
             raise ToolFailed(f"{' '.join(command[:2])} exited with code {process.returncode}: {_read_tail(output)}")
+
+
+def _stop(process: subprocess.Popen[bytes]) -> None:
+    """Terminate the process if it is still running, and kill it if that does not end it."""
+    if process.poll() is not None:
+        return
+    process.terminate()
+    try:
+        process.wait(timeout=10)
+    except subprocess.TimeoutExpired:
+        process.kill()
+        process.wait()
 
 
 def _read_tail(output: IO[bytes]) -> str:

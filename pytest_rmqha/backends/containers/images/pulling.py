@@ -47,8 +47,9 @@ LOGIN_REQUIRED = re.compile(r"denied:|access denied|unauthorized|no basic auth",
 
 def parse_registry(image: str) -> str:
     """Return the registry of an image: the part before the first slash, if that looks like a host."""
-    first, slash, _ = image.partition("/")
-    return first if slash and ("." in first or ":" in first or first == "localhost") else DEFAULT_REGISTRY
+    prefix, slash, _ = image.partition("/")
+    looks_like_host = "." in prefix or ":" in prefix or prefix == "localhost"
+    return prefix if slash and looks_like_host else DEFAULT_REGISTRY
 
 
 def is_image_error(error: str) -> bool:
@@ -111,7 +112,9 @@ class Puller:
         stall_timeout: float = STALL_TIMEOUT,
         failed_registries: MutableMapping[str, str] | None = None,
     ) -> None:
-        self.registry, self.say, self.stall_timeout = registry, say, stall_timeout
+        self.registry = registry
+        self.say = say
+        self.stall_timeout = stall_timeout
         self.failed_registries = _failed_registries if failed_registries is None else failed_registries
         self._advice = ""  # for the last pull, if that failed
 
@@ -119,7 +122,8 @@ class Puller:
         """Return the image name with its registry replaced by this one, if there is one."""
         if not self.registry:
             return image
-        return f"{self.registry.rstrip('/')}/{image.removeprefix(parse_registry(image) + '/')}"
+        repository = image.removeprefix(parse_registry(image) + "/")
+        return f"{self.registry.rstrip('/')}/{repository}"
 
     def pull(self, image: str, *, exactly: bool = False) -> str | None:
         """Return the name of the pulled image, or report the reason and return None."""
@@ -211,15 +215,19 @@ class Puller:
 
     def _watch_progress(self, events: Iterator[dict[str, Any]]) -> Iterator[dict[str, Any]]:
         """Yield the events, and raise PullFailed if progress stalls. Waits and retries do not count as progress."""
-        last: dict[str, object] = {}
+        layer_states: dict[str, object] = {}
         progressed_at = time.monotonic()
         for event in events:
             if "error" in event:
                 raise PullFailed(str(event["error"]))
             status = str(event.get("status", ""))
-            state = (status, (event.get("progressDetail") or {}).get("current"))
-            if not status.startswith(("Retrying", "Waiting")) and last.get(str(event.get("id"))) != state:
-                last[str(event.get("id"))], progressed_at = state, time.monotonic()
+            layer = str(event.get("id"))
+            progress = event.get("progressDetail") or {}
+            state = (status, progress.get("current"))
+            is_waiting = status.startswith(("Retrying", "Waiting"))
+            if not is_waiting and layer_states.get(layer) != state:
+                layer_states[layer] = state
+                progressed_at = time.monotonic()
             elif time.monotonic() - progressed_at > self.stall_timeout:
                 raise PullFailed(f"timeout: no progress for {self.stall_timeout:.0f} s ({status})")
             yield event

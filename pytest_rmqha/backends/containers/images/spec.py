@@ -16,7 +16,8 @@ TOXIPROXY = "2.12.0"
 TOXIPROXY_MODULE = f"github.com/Shopify/toxiproxy/v2/cmd/server@v{TOXIPROXY}"
 TOXIPROXY_IMAGE = f"ghcr.io/shopify/toxiproxy:{TOXIPROXY}"
 ROLES = ("broker", "balancer", "toxiproxy", "client")
-EXPIRED = ("forky",)
+EXPIRED = ("forky",)  # the suites whose release file may have expired
+HARNESS_SUITE = "bookworm"  # for the images that are the same for every release series
 
 
 @dataclass(frozen=True)
@@ -24,7 +25,7 @@ class Packages:
     """The Debian suite that packages a RabbitMQ release series, and also provides HAProxy and keepalived."""
 
     suite: str
-    haproxy: str
+    haproxy: str  # its release series
 
 
 PACKAGED: Mapping[str, Packages] = {
@@ -70,10 +71,10 @@ class ImageSpec:
 
 def nearest_packages(line: str) -> Packages:
     """Return the packages of the release series, or of the nearest older series that has any."""
-    near = find_newest_series(PACKAGED, line) if line in SERIES else None
-    if near is None:
+    nearest_series = find_newest_series(PACKAGED, line) if line in SERIES else None
+    if nearest_series is None:
         raise UserInputError("RabbitMQ release series", line, ", ".join(SERIES), "choose one of them")
-    return PACKAGED[near]
+    return PACKAGED[nearest_series]
 
 
 def official_image(line: str) -> str:
@@ -82,7 +83,7 @@ def official_image(line: str) -> str:
 
 
 def find_packaged_series(tag: str) -> str | None:
-    """Return the release series of a broker image that was built from Debian's packages, or None for any other image."""
+    """Return the release series of a broker image that was built from Debian's packages, or else None."""
     for series in PACKAGED:
         if tag.startswith(f"rmqha/broker:{series}-"):
             return series
@@ -96,9 +97,12 @@ def _digest(context: Mapping[str, bytes], *arguments: str) -> str:
     return digest.hexdigest()[:12]
 
 
-def _folder(role: str) -> dict[str, bytes]:
+def _read_build_context(role: str) -> dict[str, bytes]:
     folder = shipped.compose_folder() / "images" / role
-    return {p.name: p.read_bytes() for p in sorted(folder.iterdir()) if p.is_file()}
+    context = {path.name: path.read_bytes() for path in sorted(folder.iterdir()) if path.is_file()}
+    if role == "client":
+        context |= read_client_files()
+    return context
 
 
 def image_specs(series: str, overrides: Mapping[str, str], *, official: bool = False) -> tuple[ImageSpec, ...]:
@@ -109,21 +113,35 @@ def image_specs(series: str, overrides: Mapping[str, str], *, official: bool = F
     unknown = sorted(set(overrides) - set(ROLES))
     if unknown:
         raise UserInputError("image for a role", ", ".join(unknown), ", ".join(ROLES), "name one of these roles")
+    return tuple(_specify_image(role, series, overrides.get(role), official=official) for role in ROLES)
+
+
+def _specify_image(role: str, series: str, override: str | None, *, official: bool) -> ImageSpec:
     packages = nearest_packages(series)
-    names = {"broker": series, "balancer": packages.suite, "toxiproxy": TOXIPROXY}
-    names["client"] = f"pika{version('pika')}"
+    depends_on_series = role in ("broker", "balancer")
+    suite = packages.suite if depends_on_series else HARNESS_SUITE
+    line = series if depends_on_series else ""
+    if override:
+        return ImageSpec(role=role, tag=override, suite=suite, context={}, override=override, line=line)
+
+    if role == "broker" and (official or series not in PACKAGED):
+        context = {}
+        tag = official_image(series)
+    else:
+        context = _read_build_context(role)
+        tag = _make_tag(role, series, suite, context)
     versions = {"broker": f"{series}.", "balancer": f"{packages.haproxy}.", "toxiproxy": TOXIPROXY}
-    specs = []
-    for role in ROLES:
-        suite = packages.suite if role in ("broker", "balancer") else "bookworm"
-        line = series if role in ("broker", "balancer") else ""
-        if override := overrides.get(role):
-            specs.append(ImageSpec(role, override, suite, {}, override, line=line))
-        elif role == "broker" and (official or series not in PACKAGED):
-            specs.append(ImageSpec(role, official_image(series), suite, {}, None, versions[role], line))
-        else:
-            context = _folder(role) | (read_client_files() if role == "client" else {})
-            digest = _digest(context, role, TOXIPROXY if role == "toxiproxy" else suite)
-            tag = f"rmqha/{role}:{names[role]}-{digest}"
-            specs.append(ImageSpec(role, tag, suite, context, None, versions.get(role), line))
-    return tuple(specs)
+    return ImageSpec(role=role, tag=tag, suite=suite, context=context, version=versions.get(role), line=line)
+
+
+def _make_tag(role: str, series: str, suite: str, context: Mapping[str, bytes]) -> str:
+    """Return the tag of an image that is built here, such as ``rmqha/broker:4.0-3fa9c2d17b6e``."""
+    if role == "toxiproxy":
+        return f"rmqha/{role}:{TOXIPROXY}-{_digest(context, role, TOXIPROXY)}"
+    if role == "broker":
+        name = series
+    elif role == "balancer":
+        name = suite
+    else:
+        name = f"pika{version('pika')}"
+    return f"rmqha/{role}:{name}-{_digest(context, role, suite)}"

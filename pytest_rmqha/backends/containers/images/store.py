@@ -22,10 +22,22 @@ from pytest_rmqha.expectations.line import REFERENCE, SERIES, find_newest_series
 
 ENGINE_ERRORS = (docker.errors.DockerException, requests.RequestException, OSError)
 PROGRAMS: Mapping[str, str] = {
-    "broker": "rabbitmqctl version; erl -noshell -eval 'io:format(\"Erlang ~s\",[erlang:system_info(otp_release)]),halt().'",
+    "broker": (
+        "rabbitmqctl version; erl -noshell -eval 'io:format(\"Erlang ~s\",[erlang:system_info(otp_release)]),halt().'"
+    ),
     "balancer": "haproxy -v | head -n 1; keepalived --version 2>&1 | head -n 1; nft --version",
-    "client": "python3 -c 'import sys, pika, rmqha_client.session; print(sys.version.split()[0], \"pika\", pika.__version__)'",
+    "client": (
+        "python3 -c 'import sys, pika, rmqha_client.session; print(sys.version.split()[0], \"pika\", pika.__version__)'"
+    ),
 }
+"""The script that prints the versions of the programs in each role's image. Toxiproxy's image has no shell."""
+OFFICIAL_NAME = re.compile(r"(?:^|/)rabbitmq:(\d+\.\d+)")
+"""Captures the release series in ``docker.io/library/rabbitmq:4.1.2-management``."""
+
+# Time limits of a call to the engine, in seconds.
+INSPECT_TIMEOUT = 20
+RUN_TIMEOUT = 60
+BUILD_TIMEOUT = 600
 
 
 def _engine(timeout: int) -> docker.DockerClient:
@@ -50,14 +62,14 @@ def _exists(client: docker.DockerClient, tag: str) -> bool:
 
 def find_missing(specs: Sequence[ImageSpec]) -> tuple[ImageSpec, ...]:
     """Return the images that are not on the engine."""
-    client = _engine(20)
+    client = _engine(INSPECT_TIMEOUT)
     return tuple(spec for spec in specs if not _exists(client, spec.tag))
 
 
 def is_present(tag: str) -> bool:
     """Return whether an engine responds and has the image."""
     try:
-        return _exists(_engine(20), tag)
+        return _exists(_engine(INSPECT_TIMEOUT), tag)
     except (UserInputError, ToolFailed):
         return False  # a missing engine is reported by the code that needs it
 
@@ -68,12 +80,14 @@ def require_present(specs: Sequence[ImageSpec]) -> Mapping[str, str]:
     if absent:
         options = "".join(f" --{spec.role}-image {spec.override}" for spec in absent if spec.override)
         all_series = [spec.line for spec in specs if spec.line]
-        version = "".join(f" --version {name}" for name in all_series[:1] if name != default_series())
+        if all_series and all_series[0] != default_series():
+            options += f" --version {all_series[0]}"
+        absent_tags = ", ".join(spec.tag for spec in absent)
         raise UserInputError(
             "images",
-            f"no {', '.join(spec.tag for spec in absent)} on the engine",
+            f"no {absent_tags} on the engine",
             "images that were pulled or built before the run",
-            f"run 'rmqha images build{options}{version}' first",
+            f"run 'rmqha images build{options}' first",
         )
     return {spec.role: spec.tag for spec in specs}
 
@@ -86,22 +100,28 @@ def default_series() -> str:
 def detect_version(image: str) -> str:
     """Return the RabbitMQ version from the image's RABBITMQ_VERSION or official name, or an empty string."""
     try:
-        declared = _read_declared_version(_engine(20), image)
+        declared = _read_declared_version(_engine(INSPECT_TIMEOUT), image)
     except (UserInputError, ToolFailed):
         declared = ""  # a missing engine is reported by the code that needs it
-    named = re.search(r"(?:^|/)rabbitmq:(\d+\.\d+)", image)
-    return declared or (named[1] if named else "")
+    if declared:
+        return declared
+    official_name = OFFICIAL_NAME.search(image)
+    return official_name[1] if official_name else ""
 
 
 def _read_declared_version(client: docker.DockerClient, image: str) -> str:
     with _reporting(f"could not inspect image {image}"):
-        variables = (client.images.get(image).attrs.get("Config") or {}).get("Env") or []
-    return str(dict(v.partition("=")[::2] for v in variables).get("RABBITMQ_VERSION", ""))
+        config = client.images.get(image).attrs.get("Config") or {}
+    environment: dict[str, str] = {}
+    for assignment in config.get("Env") or []:
+        name, _, value = assignment.partition("=")
+        environment[name] = value
+    return environment.get("RABBITMQ_VERSION", "")
 
 
 def check_series(image: str, series: str) -> None:
     """Raise UserInputError if the image declares another series, whose configuration and expectations differ."""
-    require_series(image, _read_declared_version(_engine(20), image), series)
+    require_series(image, _read_declared_version(_engine(INSPECT_TIMEOUT), image), series)
 
 
 def require_series(image: str, version_found: str, series: str) -> None:
@@ -133,7 +153,7 @@ def ensure(
     specs: Sequence[ImageSpec], *, registry: str | None, say: Log, puller: Puller | None = None
 ) -> Mapping[str, str]:
     """Pull or build each missing image, reporting progress, and return the tag of each role."""
-    client = _engine(600)
+    client = _engine(BUILD_TIMEOUT)
     puller = puller or Puller(registry, say)
     for spec in specs:
         if _exists(client, spec.tag):
@@ -195,7 +215,8 @@ def _pull_and_tag(client: docker.DockerClient, spec: ImageSpec, puller: Puller) 
             f"image of RabbitMQ {spec.line}",
             f"{spec.tag}, which could not be pulled",
             "the official image, because no Debian package provides that release series",
-            f"name a registry that has it (--registry), load it with 'docker load', or use one of the series {', '.join(PACKAGED)}",
+            "name a registry that has it (--registry), load it with 'docker load', "
+            f"or use one of the series {', '.join(PACKAGED)}",
         )
     if pulled is None:
         raise UserInputError(
@@ -234,22 +255,23 @@ def check_programs(specs: Sequence[ImageSpec]) -> Mapping[str, str]:
 
     Raise ToolFailed if a program fails or has another version, as happens when a suite such as forky moves on.
     """
-    client = _engine(60)
-    found = {}
+    client = _engine(RUN_TIMEOUT)
+    versions = {}
     for spec in specs:
         command = ["sh", "-c", PROGRAMS[spec.role]] if spec.role in PROGRAMS else ["/toxiproxy", "-version"]
         code, output = _run(client, spec, command)
-        text = " / ".join(part.strip() for part in output.split("\n") if part.strip())
+        text = " / ".join(line.strip() for line in output.split("\n") if line.strip())
         if code != 0:
             raise ToolFailed(f"{spec.tag}: the version check exited with code {code}: {text[-300:]}")
         if spec.version and f" {spec.version}" not in f" {text}":
             raise ToolFailed(f"{spec.tag}: expected version {spec.version.rstrip('.')}, found {text[:200]}")
-        found[spec.role] = text
-    return found
+        versions[spec.role] = text
+    return versions
 
 
 def _run(client: docker.DockerClient, spec: ImageSpec, command: list[str]) -> tuple[int, str]:
     """Run a command in a temporary container without a network, and return its exit code and output."""
+    program, *arguments = command
     labels = {"rmqha.image": spec.role}
     with _reporting(f"{spec.tag}: could not run its programs"):
-        return run_once(client, spec.tag, within=60, entrypoint=command[:1], command=command[1:], labels=labels)
+        return run_once(client, spec.tag, within=RUN_TIMEOUT, entrypoint=[program], command=arguments, labels=labels)

@@ -1,41 +1,42 @@
-"""Generates a throw-away CA and one certificate, which serves the test clients and replaces any that a folder lacks."""
+"""Generates a throw-away CA and one certificate, which serves the test clients and replaces any that a folder lacks.
+
+The key identifiers and the CA's key usage are required by strict verification, the default from Python 3.13.
+"""
 
 from __future__ import annotations
 
 import re
-import subprocess
-import tempfile
+from datetime import UTC, datetime, timedelta
 from functools import cache
-from pathlib import Path
 from typing import NamedTuple
 
-from pytest_rmqha.errors import UserInputError
+from cryptography import x509
+from cryptography.hazmat.primitives import hashes
+from cryptography.hazmat.primitives.asymmetric import rsa
+from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
+from cryptography.x509.oid import NameOID
 
-_START = "200101000000Z"  # long ago, because the engine's clock may be behind this machine's
-_SIGN = f"ca -config ca.cnf -name ca -batch -notext -preserveDN -keyfile ca.key -md sha256 -startdate {_START} -days 30"
-_REVOKE = "ca -config ca.cnf -name ca -gencrl -cert ca.pem -keyfile ca.key -md sha256 -crldays 30 -out crl.pem"
-_COMMANDS = (
-    "req -new -config ca.cnf -newkey rsa:2048 -nodes -subj /OU=CA/CN=rmqha -keyout ca.key -out request.pem",
-    f"{_SIGN} -selfsign -extensions authority -in request.pem -out ca.pem",
-    "req -new -config ca.cnf -newkey rsa:2048 -nodes -subj /CN=rmqha -keyout key.pem -out request.pem",
-    f"{_SIGN} -cert ca.pem -extfile leaf.cnf -in request.pem -out leaf.pem",
-    _REVOKE,
+VALID_FROM = datetime(2020, 1, 1, tzinfo=UTC)  # long ago, because the engine's clock may be behind this machine's
+LIFETIME = timedelta(days=30)
+
+# The checks recognise a generated certificate by this name at the end of its subject.
+COMMON_NAME = x509.NameAttribute(NameOID.COMMON_NAME, "rmqha")
+LEAF_NAME = x509.Name([COMMON_NAME])
+AUTHORITY_NAME = x509.Name([x509.NameAttribute(NameOID.ORGANIZATIONAL_UNIT_NAME, "CA"), COMMON_NAME])
+AUTHORITY_USAGE = x509.KeyUsage(
+    key_cert_sign=True,
+    crl_sign=True,
+    digital_signature=True,
+    content_commitment=False,
+    key_encipherment=False,
+    data_encipherment=False,
+    key_agreement=False,
+    encipher_only=False,
+    decipher_only=False,
 )
-_CONFIGURATION = """\
-[req]
-distinguished_name = req
-x509_extensions = authority
-[authority]
-basicConstraints = critical, CA:TRUE
-[ca]
-database = index
-serial = serial
-new_certs_dir = .
-policy = names
-[names]
-organizationalUnitName = optional
-commonName = supplied
-"""
+
+PEM_BLOCK = re.compile(rb"-----BEGIN .*?-----END [^\n]*\n", re.DOTALL)
+"""Matches one block, such as that from ``-----BEGIN X509 CRL-----`` to ``-----END X509 CRL-----``."""
 
 
 class Certificates(NamedTuple):
@@ -48,7 +49,8 @@ class Certificates(NamedTuple):
 
     @classmethod
     def parse(cls, bundle: bytes) -> Certificates:
-        return cls(*re.findall(rb"-----BEGIN .*?-----END [^\n]*\n", bundle, re.DOTALL))
+        """Split a file that holds the four blocks in the order of the fields."""
+        return cls(*PEM_BLOCK.findall(bundle))
 
     @property
     def pem(self) -> bytes:
@@ -62,23 +64,64 @@ def generate_pem() -> bytes:
 
 @cache
 def generate_certificates() -> Certificates:
-    """Generate the certificates, once per process. Raise UserInputError if openssl is unavailable."""
-    with tempfile.TemporaryDirectory() as name:
-        folder = Path(name)
-        (folder / "ca.cnf").write_text(_CONFIGURATION, encoding="utf-8")
-        (folder / "leaf.cnf").write_text("basicConstraints = CA:FALSE\n", encoding="utf-8")
-        (folder / "index").touch()
-        (folder / "serial").write_text("01\n", encoding="utf-8")
-        try:
-            for command in _COMMANDS:
-                subprocess.run(["openssl", *command.split()], cwd=folder, check=True, capture_output=True, timeout=30)
-            backdate = ["openssl", *_REVOKE.split(), "-crl_lastupdate", _START]  # only OpenSSL 3 has this option
-            subprocess.run(backdate, cwd=folder, check=False, capture_output=True, timeout=30)
-        except (OSError, subprocess.SubprocessError) as error:
-            raise UserInputError(
-                "certificates",
-                f"a configuration that needs a generated certificate, and openssl could not generate one ({type(error).__name__})",
-                "certificates in the configuration folder, or a working openssl",
-                "install openssl, or put any certificate and its key at the configured path",
-            ) from None
-        return Certificates(*((folder / f"{part}.pem").read_bytes() for part in ("leaf", "ca", "key", "crl")))
+    """Generate the certificates, once per process."""
+    authority_key = _generate_key()
+    leaf_key = _generate_key()
+    return Certificates(
+        certificate=_issue_leaf(leaf_key, authority_key).public_bytes(Encoding.PEM),
+        authority=_issue_authority(authority_key).public_bytes(Encoding.PEM),
+        key=leaf_key.private_bytes(Encoding.PEM, PrivateFormat.PKCS8, NoEncryption()),
+        crl=_issue_empty_crl(authority_key).public_bytes(Encoding.PEM),
+    )
+
+
+def _generate_key() -> rsa.RSAPrivateKey:
+    return rsa.generate_private_key(public_exponent=65537, key_size=2048)
+
+
+def _issue_authority(key: rsa.RSAPrivateKey) -> x509.Certificate:
+    return (
+        _begin_certificate(AUTHORITY_NAME, key)
+        .add_extension(x509.BasicConstraints(ca=True, path_length=None), critical=True)
+        .add_extension(AUTHORITY_USAGE, critical=True)
+        .sign(key, hashes.SHA256())
+    )
+
+
+def _issue_leaf(key: rsa.RSAPrivateKey, authority_key: rsa.RSAPrivateKey) -> x509.Certificate:
+    """Return a certificate without a stated usage, so that both servers and clients can present it."""
+    return (
+        _begin_certificate(LEAF_NAME, key)
+        .add_extension(x509.BasicConstraints(ca=False, path_length=None), critical=False)
+        .add_extension(_identify_authority(authority_key), critical=False)
+        .sign(authority_key, hashes.SHA256())
+    )
+
+
+def _issue_empty_crl(authority_key: rsa.RSAPrivateKey) -> x509.CertificateRevocationList:
+    return (
+        x509.CertificateRevocationListBuilder()
+        .issuer_name(AUTHORITY_NAME)
+        .last_update(VALID_FROM)
+        .next_update(datetime.now(UTC) + LIFETIME)
+        .add_extension(_identify_authority(authority_key), critical=False)
+        .add_extension(x509.CRLNumber(1), critical=False)
+        .sign(authority_key, hashes.SHA256())
+    )
+
+
+def _begin_certificate(subject: x509.Name, key: rsa.RSAPrivateKey) -> x509.CertificateBuilder:
+    return (
+        x509.CertificateBuilder()
+        .subject_name(subject)
+        .issuer_name(AUTHORITY_NAME)
+        .public_key(key.public_key())
+        .serial_number(x509.random_serial_number())
+        .not_valid_before(VALID_FROM)
+        .not_valid_after(datetime.now(UTC) + LIFETIME)
+        .add_extension(x509.SubjectKeyIdentifier.from_public_key(key.public_key()), critical=False)
+    )
+
+
+def _identify_authority(key: rsa.RSAPrivateKey) -> x509.AuthorityKeyIdentifier:
+    return x509.AuthorityKeyIdentifier.from_issuer_public_key(key.public_key())

@@ -12,6 +12,7 @@ from urllib.parse import urlsplit
 import requests
 
 from pytest_rmqha import dialling
+from pytest_rmqha.adapters.debug_log import log_request
 from pytest_rmqha.client.tls import find_certificate
 
 
@@ -36,6 +37,7 @@ def locate(host: str, port: int, timeout: float) -> tuple[str, int]:
 
 def request(method: str, url: str, *, timeout: float | tuple[float, float], **options: Any) -> requests.Response:
     """Send a request on a new connection. Redirects are not followed, because they may lead out of the stack."""
+    log_request(method, url)
     parts = urlsplit(url)
     connect_timeout = timeout[0] if isinstance(timeout, tuple) else timeout
     host, port = locate(str(parts.hostname), parts.port or 80, connect_timeout)

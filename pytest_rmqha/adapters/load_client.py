@@ -17,6 +17,7 @@ from concurrent.futures import TimeoutError as FutureTimeout
 from dataclasses import dataclass, field
 from typing import Any, NoReturn, Protocol
 
+from pytest_rmqha.adapters.debug_log import log_request
 from pytest_rmqha.adapters.frames import STDOUT, FramedSocket, receive_frame
 from pytest_rmqha.clock import RemoteClock, now
 from pytest_rmqha.errors import HarnessError, ToolFailed
@@ -119,6 +120,7 @@ class Wire:
         would otherwise delay the next one.
         """
         __tracebackhide__ = True  # arguments may hold a password; pytest would print them
+        log_request(verb, "the load client")
         request_id = next(self._ids)
         sent_at = now()
         if verb in RESERVED:

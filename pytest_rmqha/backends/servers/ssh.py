@@ -23,6 +23,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 
 from pytest_rmqha.adapters.commands import ExecResult, default_timeout
+from pytest_rmqha.adapters.debug_log import log_command
 from pytest_rmqha.clock import now
 from pytest_rmqha.config.deployment.collected import SshAccess
 from pytest_rmqha.errors import ToolFailed
@@ -127,6 +128,7 @@ class SshConnection:
 
     def run(self, *command: str, within: float | None = None, stdin: bytes | None = None) -> ExecResult:
         """Run a command once, and return its result whatever the exit code. It is killed after ``within`` seconds."""
+        log_command(self, command)
         limit = within or default_timeout(command)
         line = f"timeout -s KILL {limit:g} {shlex.join(command)}"
         if stdin is None:
@@ -156,6 +158,7 @@ class SshConnection:
 
     def start(self, script: str) -> Process:
         """Start a script, with pipes for its standard streams. They carry nothing but the script's own bytes."""
+        log_command(self, ("sh", "-c", script))
         return self._open_session(script, CONNECT_LIMIT)
 
     def close(self) -> None:

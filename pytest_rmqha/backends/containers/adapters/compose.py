@@ -18,6 +18,7 @@ from typing import Any
 
 from testcontainers.compose import DockerCompose
 
+from pytest_rmqha.adapters.debug_log import log_command
 from pytest_rmqha.adapters.deferred_signals import defer_signals
 from pytest_rmqha.backends.containers.adapters import endpoint
 from pytest_rmqha.backends.containers.adapters.engine_check import require_client, require_compose
@@ -49,6 +50,7 @@ def read_config(file: Path, environment: Mapping[str, str]) -> dict[str, Any]:
     require_client()
     register_project_secrets(file)
     command = ["docker", "compose", "-p", PROJECT, "-f", str(file), "config", "--format", "json"]
+    log_command("this machine", command)
     try:
         result = subprocess.run(
             command,
@@ -145,6 +147,7 @@ class ComposeProject:
 
     def _run_bounded(self, command: Sequence[str], what: str, *, within: float) -> str:
         """Return the command's output. On a time-out or an interrupt, kill it together with the Compose plug-in."""
+        log_command(self.name, command)
         document = json.dumps(self._render(), ensure_ascii=False)
         with (
             defer_signals() as deliver_signals,

@@ -17,6 +17,7 @@ import requests
 from docker.models.containers import Container
 
 from pytest_rmqha.adapters.commands import ExecResult, default_timeout
+from pytest_rmqha.adapters.debug_log import log_command
 from pytest_rmqha.adapters.run_owner import RUN_LABEL
 from pytest_rmqha.backends.containers.adapters import endpoint
 from pytest_rmqha.backends.containers.adapters.archives import FileToPut as FileToPut  # public name
@@ -153,6 +154,7 @@ class Engine:
 
         After ``within`` seconds (default 60, or 180 for RabbitMQ's CLI tools) it is killed and ToolFailed is raised.
         """
+        log_command(service, command)
         limit = default_timeout(command) if within is None else within
         container = self.container(service)
         try:
@@ -164,6 +166,7 @@ class Engine:
 
     def exec_often(self, service: str, *command: str) -> ExecResult:
         """Run a short command that is polled many times a second, at a much lower cost than ``exec``."""
+        log_command(service, command)
         container = self._find_id(service)
         shell = self._shells.setdefault((container, *command), PersistentShell(self.client.api, container, command))
         try:
@@ -216,11 +219,13 @@ class Engine:
         kind, _, holder = str(container.attrs["HostConfig"]["NetworkMode"]).partition(":")
         target = holder if kind == "container" else str(container.id)
         command = ("sh", "-ec", script, "sh", *arguments)
+        log_command(f"the host of {service}", command)
         with as_tool_failure(f"command on the host of {service}"):
             return run_in_container(self.client.api, target, command, user="", within=20)
 
     def open_streams(self, service: str, *command: str) -> AttachedSocket:
         """Start a command, and return the socket of its standard streams. It must not write before it has read."""
+        log_command(service, command)
         with as_tool_failure(f"{' '.join(command)} in {service}"):
             created = self.client.api.exec_create(self.container(service).id, list(command), stdin=True)
             return AttachedSocket(self.client.api.exec_start(created["Id"], socket=True))
@@ -235,6 +240,7 @@ class Engine:
         stopped = self.container(service)
         if stopped.status not in (ServiceState.STOPPED, ServiceState.CREATED):
             raise ToolFailed(f"{what}: the service is {stopped.status}, but must be stopped")
+        log_command(f"the host of {service}", command)
         config = stopped.attrs["Config"]
         with as_tool_failure(what):
             helper = self.client.containers.create(

@@ -15,6 +15,7 @@ from toxiproxy.api import APIConsumer
 from toxiproxy.exceptions import InvalidToxic, NotFound, ProxyExists
 
 from pytest_rmqha.adapters import http
+from pytest_rmqha.adapters.debug_log import log_request
 from pytest_rmqha.errors import ToolFailed
 
 CLOSED = "closed:"  # prefix that ``close`` adds to the upstream of a disabled proxy, and ``enable`` removes
@@ -32,6 +33,7 @@ class Proxies:
 
     def _request(self, method: str, path: str, body: Any = None, *, patience: int = 1) -> Any:
         """Send a request and return the decoded response. ``patience`` multiplies the time-out."""
+        log_request(method, f"http://{self.host}:{self.port}{path}")
         what = f"toxiproxy: {method} {path}"
         options: dict[str, Any] = {"timeout": patience * self.timeout, "proxies": NO_WEB_PROXY}
         if body is not None:

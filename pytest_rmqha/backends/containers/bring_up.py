@@ -50,7 +50,6 @@ from pytest_rmqha.topology import HAPROXY, BalancerSpec, BrokerSpec
 from pytest_rmqha.waiting import Budget, await_match, format_value, seconds
 
 T = TypeVar("T")
-RAM = "ram"
 DISC = "disc"
 BROKER_USER = "rabbitmq"
 CHECK_VARIABLE = b"${BROKER_CHECK}"

@@ -94,7 +94,7 @@ def test_the_client_image_holds_the_program_and_the_installed_library() -> None:
 
 
 def test_a_library_without_a_list_of_files_is_an_error_not_an_empty_image(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(spec, "files", lambda _name: None)
+    monkeypatch.setattr("pytest_rmqha.backends.common.client_files.files", lambda _name: None)
     with pytest.raises(ToolFailed, match="pika"):
         image_specs("3.10", {})
 

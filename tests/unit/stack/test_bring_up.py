@@ -90,7 +90,7 @@ ENABLED = ("rmq1", "rabbitmqctl", "enable_feature_flag", "--experimental", "khep
 def test_a_cluster_is_moved_to_khepri_where_it_does_not_begin_on_it(
     monkeypatch: pytest.MonkeyPatch, line: Line, state: str, told: list[tuple[str, ...]]
 ) -> None:
-    Hands().hold(monkeypatch, "stack.bring_up")
+    Hands().hold(monkeypatch, "backends.containers.bring_up")
     brokers: Any = Brokers(line, state)
 
     select_metadata_store(brokers)
@@ -119,7 +119,7 @@ def test_a_cluster_is_moved_to_khepri_where_it_does_not_begin_on_it(
 def test_a_store_that_files_or_image_have_chosen_is_not_judged_as_the_other(
     monkeypatch: pytest.MonkeyPatch, line: Line, state: str, message: str
 ) -> None:
-    Hands().hold(monkeypatch, "stack.bring_up")
+    Hands().hold(monkeypatch, "backends.containers.bring_up")
     brokers: Any = Brokers(line, state)
 
     with pytest.raises(UserInputError, match=message):

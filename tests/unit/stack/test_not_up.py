@@ -193,7 +193,7 @@ def test_a_problem_leads_to_the_line_of_the_mistake(
 
 
 def test_brokers_that_do_not_find_each_other_are_governed_by_their_lists(monkeypatch: pytest.MonkeyPatch) -> None:
-    Hands(stride=30).hold(monkeypatch, "stack.bring_up")
+    Hands(stride=30).hold(monkeypatch, "backends.containers.bring_up")
     views = [SimpleNamespace(name=name, service=name, running_peers=lambda name=name: {name}) for name in ("a", "b")]
     stack: Any = SimpleNamespace(nodes=views)
 
@@ -212,7 +212,7 @@ def test_brokers_that_do_not_find_each_other_are_governed_by_their_lists(monkeyp
     ],
 )
 def test_a_broker_that_alone_rejects_the_administrator_is_in_another_cluster(rejecting, message, hosts, monkeypatch):
-    Hands(stride=30).hold(monkeypatch, "stack.bring_up")
+    Hands(stride=30).hold(monkeypatch, "backends.containers.bring_up")
     nodes = [Mock(service=name, answers=lambda name=name: name not in rejecting) for name in "abc"]
     for node in nodes:
         node.api.get.side_effect = None if node.answers() else Unauthorised("401")

@@ -30,7 +30,7 @@ class Api:
 @pytest.mark.parametrize("obeys", [True, False])
 def test_a_vhost_that_did_not_start_is_started(monkeypatch: pytest.MonkeyPatch, obeys: bool) -> None:
     hands, api = Hands(), Api(obeys)
-    hands.hold(monkeypatch, "stack.bring_up")
+    hands.hold(monkeypatch, "backends.containers.bring_up")
     stack: Any = SimpleNamespace(nodes=[SimpleNamespace(api=api)], timeline=Timeline())
 
     if obeys:

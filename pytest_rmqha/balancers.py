@@ -7,6 +7,7 @@ from dataclasses import dataclass, field
 
 from pytest_rmqha.backends.member import Member
 from pytest_rmqha.cluster import Node
+from pytest_rmqha.dialling import PortState
 from pytest_rmqha.errors import HarnessError, ToolFailed
 from pytest_rmqha.outside import BackendStates, Containers, Filter, Hosts, ServiceState
 
@@ -14,11 +15,21 @@ UNRESOLVED = "MAINT (resolution)"
 """HAProxy reports this state for a server whose name does not resolve."""
 DISABLED_STATES = ("MAINT", "DRAIN")
 """These states come from ``disabled`` and ``weight 0`` in haproxy.cfg; the harness never sets them."""
+CHECK_PENDING = "INI"
+"""HAProxy reports this check status until a server's first health check has finished."""
 DISCARD_PORT = 9
+
+# Process states, as ``pgrep -r`` takes them.
+ACTIVE_PROCESS_STATES = "R,S,D,I"
+STOPPED_PROCESS_STATE = "T"
+
+# Takes the arguments of pkill: -SIGNAL -x PROGRAM. It saves the program's command line for BOOT_SCRIPT, and prints the
+# host's uptime just before it sends the signal.
 SIGNAL_SCRIPT = """\
 mkdir -p /run/rmqha; pid=$(pgrep -o -x -r R,S,D,I,T "$3") && cat /proc/$pid/cmdline >/run/rmqha/$3.command
 cat /proc/uptime; exec pkill "$@"
 """
+# Takes the program, and the command line to use if none was saved.
 # The program starts as its service manager would start it: with its environment file, and without its stale PID files.
 BOOT_SCRIPT = """\
 if [ -r /etc/default/$1 ]; then set -a; . /etc/default/$1; set +a; fi
@@ -50,7 +61,10 @@ class Balancer(Member):
 
     def kill(self) -> None:
         """Kill the host: its services and its addresses disappear together."""
-        (self.containers.kill if self.hosts is None else self.hosts.power_off)(self.service)
+        if self.hosts is None:
+            self.containers.kill(self.service)
+        else:
+            self.hosts.power_off(self.service)
 
     def start(self) -> None:
         if self.hosts is not None:
@@ -62,8 +76,10 @@ class Balancer(Member):
         return self.hosts is not None and self.hosts.is_shared(self.service)
 
     def dialled(self) -> str:
-        """Probe an unused port from another container. Return "refused" if the host is up, "silent" if not."""
-        return "unknown" if self.hosts is None else self.hosts.answer(self.address, DISCARD_PORT)
+        """Probe an unused port from another container. The ``PortState`` is REFUSED if the host is up, else SILENT."""
+        if self.hosts is None:
+            return PortState.UNKNOWN
+        return self.hosts.answer(self.address, DISCARD_PORT)
 
     def signal(self, program: str, signal: str) -> float | None:
         """Signal every process named ``program``, and return the monotonic time of the signal if it is known.
@@ -74,19 +90,21 @@ class Balancer(Member):
             # Otherwise keepalived's VRRP process may get a SIGTERM when its parent dies, and release the VIP cleanly.
             self.containers.must(self.service, "pkill", "-STOP", "-x", program)
         uptime = self.containers.must(self.service, "sh", "-c", SIGNAL_SCRIPT, "sh", f"-{signal}", "-x", program)
-        return self.containers.clock.from_uptime(float(uptime.split()[0])) if uptime.strip() else None
+        if not uptime.strip():
+            return None
+        return self.containers.clock.from_uptime(float(uptime.split()[0]))
 
     def runs(self, program: str) -> bool:
         """Return whether a process named ``program`` exists and is neither stopped nor a zombie."""
-        return self.state() == ServiceState.RUNNING and self._has_process(program, "R,S,D,I")
+        return self.state() == ServiceState.RUNNING and self._has_process(program, ACTIVE_PROCESS_STATES)
 
     def has_stopped(self, program: str) -> bool:
         """Return whether a process named ``program`` is alive but stopped by a signal (state T)."""
-        return self.state() == ServiceState.RUNNING and self._has_process(program, "T")
+        return self.state() == ServiceState.RUNNING and self._has_process(program, STOPPED_PROCESS_STATE)
 
     def _has_process(self, program: str, states: str) -> bool:
         result = self.containers.exec_often(self.service, "pgrep", "-x", "-r", states, program)
-        if result.code not in (0, 1):
+        if result.code not in (0, 1):  # 1 means that no process matches
             raise ToolFailed(f"pgrep {program} in {self.service} exited with code {result.code}: {result.err.strip()}")
         return result.code == 0
 
@@ -95,6 +113,7 @@ class Balancer(Member):
         self.containers.must(self.service, "sh", "-c", BOOT_SCRIPT, "sh", program, DEFAULT_COMMANDS[program])
 
     def backends(self) -> Mapping[str, str]:
+        """Return the state of each "backend/server", as HAProxy reports it."""
         return self.page.states()
 
     def in_service(self) -> Mapping[str, str]:
@@ -104,16 +123,23 @@ class Balancer(Member):
 
     def unchecked(self) -> frozenset[str]:
         """Return the servers in service whose first health check is pending. HAProxy reports them as UP."""
-        waiting = {server for server, check in self.page.checks().items() if check == "INI"}
-        return frozenset(waiting & self.in_service().keys()) if waiting else frozenset()
+        pending = {server for server, check in self.page.checks().items() if check == CHECK_PENDING}
+        if not pending:
+            return frozenset()
+        return frozenset(pending & self.in_service().keys())
 
     def servers_of(self, broker: Node, port: int | None = None) -> frozenset[str]:
         """Return the "backend/server" names in service at the broker's address, optionally at ``port`` only.
 
         A server without a reported address is matched by name, on any port. Raise ToolFailed if HAProxy is unreachable.
         """
-        addresses, known = self.page.addresses(), self.in_service()
-        return frozenset(s for s, address in addresses.items() if s in known and _belongs_to(broker, s, address, port))
+        addresses = self.page.addresses()
+        in_service = self.in_service()
+        return frozenset(
+            server
+            for server, address in addresses.items()
+            if server in in_service and _belongs_to(broker, server, address, port)
+        )
 
     def sees(self, broker: Node) -> frozenset[str]:
         """Return the broker's states across all backends, or an empty set if HAProxy does not respond."""
@@ -125,7 +151,9 @@ class Balancer(Member):
 
 
 def _belongs_to(broker: Node, server: str, address: str, port: int | None) -> bool:
-    host, _, number = address.rpartition(":")
+    host, _, server_port = address.rpartition(":")
     if not host:
-        return server.partition("/")[2] in (broker.service, broker.hostname, broker.hostname.partition(".")[0])
-    return host.strip("[]") == broker.address and port in (None, int(number))
+        server_name = server.partition("/")[2]
+        short_hostname = broker.hostname.partition(".")[0]
+        return server_name in (broker.service, broker.hostname, short_hostname)
+    return host.strip("[]") == broker.address and port in (None, int(server_port))

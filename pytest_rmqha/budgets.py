@@ -40,5 +40,6 @@ class Budgets:
         """Return the ``delivery`` or ``connecting`` budget; unless set or agreed, it is derived from ``publishing``."""
         if (situation, measure) in self.objectives.agreed:
             return self.of(situation, measure)
-        follow = delivery_after if measure == "delivery" else connecting_after
-        return self(measure, Budget(follow(publishing.stated)))
+        if measure == "delivery":
+            return self(measure, Budget(delivery_after(publishing.stated)))
+        return self(measure, Budget(connecting_after(publishing.stated)))

@@ -14,9 +14,19 @@ from dataclasses import dataclass
 
 from pytest_rmqha.errors import UserInputError
 
-PROMISE, DEMONSTRATION = KINDS = ("promise", "demonstration")
+PROMISE = "promise"
+DEMONSTRATION = "demonstration"
+KINDS = (PROMISE, DEMONSTRATION)
 PROFILES = ("gate", "nightly", "weekly")
-PARTITIONS, WHOLE_CLUSTER, BALANCERS, CLIENTS, AT_THE_END = 3, 4, 7, 8, 10  # values of Scenario.turn
+
+# Values of Scenario.turn
+PARTITIONS = 3
+WHOLE_CLUSTER = 4
+BALANCERS = 7
+CLIENTS = 8
+AT_THE_END = 10
+
+PREFIX_AND_NUMBER = re.compile(r"(\D*)(\d*)")  # N13
 
 
 @dataclass(frozen=True)
@@ -163,7 +173,8 @@ SHIPPED = (
     Scenario("N10", 1, "a freeze of half the tick time stalls publishers but causes no partition",
              profile="nightly", situation="queue leader frozen briefly",
              title_zh="冻结半个心跳时限只会暂停发布，不会造成分区"),
-    Scenario("N11", 1, "a quorum queue survives a freeze beyond the tick time, and the broker rejoins (on Mnesia, after a restart)",
+    Scenario("N11", 1, "a quorum queue survives a freeze beyond the tick time, "
+                       "and the broker rejoins (on Mnesia, after a restart)",
              profile="weekly", situation="queue leader frozen beyond the tick time",
              title_zh="冻结超过心跳时限后仲裁队列不丢消息，节点重新加入（Mnesia 上需要重启）"),
     Scenario("N13", 1, "without a majority a quorum queue confirms nothing, and it recovers without message loss",
@@ -514,16 +525,27 @@ _RESERVED = (
     (9, PROMISE, "L5 L9"),
 )
 
-CATALOGUE: Mapping[str, Scenario] = {
-    **{name: Scenario(name, chapter, "", kind) for chapter, kind, names in _RESERVED for name in names.split()},
-    **{scenario.id: scenario for scenario in SHIPPED},
-}
+
+def _index_scenarios() -> dict[str, Scenario]:
+    """Return the reserved and the shipped scenarios by id."""
+    scenarios = {}
+    for chapter, kind, names in _RESERVED:
+        for name in names.split():
+            scenarios[name] = Scenario(id=name, chapter=chapter, title="", kind=kind)
+    for scenario in SHIPPED:
+        scenarios[scenario.id] = scenario
+    return scenarios
+
+
+CATALOGUE: Mapping[str, Scenario] = _index_scenarios()
 
 
 def list_promises(profile: str) -> tuple[str, ...]:
     """Return the ids of the promises that a complete run of the profile checks, including those of smaller profiles."""
-    included = PROFILES[: PROFILES.index(profile) + 1]
-    return tuple(scenario.id for name in included for scenario in SHIPPED if scenario.profile == name)
+    ids: list[str] = []
+    for included_profile in PROFILES[: PROFILES.index(profile) + 1]:
+        ids.extend(scenario.id for scenario in SHIPPED if scenario.profile == included_profile)
+    return tuple(ids)
 
 
 def find(name: str, more: Mapping[str, Scenario] | None = None) -> Scenario:
@@ -531,25 +553,26 @@ def find(name: str, more: Mapping[str, Scenario] | None = None) -> Scenario:
     known = {**CATALOGUE, **(more or {})}
     if name in known:
         return known[name]
+
     similar = difflib.get_close_matches(str(name).upper(), known, n=3, cutoff=0.5)
-    raise UserInputError(
-        "marker rmq_scenario: id",
-        repr(name),
-        "an id of the catalogue, such as G4",
-        f"write {' or '.join(similar)}" if similar else "add your own ids with the hook pytest_rmqha_scenarios",
-    )
+    remedy = "write " + " or ".join(similar) if similar else "add your own ids with the hook pytest_rmqha_scenarios"
+    raise UserInputError("marker rmq_scenario: id", repr(name), "an id of the catalogue, such as G4", remedy)
 
 
 def order(name: str) -> tuple[str, int]:
     """Return a sort key that puts N2 before N10."""
-    match = re.fullmatch(r"(\D*)(\d*)", name)
-    return (match[1], int(match[2] or 0)) if match else (name, 0)
+    match = PREFIX_AND_NUMBER.fullmatch(name)
+    if match is None:
+        return name, 0
+    prefix, number = match.groups()
+    return prefix, int(number or 0)
 
 
 def place(name: str) -> tuple[int, tuple[str, int]]:
     """Return a sort key that orders ids by chapter and number, with user-defined ids last."""
-    known = CATALOGUE.get(name)
-    return (known.chapter if known else max(CHAPTERS) + 1), order(name)
+    scenario = CATALOGUE.get(name)
+    chapter = scenario.chapter if scenario else max(CHAPTERS) + 1
+    return chapter, order(name)
 
 
 # Released names.

@@ -9,13 +9,17 @@ import math
 import time
 from collections.abc import Callable, Sequence
 from datetime import UTC, datetime
+from typing import NamedTuple
 
 _ANCHOR = time.time() - time.monotonic()
 DRIFT = 0.001
 """The seconds per second by which two clocks may diverge. NTP slews each by at most half of that."""
-TOLERANCE, WALL_TOLERANCE = 0.5, 2.0
-"""The seconds of error that a measurement can bear. The wall clock only selects log lines, and is often corrected."""
+TOLERANCE = 0.5
+"""The seconds of error that a measurement can bear."""
+WALL_TOLERANCE = 2.0
+"""The same for the wall clock, which only selects log lines and is often corrected."""
 RESOLUTION = 0.002
+"""The seconds by which a reading may contradict an estimate without changing it."""
 
 
 def now() -> float:
@@ -24,29 +28,36 @@ def now() -> float:
 
 def uptime_to_monotonic(seconds: float) -> float | None:
     """Convert a ``/proc/uptime`` reading, which includes suspended time, to monotonic time. Return None on macOS."""
-    boot = getattr(time, "CLOCK_BOOTTIME", None)
-    return None if boot is None else seconds - time.clock_gettime(boot) + time.monotonic()
+    boot_clock = getattr(time, "CLOCK_BOOTTIME", None)
+    if boot_clock is None:
+        return None
+    return seconds - time.clock_gettime(boot_clock) + time.monotonic()
 
 
-def utc(t: float) -> datetime:
+def utc(at: float) -> datetime:
     """Convert a monotonic time to UTC, ignoring any change to the wall clock during the run."""
-    return datetime.fromtimestamp(_ANCHOR + t, tz=UTC)
+    return datetime.fromtimestamp(_ANCHOR + at, tz=UTC)
 
 
 class Offset:
-    """How far another clock is ahead of the run's, over time.
+    """An estimate of how far another clock is ahead of the run's, over time.
 
-    A reading that was taken between a request and its response confines the offset to an interval. The estimate moves only
-    as far as that interval demands, so on a shared clock it remains exactly ``assumed``.
+    A reading that was taken between a request and its response confines the offset to an interval. The estimate moves
+    only as far as that interval demands, so on a shared clock it remains exactly ``assumed``.
     """
 
     def __init__(self, assumed: float = 0.0) -> None:
-        self._changes = [(-math.inf, assumed)]  # the local time from which each estimate applies
-        self._low, self._high, self.read_at = -math.inf, math.inf, -math.inf
+        # Pairs of a local time and the offset that applies from then on. The first applies to all earlier times.
+        self._estimates = [(-math.inf, assumed)]
+        # The interval in which the offset lay at the local time ``read_at``.
+        self._low = -math.inf
+        self._high = math.inf
+        self.read_at = -math.inf
 
     @property
     def seconds(self) -> float:
-        return self._changes[-1][1]
+        _since, offset = self._estimates[-1]
+        return offset
 
     @property
     def error(self) -> float:
@@ -55,42 +66,75 @@ class Offset:
 
     def add(self, sent: float, reading: float, received: float) -> float:
         """Take a reading into account. Return the seconds by which the clock has stepped, beyond any drift."""
-        low, high, drift = reading - received, reading - sent, DRIFT * (received - self.read_at)
-        step = max(0.0, low - self._high - drift) + min(0.0, high - self._low + drift)
+        low = reading - received
+        high = reading - sent
+        drift = DRIFT * (received - self.read_at)
+
+        step_forwards = max(0.0, low - self._high - drift)
+        step_backwards = min(0.0, high - self._low + drift)
+        step = step_forwards + step_backwards
         if not step:
-            low, high = max(low, self._low - drift), min(high, self._high + drift)
+            # The earlier readings still hold, and narrow the interval.
+            low = max(low, self._low - drift)
+            high = min(high, self._high + drift)
+
         if not low - RESOLUTION <= self.seconds <= high + RESOLUTION:
-            is_first = self.read_at == -math.inf
-            self._changes.append((-math.inf if is_first else sent, min(max(self.seconds, low), high)))
-        self._low, self._high, self.read_at = low, high, received
+            is_first_reading = self.read_at == -math.inf
+            since = -math.inf if is_first_reading else sent
+            nearest_offset = min(max(self.seconds, low), high)
+            self._estimates.append((since, nearest_offset))
+
+        self._low = low
+        self._high = high
+        self.read_at = received
         return step
 
     def to_local(self, reading: float) -> float:
-        return next(reading - offset for since, offset in reversed(self._changes) if reading - offset >= since)
+        """Convert a reading of the other clock, with the newest estimate that applied when it was taken."""
+        return next(reading - offset for since, offset in reversed(self._estimates) if reading - offset >= since)
 
     def to_remote(self, at: float) -> float:
-        return next(at + offset for since, offset in reversed(self._changes) if at >= since)
+        """Convert a local time, with the newest estimate that applied at that time."""
+        return next(at + offset for since, offset in reversed(self._estimates) if at >= since)
+
+
+class _ClockStep(NamedTuple):
+    """A jump of the other machine's clock, which happened between two local times."""
+
+    earliest: float
+    latest: float
+    description: str
 
 
 class RemoteClock:
     """Converts between the run's clock and the clocks of another machine. Until the first reading, it assumes this one.
 
-    Whoever talks to that machine passes its readings to ``add``, and sets ``synchronise`` to a function that gets new ones.
+    Whoever talks to that machine passes its readings to ``add``, and sets ``synchronise`` to a function that gets new
+    ones.
     """
 
     def __init__(self) -> None:
-        self.monotonic, self.wall, self.uptime = Offset(), Offset(_ANCHOR), Offset(-(uptime_to_monotonic(0) or 0.0))
+        booted_at = uptime_to_monotonic(0) or 0.0
+        self.monotonic = Offset()
+        self.wall = Offset(_ANCHOR)
+        self.uptime = Offset(-booted_at)
         self.synchronise: Callable[[], None] = lambda: None
-        self._steps: list[tuple[float, float, str]] = []  # each happened between two readings
+        self._steps: list[_ClockStep] = []
 
     def add(self, sent: float, readings: Sequence[float], received: float) -> None:
         """Record the machine's monotonic time, Unix time and uptime, which it read between two local times."""
-        offsets, between = (self.monotonic, self.wall, self.uptime), (self.monotonic.read_at, received)
-        step, wall_step, _ = (one.add(sent, reading, received) for one, reading in zip(offsets, readings, strict=True))
+        monotonic, unix_time, uptime = readings
+        last_read_at = self.monotonic.read_at
+        step = self.monotonic.add(sent, monotonic, received)
+        wall_step = self.wall.add(sent, unix_time, received)
+        self.uptime.add(sent, uptime, received)
+
         if abs(step) > TOLERANCE:
-            self._steps.append((*between, f"the engine's clock stepped by {step:+.1f} s against pytest's"))
+            description = f"the engine's clock stepped by {step:+.1f} s against pytest's"
+            self._steps.append(_ClockStep(last_read_at, received, description))
         elif abs(wall_step) > WALL_TOLERANCE:
-            self._steps.append((*between, f"the engine's wall clock stepped by {wall_step:+.1f} s"))
+            description = f"the engine's wall clock stepped by {wall_step:+.1f} s"
+            self._steps.append(_ClockStep(last_read_at, received, description))
 
     def to_local(self, monotonic: float) -> float:
         """Convert the machine's monotonic time to the run's."""
@@ -110,8 +154,9 @@ class RemoteClock:
     def describe_doubt(self, since: float, until: float | None = None) -> str:
         """Return why the times converted in that period cannot be trusted, or an empty string."""
         self.synchronise()
-        if steps := [text for start, end, text in self._steps if end > since and (until is None or start < until)]:
-            return f"{steps[0]}, as after a suspend; keep both machines awake and repeat the run"
+        for step in self._steps:
+            if step.latest > since and (until is None or step.earliest < until):
+                return f"{step.description}, as after a suspend; keep both machines awake and repeat the run"
         if self.monotonic.seconds and self.monotonic.error > TOLERANCE:
             return (
                 f"the engine's clock is known only to within {self.monotonic.error:.1f} s (limit {TOLERANCE} s); "

@@ -11,18 +11,21 @@ from typing import Any, TypeVar
 
 from pytest_rmqha import dialling
 from pytest_rmqha.checkers.notes import format_count
+from pytest_rmqha.dialling import PortState
 from pytest_rmqha.errors import HarnessError, InvariantNotUpheld, ToolFailed
 from pytest_rmqha.node import Node, count_unacknowledged, has_no_partitions_or_alarms, list_connections
 from pytest_rmqha.replicas import Replicas
-from pytest_rmqha.timeline import Timeline
+from pytest_rmqha.timeline import EventKind, Timeline
 from pytest_rmqha.waiting import Budget, await_match, format_value, seconds, with_grace
 
 __all__ = ["Cluster", "Node"]
 
 T = TypeVar("T")
+# Looks for the name $1 in Ra's registries under the folder $2.
 # BusyBox's grep -F may stop reading a line at its first NUL byte.
 FIND_RA_NAME = r"""cat "$2"/*/names.dets | tr '\0' '\n' | grep -qaF -e "$1" """
-VOLATILE = (
+# The keys of exported definitions that may differ between the nodes of a healthy cluster.
+VOLATILE_KEYS = (
     "rabbit_version", "rabbitmq_version", "product_name", "product_version", "rabbitmq_definition_format",
     # From 4.0 on, these depend on the exporting node: an unnamed cluster is named after it.
     "original_cluster_name", "explanation",
@@ -45,16 +48,19 @@ class Cluster:
         raise ToolFailed(f"no broker is named {name}; the brokers are {format_value(self.nodes)}")
 
     def others(self, *excluded: Node) -> tuple[Node, ...]:
-        return tuple(n for n in self.nodes if n not in excluded)
+        return tuple(node for node in self.nodes if node not in excluded)
 
     def any_answering(self, excluded: Sequence[Node] = ()) -> Node:
+        """Return the first node whose management API responds, or raise ToolFailed."""
         for node in self.others(*excluded):
             if node.answers():
                 return node
         raise ToolFailed(f"no broker's management API responds (tried {format_value(self.others(*excluded))})")
 
     def replicas(self, queue: str, via: Node | None = None) -> Replicas:
-        return Replicas.of((via or self.any_answering()).api.queue(self.vhost, queue))
+        """Return the queue's leader and replicas, as ``via`` or any responding node reports them."""
+        node = via or self.any_answering()
+        return Replicas.of(node.api.queue(self.vhost, queue))
 
     def leader_of(self, queue: str) -> Node:
         leader = self.replicas(queue).leader
@@ -68,8 +74,9 @@ class Cluster:
         def find_leader() -> str | None:
             via = self.any_answering(excluded=(other_than,))
             replicas = self.replicas(queue, via)
-            leader = replicas.leader if replicas.state == "running" else None
-            return leader if leader is None or leader in via.running_peers() else None
+            if replicas.state != "running" or replicas.leader is None:
+                return None
+            return replicas.leader if replicas.leader in via.running_peers() else None
 
         leader = self._await(
             find_leader,
@@ -79,7 +86,7 @@ class Cluster:
             every=0.1,
             error=InvariantNotUpheld,
         )
-        self.timeline.add("leader", queue, str(leader))
+        self.timeline.add(EventKind.LEADER, queue, str(leader))
         assert leader is not None
         return self.node(leader)
 
@@ -87,16 +94,16 @@ class Cluster:
         """Wait until at least ``copies`` replicas, including the leader, exist and all are synchronised."""
         return self._await(
             lambda: self.replicas(queue),
-            lambda r: len(r.in_sync) >= copies and r.in_sync >= r.members,
+            lambda replicas: len(replicas.in_sync) >= copies and replicas.in_sync >= replicas.members,
             what=f"{format_count(copies, 'synchronised replica')} of queue {queue}",
             within=within,
         )
 
     def await_rejoined(self, node: Node, *, within: Budget = seconds(60)) -> None:
         """Wait until every node, including ``node`` itself, sees all nodes running."""
-        expected = frozenset(n.name for n in self.nodes)
+        expected = frozenset(member.name for member in self.nodes)
         self._await(
-            lambda: {str(n): n.running_peers() for n in self.nodes},
+            lambda: {str(member): member.running_peers() for member in self.nodes},
             lambda views: all(view == expected for view in views.values()),
             what=f"{node} to rejoin the cluster",
             within=within,
@@ -105,12 +112,15 @@ class Cluster:
 
     def await_members(self, queue: str, *wanted: Node, within: Budget = seconds(20)) -> None:
         """Wait until each node in ``wanted`` has a replica of the queue, synchronised or not."""
-        names, what = {node.name for node in wanted}, f"a replica of {queue} on {format_value(wanted)}"
+        names = {node.name for node in wanted}
+        what = f"a replica of {queue} on {format_value(wanted)}"
         self._await(lambda: self.replicas(queue).members, lambda members: names <= members, what=what, within=within)
 
     def depth(self, queue: str, via: Node | None = None) -> int:
         """Return the number of ready messages, as the queue itself reports it. Raise ToolFailed if it does not."""
-        return (via or self.any_answering()).api.counts(self.vhost, queue)[0]
+        node = via or self.any_answering()
+        ready, _consumers = node.api.counts(self.vhost, queue)
+        return ready
 
     def holds_messages(self, queues: Sequence[str]) -> bool:
         """Return whether these queues have ready messages, or any channel in the vhost has unacknowledged ones.
@@ -118,8 +128,9 @@ class Cluster:
         This queries the queues and channels (0.2 s), because the statistics lag. A failed query counts as True.
         """
         try:
-            has_ready = any(self.depth(queue) for queue in queues)
-            return has_ready or count_unacknowledged(self.any_answering().evaluate, self.vhost) > 0
+            if any(self.depth(queue) for queue in queues):
+                return True
+            return count_unacknowledged(self.any_answering().evaluate, self.vhost) > 0
         except HarnessError:
             return True
 
@@ -128,12 +139,15 @@ class Cluster:
 
         def count_messages() -> int:
             ready = self.depth(queue, via)
-            statistics = {} if ready == count else (via or self.any_answering()).api.queue(self.vhost, queue)
+            if ready == count:
+                return ready
+            node = via or self.any_answering()
+            statistics = node.api.queue(self.vhost, queue)
             has_unacked = int(statistics.get("messages_unacknowledged") or 0) > 0
             return int(statistics["messages"]) if has_unacked else ready
 
         what = f"{format_count(count, 'message')} in {queue}"
-        self._await(count_messages, lambda n: n == count, what=what, within=within)
+        self._await(count_messages, lambda messages: messages == count, what=what, within=within)
 
     def settled_messages(self, queue: str, via: Node) -> int:
         """Return the queue's depth, waiting for a newly promoted or started queue to respond."""
@@ -144,20 +158,22 @@ class Cluster:
 
     def count_remaining(self, queue: str, via: Node) -> int | None:
         """Return the queue's message count, or None if it does not exist. An unresponsive queue is waited for."""
-        known = {str(one["name"]) for one in via.api.queues(self.vhost)}
-        return self.settled_messages(queue, via) if queue in known else None
+        existing = {str(entry["name"]) for entry in via.api.queues(self.vhost)}
+        return self.settled_messages(queue, via) if queue in existing else None
 
     def await_written(self, queue: str, vhost: str = "") -> None:
         """Wait until every broker has its metadata on disk, and the quorum queue's name in Ra's ``names.dets``.
 
         A member that is killed earlier restarts empty (docs/known-behaviour.md).
         """
+        vhost = vhost or self.vhost
+        ra_name = f"{vhost}_{queue}"
 
         def await_on(node: Node) -> None:
             node.flush_metadata()
-            folder = "".join(node.evaluate("application:get_env(ra, data_dir).").split('"')[1:2])
+            folder = _read_ra_folder(node)
             await_match(
-                lambda: node.try_run("sh", "-c", FIND_RA_NAME, "sh", f"{vhost or self.vhost}_{queue}", folder).code,
+                lambda: node.try_run("sh", "-c", FIND_RA_NAME, "sh", ra_name, folder).code,
                 lambda code: code == 0,
                 what=f"the name of {queue} in {folder} of {node}",
                 within=seconds(15),
@@ -166,8 +182,10 @@ class Cluster:
         self.at_once(await_on)
 
     def find_paused(self) -> frozenset[str]:
-        """Return the brokers whose AMQP port is closed, as under ``pause_minority``. A slow broker's port stays open."""
-        return frozenset(str(n) for n in self.nodes if dialling.probe(n.address, n.services.amqp.port) != "open")
+        """Return the brokers whose AMQP port is closed, as under ``pause_minority``. A slow broker's stays open."""
+        return frozenset(
+            str(node) for node in self.nodes if dialling.probe(node.address, node.services.amqp.port) != PortState.OPEN
+        )
 
     def is_without_partitions_and_alarms(self) -> bool:
         """Query the brokers directly (0.2 s), because the management API lags by some seconds after a boot."""
@@ -184,12 +202,12 @@ class Cluster:
 
     def policy(self, name: str, pattern: str, **definition: Any) -> None:
         """Set a policy in the scenario's vhost. Write ``_`` for ``-`` in keys, as in ``ha_mode="all"``."""
-        keys = {key.replace("_", "-"): value for key, value in definition.items()}
-        self.any_answering().api.put_policy(self.vhost, name, pattern, keys)
+        self.any_answering().api.put_policy(self.vhost, name, pattern, _hyphenate_keys(definition))
 
     def delete_vhosts(self, beginning: str) -> None:
+        """Delete every vhost whose name starts with ``beginning``."""
         api = self.any_answering().api
-        for vhost in api.get("vhosts", 15):
+        for vhost in api.get("vhosts", timeout=15):
             if str(vhost["name"]).startswith(beginning):
                 api.delete_vhost(str(vhost["name"]))
 
@@ -198,23 +216,33 @@ class Cluster:
 
         ``home`` chooses the leader's node, overriding any ``queue_master_locator`` or ``queue_leader_locator``.
         """
-        via = home or self.any_answering()
-        keys = {key.replace("_", "-"): value for key, value in arguments.items()}
-        if home is not None and keys.get("x-queue-type", "classic") == "classic":
-            keys[via.line.home_argument] = "client-local"
-        elif home is not None and keys.get("x-queue-type") == "quorum":
-            keys["x-queue-leader-locator"] = "client-local"
-        via.api.put_queue(self.vhost, queue, keys, durable=durable, node=home.name if home else None)
-        if home is not None:
-            what = f"the leader of {queue} to be on {home}"
-            self._await(lambda: self.replicas(queue).leader, lambda at: at == home.name, what=what, within=seconds(10))
+        arguments = _hyphenate_keys(arguments)
+        if home is None:
+            self.any_answering().api.put_queue(self.vhost, queue, arguments, durable=durable, node=None)
+            return queue
+
+        queue_type = arguments.get("x-queue-type", "classic")
+        if queue_type == "classic":
+            arguments[home.line.home_argument] = "client-local"
+        elif queue_type == "quorum":
+            arguments["x-queue-leader-locator"] = "client-local"
+        home.api.put_queue(self.vhost, queue, arguments, durable=durable, node=home.name)
+
+        self._await(
+            lambda: self.replicas(queue).leader,
+            lambda leader: leader == home.name,
+            what=f"the leader of {queue} to be on {home}",
+            within=seconds(10),
+        )
         return queue
 
     def definitions_digest(self, node: Node) -> str:
         """Return the SHA-256 of a node's exported definitions, ignoring version fields and the order of lists."""
-        export = {k: v for k, v in node.api.definitions().items() if k not in VOLATILE}
-        ordered = {k: sorted(v, key=_to_json) if isinstance(v, list) else v for k, v in export.items()}
-        return hashlib.sha256(_to_json(ordered).encode()).hexdigest()
+        comparable = {}
+        for key, value in node.api.definitions().items():
+            if key not in VOLATILE_KEYS:
+                comparable[key] = sorted(value, key=_to_json) if isinstance(value, list) else value
+        return hashlib.sha256(_to_json(comparable).encode()).hexdigest()
 
     def _await(
         self, ask: Callable[[], T], matches: Callable[[T], bool], *, what: str, within: Budget, **options: Any
@@ -225,9 +253,23 @@ class Cluster:
 
     def at_once(self, verb: Callable[[Node], object], nodes: Sequence[Node] | None = None) -> None:
         """Apply ``verb`` to ``nodes`` (default: all) in parallel, and raise the first error once all have finished."""
+        if nodes is None:
+            nodes = self.nodes
         with ThreadPoolExecutor(max_workers=max(1, len(self.nodes))) as pool:
-            for done in [pool.submit(verb, node) for node in (self.nodes if nodes is None else nodes)]:
-                done.result()
+            futures = [pool.submit(verb, node) for node in nodes]
+            for future in futures:
+                future.result()
+
+
+def _read_ra_folder(node: Node) -> str:
+    """Return the folder in which the node keeps its quorum queues, or an empty string if it names none."""
+    output = node.evaluate("application:get_env(ra, data_dir).")  # {ok,"/var/lib/rabbitmq/mnesia/rabbit@a/quorum"}
+    parts = output.split('"')
+    return parts[1] if len(parts) > 1 else ""
+
+
+def _hyphenate_keys(keywords: Mapping[str, Any]) -> dict[str, Any]:
+    return {key.replace("_", "-"): value for key, value in keywords.items()}
 
 
 def _to_json(value: object) -> str:

@@ -1,7 +1,7 @@
 """Opens TCP connections from this process to the stack.
 
-While a stack exists, every connection goes through a tunnel into its network. The addresses of a deployment may belong to
-production hosts, so the machine's own network is never used for them, not even after the tunnel has closed.
+While a stack exists, every connection goes through a tunnel into its network. The addresses of a deployment may belong
+to production hosts, so the machine's own network is never used for them, not even after the tunnel has closed.
 """
 
 from __future__ import annotations
@@ -13,17 +13,36 @@ import sys
 import threading
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
+from enum import StrEnum
 
 from pytest_rmqha.clock import now
 from pytest_rmqha.errors import ToolFailed
 
 AMQP_HEADER = b"AMQP\x00\x00\x09\x01"
+METHOD_FRAME = b"\x01"
+"""The first byte of a broker's answer to ``AMQP_HEADER``."""
+CHUNK_SIZE = 65536
+
 Address = tuple[str, int]
 Locate = Callable[[str, int, float], Address]
 
 
+class PortState(StrEnum):
+    """The result of an attempt to connect to a port."""
+
+    OPEN = "open"
+    REFUSED = "refused"
+    """The host is up, but nothing listens on the port."""
+    SILENT = "silent"
+    """The attempt timed out, or the host is unreachable."""
+    UNKNOWN = "unknown"
+    """There was no host from which to make an attempt. ``probe`` never returns this."""
+
+
 @dataclass
 class _Routing:
+    """The current tunnel of this process, and the addresses that it must not connect to directly."""
+
     tunnel: Locate | None = None
     sealed: set[str] = field(default_factory=set)
 
@@ -32,11 +51,12 @@ _routing = _Routing()
 
 
 def use_tunnel(tunnel: Locate | None) -> None:
+    """Route all later connections through the tunnel. None removes it."""
     _routing.tunnel = tunnel
 
 
 def seal(addresses: Iterable[str]) -> None:
-    """Make any direct connection to these addresses fail for the rest of this process, whichever library attempts it."""
+    """Make any direct connection to these addresses fail for the rest of this process, in every library."""
     if not _routing.sealed:
         sys.addaudithook(_refuse_direct_connection)
     _routing.sealed.update(addresses)
@@ -48,8 +68,8 @@ def _refuse_direct_connection(event: str, arguments: tuple[object, ...]) -> None
     target = arguments[1]
     if isinstance(target, tuple) and target[0] in _routing.sealed:
         raise ToolFailed(
-            f"{target[0]} belongs to the sealed stack, and may be a real host on this machine's network. Connect through "
-            "the fixture rmq_amqp_url or pytest_rmqha.dialling"
+            f"{target[0]} belongs to the sealed stack, and may be a real host on this machine's network. "
+            "Connect through the fixture rmq_amqp_url or pytest_rmqha.dialling"
         )
 
 
@@ -59,7 +79,9 @@ def locate(host: str, port: int, timeout: float) -> Address:
     Raise OSError if the stack refuses or does not answer, and ToolFailed if the tunnel itself fails: that must not be
     mistaken for the effect of a fault.
     """
-    return (host, port) if _routing.tunnel is None else _routing.tunnel(host, port, timeout)
+    if _routing.tunnel is None:
+        return host, port
+    return _routing.tunnel(host, port, timeout)
 
 
 def connect(host: str, port: int, timeout: float) -> socket.socket:
@@ -73,7 +95,7 @@ def forwarding(hosts: Sequence[str], port: int) -> Iterator[Address]:
     class Handler(socketserver.BaseRequestHandler):
         def handle(self) -> None:
             for host in hosts:
-                with contextlib.suppress(OSError, ToolFailed), connect(host, port, 3) as remote:
+                with contextlib.suppress(OSError, ToolFailed), connect(host, port, timeout=3) as remote:
                     remote.settimeout(None)
                     threading.Thread(target=_copy, args=(remote, self.request), daemon=True).start()
                     _copy(self.request, remote)
@@ -91,29 +113,31 @@ def forwarding(hosts: Sequence[str], port: int) -> Iterator[Address]:
 def _copy(source: socket.socket, target: socket.socket) -> None:
     with contextlib.suppress(OSError):
         target.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-        while data := source.recv(65536):
+        while data := source.recv(CHUNK_SIZE):
             target.sendall(data)
     with contextlib.suppress(OSError):
         target.shutdown(socket.SHUT_RDWR)
 
 
-def probe(host: str, port: int, timeout: float = 1.0) -> str:
-    """Return "open", "refused" (the host is up) or "silent"."""
+def probe(host: str, port: int, timeout: float = 1.0) -> PortState:
+    """Try to connect to the port, and return whether it is open, refuses connections or is silent."""
     try:
         connect(host, port, timeout).close()
     except ConnectionRefusedError:
-        return "refused"
+        return PortState.REFUSED
     except OSError:
-        return "silent"
-    return "open"
+        return PortState.SILENT
+    return PortState.OPEN
 
 
 def time_greeting(host: str, port: int, timeout: float) -> float | None:
     """Return the seconds until a broker answers the AMQP header, or None if none does in time."""
-    begun = now()
+    started_at = now()
     try:
-        with connect(host, port, timeout) as wire:
-            wire.sendall(AMQP_HEADER)
-            return now() - begun if wire.recv(1) == b"\x01" else None
+        with connect(host, port, timeout) as connection:
+            connection.sendall(AMQP_HEADER)
+            if connection.recv(1) != METHOD_FRAME:
+                return None
+            return now() - started_at
     except OSError:
         return None

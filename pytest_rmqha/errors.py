@@ -1,4 +1,7 @@
-"""Exceptions. ``InvariantNotUpheld`` is a failure of the stack under test; a ``HarnessError`` is a failure of the harness."""
+"""The exceptions of the package.
+
+``InvariantNotUpheld`` is a failure of the stack under test; a ``HarnessError`` is a failure of the harness.
+"""
 
 from __future__ import annotations
 
@@ -11,27 +14,32 @@ from pytest_rmqha.masking.known import clean
 
 
 class DiagnosedError(Exception):
-    """An error whose ``str()`` masks secrets and shows the diagnosis. ``args[0]`` is the message without the diagnosis.
-
-    ``measures`` are the ``Symptom`` values that were observed, and ``hosts`` the services that misbehaved. ``locations`` and
-    ``findings`` are as in ``Verdict``. If ``judge`` raised the error, ``verdicts`` has its verdicts, worst first.
-    ``known_defects`` are the RabbitMQ bugs that the logs prove. ``stack_not_up`` marks a stack that was unhealthy before any fault.
-    """
+    """An error whose ``str()`` masks secrets and shows the diagnosis. ``args[0]`` is the bare message."""
 
     measures: tuple[str, ...] = ()
+    """The ``Symptom`` values that were observed."""
     hosts: tuple[str, ...] = ()
+    """The services that misbehaved."""
     locations: tuple[Location, ...] = ()
+    """The suspect lines of the configuration."""
     findings: tuple[str, ...] = ()
+    """What the hosts reported."""
     verdicts: tuple[Any, ...] = ()
+    """If ``judge`` raised the error, its verdicts, worst first."""
     known_defects: tuple[str, ...] = ()
+    """The RabbitMQ bugs that the logs prove."""
     stack_not_up = False
-    check = ""  # the name of an audit that failed without a verdict
+    """Whether the stack was unhealthy before any fault."""
+    check = ""
+    """The name of an audit that failed without a verdict."""
 
     def __str__(self) -> str:
-        first, newline, rest = super().__str__().partition("\n")
+        first_line, newline, rest = super().__str__().partition("\n")
         if self.verdicts:  # each further verdict has a diagnosis of its own
-            rest = "\n".join(map(str, self.verdicts)).partition("\n")[2]
-        return clean(f"{first}{Diagnosis(self.locations, self.findings)}{newline}{rest}")
+            all_verdicts = "\n".join(str(verdict) for verdict in self.verdicts)
+            _, _, rest = all_verdicts.partition("\n")
+        diagnosis = Diagnosis(self.locations, self.findings)
+        return clean(f"{first_line}{diagnosis}{newline}{rest}")
 
 
 class InvariantNotUpheld(DiagnosedError, AssertionError):
@@ -49,7 +57,10 @@ class StackNotUp(HarnessError):
 
 
 class DefinitionsRejected(StackNotUp):
-    """A broker has rejected the definitions. The location is the entire diagnosis: the entry, the reason and the fix."""
+    """A broker has rejected the definitions.
+
+    The location is the entire diagnosis: the entry, the reason and the fix.
+    """
 
     def __init__(self, message: str, locations: Iterable[Location] = ()) -> None:
         super().__init__(message)
@@ -89,7 +100,10 @@ class NoVerdict(HarnessError):
 
 
 class UnsupportedSetting(NoVerdict):
-    """The configuration prevents a verdict, so a repetition cannot help. ``locations`` has its lines, where they are known."""
+    """The configuration prevents a verdict, so a repetition cannot help.
+
+    ``locations`` has its lines, where they are known.
+    """
 
     def __init__(self, message: str, locations: Iterable[Location] = ()) -> None:
         super().__init__(message)
@@ -97,7 +111,10 @@ class UnsupportedSetting(NoVerdict):
 
 
 class FaultWithheld(UnsupportedSetting):
-    """On servers, a fault could harm something that is not the run's. Its scenario is left out, and the run is incomplete."""
+    """On servers, a fault could harm something that is not the run's.
+
+    Its scenario is left out, and the run is incomplete.
+    """
 
 
 class UserInputError(Exception):
@@ -108,7 +125,10 @@ class UserInputError(Exception):
 
     def __init__(self, what: str, got: object, allowed: str, remedy: str) -> None:
         super().__init__(what, got, allowed, remedy)
-        self.what, self.got, self.allowed, self.remedy = what, got, allowed, remedy
+        self.what = what
+        self.got = got
+        self.allowed = allowed
+        self.remedy = remedy
 
     def __str__(self) -> str:
         return clean(f"{self.what}: got {self.got}; expected {self.allowed}. To do: {self.remedy}.")
@@ -119,7 +139,8 @@ class ConsentRequired(UserInputError):
 
     def __init__(self, summary: str, commands: str) -> None:
         super().__init__("consent", "no --confirm", "the name of the cluster", "add --confirm")
-        self.summary, self.commands = summary, commands
+        self.summary = summary
+        self.commands = commands
 
     def __str__(self) -> str:
         return clean(f"{self.summary}\n\n{self.commands}")

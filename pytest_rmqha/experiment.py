@@ -20,6 +20,7 @@ class Declaration:
     under_load: bool = False
 
     def get_seconds(self, variant: str | None) -> float | None:
+        """Return the declared duration of the variant, or else that of the experiment."""
         return self.variant_seconds.get(variant or "", self.seconds)
 
 
@@ -33,13 +34,16 @@ def experiment(
     """Describe an experiment, or a test that uses none, for planning. The decorator is optional.
 
     ``seconds`` covers the experiment and all its tests; ``variant_seconds`` overrides it for the named variants. The
-    duration is used to plan, order and shard a run. It is not a time limit. ``symptoms`` are the ``Symptom`` values that
-    its tests diagnose: under ``--rmq-config-base`` it runs first if a changed line can cause one of them. With
+    duration is used to plan, order and shard a run. It is not a time limit. ``symptoms`` are the ``Symptom`` values
+    that its tests diagnose: under ``--rmq-config-base`` it runs first if a changed line can cause one of them. With
     ``under_load``, ``rmq_observe`` runs it under the load that the agreement states, if any.
     """
 
     def declare(function: _Function) -> _Function:
-        setattr(function, _ATTRIBUTE, Declaration(seconds, variant_seconds or {}, frozenset(symptoms), under_load))
+        declaration = Declaration(
+            seconds=seconds, variant_seconds=variant_seconds or {}, symptoms=frozenset(symptoms), under_load=under_load
+        )
+        setattr(function, _ATTRIBUTE, declaration)
         return function
 
     return declare

@@ -13,12 +13,15 @@ from typing import Protocol
 from pytest_rmqha.cluster import Node
 from pytest_rmqha.outside import LinkProxies
 
+# The names of the toxics, which is what Toxiproxy calls the faults of a proxy.
 SILENT = "rmqha-silent"
 LATENCY = "rmqha-latency"
 RATE = "rmqha-rate"
 ONEWAY = "rmqha-oneway"
 LIMIT = "rmqha-limit"
+
 STREAMS = ("upstream", "downstream")
+"""The directions of a connection: from the side that opened it, and towards that side."""
 
 
 class ProxiedPath:
@@ -30,7 +33,8 @@ class ProxiedPath:
     @property
     def address(self) -> str:
         """Return the address that is connected to instead of the peer's."""
-        return str(self.server.read(self.proxies[0])["listen"]).rsplit(":", 1)[0]
+        endpoint = str(self.server.read(self.proxies[0])["listen"])
+        return endpoint.rsplit(":", 1)[0]
 
     def close(self) -> None:
         """Close existing connections and refuse new ones, starting with the last proxy."""
@@ -49,6 +53,7 @@ class ProxiedPath:
         self._add_toxics("latency", LATENCY, {"latency": milliseconds, "jitter": jitter})
 
     def narrow(self, kilobytes_per_second: int) -> None:
+        """Limit the bandwidth of each direction."""
         self._add_toxics("bandwidth", RATE, {"rate": kilobytes_per_second})
 
     def break_off_after(self, sent: int) -> None:
@@ -64,7 +69,8 @@ class ProxiedPath:
         self.open()
 
     def is_clear(self) -> bool:
-        return all(self.server.read(p)["enabled"] and not self.server.toxics(p) for p in self.proxies)
+        """Return whether every proxy is enabled and has no toxics."""
+        return all(self.server.read(proxy)["enabled"] and not self.server.toxics(proxy) for proxy in self.proxies)
 
     def _add_toxics(self, kind: str, name: str, attributes: Mapping[str, int]) -> None:
         for proxy in self.proxies:
@@ -95,6 +101,8 @@ class Link(ProxiedPath):
 
 @dataclass(frozen=True)
 class Links:
+    """All links between the brokers of a stack."""
+
     all: tuple[Link, ...]
 
     def close_at_once(self, links: tuple[Link, ...]) -> None:
@@ -105,13 +113,17 @@ class Links:
         one call closes all their connections.
         """
         apply_in_parallel(links, Link.swallow)
-        links[0].server.close([name for link in links for name in reversed(link.proxies)])
+        proxies: list[str] = []
+        for link in links:
+            proxies.extend(reversed(link.proxies))
+        links[0].server.close(proxies)
 
     def open_again(self, links: tuple[Link, ...]) -> None:
         """Undo ``close_at_once``, even if it did not complete."""
         apply_in_parallel(links, Link.restore)
 
     def between(self, a: Node, b: Node) -> tuple[Link, ...]:
+        """Return the links between two brokers, one for each direction."""
         return tuple(link for link in self.all if {link.source, link.target} == {a, b})
 
     def around(self, node: Node) -> tuple[Link, ...]:
@@ -133,15 +145,20 @@ def apply_in_parallel(links: Iterable[Link], verb: Callable[[Link], None]) -> No
     """Apply ``verb`` to the links in parallel, to avoid a partial partition (see ``Links.close_at_once``)."""
     chosen = tuple(links)
     with ThreadPoolExecutor(max_workers=max(1, len(chosen))) as pool:
-        for done in [pool.submit(verb, link) for link in chosen]:
-            done.result()
+        futures = [pool.submit(verb, link) for link in chosen]
+        for future in futures:
+            future.result()
 
 
 class Redirect(Protocol):
     """A NAT rule in one member's network namespace. Adding or removing it breaks the affected connections."""
 
-    def put(self) -> None: ...
-    def lift(self) -> None: ...
+    def put(self) -> None:
+        """Install the rule."""
+
+    def lift(self) -> None:
+        """Remove the rule."""
+
     def connections(self) -> int | None:
         """Return how many connections have been redirected, or None if the rule is not installed."""
 
@@ -171,7 +188,9 @@ class Detour(ProxiedPath):
         self.server.delete(self.proxies[0])
 
     def is_in_use(self) -> bool:
-        return (self.redirect.connections() or 0) > 0
+        """Return whether at least one connection has been redirected."""
+        connections = self.redirect.connections()
+        return connections is not None and connections > 0
 
     def is_lifted(self) -> bool:
         return self.redirect.connections() is None

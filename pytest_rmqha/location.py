@@ -16,8 +16,9 @@ REJECTED_DEFINITION = "definitions.rejected"
 class Location:
     """A suspect line, or a file that lacks a setting. It is a hint: no outcome depends on it.
 
-    ``text`` quotes the line with secrets masked. If ``line`` is None, it names what is missing instead. ``why`` explains how this
-    causes the failure, ``fix`` is the change to make, and ``rule`` is the id of the diagnosis rule, if one found it.
+    ``text`` quotes the line with secrets masked. If ``line`` is None, it names what is missing instead. ``why``
+    explains how this causes the failure, ``fix`` is the change to make, and ``rule`` is the id of the diagnosis rule,
+    if one found it.
     """
 
     file: str
@@ -36,14 +37,15 @@ class Location:
         return self.file if self.line is None else f"{self.file}:{self.line}"
 
     def __str__(self) -> str:
-        return f"{self.position}: {self.text}" + (f" ({self.why})" if self.why else "")
+        reason = f" ({self.why})" if self.why else ""
+        return f"{self.position}: {self.text}{reason}"
 
 
 @dataclass(frozen=True)
 class Diagnosis:
-    """``str()`` is the end of a one-line failure message. ``cleared`` has the paths of files that only healthy hosts use.
+    """The suspect lines and the hosts' findings for some ``symptoms``.
 
-    ``symptoms`` are those that were diagnosed.
+    ``str()`` is the end of a one-line failure message. ``cleared`` has the paths of files that only healthy hosts use.
     """
 
     locations: tuple[Location, ...] = ()
@@ -57,5 +59,9 @@ class Diagnosis:
 
 def format_locations(locations: Sequence[Location], most: int = MAX_SHOWN) -> str:
     """Return the end of a one-line failure message, or an empty string without locations."""
-    more = [f"and {len(locations) - most} more"] if len(locations) > most else []
-    return "; see " + ", ".join((*map(str, locations[:most]), *more)) if locations else ""
+    if not locations:
+        return ""
+    parts = [str(location) for location in locations[:most]]
+    if len(locations) > most:
+        parts.append(f"and {len(locations) - most} more")
+    return "; see " + ", ".join(parts)

@@ -1,8 +1,8 @@
 """A running broker: queries, and operations that start, stop, kill and freeze it.
 
 Queries use the management API (4 ms) rather than the CLI tools (0.9 s and most of a core). Where the API lags, one node
-evaluates an Erlang expression (0.2 s) that calls its peers. The CLI's list commands are avoided: every broker replies to
-the CLI directly, and not through a link proxy.
+evaluates an Erlang expression (0.2 s) that calls its peers. The CLI's list commands are avoided: every broker replies
+to the CLI directly, and not through a link proxy.
 """
 
 from __future__ import annotations
@@ -14,6 +14,7 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from pytest_rmqha.backends.member import Member
+from pytest_rmqha.dialling import PortState
 from pytest_rmqha.errors import HarnessError, ToolFailed, UnsupportedSetting
 from pytest_rmqha.expectations.line import Line, find_series
 from pytest_rmqha.outside import BrokerApi, Containers, Disks, Hosts
@@ -21,6 +22,8 @@ from pytest_rmqha.topology import DEFAULT_SERVICES, Services
 from pytest_rmqha.waiting import truncate
 
 EVALUATED = "rmqha: evaluated"
+"""An expression prints this after its result, as proof that it ran to the end."""
+# Evaluates the Erlang expression $2 on the node $1, with the cookie of the user rabbitmq.
 # A dot in the host part marks a long node name. In official images, erl_call is next to erl but not on the PATH.
 ERL_CALL_SCRIPT = r"""
 call=$(command -v erl_call) || call=$(dirname "$(readlink -f "$(command -v erl)")")/erl_call
@@ -30,24 +33,33 @@ printf '%s\n' "$2" | HOME=${home:-/var/lib/rabbitmq} "$call" -r "$kind" "$1" \
   ${RABBITMQ_ERLANG_COOKIE:+-c "$RABBITMQ_ERLANG_COOKIE"} -fetch_stdout -no_result_term -e
 """
 
+# Prints the uptime, the start time of the container's first process in clock ticks, and then each command line.
 PROCESSES_SCRIPT = r"""
 cut -d' ' -f1 /proc/uptime; cut -d' ' -f22 /proc/1/stat
 for file in /proc/[0-9]*/cmdline; do tr '\0\n' '  ' <$file; echo; done 2>/dev/null
 """.strip().replace("\n", "; ")
-SCRIPT_STEPS = (
-    (re.compile(r"^\S*(?:sh|beam\.smp(?: .*)?) \S*/(?:rabbitmqctl|rabbitmq-plugins)\b", re.MULTILINE), 120),
-    (re.compile(r"^\S*sleep \d\d?(?:\.\d+)?s? $", re.MULTILINE), 45),
-)
+TICKS_PER_SECOND = 100
+# /bin/sh /opt/rabbitmq/sbin/rabbitmqctl join_cluster rabbit@rmq1
+CLI_PROCESS = re.compile(r"^\S*(?:sh|beam\.smp(?: .*)?) \S*/(?:rabbitmqctl|rabbitmq-plugins)\b", re.MULTILINE)
+# sleep 10, but not sleep 3600 or sleep infinity
+SHORT_SLEEP_PROCESS = re.compile(r"^\S*sleep \d\d?(?:\.\d+)?s? $", re.MULTILINE)
+SCRIPT_STEPS = ((CLI_PROCESS, 120), (SHORT_SLEEP_PROCESS, 45))
 """The processes of a start script that has not finished, each with the seconds after a start for which it counts."""
 
-GRACE, KILLED = 30, 137
+KILLED = 137
+"""The exit code of a process that SIGKILL has ended."""
+GRACE = 30
+"""The seconds between SIGTERM and SIGKILL."""
 GRACE_BEFORE_ERLANG_25 = 120
 """Before version 25, Erlang unloads modules one by one at exit, long after the broker has closed everything.
 
 That takes 16 to 20 s on two fast, loaded cores and over 30 s on slower ones
 (https://github.com/erlang/otp/issues/5031).
 """
-EPMD, DISTRIBUTION = 4369, 25672
+
+# Default ports
+EPMD = 4369
+DISTRIBUTION = 25672
 
 Evaluate = Callable[[str], str]
 
@@ -56,26 +68,39 @@ UNACKNOWLEDGED = (
     "Found <- [rpc:call(Node, rabbit_channel, info_local, [[vhost, messages_unacknowledged]])], "
     "[{vhost, V}, {messages_unacknowledged, N}] <- Found, V =:= <<VHOST>>])."
 )
-"""Each node lists its own channels: a remote query compares unrelated clocks and times out."""
+"""Sums the unacknowledged messages of all channels in VHOST.
+
+Each node lists its own channels: a remote query compares unrelated clocks and times out.
+"""
 CONNECTED = (
     "[binary_to_list(base64:encode(Name)) ++ [32 | atom_to_list(N)] || N <- [node() | nodes()], "
     "P <- case rpc:call(N, rabbit_networking, local_connections, [], 3000) of {badrpc, _} -> []; Found -> Found end, "
     "[{client_properties, C}] <- [rpc:call(N, rabbit_networking, connection_info, [P, [client_properties]], 3000)], "
     'is_list(C), {<<"connection_name">>, _, Name} <- C].'
 )
-"""A connection has no client properties until its handshake is complete."""
+"""Lists each named connection as its name in base64, a space and its node.
+
+A connection has no client properties until its handshake is complete.
+"""
 NO_PARTITIONS_OR_ALARMS = (
     "lists:all(fun(N) -> rpc:call(N, rabbit_alarm, get_alarms, []) =:= [] andalso "
-    "case rpc:call(N, rabbit_node_monitor, partitions, []) of [] -> true; {badrpc, {'EXIT', {undef, _}}} -> true; _ -> false end "
+    "case rpc:call(N, rabbit_node_monitor, partitions, []) of "
+    "[] -> true; {badrpc, {'EXIT', {undef, _}}} -> true; _ -> false end "
     "end, [node() | nodes()])."
 )
-"""The partitions function is undefined from 4.3 on, where the metadata store has no partitions."""
+"""Asks every node. The partitions function is undefined from 4.3 on, where the metadata store has no partitions."""
 UNRESOLVED_TRANSACTIONS = (
     "case catch sys:get_state(mnesia_recover, 2000) of "
     "S when is_tuple(S), is_list(element(5, S)) -> element(5, S); _ -> [] end."
 )
-"""The fifth element of the state is ``unclear_waitfor`` in Erlang 21 to 27."""
+"""Lists the nodes that Mnesia waits for. The fifth element of the state is ``unclear_waitfor`` in Erlang 21 to 27."""
 STRATEGY = "application:get_env(rabbit, cluster_partition_handling, ignore)."
+
+# Parts of the results, as Erlang prints them
+NUMBER = re.compile(r"\d+")  # 60, also in {ongoing_change_to,60}
+ATOM = re.compile(r"[a-z_]+")  # pause_minority
+NODE_NAME = re.compile(r"[^\s\[\],']+@[^\s\[\],']+")  # each name in [rabbit@rmq1,'rabbit@mq-2']
+CONNECTION_AND_NODE = re.compile(r'"([^"\s]*) ([^"\s]+)"')  # "aWRsZQ== rabbit@rmq1"
 
 
 @dataclass(frozen=True)
@@ -117,7 +142,7 @@ class Node(Member):
 
     @property
     def without_disk(self) -> str:
-        """Why the broker has no disk that a fault can strike, or ""."""
+        """Return why the broker has no disk that a fault can strike, or an empty string if it has one."""
         return "a run may not strike the disks of servers" if self.disks is None else self.disks.obstacle
 
     def read_sockets(self) -> str:
@@ -135,7 +160,10 @@ class Node(Member):
 
     def kill_host(self) -> None:
         """Send SIGKILL to the node and any other service on its host, and leave its address unreachable."""
-        (self.containers.kill if self.hosts is None else self.hosts.power_off)(self.service)
+        if self.hosts is None:
+            self.containers.kill(self.service)
+        else:
+            self.hosts.power_off(self.service)
 
     def stop(self) -> None:
         """Send SIGTERM, then SIGKILL after 30 s (120 s before Erlang 25), as a service manager does."""
@@ -167,15 +195,17 @@ class Node(Member):
             return False
         result = self.containers.exec_often(self.service, "sh", "-c", PROCESSES_SCRIPT)
         try:
-            uptime, ticks, processes = result.out.split("\n", 2)
-            age = float(uptime) - int(ticks) / 100
+            uptime, start_ticks, processes = result.out.split("\n", 2)
+            age = float(uptime) - int(start_ticks) / TICKS_PER_SECOND
         except ValueError:
             raise ToolFailed(f"could not list the processes of {self}: {truncate(result.err.strip(), 200)}") from None
         return any(age < within and step.search(processes) for step, within in SCRIPT_STEPS)
 
     def dialled(self) -> str:
-        """Probe the distribution port from another container. Return "open", "refused" (host is up) or "silent"."""
-        return "unknown" if self.hosts is None else self.hosts.answer(self.address, self.distribution_port)
+        """Probe the distribution port from another container, and return its ``PortState``."""
+        if self.hosts is None:
+            return PortState.UNKNOWN
+        return self.hosts.answer(self.address, self.distribution_port)
 
     def pause(self) -> float:
         """Freeze the node, leaving its connections open. Return the monotonic time of the request."""
@@ -217,18 +247,18 @@ class Node(Member):
     def tick_time(self) -> float:
         """Return ``net_ticktime``: the seconds of silence, give or take 25 %, after which a peer counts as down."""
         output = self.evaluate("net_kernel:get_net_ticktime().")
-        number = re.search(r"\d+", output)
+        number = NUMBER.search(output)
         if number is None:
-            raise ToolFailed(
-                f"{self} did not report its net_ticktime; the output was: {truncate(output.strip(), 100) or 'empty'}"
-            )
+            excerpt = truncate(output.strip(), 100) or "empty"
+            raise ToolFailed(f"{self} did not report its net_ticktime; the output was: {excerpt}")
         return float(number[0])
 
     def gives_up_consumers_after(self) -> float:
         """Return the seconds for which a quorum queue reserves the messages of a consumer on a lost node, or 0."""
         if not self.line.waits_for_disconnected:
             return 0.0
-        return float(self.evaluate("application:get_env(rabbit, consumer_disconnected_timeout, 60000).")) / 1000
+        milliseconds = self.evaluate("application:get_env(rabbit, consumer_disconnected_timeout, 60000).")
+        return float(milliseconds) / 1000
 
     def answers(self) -> bool:
         """Return whether the management API responds to a request that involves no other node."""
@@ -240,22 +270,26 @@ class Node(Member):
 
     def view(self) -> Mapping[str, Mapping[str, Any]]:
         """Return this node's view of the cluster: the ``/api/nodes`` entries by node name."""
-        return {str(n["name"]): n for n in self.api.nodes()}
+        return {str(entry["name"]): entry for entry in self.api.nodes()}
 
     def running_peers(self) -> frozenset[str]:
-        return frozenset(name for name, n in self.view().items() if n.get("running"))
+        """Return the names of the nodes that this one reports as running, including its own."""
+        return frozenset(name for name, entry in self.view().items() if entry.get("running"))
 
 
 def count_unacknowledged(evaluate: Evaluate, vhost: str) -> int:
     """Count the unacknowledged messages in a vhost, including those of dead clients not yet detected."""
-    return int(evaluate(UNACKNOWLEDGED.replace("VHOST", ",".join(str(byte) for byte in vhost.encode()))))
+    vhost_bytes = ",".join(str(byte) for byte in vhost.encode())  # unlike a string, these need no escaping
+    return int(evaluate(UNACKNOWLEDGED.replace("VHOST", vhost_bytes)))
 
 
 def list_connections(evaluate: Evaluate) -> Mapping[str, str]:
-    return {
-        base64.b64decode(name).decode(errors="replace"): at
-        for name, at in re.findall(r'"([^"\s]*) ([^"\s]+)"', evaluate(CONNECTED))
-    }
+    """Map the name of each client connection to the node that serves it."""
+    connections = {}
+    for encoded_name, node_name in CONNECTION_AND_NODE.findall(evaluate(CONNECTED)):
+        name = base64.b64decode(encoded_name).decode(errors="replace")
+        connections[name] = node_name
+    return connections
 
 
 def has_no_partitions_or_alarms(evaluate: Evaluate) -> bool:
@@ -264,10 +298,10 @@ def has_no_partitions_or_alarms(evaluate: Evaluate) -> bool:
 
 def find_awaited_peers(evaluate: Evaluate) -> tuple[str, ...]:
     """Return the stopped peers that a booting broker needs in order to resolve a Mnesia transaction."""
-    return tuple(re.findall(r"[^\s\[\],']+@[^\s\[\],']+", evaluate(UNRESOLVED_TRANSACTIONS)))
+    return tuple(NODE_NAME.findall(evaluate(UNRESOLVED_TRANSACTIONS)))
 
 
 def read_partition_strategy(evaluate: Evaluate) -> str:
     """Return the effective ``cluster_partition_handling`` strategy, without its parameters."""
-    found = re.search(r"[a-z_]+", evaluate(STRATEGY))
-    return found[0] if found else ""
+    match = ATOM.search(evaluate(STRATEGY))
+    return match[0] if match else ""

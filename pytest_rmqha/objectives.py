@@ -29,7 +29,9 @@ HOST_REBOOT = "host_reboots"
 
 SITUATIONS: Mapping[str, str] = {
     BROKER_KILL: "a broker is killed, stopped or removed",
-    BROKER_FREEZE: "a broker is frozen; clients of its queues wait for half the tick time, too short for its peers to notice",
+    BROKER_FREEZE: (
+        "a broker is frozen; clients of its queues wait for half the tick time, too short for its peers to notice"
+    ),
     BALANCER_FAILOVER: "the balancer that holds the VIP fails",
     BALANCER_HANDOVER: "keepalived is stopped gracefully on the balancer that holds the VIP",
     CLEAN_PARTITION: "links between brokers are cut, and both ends see the connection close",
@@ -44,8 +46,11 @@ SITUATIONS: Mapping[str, str] = {
     HOST_REBOOT: "a server is rebooted",
 }
 
+USUAL_BROKERS = 3  # the size of the cluster to which the default limits apply
+
 # All times are in seconds.
-TICK_TIME, HEARTBEAT = 60.0, 60.0  # RabbitMQ's defaults
+TICK_TIME = 60.0  # RabbitMQ's default
+HEARTBEAT = 60.0  # RabbitMQ's default
 LATEST = 1.25  # Erlang detects a silent peer after the tick time, plus or minus a quarter
 RECONNECT = 15.0  # for clients to be served elsewhere once a broker is known to be down
 SHORT_TICK = 10.0  # the tick time to recommend where a long one causes an outage
@@ -64,26 +69,28 @@ class DefaultLimit:
 
 
 def _row(situation: str, measure: str, seconds: float, reference: float | None = None) -> DefaultLimit:
-    return DefaultLimit(situation, measure, seconds, seconds if reference is None else reference)
+    if reference is None:
+        reference = seconds
+    return DefaultLimit(situation=situation, measure=measure, seconds=seconds, reference=reference)
 
 
 TABLE: tuple[DefaultLimit, ...] = (
     _row(BROKER_KILL, "publishing", RECONNECT),
-    _row(BROKER_KILL, "noticed", 15, 6),  # reference: fall 2 × (inter 1 s + timeout check 2 s)
+    _row(BROKER_KILL, "noticed", 15, reference=6),  # reference: fall 2 × (inter 1 s + timeout check 2 s)
     _row(BROKER_KILL, "recovery", 15),
-    _row(BROKER_FREEZE, "publishing", TICK_TIME / 2 + RECONNECT, 15),
-    _row(BROKER_FREEZE, "noticed", 15, 8),
+    _row(BROKER_FREEZE, "publishing", TICK_TIME / 2 + RECONNECT, reference=15),
+    _row(BROKER_FREEZE, "noticed", 15, reference=8),
     _row(BALANCER_FAILOVER, "publishing", 10),
     _row(BALANCER_FAILOVER, "connecting", 10),
     _row(BALANCER_FAILOVER, "failover", 10),
     _row(BALANCER_FAILOVER, "recovery", 10),
     # VRRP takes 0.4 to 0.6 s (skew time); the rest covers the stop command and the probe
-    _row(BALANCER_HANDOVER, "failover", 10, 2),
+    _row(BALANCER_HANDOVER, "failover", 10, reference=2),
     _row(CLEAN_PARTITION, "publishing", 15),
     _row(CLEAN_PARTITION, "noticed", 10),
     _row(CLEAN_PARTITION, "recovery", 15),
-    _row(SILENT_PARTITION, "publishing", LATEST * TICK_TIME + RECONNECT, 25),
-    _row(SILENT_PARTITION, "noticed", LATEST * TICK_TIME + RECONNECT, 25),
+    _row(SILENT_PARTITION, "publishing", LATEST * TICK_TIME + RECONNECT, reference=25),
+    _row(SILENT_PARTITION, "noticed", LATEST * TICK_TIME + RECONNECT, reference=25),
     _row(SILENT_PARTITION, "recovery", 15),
     _row(ISOLATED_BROKER, "publishing", 25),
     _row(COLD_START, "publishing", 120),
@@ -92,7 +99,7 @@ TABLE: tuple[DefaultLimit, ...] = (
     _row(MEMORY_ALARM, "connecting", 10),
     _row(MEMORY_ALARM, "recovery", 10),
     _row(FAULT_ELSEWHERE, "publishing", 3),
-    _row(SILENT_CLIENT, "noticed", 3 * HEARTBEAT + 5, 80),
+    _row(SILENT_CLIENT, "noticed", 3 * HEARTBEAT + 5, reference=80),
     _row(SERVICE_RESTART, "recovery", 90),
     _row(HOST_REBOOT, "boot", 600),
 )
@@ -103,8 +110,10 @@ FOLLOWING = ("delivery", "connecting")
 
 def list_metrics(situation: str) -> tuple[str, ...]:
     """Return the metrics that have an objective in this situation."""
-    own = [row.measure for row in TABLE if row.situation == situation]
-    return tuple(dict.fromkeys([*own, *(FOLLOWING if "publishing" in own else ())]))
+    metrics = [row.measure for row in TABLE if row.situation == situation]
+    if "publishing" in metrics:
+        metrics += [metric for metric in FOLLOWING if metric not in metrics]
+    return tuple(metrics)
 
 
 def delivery_after(publishing: float) -> float:
@@ -128,7 +137,7 @@ class Objectives:
 
     agreed: Mapping[tuple[str, str], float] = field(default_factory=dict)
     is_reference: bool = False
-    brokers: int = 3
+    brokers: int = USUAL_BROKERS
 
     def __call__(self, situation: str, measure: str) -> float:
         """Return the limit in seconds, before ``--rmq-budget-scale`` is applied."""
@@ -137,29 +146,32 @@ class Objectives:
             raise UserInputError("objective", f"{situation}, {measure}", known, "use one of these names")
         if (situation, measure) in self.agreed:
             return self.agreed[situation, measure]
-        if row := ROWS.get((situation, measure)):
-            more = ANOTHER_BOOT * max(0, self.brokers - 3) if situation == COLD_START else 0
-            return (row.reference if self.is_reference else row.seconds) + more
-        follow = delivery_after if measure == "delivery" else connecting_after
-        return follow(self(situation, "publishing"))
+
+        row = ROWS.get((situation, measure))
+        if row is None:
+            publishing = self(situation, "publishing")
+            return delivery_after(publishing) if measure == "delivery" else connecting_after(publishing)
+
+        limit = row.reference if self.is_reference else row.seconds
+        if situation == COLD_START:
+            limit += ANOTHER_BOOT * max(0, self.brokers - USUAL_BROKERS)
+        return limit
 
     @property
     def longest_absence(self) -> tuple[float, str]:
         """The longest time for which consumers may be without deliveries, and its situation."""
-        return max((self(one, "delivery"), one) for one in SITUATIONS if "delivery" in list_metrics(one))
+        situations = [situation for situation in SITUATIONS if "delivery" in list_metrics(situation)]
+        return max((self(situation, "delivery"), situation) for situation in situations)
 
     def rows(self) -> list[dict[str, object]]:
         """Return all effective objectives as JSON-serialisable rows."""
-        return [
-            {
-                "situation": situation,
-                "measure": measure,
-                "seconds": self(situation, measure),
-                "agreed": (situation, measure) in self.agreed,
-            }
-            for situation in SITUATIONS
-            for measure in list_metrics(situation)
-        ]
+        rows: list[dict[str, object]] = []
+        for situation in SITUATIONS:
+            for measure in list_metrics(situation):
+                limit = self(situation, measure)
+                is_agreed = (situation, measure) in self.agreed
+                rows.append({"situation": situation, "measure": measure, "seconds": limit, "agreed": is_agreed})
+        return rows
 
 
 def describe_consumer_timeout_cost(timeout: float) -> str:
@@ -167,8 +179,8 @@ def describe_consumer_timeout_cost(timeout: float) -> str:
     if timeout <= SHORT_TICK:
         return ""
     return (
-        f"after a broker is lost, its consumers' unacknowledged messages and single active consumer queues wait {timeout:.0f} s; "
-        f"consumer_disconnected_timeout {SHORT_TICK * 1000:.0f} reduces this to {SHORT_TICK:g} s"
+        "after a broker is lost, its consumers' unacknowledged messages and single active consumer queues "
+        f"wait {timeout:.0f} s; consumer_disconnected_timeout {SHORT_TICK * 1000:.0f} reduces this to {SHORT_TICK:g} s"
     )
 
 
@@ -186,6 +198,4 @@ def describe_tick_time_cost(outage: float, tick_time: float) -> str:
 measures_of = list_metrics
 told_hold = describe_consumer_timeout_cost
 told_cost = describe_tick_time_cost
-
-
-Objective = DefaultLimit  # the released name
+Objective = DefaultLimit

@@ -19,16 +19,18 @@ class Replicas:
 
     @staticmethod
     def of(queue: Mapping[str, Any]) -> Replicas:
+        """Read an entry of ``/api/queues``."""
         leader = queue.get("leader") or queue.get("node")
-        if "members" in queue:
-            members, in_sync = queue["members"], queue.get("online", [])
+        if "members" in queue:  # a quorum queue or a stream
+            members = queue["members"]
+            in_sync = queue.get("online", [])
         else:
             members = [leader, *queue.get("slave_nodes", [])]
             in_sync = [leader, *queue.get("synchronised_slave_nodes", [])]
         return Replicas(
-            leader,
-            frozenset(m for m in members if m),
-            frozenset(m for m in in_sync if m),
-            str(queue.get("state", "running")),
-            int(queue["messages"]) if "messages" in queue else None,
+            leader=leader,
+            members=frozenset(name for name in members if name),
+            in_sync=frozenset(name for name in in_sync if name),
+            state=str(queue.get("state", "running")),
+            messages=int(queue["messages"]) if "messages" in queue else None,
         )

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
+from functools import partial
 from typing import Any
 
 from pytest_rmqha import dialling
@@ -13,7 +14,7 @@ from pytest_rmqha.checkers.notes import format_count
 from pytest_rmqha.cluster import Cluster, Node
 from pytest_rmqha.errors import BudgetSpent, HarnessError
 from pytest_rmqha.expectations.line import QUORUM_MEMBERS
-from pytest_rmqha.expectations.problems import Measure, Problem, blaming, find_misbehaving_hosts
+from pytest_rmqha.expectations.problems import Problem, Symptom, blaming, find_misbehaving_hosts
 from pytest_rmqha.links import Links
 from pytest_rmqha.outside import ServiceState
 from pytest_rmqha.queues.size import extend_for_queues, slow_down_for_queues
@@ -23,13 +24,18 @@ from pytest_rmqha.waiting import Budget, await_match, format_error, format_value
 
 NO_STATISTICS = "has not yet reported partitions and alarms for"
 """A broker's statistics appear some seconds after it boots."""
+STATISTICS_KEYS = frozenset({"partitions", "mem_alarm", "disk_free_alarm"})
+"""These keys of ``/api/nodes`` are missing just after a boot, and when statistics are disabled."""
 NO_CHECK = "no"
 """This is the first word of HAProxy's "no check" status."""
+GREETING_TIMEOUT = 2  # seconds
 MAX_REPORTED = 8
 MAX_QUEUE_PROBLEMS = 5
 """Each suspect queue costs a request, and hundreds of requests would slow down the recovery."""
 VHOST_PREFIX = "rmqha."
 """Every scenario's vhost has this prefix. Problems with its queues are not caused by the user's files."""
+
+Probe = Callable[[], list[Problem]]
 
 
 @dataclass(frozen=True)
@@ -37,7 +43,8 @@ class SteadyState:
     """The health checks of a stack. ``vip`` and ``links`` are None if the topology has none.
 
     ``broken_off`` is the vhost of an aborted scenario. Its manually synchronised mirrors may be unsynchronised, because
-    the scenario never got to synchronise them.
+    the scenario never got to synchronise them. ``queue_count`` extends the waits on a stack with many queues.
+    ``opaque_proxies`` do not run HAProxy, so they are only checked by connecting through them.
     """
 
     cluster: Cluster
@@ -52,20 +59,31 @@ class SteadyState:
 
     def problems(self, *, metadata: bool = True) -> list[Problem]:
         """Return the current problems. Pass ``metadata=False`` for mixed versions, whose exports differ."""
-        probes: list[Callable[[], list[Problem]]] = [self._check_brokers, self._check_queues, self._check_proxies]
-        probes += [self._check_definitions, self._check_vips] if metadata else [self._check_vips]
-        probes += [
-            lambda b=b: _run_probe(lambda: self._check_backends(b), Measure.HAPROXY, b.service)  # type: ignore[misc]
-            for b in self.balancers
-        ]
-        if self.vip is not None:
-            probes += [lambda b=b: _check_keepalived(b) for b in self.balancers]  # type: ignore[misc]
-        if self.links is not None:
-            probes.append(lambda links=self.links: [Problem(cut) for cut in links.problems()])  # type: ignore[misc]
+        probes = self._list_probes(metadata=metadata)
+        problems: list[Problem] = []
         with ThreadPoolExecutor(max_workers=len(probes)) as pool:
-            found = [problem for problems in pool.map(_run_probe, probes) for problem in problems]
-        only_lagging = found and all(NO_STATISTICS in problem for problem in found)
-        return [] if only_lagging and self.cluster.is_without_partitions_and_alarms() else found
+            for probe_problems in pool.map(_run_probe, probes):
+                problems += probe_problems
+
+        if not problems:
+            return []
+        only_statistics_lag = all(NO_STATISTICS in problem for problem in problems)
+        if only_statistics_lag and self.cluster.is_without_partitions_and_alarms():
+            return []
+        return problems
+
+    def _list_probes(self, *, metadata: bool) -> list[Probe]:
+        """Return the probes that apply to this stack, in the order in which their problems are reported."""
+        probes: list[Probe] = [self._check_brokers, self._check_queues, self._check_proxies]
+        if metadata:
+            probes.append(self._check_definitions)
+        probes.append(self._check_vips)
+        probes.extend(partial(_check_haproxy, balancer) for balancer in self.balancers)
+        if self.vip is not None:
+            probes.extend(partial(_check_keepalived, balancer) for balancer in self.balancers)
+        if self.links is not None:
+            probes.append(partial(_check_links, self.links))
+        return probes
 
     def wait(
         self,
@@ -78,130 +96,174 @@ class SteadyState:
     ) -> None:
         """Wait until the stack is healthy, or raise ``error`` with the remaining problems.
 
-        ``what`` labels the wait in the status line; ``when`` ("after test_x") goes into the error. ``check`` runs before each
-        poll and may raise to end the wait.
+        ``what`` labels the wait in the status line; ``when`` ("after test_x") goes into the error. ``check`` runs
+        before each poll and may raise to end the wait.
         """
-        seen: list[Problem] = []
+        problems: list[Problem] = []
         within = extend_for_queues(within, self.queue_count)
 
         def is_healthy() -> bool:
+            nonlocal problems
             check()
-            seen[:] = _run_probe(self.problems)
-            return not seen
+            problems = _run_probe(self.problems)
+            return not problems
 
         try:
             await_match(is_healthy, bool, what=what, within=within, every=slow_down_for_queues(0.3, self.queue_count))
         except BudgetSpent:
             state = f"did not become healthy within {within}" if within.seconds else "is not healthy"
             summary = f"the stack {state} {when}".rstrip()
-            with blaming((problem.measure for problem in seen), self.find_hosts(seen)):
-                more = f"; and {format_count(len(seen) - MAX_REPORTED, 'more problem')}" if seen[MAX_REPORTED:] else ""
-                raise error(f"{summary}: {'; '.join(seen[:MAX_REPORTED])}{more}") from None
+            symptoms = [problem.measure for problem in problems]
+            with blaming(symptoms, self.find_hosts(problems)):
+                raise error(f"{summary}: {_format_problems(problems)}") from None
 
     def find_hosts(self, problems: Sequence[Problem]) -> list[str]:
         """Return the services behind these problems, including a broker that every balancer has marked DOWN."""
         hosts = find_misbehaving_hosts(problems)
-        if any(problem.measure == Measure.UP for problem in problems):
-            down = [n.service for n in self.cluster.nodes if all("DOWN" in b.sees(n) for b in self.balancers)]
+        if any(problem.measure == Symptom.UP for problem in problems):
+            down = [node.service for node in self.cluster.nodes if self._is_down_on_all_balancers(node)]
             if len(down) < len(self.cluster.nodes):
                 return sorted({*hosts, *down})
         return hosts
 
+    def _is_down_on_all_balancers(self, node: Node) -> bool:
+        return all("DOWN" in balancer.sees(node) for balancer in self.balancers)
+
     def _check_brokers(self) -> list[Problem]:
-        services = {n.name: n.service for n in self.cluster.nodes}
-        found: list[Problem] = []
+        services = {node.name: node.service for node in self.cluster.nodes}
+        problems = []
         for node in self.cluster.nodes:
             if node.state() != ServiceState.RUNNING:
-                found.append(Problem(f"the container of {node} is {node.state()}", Measure.FORMED, [node.service]))
+                problems.append(Problem(f"the container of {node} is {node.state()}", Symptom.FORMED, [node.service]))
                 continue
             if node.runs_start_script():
-                found.append(Problem(f"the start script of {node} has not finished", hosts=[node.service]))
-            found += [p.of(str(node)) for p in _run_probe(lambda node=node: _check_view(node, services))]  # type: ignore[misc]
-        return found
+                problems.append(Problem(f"the start script of {node} has not finished", hosts=[node.service]))
+            for problem in _run_probe(partial(_check_view, node, services)):
+                problems.append(problem.of(str(node)))
+        return problems
 
     def _check_proxies(self) -> list[Problem]:
         port = self.cluster.nodes[0].services.front.port
-        return [
-            Problem(
-                f"no broker answers through {proxy} on port {port} (entry_port in rmqha.yaml)", hosts=[proxy.service]
-            )
-            for proxy in self.opaque_proxies
-            if dialling.time_greeting(proxy.address, port, 2) is None
-        ]
+        problems = []
+        for proxy in self.opaque_proxies:
+            if dialling.time_greeting(proxy.address, port, GREETING_TIMEOUT) is None:
+                text = f"no broker answers through {proxy} on port {port} (entry_port in rmqha.yaml)"
+                problems.append(Problem(text, hosts=[proxy.service]))
+        return problems
 
     def _check_queues(self) -> list[Problem]:
         node = self.cluster.any_answering()
         running = node.running_peers()
-        found: list[Problem] = []
+        problems: list[Problem] = []
         for queue in node.api.queues():
-            if len(found) >= MAX_QUEUE_PROBLEMS:
+            if len(problems) >= MAX_QUEUE_PROBLEMS:
                 break
             if not self.with_classic_queues and queue.get("type", "classic") == "classic":
                 continue
-            replicas, name = Replicas.of(queue), f"queue {queue['name']} in vhost {queue['vhost']}"
-            is_test_queue = str(queue["vhost"]).startswith(VHOST_PREFIX)
-            if replicas.leader not in running:
-                found.append(
-                    Problem(
-                        f"{name} has no running leader (state {replicas.state}, last leader {replicas.leader or 'unknown'})"
-                    )
-                )
-            elif (replicas.state != "running" or "state" not in queue) and not _leader_responds(node, queue):
-                # The state is the leader's last report, and the recorded leader may no longer lead.
-                state = queue.get("state", "unknown")
-                found.append(Problem(f"{name} does not respond (state {state}, leader {replicas.leader})"))
-            missing = replicas.members - replicas.in_sync
-            if missing and queue.get("type") == "quorum":
-                missing -= _find_active_members(node, queue)
-            if missing and self._awaits_manual_sync(queue):
-                missing = frozenset()
-            if missing:
-                cause = "" if is_test_queue or queue.get("type") == "quorum" else Measure.SYNCHRONISED
-                found.append(Problem(f"{name} is not synchronised on {format_value(missing)}", cause))
-            if shortfall := _format_shortfall(queue, replicas, len(self.cluster.nodes)):
-                found.append(Problem(f"{name} has {shortfall}", "" if is_test_queue else Measure.REPLICAS))
-        return found
+            replicas = Replicas.of(queue)
+            problems += _check_leader(node, queue, replicas, running)
+            problems += self._check_replicas(node, queue, replicas)
+        return problems
+
+    def _check_replicas(self, node: Node, queue: Mapping[str, Any], replicas: Replicas) -> list[Problem]:
+        """Check that the queue's replicas are synchronised, and that there are enough of them."""
+        name = _format_queue(queue)
+        is_test_queue = str(queue["vhost"]).startswith(VHOST_PREFIX)
+        is_quorum_queue = queue.get("type") == "quorum"
+        problems = []
+
+        unsynchronised = replicas.members - replicas.in_sync
+        if unsynchronised and is_quorum_queue:
+            unsynchronised -= _find_active_members(node, queue)
+        if unsynchronised and not self._awaits_manual_sync(queue):
+            symptom = "" if is_test_queue or is_quorum_queue else Symptom.SYNCHRONISED
+            problems.append(Problem(f"{name} is not synchronised on {format_value(unsynchronised)}", symptom))
+
+        expected = _count_expected_replicas(queue, len(self.cluster.nodes))
+        if len(replicas.members) < expected:
+            symptom = "" if is_test_queue else Symptom.REPLICAS
+            actual = format_count(len(replicas.members), "replica")
+            problems.append(Problem(f"{name} has {actual} instead of {expected}", symptom))
+        return problems
 
     def _awaits_manual_sync(self, queue: Mapping[str, Any]) -> bool:
         """Return whether an aborted scenario left this queue with manual synchronisation, which is the default."""
+        if not self.broken_off:
+            return False
+        vhost = str(queue["vhost"])
+        is_abandoned = vhost == self.broken_off or vhost.startswith(f"{self.broken_off}.")
         policy = queue.get("effective_policy_definition") or {}
-        is_abandoned = bool(self.broken_off) and f"{queue['vhost']}.".startswith(f"{self.broken_off}.")
         return is_abandoned and "ha-mode" in policy and policy.get("ha-sync-mode") != "automatic"
 
     def _check_definitions(self) -> list[Problem]:
         digests = {str(node): self.cluster.definitions_digest(node) for node in self.cluster.nodes}
         if len(set(digests.values())) > 1:
-            found = ", ".join(f"{node} has digest {digest[:8]}" for node, digest in digests.items())
-            return [Problem(f"definitions differ between nodes: {found}")]
+            details = ", ".join(f"{node} has digest {digest[:8]}" for node, digest in digests.items())
+            return [Problem(f"definitions differ between nodes: {details}")]
         return []
 
     def _check_vips(self) -> list[Problem]:
-        found = []
-        for vip in (*((self.vip,) if self.vip else ()), *self.other_vips):
-            holders = [holder.service for holder in vip.holders()]
-            if not holders:
-                found.append(
-                    Problem(f"no balancer holds the VIP {vip.address}", Measure.HAPROXY, map(str, vip.balancers))
-                )
-            elif len(holders) > 1:
-                subject = f"{format_value(holders)} {'both' if len(holders) == 2 else 'all'}"
-                found.append(Problem(f"{subject} hold the VIP {vip.address}", Measure.HELD_ONCE, holders))
-        return found
+        problems = _check_vip(self.vip) if self.vip else []
+        for vip in self.other_vips:
+            problems += _check_vip(vip)
+        return problems
 
-    def _check_backends(self, balancer: Balancer) -> list[Problem]:
-        states = balancer.in_service()
-        if not states:
-            return [Problem(f"{balancer} has no backends" + (" in service" if balancer.backends() else ""))]
-        without_check = sorted(server for server, state in states.items() if state == NO_CHECK)
-        down = sorted(server for server, state in states.items() if state not in ("UP", NO_CHECK, UNRESOLVED))
-        found = [Problem(f"{balancer} reports {format_value(down)} as not UP", Measure.UP)] if down else []
-        if unresolved := sorted(server for server, state in states.items() if state == UNRESOLVED):
-            found.append(Problem(f"{balancer} cannot resolve the address of {format_value(unresolved)}"))
-        if unchecked := balancer.unchecked():
-            found.append(Problem(f"{balancer} has not finished its first health check of {format_value(unchecked)}"))
-        if without_check:
-            found.append(Problem(f"{balancer} has no health check for {format_value(without_check)}", Measure.CHECKED))
-        return found
+
+def _check_vip(vip: Vip) -> list[Problem]:
+    holders = [holder.service for holder in vip.holders()]
+    if not holders:
+        balancers = [str(balancer) for balancer in vip.balancers]
+        return [Problem(f"no balancer holds the VIP {vip.address}", Symptom.HAPROXY, balancers)]
+    if len(holders) > 1:
+        quantifier = "both" if len(holders) == 2 else "all"
+        return [Problem(f"{format_value(holders)} {quantifier} hold the VIP {vip.address}", Symptom.HELD_ONCE, holders)]
+    return []
+
+
+def _check_links(links: Links) -> list[Problem]:
+    return [Problem(text) for text in links.problems()]
+
+
+def _check_haproxy(balancer: Balancer) -> list[Problem]:
+    """Check the balancer's backends, and attribute any problem or failed query to the balancer."""
+    return _run_probe(partial(_check_backends, balancer), Symptom.HAPROXY, balancer.service)
+
+
+def _check_backends(balancer: Balancer) -> list[Problem]:
+    states = balancer.in_service()
+    if not states:
+        lacking = "backends in service" if balancer.backends() else "backends"
+        return [Problem(f"{balancer} has no {lacking}")]
+
+    down = sorted(server for server, state in states.items() if state not in ("UP", NO_CHECK, UNRESOLVED))
+    unresolved = sorted(server for server, state in states.items() if state == UNRESOLVED)
+    unchecked = balancer.unchecked()
+    without_check = sorted(server for server, state in states.items() if state == NO_CHECK)
+
+    problems = []
+    if down:
+        problems.append(Problem(f"{balancer} reports {format_value(down)} as not UP", Symptom.UP))
+    if unresolved:
+        problems.append(Problem(f"{balancer} cannot resolve the address of {format_value(unresolved)}"))
+    if unchecked:
+        problems.append(Problem(f"{balancer} has not finished its first health check of {format_value(unchecked)}"))
+    if without_check:
+        problems.append(Problem(f"{balancer} has no health check for {format_value(without_check)}", Symptom.CHECKED))
+    return problems
+
+
+def _check_leader(node: Node, queue: Mapping[str, Any], replicas: Replicas, running: frozenset[str]) -> list[Problem]:
+    """Check that the queue's leader is on one of the ``running`` nodes, and responds."""
+    name = _format_queue(queue)
+    if replicas.leader not in running:
+        last_leader = replicas.leader or "unknown"
+        return [Problem(f"{name} has no running leader (state {replicas.state}, last leader {last_leader})")]
+
+    # The state is the leader's last report, and the recorded leader may no longer lead.
+    state = queue.get("state", "unknown")
+    if state != "running" and not _leader_responds(node, queue):
+        return [Problem(f"{name} does not respond (state {state}, leader {replicas.leader})")]
+    return []
 
 
 def _leader_responds(node: Node, queue: Mapping[str, Any]) -> bool:
@@ -235,41 +297,57 @@ def _check_keepalived(balancer: Balancer) -> list[Problem]:
 def _check_view(node: Node, services: Mapping[str, str]) -> list[Problem]:
     """Return the problems that one broker sees. ``services`` maps node names to services."""
     view = node.view()
-    found: list[Problem] = []
-    running = {name for name, n in view.items() if n.get("running")}
+    problems = []
+
+    running = {name for name, entry in view.items() if entry.get("running")}
     if running != services.keys():
         # A broker in the majority points at the missing ones; one in a minority is itself the suspect.
         has_majority = 2 * len(running) > len(services)
-        missing = [service for name, service in services.items() if has_majority and name not in running]
+        missing = [service for name, service in services.items() if name not in running]
         text = f"sees {format_value(running)} running instead of {format_value(set(services))}"
-        found.append(Problem(text, Measure.FORMED, missing))
-    for name, seen in view.items():
-        host = [services[name]] if name in services else []
-        # The keys are missing just after a boot, and when statistics are disabled.
-        if seen.get("running") and not {"partitions", "mem_alarm", "disk_free_alarm"} <= seen.keys():
-            found.append(Problem(f"{NO_STATISTICS} {name}", hosts=host))
-        if seen.get("partitions"):
-            found.append(Problem(f"sees {name} partitioned from {format_value(seen['partitions'])}", Measure.HEALED))
-        for alarm, measure in (("mem", Measure.MEMORY), ("disk_free", Measure.DISK)):
-            if seen.get(f"{alarm}_alarm"):
-                found.append(Problem(f"sees a {'memory' if alarm == 'mem' else 'disk'} alarm on {name}", measure, host))
-    return found
+        problems.append(Problem(text, Symptom.FORMED, missing if has_majority else []))
+
+    for name, entry in view.items():
+        hosts = [services[name]] if name in services else []
+        if entry.get("running") and not STATISTICS_KEYS.issubset(entry):
+            problems.append(Problem(f"{NO_STATISTICS} {name}", hosts=hosts))
+        if entry.get("partitions"):
+            peers = format_value(entry["partitions"])
+            problems.append(Problem(f"sees {name} partitioned from {peers}", Symptom.HEALED))
+        if entry.get("mem_alarm"):
+            problems.append(Problem(f"sees a memory alarm on {name}", Symptom.MEMORY, hosts))
+        if entry.get("disk_free_alarm"):
+            problems.append(Problem(f"sees a disk alarm on {name}", Symptom.DISK, hosts))
+    return problems
 
 
-def _format_shortfall(queue: Mapping[str, Any], replicas: Replicas, nodes: int) -> str:
-    """Describe a lack of replicas compared with the policy or the quorum queue's initial size, if any."""
+def _count_expected_replicas(queue: Mapping[str, Any], node_count: int) -> int:
+    """Return how many replicas the quorum queue's initial size or the mirroring policy calls for in this cluster."""
     policy = queue.get("effective_policy_definition") or {}
-    wanted = nodes if policy.get("ha-mode") == "all" else 1
-    if policy.get("ha-mode") == "exactly":
-        wanted = int(policy.get("ha-params", 1))
     if queue.get("type") == "quorum":
-        wanted = int((queue.get("arguments") or {}).get("x-quorum-initial-group-size", QUORUM_MEMBERS))
-    wanted = min(nodes, wanted)
-    count = len(replicas.members)
-    return f"{format_count(count, 'replica')} instead of {wanted}" if count < wanted else ""
+        arguments = queue.get("arguments") or {}
+        requested = int(arguments.get("x-quorum-initial-group-size", QUORUM_MEMBERS))
+    elif policy.get("ha-mode") == "exactly":
+        requested = int(policy.get("ha-params", 1))
+    elif policy.get("ha-mode") == "all":
+        requested = node_count
+    else:
+        requested = 1
+    return min(node_count, requested)
 
 
-def _run_probe(probe: Callable[[], list[Problem]], measure: Measure | str = "", *hosts: str) -> list[Problem]:
+def _format_queue(queue: Mapping[str, Any]) -> str:
+    return f"queue {queue['name']} in vhost {queue['vhost']}"
+
+
+def _format_problems(problems: Sequence[Problem]) -> str:
+    text = "; ".join(problems[:MAX_REPORTED])
+    if len(problems) > MAX_REPORTED:
+        text += "; and " + format_count(len(problems) - MAX_REPORTED, "more problem")
+    return text
+
+
+def _run_probe(probe: Probe, measure: Symptom | str = "", *hosts: str) -> list[Problem]:
     """Run a probe and report its failure as a problem. Problems that name no host are attributed to ``hosts``."""
     try:
         return [Problem(problem, problem.measure, problem.hosts or hosts) for problem in probe()]

@@ -5,22 +5,27 @@ The topology is read from a Compose file or a deployment, and the endpoints from
 
 from __future__ import annotations
 
+import itertools
 from dataclasses import dataclass, field
 
 from pytest_rmqha.errors import UserInputError
 
 Pairs = tuple[tuple[str, str], ...]
 HAPROXY = "haproxy"
-BY_DISCOVERY, BY_SCRIPT, BY_OPERATOR = "peer discovery", "start script", "join_cluster"
+
+# How the brokers form a cluster: the values of Topology.joined_by
+BY_DISCOVERY = "peer discovery"
+BY_SCRIPT = "start script"
+BY_OPERATOR = "join_cluster"
 
 
 @dataclass(frozen=True)
 class HostSpec:
     """A host. Every member with its address runs on it.
 
-    ``aliases`` are further names by which other hosts know it. ``hosts_file`` is its own ``/etc/hosts``, to which the run
-    appends the names that are missing. ``sysctls`` holds its ``net.*`` settings. Without ``nameservers`` it resolves only
-    the names of the stack.
+    ``aliases`` are further names by which other hosts know it. ``hosts_file`` is its own ``/etc/hosts``, to which the
+    run appends the names that are missing. ``sysctls`` holds its ``net.*`` settings. Without ``nameservers`` it
+    resolves only the names of the stack.
     """
 
     name: str
@@ -47,9 +52,10 @@ class BrokerSpec:
 
 @dataclass(frozen=True)
 class BalancerSpec:
-    """One proxy, with keepalived beside it if the topology has a VIP. ``nofile`` is its (soft, hard) limit of open files.
+    """One proxy, with keepalived beside it if the topology has a VIP.
 
-    Any ``program`` other than HAProxy is an opaque TCP service: its files are not parsed and its state is not read.
+    ``nofile`` is its (soft, hard) limit of open files. Any ``program`` other than HAProxy is an opaque TCP service: its
+    files are not parsed and its state is not read.
     """
 
     service: str
@@ -67,8 +73,8 @@ class Topology:
     """The members of a stack. ``network`` is the Compose key of the network that they share.
 
     ``images`` holds (role, image) pairs for custom images; ``rmqha/…`` stands for the release series' default.
-    ``subnet`` holds the VIP, the gateway and the harness's own addresses; hosts in ``other_subnets`` share the same link.
-    ``entry_port`` is the AMQP port of an opaque proxy. The machine has no route to a stack that ``is_sealed``.
+    ``subnet`` holds the VIP, the gateway and the harness's own addresses; hosts in ``other_subnets`` share the same
+    link. ``entry_port`` is the AMQP port of an opaque proxy. The machine has no route to a stack that ``is_sealed``.
     """
 
     name: str
@@ -95,7 +101,10 @@ class Topology:
     @property
     def entry_addresses(self) -> tuple[str, ...]:
         """Return the addresses of the entry point: the VIP, or else the proxies, or else the brokers."""
-        return (self.vip,) if self.vip else tuple(member.address for member in self.balancers or self.brokers)
+        if self.vip:
+            return (self.vip,)
+        members = self.balancers or self.brokers
+        return tuple(member.address for member in members)
 
     @property
     def members(self) -> tuple[BrokerSpec | BalancerSpec, ...]:
@@ -104,7 +113,8 @@ class Topology:
     @property
     def links(self) -> tuple[tuple[BrokerSpec, BrokerSpec], ...]:
         """Return every ordered (source, target) pair of brokers."""
-        return tuple((a, b) for a in self.brokers for b in self.brokers if a != b)
+        pairs = itertools.product(self.brokers, repeat=2)
+        return tuple((source, target) for source, target in pairs if source != target)
 
     @property
     def is_joined_by_hand(self) -> bool:
@@ -116,7 +126,7 @@ class Topology:
         for member in self.members:
             if name in (member.service, member.hostname):
                 return member
-        known = ", ".join(m.service for m in self.members)
+        known = ", ".join(member.service for member in self.members)
         raise UserInputError(
             f"member of topology {self.name}", name, known, "use a service name or a host name from the Compose file"
         )
@@ -131,13 +141,20 @@ class ServiceEndpoint:
     prefix: str = ""
 
     def url(self, host: str) -> str:
-        return f"{'https' if self.tls else 'http'}://{host}:{self.port}{self.prefix}"
+        scheme = "https" if self.tls else "http"
+        return f"{scheme}://{host}:{self.port}{self.prefix}"
 
     def __str__(self) -> str:
-        return f"{self.port}{' with TLS' if self.tls else ''}{f' under {self.prefix}' if self.prefix else ''}"
+        text = str(self.port)
+        if self.tls:
+            text += " with TLS"
+        if self.prefix:
+            text += f" under {self.prefix}"
+        return text
 
 
-AMQP, MANAGEMENT = ServiceEndpoint(5672), ServiceEndpoint(15672)
+AMQP = ServiceEndpoint(5672)
+MANAGEMENT = ServiceEndpoint(15672)
 
 
 @dataclass(frozen=True)

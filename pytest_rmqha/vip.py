@@ -10,7 +10,9 @@ from pytest_rmqha.errors import InvariantNotUpheld, ToolFailed
 from pytest_rmqha.outside import ServiceState
 from pytest_rmqha.waiting import Budget, await_match, seconds, truncate, with_grace
 
-ROUTER_ID_BIT = {112: 8, 51: 200}
+VRRP_PROTOCOL = 112
+AH_PROTOCOL = 51
+ROUTER_ID_BIT = {VRRP_PROTOCOL: 8, AH_PROTOCOL: 200}
 """The bit at which an advertisement has its virtual router id, by IP protocol. ``auth_type AH`` puts a header first."""
 
 
@@ -18,6 +20,7 @@ def match_advertisements(router_id: int | None) -> list[str]:
     """Return the nftables matches for the VRRP advertisements of one virtual router, or of all."""
     if router_id is None:
         return [f"ip protocol {protocol}" for protocol in ROUTER_ID_BIT]
+    # "@th,200,8" is the 8 bits from bit 200 of the transport header.
     return [f"ip protocol {protocol} @th,{bit},8 {router_id}" for protocol, bit in ROUTER_ID_BIT.items()]
 
 
@@ -40,7 +43,7 @@ class Vip:
             raise
 
     def _is_on_interface(self, balancer: Balancer) -> bool:
-        # A command's output is occasionally lost. Listing all addresses reveals that: the loopback address is always there.
+        # A command's output is occasionally lost. A list of all addresses reveals that, as it must include loopback.
         result = balancer.containers.exec_often(balancer.service, "ip", "-4", "-o", "addr", "show")
         if result.code != 0 or " inet " not in f" {result.out}":
             output = truncate(result.err.strip() or result.out.strip() or "no output", 200)
@@ -48,21 +51,28 @@ class Vip:
         return f" {self.address}/" in result.out
 
     def holders(self) -> tuple[Balancer, ...]:
-        return tuple(b for b in self.balancers if self.held_by(b))
+        return tuple(balancer for balancer in self.balancers if self.held_by(balancer))
 
     def holder(self, *, within: Budget = seconds(10)) -> Balancer:
         """Wait until exactly one balancer holds the address, and return it."""
-        what = f"exactly one balancer to hold the VIP {self.address}"
-        return await_match(self.holders, lambda h: len(h) == 1, what=what, within=within, ignore=(ToolFailed,))[0]
+        (holder,) = await_match(
+            self.holders,
+            lambda holders: len(holders) == 1,
+            what=f"exactly one balancer to hold the VIP {self.address}",
+            within=within,
+            ignore=(ToolFailed,),
+        )
+        return holder
 
     def other(self, balancer: Balancer) -> Balancer:
-        return next(b for b in self.balancers if b != balancer)
+        """Return the first balancer that is not this one."""
+        return next(peer for peer in self.balancers if peer != balancer)
 
     def await_holder(self, balancer: Balancer, *, within: Budget) -> None:
         """Wait until only ``balancer`` holds the address. A time-out raises InvariantNotUpheld."""
         await_match(
             self.holders,
-            lambda h: h == (balancer,),
+            lambda holders: holders == (balancer,),
             what=f"{balancer} alone to hold the VIP {self.address}",
             within=with_grace(within),
             every=0.1,
@@ -71,9 +81,10 @@ class Vip:
         )
 
     def await_holders(self, count: int, *, within: Budget) -> tuple[Balancer, ...]:
+        """Wait until ``count`` balancers hold the address, and return them. A time-out raises InvariantNotUpheld."""
         return await_match(
             self.holders,
-            lambda h: len(h) == count,
+            lambda holders: len(holders) == count,
             what=f"{format_count(count, 'balancer')} to hold the VIP {self.address}",
             within=within,
             ignore=(ToolFailed,),

@@ -16,7 +16,10 @@ from pytest_rmqha.clock import now
 from pytest_rmqha.errors import BudgetSpent, UserInputError
 
 T = TypeVar("T")
-MAX_CHARACTERS, MAX_ITEMS = 600, 8
+
+# How much of a value an error message shows
+MAX_CHARACTERS = 600
+MAX_ITEMS = 8
 
 
 class _Process:
@@ -49,8 +52,8 @@ class Budget:
     measure: str = field(default="", compare=False)
 
     def __post_init__(self) -> None:
-        usable = isinstance(self.stated, int | float) and not isinstance(self.stated, bool)
-        if not usable or not math.isfinite(self.stated) or self.stated < 0:
+        is_number = isinstance(self.stated, int | float) and not isinstance(self.stated, bool)
+        if not is_number or not math.isfinite(self.stated) or self.stated < 0:
             raise UserInputError(
                 "a budget", repr(self.stated), "a finite number of seconds, 0 or more", "write it as seconds(15)"
             )
@@ -91,12 +94,15 @@ class ActiveWait:
 
 
 _ACTIVE_WAITS: list[ActiveWait] = []
-_TIMED_OUT = "rmqha_timed_out"
+_TIMED_OUT = "rmqha_timed_out"  # the attribute that marks an error of any class as a time-out
 
 
 def get_current_wait() -> ActiveWait | None:
     """Return the most recently started wait that is still in progress. This is safe to call from any thread."""
-    return next(iter(_ACTIVE_WAITS[-1:]), None)
+    try:
+        return _ACTIVE_WAITS[-1]
+    except IndexError:  # a check beforehand would race with the end of the wait
+        return None
 
 
 def await_match(
@@ -123,20 +129,23 @@ def await_match(
         while True:
             if _Process.check is not None:
                 _Process.check()
-            is_last = clock() >= wait.deadline
+            is_last_attempt = clock() >= wait.deadline
             result: object = None
             cause: Exception | None = None
             try:
-                result = value = ask()
+                value = ask()
+                result = value
                 if matches(value):
                     return value
             except ignore as caught:
                 cause = caught
-            if is_last:
-                timeout = error(f"timed out after {within} waiting for {what}{_format_last(result, cause)}")
+
+            if is_last_attempt:
+                timeout = error(f"timed out after {within} waiting for {what}{_format_last_attempt(result, cause)}")
                 setattr(timeout, _TIMED_OUT, True)
                 raise timeout from cause
-            if (remaining := wait.deadline - clock()) > 0:
+            remaining = wait.deadline - clock()
+            if remaining > 0:
                 sleep(min(every, remaining))
     finally:
         _ACTIVE_WAITS.remove(wait)
@@ -167,13 +176,17 @@ def watch_for(duration: float, what: str) -> None:
 
 def is_timeout(error: BaseException | None) -> bool:
     """Return whether the error is the time-out of a wait, or was raised because of one."""
-    return error is not None and (hasattr(error, _TIMED_OUT) or is_timeout(error.__cause__ or error.__context__))
+    if error is None:
+        return False
+    return hasattr(error, _TIMED_OUT) or is_timeout(error.__cause__ or error.__context__)
 
 
-def _format_last(result: object, error: Exception | None) -> str:
+def _format_last_attempt(result: object, error: Exception | None) -> str:
     if error is not None:
         return f"; the last attempt failed: {truncate(format_error(error))}"
-    return "" if result is None or isinstance(result, bool) else f"; last seen: {truncate(format_value(result))}"
+    if result is None or isinstance(result, bool):
+        return ""
+    return f"; last seen: {truncate(format_value(result))}"
 
 
 def format_error(error: BaseException) -> str:
@@ -195,23 +208,42 @@ def format_value(value: object, *, nested: bool = False) -> str:
         return format_error(value)
     if value is None or (isinstance(value, Collection) and not value):
         return "none"
-    if isinstance(value, Number) or type(value).__str__ is not object.__str__:
+    has_own_str = type(value).__str__ is not object.__str__
+    if isinstance(value, Number) or has_own_str:
         return " ".join(str(value).split())
+
     if is_dataclass(value):
-        value = {one.name.replace("_", " "): getattr(value, one.name) for one in fields(value) if one.repr}
+        names = [attribute.name for attribute in fields(value) if attribute.repr]
+        value = {name.replace("_", " "): getattr(value, name) for name in names}
     if isinstance(value, Mapping):
-        items = [f"{format_value(key)}: {format_value(item, nested=True)}" for key, item in value.items()]
-    elif isinstance(value, Collection):
-        items = [format_value(item, nested=True) for item in value]
-    else:
-        return f"an object of type {type(value).__name__}"
-    items = sorted(items) if isinstance(value, Set) else items
-    if len(items) > MAX_ITEMS:
-        items[MAX_ITEMS:] = [f"{len(items) - MAX_ITEMS} more"]
-    text = (
-        ", ".join(items) if isinstance(value, Mapping) or len(items) < 2 else f"{', '.join(items[:-1])} and {items[-1]}"
-    )
-    return f"({text})" if nested and (len(items) > 1 or isinstance(value, Mapping)) else text
+        return _format_mapping(value, nested=nested)
+    if isinstance(value, Collection):
+        return _format_collection(value, nested=nested)
+    return f"an object of type {type(value).__name__}"
+
+
+def _format_mapping(mapping: Mapping[object, object], *, nested: bool) -> str:
+    items = [f"{format_value(key)}: {format_value(value, nested=True)}" for key, value in mapping.items()]
+    text = ", ".join(_limit_items(items))
+    return f"({text})" if nested else text
+
+
+def _format_collection(collection: Collection[object], *, nested: bool) -> str:
+    items = [format_value(item, nested=True) for item in collection]
+    if len(items) <= 1:
+        return "".join(items)
+    if isinstance(collection, Set):
+        items.sort()
+    *leading, last = _limit_items(items)
+    text = ", ".join(leading) + f" and {last}"
+    return f"({text})" if nested else text
+
+
+def _limit_items(items: list[str]) -> list[str]:
+    """Replace the items beyond ``MAX_ITEMS`` with their number."""
+    if len(items) <= MAX_ITEMS:
+        return items
+    return [*items[:MAX_ITEMS], f"{len(items) - MAX_ITEMS} more"]
 
 
 def truncate(text: str, longest: int = MAX_CHARACTERS) -> str:
@@ -221,6 +253,4 @@ def truncate(text: str, longest: int = MAX_CHARACTERS) -> str:
 
 # Released names.
 shortened = truncate
-
-
-Wait = ActiveWait  # the released name
+Wait = ActiveWait

@@ -1,7 +1,8 @@
 """The fault injector. A fault lasts as long as its ``with`` block, and counts only once a probe has confirmed it.
 
-Injection, confirmation, heal and recovery are recorded on the timeline. ``fault.injected`` and ``fault.healed`` carry the
-time at which the action began, and its duration as ``data['took']``. If ``inject`` returns a time, that is used instead.
+Injection, confirmation, heal and recovery are recorded on the timeline. ``fault.injected`` and ``fault.healed`` carry
+the time at which the action began, and its duration as ``data['took']``. If ``inject`` returns a time, that is used
+instead.
 """
 
 from __future__ import annotations
@@ -16,8 +17,10 @@ from pytest_rmqha.errors import FaultNotInjected, HarnessError, InvariantNotUphe
 from pytest_rmqha.expectations.problems import blaming
 from pytest_rmqha.faults.fault import Fault
 from pytest_rmqha.queues.size import extend_for_queues, slow_down_for_queues
-from pytest_rmqha.timeline import Timeline
-from pytest_rmqha.waiting import await_match
+from pytest_rmqha.timeline import EventKind, Timeline
+from pytest_rmqha.waiting import Budget, await_match
+
+POLL_INTERVAL = 0.1  # seconds
 
 Step = Callable[[str, str], AbstractContextManager[object]]
 
@@ -29,9 +32,10 @@ def _no_step(_act: str, _title: str) -> AbstractContextManager[object]:
 class Chaos:
     """The fault injector of one scenario.
 
-    ``on_step(act, title)`` wraps each ``inject`` or ``heal`` and its wait in a report step. ``unhealed`` lists the faults
-    whose heal failed; the stack cannot be reused while there are any. ``stayed_down`` is set if a fault was undone and the
-    stack did not recover. ``permit`` sees each fault beforehand, with the active ones, and raises a HarnessError to refuse it.
+    ``on_step(act, title)`` wraps each ``inject`` or ``heal`` and its wait in a report step. ``unhealed`` lists the
+    faults whose heal failed; the stack cannot be reused while there are any. ``stayed_down`` is set if a fault was
+    undone and the stack did not recover. ``permit`` sees each fault beforehand, with the active ones, and raises a
+    HarnessError to refuse it.
     """
 
     def __init__(
@@ -76,9 +80,9 @@ class Chaos:
     def inject(self, fault: Fault) -> Iterator[Fault]:
         """Keep the fault in effect during the block, and always heal it afterwards.
 
-        Raise FaultNotInjected if it is in effect beforehand or does not take effect in time, and NotHealed if it does not
-        clear. If the block raises, a failed heal becomes a note on that error, except that a stack which does not recover
-        takes precedence over a HarnessError.
+        Raise FaultNotInjected if it is in effect beforehand or does not take effect in time, and NotHealed if it does
+        not clear. If the block raises, a failed heal becomes a note on that error, except that a stack which does not
+        recover takes precedence over a HarnessError.
         """
         try:
             self._permit(fault, self.active)
@@ -86,8 +90,9 @@ class Chaos:
         except HarnessError as error:
             self._refused.append(fault)
             why = "already in effect" if isinstance(error, FaultNotInjected) else "not permitted"
-            self._note("note", fault, text=f"not injected: {why}")
+            self._record(EventKind.NOTE, fault, text=f"not injected: {why}")
             raise
+
         self._active.append(fault)
         try:
             self._enter(fault)
@@ -107,33 +112,35 @@ class Chaos:
 
         Raise InvariantNotUpheld if the fault is undone but the stack does not recover.
         """
-        if not any(active is fault for active in self._active):
+        if fault not in self._active:
             return
         began = self._clock()
         try:
             with self._on_step("heal", fault.title):
                 fault.heal()
-                self._note("fault.healed", fault, at=began, took=self._clock() - began)
-                self._await(fault.is_gone, fault, "gone", NotHealed)
+                self._record(EventKind.FAULT_HEALED, fault, at=began, took=self._clock() - began)
+                self._await_recovery(fault)
         except BaseException as error:
-            if not any(known is fault for known in self.unhealed):
+            if fault not in self.unhealed:
                 self.unhealed.append(fault)
-            self._note("note", fault, text=f"not healed: {type(error).__name__}")
+            self._record(EventKind.NOTE, fault, text=f"not healed: {type(error).__name__}")
+
             if isinstance(error, NotHealed) and self._is_undone(fault):
                 self._forget(fault)
                 self.stayed_down = True
                 with blaming(fault.measures):
                     message = f"the stack did not recover after the fault was removed: {error}"
                     raise InvariantNotUpheld(message) from error
-            if isinstance(error, NotHealed | InvariantNotUpheld) or not isinstance(error, Exception):
+            is_interrupt = not isinstance(error, Exception)
+            if is_interrupt or isinstance(error, NotHealed | InvariantNotUpheld):
                 raise
             raise NotHealed(f"healing “{fault}” failed: {type(error).__name__}: {error}") from error
         self._forget(fault)
-        self._note("fault.gone", fault, after=self._clock() - began)
+        self._record(EventKind.FAULT_GONE, fault, after=self._clock() - began)
 
     def _forget(self, fault: Fault) -> None:
         self._active = [active for active in self._active if active is not fault]
-        self.unhealed = [known for known in self.unhealed if known is not fault]
+        self.unhealed = [unhealed for unhealed in self.unhealed if unhealed is not fault]
 
     @staticmethod
     def _is_undone(fault: Fault) -> bool:
@@ -153,49 +160,65 @@ class Chaos:
                 self.heal(fault)
             except (NotHealed, InvariantNotUpheld) as error:
                 failures.append(error)
-        for further in failures[1:]:
-            failures[0].add_note(f"Another heal failed: {further}")
+
         if failures:
-            raise failures[0]
+            first, *others = failures
+            for other in others:
+                first.add_note(f"Another heal failed: {other}")
+            raise first
 
     def _enter(self, fault: Fault) -> None:
+        """Inject the fault and wait until it is in effect. Any failure becomes FaultNotInjected."""
         began = self._clock()
         try:
             with self._on_step("inject", fault.title):
-                reported = fault.inject()
-                done = self._clock()
-                # A time from another machine's clock cannot be used.
-                at = reported if isinstance(reported, float) and began <= reported <= done else began
-                self._note("fault.injected", fault, at=at, took=done - at, called=at - began)
-                self._await(fault.in_effect, fault, "in effect", FaultNotInjected)
+                reported_at = fault.inject()
+                ended = self._clock()
+                at = began
+                # A time outside the call is from another machine's clock, and cannot be used.
+                if isinstance(reported_at, float) and began <= reported_at <= ended:
+                    at = reported_at
+                self._record(EventKind.FAULT_INJECTED, fault, at=at, took=ended - at, called=at - began)
+                self._await_effect(fault)
         except Exception as error:
             self._refused.append(fault)
-            self._note("note", fault, text=f"not injected: {type(error).__name__}")
+            self._record(EventKind.NOTE, fault, text=f"not injected: {type(error).__name__}")
             if isinstance(error, FaultNotInjected):
                 raise
             raise FaultNotInjected(f"injecting “{fault}” failed: {type(error).__name__}: {error}") from error
         self._landed.append(fault)
-        self._note("fault.seen", fault, after=self._clock() - began, stops_cluster=fault.stops_cluster)
+        self._record(EventKind.FAULT_SEEN, fault, after=self._clock() - began, stops_cluster=fault.stops_cluster)
 
-    def _await(self, probe: Callable[[], bool], fault: Fault, state: str, error: type[Exception]) -> None:
-        within, every = fault.within, 0.1
-        if error is NotHealed:
-            within = extend_for_queues(fault.gone_within, self._queue_count)
-            every = slow_down_for_queues(every, self._queue_count)
-        with self._timeline.waiting(f"“{fault}” {state}"):
-            await_match(
-                probe,
-                bool,
-                what=f"recovery from the fault “{fault}”"
-                if error is NotHealed
-                else f"the fault “{fault}” to take effect",
-                within=within,
-                every=every,
-                error=error,
-                ignore=(HarnessError,),
-                clock=self._clock,
-                sleep=self._sleep,
-            )
+    def _await_effect(self, fault: Fault) -> None:
+        what = f"the fault “{fault}” to take effect"
+        with self._timeline.waiting(f"“{fault}” in effect"):
+            self._poll(fault.in_effect, what=what, within=fault.within, every=POLL_INTERVAL, error=FaultNotInjected)
 
-    def _note(self, kind: str, fault: Fault, *, text: str = "", at: float | None = None, **data: object) -> None:
-        self._timeline.add(kind, fault.title, text, self._clock() if at is None else at, targets=fault.targets, **data)
+    def _await_recovery(self, fault: Fault) -> None:
+        what = f"recovery from the fault “{fault}”"
+        within = extend_for_queues(fault.gone_within, self._queue_count)
+        every = slow_down_for_queues(POLL_INTERVAL, self._queue_count)
+        with self._timeline.waiting(f"“{fault}” gone"):
+            self._poll(fault.is_gone, what=what, within=within, every=every, error=NotHealed)
+
+    def _poll(
+        self, probe: Callable[[], bool], *, what: str, within: Budget, every: float, error: type[Exception]
+    ) -> None:
+        await_match(
+            probe,
+            bool,
+            what=what,
+            within=within,
+            every=every,
+            error=error,
+            ignore=(HarnessError,),
+            clock=self._clock,
+            sleep=self._sleep,
+        )
+
+    def _record(
+        self, kind: EventKind, fault: Fault, *, text: str = "", at: float | None = None, **data: object
+    ) -> None:
+        if at is None:
+            at = self._clock()
+        self._timeline.add(kind, fault.title, text, at, targets=fault.targets, **data)

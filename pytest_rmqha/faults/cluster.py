@@ -7,19 +7,19 @@ from dataclasses import replace
 
 from pytest_rmqha.cluster import Cluster, Node
 from pytest_rmqha.faults.fault import Fault, FaultKind
-from pytest_rmqha.faults.node import all_nodes_joined, start_if_stopped
+from pytest_rmqha.faults.node import all_nodes_joined, has_exited, start_if_stopped
 from pytest_rmqha.outside import ServiceState
 from pytest_rmqha.waiting import Budget, await_match, seconds
 
 
-def _back_within(cluster: Cluster) -> Budget:
+def _get_boot_budget(cluster: Cluster) -> Budget:
     """Allow three minutes, plus one for each broker beyond three, because all of them boot on the same machine."""
     return seconds(60 * max(3, len(cluster.nodes)))
 
 
-def _all_dead(cluster: Cluster) -> bool:
-    """Return whether every broker has exited and every host refuses connections."""
-    return all(n.state() == ServiceState.STOPPED and n.dialled() in ("refused", "unknown") for n in cluster.nodes)
+def _format_order(cluster: Cluster, order: Sequence[Node]) -> str:
+    """Return the nodes' positions in the cluster as digits, such as "312"."""
+    return "".join(str(cluster.nodes.index(node) + 1) for node in order)
 
 
 def start_in_order(order: Sequence[Node]) -> None:
@@ -34,18 +34,19 @@ def stopped_whole(cluster: Cluster, *, stop: Sequence[Node], start: Sequence[Nod
     def inject() -> None:
         for node in stop:
             node.stop_by_itself()
-            await_match(node.state, lambda s: s == ServiceState.STOPPED, what=f"{node} to stop", within=seconds(40))
+            await_match(
+                node.state, lambda state: state == ServiceState.STOPPED, what=f"{node} to stop", within=seconds(40)
+            )
 
-    stopped, started = ("".join(str(cluster.nodes.index(node) + 1) for node in order) for order in (stop, start))
-    title = f"whole cluster stopped in the order {stopped} started {started}"
+    title = f"whole cluster stopped in the order {_format_order(cluster, stop)} started {_format_order(cluster, start)}"
     return replace(killed_whole(cluster), title=title, inject=inject, heal=lambda: start_in_order(start))
 
 
 def stopped_at_once(cluster: Cluster) -> Fault:
     """Stop all brokers at once with SIGTERM, and heal by starting them at once.
 
-    No broker runs alone and confirms messages that the others never get. Stopping brokers in sequence and starting them at
-    once can lose such messages (docs/known-behaviour.md); ``stopped_whole`` takes an order for both.
+    No broker runs alone and confirms messages that the others never get. Stopping brokers in sequence and starting them
+    at once can lose such messages (docs/known-behaviour.md); ``stopped_whole`` takes an order for both.
     """
     return replace(
         killed_whole(cluster),
@@ -56,16 +57,18 @@ def stopped_at_once(cluster: Cluster) -> Fault:
 
 
 def killed_whole(cluster: Cluster) -> Fault:
-    """Kill all brokers at once with SIGKILL. Unlike ``disk.power_cut_everywhere``, this leaves the page cache intact."""
+    """Kill all brokers at once with SIGKILL.
+    Unlike ``disk.power_cut_everywhere``, this leaves the page cache intact.
+    """
     return Fault(
         title="every broker killed at once",
         inject=lambda: cluster.at_once(Node.kill),
         heal=lambda: cluster.at_once(start_if_stopped),
-        in_effect=lambda: _all_dead(cluster),
+        in_effect=lambda: all(has_exited(node) for node in cluster.nodes),
         is_gone=lambda: all_nodes_joined(cluster),
-        gone_within=_back_within(cluster),
-        targets=tuple(n.service for n in cluster.nodes),
-        undone=lambda: all(n.state() == ServiceState.RUNNING for n in cluster.nodes),
+        gone_within=_get_boot_budget(cluster),
+        targets=tuple(node.service for node in cluster.nodes),
+        undone=lambda: all(node.state() == ServiceState.RUNNING for node in cluster.nodes),
         kinds=(FaultKind.BROKER,),
         stops_cluster=True,
     )
@@ -73,9 +76,12 @@ def killed_whole(cluster: Cluster) -> Fault:
 
 def killed_at_once(cluster: Cluster, nodes: Sequence[Node]) -> Fault:
     """Kill several brokers at once with SIGKILL. The probe asks no survivor, because a minority may pause."""
+    victims = replace(cluster, nodes=tuple(nodes))
+    names = " and ".join(str(node) for node in nodes)
+    is_majority = 2 * len(nodes) > len(cluster.nodes)
     return replace(
-        killed_whole(replace(cluster, nodes=tuple(nodes))),
-        title=f"{' and '.join(map(str, nodes))} killed at once",
+        killed_whole(victims),
+        title=f"{names} killed at once",
         is_gone=lambda: all_nodes_joined(cluster),
-        stops_cluster=2 * len(nodes) > len(cluster.nodes),
+        stops_cluster=is_majority,
     )

@@ -2,11 +2,15 @@
 
 from __future__ import annotations
 
+import itertools
 from collections.abc import Callable, Iterable
+from typing import TypeVar
 
 from pytest_rmqha.errors import FaultNotInjected, HarnessError, UserInputError
 from pytest_rmqha.faults.fault import Fault
 from pytest_rmqha.waiting import Budget, await_match
+
+T = TypeVar("T")
 
 
 def together(*faults: Fault) -> Fault:
@@ -21,14 +25,16 @@ def together(*faults: Fault) -> Fault:
         for fault in faults:
             fault.inject()
 
-    return _combine("together", " + ", faults, inject, tuple(reversed(faults)), max)
+    return _combine(
+        faults, name="together", separator=" + ", inject=inject, heal_order=tuple(reversed(faults)), combine_budgets=max
+    )
 
 
 def in_turn(*faults: Fault) -> Fault:
     """Inject each fault once the previous one is in effect, and heal them in the same order.
 
-    This is the sequence in which a stale member could win (C down, A down, C up, A up). There is no wait between the heals,
-    because the first member may need the second to boot.
+    This is the sequence in which a stale member could win (C down, A down, C up, A up). There is no wait between the
+    heals, because the first member may need the second to boot.
     """
 
     def inject() -> None:
@@ -46,7 +52,9 @@ def in_turn(*faults: Fault) -> Fault:
         faults[-1].refuse_what_is_there()
         faults[-1].inject()
 
-    return _combine("in turn", ", then ", faults, inject, faults, _sum_budgets)
+    return _combine(
+        faults, name="in turn", separator=", then ", inject=inject, heal_order=faults, combine_budgets=_sum_budgets
+    )
 
 
 def _sum_budgets(budgets: Iterable[Budget]) -> Budget:
@@ -54,28 +62,35 @@ def _sum_budgets(budgets: Iterable[Budget]) -> Budget:
 
 
 def _combine(
+    faults: tuple[Fault, ...],
+    *,
     name: str,
     separator: str,
-    faults: tuple[Fault, ...],
     inject: Callable[[], object],
-    heals: tuple[Fault, ...],
-    gone_within: Callable[[Iterable[Budget]], Budget],
+    heal_order: tuple[Fault, ...],
+    combine_budgets: Callable[[Iterable[Budget]], Budget],
 ) -> Fault:
+    """Return a fault whose probes hold when those of all parts do. ``combine_budgets`` gives its time to recover."""
     if not faults:
         raise UserInputError(f"faults {name}", "none", "at least one fault", "name the faults to combine")
     return Fault(
         title=separator.join(fault.title for fault in faults),
         inject=inject,
-        heal=lambda: _heal_each(heals),
+        heal=lambda: _heal_each(heal_order),
         in_effect=lambda: all(fault.in_effect() for fault in faults),
         is_gone=lambda: all(fault.is_gone() for fault in faults),
         within=max(fault.within for fault in faults),
-        gone_within=gone_within(fault.gone_within for fault in faults),
-        targets=tuple(dict.fromkeys(target for fault in faults for target in fault.targets)),
+        gone_within=combine_budgets(fault.gone_within for fault in faults),
+        targets=_merge(fault.targets for fault in faults),
         undone=lambda: all(fault.undone() for fault in faults),
-        measures=tuple(dict.fromkeys(measure for fault in faults for measure in fault.measures)),
-        kinds=tuple(dict.fromkeys(kind for fault in faults for kind in fault.kinds)),
+        measures=_merge(fault.measures for fault in faults),
+        kinds=_merge(fault.kinds for fault in faults),
     )
+
+
+def _merge(groups: Iterable[Iterable[T]]) -> tuple[T, ...]:
+    """Return the items of all groups in order, without duplicates."""
+    return tuple(dict.fromkeys(itertools.chain.from_iterable(groups)))
 
 
 def _heal_each(faults: tuple[Fault, ...]) -> None:

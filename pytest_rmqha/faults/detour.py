@@ -8,21 +8,23 @@ from __future__ import annotations
 from collections.abc import Callable
 
 from pytest_rmqha import dialling
+from pytest_rmqha.dialling import PortState
 from pytest_rmqha.errors import HarnessError
 from pytest_rmqha.faults.fault import Fault
-from pytest_rmqha.links import Detour
+from pytest_rmqha.faults.network import shows_latency
+from pytest_rmqha.links import STREAMS, Detour
 from pytest_rmqha.waiting import seconds
 
 
 def greeting_after(endpoint: str, timeout: float = 5.0) -> float | None:
-    """Return the seconds that ``address:port`` takes to answer the AMQP header, or None if it does not answer in time."""
+    """Return the seconds that ``address:port`` takes to answer the AMQP header, or None if it times out."""
     address, port = endpoint.split(":")
     return dialling.time_greeting(address, int(port), timeout)
 
 
 def _is_refused(endpoint: str) -> bool:
     address, port = endpoint.split(":")
-    return dialling.probe(address, int(port)) == "refused"
+    return dialling.probe(address, int(port)) == PortState.REFUSED
 
 
 def detoured(detour: Detour) -> Fault:
@@ -50,9 +52,12 @@ def cut(detour: Detour, *, silently: bool = False) -> Fault:
     """Close and refuse connections or, with ``silently``, keep them open and drop all data."""
     if silently:
         return _degrade(
-            f"{detour} silently cut", detour, detour.swallow, lambda: greeting_after(detour.via, timeout=1) is None
+            f"{detour} silently cut",
+            detour,
+            inject=detour.swallow,
+            in_effect=lambda: greeting_after(detour.via, timeout=1) is None,
         )
-    return _degrade(f"{detour} cleanly cut", detour, detour.close, lambda: _is_refused(detour.via))
+    return _degrade(f"{detour} cleanly cut", detour, inject=detour.close, in_effect=lambda: _is_refused(detour.via))
 
 
 def slowed(detour: Detour, *, milliseconds: int) -> Fault:
@@ -60,8 +65,8 @@ def slowed(detour: Detour, *, milliseconds: int) -> Fault:
     return _degrade(
         f"{milliseconds} ms on {detour}",
         detour,
-        lambda: detour.delay(milliseconds),
-        lambda: (greeting_after(detour.via, timeout=10) or 0.0) >= 1.8 * milliseconds / 1000,
+        inject=lambda: detour.delay(milliseconds),
+        in_effect=lambda: shows_latency(greeting_after(detour.via, timeout=10), milliseconds),
     )
 
 
@@ -70,12 +75,13 @@ def narrowed(detour: Detour, *, kilobytes_per_second: int) -> Fault:
     return _degrade(
         f"{kilobytes_per_second} kB/s on {detour}",
         detour,
-        lambda: detour.narrow(kilobytes_per_second),
-        lambda: len(detour.server.toxics(detour.proxies[0])) == 2,
+        inject=lambda: detour.narrow(kilobytes_per_second),
+        in_effect=lambda: len(detour.server.toxics(detour.proxies[0])) == len(STREAMS),
     )
 
 
 def _degrade(title: str, detour: Detour, inject: Callable[[], object], in_effect: Callable[[], bool]) -> Fault:
+    """Return a fault that is healed by restoring the detour's proxy."""
     return Fault(
         title=title,
         inject=inject,

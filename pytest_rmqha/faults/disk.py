@@ -15,37 +15,49 @@ from pytest_rmqha.faults.node import all_nodes_joined, host_killed, start_if_sto
 from pytest_rmqha.outside import ServiceState
 
 MEGABYTE = 1 << 20
-STALL_MARGIN = 60
+FILL_TOLERANCE = 10 * MEGABYTE
+"""How much more than the requested space may be free on a disk that counts as partly filled."""
+MIN_FREED = 100 * MEGABYTE
+"""How much space the heal of a filled disk must free."""
+STALL_MARGIN = 60  # seconds
 
 
 def power_cut(cluster: Cluster, node: Node) -> Fault:
     """Cut the power of the broker's host. Its disk loses every write that was not synced. The heal boots it again."""
-    return _cut(cluster, replace(host_killed(cluster, node), title=f"power cut on the host of {node}"), [node], ())
+    crash = replace(host_killed(cluster, node), title=f"power cut on the host of {node}")
+    return _cut_power(cluster, crash, nodes=[node], proxies=())
 
 
 def power_cut_everywhere(cluster: Cluster, proxies: Sequence[Balancer] = ()) -> Fault:
     """Cut the power of every broker's host and of these proxies' hosts at once. The heal boots them all at once."""
-    return _cut(cluster, replace(killed_whole(cluster), title="power cut on all hosts"), cluster.nodes, proxies)
+    crash = replace(killed_whole(cluster), title="power cut on all hosts")
+    return _cut_power(cluster, crash, nodes=cluster.nodes, proxies=proxies)
 
 
-def _cut(cluster: Cluster, crash: Fault, nodes: Sequence[Node], proxies: Sequence[Balancer]) -> Fault:
-    """The brokers are frozen first, so that none can react to the errors of its own disk."""
+def _cut_power(cluster: Cluster, crash: Fault, nodes: Sequence[Node], proxies: Sequence[Balancer]) -> Fault:
+    """Extend the fault ``crash``, so that the nodes' disks lose their unsynced writes and the proxies die too."""
     disks = nodes[0].get_disks()
-    apart = [proxy for proxy in proxies if all(proxy.address != node.address for node in nodes)]
+    broker_addresses = {node.address for node in nodes}
+    standalone_proxies = [proxy for proxy in proxies if proxy.address not in broker_addresses]
 
     def inject() -> float:
-        frozen: list[float] = []
+        freeze_times: list[float] = []
+
+        def freeze(node: Node) -> None:
+            freeze_times.append(node.pause())
+
+        services = [node.service for node in nodes]
         try:
-            services = [node.service for node in nodes]
-            disks.cut(services, lambda: cluster.at_once(lambda node: frozen.append(node.pause()), nodes))
+            # The brokers are frozen first, so that none can react to the errors of its own disk.
+            disks.cut(services, lambda: cluster.at_once(freeze, nodes))
         finally:
             cluster.at_once(Node.kill_host, nodes)
-        for proxy in apart:
+        for proxy in standalone_proxies:
             proxy.kill()
-        return min(frozen, default=now())
+        return min(freeze_times, default=now())
 
     def in_effect() -> bool:
-        if any(member.state() != ServiceState.STOPPED for member in (*nodes, *apart)):
+        if any(member.state() != ServiceState.STOPPED for member in (*nodes, *standalone_proxies)):
             return False
         for node in nodes:
             if not disks.has_lost_unsynced(node.service):
@@ -57,10 +69,10 @@ def _cut(cluster: Cluster, crash: Fault, nodes: Sequence[Node], proxies: Sequenc
 
     def heal() -> None:
         crash.heal()
-        for proxy in apart:
+        for proxy in standalone_proxies:
             start_if_stopped(proxy)
 
-    targets = tuple(member.service for member in (*nodes, *apart))
+    targets = tuple(member.service for member in (*nodes, *standalone_proxies))
     return replace(crash, inject=inject, in_effect=in_effect, heal=heal, targets=targets)
 
 
@@ -69,16 +81,23 @@ def disk_filled(node: Node, *, leave: int = 0) -> Fault:
 
     The heal only deletes the file. After ENOSPC, a broker may need a restart as well (docs/known-behaviour.md).
     """
-    disks, service = node.get_disks(), node.service
+    disks = node.get_disks()
+    service = node.service
+    if leave:
+        title = f"disk of {node} filled but for {leave // MEGABYTE} MiB"
+        max_free = leave + FILL_TOLERANCE
+    else:
+        title = f"disk of {node} full"
+        max_free = 0
 
     def is_free() -> bool:
-        return disks.measure_free(service) > leave + 100 * MEGABYTE
+        return disks.measure_free(service) > leave + MIN_FREED
 
     return Fault(
-        title=f"disk of {node} " + (f"filled but for {leave // MEGABYTE} MiB" if leave else "full"),
+        title=title,
         inject=lambda: disks.fill(service, leave),
         heal=lambda: disks.fill(service, None),
-        in_effect=lambda: disks.measure_free(service) <= (leave and leave + 10 * MEGABYTE),
+        in_effect=lambda: disks.measure_free(service) <= max_free,
         is_gone=is_free,
         targets=(service,),
         undone=is_free,
@@ -87,7 +106,8 @@ def disk_filled(node: Node, *, leave: int = 0) -> Fault:
 
 def disk_stalled(cluster: Cluster, node: Node, *, duration: float = 30) -> Fault:
     """Block every write to the broker's disk. Without a heal, the stall ends a minute after ``duration`` seconds."""
-    disks, service = node.get_disks(), node.service
+    disks = node.get_disks()
+    service = node.service
     return Fault(
         title=f"disk of {node} stalled",
         inject=lambda: disks.stall(service, duration + STALL_MARGIN),

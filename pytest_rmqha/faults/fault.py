@@ -28,30 +28,33 @@ class FaultKind(StrEnum):
 class Fault:
     """A fault and its probes. The callables take no arguments, and faults compare by identity.
 
-    ``in_effect`` and ``is_gone`` must observe the stack. ``is_gone`` is not the negation of ``in_effect``: a node that is
-    booting is neither dead nor back. A probe that raises HarnessError is retried, for ``within`` after ``inject`` and for
-    ``gone_within`` after ``heal``.
-
-    ``heal`` must be idempotent and work after a partial or missing injection. It requests starts without waiting for each,
-    because members may need each other to boot. ``undone`` reports that the injection has been reverted: a stack that does
-    not recover after that has failed. ``targets`` names the affected members. ``measures`` lists the
-    ``expectations.problems.Measure`` values whose configuration lines decide whether the stack recovers. ``kinds`` says what
-    it strikes on its targets; by default, that may be anything. ``stops_cluster`` says that most or all brokers are stopped until
-    the heal starts them, to which reports then attribute the outage.
+    The probes ``in_effect`` and ``is_gone`` must observe the stack. A probe that raises HarnessError is retried.
     """
 
     title: str
     inject: Callable[[], object]
     heal: Callable[[], object]
+    """Reverts the injection. It must be idempotent, and work after a partial or missing injection.
+
+    It requests starts without waiting for each, because members may need each other to boot.
+    """
     in_effect: Callable[[], bool]
     is_gone: Callable[[], bool]
+    """Confirms the recovery. This is not the negation of ``in_effect``: a booting node is neither dead nor back."""
     within: Budget = field(default_factory=lambda: seconds(10))
+    """How long ``in_effect`` is polled after ``inject``."""
     gone_within: Budget = field(default_factory=lambda: seconds(60))
+    """How long ``is_gone`` is polled after ``heal``."""
     targets: tuple[str, ...] = ()
+    """The names of the affected members."""
     undone: Callable[[], bool] = lambda: False
+    """Reports that the injection has been reverted. A stack that does not recover after that has failed."""
     measures: tuple[str, ...] = ()
+    """The ``Symptom`` values whose configuration lines decide whether the stack recovers."""
     kinds: tuple[FaultKind, ...] = (FaultKind.HOST,)
+    """What the fault strikes on its targets. By default, that may be anything."""
     stops_cluster: bool = False
+    """Whether most or all brokers are stopped until the heal. Reports then attribute the outage to that."""
 
     def __str__(self) -> str:
         return self.title
@@ -59,8 +62,8 @@ class Fault:
     def refuse_what_is_there(self) -> None:
         """Raise FaultNotInjected if the fault is already in effect, because its probe could then confirm nothing."""
         try:
-            is_there = self.in_effect()
+            is_in_effect = self.in_effect()
         except Exception:  # the probe may depend on state that ``inject`` sets
             return
-        if is_there:
+        if is_in_effect:
             raise FaultNotInjected(f"“{self}” was already in effect before it was injected, so it cannot be confirmed")

@@ -17,26 +17,27 @@ from pytest_rmqha.waiting import seconds
 def drained(node: Node) -> Fault:
     """Put the broker into maintenance mode, and heal by reviving it.
 
-    This calls the functions behind ``rabbitmq-upgrade drain`` and ``revive``, because not every image has that command on
-    its PATH. The probe does not use the management API, whose listener may be suspended too (rabbit_maintenance.erl).
+    This calls the functions behind ``rabbitmq-upgrade drain`` and ``revive``, because not every image has that command
+    on its PATH. The probe does not use the management API, whose listener may be suspended too
+    (rabbit_maintenance.erl).
     """
 
-    def read_mark() -> str:
+    def read_drain_flag() -> str:
         return node.evaluate("rabbit_maintenance:is_being_drained_local_read(node()).").strip()
 
     def heal() -> None:
-        if read_mark() == "true":
+        if read_drain_flag() == "true":
             node.evaluate("rabbit_maintenance:revive().")
 
     return Fault(
         title=f"{node} drained",
         inject=lambda: node.evaluate("rabbit_maintenance:drain()."),
         heal=heal,
-        in_effect=lambda: read_mark() == "true",
-        is_gone=lambda: read_mark() == "false" and node.answers(),
+        in_effect=lambda: read_drain_flag() == "true",
+        is_gone=lambda: read_drain_flag() == "false" and node.answers(),
         gone_within=seconds(30),
         targets=(node.service,),
-        undone=lambda: read_mark() == "false",
+        undone=lambda: read_drain_flag() == "false",
     )
 
 
@@ -67,19 +68,22 @@ def proxy_stopped(proxy: Balancer) -> Fault:
 
 def rebalance(cluster: Cluster) -> None:
     """Run ``rabbitmq-queues rebalance`` on the quorum queues of the scenario's vhost."""
-    node, pattern = cluster.any_answering(), f"^{re.escape(cluster.vhost)}$"
+    node = cluster.any_answering()
+    pattern = f"^{re.escape(cluster.vhost)}$"
     node.containers.must(node.service, "rabbitmq-queues", "rebalance", "quorum", "--vhost-pattern", pattern)
 
 
 def rebalanced(cluster: Cluster, queues: Sequence[str]) -> Fault:
-    """Rebalance the quorum queues. The fault is in effect once one of ``queues`` has another leader, and needs no heal."""
-    before = {queue: cluster.leader_of(queue) for queue in queues}
+    """Rebalance the quorum queues.
+    The fault is in effect once one of ``queues`` has another leader, and needs no heal.
+    """
+    initial_leaders = {queue: cluster.leader_of(queue) for queue in queues}
     return Fault(
         title="queue leaders rebalanced",
         inject=lambda: rebalance(cluster),
         heal=lambda: None,
-        in_effect=lambda: any(cluster.leader_of(queue) != leader for queue, leader in before.items()),
+        in_effect=lambda: any(cluster.leader_of(queue) != leader for queue, leader in initial_leaders.items()),
         is_gone=lambda: all(cluster.replicas(queue).leader for queue in queues),
-        targets=tuple(dict.fromkeys(leader.service for leader in before.values())),
+        targets=tuple(dict.fromkeys(leader.service for leader in initial_leaders.values())),
         undone=lambda: True,
     )

@@ -7,6 +7,7 @@ import re
 
 from pytest_rmqha import dialling
 from pytest_rmqha.cluster import Cluster, Node
+from pytest_rmqha.dialling import PortState
 from pytest_rmqha.errors import HarnessError, InvariantNotUpheld, ToolFailed
 from pytest_rmqha.faults.fault import Fault
 from pytest_rmqha.faults.node import all_nodes_joined, start_if_stopped
@@ -18,41 +19,52 @@ from pytest_rmqha.waiting import await_match, seconds, truncate
 
 COOKIE = "/var/lib/rabbitmq/.erlang.cookie"
 BACKUP = f"{COOKIE}.kept"
+# Saves the cookie, turns its hexadecimal digits into other letters, and fails if that changed nothing.
+CHANGE_COOKIE_SCRIPT = f"cp -p {COOKIE} {BACKUP} && tr 0-9a-f g-v <{BACKUP} >{COOKIE} && ! cmp -s {COOKIE} {BACKUP}"
+RESTORE_COOKIE_SCRIPT = f"cp -p {BACKUP} {COOKIE} && rm {BACKUP}"
+
+# "error: timeout", on a line of its own or in the last column of the table that rabbitmq-queues grow prints
 FAILED_ROW = re.compile(r"^error: |\terror: [^\t]*$")
+MAX_SHOWN_ROWS = 5
 
 
 def left_by_reset(cluster: Cluster, links: Links, node: Node, *, through: Node, node_type: str = "disc") -> Fault:
     """Remove the broker's quorum replicas, run ``stop_app`` and ``reset``, and start it again as a cluster of one.
 
-    Its links are closed first, or peer discovery would rejoin it (3.10.8 gives up after ten attempts in 5 s). Where discovery
-    takes minutes (``Line.forms_alone_in_time``), the broker stays stopped. Its client listeners are suspended, because a
-    balancer would otherwise send clients to a broker that has no users.
+    Its links are closed first, or peer discovery would rejoin it (3.10.8 gives up after ten attempts in 5 s). Where
+    discovery takes minutes (``Line.forms_alone_in_time``), the broker stays stopped. Its client listeners are
+    suspended, because a balancer would otherwise send clients to a broker that has no users.
 
-    The heal runs ``join_by_hand`` as a ``node_type`` node and ``grow_replicas``, unless the scenario has done so. Sources:
-    https://www.rabbitmq.com/docs/3.13/clustering, https://www.rabbitmq.com/docs/3.13/quorum-queues (managing replicas), and
-    ``join_discovered_peers`` in rabbit_mnesia.erl.
+    The heal runs ``join_by_hand`` as a ``node_type`` node and ``grow_replicas``, unless the scenario has done so.
+    Sources: https://www.rabbitmq.com/docs/3.13/clustering, https://www.rabbitmq.com/docs/3.13/quorum-queues (managing
+    replicas), and ``join_discovered_peers`` in rabbit_mnesia.erl.
     """
-    around = links.around(node)
+    node_links = links.around(node)
     starts_alone = through.line.forms_alone_in_time
 
     def inject() -> None:
         through.containers.must(through.service, "rabbitmq-queues", "shrink", node.name)
         node.stop_app()
         node.containers.must(node.service, "rabbitmqctl", "reset")
-        links.close_at_once(around)
+        links.close_at_once(node_links)
         if not starts_alone:
             return
         node.start_app()
         node.containers.must(node.service, "rabbitmqctl", "suspend_listeners")
 
+    def are_links_clear() -> bool:
+        return all(link.is_clear() for link in node_links)
+
     def is_forgotten() -> bool:
-        return all(node.name not in n.view() for n in cluster.others(node))
+        return all(node.name not in peer.view() for peer in cluster.others(node))
 
     def is_alone() -> bool:
-        return running_by_itself(node) == {node.name} if starts_alone else not node.answers()
+        if starts_alone:
+            return running_by_itself(node) == {node.name}
+        return not node.answers()
 
     def heal() -> None:
-        links.open_again(around)
+        links.open_again(node_links)
         if is_forgotten():
             join_by_hand(links, node, through=through, node_type=node_type)
         elif not node.answers():
@@ -60,16 +72,14 @@ def left_by_reset(cluster: Cluster, links: Links, node: Node, *, through: Node, 
         grow_replicas(node, through, error=ToolFailed)
 
     return Fault(
-        title=f"{node} left by reset" + (" and started alone" if starts_alone else ""),
+        title=f"{node} left by reset and started alone" if starts_alone else f"{node} left by reset",
         inject=inject,
         heal=heal,
         in_effect=lambda: is_forgotten() and is_alone(),
-        is_gone=lambda: (
-            all(link.is_clear() for link in around) and all_nodes_joined(cluster) and _has_replicas(node, through)
-        ),
+        is_gone=lambda: are_links_clear() and all_nodes_joined(cluster) and _has_replicas(node, through),
         within=seconds(15),
         targets=(node.service,),
-        undone=lambda: all(link.is_clear() for link in around) and not is_forgotten(),
+        undone=lambda: are_links_clear() and not is_forgotten(),
     )
 
 
@@ -78,22 +88,30 @@ def join_by_hand(links: Links, node: Node, *, through: Node, node_type: str = "d
 
     Raise InvariantNotUpheld if a command fails: a broker that cannot rejoin is a failure of the stack.
     """
-    join = ("join_cluster", "--ram", through.name) if node_type == "ram" else ("join_cluster", through.name)
-    for command in (("stop_app",), join, ("start_app",)):
-        if command[0] == "join_cluster":
-            links.open_again(links.around(node))
-        what = f"rabbitmqctl {' '.join(command)} on {node}"
-        try:
-            result = node.containers.exec(node.service, "rabbitmqctl", *command)
-        except ToolFailed as error:
-            raise InvariantNotUpheld(f"{what} did not finish: {error}") from error
-        if result.code != 0:
-            why = (result.err or result.out).strip()
-            raise InvariantNotUpheld(f"{what} exited with code {result.code}: {truncate(why)}")
+    join_options = ["--ram"] if node_type == "ram" else []
+    _run_join_step(node, "stop_app")
+    links.open_again(links.around(node))
+    _run_join_step(node, "join_cluster", *join_options, through.name)
+    _run_join_step(node, "start_app")
+
+
+def _run_join_step(node: Node, *arguments: str) -> None:
+    """Run ``rabbitmqctl`` on the node, and raise InvariantNotUpheld if it fails."""
+    command = " ".join(["rabbitmqctl", *arguments])
+    try:
+        result = node.containers.exec(node.service, "rabbitmqctl", *arguments)
+    except ToolFailed as error:
+        raise InvariantNotUpheld(f"{command} on {node} did not finish: {error}") from error
+    if result.code != 0:
+        output = (result.err or result.out).strip()
+        raise InvariantNotUpheld(f"{command} on {node} exited with code {result.code}: {truncate(output)}")
 
 
 def grow_replicas(node: Node, through: Node, *, error: type[Exception] = InvariantNotUpheld) -> None:
-    """Add a replica of every quorum queue on the node. Retry for 30 s, because a membership change may be refused briefly."""
+    """Add a replica of every quorum queue on the node.
+
+    Retry for 30 s, because a membership change may be refused briefly.
+    """
     await_match(
         lambda: _grow_once(node, through),
         bool,
@@ -106,13 +124,16 @@ def grow_replicas(node: Node, through: Node, *, error: type[Exception] = Invaria
 
 
 def running_by_itself(node: Node) -> frozenset[str]:
-    """Return the nodes that the broker reports as running. This uses the CLI, because a reset deletes the harness's user."""
+    """Return the nodes that the broker reports as running.
+
+    This uses the CLI, because a reset deletes the harness's user.
+    """
     output = node.containers.must(node.service, "rabbitmqctl", "-q", "cluster_status", "--formatter", "json")
     try:
         return frozenset(str(name) for name in json.loads(output)["running_nodes"])
     except (ValueError, KeyError) as error:
-        found = truncate(output.strip(), 100)
-        raise ToolFailed(f"rabbitmqctl cluster_status on {node} did not list the running nodes: {found}") from error
+        excerpt = truncate(output.strip(), 100)
+        raise ToolFailed(f"rabbitmqctl cluster_status on {node} did not list the running nodes: {excerpt}") from error
 
 
 def another_cookie(cluster: Cluster, node: Node) -> Fault:
@@ -122,23 +143,23 @@ def another_cookie(cluster: Cluster, node: Node) -> Fault:
     """
 
     def inject() -> None:
-        script = f"cp -p {COOKIE} {BACKUP} && tr 0-9a-f g-v <{BACKUP} >{COOKIE} && ! cmp -s {COOKIE} {BACKUP}"
-        node.containers.must(node.service, "sh", "-ec", script, user="root")
+        node.containers.must(node.service, "sh", "-ec", CHANGE_COOKIE_SCRIPT, user="root")
         node.stop()
         node.start()
 
-    def is_exchanged() -> bool:
+    def is_cookie_changed() -> bool:
         return node.containers.exec(node.service, "test", "-e", BACKUP).code == 0
 
     def in_effect() -> bool:
-        running = [n.running_peers() for n in cluster.others(node)]
-        listens = dialling.probe(node.address, DISTRIBUTION, 0.5) == "open"
-        return listens and is_exchanged() and not any(node.name in peers for peers in running)
+        views = [peer.running_peers() for peer in cluster.others(node)]
+        is_rejected = all(node.name not in running for running in views)
+        is_listening = dialling.probe(node.address, DISTRIBUTION, 0.5) == PortState.OPEN
+        return is_listening and is_cookie_changed() and is_rejected
 
     def heal() -> None:
         start_if_stopped(node)
-        if is_exchanged():
-            node.containers.must(node.service, "sh", "-ec", f"cp -p {BACKUP} {COOKIE} && rm {BACKUP}", user="root")
+        if is_cookie_changed():
+            node.containers.must(node.service, "sh", "-ec", RESTORE_COOKIE_SCRIPT, user="root")
             node.kill()
             node.start()
 
@@ -147,29 +168,31 @@ def another_cookie(cluster: Cluster, node: Node) -> Fault:
         inject=inject,
         heal=heal,
         in_effect=in_effect,
-        is_gone=lambda: not is_exchanged() and all_nodes_joined(cluster),
+        is_gone=lambda: not is_cookie_changed() and all_nodes_joined(cluster),
         within=seconds(40),
         targets=(node.service,),
-        undone=lambda: not is_exchanged() and node.state() == ServiceState.RUNNING,
+        undone=lambda: not is_cookie_changed() and node.state() == ServiceState.RUNNING,
     )
 
 
 def _grow_once(node: Node, through: Node) -> bool:
     """Run ``rabbitmq-queues grow`` once, and raise ToolFailed if it did not grow every queue.
 
-    The command silently skips all queues while ``through`` does not see the node running. It exits with 0 even if a queue
-    fails, and prints a row with ``error:`` (3.10 prints it before the table, where the row says ok). Sources: ``grow/4`` in
-    rabbit_quorum_queue.erl, ``format_result`` in grow_command.ex of v3.10.8 and v4.2.0.
+    The command silently skips all queues while ``through`` does not see the node running. It exits with 0 even if a
+    queue fails, and prints a row with ``error:`` (3.10 prints it before the table, where the row says ok). Sources:
+    ``grow/4`` in rabbit_quorum_queue.erl, ``format_result`` in grow_command.ex of v3.10.8 and v4.2.0.
     """
     if node.name not in through.running_peers():
         raise ToolFailed(f"{through} does not see {node} running yet")
     output = through.containers.must(through.service, "rabbitmq-queues", "grow", node.name, "all")
-    failed = [line for line in output.splitlines() if FAILED_ROW.search(line)]
-    if failed:
-        raise ToolFailed(f"rabbitmq-queues grow {node.name} all: {'; '.join(failed[:5])} (errors: {len(failed)})")
+    failed_rows = [line for line in output.splitlines() if FAILED_ROW.search(line)]
+    if failed_rows:
+        examples = "; ".join(failed_rows[:MAX_SHOWN_ROWS])
+        raise ToolFailed(f"rabbitmq-queues grow {node.name} all: {examples} (errors: {len(failed_rows)})")
     return True
 
 
 def _has_replicas(node: Node, through: Node) -> bool:
     """Return whether ``through`` reports a replica of every quorum queue on the node."""
-    return all(node.name in Replicas.of(q).members for q in through.api.queues() if q.get("type") == "quorum")
+    quorum_queues = [queue for queue in through.api.queues() if queue.get("type") == "quorum"]
+    return all(node.name in Replicas.of(queue).members for queue in quorum_queues)

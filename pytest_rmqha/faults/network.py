@@ -1,11 +1,12 @@
 """Faults of the links between brokers (Toxiproxy) and of one member's network (packet filter).
 
-A cut is confirmed when nothing sent through the link's proxies is answered. For a clean cut, both ends must also report the
-peer as down; they notice a silent cut only after the net tick time.
+A cut is confirmed when nothing sent through the link's proxies is answered. For a clean cut, both ends must also report
+the peer as down; they notice a silent cut only after the net tick time.
 """
 
 from __future__ import annotations
 
+import socket
 from collections.abc import Callable, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import replace
@@ -14,14 +15,16 @@ from pytest_rmqha import dialling
 from pytest_rmqha.clock import now
 from pytest_rmqha.cluster import Cluster, Node
 from pytest_rmqha.errors import HarnessError, PortRefused
-from pytest_rmqha.expectations.problems import Measure
+from pytest_rmqha.expectations.problems import Symptom
 from pytest_rmqha.faults.fault import Fault, FaultKind
-from pytest_rmqha.links import Link, Links, apply_in_parallel
+from pytest_rmqha.links import STREAMS, Link, Links, apply_in_parallel
 from pytest_rmqha.outside import Filter
 from pytest_rmqha.waiting import seconds
 
 EPMD_NAMES_REQUEST = b"\x00\x01n"
-LONGEST_ANSWER = 65536
+LONGEST_ANSWER = 65536  # bytes
+ROUND_TRIP_FACTOR = 1.8
+"""A round trip must take this multiple of the added latency: once for each direction, less a tolerance of 10 %."""
 
 
 def epmd_answers(link: Link, timeout: float = 1.0) -> bool:
@@ -31,40 +34,54 @@ def epmd_answers(link: Link, timeout: float = 1.0) -> bool:
     """
     if link.probe is not None:
         return link.probe(timeout)
-    until = now() + timeout
-    named = f"name {link.target.name.partition('@')[0]} at port ".encode()
-    host, port = str(link.server.read(link.proxies[0])["listen"]).rsplit(":", 1)
+
+    deadline = now() + timeout
+    short_name, _, _ = link.target.name.partition("@")
+    expected = f"name {short_name} at port ".encode()
+    epmd_proxy = link.server.read(link.proxies[0])
+    host, port = str(epmd_proxy["listen"]).rsplit(":", 1)
     try:
-        with dialling.connect(host, int(port), timeout) as wire:
-            wire.sendall(EPMD_NAMES_REQUEST)
-            answer = b""
-            while len(answer) < LONGEST_ANSWER and (left := until - now()) > 0:
-                wire.settimeout(left)
-                part = wire.recv(4096)
-                answer += part
-                if named in answer:
-                    return True
-                if not part:
-                    break
+        with dialling.connect(host, int(port), timeout) as connection:
+            connection.sendall(EPMD_NAMES_REQUEST)
+            return _receives(connection, expected, deadline)
     except OSError:
         return False
-    return False
+
+
+def _receives(connection: socket.socket, expected: bytes, deadline: float) -> bool:
+    """Read from the connection, and return whether ``expected`` arrives before the deadline."""
+    answer = b""
+    while expected not in answer:
+        remaining = deadline - now()
+        if remaining <= 0 or len(answer) >= LONGEST_ANSWER:
+            return False
+        connection.settimeout(remaining)
+        chunk = connection.recv(4096)
+        if not chunk:
+            return False
+        answer += chunk
+    return True
 
 
 def _is_healthy(cluster: Cluster, links: Sequence[Link]) -> bool:
-    names = frozenset(n.name for n in cluster.nodes)
+    """Return whether the links are clear, and every node sees all nodes running and no partition."""
+    names = frozenset(node.name for node in cluster.nodes)
     try:
-        return all(link.is_clear() for link in links) and all(
-            n.running_peers() == names and not any(v.get("partitions") for v in n.view().values())
-            for n in cluster.nodes
-        )
+        if not all(link.is_clear() for link in links):
+            return False
+        return all(node.running_peers() == names and not _sees_partition(node) for node in cluster.nodes)
     except HarnessError:
         return False
 
 
-def _cut(
+def _sees_partition(node: Node) -> bool:
+    return any(entry.get("partitions") for entry in node.view().values())
+
+
+def _cut_silently(
     title: str, cluster: Cluster, links: tuple[Link, ...], swallow: Callable[[Link], None], targets: tuple[str, ...]
 ) -> Fault:
+    """Return a fault that drops data by applying ``swallow`` to each link. The connections stay open."""
     return Fault(
         title=title,
         inject=lambda: apply_in_parallel(links, swallow),
@@ -73,7 +90,7 @@ def _cut(
         is_gone=lambda: _is_healthy(cluster, links),
         targets=targets,
         undone=lambda: all(link.is_clear() and epmd_answers(link) for link in links),
-        measures=(Measure.HEALED,),
+        measures=(Symptom.HEALED,),
         kinds=(FaultKind.LINKS,),
     )
 
@@ -81,7 +98,8 @@ def _cut(
 def _cut_both_ways(
     title: str, cluster: Cluster, links: Links, chosen: tuple[Link, ...], targets: tuple[str, ...], *, silently: bool
 ) -> Fault:
-    silent = _cut(title, cluster, chosen, Link.swallow, targets)
+    """Return a fault that drops all data on the chosen links and, unless ``silently``, closes their connections."""
+    silent = _cut_silently(title, cluster, chosen, Link.swallow, targets)
     if silently:
         return silent
     return replace(
@@ -95,13 +113,15 @@ def _cut_both_ways(
 def _all_noticed(links: Sequence[Link]) -> bool:
     """Return whether no end of a link reports its peer as running. All ends are queried at once."""
     with ThreadPoolExecutor(max_workers=max(1, len(links))) as pool:
-        return not any([*pool.map(lambda link: _sees(link.source, link.target), links)])
+        still_sees_peer = list(pool.map(lambda link: _sees(link.source, link.target), links))
+    return not any(still_sees_peer)
 
 
 def _sees(node: Node, peer: Node) -> bool:
-    """Return whether ``node`` reports ``peer`` as running. A paused node has no management API and counts as seeing no peer.
+    """Return whether ``node`` reports ``peer`` as running.
 
-    A timeout propagates, because it means that the API is waiting for a peer that the node still considers alive.
+    A paused node has no management API and counts as seeing no peer. A timeout propagates, because it means that the
+    API is waiting for a peer that the node still considers alive.
     """
     try:
         return peer.name in node.running_peers()
@@ -111,36 +131,58 @@ def _sees(node: Node, peer: Node) -> bool:
 
 def isolated(cluster: Cluster, links: Links, node: Node, *, silently: bool = False) -> Fault:
     """Cut all links between one broker and its peers. Clients and balancers can still reach it."""
-    word = "silently" if silently else "cleanly"
-    title = f"{node} {word} cut off from its peers"
+    manner = "silently" if silently else "cleanly"
+    title = f"{node} {manner} cut off from its peers"
     return _cut_both_ways(title, cluster, links, links.around(node), (node.service,), silently=silently)
 
 
 def pair_cut(cluster: Cluster, links: Links, a: Node, b: Node, *, silently: bool = False) -> Fault:
     """Cut only the link between two brokers, which causes a partial partition."""
-    title = f"link {a}–{b} {'silently' if silently else 'cleanly'} cut"
+    manner = "silently" if silently else "cleanly"
+    title = f"link {a}–{b} {manner} cut"
     return _cut_both_ways(title, cluster, links, links.between(a, b), (a.service, b.service), silently=silently)
 
 
 def one_way_cut(cluster: Cluster, links: Links, speaker: Node, listener: Node) -> Fault:
     """Drop the traffic from ``speaker`` to ``listener``. The other direction is unaffected."""
-    title, between = f"traffic from {speaker} to {listener} dropped", links.between(speaker, listener)
-    return _cut(title, cluster, between, lambda link: link.swallow_from(speaker), (speaker.service, listener.service))
+    return _cut_silently(
+        title=f"traffic from {speaker} to {listener} dropped",
+        cluster=cluster,
+        links=links.between(speaker, listener),
+        swallow=lambda link: link.swallow_from(speaker),
+        targets=(speaker.service, listener.service),
+    )
 
 
 def _round_trip(link: Link) -> float | None:
-    start = now()
-    return now() - start if epmd_answers(link, timeout=10) else None
+    """Return the seconds that epmd takes to answer through the link, or None if it does not."""
+    started_at = now()
+    if not epmd_answers(link, timeout=10):
+        return None
+    return now() - started_at
+
+
+def shows_latency(round_trip: float | None, milliseconds: int) -> bool:
+    """Return whether a round trip, in seconds, is long enough to prove this latency in each direction."""
+    return (round_trip or 0.0) >= ROUND_TRIP_FACTOR * milliseconds / 1000
+
+
+def _has_toxics_both_ways(link: Link) -> bool:
+    return all(len(link.server.toxics(proxy)) == len(STREAMS) for proxy in link.proxies)
+
+
+def _format_links(links: Sequence[Link]) -> str:
+    return ", ".join(str(link) for link in links)
 
 
 def slowed(cluster: Cluster, links: tuple[Link, ...], *, milliseconds: int) -> Fault:
     """Add latency in each direction of the links. The probe measures a round trip through each."""
 
     def in_effect() -> bool:
-        return all((_round_trip(link) or 0.0) >= 1.8 * milliseconds / 1000 for link in links)
+        return all(shows_latency(_round_trip(link), milliseconds) for link in links)
 
     return Fault(
-        title=f"{milliseconds} ms on {', '.join(map(str, links))}",
+        title=f"{milliseconds} ms on {_format_links(links)}",
         inject=lambda: apply_in_parallel(links, lambda link: link.delay(milliseconds)),
         heal=lambda: apply_in_parallel(links, Link.restore),
         in_effect=in_effect,
@@ -154,10 +196,10 @@ def slowed(cluster: Cluster, links: tuple[Link, ...], *, milliseconds: int) -> F
 def narrowed(cluster: Cluster, links: tuple[Link, ...], *, kilobytes_per_second: int) -> Fault:
     """Limit the bandwidth in each direction. The probe queries the proxies, because a limit shows only under load."""
     return Fault(
-        title=f"{kilobytes_per_second} kB/s on {', '.join(map(str, links))}",
+        title=f"{kilobytes_per_second} kB/s on {_format_links(links)}",
         inject=lambda: apply_in_parallel(links, lambda link: link.narrow(kilobytes_per_second)),
         heal=lambda: apply_in_parallel(links, Link.restore),
-        in_effect=lambda: all(len(link.server.toxics(p)) == 2 for link in links for p in link.proxies),
+        in_effect=lambda: all(_has_toxics_both_ways(link) for link in links),
         is_gone=lambda: _is_healthy(cluster, links),
         targets=tuple(str(link) for link in links),
         undone=lambda: all(link.is_clear() for link in links),

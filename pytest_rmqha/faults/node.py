@@ -7,6 +7,7 @@ from dataclasses import replace
 
 from pytest_rmqha.balancers import Balancer
 from pytest_rmqha.cluster import Cluster, Node
+from pytest_rmqha.dialling import PortState
 from pytest_rmqha.errors import HarnessError, InvariantNotUpheld, PortRefused
 from pytest_rmqha.faults.fault import Fault, FaultKind
 from pytest_rmqha.outside import ServiceState
@@ -21,23 +22,34 @@ def all_nodes_joined(cluster: Cluster) -> bool:
 
     Raise InvariantNotUpheld if one has failed to boot and will not be restarted.
     """
-    names = frozenset(n.name for n in cluster.nodes)
+    names = frozenset(node.name for node in cluster.nodes)
     try:
-        return all(not n.runs_start_script() and n.running_peers() == names for n in cluster.nodes)
+        return all(not node.runs_start_script() and node.running_peers() == names for node in cluster.nodes)
     except HarnessError:
-        _require_a_restart(cluster)
+        _raise_if_boot_failed(cluster)
         return False
 
 
-def _require_a_restart(cluster: Cluster) -> None:
-    exited = (node for node in cluster.nodes if node.state() == ServiceState.STOPPED)
-    if failed := [node.service for node in exited if GAVE_UP in node.containers.logs(node.service, tail=1)]:
-        error = InvariantNotUpheld(
-            f"{' and '.join(failed)} failed to boot and stayed down. If the Compose file has no restart policy, add one, "
-            "such as 'restart: unless-stopped'"
-        )
-        error.hosts = tuple(failed)
-        raise error
+def _raise_if_boot_failed(cluster: Cluster) -> None:
+    failed = [node.service for node in cluster.nodes if _has_given_up(node)]
+    if not failed:
+        return
+    names = " and ".join(failed)
+    error = InvariantNotUpheld(
+        f"{names} failed to boot and stayed down. If the Compose file has no restart policy, add one, "
+        "such as 'restart: unless-stopped'"
+    )
+    error.hosts = tuple(failed)
+    raise error
+
+
+def _has_given_up(node: Node) -> bool:
+    return node.state() == ServiceState.STOPPED and GAVE_UP in node.containers.logs(node.service, tail=1)
+
+
+def has_exited(node: Node) -> bool:
+    """Return whether the broker has exited and its host, if it can be probed, refuses connections."""
+    return node.state() == ServiceState.STOPPED and node.dialled() in (PortState.REFUSED, PortState.UNKNOWN)
 
 
 def _is_back(cluster: Cluster, node: Node) -> bool:
@@ -47,15 +59,20 @@ def _is_back(cluster: Cluster, node: Node) -> bool:
         return False
 
 
-def _is_down(cluster: Cluster, node: Node, *, host: str = "refused") -> bool:
-    """Return whether the broker has exited, a survivor reports it as down, and a connection attempt results in ``host``."""
+def _is_down(cluster: Cluster, node: Node, *, port_state: PortState = PortState.REFUSED) -> bool:
+    """Return whether the broker has exited, a survivor reports it as down, and its port is in ``port_state``."""
     if node.state() != ServiceState.STOPPED:
         return False
     try:
-        is_noticed = node.name not in cluster.any_answering(excluded=(node,)).running_peers()
+        is_noticed = _is_reported_down(cluster, node)
     except HarnessError:
         is_noticed = all(_is_paused(survivor) for survivor in cluster.others(node))
-    return is_noticed and node.dialled() in (host, "unknown")
+    return is_noticed and node.dialled() in (port_state, PortState.UNKNOWN)
+
+
+def _is_reported_down(cluster: Cluster, node: Node) -> bool:
+    survivor = cluster.any_answering(excluded=(node,))
+    return node.name not in survivor.running_peers()
 
 
 def _is_paused(node: Node) -> bool:
@@ -77,7 +94,7 @@ def start_if_stopped(member: Node | Balancer) -> None:
 def _make_fault(
     cluster: Cluster, node: Node, title: str, inject: Callable[[], object], in_effect: Callable[[], bool], within: int
 ) -> Fault:
-    """Return a fault that is healed by starting the node, and is gone when the node has rejoined (9–13 s under load)."""
+    """Return a fault that is healed by starting the node, and is gone once it has rejoined (9–13 s under load)."""
     return Fault(
         title=title,
         inject=inject,
@@ -95,20 +112,26 @@ def _make_fault(
 
 def killed(cluster: Cluster, node: Node) -> Fault:
     """Kill the broker with SIGKILL. Its host stays up and refuses connections."""
-    return _make_fault(cluster, node, f"{node} killed (SIGKILL)", node.kill, lambda: _is_down(cluster, node), within=20)
+    title = f"{node} killed (SIGKILL)"
+    return _make_fault(cluster, node, title, inject=node.kill, in_effect=lambda: _is_down(cluster, node), within=20)
 
 
 def host_killed(cluster: Cluster, node: Node) -> Fault:
     """Kill the broker's host, so that connection attempts time out instead of being refused."""
-    title = f"host of {node} gone"
-    fault = _make_fault(cluster, node, title, node.kill_host, lambda: _is_down(cluster, node, host="silent"), within=20)
+
+    def in_effect() -> bool:
+        return _is_down(cluster, node, port_state=PortState.SILENT)
+
+    fault = _make_fault(cluster, node, f"host of {node} gone", inject=node.kill_host, in_effect=in_effect, within=20)
     return replace(fault, kinds=(FaultKind.HOST,))
 
 
 def stopped(cluster: Cluster, node: Node) -> Fault:
     """Stop the broker with SIGTERM, as a service manager does. It closes its connections and hands its queues over."""
     title = f"{node} stopped (SIGTERM)"
-    return _make_fault(cluster, node, title, node.stop_by_itself, lambda: _is_down(cluster, node), within=30)
+    return _make_fault(
+        cluster, node, title, inject=node.stop_by_itself, in_effect=lambda: _is_down(cluster, node), within=30
+    )
 
 
 def app_stopped(cluster: Cluster, node: Node) -> Fault:
@@ -118,7 +141,7 @@ def app_stopped(cluster: Cluster, node: Node) -> Fault:
         try:
             if node.answers() or node.state() != ServiceState.RUNNING:
                 return False
-            return len(cluster.nodes) == 1 or node.name not in cluster.any_answering(excluded=(node,)).running_peers()
+            return len(cluster.nodes) == 1 or _is_reported_down(cluster, node)
         except HarnessError:
             return False
 
@@ -126,7 +149,8 @@ def app_stopped(cluster: Cluster, node: Node) -> Fault:
         if not node.answers():
             node.start_app()
 
-    return replace(_make_fault(cluster, node, f"{node} stop_app", node.stop_app, in_effect, within=20), heal=heal)
+    fault = _make_fault(cluster, node, f"{node} stop_app", inject=node.stop_app, in_effect=in_effect, within=20)
+    return replace(fault, heal=heal)
 
 
 def frozen(cluster: Cluster, node: Node) -> Fault:
@@ -135,13 +159,11 @@ def frozen(cluster: Cluster, node: Node) -> Fault:
     def in_effect() -> bool:
         return node.state() == ServiceState.FROZEN and not node.answers()
 
-    return replace(_make_fault(cluster, node, f"{node} frozen", node.pause, in_effect, within=10), heal=node.unpause)
+    fault = _make_fault(cluster, node, f"{node} frozen", inject=node.pause, in_effect=in_effect, within=10)
+    return replace(fault, heal=node.unpause)
 
 
 def restarted(cluster: Cluster, node: Node) -> Fault:
     """Stop the broker with SIGTERM without waiting for its peers to notice. The heal starts it again."""
-
-    def in_effect() -> bool:
-        return node.state() == ServiceState.STOPPED and node.dialled() in ("refused", "unknown")
-
-    return _make_fault(cluster, node, f"{node} restarted", node.stop_by_itself, in_effect, within=30)
+    title = f"{node} restarted"
+    return _make_fault(cluster, node, title, inject=node.stop_by_itself, in_effect=lambda: has_exited(node), within=30)

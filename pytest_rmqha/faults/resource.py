@@ -2,71 +2,93 @@
 
 from __future__ import annotations
 
+from dataclasses import dataclass
+
 from pytest_rmqha.cluster import Cluster, Node
 from pytest_rmqha.errors import HarnessError
 from pytest_rmqha.faults.fault import Fault
 from pytest_rmqha.waiting import seconds
 
-LOW_WATERMARK = "10000000"
+LOW_WATERMARK = "10000000"  # bytes
 PETABYTE = str(10**15)
 
 
 def memory_alarm(cluster: Cluster, node: Node) -> Fault:
-    """Set the broker's memory high watermark to 10 MB, which is below its usage. The heal restores the previous limit."""
-    command = ("set_vm_memory_high_watermark", "absolute")
-    return _raise_alarm(cluster, node, f"memory alarm on {node}", "mem", command, LOW_WATERMARK)
+    """Set the broker's memory high watermark to 10 MB, which is below its usage.
+    The heal restores the previous limit.
+    """
+    limit = _AlarmLimit(node, resource="mem", command=("set_vm_memory_high_watermark", "absolute"))
+    return _raise_alarm(cluster, f"memory alarm on {node}", limit, LOW_WATERMARK)
 
 
 def disk_alarm(cluster: Cluster, node: Node) -> Fault:
     """Set the broker's free disk space limit to a petabyte. The heal restores the previous limit."""
-    return _raise_alarm(cluster, node, f"disk alarm on {node}", "disk_free", ("set_disk_free_limit",), PETABYTE)
+    limit = _AlarmLimit(node, resource="disk_free", command=("set_disk_free_limit",))
+    return _raise_alarm(cluster, f"disk alarm on {node}", limit, PETABYTE)
 
 
-def _raise_alarm(cluster: Cluster, node: Node, title: str, resource: str, command: tuple[str, ...], to: str) -> Fault:
-    """Return a fault that sets a limit with ``rabbitmqctl``. ``resource`` is the prefix of its fields in ``/api/nodes``.
+@dataclass
+class _AlarmLimit:
+    """The limit at which a broker raises an alarm. It can be changed and restored."""
 
-    The probes check the alarm in every node's view, which lags by the statistics interval. An alarm that persists after the
-    limit is restored is a failure of the stack.
-    """
-    before: list[int] = []
+    node: Node
+    resource: str
+    """The prefix of its fields in ``/api/nodes``."""
+    command: tuple[str, ...]
+    """The arguments of ``rabbitmqctl`` that set it, without the value."""
+    original: int | None = None
+    """The value before the first change."""
 
-    def limit() -> int:
-        return int(node.view()[node.name][f"{resource}_limit"])
+    def change(self, value: str) -> None:
+        current = self._read()
+        if self.original is None:
+            self.original = current
+        self._write(value)
 
-    def set_limit(value: str) -> None:
-        node.containers.must(node.service, "rabbitmqctl", *command, value)
+    def restore(self) -> None:
+        if self.original is not None:
+            self._write(str(self.original))
 
-    def inject() -> None:
-        before.append(limit())
-        set_limit(to)
-
-    def heal() -> None:
-        if before:
-            set_limit(str(before[0]))
-
-    def alarmed() -> list[bool]:
-        return [bool(n.view()[node.name].get(f"{resource}_alarm")) for n in cluster.nodes]
-
-    def is_undone() -> bool:
+    def is_restored(self) -> bool:
         try:
-            return not before or limit() == before[0]
+            return self.original is None or self._read() == self.original
         except (HarnessError, KeyError):  # a stopped broker reports no limit
             return False
 
+    def is_alarm_reported_by(self, observer: Node) -> bool:
+        return bool(observer.view()[self.node.name].get(f"{self.resource}_alarm"))
+
+    def _read(self) -> int:
+        return int(self.node.view()[self.node.name][f"{self.resource}_limit"])
+
+    def _write(self, value: str) -> None:
+        self.node.containers.must(self.node.service, "rabbitmqctl", *self.command, value)
+
+
+def _raise_alarm(cluster: Cluster, title: str, limit: _AlarmLimit, value: str) -> Fault:
+    """Return a fault that sets the limit to a value at which the broker raises its alarm.
+
+    The probes check the alarm in every node's view, which lags by the statistics interval. An alarm that persists after
+    the limit is restored is a failure of the stack.
+    """
+
+    def read_alarms() -> list[bool]:
+        return [limit.is_alarm_reported_by(node) for node in cluster.nodes]
+
     def is_gone() -> bool:
         try:
-            return is_undone() and not any(alarmed())
+            return limit.is_restored() and not any(read_alarms())
         except HarnessError:
             return False
 
     return Fault(
         title=title,
-        inject=inject,
-        heal=heal,
-        in_effect=lambda: all(alarmed()),
+        inject=lambda: limit.change(value),
+        heal=limit.restore,
+        in_effect=lambda: all(read_alarms()),
         is_gone=is_gone,
         within=seconds(20),
         gone_within=seconds(30),
-        targets=(node.service,),
-        undone=is_undone,
+        targets=(limit.node.service,),
+        undone=limit.is_restored,
     )

@@ -11,52 +11,72 @@ from pytest_rmqha.waiting import Budget, seconds
 
 
 def crashed(manager: ServiceManager, service: str, program: str, limit: Budget) -> Fault:
-    """Kill a program with SIGKILL and leave it to its unit. Its undo timer fires only after ``limit``, and the heal starts it."""
-    *_, process = manager.describe_unit(service, program)
+    """Kill a program with SIGKILL and leave it to its unit. Its undo timer fires only after ``limit``, and the heal
+    starts it.
+    """
+    _, _, original_pid = manager.describe_unit(service, program)
+
+    def has_lost_process() -> bool:
+        _, _, main_pid = manager.describe_unit(service, program)
+        return main_pid != original_pid
+
+    def is_running() -> bool:
+        _, state, _ = manager.describe_unit(service, program)
+        return state == "running"
+
+    kind = FaultKind.BROKER if program == "rabbitmq" else FaultKind(program)
     return Fault(
         title=f"{program} crashed on {service} (SIGKILL)",
         inject=lambda: manager.crash(service, program, limit),
         heal=lambda: manager.start_program(service, program),
-        in_effect=lambda: manager.describe_unit(service, program)[2] != process,
-        is_gone=lambda: manager.describe_unit(service, program)[1] == "running",
+        in_effect=has_lost_process,
+        is_gone=is_running,
         targets=(service,),
         undone=lambda: True,
-        kinds=(FaultKind.BROKER if program == "rabbitmq" else FaultKind(program),),
+        kinds=(kind,),
     )
 
 
 def rebooted(manager: ServiceManager, services: Sequence[str], limit: Budget, witnesses: Sequence[str] = ()) -> Fault:
-    """Reboot the host of these services. Nothing can heal that: the fault is gone when a new boot has started its units.
+    """Reboot the host of these services. Nothing can heal that: the fault is gone when a new boot has started its
+    units.
 
-    A host that stays silent has failed, unless there are ``witnesses`` and none answers: then the run has lost its connection.
+    A host that stays silent has failed, unless there are ``witnesses`` and none answers: then the run has lost its
+    connection.
     """
-    before, _ = manager.read_boot(services[0])
+    service = services[0]  # they share the host
+    old_boot_id, _ = manager.read_boot(service)
 
-    def has_left() -> bool:
+    def has_gone_down() -> bool:
         try:
-            return manager.read_boot(services[0])[0] != before
+            boot_id, _ = manager.read_boot(service)
         except HarnessError:
             return True
-
-    def answers(service: str) -> bool:
-        try:
-            return bool(manager.read_boot(service)[0])
-        except HarnessError:
-            return False
+        return boot_id != old_boot_id
 
     def has_booted() -> bool:
-        boot, is_finished = manager.read_boot(services[0])
-        return boot != before and is_finished
+        boot_id, is_finished = manager.read_boot(service)
+        return boot_id != old_boot_id and is_finished
+
+    def answers(witness: str) -> bool:
+        try:
+            boot_id, _ = manager.read_boot(witness)
+        except HarnessError:
+            return False
+        return bool(boot_id)
+
+    def is_run_connected() -> bool:
+        return not witnesses or any(answers(witness) for witness in witnesses)
 
     return Fault(
-        title=f"{services[0]} rebooted",
-        inject=lambda: manager.reboot(services[0]),
+        title=f"{service} rebooted",
+        inject=lambda: manager.reboot(service),
         heal=lambda: None,
-        in_effect=has_left,
+        in_effect=has_gone_down,
         is_gone=has_booted,
         within=seconds(120),
         gone_within=limit,
         targets=tuple(services),
-        undone=lambda: has_left() and (not witnesses or any(map(answers, witnesses))),
+        undone=lambda: has_gone_down() and is_run_connected(),
         kinds=(FaultKind.REBOOT,),
     )

@@ -7,21 +7,27 @@ from collections.abc import Callable, Mapping
 from dataclasses import replace
 
 from pytest_rmqha.balancers import Balancer
+from pytest_rmqha.dialling import PortState
 from pytest_rmqha.errors import HarnessError
 from pytest_rmqha.faults.fault import Fault, FaultKind
 from pytest_rmqha.faults.network import packets_dropped
 from pytest_rmqha.faults.node import start_if_stopped
 from pytest_rmqha.outside import ServiceState
-from pytest_rmqha.vip import Vip, match_advertisements
+from pytest_rmqha.vip import VRRP_PROTOCOL, Vip, match_advertisements
 from pytest_rmqha.waiting import seconds
+
+# Prints "PID (PROGRAM) STATE PARENT ..." for each process, and tolerates those that exit meanwhile.
+LIST_PROCESSES_SCRIPT = "cat /proc/[0-9]*/stat 2>/dev/null; true"
+ZOMBIE = "Z"
 
 Action = Callable[[], object]
 
 
 def _is_healthy(balancer: Balancer, vip: Vip) -> bool:
-    """Return whether both programs run, HAProxy has checked every enabled server and found it UP, and the VIP has one holder."""
+    """Return whether both programs run, every enabled server was checked and is UP, and the VIP has one holder."""
     try:
-        states, unchecked = balancer.in_service(), balancer.unchecked()
+        states = balancer.in_service()
+        unchecked = balancer.unchecked()
         is_up = set(states.values()) == {"UP"} and not unchecked
         return is_up and balancer.runs("keepalived") and len(vip.holders()) == 1
     except HarnessError:
@@ -43,8 +49,10 @@ def _only_program_is_down(balancer: Balancer, program: str) -> bool:
 
 def _is_silent(balancer: Balancer) -> bool:
     """Return whether a peer's connection attempts time out. Without a peer, query the balancer directly."""
-    answer = balancer.dialled()
-    return _is_unresponsive(balancer) if answer == "unknown" else answer == "silent"
+    port_state = balancer.dialled()
+    if port_state == PortState.UNKNOWN:
+        return _is_unresponsive(balancer)
+    return port_state == PortState.SILENT
 
 
 def _make_fault(
@@ -56,6 +64,7 @@ def _make_fault(
     heal: Action,
     in_effect: Callable[[], bool],
 ) -> Fault:
+    """Return a fault of one program on the balancer, which is gone when the balancer is healthy again."""
     return Fault(
         title=title,
         inject=inject,
@@ -134,15 +143,17 @@ def haproxy_reloaded(balancer: Balancer) -> Fault:
 
     The fault is in effect once a new worker runs, which needs master-worker mode (``-W``).
     """
+    old_processes = _list_processes(balancer, "haproxy")
 
-    before = _list_processes(balancer, "haproxy")
+    def in_effect() -> bool:
+        has_new_worker = any(pid not in old_processes for pid in _list_processes(balancer, "haproxy"))
+        return has_new_worker and not _is_unresponsive(balancer)
+
     return Fault(
         title=f"haproxy reloaded on {balancer}",
-        inject=lambda: _signal_parent(balancer, before, "USR2"),
+        inject=lambda: _signal_parent(balancer, old_processes, "USR2"),
         heal=lambda: None,
-        in_effect=lambda: (
-            bool(_list_processes(balancer, "haproxy").keys() - before.keys()) and not _is_unresponsive(balancer)
-        ),
+        in_effect=in_effect,
         is_gone=lambda: not balancer.unchecked(),
         gone_within=seconds(30),
         targets=(balancer.service,),
@@ -156,12 +167,12 @@ def keepalived_reloaded(balancer: Balancer) -> Fault:
     def list_reloads() -> set[str]:
         return {line for line in balancer.containers.logs(balancer.service).splitlines() if "Reloading" in line}
 
-    before = list_reloads()
+    earlier_reloads = list_reloads()
     return Fault(
         title=f"keepalived reloaded on {balancer}",
         inject=lambda: _signal_parent(balancer, _list_processes(balancer, "keepalived"), "HUP"),
         heal=lambda: None,
-        in_effect=lambda: bool(list_reloads() - before),
+        in_effect=lambda: bool(list_reloads() - earlier_reloads),
         is_gone=lambda: True,
         targets=(balancer.service,),
         undone=lambda: True,
@@ -170,12 +181,19 @@ def keepalived_reloaded(balancer: Balancer) -> Fault:
 
 def _list_processes(balancer: Balancer, program: str) -> dict[str, str]:
     """Map the program's processes to their parents. The official HAProxy image has no pgrep."""
-    lines = balancer.containers.must(balancer.service, "sh", "-c", "cat /proc/[0-9]*/stat 2>/dev/null; true")
-    fields = (line.split()[:4] for line in lines.splitlines() if f" ({program}) " in line)
-    return {pid: parent for pid, _, state, parent in fields if state != "Z"}
+    output = balancer.containers.must(balancer.service, "sh", "-c", LIST_PROCESSES_SCRIPT)
+    parents = {}
+    for line in output.splitlines():
+        if f" ({program}) " not in line:
+            continue
+        pid, _name, state, parent, *_ = line.split()
+        if state != ZOMBIE:
+            parents[pid] = parent
+    return parents
 
 
 def _signal_parent(balancer: Balancer, processes: Mapping[str, str], signal: str) -> None:
+    """Signal those of a program's processes that are not the child of another."""
     parents = [pid for pid, parent in processes.items() if parent not in processes]
     balancer.containers.must(balancer.service, "sh", "-c", f'kill -{signal} "$@"', "sh", *parents)
 
@@ -203,8 +221,8 @@ def keepalived_killed(balancer: Balancer, vip: Vip) -> Fault:
 
 
 def _drop_vrrp(balancer: Balancer, vip: Vip, title: str, *chains: str) -> Fault:
-    is_narrow = vip.router_id is not None
-    matches = match_advertisements(vip.router_id) if is_narrow else ["meta l4proto 112"]
+    spares_other_routers = vip.router_id is not None
+    matches = match_advertisements(vip.router_id) if spares_other_routers else [f"meta l4proto {VRRP_PROTOCOL}"]
     fault = packets_dropped(
         balancer.service,
         balancer.filter,
@@ -213,7 +231,7 @@ def _drop_vrrp(balancer: Balancer, vip: Vip, title: str, *chains: str) -> Fault:
         gone=lambda: _is_healthy(balancer, vip),
         alive=lambda: balancer.runs("keepalived"),
     )
-    return replace(fault, kinds=(FaultKind.VRRP if is_narrow else FaultKind.KEEPALIVED,))
+    return replace(fault, kinds=(FaultKind.VRRP if spares_other_routers else FaultKind.KEEPALIVED,))
 
 
 def vrrp_dropped(balancer: Balancer, vip: Vip) -> Fault:

@@ -20,13 +20,16 @@ def main() -> None:
     session = Session()
     sessions = {"": session}  # a request may name a further session, whose workload runs beside the first
     threading.Thread(target=_report_progress, args=(session,), name="progress", daemon=True).start()
+
     for request in requests():
         if request["do"] == "bye":
             send({"id": request["id"], "ok": True})
             os._exit(0)
-        if (name := str(request.get("session", ""))) not in sessions:
+        name = str(request.get("session", ""))
+        if name not in sessions:
             sessions[name] = Session()
-        send({"id": request["id"], **_answer(sessions[name], request), "clocks": _read_clocks()})
+        answer = _answer(sessions[name], request)
+        send({"id": request["id"], **answer, "clocks": _read_clocks()})
     os._exit(0)
 
 
@@ -41,7 +44,8 @@ def _report_progress(session: Session) -> None:
 
 def _read_clocks() -> tuple[float, float, float]:
     """Return the monotonic time, Unix time and uptime, from which the caller derives its offsets."""
-    return time.monotonic(), time.time(), time.clock_gettime(getattr(time, "CLOCK_BOOTTIME", time.CLOCK_MONOTONIC))
+    uptime_clock = getattr(time, "CLOCK_BOOTTIME", time.CLOCK_MONOTONIC)  # only Linux has the former
+    return time.monotonic(), time.time(), time.clock_gettime(uptime_clock)
 
 
 def _answer(session: Session, request: dict[str, Any]) -> dict[str, Any]:

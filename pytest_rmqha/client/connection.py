@@ -1,4 +1,4 @@
-"""What all clients share: their thread, connection parameters and timeouts, and the recording of each connection attempt."""
+"""What all clients share: their thread, connection parameters and timeouts, and the recording of each attempt."""
 
 from __future__ import annotations
 
@@ -18,9 +18,13 @@ from . import proxy_header
 from .meter import Meter
 from .tls import create_unverified_context
 
-CONNECT, HANDSHAKE = 3.0, 5.0
-LONGEST = 900.0
+# All times are in seconds.
+CONNECT = 3.0  # for the TCP connection
+HANDSHAKE = 5.0  # for the entire attempt, including TLS and AMQP
+LONGEST = 900.0  # a client ends by itself after this time
 BACK_OFF = (0.2, 0.3, 0.5, 0.8, 1.0)
+MAX_ERROR_LENGTH = 120
+
 _START_OFFSETS = itertools.count()
 _create_stream = SelectorIOServicesAdapter.create_streaming_connection
 
@@ -53,11 +57,16 @@ class ConnectionTarget:
     tls: bool = False
     direct: tuple[int, bool] | None = None
     turns: Iterator[int] = field(default_factory=itertools.count, repr=False, compare=False)
+    """Counts the attempts, to choose the next address."""
 
     def at(self, host: str | None) -> ConnectionTarget:
         """Return the target for one client. Each client starts at a different address than the previous one."""
-        port, tls = (self.direct or (self.port, self.tls)) if host and host != self.host else (self.port, self.tls)
-        return replace(self, host=host or self.host, port=port, tls=tls, turns=itertools.count(next(_START_OFFSETS)))
+        host = host or self.host
+        turns = itertools.count(next(_START_OFFSETS))
+        if host != self.host and self.direct:
+            port, tls = self.direct
+            return replace(self, host=host, port=port, tls=tls, turns=turns)
+        return replace(self, host=host, turns=turns)
 
     def next(self) -> ConnectionTarget:
         """Return the target with the next address in turn."""
@@ -90,7 +99,8 @@ class Client(threading.Thread):
 
     def __init__(self, role: str, target: ConnectionTarget, longest: float = LONGEST) -> None:
         super().__init__(name=role, daemon=True)
-        self.target, self.stopping = target, threading.Event()
+        self.target = target
+        self.stopping = threading.Event()
         self._deadline = time.monotonic() + longest
 
     def stop(self) -> None:
@@ -107,18 +117,20 @@ def open_blocking(
 
     As in client libraries, an attempt on a list of addresses fails only if all of them do.
     """
-    began, left = time.monotonic(), len(set(target.host.split(",")))
+    began = time.monotonic()
+    untried = len(set(target.host.split(",")))
     while True:
-        one, left = target.next(), left - 1
+        endpoint = target.next()
+        untried -= 1
         try:
-            connection = pika.BlockingConnection(one.parameters(role, handshake))
+            connection = pika.BlockingConnection(endpoint.parameters(role, handshake))
         except Exception as error:
-            if left:
+            if untried:
                 meter.waited(role, began)  # another address may have been ready all along
                 continue
-            meter.connected(role, began, False, format_error(error), one.peer)
+            meter.connected(role, began, ok=False, error=format_error(error), peer=endpoint.peer)
             raise
-        meter.connected(role, began, True, "", one.peer)
+        meter.connected(role, began, ok=True, error="", peer=endpoint.peer)
         return connection
 
 
@@ -130,8 +142,9 @@ def close_quietly(connection: pika.BlockingConnection) -> None:
 def format_error(error: BaseException) -> str:
     """Format an error as its class and text. pika's AMQPConnectionError has no text; its cause is in its arguments."""
     text = str(error) or ", ".join(map(repr, error.args))
-    return f"{type(error).__name__} {text}".strip()[:120]
+    return f"{type(error).__name__} {text}".strip()[:MAX_ERROR_LENGTH]
 
 
 def back_off(tries: int) -> float:
+    """Return the seconds to wait after this many failed attempts in a row."""
     return BACK_OFF[min(tries, len(BACK_OFF) - 1)]

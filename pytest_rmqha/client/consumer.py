@@ -19,36 +19,46 @@ from .wire import event
 POLL_INTERVAL = 0.1
 PATIENCE = 15.0
 """Seconds to wait for a delivery. In measurements, deliveries resumed within 11 s of a leader's death."""
-ENOUGH = 20
+MIN_UNDELIVERED = 20
+"""Fewer confirms than this prove no starvation: they may be late ones for messages that were delivered."""
 OFFSET = "x-stream-offset"
 
 
 class Starvation:
-    """Detects a queue that confirms messages but delivers none. A few confirms may be late ones for delivered messages."""
+    """Detects a queue that confirms messages but delivers none."""
 
     def __init__(self) -> None:
         self._delivered = -1
-        self._confirmed_then = 0
-        self._since: float | None = None
+        self._confirmed_at_last_delivery = 0
+        self._starved_since: float | None = None
 
     def lasts(self, confirmed: int, delivered: int, now: float) -> bool:
-        """Return whether deliveries have been missing for too long. Call it repeatedly with the queue's current counts."""
+        """Return whether deliveries have been missing for too long.
+
+        Call it repeatedly with the queue's current counts.
+        """
         if delivered != self._delivered:
-            self._delivered, self._confirmed_then, self._since = delivered, confirmed, None
-        if confirmed - self._confirmed_then < ENOUGH:
+            self._delivered = delivered
+            self._confirmed_at_last_delivery = confirmed
+            self._starved_since = None
+        if confirmed - self._confirmed_at_last_delivery < MIN_UNDELIVERED:
             return False
-        self._since = now if self._since is None else self._since
-        return now - self._since > PATIENCE
+        if self._starved_since is None:
+            self._starved_since = now
+        return now - self._starved_since > PATIENCE
 
 
 class Consumer(Client):
     """A consumer that records each delivery in the ledger before acknowledging it, in one batch per poll.
 
-    It reconnects if its queue confirms messages for 15 s but delivers none, because the broker may consider it served. With
-    ``hold``, it acknowledges nothing until ``release``. With ``follow``, its queue may also receive messages that were
-    published to other queues. With ``timed``, its waits count as stalls. If it subscribes to a stream with an offset, it
-    resubscribes at the offset after its last message. With ``resume``, it reads a stream from where this workload's last
-    consumer stopped, and skips what others have left in it. When it stops, its unacknowledged messages are requeued.
+    It reconnects if its queue confirms messages for 15 s but delivers none, because the broker may consider it served.
+    If it subscribes to a stream with an offset, it resubscribes at the offset after its last message. When it stops,
+    its unacknowledged messages are requeued.
+
+    ``hold``: it acknowledges nothing until ``release``.
+    ``follow``: its queue may also receive messages that were published to other queues.
+    ``timed``: its waits count as stalls.
+    ``resume``: it reads a stream from where this workload's last consumer stopped, and skips what others have left.
     """
 
     def __init__(
@@ -61,7 +71,11 @@ class Consumer(Client):
         options: dict[str, Any],
     ) -> None:
         super().__init__(role, target, float(options.get("longest") or LONGEST))
-        self.ledger, self.lock, self.meter = ledger, lock, meter
+        self.ledger = ledger
+        self.lock = lock
+        self.meter = meter
+        self._role = role  # the same as ``name``, but cheaper to read for each message
+
         self.queue = str(options["queue"])
         self.prefetch = int(options.get("prefetch", 200))
         self.ack = bool(options.get("ack", True))
@@ -74,17 +88,22 @@ class Consumer(Client):
         self.resume = bool(options.get("resume", False))
         if self.resume:
             self.arguments[OFFSET] = ledger.offsets.get((target.vhost, self.queue), "first")
+
         self.connected = False
         self.last_arrival = time.monotonic()
-        self.arrived = self.last_size = 0
+        self.last_size = 0
+        self.arrived = 0
         self.held = 0
-        self._first_due = False
-        self._again = False
+        self._was_connected = False
+        self._is_workload_over = False
+        self._session_number = 0
+
+        # The state of the current session, which is one subscription on one channel. A tag of 0 stands for none.
+        self._first_delivery_due = False
         self._resubscribe = False
-        self._sessions = 0
-        self._release_due = self._is_over = False
-        self._last_held = self._to_ack = 0
-        self._role = role
+        self._release_due = False
+        self._last_held_tag = 0
+        self._tag_to_ack = 0
         self._starvation = Starvation()
 
     def run(self) -> None:
@@ -99,7 +118,7 @@ class Consumer(Client):
                 self.stopping.wait(back_off(tries))
                 continue
             tries = 0
-            watchdog = Watchdog(connection, self.name, self.meter, self.reconnect)
+            watchdog = Watchdog(connection, self.name, self.meter, is_armed=self.reconnect)
             error = self._serve(connection)
             self.connected = False
             if self._should_run():
@@ -113,11 +132,11 @@ class Consumer(Client):
 
     def end(self) -> None:
         """Stop consuming because the workload is over."""
-        self._is_over = True
+        self._is_workload_over = True
         self.stop()
 
     def release(self) -> int:
-        """Make the consumer's thread acknowledge all held and future messages. Return the number held on this connection.
+        """Make the consumer's thread acknowledge all held and future messages. Return the number that it holds.
 
         They count as owed until the session proves to be alive, because the broker requeues them if it is not.
         """
@@ -128,44 +147,29 @@ class Consumer(Client):
 
     @property
     def _session(self) -> str:
-        return f"{self.name}#{self._sessions}"
+        return f"{self.name}#{self._session_number}"
 
     def _acknowledge_held(self, channel: Any) -> None:
         """Acknowledge up to the last held message; later ones are not in the ledger yet.
 
         A round trip comes first, because an acknowledgement sent on a dead connection has no effect.
         """
-        self._release_due = self.hold = False
+        self._release_due = False
+        self.hold = False
         if self.held:
             channel.basic_qos(prefetch_count=self.prefetch)
             with self.lock:
                 self.ledger.acknowledged(self._session)
-            channel.basic_ack(self._last_held, multiple=True)
+            channel.basic_ack(self._last_held_tag, multiple=True)
             self.held = 0
 
     def _serve(self, connection: pika.BlockingConnection) -> Exception | None:
         """Consume until the consumer stops or has to reconnect. Return the error that ended the connection, if any."""
         try:
             while self._should_run():
-                channel = connection.channel()
-                self._sessions += 1
-                self.held = self._to_ack = 0
-                self.hold = self.hold and not self._release_due
-                self._release_due = False
-                channel.basic_qos(prefetch_count=self.prefetch)
-                channel.add_on_cancel_callback(self._on_cancel)
-                options: dict[str, Any] = {"exclusive": self.exclusive, "arguments": self.arguments}
-                channel.basic_consume(self.queue, self._on_message, auto_ack=not self.ack, **options)
-                self._resubscribe = False
-                self._starvation = Starvation()
-                self.connected = True
-                event("connected", self.name, again=self._again)
-                self._again = self._first_due = True
+                channel = self._subscribe(connection)
                 while self._should_run() and not self._resubscribe:
-                    connection.process_data_events(time_limit=POLL_INTERVAL)
-                    self._acknowledge_batch(channel)
-                    if self._release_due:
-                        self._acknowledge_held(channel)
+                    self._poll(connection, channel)
                     if self._is_starved():
                         event("delivery_timeout", self.name)
                         self._end_session()
@@ -180,15 +184,49 @@ class Consumer(Client):
             return error
         return None
 
+    def _subscribe(self, connection: pika.BlockingConnection) -> Any:
+        """Begin a session on a new channel, and return the channel."""
+        channel = connection.channel()
+        self._session_number += 1
+        self.held = 0
+        self._tag_to_ack = 0
+        if self._release_due:
+            self.hold = False
+        self._release_due = False
+
+        channel.basic_qos(prefetch_count=self.prefetch)
+        channel.add_on_cancel_callback(self._on_cancel)
+        channel.basic_consume(
+            self.queue, self._on_message, auto_ack=not self.ack, exclusive=self.exclusive, arguments=self.arguments
+        )
+
+        self._resubscribe = False
+        self._starvation = Starvation()
+        self.connected = True
+        event("connected", self.name, again=self._was_connected)
+        self._was_connected = True
+        self._first_delivery_due = True
+        return channel
+
+    def _poll(self, connection: pika.BlockingConnection, channel: Any) -> None:
+        connection.process_data_events(time_limit=POLL_INTERVAL)
+        self._acknowledge_batch(channel)
+        if self._release_due:
+            self._acknowledge_held(channel)
+
     def _is_starved(self) -> bool:
-        """Return whether messages confirmed since subscribing go undelivered. Older ones prove nothing: they may be gone."""
+        """Return whether messages confirmed since subscribing go undelivered.
+
+        Older ones prove nothing: they may be gone.
+        """
         if self.hold or not self.reconnect:
             return False
-        return self._starvation.lasts(*self.ledger.count_totals(self.queue), time.monotonic())
+        confirmed, delivered = self.ledger.count_totals(self.queue)
+        return self._starvation.lasts(confirmed, delivered, time.monotonic())
 
     def _end_session(self) -> None:
         """Mark the held messages as owed, unless the workload is over and no consumer is left to receive them."""
-        if not self._is_over:
+        if not self._is_workload_over:
             with self.lock:
                 self.ledger.died(self._session)
 
@@ -198,33 +236,53 @@ class Consumer(Client):
         self._resubscribe = True
 
     def _on_message(self, channel: Any, method: Any, properties: Any, body: bytes) -> None:
-        if self.arrived > 50 and sabotage.is_triggered("stall-consumer"):
+        if self.arrived > sabotage.STALL_AFTER and sabotage.is_triggered("stall-consumer"):
             return
         self.arrived += 1
         self.last_size = len(body)
         self.last_arrival = time.monotonic()
-        if OFFSET in self.arguments and OFFSET in (properties.headers or {}):
-            self.arguments[OFFSET] = int(properties.headers[OFFSET]) + 1
-            self.ledger.offsets[self.target.vhost, self.queue] = self.arguments[OFFSET]
+        if OFFSET in self.arguments:
+            self._advance_offset(properties.headers or {})
+
         is_old = self.resume and self.ledger.is_old((self.target.vhost, self.queue), message.parse(body).load)
         if is_old or (self.follow and self._record_foreign(body, properties.headers or {})):
             channel.basic_ack(method.delivery_tag)
             return
-        hold = self.hold
-        with self.lock:
-            arrivals = sabotage.arrivals(body, method.redelivered) if sabotage.ON else ((body, method.redelivered),)
-            waits = [wait for text, again in arrivals if (wait := self._record(text, again, hold)) is not None]
-        if self.timed and hold:
-            self.meter.took("deliver", waits)
-        elif self.timed:
-            self.meter.moved(self._role, "deliver", 1, waits)
-        if self._first_due:
-            self._first_due = False
+
+        self._record_and_time(body, method.redelivered)
+        if self._first_delivery_due:
+            self._first_delivery_due = False
             event("first_delivery", self.name)
-        if hold:
-            self.held, self._last_held = self.held + 1, method.delivery_tag
+
+        if self.hold:
+            self.held += 1
+            self._last_held_tag = method.delivery_tag
         elif self.ack:
-            self._to_ack = method.delivery_tag
+            self._tag_to_ack = method.delivery_tag
+
+    def _advance_offset(self, headers: dict[str, Any]) -> None:
+        """Make the next subscription to the stream begin after the message with these headers."""
+        if OFFSET in headers:
+            next_offset = int(headers[OFFSET]) + 1
+            self.arguments[OFFSET] = next_offset
+            self.ledger.offsets[self.target.vhost, self.queue] = next_offset
+
+    def _record_and_time(self, body: bytes, redelivered: bool) -> None:
+        """Record an ordinary delivery in the ledger and the meter."""
+        latencies = []
+        with self.lock:
+            arrivals = sabotage.arrivals(body, redelivered) if sabotage.ON else ((body, redelivered),)
+            for arrived_body, is_redelivered in arrivals:
+                latency = self._record(arrived_body, is_redelivered)
+                if latency is not None:
+                    latencies.append(latency)
+
+        if not self.timed:
+            return
+        if self.hold:
+            self.meter.took("deliver", latencies)
+        else:
+            self.meter.moved(self._role, "deliver", 1, latencies)
 
     def _record_foreign(self, body: bytes, headers: dict[str, Any]) -> bool:
         """Record a message that was dead-lettered from its queue as found. Return False for an ordinary delivery.
@@ -232,7 +290,8 @@ class Consumer(Client):
         A copy that an exchange made for another queue is ignored: it would hide a loss in the queue under test.
         """
         name, number, load, _ = message.parse(body)
-        stream, origin = self.ledger.streams.get(name), headers.get("x-first-death-queue")
+        stream = self.ledger.streams.get(name)
+        origin = headers.get("x-first-death-queue")
         if stream is None:
             return False
         if origin == stream.queue:
@@ -241,19 +300,23 @@ class Consumer(Client):
         return origin is not None or stream.queue != self.queue
 
     def _acknowledge_batch(self, channel: Any) -> None:
-        if self._to_ack:
-            channel.basic_ack(self._to_ack, multiple=True)
-            self._to_ack = 0
+        if self._tag_to_ack:
+            channel.basic_ack(self._tag_to_ack, multiple=True)
+            self._tag_to_ack = 0
 
-    def _record(self, body: bytes, redelivered: bool, hold: bool) -> float | None:
-        """Record a delivery and return its latency in seconds (containers share the host's clock), or None for a duplicate.
+    def _record(self, body: bytes, redelivered: bool) -> float | None:
+        """Record a delivery and return its latency in seconds, or None for a duplicate.
 
         A late copy of a message that another consumer has received is held but not owed.
         """
-        stream, number, load, sent = message.parse(body)
-        first = self.ledger.arrive(stream, number, redelivered, body, self._role, load)
-        if not hold and not first:
+        stream, number, load, sent_at_micros = message.parse(body)
+        is_first = self.ledger.arrive(stream, number, redelivered, body, self._role, load)
+        if self.hold:
+            if load == self.ledger.load and (is_first or redelivered):
+                self.ledger.hold(stream, number, self._session, is_first=is_first)
+        elif not is_first:
             self.ledger.take(stream, number)
-        elif hold and load == self.ledger.load and (first or redelivered):
-            self.ledger.hold(stream, number, self._session, is_first=first)
-        return self.last_arrival - sent / 1e6 if first else None
+
+        if not is_first:
+            return None
+        return self.last_arrival - sent_at_micros / 1e6  # containers share the host's clock

@@ -1,6 +1,7 @@
-"""Many idle clients in one thread. Each opens a connection and a channel, exchanges heartbeats and reconnects when it fails.
+"""Many idle clients in one thread.
 
-They speak AMQP directly, because pika starts a thread for each connection attempt.
+Each opens a connection and a channel, exchanges heartbeats and reconnects when it fails. They speak AMQP directly,
+because pika starts a thread for each connection attempt.
 """
 
 from __future__ import annotations
@@ -9,6 +10,7 @@ import asyncio
 import contextlib
 import resource
 import socket
+import struct
 from typing import Any
 
 from pika import frame, spec
@@ -21,20 +23,25 @@ from .watchdog import DEAD_PATH
 HANDSHAKE = 15.0  # seconds; a client that gave up sooner would add to the storm that delays it
 RAMP = 500  # first connections per second
 SPARE_FILES = 256  # for the other clients of the process
+FRAME_HEADER = struct.Struct(">BHI")  # type, channel, size of the payload
 HEARTBEAT = frame.Heartbeat().marshal()
-CLOSE = frame.Method(0, spec.Connection.Close(200, "", 0, 0)).marshal()
+CLOSE = frame.Method(0, spec.Connection.Close(reply_code=200, reply_text="", class_id=0, method_id=0)).marshal()
 
 
 class Crowd(Client):
-    """Holds ``count`` connections. Each is named ``ROLE.CLIENT.ATTEMPT``, which tells it from a stale one at the broker."""
+    """Holds ``count`` connections.
+
+    Each is named ``ROLE.CLIENT.ATTEMPT``, which tells it from a stale one at the broker.
+    """
 
     def __init__(self, role: str, target: ConnectionTarget, count: int) -> None:
         super().__init__(role, target)
-        self.count = min(count, _allow_files(count + SPARE_FILES) - SPARE_FILES)
-        self.error = (
-            "" if self.count == count else f"the load client may open only {self.count} connections (ulimit -n)"
-        )
-        self.names: dict[int, str] = {}
+        max_connections = _allow_files(count + SPARE_FILES) - SPARE_FILES
+        self.count = min(count, max_connections)
+        self.error = ""  # the latest of any client
+        if self.count < count:
+            self.error = f"the load client may open only {self.count} connections (ulimit -n)"
+        self.names: dict[int, str] = {}  # of the open connections, by client
         self._tls = create_unverified_context() if target.tls else None
 
     def run(self) -> None:
@@ -51,15 +58,17 @@ class Crowd(Client):
 
     async def _run_client(self, number: int) -> None:
         await asyncio.sleep(number / RAMP)
-        attempt = tries = 0
+        attempt = 0
+        failures = 0
         while not self.stopping.is_set():
             attempt += 1
             try:
                 await self._hold_connection(number, f"{self.name}.{number}.{attempt}")
             except Exception as error:  # retry whatever the cause
                 self.error = format_error(error)
-            tries = 0 if self.names.pop(number, None) else tries + 1
-            await asyncio.sleep(back_off(tries))
+            was_connected = self.names.pop(number, None) is not None
+            failures = 0 if was_connected else failures + 1
+            await asyncio.sleep(back_off(failures))
 
     async def _hold_connection(self, number: int, name: str) -> None:
         target = self.target.next()
@@ -68,15 +77,15 @@ class Crowd(Client):
         try:
             await asyncio.wait_for(self._shake_hands(reader, writer, name), HANDSHAKE)
             # Heartbeats cannot fill the peer's window, so the kernel's timeout is safe here, and needs no thread.
-            wire = writer.get_extra_info("socket")
-            wire.setsockopt(socket.IPPROTO_TCP, socket.TCP_USER_TIMEOUT, int(DEAD_PATH * 1000))
+            tcp_socket = writer.get_extra_info("socket")
+            tcp_socket.setsockopt(socket.IPPROTO_TCP, socket.TCP_USER_TIMEOUT, int(DEAD_PATH * 1000))
             self.names[number] = name
-            beating = asyncio.create_task(self._send_heartbeats(writer))
+            heartbeats = asyncio.create_task(self._send_heartbeats(writer))
             try:
                 while not self.stopping.is_set():
                     await asyncio.wait_for(_receive(reader), 2 * target.heartbeat)
             finally:
-                beating.cancel()
+                heartbeats.cancel()
         finally:
             if self.stopping.is_set() and not writer.is_closing():
                 writer.write(CLOSE)
@@ -87,9 +96,10 @@ class Crowd(Client):
             writer.write(frame.Method(channel, method).marshal())
 
         async def expect(kind: type) -> Any:
-            while not isinstance(method := await _receive(reader), kind):
-                pass
-            return method
+            while True:
+                method = await _receive(reader)
+                if isinstance(method, kind):
+                    return method
 
         target = self.target
         writer.write(frame.ProtocolHeader().marshal())
@@ -99,7 +109,7 @@ class Crowd(Client):
         send(spec.Connection.TuneOk(tune.channel_max, tune.frame_max, target.heartbeat))
         send(spec.Connection.Open(target.vhost))
         await expect(spec.Connection.OpenOk)
-        send(spec.Channel.Open(), 1)
+        send(spec.Channel.Open(), channel=1)
         await expect(spec.Channel.OpenOk)
 
     async def _send_heartbeats(self, writer: asyncio.StreamWriter) -> None:
@@ -111,11 +121,14 @@ class Crowd(Client):
 async def _receive(reader: asyncio.StreamReader) -> Any:
     """Return the method of the next frame, or None for a heartbeat. Raise ConnectionError if the broker closes."""
     try:
-        header = await reader.readexactly(7)
-        data = header + await reader.readexactly(int.from_bytes(header[3:], "big") + 1)
+        header = await reader.readexactly(FRAME_HEADER.size)
+        _type, _channel, size = FRAME_HEADER.unpack(header)
+        rest = await reader.readexactly(size + spec.FRAME_END_SIZE)
     except asyncio.IncompleteReadError:
         raise ConnectionError("closed by the peer") from None
-    method = getattr(frame.decode_frame(data)[1], "method", None)
+
+    _, decoded = frame.decode_frame(header + rest)
+    method = getattr(decoded, "method", None)
     if isinstance(method, spec.Connection.Close):
         raise ConnectionError(method.reply_text)
     return method
@@ -127,4 +140,5 @@ def _allow_files(wanted: int) -> int:
     if soft < wanted:
         with contextlib.suppress(ValueError, OSError):
             resource.setrlimit(resource.RLIMIT_NOFILE, (min(wanted, hard), hard))
-    return resource.getrlimit(resource.RLIMIT_NOFILE)[0]
+    soft, _ = resource.getrlimit(resource.RLIMIT_NOFILE)
+    return soft

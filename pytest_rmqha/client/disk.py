@@ -18,17 +18,32 @@ import struct
 import subprocess
 import sys
 import threading
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
-FOLDER, DEVICES = Path("/disks"), Path("/sys/dev/block")
+FOLDER = Path("/disks")
+DEVICES = Path("/sys/dev/block")
 SIZE = 256 << 30
-"""The apparent size, which must exceed any ``disk_free_limit``. The file is sparse, and the ballast takes up what is spare."""
-SYNCED, BALLAST, FILLER = (f".rmqha-{name}" for name in ("synced", "ballast", "filler"))
+"""The apparent size, which must exceed any ``disk_free_limit``.
+
+The file is sparse, and the ballast takes up what is spare.
+"""
+BLOCK = 4096
+MEGABYTE = 1 << 20
+
+# The files that this program keeps on a disk
+SYNCED = ".rmqha-synced"  # a marker that must survive a power cut
+BALLAST = ".rmqha-ballast"  # reduces the free space from the start
+FILLER = ".rmqha-filler"  # fills the disk during a fault
+EMPTY_MARKER = bytes(64)
+
+# No reserved blocks, and little metadata, which is written lazily, so that the image stays sparse.
 MKFS = ("mkfs.ext4", "-q", "-m0", "-b4096", "-N500000", "-Jsize=64", "-O^resize_inode,sparse_super2")
 LAZILY = "-Elazy_itable_init=1,lazy_journal_init=1,nodiscard"
-BLOCK, ARMED_FOR = 4096, 30
+ATTACH_ATTEMPTS = 100
+ARMED_FOR = 30  # seconds for which ``cut`` waits for its signal
+
 WRITEBACK_SETTINGS = Path("/sys/class/bdi")
 SHARE = 2
 """Percent of the kernel's write cache that is reserved for a disk."""
@@ -36,18 +51,31 @@ COARSE_SHARE = 5
 """The same before Linux 6.2, which divides it among the cgroups in whole percents."""
 MOST_RESERVED = 50  # percent, for all devices of the machine
 KERNEL_RELEASE = re.compile(r"(\d+)\.(\d+)")  # 6.12.48+deb13-amd64
+
 # From linux/loop.h, linux/fs.h and linux/ext4.h
-LOOP_MAJOR, LOOP_CTL_GET_FREE, LOOP_CONFIGURE, AUTOCLEAR = 7, 0x4C82, 0x4C0A, 4
-FREEZE, THAW, SHUTDOWN, NOLOGFLUSH = 0xC0045877, 0xC0045878, 0x8004587D, 2
+LOOP_MAJOR = 7
+LOOP_CTL_GET_FREE = 0x4C82
+LOOP_CONFIGURE = 0x4C0A
+AUTOCLEAR = 4
+LOOP_CONFIG = struct.Struct("I56xI240x")  # the fields fd and info.lo_flags of struct loop_config
+FREEZE = 0xC0045877
+THAW = 0xC0045878
+SHUTDOWN = 0x8004587D
+NOLOGFLUSH = 2
 
 
 def report(**facts: object) -> None:
+    """Send one line of JSON to the caller."""
     print(json.dumps(facts), flush=True)
 
 
 def hold(names: Sequence[str]) -> None:
-    """Create the disks, and keep their devices open. The kernel releases a device once it is neither open nor mounted."""
-    space, devices = os.statvfs(FOLDER), {}
+    """Create the disks, and keep their devices open.
+
+    The kernel releases a device once it is neither open nor mounted.
+    """
+    space = os.statvfs(FOLDER)
+    devices = {}
     for name in names:
         with (FOLDER / name).open("xb+") as image:
             image.truncate(SIZE)
@@ -62,14 +90,17 @@ def hold(names: Sequence[str]) -> None:
 def needs_share(release: str) -> bool:
     """Return whether this kernel leaves an idle disk without a share of the write cache. Linux 6.14 added a minimum."""
     version = KERNEL_RELEASE.match(release)
-    return version is None or (int(version[1]), int(version[2])) < (6, 14)
+    if version is None:
+        return True
+    major, minor = version.groups()
+    return (int(major), int(minor)) < (6, 14)
 
 
 def reserve(names: Sequence[str], numbers: str) -> None:
     """Reserve a share of the write cache for each disk until SIGTERM. ``numbers`` lists their devices, as in "7:0,7:1".
 
-    The kernel shares the cache out by recent writes. A new disk has made none, so one cached page exceeds its share, and
-    is written back within 5 s instead of 30 s. /disks/NAME is the device's folder of writeback settings.
+    The kernel shares the cache out by recent writes. A new disk has made none, so one cached page exceeds its share,
+    and is written back within 5 s instead of 30 s. /disks/NAME is the device's folder of writeback settings.
     """
     for name, number in zip(names, numbers.split(","), strict=True):
         _verify_device(name, number)
@@ -95,16 +126,18 @@ def _measure_reserved() -> int:
 
 
 def _attach(image: int) -> str:
+    """Attach the open image to a free loop device, which stays open, and return the path of the device."""
     control = os.open("/dev/loop-control", os.O_RDWR)
-    for _ in range(100):
-        device = f"/dev/loop{(number := fcntl.ioctl(control, LOOP_CTL_GET_FREE))}"
+    for _ in range(ATTACH_ATTEMPTS):
+        number = fcntl.ioctl(control, LOOP_CTL_GET_FREE)
+        device = f"/dev/loop{number}"
         with contextlib.suppress(FileExistsError):
             os.mknod(device, stat.S_IFBLK | 0o600, os.makedev(LOOP_MAJOR, number))
-        opened = os.open(device, os.O_RDWR)
+        descriptor = os.open(device, os.O_RDWR)
         try:
-            fcntl.ioctl(opened, LOOP_CONFIGURE, struct.pack("I56xI240x", image, AUTOCLEAR))
+            fcntl.ioctl(descriptor, LOOP_CONFIGURE, LOOP_CONFIG.pack(image, AUTOCLEAR))
         except OSError as error:
-            os.close(opened)
+            os.close(descriptor)
             if error.errno != errno.EBUSY:  # another run has just taken this device
                 raise
         else:
@@ -139,12 +172,19 @@ def _measure_free(disk: int) -> int:
 
 
 def _take_up(disk: int, name: str, leave: int) -> None:
-    """Grow a file until ``leave`` bytes are free. Its blocks are reserved but not written, so the machine loses no space."""
+    """Grow a file until ``leave`` bytes are free.
+
+    Its blocks are reserved but not written, so the machine loses no space.
+    """
     with os.fdopen(os.open(name, os.O_WRONLY | os.O_CREAT, 0o600, dir_fd=disk), "wb") as file:
         step = SIZE
-        while (step := min(step, _measure_free(disk) - leave)) >= BLOCK:
+        while True:
+            step = min(step, _measure_free(disk) - leave)
+            if step < BLOCK:
+                return
             try:
-                os.posix_fallocate(file.fileno(), os.fstat(file.fileno()).st_size, step)
+                current_size = os.fstat(file.fileno()).st_size
+                os.posix_fallocate(file.fileno(), current_size, step)
             except OSError as error:
                 if error.errno != errno.ENOSPC:
                     raise
@@ -158,16 +198,19 @@ def _remove(disk: int, name: str) -> None:
 
 
 def sync(disks: Sequence[int], leave: str) -> None:
-    """Create the synced marker and write out all cached data. With a number, first add ballast to leave that many bytes."""
+    """Create the synced marker and write out all cached data.
 
-    def sync_one(disk: int) -> None:
+    With a number, first add ballast to leave that many bytes.
+    """
+
+    def sync_disk(disk: int) -> None:
         if leave:
             _take_up(disk, BALLAST, int(leave))
-        _write(disk, SYNCED, bytes(64))
+        _write(disk, SYNCED, EMPTY_MARKER)
         subprocess.run(["sync", "--file-system", f"/proc/self/fd/{disk}"], check=True, pass_fds=[disk])
 
     with ThreadPoolExecutor() as pool:
-        list(pool.map(sync_one, disks))
+        list(pool.map(sync_disk, disks))  # reading the results raises any error
 
 
 def cut(disks: Sequence[int], token: str) -> None:
@@ -186,9 +229,9 @@ def stall(disks: Sequence[int], seconds: str) -> None:
     (disk,) = disks
     fcntl.ioctl(disk, FREEZE)
     try:
-        writer = threading.Thread(target=_write, args=(disk, SYNCED, bytes(64)))
+        writer = threading.Thread(target=_write, args=(disk, SYNCED, EMPTY_MARKER))
         writer.start()
-        writer.join(0.5)
+        writer.join(timeout=0.5)
         report(is_stalled=writer.is_alive())
         signal.sigtimedwait({signal.SIGTERM}, float(seconds))
     finally:
@@ -196,6 +239,7 @@ def stall(disks: Sequence[int], seconds: str) -> None:
 
 
 def thaw(disks: Sequence[int], _: str) -> None:
+    """End a stall, if there is one."""
     for disk in disks:
         try:
             fcntl.ioctl(disk, THAW)
@@ -218,13 +262,24 @@ def probe(disks: Sequence[int], _: str) -> None:
     (disk,) = disks
     try:
         with os.fdopen(os.open(".", os.O_WRONLY | os.O_TMPFILE, dir_fd=disk), "wb") as file:
-            file.write(bytes(1 << 20))
+            file.write(bytes(MEGABYTE))
     except OSError as error:
         if error.errno != errno.ENOSPC:
             raise
         report(free=0)
     else:
         report(free=_measure_free(disk))
+
+
+DISK_ACTIONS: dict[str, Callable[[Sequence[int], str], None]] = {
+    "sync": sync,
+    "cut": cut,
+    "stall": stall,
+    "thaw": thaw,
+    "fill": fill,
+    "probe": probe,
+}
+"""The actions on mounted disks. Each takes their descriptors and the command's ARGUMENT."""
 
 
 def main(action: str, argument: str, *names: str) -> None:
@@ -234,8 +289,9 @@ def main(action: str, argument: str, *names: str) -> None:
     elif action == "reserve":
         reserve(names, argument)
     else:
-        actions = {one.__name__: one for one in (sync, cut, stall, thaw, fill, probe)}
-        actions[action]([open_disk(name) for name in names], argument)
+        run_action = DISK_ACTIONS[action]
+        disks = [open_disk(name) for name in names]
+        run_action(disks, argument)
 
 
 if __name__ == "__main__":

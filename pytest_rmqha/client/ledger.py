@@ -13,10 +13,12 @@ from collections.abc import Collection, Iterator
 from typing import Any
 
 MOST_EXAMPLES = 20
+EXAMPLE_LENGTH = 80  # bytes of an unexpected message
+MIN_GROWTH = 64  # bytes by which a bitmap grows
 
 
 class Bitmap:
-    """A growing set of non-negative integers, stored as one bit each."""
+    """A growing set of non-negative integers. Each is stored as bit ``number & 7`` of byte ``number >> 3``."""
 
     __slots__ = ("_bits",)
 
@@ -26,12 +28,15 @@ class Bitmap:
     def set(self, number: int) -> None:
         byte = number >> 3
         if byte >= len(self._bits):
-            self._bits.extend(bytes(max(byte + 1 - len(self._bits), len(self._bits) // 2 + 64)))
+            needed = byte + 1 - len(self._bits)
+            usual_growth = len(self._bits) // 2 + MIN_GROWTH
+            self._bits.extend(bytes(max(needed, usual_growth)))
         self._bits[byte] |= 1 << (number & 7)
 
     def add(self, number: int) -> bool:
         """Set the number, and return whether it was new."""
-        byte, bit = number >> 3, 1 << (number & 7)
+        byte = number >> 3
+        bit = 1 << (number & 7)
         if byte >= len(self._bits) or not self._bits[byte] & bit:
             self.set(number)
             return True
@@ -49,11 +54,12 @@ class Bitmap:
         return int.from_bytes(self._bits, "little").bit_count()
 
     def ones(self) -> Iterator[int]:
-        for place, byte in enumerate(self._bits):
+        """Yield the numbers in ascending order."""
+        for index, byte in enumerate(self._bits):
             if byte:
                 for bit in range(8):
                     if byte & (1 << bit):
-                        yield place * 8 + bit
+                        yield index * 8 + bit
 
     def _as_int(self) -> int:
         return int.from_bytes(self._bits, "little")
@@ -69,10 +75,10 @@ class Bitmap:
 
     @classmethod
     def of(cls, *numbers: int) -> Bitmap:
-        made = cls()
+        bitmap = cls()
         for number in numbers:
-            made.set(number)
-        return made
+            bitmap.set(number)
+        return bitmap
 
     def __and__(self, other: Bitmap) -> Bitmap:
         return self._of_int(self._as_int() & other._as_int())
@@ -119,32 +125,44 @@ class SampledCount:
 
 
 class StreamLedger:
-    """One publisher's messages, numbered from 0. A returned message counts as returned even though it is also acknowledged.
+    """The record of one publisher's messages, numbered from 0. ``workload.history.Stream`` explains its sets.
 
-    ``owed`` messages were delivered to a consumer that died without acknowledging them, so the broker must redeliver them.
+    A returned message counts as returned even though it is also acknowledged. ``owed`` messages were delivered to a
+    consumer that died without acknowledging them, so the broker must redeliver them.
     """
 
     MAPS = ("confirmed", "nacked", "returned", "delivered", "repeated", "republished", "late", "owed")
 
     def __init__(self, name: str, queue: str, load: str = "") -> None:
-        self.name, self.queue, self.load = name, queue, load
+        self.name = name
+        self.queue = queue
+        self.load = load
         self.attempted = 0
-        self.confirmed, self.nacked, self.returned = Bitmap(), Bitmap(), Bitmap()
-        self.delivered, self.repeated, self.republished = Bitmap(), Bitmap(), Bitmap()
-        self.late, self.owed = Bitmap(), Bitmap()
-        self.unflagged, self.out_of_order = SampledCount(), SampledCount()
+        self.confirmed = Bitmap()
+        self.nacked = Bitmap()
+        self.returned = Bitmap()
+        self.delivered = Bitmap()
+        self.repeated = Bitmap()
+        self.republished = Bitmap()
+        self.late = Bitmap()
+        self.owed = Bitmap()
+        self.unflagged = SampledCount()
+        self.out_of_order = SampledCount()
         self.counts = {"confirmed": 0, "nacked": 0, "returned": 0, "delivered": 0}
-        self._highest_fresh: dict[tuple[str, int], int] = {}
-        self._channels: list[int] = []
+        self._highest_fresh: dict[tuple[str, int], int] = {}  # the highest number, by consumer and publishing channel
+        self._channel_starts: list[int] = []  # the first number that each channel published
 
     def attempt(self) -> int:
+        """Count a new message, and return its number."""
         number = self.attempted
         self.attempted += 1
         return number
 
     def confirm(self, number: int) -> bool:
         """Record a confirm, and return whether it counts. It does not for a returned message or a repeated confirm."""
-        if (self.counts["returned"] and self.returned.test(number)) or not self.confirmed.add(number):
+        if self.counts["returned"] and self.returned.test(number):
+            return False
+        if not self.confirmed.add(number):
             return False
         self.counts["confirmed"] += 1
         return True
@@ -163,7 +181,7 @@ class StreamLedger:
         self.republished.set(number)
 
     def new_channel(self) -> None:
-        self._channels.append(self.attempted)
+        self._channel_starts.append(self.attempted)
 
     def deliver(self, number: int, redelivered: bool, consumer: str = "") -> bool | None:
         """Record a delivery, and return whether it is the first, or None if the message was never published.
@@ -182,8 +200,10 @@ class StreamLedger:
             self.owed.clear(number)
             if is_fresh:
                 self.unflagged.add(number)
+
         if is_fresh:
-            path = (consumer, bisect_right(self._channels, number))
+            channel = bisect_right(self._channel_starts, number)
+            path = (consumer, channel)
             if number >= self._highest_fresh.get(path, -1):
                 self._highest_fresh[path] = number
             else:
@@ -191,7 +211,10 @@ class StreamLedger:
         return is_first
 
     def find(self, number: int) -> bool:
-        """Record that a sweep found the message in a queue, late but not lost. Return False if it was never published."""
+        """Record that a sweep found the message in a queue, late but not lost.
+
+        Return False if it was never published.
+        """
         if number >= self.attempted:
             return False
         self.late.set(number)
@@ -223,14 +246,15 @@ class Ledger:
     """
 
     def __init__(self, load: str = "", earlier: Collection[str] = ()) -> None:
-        self.load, self.earlier = load, frozenset(earlier)
+        self.load = load
+        self.earlier = frozenset(earlier)
         self.streams: dict[str, StreamLedger] = {}
         self.unexpected = SampledCount()
         self.left_over = 0
         self.offsets: dict[tuple[str, str], int] = {}  # the next offset to read, by vhost and stream
-        self._reached: set[tuple[str, str]] = set()
-        self._held: dict[tuple[str, int], str] = {}
-        self._only_kept: set[tuple[str, int]] = set()
+        self._reached_streams: set[tuple[str, str]] = set()  # those in which this workload's messages have begun
+        self._holders: dict[tuple[str, int], str] = {}  # the session that holds each unacknowledged message
+        self._never_taken: set[tuple[str, int]] = set()  # the messages that only holding consumers have received
 
     def stream(self, name: str, queue: str) -> StreamLedger:
         if name not in self.streams:
@@ -239,14 +263,23 @@ class Ledger:
 
     def count_totals(self, queue: str | None = None) -> tuple[int, int]:
         """Return (confirmed, delivered), summed over all streams or those of one queue."""
-        counts = [s.counts for s in list(self.streams.values()) if queue in (None, s.queue)]
-        return sum(one["confirmed"] for one in counts), sum(one["delivered"] for one in counts)
+        confirmed = 0
+        delivered = 0
+        for stream in list(self.streams.values()):  # a copy, because another thread may add a stream
+            if queue is None or stream.queue == queue:
+                confirmed += stream.counts["confirmed"]
+                delivered += stream.counts["delivered"]
+        return confirmed, delivered
 
     def is_old(self, queue: tuple[str, str], load: str) -> bool:
-        """Return whether a stream's message is another workload's, or precedes this one's: a stream cannot be purged."""
+        """Return whether a message in a stream, which cannot be purged, is another workload's or precedes this one's.
+
+        ``queue`` is the stream's vhost and name. ``load`` is the message's token, which a foreign message lacks.
+        """
         if load == self.load:
-            self._reached.add(queue)
-        return load != self.load and (bool(load) or queue not in self._reached)
+            self._reached_streams.add(queue)
+            return False
+        return bool(load) or queue not in self._reached_streams
 
     def hold(self, stream: str, number: int, session: str, *, is_first: bool = True) -> None:
         """Record that this session holds the message unacknowledged, so that it is owed if the session dies.
@@ -254,12 +287,13 @@ class Ledger:
         A message that another consumer has taken is exempt: a busy client may read its copy after the redelivery.
         """
         if is_first:
-            self._only_kept.add((stream, number))
-        if (stream, number) in self._only_kept:
-            self._held[stream, number] = session
+            self._never_taken.add((stream, number))
+        if (stream, number) in self._never_taken:
+            self._holders[stream, number] = session
 
     def take(self, stream: str, number: int) -> None:
-        self._only_kept.discard((stream, number))
+        """Record that a consumer which acknowledges has received the message."""
+        self._never_taken.discard((stream, number))
 
     def owe(self, session: str) -> None:
         """Mark the messages that only this session holds as owed, until they are acknowledged or redelivered."""
@@ -270,47 +304,61 @@ class Ledger:
         """Record that the session is alive and has acknowledged everything it held."""
         for stream, number in self._held_by(session):
             self.streams[stream].owed.clear(number)
-            del self._held[stream, number]
+            del self._holders[stream, number]
 
     def died(self, session: str) -> None:
+        """Record that the session has ended, so that the broker owes the messages that it held."""
         self.owe(session)
         for message in self._held_by(session):
-            del self._held[message]
+            del self._holders[message]
 
     def _held_by(self, session: str) -> list[tuple[str, int]]:
-        return [message for message, holder in self._held.items() if holder == session and message[0] in self.streams]
+        return [
+            (stream, number)
+            for (stream, number), holder in self._holders.items()
+            if holder == session and stream in self.streams
+        ]
 
-    def _is_of_an_earlier_load(self, load: str) -> bool:
-        if load in self.earlier:
-            self.left_over += 1
-        return load in self.earlier
+    def _record_unexpected(self, text: bytes) -> None:
+        self.unexpected.add(text[:EXAMPLE_LENGTH].decode(errors="replace"))
 
     def arrive(
         self, stream: str, number: int, redelivered: bool, text: bytes, consumer: str = "", load: str = ""
     ) -> bool:
-        """Record a delivery, and return whether it is the first of a published message. ``text`` identifies an unexpected
-        one.
+        """Record a delivery, and return whether it is the first of a published message.
+
+        ``text`` identifies an unexpected message.
         """
-        if load != self.load and self._is_of_an_earlier_load(load):
+        if load != self.load and load in self.earlier:
+            self.left_over += 1
             return False
-        if self._held:
-            self._held.pop((stream, number), None)
-        known = self.streams.get(stream) if load == self.load and number >= 0 else None
-        is_first = None if known is None else known.deliver(number, redelivered, consumer)
-        if is_first is None:
-            self.unexpected.add(text[:80].decode(errors="replace"))
-        return bool(is_first)
+        if self._holders:
+            self._holders.pop((stream, number), None)
+
+        ledger = self.streams.get(stream)
+        if ledger is not None and load == self.load and number >= 0:
+            is_first = ledger.deliver(number, redelivered, consumer)
+            if is_first is not None:
+                return is_first
+        self._record_unexpected(text)
+        return False
 
     def swept(self, stream: str, number: int, text: bytes, load: str = "") -> None:
-        if load != self.load and self._is_of_an_earlier_load(load):
+        """Record a message that was found in a queue, instead of being delivered to its consumer."""
+        if load != self.load and load in self.earlier:
+            self.left_over += 1
             return
-        known = self.streams.get(stream) if load == self.load else None
-        if known is None or number < 0 or not known.find(number):
-            self.unexpected.add(text[:80].decode(errors="replace"))
+
+        ledger = self.streams.get(stream)
+        if ledger is not None and load == self.load and number >= 0:
+            was_published = ledger.find(number)
+            if was_published:
+                return
+        self._record_unexpected(text)
 
     def dump(self) -> dict[str, Any]:
         return {
-            "streams": [s.dump() for s in self.streams.values()],
+            "streams": [stream.dump() for stream in self.streams.values()],
             "unexpected": self.unexpected.dump(),
             "left_over": self.left_over,
         }

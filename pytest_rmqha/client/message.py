@@ -1,6 +1,7 @@
 """The body of a test message: ``stream:number:microseconds:load:`` and padding.
 
-Colons in the stream's name are escaped as ``%3A``, so that a queue called ``orders:eu`` is not mistaken for another stream.
+Colons in the stream's name are escaped as ``%3A``, so that a queue called ``orders:eu`` is not mistaken for another
+stream.
 """
 
 from __future__ import annotations
@@ -10,7 +11,10 @@ from typing import NamedTuple
 
 
 class ParsedMessage(NamedTuple):
-    """``load`` identifies the workload, because each numbers its messages from 0. ``at`` is the monotonic send time in µs."""
+    """The fields of a message's body.
+
+    ``load`` identifies the workload, because each numbers its messages from 0. ``at`` is the monotonic send time in µs.
+    """
 
     stream: str
     number: int
@@ -28,21 +32,29 @@ def build_header(stream: str) -> bytes:
 
 def body(header: bytes, number: int, at: float, size: int, load: bytes = b"") -> bytes:
     """Return a body padded to at least ``size`` bytes. ``at`` is in monotonic seconds."""
-    return (b"%s%d:%d:%s:" % (header, number, int(at * 1e6), load)).ljust(size, b".")
+    fields = b"%s%d:%d:%s:" % (header, number, int(at * 1e6), load)
+    return fields.ljust(size, b".")
 
 
 def parse(body: bytes) -> ParsedMessage:
     """Parse a body. Return ``FOREIGN`` instead of raising if it is not a test message."""
     parts = body.split(b":", 4)
-    if len(parts) < 4 or not parts[1].isdigit() or not parts[2].isdigit():
+    if len(parts) == 5:
+        stream, number, sent_at, load, _padding = parts
+    elif len(parts) == 4:
+        stream, number, sent_at, _padding = parts
+        load = b""
+    else:
+        return FOREIGN
+
+    if not number.isdigit() or not sent_at.isdigit():
         return FOREIGN
     try:
-        load = parts[3].decode() if len(parts) > 4 else ""
-        return ParsedMessage(_stream_of(parts[0]), int(parts[1]), load, int(parts[2]))
+        return ParsedMessage(_decode_stream_name(stream), int(number), load.decode(), int(sent_at))
     except UnicodeDecodeError:
         return FOREIGN
 
 
 @lru_cache(maxsize=64)
-def _stream_of(header: bytes) -> str:
+def _decode_stream_name(header: bytes) -> str:
     return header.decode().replace("%3A", ":").replace("%25", "%")

@@ -8,43 +8,58 @@ import threading
 import time
 from collections import Counter
 from collections.abc import Iterable
+from dataclasses import dataclass
 from typing import Any
 
-GAP = 0.25
-BUCKET = 0.2
-MOST_CONNECTS, MOST_CONNECTS_IN_TOTAL = 5000, 50_000
+GAP = 0.25  # seconds without progress that count as a gap
+BUCKET = 0.2  # seconds over which a rate is counted
+MOST_CONNECTS = 5000  # recorded attempts per client
+MOST_CONNECTS_IN_TOTAL = 50_000
 MOST_GAPS = 20_000
-LONGEST = (1 << 31) - 1
-TIMED_OUT = re.compile(r"timeout|timed out", re.IGNORECASE)  # in the errors of pika and of the kernel
+TIMED_OUT = re.compile(r"timeout|timed out", re.IGNORECASE)  # AMQPConnectorStackTimeout, "Connection timed out"
+
+MAX_MICROSECONDS = (1 << 31) - 1
+STEP_BITS = 4  # sixteen steps per power of two
+SIGNIFICANT_BITS = STEP_BITS + 1
+PACKED_STEP_SIZE = struct.calcsize("<HI")  # the number of a step, and its count
 
 
 class Latencies:
     """One histogram per second, with sixteen linear steps per power of two, as in HdrHistogram. Not thread-safe.
 
-    A value is reported as the middle of its step: accurate to 3.2 %, exact below 32 µs, and capped at 36 minutes. Completed
-    seconds are packed into six bytes per step, so that 40 minutes at 600 messages per second stay below 10 MB.
+    A value is reported as the middle of its step: accurate to 3.2 %, exact below 32 µs, and capped at 36 minutes.
+    Completed seconds are packed into six bytes per step, so that 40 minutes at 600 messages per second stay below 10
+    MB.
     """
 
     def __init__(self) -> None:
         self._second = 0
-        self._open: Counter[int] = Counter()
+        self._current_counts: Counter[int] = Counter()
         self._packed: list[tuple[int, bytes]] = []
 
     def add(self, at: float, seconds: float) -> None:
-        """Record a wait of ``seconds`` that ended ``at`` (monotonic), which must not be in an earlier second than the last."""
+        """Record a wait of ``seconds`` that ended ``at`` (monotonic), which must not be before the current second."""
         second = int(at)
         if second > self._second:
             self._pack()
             self._second = second
-        micros = min(max(int(seconds * 1e6), 0), LONGEST)
-        shift = max(micros.bit_length() - 5, 0)
-        self._open[(shift << 4) + (micros >> shift)] += 1
+
+        # A step is numbered like a floating-point value: by its exponent, and then by its leading bits.
+        micros = min(max(int(seconds * 1e6), 0), MAX_MICROSECONDS)
+        shift = max(micros.bit_length() - SIGNIFICANT_BITS, 0)
+        step = (shift << STEP_BITS) + (micros >> shift)
+        self._current_counts[step] += 1
 
     def _pack(self) -> None:
-        if self._open:
-            steps, counts = zip(*sorted(self._open.items()), strict=True)
-            self._packed.append((self._second, struct.pack(f"<{len(steps)}H{len(counts)}I", *steps, *counts)))
-            self._open.clear()
+        """Store the current second as the numbers of its steps, followed by their counts."""
+        if not self._current_counts:
+            return
+        histogram = sorted(self._current_counts.items())
+        steps = [step for step, _ in histogram]
+        counts = [count for _, count in histogram]
+        packed = struct.pack(f"<{len(steps)}H{len(counts)}I", *steps, *counts)
+        self._packed.append((self._second, packed))
+        self._current_counts.clear()
 
     def dump(self) -> list[tuple[int, list[tuple[int, int]]]]:
         """Return (second, pairs of µs and count) in chronological order."""
@@ -53,15 +68,37 @@ class Latencies:
 
 
 def _unpack(packed: bytes) -> list[tuple[int, int]]:
-    length = len(packed) // 6
+    length = len(packed) // PACKED_STEP_SIZE
     numbers = struct.unpack(f"<{length}H{length}I", packed)
-    return [(_middle(step), count) for step, count in zip(numbers[:length], numbers[length:], strict=True)]
+    steps = numbers[:length]
+    counts = numbers[length:]
+    return [(_middle(step), count) for step, count in zip(steps, counts, strict=True)]
 
 
 def _middle(step: int) -> int:
     """Return the middle of a step in µs. This is the inverse of the mapping in ``add``."""
-    shift = max((step >> 4) - 1, 0)
-    return ((step - (shift << 4)) << shift) + (1 << shift) // 2
+    shift = max((step >> STEP_BITS) - 1, 0)
+    leading_bits = step - (shift << STEP_BITS)
+    width = 1 << shift
+    return leading_bits * width + width // 2
+
+
+def _dump_rates(counts: Counter[int]) -> list[list[float]]:
+    """Return the start and the count of each bucket, in chronological order."""
+    return [[round(bucket * BUCKET, 3), count] for bucket, count in sorted(counts.items())]
+
+
+@dataclass
+class _ClientSpan:
+    """A period in which a client published, consumed or waited for its own timers. It has no ``end`` while it lasts."""
+
+    role: str
+    kind: str
+    start: float
+    end: float | None = None
+
+    def dump(self) -> list[Any]:
+        return [self.role, self.kind, self.start, self.end or time.monotonic()]
 
 
 class Meter:
@@ -69,26 +106,29 @@ class Meter:
 
     def __init__(self) -> None:
         self._lock = threading.Lock()
-        self._last: dict[tuple[str, str], float] = {}
-        self._spans: list[list[Any]] = []
-        self._open_spans: dict[tuple[str, str], list[Any]] = {}
-        self._timers: dict[str, tuple[float, float]] = {}
-        self.gaps: list[tuple[str, str, float, float]] = []
+        self._last_progress: dict[tuple[str, str], float] = {}  # by role and kind
+        self._spans: list[_ClientSpan] = []
+        self._open_spans: dict[tuple[str, str], _ClientSpan] = {}
+        self._timers: dict[str, tuple[float, float]] = {}  # from and until when each role waited for its own timers
+        self.gaps: list[tuple[str, str, float, float]] = []  # the fields of workload.history.TrafficGap
         self.rates: dict[str, Counter[int]] = {"publish": Counter(), "deliver": Counter()}
         self.latencies = {"publish": Latencies(), "deliver": Latencies()}
         self.connects: list[dict[str, Any]] = []
-        self.unwritten = 0
+        self.unwritten = 0  # attempts beyond the limits of ``connects``
         self._attempts: Counter[str] = Counter()
         self.started: float | None = None
         self.ended: float | None = None
 
     def begin(self, role: str, kind: str) -> None:
+        """Start measuring a role. Its first gap may begin now."""
         now = time.monotonic()
         with self._lock:
-            self._last.setdefault((role, kind), now)
-            self._spans.append([role, kind, now, None])
-            self._open_spans[role, kind] = self._spans[-1]
-            self.started = now if self.started is None else self.started
+            self._last_progress.setdefault((role, kind), now)
+            span = _ClientSpan(role, kind, start=now)
+            self._spans.append(span)
+            self._open_spans[role, kind] = span
+            if self.started is None:
+                self.started = now
 
     def moved(self, role: str, kind: str, count: int = 1, waits: Iterable[float] = ()) -> None:
         """Record ``count`` confirms or deliveries. ``waits`` are their latencies in seconds, measured from sending."""
@@ -96,19 +136,23 @@ class Meter:
         with self._lock:
             for seconds in waits:
                 self.latencies[kind].add(now, seconds)
-            last = self._last.get((role, kind), now)
+            last = self._last_progress.get((role, kind), now)
             if now - last >= GAP and len(self.gaps) < MOST_GAPS:
                 self.gaps.append((role, kind, last, now))
-            self._last[(role, kind)] = now
+            self._last_progress[(role, kind)] = now
             self.rates[kind][int(now / BUCKET)] += count
 
     def end(self, role: str, kind: str, at: float | None = None) -> None:
-        """Stop measuring a role, closing any open gap ``at`` the given time (default: now). Later calls have no effect."""
+        """Stop measuring a role, closing any open gap ``at`` the given time (default: now).
+
+        Later calls have no effect.
+        """
         at = time.monotonic() if at is None else at
         with self._lock:
-            if span := self._open_spans.pop((role, kind), None):
-                span[3] = at
-            last = self._last.pop((role, kind), None)
+            span = self._open_spans.pop((role, kind), None)
+            if span is not None:
+                span.end = at
+            last = self._last_progress.pop((role, kind), None)
             if last is None:
                 return
             if at - last >= GAP:
@@ -118,8 +162,10 @@ class Meter:
     def settle(self, kind: str) -> None:
         """Record that no messages are outstanding, so that the time since the last one is not a stall."""
         with self._lock:
-            for key in [key for key in self._last if key[1] == kind]:
-                self.ended = max(self._last.pop(key), self.ended or 0.0)
+            roles = [role for role, role_kind in self._last_progress if role_kind == kind]
+            for role in roles:
+                last = self._last_progress.pop((role, kind))
+                self.ended = max(last, self.ended or 0.0)
 
     def took(self, kind: str, waits: Iterable[float]) -> None:
         """Record latencies without counting them as progress."""
@@ -131,16 +177,25 @@ class Meter:
     def waited(self, role: str, since: float) -> None:
         """Record that a client has been waiting for its own timers ``since`` then, and will connect again."""
         with self._lock:
-            self._timers[role] = self._timers.get(role, (since,))[0], time.monotonic()
+            if role in self._timers:
+                since, _ = self._timers[role]  # the same wait continues
+            self._timers[role] = (since, time.monotonic())
 
     def connected(self, role: str, at: float, ok: bool, error: str, peer: str) -> None:
-        """Record an attempt. The time between the last sign of an outage and a successful attempt is a ``timer`` span."""
+        """Record an attempt.
+
+        The time between the last sign of an outage and a successful attempt is a ``timer`` span.
+        """
         with self._lock:
             timer = self._timers.pop(role, None)
             if not ok:
-                self._timers[role] = at if TIMED_OUT.search(error) else time.monotonic(), at
+                # An attempt that timed out has been waiting since it began. Any other failure is a sign of the outage.
+                since = at if TIMED_OUT.search(error) else time.monotonic()
+                self._timers[role] = (since, at)
             elif timer and len(self._spans) < MOST_CONNECTS_IN_TOTAL:
-                self._spans.append([role, "timer", timer[0], max(at, timer[1])])
+                since, until = timer
+                self._spans.append(_ClientSpan(role=role, kind="timer", start=since, end=max(at, until)))
+
             self._attempts[role] += 1
             if self._attempts[role] <= MOST_CONNECTS and len(self.connects) < MOST_CONNECTS_IN_TOTAL:
                 self.connects.append(
@@ -152,13 +207,18 @@ class Meter:
     def dump(self) -> dict[str, Any]:
         with self._lock:
             start = self.started or 0.0
-            end = self.ended if self.ended is not None else time.monotonic() if self.started else start
+            if self.ended is not None:
+                end = self.ended
+            elif self.started:
+                end = time.monotonic()
+            else:
+                end = start
             return {
-                "gaps": [list(g) for g in self.gaps],
-                "activity": [[role, kind, began, last or time.monotonic()] for role, kind, began, last in self._spans],
+                "gaps": [list(gap) for gap in self.gaps],
+                "activity": [span.dump() for span in self._spans],
                 "connects": list(self.connects),
                 "connects_unwritten": self.unwritten,
-                "rates": {k: [[round(b * BUCKET, 3), n] for b, n in sorted(c.items())] for k, c in self.rates.items()},
-                "latencies": {kind: found.dump() for kind, found in self.latencies.items()},
+                "rates": {kind: _dump_rates(counts) for kind, counts in self.rates.items()},
+                "latencies": {kind: latencies.dump() for kind, latencies in self.latencies.items()},
                 "window": [start, end],
             }

@@ -1,19 +1,21 @@
 """The idle connection test: a separate process that keeps connections without traffic open and logs how they end.
 
-Run it as ``python3 -m rmqha_client.patience SETTINGS LOG``. SETTINGS is a JSON file with host, port, tls, user, password,
-vhost, the numbers of ``idle`` and ``silent`` clients, and ``give_up``, the seconds after which a silent client disconnects.
-With ``heartbeat``, the clients ask for that timeout instead of the broker's, connect only once, and all give up.
-LOG receives JSON lines with kind, name, opened, cut (monotonic seconds, or null while open), heartbeat, proposed and why.
+Run it as ``python3 -m rmqha_client.patience SETTINGS LOG``. SETTINGS is a JSON file with host, port, tls, user,
+password, vhost, the numbers of ``idle`` and ``silent`` clients, and ``give_up``, the seconds after which a silent
+client disconnects. With ``heartbeat``, the clients ask for that timeout instead of the broker's, connect only once, and
+all give up. LOG receives JSON lines with kind, name, opened, cut (monotonic seconds, or null while open), heartbeat,
+proposed and why.
 
 An idle client accepts the broker's heartbeat timeout and sends heartbeats at half that interval. A silent client sends
-nothing after the handshake, like a host that has lost power. Both reconnect when they are disconnected. They use a plain
-socket, because a library's connection would send heartbeats for the silent client.
+nothing after the handshake, like a host that has lost power. Both reconnect when they are disconnected. They use a
+plain socket, because a library's connection would send heartbeats for the silent client.
 """
 
 from __future__ import annotations
 
 import itertools
 import json
+import math
 import socket
 import struct
 import sys
@@ -27,11 +29,28 @@ from pika import frame, spec
 from . import proxy_header
 from .tls import create_unverified_context
 
-HANDSHAKE, BACK_OFF = 5.0, 1.0
-HEADER, HEARTBEAT = frame.ProtocolHeader().marshal(), frame.Heartbeat().marshal()
+IDLE = "idle"
+SILENT = "silent"
 GAVE_UP = "given up by the client itself"
-TURNS = itertools.count()
-METHOD, START, TUNE, OPEN_OK = 1, 10, 30, 41
+TURNS = itertools.count()  # counts the attempts of all clients, to choose the next host
+
+# Seconds
+HANDSHAKE = 5.0
+BACK_OFF = 1.0
+POLL_INTERVAL = 0.2
+
+# From AMQP 0-9-1: the id of the class "connection", and those of its methods
+CONNECTION_CLASS = 10
+START = 10
+TUNE = 30
+OPEN_OK = 41
+
+FRAME_HEADER = struct.Struct(">BHI")  # type, channel, size of the payload
+METHOD_HEADER = struct.Struct(">HH")  # class, method
+TUNE_ARGUMENTS = struct.Struct(">HIH")  # channel_max, frame_max, heartbeat
+MAX_QUOTED = 76  # bytes of an unexpected frame
+PROTOCOL_HEADER = frame.ProtocolHeader().marshal()
+HEARTBEAT = frame.Heartbeat().marshal()
 CAPABILITIES = {"authentication_failure_close": True}  # without it, the broker gives no reason for a failed login
 
 
@@ -55,49 +74,68 @@ def read_exactly(wire: socket.socket, size: int) -> bytes:
 
 def read_method(wire: socket.socket, wanted: int) -> bytes:
     """Read the next frame, which must be the ``wanted`` method, and return its arguments."""
-    kind, _, size = struct.unpack(">BHI", read_exactly(wire, 7))
-    payload = read_exactly(wire, size + 1)[:-1]
-    got = struct.unpack(">HH", payload[:4]) if kind == METHOD else (kind, 0)
-    if got != (10, wanted):
-        raise HandshakeFailed(f"expected method 10.{wanted}, got {got[0]}.{got[1]} {payload[4:80]!r}")
-    return payload[4:]
+    frame_type, _channel, size = FRAME_HEADER.unpack(read_exactly(wire, FRAME_HEADER.size))
+    payload = read_exactly(wire, size + spec.FRAME_END_SIZE)[:size]
+    arguments = payload[METHOD_HEADER.size :]
+    if frame_type == spec.FRAME_METHOD:
+        class_id, method_id = METHOD_HEADER.unpack_from(payload)
+    else:  # the error shows the type of the frame instead
+        class_id = frame_type
+        method_id = 0
+
+    if (class_id, method_id) != (CONNECTION_CLASS, wanted):
+        excerpt = arguments[:MAX_QUOTED]
+        raise HandshakeFailed(f"expected method {CONNECTION_CLASS}.{wanted}, got {class_id}.{method_id} {excerpt!r}")
+    return arguments
 
 
 def opened(settings: dict[str, Any], name: str) -> tuple[socket.socket, int]:
     """Open a connection, and return it with the broker's heartbeat timeout. Comma-separated hosts are used in turn."""
     hosts = settings["host"].split(",")
-    wire = proxy_header.connect(hosts[next(TURNS) % len(hosts)], settings["port"], HANDSHAKE)
+    host = hosts[next(TURNS) % len(hosts)]
+    wire = proxy_header.connect(host, settings["port"], HANDSHAKE)
     try:
         if settings.get("tls"):
             wire = create_unverified_context().wrap_socket(wire)
-        wire.sendall(HEADER)
-        read_method(wire, START)
-        login = f"\0{settings['user']}\0{settings['password']}"
-        properties = {"capabilities": CAPABILITIES, "connection_name": name}
-        send_method(wire, spec.Connection.StartOk(properties, "PLAIN", login))
-        channels, size, heartbeat = struct.unpack(">HIH", read_method(wire, TUNE)[:8])
-        send_method(wire, spec.Connection.TuneOk(channels, size, settings.get("heartbeat", heartbeat)))
-        send_method(wire, spec.Connection.Open(settings["vhost"]))
-        read_method(wire, OPEN_OK)
+        proposed_heartbeat = _shake_hands(wire, settings, name)
     except BaseException:
         wire.close()
         raise
-    return wire, int(heartbeat)
+    return wire, proposed_heartbeat
+
+
+def _shake_hands(wire: socket.socket, settings: dict[str, Any], name: str) -> int:
+    """Log in and open the vhost. Return the heartbeat timeout that the broker proposed."""
+    wire.sendall(PROTOCOL_HEADER)
+    read_method(wire, START)
+    login = f"\0{settings['user']}\0{settings['password']}"
+    properties = {"capabilities": CAPABILITIES, "connection_name": name}
+    send_method(wire, spec.Connection.StartOk(properties, "PLAIN", login))
+
+    channel_max, frame_max, proposed_heartbeat = TUNE_ARGUMENTS.unpack_from(read_method(wire, TUNE))
+    heartbeat = settings.get("heartbeat", proposed_heartbeat)
+    send_method(wire, spec.Connection.TuneOk(channel_max, frame_max, heartbeat))
+
+    send_method(wire, spec.Connection.Open(settings["vhost"]))
+    read_method(wire, OPEN_OK)
+    return int(proposed_heartbeat)
 
 
 def read_until_closed(wire: socket.socket, every: float | None, at_most: float | None = None) -> str:
-    """Read until the connection ends, and return how it ended. Send a heartbeat at intervals of ``every`` seconds, if given.
+    """Read until the connection ends, and return how it ended.
 
-    Give up after ``at_most`` seconds, because a client that never sends does not notice that the VIP has moved.
+    Send a heartbeat at intervals of ``every`` seconds, if given. Give up after ``at_most`` seconds, because a client
+    that never sends does not notice that the VIP has moved.
     """
-    wire.settimeout(0.2)
-    until = time.monotonic() + at_most if at_most else None
-    due = time.monotonic() + every if every else None
+    wire.settimeout(POLL_INTERVAL)
+    deadline = time.monotonic() + (at_most or math.inf)
+    interval = every or math.inf
+    next_heartbeat = time.monotonic() + interval
     try:
-        while until is None or time.monotonic() < until:
-            if due is not None and every is not None and time.monotonic() >= due:
+        while time.monotonic() < deadline:
+            if time.monotonic() >= next_heartbeat:
                 wire.sendall(HEARTBEAT)
-                due += every
+                next_heartbeat += interval
             try:
                 if not wire.recv(4096):
                     return "closed by the peer"
@@ -114,7 +152,8 @@ class Log:
     """The log file. A connection is logged when it opens and again when it closes."""
 
     def __init__(self, path: Path) -> None:
-        self._path, self._lock = path, threading.Lock()
+        self._path = path
+        self._lock = threading.Lock()
         self._path.write_text("", encoding="utf-8")
 
     def write(self, **line: Any) -> None:
@@ -138,20 +177,22 @@ def hold(kind: str, name: str, settings: dict[str, Any], log: Log) -> None:
     except (OSError, HandshakeFailed, struct.error):
         return
     heartbeat = settings.get("heartbeat", proposed)
-    about = {"kind": kind, "name": name, "opened": time.monotonic(), "heartbeat": heartbeat, "proposed": proposed}
-    log.write(**about, cut=None, why="")
-    every = heartbeat / 2 if kind == "idle" and heartbeat else None
-    is_limited = kind == "silent" or "heartbeat" in settings
-    why = read_until_closed(wire, every, float(settings["give_up"]) if is_limited else None)
-    log.write(**about, cut=time.monotonic(), why=why)
+    record = {"kind": kind, "name": name, "opened": time.monotonic(), "heartbeat": heartbeat, "proposed": proposed}
+    log.write(**record, cut=None, why="")
+
+    every = heartbeat / 2 if kind == IDLE and heartbeat else None
+    is_limited = kind == SILENT or "heartbeat" in settings
+    at_most = float(settings["give_up"]) if is_limited else None
+    why = read_until_closed(wire, every, at_most)
+    log.write(**record, cut=time.monotonic(), why=why)
 
 
 def main(settings_path: str, log_path: str) -> None:
     path = Path(settings_path)
     settings = json.loads(path.read_text(encoding="utf-8"))
-    path.unlink()
+    path.unlink()  # it holds the password
     log = Log(Path(log_path))
-    for kind in ("idle", "silent"):
+    for kind in (IDLE, SILENT):
         for number in range(int(settings[kind])):
             threading.Thread(target=wait, args=(kind, number, settings, log)).start()
 

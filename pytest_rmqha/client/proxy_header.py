@@ -18,14 +18,16 @@ def send_if_expected(wire: socket.socket) -> None:
     """Send the header on a new connection, before TLS or AMQP, if its peer is listed."""
     try:
         listed = json.loads(Path(ENDPOINTS_FILE).read_text(encoding="utf-8"))
-    except (FileNotFoundError, ValueError):  # or it is being replaced
+    except (FileNotFoundError, ValueError):  # there is no list, or it is being replaced
         return
-    (source, source_port), (target, port) = wire.getsockname()[:2], wire.getpeername()[:2]
+    source, source_port, *_ = wire.getsockname()
+    target, port, *_ = wire.getpeername()
     if [target, port] in listed:
         wire.sendall(f"PROXY TCP4 {source} {target} {source_port} {port}\r\n".encode())
 
 
 def connect(host: str, port: int, timeout: float) -> socket.socket:
+    """Open a TCP connection, and send the header if the peer expects it."""
     wire = socket.create_connection((host, port), timeout=timeout)
     try:
         send_if_expected(wire)
@@ -38,6 +40,7 @@ def connect(host: str, port: int, timeout: float) -> socket.socket:
 async def open_stream(
     host: str, port: int, tls: ssl.SSLContext | None
 ) -> tuple[asyncio.StreamReader, asyncio.StreamWriter]:
+    """Connect like ``connect``, for asyncio. TLS begins after the header."""
     wire = socket.socket()
     try:
         wire.setblocking(False)

@@ -17,17 +17,22 @@ from typing import Any
 import pika
 
 from . import message, sabotage
-from .connection import LONGEST, Client, ConnectionTarget, back_off, format_error
+from .connection import LONGEST, MAX_ERROR_LENGTH, Client, ConnectionTarget, back_off, format_error
 from .ledger import StreamLedger
 from .meter import Meter
 from .watchdog import Watchdog
 from .wire import event
 
-TICK = 0.02
+TICK = 0.02  # seconds between two rounds of publishing
 CONFIRM_TIMEOUT = 8.0
 CLOSE_TIMEOUT = 2.0  # seconds for the broker to answer a close when the publisher is stopped
-GRACE = 30.0
-MOST = 2_000_000
+GRACE = 30.0  # seconds for outstanding answers after the time limit
+MAX_MESSAGES = 2_000_000  # messages per publisher
+MAX_BURST = 1000  # messages before the I/O loop gets its turn
+
+# Delivery modes
+TRANSIENT = 1
+PERSISTENT = 2
 
 
 class Publisher(Client):
@@ -39,36 +44,46 @@ class Publisher(Client):
     def __init__(self, ledger: StreamLedger, target: ConnectionTarget, meter: Meter, options: dict[str, Any]) -> None:
         self._longest = float(options.get("longest") or LONGEST)
         super().__init__(ledger.name, target, self._longest)
-        self.ledger, self.meter = ledger, meter
+        self.ledger = ledger
+        self.meter = meter
+
         self.queue = str(options.get("queue", ledger.queue))
         self.exchange = str(options.get("exchange", ""))
         self.routing_key = str(options.get("routing_key", self.queue))
         self.window = int(options.get("window", 500))
         self.rate = float(options.get("rate") or 0)
-        self.limit = min(int(options.get("limit") or MOST), MOST)
+        self.limit = min(int(options.get("limit") or MAX_MESSAGES), MAX_MESSAGES)
         self.persistent = bool(options.get("persistent", True))
         self.mandatory = bool(options.get("mandatory", True))
         self.confirms = bool(options.get("confirms", True))
         self.reconnect = bool(options.get("reconnect", True))
         self.patience = float(options.get("patience") or CONFIRM_TIMEOUT)
         self.size = int(options.get("body", 64))
-        self.again: list[int] = list(options.get("again", ()))
-        self.connected = False
+        self.again: list[int] = list(options.get("again", ()))  # the numbers of messages to republish first
+
+        # These are needed for every message, so they are computed once.
         self._role = ledger.name
-        self._header, self._load = message.build_header(ledger.name), ledger.load.encode()
+        self._header = message.build_header(ledger.name)
+        self._load = ledger.load.encode()
         self._properties = pika.BasicProperties(
-            delivery_mode=2 if self.persistent else 1, headers=options.get("headers") or None
+            delivery_mode=PERSISTENT if self.persistent else TRANSIENT, headers=options.get("headers") or None
         )
+
+        self.connected = False
+        self._was_connected = False
         self._stopped_at: float | None = None
-        self._waiting: OrderedDict[int, tuple[int, float]] = OrderedDict()
+        self._sent = 0  # new messages, which count towards ``limit``
+
+        # The state of the current connection
         self._connection: Any = None
         self._channel: Any = None
         self._watchdog: Watchdog | None = None
         self._tag = 0
-        self._sent = self._paced = 0
-        self._began = 0.0
+        self._waiting: OrderedDict[int, tuple[int, float]] = OrderedDict()
+        """The number and the send time of each unanswered message, by delivery tag, oldest first."""
+        self._ready_at = 0.0
+        self._sent_since_ready = 0
         self._blocked = False
-        self._was_connected = False
         self._first_confirm_due = False
         self._gave_up = False
         self._refused_since: float | None = None
@@ -97,17 +112,21 @@ class Publisher(Client):
             if self.finished:
                 break
             self.stopping.wait(back_off(tries))
-        self.meter.end(self.name, "publish", self._stopped_at if answered else None)
+
+        # If answers are missing, the stall has lasted beyond the request to stop.
+        ended_at = self._stopped_at if answered else None
+        self.meter.end(self.name, "publish", ended_at)
 
     def stop(self) -> None:
-        self._stopped_at = self._stopped_at or time.monotonic()
+        if self._stopped_at is None:
+            self._stopped_at = time.monotonic()
         self.stopping.set()
 
     def settle(self, within: float) -> bool:
         """Wait for the outstanding answers, then close the connection. Return whether all of them arrived."""
         until = time.monotonic() + within
         while self.is_alive() and self.connected and self._waiting and time.monotonic() < until:
-            time.sleep(0.02)
+            time.sleep(TICK)
         answered = not self._waiting
         self._close()
         return answered
@@ -130,38 +149,41 @@ class Publisher(Client):
             connection.ioloop.stop()
 
     def _run_connection(self) -> bool:
-        began, target = time.monotonic(), self.target.next()
-        self._channel, self._tag = None, 0
+        """Connect and publish until the connection ends. Return whether its channel became ready."""
+        began = time.monotonic()
+        target = self.target.next()
+        self._channel = None
+        self._tag = 0
         self._blocked = False  # the broker notifies a new connection again if the alarm is still set
         opened = threading.Event()
 
-        def failed(connection: Any, error: Any) -> None:
-            self.meter.connected(self.name, began, False, format_error(error), target.peer)
+        def on_open_error(connection: Any, error: Any) -> None:
+            self.meter.connected(self.name, began, ok=False, error=format_error(error), peer=target.peer)
             connection.ioloop.stop()
 
-        def up(connection: Any) -> None:
-            self.meter.connected(self.name, began, True, "", target.peer)
-            self._watchdog = Watchdog(connection, self.name, self.meter, self.reconnect)
-            connection.add_on_connection_blocked_callback(lambda *_: self._block(True))
-            connection.add_on_connection_unblocked_callback(lambda *_: self._block(False))
-            connection.channel(on_open_callback=lambda channel: self._open(channel, opened))
+        def on_open(connection: Any) -> None:
+            self.meter.connected(self.name, began, ok=True, error="", peer=target.peer)
+            self._watchdog = Watchdog(connection, self.name, self.meter, is_armed=self.reconnect)
+            connection.add_on_connection_blocked_callback(lambda *_: self._set_blocked(True))
+            connection.add_on_connection_unblocked_callback(lambda *_: self._set_blocked(False))
+            connection.channel(on_open_callback=lambda channel: self._on_channel_open(channel, opened))
 
-        def down(connection: Any, reason: Any) -> None:
+        def on_close(connection: Any, reason: Any) -> None:
             self._stop_watchdog(reason)
             if opened.is_set() and not self.stopping.is_set():
-                event("disconnected", self.name, reason=str(reason)[:120], unanswered=len(self._waiting))
+                event("disconnected", self.name, reason=str(reason)[:MAX_ERROR_LENGTH], unanswered=len(self._waiting))
             connection.ioloop.stop()
 
         try:
             self._connection = pika.SelectConnection(
                 target.parameters(self.name),
-                on_open_callback=up,
-                on_open_error_callback=failed,
-                on_close_callback=down,
+                on_open_callback=on_open,
+                on_open_error_callback=on_open_error,
+                on_close_callback=on_close,
             )
             self._connection.ioloop.start()
         except Exception as error:
-            self.meter.connected(self.name, began, False, format_error(error), target.peer)
+            self.meter.connected(self.name, began, ok=False, error=format_error(error), peer=target.peer)
         self._stop_watchdog()
         with contextlib.suppress(Exception):
             self._connection.ioloop.close()
@@ -172,46 +194,59 @@ class Publisher(Client):
             self._watchdog.stop(error)
         self._watchdog = None
 
-    def _open(self, channel: Any, opened: threading.Event) -> None:
+    def _on_channel_open(self, channel: Any, opened: threading.Event) -> None:
         self._channel = channel
-        channel.add_on_return_callback(self._returned)
+        channel.add_on_return_callback(self._on_return)
         channel.add_on_close_callback(lambda _channel, _reason: self._close_inside(self._connection))
         if self.confirms:
-            channel.confirm_delivery(self._answered, callback=lambda _frame: self._ready(opened))
+            channel.confirm_delivery(self._on_answer, callback=lambda _frame: self._on_ready(opened))
         else:
-            self._ready(opened)
+            self._on_ready(opened)
 
-    def _ready(self, opened: threading.Event) -> None:
+    def _on_ready(self, opened: threading.Event) -> None:
         opened.set()
-        self._gave_up, self._refused_since = False, None
+        self._gave_up = False
+        self._refused_since = None
         self.ledger.new_channel()
         event("connected", self.name, again=self._was_connected)
-        self.connected = self._was_connected = self._first_confirm_due = True
-        self._began, self._paced = time.monotonic(), 0
+        self.connected = True
+        self._was_connected = True
+        self._first_confirm_due = True
+        self._ready_at = time.monotonic()
+        self._sent_since_ready = 0
         self._tick()
 
     def _tick(self) -> None:
-        over = time.monotonic() - self._deadline
-        if over >= 0 and not self.stopping.is_set():
+        """Publish what is due and check the time limits. Then schedule the next tick, or close the connection."""
+        overtime = time.monotonic() - self._deadline
+        if overtime >= 0 and not self.stopping.is_set():
             print(f"{self.name}: stopped at its time limit of {self._longest:.0f} s", file=sys.stderr, flush=True)
             self._stopped_at = time.monotonic()
             self.stopping.set()
+
         self._pump()
         if self._is_confirm_overdue():
             self._give_up()
-        if self._connection is not None and self._connection.is_open:
-            if over >= GRACE or (not self._waiting and (self.stopping.is_set() or self.finished)):
-                self._connection.close()
-            else:
-                self._connection.ioloop.call_later(TICK, self._tick)
+
+        if self._connection is None or not self._connection.is_open:
+            return
+        is_done = not self._waiting and (self.stopping.is_set() or self.finished)
+        if is_done or overtime >= GRACE:
+            self._connection.close()
+        else:
+            self._connection.ioloop.call_later(TICK, self._tick)
 
     def _is_confirm_overdue(self) -> bool:
         """Return whether the oldest confirm is overdue, or every message has been nacked for that long."""
         if self._blocked or self._gave_up or not self.reconnect:
             return False
-        since = [sent for _, sent in list(self._waiting.values())[:1]]
-        since += [self._refused_since] if self._refused_since is not None else []
-        return bool(since) and time.monotonic() - min(since) > self.patience
+        now = time.monotonic()
+        if self._refused_since is not None and now - self._refused_since > self.patience:
+            return True
+        if not self._waiting:
+            return False
+        _, oldest_sent_at = next(iter(self._waiting.values()))
+        return now - oldest_sent_at > self.patience
 
     def _give_up(self) -> None:
         """Reconnect, leaving unanswered messages unknown."""
@@ -221,22 +256,25 @@ class Publisher(Client):
             self._watchdog.give_up()
         self._close_inside(self._connection)
 
-    def _block(self, on: bool) -> None:
-        self._blocked = on
-        event("blocked" if on else "unblocked", self.name)
+    def _set_blocked(self, is_blocked: bool) -> None:
+        self._blocked = is_blocked
+        event("blocked" if is_blocked else "unblocked", self.name)
 
-    def _may_send(self) -> int:
+    def _count_sendable(self) -> int:
+        """Return how many messages the window and the rate allow now."""
         if self.stopping.is_set() or self._blocked or sabotage.is_triggered("never-publish"):
             return 0
         room = self.window - len(self._waiting)
         if self.rate:
-            room = min(room, int((time.monotonic() - self._began) * self.rate) - self._paced)
-        return max(0, min(room, 1000))
+            due = int((time.monotonic() - self._ready_at) * self.rate)
+            room = min(room, due - self._sent_since_ready)
+        return max(0, min(room, MAX_BURST))
 
     def _pump(self) -> None:
+        """Publish as many messages as are allowed now, beginning with those to republish."""
         if self._channel is None or not self._channel.is_open:
             return
-        for _ in range(self._may_send()):
+        for _ in range(self._count_sendable()):
             if self.again:
                 number = self.again.pop(0)
                 self.ledger.republish(number)
@@ -245,7 +283,7 @@ class Publisher(Client):
                 self._sent += 1
             else:
                 return
-            self._paced += 1
+            self._sent_since_ready += 1
             self._send(number)
 
     def _send(self, number: int) -> None:
@@ -261,25 +299,29 @@ class Publisher(Client):
             mandatory=self.mandatory,
         )
 
-    def _answered(self, frame: Any) -> None:
+    def _on_answer(self, frame: Any) -> None:
         """Record acks and nacks. The ack of a returned message is an answer, but does not count as a confirm."""
         method = frame.method
         is_ack = isinstance(method, pika.spec.Basic.Ack)
-        tags = self._up_to(method.delivery_tag) if method.multiple else (method.delivery_tag,)
+        tags = self._list_tags_up_to(method.delivery_tag) if method.multiple else (method.delivery_tag,)
         now = time.monotonic()
-        waits = []
+
+        latencies = []
         for tag in tags:
-            number, sent = self._waiting.pop(tag, (-1, 0.0))
-            if number < 0:
+            outstanding = self._waiting.pop(tag, None)
+            if outstanding is None:
                 continue
+            number, sent_at = outstanding
             if not is_ack:
                 self.ledger.nack(number)
-                self._refused_since = now if self._refused_since is None else self._refused_since
+                if self._refused_since is None:
+                    self._refused_since = now
             elif self.ledger.confirm(number):
-                waits.append(now - sent)
-        if waits:
+                latencies.append(now - sent_at)
+
+        if latencies:
             self._refused_since = None
-            self.meter.moved(self._role, "publish", len(waits), waits)
+            self.meter.moved(self._role, "publish", len(latencies), latencies)
             sabotage.after_confirms(self.ledger.counts["confirmed"])
             if self._first_confirm_due:
                 self._first_confirm_due = False
@@ -287,9 +329,9 @@ class Publisher(Client):
         if not self.rate:
             self._pump()
 
-    def _up_to(self, last: int) -> Sequence[int]:
+    def _list_tags_up_to(self, last: int) -> Sequence[int]:
         """Return the outstanding delivery tags up to ``last``, in the order sent."""
         return tuple(itertools.takewhile(lambda tag: tag <= last, self._waiting))
 
-    def _returned(self, _channel: Any, _method: Any, _properties: Any, body: bytes) -> None:
+    def _on_return(self, _channel: Any, _method: Any, _properties: Any, body: bytes) -> None:
         self.ledger.record_return(message.parse(body).number)

@@ -1,4 +1,4 @@
-"""The clients that move no messages: an idle connection, and a prober that measures what a new client would experience."""
+"""The clients that move no messages: an idle connection, and a prober that measures what a new client experiences."""
 
 from __future__ import annotations
 
@@ -11,9 +11,15 @@ from .meter import Meter
 from .watchdog import Watchdog
 from .wire import event
 
+IDLE_POLL_INTERVAL = 0.3  # seconds
+MIN_PROBE_PAUSE = 0.05  # seconds
+
 
 class Idle(Client):
-    """A connection without traffic that reports when it is closed. Only heartbeats, keepalive probes and resets reveal a fault."""
+    """A connection without traffic that reports when it is closed.
+
+    Only heartbeats, keepalive probes and resets reveal a fault.
+    """
 
     def __init__(self, role: str, target: ConnectionTarget, meter: Meter) -> None:
         super().__init__(role, target)
@@ -21,17 +27,19 @@ class Idle(Client):
         self.connected = False
 
     def run(self) -> None:
-        tries, again = 0, False
+        tries = 0
+        was_connected = False
         while self._should_run():
             watchdog = None
             try:
                 connection = open_blocking(self.target, self.name, self.meter)
                 watchdog = Watchdog(connection, self.name, self.meter)
-                tries, self.connected = 0, True
-                event("connected", self.name, again=again)
-                again = True
+                tries = 0
+                self.connected = True
+                event("connected", self.name, again=was_connected)
+                was_connected = True
                 while self._should_run():
-                    connection.process_data_events(time_limit=0.3)
+                    connection.process_data_events(time_limit=IDLE_POLL_INTERVAL)
                 connection.close()
             except Exception as error:
                 if self.connected:
@@ -51,12 +59,15 @@ class Prober(Client):
 
     def __init__(self, role: str, target: ConnectionTarget, meter: Meter, every: float, timeout: float) -> None:
         super().__init__(role, target)
-        self.meter, self.every, self.timeout = meter, every, timeout
+        self.meter = meter
+        self.every = every
+        self.timeout = timeout
 
     def run(self) -> None:
         while self._should_run():
             began = time.monotonic()
-            with contextlib.suppress(Exception):
+            with contextlib.suppress(Exception):  # the meter has recorded the failure
                 connection = open_blocking(self.target, self.name, self.meter, handshake=self.timeout)
                 threading.Thread(target=close_quietly, args=(connection,), daemon=True).start()
-            self.stopping.wait(max(0.05, self.every - (time.monotonic() - began)))
+            elapsed = time.monotonic() - began
+            self.stopping.wait(max(MIN_PROBE_PAUSE, self.every - elapsed))

@@ -1,7 +1,7 @@
 """Deliberate defects for the project's own tests, injected where messages enter and leave the client.
 
-The file /run/rmqha/sabotage names them and is read when a workload begins; without it, this module does nothing. A defect
-reports when it triggers, because a workload that ended earlier would prove nothing.
+The file /run/rmqha/sabotage names them and is read when a workload begins; without it, this module does nothing. A
+defect reports when it triggers, because a workload that ended earlier would prove nothing.
 """
 
 from __future__ import annotations
@@ -27,10 +27,19 @@ KNOWN = (
     "deaf-ledger",
 )
 PLACE = Path("/run/rmqha/sabotage")
-ON: set[str] = set()
+ON: set[str] = set()  # the defects that are enabled for the current workload
 STRUCK = "planted defect struck"
 AT = 300
 """The number of the delivery or confirm at which a mid-run defect triggers."""
+STALL_AFTER = 50
+"""The number of deliveries beyond which ``stall-consumer`` triggers."""
+
+Delivery = tuple[bytes, bool]
+"""The body of a message, and whether it is flagged as redelivered."""
+
+_deliveries = itertools.count(1)
+_delayed: list[Delivery] = []
+_reported: set[str] = set()
 
 
 def begin() -> None:
@@ -44,11 +53,6 @@ def begin() -> None:
         _deliveries = itertools.count(1)
 
 
-_deliveries = itertools.count(1)
-_delayed: list[tuple[bytes, bool]] = []
-_reported: set[str] = set()
-
-
 def is_triggered(name: str) -> bool:
     """Return whether the defect is enabled, and report its first use. Call this only where the defect takes effect."""
     if name not in ON:
@@ -59,32 +63,39 @@ def is_triggered(name: str) -> bool:
     return True
 
 
-def arrivals(body: bytes, redelivered: bool) -> list[tuple[bytes, bool]]:
+def arrivals(body: bytes, redelivered: bool) -> list[Delivery]:
     """Return the deliveries to record for one real delivery."""
     if not ON:
         return [(body, redelivered)]
-    seen = next(_deliveries)
+    delivery_number = next(_deliveries)
     if is_triggered("deaf-ledger"):
         return []
-    if seen == AT and is_triggered("lose-one"):
+    if delivery_number == AT and is_triggered("lose-one"):
         return []
-    if seen == AT and is_triggered("invent-one"):
+    if delivery_number == AT and is_triggered("invent-one"):
         return [(body, redelivered), (b"phantom:7:0:", False)]
-    if seen == AT and is_triggered("duplicate-unflagged"):
+    if delivery_number == AT and is_triggered("duplicate-unflagged"):
         return [(body, redelivered), (body, False)]
     if "reorder-one" in ON:
-        return _reordered(body, redelivered, seen)
+        return _reordered(body, redelivered, delivery_number)
     return [(body, redelivered)]
 
 
-def _reordered(body: bytes, redelivered: bool, seen: int) -> list[tuple[bytes, bool]]:
+def _reordered(body: bytes, redelivered: bool, delivery_number: int) -> list[Delivery]:
     """Delay one delivery until after the next one of its stream."""
-    if seen == AT:
+    if delivery_number == AT:
         _delayed.append((body, redelivered))
         return []
-    if _delayed and _delayed[0][0].split(b":", 1)[0] == body.split(b":", 1)[0] and is_triggered("reorder-one"):
-        return [(body, redelivered), _delayed.pop()]
+    if _delayed:
+        delayed_body, _ = _delayed[0]
+        if _get_stream(delayed_body) == _get_stream(body) and is_triggered("reorder-one"):
+            return [(body, redelivered), _delayed.pop()]
     return [(body, redelivered)]
+
+
+def _get_stream(body: bytes) -> bytes:
+    stream, _, _ = body.partition(b":")
+    return stream
 
 
 def after_confirms(count: int) -> None:
@@ -93,7 +104,9 @@ def after_confirms(count: int) -> None:
 
 
 def create_ledger(load: str, earlier: Collection[str]) -> Ledger:
-    return (_LosingLedger if "lose-one-per-stream" in ON else Ledger)(load, earlier)
+    if "lose-one-per-stream" in ON:
+        return _LosingLedger(load, earlier)
+    return Ledger(load, earlier)
 
 
 class _LosingLedger(Ledger):
@@ -102,16 +115,22 @@ class _LosingLedger(Ledger):
 
 
 class _LosingStream(StreamLedger):
-    """Loses the first confirmed message, wherever it arrives. The counters include it, so that no wait for them times out."""
+    """Loses the first confirmed message, wherever it arrives.
+
+    The counters include it, so that no wait for them times out.
+    """
 
     def _find_victim(self) -> Bitmap:
-        return Bitmap.of(*itertools.islice(self.confirmed.ones(), 1))
+        first_confirmed = next(self.confirmed.ones(), None)
+        return Bitmap() if first_confirmed is None else Bitmap.of(first_confirmed)
 
     def missing(self) -> Bitmap:
         return super().missing() | self._find_victim()
 
     def dump(self) -> dict[str, Any]:
         victim = self._find_victim()
-        if not victim.count() or not is_triggered("lose-one-per-stream"):
-            return super().dump()
-        return super().dump() | {name: (getattr(self, name) - victim).to_text() for name in ("delivered", "late")}
+        dump = super().dump()
+        if victim.count() and is_triggered("lose-one-per-stream"):
+            dump["delivered"] = (self.delivered - victim).to_text()
+            dump["late"] = (self.late - victim).to_text()
+        return dump

@@ -6,7 +6,7 @@ import secrets
 import threading
 import time
 from collections import Counter
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from dataclasses import replace
 from typing import Any
 
@@ -18,8 +18,10 @@ from .meter import Meter
 from .publisher import Publisher
 from .quiet import Idle, Prober
 
-PROTOCOL, CLOSING = 1, 10.0
-REPEATS = 0.3
+PROTOCOL = 1  # the version that ``hello`` reports
+JOIN_TIMEOUT = 10.0  # seconds for the threads of stopped clients to end
+DUPLICATE_WAIT = 0.3  # seconds
+DRAIN_POLL_INTERVAL = 0.05  # seconds
 REQUIRED_FIELDS = {
     "open": ("host", "user", "password", "vhost"),
     "declare": ("queues",),
@@ -33,6 +35,8 @@ REQUIRED_FIELDS = {
     "census": ("role",),
     "get": ("queue",),
 }
+
+Request = dict[str, Any]
 Response = dict[str, Any]
 
 
@@ -45,20 +49,23 @@ class Session:
 
     def __init__(self) -> None:
         self.target: ConnectionTarget | None = None
-        self._loads: list[str] = []
+        self._loads: list[str] = []  # the tokens of all workloads so far
         self._begin()
 
     def _begin(self) -> None:
         sabotage.begin()
         load = secrets.token_hex(4)
-        self.ledger, self.meter, self.lock = sabotage.create_ledger(load, self._loads), Meter(), threading.Lock()
+        self.ledger = sabotage.create_ledger(load, self._loads)
+        self.meter = Meter()
+        self.lock = threading.Lock()
         self._loads.append(load)
         self.publishers: dict[str, Publisher] = {}
-        self.roles: dict[str, Client] = {}
+        self.roles: dict[str, Client] = {}  # all other clients
 
-    def do(self, verb: str, request: dict[str, Any]) -> Response:
-        verbs: dict[str, Callable[[dict[str, Any]], Response | None]] = {
-            "hello": lambda _r: {"protocol": PROTOCOL, "monotonic": time.monotonic()},
+    def do(self, verb: str, request: Request) -> Response:
+        """Carry out one request, and return the fields of its answer."""
+        verbs: dict[str, Callable[[Request], Response | None]] = {
+            "hello": lambda _request: {"protocol": PROTOCOL, "monotonic": time.monotonic()},
             "open": self._open,
             "declare": self._declare,
             "publish": self._publish,
@@ -71,11 +78,11 @@ class Session:
             "census": self._census,
             "sizes": self._sizes,
             "stop": self._stop,
-            "progress": lambda _r: self._progress(),
+            "progress": lambda _request: self._progress(),
             "drain": self._drain,
             "get": self._get,
-            "dump": lambda _r: {"dump": {**self.ledger.dump(), **self.meter.dump()}},
-            "reset": lambda _r: self._reset(),
+            "dump": lambda _request: {"dump": {**self.ledger.dump(), **self.meter.dump()}},
+            "reset": lambda _request: self._reset(),
         }
         if verb not in verbs:
             raise InvalidRequest(f"unknown verb {verb!r}; expected one of {', '.join(verbs)}, bye")
@@ -84,23 +91,33 @@ class Session:
             raise InvalidRequest(f"{verb} needs {', '.join(missing)}")
         return verbs[verb](request) or {}
 
-    def _at(self, request: dict[str, Any]) -> ConnectionTarget:
+    def _choose_target(self, request: Request) -> ConnectionTarget:
+        """Return the endpoint from ``open``, with the request's own ``host`` and ``vhost`` if it has them."""
         if self.target is None:
             raise InvalidRequest("no endpoint is set; send 'open' first")
         return replace(self.target.at(request.get("host")), vhost=request.get("vhost", self.target.vhost))
 
-    def _open(self, r: dict[str, Any]) -> None:
-        port, heartbeat = int(r.get("port", 5672)), int(r.get("heartbeat", 20))
-        direct = (int(r["direct"][0]), bool(r["direct"][1])) if r.get("direct") else None
+    def _open(self, request: Request) -> None:
+        direct = None
+        if request.get("direct"):
+            port, tls = request["direct"]
+            direct = (int(port), bool(tls))
         self.target = ConnectionTarget(
-            r["host"], port, r["user"], r["password"], r["vhost"], heartbeat, bool(r.get("tls")), direct
+            host=request["host"],
+            port=int(request.get("port", 5672)),
+            user=request["user"],
+            password=request["password"],
+            vhost=request["vhost"],
+            heartbeat=int(request.get("heartbeat", 20)),
+            tls=bool(request.get("tls")),
+            direct=direct,
         )
 
-    def _declare(self, r: dict[str, Any]) -> None:
-        connection = open_blocking(self._at(r), "declarer", self.meter)
+    def _declare(self, request: Request) -> None:
+        connection = open_blocking(self._choose_target(request), "declarer", self.meter)
         try:
             channel = connection.channel()
-            for queue in r["queues"]:
+            for queue in request["queues"]:
                 channel.queue_declare(
                     queue["name"],
                     durable=queue.get("durable", True),
@@ -110,87 +127,104 @@ class Session:
         finally:
             close_quietly(connection)
 
-    def _publish(self, r: dict[str, Any]) -> None:
-        name = str(r["stream"])
-        old = self.publishers.get(name)
-        if old is not None and old.is_alive():
+    def _publish(self, request: Request) -> None:
+        name = str(request["stream"])
+        previous = self.publishers.get(name)
+        if previous is not None and previous.is_alive():
             raise InvalidRequest(f"stream {name} already has a publisher")
-        self._start_publisher(Publisher(self.ledger.stream(name, str(r["queue"])), self._at(r), self.meter, r))
+        ledger = self.ledger.stream(name, str(request["queue"]))
+        self._start_publisher(Publisher(ledger, self._choose_target(request), self.meter, request))
 
     def _start_publisher(self, publisher: Publisher) -> None:
         self.publishers[publisher.name] = publisher
         publisher.start()
 
-    def _republish(self, r: dict[str, Any]) -> Response:
+    def _republish(self, request: Request) -> Response:
         """Publish the unanswered messages of a stream again through ``host``, and wait for the answers."""
-        name = str(r["stream"])
-        self._end([self._publisher(name)], [], 5)
+        name = str(request["stream"])
+        self._stop_clients([self._get_publisher(name)], roles=[], within=5)
         ledger = self.ledger.streams[name]
         unknown = list(ledger.unanswered().ones())
         options = {"queue": ledger.queue, "again": unknown, "limit": 1, "window": 500}
-        publisher = Publisher(ledger, self._at(r), self.meter, options)
-        publisher.limit = 0
+        publisher = Publisher(ledger, self._choose_target(request), self.meter, options)
+        publisher.limit = 0  # no new messages; as an option, 0 would mean no limit
         self._start_publisher(publisher)
-        publisher.join(timeout=float(r.get("within", 20)))
+        publisher.join(timeout=float(request.get("within", 20)))
         return {"republished": len(unknown), "unanswered": ledger.unanswered().count()}
 
-    def _consume(self, r: dict[str, Any]) -> None:
-        self._start(Consumer(str(r["role"]), self.ledger, self.lock, self._at(r), self.meter, r))
+    def _consume(self, request: Request) -> None:
+        target = self._choose_target(request)
+        self._start(Consumer(str(request["role"]), self.ledger, self.lock, target, self.meter, options=request))
 
-    def _release(self, r: dict[str, Any]) -> Response:
-        consumer = self.roles.get(str(r["role"]))
+    def _release(self, request: Request) -> Response:
+        consumer = self.roles.get(str(request["role"]))
         if not isinstance(consumer, Consumer):
-            raise InvalidRequest(f"no consumer {r['role']!r}; known roles: {', '.join(self.roles) or 'none'}")
+            raise InvalidRequest(f"no consumer {request['role']!r}; known roles: {_format_names(self.roles)}")
         return {"released": consumer.release()}
 
-    def _idle(self, r: dict[str, Any]) -> None:
-        self._start(Idle(str(r["role"]), self._at(r), self.meter))
+    def _idle(self, request: Request) -> None:
+        self._start(Idle(str(request["role"]), self._choose_target(request), self.meter))
 
-    def _probe(self, r: dict[str, Any]) -> None:
-        every, timeout = float(r.get("every", 0.5)), float(r.get("timeout", 5))
-        self._start(Prober(str(r["role"]), self._at(r), self.meter, every, timeout))
+    def _probe(self, request: Request) -> None:
+        every = float(request.get("every", 0.5))
+        timeout = float(request.get("timeout", 5))
+        self._start(Prober(str(request["role"]), self._choose_target(request), self.meter, every, timeout))
 
-    def _crowd(self, r: dict[str, Any]) -> None:
-        self._start(Crowd(str(r["role"]), self._at(r), int(r["count"])))
+    def _crowd(self, request: Request) -> None:
+        self._start(Crowd(str(request["role"]), self._choose_target(request), int(request["count"])))
 
-    def _census(self, r: dict[str, Any]) -> Response:
-        crowd = self.roles.get(str(r["role"]))
+    def _census(self, request: Request) -> Response:
+        crowd = self.roles.get(str(request["role"]))
         if not isinstance(crowd, Crowd):
-            raise InvalidRequest(f"no crowd {r['role']!r}; known roles: {', '.join(self.roles) or 'none'}")
-        return {"names": list(crowd.names.copy().values()), "last_error": crowd.error}
+            raise InvalidRequest(f"no crowd {request['role']!r}; known roles: {_format_names(self.roles)}")
+        names = crowd.names.copy()  # the crowd's thread keeps changing them
+        return {"names": list(names.values()), "last_error": crowd.error}
 
-    def _sizes(self, _r: dict[str, Any]) -> Response:
+    def _sizes(self, _request: Request) -> Response:
         """Return the smallest size among each consumer's latest message, in bytes."""
-        return {"smallest": min((c.last_size for c in self.roles.values() if isinstance(c, Consumer)), default=0)}
+        sizes = [consumer.last_size for consumer in self._list_consumers()]
+        return {"smallest": min(sizes, default=0)}
+
+    def _list_consumers(self) -> list[Consumer]:
+        return [client for client in self.roles.values() if isinstance(client, Consumer)]
 
     def _start(self, role: Client) -> None:
-        old = self.roles.get(role.name)
-        if old is not None and old.is_alive():
+        previous = self.roles.get(role.name)
+        if previous is not None and previous.is_alive():
             raise InvalidRequest(f"role {role.name} is already running")
         self.roles[role.name] = role
         role.start()
 
-    def _stop(self, r: dict[str, Any]) -> Response:
+    def _stop(self, request: Request) -> Response:
         """Stop a ``stream``, waiting ``within`` seconds for outstanding answers, or a ``role``. ``*`` selects all."""
-        if "stream" in r:
-            streams = list(self.publishers) if r["stream"] == "*" else [str(r["stream"])]
-            return {"answered": self._end([self._publisher(n) for n in streams], [], float(r.get("within", 10)))}
-        if "role" not in r:
+        if "stream" in request:
+            names = list(self.publishers) if request["stream"] == "*" else [str(request["stream"])]
+            publishers = [self._get_publisher(name) for name in names]
+            answered = self._stop_clients(publishers, roles=[], within=float(request.get("within", 10)))
+            return {"answered": answered}
+        if "role" not in request:
             raise InvalidRequest("stop needs stream or role")
-        names = list(self.roles) if r["role"] == "*" else [str(r["role"])]
-        for name in names:
-            if name not in self.roles:
-                raise InvalidRequest(f"no role {name!r}; known roles: {', '.join(self.roles) or 'none'}")
-        is_over = r["role"] == "*"
-        publishers = list(self.publishers.values()) if is_over else []
-        self._end(publishers, [self.roles[name] for name in names], 1, is_over)
+
+        name = str(request["role"])
+        if name == "*":
+            self._end_workload(within=1)
+        elif name in self.roles:
+            self._stop_clients(publishers=[], roles=[self.roles[name]], within=1)
+        else:
+            raise InvalidRequest(f"no role {name!r}; known roles: {_format_names(self.roles)}")
         return {}
 
-    @staticmethod
-    def _end(publishers: Sequence[Publisher], roles: Sequence[Client], within: float, is_over: bool = False) -> bool:
-        """Stop all clients together, so that a frozen broker delays this only once. Return False if answers are missing.
+    def _end_workload(self, within: float) -> None:
+        self._stop_clients(list(self.publishers.values()), list(self.roles.values()), within, is_over=True)
 
-        With ``is_over``, the workload has ended and the messages that consumers hold are not counted as owed.
+    @staticmethod
+    def _stop_clients(
+        publishers: Sequence[Publisher], roles: Sequence[Client], within: float, is_over: bool = False
+    ) -> bool:
+        """Stop the clients, and return whether the publishers got all their answers ``within`` some seconds.
+
+        They are stopped together, so that a frozen broker delays this only once. With ``is_over``, the workload has
+        ended and the messages that consumers hold are not counted as owed.
         """
         threads = [*publishers, *roles]
         for thread in threads:
@@ -198,86 +232,116 @@ class Session:
                 thread.end()
             else:
                 thread.stop()
-        until = time.monotonic() + within
-        answered = [publisher.settle(until - time.monotonic()) for publisher in publishers]
-        until = time.monotonic() + CLOSING
+
+        deadline = time.monotonic() + within
+        answered = [publisher.settle(deadline - time.monotonic()) for publisher in publishers]
+
+        deadline = time.monotonic() + JOIN_TIMEOUT
         for thread in threads:
-            thread.join(timeout=max(0.0, until - time.monotonic()))
+            thread.join(timeout=max(0.0, deadline - time.monotonic()))
         return all(answered)
 
-    def _publisher(self, name: str) -> Publisher:
+    def _get_publisher(self, name: str) -> Publisher:
         if name not in self.publishers:
-            raise InvalidRequest(f"no stream {name!r}; known streams: {', '.join(self.publishers) or 'none'}")
+            raise InvalidRequest(f"no stream {name!r}; known streams: {_format_names(self.publishers)}")
         return self.publishers[name]
 
     def _progress(self) -> Response:
-        streams = {
-            name: {**s.counts, "attempted": s.attempted, **_publisher_status(self.publishers.get(name))}
-            for name, s in list(self.ledger.streams.items())
-        }
-        roles = {
-            name: {"alive": r.is_alive(), "connected": getattr(r, "connected", None), "held": getattr(r, "held", 0)}
-            for name, r in list(self.roles.items())
-        }
+        streams = {}
+        for name, stream in list(self.ledger.streams.items()):
+            publisher = self.publishers.get(name)
+            streams[name] = {**stream.counts, "attempted": stream.attempted, **_publisher_status(publisher)}
+        roles = {name: _role_status(client) for name, client in list(self.roles.items())}
         return {"streams": streams, "roles": roles}
 
-    def _drain(self, r: dict[str, Any]) -> Response:
-        """Let the consumers run until nothing has arrived for ``quiet`` seconds, or ``for`` seconds have passed.
+    def _drain(self, request: Request) -> Response:
+        """Let the consumers finish, and report the confirmed messages that are still missing."""
+        self._await_silence(quiet=float(request.get("quiet", 1.0)), within=float(request.get("for", 15)))
 
-        Once no consumed queue is missing a message, only duplicates can still arrive, and they are given ``REPEATS`` seconds.
-        """
-        until, quiet = time.monotonic() + float(r.get("for", 15)), float(r.get("quiet", 1.0))
-        began = time.monotonic()
-        while time.monotonic() < until:
-            arrivals = [c.last_arrival for c in self.roles.values() if isinstance(c, Consumer)]
-            silent = time.monotonic() - max(began, *arrivals) if arrivals else quiet
-            if silent >= quiet or (silent >= REPEATS and not self._consumed() & self._missing().keys()):
-                break
-            time.sleep(0.05)
-        missing = self._missing()
-        if not self._consumed() & missing.keys():
+        missing = self._count_missing()
+        if self._list_consumed_queues().isdisjoint(missing):
             self.meter.settle("deliver")
-        alive = {c.queue for c in self.roles.values() if isinstance(c, Consumer) and c.is_alive()}
-        return {"missing": sum(missing.values()), "queues": sorted(alive & missing.keys())}
+        served_queues = {consumer.queue for consumer in self._list_consumers() if consumer.is_alive()}
+        return {"missing": sum(missing.values()), "queues": sorted(served_queues.intersection(missing))}
 
-    def _consumed(self) -> set[str]:
-        """Return the queues that were given a consumer. Dead consumers are included, because what they missed is a stall."""
-        return {c.queue for c in self.roles.values() if isinstance(c, Consumer)}
+    def _await_silence(self, *, quiet: float, within: float) -> None:
+        """Wait until nothing has arrived for ``quiet`` seconds, or ``within`` seconds have passed.
 
-    def _missing(self) -> dict[str, int]:
+        Once no consumed queue is missing a message, only duplicates can still arrive, and they are given
+        ``DUPLICATE_WAIT`` seconds.
+        """
+        consumers = self._list_consumers()
+        if not consumers:
+            return
+
+        began = time.monotonic()
+        while time.monotonic() < began + within:
+            last_arrival = max(consumer.last_arrival for consumer in consumers)
+            silence = time.monotonic() - max(began, last_arrival)
+            if silence >= quiet:
+                return
+            if silence >= DUPLICATE_WAIT and self._list_consumed_queues().isdisjoint(self._count_missing()):
+                return
+            time.sleep(DRAIN_POLL_INTERVAL)
+
+    def _list_consumed_queues(self) -> set[str]:
+        """Return the queues that were given a consumer.
+
+        Dead consumers are included, because what they missed is a stall.
+        """
+        return {consumer.queue for consumer in self._list_consumers()}
+
+    def _count_missing(self) -> dict[str, int]:
         """Return the number of confirmed but undelivered messages per queue."""
+        missing: Counter[str] = Counter()
         with self.lock:
-            found: Counter[str] = Counter()
             for stream in self.ledger.streams.values():
-                found[stream.queue] += stream.missing().count()
-        return dict(+found)
+                missing[stream.queue] += stream.missing().count()
+        return {queue: count for queue, count in missing.items() if count > 0}
 
-    def _get(self, r: dict[str, Any]) -> Response:
-        """Fetch, record as late and acknowledge messages until the queue is empty or ``limit`` or ``within`` is reached."""
-        connection = open_blocking(self._at(r), "getter", self.meter)
-        until = time.monotonic() + float(r.get("within", 60))
-        found, is_empty = 0, False
+    def _get(self, request: Request) -> Response:
+        """Fetch messages, record them as late and acknowledge them.
+
+        This ends when the queue is empty, after ``limit`` messages, or after ``within`` seconds.
+        """
+        connection = open_blocking(self._choose_target(request), "getter", self.meter)
+        deadline = time.monotonic() + float(request.get("within", 60))
+        fetched = 0
+        is_empty = False
         try:
             channel = connection.channel()
             method: Any  # pika types every field of a method as optional
             body: Any
-            for _ in range(int(r.get("limit", 10_000))):
-                method, _, body = channel.basic_get(r["queue"])
+            for _ in range(int(request.get("limit", 10_000))):
+                method, _, body = channel.basic_get(request["queue"])
                 is_empty = method is None
-                if is_empty or time.monotonic() > until:
+                if is_empty or time.monotonic() > deadline:
                     break
-                found += 1
+                fetched += 1
                 stream, number, load, _ = message.parse(body)
                 with self.lock:
                     self.ledger.swept(stream, number, body, load)
                 channel.basic_ack(method.delivery_tag)
         finally:
             close_quietly(connection)
-        return {"found": found, "is_empty": is_empty}
+        return {"found": fetched, "is_empty": is_empty}
 
     def _reset(self) -> None:
-        self._end(list(self.publishers.values()), list(self.roles.values()), 0.5, True)
+        self._end_workload(within=0.5)
         self._begin()
+
+
+def _format_names(names: Iterable[str]) -> str:
+    return ", ".join(names) or "none"
+
+
+def _role_status(client: Client) -> dict[str, Any]:
+    """Return the state of any client. Only some kinds keep a single connection, or hold messages."""
+    return {
+        "alive": client.is_alive(),
+        "connected": getattr(client, "connected", None),
+        "held": getattr(client, "held", 0),
+    }
 
 
 def _publisher_status(publisher: Publisher | None) -> dict[str, Any]:

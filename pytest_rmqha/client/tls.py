@@ -7,7 +7,7 @@ from pathlib import Path
 
 CERTIFICATE_FILE = "/run/rmqha/client.pem"
 """The certificate and key that the clients present. The run supplies it only if the stack requires one."""
-_presented = [Path(CERTIFICATE_FILE)]
+_presented = [Path(CERTIFICATE_FILE)]  # one element, which ``present_certificate`` replaces
 
 
 def present_certificate(file: Path | None) -> None:
@@ -16,13 +16,16 @@ def present_certificate(file: Path | None) -> None:
 
 
 def find_certificate() -> str | None:
-    return str(_presented[0]) if _presented[0].is_file() else None
+    """Return the path of the client certificate, or None if there is none to present."""
+    (file,) = _presented
+    return str(file) if file.is_file() else None
 
 
 def create_unverified_context() -> ssl.SSLContext:
-    """Return a context that accepts any certificate, because it is issued for production host names or for this run only."""
+    """Return a context that accepts any certificate: the stack's is for production host names, or for this run only."""
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
-    context.check_hostname, context.verify_mode = False, ssl.CERT_NONE
+    context.check_hostname = False
+    context.verify_mode = ssl.CERT_NONE
     if certificate := find_certificate():
         context.load_cert_chain(certificate)
     return context

@@ -9,10 +9,13 @@ import time
 from collections.abc import Iterator
 from typing import Any
 
+MAX_QUOTED = 80  # characters of an invalid request
+
 _lock = threading.Lock()
 
 
 def send(message: dict[str, Any]) -> None:
+    """Write one message as a line. This is safe to call from any thread."""
     line = json.dumps(message, separators=(",", ":"))
     with _lock:
         sys.stdout.write(line + "\n")
@@ -20,6 +23,7 @@ def send(message: dict[str, Any]) -> None:
 
 
 def event(kind: str, role: str, **data: Any) -> None:
+    """Report something that has just happened to the client ``role``."""
     send({"event": kind, "at": time.monotonic(), "role": role, **data})
 
 
@@ -30,8 +34,11 @@ def requests() -> Iterator[dict[str, Any]]:
             continue
         try:
             request = json.loads(line)
-            request["do"], request["id"]
-        except (ValueError, KeyError, TypeError):
-            send({"id": 0, "ok": False, "error": f"not a request: {line.strip()[:80]}"})
-            continue
-        yield request
+        except ValueError:
+            request = None
+
+        if isinstance(request, dict) and "do" in request and "id" in request:
+            yield request
+        else:
+            excerpt = line.strip()[:MAX_QUOTED]
+            send({"id": 0, "ok": False, "error": f"not a request: {excerpt}"})

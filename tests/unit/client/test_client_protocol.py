@@ -193,7 +193,7 @@ class _Channel:
 
 def answer(publisher: Publisher, tag: int, *, good: bool = True, multiple: bool = False) -> None:
     kind = pika.spec.Basic.Ack if good else pika.spec.Basic.Nack
-    publisher._answered(pika.frame.Method(1, kind(delivery_tag=tag, multiple=multiple)))
+    publisher._on_answer(pika.frame.Method(1, kind(delivery_tag=tag, multiple=multiple)))
 
 
 def test_the_window_bounds_what_is_unanswered() -> None:
@@ -228,7 +228,7 @@ def test_one_answer_may_speak_for_many() -> None:
 def test_an_unroutable_message_counts_as_returned() -> None:
     publisher = a_publisher(limit=1)
     publisher._pump()
-    publisher._returned(None, None, None, publisher._channel.sent[0][2])
+    publisher._on_return(None, None, None, publisher._channel.sent[0][2])
     answer(publisher, 1)
 
     assert list(publisher.ledger.returned.ones()) == [0]
@@ -242,7 +242,7 @@ def test_the_ack_of_a_returned_message_is_no_confirm_for_meter_latency_and_event
     publisher._first_confirm_due = True
     publisher._pump()
     for number in (0, 1):
-        publisher._returned(None, None, None, publisher._channel.sent[number][2])
+        publisher._on_return(None, None, None, publisher._channel.sent[number][2])
     answer(publisher, 2, multiple=True)
 
     assert publisher.unanswered == 1
@@ -262,7 +262,7 @@ def test_a_publisher_whose_messages_all_come_back_stands_still(monkeypatch: pyte
     publisher = a_publisher(limit=2)
     publisher.meter.begin("p", "publish")
     publisher._pump()
-    publisher._returned(None, None, None, publisher._channel.sent[0][2])
+    publisher._on_return(None, None, None, publisher._channel.sent[0][2])
     clock[0] = 103.0
     answer(publisher, 1)
     clock[0] = 104.0

@@ -13,25 +13,38 @@ def find_unserved_clients(
 ) -> list[str]:
     """Describe the publishers that try but get no new confirm, and the consumers that cannot connect.
 
-    ``before`` is the earlier status of each stream, ``now`` the current status of streams and roles, and ``queues`` are the
-    queues that the workload consumes.
+    ``before`` is the earlier status of each stream, ``now`` the current status of streams and roles, and ``queues`` are
+    the queues that the workload consumes.
     """
-    found = []
-    for name, s in now["streams"].items():
-        was = before.get(name, {})
-        is_served = int(s["confirmed"]) > int(was.get("confirmed", 0))
-        refused = sum(int(s.get(how, 0)) - int(was.get(how, 0)) for how in ("nacked", "returned"))
-        if name not in wanted or is_served or not s["alive"]:  # a dead publisher is a harness error
-            continue
-        if not s["connected"]:
-            found.append(f"{name} cannot connect")
-        elif refused > 0:
-            found.append(f"{name} gets no confirms ({refused} rejected)")
-        elif int(s["waiting"]) > 0:
-            found.append(f"{name} gets no confirms ({s['waiting']} outstanding)")
+    problems = []
+    for name, status in now["streams"].items():
+        if name in wanted:
+            problem = _describe_publisher_problem(before.get(name, {}), status)
+            if problem:
+                problems.append(f"{name} {problem}")
+
     consumers = {f"c.{queue}" for queue in queues}
-    return found + [
-        f"{name} cannot connect"
-        for name, role in now.get("roles", {}).items()
-        if name in consumers and role["alive"] and role["connected"] is False
-    ]
+    for name, role in now.get("roles", {}).items():
+        if name in consumers and role["alive"] and role["connected"] is False:
+            problems.append(f"{name} cannot connect")
+    return problems
+
+
+def _describe_publisher_problem(before: Status, now: Status) -> str:
+    """Return how the stack has failed a publisher between two reports of its status, or an empty string."""
+    is_served = int(now["confirmed"]) > int(before.get("confirmed", 0))
+    if is_served or not now["alive"]:  # a dead publisher is a harness error
+        return ""
+    if not now["connected"]:
+        return "cannot connect"
+
+    rejected = _count_rejected(now) - _count_rejected(before)
+    if rejected > 0:
+        return f"gets no confirms ({rejected} rejected)"
+    if int(now["waiting"]) > 0:
+        return f"gets no confirms ({now['waiting']} outstanding)"
+    return ""
+
+
+def _count_rejected(status: Status) -> int:
+    return int(status.get("nacked", 0)) + int(status.get("returned", 0))

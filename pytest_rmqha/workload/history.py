@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import dataclasses
-from collections.abc import Callable, Collection, Mapping
+from collections.abc import Callable, Collection, Iterable, Mapping
 from dataclasses import dataclass, field
 from typing import Any
 
@@ -13,6 +13,13 @@ MOST_GAPS = 20_000
 """The number of gaps at which the load client stops recording them."""
 MOST_NAMED = 3
 """The number of queues that a message names."""
+
+RateBuckets = tuple[tuple[float, int], ...]
+"""Pairs of the start of a bucket of 0.2 s, and the number of messages in it."""
+LatencyHistogram = tuple[tuple[int, int], ...]
+"""Pairs of a latency in µs, accurate to 3.2 %, and the number of messages that had it."""
+LatenciesBySecond = tuple[tuple[float, LatencyHistogram], ...]
+"""Pairs of a second, and the histogram of the waits that ended in it."""
 
 
 @dataclass(frozen=True)
@@ -39,13 +46,17 @@ class Stream:
     returned: Bitmap = field(default_factory=Bitmap)
     delivered: Bitmap = field(default_factory=Bitmap)
     repeated: Bitmap = field(default_factory=Bitmap)
+    """Delivered more than once."""
     republished: Bitmap = field(default_factory=Bitmap)
     late: Bitmap = field(default_factory=Bitmap)
+    """Found by a sweep of the queue."""
     owed: Bitmap = field(default_factory=Bitmap)
+    """Delivered to a consumer that died without acknowledging them, and never redelivered."""
     unflagged: Sample = Sample()
+    """Duplicates that were neither republished nor flagged as redelivered."""
     out_of_order: Sample = Sample()
     unseen: Bitmap = field(default_factory=Bitmap)
-    """Confirmed but undelivered messages that may still be in a queue that was not drained. They do not count as lost."""
+    """Confirmed but undelivered, and possibly still in a queue that was not drained. They do not count as lost."""
 
     @property
     def unknown(self) -> Bitmap:
@@ -54,27 +65,26 @@ class Stream:
 
     @property
     def lost(self) -> Bitmap:
-        """Return the confirmed messages that were neither delivered nor found ``late`` by a sweep of the queue.
-
-        This includes ``owed`` messages: delivered to a consumer that died without acknowledging them, and never redelivered.
-        """
+        """Return the confirmed messages that are undelivered or ``owed``, unless they are ``late`` or ``unseen``."""
         return self.confirmed - (self.delivered - self.owed) - self.late - self.unseen
 
     @property
     def recovered(self) -> Bitmap:
+        """Return the messages that were delivered although the broker never answered their publisher."""
         return self.unknown & self.delivered
 
     @staticmethod
     def of(dump: Mapping[str, Any]) -> Stream:
-        maps = {
-            m: Bitmap.from_text(dump[m])
-            for m in ("confirmed", "nacked", "returned", "delivered", "repeated", "republished")
-        }
         return Stream(
-            dump["name"],
-            dump["queue"],
-            int(dump["attempted"]),
-            **maps,
+            name=dump["name"],
+            queue=dump["queue"],
+            attempted=int(dump["attempted"]),
+            confirmed=Bitmap.from_text(dump["confirmed"]),
+            nacked=Bitmap.from_text(dump["nacked"]),
+            returned=Bitmap.from_text(dump["returned"]),
+            delivered=Bitmap.from_text(dump["delivered"]),
+            repeated=Bitmap.from_text(dump["repeated"]),
+            republished=Bitmap.from_text(dump["republished"]),
             late=Bitmap.from_text(dump["late"]) if dump.get("late") else Bitmap(),
             owed=Bitmap.from_text(dump["owed"]) if dump.get("owed") else Bitmap(),
             unflagged=Sample.of(dump["unflagged"]),
@@ -84,7 +94,7 @@ class Stream:
 
 @dataclass(frozen=True)
 class TrafficGap:
-    """An interval of at least 0.25 s without a confirm (``publish``) or a delivery (``deliver``), in monotonic seconds."""
+    """An interval of at least 0.25 s without a confirm (``publish``) or a delivery (``deliver``), in monotonic time."""
 
     role: str
     kind: str
@@ -109,7 +119,9 @@ class Interval:
     end: float
 
 
-IDLE, HELD, PROBER = "idle", "held", "prober"
+IDLE = "idle"
+HELD = "held"
+PROBER = "prober"
 QUIET_CLIENTS = (IDLE, HELD, PROBER)
 """The roles of the background clients that ``Workload.running`` starts."""
 
@@ -130,9 +142,9 @@ class Connect:
 class History:
     """The record of one workload.
 
-    ``rates`` maps a kind to (start, count) for buckets of 0.2 s. ``latencies`` maps a kind to (second in which the wait
-    ended, pairs of µs and count), accurate to 3.2 %; messages without a confirm or delivery have none. ``connects_unwritten``
-    counts the attempts that were not recorded, and ``left_over`` the deliveries of messages from an earlier workload.
+    ``rates`` and ``latencies`` have an entry for each kind, ``publish`` and ``deliver``. A message without a confirm or
+    delivery has no latency. ``connects_unwritten`` counts the attempts that were not recorded, and ``left_over`` the
+    deliveries of messages from an earlier workload.
     """
 
     streams: tuple[Stream, ...]
@@ -141,9 +153,9 @@ class History:
     gaps: tuple[TrafficGap, ...] = ()
     connects: tuple[Connect, ...] = ()
     connects_unwritten: int = 0
-    rates: Mapping[str, tuple[tuple[float, int], ...]] = field(default_factory=dict)
+    rates: Mapping[str, RateBuckets] = field(default_factory=dict)
     window: tuple[float, float] = (0.0, 0.0)
-    latencies: Mapping[str, tuple[tuple[float, tuple[tuple[int, int], ...]], ...]] = field(default_factory=dict)
+    latencies: Mapping[str, LatenciesBySecond] = field(default_factory=dict)
     is_broken_off: bool = False
     """Whether the workload was aborted, so that the queues were not searched for missing messages."""
     activity: tuple[Interval, ...] = ()
@@ -158,50 +170,56 @@ class History:
             return ""
         if self.is_broken_off:
             return "the experiment was aborted"
-        more = f" and {len(queues) - MOST_NAMED} more" if len(queues) > MOST_NAMED else ""
-        return f"{', '.join(queues[:MOST_NAMED])}{more} could not be drained"
+        names = ", ".join(queues[:MOST_NAMED])
+        if len(queues) > MOST_NAMED:
+            names += f" and {len(queues) - MOST_NAMED} more"
+        return f"{names} could not be drained"
 
     @staticmethod
     def from_dump(dump: Mapping[str, Any]) -> History:
+        """Read the load client's answer to ``dump``."""
+        start, end = dump["window"]
         return History(
-            streams=tuple(Stream.of(s) for s in dump["streams"]),
+            streams=tuple(Stream.of(stream) for stream in dump["streams"]),
             unexpected=Sample.of(dump["unexpected"]),
             left_over=int(dump.get("left_over", 0)),
-            gaps=tuple(TrafficGap(*g) for g in dump["gaps"]),
-            activity=tuple(Interval(*one) for one in dump.get("activity", ())),
-            connects=tuple(Connect(**c) for c in dump["connects"]),
+            gaps=tuple(TrafficGap(*gap) for gap in dump["gaps"]),
+            activity=tuple(Interval(*interval) for interval in dump.get("activity", ())),
+            connects=tuple(Connect(**attempt) for attempt in dump["connects"]),
             connects_unwritten=int(dump.get("connects_unwritten", 0)),
-            rates={kind: tuple((float(b), int(n)) for b, n in buckets) for kind, buckets in dump["rates"].items()},
-            window=(float(dump["window"][0]), float(dump["window"][1])),
-            latencies={
-                kind: tuple((float(second), tuple((int(us), int(n)) for us, n in steps)) for second, steps in found)
-                for kind, found in dump.get("latencies", {}).items()
-            },
+            rates={kind: _read_rates(rows) for kind, rows in dump["rates"].items()},
+            window=(float(start), float(end)),
+            latencies={kind: _read_latencies(rows) for kind, rows in dump.get("latencies", {}).items()},
         )
 
     def with_more_in(self, queues: Collection[str]) -> History:
         """Mark the missing messages of these queues as ``unseen``, because the queues were not drained."""
-        found = (dataclasses.replace(s, unseen=s.unseen | s.lost) if s.queue in queues else s for s in self.streams)
-        return dataclasses.replace(self, streams=tuple(found))
+        streams = tuple(_mark_unseen(stream) if stream.queue in queues else stream for stream in self.streams)
+        return dataclasses.replace(self, streams=streams)
 
     def broken_off(self) -> History:
-        """Mark all missing messages as ``unseen``, because the workload was aborted while they may have been in transit."""
-        found = (dataclasses.replace(s, unseen=s.unseen | s.lost) for s in self.streams)
-        return dataclasses.replace(self, streams=tuple(found), is_broken_off=True)
+        """Mark all missing messages as ``unseen``: they may have been in transit when the workload was aborted."""
+        streams = tuple(_mark_unseen(stream) for stream in self.streams)
+        return dataclasses.replace(self, streams=streams, is_broken_off=True)
 
     def only(self, wanted: Callable[[str], bool]) -> History:
         """Return the history without the messages and waits of the other streams, chosen by name."""
-        others = self.without_waits_of(*(stream.name for stream in self.streams if not wanted(stream.name)))
-        return dataclasses.replace(others, streams=tuple(stream for stream in self.streams if wanted(stream.name)))
+        other_names = [stream.name for stream in self.streams if not wanted(stream.name)]
+        streams = tuple(stream for stream in self.streams if wanted(stream.name))
+        return dataclasses.replace(self.without_waits_of(*other_names), streams=streams)
 
     def during(self, start: float, end: float) -> History:
         """Return the history with only the stalls and connection attempts that began in an interval."""
+        gaps = tuple(gap for gap in self.gaps if start <= gap.start < end)
+        # The window extends to the end of these stalls, as far as they were measured.
+        _, measured_until = self.window
+        gap_ends = [min(gap.end, measured_until) for gap in gaps]
         return dataclasses.replace(
             self,
-            gaps=tuple(gap for gap in self.gaps if start <= gap.start < end),
+            gaps=gaps,
             connects=tuple(connect for connect in self.connects if start <= connect.at < end),
             faults=tuple(fault for fault in self.faults if start <= fault.start < end),
-            window=(start, max([end, *(min(g.end, self.window[1]) for g in self.gaps if start <= g.start < end)])),
+            window=(start, max([end, *gap_ends])),
         )
 
     def without_waits_of(self, *roles: str) -> History:
@@ -209,9 +227,25 @@ class History:
         return dataclasses.replace(
             self,
             gaps=tuple(gap for gap in self.gaps if gap.role not in roles),
-            activity=tuple(one for one in self.activity if one.name not in roles),
+            activity=tuple(interval for interval in self.activity if interval.name not in roles),
             connects=tuple(connect for connect in self.connects if connect.role not in roles),
         )
+
+
+def _mark_unseen(stream: Stream) -> Stream:
+    return dataclasses.replace(stream, unseen=stream.unseen | stream.lost)
+
+
+def _read_rates(rows: Iterable[Any]) -> RateBuckets:
+    return tuple((float(start), int(count)) for start, count in rows)
+
+
+def _read_latencies(rows: Iterable[Any]) -> LatenciesBySecond:
+    latencies = []
+    for second, steps in rows:
+        histogram = tuple((int(microseconds), int(count)) for microseconds, count in steps)
+        latencies.append((float(second), histogram))
+    return tuple(latencies)
 
 
 Gap = TrafficGap  # the released name

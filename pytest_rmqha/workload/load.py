@@ -12,7 +12,7 @@ PREFIX = "rmqha-stated"
 
 @dataclass(frozen=True)
 class Load:
-    """Messages per second, bytes per message, messages that wait in queues, and idle connections."""
+    """A level of load: messages per second, bytes per message, messages that wait in queues, and idle connections."""
 
     rate: int = 150
     message_size: int = 64
@@ -22,8 +22,9 @@ class Load:
 
 @dataclass
 class LoadRun:
-    """``achieved`` was measured before the experiment began. ``history`` is None unless the load ended in order.
+    """The outcome of the load in one experiment.
 
+    ``achieved`` was measured before the experiment began. ``history`` is None unless the load ended in order.
     ``problem`` says why the experiment cannot count as having run under the load.
     """
 

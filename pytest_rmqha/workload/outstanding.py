@@ -3,40 +3,55 @@
 from __future__ import annotations
 
 import contextlib
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
+from typing import Any
 
 from pytest_rmqha.errors import BudgetSpent, HarnessError
 from pytest_rmqha.outside import ClientWire
 from pytest_rmqha.timeline import Timeline
 from pytest_rmqha.waiting import Budget, await_match, seconds
 
-LATE = seconds(75)
-MOST_SWEPT = 100_000
-GONE = "NOT_FOUND - no queue"
-"""The error for a deleted queue. A queue whose node is down or whose process has stopped gets a different NOT_FOUND text."""
+DEAD_SESSION_BUDGET = seconds(75)
+"""How long to wait for the broker to requeue the messages of a dead session."""
+ANSWER_MARGIN = 15
+"""The seconds that the load client may take to answer, beyond the wait that it was asked for."""
+MOST_SWEPT = 100_000  # messages per queue
+QUEUE_DELETED = "NOT_FOUND - no queue"
+"""The error for a deleted queue. A queue whose node or process is down gets a different NOT_FOUND text."""
 Queues = Sequence[str]
 
 
 def await_outstanding(wire: ClientWire, timeline: Timeline, holds: Callable[[Queues], bool], settle: Budget) -> Queues:
     """Let the consumers finish, and return the queues from which confirmed messages are still missing.
 
-    Messages that a dead session holds unacknowledged are late, not lost, so they are waited for. Such sessions remain when
-    the VIP leaves a running HAProxy: the broker keeps their prefetched messages until two heartbeats (20 s each) are missed.
+    Messages that a dead session holds unacknowledged are late, not lost, so they are waited for. Such sessions remain
+    when the VIP leaves a running HAProxy: the broker keeps their prefetched messages until two heartbeats (20 s each)
+    are missed.
     """
     with timeline.waiting("messages in transit to the consumers"):
-        answer = wire.ask("drain", within=settle.seconds + 15, quiet=1.0, **{"for": settle.seconds})
+        answer = _drain(wire, duration=settle.seconds, quiet=1.0, within=settle.seconds + ANSWER_MARGIN)
     if not answer["queues"]:
         return ()
 
-    def held() -> int:
+    def count_held() -> int:
         nonlocal answer
         is_held = bool(answer["queues"]) and holds(answer["queues"])
-        answer = wire.ask("drain", within=30, quiet=0.5, **{"for": 10.0})
+        answer = _drain(wire, duration=10.0, quiet=0.5, within=30)
         return int(answer["missing"]) if is_held else 0
 
-    with timeline.waiting("messages held by a dead session"), contextlib.suppress(BudgetSpent):
-        await_match(held, lambda n: n == 0, what="messages held by a dead session", within=LATE, every=0.5)
+    what = "messages held by a dead session"
+    with timeline.waiting(what), contextlib.suppress(BudgetSpent):
+        await_match(count_held, lambda count: count == 0, what=what, within=DEAD_SESSION_BUDGET, every=0.5)
     return tuple(answer["queues"]) if int(answer["missing"]) else ()
+
+
+def _drain(wire: ClientWire, *, duration: float, quiet: float, within: float) -> Mapping[str, Any]:
+    """Let the consumers run until nothing has arrived for ``quiet`` seconds, and for ``duration`` seconds at most.
+
+    The answer has the number of ``missing`` messages, and those of their ``queues`` that have a running consumer.
+    """
+    request = {"quiet": quiet, "for": duration}
+    return wire.ask("drain", within=within, **request)
 
 
 def sweep(wire: ClientWire, queues: Queues, broker: Callable[[], str]) -> frozenset[str]:
@@ -51,6 +66,6 @@ def _is_emptied(wire: ClientWire, queue: str, broker: Callable[[], str]) -> bool
     try:
         answer = wire.ask("get", queue=queue, host=broker(), limit=MOST_SWEPT, within=60)
     except HarnessError as error:
-        return GONE in str(error)
+        return QUEUE_DELETED in str(error)
     # A stack that was kept from an earlier run may have an older client, which does not report is_empty.
     return bool(answer.get("is_empty", True))

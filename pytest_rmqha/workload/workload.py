@@ -1,7 +1,7 @@
-"""The standard workload of a scenario: publishers, consumers and three background clients, all connected through the VIP.
+"""The standard workload of a scenario: publishers, consumers and three background clients, connected through the VIP.
 
-Each background client detects different faults: one is idle, one consumes without acknowledging, and a prober opens a new
-connection twice a second.
+Each background client detects different faults: one is idle, one consumes without acknowledging, and a prober opens a
+new connection twice a second.
 """
 
 from __future__ import annotations
@@ -17,17 +17,19 @@ from pytest_rmqha.clock import now
 from pytest_rmqha.errors import HarnessError, InvariantNotUpheld, NoVerdict
 from pytest_rmqha.node import Node
 from pytest_rmqha.outside import ClientWire
-from pytest_rmqha.timeline import Event, Timeline
+from pytest_rmqha.timeline import Event, EventKind, Timeline
 from pytest_rmqha.topology import ServiceEndpoint
 from pytest_rmqha.waiting import Budget, await_match, seconds, watch_for, with_grace
 from pytest_rmqha.workload.failed_connections import find_unserved_clients
 from pytest_rmqha.workload.history import HELD, IDLE, PROBER, History, Interval
-from pytest_rmqha.workload.outstanding import await_outstanding, sweep
+from pytest_rmqha.workload.outstanding import ANSWER_MARGIN, await_outstanding, sweep
 
 Counters = Mapping[str, tuple[int, int]]
-RATE = 150
-HOLDS = 5
-SHORT_HEARTBEAT = 4
+"""The numbers of confirmed and of delivered messages, by stream."""
+
+RATE = 150  # messages per second and queue
+HOLDS = 5  # messages that the holding consumer leaves unacknowledged
+SHORT_HEARTBEAT = 4  # seconds
 
 
 @dataclass(frozen=True)
@@ -48,7 +50,8 @@ class Access:
 class Batch:
     """What a workload published between two resets of its ledger. ``history`` is None if it was never collected.
 
-    ``vhosts`` has the virtual host of each stream that asked for confirms, and ``swept`` the queues that were seen empty.
+    ``vhosts`` has the virtual host of each stream that asked for confirms, and ``swept`` the queues that were seen
+    empty.
     """
 
     history: History | None
@@ -60,12 +63,12 @@ class Batch:
 class Workload:
     """One publisher and one consumer for each of the declared ``queues``, at ``rate`` messages per second and queue.
 
-    A publisher reconnects when its oldest confirm is ``patience`` seconds overdue (default: 8). ``history`` is available once
-    the workload has ended.
+    A publisher reconnects when its oldest confirm is ``patience`` seconds overdue (default: 8). ``history`` is
+    available once the workload has ended.
 
-    ``pending(more)`` returns the number of messages in ``queues`` and ``more``, from statistics that lag. ``holds(queues)``
-    returns whether the broker still has messages for their consumers, ready or held by a dead session. ``broker()`` returns
-    the address of a running broker, for bypassing the balancers.
+    ``pending(more)`` returns the number of messages in ``queues`` and ``more``, from statistics that lag.
+    ``holds(queues)`` returns whether the broker still has messages for their consumers, ready or held by a dead
+    session. ``broker()`` returns the address of a running broker, for bypassing the balancers.
     """
 
     wire: ClientWire
@@ -80,16 +83,16 @@ class Workload:
     holds: Callable[[Sequence[str]], bool] = lambda _queues: False
     broker: Callable[[], str] | None = None
     _history: History | None = None
-    _prepared: bool = False
-    _was_served: bool = False
-    _holds: bool = False
-    _continuous: set[str] = field(default_factory=set)
+    _is_prepared: bool = False
+    _was_served: bool = False  # whether it has made progress, so that a later stall is a failure of the stack
+    _has_holding_consumer: bool = False
+    _continuous_streams: set[str] = field(default_factory=set)  # those that must keep publishing until the end
     _prepared_at: float = field(default_factory=now)
-    _vhosts: dict[str, str] = field(default_factory=dict)
-    _late: dict[str, str] = field(default_factory=dict)  # streams that were published to after the last collection
-    _opened: str | None = None
-    _swept: frozenset[str] = frozenset()
-    _earlier: list[Batch] = field(default_factory=list)
+    _vhosts: dict[str, str] = field(default_factory=dict)  # of each stream that asked for confirms
+    _late_vhosts: dict[str, str] = field(default_factory=dict)  # the same, if published to after the last collection
+    _opened_vhost: str | None = None
+    _swept_queues: frozenset[str] = frozenset()
+    _earlier_batches: list[Batch] = field(default_factory=list)
     check_loss: Callable[[History], Any] | None = None
     """The lease uses this checker instead of ``nothing_confirmed_is_lost``, for one that can name the cause."""
 
@@ -106,20 +109,45 @@ class Workload:
     @property
     def batches(self) -> tuple[Batch, ...]:
         """Return everything that the workload has published, for the safety checks of the lease."""
-        current = Batch(self._history, dict(self._vhosts), self._swept)
-        late = [Batch(None, dict(self._late), frozenset())] if self._late else []
-        return (*self._earlier, *([current] if current.history or current.vhosts else []), *late)
+        batches = list(self._earlier_batches)
+        if self._history or self._vhosts:
+            batches.append(Batch(self._history, dict(self._vhosts), self._swept_queues))
+        if self._late_vhosts:
+            batches.append(Batch(history=None, vhosts=dict(self._late_vhosts), swept=frozenset()))
+        return tuple(batches)
 
     @staticmethod
     def stream_of(queue: str) -> str:
+        """Return the name of the queue's standard publisher."""
         return f"p.{queue}"
 
     @contextlib.contextmanager
     def running(self, *, consume: bool = True, progress_within: Budget = seconds(40)) -> Iterator[Workload]:
-        """Run the workload during the block, then collect the history. Every queue must make progress before and after."""
-        if not self._prepared:
+        """Run the workload during the block, then collect the history.
+
+        Every queue must make progress before and after.
+        """
+        if not self._is_prepared:
             self.prepare()
-        self._prepared = False
+        self._is_prepared = False
+        self._start_clients(consume=consume)
+        self.await_progress(within=min(progress_within, seconds(20)), deliveries=consume)
+        self._was_served = True
+
+        try:
+            yield self
+        except BaseException:
+            self._abort(drain=consume)
+            raise
+
+        try:
+            self.await_progress(within=progress_within, deliveries=consume)
+        except (NoProgress, InvariantNotUpheld):
+            self._abort(drain=consume)
+            raise
+        self._history = self._end(drain=consume, settle=seconds(20))
+
+    def _start_clients(self, *, consume: bool) -> None:
         if self.quiet_clients:
             self.idle(IDLE)
             self.probe(PROBER)
@@ -128,75 +156,82 @@ class Workload:
                 self.consume(queue)
             if self.quiet_clients:
                 self.consume(self.queue, role=HELD, hold=True, prefetch=HOLDS)
-                self._holds = True
+                self._has_holding_consumer = True
         for queue in self.queues:
             self.publish(queue, rate=self.rate, window=self.window, patience=self.patience)
-        self.await_progress(within=min(progress_within, seconds(20)), deliveries=consume)
-        self._was_served = True
-        try:
-            yield self
-        except BaseException:
-            with contextlib.suppress(Exception):
-                self._history = self._end(consume, settle=seconds(5)).broken_off()
-            raise
-        try:
-            self.await_progress(within=progress_within, deliveries=consume)
-        except (NoProgress, InvariantNotUpheld):
-            with contextlib.suppress(Exception):
-                self._history = self._end(consume, settle=seconds(5)).broken_off()
-            raise
-        self._history = self._end(consume, settle=seconds(20))
+
+    def _abort(self, *, drain: bool) -> None:
+        """End the workload and keep its history if possible. A failure here must not hide the reason for the abort."""
+        with contextlib.suppress(Exception):
+            self._history = self._end(drain=drain, settle=seconds(5)).broken_off()
 
     def prepare(self) -> None:
-        """Reset the ledger and set the endpoint. ``running`` does this itself; call it only to publish before ``running``."""
-        self._earlier, self._history, self._vhosts, self._swept = [*self.batches], None, {}, frozenset()
-        self._prepared, self._was_served, self._late = True, False, {}
+        """Reset the ledger and set the endpoint.
+
+        ``running`` does this itself; call it only to publish before ``running``.
+        """
+        self._earlier_batches = list(self.batches)
+        self._history = None
+        self._vhosts = {}
+        self._swept_queues = frozenset()
+        self._is_prepared = True
+        self._was_served = False
+        self._late_vhosts = {}
         self._prepared_at = now()
-        self._continuous.clear()
+        self._continuous_streams.clear()
+
         self.wire.ask("reset", within=30)
         self.open()
 
     def open(self, *, vhost: str | None = None) -> None:
         """Direct all later connections to this workload's endpoint and ``vhost``."""
-        a, self._opened = self.access, vhost
-        more: dict[str, Any] = {"tls": True} if a.tls else {}
-        if a.direct and (a.direct.port, a.direct.tls) != (a.port, a.tls):
-            more["direct"] = [a.direct.port, a.direct.tls]
+        self._opened_vhost = vhost
+        access = self.access
+        options: dict[str, Any] = {}
+        if access.tls:
+            options["tls"] = True
+        if access.direct and (access.direct.port, access.direct.tls) != (access.port, access.tls):
+            options["direct"] = [access.direct.port, access.direct.tls]
         self.wire.ask(
             "open",
-            host=a.host,
-            port=a.port,
-            user=a.user,
-            password=a.password,
-            vhost=vhost or a.vhost,
-            heartbeat=a.heartbeat,
-            **more,
+            host=access.host,
+            port=access.port,
+            user=access.user,
+            password=access.password,
+            vhost=vhost or access.vhost,
+            heartbeat=access.heartbeat,
+            **options,
         )
 
     def publish(self, queue: str, *, stream: str | None = None, **options: Any) -> None:
         """Start a publisher and return at once.
 
-        ``options`` are ``rate`` (per second; 0 is unlimited), ``limit``, ``window``, ``host``, ``vhost``, ``persistent``,
-        ``confirms``, ``reconnect``, ``patience``, ``exchange`` (default: the default exchange), ``routing_key`` and
-        ``headers``.
+        ``options`` are ``rate`` (per second; 0 is unlimited), ``limit``, ``window``, ``host``, ``vhost``,
+        ``persistent``, ``confirms``, ``reconnect``, ``patience``, ``exchange`` (default: the default exchange),
+        ``routing_key`` and ``headers``.
         """
         name = stream or self.stream_of(queue)
         self.wire.ask("publish", stream=name, queue=queue, **options)
         if options.get("confirms", True):
-            self._vhosts[name] = options.get("vhost") or self._opened or self.access.vhost
+            self._vhosts[name] = options.get("vhost") or self._opened_vhost or self.access.vhost
             if self._history is not None:
-                self._late[name] = self._vhosts[name]
+                self._late_vhosts[name] = self._vhosts[name]
         if options.get("limit") or not options.get("reconnect", True):
-            self._continuous.discard(name)
+            self._continuous_streams.discard(name)
         else:
-            self._continuous.add(name)
+            self._continuous_streams.add(name)
 
     def pin_publisher(self, node: Node, queue: str | None = None, *, stream: str = "pinned") -> None:
         """Start a publisher that connects directly to ``node``, so that no balancer can move it. Wait for a confirm."""
         self.publish(queue or self.queue, stream=stream, host=node.address, rate=100, window=5000, reconnect=False)
+
+        def count_confirmed() -> int:
+            confirmed, _delivered = self.progress().get(stream, (0, 0))
+            return confirmed
+
         await_match(
-            lambda: self.progress().get(stream, (0, 0))[0],
-            lambda n: n > 0,
+            count_confirmed,
+            lambda confirmed: confirmed > 0,
             what=f"the first confirm of {stream}",
             within=seconds(10),
             ignore=(HarnessError,),
@@ -229,7 +264,7 @@ class Workload:
         return self
 
     def read_back(self, remaining: Mapping[str, int | None]) -> History:
-        """Consume the queues that still exist (not None) and end the workload, so that each message is accounted for."""
+        """Consume the queues that still exist (not None) and end the workload, to account for each message."""
         for queue, count in remaining.items():
             if count is not None:
                 self.consume(queue)
@@ -238,13 +273,13 @@ class Workload:
     def republish(self, stream: str, *, host: str | None = None) -> None:
         """Publish the unanswered messages of a stream again, and wait for the answers."""
         self.wire.ask("republish", stream=stream, host=host or self.access.host)
-        self._continuous.discard(stream)
+        self._continuous_streams.discard(stream)
 
     def consume(self, queue: str, *, role: str | None = None, **options: Any) -> None:
         """Start a consumer.
 
-        ``options`` are ``host``, ``prefetch``, ``ack``, ``hold`` (never acknowledge), ``reconnect``, ``exclusive``, ``vhost``
-        and the subscription's ``arguments``.
+        ``options`` are ``host``, ``prefetch``, ``ack``, ``hold`` (never acknowledge), ``reconnect``, ``exclusive``,
+        ``vhost`` and the subscription's ``arguments``.
         """
         self.wire.ask("consume", role=role or f"c.{queue}", queue=queue, **options)
 
@@ -268,10 +303,16 @@ class Workload:
     def stop(self, *, within: float = 30, **who: str) -> None:
         """Stop the publisher ``stream=`` once its messages are answered, or the client ``role=`` (``*`` for all)."""
         self.wire.ask("stop", within=within, **who)
-        self._continuous -= self._continuous if "*" in who.values() else {*who.values()}
+        if "*" in who.values():
+            self._continuous_streams.clear()
+        else:
+            self._continuous_streams.difference_update(who.values())
 
     def declare(self, queues: Sequence[Mapping[str, Any]], *, within: float = 20) -> None:
-        """Declare queues (name, durable, arguments, passive) through the VIP. Raise ToolFailed if the broker refuses."""
+        """Declare queues (name, durable, arguments, passive) through the VIP.
+
+        Raise ToolFailed if the broker refuses.
+        """
         self.wire.ask("declare", queues=queues, within=within)
 
     def get(self, queue: str, *, limit: int) -> int:
@@ -284,48 +325,41 @@ class Workload:
 
     def ledger(self) -> Mapping[str, Any]:
         """Return the record so far, without stopping the workload."""
-        return self.wire.ask("dump", within=60)["dump"]  # type: ignore[no-any-return]
+        dump: Mapping[str, Any] = self.wire.ask("dump", within=60)["dump"]
+        return dump
 
     def progress(self) -> Counters:
         """Return (confirmed, delivered) for each stream."""
-        return _counters(self.status()["streams"])
+        return _read_counters(self.status()["streams"])
 
     def await_progress(self, *, within: Budget, deliveries: bool = True, streams: Sequence[str] | None = None) -> None:
         """Wait until every stream has new confirms and, with ``deliveries``, new deliveries.
 
-        On timeout, raise InvariantNotUpheld if clients that were served before are trying without success. Raise NoProgress,
-        which is undecided, if the workload itself has stopped.
+        On timeout, raise InvariantNotUpheld if clients that were served before are trying without success. Raise
+        NoProgress, which is undecided, if the workload itself has stopped.
         """
         initial = self.status()["streams"]
-        before = _counters(initial)
-        wanted = [self.stream_of(q) for q in self.queues] if streams is None else streams
+        before = _read_counters(initial)
+        wanted = [self.stream_of(queue) for queue in self.queues] if streams is None else streams
         if not wanted:
             raise NoProgress("cannot wait for progress: the workload has no publisher")
-
-        def describe_stalled() -> str:
-            current = self.progress()
-            still = []
-            for name in wanted:
-                confirmed, delivered = current.get(name, (0, 0))
-                was_confirmed, was_delivered = before.get(name, (0, 0))
-                if confirmed <= was_confirmed or (deliveries and delivered <= was_delivered):
-                    new = f"{confirmed - was_confirmed} confirmed and {delivered - was_delivered} delivered"
-                    still.append(f"{name}: {new}")
-            return "; ".join(still)
 
         try:
             with self.timeline.waiting("progress of the workload"):
                 await_match(
-                    describe_stalled,
+                    lambda: _describe_stalled(wanted, before, self.progress(), deliveries=deliveries),
                     lambda stalled: not stalled,
                     what="progress (new confirms and deliveries) on every queue",
                     within=with_grace(within),
                     error=NoProgress,
                 )
         except NoProgress as stalled:
-            refused = find_unserved_clients(wanted, initial, self.status(), self.queues) if self._was_served else []
-            if refused:
-                raise InvariantNotUpheld(f"clients are not served: {'; '.join(refused)}; {stalled}") from stalled
+            if not self._was_served:
+                raise
+            unserved = find_unserved_clients(wanted, initial, self.status(), self.queues)
+            if unserved:
+                details = "; ".join(unserved)
+                raise InvariantNotUpheld(f"clients are not served: {details}; {stalled}") from stalled
             raise
 
     def publish_some(
@@ -341,18 +375,19 @@ class Workload:
         """Publish exactly ``count`` more messages, and wait until the broker has answered each."""
         name = stream or self.stream_of(queue)
 
-        def answered() -> int:
-            s = self.status()["streams"].get(name, {})
-            return int(s.get("confirmed", 0)) + int(s.get("nacked", 0)) + int(s.get("returned", 0))
+        def count_answered() -> int:
+            counters = self.status()["streams"].get(name, {})
+            return sum(int(counters.get(answer, 0)) for answer in ("confirmed", "nacked", "returned"))
 
-        before, messages = answered(), f"{count} message{'' if count == 1 else 's'}"
-        at = host or self.access.host
-        self.publish(queue, stream=name, limit=count, host=at, window=self.window, rate=0, **options)
+        expected = count_answered() + count
+        messages = "1 message" if count == 1 else f"{count} messages"
+        host = host or self.access.host
+        self.publish(queue, stream=name, limit=count, host=host, window=self.window, rate=0, **options)
 
         with self.timeline.waiting(f"answers to {messages} for {queue}"):
             await_match(
-                answered,
-                lambda n: n >= before + count,
+                count_answered,
+                lambda answered: answered >= expected,
                 what=f"the broker to answer {messages} published to {queue}",
                 within=within,
                 error=NoProgress,
@@ -363,18 +398,18 @@ class Workload:
 
         Raise NoProgress if a publisher had already stopped by itself, as each does after 15 minutes.
         """
-        streams = self.status()["streams"] if self._continuous else {}
-        ended = sorted(name for name in self._continuous if not streams.get(name, {}).get("alive"))
-        self._history = self._end(True, settle=settle)
+        streams = self.status()["streams"] if self._continuous_streams else {}
+        ended = sorted(name for name in self._continuous_streams if not streams.get(name, {}).get("alive"))
+        self._history = self._end(drain=True, settle=settle)
         if ended:
-            raise NoProgress(f"{', '.join(ended)} stopped publishing before the workload ended and missed later events")
+            names = ", ".join(ended)
+            raise NoProgress(f"{names} stopped publishing before the workload ended and missed later events")
         return self._history
 
     def leave_out(self, which: Callable[[str], bool]) -> None:
         """Remove from the history the streams, chosen by name, that no promise covers (transient messages)."""
-        self._history = dataclasses.replace(
-            self.history, streams=tuple(s for s in self.history.streams if not which(s.name))
-        )
+        streams = tuple(stream for stream in self.history.streams if not which(stream.name))
+        self._history = dataclasses.replace(self.history, streams=streams)
 
     def leave_out_waits(self, *roles: str) -> None:
         """Remove from the history the stalls of these clients, so that reports do not show them as an outage."""
@@ -384,37 +419,59 @@ class Workload:
         """Record that these queues could not be read to the end: what is missing from them is undecided, not lost."""
         self._history = self.history.with_more_in(queues)
 
-    def _end(self, drain: bool, *, settle: Budget) -> History:
-        if self._holds:
+    def _end(self, *, drain: bool, settle: Budget) -> History:
+        """Stop all clients and return the history. With ``drain``, missing messages are awaited and searched for."""
+        if self._has_holding_consumer:
             self.wire.ask("release", role=HELD, within=10)
-            self._holds = False
-        self.wire.ask("stop", stream="*", within=settle.seconds + 15)
+            self._has_holding_consumer = False
+        self.wire.ask("stop", stream="*", within=settle.seconds + ANSWER_MARGIN)
         incomplete = await_outstanding(self.wire, self.timeline, self.holds, settle) if drain else ()
         self.wire.ask("stop", role="*", within=30)
-        undrained = sweep(self.wire, incomplete, self.broker) if incomplete and self.broker is not None else ()
-        self._late.clear()
-        self._swept = frozenset(incomplete if self.broker else ()).difference(undrained)
-        history = History.from_dump(self.wire.ask("dump", within=60)["dump"]).with_more_in(undrained)
+
+        if incomplete and self.broker is not None:
+            undrained = sweep(self.wire, incomplete, self.broker)
+            self._swept_queues = frozenset(incomplete) - undrained
+        else:
+            undrained = frozenset()
+            self._swept_queues = frozenset()
+        self._late_vhosts.clear()
+
+        history = History.from_dump(self.ledger()).with_more_in(undrained)
         return dataclasses.replace(history, faults=_faults_since(self._prepared_at, self.timeline.events))
 
 
+def _describe_stalled(streams: Sequence[str], before: Counters, current: Counters, *, deliveries: bool) -> str:
+    """Describe the streams without new confirms or, with ``deliveries``, without new deliveries, if there are any."""
+    stalled = []
+    for name in streams:
+        confirmed, delivered = current.get(name, (0, 0))
+        confirmed_before, delivered_before = before.get(name, (0, 0))
+        new_confirms = confirmed - confirmed_before
+        new_deliveries = delivered - delivered_before
+        if new_confirms <= 0 or (deliveries and new_deliveries <= 0):
+            stalled.append(f"{name}: {new_confirms} confirmed and {new_deliveries} delivered")
+    return "; ".join(stalled)
+
+
 def _faults_since(start: float, events: Sequence[Event]) -> tuple[Interval, ...]:
-    """Return the scenario's faults that were in effect after ``start``; for a workload that began too late, all of them."""
+    """Return the scenario's faults that were in effect after ``start``, or all if the workload began too late."""
     faults: list[Interval] = []
     for event in events:
-        if event.kind == "scenario.begin":
+        if event.kind == EventKind.SCENARIO_BEGIN:
             faults = []
-        elif event.kind == "fault.injected":
-            faults.append(Interval(event.subject, "fault", event.at, math.inf))
-        elif event.kind == "fault.healed":
-            faults = [
-                dataclasses.replace(f, end=min(f.end, event.at)) if f.name == event.subject else f for f in faults
-            ]
-    return tuple([fault for fault in faults if fault.end > start] or faults)
+        elif event.kind == EventKind.FAULT_INJECTED:
+            faults.append(Interval(name=event.subject, kind="fault", start=event.at, end=math.inf))
+        elif event.kind == EventKind.FAULT_HEALED:
+            for index, fault in enumerate(faults):
+                if fault.name == event.subject:
+                    faults[index] = dataclasses.replace(fault, end=min(fault.end, event.at))
+
+    later_faults = [fault for fault in faults if fault.end > start]
+    return tuple(later_faults or faults)
 
 
-def _counters(streams: Mapping[str, Mapping[str, Any]]) -> Counters:
-    return {name: (int(s["confirmed"]), int(s["delivered"])) for name, s in streams.items()}
+def _read_counters(streams: Mapping[str, Mapping[str, Any]]) -> Counters:
+    return {name: (int(status["confirmed"]), int(status["delivered"])) for name, status in streams.items()}
 
 
 class NoProgress(NoVerdict):

@@ -10,12 +10,16 @@ from collections.abc import Callable, Iterable, Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
-from pytest_rmqha.masking.values import Values
+from pytest_rmqha.masking.values import Values, join_alternatives
 from pytest_rmqha.masking.words import MASKED, find_secrets_in_data, redact
 
-_KEY = re.compile(
-    r"(-----BEGIN [A-Z ]*PRIVATE KEY-----)(?:(?:\s|\\[nr])+[\w+/=]{16,})+(?:(?:\s|\\[nr])+[\w+/=]+(?=(?:\s|\\[nr])*-----END))?"
+_LINE_BREAK = r"(?:\s|\\[nr])"  # real, or escaped as in JSON
+_PRIVATE_KEY = re.compile(
+    r"(-----BEGIN [A-Z ]*PRIVATE KEY-----)"
+    rf"(?:{_LINE_BREAK}+[\w+/=]{{16,}})+"  # lines of base64, such as MIIEvQIBADANBgkqhkiG9w0B
+    rf"(?:{_LINE_BREAK}+[\w+/=]+(?={_LINE_BREAK}*-----END))?"  # a shorter last line
 )
+_WHITE_SPACE = re.compile(r"\s")
 
 _known = Values(())
 _paths: set[str] = set()
@@ -30,7 +34,10 @@ def learn(values: Iterable[str]) -> None:
 
 
 def exempt_path(path: str | Path) -> None:
-    """Keep a path of the user's files intact. Masking a part of a known path would reveal that this part is a secret."""
+    """Keep a path of the user's files intact.
+
+    Masking a part of a known path would reveal that this part is a secret.
+    """
     _paths.add(str(path))
 
 
@@ -39,14 +46,22 @@ def _mask_outside_paths(text: str, mask: Callable[[str], str]) -> str:
     masked_text = mask(text)
     if masked_text == text:
         return text
-    present = [path for path in tuple(_paths) if path in text and mask(path) != path]
-    exempt = [path for path in present if not any(path in secret for secret in _known.known)]
-    if not exempt:
+
+    # The set is copied, because another thread may add to it.
+    damaged_paths = [path for path in tuple(_paths) if path in text and mask(path) != path]
+    exempt_paths = [path for path in damaged_paths if not _is_part_of_secret(path)]
+    if not exempt_paths:
         return masked_text
-    any_path = "|".join(map(re.escape, sorted(exempt, key=len, reverse=True)))
-    parts = re.split(rf"(?<![\w-])({any_path})(?![\w-])", text)
-    parts[::2] = map(mask, parts[::2])  # the odd parts are the paths
+
+    whole_path = rf"(?<![\w-])({join_alternatives(exempt_paths)})(?![\w-])"  # /srv/mq in /srv/mq/a, not in /srv/mq-2
+    parts = re.split(whole_path, text)  # text, path, text, and so on
+    for index in range(0, len(parts), 2):
+        parts[index] = mask(parts[index])
     return "".join(parts)
+
+
+def _is_part_of_secret(path: str) -> bool:
+    return any(path in secret for secret in _known.known)
 
 
 def list_known() -> list[str]:
@@ -63,7 +78,9 @@ def learn_environment(environment: Mapping[str, str], arguments: Sequence[str] =
 def masked(text: str) -> str:
     """Mask private keys and known secrets, except plain words. This is safe for any text, including code."""
     text = _mask_outside_paths(text, _known.mask_distinctive)
-    return _KEY.sub(rf"\1{MASKED}", text) if "PRIVATE KEY" in text else text
+    if "PRIVATE KEY" in text:
+        text = _PRIVATE_KEY.sub(rf"\1{MASKED}", text)
+    return text
 
 
 def clean(text: str) -> str:
@@ -75,7 +92,7 @@ def clean(text: str) -> str:
 def masked_data(value: Any) -> Any:
     """Mask the strings in JSON data, except keys. A string with white space is a message; any other is a name."""
     if isinstance(value, str):
-        return clean(value) if re.search(r"\s", value) else masked(redact(value))
+        return clean(value) if _WHITE_SPACE.search(value) else masked(redact(value))
     if isinstance(value, Mapping):
         return {key: masked_data(item) for key, item in value.items()}
     if isinstance(value, list | tuple):
@@ -97,5 +114,6 @@ def mask_within(value: Any, module: str) -> Any:
 def mask_file(path: Path) -> None:
     """Rewrite the file if it contains a known secret."""
     text = path.read_bytes().decode("utf-8", "surrogateescape")
-    if (redacted := masked(text)) != text:
+    redacted = masked(text)
+    if redacted != text:
         path.write_bytes(redacted.encode("utf-8", "surrogateescape"))

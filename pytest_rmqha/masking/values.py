@@ -5,6 +5,7 @@ from __future__ import annotations
 import base64
 import html
 import json
+import math
 import re
 import shlex
 import string
@@ -13,11 +14,17 @@ from functools import cached_property
 
 from pytest_rmqha.masking.words import MASKED
 
-SHORTEST = 4  # a shorter password would match everywhere, so it is not masked
-LONG = 6
+MIN_LENGTH = 4  # a shorter password would match everywhere, so it is not masked
+MIN_DISTINCTIVE_LENGTH = 6  # a shorter one is masked only as a whole word
 # These default passwords and common words are never masked: they are easy to guess, and logs are full of them.
 _DEFAULTS = {"admin", "guest", "haproxy", "monitor", "password", "rabbit", "rabbitmq", "secret", "test"}
 COMMON = frozenset(_DEFAULTS | {"default", "disabled", "enabled", "false", "none", "null", "true"})
+
+_PERCENT_ESCAPE = re.compile("%..")  # %2F
+_BASE64_TAIL = r"[\w+/-]*=*"  # the rest of an encoded text, such as "dA=="
+_TO_URL_SAFE_BASE64 = str.maketrans("+/", "-_")
+_BASE64_BITS = 6  # per character
+_BASE64_GROUP = 3  # bytes
 
 
 class Values:
@@ -27,56 +34,76 @@ class Values:
     """
 
     def __init__(self, values: Collection[str]) -> None:
-        self.known = frozenset(v for v in values if len(v) >= SHORTEST and v.lower() not in COMMON)
+        self.known = frozenset(value for value in values if len(value) >= MIN_LENGTH and value.lower() not in COMMON)
 
     def masked(self, text: str) -> str:
         text = self.mask_distinctive(text)
-        words = [word for word in self._words if word in text]
+        words = [word for word in self._word_encodings if word in text]
         if not words:
             return text
-        either = "|".join(map(re.escape, sorted(words, key=len, reverse=True)))
-        return re.sub(rf"(?<!\w)(?:{either})(?!\w)", MASKED, text)
+        whole_word = rf"(?<!\w)(?:{join_alternatives(words)})(?!\w)"  # "gate", but not in "gateway"
+        return re.sub(whole_word, MASKED, text)
 
     def mask_distinctive(self, text: str) -> str:
-        for encoding in self._distinctive:
+        for encoding in self._distinctive_encodings:
             if encoding in text:
                 text = text.replace(encoding, MASKED)
-        for fragment in self._fragments:
+        for fragment in self._distinctive_fragments:
             if fragment in text:
-                text = re.sub(rf"{re.escape(fragment)}[\w+/-]*=*", MASKED, text)
+                text = re.sub(re.escape(fragment) + _BASE64_TAIL, MASKED, text)
         return text
 
     @cached_property
-    def _distinctive(self) -> list[str]:
-        found = {encoding for value in self.known if _is_distinctive(value) for encoding in _encodings(value)}
-        return sorted(found, key=len, reverse=True)
+    def _distinctive_encodings(self) -> list[str]:
+        """Return the encodings longest first, so that one which contains another is masked as a whole."""
+        encodings: set[str] = set()
+        for value in self.known:
+            if _is_distinctive(value):
+                encodings.update(_encodings(value))
+        return sorted(encodings, key=len, reverse=True)
 
     @cached_property
-    def _words(self) -> frozenset[str]:
-        return frozenset(s for value in self.known if not _is_distinctive(value) for s in _encodings(value))
+    def _word_encodings(self) -> frozenset[str]:
+        encodings: set[str] = set()
+        for value in self.known:
+            if not _is_distinctive(value):
+                encodings.update(_encodings(value))
+        return frozenset(encodings)
 
     @cached_property
-    def _fragments(self) -> frozenset[str]:
-        return frozenset(
-            fragment for value in self.known if _is_distinctive(value) for fragment in _base64_fragments(value)
-        )
+    def _distinctive_fragments(self) -> frozenset[str]:
+        fragments: set[str] = set()
+        for value in self.known:
+            if _is_distinctive(value):
+                fragments.update(_base64_fragments(value))
+        return frozenset(fragments)
+
+
+def join_alternatives(texts: Collection[str]) -> str:
+    """Return a regular expression that matches any of the texts literally, and prefers the longest."""
+    longest_first = sorted(texts, key=len, reverse=True)
+    return "|".join(re.escape(text) for text in longest_first)
 
 
 def _is_distinctive(value: str) -> bool:
     """Return whether every occurrence must be the secret: the value is long and neither a word nor a number."""
-    return len(value) >= LONG and not value.isalpha() and any(map(str.isalpha, value))
+    has_letter = any(character.isalpha() for character in value)
+    return len(value) >= MIN_DISTINCTIVE_LENGTH and has_letter and not value.isalpha()
 
 
 def _encodings(value: str) -> frozenset[str]:
     """Return the value itself and its JSON, HTML, Python, shell, URL and base64 encodings."""
-    in_url = {_url_encode(value), _url_encode(value, "/"), _url_encode(value, " ").replace(" ", "+")}
-    escaped = {json.dumps(value)[1:-1], json.dumps(value, ensure_ascii=False)[1:-1], repr(value)[1:-1]}
+    literals = (json.dumps(value), json.dumps(value, ensure_ascii=False), repr(value))
+    in_literal = {literal[1:-1] for literal in literals}  # without the quotes
     in_html = {html.escape(value), html.escape(value, quote=False), html.escape(value).replace("&#x27;", "&#39;")}
-    encoded = base64.b64encode(value.encode(errors="replace")).decode()
-    return frozenset(
-        {value, encoded, shlex.quote(value), *in_url, *escaped, *in_html}
-        | {re.sub("%..", lambda code: code[0].lower(), one) for one in in_url}
-    )
+    in_url = {_url_encode(value), _url_encode(value, safe="/"), _url_encode(value, safe=" ").replace(" ", "+")}
+    in_url |= {_lower_escapes(encoding) for encoding in in_url}
+    in_base64 = base64.b64encode(value.encode(errors="replace")).decode()
+    return frozenset({value, in_base64, shlex.quote(value), *in_url, *in_literal, *in_html})
+
+
+def _lower_escapes(url: str) -> str:
+    return _PERCENT_ESCAPE.sub(lambda escape: escape[0].lower(), url)
 
 
 def _url_encode(value: str, safe: str = "") -> str:
@@ -85,9 +112,15 @@ def _url_encode(value: str, safe: str = "") -> str:
 
 
 def _base64_fragments(value: str) -> Iterator[str]:
-    """Yield the base64 forms of the value after any prefix, such as ``user:``, without the shared characters."""
-    for offset in range(3):
-        plain = b"\0" * offset + value.encode(errors="replace")
-        end = len(plain) * 8 // 6
-        fragment = base64.b64encode(plain).decode()[(0, 2, 3)[offset] : end]
-        yield from {fragment, fragment.translate(str.maketrans("+/", "-_"))}
+    """Yield the base64 forms of the value after any prefix, such as ``user:``.
+
+    The form depends on the value's offset in a group of three bytes. The characters at either end that also hold bits
+    of the surrounding text are left out.
+    """
+    for offset in range(_BASE64_GROUP):
+        shifted = b"\0" * offset + value.encode(errors="replace")
+        start = math.ceil(offset * 8 / _BASE64_BITS)
+        end = len(shifted) * 8 // _BASE64_BITS
+        fragment = base64.b64encode(shifted).decode()[start:end]
+        yield fragment
+        yield fragment.translate(_TO_URL_SAFE_BASE64)

@@ -136,10 +136,11 @@ class Meter:
         with self._lock:
             for seconds in waits:
                 self.latencies[kind].add(now, seconds)
-            last = self._last_progress.get((role, kind), now)
+            key = (role, kind)
+            last = self._last_progress.get(key, now)
             if now - last >= GAP and len(self.gaps) < MOST_GAPS:
                 self.gaps.append((role, kind, last, now))
-            self._last_progress[(role, kind)] = now
+            self._last_progress[key] = now
             self.rates[kind][int(now / BUCKET)] += count
 
     def end(self, role: str, kind: str, at: float | None = None) -> None:

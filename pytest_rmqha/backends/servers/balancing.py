@@ -6,13 +6,13 @@ from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass
 
 from pytest_rmqha.config.haproxy.binds import FAMILY, list_bind_addresses, list_destinations
-from pytest_rmqha.config.haproxy.parser import BackendServer, Section, read_sections
+from pytest_rmqha.config.haproxy.parser import Section, read_sections
 from pytest_rmqha.config.keepalived.parser import Statement, parse_statements, read
 from pytest_rmqha.config.keepalived.vrrp import VrrpInstance, list_sync_partners, normalise_address, read_vrrp
 from pytest_rmqha.config.source.config_file import ConfigFile, find_haproxy_config
 from pytest_rmqha.errors import ToolFailed
 
-CHECKS = ("track_script", "track_process", "track_file")
+TRACKING_BLOCKS = ("track_script", "track_process", "track_file")
 STATUS_PAGES = (("stats", "enable"), ("stats", "uri"), ("monitor-uri",), ("http-request", "use-service"))
 """A frontend with one of these lines and no server only reports on HAProxy itself."""
 
@@ -25,6 +25,7 @@ class BrokerEndpoints:
     ports: Collection[int]
 
     def include(self, address: str) -> bool:
+        """Return whether an address in HAProxy's notation, such as ``ipv4@mq1:5672``, leads to a broker."""
         host, _, port = FAMILY.sub("", address).partition(":")
         is_broker_host = host in self.hosts or host.partition(".")[0] in self.hosts
         return is_broker_host and port.isdecimal() and int(port) in self.ports
@@ -48,6 +49,7 @@ def find_foreign_frontends(
     haproxy = find_haproxy_config(files)
     sections = read_sections(haproxy, getattr(files, "environment", None)) if haproxy else []
     configured = {section.name: section for section in sections if section.kind in ("frontend", "listen")}
+
     # HAProxy's statistics do not show the listeners that forward logs.
     foreign = [_to_frontend(section) for section in sections if section.kind == "log-forward"]
     for name in running:
@@ -56,9 +58,11 @@ def find_foreign_frontends(
             continue
         frontend = _to_frontend(configured[name])
         destinations = list_destinations(configured[name], sections)
-        is_status_page = not destinations and _has_status_page(configured[name], sections)
-        leads_to_brokers = [_has_broker(backend, frontend, resolved, brokers) for backend in destinations]
-        if not (is_status_page or (destinations and all(leads_to_brokers))):
+        if destinations:
+            belongs_to_stack = all(_has_broker(backend, frontend, resolved, brokers) for backend in destinations)
+        else:
+            belongs_to_stack = _has_status_page(configured[name], sections)
+        if not belongs_to_stack:
             foreign.append(frontend)
     return foreign
 
@@ -69,24 +73,37 @@ def _to_frontend(section: Section) -> Frontend:
 
 
 def _has_status_page(frontend: Section, sections: Sequence[Section]) -> bool:
-    default = frontend.find_last("default_backend")
-    backends = [section for section in sections if default and default[1][1:2] == [section.name]]
-    return any(section.find_last(*key) for section in (frontend, *backends) for key in STATUS_PAGES)
+    """Return whether the frontend or its default backend reports on HAProxy itself."""
+    candidates = [frontend]
+    if default_backend := frontend.find_last("default_backend"):
+        _, words = default_backend
+        if len(words) > 1:
+            candidates += [section for section in sections if section.name == words[1]]
+    return any(_is_status_page(section) for section in candidates)
+
+
+def _is_status_page(section: Section) -> bool:
+    return any(section.find_last(*keywords) for keywords in STATUS_PAGES)
 
 
 def _has_broker(backend: Section, frontend: Frontend, resolved: Mapping[str, str], brokers: BrokerEndpoints) -> bool:
-    addresses = [address for server in backend.servers for address in _list_addresses(backend, server, resolved)]
-    for address in addresses:
+    for address in _list_addresses(backend, resolved):
         host, _, port = FAMILY.sub("", address).partition(":")
         # A server without a port gets the one that the client connected to.
-        ports = [port] if port.strip("0") else [bound for _, bound in frontend.binds]
+        has_port = port.strip("0") != ""
+        ports = [port] if has_port else [bound_port for _, bound_port in frontend.binds]
         if ports and all(brokers.include(f"{host}:{candidate}") for candidate in ports):
             return True
     return False
 
 
-def _list_addresses(backend: Section, server: BackendServer, resolved: Mapping[str, str]) -> list[str]:
-    return [resolved.get(f"{backend.name}/{name}") or server.address for name in server.names]
+def _list_addresses(backend: Section, resolved: Mapping[str, str]) -> list[str]:
+    """Return the address of each server: the one that HAProxy has resolved, or else the configured one."""
+    addresses = []
+    for server in backend.servers:
+        for name in server.names:
+            addresses.append(resolved.get(f"{backend.name}/{name}") or server.address)
+    return addresses
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -111,19 +128,21 @@ class VirtualRouters:
 
 
 def read_virtual_routers(files: Sequence[ConfigFile], host: str, vip: str) -> VirtualRouters:
-    """Raise ToolFailed unless the whole configuration can be read, and has exactly one instance with the VIP."""
+    """Return what keepalived manages on the host.
+
+    Raise ToolFailed unless the whole configuration can be read, and has exactly one instance with the VIP.
+    """
     vrrp = read_vrrp(files, host)
     if vrrp is None or not all(instance.is_complete for instance in vrrp.instances):
         raise ToolFailed(f"{host}: not every line of keepalived's configuration can be read, so its VIPs are unknown")
     holding = [instance for instance in vrrp.instances if vip in instance.vips]
     if len(holding) != 1 or not _get_router_id(holding[0]).isdecimal():
         raise ToolFailed(f"{host}: {vip} does not belong to exactly one vrrp_instance with a virtual_router_id")
+
     own = holding[0]
     others = tuple(instance for instance in vrrp.instances if instance is not own)
     statements = list(parse_statements(read(files, host).lines))
     same_id = {other.name for other in others if _get_router_id(other) == _get_router_id(own)}
-    headings = [statement.block[0].split() for statement in statements if statement.block]
-    virtual_servers = [":".join(words[1:]) for words in headings if words[:1] == ["virtual_server"]]
     static = [statement.words[0] for statement in statements if statement.block == ("static_ipaddress",)]
     return VirtualRouters(
         own=own,
@@ -131,17 +150,32 @@ def read_virtual_routers(files: Sequence[ConfigFile], host: str, vip: str) -> Vi
         others=others,
         coupled=frozenset(same_id | list_sync_partners(own.name, statements)),
         tracking=frozenset(other.name for other in others if _is_tracking(other, statements)),
-        virtual_servers=tuple(dict.fromkeys(virtual_servers)),
+        virtual_servers=_list_virtual_servers(statements),
         static_addresses=tuple(map(normalise_address, static)),
     )
 
 
+def _list_virtual_servers(statements: Sequence[Statement]) -> tuple[str, ...]:
+    """Return each ``virtual_server`` block once, named like ``192.0.2.1:80``."""
+    names = []
+    for statement in statements:
+        heading = statement.block[0].split() if statement.block else []
+        if heading and heading[0] == "virtual_server":
+            names.append(":".join(heading[1:]))
+    return tuple(dict.fromkeys(names))
+
+
 def _is_tracking(instance: VrrpInstance, statements: Sequence[Statement]) -> bool:
-    blocks = {
-        statement.block[1] for statement in statements if statement.heading == instance.line and statement.block[1:]
-    }
-    return not blocks.isdisjoint(CHECKS) or bool(list_sync_partners(instance.name, statements))
+    """Return whether a check can move the instance, directly or through a sync group."""
+    for statement in statements:
+        is_in_inner_block = statement.heading == instance.line and len(statement.block) > 1
+        if is_in_inner_block and statement.block[1] in TRACKING_BLOCKS:
+            return True
+    return bool(list_sync_partners(instance.name, statements))
 
 
 def _get_router_id(instance: VrrpInstance) -> str:
-    return instance.values["virtual_router_id"][1] if "virtual_router_id" in instance.values else ""
+    if "virtual_router_id" not in instance.values:
+        return ""
+    _, router_id = instance.values["virtual_router_id"]
+    return router_id

@@ -30,6 +30,11 @@ Files = fun(P) -> case file:list_dir(P) of {ok, L} -> [filename:join(P, F) || F 
   files => [[unicode:characters_to_binary(F), case file:read_file(F) of {ok, B} -> base64:encode(B); _ -> null end]
     || P <- lists:usort(Paths), not is_atom(P), F <- Files(P), not filelib:is_dir(F)]}
 """
+"""Erlang that reports the definitions which a broker imports at boot.
+
+``files`` has each path with its content in Base64, or null if it is unreadable. ``skips_unchanged`` says that the
+broker has imported them before, and does not import the same content again.
+"""
 OVERWRITTEN_FIELDS = {
     "users": ("tags",),
     "vhosts": (),
@@ -39,7 +44,7 @@ OVERWRITTEN_FIELDS = {
     "parameters": ("value",),
     "global_parameters": ("value",),
 }
-"""An import leaves an existing queue, exchange or binding as it is."""
+"""The fields that an import overwrites, by section. It leaves an existing queue, exchange or binding as it is."""
 DEFAULTS = {"tags": [], "priority": 0, "apply-to": "all"}
 NOT_IMPORTED = ("internal_cluster_id", "imported_definition_hash_value")
 SALT_LENGTH = 4
@@ -47,6 +52,8 @@ SALT_LENGTH = 4
 
 @dataclass(frozen=True)
 class BootFile:
+    """A definitions file that the broker on ``host`` imports at every boot."""
+
     host: str
     path: str
     definitions: Definitions
@@ -58,11 +65,13 @@ def read_boot_files(brokers: Sequence[Survey]) -> list[BootFile]:
     are_equal = all(source == sources[0] for source in sources)
     if are_equal and sources[0]["skips_unchanged"] and not sources[0]["has_url"]:
         return []
+
     files = []
     for broker, source in zip(brokers, sources, strict=True):
         if source["has_url"]:
             raise ToolFailed(f"{broker.name} imports definitions from a URL at boot, so a restart may change anything")
-        files += [BootFile(broker.name, path, _parse(broker.name, path, text)) for path, text in source["files"]]
+        for path, encoded in source["files"]:
+            files.append(BootFile(broker.name, path, _parse(broker.name, path, encoded)))
     return files
 
 
@@ -118,9 +127,12 @@ def has_password(live: Entry, stated: Entry) -> bool:
     """Return whether the live user has the password that a file states, as a hash or in clear text."""
     if "password" not in stated:
         return (stated.get("password_hash") or "") == (live.get("password_hash") or "")
+
+    # RabbitMQ stores the salt, followed by the hash of the salt and the password.
     stored = base64.b64decode(live.get("password_hash") or "")
     algorithm = str(live.get("hashing_algorithm")).removeprefix("rabbit_password_hashing_")
     if algorithm not in ("md5", "sha256", "sha512"):
         return False
     salt = stored[:SALT_LENGTH]
-    return stored == salt + hashlib.new(algorithm, salt + str(stated["password"]).encode()).digest()
+    password = str(stated["password"]).encode()
+    return stored == salt + hashlib.new(algorithm, salt + password).digest()

@@ -13,8 +13,9 @@ from typing import Any
 from pytest_rmqha.adapters import run_owner
 from pytest_rmqha.backends.servers import survey
 from pytest_rmqha.backends.servers.own_objects import is_own_user
-from pytest_rmqha.backends.servers.server import LIST_TIMERS, Server
-from pytest_rmqha.config.deployment.collected import require_collected
+from pytest_rmqha.backends.servers.server import LIST_TIMERS, Server, UnitState
+from pytest_rmqha.backends.servers.ssh import SshConnection
+from pytest_rmqha.config.deployment.collected import Collected, require_collected
 from pytest_rmqha.errors import HarnessError, ToolFailed, UserInputError
 from pytest_rmqha.results.model import ServerChange
 from pytest_rmqha.steady import VHOST_PREFIX
@@ -25,12 +26,16 @@ set -e; nft list tables >/dev/null
 {LIST_TIMERS} | sed 's/^/the timer /'
 nft list tables | grep -o 'rmqha_[a-z]*' | sed 's/^/the nftables table /'
 """
+"""Prints a line for each undo timer and nftables table of a run. It fails if nft cannot list the tables."""
 
 
 def list_traces(servers: Sequence[Server]) -> list[str]:
     """Return what a run has left: rules, timers, stopped or frozen programs, users and virtual hosts."""
-    traces = [trace for on_host in survey.on_each(servers, _list_host_traces) for trace in on_host]
-    for facts in survey.on_each([server.ssh for server in servers if server.survey.broker], survey.read_broker_facts):
+    traces = []
+    for host_traces in survey.on_each(servers, _list_host_traces):
+        traces += host_traces
+    broker_connections = [server.ssh for server in servers if server.survey.broker]
+    for facts in survey.on_each(broker_connections, survey.read_broker_facts):
         traces += [f"the user {user}" for user in facts["users"] if is_own_user(user)]
         traces += [f"the virtual host {vhost}" for vhost in facts["vhosts"] if vhost.startswith(VHOST_PREFIX)]
     return list(dict.fromkeys(traces))
@@ -40,7 +45,7 @@ def _list_host_traces(server: Server) -> list[str]:
     traces = server.ssh.must(TRACES_SCRIPT).splitlines()
     for program in server.survey.programs:
         status = server.read_unit(program)
-        if status.state != "running":
+        if status.state != UnitState.RUNNING:
             traces.append(f"the stopped {program}")
         elif status.is_frozen:
             traces.append(f"the frozen {program}")
@@ -52,12 +57,22 @@ def is_same_cluster(facts: Mapping[str, Any], name: str, members: Collection[str
 
     Without a cluster_name, each node reports its own name as the cluster's, with the domain of its host.
     """
-    if members and sorted(members) != sorted(facts["members"]):
-        return False
-    default_names = {member.partition(".")[0].lower() for member in facts["members"]}
-    reported = facts["identity"][1]
-    is_unnamed = {name.partition(".")[0].lower(), reported.partition(".")[0].lower()} <= default_names
-    return bool(members) or reported == name or is_unnamed
+    if members:
+        return sorted(members) == sorted(facts["members"])
+    reported_name = _get_cluster_name(facts)
+    if reported_name == name:
+        return True
+    default_names = {_strip_domain(member) for member in facts["members"]}
+    return _strip_domain(name) in default_names and _strip_domain(reported_name) in default_names
+
+
+def _get_cluster_name(facts: Mapping[str, Any]) -> str:
+    _node, cluster, *_versions = facts["identity"]
+    return str(cluster)
+
+
+def _strip_domain(name: str) -> str:
+    return name.partition(".")[0].lower()
 
 
 def remove_own_objects(brokers: Sequence[Server], cluster: str, members: Collection[str] = ()) -> None:
@@ -70,7 +85,7 @@ def remove_own_objects(brokers: Sequence[Server], cluster: str, members: Collect
             except ToolFailed:
                 continue
             if not is_same_cluster(facts, cluster, members):
-                other = f"{facts['identity'][1]} ({', '.join(facts['members'])})"
+                other = f"{_get_cluster_name(facts)} ({', '.join(facts['members'])})"
                 raise HarnessError(f"{server} belongs to the cluster {other}, not {cluster}, so nothing was deleted")
             for vhost in facts["vhosts"]:
                 if vhost.startswith(VHOST_PREFIX):
@@ -87,22 +102,26 @@ def remove_own_objects(brokers: Sequence[Server], cluster: str, members: Collect
 def audit(servers: Sequence[Server]) -> list[str]:
     """Return the traces of a run that do not disappear soon, or why that is unknown. A broker may still be booting."""
 
-    def look() -> list[str]:
+    def read_traces() -> list[str]:
         try:
             return list_traces(servers)
         except UserInputError as error:
-            return [f"the audit could not be completed: {' '.join(str(error.got).split())}"]
+            cause = " ".join(str(error.got).split())
+            return [f"the audit could not be completed: {cause}"]
 
-    return poll_until(look, lambda found: not found, what="the audit of the servers", within=seconds(60), every=2)
+    what = "the audit of the servers"
+    return poll_until(read_traces, lambda traces: not traces, what=what, within=seconds(60), every=2)
 
 
 def get_marker(folder: Path) -> Path:
     """Return the file by which ``rmqha clean`` finds a run on this folder's servers that has not cleaned up."""
-    state = Path(os.environ.get("XDG_STATE_HOME") or Path.home() / ".local/state") / "rmqha"
-    return state / f"servers-{hashlib.sha256(bytes(folder)).hexdigest()[:16]}.json"
+    state_home = Path(os.environ.get("XDG_STATE_HOME") or Path.home() / ".local/state")
+    folder_id = hashlib.sha256(bytes(folder)).hexdigest()[:16]
+    return state_home / "rmqha" / f"servers-{folder_id}.json"
 
 
 def mark(folder: Path, run: str, ssh_config: Path | None = None) -> None:
+    """Record that this process is testing the folder's servers."""
     get_marker(folder).parent.mkdir(parents=True, exist_ok=True)
     labels = {**run_owner.build_owner_labels(run), "folder": str(folder), "ssh_config": str(ssh_config or "")}
     get_marker(folder).write_text(json.dumps(labels))
@@ -111,11 +130,16 @@ def mark(folder: Path, run: str, ssh_config: Path | None = None) -> None:
 def _read_marked_ssh_config(folder: Path) -> str:
     """Return the --ssh-config of the run that left the marker, without which its hosts may be out of reach."""
     marker = get_marker(folder)
-    return str(json.loads(marker.read_text()).get("ssh_config", "")) if marker.is_file() else ""
+    if not marker.is_file():
+        return ""
+    labels = json.loads(marker.read_text())
+    return str(labels.get("ssh_config", ""))
 
 
 def list_marked(*, alive: bool) -> Iterator[Path]:
-    for marker in sorted(get_marker(Path()).parent.glob("servers-*.json")):
+    """Yield the marked folders whose run is still alive, or those whose run has died."""
+    marker_folder = get_marker(Path()).parent
+    for marker in sorted(marker_folder.glob("servers-*.json")):
         labels = json.loads(marker.read_text())
         if run_owner.owner_is_alive(labels) == alive:
             yield Path(labels["folder"])
@@ -129,32 +153,51 @@ def clean(folder: Path, say: Callable[[str], None], ssh_config: Path | None = No
         get_marker(folder).unlink(missing_ok=True)
         say(f"{folder} no longer exists: collect its servers again, and run rmqha clean --servers DIR")
         return False
-    record, changes = require_collected(folder), list[ServerChange]()
+
+    record = require_collected(folder)
+    changes: list[ServerChange] = []
     config = str(ssh_config or _read_marked_ssh_config(folder) or record.ssh_config)
     with survey.connect(record.hosts.values(), config) as connections:
-        known = zip(connections, record.hosts.items(), strict=True)
-        hosts = {Server(survey.Survey(ssh, name), changes): host for ssh, (name, host) in known}
-
-        def look_again() -> list[Server]:
-            """A survey finds only what is running, so compare it with what was collected."""
-            surveys = survey.on_each(connections, survey.survey_host)
-            for found, host in zip(surveys, hosts.values(), strict=True):
-                if stopped := host.versions.keys() - found.versions.keys() - {"erlang"}:
-                    raise ToolFailed(f"{' and '.join(sorted(stopped))} is not running on {found.name}")
-            return [Server(found, changes) for found in surveys]
-
         try:
-            survey.on_each([*hosts], Server.undo_all)
-            brokers = [server for server, host in hosts.items() if survey.RABBITMQ in host.versions]
-            remove_own_objects(brokers, record.cluster, record.members)
-            what, errors = "every program to run", (ToolFailed, UserInputError)
-            traces = audit(await_match(look_again, bool, what=what, within=seconds(120), every=2, ignore=errors))
+            _undo_run(record, connections, changes)
+            surveys = _await_programs(record, connections)
+            traces = audit([Server(host, changes) for host in surveys])
         except HarnessError as error:
             traces = [str(error)]
         finally:
             for change in changes:
                 say(f"on {change.host}: {change.command}")
-    say(f"the servers of {folder}: " + ("; ".join(traces) or "nothing of a run is left"))
+
+    outcome = "; ".join(traces) or "nothing of a run is left"
+    say(f"the servers of {folder}: {outcome}")
     if not traces:
         get_marker(folder).unlink(missing_ok=True)
     return not traces
+
+
+def _undo_run(record: Collected, connections: Sequence[SshConnection], changes: list[ServerChange]) -> None:
+    """End the faults on every host, and then delete the run's users and virtual hosts."""
+    servers = []
+    brokers = []
+    for ssh, (name, host) in zip(connections, record.hosts.items(), strict=True):
+        server = Server(survey.Survey(ssh, name), changes)
+        servers.append(server)
+        if survey.RABBITMQ in host.versions:
+            brokers.append(server)
+    survey.on_each(servers, Server.undo_all)
+    remove_own_objects(brokers, record.cluster, record.members)
+
+
+def _await_programs(record: Collected, connections: Sequence[SshConnection]) -> list[survey.Survey]:
+    """Wait until every program that was collected runs again, and return the surveys of the hosts."""
+
+    def survey_hosts() -> list[survey.Survey]:
+        surveys = survey.on_each(connections, survey.survey_host)
+        for live, collected in zip(surveys, record.hosts.values(), strict=True):
+            stopped = sorted(collected.versions.keys() - live.versions.keys() - {"erlang"})
+            if stopped:
+                raise ToolFailed(f"{' and '.join(stopped)} is not running on {live.name}")
+        return surveys
+
+    errors = (ToolFailed, UserInputError)
+    return await_match(survey_hosts, bool, what="every program to run", within=seconds(120), every=2, ignore=errors)

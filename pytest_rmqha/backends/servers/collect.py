@@ -24,8 +24,21 @@ from pytest_rmqha.config.deployment.loader import load_deployment
 from pytest_rmqha.errors import ToolFailed, UserInputError
 
 EXPORT = "definitions.json"
-OF_THE_HOST = (host_files.HOSTS, host_files.HOSTNAME, host_files.SYSCTL, *host_files.HAPROXY_VARIABLES)
-IN_BASE = {"crt-base": "crt|crt-list", "ca-base": "ca-file|crl-file|ca-verify-file"}
+HOST_SETTINGS = (host_files.HOSTS, host_files.HOSTNAME, host_files.SYSCTL, *host_files.HAPROXY_VARIABLES)
+"""These files stay in the folder even if no program's settings name them."""
+CERTIFICATE_SETTINGS = (
+    (re.compile(r"(?m)^\s*crt-base\s+(\S+)"), re.compile(r"(?m)^[^#\n]*\s(?:crt|crt-list)\s+(\S+)")),
+    (re.compile(r"(?m)^\s*ca-base\s+(\S+)"), re.compile(r"(?m)^[^#\n]*\s(?:ca-file|crl-file|ca-verify-file)\s+(\S+)")),
+)
+"""Each pair matches a base folder of HAProxy and a path below it: ``crt-base /etc/ssl`` and ``bind :443 crt a.pem``."""
+SERVER_ADDRESS = re.compile(rb"(?m)^\s*server\s+\S+\s+([\d.]+)")
+"""Matches HAProxy's ``server mq1 192.0.2.11``."""
+ROUTE_SOURCE = re.compile(r" src (\S+)")
+"""Matches in ``192.0.2.11 dev eth0 src 192.0.2.21``, which ``ip route get`` prints."""
+VERSION_PART = re.compile(r"\d+")
+"""Matches each number in ``3.13.7+2``."""
+START_TOLERANCE = 2
+"""Seconds by which a file may be newer than its program, because both times are rounded."""
 
 
 @dataclass
@@ -49,17 +62,21 @@ def read_servers(hosts: Sequence[Survey], ssh_config: str) -> CollectedFolder:
     own_addresses = on_each(hosts, lambda host: _find_address(host, brokers))
     addresses = {host.name: address for host, address in zip(hosts, own_addresses, strict=True)}
     reading = CollectedFolder(_build_record(hosts, brokers[0], addresses, ssh_config))
+
     withheld = []
-    for host, read in zip(hosts, on_each(hosts, host_files.read_host_files), strict=True):
-        reading.files |= {f"{host.name}{path}": file for path, file in read.files.items()}
-        reading.unread |= {f"{host.name}{path}" for path in read.unread}
-        withheld += [f"{host.name}{path}" for path in sorted(read.withheld)]
+    for host, fetched in zip(hosts, on_each(hosts, host_files.read_host_files), strict=True):
+        reading.files |= {f"{host.name}{path}": file for path, file in fetched.files.items()}
+        reading.unread |= {f"{host.name}{path}" for path in fetched.unread}
+        withheld += [f"{host.name}{path}" for path in sorted(fetched.withheld)]
     reading.files[overrides.FILE_NAME] = RemoteFile(_format_overrides(hosts, brokers, addresses).encode())
-    reading.files[EXPORT] = RemoteFile(on_each(brokers[:1], _export_definitions)[0])
+    [definitions] = on_each([brokers[0]], _export_definitions)
+    reading.files[EXPORT] = RemoteFile(definitions)
+
     binary = [name for name, file in reading.files.items() if file.content is None]
     _keep_used_files(reading, hosts)
-    notes = [*_describe_substitutes(reading.files, binary, withheld)]
+    notes = list(_describe_substitutes(reading.files, binary, withheld))
     reading.record = reading.record.model_copy(update={"substitutes": notes})
+
     for host in hosts:
         reading.unloaded += _list_unloaded(host, reading.files)
     reading.warnings += reading.unloaded
@@ -70,6 +87,7 @@ def read_servers(hosts: Sequence[Survey], ssh_config: str) -> CollectedFolder:
 
 
 def _build_record(hosts: Sequence[Survey], broker: Survey, addresses: Mapping[str, str], ssh_config: str) -> Collected:
+    """Return the content of ``servers.yaml``. Facts about the whole cluster come from ``broker``."""
     records = {}
     for host in hosts:
         assert host.ssh.access is not None
@@ -93,7 +111,7 @@ def _format_overrides(hosts: Sequence[Survey], brokers: Sequence[Survey], addres
     for host in hosts:
         address = addresses[host.name]
         networks[host.name] = {"address": address, "interface": host.addresses[address]}
-    version_numbers = re.findall(r"\d+", brokers[0].versions[RABBITMQ])
+    version_numbers = VERSION_PART.findall(brokers[0].versions[RABBITMQ])
     is_debian_build = all(broker.has_debian_build for broker in brokers)
     stated = {
         "version": ".".join(version_numbers[:3]),
@@ -107,26 +125,30 @@ def _format_overrides(hosts: Sequence[Survey], brokers: Sequence[Survey], addres
 
 def _find_address(host: Survey, brokers: Sequence[Survey]) -> str:
     """Return the address under which a broker's peer knows it, or from which a balancer reaches the brokers."""
-    resolve = 'getent ahostsv4 "$1" | cut -d" " -f1'
-    peer = next((other for other in brokers if other is not host), host)
+    peers = [broker for broker in brokers if broker is not host]
+    peer = peers[0] if peers else host
     if host.broker:
-        found = peer.ssh.must(resolve, host.node.partition("@")[2]).split()
+        _, _, node_host = host.node.partition("@")
+        preferred = peer.ssh.must('getent ahostsv4 "$1" | cut -d" " -f1', node_host).split()
     else:
-        target = _find_address(peer, brokers)
-        found = re.findall(r" src (\S+)", host.ssh.must('ip -4 route get "$1"', target))
-    if address := next((one for one in (*found, *host.addresses) if one in host.addresses), ""):
-        return address
-    raise ToolFailed(f"{host.ssh}: it has no IPv4 address")
+        route = host.ssh.must('ip -4 route get "$1"', _find_address(peer, brokers))
+        preferred = ROUTE_SOURCE.findall(route)
+
+    for address in preferred:
+        if address in host.addresses:
+            return address
+    if not host.addresses:
+        raise ToolFailed(f"{host.ssh}: it has no IPv4 address")
+    return next(iter(host.addresses))
 
 
 def _list_certificates(text: str) -> Iterator[str]:
     """Yield the files and folders that HAProxy's settings name, which may be relative to a base folder."""
-    for base, keywords in IN_BASE.items():
-        folder = next(iter(re.findall(rf"(?m)^\s*{base}\s+(\S+)", text)), "")
-        yield from (
-            os.path.normpath(PurePosixPath(folder, name))
-            for name in re.findall(rf"(?m)^[^#\n]*\s(?:{keywords})\s+(\S+)", text)
-        )
+    for base_pattern, path_pattern in CERTIFICATE_SETTINGS:
+        base = base_pattern.search(text)
+        folder = base[1] if base else ""
+        for path in path_pattern.findall(text):
+            yield os.path.normpath(PurePosixPath(folder, path))
 
 
 def _export_definitions(host: Survey) -> bytes:
@@ -139,7 +161,7 @@ def _keep_used_files(reading: CollectedFolder, hosts: Sequence[Survey]) -> None:
     """Drop the binary files, and those that the importer does not read."""
     used = {overrides.FILE_NAME, EXPORT}
     for host in hosts:
-        used.update(f"{host.name}{path}" for path in OF_THE_HOST)
+        used.update(f"{host.name}{path}" for path in HOST_SETTINGS)
     with tempfile.TemporaryDirectory() as temporary:
         folder = Path(temporary).resolve()
         _write_files(reading.files, folder)
@@ -173,35 +195,42 @@ def _list_unloaded(host: Survey, files: Mapping[str, RemoteFile]) -> Iterator[st
     """Describe the files that are newer than their program: those in its folder, and those that these name."""
     own = {name.removeprefix(host.name): file for name, file in files.items() if name.startswith(f"{host.name}/")}
     for program, process in host.programs.items():
-        inside = {path for path in own if program in path.split("/")}
-        text = b"\n".join(own[path].content or b"" for path in inside).decode(errors="replace")
+        in_program_folder = {path for path in own if program in path.split("/")}
+        text = b"\n".join(own[path].content or b"" for path in in_program_folder).decode(errors="replace")
         named = {*find_paths(text), *_list_certificates(text)} - {host_files.HOSTS}
-        for path in sorted(inside | (named & own.keys())):
-            is_newer = own[path].changed > process.started + 2
+        for path in sorted(in_program_folder | (named & own.keys())):
+            is_newer = own[path].changed > process.started + START_TOLERANCE
             if is_newer and _is_read_once(program, path, own[path].content or b""):
                 yield f"{host.name}{path} was changed after {program} had started, which may not have loaded it"
 
 
 def _is_read_once(program: str, path: str, content: bytes) -> bool:
-    """A script is read whenever it runs, keepalived watches its track files, and Erlang reloads certificates and keys.
+    """Return whether a change to the file takes effect only when the program starts or reloads.
 
+    A script is read whenever it runs, keepalived watches its track files, and Erlang reloads certificates and keys.
     ``rabbitmq-plugins`` applies the list that it writes.
     """
     if program == KEEPALIVED:
         return path.endswith(".conf")
+    if content.startswith(b"#!") or path.endswith("/enabled_plugins"):
+        return False
     is_pem = substitutes.KEY_REMOVED in content or substitutes.CERTIFICATE.search(content)
-    return not (content.startswith(b"#!") or path.endswith("/enabled_plugins") or (program == RABBITMQ and is_pem))
+    return not (program == RABBITMQ and is_pem)
 
 
 def _list_second_networks(
     brokers: Sequence[Survey], addresses: Mapping[str, str], files: Mapping[str, RemoteFile]
 ) -> Iterator[str]:
-    text = b"\n".join(file.content or b"" for name, file in files.items() if HAPROXY in name.split("/"))
-    used = {found.decode() for found in re.findall(rb"(?m)^\s*server\s+\S+\s+([\d.]+)", text)}
+    """Yield a warning for each broker that HAProxy reaches at another address than its peers do."""
+    haproxy_files = [file for name, file in files.items() if HAPROXY in name.split("/")]
+    text = b"\n".join(file.content or b"" for file in haproxy_files)
+    used_by_haproxy = {address.decode() for address in SERVER_ADDRESS.findall(text)}
     for broker in brokers:
-        for other in sorted(used & broker.addresses.keys() - {addresses[broker.name]}):
-            found = f"HAProxy reaches {broker.name} at {other}, but its peers reach it at {addresses[broker.name]}"
-            yield f"{found}. Brokers on two networks cannot be tested"
+        cluster_address = addresses[broker.name]
+        other_addresses = broker.addresses.keys() - {cluster_address}
+        for address in sorted(used_by_haproxy & other_addresses):
+            problem = f"HAProxy reaches {broker.name} at {address}, but its peers reach it at {cluster_address}"
+            yield f"{problem}. Brokers on two networks cannot be tested"
 
 
 def require_empty(folder: Path) -> None:
@@ -225,23 +254,28 @@ def write_folder(reading: CollectedFolder, folder: Path) -> None:
 
 def _write_files(files: Mapping[str, RemoteFile], folder: Path) -> None:
     for name, file in files.items():
-        if file.content is not None:
-            (path := folder / name).parent.mkdir(parents=True, exist_ok=True)
-            mode = 0o700 if file.is_executable else 0o600
-            with os.fdopen(os.open(path, os.O_WRONLY | os.O_CREAT | os.O_EXCL, mode), "wb") as target:
-                target.write(substitutes.substitute(file.content))
+        if file.content is None:
+            continue
+        path = folder / name
+        path.parent.mkdir(parents=True, exist_ok=True)
+        mode = 0o700 if file.is_executable else 0o600
+        descriptor = os.open(path, os.O_WRONLY | os.O_CREAT | os.O_EXCL, mode)
+        with os.fdopen(descriptor, "wb") as target:
+            target.write(substitutes.substitute(file.content))
 
 
 def list_drift(reading: CollectedFolder, folder: Path) -> Iterator[str]:
     """Yield each difference between the servers and the folder. It quotes no content, which may be secret."""
     known = collected.require_collected(folder)
     yield from _compare_records(known, reading.record)
+
     stored: set[str] = set()
     for host in known.hosts:
         stored.update(str(path.relative_to(folder)) for path in (folder / host).rglob("*") if path.is_file())
     surplus = stored - reading.files.keys()
     for name in sorted(surplus - _find_foreign_files(surplus, reading.unread, folder)):
         yield f"{name}: only in the folder"
+
     for name, file in sorted(reading.files.items()):
         if not (folder / name).is_file():
             yield f"{name}: only on the servers"
@@ -286,7 +320,7 @@ def _find_foreign_files(stored: set[str], unread: set[str], folder: Path) -> set
     An earlier version collected them, or the user has added one that the copy needs.
     """
     foreign = stored & unread
-    pending = [*foreign]
+    pending = list(foreign)
     while pending:
         name = pending.pop()
         host = name.partition("/")[0]

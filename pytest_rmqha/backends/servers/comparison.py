@@ -24,6 +24,7 @@ SECRET_SECTIONS = ("parameters", "global_parameters")
 """Their values, such as the URI of a shovel, may hold passwords."""
 DECLARED_BY_CLIENTS = ("queues", "exchanges", "bindings")
 SESSION_UNITS = ("user@", "getty@", "serial-getty@", "ssh@", "sshd@")
+"""The prefixes of the units that come and go with logins."""
 BAN_LIST = re.compile(r"f2b-|fail2ban|crowdsec|sshguard", re.IGNORECASE)
 """Matches the tables, chains and rules of programs that ban addresses all the time, such as ``-j f2b-sshd``."""
 MAX_RULES_SHOWN = 3
@@ -64,32 +65,43 @@ def _compare_definitions(
     later = index_definitions(after.definitions)
     temporary = {(queue["vhost"], queue["name"]) for queue in (*before.queues, *after.queues) if is_temporary(queue)}
     restore = f"import its entry from {expected.folder / 'definitions.json'} with rabbitmqctl import_definitions"
+
     for key in sorted(earlier.keys() | later.keys()):
         entry = earlier.get(key) or later[key]
-        queue = entry.get("destination") if entry.get("destination_type") == "queue" else key.name
-        is_of_temporary_queue = key.section in ("queues", "bindings") and (key.vhost, queue) in temporary
+        is_of_temporary_queue = _belongs_to_queues(key, entry, temporary)
         if key not in later:
-            text = f"{key} is gone"
-            yield (
-                _expected(f"{text}, as its queue is temporary")
-                if is_of_temporary_queue
-                else ServerDifference(text, restore)
-            )
+            if is_of_temporary_queue:
+                yield _expected(f"{key} is gone, as its queue is temporary")
+            else:
+                yield ServerDifference(f"{key} is gone", restore)
         elif key not in earlier:
-            is_expected = is_of_temporary_queue or (expected.has_clients and key.section in DECLARED_BY_CLIENTS)
-            text = f"{key} is new"
-            yield _expected(text) if is_expected else ServerDifference(text, "delete it, unless you have added it")
+            may_be_from_client = expected.has_clients and key.section in DECLARED_BY_CLIENTS
+            if is_of_temporary_queue or may_be_from_client:
+                yield _expected(f"{key} is new")
+            else:
+                yield ServerDifference(f"{key} is new", "delete it, unless you have added it")
         elif _is_salted_again(key, earlier[key], later[key], expected.boot_files):
             yield _expected(f"{key} has a new hash of the same password, from the definitions that a boot imports")
         elif changes := _describe_changes(key, earlier[key], later[key]):
             yield ServerDifference(f"{key} has changed: {changes}", restore)
 
 
+def _belongs_to_queues(key: Key, entry: Entry, queues: Collection[tuple[str, str]]) -> bool:
+    """Return whether the object is one of these (vhost, name) queues, or a binding to one."""
+    name = entry.get("destination") if entry.get("destination_type") == "queue" else key.name
+    return key.section in ("queues", "bindings") and (key.vhost, name) in queues
+
+
 def _is_salted_again(key: Key, earlier: Entry, later: Entry, boot_files: Sequence[BootFile]) -> bool:
+    """Return whether a user's hash has changed only because a boot imported the same password with a new salt."""
     if key.section != "users" or _list_changed_fields(earlier, later) != ["password_hash"]:
         return False
-    stated = [index_definitions({"users": file.definitions.get("users")}).get(key) for file in boot_files]
-    return any(user and has_password(earlier, user) and has_password(later, user) for user in stated)
+    for file in boot_files:
+        users = index_definitions({"users": file.definitions.get("users")})
+        user = users.get(key)
+        if user and has_password(earlier, user) and has_password(later, user):
+            return True
+    return False
 
 
 def _list_changed_fields(earlier: Entry, later: Entry) -> list[str]:
@@ -102,7 +114,8 @@ def _describe_changes(key: Key, earlier: Entry, later: Entry) -> str:
         if field == "password_hash" or key.section in SECRET_SECTIONS:
             changes.append(f"its {field.removesuffix('_hash')}")
         else:
-            was, now = (json.dumps(entry.get(field), sort_keys=True) for entry in (earlier, later))
+            was = json.dumps(earlier.get(field), sort_keys=True)
+            now = json.dumps(later.get(field), sort_keys=True)
             changes.append(f"{field} was {was} and is {now}")
     return ", ".join(changes)
 
@@ -126,13 +139,14 @@ def _compare_replicas(before: ForeignState, after: ForeignState) -> Iterator[Ser
 
 
 def _compare_messages(before: ForeignState, after: ForeignState) -> Iterator[ServerDifference]:
-    """Without clients, only a TTL or a fault can remove a message."""
+    """Yield the queues that have fewer messages. Without clients, only a TTL or a fault can remove one."""
     counts = {(entry["vhost"], entry["name"]): entry.get("messages") for entry in after.queues}
     for entry in before.queues:
         queue = Queue.from_api(entry)
         was = entry.get("messages", 0)
         now = counts.get((queue.vhost, queue.name), was)  # the definitions show a missing queue
-        if was and (now is None or now < was) and not is_temporary(entry):
+        has_lost_messages = was and (now is None or now < was)
+        if has_lost_messages and not is_temporary(entry):
             left = "no count" if now is None else now
             text = f"the {queue} had {format_count(was, 'message')} and has {left}"
             if queue.limit("message-ttl") < math.inf:
@@ -142,31 +156,44 @@ def _compare_messages(before: ForeignState, after: ForeignState) -> Iterator[Ser
 
 
 def _describe_replicas(replicas: Replicas) -> str:
-    behind = replicas.members - replicas.in_sync
-    text = f"replicas on {', '.join(sorted(replicas.members)) or 'no node'}"
-    return f"{text} (not synchronised: {', '.join(sorted(behind))})" if behind else text
+    members = ", ".join(sorted(replicas.members)) or "no node"
+    behind = sorted(replicas.members - replicas.in_sync)
+    if behind:
+        return f"replicas on {members} (not synchronised: {', '.join(behind)})"
+    return f"replicas on {members}"
 
 
 def _advise_on_replicas(key: Key, queue_type: str, was: Replicas, now: Replicas) -> str:
     queue = shlex.join(["--vhost", key.vhost, key.name])
     if queue_type == "classic":
         return f"check its policy, and run: rabbitmqctl sync_queue {queue}"
-    tool, noun = ("rabbitmq-streams", "replica") if queue_type == "stream" else ("rabbitmq-queues", "member")
-    commands = [f"{tool} add_{noun} {queue} {node}" for node in sorted(was.members - now.members)]
-    commands += [f"{tool} delete_{noun} {queue} {node}" for node in sorted(now.members - was.members)]
-    return f"run: {'; '.join(commands)}" if commands else "restart the broker of the replica that is behind"
+    if queue_type == "stream":
+        add = "rabbitmq-streams add_replica"
+        delete = "rabbitmq-streams delete_replica"
+    else:
+        add = "rabbitmq-queues add_member"
+        delete = "rabbitmq-queues delete_member"
+    commands = [f"{add} {queue} {node}" for node in sorted(was.members - now.members)]
+    commands += [f"{delete} {queue} {node}" for node in sorted(now.members - was.members)]
+    if not commands:
+        return "restart the broker of the replica that is behind"
+    return f"run: {'; '.join(commands)}"
 
 
 def _compare_addresses(
     before: Mapping[str, HostState], after: Mapping[str, HostState], movable: Collection[str]
 ) -> Iterator[ServerDifference]:
-    addresses = {address for state in (*before.values(), *after.values()) for address in state.addresses}
+    addresses: set[str] = set()
+    for state in (*before.values(), *after.values()):
+        addresses |= state.addresses
+
     for address in sorted(addresses):
         was = [host for host, state in before.items() if address in state.addresses]
         now = [host for host, state in after.items() if address in state.addresses]
         if was == now:
             continue
-        earlier, later = (" and ".join(hosts) or "no host" for hosts in (was, now))
+        earlier = " and ".join(was) or "no host"
+        later = " and ".join(now) or "no host"
         text = f"the address {address} was on {earlier} and is on {later}"
         if address in movable and len(now) == 1:
             yield _expected(text)
@@ -179,7 +206,8 @@ def _compare_addresses(
 
 def _compare_haproxy(host: str, before: HostState, after: HostState) -> Iterator[ServerDifference]:
     for name in sorted(before.haproxy.keys() | after.haproxy.keys()):
-        was, now = (state.haproxy[name].current if name in state.haproxy else "absent" for state in (before, after))
+        was = before.haproxy[name].current if name in before.haproxy else "absent"
+        now = after.haproxy[name].current if name in after.haproxy else "absent"
         if was != now:
             text = f"on {host}, HAProxy's {name} was “{was}” and is “{now}”"
             yield ServerDifference(text, f"set “{was}” again over HAProxy's socket")
@@ -189,9 +217,15 @@ def _compare_units(host: str, before: Mapping[str, Unit], after: Mapping[str, Un
     for name in sorted(before.keys() ^ after.keys()):
         if name.startswith(SESSION_UNITS):
             continue
-        event, command = ("no longer runs", "start") if name in before else ("has started", "stop")
-        text = f"on {host}, {name} {event}"
-        if (before.get(name) or after[name]).starts_on_demand:
+        if name in before:
+            unit = before[name]
+            text = f"on {host}, {name} no longer runs"
+            command = "start"
+        else:
+            unit = after[name]
+            text = f"on {host}, {name} has started"
+            command = "stop"
+        if unit.starts_on_demand:
             yield _expected(f"{text}; it runs on demand")
         else:
             yield ServerDifference(text, f"run there: systemctl {command} {shlex.quote(name)}")
@@ -206,12 +240,17 @@ def _compare_firewall(host: str, before: Firewall, after: Firewall) -> Iterator[
         if has_changed:
             yield _expected(f"the firewall of {host} bans other addresses")
         return
+
     removed = _list_only_in(before, after, changed)
     added = _list_only_in(after, before, changed)
-    parts = [f"has lost {format_list(removed, MAX_RULES_SHOWN)}"] if removed else []
+    parts = []
+    if removed:
+        parts.append(f"has lost {format_list(removed, MAX_RULES_SHOWN)}")
     if added:
         parts.append(f"has gained {format_list(added, MAX_RULES_SHOWN)}")
-    text = " and ".join(parts) or f"has another order of rules in {format_list(changed, MAX_RULES_SHOWN)}"
+    if not parts:
+        parts.append(f"has another order of rules in {format_list(changed, MAX_RULES_SHOWN)}")
+    text = " and ".join(parts)
     restore = "add the lost rules and delete the others, and save the result where a boot loads it"
     yield ServerDifference(f"the firewall of {host} {text}", restore)
 

@@ -38,7 +38,11 @@ MAX_SHOWN = 10
 
 @dataclass(frozen=True, kw_only=True)
 class Inspection:
-    """The servers as they were before the run. ``unexplained`` has addresses with their hosts."""
+    """The servers as they were before the run.
+
+    ``router_id`` is the VIP's virtual_router_id. ``unexplained`` lists the addresses that no file accounts for, each as
+    "ADDRESS on HOST".
+    """
 
     policy: FaultPolicy
     load_host: LoadHost
@@ -65,27 +69,25 @@ class Inspection:
 def inspect_servers(
     servers: Mapping[str, Server], load_host: LoadHost, files: Configuration, settings: Settings
 ) -> Inspection:
-    """Raise UserInputError unless the servers, which are keyed by service, are fit for a run."""
+    """Read the servers, which are keyed by service. Raise UserInputError unless they are fit for a run."""
     hosts = list(dict.fromkeys(servers.values()))
     policy = FaultPolicy(settings, files, servers, _find_gateways(hosts, load_host))
-    first = policy.brokers[0].survey
+    first_broker = policy.brokers[0].survey
+
     _require_confirmed_cluster(policy)
-    if traces := list_traces(hosts):
-        remedy = f"wait for the other run, or run: rmqha clean --servers {shlex.quote(str(settings.servers))}"
-        raise UserInputError("servers", format_list(traces, 5), "no trace of another run", remedy)
-    if problems := list(_find_problems(policy)):
-        raise UserInputError("servers", "; ".join(problems), "a healthy stack", f"repair it. {UNCHANGED}")
-    traffic = read_traffic(first.evaluate)
+    _require_no_traces(hosts, settings)
+    _require_healthy_stack(policy)
+    traffic = read_traffic(first_broker.evaluate)
     if not settings.allow_clients:
         _require_no_connections(policy, traffic)
 
     policy.read_hosts(hosts)
-    policy.read_cluster(first.evaluate)
+    policy.read_cluster(first_broker.evaluate)
     _require_known_names(policy)
     state = read_foreign_state(hosts)
-    remedy = f"correct that. {UNCHANGED}"
-    [boot_files] = on_each([[broker.survey for broker in policy.brokers]], read_boot_files, remedy)
+    boot_files = _read_boot_files(policy)
     _require_state_survives_restarts(policy, state, boot_files)
+
     expectations = Expectations(
         folder=settings.servers or Path(),
         movable=_list_movable_addresses(policy),
@@ -107,19 +109,24 @@ def require_no_traffic(inspection: Inspection) -> None:
     """Take a second look at the counters, and raise UserInputError if any has risen."""
     earlier = inspection.traffic
     watch_for(max(0.0, earlier.comparable_at - clock.now()), "traffic of other clients")
-    if active := read_traffic(inspection.policy.brokers[0].survey.evaluate).list_active_since(earlier):
+    later = read_traffic(inspection.policy.brokers[0].survey.evaluate)
+    if active := later.list_active_since(earlier):
         got = f"other clients, which have sent or fetched messages through {format_list(active, MAX_SHOWN)}"
         raise UserInputError("servers", got, "a cluster without other clients", STOP_CLIENTS)
 
 
 def _find_gateways(hosts: Sequence[Server], load_host: LoadHost) -> list[Server]:
     """Return the servers from which an SSH connection of the run arrives: jump hosts, or the run's own machine."""
-    sources = {ssh.peer_address for ssh in (load_host.ssh, *(host.ssh for host in hosts))}
+    sources = {load_host.ssh.peer_address}
+    sources.update(host.ssh.peer_address for host in hosts)
     return [host for host in hosts if not sources.isdisjoint(host.survey.all_addresses)]
 
 
 def _require_confirmed_cluster(policy: FaultPolicy) -> None:
-    """Without a cluster_name, each node reports a name of its own."""
+    """Raise UserInputError if ``--confirm`` names another cluster.
+
+    Any broker's answer counts, because without a cluster_name each node reports a name of its own.
+    """
     settings = policy.settings
     names = [broker.survey.cluster for broker in policy.brokers]
     if settings.confirm is not None and settings.confirm not in names:
@@ -127,26 +134,48 @@ def _require_confirmed_cluster(policy: FaultPolicy) -> None:
         raise UserInputError("--confirm", repr(settings.confirm), f"the name of their cluster, {names[0]!r}", remedy)
 
 
-def _find_problems(policy: FaultPolicy) -> Iterator[str]:
+def _require_no_traces(hosts: Sequence[Server], settings: Settings) -> None:
+    if traces := list_traces(hosts):
+        remedy = f"wait for the other run, or run: rmqha clean --servers {shlex.quote(str(settings.servers))}"
+        raise UserInputError("servers", format_list(traces, 5), "no trace of another run", remedy)
+
+
+def _require_healthy_stack(policy: FaultPolicy) -> None:
+    problems = [*_list_broker_problems(policy), *_list_balancer_problems(policy)]
+    if problems:
+        raise UserInputError("servers", "; ".join(problems), "a healthy stack", f"repair it. {UNCHANGED}")
+
+
+def _list_broker_problems(policy: FaultPolicy) -> Iterator[str]:
     for broker in policy.brokers:
         facts = broker.survey.broker
-        yield from (f"{broker} does not see {node}" for node in facts["members"] if node not in facts["running"])
-        yield from (f"{broker} is partitioned from {node}" for node in facts["partitions"])
+        for node in facts["members"]:
+            if node not in facts["running"]:
+                yield f"{broker} does not see {node}"
+        for node in facts["partitions"]:
+            yield f"{broker} is partitioned from {node}"
         if facts["alarms"]:
             yield f"{broker} sees a resource alarm"
+
+
+def _list_balancer_problems(policy: FaultPolicy) -> Iterator[str]:
     pages = on_each(policy.balancers, lambda host: (host.haproxy.states(), host.haproxy.addresses()))
     for balancer, (states, addresses) in zip(policy.balancers, pages, strict=True):
         for name, address in addresses.items():
             if states.get(name) == "DOWN" and policy.readers[balancer].brokers.include(address):
                 yield f"{balancer} reports {name} as DOWN"
+
     vip = policy.topology.vip
     holders = [str(balancer) for balancer in policy.balancers if vip in balancer.survey.addresses]
     if vip and len(holders) != 1:
-        yield f"the VIP {vip} is held by {' and '.join(holders) or 'no host'}"
+        names = " and ".join(holders) or "no host"
+        yield f"the VIP {vip} is held by {names}"
 
 
 def _require_no_connections(policy: FaultPolicy, traffic: Traffic) -> None:
-    clients = Counter(client for broker in policy.brokers for client in broker.survey.broker["clients"])
+    clients: Counter[str] = Counter()
+    for broker in policy.brokers:
+        clients.update(broker.survey.broker["clients"])
     if clients:
         names = [f"{name} ({count})" for name, count in clients.items()]
         got = f"other clients: {format_list(names, 5)}"
@@ -158,11 +187,20 @@ def _require_no_connections(policy: FaultPolicy, traffic: Traffic) -> None:
 
 
 def _require_known_names(policy: FaultPolicy) -> None:
-    known = sorted({affected.name for affected in policy.list_affected([FaultKind.REBOOT], list(policy.readers))})
+    """Raise UserInputError if ``--also-affect`` names something that not even a reboot of every host would reach."""
+    reached = policy.list_affected([FaultKind.REBOOT], list(policy.readers))
+    known = sorted({affected.name for affected in reached})
     if unknown := sorted(policy.agreed.difference(known)):
         expected = ", ".join(known) or "no name, because the faults reach nothing outside the stack"
         remedy = suggest(unknown[0], known, "copy the names from a run without --confirm")
         raise UserInputError("--also-affect", ", ".join(unknown), expected, f"{remedy}. {UNCHANGED}")
+
+
+def _read_boot_files(policy: FaultPolicy) -> list[BootFile]:
+    surveys = [broker.survey for broker in policy.brokers]
+    # One task reads all brokers. on_each reports its failure in the same way as any other problem on the servers.
+    [boot_files] = on_each([surveys], read_boot_files, f"correct that. {UNCHANGED}")
+    return boot_files
 
 
 def _require_state_survives_restarts(policy: FaultPolicy, state: ForeignState, boot_files: Sequence[BootFile]) -> None:
@@ -173,10 +211,12 @@ def _require_state_survives_restarts(policy: FaultPolicy, state: ForeignState, b
 
 
 def _list_imports(state: ForeignState, boot_files: Sequence[BootFile]) -> Iterator[str]:
+    """Describe what each boot file would change, once for all hosts on which that is the same."""
     hosts: dict[tuple[str, str], list[str]] = {}
     for file in boot_files:
         if contradictions := list(list_contradictions(file, state.definitions)):
-            hosts.setdefault((file.path, format_list(contradictions, MAX_SHOWN, "; ")), []).append(file.host)
+            changes = format_list(contradictions, MAX_SHOWN, "; ")
+            hosts.setdefault((file.path, changes), []).append(file.host)
     for (path, changes), names in hosts.items():
         yield f"{path} is imported at each boot of {', '.join(names)}, and would {changes}. Bring the file up to date"
 
@@ -185,27 +225,30 @@ def _list_lagging_mirrors(state: ForeignState) -> Iterator[str]:
     queues = [describe("queue", queue["vhost"], queue["name"]) for queue in state.queues if will_not_synchronise(queue)]
     if queues:
         remedy = "Empty them, or add ha-sync-mode: automatic to their policy"
-        yield f"the mirrors of {format_list(queues, MAX_SHOWN)} hold messages, and would not synchronise again. {remedy}"
+        names = format_list(queues, MAX_SHOWN)
+        yield f"the mirrors of {names} hold messages, and would not synchronise again. {remedy}"
 
 
 def _list_runtime_states(policy: FaultPolicy) -> Iterator[str]:
     for balancer in policy.balancers:
-        if not policy.list_unagreed([FaultKind.HAPROXY], [balancer]):  # otherwise this HAProxy is never restarted
-            yield from (
-                f"{change}. Undo that, or write it into haproxy.cfg" for change in policy.runtime_states[balancer]
-            )
+        if policy.list_unagreed([FaultKind.HAPROXY], [balancer]):
+            continue  # this HAProxy is never restarted
+        for change in policy.runtime_states[balancer]:
+            yield f"{change}. Undo that, or write it into haproxy.cfg"
 
 
 def _find_router_id(policy: FaultPolicy) -> int | None:
     configurations = [policy.readers[balancer].read_routers() for balancer in policy.balancers]
     ids = sorted({routers.router_id for routers in configurations if routers})
     if len(ids) > 1:
-        got = f"the values {' and '.join(map(str, ids))} of virtual_router_id for the VIP"
+        values = " and ".join(str(router_id) for router_id in ids)
+        got = f"the values {values} of virtual_router_id for the VIP"
         raise UserInputError("servers", got, "one on all balancers", f"correct keepalived.conf. {UNCHANGED}")
     return ids[0] if ids else None
 
 
 def _list_movable_addresses(policy: FaultPolicy) -> set[str]:
+    """Return the addresses that may end up on another host: the VIP, and those that the operator has agreed to."""
     movable = {policy.topology.vip or ""}
     for balancer in policy.balancers:
         if routers := policy.readers[balancer].read_routers():
@@ -218,4 +261,5 @@ def _list_movable_addresses(policy: FaultPolicy) -> set[str]:
 
 def _list_unexplained_addresses(policy: FaultPolicy) -> Iterator[str]:
     for host, reader in policy.readers.items():
-        yield from (f"{address} on {host}" for address in reader.list_unexplained_addresses())
+        for address in reader.list_unexplained_addresses():
+            yield f"{address} on {host}"

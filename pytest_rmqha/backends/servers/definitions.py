@@ -25,6 +25,7 @@ NOUNS = {
     "exchanges": "exchange",
     "bindings": "binding",
 }
+"""The sections that are compared, and what a message calls an object of each."""
 
 
 class Key(NamedTuple):
@@ -65,6 +66,7 @@ def omit_transient_queues(definitions: Definitions) -> Definitions:
     for queue in definitions.get("queues", ()):
         if queue.get("auto_delete") or not queue.get("durable", True):
             transient.add((queue.get("vhost"), queue.get("name")))
+
     lasting = dict(definitions)
     for section, field in (("queues", "name"), ("bindings", "destination")):
         if section in lasting:

@@ -14,31 +14,45 @@ from pytest_rmqha.backends.servers.server import Server
 from pytest_rmqha.errors import ToolFailed
 from pytest_rmqha.vip import match_advertisements
 
-FILTER, LINKS, COUNTER = "rmqha_fault", "rmqha_links", "rmqha_counter"
+# The tables for a ServerFilter, for FirewallLinks, and for counting VRRP advertisements.
+FILTER = "rmqha_fault"
+LINKS = "rmqha_links"
+COUNTER = "rmqha_counter"
+
+# Chain priorities. A fault precedes the host's own firewall; a counter must see only what that has let through.
+BEFORE_FIREWALL = -10
+AFTER_FIREWALL = 1000
+
 DELETE = "nft 'add table inet {table}; delete table inet {table}'"
-CLOSE = "ss -K dst {address} dport = {port} >/dev/null || true"  # the probe decides
+"""Deletes a table. Adding it first makes the command succeed if there is none."""
+CLOSE = "ss -K dst {address} dport = {port} >/dev/null || true"
+"""Closes the connections to a port. The fault's probe decides whether that has worked."""
+PACKET_COUNT = re.compile(r"packets (\d+)")
+"""Matches in ``counter packets 12 bytes 720``."""
+
 Rules = Sequence[tuple[str, str]]
+"""Each rule is a hook ("input" or "output") and its text in the syntax of nftables."""
 
 
 def render_table(table: str, rules: Rules, ssh_port: int) -> str:
-    """Return a command that replaces the table in one transaction. A rule is a hook and a statement."""
-    chains, priority = (
-        [],
-        1000 if table == COUNTER else -10,
-    )  # a counter must see only what the firewall has let through
-    for hook, end in (("input", "dport"), ("output", "sport")):
-        body = "".join(f"{rule}; " for where, rule in rules if where == hook)
-        chains.append(
-            f"chain {hook} {{ type filter hook {hook} priority {priority}; tcp {end} {ssh_port} accept; {body}}}; "
-        )
-    return "nft " + shlex.quote(
-        f"add table inet {table}; delete table inet {table}; table inet {table} {{ {''.join(chains)}}}"
-    )
+    """Return a command that replaces the table in one transaction. Each chain accepts SSH before any other rule."""
+    priority = AFTER_FIREWALL if table == COUNTER else BEFORE_FIREWALL
+    chains = ""
+    for hook, local_port in (("input", "dport"), ("output", "sport")):
+        statements = [f"type filter hook {hook} priority {priority}", f"tcp {local_port} {ssh_port} accept"]
+        statements += [rule for rule_hook, rule in rules if rule_hook == hook]
+        body = "; ".join(statements)
+        chains += f"chain {hook} {{ {body}; }}; "
+    transaction = f"add table inet {table}; delete table inet {table}; table inet {table} {{ {chains}}}"
+    return f"nft {shlex.quote(transaction)}"
 
 
 def _install(server: Server, table: str, rules: Rules) -> None:
+    """Replace the table under an undo timer. Raise ToolFailed unless its rules can be read back."""
     server.inject(table, render_table(table, rules, server.ssh.port), DELETE.format(table=table))
-    if (_list_table(server, table) or "").count(" counter ") != sum(" counter " in rule for _, rule in rules):
+    listing = _list_table(server, table) or ""
+    counting_rules = [rule for _, rule in rules if " counter " in rule]
+    if listing.count(" counter ") != len(counting_rules):
         raise ToolFailed(f"the rules of {table} on {server} could not be read back")
 
 
@@ -48,17 +62,21 @@ def _remove(server: Server, table: str) -> None:
 
 
 def _list_table(server: Server, table: str) -> str | None:
+    """Return nft's listing of the table, or None if it does not exist."""
     output = server.ssh.must('nft list tables && { nft list table inet "$1" 2>/dev/null || true; }', table)
     return output if table in output else None
 
 
 def _count_packets(server: Server, table: str) -> int | None:
-    listed = _list_table(server, table)
-    return None if listed is None else sum(map(int, re.findall(r"packets (\d+)", listed)))
+    listing = _list_table(server, table)
+    if listing is None:
+        return None
+    return sum(int(count) for count in PACKET_COUNT.findall(listing))
 
 
 @contextlib.contextmanager
 def counting_vrrp(server: Server, router: int | None = None) -> Iterator[Callable[[], int]]:
+    """Count the advertisements that reach the server during the block. Yield a function that reads the count."""
     rules = [("input", f'{match} meta iifname != "lo" counter accept') for match in match_advertisements(router)]
     _install(server, COUNTER, rules)
     try:
@@ -69,10 +87,13 @@ def counting_vrrp(server: Server, router: int | None = None) -> Iterator[Callabl
 
 @dataclass(frozen=True)
 class ServerFilter:
+    """Drops packets on one server."""
+
     server: Server
 
     def drop(self, rules: Rules) -> None:
-        if not rules or any(hook not in ("input", "output") for hook, _ in rules) or self.dropped() is not None:
+        has_unknown_hook = any(hook not in ("input", "output") for hook, _ in rules)
+        if not rules or has_unknown_hook or self.dropped() is not None:
             raise ToolFailed(f"expected input or output rules for {self.server}, and no earlier ones")
         _install(self.server, FILTER, [(hook, f"{match} counter drop") for hook, match in rules])
 
@@ -80,6 +101,7 @@ class ServerFilter:
         _remove(self.server, FILTER)
 
     def dropped(self) -> int | None:
+        """Return the number of dropped packets, or None if no rules are installed."""
         return _count_packets(self.server, FILTER)
 
 
@@ -125,10 +147,15 @@ class FirewallLinks:
         return tuple(self._toxics.get(proxy, ()))
 
     def enable(self, name: str, on: bool) -> None:
-        (self._closed.discard if on else self._closed.add)(name)
+        if on:
+            self._closed.discard(name)
+        else:
+            self._closed.add(name)
         self._apply(name)
 
     def close(self, names: Sequence[str]) -> None:
+        """Block these links at the same time, and then close their established connections."""
+
         def disconnect(name: str) -> None:
             path = self.paths[name]
             path.source.change(path.close_command)
@@ -136,6 +163,7 @@ class FirewallLinks:
         self._closed.update(names)
         self._toxics = {name: toxics for name, toxics in self._toxics.items() if name not in names}
         with ThreadPoolExecutor(max_workers=len(names)) as pool:
+            # Each list() waits for its step, so that no broker can reconnect before all rules are in place.
             list(pool.map(self._apply, names))
             list(pool.map(disconnect, names))
 
@@ -158,6 +186,7 @@ class FirewallLinks:
         self.enable(name, True)
 
     def _apply(self, name: str) -> None:
+        """Update the table on the link's source host, which holds the rules of all links that start there."""
         server = self.paths[name].source
         with server.lock:
             rules: list[tuple[str, str]] = []

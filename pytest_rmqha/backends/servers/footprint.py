@@ -14,6 +14,7 @@ from pytest_rmqha.backends.servers.balancing import (
     read_virtual_routers,
 )
 from pytest_rmqha.backends.servers.processes import (
+    SYSTEMD_PID,
     Process,
     Processes,
     Socket,
@@ -34,8 +35,22 @@ from pytest_rmqha.config.source.config_file import find_haproxy_config
 from pytest_rmqha.faults.fault import FaultKind
 
 SYSTEM_PROGRAMS = frozenset(
-    {"sshd", "sshd-session", "chronyd", "ntpd", "dhclient", "dhcpcd", "NetworkManager", "avahi-daemon", "rpcbind"}
-    | {"rpc.statd", "systemd-network", "systemd-resolve", "systemd-timesyn", "epmd"}
+    {
+        "sshd",
+        "sshd-session",
+        "chronyd",
+        "ntpd",
+        "dhclient",
+        "dhcpcd",
+        "NetworkManager",
+        "avahi-daemon",
+        "rpcbind",
+        "rpc.statd",
+        "systemd-network",
+        "systemd-resolve",
+        "systemd-timesyn",
+        "epmd",
+    }
 )
 """A reboot may interrupt these without consent. The kernel cuts each name off after 15 characters."""
 SYSTEM_PROGRAMS_ON_LOOPBACK = frozenset({"exim4", "exim", "master", "sendmail", "rsyslogd", "syslog-ng", "cupsd"})
@@ -43,11 +58,14 @@ SYSTEM_PROGRAMS_ON_LOOPBACK = frozenset({"exim4", "exim", "master", "sendmail", 
 SYSTEM_PORTS = frozenset({22, 111, 4369})
 """systemd may hold the sockets of sshd, rpcbind and epmd."""
 MANAGERS = {"pacemakerd": "pacemaker", "monit": "monit"}
+"""The programs that supervise other services, by the name of their process."""
 BROKER_HELPERS = frozenset({LAUNCHER, "epmd", "erl_child_setup"})
 LONGEST_SCRIPT = 30
 """Seconds after which a child of HAProxy or keepalived no longer counts as one of its checks or notifications."""
 TOOL_NODE = re.compile(r"rabbitmqcli|rabbitmq_?prelaunch|c\d+$|epmd-starter")
 """Matches the short-lived Erlang nodes of RabbitMQ's own tools, such as ``rabbitmqcli-512-rabbit``."""
+UNSAFE_IN_NAME = re.compile(r"[^A-Za-z0-9_.@:-]")
+"""Matches a character that would break a list on a command line, such as a comma or a space."""
 ADDRESSES_SCRIPT = r"""
 ip -4 -o addr show | awk 'seen[$2]++ && !/ dynamic / && / scope global / {sub(/\/.*/, "", $4); print $4}' |
 while read -r address; do
@@ -72,9 +90,9 @@ class Affected:
 Footprint = Mapping[FaultKind, frozenset[Affected]]
 
 
-def _name(kind: str, name: str, description: str) -> Affected:
-    """Make the name fit for a list on a command line."""
-    return Affected(f"{kind}:{re.sub(r'[^A-Za-z0-9_.@:-]', '_', name)}", description)
+def _make_affected(kind: str, name: str, description: str) -> Affected:
+    safe_name = UNSAFE_IN_NAME.sub("_", name)
+    return Affected(f"{kind}:{safe_name}", description)
 
 
 @dataclass(frozen=True)
@@ -96,18 +114,21 @@ class FootprintReader:
     @property
     def has_check_on_brokers(self) -> bool:
         """Whether HAProxy's health page can fail when the brokers do, so that keepalived would give up its VIPs."""
-        haproxy = find_haproxy_config(self.files.members[self.balancer]) if self.balancer else None
+        if not self.balancer:
+            return False
+        haproxy = find_haproxy_config(self.files.members[self.balancer])
         return haproxy is not None and any(section.find_last("monitor", "fail") for section in read_sections(haproxy))
 
     def list_unexplained_addresses(self) -> list[str]:
         """Return the addresses that something unknown has added, such as a cluster manager."""
         routers = self.read_routers()
         explained = {member.address for member in self.files.topology.members}
-        explained |= routers.addresses if routers else set()
+        if routers:
+            explained |= routers.addresses
         return [address for address in self.server.ssh.must(ADDRESSES_SCRIPT).split() if address not in explained]
 
     def read(self) -> Footprint:
-        """Raise ToolFailed if the host cannot be read. A kind of fault that the host cannot have is missing."""
+        """Return what each kind of fault that the host can have would reach. Raise ToolFailed if it cannot be read."""
         processes = read_processes(self.server.ssh)
         listeners = read_listeners(self.server.ssh)
         footprint: dict[FaultKind, frozenset[Affected]] = {}
@@ -118,32 +139,32 @@ class FootprintReader:
             footprint |= self._read_balancer(processes, listeners)
         managers = frozenset(_list_managers(processes))
         footprint = {kind: affected | managers for kind, affected in footprint.items()}
+
+        # A fault of the whole host reaches all of the above, and everything else that runs there.
         on_host = {*self._list_services(processes, listeners), *_list_containers(processes)}
         on_host.update(self._list_manually_started(processes))
         for address in self.list_unexplained_addresses():
             on_host.add(name_address(address, "an address that no file explains"))
-        footprint[FaultKind.HOST] = footprint[FaultKind.REBOOT] = frozenset(on_host.union(*footprint.values()))
+        everything = frozenset(on_host.union(*footprint.values()))
+        footprint[FaultKind.HOST] = everything
+        footprint[FaultKind.REBOOT] = everything
         return footprint
 
     def _read_balancer(self, processes: Processes, listeners: Sequence[Socket]) -> Footprint:
+        """Return what the faults of HAProxy, keepalived and VRRP would reach."""
         haproxy = self.server.haproxy
         files = self.files.members[self.balancer]
         frontends = find_foreign_frontends(haproxy.read_frontends(), files, haproxy.addresses(), self.brokers)
-        with_haproxy = {*map(_name_frontend, frontends), *self._list_in_unit(HAPROXY, processes)}
+        with_haproxy = {_name_frontend(frontend) for frontend in frontends}
+        with_haproxy.update(self._list_in_unit(HAPROXY, processes))
         routers = self.read_routers()
         if routers is None:
             return {FaultKind.HAPROXY: frozenset(with_haproxy)}
 
-        vip = str(self.files.topology.vip)
-        used_ports = {connection.port for connection in read_connections(self.server.ssh, vip)}
-        at_vip = [listener for listener in listeners if listener.address == vip or listener.port in used_ports]
-        with_vip = {*self._list_moving_with_vip(routers), *self._list_services(processes, at_vip)}
-        if self.server.ssh.port in used_ports:  # the run's own sessions may be among them
-            with_vip.add(_name("service", "ssh", "has sessions through the VIP"))
-        for frontend in frontends:
-            if _may_serve_at(vip, frontend, routers, used_ports):
-                with_vip.add(_name_frontend(frontend))
+        with_vip = self._read_vip_footprint(routers, frontends, processes, listeners)
         with_keepalived = with_vip.union(_list_managed(routers), self._list_in_unit(KEEPALIVED, processes))
+
+        # keepalived may react to the loss of HAProxy, or stop with it.
         with_haproxy |= with_vip
         for other in routers.others:
             if other.name in routers.tracking:  # what a script checks cannot be known
@@ -157,6 +178,22 @@ class FootprintReader:
             FaultKind.VRRP: frozenset(with_vip),
         }
 
+    def _read_vip_footprint(
+        self, routers: VirtualRouters, frontends: Sequence[Frontend], processes: Processes, listeners: Sequence[Socket]
+    ) -> set[Affected]:
+        """Return what a move of the VIP would interrupt."""
+        vip = str(self.files.topology.vip)
+        used_ports = {connection.port for connection in read_connections(self.server.ssh, vip)}
+        at_vip = [listener for listener in listeners if listener.address == vip or listener.port in used_ports]
+
+        affected = {*self._list_moving_with_vip(routers), *self._list_services(processes, at_vip)}
+        if self.server.ssh.port in used_ports:  # the run's own sessions may be among them
+            affected.add(_make_affected("service", "ssh", "has sessions through the VIP"))
+        for frontend in frontends:
+            if _may_serve_at(vip, frontend, routers, used_ports):
+                affected.add(_name_frontend(frontend))
+        return affected
+
     def _list_moving_with_vip(self, routers: VirtualRouters) -> Iterator[Affected]:
         for address in routers.own.vips - {self.files.topology.vip}:
             yield name_address(address, f"another address of the VRRP instance {routers.own.name}")
@@ -164,15 +201,20 @@ class FootprintReader:
             if other.name in routers.coupled:
                 yield name_instance(other)
         for virtual_server in routers.virtual_servers:
-            if virtual_server.partition(":")[0] not in routers.addresses - routers.own.vips:
+            address, _, _ = virtual_server.partition(":")
+            stays_in_place = address in routers.addresses - routers.own.vips
+            if not stays_in_place:
                 yield _name_virtual_server(virtual_server)
 
     def _list_erlang_nodes(self) -> Iterator[Affected]:
-        """Other nodes depend on the same epmd, whose port a partition blocks and which may run in the broker's unit."""
+        """Yield the other Erlang nodes on the host.
+
+        They depend on the same epmd, whose port a partition blocks and which may run in the broker's unit.
+        """
         survey = self.server.survey
         for node in survey.broker["erlang_nodes"]:
             if node != survey.node.partition("@")[0] and not TOOL_NODE.match(node):
-                yield _name("erlang", node, "another Erlang node")
+                yield _make_affected("erlang", node, "another Erlang node")
 
     def _list_in_unit(self, program: str, processes: Processes) -> Iterator[Affected]:
         """Yield the other processes of the program's unit, and the units that stop with it."""
@@ -180,11 +222,11 @@ class FootprintReader:
         unit = programs[program].unit
         for process in processes.values():
             if process.unit == unit and not _belongs_to(program, process, processes):
-                yield _name("process", process.name, f"runs in {unit}")
+                yield _make_affected("process", process.name, f"runs in {unit}")
         own_units = {own.unit for own in programs.values()}
         for dependent in list_dependents(self.server.ssh, unit):
             if dependent not in own_units and not dependent.endswith(".target"):
-                yield _name("service", dependent.removesuffix(".service"), f"stops with {unit}")
+                yield _make_affected("service", dependent.removesuffix(".service"), f"stops with {unit}")
 
     def _list_services(self, processes: Processes, listeners: Sequence[Socket]) -> Iterator[Affected]:
         """Yield the owners of these sockets, except the stack's programs and those of the system."""
@@ -192,13 +234,13 @@ class FootprintReader:
         own_units = {survey.programs[program].unit for program in self._list_own_programs()}
         system_ports = SYSTEM_PORTS | {self.server.ssh.port}
         for listener in listeners:
-            owners = [processes[pid] for pid in listener.pids if pid in processes and pid != 1]
+            owners = [processes[pid] for pid in listener.pids if pid in processes and pid != SYSTEMD_PID]
             if owners and owners[0].unit not in own_units and not _is_system_program(owners[0], listener):
-                yield _name("service", _get_service_name(owners[0]), f"listens on port {listener.port}")
-            is_of_systemd = listener.pids == (1,)
+                yield _make_affected("service", _get_service_name(owners[0]), f"listens on port {listener.port}")
+            is_of_systemd = listener.pids == (SYSTEMD_PID,)
             is_of_kernel = not listener.pids and not listener.is_loopback
             if (is_of_systemd or is_of_kernel) and listener.port not in system_ports:
-                yield _name("port", str(listener.port), "a socket of systemd or the kernel")
+                yield _make_affected("port", str(listener.port), "a socket of systemd or the kernel")
 
     def _list_manually_started(self, processes: Processes) -> Iterator[Affected]:
         """Yield the services that would not run again after a reboot. For the stack's own, that is what H2 tests."""
@@ -206,19 +248,24 @@ class FootprintReader:
         running = {process.unit for process in processes.values() if process.unit.endswith(".service")}
         for unit in read_units(self.server.ssh, running - own_units):
             if not (unit.starts_at_boot or unit.starts_on_demand or unit.name.startswith(TIMER)):
-                yield _name("service", unit.name.removesuffix(".service"), "does not start at boot")
+                yield _make_affected("service", unit.name.removesuffix(".service"), "does not start at boot")
 
     def _list_own_programs(self) -> list[str]:
-        programs = [RABBITMQ] if RABBITMQ in self.server.survey.programs else []
+        programs = []
+        if RABBITMQ in self.server.survey.programs:
+            programs.append(RABBITMQ)
         if self.balancer:
-            programs += [HAPROXY, KEEPALIVED] if self.files.topology.vip else [HAPROXY]
+            programs.append(HAPROXY)
+            if self.files.topology.vip:
+                programs.append(KEEPALIVED)
         return programs
 
 
 def _may_serve_at(vip: str, frontend: Frontend, routers: VirtualRouters, used_ports: Collection[int]) -> bool:
     """Return whether clients may reach the frontend through the VIP, so that its move would disconnect them."""
     for host, port in frontend.binds:
-        if host in WILDCARD_HOSTS:  # its clients are taken to use another VIP if there is one, and none is here
+        if host in WILDCARD_HOSTS:
+            # If the host has another VIP and nobody is connected through ours, the clients are taken to use the other.
             if not routers.others or not port.isdecimal() or int(port) in used_ports:
                 return True
         elif host == vip or not is_ipv4(host):  # a name may resolve to the VIP
@@ -227,7 +274,7 @@ def _may_serve_at(vip: str, frontend: Frontend, routers: VirtualRouters, used_po
 
 
 def _belongs_to(program: str, process: Process, processes: Processes) -> bool:
-    """Return whether a process in the program's unit is the program itself, or something that it runs for its own work."""
+    """Return whether a process in the program's unit is the program itself, or one of its helpers."""
     if is_instance(process, program):
         return True
     ancestors = list(list_ancestors(process, processes))
@@ -252,19 +299,19 @@ def _get_service_name(process: Process) -> str:
 
 
 def _list_containers(processes: Processes) -> Iterator[Affected]:
-    """A container listens in a network namespace of its own, which the host's list of sockets does not show."""
+    """Yield the containers and virtual machines, whose sockets the host's own list does not show."""
     for process in processes.values():
         parent = processes.get(process.parent)
         if process.is_in_container and parent is not None and not parent.is_in_container:
-            yield _name("container", process.name, "a container")
+            yield _make_affected("container", process.name, "a container")
         elif process.unit.startswith("machine-qemu"):
-            yield _name("container", process.name, "a virtual machine")
+            yield _make_affected("container", process.name, "a virtual machine")
 
 
 def _list_managers(processes: Processes) -> Iterator[Affected]:
     for process in processes.values():
         if process.name in MANAGERS and not process.is_in_container:
-            yield _name("manager", MANAGERS[process.name], "may react to any fault on its host")
+            yield _make_affected("manager", MANAGERS[process.name], "may react to any fault on its host")
 
 
 def _list_managed(routers: VirtualRouters) -> Iterator[Affected]:
@@ -277,17 +324,19 @@ def _list_managed(routers: VirtualRouters) -> Iterator[Affected]:
 
 
 def name_instance(instance: VrrpInstance) -> Affected:
-    return _name("vrrp", instance.name, f"a VRRP instance with {', '.join(sorted(instance.vips)) or 'no address'}")
+    addresses = ", ".join(sorted(instance.vips)) or "no address"
+    return _make_affected("vrrp", instance.name, f"a VRRP instance with {addresses}")
 
 
 def name_address(address: str, description: str) -> Affected:
-    return _name("address", address, description)
+    return _make_affected("address", address, description)
 
 
 def _name_virtual_server(name: str) -> Affected:
-    return _name("virtual-server", name, "a virtual server of keepalived")
+    return _make_affected("virtual-server", name, "a virtual server of keepalived")
 
 
 def _name_frontend(frontend: Frontend) -> Affected:
     binds = ", ".join(f"{host}:{port}" for host, port in frontend.binds)
-    return _name("frontend", frontend.name, f"an HAProxy frontend on {binds}" if binds else "an HAProxy frontend")
+    description = f"an HAProxy frontend on {binds}" if binds else "an HAProxy frontend"
+    return _make_affected("frontend", frontend.name, description)

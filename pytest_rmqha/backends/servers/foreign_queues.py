@@ -15,6 +15,8 @@ Entry = Mapping[str, Any]
 LONGEST_ABSENCE = 900
 """The seconds for which a fault may keep consumers away: a reboot and the start of the programs, at their limits."""
 LONGEST_RUN = 3600
+"""The seconds that a run is assumed to take at most."""
+MILLISECONDS_PER_SECOND = 1000
 QUEUES = """
 Try = fun(F) -> try F() of L when is_list(L) -> L; _ -> [] catch _:_ -> [] end end,
 Home = fun(Q) -> case amqqueue:get_pid(Q) of {_, Leader} -> Leader; P when is_pid(P) -> node(P); _ -> node() end end,
@@ -39,14 +41,18 @@ ByType = fun
  || Q <- rabbit_amqqueue:list(), {resource, V, queue, N} <- [amqqueue:get_name(Q)],
     string:prefix(V, "PREFIX") =:= nomatch]
 """.replace("PREFIX", VHOST_PREFIX)
-"""Gives the fields of the management API without the lag of its statistics, and needs no user.
+"""Erlang that lists the queues outside the run's virtual hosts, with the field names of the management API.
 
-Only the leader of a quorum queue has its counts.
+Unlike that API, it needs no user and does not lag. ``Info`` asks the queue's ``Home`` node, because only the leader of
+a quorum queue has its counts. ``ByType`` adds the replicas and counts that each type of queue has.
 """
 
 
 def read_foreign_queues(evaluate: Evaluate) -> list[Entry]:
-    """Raise ToolFailed if the replicas of a queue are unknown, because it would then seem to be in no danger."""
+    """Return the queues outside the run's virtual hosts.
+
+    Raise ToolFailed if the replicas of a queue are unknown, because it would then seem to be in no danger.
+    """
     queues = list(query_broker(evaluate, QUEUES))
     for queue in queues:
         if queue["type"] in ("quorum", "stream") and not queue.get("members"):
@@ -57,7 +63,7 @@ def read_foreign_queues(evaluate: Evaluate) -> list[Entry]:
 def is_temporary(entry: Entry) -> bool:
     """Return whether the queue is declared to disappear: with its clients, with its broker, or during a run."""
     queue = Queue.from_api(entry)
-    expires_soon = queue.limit("expires") < LONGEST_RUN * 1000
+    expires_soon = queue.limit("expires") < LONGEST_RUN * MILLISECONDS_PER_SECOND
     return bool(entry.get("exclusive")) or queue.auto_delete or not queue.durable or expires_soon
 
 
@@ -78,23 +84,28 @@ def explain_danger(
     ``limits_deliveries`` says that the release series gives every quorum queue a delivery limit.
     """
     queue = Queue.from_api(entry)
-    if is_in_use and (danger := _explain_limits(queue, entry, limits_deliveries)):
-        return danger
+    if is_in_use:
+        danger = _explain_limits(queue, entry, limits_deliveries)
+        if danger:
+            return danger
     if queue.type == "classic":
         return _explain_classic(queue, entry, nodes, is_in_use)
+
     members = queue.replicas.members
     remaining = queue.replicas.in_sync - set(nodes)
-    if is_in_use and members.intersection(nodes) and 2 * len(remaining) <= len(members):
+    keeps_majority = 2 * len(remaining) > len(members)
+    if is_in_use and members.intersection(nodes) and not keeps_majority:
         return "would have no majority"
     return ""
 
 
 def _explain_limits(queue: Queue, entry: Entry, limits_deliveries: bool) -> str:
     """Return the limit that drops messages while consumers are away, or because they were disconnected."""
-    if queue.limit("expires") < LONGEST_ABSENCE * 1000:
+    if queue.limit("expires") < LONGEST_ABSENCE * MILLISECONDS_PER_SECOND:
         return "expires while its consumers are away"
-    if queue.limit("message-ttl") < LONGEST_ABSENCE * 1000:
-        return f"has a message TTL of {queue.limit('message-ttl') / 1000:g} s"
+    if queue.limit("message-ttl") < LONGEST_ABSENCE * MILLISECONDS_PER_SECOND:
+        ttl = queue.limit("message-ttl") / MILLISECONDS_PER_SECOND
+        return f"has a message TTL of {ttl:g} s"
     if queue.capacity(1) < math.inf:
         return "has a length limit"
     if queue.type != "quorum":
@@ -109,6 +120,7 @@ def _explain_limits(queue: Queue, entry: Entry, limits_deliveries: bool) -> str:
 
 
 def _explain_classic(queue: Queue, entry: Entry, nodes: Collection[str], is_in_use: bool) -> str:
+    """Return how the fault could make a classic queue lose messages, or ""."""
     replicas = queue.replicas
     if replicas.messages == 0 and not is_in_use:
         return ""
@@ -120,9 +132,11 @@ def _explain_classic(queue: Queue, entry: Entry, nodes: Collection[str], is_in_u
         return "has mirrors that do not synchronise by themselves"
     if len(replicas.members) > 1:
         # Mirrors can be promoted without their messages after a second failure, or in a partial partition.
-        return "" if len(nodes) == 1 and replicas.in_sync == replicas.members else "depends on its mirrors"
+        is_safe = len(nodes) == 1 and replicas.in_sync == replicas.members
+        return "" if is_safe else "depends on its mirrors"
     if not queue.durable:
         return "is transient"
     if is_in_use:
         return "may get transient messages"
-    return "" if entry.get("messages_persistent", -1) == replicas.messages else "has transient messages"
+    are_all_persistent = entry.get("messages_persistent", -1) == replicas.messages
+    return "" if are_all_persistent else "has transient messages"

@@ -14,6 +14,7 @@ from pytest_rmqha.backends.servers.server import TIMER, Server
 from pytest_rmqha.backends.servers.survey import HAPROXY, on_each
 
 ADDRESSES = "ip -o addr show scope global | awk '!/ (dynamic|temporary) / {sub(/\\/.*/, \"\", $4); print $4}'"
+"""Prints the host's permanent global addresses, without their prefix lengths."""
 RUNNING_UNITS = "systemctl list-units --plain --no-legend --type=service --state=running"
 NFTABLES = "nft --stateless list ruleset"
 IPTABLES = r"""
@@ -25,9 +26,12 @@ for tool in iptables ip6tables; do
   done
 done
 """
-"""nft does not show the options of iptables' extensions, nor the rules of its legacy variant."""
+"""Prints the rules of every variant of iptables, with the name of the tool in the heading of each table.
+
+nft does not show the options of iptables' extensions, nor the rules of its legacy variant.
+"""
 NOT_COMPARED_TABLE = re.compile(r"table \w+ (?:rmqha_\w+|keepalived)$")
-"""The run's own tables are traces, and that of keepalived follows the VIP."""
+"""Matches ``table inet rmqha_links``. The audit covers the run's own tables, and keepalived's follows the VIP."""
 IPTABLES_COUNTERS = re.compile(r" \[\d+:\d+\]$")
 """Matches in ``:INPUT DROP [12:720]``."""
 Firewall = Mapping[str, Sequence[str]]
@@ -36,6 +40,8 @@ Firewall = Mapping[str, Sequence[str]]
 
 @dataclass(frozen=True, kw_only=True)
 class HostState:
+    """The addresses, running units, firewall rules and administrative HAProxy states of one host."""
+
     addresses: frozenset[str]
     units: Mapping[str, Unit]
     firewall: Firewall
@@ -44,7 +50,7 @@ class HostState:
 
 @dataclass(frozen=True)
 class ForeignState:
-    """It holds password hashes, so it is never saved. ``hosts`` are keyed by name."""
+    """The state of the cluster, and of its ``hosts`` by name. It holds password hashes, so it is never saved."""
 
     definitions: Definitions
     queues: Sequence[Entry]
@@ -52,9 +58,10 @@ class ForeignState:
 
 
 def read_foreign_state(servers: Sequence[Server]) -> ForeignState:
-    """Raise UserInputError or ToolFailed if any part cannot be read."""
+    """Return the current state. Raise UserInputError or ToolFailed if any part cannot be read."""
     broker = next(server.survey for server in servers if server.survey.broker)
-    hosts = dict(zip(map(str, servers), on_each(servers, _read_host), strict=True))
+    states = on_each(servers, _read_host)
+    hosts = {str(server): state for server, state in zip(servers, states, strict=True)}
     return ForeignState(export_definitions(broker.ssh), read_foreign_queues(broker.evaluate), hosts)
 
 
@@ -71,13 +78,16 @@ def _read_host(server: Server) -> HostState:
 
 
 def parse_nftables(ruleset: str) -> dict[str, list[str]]:
+    """Return the lines of each chain or set in the output of ``NFTABLES``."""
     chains: dict[str, list[str]] = {}
-    table = chain = ""
+    table = ""
+    chain = ""
     for line in ruleset.splitlines():
         text = line.strip()
         if line.startswith("table "):
-            table, chain = text.partition(" {")[0], ""
-        elif not line.startswith("\t\t") and " {" in text:
+            table = text.partition(" {")[0]
+            chain = ""
+        elif not line.startswith("\t\t") and " {" in text:  # rules are indented twice, and headings once
             chain = text.partition(" {")[0]
         elif text not in ("", "}") and not text.startswith("#") and not NOT_COMPARED_TABLE.match(table):
             chains.setdefault(f"{table} {chain}".strip(), []).append(text)
@@ -85,19 +95,22 @@ def parse_nftables(ruleset: str) -> dict[str, list[str]]:
 
 
 def _only_accepts(lines: Sequence[str]) -> bool:
-    """An empty base chain that accepts everything appears as soon as a program has used iptables."""
+    """Return whether this is an empty base chain that accepts everything. One appears with any use of iptables."""
     return len(lines) == 1 and lines[0].startswith("type ") and lines[0].endswith("policy accept;")
 
 
 def parse_iptables(saved: str) -> dict[str, list[str]]:
+    """Return the rules of each chain in the output of ``IPTABLES``."""
     chains: dict[str, list[str]] = {}
     table = ""
     for line in saved.splitlines():
         text = IPTABLES_COUNTERS.sub("", line)
-        if text.startswith("*"):
+        if text.startswith("*"):  # *iptables-save filter
             table = text.removeprefix("*")
-        elif text.startswith("-A "):
-            chains.setdefault(f"{table} {text.split()[1]}", []).append(text)
-        elif text.startswith(":") and text.endswith(" DROP"):
-            chains.setdefault(f"{table} {text[1:].split()[0]}", []).append("policy DROP")
+        elif text.startswith("-A "):  # -A INPUT -j DROP
+            chain = text.split()[1]
+            chains.setdefault(f"{table} {chain}", []).append(text)
+        elif text.startswith(":") and text.endswith(" DROP"):  # :INPUT DROP
+            chain = text.removeprefix(":").split()[0]
+            chains.setdefault(f"{table} {chain}", []).append("policy DROP")
     return chains

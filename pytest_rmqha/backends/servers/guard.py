@@ -7,12 +7,15 @@ from collections.abc import Callable, Sequence
 from pytest_rmqha.backends.common.accounts import ADMIN
 from pytest_rmqha.backends.servers.consent import Inspection
 from pytest_rmqha.backends.servers.own_objects import is_own_user
+from pytest_rmqha.backends.servers.server import Server
 from pytest_rmqha.backends.servers.services import ServerServices
 from pytest_rmqha.backends.servers.traffic import read_traffic
 from pytest_rmqha.checkers.notes import format_list
 from pytest_rmqha.cluster import Cluster, Node
 from pytest_rmqha.errors import FaultWithheld, NoVerdict, ToolFailed, UserInputError
-from pytest_rmqha.faults.fault import Fault
+from pytest_rmqha.faults.fault import Fault, FaultKind
+
+CONNECTIONS_TIMEOUT = 15
 
 
 class ServerGuard:
@@ -32,29 +35,43 @@ class ServerGuard:
             raise FaultWithheld(f"not injected: “{fault}”, because {refusal}")
 
     def explain_refusal(self, fault: Fault, active: Sequence[Fault] = ()) -> str:
-        """Raise NoVerdict if the fault's targets or their state are unknown, or if other clients have arrived."""
+        """Return why the fault may not be injected in addition to the ``active`` ones, or "".
+
+        Raise NoVerdict if the fault's targets or their state are unknown, or if other clients have arrived.
+        """
         servers = self._policy.servers
         if not fault.targets or not set(fault.targets) <= servers.keys():
             raise NoVerdict(f"“{fault}” was not injected: on servers, a fault must name the members that it strikes")
-        faults = (fault, *active)
-        hosts = list(dict.fromkeys(servers[target] for each in faults for target in each.targets))
-        kinds = {kind for each in faults for kind in each.kinds}
+
+        targets = list(fault.targets)
+        kinds = set(fault.kinds)
+        for active_fault in active:
+            targets.extend(active_fault.targets)
+            kinds.update(active_fault.kinds)
+        hosts = list(dict.fromkeys(servers[target] for target in targets))
+
         if not active:  # during a fault, the answers may hang or be wrong, so the last ones count
-            node = self._cluster.any_answering()
-            if not self._policy.settings.allow_clients:
-                self._require_no_clients(node)
-            self._policy.read_cluster(node.evaluate)
-            try:
-                self._policy.read_hosts(self._policy.list_reached_hosts(kinds, hosts))
-            except UserInputError as error:
-                cause = " ".join(str(error.got).split())
-                raise NoVerdict(f"“{fault}” was not injected, because its footprint is unknown: {cause}") from None
+            self._read_servers(fault, kinds, hosts)
         return self._policy.explain_refusal(kinds, hosts)
 
+    def _read_servers(self, fault: Fault, kinds: set[FaultKind], hosts: Sequence[Server]) -> None:
+        """Update what the policy knows about the cluster, and about the hosts that the fault reaches."""
+        node = self._cluster.any_answering()
+        if not self._policy.settings.allow_clients:
+            self._require_no_clients(node)
+        self._policy.read_cluster(node.evaluate)
+        try:
+            self._policy.read_hosts(self._policy.list_reached_hosts(kinds, hosts))
+        except UserInputError as error:
+            cause = " ".join(str(error.got).split())
+            raise NoVerdict(f"“{fault}” was not injected, because its footprint is unknown: {cause}") from None
+
     def _require_no_clients(self, node: Node) -> None:
-        users = {str(connection.get("user", ADMIN)) for connection in node.api.get("connections", 15)}
+        connections = node.api.get("connections", CONNECTIONS_TIMEOUT)
+        users = {str(connection.get("user", ADMIN)) for connection in connections}
         earlier = self._traffic
         self._traffic = read_traffic(node.evaluate)
+
         signs = [f"the user {user} is connected" for user in sorted(users) if not is_own_user(user)]
         signs += [f"{subject} has had traffic" for subject in self._traffic.list_active_since(earlier)]
         if self._traffic.blind_nodes:
@@ -66,8 +83,10 @@ class ServerGuard:
     def after_scenario(self) -> None:
         """Raise ToolFailed if a fault has ended without a heal: its timer or an operator ended it early."""
         armed = [server for server in self._policy.readers if server.armed]
-        early = [f"{key} on {server}" for server in armed for key in sorted(server.armed)]
+        unhealed = []
+        for server in armed:
+            unhealed += [f"{key} on {server}" for key in sorted(server.armed)]
         for server in armed:
             server.undo_all()
-        if early:
-            raise ToolFailed(f"the fault of {', '.join(early)} ended before the scenario healed it")
+        if unhealed:
+            raise ToolFailed(f"the fault of {', '.join(unhealed)} ended before the scenario healed it")

@@ -14,11 +14,13 @@ from pytest_rmqha.backends.servers.processes import SOCKET_OWNER, read_processes
 from pytest_rmqha.backends.servers.survey import HAPROXY, Survey
 from pytest_rmqha.errors import ToolFailed
 
-REQUEST_SCRIPT = r"""
+PERL_CLIENT = r'$s = IO::Socket::UNIX->new(shift) or exit 1; print $s shift, "\n"; shutdown $s, 1; print <$s>'
+REQUEST_SCRIPT = f"""
 if command -v socat >/dev/null; then echo "$2" | socat -t 5 - "UNIX-CONNECT:$1"
-else perl -MIO::Socket::UNIX -e '$s = IO::Socket::UNIX->new(shift) or exit 1; print $s shift, "\n"; shutdown $s, 1; print <$s>' "$1" "$2"
+else perl -MIO::Socket::UNIX -e '{PERL_CLIENT}' "$1" "$2"
 fi
 """
+"""Sends the command ``$2`` to the Unix socket ``$1`` with socat or Perl, and prints the answer."""
 TEMPORARY_SUFFIX = re.compile(r"\.\d+\.tmp$")
 """HAProxy binds ``admin.sock.512.tmp`` and then renames it. The kernel keeps the first name."""
 # The bits of srv_admin_state and srv_agent_state (HAProxy management guide, "show servers state").
@@ -73,6 +75,7 @@ class StatisticsSocket:
 
     def _request(self, path: str, command: str, first_column: str) -> str:
         """Return the answer from its header on."""
+        # The master process passes a command that begins with @1 to its worker.
         request = f"@1 {command}; quit" if "master" in path else command
         result = self.host.ssh.run("sh", "-c", REQUEST_SCRIPT, "sh", path, request, within=1.5)
         _, header, rest = result.out.partition(f"# {first_column}")
@@ -82,7 +85,7 @@ class StatisticsSocket:
 
     @cached_property
     def _path(self) -> str:
-        """Find a socket of the stack's own HAProxy. Only one with an operator's level reports the servers' addresses."""
+        """Find a socket of the stack's HAProxy, preferably one whose level is high enough to report addresses."""
         answering = []
         for path in self._list_sockets():
             try:
@@ -98,12 +101,15 @@ class StatisticsSocket:
         return answering[0]
 
     def _list_sockets(self) -> list[str]:
+        """Return the Unix sockets on which HAProxy's unit listens, the master's last."""
         unit = self.host.programs[HAPROXY].unit
         own_pids = {pid for pid, process in read_processes(self.host.ssh).items() if process.unit == unit}
         paths = set()
         for line in self.host.ssh.must("ss -Hxlp").splitlines():
+            # u_str LISTEN 0 4096 /run/haproxy/admin.sock.512.tmp 20480 * 0 users:(("haproxy",pid=512,fd=7))
             path = line.split()[4]
-            if path.startswith("/") and own_pids.intersection(map(int, SOCKET_OWNER.findall(line))):
+            owners = {int(pid) for pid in SOCKET_OWNER.findall(line)}
+            if path.startswith("/") and owners & own_pids:
                 paths.add(TEMPORARY_SUFFIX.sub("", path))
         return sorted(paths, key=lambda path: ("master" in path, path))
 

@@ -6,7 +6,8 @@ import base64
 import itertools
 import os
 import re
-from collections.abc import Collection, Iterable, Iterator, Sequence
+import stat
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path, PurePosixPath
 
@@ -16,10 +17,14 @@ from pytest_rmqha.backends.servers.survey import HAPROXY, KEEPALIVED, RABBITMQ, 
 from pytest_rmqha.config.source.config_file import BROKER_TARGETS, DROP_INS, ConfigFile
 from pytest_rmqha.errors import ToolFailed
 
-HOSTS, HOSTNAME, SYSCTL = "/etc/hosts", "/etc/hostname", "/etc/sysctl.conf"
+HOSTS = "/etc/hosts"
+HOSTNAME = "/etc/hostname"
+SYSCTL = "/etc/sysctl.conf"
 HAPROXY_VARIABLES = ("/etc/default/haproxy", "/etc/sysconfig/haproxy")
 MAIN_FILES = {HAPROXY: "/etc/haproxy/haproxy.cfg", KEEPALIVED: "/etc/keepalived/keepalived.conf"}
-MAX_FILES, MAX_ROUNDS = 500, 12
+MAX_FILES = 500
+MAX_ROUNDS = 12
+
 READ_SCRIPT = r"""
 export REDACT="$1" COOKIE_FILE=$(echo ~rabbitmq/.erlang.cookie); shift
 find -L "$@" -maxdepth 0 -type f -size -2048k -exec sh -c '
@@ -33,9 +38,10 @@ find -L "$@" -maxdepth 0 -type f -size -2048k -exec sh -c '
     echo "$(printf %s "$file" | base64 -w0) $(stat -Lc %a "$file") $changed $text"
   done' sh {} + 2>/dev/null; true
 """
-"""Prints each file's path, mode, time and redacted text. A binary file may be a key store, so it stays on its server.
+"""Prints a line for each file: its path in Base64, its mode, its time, and "+" with its redacted text in Base64.
 
-The time is that of the inode or of its link, because a file that was moved into place keeps its modification time.
+A binary file may be a key store, so it stays on its server and has "-" for its text. The time is that of the inode or
+of its link, because a file that was moved into place keeps its modification time.
 """
 LIST_SCRIPT = r"""
 IFS=
@@ -64,20 +70,22 @@ for file; do
   fi
 done 2>/dev/null; true
 """
-"""Prints the files that are executable scripts or libraries of shell functions. A file that only sets variables is neither."""
-OF_THE_SYSTEM = re.compile(
+"""Prints the executable scripts and the libraries of shell functions. A file that only sets variables is neither."""
+SYSTEM_PATH = re.compile(
     r"/(?:proc|sys|dev|s?bin|lib\w*|usr/(?:s?bin|lib\w*|include|share/(?:info|man|doc))|etc/(?:init|rc)\.d"
     r"|var/(?:log|lib/rabbitmq|lib/haproxy))(?:/.*)?|/etc/(?:ssl|pki)(?:/(?:tls/)?(?:certs|private))?"
 )
-"""``/usr/bin/curl``, a log, or a folder with all of the host's keys. These are neither read nor listed."""
+"""Matches ``/usr/bin/curl``, a log, or a folder with all of the host's keys. These are neither read nor listed."""
 NEVER_READ = re.compile(r"/(?:run|var/run|tmp|root)/.*|/etc/(?:g?shadow|ssh|sudoers).*")
-"""``/root/.my.cnf``. These stay even if a setting names them."""
+"""Matches ``/root/.my.cnf``. These stay even if a setting names them."""
 HOOK = re.compile(r"/etc/(?:keepalived|haproxy)/[^/]+/.+")
-"""``/etc/keepalived/notify.d/10-log``, which a script may run by naming only its folder."""
+"""Matches ``/etc/keepalived/notify.d/10-log``, which a script may run by naming only its folder."""
 
 
 @dataclass(frozen=True)
 class RemoteFile:
+    """A file from a host. ``content`` is None if it is binary, and ``changed`` is a Unix time by the host's clock."""
+
     content: bytes | None
     is_executable: bool = False
     changed: int = 0
@@ -87,8 +95,8 @@ class RemoteFile:
 class FetchedFiles:
     """The files that were read, by path.
 
-    ``withheld`` are the files that a script or a setting mentions, but that are not the stack's. ``unread`` also has the
-    other files in the folders that they mention, and those that a data file mentions.
+    ``withheld`` are the files that a script or a setting mentions, but that are not the stack's. ``unread`` also has
+    the other files in the folders that they mention, and those that a data file mentions.
     """
 
     files: dict[str, RemoteFile] = field(default_factory=dict)
@@ -98,14 +106,15 @@ class FetchedFiles:
 
 def read_host_files(host: Survey) -> FetchedFiles:
     """Read the settings of the host's programs, running or not, and what these name."""
-    reader = _FileFetcher(host)
-    result = reader.read()
+    fetcher = _FileFetcher(host)
+    result = fetcher.read()
     for program, main in MAIN_FILES.items():  # the copy starts each program with its standard file
-        parts = [result.files[path] for path in reader.settings.get(program, ()) if path in result.files]
+        parts = [result.files[path] for path in fetcher.settings.get(program, ()) if path in result.files]
         started_with = _list_started_with(host, program)
         if parts and started_with and not started_with[0].startswith(main):
             content = b"\n".join(part.content or b"" for part in parts)
             result.files[main] = RemoteFile(content, changed=max(part.changed for part in parts))
+
     result.files[HOSTNAME] = RemoteFile(f"{host.hostname}\n".encode())
     if HAPROXY in host.programs:
         value = int(host.ssh.must("cat /proc/sys/net/ipv4/ip_nonlocal_bind"))
@@ -128,7 +137,10 @@ def _list_started_with(host: Survey, program: str) -> list[str]:
 
 
 class _FileFetcher:
-    """Reads in rounds, until the files name no further one. ``settings`` has the files that each program starts with."""
+    """Reads a host's files in rounds, until they name no further one.
+
+    ``settings`` has the files that each program starts with.
+    """
 
     def __init__(self, host: Survey) -> None:
         self.host = host
@@ -144,21 +156,31 @@ class _FileFetcher:
         wanted = self._list_first_files()
         for _ in range(MAX_ROUNDS):
             self._fetch(wanted)
-            known_scripts = len(self._scripts)
+            script_count = len(self._scripts)
             named = self._find_named()
-            mentioned = self._list(named.mentioned)
-            candidates = [path for path in mentioned if path in named.mentioned or HOOK.fullmatch(path)]
-            self._scripts.update(self._list(named.scripts), self._select_scripts(candidates))
-            needed = {*named.settings, *self._list(named.data), *self._scripts}
+            mentioned_files = self._expand(named.mentioned)
+            self._add_scripts(named, mentioned_files)
+
+            needed = {*named.settings, *self._expand(named.data), *self._scripts}
             wanted = {path for path in needed - self._requested if not NEVER_READ.fullmatch(path)}
-            if not wanted and len(self._scripts) == known_scripts:
-                withheld = (needed | named.mentioned.intersection(mentioned)) - self._files.keys()
-                unread = {*mentioned, *withheld, *self._list_mentioned_in_data(named)} - self._files.keys()
-                return FetchedFiles(self._files, withheld, unread)
+            if not wanted and len(self._scripts) == script_count:
+                return self._build_result(named, needed, mentioned_files)
         raise ToolFailed(f"{self.host.ssh}: the programs' files name each other more than {MAX_ROUNDS} levels deep")
 
+    def _add_scripts(self, named: Named, mentioned_files: Sequence[str]) -> None:
+        """Record the files that are named as scripts, and the mentioned files that turn out to be scripts."""
+        candidates = [path for path in mentioned_files if path in named.mentioned or HOOK.fullmatch(path)]
+        self._scripts.update(self._expand(named.scripts))
+        self._scripts.update(self._select_scripts(candidates))
+
+    def _build_result(self, named: Named, needed: set[str], mentioned_files: Sequence[str]) -> FetchedFiles:
+        mentioned_by_name = named.mentioned.intersection(mentioned_files)
+        withheld = (needed | mentioned_by_name) - self._files.keys()
+        unread = {*mentioned_files, *withheld, *self._list_mentioned_in_data(named)} - self._files.keys()
+        return FetchedFiles(self._files, withheld, unread)
+
     def _list_first_files(self) -> set[str]:
-        """Return the files that the programs read at startup, without included files, and record their settings files."""
+        """Return the files that the programs read at startup, without included files, and fill ``settings``."""
         programs = {*self.host.programs, *self.host.stopped}
         paths = {HOSTS}
         if RABBITMQ in programs:
@@ -172,66 +194,79 @@ class _FileFetcher:
                 self.settings[HAPROXY] += [path, *self._list_standard(f"{path}/*.cfg")]
             paths.update(HAPROXY_VARIABLES, self._list_standard(DROP_INS["balancer"]))
         if KEEPALIVED in programs:
-            self.settings[KEEPALIVED] = _list_started_with(self.host, KEEPALIVED)[-1:] or [MAIN_FILES[KEEPALIVED]]
+            started_with = _list_started_with(self.host, KEEPALIVED)
+            main = started_with[-1] if started_with else MAIN_FILES[KEEPALIVED]  # the last option wins
+            self.settings[KEEPALIVED] = [main]
         return paths.union(*self.settings.values())
 
     def _find_named(self) -> Named:
         """Return what the settings and scripts name. The patterns of further settings are resolved to files."""
         texts = {path: _to_config_file(path, file) for path, file in self._files.items() if file.content is not None}
 
-        def select(paths: Iterable[str]) -> list[ConfigFile]:
-            return [texts[path] for path in dict.fromkeys(paths) if path in texts]
-
-        broker_settings = select([*self.settings.get(RABBITMQ, ()), *sorted(self._included[RABBITMQ])])
-        by_program = {
-            RABBITMQ: named_files.find_broker_files(broker_settings),
-            HAPROXY: named_files.find_haproxy_files(select(self.settings.get(HAPROXY, ())), texts),
-        }
-        for main in select(self.settings.get(KEEPALIVED, ())):
-            included = select(sorted(self._included[KEEPALIVED]))
-            by_program[KEEPALIVED] = named_files.find_keepalived_files(main, included, self.host.name)
+        by_program = self._find_named_in_settings(texts)
         named = Named()
         for program in self._included.keys() & by_program.keys():
-            self._included[program].update(self._list(by_program[program].settings))
+            self._included[program].update(self._expand(by_program[program].settings))
             named.settings |= self._included[program]
-        parts = [*by_program.values()]
-        for script in select(self._scripts):
-            folder = PurePosixPath(script.target).parent
-            places = {f"{folder}/*", f"{folder}/.[!.]*", *named_files.find_script_files(script, ()).mentioned}
-            parts.append(named_files.find_script_files(script, self._list(places)))
+
+        parts = list(by_program.values())
+        parts += [self._find_named_in_script(script) for script in _select(texts, self._scripts)]
         for part in parts:
             named.data |= part.data
             named.scripts |= part.scripts
             named.mentioned |= part.mentioned
         return named
 
+    def _find_named_in_settings(self, texts: Mapping[str, ConfigFile]) -> dict[str, Named]:
+        """Return what the settings of each program name."""
+        broker_paths = [*self.settings.get(RABBITMQ, ()), *sorted(self._included[RABBITMQ])]
+        haproxy_paths = self.settings.get(HAPROXY, ())
+        by_program = {
+            RABBITMQ: named_files.find_broker_files(_select(texts, broker_paths)),
+            HAPROXY: named_files.find_haproxy_files(_select(texts, haproxy_paths), texts),
+        }
+        for main in _select(texts, self.settings.get(KEEPALIVED, ())):
+            included = _select(texts, sorted(self._included[KEEPALIVED]))
+            by_program[KEEPALIVED] = named_files.find_keepalived_files(main, included, self.host.name)
+        return by_program
+
+    def _find_named_in_script(self, script: ConfigFile) -> Named:
+        """Return what a script names. A bare name counts for a file in its own folder, or in one that it mentions."""
+        folder = PurePosixPath(script.target).parent
+        mentioned = named_files.find_script_files(script, ()).mentioned
+        neighbours = self._expand({f"{folder}/*", f"{folder}/.[!.]*", *mentioned})
+        return named_files.find_script_files(script, neighbours)
+
     def _list_mentioned_in_data(self, named: Named) -> list[str]:
         """Return the files that a data file mentions, such as an error page. Earlier versions collected them."""
         paths: set[str] = set()
-        for path in self._list(named.data):
-            if (file := self._files.get(path)) and file.content:
+        for path in self._expand(named.data):
+            file = self._files.get(path)
+            if file and file.content:
                 paths |= named_files.find_paths(file.content.decode(errors="replace"))
-        return self._list(paths)
+        return self._expand(paths)
 
     def _list_standard(self, pattern: str) -> list[str]:
         return sorted(self.host.ssh.must(LIST_SCRIPT, pattern).splitlines())
 
-    def _list(self, patterns: Collection[str]) -> list[str]:
+    def _expand(self, patterns: Collection[str]) -> list[str]:
         """Return the files on the host that these paths, patterns and folders stand for."""
-        absolute = frozenset(os.path.normpath(path) for path in patterns if path.startswith("/") and path.isprintable())
-        wanted = frozenset(path for path in absolute if not OF_THE_SYSTEM.fullmatch(path))
+        absolute = frozenset(os.path.normpath(path) for path in patterns if _is_plain_absolute(path))
+        wanted = frozenset(path for path in absolute if not SYSTEM_PATH.fullmatch(path))
         if wanted and wanted not in self._listings:
             lines = "".join(f"{path}\n" for path in sorted(wanted))
             result = self.host.ssh.run("sh", "-c", LIST_SCRIPT, "sh", stdin=lines.encode(), within=120)
             listed = result.require(f"{self.host.ssh}: listing the programs' files").splitlines()
-            self._listings[wanted] = [path for path in listed if path.startswith("/") and path.isprintable()]
-        return [path for path in self._listings.get(wanted, ()) if not OF_THE_SYSTEM.fullmatch(path)]
+            self._listings[wanted] = [path for path in listed if _is_plain_absolute(path)]
+        return [path for path in self._listings.get(wanted, ()) if not SYSTEM_PATH.fullmatch(path)]
 
     def _select_scripts(self, paths: Collection[str]) -> list[str]:
         """Return the scripts among the files that have not been examined yet."""
-        candidates = sorted(path for path in {*paths} - self._examined if not NEVER_READ.fullmatch(path))
+        candidates = sorted(path for path in set(paths) - self._examined if not NEVER_READ.fullmatch(path))
         self._examined.update(candidates)
-        return self.host.ssh.must(SCRIPTS_SCRIPT, *candidates).splitlines() if candidates else []
+        if not candidates:
+            return []
+        return self.host.ssh.must(SCRIPTS_SCRIPT, *candidates).splitlines()
 
     def _fetch(self, paths: Collection[str]) -> None:
         self._requested.update(paths)
@@ -240,6 +275,15 @@ class _FileFetcher:
         if paths:
             output = self.host.ssh.must(READ_SCRIPT, substitutes.REDACT, *sorted(paths), within=120)
             self._files.update(_parse_files(self.host, output.splitlines()))
+
+
+def _is_plain_absolute(path: str) -> bool:
+    return path.startswith("/") and path.isprintable()
+
+
+def _select(texts: Mapping[str, ConfigFile], paths: Iterable[str]) -> list[ConfigFile]:
+    """Return the files at these paths that have been read, each once."""
+    return [texts[path] for path in dict.fromkeys(paths) if path in texts]
 
 
 def _to_config_file(path: str, file: RemoteFile) -> ConfigFile:
@@ -256,9 +300,10 @@ def _parse_files(host: Survey, lines: Sequence[str]) -> Iterator[tuple[str, Remo
             name, mode, changed, text = line.split()
             path = base64.b64decode(name, validate=True).decode()
             content = None if text == "-" else base64.b64decode(text[1:], validate=True)
-            file = RemoteFile(content, bool(int(mode, 8) & 0o100), int(changed))
+            is_executable = bool(int(mode, 8) & stat.S_IXUSR)
+            file = RemoteFile(content, is_executable, int(changed))
         except ValueError:
             raise ToolFailed(f"{host.ssh}: it listed a file whose name or content cannot be read") from None
-        if not path.startswith("/") or not path.isprintable() or ".." in PurePosixPath(path).parts:
+        if not _is_plain_absolute(path) or ".." in PurePosixPath(path).parts:
             raise ToolFailed(f"{host.ssh}: {path!r} is not a plain absolute path")
         yield "/" + str(PurePosixPath(path)).lstrip("/"), file

@@ -20,6 +20,7 @@ from pytest_rmqha.waiting import truncate
 
 MAX_HOSTS = 50
 ARGUMENTS = ""
+"""Marks a variable that holds whole arguments of ``ssh``, and not the value of one option."""
 SSH_VARIABLES = (
     (ARGUMENTS, ("ansible_ssh_args",)),
     ("Port", ("ansible_ssh_port", "ansible_port")),
@@ -30,13 +31,15 @@ SSH_VARIABLES = (
 )
 """What Ansible puts on the command line of ``ssh``, in its order. Of two names for one setting, the first wins."""
 SSH_PLUGINS = ("ssh", "smart", "paramiko", "paramiko_ssh")
+
 COLLECTION = re.compile(r"^ansible\.(builtin|legacy)\.")  # in "ansible.builtin.ssh"
-INVENTORY_DIR = re.compile(r"\{\{\s*inventory_dir\s*\}\}")
+INVENTORY_DIR = re.compile(r"\{\{\s*inventory_dir\s*\}\}")  # "{{ inventory_dir }}"
 TEMPLATE = re.compile(r"\{[{%].*?(?:[}%]\}|$)", re.DOTALL)  # "{{ address }}" or "{% if lab %}"
 PATTERN_SIGN = re.compile(r"[,:*?!&~\[]")  # in "mq:lb", "all:!db", "mq*" or "mq[0]"
 NOT_ONE_HOST = re.compile(r".*[,*!&].*|[^:/]*:[^:/]*")  # "a,b", "mq*" or "mq:lb", but no IPv6 address or URI
 PLAIN_TERM = re.compile(r"(?:^|[,:])[!&]?([\w.-]+)(?=$|[,:])")  # "all" and "db" in "all:!db"
 LISTED_HOST = re.compile(r"(?m)^ {4}(\S+)$")  # a line of "ansible --list-hosts"
+
 ANSIBLE_SETTINGS = {
     "ANSIBLE_INVENTORY_UNPARSED_FAILED": "1",
     "ANSIBLE_HOST_PATTERN_MISMATCH": "error",  # a misspelt part of a pattern would otherwise be dropped
@@ -48,7 +51,10 @@ REMEDY = "write plain values, or describe the host in ssh_config and name it wit
 
 
 def list_hosts(names: Sequence[str], inventory: str | None) -> list[SshAccess]:
-    """With an inventory, ``names`` are its hosts, its groups or Ansible's patterns; without any, all its hosts are taken."""
+    """Return how to reach each named host.
+
+    With an inventory, ``names`` are its hosts, its groups or Ansible's patterns; without any, all its hosts are taken.
+    """
     if inventory is None:
         hosts = list(dict.fromkeys(names))
         _require_count(hosts)
@@ -104,6 +110,7 @@ def _run_ansible(command: Sequence[str]) -> str:
 def _read_inventory(path: str) -> dict[str, Any]:
     output = _run_ansible(["ansible-inventory", f"--inventory={path}", "--list"])
     try:
+        # Ansible wraps text that must not be templated as {"__ansible_unsafe": TEXT}.
         return dict(json.loads(output, object_hook=lambda value: value.get("__ansible_unsafe", value)))
     except (ValueError, TypeError):
         remedy = "run ansible-inventory --list, and remove what else it prints"
@@ -112,19 +119,26 @@ def _read_inventory(path: str) -> dict[str, Any]:
 
 def _select(names: Sequence[str], groups: Mapping[str, Any], inventory: str) -> Iterator[str]:
     """Yield the hosts that the names select. Ansible itself resolves patterns."""
-    hosts = {host for group in groups.values() for host in group.get("hosts", ())}
-    children = {child for group in groups.values() for child in group.get("children", ())}
+    hosts: set[str] = set()
+    children: set[str] = set()
+    for group in groups.values():
+        hosts.update(group.get("hosts", ()))
+        children.update(group.get("children", ()))
     known = sorted({*groups, *children, *hosts})  # an empty group has no entry of its own
+
     patterns = [name for name in names if name not in known and PATTERN_SIGN.search(name)]
     for name in names:
         if name not in patterns:
             _require_known(name, known)
-    if not patterns:
+    if patterns:
+        yield from _resolve_pattern(",".join(names), inventory, known)
+    else:
         for name in names:
             yield from _expand(name, groups, hosts)
-        return
 
-    pattern = ",".join(names)
+
+def _resolve_pattern(pattern: str, inventory: str, known: Sequence[str]) -> Iterator[str]:
+    """Yield the hosts that Ansible selects. Raise UserInputError if there are none, or if one is not ``known``."""
     output = _run_ansible(["ansible", f"--inventory={inventory}", "--list-hosts", "--", pattern])
     selected = LISTED_HOST.findall(output)
     if not selected:
@@ -144,6 +158,7 @@ def _require_known(name: str, known: Sequence[str]) -> None:
 
 
 def _expand(name: str, groups: Mapping[str, Any], hosts: set[str]) -> Iterator[str]:
+    """Yield the hosts of a group and of its children, or the name itself if it is one of ``hosts``."""
     if name in groups:
         yield from groups[name].get("hosts", ())
         for child in groups[name].get("children", ()):
@@ -154,6 +169,8 @@ def _expand(name: str, groups: Mapping[str, Any], hosts: set[str]) -> Iterator[s
 
 @dataclass(frozen=True)
 class _InventoryHost:
+    """A host with its Ansible variables. ``inventory`` is the path of the inventory."""
+
     name: str
     variables: Mapping[str, Any]
     inventory: str
@@ -189,7 +206,11 @@ class _InventoryHost:
             raise self._reject("ansible_ssh_executable", program, "ssh")
 
     def _find_variable(self, *names: str) -> str:
-        return next((name for name in names if self.variables.get(name) is not None), names[-1])
+        """Return the first of these names that the host sets, or else the last."""
+        for name in names:
+            if self.variables.get(name) is not None:
+                return name
+        return names[-1]
 
     def _read(self, variable: str) -> str:
         """Return a variable as text. ``ansible-inventory`` neither renders templates nor decrypts values."""

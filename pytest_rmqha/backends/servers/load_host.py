@@ -21,43 +21,63 @@ from pytest_rmqha.clock import RemoteClock
 from pytest_rmqha.errors import ToolFailed
 
 RUN_FOLDER = "/run/rmqha"
-"""The client and the scenarios keep their files here in a container. On a host, the temporary folder takes its place."""
-KEEPER = """\
+"""Where the client and the scenarios keep their files in a container. On a host, the temporary folder replaces it."""
+FOLDER_KEEPER = """\
 folder=$(mktemp -d "${TMPDIR:-/tmp}/rmqha-client-XXXXXX") && echo "$folder" || exit
 trap '' HUP PIPE TERM; cat >/dev/null; pkill -f "rmqha_client[.]patience $folder"; rm -rf "$folder"
 """
-"""Holds the folder until its standard input ends, which it also does if this process is killed."""
-IS_RECENT = "import sys; sys.exit(sys.version_info < (3, 10))"
+"""Creates the temporary folder, prints its path, and removes it when the script's standard input ends.
+
+That input also ends if this process is killed.
+"""
+VERSION_CHECK = "import sys; sys.exit(sys.version_info < (3, 10))"
+"""A Python program that fails if its interpreter is too old for the client."""
+STDOUT = 1
+STDERR = 2
+CHUNK_SIZE = 65536
 
 
 class LoadHost:
+    """The machine on which the load client runs."""
+
     def __init__(self, ssh: SshConnection) -> None:
-        self.ssh, self.clock, self._folder = ssh, RemoteClock(), ""
+        self.ssh = ssh
+        self.clock = RemoteClock()
+        self._folder = ""
         self._processes: list[Process] = []
-        self._path = (
-            f"PATH={Path(sys.executable).parent}:{os.environ['PATH']}" if ssh.access is None else "PYTHONUTF8=1"
-        )
+        if ssh.access is None:  # on this machine, the client uses the run's own interpreter
+            self._python_variable = f"PATH={Path(sys.executable).parent}:{os.environ['PATH']}"
+        else:
+            self._python_variable = "PYTHONUTF8=1"
 
     def require_python(self) -> None:
-        if self.ssh.run("env", self._path, "python3", "-c", IS_RECENT).code:
+        if self.ssh.run("env", self._python_variable, "python3", "-c", VERSION_CHECK).code:
             raise ToolFailed(f"{self.ssh}: the load client needs python3, version 3.10 or later")
 
     def install(self) -> None:
-        self._processes.append(keeper := self.ssh.start(KEEPER))
+        """Create the temporary folder, and copy the client into it."""
+        keeper = self.ssh.start(FOLDER_KEEPER)
+        self._processes.append(keeper)
         assert keeper.stdout is not None
         self._folder = keeper.stdout.readline().decode().strip()
         if not self._folder.startswith("/") or shlex.quote(self._folder) != self._folder:
             raise ToolFailed(f"{self.ssh}: no temporary folder with a plain name could be created; set TMPDIR=/tmp")
-        with zipfile.ZipFile(buffer := io.BytesIO(), "w", zipfile.ZIP_DEFLATED) as archive:
+        self.write_file(f"{RUN_FOLDER}/client.zip", self._pack_client())
+
+    def _pack_client(self) -> bytes:
+        """Return the client and its libraries as an archive that Python can import from."""
+        buffer = io.BytesIO()
+        with zipfile.ZipFile(buffer, "w", zipfile.ZIP_DEFLATED) as archive:
             for name, content in read_client_files().items():
-                place = name.removeprefix("site/") if name.startswith("site/") else f"rmqha_{name}"
-                archive.writestr(place, content.replace(RUN_FOLDER.encode(), self._folder.encode()))
-        self.write_file(f"{RUN_FOLDER}/client.zip", buffer.getvalue())
+                path = name.removeprefix("site/") if name.startswith("site/") else f"rmqha_{name}"
+                archive.writestr(path, content.replace(RUN_FOLDER.encode(), self._folder.encode()))
+        return buffer.getvalue()
 
     def write_file(self, path: str, content: bytes) -> None:
         if not path.startswith(f"{RUN_FOLDER}/") or ".." in path:
             raise ToolFailed(f"{path} was not written: on {self.ssh}, a run writes only below {RUN_FOLDER}")
-        self.ssh.run(*self._wrap("sh", "-c", 'cat >"$1"', "sh", path), stdin=content).require(f"writing {path}")
+        command = self._wrap("sh", "-c", 'cat >"$1"', "sh", path)
+        self.ssh.run(*command, stdin=content).require(f"writing {path}")
 
     def run(self, *command: str, within: float | None = None) -> ExecResult:
         return self.ssh.run(*self._wrap(*command), within=within)
@@ -67,33 +87,19 @@ class LoadHost:
 
     def open_streams(self, *command: str) -> socket.socket:
         """Start a command, and return a socket for its standard streams, framed as a Docker engine frames them."""
-        self._processes.append(process := self.ssh.start(f"cd /; exec {shlex.join(self._wrap(*command))}"))
-        near, far = socket.socketpair()
+        command_line = shlex.join(self._wrap(*command))
+        process = self.ssh.start(f"cd /; exec {command_line}")
+        self._processes.append(process)
+
+        caller_end, relay_end = socket.socketpair()
         lock = threading.Lock()
-
-        def send_output(stream: IO[bytes], number: int) -> None:
-            with contextlib.suppress(OSError, ValueError):
-                while part := os.read(stream.fileno(), 65536):
-                    with lock:
-                        far.sendall(FRAME_HEADER.pack(number, len(part)) + part)
-                if number == 1:
-                    far.shutdown(socket.SHUT_WR)
-
-        def send_input(stream: IO[bytes]) -> None:
-            with contextlib.suppress(OSError, ValueError), stream, far:
-                while part := far.recv(65536):
-                    stream.write(part)
-                    stream.flush()
-
-        for target, *arguments in (
-            (send_output, process.stdout, 1),
-            (send_output, process.stderr, 2),
-            (send_input, process.stdin),
-        ):
-            threading.Thread(target=target, args=arguments, daemon=True).start()
-        return near
+        threading.Thread(target=_relay_output, args=(process.stdout, STDOUT, relay_end, lock), daemon=True).start()
+        threading.Thread(target=_relay_output, args=(process.stderr, STDERR, relay_end, lock), daemon=True).start()
+        threading.Thread(target=_relay_input, args=(relay_end, process.stdin), daemon=True).start()
+        return caller_end
 
     def remove(self) -> None:
+        """End every process that was started, which also removes the folder, and close the connection."""
         for process in self._processes:
             with contextlib.suppress(Exception):
                 process.communicate(timeout=3)
@@ -101,5 +107,25 @@ class LoadHost:
         self.ssh.close()
 
     def _wrap(self, *command: str) -> list[str]:
-        variables = (self._path, f"PYTHONPATH={self._folder}/client.zip", "no_proxy=*")
-        return ["env", *variables, *(word.replace(RUN_FOLDER, self._folder) for word in command)]
+        """Return the command with the client's environment, and with its paths moved into the temporary folder."""
+        variables = (self._python_variable, f"PYTHONPATH={self._folder}/client.zip", "no_proxy=*")
+        words = [word.replace(RUN_FOLDER, self._folder) for word in command]
+        return ["env", *variables, *words]
+
+
+def _relay_output(stream: IO[bytes], stream_number: int, target: socket.socket, lock: threading.Lock) -> None:
+    """Copy an output stream to the socket in frames. The lock keeps the frames of two streams apart."""
+    with contextlib.suppress(OSError, ValueError):
+        while chunk := os.read(stream.fileno(), CHUNK_SIZE):
+            with lock:
+                target.sendall(FRAME_HEADER.pack(stream_number, len(chunk)) + chunk)
+        if stream_number == STDOUT:
+            target.shutdown(socket.SHUT_WR)
+
+
+def _relay_input(source: socket.socket, stream: IO[bytes]) -> None:
+    """Copy from the socket to a process's standard input, and close both at the end."""
+    with contextlib.suppress(OSError, ValueError), stream, source:
+        while chunk := source.recv(CHUNK_SIZE):
+            stream.write(chunk)
+            stream.flush()

@@ -26,32 +26,32 @@ from pytest_rmqha.config.source.references import (
 )
 
 PATH = re.compile(r"(?:(?<![\w:/.$}])|(?<=\s-[A-Za-z]))(?:/[\w.@+-]+){2,}")
-"""``/etc/mysql/debian.cnf``, also directly after an option such as ``-f``, but not the path of a URL."""
+"""Matches ``/etc/mysql/debian.cnf``, also directly after an option such as ``-f``, but not the path of a URL."""
 HOME = re.compile(r"(?:~|\$HOME|\$\{HOME\})(?=/)")
-"""The ``~`` of ``~/.pgpass``."""
+"""Matches the ``~`` of ``~/.pgpass``."""
 INTERPRETED = re.compile(
     r"(?:^|[\s/\"'(])(?:(?:ba|da|k|z)?sh|python[\d.]*|perl|ruby)\s+(?:-[euxlw]+\s+)*[\"']?(/[\w./@+-]+)"
 )
-"""``/bin/bash -e /etc/keepalived/check``"""
+"""Matches ``/bin/bash -e /etc/keepalived/check``."""
 KEEPALIVED_COMMAND = re.compile(
     r"(?:^|[\s{])(?:\w*script|notify(?!\w*fifo\b)\w*|misc_path|quorum_up|quorum_down)\s+[\"'\\]*(/[^\s\"'\\]+)?(.*)"
 )
-"""``notify_master "/usr/local/bin/promote --now"``. The groups are the program and its arguments."""
+"""Matches ``notify_master "/usr/local/bin/promote --now"``. The groups are the program and its arguments."""
 KEEPALIVED_FILE = re.compile(r"(?:^|[\s{])(?:file|ca|certificate|key)\s+\"?(/[^\s\"]+)")
-"""``file "/etc/keepalived/maintenance"``"""
+"""Matches ``file "/etc/keepalived/maintenance"``."""
 HAPROXY_FILE = re.compile(
     r"(?:(?:^|\s)(?:(?!server-state-|pid)[\w-]*file|config|tls-ticket-keys|issuers-chain-path) "
     r"|\bmap\w*\(|\bjwt_verify\([^,]*,)(/[^\s,)]+)"
 )
-"""``ssl-dh-param-file /etc/ssl/dh.pem`` or ``map_str(/etc/maps/hosts)``, which ``find_haproxy_paths`` does not cover."""
+"""Matches ``ssl-dh-param-file /etc/dh.pem`` and ``map_str(/etc/hosts.map)``, which ``find_haproxy_paths`` omits."""
 BROKER_FILE = re.compile(
     r"(?:certfile|keyfile|dhfile|(?<!pid)_file|definitions|\.path|directory|signing_keys\.[\w-]+)"
     r"[\s=,\"'<]+(/[\w./@+-]+)",
     re.IGNORECASE,
 )
-"""``ssl_options.keyfile = /etc/ssl/mq.key``, ``{certfile, "/etc/ssl/mq.pem"}`` or ``ENABLED_PLUGINS_FILE=/srv/plugins``"""
+"""Matches ``ssl_options.keyfile = /etc/mq.key``, ``{certfile, "/etc/mq.pem"}`` and ``ENABLED_PLUGINS_FILE=/srv/a``."""
 BROKER_SETTINGS = re.compile(r"(?:CONFIG_FILES?=|-ssl_dist_optfile\s+|-config\s+)[\"']?(/[\w./@+*-]+)")
-"""``RABBITMQ_CONFIG_FILE=/srv/mq/rabbitmq``, which may lack its suffix."""
+"""Matches ``RABBITMQ_CONFIG_FILE=/srv/mq/rabbitmq``, which may lack its suffix."""
 BROKER_FOLDER = "/etc/rabbitmq/"
 
 
@@ -59,8 +59,8 @@ BROKER_FOLDER = "/etc/rabbitmq/"
 class Named:
     """The paths and patterns that some files name.
 
-    The ``settings`` and ``scripts`` may name further files; ``data``, such as a certificate, may not. ``mentioned`` is every
-    other path.
+    The ``settings`` and ``scripts`` may name further files; ``data``, such as a certificate, may not. ``mentioned`` is
+    every other path.
     """
 
     settings: set[str] = field(default_factory=set)
@@ -81,9 +81,7 @@ def find_broker_files(settings: Sequence[ConfigFile]) -> Named:
     variables = {name: assignment.value for name, assignment in environment.last.items()}
     named.settings.update(path for _, path in environment.sourced)
     for file in settings:
-        text = VARIABLE.sub(lambda use: variables.get(use[1], use[0]), _strip_comments(file))
-        if file.name == "rabbitmq-env.conf":
-            text = "\n".join([text, *(f"{name}={value}" for name, value in variables.items())])
+        text = _expand_variables(file, variables)
         named.settings.update(path for _, path in find_includes(file, CUTTLEFISH_INCLUDE))
         for path in BROKER_SETTINGS.findall(text):
             named.settings.update((path, f"{path}.conf", f"{path}.config"))
@@ -97,6 +95,15 @@ def find_broker_files(settings: Sequence[ConfigFile]) -> Named:
     return named
 
 
+def _expand_variables(file: ConfigFile, variables: Mapping[str, str]) -> str:
+    """Return the file's text without comments, and with the values of the known variables filled in."""
+    text = VARIABLE.sub(lambda reference: variables.get(reference[1], reference[0]), _strip_comments(file))
+    if file.name == "rabbitmq-env.conf":
+        for name, value in variables.items():
+            text += f"\n{name}={value}"
+    return text
+
+
 def find_haproxy_files(settings: Sequence[ConfigFile], files: Mapping[str, ConfigFile]) -> Named:
     """Return what HAProxy's settings name. ``settings`` are in the order in which it reads them."""
     named = Named()
@@ -105,11 +112,15 @@ def find_haproxy_files(settings: Sequence[ConfigFile], files: Mapping[str, Confi
     content = b"\n".join(file.content for file in settings)
     joined = replace(settings[0], name="haproxy.cfg", content=content)
     variables = _read_haproxy_variables(files)
+
     paths = find_haproxy_paths([joined], variables)
     named.data.update(paths.named)
     for crt_list in paths.lists & files.keys():
         named.data.update(expand_crt_list(files[crt_list], paths))
-        named.data.update(HAPROXY_FILE.findall(_strip_comments(files[crt_list]).replace("[", " ").replace("]", " ")))
+        # The options of an entry stand in brackets, and may name files too.
+        entries = _strip_comments(files[crt_list]).replace("[", " ").replace("]", " ")
+        named.data.update(HAPROXY_FILE.findall(entries))
+
     for section in read_sections(joined, variables):
         for _, _, words in section.lines:
             line = " ".join(words)
@@ -121,6 +132,7 @@ def find_haproxy_files(settings: Sequence[ConfigFile], files: Mapping[str, Confi
                 case _:
                     named.data.update(HAPROXY_FILE.findall(line))
             named.mentioned |= find_paths(line)
+
     # The parser takes the word after any -f for a pattern file, even among the arguments of a program.
     named.data -= set(_list_program_arguments(joined))
     return named
@@ -137,7 +149,7 @@ def _read_haproxy_variables(files: Mapping[str, ConfigFile]) -> dict[str, str]:
 def _list_program_arguments(file: ConfigFile) -> Iterator[str]:
     for _, line in file.bare_lines:
         words = line.split()
-        if words[:1] == ["command"]:
+        if words and words[0] == "command":
             yield from words[2:]
 
 
@@ -149,8 +161,8 @@ def find_keepalived_files(main: ConfigFile, included: Sequence[ConfigFile], host
         named.settings.update(pattern for _, pattern in reading.included)
         for line in (*reading.lines, *reading.unparsed):
             if command := KEEPALIVED_COMMAND.search(line.text):
-                if command[1]:
-                    named.scripts.add(command[1])
+                if program := command[1]:
+                    named.scripts.add(program)
                 named.scripts.update(INTERPRETED.findall(line.text))
             else:
                 named.data.update(KEEPALIVED_FILE.findall(line.text))
@@ -164,7 +176,8 @@ def find_script_files(script: ConfigFile, neighbours: Sequence[str]) -> Named:
     named = Named(scripts=set(INTERPRETED.findall(text)), mentioned=find_paths(text))
     for path in neighbours:
         name = re.escape(PurePosixPath(path).name)
-        if re.search(rf"(?<![\w.-]){name}(?![\w.-])", text):
+        whole_name = re.compile(rf"(?<![\w.-]){name}(?![\w.-])")  # "lib.sh" in "$DIR/lib.sh", but not in "mylib.sh"
+        if whole_name.search(text):
             named.mentioned.add(path)
     return named
 

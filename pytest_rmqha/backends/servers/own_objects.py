@@ -10,7 +10,12 @@ from pytest_rmqha.errors import ToolFailed
 from pytest_rmqha.steady import VHOST_PREFIX
 
 OWN_USER = r"rmqha-(?:admin|load|during\.\d+)"
+"""Matches the users that a run creates, such as ``rmqha-load`` and ``rmqha-during.2``."""
 OWN_PATH = re.compile(rf"users/{OWN_USER}|(?:parameters/[\w-]+|(?!users/|parameters/)[a-z-]+)/rmqha\.[^/]+(?:/.*)?")
+"""Matches the API path of a run's user, or of anything in one of its virtual hosts.
+
+Examples are ``users/rmqha-load``, ``queues/rmqha.1/orders`` and ``parameters/shovel/rmqha.1/move``.
+"""
 
 
 def is_own_user(name: str) -> bool:
@@ -18,24 +23,30 @@ def is_own_user(name: str) -> bool:
 
 
 class RestrictedManagement(Management):
-    """An API client that only reads outside the run's own objects. Its user has no permissions in other vhosts either."""
+    """An API client that changes only the run's own objects. Its user has no permissions in other vhosts either."""
 
     record: Callable[[str], None]
     """Receives each request that creates or deletes a user or a virtual host."""
 
     def ask(self, method: str, path: str, body: JSON = None, timeout: float | None = None) -> JSON:
         __tracebackhide__ = True
-        if method != "GET" and (not OWN_PATH.fullmatch(path) or ".." in path.split("/")):  # the client resolves ".."
-            raise ToolFailed(f"{method} {path} was not sent: on servers, a run changes only its own objects")
-        if method != "GET" and path.startswith(("users/", "vhosts/")):
-            self.record(f"{method} {self.base}/{path}")
+        if method != "GET":
+            has_parent_step = ".." in path.split("/")  # the HTTP client would resolve it
+            if has_parent_step or not OWN_PATH.fullmatch(path):
+                raise ToolFailed(f"{method} {path} was not sent: on servers, a run changes only its own objects")
+            if path.startswith(("users/", "vhosts/")):
+                self.record(f"{method} {self.base}/{path}")
         return super().ask(method, path, body, timeout)
 
     def counts(self, vhost: str, queue: str) -> tuple[int, int]:
-        """Read a foreign queue's statistics. The exact count would fetch a message."""
+        """Return the numbers of ready messages and of consumers.
+
+        For a foreign queue they come from the statistics, because the exact count would fetch a message.
+        """
         if vhost.startswith(VHOST_PREFIX):
             return super().counts(vhost, queue)
-        found = self.queue(vhost, queue)
-        if found.get("state") not in ("running", "idle", "flow"):
-            raise ToolFailed(f"queue {queue} in vhost {vhost} is in the state {found.get('state', 'unknown')}")
-        return int(found.get("messages_ready", 0)), int(found.get("consumers", 0))
+        statistics = self.queue(vhost, queue)
+        state = statistics.get("state", "unknown")
+        if state not in ("running", "idle", "flow"):
+            raise ToolFailed(f"queue {queue} in vhost {vhost} is in the state {state}")
+        return int(statistics.get("messages_ready", 0)), int(statistics.get("consumers", 0))

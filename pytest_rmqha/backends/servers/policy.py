@@ -42,14 +42,18 @@ class FaultPolicy:
         self.topology = files.topology
         self.servers = servers
         self.gateways = gateways
-        self.agreed = frozenset(name.strip() for name in (settings.also_affect or "").split(",")) - {""}
+        agreed_names = (settings.also_affect or "").split(",")
+        self.agreed = frozenset(name.strip() for name in agreed_names if name.strip())
         self.brokers = [servers[broker.service] for broker in self.topology.brokers]
         self.balancers = [servers[balancer.service] for balancer in self.topology.balancers]
+
+        # read_hosts and read_cluster fill these.
         self.footprints: dict[Server, Footprint] = {}
         self.runtime_states: dict[Server, list[str]] = {}
         self.queues: Sequence[Entry] = ()
         self.strategy = ""
         self._backends: dict[Server, set[str]] = {}
+
         self.readers = self._make_readers(files)
 
     def _make_readers(self, files: Configuration) -> dict[Server, FootprintReader]:
@@ -61,7 +65,7 @@ class FaultPolicy:
         endpoints = BrokerEndpoints(hosts, ports)
         balancers = {self.servers[balancer.service]: balancer.service for balancer in self.topology.balancers}
         return {
-            server: FootprintReader(server, files, balancers.get(server, ""), endpoints)
+            server: FootprintReader(server=server, files=files, balancer=balancers.get(server, ""), brokers=endpoints)
             for server in self.servers.values()
         }
 
@@ -69,9 +73,12 @@ class FaultPolicy:
         """Read the footprints on these hosts. Raise UserInputError if one cannot be read."""
         readers = [self.readers[host] for host in hosts]
         remedy = "correct this; a fault is injected only if everything that it reaches is known"
-        self.footprints |= zip(hosts, on_each(readers, FootprintReader.read, remedy), strict=True)
+        footprints = on_each(readers, FootprintReader.read, remedy)
+        self.footprints.update(zip(hosts, footprints, strict=True))
+
         balancers = [host for host in hosts if host in self.balancers]
-        self.runtime_states |= zip(balancers, on_each(balancers, _list_runtime_states, remedy), strict=True)
+        runtime_states = on_each(balancers, _list_runtime_states, remedy)
+        self.runtime_states.update(zip(balancers, runtime_states, strict=True))
 
     def read_cluster(self, evaluate: Evaluate) -> None:
         """Read the foreign queues, and the brokers to which each balancer sends clients."""
@@ -82,9 +89,12 @@ class FaultPolicy:
             self._backends = {balancer: self._read_backends(balancer) for balancer in self.balancers}
 
     def _read_backends(self, balancer: Server) -> set[str]:
-        """Return the addresses of the AMQP servers that are UP. HAProxy reports "" for all if its socket's level is low."""
+        """Return the addresses of the AMQP servers that are UP. Each is "" if HAProxy's socket has a low level."""
         addresses = balancer.haproxy.addresses()
-        amqp_ports = {str(port) for broker in self.brokers for port in broker.survey.broker["amqp_ports"]}
+        amqp_ports: set[str] = set()
+        for broker in self.brokers:
+            amqp_ports.update(str(port) for port in broker.survey.broker["amqp_ports"])
+
         backends = set()
         for name, state in balancer.haproxy.states().items():
             host, _, port = addresses.get(name, "").rpartition(":")
@@ -96,7 +106,7 @@ class FaultPolicy:
         """Return each kind of fault on each host, and what these faults cause on the balancers."""
         effects = list(itertools.product(kinds, hosts))
         stopped = self._list_stopped_brokers(frozenset(kinds), hosts)
-        may_stop_all = FaultKind.LINKS in kinds or 2 * len(stopped) >= len(self.brokers)
+        may_stop_all = FaultKind.LINKS in kinds or self._loses_majority(stopped)
         for balancer in self.balancers:
             # keepalived may check a broker on its own host. A split VIP is split on every balancer.
             if FaultKind.VRRP in kinds or balancer in stopped:
@@ -109,12 +119,14 @@ class FaultPolicy:
         return list(dict.fromkeys(host for _, host in self._list_effects(kinds, hosts)))
 
     def list_affected(self, kinds: Collection[FaultKind], hosts: Collection[Server]) -> list[Affected]:
+        """Return everything outside the stack that these faults would reach."""
         affected: set[Affected] = set()
         for kind, host in self._list_effects(kinds, hosts):
             affected |= self.footprints[host].get(kind, frozenset())
         return sorted(affected)
 
     def list_unagreed(self, kinds: Collection[FaultKind], hosts: Collection[Server]) -> list[str]:
+        """Return the names of what these faults would reach without the operator's consent."""
         return sorted({affected.name for affected in self.list_affected(kinds, hosts)} - self.agreed)
 
     def explain_refusal(self, kinds: Collection[FaultKind], hosts: Collection[Server]) -> str:
@@ -125,45 +137,65 @@ class FaultPolicy:
         if FaultKind.REBOOT in kinds and self.settings.no_reboot:
             yield "--no-reboot rules it out"
             return
-        if kinds & WHOLE_HOST:
-            for gateway in (host for host in hosts if host in self.gateways):
-                yield f"the run reaches other hosts through {gateway}, and could not clean them if it stayed down"
+        yield from self._list_lost_gateways(kinds, hosts)
         if unagreed := self.list_unagreed(kinds, hosts):
             yield f"it would also reach {', '.join(unagreed)}, which --also-affect does not name"
         if kinds & RESTARTS_HAPROXY:
-            yield from (change for host in hosts for change in self.runtime_states.get(host, ()))
-        if self.settings.allow_clients and (outage := self._explain_outage(kinds, hosts)):
+            for host in hosts:
+                yield from self.runtime_states.get(host, ())
+        if outage := self._explain_outage(kinds, hosts):
             yield f"with --allow-clients, {outage}"
         if harm := self._explain_strategy(kinds, hosts):
             yield f"with cluster_partition_handling = {self.strategy}, the cluster {harm}"
         if dangers := self._list_dangers(kinds, hosts):
             yield f"it could harm other queues: {format_list(dangers, MAX_QUEUES_SHOWN, '; ')}"
 
+    def _list_lost_gateways(self, kinds: frozenset[FaultKind], hosts: Collection[Server]) -> Iterator[str]:
+        for host in hosts:
+            if kinds & WHOLE_HOST and host in self.gateways:
+                yield f"the run reaches other hosts through {host}, and could not clean them if it stayed down"
+
     def _list_stopped_brokers(self, kinds: frozenset[FaultKind], hosts: Collection[Server]) -> list[Server]:
-        return [broker for broker in self.brokers if broker in hosts and kinds & STOPS_BROKER]
+        if not kinds & STOPS_BROKER:
+            return []
+        return [broker for broker in self.brokers if broker in hosts]
+
+    def _loses_majority(self, stopped: Collection[Server]) -> bool:
+        return 2 * len(stopped) >= len(self.brokers)
 
     def _explain_outage(self, kinds: frozenset[FaultKind], hosts: Collection[Server]) -> str:
+        """Return the rule for a cluster with other clients that these faults would break, or an empty string."""
+        if not self.settings.allow_clients:
+            return ""
         if len(hosts) > 1:
             return "only one member fails at a time"
         stopped = self._list_stopped_brokers(kinds, hosts)
-        if 2 * len(stopped) >= len(self.brokers):
+        if self._loses_majority(stopped):
             return "a majority of the brokers must remain"
-        balancers = [balancer for balancer in self.balancers if not (balancer in hosts and kinds & STOPS_ENTRY_POINT)]
-        if self.balancers and not balancers:
+
+        remaining_balancers = self.balancers
+        if kinds & STOPS_ENTRY_POINT:
+            remaining_balancers = [balancer for balancer in self.balancers if balancer not in hosts]
+        if self.balancers and not remaining_balancers:
             return NO_ENTRY_POINT
-        if not stopped:
-            return ""
-        remaining: set[str] = set()
-        for broker in self.brokers:
-            if broker not in stopped:
-                remaining.update(broker.survey.addresses)
-        for balancer in balancers:  # any of them may hold the VIP
-            if self._backends[balancer] and self._backends[balancer].isdisjoint(remaining):
-                return NO_ENTRY_POINT
+        # Any of the remaining balancers may hold the VIP.
+        if stopped and any(self._loses_all_backends(balancer, stopped) for balancer in remaining_balancers):
+            return NO_ENTRY_POINT
         return ""
 
+    def _loses_all_backends(self, balancer: Server, stopped: Collection[Server]) -> bool:
+        remaining_addresses: set[str] = set()
+        for broker in self.brokers:
+            if broker not in stopped:
+                remaining_addresses.update(broker.survey.addresses)
+        backends = self._backends[balancer]
+        return bool(backends) and backends.isdisjoint(remaining_addresses)
+
     def _explain_strategy(self, kinds: frozenset[FaultKind], hosts: Collection[Server]) -> str:
-        """The strategy is a word, or a term such as ``{pause_if_all_down,[rabbit@mq1],autoheal}``."""
+        """Return what the partition strategy could do to the cluster after these faults, or "".
+
+        The strategy is a word, or a term such as ``{pause_if_all_down,[rabbit@mq1],autoheal}``.
+        """
         recovery = self.strategy.rpartition(",")[2].strip(" }")
         if FaultKind.LINKS in kinds and recovery == "ignore":
             return "would stay split, which no timer can undo"
@@ -174,20 +206,23 @@ class FaultPolicy:
         return "may pause the other brokers" if self._may_pause_others(kinds, hosts) else ""
 
     def _may_pause_others(self, kinds: frozenset[FaultKind], hosts: Collection[Server]) -> bool:
+        """Return whether the faults stop every node that ``pause_if_all_down`` lists."""
         listed = set(NODE_NAME.findall(self.strategy))
         stopped = {broker.survey.node for broker in self._list_stopped_brokers(kinds, hosts)}
         return bool(listed) and listed <= stopped
 
     def _list_dangers(self, kinds: frozenset[FaultKind], hosts: Collection[Server]) -> list[str]:
+        """Describe each foreign queue that these faults could harm."""
         stopped = self._list_stopped_brokers(kinds, hosts)
-        stops_all = 2 * len(stopped) >= len(self.brokers) or self._may_pause_others(kinds, hosts)
+        stops_all = self._loses_majority(stopped) or self._may_pause_others(kinds, hosts)
         limits_deliveries = self.settings.line.delivery_limit is not None
         is_in_use = self.settings.allow_clients
         dangers = []
         for queue in self.queues:
             # In a partition, the brokers decide which of them pause or restart. Raft needs only the named ones.
             may_pause = stops_all or (FaultKind.LINKS in kinds and queue["type"] == "classic")
-            nodes = [broker.survey.node for broker in (self.brokers if may_pause else stopped)]
+            unavailable = self.brokers if may_pause else stopped
+            nodes = [broker.survey.node for broker in unavailable]
             if danger := explain_danger(queue, nodes, is_in_use=is_in_use, limits_deliveries=limits_deliveries):
                 dangers.append(f"{describe('queue', queue['vhost'], queue['name'])} {danger}")
         return dangers

@@ -3,18 +3,24 @@
 from __future__ import annotations
 
 import re
+from collections import defaultdict
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass
+from typing import NamedTuple
 
 from pytest_rmqha.backends.servers.ssh import SshConnection
 from pytest_rmqha.errors import ToolFailed
 
+SYSTEMD_PID = 1
 PROCESSES_SCRIPT = r"""
 ps -eo pid=,ppid=,uid=,etimes=,pidns=,comm= | sed 's/^/process /'
 grep -H -e '^0::' -e ':name=systemd:' /proc/[0-9]*/cgroup 2>/dev/null | sed 's/^/cgroup /'
 pgrep -f '^[^ ]*beam.smp .*-s rabbit boot' | sed 's/^/broker /'
 """
-"""Prints no arguments, because those of another service may hold its secrets."""
+"""Prints the processes, their control groups and the ids of the brokers. The first word of a line says which.
+
+It prints no arguments, because those of another service may hold its secrets.
+"""
 CGROUP = re.compile(r"/proc/(?P<pid>\d+)/cgroup:\d+:(?P<hierarchy>[^:]*):(?P<path>.*)")
 """Matches ``/proc/512/cgroup:0::/system.slice/haproxy.service``."""
 SOCKET_OWNER = re.compile(r",pid=(\d+),")
@@ -22,14 +28,22 @@ SOCKET_OWNER = re.compile(r",pid=(\d+),")
 STOPPED_WITH = ("RequiredBy", "BoundBy", "ConsistsOf", "PropagatesStopTo")
 """The properties that list the units which systemd stops together with a unit."""
 UNIT_PROPERTIES = (
-    *("Id", "MainPID", "ActiveState", "DropInPaths", "UnitFileState", "Type", "BusName", "TriggeredBy", "WantedBy"),
+    "Id",
+    "MainPID",
+    "ActiveState",
+    "DropInPaths",
+    "UnitFileState",
+    "Type",
+    "BusName",
+    "TriggeredBy",
+    "WantedBy",
     *STOPPED_WITH,
 )
 
 
 @dataclass(frozen=True, kw_only=True)
 class Process:
-    """``name`` is the kernel's short name of the command, and ``age`` is in seconds."""
+    """A process on a host. ``name`` is the kernel's short name of the command, and ``age`` is in seconds."""
 
     pid: int
     parent: int
@@ -43,6 +57,8 @@ class Process:
 
 @dataclass(frozen=True, kw_only=True)
 class Unit:
+    """A systemd unit. ``dependents`` are the units that systemd stops together with it."""
+
     name: str
     main_pid: int
     is_active: bool
@@ -68,38 +84,67 @@ class Socket:
 Processes = Mapping[int, Process]
 
 
+class _PsRow(NamedTuple):
+    """The columns that ``PROCESSES_SCRIPT`` asks of ps. ``namespace`` is the PID namespace, or "-" if it is unknown."""
+
+    pid: str
+    parent: str
+    uid: str
+    age: str
+    namespace: str
+    name: str
+
+
 def read_processes(ssh: SshConnection) -> Processes:
     """Return the processes by id. Raise ToolFailed if they cannot be listed."""
-    rows: dict[int, list[str]] = {}
-    cgroups: dict[int, str] = {}
-    brokers = set()
+    lines: dict[str, list[str]] = defaultdict(list)
     for line in ssh.must(PROCESSES_SCRIPT).splitlines():
         kind, _, text = line.partition(" ")
-        if kind == "process" and len(fields := text.split(maxsplit=5)) == 6:
-            rows[int(fields[0])] = fields[1:]
-        elif kind == "broker":
-            brokers.add(int(text))
-        elif cgroup := CGROUP.fullmatch(text):
+        lines[kind].append(text)
+    rows = _parse_ps(lines["process"])
+    cgroups = _parse_cgroups(lines["cgroup"])
+    broker_pids = {int(pid) for pid in lines["broker"]}
+    if SYSTEMD_PID not in rows:
+        raise ToolFailed(f"{ssh}: ps did not list its processes")
+
+    host_namespace = rows[SYSTEMD_PID].namespace
+    processes = {}
+    for pid, row in rows.items():
+        are_namespaces_known = "-" not in (row.namespace, host_namespace)
+        processes[pid] = Process(
+            pid=pid,
+            parent=int(row.parent),
+            uid=int(row.uid),
+            age=int(row.age),
+            name=row.name,
+            unit=_find_unit(cgroups.get(pid, "")),
+            is_in_container=are_namespaces_known and row.namespace != host_namespace,
+            is_broker=pid in broker_pids,
+        )
+    return processes
+
+
+def _parse_ps(lines: Iterable[str]) -> dict[int, _PsRow]:
+    column_count = len(_PsRow._fields)
+    rows = {}
+    for line in lines:
+        columns = line.split(maxsplit=column_count - 1)  # a name may have spaces
+        if len(columns) == column_count:
+            row = _PsRow(*columns)
+            rows[int(row.pid)] = row
+    return rows
+
+
+def _parse_cgroups(lines: Iterable[str]) -> dict[int, str]:
+    """Return the control group of each process."""
+    cgroups = {}
+    for line in lines:
+        if cgroup := CGROUP.fullmatch(line):
             # With cgroup v1, only systemd's own hierarchy is certain to name the unit.
             pid = int(cgroup["pid"])
             if cgroup["hierarchy"] or pid not in cgroups:
                 cgroups[pid] = cgroup["path"]
-    if 1 not in rows:
-        raise ToolFailed(f"{ssh}: ps did not list its processes")
-    host_namespace = rows[1][3]
-    processes = {}
-    for pid, (parent, uid, age, namespace, name) in rows.items():
-        processes[pid] = Process(
-            pid=pid,
-            parent=int(parent),
-            uid=int(uid),
-            age=int(age),
-            name=name,
-            unit=_find_unit(cgroups.get(pid, "")),
-            is_in_container=namespace != host_namespace and "-" not in (namespace, host_namespace),
-            is_broker=pid in brokers,
-        )
-    return processes
+    return cgroups
 
 
 def _find_unit(cgroup: str) -> str:
@@ -122,24 +167,30 @@ def read_units(ssh: SshConnection, names: Iterable[str]) -> list[Unit]:
     if not wanted:
         return []
     result = ssh.run("systemctl", "show", f"--property={','.join(UNIT_PROPERTIES)}", "--", *wanted)
-    units = []
-    for block in result.require(f"{ssh}: systemctl show").strip().split("\n\n"):
-        values = dict(line.partition("=")[::2] for line in block.splitlines())
-        dependents = " ".join(values.get(key, "") for key in STOPPED_WITH)
-        file_state = values.get("UnitFileState", "")
-        has_trigger = bool(values.get("BusName") or values.get("TriggeredBy")) or values.get("Type") == "oneshot"
-        is_wanted = bool(values.get("WantedBy") or values.get("RequiredBy"))
-        unit = Unit(
-            name=values.get("Id", ""),
-            main_pid=int(values.get("MainPID") or 0),
-            is_active=values.get("ActiveState") not in ("inactive", "failed"),
-            is_under_pacemaker="pacemaker" in values.get("DropInPaths", ""),  # it adds 50-pacemaker.conf
-            starts_on_demand=has_trigger and file_state != "enabled",
-            starts_at_boot=is_wanted or file_state not in ("disabled", "transient"),
-            dependents=tuple(dependents.split()),
-        )
-        units.append(unit)
-    return units
+    blocks = result.require(f"{ssh}: systemctl show").strip().split("\n\n")
+    return [_parse_unit(block) for block in blocks]
+
+
+def _parse_unit(block: str) -> Unit:
+    """Parse the ``Key=value`` lines that ``systemctl show`` prints for one unit."""
+    values = {}
+    for line in block.splitlines():
+        key, _, value = line.partition("=")
+        values[key] = value
+
+    dependents = " ".join(values.get(key, "") for key in STOPPED_WITH)
+    file_state = values.get("UnitFileState", "")
+    has_trigger = bool(values.get("BusName") or values.get("TriggeredBy")) or values.get("Type") == "oneshot"
+    is_wanted = bool(values.get("WantedBy") or values.get("RequiredBy"))
+    return Unit(
+        name=values.get("Id", ""),
+        main_pid=int(values.get("MainPID") or 0),
+        is_active=values.get("ActiveState") not in ("inactive", "failed"),
+        is_under_pacemaker="pacemaker" in values.get("DropInPaths", ""),  # it adds 50-pacemaker.conf
+        starts_on_demand=has_trigger and file_state != "enabled",
+        starts_at_boot=is_wanted or file_state not in ("disabled", "transient"),
+        dependents=tuple(dependents.split()),
+    )
 
 
 def list_dependents(ssh: SshConnection, name: str) -> list[str]:
@@ -150,7 +201,10 @@ def list_dependents(ssh: SshConnection, name: str) -> list[str]:
     while waiting:
         units = [unit for unit in read_units(ssh, waiting) if unit.is_active]
         active += [unit.name for unit in units if unit.name != name]
-        waiting = {dependent for unit in units for dependent in unit.dependents} - known
+        dependents: set[str] = set()
+        for unit in units:
+            dependents.update(unit.dependents)
+        waiting = dependents - known
         known |= waiting
     return active
 
@@ -170,7 +224,7 @@ def _read_sockets(ssh: SshConnection, *selection: str) -> list[Socket]:
         # tcp LISTEN 0 128 [::1]:25 [::]:* users:(("exim4",pid=512,fd=5))
         address, _, port = line.split()[4].rpartition(":")
         address = address.partition("%")[0].strip("[]").removeprefix("::ffff:")
-        pids = tuple(map(int, SOCKET_OWNER.findall(line)))
+        pids = tuple(int(pid) for pid in SOCKET_OWNER.findall(line))
         if port.isdecimal():
             sockets.append(Socket(address, int(port), pids))
     return sockets

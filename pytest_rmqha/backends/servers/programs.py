@@ -10,7 +10,10 @@ from dataclasses import dataclass
 from pytest_rmqha.backends.servers.processes import Process, Processes, Unit, read_units
 from pytest_rmqha.backends.servers.ssh import SshConnection
 
-RABBITMQ, HAPROXY, KEEPALIVED = "rabbitmq", "haproxy", "keepalived"
+RABBITMQ = "rabbitmq"
+HAPROXY = "haproxy"
+KEEPALIVED = "keepalived"
+
 LAUNCHER = "rabbitmq-server"
 """RabbitMQ's start script, which stays the main process of a unit that does not use systemd's notifications."""
 PLAIN_UNIT = re.compile(r"\w[\w@.:-]*\.service", re.ASCII)
@@ -23,6 +26,10 @@ if [ $program = keepalived ] && at=$(TZ=UTC systemctl show -p StateChangeTimesta
 fi
 echo "$loaded"
 [ $program = rabbitmq ] || { base64 -w0 /proc/$pid/cmdline; echo; /proc/$pid/exe -v 2>&1 | head -n 1; }
+"""
+"""Prints the Unix time at which a program loaded its settings.
+
+For HAProxy and keepalived, two more lines have the command line in Base64 and the version banner.
 """
 VERSION = re.compile(r"(?:version |Keepalived v)(\d+(?:\.\d+)+)")
 """Matches in ``HAProxy version 2.6.12-1`` and ``Keepalived v2.2.7 (01/16,2022)``."""
@@ -52,18 +59,23 @@ def identify(ssh: SshConnection, program: str, processes: Processes) -> Program 
     instances = [process for process in processes.values() if is_instance(process, program)]
     if not instances:
         return None
+
     instances.sort(key=lambda process: (process.is_in_container, -process.age, process.pid))
     names = {process.unit for process in instances if PLAIN_UNIT.fullmatch(process.unit)}
     own_units = [unit for unit in read_units(ssh, names) if _is_main_process(program, unit, processes)]
     if own_units:
         own_names = {unit.name for unit in own_units}
         instances = [process for process in instances if process.unit in own_names]
+
     oldest = instances[0]
     youngest_age = min(process.age for process in instances if process.unit == oldest.unit)
     age = youngest_age if program == HAPROXY else oldest.age  # a reload that succeeds starts a worker
 
     output = ssh.must(DETAILS_SCRIPT, program, oldest.unit, str(oldest.pid), str(age))
-    started, arguments, banner = [*output.splitlines(), "", ""][:3]
+    lines = iter(output.splitlines())
+    started = next(lines, "")
+    arguments = next(lines, "")
+    banner = next(lines, "")
     version = VERSION.search(banner)
     return Program(
         unit=oldest.unit,
@@ -83,8 +95,10 @@ def _is_main_process(program: str, unit: Unit, processes: Processes) -> bool:
 
 
 def _find_obstacle(program: str, oldest: Process, own_units: Sequence[Unit]) -> str:
+    """Return why no fault may strike the program, or ""."""
     if not own_units:
-        place = "a container" if oldest.is_in_container else oldest.unit or "no unit"
+        unit = oldest.unit or "no unit"
+        place = "a container" if oldest.is_in_container else unit
         return f"{program} is not the main process of a systemd service: it runs in {place}"
     if len(own_units) > 1:
         names = " and ".join(unit.name for unit in own_units)

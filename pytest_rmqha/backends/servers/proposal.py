@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import shlex
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 
 from pytest_rmqha.backends.servers import firewall
 from pytest_rmqha.backends.servers import server as actions
@@ -32,29 +32,45 @@ REBOOT_WARNING = (
 
 
 def propose(inspection: Inspection) -> ConsentRequired:
-    policy = inspection.policy
-    hosts = inspection.hosts
-    permitted = {host: _list_permitted(policy, host) for host in hosts}
-    summary = [f"Dry run for the cluster {inspection.cluster}. Nothing was changed.", ""]
-    summary.append(f"{format_count(len(hosts), 'host')}:")
-    summary += [f"  {host}: {_describe_programs(host)}" for host in hosts]
-    summary += [
-        f"  The load client runs on {inspection.load_host.ssh}.",
-        "",
-        "Faults:",
-        *_describe_faults(policy, hosts),
-    ]
-    if any(FaultKind.REBOOT in kinds for kinds in permitted.values()):
-        summary.append(f"  {REBOOT_WARNING}")
-    summary += ["", *_describe_footprint(policy, hosts)]
-    summary += [f"  No file explains {address}, so the run cannot be SAFE." for address in inspection.unexplained]
+    """Return the exception that ends a dry run. It carries the summary and the commands."""
+    permitted = {host: _list_permitted(inspection.policy, host) for host in inspection.hosts}
+    summary = "\n".join(_describe_run(inspection, permitted))
+    details = "\n".join(_describe_commands(inspection, permitted))
+    return ConsentRequired(summary, details)
 
-    request = f"Add --confirm {shlex.quote(inspection.cluster)} to go ahead."
-    details = [request, "", *_describe_common_commands()]
+
+def _describe_run(inspection: Inspection, permitted: Mapping[Server, Sequence[FaultKind]]) -> Iterator[str]:
+    hosts = inspection.hosts
+    yield f"Dry run for the cluster {inspection.cluster}. Nothing was changed."
+    yield ""
+
+    yield f"{format_count(len(hosts), 'host')}:"
     for host in hosts:
-        details.append(f"on {host} ({host.ssh}):")
-        details += [f"  {command}" for command in _list_commands(inspection, host, permitted[host])] or ["  no fault"]
-    return ConsentRequired("\n".join(summary), "\n".join([*details, "", request]))
+        yield f"  {host}: {_describe_programs(host)}"
+    yield f"  The load client runs on {inspection.load_host.ssh}."
+    yield ""
+
+    yield "Faults:"
+    yield from _describe_faults(inspection.policy, hosts)
+    if any(FaultKind.REBOOT in kinds for kinds in permitted.values()):
+        yield f"  {REBOOT_WARNING}"
+    yield ""
+
+    yield from _describe_footprint(inspection.policy, hosts)
+    for address in inspection.unexplained:
+        yield f"  No file explains {address}, so the run cannot be SAFE."
+
+
+def _describe_commands(inspection: Inspection, permitted: Mapping[Server, Sequence[FaultKind]]) -> list[str]:
+    request = f"Add --confirm {shlex.quote(inspection.cluster)} to go ahead."
+    lines = [request, "", *_describe_common_commands()]
+    for host, kinds in permitted.items():
+        lines.append(f"on {host} ({host.ssh}):")
+        commands = list(_list_commands(inspection, host, kinds))
+        lines += [f"  {command}" for command in commands]
+        if not commands:
+            lines.append("  no fault")
+    return [*lines, "", request]
 
 
 def _list_permitted(policy: FaultPolicy, host: Server) -> list[FaultKind]:
@@ -72,7 +88,8 @@ def _describe_faults(policy: FaultPolicy, hosts: Sequence[Server]) -> Iterator[s
         by_refusal: dict[str, list[str]] = {}
         for host in hosts:
             if kind in policy.footprints[host]:
-                by_refusal.setdefault(policy.explain_refusal([kind], [host]), []).append(str(host))
+                refusal = policy.explain_refusal([kind], [host])
+                by_refusal.setdefault(refusal, []).append(str(host))
         for refusal, names in sorted(by_refusal.items()):
             yield _format_fault(f"{fault}: {', '.join(names)}", refusal)
     if len(policy.brokers) > 1:
@@ -81,7 +98,9 @@ def _describe_faults(policy: FaultPolicy, hosts: Sequence[Server]) -> Iterator[s
 
 
 def _format_fault(fault: str, refusal: str) -> str:
-    return f"  LEFT OUT, so the run is INCOMPLETE: {fault}\n      {refusal}" if refusal else f"  {fault}"
+    if refusal:
+        return f"  LEFT OUT, so the run is INCOMPLETE: {fault}\n      {refusal}"
+    return f"  {fault}"
 
 
 def _describe_footprint(policy: FaultPolicy, hosts: Sequence[Server]) -> Iterator[str]:
@@ -97,8 +116,9 @@ def _describe_footprint(policy: FaultPolicy, hosts: Sequence[Server]) -> Iterato
     yield "Footprint outside the stack:"
     for name in sorted(places):
         consent = "agreed" if name in policy.agreed else "spared"
-        where, what = (", ".join(dict.fromkeys(texts[name])) for texts in (places, descriptions))
-        yield f"  {name} on {where} ({what}): {consent}"
+        host_names = ", ".join(dict.fromkeys(places[name]))
+        description = ", ".join(dict.fromkeys(descriptions[name]))
+        yield f"  {name} on {host_names} ({description}): {consent}"
     if places.keys() - policy.agreed:
         yield f"  To interrupt all of these too, add --also-affect {','.join(sorted(places))}"
 
@@ -108,7 +128,10 @@ def _describe_common_commands() -> list[str]:
     seconds = round(with_grace(actions.UNDO_AFTER).seconds)
     return [
         "Commands",
-        "The run adds users and virtual hosts whose names begin with rmqha, through rabbitmqctl eval and the management",
+        (
+            "The run adds users and virtual hosts whose names begin with rmqha, "
+            "through rabbitmqctl eval and the management"
+        ),
         "API, and deletes them with rabbitmqctl delete_user and delete_vhost. Before each fault it arms a timer on the",
         "host that undoes it:",
         f"  {actions.ARM.format(timer=timer, seconds=seconds, undo='COMMAND')}",
@@ -117,6 +140,7 @@ def _describe_common_commands() -> list[str]:
 
 
 def _list_commands(inspection: Inspection, host: Server, kinds: Sequence[FaultKind]) -> Iterator[str]:
+    """Yield the commands that inject and heal these kinds of fault on the host."""
     for kind, program in PROGRAMS.items():
         if kind in kinds:
             templates = [actions.CRASH, actions.STOP, actions.START]
@@ -124,12 +148,7 @@ def _list_commands(inspection: Inspection, host: Server, kinds: Sequence[FaultKi
                 templates += [actions.FREEZE, actions.THAW]
             yield from (host.format(template, program) for template in templates)
     if FaultKind.LINKS in kinds:
-        paths = [
-            firewall.make_path(host, peer, address) for peer, address in inspection.brokers.items() if peer is not host
-        ]
-        rules = [f"ip daddr {path.address} tcp dport {path.ports} counter drop" for path in paths]
-        yield from _list_table_commands(host, firewall.LINKS, "output", rules, "or reject, and the same for replies")
-        yield from (path.close_command for path in paths)
+        yield from _list_link_commands(inspection, host)
     advertisements = match_advertisements(inspection.router_id)
     if FaultKind.VRRP in kinds:
         rules = [f"{match} counter drop" for match in advertisements]
@@ -139,6 +158,17 @@ def _list_commands(inspection: Inspection, host: Server, kinds: Sequence[FaultKi
         yield from _list_table_commands(host, firewall.COUNTER, "input", rules, "only counts")
     if FaultKind.REBOOT in kinds:
         yield actions.REBOOT
+
+
+def _list_link_commands(inspection: Inspection, host: Server) -> Iterator[str]:
+    paths = []
+    for peer, address in inspection.brokers.items():
+        if peer is not host:
+            paths.append(firewall.make_path(host, peer, address))
+    rules = [f"ip daddr {path.address} tcp dport {path.ports} counter drop" for path in paths]
+    yield from _list_table_commands(host, firewall.LINKS, "output", rules, "or reject, and the same for replies")
+    for path in paths:
+        yield path.close_command
 
 
 def _list_table_commands(host: Server, table: str, hook: str, rules: Sequence[str], remark: str) -> Iterator[str]:

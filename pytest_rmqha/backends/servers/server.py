@@ -8,6 +8,7 @@ import threading
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
+from enum import StrEnum
 from functools import cached_property
 from typing import NamedTuple
 
@@ -21,6 +22,12 @@ from pytest_rmqha.waiting import Budget, seconds, truncate, with_grace
 
 UNDO_AFTER = seconds(180)
 TIMER = "rmqha-undo"
+OWN_TIMER = re.compile(rf"{TIMER}-\w+\.timer")
+"""Matches ``rmqha-undo-haproxy.timer``. Such a name needs no quotes in a command."""
+MAX_LOG_AGE = 30 * 24 * 3600
+LOG_MARGIN = 2
+"""Seconds of the journal that are read before the requested time, because the host counts in whole seconds."""
+
 # The exit code of `systemctl kill` says nothing: systemd 255 kills and then reports a failure. The probes decide.
 CRASH = "systemctl kill --signal=KILL {unit} || true"
 FREEZE = "systemctl kill --signal=STOP {unit} || true"
@@ -30,40 +37,71 @@ KILL = (
     f"pid=$(systemctl show -p MainPID {{unit}} | cut -d= -f2); {CRASH}; "
     f"timeout 10 tail --pid=$pid -s 0.01 -f /dev/null && {STOP}"
 )
-"""The stop cancels the restart that systemd has scheduled. It waits for the death, or it could pass for a kill."""
+"""Kills a unit, and then stops it to cancel the restart that systemd has scheduled.
+
+The stop waits until the process has died. Otherwise a clean stop could pass for a kill.
+"""
 START = "systemctl reset-failed {unit} 2>/dev/null; systemctl start --no-block {unit}"
 RESTART = f"{KILL}; {START}"
 """This undoes a long freeze of a broker, which would resume as a partition of its own."""
 REBOOT = "systemctl reboot --no-block || true"  # the shutdown may end the command; the boot id decides
+
 ARM = "systemd-run --quiet --collect --unit={timer} --on-active={seconds} --timer-property=AccuracySec=1s sh -c {undo}"
 DISARM = "systemctl stop {timer}.timer"
 LIST_TIMERS = f"systemctl list-units --plain --no-legend --state=active '{TIMER}-*.timer' | cut -d' ' -f1"
+
 LOG_SCRIPT = r"""
 unit=$1 since=$2 lines=$3; shift 3
 date '+%s.%N %z'
 journalctl --unit="$unit" --since="@$(($(date +%s) - since))" --lines="$lines" --output=short-unix --no-hostname --quiet
 for file; do [ ! -f "$file" ] || tail -n "$lines" "$file"; done
 """
+"""Prints the host's time and zone, then the unit's journal of the last ``since`` seconds, then the end of each file."""
 UNIT_SCRIPT = r"""
 eval "$(systemctl show -p SubState,MainPID,Job "$1")"
 echo "$SubState $MainPID ${Job:-0}" $(ps -o state= -p $MainPID 2>/dev/null)
 """
-JOURNAL_LINE = re.compile(r"(\d{9,}\.\d+) \S+: (.*)")
-FILE_LINE = re.compile(r"(\d{4}-\d\d-\d\d \d\d:\d\d:\d\d\.\d+)([+-]\d\d:\d\d)?")
-FAILED = re.compile(r"Main process exited, code=exited, status=([1-9]\d*)")
+"""Prints a unit's sub-state, its main process, its queued job or 0, and the state of that process ("T" if frozen)."""
+
+JOURNAL_LINE = re.compile(r"(?P<time>\d{9,}\.\d+) \S+: (?P<text>.*)")
+"""Matches ``1700000000.123456 haproxy[512]: Loading success.``"""
+FILE_LINE = re.compile(r"(?P<time>\d{4}-\d\d-\d\d \d\d:\d\d:\d\d\.\d+)(?P<zone>[+-]\d\d:\d\d)?")
+"""Matches the start of a line in RabbitMQ's log, such as ``2024-05-01 12:00:00.123456+02:00``."""
+FAILED_EXIT = re.compile(r"Main process exited, code=exited, status=(?P<code>[1-9]\d*)")
+"""Matches in systemd's ``Main process exited, code=exited, status=1/FAILURE``."""
+
+
+class UnitState(StrEnum):
+    """The sub-states of a systemd service on which a decision depends."""
+
+    STARTING = "start"
+    RUNNING = "running"
+    DEAD = "dead"
+    FAILED = "failed"
+    AWAITING_RESTART = "auto-restart"
 
 
 class UnitStatus(NamedTuple):
-    """``state`` is the unit's sub-state; a queued start counts as "start". ``main_pid`` is 0 if nothing runs."""
+    """The condition of a unit. ``main_pid`` is 0 if nothing runs.
 
-    state: str
+    ``state`` equals a ``UnitState``, or is one of systemd's many other sub-states. A queued start counts as STARTING.
+    """
+
+    state: UnitState | str
     main_pid: int
     is_frozen: bool
+
+    @property
+    def is_down(self) -> bool:
+        return self.state in (UnitState.DEAD, UnitState.FAILED, UnitState.AWAITING_RESTART)
 
 
 @dataclass(eq=False)
 class Server:
-    """``changes`` is shared by all servers of a run. ``armed`` has the keys of the faults that are in effect."""
+    """A host on which a run injects and heals faults.
+
+    ``changes`` is shared by all servers of a run. ``armed`` has the keys of the faults that are in effect.
+    """
 
     survey: Survey
     changes: list[ServerChange]
@@ -84,23 +122,34 @@ class Server:
         return StatisticsSocket(self.survey)
 
     def format(self, template: str, program: str) -> str:
+        """Return a command, such as ``STOP``, for the program's unit."""
         return template.format(unit=self.survey.programs[program].unit)
 
     def record(self, command: str) -> None:
-        self.changes.append(ServerChange(f"{clock.utc(clock.now()):%Y-%m-%dT%H:%M:%SZ}", str(self), command))
+        timestamp = f"{clock.utc(clock.now()):%Y-%m-%dT%H:%M:%SZ}"
+        self.changes.append(ServerChange(timestamp, str(self), command))
 
     def change(self, script: str, *, within: float = 30, shown: str = "") -> None:
-        """Run a script that changes something. It is recorded first, as ``shown`` if it has a secret, since it may fail midway."""
-        self.record(shown or script)
-        self.ssh.run("sh", within=within, stdin=script.encode()).require(f"{truncate(shown or script, 150)} on {self}")
+        """Run a script that changes something. It is recorded first, because it may fail midway.
+
+        If the script has a secret, pass ``shown`` to replace it in the record and in errors.
+        """
+        description = shown or script
+        self.record(description)
+        result = self.ssh.run("sh", within=within, stdin=script.encode())
+        result.require(f"{truncate(description, 150)} on {self}")
 
     def inject(self, key: str, script: str, undo: str, *, within: float = 30, longer: Budget = seconds(0)) -> float:
-        """Arm the fault's timer, read it back, and only then run the script. Return when it was sent."""
+        """Arm the fault's timer, read it back, and only then run the script. Return when it was sent.
+
+        The timer runs ``undo`` after ``UNDO_AFTER`` plus ``longer``, unless ``heal`` is called with the same key first.
+        """
         with self.lock:
             if key not in self.armed:
-                timer, after = f"{TIMER}-{key}", round(with_grace(UNDO_AFTER).seconds + longer.seconds)
+                timer = f"{TIMER}-{key}"
+                delay = round(with_grace(UNDO_AFTER).seconds + longer.seconds)
                 self.armed.add(key)
-                self.change(ARM.format(timer=timer, seconds=after, undo=shlex.quote(undo)))
+                self.change(ARM.format(timer=timer, seconds=delay, undo=shlex.quote(undo)))
             if not self._is_armed(key):
                 raise ToolFailed(f"the undo timer on {self} is not running, so the fault was not injected")
             sent = clock.now()
@@ -124,8 +173,9 @@ class Server:
     def undo_all(self) -> None:
         """Do now what the timers would do, also those of a run that has died."""
         for timer in self.ssh.must(LIST_TIMERS).split():
-            if re.fullmatch(rf"{TIMER}-\w+\.timer", timer):
-                self.change(f"systemctl start {timer.replace('.timer', '.service')}; systemctl stop {timer}")
+            if OWN_TIMER.fullmatch(timer):
+                service = timer.replace(".timer", ".service")
+                self.change(f"systemctl start {service}; systemctl stop {timer}")
         self.armed.clear()
 
     def read_unit(self, program: str) -> UnitStatus:
@@ -133,8 +183,9 @@ class Server:
         if len(answer) < 3:  # early in a boot and late in a shutdown, sshd outlives systemd's bus
             raise Unreachable(f"systemd on {self} does not answer")
         state, main_pid, job, *process_state = answer
-        if job != "0" and state in ("dead", "failed"):
-            state = "start"
+        has_queued_job = job != "0"
+        if has_queued_job and state in (UnitState.DEAD, UnitState.FAILED):
+            state = UnitState.STARTING
         return UnitStatus(state=state, main_pid=int(main_pid), is_frozen=process_state == ["T"])
 
     def read_boot_id(self) -> str:
@@ -144,23 +195,39 @@ class Server:
         """Connect from this host, and return "open", "refused" or "silent"."""
         attempt = ("env", "LC_ALL=C", "LANGUAGE=", "bash", "-c", ': <"/dev/tcp/$1/$2"', "bash", address, str(port))
         result = self.ssh.run("timeout", f"{timeout:g}", *attempt, within=timeout + 5)
-        return "open" if result.code == 0 else "refused" if "refused" in result.err else "silent"
+        if result.code == 0:
+            return "open"
+        return "refused" if "refused" in result.err else "silent"
 
     def read_log(self, program: str, since: float, lines: int) -> Iterator[tuple[datetime, str]]:
         """Yield the lines of the journal, and of a broker's log files, at their times by the clock of this process."""
-        files: Sequence[str] = self.survey.broker["logs"] if program == RABBITMQ else ()
-        unit, sent = self.survey.programs[program].unit, clock.now()
-        age = min(round(sent - since) + 2, 30 * 86400)
-        first, *rest = self.ssh.must(LOG_SCRIPT, unit, str(age), str(lines), *files[:1]).splitlines()
+        log_files: Sequence[str] = self.survey.broker["logs"] if program == RABBITMQ else ()
+        main_log = [log_files[0]] if log_files else []
+        unit = self.survey.programs[program].unit
+        sent = clock.now()
+        age = min(round(sent - since) + LOG_MARGIN, MAX_LOG_AGE)
+        header, *log_lines = self.ssh.must(LOG_SCRIPT, unit, str(age), str(lines), *main_log).splitlines()
+
         # Reading the log takes longer than reaching the host, so the host's time is closest to that of the request.
-        ahead, at = float(first.split()[0]) - clock.utc(sent).timestamp(), 0.0
-        for line in rest:
-            text = line
-            if entry := JOURNAL_LINE.fullmatch(line):
-                at, text = float(entry[1]), entry[2]
-                if program == RABBITMQ and (failed := FAILED.search(text)):
-                    text = f"systemd: the broker ended with {failed[1]} by itself"
-            elif stamp := FILE_LINE.match(line):
-                at = datetime.fromisoformat(stamp[1] + (stamp[2] or first.split()[1])).timestamp()  # 3.8 omits the zone
-            if at:  # a line without a time continues the one before
-                yield datetime.fromtimestamp(at - ahead, UTC), text
+        host_time, host_zone = header.split()
+        clock_offset = float(host_time) - clock.utc(sent).timestamp()
+        for timestamp, text in _parse_log(log_lines, program, host_zone):
+            yield datetime.fromtimestamp(timestamp - clock_offset, UTC), text
+
+
+def _parse_log(lines: Sequence[str], program: str, host_zone: str) -> Iterator[tuple[float, str]]:
+    """Yield the Unix time and the text of each line. A line without a time continues the one before."""
+    timestamp = 0.0
+    for line in lines:
+        text = line
+        if entry := JOURNAL_LINE.fullmatch(line):
+            timestamp = float(entry["time"])
+            text = entry["text"]
+            failure = FAILED_EXIT.search(text)
+            if failure and program == RABBITMQ:
+                text = f"systemd: the broker ended with {failure['code']} by itself"
+        elif entry := FILE_LINE.match(line):
+            zone = entry["zone"] or host_zone  # RabbitMQ 3.8 omits the zone
+            timestamp = datetime.fromisoformat(entry["time"] + zone).timestamp()
+        if timestamp:
+            yield timestamp, text

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 from contextlib import AbstractContextManager
 from dataclasses import dataclass, field
 from datetime import datetime
@@ -13,7 +13,7 @@ from pytest_rmqha.backends.member import CLIENT
 from pytest_rmqha.backends.servers import server as actions
 from pytest_rmqha.backends.servers.firewall import counting_vrrp
 from pytest_rmqha.backends.servers.load_host import LoadHost
-from pytest_rmqha.backends.servers.server import Server, UnitStatus
+from pytest_rmqha.backends.servers.server import Server, UnitState, UnitStatus
 from pytest_rmqha.backends.servers.ssh import Unreachable
 from pytest_rmqha.backends.servers.survey import HAPROXY, KEEPALIVED, RABBITMQ
 from pytest_rmqha.balancers import Balancer
@@ -24,8 +24,10 @@ from pytest_rmqha.outside import ServiceState
 from pytest_rmqha.waiting import Budget
 
 MAX_LOG_LINES = 20_000
-DOWN = ("dead", "failed", "auto-restart")
+DEFAULT_LOG_SECONDS = 3600
+SIGNAL_COMMANDS = {"KILL": actions.KILL, "TERM": actions.STOP, "STOP": actions.FREEZE}
 BROKER_SOCKETS_SCRIPT = "cat /proc/net/tcp /proc/net/tcp6 | awk -v uid=$1 'NR == 1 || $8 == uid'"
+"""Prints the heading of the kernel's table of TCP sockets, and the sockets of the user with the id ``$1``."""
 
 
 @dataclass
@@ -49,14 +51,16 @@ class ServerServices:
     def state(self, service: str) -> str:
         server = self.servers[service]
         try:
-            state, _, is_frozen = server.read_unit(self.programs[service][0])
+            status = server.read_unit(self.programs[service][0])
         except Unreachable:
             if server.left_boot:
                 return ServiceState.STOPPED
             raise
         if self.programs[service] != (RABBITMQ,):  # a balancer is its host, whose programs are asked one by one
             return ServiceState.RUNNING
-        return ServiceState.FROZEN if is_frozen else ServiceState.STOPPED if state in DOWN else ServiceState.RUNNING
+        if status.is_frozen:
+            return ServiceState.FROZEN
+        return ServiceState.STOPPED if status.is_down else ServiceState.RUNNING
 
     def kill(self, service: str, signal: str = "SIGKILL") -> None:
         if signal != "SIGKILL":
@@ -65,6 +69,7 @@ class ServerServices:
         self._exit_codes[service] = KILLED
 
     def stop(self, service: str, grace: float = 30) -> None:
+        """Stop the broker cleanly, and kill it if that fails or takes longer than ``grace`` seconds."""
         try:
             self.signal(service, RABBITMQ, "TERM", within=grace)
             self._exit_codes[service] = 0
@@ -87,38 +92,45 @@ class ServerServices:
 
     def signal(self, service: str, program: str, signal: str, within: float = 30) -> float:
         """Kill, stop or freeze a program, so that it stays that way until it is healed or its timer fires."""
-        server, thaw = self.servers[service], actions.RESTART if program == RABBITMQ else actions.THAW
+        server = self.servers[service]
         if program not in self.programs[service]:
             _refuse(f"a fault of the whole host of {service}")
         if signal == "CONT":
             server.heal(program, server.format(actions.THAW, program))
             return now()
-        script = {"KILL": actions.KILL, "TERM": actions.STOP, "STOP": actions.FREEZE}[signal]
-        undo = server.format(thaw if signal == "STOP" else self._start_all(service, program), program)
-        return server.inject(program, server.format(script, program), undo, within=within)
+
+        script = SIGNAL_COMMANDS[signal]
+        if signal == "STOP":
+            undo = actions.RESTART if program == RABBITMQ else actions.THAW
+        else:
+            undo = self._build_start_template(service, program)
+        return server.inject(program, server.format(script, program), server.format(undo, program), within=within)
 
     def start_program(self, service: str, program: str) -> None:
         server = self.servers[service]
-        server.heal(program, server.format(self._start_all(service, program), program))
+        server.heal(program, server.format(self._build_start_template(service, program), program))
 
     def start_stopped_units(self) -> None:
-        for service, program in ((service, one) for service, programs in self.programs.items() for one in programs):
-            if self.describe_unit(service, program)[1] in DOWN:
-                self.start_program(service, program)
+        for service, programs in self.programs.items():
+            for program in programs:
+                if self.servers[service].read_unit(program).is_down:
+                    self.start_program(service, program)
 
-    def _start_all(self, service: str, program: str) -> str:
-        """keepalived may be bound to HAProxy's unit, and then stops with it."""
-        follows = program == HAPROXY and KEEPALIVED in self.programs[service]
-        return actions.START + (f"; {self.servers[service].format(actions.START, KEEPALIVED)}" if follows else "")
+    def _build_start_template(self, service: str, program: str) -> str:
+        """Return the command template that starts a program, and whatever may have stopped with it."""
+        if program == HAPROXY and KEEPALIVED in self.programs[service]:  # keepalived may be bound to HAProxy's unit
+            start_keepalived = self.servers[service].format(actions.START, KEEPALIVED)
+            return f"{actions.START}; {start_keepalived}"
+        return actions.START
 
     def exec(self, service: str, *command: str, user: str = "", within: float | None = None) -> ExecResult:
         if service == CLIENT:
             return self.load_host.run(*command, within=within)
-        if user or (command[0] in TOOLS and command[1:2] != ("eval",)):  # no timer could undo these
+        if user or _is_administrative(command):  # no timer could undo these
             _refuse(" ".join(command[:2]))
         # With this variable set, Node.evaluate would pass the cookie to erl_call as an argument.
-        hidden = ("env", "-u", "RABBITMQ_ERLANG_COOKIE") if ERL_CALL_SCRIPT in command else ()
-        return self.servers[service].ssh.run(*hidden, *command, within=within or default_timeout(command))
+        prefix = ("env", "-u", "RABBITMQ_ERLANG_COOKIE") if ERL_CALL_SCRIPT in command else ()
+        return self.servers[service].ssh.run(*prefix, *command, within=within or default_timeout(command))
 
     def exec_often(self, service: str, *command: str) -> ExecResult:
         return self.exec(service, *command, within=5)
@@ -135,13 +147,25 @@ class ServerServices:
         _refuse(f"{command[0]} on the data of {service}")
 
     def logs(self, service: str, tail: int = 5000, since: datetime | None = None, until: datetime | None = None) -> str:
-        begin, most = (self.clock.from_utc(since), MAX_LOG_LINES) if since else (now() - 3600, tail)
-        server, programs = self.servers[service], self.programs[service]
-        lines = sorted(
-            (line for one in programs for line in server.read_log(one, begin, most)), key=lambda line: line[0]
-        )
-        wanted = (line for line in lines[-most:] if (since or line[0]) <= line[0] <= (until or line[0]))
-        return "".join(f"{at:%Y-%m-%dT%H:%M:%S.%f}Z {text}\n" for at, text in wanted)
+        """Return the merged logs of the service's programs: from ``since`` on, or else the last ``tail`` lines."""
+        if since:
+            start = self.clock.from_utc(since)
+            max_lines = MAX_LOG_LINES
+        else:
+            start = now() - DEFAULT_LOG_SECONDS
+            max_lines = tail
+
+        entries: list[tuple[datetime, str]] = []
+        for program in self.programs[service]:
+            entries.extend(self.servers[service].read_log(program, start, max_lines))
+        entries.sort(key=lambda entry: entry[0])  # by time alone, so that the lines of one message keep their order
+
+        lines = []
+        for time, text in entries[-max_lines:]:
+            if (since and time < since) or (until and time > until):
+                continue
+            lines.append(f"{time:%Y-%m-%dT%H:%M:%S.%f}Z {text}\n")
+        return "".join(lines)
 
     def power_off(self, service: str) -> None:
         _refuse(f"switching off the host of {service}")
@@ -153,9 +177,11 @@ class ServerServices:
         return len(self.list_beside(service)) > 1
 
     def answer(self, address: str, port: int) -> str:
-        """Ask from another host, a broker if there is one: a firewall may let only those through."""
-        others = (self.servers[service] for service, at in self.addresses.items() if at != address)
-        return next((server.dial(address, port) for server in others), "unknown")
+        """Probe the address from another host, a broker if there is one: a firewall may let only those through."""
+        for service, own_address in self.addresses.items():
+            if own_address != address:
+                return self.servers[service].dial(address, port)
+        return "unknown"
 
     def list_beside(self, service: str) -> tuple[str, ...]:
         return tuple(other for other, server in self.servers.items() if server is self.servers[service])
@@ -165,11 +191,14 @@ class ServerServices:
 
     def describe_unit(self, service: str, program: str) -> tuple[str, str, int]:
         server = self.servers[service]
-        return server.survey.programs[program].unit, *server.read_unit(program)[:2]
+        unit = server.survey.programs[program].unit
+        status = server.read_unit(program)
+        return unit, str(status.state), status.main_pid
 
     def crash(self, service: str, program: str, limit: Budget) -> None:
         server = self.servers[service]
-        script, undo = (server.format(one, program) for one in (actions.CRASH, self._start_all(service, program)))
+        script = server.format(actions.CRASH, program)
+        undo = server.format(self._build_start_template(service, program), program)
         server.inject(program, script, undo, longer=limit)
 
     def reboot(self, service: str) -> None:
@@ -183,14 +212,16 @@ class ServerServices:
             return
 
     def read_boot(self, service: str) -> tuple[str, bool]:
+        """Return the host's boot id, and whether systemd has finished starting its programs."""
         server = self.servers[service]
         boot = server.read_boot_id()
-        is_finished = all(server.read_unit(program).state != "start" for program in server.survey.programs)
-        server.left_boot = server.left_boot if boot == server.left_boot else ""
+        is_finished = all(server.read_unit(program).state != UnitState.STARTING for program in server.survey.programs)
+        if boot != server.left_boot:
+            server.left_boot = ""
         return boot, is_finished
 
     def dial(self, source: str, address: str, port: int) -> str:
-        return self.servers[source].dial(address, port, 5)
+        return self.servers[source].dial(address, port, timeout=5)
 
     def count_vrrp(self, service: str, router: int | None = None) -> AbstractContextManager[Callable[[], int]]:
         return counting_vrrp(self.servers[service], router)
@@ -198,6 +229,12 @@ class ServerServices:
 
 def _refuse(what: str) -> NoReturn:
     raise ToolFailed(f"{what} is not allowed on servers")
+
+
+def _is_administrative(command: Sequence[str]) -> bool:
+    """Return whether the command runs one of RabbitMQ's tools for anything other than ``eval``."""
+    is_eval = len(command) > 1 and command[1] == "eval"
+    return command[0] in TOOLS and not is_eval
 
 
 class ServerNode(Node):

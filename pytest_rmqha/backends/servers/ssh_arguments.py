@@ -30,12 +30,39 @@ OVERRIDING_FLAGS = ("-B", "-b", "-c", "-m")
 ADDRESS_FAMILIES = {"-4": "inet", "-6": "inet6"}
 IGNORED_FLAGS = ("-2", "-A", "-a", "-C", "-e", "-k", "-M", "-q", "-S", "-T", "-t", "-v", "-X", "-x", "-Y", "-y")
 IGNORED_OPTIONS = (
-    *("addkeystoagent", "batchmode", "challengeresponseauthentication", "checkhostip", "clearallforwardings"),
-    *("compression", "connectionattempts", "connecttimeout", "controlmaster", "controlpath", "controlpersist"),
-    *("escapechar", "forwardagent", "forwardx11", "forwardx11trusted", "gssapidelegatecredentials", "hashknownhosts"),
-    *("ipqos", "kbdinteractiveauthentication", "loglevel", "numberofpasswordprompts", "passwordauthentication"),
-    *("preferredauthentications", "protocol", "pubkeyauthentication", "requesttty", "sendenv", "serveralivecountmax"),
-    *("serveraliveinterval", "stricthostkeychecking", "tcpkeepalive", "updatehostkeys", "visualhostkey"),
+    "addkeystoagent",
+    "batchmode",
+    "challengeresponseauthentication",
+    "checkhostip",
+    "clearallforwardings",
+    "compression",
+    "connectionattempts",
+    "connecttimeout",
+    "controlmaster",
+    "controlpath",
+    "controlpersist",
+    "escapechar",
+    "forwardagent",
+    "forwardx11",
+    "forwardx11trusted",
+    "gssapidelegatecredentials",
+    "hashknownhosts",
+    "ipqos",
+    "kbdinteractiveauthentication",
+    "loglevel",
+    "numberofpasswordprompts",
+    "passwordauthentication",
+    "preferredauthentications",
+    "protocol",
+    "pubkeyauthentication",
+    "requesttty",
+    "sendenv",
+    "serveralivecountmax",
+    "serveraliveinterval",
+    "stricthostkeychecking",
+    "tcpkeepalive",
+    "updatehostkeys",
+    "visualhostkey",
 )
 """Options that the connection sets itself, or that change neither the destination nor the keys."""
 KEPT_OPTIONS = {name.lower(): name for name in get_args(OptionName)}
@@ -81,7 +108,7 @@ class SshSettings:
             raise UnsupportedArgument(f"the option {name}")
 
     def to_fields(self) -> dict[str, Any]:
-        """Return the settings as fields of ``Access``."""
+        """Return the settings as fields of ``SshAccess``."""
         if self.config_of_proxy not in (None, self.config):  # a jump host inherits -F, but a ProxyCommand does not
             raise UnsupportedArgument("a ProxyCommand whose -F differs from the host's")
         identities = list(dict.fromkeys(self.identities))
@@ -119,11 +146,9 @@ class SshSettings:
         if key in IGNORED_OPTIONS:
             return
         if key == "proxycommand":
-            if self.values.get("jump") == "none":  # which of the two wins depends on the option that said none
-                raise UnsupportedArgument("a ProxyCommand after a proxy of none")
-            if "jump" not in self.values:
-                self._add_proxy_command(rest)
+            self._add_proxy_command(rest)
             return
+
         values = _split_words(rest)
         if key in ("userknownhostsfile", "globalknownhostsfile") and values in ([os.devnull], ["none"]):
             return  # this is meant to turn host key checking off
@@ -137,38 +162,55 @@ class SshSettings:
 
     def _add_proxy_command(self, command: str) -> None:
         """Take ``ssh -W %h:%p GATE`` as a jump host."""
+        if self.values.get("jump") == "none":  # which of the two wins depends on the option that said none
+            raise UnsupportedArgument("a ProxyCommand after a proxy of none")
+        if "jump" in self.values:
+            return  # the first proxy wins
         if command.strip().lower() == "none":
             self.values["jump"] = "none"
             return
-        words = _split_words(command.removeprefix("exec "))
-        is_ssh = bool(words) and words[0] in ("ssh", "/usr/bin/ssh")
-        flags, operands = _split_flags(words[1:]) if is_ssh else ([], [])
-        forwards = [value for flag, value in flags if flag == "-W"]
-        if len(operands) != 1 or len(forwards) != 1 or forwards[0] not in FORWARDS_TO_HOST:
-            raise UnsupportedArgument("a ProxyCommand other than ssh -W %h:%p HOST")
 
+        flags, destination = _split_proxy_command(command)
         gate = SshSettings()
         for flag, value in flags:
             if flag not in ("-W", "-N"):
                 gate._add_flag(flag, value)
-        own_settings = list(gate.options)
-        if gate.identities:
-            own_settings.append("IdentityFile (-i)")
-        if gate.known_hosts:
-            own_settings.append("UserKnownHostsFile")
-        if own_settings:
-            raise UnsupportedArgument(f"a ProxyCommand with its own {own_settings[0]}")
-        self.values["jump"] = _format_jump(operands[0], gate.values)
+        _refuse_own_settings(gate)
+        self.values["jump"] = _format_jump(destination, gate.values)
         self.config_of_proxy = gate.config
+
+
+def _split_proxy_command(command: str) -> tuple[list[tuple[str, str]], str]:
+    """Return the flags and the destination of a ProxyCommand that only forwards to the host."""
+    words = _split_words(command.removeprefix("exec "))
+    if words and words[0] in ("ssh", "/usr/bin/ssh"):
+        flags, operands = _split_flags(words[1:])
+        forwards = [value for flag, value in flags if flag == "-W"]
+        if len(operands) == 1 and len(forwards) == 1 and forwards[0] in FORWARDS_TO_HOST:
+            return flags, operands[0]
+    raise UnsupportedArgument("a ProxyCommand other than ssh -W %h:%p HOST")
+
+
+def _refuse_own_settings(gate: SshSettings) -> None:
+    """Raise UnsupportedArgument if a jump host has a setting that ProxyJump cannot express."""
+    own_settings = list(gate.options)
+    if gate.identities:
+        own_settings.append("IdentityFile (-i)")
+    if gate.known_hosts:
+        own_settings.append("UserKnownHostsFile")
+    if own_settings:
+        raise UnsupportedArgument(f"a ProxyCommand with its own {own_settings[0]}")
 
 
 def _format_jump(destination: str, values: dict[str, str]) -> str:
     """Return ``[EARLIER,][USER@]HOST[:PORT]``."""
-    user, _, host = destination.rpartition("@")
-    if "://" in destination or (user and values.get("user", user) != user):
+    named_user, _, host = destination.rpartition("@")
+    user = values.get("user", named_user)
+    has_two_users = named_user and named_user != user
+    if "://" in destination or has_two_users:
         raise UnsupportedArgument(f"a ProxyCommand to {destination}, which is a URI or has a second user")
     jump = f"[{host}]" if ":" in host else host
-    if user := values.get("user", user):
+    if user:
         jump = f"{user}@{jump}"
     if "port" in values:
         jump = f"{jump}:{values['port']}"
@@ -188,11 +230,14 @@ def _split_flags(words: Sequence[str]) -> tuple[list[tuple[str, str]], list[str]
     """Return the flags with their values, and the other words. ``ssh`` also reads flags after the destination."""
     try:
         flags, operands = getopt.getopt(list(words), FLAGS)
-        later_flags, command = getopt.getopt(operands[1:], FLAGS)
+        if not operands:
+            return flags, []
+        destination, *rest = operands
+        later_flags, command = getopt.getopt(rest, FLAGS)
     except getopt.GetoptError as error:
         dashes = "-" if len(error.opt) == 1 else "--"
         raise UnsupportedArgument(f"{dashes}{error.opt}, which is unknown or lacks its value") from None
-    return [*flags, *later_flags], [*operands[:1], *command]
+    return [*flags, *later_flags], [destination, *command]
 
 
 def _resolve_config(path: str) -> str:

@@ -1,7 +1,7 @@
 """Replaces the private keys that stay on the servers.
 
-Every certificate is issued again for one new key, with its own names, serial number and dates. Any key file then fits any
-certificate, every chain still verifies, and a check of the dates judges the originals.
+Every certificate is issued again for one new key, with its own names, serial number and dates. Any key file then fits
+any certificate, every chain still verifies, and a check of the dates judges the originals.
 """
 
 from __future__ import annotations
@@ -24,13 +24,17 @@ else
     -e 's/((ERLANG_COOKIE *[=:]|-setcookie|--erlang-cookie)[ =]*\\?["'\'']?)[^ "'\''\\]+/\1rmqha-substitute/g' "$1"
 fi
 """
-"""Prints a file without its secrets, before it leaves its server. Of a file with a key, only the certificates are kept.
+"""Prints the file ``$1`` without its secrets, before it leaves its server.
 
-The second argument is the file with the Erlang cookie. One sed turns it into the script of another, so that the cookie is
-in no argument and no variable. A short cookie is replaced only where it is assigned, because it may be an ordinary word.
+Of a file with a key, only the certificates are kept. In any other, the Erlang cookie from the file ``$2`` is replaced.
+The first sed escapes the cookie and turns it into the script of the second, so that it is in no argument and no
+variable. A cookie of fewer than ten characters is replaced only where it is assigned, because it may be an ordinary
+word.
 """
 CERTIFICATE = re.compile(rb"-----BEGIN CERTIFICATE-----[\w\s+/=]*-----END CERTIFICATE-----")
+"""Matches one certificate in PEM format, from its BEGIN line to its END line."""
 KEY = re.compile(rb"-----BEGIN PRIVATE KEY-----[\w\s+/=]*-----END PRIVATE KEY-----")
+"""Matches one private key in the PEM format that ``substitute`` writes."""
 KEPT_EXTENSIONS = (x509.BasicConstraints, x509.ExtendedKeyUsage, x509.SubjectAlternativeName)
 
 
@@ -40,18 +44,26 @@ def _get_key() -> rsa.RSAPrivateKey:
 
 
 def substitute(content: bytes) -> bytes:
-    pem, pkcs8 = serialization.Encoding.PEM, serialization.PrivateFormat.PKCS8
-    key = _get_key().private_bytes(pem, pkcs8, serialization.NoEncryption()).strip() if KEY_REMOVED in content else b""
-    return CERTIFICATE.sub(lambda found: _reissue(found[0]), content).replace(KEY_REMOVED, key)
+    """Return the content with its certificates issued again, and the generated key in place of each removed one."""
+    content = CERTIFICATE.sub(lambda match: _reissue(match[0]), content)
+    if KEY_REMOVED not in content:
+        return content
+    key = _get_key().private_bytes(
+        serialization.Encoding.PEM, serialization.PrivateFormat.PKCS8, serialization.NoEncryption()
+    )
+    return content.replace(KEY_REMOVED, key.strip())
 
 
 def normalise(content: bytes) -> bytes:
     """Return what a file from a server has in common with its substituted copy."""
 
-    def describe(found: re.Match[bytes]) -> bytes:
-        if (one := _load(found[0])) is None:
-            return found[0]
-        return repr((one.subject, one.issuer, one.not_valid_before_utc, one.not_valid_after_utc)).encode()
+    def describe(match: re.Match[bytes]) -> bytes:
+        certificate = _load(match[0])
+        if certificate is None:
+            return match[0]
+        names = (certificate.subject, certificate.issuer)
+        dates = (certificate.not_valid_before_utc, certificate.not_valid_after_utc)
+        return repr(names + dates).encode()
 
     return KEY.sub(KEY_REMOVED, CERTIFICATE.sub(describe, content))
 
@@ -65,14 +77,29 @@ def _load(pem: bytes) -> x509.Certificate | None:
 
 
 def _reissue(pem: bytes) -> bytes:
-    if (original := _load(pem)) is None:
+    original = _load(pem)
+    if original is None:
         return pem  # the program's own check of the copy reports it
     try:
-        key, builder = _get_key(), x509.CertificateBuilder().subject_name(original.subject).issuer_name(original.issuer)
-        builder = builder.public_key(key.public_key()).serial_number(abs(original.serial_number) or 1)
-        builder = builder.not_valid_before(original.not_valid_before_utc).not_valid_after(original.not_valid_after_utc)
-        for extension in (one for one in original.extensions if isinstance(one.value, KEPT_EXTENSIONS)):
-            builder = builder.add_extension(extension.value, extension.critical)
-        return builder.sign(key, hashes.SHA256()).public_bytes(serialization.Encoding.PEM).strip()
+        return _copy_certificate(original).public_bytes(serialization.Encoding.PEM).strip()
     except ValueError:
         return pem
+
+
+def _copy_certificate(original: x509.Certificate) -> x509.Certificate:
+    """Return a certificate like the original, for the generated key and signed with it."""
+    key = _get_key()
+    serial_number = max(abs(original.serial_number), 1)  # the builder accepts only positive ones
+    builder = (
+        x509.CertificateBuilder()
+        .subject_name(original.subject)
+        .issuer_name(original.issuer)
+        .public_key(key.public_key())
+        .serial_number(serial_number)
+        .not_valid_before(original.not_valid_before_utc)
+        .not_valid_after(original.not_valid_after_utc)
+    )
+    for extension in original.extensions:
+        if isinstance(extension.value, KEPT_EXTENSIONS):
+            builder = builder.add_extension(extension.value, extension.critical)
+    return builder.sign(key, hashes.SHA256())

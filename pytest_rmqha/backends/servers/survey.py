@@ -10,7 +10,7 @@ from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, field, replace
 from functools import partial
-from typing import Any, TypeVar
+from typing import Any, NamedTuple, TypeVar
 
 from pytest_rmqha.backends.servers.processes import read_processes
 from pytest_rmqha.backends.servers.programs import HAPROXY as HAPROXY
@@ -22,25 +22,31 @@ from pytest_rmqha.backends.servers.ssh import SshConnection
 from pytest_rmqha.config.deployment.collected import SshAccess
 from pytest_rmqha.errors import ToolFailed, UserInputError
 
-T = TypeVar("T")
-U = TypeVar("U")
-HOST_SCRIPT = r"""
+HostT = TypeVar("HostT")
+ResultT = TypeVar("ResultT")
+
+HOST_SCRIPT = """
 echo "name $(cat /proc/sys/kernel/hostname)"
 (. /etc/os-release; echo "system $PRETTY_NAME, Linux $(uname -r), $(systemctl --version | cut -d' ' -f1,2 | head -n 1)")
 for tool in "$@"; do command -v "$tool" >/dev/null || echo "missing $tool"; done
 ip -4 -o addr show scope global | while read -r _ device _ address _; do echo "address ${address%/*} $device"; done
 ip -6 -o addr show scope global | while read -r _ _ _ address _; do echo "address6 ${address%/*}"; done
-dpkg-query -W -f '${db:Status-Status} ${Maintainer}' rabbitmq-server 2>/dev/null | grep -Eq '^installed .*(debian\.org|ubuntu\.com)>' && echo debian
-[ -f /etc/keepalived/keepalived.conf ] && grep -Rqs '^[^#!]*vrrp_instance' /etc/keepalived --include='*.conf' && echo vrrp
+dpkg-query -W -f '${db:Status-Status} ${Maintainer}' rabbitmq-server 2>/dev/null\
+ | grep -Eq '^installed .*(debian\\.org|ubuntu\\.com)>' && echo debian
+[ -f /etc/keepalived/keepalived.conf ] && grep -Rqs '^[^#!]*vrrp_instance' /etc/keepalived --include='*.conf'\
+ && echo vrrp
 """
+"""Prints one fact about the host per line, named by its first word. The arguments are the tools to look for."""
 BROKER_FACTS = """
 Text = fun(L) -> [unicode:characters_to_binary(if is_atom(X) -> atom_to_list(X); true -> X end) || X <- L] end,
 Try = fun(M, F, A) -> try apply(M, F, A) of L when is_list(L) -> L; _ -> [] catch _:_ -> [] end end,
 Seen = [case Try(rabbit_networking, connection_info, [P, [user, peer_host]]) of
-  [{user, U}, {peer_host, H}] when is_binary(U) -> [U, " from ", if is_tuple(H) -> inet:ntoa(H); true -> io_lib:format("~s", [H]) end];
+  [{user, U}, {peer_host, H}] when is_binary(U) -> [U, " from ",\
+ if is_tuple(H) -> inet:ntoa(H); true -> io_lib:format("~s", [H]) end];
   _ -> P end || P <- rabbit_networking:local_connections()],
 timer:sleep(case lists:any(fun erlang:is_pid/1, Seen) of true -> 2000; false -> 0 end), % a health check is gone by then
-Amqp = [if is_pid(X) -> "a connection that is being opened"; true -> X end || X <- Seen, not is_pid(X) orelse is_process_alive(X)],
+Amqp = [if is_pid(X) -> "a connection that is being opened"; true -> X end\
+ || X <- Seen, not is_pid(X) orelse is_process_alive(X)],
 Other = Try(rabbit_direct, list_local, []) ++ Try(rabbit_networking, local_non_amqp_connections, [])
   ++ Try(pg_local, get_members, [rabbit_stream_connections]),
 Flags = fun(State) -> Text(maps:keys(rabbit_feature_flags:list(State, stable))) end,
@@ -58,11 +64,20 @@ Names = case catch erl_epmd:names() of {ok, Registered} -> [N || {N, _} <- Regis
   logs => Text(rabbit:log_locations()), enabled => Flags(enabled), disabled => Flags(disabled),
   khepri => lists:member(khepri_db, maps:keys(rabbit_feature_flags:list(enabled))),
   clients => Text(Amqp ++ ["a shovel, a federation link or a client of another protocol" || _ <- Other]),
-  vhosts => rabbit_vhost:list_names(), users => [proplists:get_value(user, U) || U <- rabbit_auth_backend_internal:list_users()]
+  vhosts => rabbit_vhost:list_names(),\
+ users => [proplists:get_value(user, U) || U <- rabbit_auth_backend_internal:list_users()]
 }
 """
+"""Erlang that reports a broker's view of itself and of its cluster, as the map at its end.
+
+``identity`` has the node, the cluster's name, and the versions of RabbitMQ and Erlang. ``cluster_ports`` has the ports
+of epmd and of the distribution. ``clients`` describes each connection; one that has no user yet counts only if it is
+still open after two seconds. ``Try`` gives an empty list for a function that this release lacks.
+"""
+MAX_PARALLEL_HOSTS = 16
 TOOLS = ("systemctl", "ip", "pgrep", "ps", "base64", "find", "sed", "grep", "getent")
-NAME = re.compile(r"[A-Za-z0-9][\w.-]{0,200}", re.ASCII)
+HOST_NAME = re.compile(r"[A-Za-z0-9][\w.-]{0,200}", re.ASCII)
+"""Matches ``mq1`` and ``mq1.example.org``. Such a name is safe as the name of a folder."""
 ENCODED = re.compile(r'<<"([^"]+)">>')
 """Matches an Erlang binary with Base64 text, such as ``<<"e30=">>``."""
 Evaluate = Callable[[str], str]
@@ -74,7 +89,11 @@ REMEDY = (
 
 @dataclass
 class Survey:
-    """What one host reported. ``addresses`` maps each to its interface; ``broker`` is the result of ``BROKER_FACTS``."""
+    """What one host reported.
+
+    ``addresses`` maps each IPv4 address to its interface. ``broker`` is the result of ``BROKER_FACTS``, and is empty if
+    no broker runs there.
+    """
 
     ssh: SshConnection
     hostname: str = ""
@@ -105,33 +124,60 @@ class Survey:
 
 @contextlib.contextmanager
 def connect(hosts: Iterable[SshAccess], config: str) -> Iterator[list[SshConnection]]:
+    """Yield a connection to each host, and close them all after the block."""
     with contextlib.ExitStack() as closing:
         yield [closing.enter_context(contextlib.closing(SshConnection(access, config))) for access in hosts]
 
 
-def on_each(hosts: Sequence[T], action: Callable[[T], U], remedy: str = REMEDY) -> list[U]:
+def on_each(hosts: Sequence[HostT], action: Callable[[HostT], ResultT], remedy: str = REMEDY) -> list[ResultT]:
     """Apply an action to all hosts at once. Raise UserInputError with the failure of each."""
-    with ThreadPoolExecutor(max_workers=min(16, len(hosts) or 1)) as pool:
+    workers = min(MAX_PARALLEL_HOSTS, max(len(hosts), 1))
+    with ThreadPoolExecutor(max_workers=workers) as pool:
         futures = [pool.submit(action, host) for host in hosts]
-    if failures := [error for future in futures if isinstance(error := future.exception(), ToolFailed)]:
+
+    errors = [future.exception() for future in futures]
+    failures = [error for error in errors if isinstance(error, ToolFailed)]
+    if failures:
         lines = "".join(f"\n  - {error}" for error in failures)
         raise UserInputError("servers", f"problems on {len(failures)} of {len(hosts)}:{lines}\n", "none", remedy)
     return [future.result() for future in futures]
 
 
+class _HostReport(NamedTuple):
+    """The parsed output of ``HOST_SCRIPT``. ``has_vrrp`` says that keepalived has a VRRP instance configured."""
+
+    host: Survey
+    missing_tools: list[str]
+    has_vrrp: bool
+
+
 def survey_host(ssh: SshConnection, tools: Sequence[str] = ()) -> Survey:
-    """Raise ToolFailed unless the host can be read and has the tools."""
+    """Return what runs on the host. Raise ToolFailed unless it can be read, and has ``TOOLS`` and these ``tools``."""
+    host, missing_tools, has_vrrp = _run_host_script(ssh, tools)
+    if missing_tools:
+        problems = "; ".join(f"{tool} is not installed" for tool in missing_tools)
+        raise ToolFailed(f"{ssh}: {problems}")
+    if not host.hostname:
+        raise ToolFailed(f"{ssh}: its host name is not a valid one")
+
+    _add_programs(host)
+    if has_vrrp and HAPROXY in host.programs and KEEPALIVED not in host.programs:
+        host.stopped.append(KEEPALIVED)
+    return host
+
+
+def _run_host_script(ssh: SshConnection, tools: Sequence[str]) -> _HostReport:
     host = Survey(ssh)
-    problems = []
+    missing_tools = []
     has_vrrp = False
     for line in ssh.run("sh", "-c", HOST_SCRIPT, "sh", *TOOLS, *tools).out.splitlines():
         match line.split():
-            case ["name", name] if NAME.fullmatch(name):
+            case ["name", name] if HOST_NAME.fullmatch(name):
                 host.hostname = name
             case ["system", *words]:
                 host.system = " ".join(words)
             case ["missing", tool]:
-                problems.append(f"{tool} is not installed")
+                missing_tools.append(tool)
             case ["address", address, interface]:
                 host.addresses[address] = interface
             case ["address6", address]:
@@ -140,12 +186,7 @@ def survey_host(ssh: SshConnection, tools: Sequence[str] = ()) -> Survey:
                 host.has_debian_build = True
             case ["vrrp"]:
                 has_vrrp = True
-    if problems or not host.hostname:
-        raise ToolFailed(f"{ssh}: {'; '.join(problems) or 'its host name is not a valid one'}")
-    _add_programs(host)
-    if has_vrrp and HAPROXY in host.programs and KEEPALIVED not in host.programs:
-        host.stopped.append(KEEPALIVED)
-    return host
+    return _HostReport(host, missing_tools, has_vrrp)
 
 
 def _add_programs(host: Survey) -> None:
@@ -154,6 +195,7 @@ def _add_programs(host: Survey) -> None:
         if program := identify(host.ssh, name, processes):
             host.programs[name] = program
             host.versions[name] = program.version
+
     if broker := host.programs.get(RABBITMQ):
         host.broker = read_broker_facts(host.ssh)
         host.node, host.cluster, host.versions[RABBITMQ], host.versions["erlang"] = host.broker["identity"]
@@ -172,7 +214,7 @@ def evaluate(ssh: SshConnection, expression: str) -> str:
 
 
 def query_broker(evaluate: Evaluate, statements: str, host: str = "the broker") -> Any:
-    """Return the value of Erlang statements, which must be one that JSON can hold. Raise ToolFailed if there is none."""
+    """Return the value of Erlang statements, which JSON must be able to hold. Raise ToolFailed if there is none."""
     output = evaluate(f"base64:encode(iolist_to_binary(rabbit_json:encode(begin {statements} end))).")
     try:
         return json.loads(base64.b64decode(ENCODED.findall(output)[-1]))
@@ -186,10 +228,15 @@ def require_one_cluster(hosts: Sequence[Survey]) -> list[Survey]:
     if len({host.name for host in hosts}) < len(hosts):
         got = ", ".join(f"{host.ssh} is {host.name}" for host in hosts)
         raise UserInputError("hosts", got, "different host names", "name each host once")
+
     nodes = sorted(host.node for host in brokers)
     if not brokers or any(sorted(host.broker["members"]) != nodes for host in brokers):
-        members = sorted({node for host in brokers for node in host.broker["members"]})
-        expected = f"every member of one cluster ({', '.join(members) or 'none was found'})"
-        got = f"running brokers {', '.join(nodes) or 'on no host'}"
+        members = set()
+        for host in brokers:
+            members.update(host.broker["members"])
+        member_names = ", ".join(sorted(members)) or "none was found"
+        node_names = ", ".join(nodes) or "on no host"
+        expected = f"every member of one cluster ({member_names})"
+        got = f"running brokers {node_names}"
         raise UserInputError("hosts", got, expected, "name the hosts of one cluster, and start its brokers")
     return brokers

@@ -28,7 +28,11 @@ Setting = fun(N, App, Key, Default) -> Call(N, application, get_env, [App, Key, 
     orelse not is_pid(Call(N, erlang, whereis, [channel_exchange_metrics_metrics_collector], undefined))
     orelse not is_integer(Call(N, ets, info, [vhost_stats_fine_stats, size], undefined))]}
 """.replace("PREFIX", VHOST_PREFIX)
-"""Reads each node's own counters. A sum over the cluster would fall with each restart, and hide an increase.
+"""Erlang that reads the message counters of each node.
+
+``counters`` has rows of what is counted, where, and the count. A sum over the cluster would fall with each restart, and
+hide an increase. ``interval`` is the milliseconds between a channel's reports, and ``blind`` lists the nodes that
+collect no statistics.
 
 A run speaks only AMQP 0-9-1, so messages of any other protocol are foreign. Those have no counters by virtual host.
 """
@@ -47,11 +51,16 @@ class Traffic:
 
     def list_active_since(self, earlier: Traffic) -> list[str]:
         """Return the virtual hosts and protocols that have had traffic. A restart resets a node's counters to 0."""
-        active = {key[0] for key, count in self.counters.items() if count not in (0, earlier.counters.get(key))}
+        active = set()
+        for (subject, place), count in self.counters.items():
+            if count != 0 and count != earlier.counters.get((subject, place)):
+                active.add(subject)
         return sorted(active)
 
 
 def read_traffic(evaluate: Evaluate) -> Traffic:
     answer = query_broker(evaluate, COUNTERS)
     counters = {(subject, place): count for subject, place, count in answer["counters"]}
-    return Traffic(counters, tuple(answer["blind"]), clock.now() + answer["interval"] / 1000 + AGGREGATED_WITHIN)
+    report_interval = answer["interval"] / 1000
+    comparable_at = clock.now() + report_interval + AGGREGATED_WITHIN
+    return Traffic(counters, tuple(answer["blind"]), comparable_at)

@@ -26,6 +26,7 @@ COMMANDS = (
     "report",
     "clean",
 )
+"""The modules that provide the subcommands. ``up`` also provides ``down``."""
 SUMMARIES = {
     "verify": "test a deployment, or the reference stack",
     "collect": "read servers over SSH into a deployment folder, or check one for drift",
@@ -41,32 +42,51 @@ SUMMARIES = {
     "report": "merge, render and compare finished runs",
     "clean": "remove what dead runs have left, on the engine and on servers",
 }
+EXIT_ERROR = 2
+EXIT_INTERRUPTED = 130
 
 
 def main(arguments: Sequence[str] | None = None) -> int:
+    """Run the subcommand that the arguments name, and return its exit code."""
     argv = list(sys.argv[1:] if arguments is None else arguments)
     learn_environment(os.environ, argv)
-    parser = argparse.ArgumentParser(prog="rmqha", description="Verify a RabbitMQ high-availability stack.")
-    subparsers = parser.add_subparsers(required=True, metavar="COMMAND")
-    if argv and argv[0] in SUMMARIES:  # importing every command takes longer than most of them run
-        import_module(f"pytest_rmqha.commands.{'up' if argv[0] == 'down' else argv[0]}").add(subparsers)
-    else:
-        parser.add_argument("--version", action="version", version=f"rmqha {_read_version()}")
-        for name, summary in SUMMARIES.items():
-            subparsers.add_parser(name, help=summary)
-    parsed, unknown = parser.parse_known_args(expand_short_options(argv) if argv[:1] == ["run"] else argv)
-    if argv[:1] == ["run"] and all(word.startswith("--rmq-") for word in unknown):
-        parsed.settings = unknown  # as options of its parser, they would make pytest's --co an ambiguous abbreviation
-    elif unknown:
-        parser.error(f"unrecognized arguments: {' '.join(unknown)}")
+    parsed = _parse_arguments(argv)
     try:
         return int(parsed.run(parsed))
     except (UserInputError, HarnessError) as error:
         print(f"rmqha: {error}", file=sys.stderr)
-        return 2
+        return EXIT_ERROR
     except KeyboardInterrupt as stop:
         print(f"rmqha: stopped by {stop or 'an interrupt'}", file=sys.stderr)
-        return 130
+        return EXIT_INTERRUPTED
+
+
+def _parse_arguments(argv: Sequence[str]) -> argparse.Namespace:
+    command = argv[0] if argv else ""
+    parser = _build_parser(command)
+    if command == "run":
+        argv = expand_short_options(argv)
+
+    parsed, unknown = parser.parse_known_args(argv)
+    if command == "run" and all(word.startswith("--rmq-") for word in unknown):
+        parsed.settings = unknown  # as options of its parser, they would make pytest's --co an ambiguous abbreviation
+    elif unknown:
+        parser.error(f"unrecognized arguments: {' '.join(unknown)}")
+    return parsed
+
+
+def _build_parser(command: str) -> argparse.ArgumentParser:
+    """Return the parser of this command alone, or one that only lists the commands if it is unknown."""
+    parser = argparse.ArgumentParser(prog="rmqha", description="Verify a RabbitMQ high-availability stack.")
+    subparsers = parser.add_subparsers(required=True, metavar="COMMAND")
+    if command in SUMMARIES:  # importing every command takes longer than most of them run
+        module = "up" if command == "down" else command
+        import_module(f"pytest_rmqha.commands.{module}").add(subparsers)
+    else:
+        parser.add_argument("--version", action="version", version=f"rmqha {_read_version()}")
+        for name, summary in SUMMARIES.items():
+            subparsers.add_parser(name, help=summary)
+    return parser
 
 
 def _read_version() -> str:

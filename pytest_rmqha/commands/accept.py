@@ -15,7 +15,9 @@ HELP = """\
 Reboot every server that DIR was collected from, inject faults into them, and write the sign-off document.
 --no-reboot leaves the reboots out, and the run is then INCOMPLETE.
 Without --confirm, it only reads, and prints what it would do. The exit codes are those of rmqha verify."""
-SHOWN = (*TASKS["test the servers themselves"][1:], "agreement", "scenario", "plan", "reports", "lang")
+SERVER_OPTIONS = [name for name in TASKS["test the servers themselves"] if name != "servers"]  # DIR replaces that one
+SHOWN = (*SERVER_OPTIONS, "agreement", "scenario", "plan", "reports", "lang")
+"""The options that the help lists. Any other is passed on to ``rmqha verify`` as it is."""
 REPEATABLE = "also_affect"
 
 
@@ -27,12 +29,14 @@ class _Parser(argparse.ArgumentParser):
 
 
 def add(subparsers: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
+    # No word begins with this prefix, so every argument reaches run(), including options.
     parser = subparsers.add_parser("accept", prefix_chars="\0", add_help=False)
     parser.add_argument("words", nargs=argparse.REMAINDER)
     parser.set_defaults(run=run)
 
 
 def run(arguments: argparse.Namespace) -> int:
+    """Translate the arguments into those of ``rmqha verify``, and run that."""
     options = [option for option in OPTIONS if option.name in SHOWN]
     known, others = _build_parser(options).parse_known_args(arguments.words)
     words = [f"--rmq-servers={known.folder}"]

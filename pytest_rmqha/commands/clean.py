@@ -24,34 +24,47 @@ def add(subparsers: argparse._SubParsersAction[argparse.ArgumentParser]) -> None
 
 
 def run(arguments: argparse.Namespace) -> int:
-    """Return 1 if anything could not be removed."""
+    """Clean the servers and then the engine. Return 1 if anything could not be removed."""
     ssh_config = parse_ssh_config(arguments.ssh_config)
-    folders = [arguments.servers.resolve()] if arguments.servers else [*cleaning.list_marked(alive=False)]
-    succeeded = True
+    folders = [arguments.servers.resolve()] if arguments.servers else list(cleaning.list_marked(alive=False))
+    successes = []
     if arguments.name is None:
         for folder in folders:
-            if not cleaning.clean(folder, print, ssh_config=ssh_config):
-                succeeded = False
-    if arguments.servers or (folders and not shutil.which("docker")):  # an operator's machine needs no engine
-        return 0 if succeeded else 1
+            successes.append(cleaning.clean(folder, print, ssh_config=ssh_config))
+
+    # The machine of an operator who tests only servers needs no engine.
+    is_only_for_servers = arguments.servers or (folders and not shutil.which("docker"))
+    if not is_only_for_servers:
+        successes.append(_clean_engine(arguments.name, remove_all=arguments.all))
+    return 0 if all(successes) else 1
+
+
+def _clean_engine(name: str | None, *, remove_all: bool) -> bool:
+    """Remove all runs, the named run or else the dead ones. Return whether that has succeeded."""
     engine_check.client(engine_check.CHECK_TIMEOUT)
     print(endpoint.describe(), file=sys.stderr)
     runs = leftovers.find_runs()
-    if arguments.name is not None and arguments.name not in [left.name for left in runs]:
-        raise UserInputError(
-            "--run",
-            arguments.name,
-            ", ".join(left.name for left in runs) or "a run on this engine, but there is none",
-            "name an existing run, or omit --run to remove all dead runs",
-        )
-    removed = 0
-    for left in runs:
-        is_dead = not left.alive and not left.kept
-        if arguments.all or left.name == arguments.name or (arguments.name is None and is_dead):
-            succeeded = leftovers.remove(left, print) and succeeded
-            removed += 1
+    names = [leftover.name for leftover in runs]
+    if name is not None and name not in names:
+        expected = ", ".join(names) or "a run on this engine, but there is none"
+        raise UserInputError("--run", name, expected, "name an existing run, or omit --run to remove all dead runs")
+
+    removals = []
+    for leftover in runs:
+        is_dead = not leftover.alive and not leftover.kept
+        is_selected = is_dead if name is None else leftover.name == name
+        if remove_all or is_selected:
+            removals.append(leftovers.remove(leftover, print))
         else:
-            reason = "kept" if left.kept else "still running" if left.alive else "not selected"
-            print(f"skipped run {left.name} ({format_count(len(left.resources), 'resource')}, {reason})")
-    print(f"removed {format_count(removed, 'run')}")
-    return 0 if succeeded else 1
+            resources = format_count(len(leftover.resources), "resource")
+            print(f"skipped run {leftover.name} ({resources}, {_explain_skip(leftover)})")
+    print(f"removed {format_count(len(removals), 'run')}")
+    return all(removals)
+
+
+def _explain_skip(leftover: leftovers.LeftoverRun) -> str:
+    if leftover.kept:
+        return "kept"
+    if leftover.alive:
+        return "still running"
+    return "not selected"

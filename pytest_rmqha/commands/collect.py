@@ -1,4 +1,7 @@
-"""``rmqha collect`` reads servers over SSH into a deployment folder, or compares them with one. It changes nothing on them."""
+"""``rmqha collect`` reads servers over SSH into a deployment folder, or compares them with one.
+
+It changes nothing on them.
+"""
 
 from __future__ import annotations
 
@@ -15,7 +18,8 @@ from pytest_rmqha.errors import HarnessError, UserInputError
 from pytest_rmqha.runs import parsers
 from pytest_rmqha.runs.settings import refuse_empty
 
-DRIFTED, FAILED = 1, 2
+DRIFTED = 1
+FAILED = 2
 
 
 def add(subparsers: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
@@ -70,7 +74,7 @@ def _check(arguments: argparse.Namespace) -> int:
     ssh_config = parse_ssh_config(arguments.ssh_config)
     record = require_collected(arguments.check)
     reading = _read(record.hosts.values(), str(ssh_config or record.ssh_config))
-    drift = [*collect.list_drift(reading, arguments.check)]
+    drift = list(collect.list_drift(reading, arguments.check))
     for difference in drift:
         print(difference)
     print(f"{format_count(len(drift), 'difference')} between the servers and {arguments.check}")
@@ -82,10 +86,14 @@ def _read(accesses: Iterable[SshAccess], ssh_config: str) -> collect.CollectedFo
     with survey.connect(accesses, ssh_config) as connections:
         hosts = survey.on_each(connections, survey.survey_host)
         for host in hosts:
-            roles = [f"{program} {host.versions.get(program, '')}" for program in host.programs]
-            roles += [f"{program} (not running)" for program in host.stopped]
-            print(f"{host.name}: {', '.join(roles) or 'runs none of the programs, and is left out'}")
+            print(f"{host.name}: {_describe_roles(host)}")
         reading = collect.read_servers([host for host in hosts if host.programs or host.stopped], ssh_config)
     for warning in reading.warnings:
         print(f"warning: {warning}")
     return reading
+
+
+def _describe_roles(host: survey.Survey) -> str:
+    roles = [f"{program} {host.versions.get(program, '')}" for program in host.programs]
+    roles += [f"{program} (not running)" for program in host.stopped]
+    return ", ".join(roles) or "runs none of the programs, and is left out"

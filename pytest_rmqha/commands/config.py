@@ -5,7 +5,10 @@ from __future__ import annotations
 import argparse
 import os
 import secrets
+import stat
 import sys
+from collections import Counter
+from collections.abc import Mapping, Sequence
 from pathlib import Path
 
 from pytest_rmqha.adapters.run_owner import build_owner_labels
@@ -26,29 +29,38 @@ from pytest_rmqha.config.lint.definitions import check_importable
 from pytest_rmqha.config.lint.peers import describe_two_node_cluster
 from pytest_rmqha.config.loading.configuration import Configuration
 from pytest_rmqha.config.loading.tree import TOPOLOGY_FILE
-from pytest_rmqha.config.source.findings import ERROR, UNCHECKED, WARNING, format_findings
+from pytest_rmqha.config.source.config_file import ConfigFile
+from pytest_rmqha.config.source.findings import ERROR, UNCHECKED, WARNING, Finding, format_findings
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.expectations.line import REFERENCE, SERIES
 from pytest_rmqha.masking.known import clean
 from pytest_rmqha.runs.settings import OPTIONS, Settings, list_image_specs, resolve
 
 ROLES = ("broker", "balancer")
+MAX_FINDINGS_SHOWN = 200
 
 
 def add(subparsers: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
     parser = subparsers.add_parser("config")
     actions = parser.add_subparsers(required=True, metavar="ACTION")
+
     export = actions.add_parser("export", help="write the reference configuration into a new or empty folder")
     export.add_argument("folder", metavar="DIR")
     export.set_defaults(run=run_export)
+
     check = actions.add_parser("check", help="check a deployment or a configuration folder without starting a stack")
     check.add_argument("folder", metavar="DIR", nargs="?", help="a folder for --rmq-config")
     check.add_argument("--deployment", "--rmq-deployment", metavar="DIR", help="a deployment (default: RMQ_DEPLOYMENT)")
     check.add_argument("--topology", "--rmq-topology", metavar="NAME|FILE", help="shipped topology or Compose file")
     check.add_argument("--config", "--rmq-config", metavar="DIR", help="the same as DIR")
-    for role, *aliases in (("broker", "--image", "--rmq-image"), ("balancer", "--rmq-balancer-image")):
-        check.add_argument(f"--{role}-image", *aliases, metavar="IMAGE", help=f"{role} image instead of the default")
+    check.add_argument(
+        "--broker-image", "--image", "--rmq-image", metavar="IMAGE", help="broker image instead of the default"
+    )
+    check.add_argument(
+        "--balancer-image", "--rmq-balancer-image", metavar="IMAGE", help="balancer image instead of the default"
+    )
     check.set_defaults(run=run_check)
+
     for action in (export, check):
         series = f"RabbitMQ release series: {', '.join(SERIES)} (default: RMQ_VERSION or {REFERENCE})"
         action.add_argument("--version", "--rmq-version", metavar="SERIES", help=series)
@@ -66,45 +78,89 @@ def run_export(arguments: argparse.Namespace) -> int:
         raise UserInputError(
             "DIR", target, "a new or an empty folder", "choose another folder; existing files are never overwritten"
         )
+
     topology = declared_topology(settings, with_docker=False)
-    written = plan_export(load_configuration(settings, topology))
+    sources = plan_export(load_configuration(settings, topology))
     try:
-        for name, file in written.items():
-            place = target / name
-            place.parent.mkdir(parents=True, exist_ok=True)
-            place.write_bytes(file.read_bytes())
-            place.chmod(0o755 if file.stat().st_mode & 0o100 else 0o644)
+        for name, source in sources.items():
+            _copy_file(source, target / name)
     except OSError as error:
         got = f"{target}, which is not writable ({error.strerror})"
         raise UserInputError("DIR", got, "a writable folder", "grant write access, or choose another folder") from None
-    for name in written:
+
+    for name in sources:
         print(target / name)
     store = f" --store {settings.store}" if settings.store else ""
     print(f"next: rmqha config check {target} --version {settings.version}{store}")
     return 0
 
 
+def _copy_file(source: Path, target: Path) -> None:
+    target.parent.mkdir(parents=True, exist_ok=True)
+    target.write_bytes(source.read_bytes())
+    is_executable = source.stat().st_mode & stat.S_IXUSR
+    target.chmod(0o755 if is_executable else 0o644)
+
+
 def plan_export(files: Configuration) -> dict[str, Path]:
-    """Map export paths to source files. A file goes at the top level if it is identical on all members of its role."""
-    found: dict[str, Path] = {}
-    for members in (files.brokers, files.balancers):
-        for name in sorted({file.name for member_files in members.values() for file in member_files}):
-            copies = {service: f for service, owned in members.items() for f in reversed(owned) if f.name == name}
-            if len(copies) == len(members) and len({(f.sha256, f.mode) for f in copies.values()}) == 1:
-                found[name] = next(iter(copies.values())).origin
-            else:
-                found |= {f"{service}/{name}": file.origin for service, file in copies.items()}
-    return found | ({TOPOLOGY_FILE: files.imported.origin} if files.imported is not None else {})
+    """Map each path in the exported folder to its source file."""
+    sources = _plan_role(files.brokers) | _plan_role(files.balancers)
+    if files.imported is not None:
+        sources[TOPOLOGY_FILE] = files.imported.origin
+    return sources
+
+
+def _plan_role(members: Mapping[str, Sequence[ConfigFile]]) -> dict[str, Path]:
+    """Place a file at the top level if it is identical on all these members, and otherwise in a folder for each."""
+    copies_by_name: dict[str, dict[str, ConfigFile]] = {}
+    for service, member_files in members.items():
+        for file in member_files:
+            copies = copies_by_name.setdefault(file.name, {})
+            copies.setdefault(service, file)  # of a member's files with one name, the first counts
+
+    sources = {}
+    for name, copies in sorted(copies_by_name.items()):
+        variants = {(file.sha256, file.mode) for file in copies.values()}
+        if len(copies) == len(members) and len(variants) == 1:
+            sources[name] = next(iter(copies.values())).origin
+        else:
+            for service, file in copies.items():
+                sources[f"{service}/{name}"] = file.origin
+    return sources
 
 
 def run_check(arguments: argparse.Namespace) -> int:
     """Check a folder. Return 1 if there are errors, 2 if something could not be checked, and otherwise 0."""
+    settings = _read_check_settings(arguments)
+    topology = declared_topology(settings, with_docker=True)
+    try:
+        settings = resolve_series(settings, topology)
+    except UserInputError as error:
+        raise _rename_options(error) from None
+    files = load_configuration(settings, topology)
+    validate_files(files)
+
+    specs = list_image_specs(settings, topology)
+    print(endpoint.describe(), file=sys.stderr)
+    images = image_store.require_present([spec for spec in specs if spec.role in ROLES])
+    _print_description(files, settings)
+
+    images = {**images, **build_members(files, images)}
+    labels = build_owner_labels(f"check-{secrets.token_hex(4)}")
+    findings = preflight(topology, images, files.members, labels, settings.version, imported=files.imported)
+    if files.imported is not None:
+        findings += check_importable(files.imported, settings.version)
+    return _report_findings(findings)
+
+
+def _read_check_settings(arguments: argparse.Namespace) -> Settings:
     folders = [folder for folder in (arguments.folder, arguments.config) if folder is not None]
     if len(folders) > 1:
         raise UserInputError("DIR", "--config as well", "one of the two", "omit one of them")
     subject = {"config": folders[0]} if folders else {}
     if arguments.deployment is not None or not subject:
         subject["deployment"] = arguments.deployment
+
     settings = _resolve_settings(
         **subject,
         version=arguments.version,
@@ -117,35 +173,39 @@ def run_check(arguments: argparse.Namespace) -> int:
         raise UserInputError(
             "DIR", "nothing", "a folder", "name a deployment with --deployment, or a configuration folder"
         )
-    topology = declared_topology(settings, with_docker=True)
-    try:
-        settings = resolve_series(settings, topology)
-    except UserInputError as error:
-        raise _rename_options(error) from None
-    files = load_configuration(settings, topology)
-    validate_files(files)
-    specs = list_image_specs(settings, topology)
-    print(endpoint.describe(), file=sys.stderr)
-    images = image_store.require_present([spec for spec in specs if spec.role in ROLES])
-    described = format_description(describe_as_run(files.deployment, settings)) if files.deployment else []
-    for text in [*map(clean, described), *files.origin(), *describe_two_node_cluster(files.brokers, settings.line)]:
-        print(text)
-    images = {**images, **build_members(files, images)}
-    labels = build_owner_labels(f"check-{secrets.token_hex(4)}")
-    found = preflight(topology, images, files.members, labels, settings.version, imported=files.imported)
-    found += check_importable(files.imported, settings.version) if files.imported is not None else []
-    for text in format_findings(found, most=200):
-        print(text)
-    count = {severity: sum(f.severity == severity for f in found) for severity in (ERROR, WARNING, UNCHECKED)}
-    totals = ", ".join(format_count(count[severity], severity) for severity in (ERROR, WARNING))
-    print(f"{totals}, {count[UNCHECKED]} {UNCHECKED}")
-    return 1 if count[ERROR] else 2 if count[UNCHECKED] else 0
+    return settings
+
+
+def _print_description(files: Configuration, settings: Settings) -> None:
+    lines = []
+    if files.deployment:
+        description = describe_as_run(files.deployment, settings)
+        lines += [clean(line) for line in format_description(description)]
+    lines += files.origin()
+    lines += describe_two_node_cluster(files.brokers, settings.line)
+    for line in lines:
+        print(line)
+
+
+def _report_findings(findings: Sequence[Finding]) -> int:
+    """Print the findings with their totals, and return the exit code."""
+    for line in format_findings(findings, most=MAX_FINDINGS_SHOWN):
+        print(line)
+    counts = Counter(finding.severity for finding in findings)
+    errors = format_count(counts[ERROR], ERROR)
+    warnings = format_count(counts[WARNING], WARNING)
+    print(f"{errors}, {warnings}, {counts[UNCHECKED]} {UNCHECKED}")
+    if counts[ERROR]:
+        return 1
+    return 2 if counts[UNCHECKED] else 0
 
 
 def _rename_options(error: UserInputError) -> UserInputError:
-    known = {option.option: "DIR" if option.name == "config" else f"--{option.name}" for option in OPTIONS}
+    """Return the error with the names of this command's options in place of pytest's."""
+    own_names = {option.option: f"--{option.name}" for option in OPTIONS}
+    own_names["--rmq-config"] = "DIR"
     remedy = error.remedy.replace("--rmq-version", "--version")
-    return UserInputError(known.get(error.what, error.what), error.got, error.allowed, remedy)
+    return UserInputError(own_names.get(error.what, error.what), error.got, error.allowed, remedy)
 
 
 def _resolve_settings(**given: str | None) -> Settings:
@@ -153,9 +213,12 @@ def _resolve_settings(**given: str | None) -> Settings:
     if given.get("config") == "":
         raise UserInputError("DIR", "nothing", "a folder", "name the folder with your files")
     here = Path.cwd()
-    environment = {opt.environment: os.environ.get(opt.environment, "") for opt in OPTIONS if opt.name in given}
+    variables = [option.environment for option in OPTIONS if option.name in given]
+    environment = {variable: os.environ.get(variable, "") for variable in variables}
     try:
-        settings = resolve(lambda opt: given.get(opt.name), environment, lambda _: None, here=here, beside_ini=here)
+        settings = resolve(
+            lambda setting: given.get(setting.name), environment, lambda _: None, here=here, beside_ini=here
+        )
         if settings.image is None:
             settings.refuse_other_store()
         return settings

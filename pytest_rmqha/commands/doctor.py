@@ -19,7 +19,10 @@ def run(_arguments: argparse.Namespace) -> int:
     """Return 1 if a prerequisite is missing. A check that could not be made does not count as a failure."""
     passed = True
     for check in CHECKS:
-        found, detail = run_check(check)
-        passed = passed and found is not False
-        print(f"{LABELS[found]:<8}{check.name}: {detail}" + ("" if found is not False else f". To do: {check.remedy}"))
+        is_met, detail = run_check(check)
+        line = f"{LABELS[is_met]:<8}{check.name}: {detail}"
+        if is_met is False:
+            passed = False
+            line += f". To do: {check.remedy}"
+        print(line)
     return 0 if passed else 1

@@ -6,12 +6,13 @@ import argparse
 import os
 import sys
 import time
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
 from pathlib import Path
 
 from pytest_rmqha.backends.containers.adapters import endpoint
 from pytest_rmqha.backends.containers.backend import declared_topology, pull_official_image, resolve_series
-from pytest_rmqha.backends.containers.images.spec import PACKAGED, ROLES, image_specs
+from pytest_rmqha.backends.containers.images.spec import PACKAGED, ROLES, ImageSpec, image_specs
 from pytest_rmqha.backends.containers.images.store import (
     check_programs,
     default_series,
@@ -36,7 +37,8 @@ def add(subparsers: argparse._SubParsersAction[argparse.ArgumentParser]) -> None
         "--line",
         dest="line",
         metavar="SERIES",
-        help=f"RabbitMQ release series: {', '.join(SERIES)} (default: that of --broker-image, if known; --line is an alias)",
+        help=f"RabbitMQ release series: {', '.join(SERIES)} "
+        "(default: that of --broker-image, if known; --line is an alias)",
     )
     parser.add_argument(
         "--deployment",
@@ -48,56 +50,88 @@ def add(subparsers: argparse._SubParsersAction[argparse.ArgumentParser]) -> None
     parser.add_argument("--runner", action="store_true", help="has no effect; 'rmqha run' needs no image")
     parser.add_argument("--registry", default=os.environ.get("RMQ_REGISTRY"), help="registry and path to pull from")
     for role in ROLES:
-        parser.add_argument(
-            f"--{role}-image",
-            *(("--image", "--rmq-image") if role == "broker" else (f"--rmq-{role}-image",)),
-            default=os.environ.get("RMQ_IMAGE" if role == "broker" else f"RMQ_{role.upper()}_IMAGE", "").strip()
-            or None,
-            metavar="IMAGE",
-            help=f"use this {role} image instead of the default",
-        )
+        _add_image_option(parser, role)
     parser.set_defaults(run=run)
 
 
+def _add_image_option(parser: argparse.ArgumentParser, role: str) -> None:
+    if role == "broker":
+        aliases = ["--image", "--rmq-image"]
+        variable = "RMQ_IMAGE"
+    else:
+        aliases = [f"--rmq-{role}-image"]
+        variable = f"RMQ_{role.upper()}_IMAGE"
+    default = os.environ.get(variable, "").strip() or None
+    text = f"use this {role} image instead of the default"
+    parser.add_argument(f"--{role}-image", *aliases, default=default, metavar="IMAGE", help=text)
+
+
+@dataclass(frozen=True, kw_only=True)
+class _ImageRequest:
+    """The images that the options and the deployment ask for. ``overrides`` maps a role to a user-supplied image."""
+
+    series: str | None
+    overrides: Mapping[str, str]
+    is_official: bool = False
+    deployment_proxy: str | None = None
+    """The image of the deployment's own proxy, which need not have both HAProxy and keepalived."""
+
+
 def run(arguments: argparse.Namespace) -> int:
-    for name in ("deployment", "broker_image", "balancer_image"):
-        refuse_empty(f"--{name.replace('_', '-')}", getattr(arguments, name))
+    refuse_empty("--deployment", arguments.deployment)
+    refuse_empty("--broker-image", arguments.broker_image)
+    refuse_empty("--balancer-image", arguments.balancer_image)
     refuse_empty("--version", arguments.line)
     if arguments.runner:
         print("rmqha: --runner has no effect, because 'rmqha run' needs no image", file=sys.stderr)
     registry = parse_value(parsers.registry, "--registry", arguments.registry)
-    given = {role: parse_value(parsers.image, f"--{role}-image", getattr(arguments, f"{role}_image")) for role in ROLES}
-    overrides = {role: image for role, image in given.items() if image}
-    if arguments.deployment and arguments.all_lines:
-        raise UserInputError("--deployment", "--all-lines as well", "one of the two", "omit one of them")
-    line, named = arguments.line, arguments.deployment or os.environ.get("RMQ_DEPLOYMENT", "").strip()
-    stated: dict[str, str] = {}
-    official = False
-    if named and not arguments.all_lines:
-        settings, topology = _read_deployment({"deployment": named, "version": line, "image": given["broker"]})
-        if arguments.act != "list":
-            settings = pull_official_image(settings, topology, registry=registry, say=_report)
-        line = settings.version
-        official = settings.uses_official_image
-        stated = dict(topology.images)
-        overrides = stated | overrides
+    request = _resolve_request(arguments, registry)
+
     print(endpoint.describe(), file=sys.stderr)
-    for series in PACKAGED if arguments.all_lines else (line or _detect_series(overrides.get("broker")),):
-        specs = image_specs(series, overrides, official=official)
+    selected_series = list(PACKAGED) if arguments.all_lines else [_choose_series(request)]
+    for series in selected_series:
+        specs = image_specs(series, request.overrides, official=request.is_official)
         if arguments.act == "list":
-            absent = {spec.role for spec in find_missing(specs)}
-            for spec in specs:
-                print(f"{series:<5} {spec.role:<10} {'missing' if spec.role in absent else 'present':<8} {spec.tag}")
+            _print_presence(series, specs)
             continue
         began = time.monotonic()
         ensure(specs, registry=registry, say=_report)
         if arguments.act == "verify":
-            # A deployment's proxy image need not have both HAProxy and keepalived.
-            checked = [spec for spec in specs if spec.tag != stated.get("balancer")]
+            checked = [spec for spec in specs if spec.tag != request.deployment_proxy]
             for role, versions in check_programs(checked).items():
-                print(f"images: {series} {role}: {versions}", flush=True)
-        print(f"images: RabbitMQ {series} ready after {time.monotonic() - began:.0f} s", flush=True)
+                _report(f"{series} {role}: {versions}")
+        _report(f"RabbitMQ {series} ready after {time.monotonic() - began:.0f} s")
     return 0
+
+
+def _resolve_request(arguments: argparse.Namespace, registry: str | None) -> _ImageRequest:
+    """Combine the options with the deployment, if any. Except for ``list``, this may pull its official image."""
+    given = {role: parse_value(parsers.image, f"--{role}-image", getattr(arguments, f"{role}_image")) for role in ROLES}
+    overrides = {role: image for role, image in given.items() if image}
+    if arguments.deployment and arguments.all_lines:
+        raise UserInputError("--deployment", "--all-lines as well", "one of the two", "omit one of them")
+    deployment = arguments.deployment or os.environ.get("RMQ_DEPLOYMENT", "").strip()
+    if arguments.all_lines or not deployment:
+        return _ImageRequest(series=arguments.line, overrides=overrides)
+
+    options = {"deployment": deployment, "version": arguments.line, "image": given["broker"]}
+    settings, topology = _read_deployment(options)
+    if arguments.act != "list":
+        settings = pull_official_image(settings, topology, registry=registry, say=_report)
+    deployment_images = dict(topology.images)
+    return _ImageRequest(
+        series=settings.version,
+        overrides=deployment_images | overrides,
+        is_official=settings.uses_official_image,
+        deployment_proxy=deployment_images.get("balancer"),
+    )
+
+
+def _print_presence(series: str, specs: Sequence[ImageSpec]) -> None:
+    missing_roles = {spec.role for spec in find_missing(specs)}
+    for spec in specs:
+        presence = "missing" if spec.role in missing_roles else "present"
+        print(f"{series:<5} {spec.role:<10} {presence:<8} {spec.tag}")
 
 
 def _report(text: str) -> None:
@@ -106,13 +140,18 @@ def _report(text: str) -> None:
 
 def _read_deployment(given: Mapping[str, str | None]) -> tuple[Settings, Topology]:
     """Return the settings and the topology that a run of the deployment would use."""
-    environment, here = {"RMQ_VERSION": os.environ.get("RMQ_VERSION", "")}, Path.cwd()
+    environment = {"RMQ_VERSION": os.environ.get("RMQ_VERSION", "")}
+    here = Path.cwd()
     settings = resolve(lambda option: given.get(option.name), environment, lambda _: None, here=here, beside_ini=here)
     topology = declared_topology(settings, with_docker=False)
     return resolve_series(settings, topology), topology
 
 
-def _detect_series(image: str | None) -> str:
-    """Return the release series of a user-supplied broker image, unless RMQ_VERSION selects one."""
-    detected = find_series(detect_version(image)) if image and not os.environ.get("RMQ_VERSION") else None
-    return detected or default_series()
+def _choose_series(request: _ImageRequest) -> str:
+    """Return the requested series, or else that of a user-supplied broker image, unless RMQ_VERSION selects one."""
+    if request.series:
+        return request.series
+    image = request.overrides.get("broker")
+    if image and not os.environ.get("RMQ_VERSION"):
+        return find_series(detect_version(image)) or default_series()
+    return default_series()

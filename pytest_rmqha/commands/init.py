@@ -12,6 +12,10 @@ from pytest_rmqha.config.source.deployment import Deployment
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.runs.settings import refuse_empty
 
+EXAMPLE_VERSION = "3.13"
+EXAMPLE_HOST = "mq1: {address: 198.18.60.11, interface: eth0}"
+EXAMPLE_VIP = "198.18.60.100"
+EXAMPLE_PORT = 5672
 EXAMPLES = """
 # The Compose files in merge order, if the folder has several projects.
 # compose: [compose.yaml, compose.production.yaml]
@@ -43,13 +47,16 @@ def run(arguments: argparse.Namespace) -> int:
         raise UserInputError("DIR", folder, "an existing folder", "name the folder that holds the deployment")
     if path.exists() or path.is_symlink():
         raise UserInputError(str(path), "an existing file", "none", "edit it, or remove it to get a new draft")
+
     try:
         deployment = load_deployment(folder)
         lines = format_description(describe(deployment))
     except UserInputError as error:
         if f"in {FILE_NAME}" not in error.remedy:  # the file would not help
             raise
-        deployment, lines = None, [f"The deployment cannot be tested yet: {error}"]
+        deployment = None
+        lines = [f"The deployment cannot be tested yet: {error}"]
+
     try:
         with path.open("x", encoding="utf-8") as stream:
             stream.write(format_draft(deployment))
@@ -63,23 +70,27 @@ def run(arguments: argparse.Namespace) -> int:
 def format_draft(deployment: Deployment | None) -> str:
     """Return a draft in which everything is commented out, so that derived values keep following the files."""
     version = deployment.version if deployment else ""
+    remark = "" if version else ", which rmqha has not found (rabbitmqctl version prints it)"
     lines = [
         "# What rmqha cannot derive from this folder. Uncomment a setting only to state or correct it.",
         "",
-        f"# The RabbitMQ version{'' if version else ', which rmqha has not found (rabbitmqctl version prints it)'}.",
+        f"# The RabbitMQ version{remark}.",
         "# It overrides the tag of an official image, so leave it out if a change of that tag is to be tested.",
-        f'# version: "{version or "3.13"}"',
+        f'# version: "{version or EXAMPLE_VERSION}"',
         "",
         "# The address and the interface of a host.",
         "# hosts:",
     ]
-    hosts = [(h.name, h.address, h.interface) for h in deployment.topology.hosts] if deployment else []
-    for name, address, interface in hosts or [("mq1", "198.18.60.11", "eth0")]:
-        lines.append(f"#   {name}: {{address: {address}, interface: {interface}}}")
-    if deployment is None or deployment.topology.vip:
-        vip = deployment.topology.vip if deployment else "198.18.60.100"
+    if deployment and deployment.topology.hosts:
+        for host in deployment.topology.hosts:
+            lines.append(f"#   {host.name}: {{address: {host.address}, interface: {host.interface}}}")
+    else:
+        lines.append(f"#   {EXAMPLE_HOST}")
+
+    vip = deployment.topology.vip if deployment else EXAMPLE_VIP
+    if vip:
         lines += ["", "# The VIP that clients use, if keepalived manages several.", f"# vip: {vip}"]
-    if deployment is None or deployment.topology.entry_port:
-        port = deployment.topology.entry_port if deployment else 5672
+    port = deployment.topology.entry_port if deployment else EXAMPLE_PORT
+    if port:
         lines += ["", "# The AMQP port of a proxy other than HAProxy.", f"# entry_port: {port}"]
     return "\n".join([*lines, EXAMPLES])

@@ -29,71 +29,118 @@ from pytest_rmqha.runs.manifest import DOCUMENT, read_manifest, read_unaltered
 from pytest_rmqha.runs.merge import ASKED_BY, merge
 from pytest_rmqha.runs.settings import LANGUAGES
 
-COMPARE, MATRIX, BUILD = "rmqha report compare", "rmqha report matrix", "rmqha report allure"
+COMPARE = "rmqha report compare"
+MATRIX = "rmqha report matrix"
+BUILD = "rmqha report allure"
 RUN_HELP = "a run's name in the reports folder, or its folder"
 REPORTS_HELP = "folder in which run names are looked up (default: reports)"
-ALLURE, NODE = "allure@3.18.0", "node@22"  # Allure's quality gate crashes on Node 20
+ALLURE = "allure@3.18.0"
+NODE = "node@22"  # Allure's quality gate crashes on Node 20
 ALLURE_SCRIPT = (
     'allure generate "$RMQHA_RESULTS" --config "$RMQHA_SCRIPTS/allurerc.mjs" --output "$RMQHA_OUT"'
     ' && node "$RMQHA_SCRIPTS/unfold.mjs" "$RMQHA_OUT/index.html"'
 )
+"""Builds the report and post-processes its page. The paths come in variables, so that none needs quoting."""
 ALLURE_TIMEOUT = 300
+GROUP_AND_OTHERS = 0o077
 
 
 def add(subparsers: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
     parser = subparsers.add_parser("report")
     commands = parser.add_subparsers(required=True, metavar="COMMAND")
-    merging = commands.add_parser(
+    _add_merge(commands)
+    _add_verdict(commands)
+    _add_compare(commands)
+    _add_matrix(commands)
+    _add_schema(commands)
+    _add_annotations(commands)
+    _add_summary(commands)
+    _add_allure(commands)
+
+
+def _add_merge(commands: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
+    parser = commands.add_parser(
         "merge", help="merge several runs into one; exit code 1 if NOT SAFE, 3 if there is no verdict"
     )
-    merging.add_argument("runs", nargs="+", metavar="RUN", help=RUN_HELP)
-    merging.add_argument("--into", required=True, metavar="DIR", type=Path, help="a new or empty folder for the result")
-    rendering = commands.add_parser("verdict", help="render the sign-off document of each run again")
-    rendering.add_argument("runs", nargs="+", metavar="RUN", help=RUN_HELP)
-    rendering.add_argument("--lang", choices=LANGUAGES, help="language of the document (default: the run's)")
-    rendering.add_argument("--into", metavar="DIR", type=Path, help=f"write DIR/RUN.html instead of RUN/{DOCUMENT}")
-    comparing = commands.add_parser("compare", help="compare two runs; exit code 1 if a promise that passed now fails")
-    comparing.add_argument("before", metavar="BEFORE", help=f"the earlier run: {RUN_HELP}")
-    comparing.add_argument("now", metavar="NOW", help="the later run")
-    table = commands.add_parser(
+    parser.add_argument("runs", nargs="+", metavar="RUN", help=RUN_HELP)
+    parser.add_argument("--into", required=True, metavar="DIR", type=Path, help="a new or empty folder for the result")
+    _add_reports_option(parser)
+    parser.set_defaults(run=run_merge)
+
+
+def _add_verdict(commands: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
+    parser = commands.add_parser("verdict", help="render the sign-off document of each run again")
+    parser.add_argument("runs", nargs="+", metavar="RUN", help=RUN_HELP)
+    parser.add_argument("--lang", choices=LANGUAGES, help="language of the document (default: the run's)")
+    parser.add_argument("--into", metavar="DIR", type=Path, help=f"write DIR/RUN.html instead of RUN/{DOCUMENT}")
+    _add_reports_option(parser)
+    parser.set_defaults(run=run_verdict)
+
+
+def _add_compare(commands: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
+    parser = commands.add_parser("compare", help="compare two runs; exit code 1 if a promise that passed now fails")
+    parser.add_argument("before", metavar="BEFORE", help=f"the earlier run: {RUN_HELP}")
+    parser.add_argument("now", metavar="NOW", help="the later run")
+    _add_reports_option(parser)
+    parser.set_defaults(run=run_compare)
+
+
+def _add_matrix(commands: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
+    parser = commands.add_parser(
         "matrix", help="tabulate results by RabbitMQ release series; exit code 1 if a run failed or is undecided"
     )
-    table.add_argument("runs", nargs="+", metavar="RUN", help="one run of each series, or all of its shards")
-    table.add_argument(
+    parser.add_argument("runs", nargs="+", metavar="RUN", help="one run of each series, or all of its shards")
+    parser.add_argument(
         "--into", metavar="FILE", type=Path, help="the page (default: matrix.html in the reports folder)"
     )
-    commands.add_parser("schema", help="print the JSON schema of manifest.json").set_defaults(run=print_schema)
-    annotate = commands.add_parser("annotations", help="print each failure at the suspect lines of your repository")
-    annotate.add_argument(
+    _add_reports_option(parser)
+    parser.set_defaults(run=run_matrix)
+
+
+def _add_schema(commands: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
+    parser = commands.add_parser("schema", help="print the JSON schema of manifest.json")
+    parser.set_defaults(run=print_schema)
+
+
+def _add_annotations(commands: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
+    parser = commands.add_parser("annotations", help="print each failure at the suspect lines of your repository")
+    parser.add_argument(
         "--format",
         choices=FORMATS,
         default="github",
         help="GitHub workflow commands or a GitLab code quality report (default: github)",
     )
-    markdown = commands.add_parser("summary", help="print a short summary as Markdown")
-    markdown.add_argument("--lang", choices=LANGUAGES, help="language of the summary (default: the run's)")
-    for command in (annotate, markdown):  # both exit with 0 whatever the result of the run
-        command.add_argument("name", metavar="RUN", help=RUN_HELP)
-    for command, action in (
-        (merging, run),
-        (rendering, verdict),
-        (comparing, run_compare),
-        (table, run_matrix),
-        (annotate, print_annotations),
-        (markdown, print_summary),
-    ):
-        command.add_argument("--reports", default="reports", metavar="DIR", type=Path, help=REPORTS_HELP)
-        command.set_defaults(run=action)
-    allure = commands.add_parser("allure", help="build the Allure report; needs npx, which comes with Node.js")
-    allure.add_argument("results", nargs="?", metavar="RESULTS", type=Path, help="default: REPORTS/allure-results")
-    allure.add_argument("--into", metavar="DIR", type=Path, help="default: allure-report beside the results")
-    allure.add_argument("--reports", default="reports", type=Path, help="the reports folder (default: reports)")
-    allure.set_defaults(run=run_allure)
+    parser.add_argument("name", metavar="RUN", help=RUN_HELP)
+    _add_reports_option(parser)
+    parser.set_defaults(run=print_annotations)
+
+
+def _add_summary(commands: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
+    parser = commands.add_parser("summary", help="print a short summary as Markdown")
+    parser.add_argument("--lang", choices=LANGUAGES, help="language of the summary (default: the run's)")
+    parser.add_argument("name", metavar="RUN", help=RUN_HELP)
+    _add_reports_option(parser)
+    parser.set_defaults(run=print_summary)
+
+
+def _add_allure(commands: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
+    parser = commands.add_parser("allure", help="build the Allure report; needs npx, which comes with Node.js")
+    parser.add_argument("results", nargs="?", metavar="RESULTS", type=Path, help="default: REPORTS/allure-results")
+    parser.add_argument("--into", metavar="DIR", type=Path, help="default: allure-report beside the results")
+    parser.add_argument("--reports", default="reports", type=Path, help="the reports folder (default: reports)")
+    parser.set_defaults(run=run_allure)
+
+
+def _add_reports_option(parser: argparse.ArgumentParser) -> None:
+    parser.add_argument("--reports", default="reports", metavar="DIR", type=Path, help=REPORTS_HELP)
 
 
 @contextlib.contextmanager
 def _keep_private(is_from_servers: bool, targets: Sequence[Path]) -> Iterator[None]:
-    """Write evidence from servers for its owner alone. ``targets`` are files and empty folders that may exist already."""
+    """Make what the block writes readable by its owner alone, if it is evidence from servers.
+
+    ``targets`` are files and empty folders that may exist already.
+    """
     if not is_from_servers:
         yield
         return
@@ -106,7 +153,7 @@ def _keep_private(is_from_servers: bool, targets: Sequence[Path]) -> Iterator[No
         except OSError as error:
             got = f"{path}, which cannot be made private ({error.strerror})"
             raise UserInputError("rmqha report", got, "a path of this user", "name another with --into") from None
-    previous_umask = os.umask(0o077)
+    previous_umask = os.umask(GROUP_AND_OTHERS)
     try:
         yield
     finally:
@@ -118,8 +165,11 @@ def print_schema(_: argparse.Namespace) -> int:
     return 0
 
 
-def run(arguments: argparse.Namespace) -> int:
-    """Write the merged manifest with its checksums and print the verdict. Allure takes several result folders itself."""
+def run_merge(arguments: argparse.Namespace) -> int:
+    """Write the merged manifest with its checksums and print the verdict.
+
+    Allure takes several result folders itself.
+    """
     into: Path = arguments.into
     if into.is_file() or (into / MANIFEST).exists():
         raise UserInputError(f"{ASKED_BY} --into", str(into), "a new or empty folder", "name another one")
@@ -133,17 +183,17 @@ def run(arguments: argparse.Namespace) -> int:
     return SAFE if merged.exit_status == 0 else get_exit_code(merged)
 
 
-def verdict(arguments: argparse.Namespace) -> int:
+def run_verdict(arguments: argparse.Namespace) -> int:
     """Write the documents. The exit code reports whether they were written, not the results of the runs."""
     into: Path | None = arguments.into
     for name in arguments.runs:
         folder = find_run_folder(name, arguments.reports)
-        found = read_manifest(folder, asked_by="rmqha report verdict")
+        run_manifest = read_manifest(folder, asked_by="rmqha report verdict")
         file = into / f"{folder.resolve().name}.html" if into else folder / DOCUMENT
         try:
-            with _keep_private(bool(found.cluster), [file]):
+            with _keep_private(bool(run_manifest.cluster), [file]):
                 file.parent.mkdir(parents=True, exist_ok=True)
-                made = page.write(found, folder, lang=arguments.lang, into=file)
+                document = page.write(run_manifest, folder, lang=arguments.lang, into=file)
         except OSError as error:
             raise UserInputError(
                 "rmqha report verdict",
@@ -151,66 +201,81 @@ def verdict(arguments: argparse.Namespace) -> int:
                 "a place that can be written to",
                 f"name one with --into: {error.strerror}",
             ) from None
-        print(f"{texts_en.TEXTS[f'verdict_{made.verdict}']}: {file}")
+        verdict = texts_en.TEXTS[f"verdict_{document.verdict}"]
+        print(f"{verdict}: {file}")
     return 0
 
 
 def run_compare(arguments: argparse.Namespace) -> int:
-    folders = [find_run_folder(name, arguments.reports) for name in (arguments.before, arguments.now)]
-    if folders[0].resolve() == folders[1].resolve():
-        raise UserInputError(
-            COMPARE, f"{arguments.now} twice", "two runs", "name the earlier one first, then the later"
-        )
-    before, now = (RunFolder(read_manifest(folder, asked_by=COMPARE), folder) for folder in folders)
-    found = compare(before, now)
-    print("\n".join(format_comparison(found)))
-    return 1 if found.newly_failed else 0
+    earlier_folder = find_run_folder(arguments.before, arguments.reports)
+    later_folder = find_run_folder(arguments.now, arguments.reports)
+    if earlier_folder.resolve() == later_folder.resolve():
+        remedy = "name the earlier one first, then the later"
+        raise UserInputError(COMPARE, f"{arguments.now} twice", "two runs", remedy)
+
+    earlier = RunFolder(read_manifest(earlier_folder, asked_by=COMPARE), earlier_folder)
+    later = RunFolder(read_manifest(later_folder, asked_by=COMPARE), later_folder)
+    comparison = compare(earlier, later)
+    print("\n".join(format_comparison(comparison)))
+    return 1 if comparison.newly_failed else 0
 
 
 def run_matrix(arguments: argparse.Namespace) -> int:
     folders = [find_run_folder(name, arguments.reports) for name in arguments.runs]
-    places = [folder.resolve() for folder in folders]
-    for number, folder in enumerate(folders):
-        if places[number] in places[:number]:
-            raise UserInputError(MATRIX, f"{folder} twice", "each run once", "name each run once")
+    _refuse_duplicates(folders)
     runs = [RunFolder(read_manifest(folder, asked_by=MATRIX), folder) for folder in folders]
     table = matrix(runs)
     page_file = arguments.into or arguments.reports / "matrix.html"
-    with _keep_private(any(one.manifest.cluster for one in runs), [page_file]):
+    with _keep_private(any(run.manifest.cluster for run in runs), [page_file]):
         return show(table, page_file)
 
 
-def show(found: Matrix, page_file: Path) -> int:
+def _refuse_duplicates(folders: Sequence[Path]) -> None:
+    resolved = set()
+    for folder in folders:
+        if folder.resolve() in resolved:
+            raise UserInputError(MATRIX, f"{folder} twice", "each run once", "name each run once")
+        resolved.add(folder.resolve())
+
+
+def show(table: Matrix, page_file: Path) -> int:
     """Write the page, print the table and return the exit code."""
-    matrix_page.write(found, page_file)
-    print("\n".join(format_matrix(found)))
+    matrix_page.write(table, page_file)
+    print("\n".join(format_matrix(table)))
     print(f"page: {page_file}")
-    incomplete = [one.name for one in found.columns if one.overall and one.overall.open]
-    if found.failed:
-        print(f"matrix: not passed: {', '.join(found.failed)}")
+    incomplete = [column.name for column in table.columns if column.overall and column.overall.open]
+    if table.failed:
+        print(f"matrix: not passed: {', '.join(table.failed)}")
     elif incomplete:
         print(f"matrix: nothing failed, but incomplete: {', '.join(incomplete)}")
     else:
         print("matrix: all passed")
-    return 1 if found.failed else 0
+    return 1 if table.failed else 0
 
 
 def print_annotations(arguments: argparse.Namespace) -> int:
-    found = read_manifest(find_run_folder(arguments.name, arguments.reports), asked_by="rmqha report annotations")
-    files = Checkout(found.own_folder, Path.cwd())
-    print(FORMATS[arguments.format](build_annotations(found, files), files), end="")
+    """Print the failures in the format of a CI system. The exit code is 0 whatever the result of the run."""
+    folder = find_run_folder(arguments.name, arguments.reports)
+    run_manifest = read_manifest(folder, asked_by="rmqha report annotations")
+    checkout = Checkout(run_manifest.own_folder, Path.cwd())
+    format_annotations = FORMATS[arguments.format]
+    print(format_annotations(build_annotations(run_manifest, checkout), checkout), end="")
     return 0
 
 
 def print_summary(arguments: argparse.Namespace) -> int:
+    """Print the summary as Markdown. The exit code is 0 whatever the result of the run."""
     folder = find_run_folder(arguments.name, arguments.reports)
-    found = read_manifest(folder, asked_by="rmqha report summary")
-    print(format_markdown(build_document(found, folder, arguments.lang)), end="")
+    run_manifest = read_manifest(folder, asked_by="rmqha report summary")
+    print(format_markdown(build_document(run_manifest, folder, arguments.lang)), end="")
     return 0
 
 
 def run_allure(arguments: argparse.Namespace) -> int:
-    """Build a single-file report with a pinned Allure 3. The exit code reports whether it was built, not the result of the run."""
+    """Build a single-file report with a pinned Allure 3.
+
+    The exit code reports whether it was built, not the result of the run.
+    """
     results: Path = (arguments.results or arguments.reports / "allure-results").resolve()
     into: Path = (arguments.into or results.parent / "allure-report").resolve()
     if not any(results.glob("*-result.json")):
@@ -222,17 +287,9 @@ def run_allure(arguments: argparse.Namespace) -> int:
     if shutil.which("npx") is None:
         remedy = f"install Node.js and npm, e.g. with 'apt-get install npm'; the results stay in {results}"
         raise UserInputError(BUILD, "no npx", "npx on the PATH", remedy)
+
     shutil.rmtree(into, ignore_errors=True)
-    history = into.parent / "allure-history.jsonl"
-    places = {"RESULTS": results, "OUT": into, "HISTORY": history, "SCRIPTS": Path(__file__).parent}
-    variables = {f"RMQHA_{name}": str(path) for name, path in places.items()}
-    command = ["npx", "-y", "-p", NODE, "-p", ALLURE, "-c", ALLURE_SCRIPT]
-    try:
-        with _keep_private(_are_private(results), [history]):
-            is_built = subprocess.run(command, env=os.environ | variables, timeout=ALLURE_TIMEOUT).returncode == 0
-    except subprocess.TimeoutExpired:
-        is_built = False
-    if not (is_built and (into / "index.html").is_file()):
+    if not _generate_allure(results, into):
         raise HarnessError(
             f"{ALLURE} built no report within {ALLURE_TIMEOUT} s; its first use needs the npm registry. "
             f"The results stay in {results}"
@@ -241,15 +298,38 @@ def run_allure(arguments: argparse.Namespace) -> int:
     return 0
 
 
+def _generate_allure(results: Path, into: Path) -> bool:
+    """Run Allure through npx, and return whether it has built the report in time."""
+    history = into.parent / "allure-history.jsonl"
+    variables = {
+        "RMQHA_RESULTS": str(results),
+        "RMQHA_OUT": str(into),
+        "RMQHA_HISTORY": str(history),
+        "RMQHA_SCRIPTS": str(Path(__file__).parent),
+    }
+    command = ["npx", "-y", "-p", NODE, "-p", ALLURE, "-c", ALLURE_SCRIPT]
+    try:
+        with _keep_private(_are_private(results), [history]):
+            process = subprocess.run(command, env=os.environ | variables, timeout=ALLURE_TIMEOUT)
+    except subprocess.TimeoutExpired:
+        return False
+    return process.returncode == 0 and (into / "index.html").is_file()
+
+
 def _are_private(results: Path) -> bool:
-    """Return whether Allure's results come from servers. If that run never reached them, only the files' mode says so."""
+    """Return whether Allure's results come from servers.
+
+    If that run never reached them, only the files' mode says so.
+    """
     environment = results / "environment.properties"
     if environment.is_file() and b"tested=the servers" in environment.read_bytes():
         return True
-    return any(file.stat().st_mode & 0o077 == 0 for file in results.glob("*-result.json"))
+    return any(file.stat().st_mode & GROUP_AND_OTHERS == 0 for file in results.glob("*-result.json"))
 
 
 def _is_replaceable(folder: Path) -> bool:
-    """Return whether the folder is empty or holds a report. A web site has an index.html too, so its text is checked."""
-    page = folder / "index.html"
-    return b"allure" in page.read_bytes() if page.is_file() else folder.is_dir() and not any(folder.iterdir())
+    """Return whether the folder is empty or holds an Allure report."""
+    index = folder / "index.html"
+    if index.is_file():
+        return b"allure" in index.read_bytes()  # a web site has an index.html too
+    return folder.is_dir() and not any(folder.iterdir())

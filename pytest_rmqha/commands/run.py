@@ -24,6 +24,9 @@ def run(arguments: argparse.Namespace) -> int:
     for option, value in (("--engine-socket", arguments.engine_socket), ("--registry", arguments.registry)):
         if value is not None:
             print(f"rmqha: {option} has no effect, because pytest runs on this machine", file=sys.stderr, flush=True)
+
     words = list(arguments.pytest_arguments)
-    words = [*getattr(arguments, "settings", ()), *(words[1:] if words[:1] == ["--"] else words)]
-    os.execv(sys.executable, [sys.executable, "-m", "pytest", *words])  # noqa: S606
+    if words and words[0] == "--":
+        del words[0]
+    settings = getattr(arguments, "settings", ())  # the --rmq- options, which cli.py has set aside
+    os.execv(sys.executable, [sys.executable, "-m", "pytest", *settings, *words])  # noqa: S606

@@ -6,7 +6,7 @@ import argparse
 
 from pytest_rmqha.commands import verify
 
-MINUTES = "15"
+DEFAULT_MINUTES = "15"
 HELP = """\
 Replay a failing schedule, remove steps while the same check still fails, and report how often the result reproduces.
 The result is saved as schedules/shrunk.yaml in the run's folder.
@@ -26,11 +26,12 @@ def add(subparsers: argparse._SubParsersAction[argparse.ArgumentParser]) -> None
         "words",
         nargs=argparse.REMAINDER,
         metavar="PYTEST-OPTIONS",
-        help=f"the deployment or the options of rmqha verify, as in the campaign, and --shrink=MINUTES (default: {MINUTES})",
+        help="the deployment or the options of rmqha verify, as in the campaign, "
+        f"and --shrink=MINUTES (default: {DEFAULT_MINUTES})",
     )
     parser.set_defaults(run=run, show_help=parser.print_help)
 
 
 def run(arguments: argparse.Namespace) -> int:
-    arguments.words = [f"--rmq-replay={arguments.file}", f"--rmq-shrink={MINUTES}", *arguments.words]
+    arguments.words = [f"--rmq-replay={arguments.file}", f"--rmq-shrink={DEFAULT_MINUTES}", *arguments.words]
     return verify.run(arguments)

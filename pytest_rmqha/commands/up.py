@@ -21,6 +21,7 @@ def add(subparsers: argparse._SubParsersAction[argparse.ArgumentParser]) -> None
         if setting.name in STACK_OPTIONS:
             up.add_argument(setting.short, setting.option, metavar=setting.metavar, help=setting.help)
     up.set_defaults(run=run_up)
+
     down = subparsers.add_parser("down")
     down.add_argument("name", metavar="RUN", help="the name printed by 'rmqha up' or by the run that kept the stack")
     down.set_defaults(run=run_down)
@@ -31,7 +32,9 @@ def run_up(arguments: argparse.Namespace) -> int:
     given = read_settings(**{name: getattr(arguments, name, None) for name in STACK_OPTIONS})
     settings, files = load_files(replace(given, keep="always", reuse=None))
     print(endpoint.describe(), file=sys.stderr)
-    began, stop = time.monotonic(), CleanStop()
+
+    began = time.monotonic()
+    stop = CleanStop()
     stop.install()
     stop.defers = True
     try:

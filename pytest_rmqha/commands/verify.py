@@ -9,7 +9,8 @@ import shlex
 import signal
 import sys
 import traceback
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
+from functools import partial
 from itertools import pairwise
 from pathlib import Path
 from typing import NoReturn
@@ -23,11 +24,21 @@ from pytest_rmqha.runs.folder import refuse_unwritable
 from pytest_rmqha.runs.options import OPTIONS, TASKS
 from pytest_rmqha.runs.settings import Option, Settings, resolve
 
-VERIFY, ACCEPT = "rmqha verify", "rmqha accept"
+VERIFY = "rmqha verify"
+ACCEPT = "rmqha accept"
 INSTALL = "--install-engine"
 FOLDER_OPTION = re.compile(r"--rmq-(?:servers|deployment)(?![\w-])")
-"""``--rmq-servers``, for which ``rmqha accept`` takes DIR."""
-INFO = {"--collect-only", "--co", "--markers", "--fixtures", "--fixtures-per-test", "--version", "-V", "--cache-show"}
+"""Matches ``--rmq-servers``, for which ``rmqha accept`` takes DIR."""
+INFO_OPTIONS = {
+    "--collect-only",
+    "--co",
+    "--markers",
+    "--fixtures",
+    "--fixtures-per-test",
+    "--version",
+    "-V",
+    "--cache-show",
+}
 """These pytest options run no scenario."""
 PLUGIN = "pytest_rmqha.session.verification"  # named, not imported: pytest starts in a new interpreter
 AS_ACCEPT = "--as-rmqha-accept"
@@ -42,7 +53,8 @@ Each --name is short for pytest's --rmq-name, and can also be set in the environ
 EPILOGUE = """\
 Every option of pytest is accepted too, such as -n auto (parallel stacks), -k EXPRESSION, -x and -v; see pytest --help.
 
-exit codes: 0 SAFE, also with conditions; 1 NOT SAFE; 2 interrupted; 3 UNDECIDED or INCOMPLETE; 4 usage error; 5 nothing ran
+exit codes: 0 SAFE, also with conditions; 1 NOT SAFE; 2 interrupted; 3 UNDECIDED or INCOMPLETE; \
+4 usage error; 5 nothing ran
 A shard, resumed run, campaign or replay whose own part passed is INCOMPLETE, but exits with 0."""
 
 
@@ -58,22 +70,34 @@ def add(subparsers: argparse._SubParsersAction[argparse.ArgumentParser]) -> None
 
 def print_help() -> None:
     """Print every option, grouped by task."""
-    usage, formatter = "rmqha verify [DEPLOYMENT] [OPTIONS]", argparse.RawDescriptionHelpFormatter
-    parser = argparse.ArgumentParser(None, usage, HELP, EPILOGUE, formatter_class=formatter, add_help=False)
+    parser = argparse.ArgumentParser(
+        usage="rmqha verify [DEPLOYMENT] [OPTIONS]",
+        description=HELP,
+        epilog=EPILOGUE,
+        formatter_class=argparse.RawDescriptionHelpFormatter,
+        add_help=False,
+    )
     remaining = {option.name: option for option in OPTIONS}
-    tasks = {title: [remaining.pop(name) for name in names] for title, names in TASKS.items()}
-    for title, options in (*tasks.items(), ("prepare the machine", list(remaining.values()))):
+    for title, names in TASKS.items():
         group = parser.add_argument_group(title)
-        for option in options:
-            text = option.help.replace("--rmq-", "--")
-            if option.is_flag:
-                group.add_argument(option.short, action="store_true", help=text)
-            else:
-                default = f" (default: {option.default})" if option.default else ""
-                group.add_argument(option.short, metavar=option.metavar, help=text + default)
+        for name in names:
+            _add_to_help(group, remaining.pop(name))
+
+    group = parser.add_argument_group("prepare the machine")
+    for option in remaining.values():
+        _add_to_help(group, option)
     text = "install and start a Docker engine if none responds (as root on Debian)"
     group.add_argument(INSTALL, action="store_true", help=text)
     parser.print_help()
+
+
+def _add_to_help(group: argparse._ArgumentGroup, option: Option) -> None:
+    text = option.help.replace("--rmq-", "--")
+    if option.is_flag:
+        group.add_argument(option.short, action="store_true", help=text)
+    else:
+        default = f" (default: {option.default})" if option.default else ""
+        group.add_argument(option.short, metavar=option.metavar, help=text + default)
 
 
 def run(arguments: argparse.Namespace, command: str = VERIFY) -> int:
@@ -83,32 +107,20 @@ def run(arguments: argparse.Namespace, command: str = VERIFY) -> int:
         arguments.show_help()
         raise SystemExit(0)
 
-    def log(text: str) -> None:
-        print(format_message(command, text), file=sys.stderr, flush=True)
-
+    log = partial(_print_message, command)
     previous_handler = signal.signal(signal.SIGTERM, signal.default_int_handler)
     try:
         words = name_deployment(expand_short_options(words), _list_fixed_options())
         settings = parse_settings(words)
-        is_run = not (settings.plan or INFO & set(words))
+        is_run = not (settings.plan or INFO_OPTIONS & set(words))
         lacks_consent = settings.servers is not None and settings.confirm is None
+        writes_reports = is_run and not lacks_consent
         if is_run:
-            refuse_unknown_options(words, command_line([], settings, reports=False))
-        if is_run and settings.scenario and not may_add_tests(words):
-            from pytest_rmqha.catalogue import CATALOGUE
-            from pytest_rmqha.session.selection import refuse_unknown_ids
-
-            refuse_unknown_ids(settings, CATALOGUE)
-        if is_run and not lacks_consent:
+            _refuse_unknown_names(words, settings)
+        if writes_reports:
             refuse_unwritable(settings.reports)
         if is_run and settings.servers is None:
-            from pytest_rmqha.backends.containers import machine
-
-            prefix = os.environ.get("RMQ_REGISTRY", "").strip()
-            registry = parsers.parse_value(parsers.registry, "environment RMQ_REGISTRY", prefix)
-            if INSTALL in arguments.words:
-                machine.install_engine()
-            machine.make_ready(settings, registry=registry, say=log)
+            _prepare_machine(settings, log, install_engine=INSTALL in arguments.words)
     except UserInputError as error:
         log(str(error))
         return WRONG_USE
@@ -123,10 +135,35 @@ def run(arguments: argparse.Namespace, command: str = VERIFY) -> int:
         return NO_VERDICT
     finally:
         signal.signal(signal.SIGTERM, previous_handler)
-    pytest_arguments = command_line(words, settings, reports=is_run and not lacks_consent)
+
+    pytest_arguments = command_line(words, settings, reports=writes_reports)
     if command == ACCEPT:
         pytest_arguments.insert(0, AS_ACCEPT)
     return _become_pytest(pytest_arguments)
+
+
+def _print_message(command: str, text: str) -> None:
+    print(format_message(command, text), file=sys.stderr, flush=True)
+
+
+def _refuse_unknown_names(words: Sequence[str], settings: Settings) -> None:
+    """Raise UserInputError for an unknown option or scenario, before any image is built."""
+    refuse_unknown_options(words, command_line([], settings, reports=False))
+    if settings.scenario and not may_add_tests(words):
+        from pytest_rmqha.catalogue import CATALOGUE
+        from pytest_rmqha.session.selection import refuse_unknown_ids
+
+        refuse_unknown_ids(settings, CATALOGUE)
+
+
+def _prepare_machine(settings: Settings, log: Callable[[str], None], *, install_engine: bool) -> None:
+    from pytest_rmqha.backends.containers import machine  # slow to import, and not needed for a plan or the help
+
+    prefix = os.environ.get("RMQ_REGISTRY", "").strip()
+    registry = parsers.parse_value(parsers.registry, "environment RMQ_REGISTRY", prefix)
+    if install_engine:
+        machine.install_engine()
+    machine.make_ready(settings, registry=registry, say=log)
 
 
 def _become_pytest(arguments: Sequence[str]) -> NoReturn:
@@ -139,33 +176,33 @@ def parse_settings(words: Sequence[str]) -> Settings:
     """Return the settings as the pytest session will read them. Raise UserInputError for a bad value."""
     given = [*shlex.split(os.environ.get("PYTEST_ADDOPTS", "")), *words]
 
-    def option(setting: Option) -> str | None:
-        found = None
+    def find_last_value(setting: Option) -> str | None:
+        value = None
         for word, following in pairwise([*given, ""]):
             if word.startswith(f"{setting.option}="):
-                found = word.partition("=")[2]
+                value = word.partition("=")[2]
             elif word == setting.option:
-                found = "1" if setting.is_flag else following
-        return found
+                value = "1" if setting.is_flag else following
+        return value
 
-    return resolve(option, os.environ, lambda _: None, here=Path.cwd(), beside_ini=Path.cwd())
+    return resolve(find_last_value, os.environ, lambda _: None, here=Path.cwd(), beside_ini=Path.cwd())
 
 
 def _list_fixed_options() -> list[str]:
     """Return the options that make pytest ignore any ini file or conftest.py in the current directory."""
     root = shipped.suites_folder().parent
-    found = [f"--config-file={INI}", f"--rootdir={root}", f"--confcutdir={root}"]
-    return [*found, "-o", f"cache_dir={Path.cwd() / '.pytest_cache'}", "-p", "rmqha", "-p", "allure_pytest"]
+    isolation = [f"--config-file={INI}", f"--rootdir={root}", f"--confcutdir={root}"]
+    return [*isolation, "-o", f"cache_dir={Path.cwd() / '.pytest_cache'}", "-p", "rmqha", "-p", "allure_pytest"]
 
 
 def command_line(words: Sequence[str], settings: Settings, *, reports: bool) -> list[str]:
     """Return pytest's arguments."""
-    found = [str(shipped.suites_folder()), *_list_fixed_options()]
+    arguments = [str(shipped.suites_folder()), *_list_fixed_options()]
     if reports:
-        found.append(f"--junitxml={settings.reports / 'junit.xml'}")
+        arguments.append(f"--junitxml={settings.reports / 'junit.xml'}")
         if not any(word.startswith("--alluredir") for word in words):  # never clean a user-supplied folder
-            found += [f"--alluredir={settings.reports / 'allure-results'}", "--clean-alluredir"]
-    return [*found, "-p", PLUGIN, *words]
+            arguments += [f"--alluredir={settings.reports / 'allure-results'}", "--clean-alluredir"]
+    return [*arguments, "-p", PLUGIN, *words]
 
 
 def format_message(command: str, text: str) -> str:

@@ -16,45 +16,62 @@ if TYPE_CHECKING:
 
 SHORT = {option.short: option for option in OPTIONS}
 SUBJECTS = ("--rmq-deployment", "--rmq-config", "--rmq-topology")
+"""The options that say which stack to test."""
 
 
 def expand_short_options(words: Sequence[str]) -> list[str]:
     """Replace ``--x VALUE`` with ``--rmq-x=VALUE``, up to ``--``. Without a series, ``--version`` remains pytest's."""
-    found, rest = [], list(words)
-    while rest and rest[0] != "--":
-        word = rest.pop(0)
+    expanded = []
+    remaining = list(words)
+    while remaining and remaining[0] != "--":
+        word = remaining.pop(0)
         name, equals, value = word.partition("=")
         option = SHORT.get(name.replace("--rmq-", "--", 1))
-        if option is None or (word == "--version" and not (rest and rest[0][:1].isdigit())):
-            found.append(word)
-        elif not (equals or option.is_flag) and rest and not rest[0].startswith("-"):
-            found.append(f"{option.option}={rest.pop(0)}")
+        if option is None or (word == "--version" and not _starts_with_series(remaining)):
+            expanded.append(word)
+            continue
+
+        lacks_value = not equals and not option.is_flag
+        if lacks_value and remaining and not remaining[0].startswith("-"):
+            value = remaining.pop(0)
+            expanded.append(f"{option.option}={value}")
         else:
-            found.append(f"{option.option}{equals}{value}")
-    return [*found, *rest]
+            expanded.append(f"{option.option}{equals}{value}")
+    return [*expanded, *remaining]
+
+
+def _starts_with_series(words: Sequence[str]) -> bool:
+    first_word = words[0] if words else ""
+    return first_word != "" and first_word[0].isdigit()
 
 
 def name_deployment(words: Sequence[str], pytest_options: Sequence[str]) -> list[str]:
-    """Replace the path of a deployment with ``--rmq-deployment``. Raise UserInputError if a path is missing or ambiguous.
+    """Replace the path of a deployment with ``--rmq-deployment``.
 
-    ``words`` have been expanded. ``pytest_options`` precede them when pytest runs.
+    ``words`` have been expanded. ``pytest_options`` precede them when pytest runs. Raise UserInputError if a path is
+    missing or ambiguous.
     """
     if {"--pyargs", "--version", "-V"} & set(words) or all(word.startswith("-") for word in words):
         return list(words)
     has_subject = any(word.partition("=")[0] in SUBJECTS for word in words) or bool(os.getenv("RMQ_DEPLOYMENT"))
-    places = [place for place in _find_paths(words, pytest_options) if _is_deployment(words[place], has_subject)]
-    if not places:
+    path_positions = _find_paths(words, pytest_options)
+    positions = [position for position in path_positions if _is_deployment(words[position], has_subject)]
+    if not positions:
         return list(words)
-    named = [words[place] for place in places]
-    named += [word.partition("=")[2] for word in words if word.startswith("--rmq-deployment=")]
-    if len(named) > 1:
-        got = " and ".join(map(repr, named))
+
+    deployments = [words[position] for position in positions]
+    deployments += [word.partition("=")[2] for word in words if word.startswith("--rmq-deployment=")]
+    if len(deployments) > 1:
+        got = " and ".join(map(repr, deployments))
         remedy = "test each in a run of its own; list the Compose files of one project in its rmqha.yaml"
         raise UserInputError("deployment", got, "one deployment", remedy)
-    return [f"--rmq-deployment={named[0]}", *words[: places[0]], *words[places[0] + 1 :]]
+    other_words = list(words)
+    deployment = other_words.pop(positions[0])
+    return [f"--rmq-deployment={deployment}", *other_words]
 
 
 def _is_deployment(word: str, has_subject: bool) -> bool:
+    """Return whether a path is a deployment, and not tests. ``has_subject`` says that the stack is already named."""
     path = Path(word.partition("::")[0]).expanduser()
     if not word.strip() or not path.exists():
         expected = "a deployment (a folder or a Compose file), or a path of tests"
@@ -77,33 +94,52 @@ class _Word(str):
 class _Parsed(BaseException):
     """Ends pytest as soon as its parser knows the options of all installed plugins."""
 
+    def __init__(self, *, unknown: Sequence[str], operands: Sequence[str] = ()) -> None:
+        super().__init__()
+        self.unknown = unknown
+        self.operands = operands
+
 
 def _find_paths(words: Sequence[str], pytest_options: Sequence[str]) -> list[int]:
     """Return the positions of the words that pytest reads as paths, and not as the values of options."""
     import pytest
 
-    class Probe:
+    class PathProbe:
         @pytest.hookimpl(wrapper=True, tryfirst=True)
         def pytest_load_initial_conftests(self, parser: pytest.Parser) -> Generator[None, None, None]:
             parsed, unknown = parser.parse_known_and_unknown_args(marked)
-            raise _Parsed([*parsed.file_or_dir, *(word for word in unknown if not word.startswith("-"))], unknown)
-            yield
+            unknown_operands = [word for word in unknown if not word.startswith("-")]
+            raise _Parsed(unknown=unknown, operands=[*parsed.file_or_dir, *unknown_operands])
+            yield  # never reached, but a hook wrapper must be a generator
 
     marked = [_Word(word) for word in words]
     try:
-        pytest.main([*pytest_options, "--assert=plain", *words], [Probe()])
+        pytest.main([*pytest_options, "--assert=plain", *words], [PathProbe()])
     except _Parsed as parsed:
-        found, unknown = parsed.args
-        # An unknown option may be one of a conftest.py, and the next word its value.
-        values = {n + 1 for n, word in enumerate(words) if word in unknown and word[:1] == "-" and "=" not in word}
-        return [n for n, word in enumerate(marked) if n not in values and any(word is one for one in found)]
+        return _locate_operands(marked, parsed)
     raise _describe_rejection()
+
+
+def _locate_operands(words: Sequence[_Word], parsed: _Parsed) -> list[int]:
+    """Return the positions of the operands, except for one after an unknown option.
+
+    That option may be one of a conftest.py, and the word its value.
+    """
+    positions = []
+    follows_unknown_option = False
+    for position, word in enumerate(words):
+        is_operand = any(word is operand for operand in parsed.operands)
+        if is_operand and not follows_unknown_option:
+            positions.append(position)
+        follows_unknown_option = word in parsed.unknown and word.startswith("-") and "=" not in word
+    return positions
 
 
 def refuse_unknown_options(words: Sequence[str], pytest_arguments: Sequence[str]) -> None:
     """Raise UserInputError for an option that pytest would refuse only after the images have been built.
 
-    ``words`` have been expanded, and follow ``pytest_arguments``. A conftest.py is loaded only if no plugin knows an option.
+    ``words`` have been expanded, and follow ``pytest_arguments``. A conftest.py is loaded only if no plugin knows an
+    option.
     """
     own_options = {option.option for option in OPTIONS}
     if all(word.partition("=")[0] in own_options for word in words) and not os.getenv("PYTEST_ADDOPTS"):
@@ -111,17 +147,17 @@ def refuse_unknown_options(words: Sequence[str], pytest_arguments: Sequence[str]
 
     import pytest
 
-    class Probe:
+    class OptionProbe:
         @pytest.hookimpl(wrapper=True, tryfirst=True)
         def pytest_load_initial_conftests(self, parser: pytest.Parser, args: list[str]) -> Generator[None, None, None]:
             if _list_unknown_options(parser, args):
-                yield
-            raise _Parsed(_list_unknown_options(parser, args))
+                yield  # pytest loads the conftest.py files, which may add these options
+            raise _Parsed(unknown=_list_unknown_options(parser, args))
 
     try:
-        pytest.main([*pytest_arguments, "--assert=plain", *words], [Probe()])
+        pytest.main([*pytest_arguments, "--assert=plain", *words], [OptionProbe()])
     except _Parsed as parsed:
-        (unknown,) = parsed.args
+        unknown = parsed.unknown
     else:
         raise _describe_rejection()
     if unknown:
@@ -137,7 +173,7 @@ def may_add_tests(words: Sequence[str]) -> bool:
 
 
 def _list_unknown_options(parser: pytest.Parser, arguments: Sequence[str]) -> list[str]:
-    """Return their names without the values, which may be secrets."""
+    """Return the names of the options that the parser does not know, without their values, which may be secrets."""
     _, unknown = parser.parse_known_and_unknown_args(arguments)
     return [word.partition("=")[0] for word in unknown if word.startswith("-") and word != "--"]
 

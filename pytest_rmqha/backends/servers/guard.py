@@ -86,6 +86,7 @@ class ServerGuard:
         unhealed = []
         for server in armed:
             unhealed += [f"{key} on {server}" for key in sorted(server.armed)]
+
         for server in armed:
             server.undo_all()
         if unhealed:

@@ -16,6 +16,7 @@ from pytest_rmqha import clock
 from pytest_rmqha.backends.servers.haproxy_socket import StatisticsSocket
 from pytest_rmqha.backends.servers.ssh import SshConnection, Unreachable
 from pytest_rmqha.backends.servers.survey import RABBITMQ, Survey
+from pytest_rmqha.dialling import PortState
 from pytest_rmqha.errors import ToolFailed
 from pytest_rmqha.results.model import ServerChange
 from pytest_rmqha.waiting import Budget, seconds, truncate, with_grace
@@ -191,13 +192,13 @@ class Server:
     def read_boot_id(self) -> str:
         return self.ssh.must("cat /proc/sys/kernel/random/boot_id", within=5).strip()
 
-    def dial(self, address: str, port: int, timeout: float = 1.0) -> str:
-        """Connect from this host, and return "open", "refused" or "silent"."""
+    def dial(self, address: str, port: int, timeout: float = 1.0) -> PortState:
+        """Try to connect to the port from this host."""
         attempt = ("env", "LC_ALL=C", "LANGUAGE=", "bash", "-c", ': <"/dev/tcp/$1/$2"', "bash", address, str(port))
         result = self.ssh.run("timeout", f"{timeout:g}", *attempt, within=timeout + 5)
         if result.code == 0:
-            return "open"
-        return "refused" if "refused" in result.err else "silent"
+            return PortState.OPEN
+        return PortState.REFUSED if "refused" in result.err else PortState.SILENT
 
     def read_log(self, program: str, since: float, lines: int) -> Iterator[tuple[datetime, str]]:
         """Yield the lines of the journal, and of a broker's log files, at their times by the clock of this process."""

@@ -18,6 +18,7 @@ from pytest_rmqha.backends.servers.ssh import Unreachable
 from pytest_rmqha.backends.servers.survey import HAPROXY, KEEPALIVED, RABBITMQ
 from pytest_rmqha.balancers import Balancer
 from pytest_rmqha.clock import RemoteClock, now
+from pytest_rmqha.dialling import PortState
 from pytest_rmqha.errors import ToolFailed
 from pytest_rmqha.node import ERL_CALL_SCRIPT, KILLED, Node
 from pytest_rmqha.outside import ServiceState
@@ -176,12 +177,12 @@ class ServerServices:
     def is_shared(self, service: str) -> bool:
         return len(self.list_beside(service)) > 1
 
-    def answer(self, address: str, port: int) -> str:
+    def answer(self, address: str, port: int) -> PortState:
         """Probe the address from another host, a broker if there is one: a firewall may let only those through."""
         for service, own_address in self.addresses.items():
             if own_address != address:
                 return self.servers[service].dial(address, port)
-        return "unknown"
+        return PortState.UNKNOWN
 
     def list_beside(self, service: str) -> tuple[str, ...]:
         return tuple(other for other, server in self.servers.items() if server is self.servers[service])
@@ -220,7 +221,7 @@ class ServerServices:
             server.left_boot = ""
         return boot, is_finished
 
-    def dial(self, source: str, address: str, port: int) -> str:
+    def dial(self, source: str, address: str, port: int) -> PortState:
         return self.servers[source].dial(address, port, timeout=5)
 
     def count_vrrp(self, service: str, router: int | None = None) -> AbstractContextManager[Callable[[], int]]:

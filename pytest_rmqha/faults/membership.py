@@ -12,7 +12,6 @@ from pytest_rmqha.errors import HarnessError, InvariantNotUpheld, ToolFailed
 from pytest_rmqha.faults.fault import Fault
 from pytest_rmqha.faults.node import all_nodes_joined, start_if_stopped
 from pytest_rmqha.links import Links
-from pytest_rmqha.node import DISTRIBUTION
 from pytest_rmqha.outside import ServiceState
 from pytest_rmqha.replicas import Replicas
 from pytest_rmqha.waiting import await_match, seconds, truncate
@@ -153,7 +152,7 @@ def another_cookie(cluster: Cluster, node: Node) -> Fault:
     def in_effect() -> bool:
         views = [peer.running_peers() for peer in cluster.others(node)]
         is_rejected = all(node.name not in running for running in views)
-        is_listening = dialling.probe(node.address, DISTRIBUTION, 0.5) == PortState.OPEN
+        is_listening = dialling.probe(node.address, node.distribution_port, 0.5) == PortState.OPEN
         return is_listening and is_cookie_changed() and is_rejected
 
     def heal() -> None:

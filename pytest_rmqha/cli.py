@@ -57,7 +57,8 @@ def main(arguments: Sequence[str] | None = None) -> int:
         print(f"rmqha: {error}", file=sys.stderr)
         return EXIT_ERROR
     except KeyboardInterrupt as stop:
-        print(f"rmqha: stopped by {stop or 'an interrupt'}", file=sys.stderr)
+        cause = str(stop) or "an interrupt"
+        print(f"rmqha: stopped by {cause}", file=sys.stderr)
         return EXIT_INTERRUPTED
 
 

@@ -25,6 +25,8 @@ def add(subparsers: argparse._SubParsersAction[argparse.ArgumentParser]) -> None
 
 def run(arguments: argparse.Namespace) -> int:
     """Clean the servers and then the engine. Return 1 if anything could not be removed."""
+    if arguments.servers and arguments.name is not None:
+        raise UserInputError("--run", arguments.name, "no --run together with --servers", "omit one of the two")
     ssh_config = parse_ssh_config(arguments.ssh_config)
     folders = [arguments.servers.resolve()] if arguments.servers else list(cleaning.list_marked(alive=False))
     successes = []

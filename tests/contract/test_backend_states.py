@@ -15,7 +15,7 @@ from pytest_rmqha.outside import BackendStates
 from pytest_rmqha.waiting import await_match, seconds
 from tests.contract.small_run import SmallRun
 from tests.support.fakes import FakePage
-from tests.support.waits import GIVE_UP
+from tests.support.waits import WAIT_TIMEOUT
 
 IT = "haproxy"
 TIMEOUT = 1.0
@@ -130,7 +130,7 @@ def test_a_balancer_that_does_not_answer_is_a_tool_failure_within_the_time_out(s
             began = now()
             with pytest.raises(ToolFailed):
                 ask()
-            assert now() - began < GIVE_UP, "frozen, it would never answer"
+            assert now() - began < WAIT_TIMEOUT, "frozen, it would never answer"
     finally:
         side.revive()
     await_match(

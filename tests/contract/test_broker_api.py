@@ -23,7 +23,7 @@ from pytest_rmqha.outside import BrokerApi
 from pytest_rmqha.waiting import await_match, seconds
 from tests.contract.small_run import SmallRun
 from tests.support.fakes import FakeApi
-from tests.support.waits import GIVE_UP
+from tests.support.waits import WAIT_TIMEOUT
 
 IT, NAME = "broker", "rabbit@broker"
 TIMEOUT = 3.0
@@ -227,7 +227,7 @@ def test_a_frozen_node_is_a_tool_failure_within_the_time_out(side: Side, questio
         began = now()
         with pytest.raises(ToolFailed):
             QUESTIONS[question](side.api)
-        assert now() - began < GIVE_UP, "frozen, it would never answer"
+        assert now() - began < WAIT_TIMEOUT, "frozen, it would never answer"
     await_match(side.api.nodes, bool, what="its answer", within=seconds(10), ignore=(ToolFailed,))
 
 

@@ -18,7 +18,7 @@ from pytest_rmqha.waiting import await_match, seconds
 from pytest_rmqha.workload.history import History
 from tests.contract.small_run import SmallRun
 from tests.support.fakes import FakeClient
-from tests.support.waits import GIVE_UP
+from tests.support.waits import WAIT_TIMEOUT
 
 IT = "client"
 TEN = seconds(10)
@@ -132,7 +132,7 @@ def test_what_is_not_answered_in_time_is_a_tool_failure_and_its_late_answer_is_n
         began = now()
         with pytest.raises(ToolFailed):
             side.wire.ask("progress", within=0.3)
-        assert now() - began < GIVE_UP
+        assert now() - began < WAIT_TIMEOUT
     hello = side.wire.ask("hello")
     assert (hello["protocol"], "streams" in hello) == (PROTOCOL, False)
     assert "streams" in side.wire.ask("progress")
@@ -143,5 +143,5 @@ def test_a_dead_client_is_told_at_once_not_after_the_time_out(side: Side) -> Non
     began = now()
     for verb in ("progress", "stop"):
         with pytest.raises(ToolFailed, match="gone"):
-            side.wire.ask(verb, within=2 * GIVE_UP, role="*")
-    assert now() - began < GIVE_UP
+            side.wire.ask(verb, within=2 * WAIT_TIMEOUT, role="*")
+    assert now() - began < WAIT_TIMEOUT

@@ -12,7 +12,7 @@ from pytest_rmqha.outside import Containers
 from pytest_rmqha.waiting import await_match, seconds
 from tests.contract.small_run import SmallRun
 from tests.support.fakes import Answer, FakeContainers
-from tests.support.waits import until
+from tests.support.waits import wait_until
 
 IT = "member"
 SAYS = ("sh", "-c", "echo said; echo complained >&2; exit 3")
@@ -225,7 +225,7 @@ def test_a_member_that_is_paused_under_a_command_holds_nobody_up(small_run: Smal
 
     def pause_once_it_runs() -> None:
         """A command that is asked for in a paused member is refused at once."""
-        until(lambda: engine.exec(IT, "test", "-e", "/tmp/runs").code == 0, "the command")
+        wait_until(lambda: engine.exec(IT, "test", "-e", "/tmp/runs").code == 0, "the command")
         engine.pause(IT)
 
     pausing = threading.Thread(target=pause_once_it_runs)

@@ -14,7 +14,7 @@ from pytest_rmqha.adapters.management import Management
 from pytest_rmqha.backends.containers.adapters.toxiproxy import Proxies
 from pytest_rmqha.clock import now
 from pytest_rmqha.errors import ToolFailed
-from tests.support.waits import GIVE_UP
+from tests.support.waits import WAIT_TIMEOUT
 
 TIMEOUT = 0.3
 HTML = b"<html><body>Login</body></html>"
@@ -63,7 +63,7 @@ def server(says: bytes | None) -> Iterator[int]:
             with contextlib.suppress(OSError):
                 listening.shutdown(socket.SHUT_RDWR)
             if thread.ident is not None:
-                thread.join(GIVE_UP)
+                thread.join(WAIT_TIMEOUT)
 
 
 @pytest.mark.parametrize("adapter", ADAPTERS)
@@ -74,7 +74,7 @@ def test_an_odd_answer_is_a_tool_failure_within_the_time_out(adapter: str, odd: 
         began = now()
         with pytest.raises(ToolFailed, match=r"127\.0\.0\.1|toxiproxy"):
             ADAPTERS[adapter](port)
-        assert now() - began < GIVE_UP
+        assert now() - began < WAIT_TIMEOUT
 
 
 BOOTING = {
@@ -86,18 +86,18 @@ BOOTING = {
 @pytest.mark.parametrize("kind", BOOTING)
 def test_a_booting_broker_that_knows_no_list_yet_does_not_answer(kind: str) -> None:
     with server(BOOTING[kind]) as port, pytest.raises(ToolFailed, match="the API is not ready"):
-        Management("127.0.0.1", "u", "p", port=port, timeout=GIVE_UP).nodes()
+        Management("127.0.0.1", "u", "p", port=port, timeout=WAIT_TIMEOUT).nodes()
 
 
 def test_an_object_that_is_missing_is_a_key_error() -> None:
     with server(BOOTING["JSON"]) as port, pytest.raises(KeyError):
-        Management("127.0.0.1", "u", "p", port=port, timeout=GIVE_UP).queue("/", "q")
+        Management("127.0.0.1", "u", "p", port=port, timeout=WAIT_TIMEOUT).queue("/", "q")
 
 
 def test_each_toxiproxy_server_is_asked_at_its_own_place() -> None:
     """toxiproxy-python itself has one place for the whole process."""
     found = b'HTTP/1.1 200 OK\r\nContent-Length: 16\r\n\r\n{"name": "%s"}'
     with server(found % b"one.") as first, server(found % b"two.") as second:
-        one, two = (Proxies("127.0.0.1", port=port, timeout=GIVE_UP) for port in (first, second))
+        one, two = (Proxies("127.0.0.1", port=port, timeout=WAIT_TIMEOUT) for port in (first, second))
 
         assert (one.read("way")["name"], two.read("way")["name"]) == ("one.", "two.")

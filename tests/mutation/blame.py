@@ -25,7 +25,7 @@ class Changed:
     gone: tuple[str, ...]
 
 
-def first_named(mutant: Mutant, locations: Sequence[Location]) -> str:
+def classify_first_suspect(mutant: Mutant, locations: Sequence[Location]) -> str:
     """Classify the first suspect. A missing setting is to blame if the change removed a line with its name."""
     if not locations:
         return NOTHING

@@ -157,7 +157,7 @@ def _tidy(folder: Path) -> None:
         folder.rmdir()
 
 
-def copied(reference: Path, folder: Path, over: Path | None = None) -> Path:
+def copy_reference(reference: Path, folder: Path, over: Path | None = None) -> Path:
     """``over``: files of another RabbitMQ line, which take the place of the reference's."""
     shutil.copytree(reference, folder)
     if over:
@@ -165,11 +165,11 @@ def copied(reference: Path, folder: Path, over: Path | None = None) -> Path:
     return folder
 
 
-def written(reference: Path, folder: Path, edits: tuple[Edit, ...], *, over: Path | None = None) -> Path:
+def write_edited(reference: Path, folder: Path, edits: tuple[Edit, ...], *, over: Path | None = None) -> Path:
     """A copy of the reference folder at ``folder`` (which must not exist) with the edits made, in order."""
     if not edits:
         raise EditFailed("a change without an edit is the reference itself")
-    copied(reference, folder, over)
+    copy_reference(reference, folder, over)
     for edit in edits:
         edit.apply(folder)
     return folder

@@ -8,15 +8,15 @@ import tempfile
 from pathlib import Path
 
 from tests.mutation.judging import Result
-from tests.mutation.mutant import Harmless, Mutant, base
-from tests.mutation.scenarios import sources_of
+from tests.mutation.mutant import Harmless, Mutant, write_reference
+from tests.mutation.scenarios import collect_sources
 
 
 @functools.cache
 def fingerprint(change: Mutant | Harmless) -> str:
     found = hashlib.sha256(repr(change).encode())
     found.update(_reference(change.line))
-    found.update(sources_of(change.scenarios).encode())
+    found.update(collect_sources(change.scenarios).encode())
     return found.hexdigest()[:12]
 
 
@@ -27,6 +27,6 @@ def is_current(change: Mutant | Harmless, result: Result | None) -> bool:
 @functools.cache
 def _reference(line: str) -> bytes:
     with tempfile.TemporaryDirectory() as place:
-        folder = base(line, Path(place) / "reference")
+        folder = write_reference(line, Path(place) / "reference")
         files = [file for file in sorted(folder.rglob("*")) if file.is_file()]
         return b"".join(file.relative_to(folder).as_posix().encode() + file.read_bytes() for file in files)

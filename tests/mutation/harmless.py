@@ -8,7 +8,7 @@ from tests.mutation.mutant import Harmless
 from tests.mutation.mutants import MUTANTS
 from tests.mutation.mutants_brokers import CONF, DEFINITIONS, HEARTBEAT, USER, VHOST
 from tests.mutation.mutants_haproxy import AMQP_SERVERS, CFG
-from tests.mutation.mutants_keepalived import ONE, TWO
+from tests.mutation.mutants_keepalived import LB1_CONF, LB2_CONF
 from tests.mutation.public_stacks import PUBLIC_STACKS
 
 ASKED = (*MUTANTS, *PUBLIC_STACKS)
@@ -69,7 +69,7 @@ HARMLESS: tuple[Harmless, ...] = (
         (
             Replaced(CONF, HEARTBEAT, f"\n# Twenty seconds.\n{HEARTBEAT}\n"),
             Replaced(CFG, "    retries 3\n", "    # three tries\n    retries   3\n"),
-            Replaced(ONE, "    priority 150\n", "    # the first choice\n    priority   150\n"),
+            Replaced(LB1_CONF, "    priority 150\n", "    # the first choice\n    priority   150\n"),
         ),
         (*BROKERS, "G7"),
     ),
@@ -94,7 +94,7 @@ HARMLESS: tuple[Harmless, ...] = (
     Harmless(
         "other-vrid",
         "another VRID on both",
-        tuple(Replaced(file, "virtual_router_id 111", "virtual_router_id 112") for file in (ONE, TWO)),
+        tuple(Replaced(file, "virtual_router_id 111", "virtual_router_id 112") for file in (LB1_CONF, LB2_CONF)),
         BALANCERS,
     ),
     Harmless(
@@ -106,7 +106,7 @@ HARMLESS: tuple[Harmless, ...] = (
     Harmless(
         "priorities",
         "priorities 150/100 → 200/120 with an unweighted script",
-        (Replaced(ONE, "priority 150", "priority 200"), Replaced(TWO, "priority 100", "priority 120")),
+        (Replaced(LB1_CONF, "priority 150", "priority 200"), Replaced(LB2_CONF, "priority 100", "priority 120")),
         BALANCERS,
     ),
     Harmless(

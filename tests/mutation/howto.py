@@ -10,8 +10,8 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
-from tests.mutation.edits import Edit, EditFailed, Replaced, written
-from tests.mutation.scenarios import answered_by, expression
+from tests.mutation.edits import Edit, EditFailed, Replaced, write_edited
+from tests.mutation.scenarios import build_selection, index_tests
 
 EXAMPLE = Path(__file__).resolve().parents[2] / "examples" / "howto-2016"
 PRINTED, MENDED = EXAMPLE / "printed", EXAMPLE / "mended"
@@ -193,13 +193,13 @@ def main(arguments: Sequence[str]) -> int:
     name, folder = arguments[0], Path(arguments[1])
     mistake = MISTAKES[name]
     try:
-        written(MENDED, folder, mistake.edits)
+        write_edited(MENDED, folder, mistake.edits)
     except (OSError, EditFailed) as error:
         print(f"howto: {error}", file=sys.stderr)
         return 1
     print(f"howto: the mended configuration with the mistake {name} is in {folder}")
     if mistake.shown_by:
-        tests = expression(mistake.shown_by, answered_by())
+        tests = build_selection(mistake.shown_by, index_tests())
         print(
             f"howto: {' and '.join(mistake.shown_by)} should be red: pytest suites/ --rmq-config={folder} -k '{tests}'"
         )

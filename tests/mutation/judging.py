@@ -13,8 +13,8 @@ from pytest_rmqha.location import format_locations
 from pytest_rmqha.results.model import FAILED, PASSED, Check, Error, ScenarioRecord
 from pytest_rmqha.runs.manifest import parse_manifest
 
-CAUGHT, OTHERWISE, NO_VERDICT, MISSED = "caught", "red for another reason", "no verdict", "missed"
-REFUSED, GREEN, FALSE_ALARM = "refused by the preflight", "green", "FALSE ALARM"
+CAUGHT, OTHER_FAILURE, NO_VERDICT, MISSED = "caught", "red for another reason", "no verdict", "missed"
+REFUSED, PASSED_GATE, FALSE_ALARM = "refused by the preflight", "green", "FALSE ALARM"
 LONGEST = 900
 _REFUSAL = re.compile(r"(\S+?):(\d+): error: ")
 """A configuration that is refused during collection leaves no manifest, only this compiler-style output."""
@@ -65,7 +65,7 @@ def _result(change: str, outcome: str, name: str, problem: Check | Error, ran: t
     return Result(change, outcome, name, problem.checker, value, limit, line, ran=ran, blamed=blamed)
 
 
-def of_mutant(change: str, because: str, manifest: Mapping[str, Any] | None, said: str) -> Result:
+def judge_mutant(change: str, because: str, manifest: Mapping[str, Any] | None, said: str) -> Result:
     """Caught only if a test *failed* with a line that matches; a harness error is no verdict, whatever it names.
 
     Without a manifest, or without a test in it, the session ended before anything ran, and ``said`` is the last that it printed.
@@ -77,7 +77,7 @@ def of_mutant(change: str, because: str, manifest: Mapping[str, Any] | None, sai
     red = [(record, problem) for record in records if record.outcome == FAILED for problem in _failures(record)]
     right = [(record, problem) for record, problem in red if re.search(because, _headline(problem))]
     unsure = [(r, r.exception or Error("", r.outcome)) for r in records if r.outcome not in (PASSED, FAILED)]
-    for outcome, found in ((CAUGHT, right), (OTHERWISE, red), (NO_VERDICT, unsure)):
+    for outcome, found in ((CAUGHT, right), (OTHER_FAILURE, red), (NO_VERDICT, unsure)):
         if found:
             record, problem = found[0]
             return _result(change, outcome, record.ids[0], problem, ran)
@@ -87,12 +87,12 @@ def of_mutant(change: str, because: str, manifest: Mapping[str, Any] | None, sai
     )
 
 
-def of_harmless(change: str, manifest: Mapping[str, Any] | None, said: str, asked: Iterable[str] = ()) -> Result:
+def judge_harmless(change: str, manifest: Mapping[str, Any] | None, said: str, asked: Iterable[str] = ()) -> Result:
     """Green only if every scenario that was asked for ran and passed; anything else is a false alarm, harness errors included."""
-    seen = of_mutant(change, ".", manifest, said)
+    seen = judge_mutant(change, ".", manifest, said)
     if seen.outcome == MISSED and (lacking := [name for name in asked if name not in seen.ran]):
         seen = Result(change, NO_VERDICT, line=f"did not run: {' '.join(lacking)}", ran=seen.ran)
-    return Result(**{**seen.as_dict(), "outcome": GREEN if seen.outcome == MISSED else FALSE_ALARM})
+    return Result(**{**seen.as_dict(), "outcome": PASSED_GATE if seen.outcome == MISSED else FALSE_ALARM})
 
 
 def with_preflight(result: Result, manifest: Mapping[str, Any] | None) -> Result:
@@ -117,7 +117,7 @@ def _not_run(change: str, said: str) -> Result:
     return Result(change, REFUSED, measure="configuration refused", line=line, blamed=blamed)
 
 
-def manifest_in(reports: Path, without: str = "") -> Mapping[str, Any] | None:
+def load_manifest(reports: Path, without: str = "") -> Mapping[str, Any] | None:
     """The manifest of the one run in a reports folder. ``without``: a temporary path, which is taken out of it."""
     found = sorted(reports.glob("*/manifest.json"))
     return json.loads(found[-1].read_text(encoding="utf-8").replace(without, "")) if found else None

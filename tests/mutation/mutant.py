@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from tests.mutation.edits import Edit, copied, written
+from tests.mutation.edits import Edit, copy_reference, write_edited
 
 REFERENCE = Path(__file__).resolve().parents[2] / "compose" / "reference"
 LINES = REFERENCE.parent / "lines"
@@ -14,9 +14,9 @@ BRING_UP = ("G3",)
 """For what shows before anything is done: the cheapest scenario there is. It needs the stack to come up whole."""
 
 
-def base(line: str, folder: Path) -> Path:
+def write_reference(line: str, folder: Path) -> Path:
     """The reference of a RabbitMQ line, whole, at ``folder``."""
-    return copied(REFERENCE, folder, _over(line))
+    return copy_reference(REFERENCE, folder, _over(line))
 
 
 def _over(line: str) -> Path | None:
@@ -45,11 +45,11 @@ class Mutant:
     blamed: tuple[str, str] | None = field(default=None, repr=False)
 
     def write(self, folder: Path) -> Path:
-        return written(REFERENCE, folder, self.edits, over=_over(self.line))
+        return write_edited(REFERENCE, folder, self.edits, over=_over(self.line))
 
     def without_mistake(self, folder: Path) -> Path:
         """What the mistake was made in, whole, at ``folder``."""
-        return base(self.line, folder)
+        return write_reference(self.line, folder)
 
 
 @dataclass(frozen=True)
@@ -59,10 +59,10 @@ class MutantOfStack(Mutant):
     around: tuple[Edit, ...] = ()
 
     def write(self, folder: Path) -> Path:
-        return written(REFERENCE, folder, (*self.around, *self.edits), over=_over(self.line))
+        return write_edited(REFERENCE, folder, (*self.around, *self.edits), over=_over(self.line))
 
     def without_mistake(self, folder: Path) -> Path:
-        return written(REFERENCE, folder, self.around, over=_over(self.line))
+        return write_edited(REFERENCE, folder, self.around, over=_over(self.line))
 
 
 @dataclass(frozen=True)
@@ -81,5 +81,5 @@ class Harmless:
 
     def write(self, folder: Path) -> Path:
         if self.untouched and not self.edits:
-            return base(self.line, folder)
-        return written(REFERENCE, folder, self.edits, over=_over(self.line))
+            return write_reference(self.line, folder)
+        return write_edited(REFERENCE, folder, self.edits, over=_over(self.line))

@@ -10,7 +10,7 @@ from tests.mutation.mutant import Harmless, Mutant, MutantOfStack
 from tests.mutation.mutants import BY_ID
 from tests.mutation.mutants_brokers import CONF, DEFINITIONS, HEARTBEAT, LONG_IDLE, USER
 from tests.mutation.mutants_haproxy import AMQP_CHECK, AMQP_SERVERS, CFG, DEFAULT_SERVER
-from tests.mutation.mutants_keepalived import FALL, NOT_TAKEN, ONE, TWO
+from tests.mutation.mutants_keepalived import FALL, LB1_CONF, LB2_CONF, NOT_TAKEN
 
 ADVANCED, CLASSIC, VRRP = "advanced.config", "rabbitmq.config", "keepalived.conf"
 OWN, OTHER = "198.18.40.43", "198.18.40.44"
@@ -137,7 +137,7 @@ PUBLIC_STACKS: tuple[Mutant | Harmless, ...] = (
         "other-port-killall",
         "AMQP at the VIP on 5670, and `killall -0 haproxy` as keepalived's check",
         "HAFREEZE",
-        tuple(Replaced(file, SCRIPT, '    script "/usr/bin/killall -0 haproxy"\n') for file in (ONE, TWO)),
+        tuple(Replaced(file, SCRIPT, '    script "/usr/bin/killall -0 haproxy"\n') for file in (LB1_CONF, LB2_CONF)),
         ("G7",),
         NOT_TAKEN,
         around=OTHER_PORTS,
@@ -156,7 +156,7 @@ PUBLIC_STACKS: tuple[Mutant | Harmless, ...] = (
         "one `keepalived.conf` for both balancers, with `@lb1` and `@lb2` lines",
         (
             Shared("lb1", VRRP),
-            Removed(TWO),
+            Removed(LB2_CONF),
             _of_each("    router_id ", "lb1\n", "lb2\n"),
             _of_each("    priority ", "150\n", "100\n"),
             _of_each("    unicast_src_ip ", f"{OWN}\n", f"{OTHER}\n"),
@@ -202,15 +202,15 @@ PUBLIC_STACKS: tuple[Mutant | Harmless, ...] = (
         "nopreempt-weight",
         "a weight larger than the gap between the priorities, with `nopreempt`",
         "HAFREEZE",
-        tuple(Replaced(file, FALL, f"{FALL}    weight 2\n") for file in (ONE, TWO)),
+        tuple(Replaced(file, FALL, f"{FALL}    weight 2\n") for file in (LB1_CONF, LB2_CONF)),
         ("G7",),
         NOT_TAKEN,
-        around=(Replaced(ONE, "priority 150", "priority 101"),),
+        around=(Replaced(LB1_CONF, "priority 150", "priority 101"),),
     ),
     Harmless(
         "two-vips",
         "two VIPs without a sync group, braces on lines of their own",
-        (*_with_two_vips(ONE, 150, OWN, OTHER), *_with_two_vips(TWO, 100, OTHER, OWN)),
+        (*_with_two_vips(LB1_CONF, 150, OWN, OTHER), *_with_two_vips(LB2_CONF, 100, OTHER, OWN)),
         ("G7", "G8"),
     ),
     Harmless(
@@ -270,7 +270,7 @@ PUBLIC_STACKS: tuple[Mutant | Harmless, ...] = (
         "slow-adverts",
         "`advert_int 2`, and a `maxconn` beyond the open files with `no strict-limits`",
         (
-            *(Replaced(file, "advert_int 1", "advert_int 2") for file in (ONE, TWO)),
+            *(Replaced(file, "advert_int 1", "advert_int 2") for file in (LB1_CONF, LB2_CONF)),
             Replaced(CFG, "    maxconn 8000\n", "    maxconn 600000\n    no strict-limits\n"),
         ),
         ("V2",),
@@ -279,10 +279,13 @@ PUBLIC_STACKS: tuple[Mutant | Harmless, ...] = (
         "master-and-nopreempt",
         "a weight on a `state MASTER` whose partner has `nopreempt`",
         "HAKILL",
-        tuple(Replaced(file, FALL, f"{FALL}    weight -20\n") for file in (ONE, TWO)),
+        tuple(Replaced(file, FALL, f"{FALL}    weight -20\n") for file in (LB1_CONF, LB2_CONF)),
         ("V4",),
         NOT_TAKEN,
-        around=(Replaced(ONE, "    state BACKUP\n", "    state MASTER\n"), Replaced(ONE, "    nopreempt\n", "")),
+        around=(
+            Replaced(LB1_CONF, "    state BACKUP\n", "    state MASTER\n"),
+            Replaced(LB1_CONF, "    nopreempt\n", ""),
+        ),
     ),
     Harmless(
         "chained",
@@ -291,7 +294,7 @@ PUBLIC_STACKS: tuple[Mutant | Harmless, ...] = (
             Added("certificates.txt", "/etc/haproxy/tls/amqp.pem\n"),
             Replaced(CFG, f"frontend amqp\n{AMQP}", CHAINED),
             Added("lb1/priority.conf", "priority 150\n"),
-            Replaced(ONE, "    priority 150\n", "@lb1 include ${_PWD}/priority.conf\n"),
+            Replaced(LB1_CONF, "    priority 150\n", "@lb1 include ${_PWD}/priority.conf\n"),
         ),
         ("G6", "V4"),
     ),
@@ -315,7 +318,7 @@ PUBLIC_STACKS: tuple[Mutant | Harmless, ...] = (
         "vip-of-one",
         "the second balancer has a different address from the VIP",
         "HAKILL",
-        (Replaced(TWO, "198.18.40.46", "198.18.40.45"),),
+        (Replaced(LB2_CONF, "198.18.40.46", "198.18.40.45"),),
         ("V4",),
         f"{NOT_TAKEN}|no balancer holds",
     ),

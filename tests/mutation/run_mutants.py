@@ -29,14 +29,14 @@ from tests.mutation.judging import Result
 from tests.mutation.mutant import Harmless, Mutant
 from tests.mutation.mutants import MUTANTS
 from tests.mutation.public_stacks import PUBLIC_STACKS
-from tests.mutation.scenarios import answered_by, expression
-from tests.mutation.together import sharing
+from tests.mutation.scenarios import build_selection, index_tests
+from tests.mutation.together import share_stack
 
 ROOT = Path(__file__).resolve().parents[2]
 RESULTS, PAGE = ROOT / "tests" / "mutation" / "results.json", ROOT / "tests" / "mutation" / "README.md"
 LIMIT = 1500
 """Seconds: a whole gate is at most 720, a subset that hangs must not stop the bench."""
-GOOD = (judging.CAUGHT, judging.REFUSED, judging.GREEN)
+GOOD = (judging.CAUGHT, judging.REFUSED, judging.PASSED_GATE)
 Change = Mutant | Harmless
 
 
@@ -50,10 +50,10 @@ def run(change: Change, *, whole: bool, budget_scale: str, evidence: Path | None
         folder = change.write(Path(place) / "config")
         options = [f"--rmq-budget-scale={budget_scale}", f"--rmq-dump={'on-failure' if evidence else 'never'}"]
         if not whole:
-            options += ["-k", expression(change.scenarios, answered_by())]
+            options += ["-k", build_selection(change.scenarios, index_tests())]
         is_short = isinstance(change, Mutant) and not whole
         result = _gate(change, folder, Path(place) / "reports", *options, *["--exitfirst"] * is_short)
-        if is_short and result.ran and result.outcome in (judging.OTHERWISE, judging.NO_VERDICT):
+        if is_short and result.ran and result.outcome in (judging.OTHER_FAILURE, judging.NO_VERDICT):
             result = _gate(change, folder, Path(place) / "reports-of-all", *options)
         if evidence is not None:
             shutil.copytree(place, evidence / change.id, dirs_exist_ok=True)
@@ -77,11 +77,11 @@ def _gate(change: Change, folder: Path, reports: Path, *options: str) -> Result:
     except subprocess.TimeoutExpired:
         output = f"ERROR: the gate did not end within {LIMIT} s"
     reports.with_suffix(".txt").write_text(output, encoding="utf-8")
-    manifest, output = judging.manifest_in(reports, without=f"{folder}/"), output.replace(f"{folder}/", "")
+    manifest, output = judging.load_manifest(reports, without=f"{folder}/"), output.replace(f"{folder}/", "")
     if isinstance(change, Mutant):
-        result = judging.of_mutant(change.id, change.because, manifest, output)
+        result = judging.judge_mutant(change.id, change.because, manifest, output)
     else:
-        result = judging.of_harmless(change.id, manifest, output, change.scenarios)
+        result = judging.judge_harmless(change.id, manifest, output, change.scenarios)
     return judging.with_preflight(result, manifest)
 
 
@@ -124,7 +124,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
     if not asked.table:
         chosen = with_control(chosen, results)
     alone = partial(run, whole=asked.whole, budget_scale=asked.budget_scale, evidence=asked.evidence)
-    judged = sharing(chosen, alone) if asked.together else alone
+    judged = share_stack(chosen, alone) if asked.together else alone
     for change in [] if asked.table else chosen:
         result = judged(change)
         results[change.id] = result
@@ -132,7 +132,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
             json.dumps({n: r.as_dict() for n, r in results.items()}, indent=1, ensure_ascii=False) + "\n"
         )
         say(f"bench: {change.id:<22} {result.outcome:<24} {result.seconds:>6.1f} s  {result.line[:160]}")
-        if change in CONTROLS.values() and result.outcome != judging.GREEN:
+        if change in CONTROLS.values() and result.outcome != judging.PASSED_GATE:
             table.write(PAGE, results)
             say("bench: the untouched reference is not green, so nothing that this bench would say can be trusted")
             return 1
@@ -155,7 +155,7 @@ def with_control(chosen: Sequence[Change], results: Mapping[str, Result]) -> lis
 
 
 def _is_green(control: Harmless, kept: Result | None) -> bool:
-    return kept is not None and kept.outcome == judging.GREEN and is_current(control, kept)
+    return kept is not None and kept.outcome == judging.PASSED_GATE and is_current(control, kept)
 
 
 def _as_it_should_be(change: Change, result: Result) -> bool:

@@ -12,7 +12,7 @@ SUITES = Path(__file__).resolve().parents[2] / "suites"
 
 
 @cache
-def answered_by(suites: Path = SUITES) -> Mapping[str, tuple[str, ...]]:
+def index_tests(suites: Path = SUITES) -> Mapping[str, tuple[str, ...]]:
     """id -> names of the test functions whose own ``rmq_scenario`` mark names it, read from the files without importing."""
     found: dict[str, tuple[str, ...]] = {}
     for file in sorted(suites.glob("test_*.py")):
@@ -30,7 +30,7 @@ def _ids(function: ast.FunctionDef) -> Iterable[str]:
             yield from (a.value for a in mark.args if isinstance(a, ast.Constant) and isinstance(a.value, str))
 
 
-def sources_of(ids: Iterable[str], suites: Path = SUITES) -> str:
+def collect_sources(ids: Iterable[str], suites: Path = SUITES) -> str:
     """The text of the tests that answer the ids, and of all in ``suites/`` that they use: fixtures, plays, and what these use."""
     wanted = set(ids)
     modules = {
@@ -91,7 +91,7 @@ def _uses(node: ast.stmt, imported: Mapping[str, str]) -> Iterable[tuple[str, st
             yield imported[one.value.id], one.attr
 
 
-def expression(ids: Iterable[str], known: Mapping[str, tuple[str, ...]]) -> str:
+def build_selection(ids: Iterable[str], known: Mapping[str, tuple[str, ...]]) -> str:
     """For ``pytest -k``: every test that answers one of the ids; KeyError for an id that no test answers."""
     names = dict.fromkeys(name for one in ids for name in known[one])
     return " or ".join(names)

@@ -27,10 +27,10 @@ GROUPS: Mapping[str, Sequence[Change]] = {
 OUTCOMES = {
     judging.CAUGHT: "caught",
     judging.REFUSED: "rejected",
-    judging.OTHERWISE: "failed for another reason",
+    judging.OTHER_FAILURE: "failed for another reason",
     judging.NO_VERDICT: "undecided",
     judging.MISSED: "missed",
-    judging.GREEN: "passed",
+    judging.PASSED_GATE: "passed",
     judging.FALSE_ALARM: "false alarm",
 }
 SUSPECTS = {
@@ -93,7 +93,7 @@ def _classify_suspect(change: Change, result: Result | None) -> str:
     """Return how close the first suspect line is to the mistake, or "" if no mistake was detected."""
     if not isinstance(change, Mutant) or result is None or result.outcome not in (judging.CAUGHT, judging.REFUSED):
         return ""
-    return SUSPECTS[blame.first_named(change, [Location(*result.blamed)] if result.blamed else [])]
+    return SUSPECTS[blame.classify_first_suspect(change, [Location(*result.blamed)] if result.blamed else [])]
 
 
 def _format_gaps() -> Iterator[str]:

@@ -11,13 +11,13 @@ from pathlib import Path
 from tests.mutation.edits import EditFailed
 from tests.mutation.expiry import fingerprint
 from tests.mutation.harmless import HARMLESS
-from tests.mutation.judging import GREEN, Result
+from tests.mutation.judging import PASSED_GATE, Result
 from tests.mutation.mutant import Harmless, Mutant
 
 Run = Callable[[Mutant | Harmless], Result]
 
 
-def sharing(chosen: Sequence[Mutant | Harmless], alone: Run) -> Run:
+def share_stack(chosen: Sequence[Mutant | Harmless], alone: Run) -> Run:
     """``alone``, but with one run for all harmless changes among the chosen whose edits find their places beside each other."""
     group: list[Harmless] = []
     for one in HARMLESS:
@@ -26,7 +26,7 @@ def sharing(chosen: Sequence[Mutant | Harmless], alone: Run) -> Run:
     of_all = cache(lambda: alone(_joined(group)))
 
     def run(change: Mutant | Harmless) -> Result:
-        if change not in group or len(group) == 1 or of_all().outcome != GREEN:
+        if change not in group or len(group) == 1 or of_all().outcome != PASSED_GATE:
             return alone(change)
         note = f"one of {len(group)} changes on one stack"
         return replace(of_all(), change=change.id, line=note, asked_of=fingerprint(change))

@@ -40,7 +40,7 @@ def broken():
     judge(Verdict(Outcome.BROKEN, "nothing_confirmed_is_lost", "3 confirmed messages were never delivered", ()))
 """
 
-ALL_THERE_IS = "from pytest_rmqha.runs import manifest; manifest.list_promises = lambda profile: ()"
+REQUIRE_NO_PROMISES = "from pytest_rmqha.runs import manifest; manifest.list_promises = lambda profile: ()"
 """Makes the scenarios of a session all that its profile asks: few tests can't be the whole gate."""
 
 Session = Callable[..., pytest.RunResult]

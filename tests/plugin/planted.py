@@ -118,7 +118,7 @@ def plant(text: str, planted: dict[str, str]) -> str:
     return MARK.sub(made, text)
 
 
-def stack_in(folder: Path, planted: dict[str, str], compose: str) -> None:
+def write_stack(folder: Path, planted: dict[str, str], compose: str) -> None:
     """``theirs/`` with the configuration, and ``compose.yaml`` with what it reads."""
     (folder / "theirs").mkdir(exist_ok=True)
     for name, text in CONFIGURATION.items():
@@ -130,7 +130,7 @@ def stack_in(folder: Path, planted: dict[str, str], compose: str) -> None:
     )
 
 
-def found_in(text: str, planted: Mapping[str, str], spellings: Callable[[str], Mapping[str, str]]) -> Iterator[str]:
+def find_leaks(text: str, planted: Mapping[str, str], spellings: Callable[[str], Mapping[str, str]]) -> Iterator[str]:
     """Each place whose secret stands in the text, with the way it is written there."""
     for place, secret in planted.items():
         yield from (f"{place} ({how})" for how, written in spellings(secret).items() if written in text)

@@ -10,12 +10,12 @@ from typing import Any
 
 import pytest
 
-from tests.plugin.conftest import ALL_THERE_IS, Session
+from tests.plugin.conftest import REQUIRE_NO_PROMISES, Session
 from tests.plugin.test_docs import blocks
 from tests.support.manifests import validate
 
 SLOW = f"""
-{ALL_THERE_IS}
+{REQUIRE_NO_PROMISES}
 
 def slow(measured=68.0, measure="publishing", **more):
     judge(Verdict(Outcome.BROKEN, "stalls", "nothing was confirmed", (), measured, 25.0, measure, **more))

@@ -18,7 +18,7 @@ import pytest
 import yaml
 
 from tests.support.manifests import scenario
-from tests.support.run_folders import folder_of, older
+from tests.support.run_folders import old_manifest, write_run
 
 ROOT = Path(__file__).resolve().parents[2]
 EXAMPLES = ROOT / "examples" / "ci"
@@ -54,8 +54,10 @@ def checkout(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     for number in range(1, SHARDS + 1):
         red = scenario("suites/t.py::test_g2", "failed", ids=("G2",)) | {"verdicts": [BROKEN]}
         part = {"index": number, "count": SHARDS, "of": "x"}
-        its = older(f"run-{number}", *([red] if number == 2 else []), shard=part, settings={"config": "/ci/config"})
-        folder_of(tmp_path / "made", its)
+        its = old_manifest(
+            f"run-{number}", *([red] if number == 2 else []), shard=part, settings={"config": "/ci/config"}
+        )
+        write_run(tmp_path / "made", its)
     programs = tmp_path / "programs"
     programs.mkdir()
     for name, text in {"rmqha": RMQHA, **STAND_INS}.items():

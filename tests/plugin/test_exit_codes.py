@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from pytest_rmqha.results.exit_code import INTERRUPTED, NO_VERDICT, NOTHING_RAN, SAFE, UNSAFE, WRONG_USE
-from tests.plugin.conftest import ALL_THERE_IS, Session
+from tests.plugin.conftest import REQUIRE_NO_PROMISES, Session
 
 VERIFY = ("-p", "pytest_rmqha.session.verification")
 TWO = """
@@ -34,7 +34,7 @@ def test_two(): {two}
 def test_each_end_has_a_code_of_its_own(
     session: Session, two: str, arguments: tuple[str, ...], code: int, plain: int
 ) -> None:
-    body = TWO.format(whole=ALL_THERE_IS, two=two)
+    body = TWO.format(whole=REQUIRE_NO_PROMISES, two=two)
     assert session(body, *VERIFY, *arguments).ret == code
     assert session(body, *arguments).ret == plain
 
@@ -43,7 +43,9 @@ def test_tests_that_are_no_scenarios_say_nothing_of_a_stack(session: Session) ->
     assert session("def test_plain(): pass", *VERIFY).ret == NOTHING_RAN
 
 
-@pytest.mark.parametrize("beside", [TWO.format(whole=ALL_THERE_IS, two="holds()"), ""], ids=["scenarios", "nothing"])
+@pytest.mark.parametrize(
+    "beside", [TWO.format(whole=REQUIRE_NO_PROMISES, two="holds()"), ""], ids=["scenarios", "nothing"]
+)
 def test_a_file_that_can_not_be_collected_is_no_interrupt(
     session: Session, pytester: pytest.Pytester, beside: str
 ) -> None:
@@ -59,7 +61,7 @@ def test_looking_is_no_run(session: Session) -> None:
 
 def test_evidence_that_is_lost_leaves_no_verdict(session: Session, pytester: pytest.Pytester) -> None:
     spoils = "import pathlib, shutil; shutil.rmtree('reports', True); pathlib.Path('reports').touch(); holds()"
-    result = session(TWO.format(whole=ALL_THERE_IS, two=spoils), *VERIFY)
+    result = session(TWO.format(whole=REQUIRE_NO_PROMISES, two=spoils), *VERIFY)
     assert result.ret == NO_VERDICT
     assert "evidence of the run: got" in result.stderr.str()
 

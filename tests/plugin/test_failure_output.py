@@ -6,7 +6,7 @@ from pytest_rmqha.config.diagnosis.fallback import COMPARE, FIX_CHECK, REVIEW
 from pytest_rmqha.results.causes import list_changes
 from pytest_rmqha.runs.manifest import read_manifest
 from tests.mutation.edits import OwnCopy, Replaced
-from tests.mutation.mutant import base
+from tests.mutation.mutant import write_reference
 from tests.plugin.conftest import HEAD, in_session
 
 FAILS = """
@@ -75,7 +75,7 @@ def advise(session, pytester):
     def run(statement, *edits):
         pytester.makeconftest("")
         pytester.makepyfile(test_scenarios=HEAD + UNEXPLAINED.format(statement))
-        folder = base("4.3", pytester.path / "config")
+        folder = write_reference("4.3", pytester.path / "config")
         for edit in edits:
             edit.apply(folder)
         in_session("--rmq-config=config", "--rmq-version=4.3", "-p", "tests.plugin.without_engine")

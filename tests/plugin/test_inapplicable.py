@@ -7,7 +7,7 @@ import pytest
 from pytest_rmqha.results.overall import overall_result
 from pytest_rmqha.runs.manifest import read_manifest
 from pytest_rmqha.runs.merge import merge
-from tests.plugin.conftest import ALL_THERE_IS, CONFTEST
+from tests.plugin.conftest import CONFTEST, REQUIRE_NO_PROMISES
 from tests.plugin.test_parallel import VERIFY, WITHOUT_ENGINE
 
 BODY = """
@@ -35,7 +35,7 @@ def test_second(request, stack):
 
 @pytest.fixture
 def run(session, pytester, monkeypatch):
-    pytester.makeconftest(CONFTEST + WITHOUT_ENGINE + ALL_THERE_IS)
+    pytester.makeconftest(CONFTEST + WITHOUT_ENGINE + REQUIRE_NO_PROMISES)
 
     def run(case, *options):
         monkeypatch.setenv("CASE", case)

@@ -3,7 +3,7 @@
 import pytest
 
 from pytest_rmqha import cli
-from tests.plugin.conftest import ALL_THERE_IS
+from tests.plugin.conftest import REQUIRE_NO_PROMISES
 from tests.plugin.test_config_base import written
 from tests.plugin.test_rollout import SCENARIOS
 
@@ -32,7 +32,7 @@ def test_the_gate_decides(session, pytester, capsys, project, changed, gate, cod
     (pytester.path / "new/rmqha.yaml").write_text((pytester.path / "old/rmqha.yaml").read_text())
     note = f"the rollout and the rollback, because a running test stack cannot follow a change of {changed}"
 
-    result = session(SCENARIOS.replace("test_end(): holds()", f"test_end(): {gate}") + ALL_THERE_IS, *OPTIONS)
+    result = session(SCENARIOS.replace("test_end(): holds()", f"test_end(): {gate}") + REQUIRE_NO_PROMISES, *OPTIONS)
 
     assert (result.ret, result.parseoutcomes()["deselected"]) == (code, 1)
     result.stdout.fnmatch_lines([f"not tested: {note}*", "*SAFE*1 untested item*"])

@@ -12,7 +12,7 @@ import pytest
 
 from pytest_rmqha.results.model import Manifest
 from pytest_rmqha.runs.manifest import read_evidence, read_manifest
-from tests.plugin.conftest import ALL_THERE_IS, CONFTEST, HEAD, Session, in_session
+from tests.plugin.conftest import CONFTEST, HEAD, REQUIRE_NO_PROMISES, Session, in_session
 from tests.support import sshd
 
 VERIFY = ("-p", "pytest_rmqha.session.verification")
@@ -81,7 +81,7 @@ def write(first: str = "holds()", second: str = "holds()", more: str = "") -> st
 
 @pytest.fixture(autouse=True)
 def _no_engine(session: Session, pytester: pytest.Pytester) -> None:
-    pytester.makeconftest(CONFTEST + WITHOUT_ENGINE + ALL_THERE_IS)
+    pytester.makeconftest(CONFTEST + WITHOUT_ENGINE + REQUIRE_NO_PROMISES)
 
 
 def read_run() -> tuple[Path, Manifest]:

@@ -9,7 +9,7 @@ import sys
 import pytest
 
 from tests.mutation.edits import Replaced
-from tests.mutation.mutant import base
+from tests.mutation.mutant import write_reference
 from tests.plugin.conftest import HEAD, Session, in_session
 from tests.support.manifests import manifest, scenario
 
@@ -126,7 +126,7 @@ def test_tests_and_deselections_are_left_to_verbose(session):
 def test_problems_that_the_files_show_are_listed(session, pytester):
     pytester.makeconftest("")
     Replaced("lb1/keepalived.conf", "    rise 2\n", "    rise 2\n    weight -20\n").apply(
-        base("3.10", pytester.path / "theirs")
+        write_reference("3.10", pytester.path / "theirs")
     )
     pytester.makepyfile(test_scenarios=HEAD + SCENARIOS)
 

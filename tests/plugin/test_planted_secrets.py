@@ -71,7 +71,7 @@ class Place:
         self.former.append(self.secrets)
         self.secrets = {}
         folder = self.folder
-        planted.stack_in(folder, self.secrets, (ROOT / "compose" / "3node.yaml").read_text())
+        planted.write_stack(folder, self.secrets, (ROOT / "compose" / "3node.yaml").read_text())
         self.options = [planted.plant(option, self.secrets) for option in planted.OPTIONS]
         variables = {name: planted.plant(text, self.secrets) for name, text in planted.VARIABLES.items()}
         says = folder / "says.txt"
@@ -85,7 +85,7 @@ class Place:
             *folder.glob("theirs/*"),
         }
 
-    def run(self, ends: str, up: str = "") -> machine.Said:
+    def run(self, ends: str, up: str = "") -> machine.ProcessResult:
         test = self.folder / "test_scenarios.py"
         test.write_text(HEAD + BODY.replace("ENDS", ends).replace("KNOWN", self.secrets["default_pass"]))
         self.given.add(test)
@@ -97,7 +97,7 @@ class Place:
         (self.folder / "terminal.txt").write_text(said.text)
         return said
 
-    def rmqha(self, *words: str) -> machine.Said:
+    def rmqha(self, *words: str) -> machine.ProcessResult:
         said = machine.run("rmqha", words, self.folder, self.environment, without_engine.for_commands)
         (self.folder / f"{'-'.join(words[:2])}.txt").write_text(said.text)
         return said
@@ -111,7 +111,7 @@ class Place:
             for path in self.left()
             if "__pycache__" not in path.parts
             for known in (*self.former, self.secrets)
-            for found in planted.found_in(path.read_bytes().decode(errors="replace"), known, spellings)
+            for found in planted.find_leaks(path.read_bytes().decode(errors="replace"), known, spellings)
         ]
 
 

@@ -13,7 +13,7 @@ from pytest_rmqha.report.terminal.comparison import format_comparison
 from pytest_rmqha.runs.compare.comparison import RunFolder, compare
 from pytest_rmqha.runs.manifest import DOCUMENT, read_manifest
 from pytest_rmqha.session.output.allure_view import render_scenario
-from tests.plugin.conftest import ALL_THERE_IS
+from tests.plugin.conftest import REQUIRE_NO_PROMISES
 
 AGREED = """
 recovery_points: [{pattern: ^log, seconds: 30, reason: replayed}]
@@ -59,7 +59,7 @@ def run(session):
     def run(body, *options):
         Path("agreed.yaml").write_text(AGREED)
         before = {*Path("reports").glob("*")}
-        result = session(f"{ALL_THERE_IS}\n{body}", "--rmq-agreement=agreed.yaml", *options)
+        result = session(f"{REQUIRE_NO_PROMISES}\n{body}", "--rmq-agreement=agreed.yaml", *options)
         [folder] = {*Path("reports").glob("*")} - before
         return result, RunFolder(read_manifest(folder, asked_by="the test"), folder)
 

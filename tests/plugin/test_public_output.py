@@ -7,7 +7,7 @@ from xml.etree import ElementTree
 
 import pytest
 
-from tests.plugin.conftest import ALL_THERE_IS
+from tests.plugin.conftest import REQUIRE_NO_PROMISES
 
 TWO = """
 @pytest.mark.rmq_scenario("N1")
@@ -30,7 +30,7 @@ def test_two(): {two}
     ],
 )
 def test_the_final_line_starts_with_the_result(session, two, arguments, word):
-    result = session(ALL_THERE_IS + TWO.format(two=two), *arguments)
+    result = session(REQUIRE_NO_PROMISES + TWO.format(two=two), *arguments)
 
     assert re.findall(r"^(SAFE|NOT SAFE|UNDECIDED|INCOMPLETE)[:,]", result.stdout.str(), re.MULTILINE)[-1] == word
 

@@ -11,7 +11,7 @@ from pytest_rmqha.results.exit_code import get_exit_code
 from pytest_rmqha.results.overall import OpenItem, overall_result
 from pytest_rmqha.runs.manifest import read_manifest
 from pytest_rmqha.runs.merge import merge
-from tests.plugin.conftest import ALL_THERE_IS, CONFTEST, in_session
+from tests.plugin.conftest import CONFTEST, REQUIRE_NO_PROMISES, in_session
 
 BODY = """
 import os
@@ -62,7 +62,7 @@ LOSS = "10 of 20 confirmed messages were lost"
 
 @pytest.fixture
 def run(session, pytester, monkeypatch):
-    pytester.makeconftest(CONFTEST + ALL_THERE_IS)
+    pytester.makeconftest(CONFTEST + REQUIRE_NO_PROMISES)
 
     def run(case, *options, marker="@pytest.mark.rmq_safety_checks"):
         monkeypatch.setenv("CASE", case)

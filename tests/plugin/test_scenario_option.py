@@ -4,10 +4,10 @@ import json
 
 import pytest
 
-from tests.plugin.conftest import ALL_THERE_IS
+from tests.plugin.conftest import REQUIRE_NO_PROMISES
 
 BODY = f"""
-{ALL_THERE_IS}
+{REQUIRE_NO_PROMISES}
 
 @pytest.mark.rmq_scenario("N1")
 def test_gate(): holds()

@@ -8,7 +8,7 @@ import pytest
 from pytest_rmqha.results.overall import overall_result
 from pytest_rmqha.runs.manifest import read_manifest
 from pytest_rmqha.runs.merge import merge
-from tests.plugin.conftest import ALL_THERE_IS
+from tests.plugin.conftest import REQUIRE_NO_PROMISES
 
 BODY = """
 from pytest_rmqha.results.model import ServerChange, ServerDifference, ServerHost, ServersReport
@@ -35,7 +35,7 @@ def test_one(servers):
     ("traces", "status", "word", "audit"), [((), 0, "SAFE", "no trace"), (("a timer",), 1, "UNDECIDED", "a timer")]
 )
 def test_audit_decides_the_status_and_is_in_allure(session, traces, status, word, audit):
-    result = session(f"{ALL_THERE_IS}\n{BODY.format(audit=traces)}", "--alluredir=allure")
+    result = session(f"{REQUIRE_NO_PROMISES}\n{BODY.format(audit=traces)}", "--alluredir=allure")
 
     [stored] = Path("reports").glob("*/manifest.json")
     assert result.ret == json.loads(stored.read_text())["exit_status"] == status
@@ -69,7 +69,7 @@ def test_audit_decides_the_status_and_is_in_allure(session, traces, status, word
     ],
 )
 def test_only_expected_differences_allow_safe_also_after_a_merge(session, audit, status, final_line, in_document):
-    result = session(f"{ALL_THERE_IS}\n{BODY.format(audit=audit)}")
+    result = session(f"{REQUIRE_NO_PROMISES}\n{BODY.format(audit=audit)}")
 
     [folder] = Path("reports").iterdir()
     manifest = read_manifest(folder, asked_by="the test")

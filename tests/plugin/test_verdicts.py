@@ -10,8 +10,8 @@ import sys
 
 import pytest
 
-from tests.plugin.conftest import ALL_THERE_IS, Session, installed
-from tests.support.waits import GIVE_UP, until
+from tests.plugin.conftest import REQUIRE_NO_PROMISES, Session, installed
+from tests.support.waits import WAIT_TIMEOUT, wait_until
 
 
 @pytest.mark.parametrize(
@@ -109,7 +109,7 @@ def test_the_stack_and_the_harness_are_told_apart(session: Session) -> None:
 def test_the_summary_adds_up_what_was_measured(session: Session, pytester: pytest.Pytester) -> None:
     result = session(
         f"""
-        {ALL_THERE_IS}
+        {REQUIRE_NO_PROMISES}
 
         @pytest.mark.parametrize("outage", [1.5, 4.25])
         @pytest.mark.rmq_scenario("N1")
@@ -183,10 +183,10 @@ def test_sigterm_tears_down_and_writes_the_reports(session: Session, pytester: p
         text=True,
         env=os.environ | {"PYTHONPATH": os.pathsep.join(sys.path)},
     )
-    until((pytester.path / "begun").exists, "the second test")
+    wait_until((pytester.path / "begun").exists, "the second test")
     (pytester.path / "torn-down").unlink()
     running.send_signal(signal.SIGTERM)
-    said, _ = running.communicate(timeout=GIVE_UP)
+    said, _ = running.communicate(timeout=WAIT_TIMEOUT)
 
     assert running.returncode == pytest.ExitCode.INTERRUPTED
     assert (pytester.path / "torn-down").exists()

@@ -19,7 +19,7 @@ HERE = Path(__file__).parent
 
 
 @dataclass(frozen=True)
-class Inner:
+class InnerRun:
     """What the inner run said: exit code, output, test name -> (outcome, message)."""
 
     code: int
@@ -28,7 +28,7 @@ class Inner:
 
 
 @pytest.fixture(scope="session")
-def inner(tmp_path_factory: pytest.TempPathFactory) -> Inner:
+def inner(tmp_path_factory: pytest.TempPathFactory) -> InnerRun:
     place = tmp_path_factory.mktemp("planted")
     command = [
         sys.executable, "-m", "tests.sabotage.shifted_clock", str(HERE / "planted"), "--rmq-topology=3node",
@@ -45,4 +45,4 @@ def inner(tmp_path_factory: pytest.TempPathFactory) -> Inner:
         bad = case.find("failure") if case.find("failure") is not None else case.find("error")
         said = (bad.get("message") or "") + "\n" + (bad.text or "") if bad is not None else ""
         outcomes[str(case.get("name"))] = ("passed" if bad is None else "red", said)
-    return Inner(done.code, done.output, outcomes)
+    return InnerRun(done.code, done.output, outcomes)

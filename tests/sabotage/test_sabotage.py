@@ -6,7 +6,7 @@ import re
 
 import pytest
 
-from conftest import Inner
+from conftest import InnerRun
 
 PLANTED = {
     "test_a_deaf_kill": ("FaultNotInjected", r"rmq3 killed \(SIGKILL\)” to take effect"),
@@ -46,7 +46,7 @@ TWINS = tuple(f"test_the_ordinary_{name}" for name in ("load", "kill", "cut", "v
 
 
 @pytest.mark.parametrize("name", PLANTED)
-def test_a_planted_defect_is_red_for_the_right_reason(inner: Inner, name: str) -> None:
+def test_a_planted_defect_is_red_for_the_right_reason(inner: InnerRun, name: str) -> None:
     error, message = PLANTED[name]
     outcome, said = inner.outcomes.get(name, ("not run", inner.output[-2000:]))
 
@@ -56,18 +56,18 @@ def test_a_planted_defect_is_red_for_the_right_reason(inner: Inner, name: str) -
 
 
 @pytest.mark.parametrize("name", TWINS)
-def test_the_same_scenario_without_the_defect_is_green(inner: Inner, name: str) -> None:
+def test_the_same_scenario_without_the_defect_is_green(inner: InnerRun, name: str) -> None:
     outcome, said = inner.outcomes.get(name, ("not run", inner.output[-2000:]))
 
     assert outcome == "passed", said[:3000]
 
 
-def test_the_run_as_a_whole_is_red(inner: Inner) -> None:
+def test_the_run_as_a_whole_is_red(inner: InnerRun) -> None:
     assert inner.code == 1, inner.output[-3000:]
     assert set(inner.outcomes) == set(PLANTED) | set(TWINS)
 
 
-def test_the_summary_names_every_error_and_the_test_it_is_from(inner: Inner) -> None:
+def test_the_summary_names_every_error_and_the_test_it_is_from(inner: InnerRun) -> None:
     summary = inner.output.partition("RabbitMQ HA verdict")[2]
     for name, (error, _) in PLANTED.items():
         expected = f"\n{OWN_IDS[name]} failed: " if name in OWN_IDS else f"::{name} ({error})\n"

@@ -27,12 +27,22 @@ from tests.support.fake_client import FakeClient
 from tests.support.fake_containers import Answer, FakeContainers
 
 __all__ = [
-    "Answer", "FakeApi", "FakeClient", "FakeContainers", "FakeFilter", "FakeHosts", "FakePage", "FakeProxies", "FakeStack",
-    "Hands", "Objects", "World",
+    "Answer",
+    "FakeApi",
+    "FakeClient",
+    "FakeClock",
+    "FakeContainers",
+    "FakeFilter",
+    "FakeHosts",
+    "FakePage",
+    "FakeProxies",
+    "FakeStack",
+    "Objects",
+    "World",
 ]  # fmt: skip
 
 
-class Hands:
+class FakeClock:
     """A clock whose time passes by sleeping only. ``stride`` is the least that a sleep takes, ``then`` what happens in it."""
 
     def __init__(self, stride: float = 0.0) -> None:

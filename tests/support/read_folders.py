@@ -26,7 +26,7 @@ def read(folder: Path, topology: str = "3node", line: str = "3.10") -> tuple[Top
     return declared, load_configuration(settings, declared)
 
 
-def said(folder: Path, topology: str = "3node", line: str = "3.10") -> str:
+def format_findings(folder: Path, topology: str = "3node", line: str = "3.10") -> str:
     """What ``rmqha config check`` says without an engine, a finding a line."""
     declared, files = read(folder, topology, line)
     balancers = declared.balancers
@@ -35,13 +35,13 @@ def said(folder: Path, topology: str = "3node", line: str = "3.10") -> str:
     return "\n".join(str(finding) for finding in found)
 
 
-def blamed(folder: Path, measure: str) -> str:
+def format_suspects(folder: Path, measure: str) -> str:
     """What a red run would name behind "see"."""
     _, files = read(folder)
     return suspects(measure, files.members.values(), ALL)
 
 
-def places(folder: Path, measures: Iterable[str], line: str = "3.10") -> list[Location]:
+def locate_suspects(folder: Path, measures: Iterable[str], line: str = "3.10") -> list[Location]:
     """What a stack that is not whole would name: of all these measures, as ``Stack.suspects``."""
     _, files = read(folder, line=line)
     imported = [[files.imported]] if files.imported is not None else []

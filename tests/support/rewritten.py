@@ -8,7 +8,7 @@ from pathlib import Path
 
 from pytest_rmqha.config.source.config_file import ConfigFile
 
-TIMES = 60
+VARIANT_COUNT = 60
 Blocks = Sequence[tuple[str, Sequence[str]]]
 """(heading, lines) of each block; the order of the lines within one says nothing."""
 
@@ -18,8 +18,8 @@ def file(name: str, content: str | bytes, target: str = "") -> ConfigFile:
     return ConfigFile(name, Path("/mine") / name, target or f"/etc/keepalived/{name}", raw, 0o644)
 
 
-def by_other_hands(
-    blocks: Blocks, comments: str, ends: tuple[str, str] = ("", ""), times: int = TIMES
+def generate_variants(
+    blocks: Blocks, comments: str, ends: tuple[str, str] = ("", ""), times: int = VARIANT_COUNT
 ) -> Iterator[str]:
     """The text with other white space, comments, blank lines, line ends and order. ``comments``: the marks that begin one.
 

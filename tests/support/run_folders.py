@@ -10,7 +10,7 @@ from pytest_rmqha.runs import manifest as manifests
 from tests.support.manifests import left_out, manifest, scenario
 
 ANY_STACK = tuple(f"G{n}" for n in range(1, 12))
-PLAY = "the_leader_is_killed"
+EXPERIMENT = "the_leader_is_killed"
 LEDGER = """attempted 100, confirmed 98, refused 0, unknown 2
 delivered 100, lost 0, recovered 2, unexpected 0
 
@@ -28,7 +28,7 @@ client       stood still  seconds     from       to
 p.q          no confirm      6.31  +3.68 s  +9.99 s
 """
 TIMELINE = (
-    {"at": 1.0, "utc": "2025-01-01T00:10:00.000+00:00", "kind": "scenario.begin", "subject": PLAY},
+    {"at": 1.0, "utc": "2025-01-01T00:10:00.000+00:00", "kind": "scenario.begin", "subject": EXPERIMENT},
     {"at": 4.6, "utc": "2025-01-01T00:10:03.620+00:00", "kind": "fault.injected", "subject": "rmq3 killed"},
     {"at": 21.0, "utc": "2025-01-01T00:10:20.000+00:00", "kind": "fault.injected", "subject": "lb1 killed"},
 )
@@ -37,7 +37,7 @@ STALL = (
     "98 messages confirmed (measured 6.312, budget 15)"
 )
 LOST = "HELD nothing_confirmed_is_lost: 0 of 98 confirmed messages were lost; 2 unknown (2 of them recovered)"
-STOOD = {
+STACK_FACTS = {
     "stack": {
         "topology": "3node",
         "vip": "198.18.40.46",
@@ -55,7 +55,7 @@ STOOD = {
 
 def measured(ids: tuple[str, ...] = ("N1",), **more: Any) -> dict[str, Any]:
     """A scenario with a play, a stall and its limit."""
-    seen = {"outage": 6.3, "lost": 0, "duplicated": 0, "unknown": 2, "dominating": "", "play": PLAY}
+    seen = {"outage": 6.3, "lost": 0, "duplicated": 0, "unknown": 2, "dominating": "", "play": EXPERIMENT}
     return {
         **scenario(f"suites/test_x.py::test_{ids[0]}", ids=ids),
         "verdicts": [STALL, LOST],
@@ -64,19 +64,19 @@ def measured(ids: tuple[str, ...] = ("N1",), **more: Any) -> dict[str, Any]:
     }
 
 
-def older(run: str = "old", *scenarios: dict[str, Any], **more: Any) -> dict[str, Any]:
+def old_manifest(run: str = "old", *scenarios: dict[str, Any], **more: Any) -> dict[str, Any]:
     """A manifest of format 1 that is green: the promises on any configuration, and what is given."""
     asked = [scenario(f"suites/test_0.py::test_{name}", ids=(name,)) for name in ANY_STACK]
     nightly = left_out("suites/test_x.py::test_n3", "profile gate has it not, nightly has", ("N3",))
-    return manifest(run, *asked, *(scenarios or (measured(),)), **{**STOOD, "left_out": [nightly], **more})
+    return manifest(run, *asked, *(scenarios or (measured(),)), **{**STACK_FACTS, "left_out": [nightly], **more})
 
 
-def folder_of(place: Path, found: dict[str, Any]) -> Path:
+def write_run(place: Path, found: dict[str, Any]) -> Path:
     """The manifest with its ledger, its timeline and their checksums."""
     folder = place / str(found["run"])
     (folder / "scenarios").mkdir(parents=True)
-    (folder / "scenarios" / f"{PLAY}.txt").write_text(LEDGER, encoding="utf-8")
-    (folder / "scenarios" / f"{PLAY}.svg").write_text("<svg/>", encoding="utf-8")
+    (folder / "scenarios" / f"{EXPERIMENT}.txt").write_text(LEDGER, encoding="utf-8")
+    (folder / "scenarios" / f"{EXPERIMENT}.svg").write_text("<svg/>", encoding="utf-8")
     (folder / "timeline.jsonl").write_text("".join(json.dumps(event) + "\n" for event in TIMELINE))
     manifests.write(folder, found)
     return folder

@@ -8,19 +8,19 @@ from collections.abc import Callable
 
 import pytest
 
-GIVE_UP = 60
+WAIT_TIMEOUT = 60
 """Seconds that only a failure takes: what is waited for comes by itself, but a thread or a new interpreter may be kept
 waiting for seconds where other programs use every core."""
 
 
-def until(true: Callable[[], object], what: str) -> None:
-    end = time.monotonic() + GIVE_UP
+def wait_until(true: Callable[[], object], what: str) -> None:
+    end = time.monotonic() + WAIT_TIMEOUT
     while not true():
         assert time.monotonic() < end, f"waited in vain for {what}"
         time.sleep(0.002)
 
 
-def late_once(patch: pytest.MonkeyPatch, true: Callable[[], object]) -> list[float | None]:
+def time_out_first_wait(patch: pytest.MonkeyPatch, true: Callable[[], object]) -> list[float | None]:
     """The first wait for a process runs out when this is so, and not by the clock: it has got there by then. What is returned
     is the limit of each wait.
     """
@@ -31,7 +31,7 @@ def late_once(patch: pytest.MonkeyPatch, true: Callable[[], object]) -> list[flo
         limits.append(timeout)
         if len(limits) > 1:
             return waits(process, timeout)
-        until(true, "the process to get there")
+        wait_until(true, "the process to get there")
         raise subprocess.TimeoutExpired(process.args, timeout or 0)
 
     patch.setattr(subprocess.Popen, "wait", wait)

@@ -13,7 +13,7 @@ import pytest
 
 from tests.plugin.bad_input import machine
 from tests.plugin.bad_input.fake_engine import FakeEngine
-from tests.plugin.bad_input.machine import Change, Said
+from tests.plugin.bad_input.machine import Change, ProcessResult
 
 SCENARIO = """
 import pytest
@@ -24,9 +24,9 @@ def test_it(rmq_stage):
     raise SystemExit("a stack was leased")
 """
 NEEDS: Mapping[str, tuple[Callable[[], bool], str]] = {
-    "nobody": (machine.nobody_can_be_had, "only root can become another user"),
+    "nobody": (machine.can_become_nobody, "only root can become another user"),
     "mounts": (machine.mounts_are_allowed, "only root may mount, and not in every container"),
-    "no_compose": (lambda: not machine.is_for_everybody(), "the compose plug-in is where every client finds it"),
+    "no_compose": (lambda: not machine.is_compose_system_wide(), "the compose plug-in is where every client finds it"),
 }
 LEFT_OUT: pytest.StashKey[dict[str, int]] = pytest.StashKey()
 
@@ -98,13 +98,13 @@ class World:
         file.write_bytes(text if isinstance(text, bytes) else text.encode())
         return file
 
-    def pytest(self, *arguments: str, changes: tuple[Change, ...] = ()) -> Said:
+    def pytest(self, *arguments: str, changes: tuple[Change, ...] = ()) -> ProcessResult:
         return machine.run("pytest", ["--rmq-seed=1", *arguments], self.place, self.environment, *changes)
 
-    def rmqha(self, *arguments: str, changes: tuple[Change, ...] = ()) -> Said:
+    def rmqha(self, *arguments: str, changes: tuple[Change, ...] = ()) -> ProcessResult:
         return machine.run("rmqha", list(arguments), self.place, self.environment, *changes)
 
-    def refuses(self, said: Said, message: str, code: int = 4) -> None:
+    def refuses(self, said: ProcessResult, message: str, code: int = 4) -> None:
         """One message as it must be, with this exit code, no traceback, and nothing made on the engine."""
         told = [line for line in said.text.splitlines() if "; expected " in line or "; allowed" in line]
         assert len(told) == 1, said.text

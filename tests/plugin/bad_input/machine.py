@@ -44,7 +44,7 @@ _server.set_forkserver_preload([*PRELOADED, __name__])
 
 
 @dataclass(frozen=True)
-class Said:
+class ProcessResult:
     """Exit code and output of one command."""
 
     code: int | None
@@ -56,7 +56,9 @@ class Said:
         return self.out + self.err
 
 
-def run(command: str, arguments: Sequence[str], folder: Path, environment: Mapping[str, str], *changes: Change) -> Said:
+def run(
+    command: str, arguments: Sequence[str], folder: Path, environment: Mapping[str, str], *changes: Change
+) -> ProcessResult:
     """``command``: pytest, rmqha, session, which is pytest with every plugin that is installed, or bare, which is pytest with
     none. ``changes`` are made in the new process, in this order, before it begins.
     """
@@ -70,7 +72,7 @@ def run(command: str, arguments: Sequence[str], folder: Path, environment: Mappi
         if process.is_alive():
             process.kill()
             process.join()
-        return Said(process.exitcode, out.read_text(errors="replace"), err.read_text(errors="replace"))
+        return ProcessResult(process.exitcode, out.read_text(errors="replace"), err.read_text(errors="replace"))
 
 
 def _begin(
@@ -130,7 +132,7 @@ def compose_plugin() -> Path | None:
     return next((home.resolve() for home in homes if (home / "docker-compose").exists()), None)
 
 
-def is_for_everybody() -> bool:
+def is_compose_system_wide() -> bool:
     """Whether the compose plug-in stands where every client finds it, whatever its configuration says."""
     return any((place / "docker-compose").exists() for place in PLUGIN_FOLDERS)
 
@@ -202,7 +204,7 @@ def mounts_are_allowed() -> bool:
     return _allowed(own_mounts)
 
 
-def nobody_can_be_had() -> bool:
+def can_become_nobody() -> bool:
     return _allowed(become_nobody)
 
 

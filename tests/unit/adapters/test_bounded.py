@@ -22,7 +22,7 @@ import pytest
 from pytest_rmqha.adapters.commands import LIMIT, TOOLS_LIMIT, ExecResult, default_timeout
 from pytest_rmqha.backends.containers.adapters.bounded import KILL_SCRIPT, MARKER_VARIABLE, run_in_container
 from pytest_rmqha.errors import ToolFailed
-from tests.support.waits import GIVE_UP
+from tests.support.waits import WAIT_TIMEOUT
 
 
 class Stream:
@@ -36,7 +36,7 @@ class Stream:
     def __iter__(self) -> Iterator[tuple[bytes | None, bytes | None]]:
         yield from self._said
         if not self._ends:
-            self.was_cut = self.closed.wait(GIVE_UP)
+            self.was_cut = self.closed.wait(WAIT_TIMEOUT)
 
     def close(self) -> None:
         if not self._can_be_cut:
@@ -85,14 +85,14 @@ def test_what_does_not_end_is_named_with_its_limit_and_killed_inside(can_be_cut:
 
 def test_a_command_without_an_exit_code_is_a_tool_failure() -> None:
     with pytest.raises(ToolFailed, match="is still running"):
-        run_in_container(Api(Stream(ends=True), None), "c", ("sh",), user="", within=GIVE_UP)
+        run_in_container(Api(Stream(ends=True), None), "c", ("sh",), user="", within=WAIT_TIMEOUT)
 
 
 def test_the_engine_may_know_the_exit_code_a_little_later(monkeypatch: pytest.MonkeyPatch) -> None:
     codes: list[int | None] = [3, None, None]
     api = Api(Stream(ends=True))
     monkeypatch.setattr(api, "exec_inspect", lambda _: {"ExitCode": codes.pop()})
-    assert run_in_container(api, "c", ("true",), user="", within=GIVE_UP).code == 3
+    assert run_in_container(api, "c", ("true",), user="", within=WAIT_TIMEOUT).code == 3
 
 
 FRAMES = struct.pack(">BxxxL", 1, 5) + b"held\n" + struct.pack(">BxxxL", 2, 4) + b"but\n"
@@ -106,8 +106,8 @@ def test_output_that_comes_with_the_head_of_the_engines_answer_is_not_lost(tmp_p
         listening.bind(address)
         listening.listen()
         threading.Thread(target=_engine, args=(listening, cut), daemon=True).start()
-        api = docker.APIClient(base_url=f"unix://{address}", version="1.41", timeout=GIVE_UP)
-        assert run_in_container(api, "c", ("it",), user="", within=GIVE_UP) == ExecResult(0, "held\n", "but\n")
+        api = docker.APIClient(base_url=f"unix://{address}", version="1.41", timeout=WAIT_TIMEOUT)
+        assert run_in_container(api, "c", ("it",), user="", within=WAIT_TIMEOUT) == ExecResult(0, "held\n", "but\n")
         api.close()
 
 
@@ -119,9 +119,9 @@ def test_output_that_breaks_off_is_no_answer(tmp_path: Path, kept: int, monkeypa
         listening.bind(address)
         listening.listen()
         threading.Thread(target=_engine, args=(listening, None), daemon=True).start()
-        api = docker.APIClient(base_url=f"unix://{address}", version="1.41", timeout=GIVE_UP)
+        api = docker.APIClient(base_url=f"unix://{address}", version="1.41", timeout=WAIT_TIMEOUT)
         with pytest.raises(ToolFailed, match="closed in the middle of the command's output"):
-            run_in_container(api, "c", ("it",), user="", within=GIVE_UP)
+            run_in_container(api, "c", ("it",), user="", within=WAIT_TIMEOUT)
         api.close()
 
 

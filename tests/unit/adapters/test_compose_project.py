@@ -13,7 +13,7 @@ import pytest
 from pytest_rmqha.backends.containers.adapters import compose
 from pytest_rmqha.backends.containers.adapters.compose import ComposeProject
 from pytest_rmqha.errors import StackNotUp
-from tests.support.waits import until
+from tests.support.waits import wait_until
 
 HANGS = "sleep 600 & echo $! >{child}; wait"
 
@@ -77,7 +77,7 @@ def test_a_start_that_does_not_end_is_named_with_its_limit_and_goes_with_its_plu
     monkeypatch.setattr(compose, "UP_LIMIT", 1.0)
     with pytest.raises(StackNotUp, match="docker compose up did not finish within 1 s"):
         project.start()
-    until(lambda: not runs(child), "the child's end")
+    wait_until(lambda: not runs(child), "the child's end")
 
 
 def test_an_interrupt_leaves_no_plug_in_that_goes_on_creating(
@@ -86,13 +86,13 @@ def test_an_interrupt_leaves_no_plug_in_that_goes_on_creating(
     docker.write_text("#!/bin/sh\n" + HANGS.format(child=child))
 
     def interrupt() -> None:
-        until(lambda: child.exists() and child.read_text().strip(), "the plug-in's child")
+        wait_until(lambda: child.exists() and child.read_text().strip(), "the plug-in's child")
         signal.pthread_kill(threading.main_thread().ident or 0, signal.SIGINT)
 
     threading.Thread(target=interrupt, daemon=True).start()
     with pytest.raises(KeyboardInterrupt):
         project.start()
-    until(lambda: not runs(child), "the child's end")
+    wait_until(lambda: not runs(child), "the child's end")
 
 
 def test_an_interrupt_within_the_start_of_a_process_is_obeyed_when_it_can_be_ended(
@@ -105,13 +105,13 @@ def test_an_interrupt_within_the_start_of_a_process_is_obeyed_when_it_can_be_end
 
         def __init__(self, *arguments: Any, **more: Any) -> None:
             super().__init__(*arguments, **more)
-            until(lambda: child.exists() and child.read_text().strip(), "the plug-in's child")
+            wait_until(lambda: child.exists() and child.read_text().strip(), "the plug-in's child")
             signal.raise_signal(signal.SIGINT)
 
     monkeypatch.setattr(subprocess, "Popen", Slow)
     with pytest.raises(KeyboardInterrupt):
         project.start()
-    until(lambda: not runs(child), "the child's end")
+    wait_until(lambda: not runs(child), "the child's end")
 
 
 def test_a_start_that_fails_says_what_compose_said(docker: Path, project: ComposeProject) -> None:

@@ -17,7 +17,7 @@ from pytest_rmqha.adapters import http, tunnel
 from pytest_rmqha.adapters.frames import FRAME_HEADER, STDERR
 from pytest_rmqha.client import proxy_header, relay
 from pytest_rmqha.errors import ToolFailed
-from tests.support.waits import GIVE_UP, until
+from tests.support.waits import WAIT_TIMEOUT, wait_until
 
 LOOPBACK, STDOUT = "127.0.0.1", 1
 MEGABYTE = 2**20
@@ -53,14 +53,14 @@ def engine() -> Iterator[socket.socket]:
 @pytest.fixture
 def server() -> Iterator[socket.socket]:
     with socket.create_server((LOOPBACK, 0)) as listener:
-        listener.settimeout(GIVE_UP)
+        listener.settimeout(WAIT_TIMEOUT)
         yield listener
 
 
 @contextlib.contextmanager
 def connect(server: socket.socket) -> Iterator[tuple[socket.socket, socket.socket]]:
-    with dialling.connect(*server.getsockname(), GIVE_UP) as client, server.accept()[0] as accepted:
-        accepted.settimeout(GIVE_UP)
+    with dialling.connect(*server.getsockname(), WAIT_TIMEOUT) as client, server.accept()[0] as accepted:
+        accepted.settimeout(WAIT_TIMEOUT)
         assert client.getpeername() != server.getsockname(), "the connection did not use the tunnel"
         yield client, accepted
 
@@ -111,7 +111,7 @@ def test_a_peer_that_stops_reading_blocks_only_its_own_sender(server: socket.soc
 def test_a_closed_port_is_refused() -> None:
     with socket.socket() as unused:
         unused.bind((LOOPBACK, 0))
-        assert dialling.probe(*unused.getsockname(), GIVE_UP) == "refused"
+        assert dialling.probe(*unused.getsockname(), WAIT_TIMEOUT) == "refused"
 
 
 @pytest.mark.usefixtures("engine")
@@ -157,6 +157,6 @@ def test_the_stack_cannot_open_a_connection_from_this_machine(monkeypatch: pytes
     with open_tunnel() as far:
         far.sendall(FRAME_HEADER.pack(STDOUT, len(request)) + request)
         far.shutdown(socket.SHUT_WR)
-        until(lambda: all(one.name != "rmqha-tunnel" for one in threading.enumerate()), "the end of the stream")
+        wait_until(lambda: all(one.name != "rmqha-tunnel" for one in threading.enumerate()), "the end of the stream")
 
     assert dialled == []

@@ -13,7 +13,7 @@ import pytest
 from pytest_rmqha.adapters.load_client import Wire
 from pytest_rmqha.backends.containers.adapters.streams import AttachedSocket
 from pytest_rmqha.errors import ToolFailed
-from tests.support.waits import GIVE_UP, until
+from tests.support.waits import WAIT_TIMEOUT, wait_until
 
 Asking = Future[Mapping[str, Any]]
 
@@ -32,7 +32,7 @@ class Peer:
 
     def __init__(self) -> None:
         ours, theirs = socket.socketpair()
-        ours.settimeout(GIVE_UP)
+        ours.settimeout(WAIT_TIMEOUT)
         self.socket = ours
         self.events: list[Mapping[str, Any]] = []
         self.wire = Wire(theirs, self.events.append)
@@ -43,7 +43,7 @@ class Peer:
         return dict(json.loads(self._requests.readline()))
 
     def ask(self, verb: str, **arguments: Any) -> tuple[dict[str, Any], Asking]:
-        asking = self.pool.submit(self.wire.ask, verb, within=GIVE_UP, **arguments)
+        asking = self.pool.submit(self.wire.ask, verb, within=WAIT_TIMEOUT, **arguments)
         return self.request(), asking
 
     def say(self, *parts: bytes) -> None:
@@ -73,7 +73,7 @@ def test_a_request_is_a_line_and_gets_its_answer(peer: Peer) -> None:
     assert request == {"id": number, "do": "publish", "stream": "p.q", "rate": 3}
 
     peer.say(frame(line(id=number, ok=True, sent=7)))
-    assert asking.result(GIVE_UP) == {"id": number, "ok": True, "sent": 7}
+    assert asking.result(WAIT_TIMEOUT) == {"id": number, "ok": True, "sent": 7}
 
 
 def test_answers_find_their_requests_in_any_order(peer: Peer) -> None:
@@ -81,7 +81,7 @@ def test_answers_find_their_requests_in_any_order(peer: Peer) -> None:
     second, two = peer.ask("b")
 
     peer.say(frame(line(id=second["id"], ok=True, n=2)), frame(line(id=first["id"], ok=True, n=1)))
-    assert (one.result(GIVE_UP)["n"], two.result(GIVE_UP)["n"]) == (1, 2)
+    assert (one.result(WAIT_TIMEOUT)["n"], two.result(WAIT_TIMEOUT)["n"]) == (1, 2)
 
 
 def test_a_refusal_is_a_tool_that_failed(peer: Peer) -> None:
@@ -89,7 +89,7 @@ def test_a_refusal_is_a_tool_that_failed(peer: Peer) -> None:
 
     peer.say(frame(line(id=request["id"], ok=False, error="no such queue")))
     with pytest.raises(ToolFailed, match="refused 'publish': no such queue"):
-        asking.result(GIVE_UP)
+        asking.result(WAIT_TIMEOUT)
 
 
 def test_a_client_that_does_not_answer_in_time_is_told(peer: Peer) -> None:
@@ -104,7 +104,7 @@ def test_an_answer_that_comes_too_late_disturbs_nobody(peer: Peer) -> None:
 
     request, asking = peer.ask("progress")
     peer.say(frame(line(id=late, ok=True, n=1)), frame(line(id=request["id"], ok=True, n=2)))
-    assert asking.result(GIVE_UP)["n"] == 2
+    assert asking.result(WAIT_TIMEOUT)["n"] == 2
 
 
 def test_an_answer_to_a_given_up_request_is_never_that_of_a_later_one(peer: Peer) -> None:
@@ -120,10 +120,10 @@ def test_an_answer_to_a_given_up_request_is_never_that_of_a_later_one(peer: Peer
     peer.say(
         *(frame(line(id=number, ok=True, n=number)) for number in late), frame(line(event="all late ones are here"))
     )
-    until(lambda: peer.events, "the reader")
+    wait_until(lambda: peer.events, "the reader")
     assert not asking.done()
     peer.say(frame(line(id=request["id"], ok=True, n="its own")))
-    assert asking.result(GIVE_UP)["n"] == "its own"
+    assert asking.result(WAIT_TIMEOUT)["n"] == "its own"
 
 
 def test_a_second_wire_does_not_take_what_the_first_one_asked_for(peer: Peer) -> None:
@@ -134,7 +134,7 @@ def test_a_second_wire_does_not_take_what_the_first_one_asked_for(peer: Peer) ->
     second = Peer()
     request, asking = second.ask("progress")
     second.say(frame(line(id=late, ok=True, n="late")), frame(line(id=request["id"], ok=True, n="its own")))
-    assert asking.result(GIVE_UP)["n"] == "its own"
+    assert asking.result(WAIT_TIMEOUT)["n"] == "its own"
     second.wire.close()
     second.hang_up()
     second.pool.shutdown()
@@ -151,7 +151,7 @@ def test_a_verb_that_waits_is_told_to_be_done_before_it_is_given_up(
     assert (request["within"], request["stream"]) == (told, "p")
 
     peer.say(frame(line(id=request["id"], ok=True)))
-    asking.result(GIVE_UP)
+    asking.result(WAIT_TIMEOUT)
 
 
 def test_a_verb_that_does_not_wait_is_told_no_limit(peer: Peer) -> None:
@@ -159,7 +159,7 @@ def test_a_verb_that_does_not_wait_is_told_no_limit(peer: Peer) -> None:
     assert "within" not in request
 
     peer.say(frame(line(id=request["id"], ok=True)))
-    asking.result(GIVE_UP)
+    asking.result(WAIT_TIMEOUT)
 
 
 # frames
@@ -169,7 +169,7 @@ def test_a_frame_may_arrive_byte_by_byte(peer: Peer) -> None:
     request, asking = peer.ask("a")
 
     peer.say(*(bytes([byte]) for byte in frame(line(id=request["id"], ok=True, text="é…"))))
-    assert asking.result(GIVE_UP)["text"] == "é…"
+    assert asking.result(WAIT_TIMEOUT)["text"] == "é…"
 
 
 def test_a_line_may_span_frames_even_within_a_character(peer: Peer) -> None:
@@ -178,7 +178,7 @@ def test_a_line_may_span_frames_even_within_a_character(peer: Peer) -> None:
 
     middle = text.index(b"\xa9")
     peer.say(frame(text[:middle]), frame(text[middle:-1]), frame(b"\n"))
-    assert asking.result(GIVE_UP)["text"] == "é"
+    assert asking.result(WAIT_TIMEOUT)["text"] == "é"
 
 
 def test_a_frame_may_hold_several_lines_and_the_beginning_of_one(peer: Peer) -> None:
@@ -186,7 +186,7 @@ def test_a_frame_may_hold_several_lines_and_the_beginning_of_one(peer: Peer) -> 
     answer = line(id=request["id"], ok=True)
 
     peer.say(frame(line(event="x") + "\n  \n" + line(event="y") + answer[:4]) + frame(answer[4:]))
-    asking.result(GIVE_UP)
+    asking.result(WAIT_TIMEOUT)
     assert [event["event"] for event in peer.events] == ["x", "y"]
 
 
@@ -194,14 +194,14 @@ def test_a_long_answer_is_read_whole(peer: Peer) -> None:
     request, asking = peer.ask("dump")
 
     peer.say(frame(line(id=request["id"], ok=True, dump="x" * 300_000)))
-    assert len(asking.result(GIVE_UP)["dump"]) == 300_000
+    assert len(asking.result(WAIT_TIMEOUT)["dump"]) == 300_000
 
 
 def test_an_empty_frame_is_nothing(peer: Peer) -> None:
     request, asking = peer.ask("a")
 
     peer.say(frame(""), frame(line(id=request["id"], ok=True)))
-    assert asking.result(GIVE_UP)["ok"]
+    assert asking.result(WAIT_TIMEOUT)["ok"]
 
 
 def test_what_the_client_says_to_stderr_is_kept_apart(peer: Peer) -> None:
@@ -209,21 +209,21 @@ def test_what_the_client_says_to_stderr_is_kept_apart(peer: Peer) -> None:
     answer = line(id=request["id"], ok=True)
 
     peer.say(frame(answer[:5]), frame(b"Traceback \xff\n", stream=2), frame(answer[5:]))
-    asking.result(GIVE_UP)
+    asking.result(WAIT_TIMEOUT)
     assert peer.wire.stderr == ["Traceback �\n"]
 
 
 def test_of_stderr_the_last_is_kept(peer: Peer) -> None:
     peer.say(*(frame(str(n), stream=2) for n in range(205)))
 
-    until(lambda: peer.wire.stderr and peer.wire.stderr[-1] == "204", "the reader")
+    wait_until(lambda: peer.wire.stderr and peer.wire.stderr[-1] == "204", "the reader")
     assert (len(peer.wire.stderr), peer.wire.stderr[0]) == (200, "5")
 
 
 def test_events_come_without_being_asked_for(peer: Peer) -> None:
     peer.say(frame(line(event="connected", role="c.q", at=1.5)))
 
-    until(lambda: peer.events, "the reader")
+    wait_until(lambda: peer.events, "the reader")
     assert peer.events == [{"event": "connected", "role": "c.q", "at": 1.5}]
 
 
@@ -237,7 +237,7 @@ def test_when_the_stream_ends_all_that_wait_fail_at_once(peer: Peer) -> None:
     peer.hang_up()
     for asking in (one, two):
         with pytest.raises(ToolFailed, match="the load client is gone: its stream ended"):
-            asking.result(GIVE_UP)
+            asking.result(WAIT_TIMEOUT)
 
 
 @pytest.mark.parametrize("rest", [b"\x01\x00\x00", frame(line(id=0, ok=True))[:-3]])
@@ -247,12 +247,12 @@ def test_a_stream_that_ends_within_a_frame_has_ended(peer: Peer, rest: bytes) ->
     peer.say(rest)
     peer.hang_up()
     with pytest.raises(ToolFailed, match="its stream ended"):
-        asking.result(GIVE_UP)
+        asking.result(WAIT_TIMEOUT)
 
 
 def test_a_client_that_is_gone_is_not_asked(peer: Peer) -> None:
     peer.hang_up()
-    until(lambda: peer.wire.closed, "the reader")
+    wait_until(lambda: peer.wire.closed, "the reader")
 
     with pytest.raises(ToolFailed, match=r"gone \(its stream ended\); the request was 'progress'"):
         peer.wire.ask("progress")
@@ -263,7 +263,7 @@ def test_closing_our_side_fails_what_waits(peer: Peer) -> None:
 
     peer.wire.close()
     with pytest.raises(ToolFailed, match="gone"):
-        asking.result(GIVE_UP)
+        asking.result(WAIT_TIMEOUT)
 
 
 def test_what_is_no_json_ends_the_stream_and_says_so(peer: Peer) -> None:
@@ -271,7 +271,7 @@ def test_what_is_no_json_ends_the_stream_and_says_so(peer: Peer) -> None:
 
     peer.say(frame("Segmentation fault\n"))
     with pytest.raises(ToolFailed, match="it sent something that is not a JSON line"):
-        asking.result(GIVE_UP)
+        asking.result(WAIT_TIMEOUT)
     assert peer.wire.closed is not None
 
 
@@ -282,6 +282,6 @@ def test_a_docker_socket_is_unwrapped() -> None:
         raw = socket.SocketIO(theirs, "rw")
         wire = Wire(AttachedSocket(raw), lambda _event: None)
         wire.close()
-        until(lambda: wire.closed, "the reader")
+        wait_until(lambda: wire.closed, "the reader")
         assert raw.closed
     theirs.close()

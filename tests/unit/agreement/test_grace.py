@@ -8,7 +8,7 @@ from pytest_rmqha.agreement.terms import AgreementTerms, Deviation
 from pytest_rmqha.errors import InvariantNotUpheld
 from pytest_rmqha.objectives import BALANCER_FAILOVER, COLD_START, SILENT_CLIENT, SILENT_PARTITION, Objectives
 from pytest_rmqha.waiting import grant_grace, seconds
-from tests.support.fakes import Hands, World
+from tests.support.fakes import FakeClock, World
 
 
 @pytest.mark.parametrize(
@@ -28,7 +28,7 @@ def test_the_grace_is_what_is_allowed_beyond_the_defaults(agreement, grace):
 def test_a_take_over_is_awaited_for_so_much_longer(monkeypatch, request):
     world = World()
     world.holders.clear()
-    Hands().hold(monkeypatch, "vip")
+    FakeClock().hold(monkeypatch, "vip")
     request.addfinalizer(lambda: grant_grace(0))
     grant_grace(4)
 

@@ -13,7 +13,7 @@ from pytest_rmqha.report.html import page
 from pytest_rmqha.report.terminal.summary import format_summary
 from pytest_rmqha.workload.load import Load
 from tests.support.manifests import parse, validate
-from tests.support.run_folders import folder_of, older
+from tests.support.run_folders import old_manifest, write_run
 
 
 @pytest.fixture
@@ -69,7 +69,9 @@ def test_a_bad_load_is_refused_with_its_line(read, text, message):
 
 
 def build_manifest(read, *rates):
-    data = parse(older()).as_dict() | {"agreement": read("load: {rate: 2000, backlog: 10}").as_dict(Objectives())}
+    data = parse(old_manifest()).as_dict() | {
+        "agreement": read("load: {rate: 2000, backlog: 10}").as_dict(Objectives())
+    }
     for record, rate in zip(data["scenarios"], rates, strict=False):
         record["measured"]["load"] = vars(Load(rate, 64, 10, 0))
     return data
@@ -87,7 +89,7 @@ def test_the_summary_shows_the_lowest_achieved_load(read, rates, achieved):
 
 @pytest.mark.parametrize(("language", "rate"), [("en", "{} messages/s"), ("zh", "每秒 {} 条")])
 def test_the_sign_off_document_shows_both_loads(read, tmp_path, language, rate):
-    folder = folder_of(tmp_path, build_manifest(read, 1234))
+    folder = write_run(tmp_path, build_manifest(read, 1234))
     validate(stored := json.loads((folder / "manifest.json").read_text()))
 
     page.write(parse(stored), folder, lang=language)

@@ -17,7 +17,7 @@ from pytest_rmqha.backends.containers.backend import declared_topology
 from pytest_rmqha.catalogue import CATALOGUE
 from pytest_rmqha.runs.settings import resolve
 from pytest_rmqha.topology import Topology
-from tests.support.file_variants import BLANKS, QUICK, SAID, SAVED
+from tests.support.file_variants import BLANKS, COMMENT_TEXT, ENCODINGS, QUICK
 
 AGREED = """
 objectives:
@@ -46,7 +46,7 @@ networks: {stack: {ipam: {config: [{subnet: 198.18.40.0/24}]}}}
 def retyped(draw: st.DrawFn, text: str) -> bytes:
     """The same YAML in block style, with keys and entries in any order."""
     hand = draw(st.randoms(use_true_random=True))
-    gap, comment = draw(BLANKS) or " ", f"#{draw(SAID)}"
+    gap, comment = draw(BLANKS) or " ", f"#{draw(COMMENT_TEXT)}"
 
     def lines(node: object, indent: str) -> list[str]:
         assert isinstance(node, (dict, list))
@@ -63,7 +63,7 @@ def retyped(draw: st.DrawFn, text: str) -> bytes:
         return found
 
     end = draw(st.sampled_from(("\n", "\r\n")))
-    return (end.join(lines(yaml.safe_load(text), "")) + hand.choice(("", end))).encode(draw(SAVED))
+    return (end.join(lines(yaml.safe_load(text), "")) + hand.choice(("", end))).encode(draw(ENCODINGS))
 
 
 @pytest.fixture(scope="module")

@@ -23,7 +23,7 @@ from pytest_rmqha.client.ledger import Ledger, StreamLedger
 from pytest_rmqha.client.meter import Meter
 from pytest_rmqha.client.publisher import Publisher
 from pytest_rmqha.client.session import InvalidRequest, Session
-from tests.support.waits import GIVE_UP
+from tests.support.waits import WAIT_TIMEOUT
 
 CLIENT = Path(message.__file__).parent
 TARGET = ConnectionTarget("192.0.2.1", 5672, "u", "p", "/", 20)
@@ -118,7 +118,9 @@ def test_a_new_session_is_empty() -> None:
 def test_the_program_answers_until_its_input_ends() -> None:
     program = "import sys; from pytest_rmqha.client.__main__ import main; main()"
     lines = '{"id": 1, "do": "hello"}\n{"id": 2, "do": "dance"}\n'
-    done = subprocess.run([sys.executable, "-c", program], input=lines, capture_output=True, text=True, timeout=GIVE_UP)
+    done = subprocess.run(
+        [sys.executable, "-c", program], input=lines, capture_output=True, text=True, timeout=WAIT_TIMEOUT
+    )
     hello, refused = map(json.loads, done.stdout.splitlines())
 
     assert done.returncode == 0

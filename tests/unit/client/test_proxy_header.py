@@ -13,7 +13,7 @@ import pytest
 from pytest_rmqha.client import proxy_header
 from pytest_rmqha.client.connection import ConnectionTarget, open_blocking
 from pytest_rmqha.client.meter import Meter
-from tests.support.waits import GIVE_UP
+from tests.support.waits import WAIT_TIMEOUT
 
 HOST = "127.0.0.1"
 
@@ -24,7 +24,7 @@ def by_pika(port, tls=False):
 
 
 def by_socket(port):
-    with proxy_header.connect(HOST, port, GIVE_UP) as wire:
+    with proxy_header.connect(HOST, port, WAIT_TIMEOUT) as wire:
         wire.sendall(b"AMQP")
 
 
@@ -46,13 +46,13 @@ def by_stream(port):
 )
 def test_header_precedes_the_handshake_only_at_listed_endpoints(connect, greeting, is_listed, tmp_path, monkeypatch):
     with socket.create_server((HOST, 0)) as server, ThreadPoolExecutor(1) as pool:
-        server.settimeout(GIVE_UP)
+        server.settimeout(WAIT_TIMEOUT)
         port = server.getsockname()[1]
         (tmp_path / "list").write_text(json.dumps([[HOST, port if is_listed else port + 1]]))
         monkeypatch.setattr(proxy_header, "ENDPOINTS_FILE", tmp_path / "list")
         done = pool.submit(connect, port)
         accepted, (_, source_port) = server.accept()
-        accepted.settimeout(GIVE_UP)
+        accepted.settimeout(WAIT_TIMEOUT)
         expected = f"PROXY TCP4 {HOST} {HOST} {source_port} {port}\r\n".encode() * is_listed + greeting
         with accepted, accepted.makefile("rb") as stream:
             assert stream.read(len(expected)) == expected

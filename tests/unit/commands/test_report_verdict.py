@@ -8,13 +8,13 @@ import pytest
 
 from pytest_rmqha import cli
 from tests.support.manifests import scenario
-from tests.support.run_folders import folder_of, measured, older
+from tests.support.run_folders import measured, old_manifest, write_run
 
 
 @pytest.fixture
 def reports(tmp_path: Path) -> Path:
-    folder_of(tmp_path, older("one"))
-    folder_of(tmp_path, older("two", measured(outcome="failed")))
+    write_run(tmp_path, old_manifest("one"))
+    write_run(tmp_path, old_manifest("two", measured(outcome="failed")))
     return tmp_path
 
 
@@ -36,7 +36,7 @@ def test_a_folder_that_only_reads_is_left_alone(reports: Path) -> None:
 
 
 def test_a_merge_has_a_document_and_can_have_it_again(reports: Path, capsys: pytest.CaptureFixture[str]) -> None:
-    folder_of(reports, older("three", scenario("suites/test_x.py::test_more", ids=("N5",))))
+    write_run(reports, old_manifest("three", scenario("suites/test_x.py::test_more", ids=("N5",))))
     into = reports / "whole"
     assert cli.main(["report", "merge", "one", "three", "--reports", str(reports), "--into", str(into)]) == 0
     first = (into / "verdict.html").read_text()
@@ -64,6 +64,6 @@ def test_a_folder_in_the_current_directory_needs_no_slash(reports: Path, monkeyp
 
 
 def test_a_time_without_an_offset_is_read_as_utc(tmp_path: Path) -> None:
-    folder = folder_of(tmp_path, older(started="2025-01-01T00:00", finished="2025-01-01T00:07+00:00"))
+    folder = write_run(tmp_path, old_manifest(started="2025-01-01T00:00", finished="2025-01-01T00:07+00:00"))
     assert cli.main(["report", "verdict", str(folder)]) == 0
     assert "7 min" in (folder / "verdict.html").read_text(encoding="utf-8")

@@ -10,7 +10,7 @@ from pytest_rmqha.backends.servers import cleaning
 from pytest_rmqha.commands import collect, verify
 from pytest_rmqha.runs.options import OPTIONS
 from tests.support.fake_servers import RECORD, install_program
-from tests.support.run_folders import folder_of, older
+from tests.support.run_folders import old_manifest, write_run
 
 
 @pytest.fixture(autouse=True)
@@ -98,9 +98,9 @@ def test_unreadable_record_is_not_drift(monkeypatch, error):
     ],
 )
 def test_reports_from_servers_are_private(servers, mode, words, written):
-    run = older("one")
+    run = old_manifest("one")
     run["settings"]["servers"] = {"value": servers, "source": "option"}
-    (folder_of(Path("reports"), run) / "verdict.html").touch()
+    (write_run(Path("reports"), run) / "verdict.html").touch()
 
     cli.main(["report", *words.split()])
 

@@ -12,8 +12,8 @@ from pytest_rmqha.cluster import Cluster, Node
 from pytest_rmqha.errors import BudgetSpent, InvariantNotUpheld, ToolFailed
 from pytest_rmqha.replicas import Replicas
 from pytest_rmqha.waiting import seconds
-from tests.support.fakes import Answer, Hands, World
-from tests.support.waits import GIVE_UP
+from tests.support.fakes import Answer, FakeClock, World
+from tests.support.waits import WAIT_TIMEOUT
 
 A, B, C = "rabbit@host1", "rabbit@host2", "rabbit@host3"
 
@@ -24,8 +24,8 @@ def world() -> World:
 
 
 @pytest.fixture
-def hands(monkeypatch: pytest.MonkeyPatch) -> Hands:
-    hands = Hands()
+def hands(monkeypatch: pytest.MonkeyPatch) -> FakeClock:
+    hands = FakeClock()
     hands.hold(monkeypatch, "cluster")
     return hands
 
@@ -106,7 +106,7 @@ def test_at_once_is_at_the_same_time_and_raises_afterwards(world: World) -> None
     did: list[str] = []
 
     def verb(node: Node) -> None:
-        all_there.wait(timeout=GIVE_UP)
+        all_there.wait(timeout=WAIT_TIMEOUT)
         if node == world.nodes[0]:
             raise ToolFailed("no rmq1")
         did.append(node.service)
@@ -127,7 +127,7 @@ def test_at_once_with_nobody_is_nobody(world: World) -> None:
 # a new leader
 
 
-def test_the_dead_leaders_successor_is_awaited_and_noted(world: World, hands: Hands) -> None:
+def test_the_dead_leaders_successor_is_awaited_and_noted(world: World, hands: FakeClock) -> None:
     queue = world.has_queue("q", node=A, state="running")
     world.loses(world.nodes[0])
 
@@ -153,7 +153,7 @@ def test_the_dead_leaders_successor_is_awaited_and_noted(world: World, hands: Ha
         (None, "running", "there is none"),
     ],
 )
-def test_what_is_no_new_leader(world: World, hands: Hands, leader: str | None, state: str, why: str) -> None:
+def test_what_is_no_new_leader(world: World, hands: FakeClock, leader: str | None, state: str, why: str) -> None:
     world.has_queue("q", node=leader, state=state)
 
     with pytest.raises(InvariantNotUpheld, match="a leader of q other than rmq1"):
@@ -161,7 +161,7 @@ def test_what_is_no_new_leader(world: World, hands: Hands, leader: str | None, s
     assert world.timeline.last("leader") is None, why
 
 
-def test_the_old_leader_is_not_asked_who_leads(world: World, hands: Hands) -> None:
+def test_the_old_leader_is_not_asked_who_leads(world: World, hands: FakeClock) -> None:
     world.has_queue("q", node=B, state="running")
     world.apis[0].found = [{"name": "q", "vhost": "/", "node": A, "state": "running"}]
 
@@ -171,26 +171,26 @@ def test_the_old_leader_is_not_asked_who_leads(world: World, hands: Hands) -> No
 # counts
 
 
-def test_a_count_is_the_queues_own_and_at_once(world: World, hands: Hands) -> None:
+def test_a_count_is_the_queues_own_and_at_once(world: World, hands: FakeClock) -> None:
     world.has_queue("q", node=A, messages=12)
 
     assert world.cluster.settled_messages("q", world.nodes[0]) == 12
     assert hands.at == 100
 
 
-def test_a_queue_that_does_not_answer_yet_is_waited_for(world: World, hands: Hands) -> None:
+def test_a_queue_that_does_not_answer_yet_is_waited_for(world: World, hands: FakeClock) -> None:
     hands.then = lambda: world.has_queue("q", node=A, messages=0) if hands.at > 110 else None
 
     assert world.cluster.settled_messages("q", world.nodes[0]) == 0
     assert hands.at > 110
 
 
-def test_a_queue_that_never_answers_has_no_count(world: World, hands: Hands) -> None:
+def test_a_queue_that_never_answers_has_no_count(world: World, hands: FakeClock) -> None:
     with pytest.raises(BudgetSpent, match="the message count of q"):
         world.cluster.settled_messages("q", world.nodes[0])
 
 
-def test_what_consumers_hold_counts_as_well(world: World, hands: Hands) -> None:
+def test_what_consumers_hold_counts_as_well(world: World, hands: FakeClock) -> None:
     world.has_queue("q", node=A, messages=5, messages_ready=2, messages_unacknowledged=3)
 
     world.cluster.await_messages("q", 5)
@@ -199,7 +199,7 @@ def test_what_consumers_hold_counts_as_well(world: World, hands: Hands) -> None:
         world.cluster.await_messages("q", 3)
 
 
-def test_exactly_so_many_messages_are_awaited(world: World, hands: Hands) -> None:
+def test_exactly_so_many_messages_are_awaited(world: World, hands: FakeClock) -> None:
     world.has_queue("q", node=A, messages=3)
 
     world.cluster.await_messages("q", 3)
@@ -218,7 +218,7 @@ def test_messages_are_held_by_the_queue_or_by_sessions_of_the_vhost(
     assert world.cluster.holds_messages(["a queue that does not answer"])
 
 
-def test_synced_is_enough_copies_and_no_member_behind(world: World, hands: Hands) -> None:
+def test_synced_is_enough_copies_and_no_member_behind(world: World, hands: FakeClock) -> None:
     queue = world.has_queue("q", leader=A, members=[A, B, C], online=[A, B])
 
     with pytest.raises(BudgetSpent, match="2 synchronised replicas of queue q"):
@@ -227,7 +227,7 @@ def test_synced_is_enough_copies_and_no_member_behind(world: World, hands: Hands
     assert world.cluster.await_synced("q", copies=3).in_sync == {A, B, C}
 
 
-def test_members_are_awaited_in_sync_or_not(world: World, hands: Hands) -> None:
+def test_members_are_awaited_in_sync_or_not(world: World, hands: FakeClock) -> None:
     world.has_queue("q", node=A, slave_nodes=[B], synchronised_slave_nodes=[])
 
     world.cluster.await_members("q", *world.nodes[:2])
@@ -235,7 +235,7 @@ def test_members_are_awaited_in_sync_or_not(world: World, hands: Hands) -> None:
         world.cluster.await_members("q", *world.nodes[1:])
 
 
-def test_rejoined_is_the_view_of_every_node(world: World, hands: Hands) -> None:
+def test_rejoined_is_the_view_of_every_node(world: World, hands: FakeClock) -> None:
     world.cluster.await_rejoined(world.nodes[0])
     world.apis[2].seen[A]["running"] = False
 
@@ -259,7 +259,7 @@ def test_a_policy_is_written_with_dashes(world: World) -> None:
     assert world.apis[0].wrote == [("policy", "/", "p", "^q$", {"ha-mode": "exactly", "ha-params": 2})]
 
 
-def test_a_queue_asks_for_its_home_itself_in_the_words_of_its_type(world: World, hands: Hands) -> None:
+def test_a_queue_asks_for_its_home_itself_in_the_words_of_its_type(world: World, hands: FakeClock) -> None:
     world.has_queue("q", node=B)
 
     world.cluster.declare("q", home=world.nodes[1])
@@ -281,7 +281,7 @@ def test_a_queue_asks_for_its_home_itself_in_the_words_of_its_type(world: World,
     ],
 )
 def test_a_classic_queue_asks_for_its_home_in_the_words_of_the_brokers_line(
-    world: World, hands: Hands, version: str, argument: str
+    world: World, hands: FakeClock, version: str, argument: str
 ) -> None:
     world.has_queue("q", node=B)
     world.apis[1].version = version
@@ -291,7 +291,7 @@ def test_a_classic_queue_asks_for_its_home_in_the_words_of_the_brokers_line(
     assert world.apis[1].wrote == [("queue", "/", "q", {argument: "client-local"}, B)]
 
 
-def test_a_queue_that_is_led_elsewhere_is_not_declared(world: World, hands: Hands) -> None:
+def test_a_queue_that_is_led_elsewhere_is_not_declared(world: World, hands: FakeClock) -> None:
     world.has_queue("q", node=A)
 
     with pytest.raises(BudgetSpent, match="the leader of q to be on rmq2"):

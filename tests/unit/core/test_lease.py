@@ -18,15 +18,15 @@ from pytest_rmqha.faults.chaos import Chaos
 from pytest_rmqha.lease import Stage
 from pytest_rmqha.location import Location
 from pytest_rmqha.waiting import seconds
-from tests.support.fakes import FakeClient, FakeStack, Hands, World
+from tests.support.fakes import FakeClient, FakeClock, FakeStack, World
 
 VHOST = "rmqha.test-x-a-b-y"
 
 
 @pytest.fixture(autouse=True)
-def hands(monkeypatch: pytest.MonkeyPatch) -> Hands:
+def hands(monkeypatch: pytest.MonkeyPatch) -> FakeClock:
     """Sixty seconds of waiting in three strides."""
-    hands = Hands(stride=25)
+    hands = FakeClock(stride=25)
     for module in ("steady", "cluster", "workload.workload", "workload.outstanding"):
         hands.hold(monkeypatch, module)
     return hands
@@ -48,7 +48,7 @@ def stack(world: World, client: FakeClient) -> FakeStack:
 
 
 def leased(stack: FakeStack) -> contextlib.AbstractContextManager[Stage]:
-    hands = Hands(stride=5)
+    hands = FakeClock(stride=5)
     return lease(stack, "test_x[a/b]y", lambda: Chaos(stack.timeline, clock=hands.now, sleep=hands.sleep))
 
 
@@ -130,7 +130,7 @@ def test_a_stack_that_does_not_come_back_is_the_scenarios_verdict(world: World, 
     assert stack.timeline.last("scenario.end") is None
 
 
-def test_a_stack_that_comes_back_in_time_is_whole(world: World, stack: FakeStack, hands: Hands) -> None:
+def test_a_stack_that_comes_back_in_time_is_whole(world: World, stack: FakeStack, hands: FakeClock) -> None:
     hands.then = lambda: world.holders.append("lb2")
 
     with leased(stack):
@@ -204,7 +204,7 @@ def test_whatever_ends_the_scenario_there_is_a_dump_and_the_stack_is_healed(
 
 @pytest.mark.parametrize("interrupt", [KeyboardInterrupt("SIGTERM"), SystemExit(2)])
 def test_an_interrupt_heals_and_does_not_wait_for_a_stack_that_is_taken_down(
-    world: World, stack: FakeStack, client: FakeClient, hands: Hands, interrupt: BaseException
+    world: World, stack: FakeStack, client: FakeClient, hands: FakeClock, interrupt: BaseException
 ) -> None:
     left_open = contextlib.ExitStack()
     began = hands.at
@@ -238,7 +238,7 @@ def test_a_fault_that_an_interrupt_leaves_is_noted_on_it(world: World, stack: Fa
     assert world.apis[0].wrote[-1] == ("delete vhost", VHOST)
 
 
-def test_a_failed_scenario_still_waits_for_a_whole_stack(world: World, stack: FakeStack, hands: Hands) -> None:
+def test_a_failed_scenario_still_waits_for_a_whole_stack(world: World, stack: FakeStack, hands: FakeClock) -> None:
     hands.then = lambda: world.holders.append("lb2")
     began = hands.at
 
@@ -250,7 +250,9 @@ def test_a_failed_scenario_still_waits_for_a_whole_stack(world: World, stack: Fa
     assert not stack.worn
 
 
-def test_an_interrupt_while_it_waits_for_a_whole_stack_ends_that(world: World, stack: FakeStack, hands: Hands) -> None:
+def test_an_interrupt_while_it_waits_for_a_whole_stack_ends_that(
+    world: World, stack: FakeStack, hands: FakeClock
+) -> None:
     def interrupted() -> None:
         raise KeyboardInterrupt
 

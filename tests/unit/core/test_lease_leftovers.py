@@ -5,13 +5,13 @@ from __future__ import annotations
 import pytest
 
 from pytest_rmqha.errors import InvariantNotUpheld, ToolFailed
-from tests.support.fakes import FakeClient, FakeStack, Hands, World
+from tests.support.fakes import FakeClient, FakeClock, FakeStack, World
 from tests.unit.core.test_lease import VHOST, leased
 
 
 @pytest.fixture
-def hands(monkeypatch: pytest.MonkeyPatch) -> Hands:
-    hands = Hands(stride=25)
+def hands(monkeypatch: pytest.MonkeyPatch) -> FakeClock:
+    hands = FakeClock(stride=25)
     hands.hold(monkeypatch, "steady")
     return hands
 
@@ -22,7 +22,7 @@ def world() -> World:
 
 
 @pytest.fixture
-def stack(world: World, hands: Hands) -> FakeStack:
+def stack(world: World, hands: FakeClock) -> FakeStack:
     return FakeStack(world, FakeClient())
 
 
@@ -45,7 +45,7 @@ def made(world: World, policy: dict[str, str], vhost: str = VHOST, **changes: ob
 
 @pytest.mark.parametrize("vhost", [VHOST, f"{VHOST}.next"])
 def test_a_mirror_that_a_broken_off_scenario_did_not_synchronise_colours_nothing(
-    world: World, stack: FakeStack, hands: Hands, vhost: str
+    world: World, stack: FakeStack, hands: FakeClock, vhost: str
 ) -> None:
     with pytest.raises(ToolFailed, match="no answer in time") as caught, leased(stack):
         world.apis[0].put_vhost(vhost)

@@ -10,7 +10,7 @@ import pytest
 from pytest_rmqha.errors import ToolFailed
 from pytest_rmqha.links import Link, apply_in_parallel
 from tests.support.fakes import World
-from tests.support.waits import GIVE_UP
+from tests.support.waits import WAIT_TIMEOUT
 
 
 @pytest.fixture
@@ -130,7 +130,7 @@ def test_each_is_at_the_same_time(world: World) -> None:
     all_there = threading.Barrier(len(world.links.all))
 
     def verb(_link: Link) -> None:
-        all_there.wait(timeout=GIVE_UP)
+        all_there.wait(timeout=WAIT_TIMEOUT)
 
     apply_in_parallel(iter(world.links.all), verb)
 

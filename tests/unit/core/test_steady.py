@@ -12,7 +12,7 @@ from pytest_rmqha.expectations.problems import Measure
 from pytest_rmqha.steady import SteadyState
 from pytest_rmqha.vip import Vip
 from pytest_rmqha.waiting import seconds
-from tests.support.fakes import Answer, Hands, World
+from tests.support.fakes import Answer, FakeClock, World
 
 A, B, C = "rabbit@host1", "rabbit@host2", "rabbit@host3"
 
@@ -300,7 +300,7 @@ def test_an_error_of_ours_is_no_problem_of_the_stack(
 def test_the_wait_names_what_is_still_amiss(
     world: World, steady: SteadyState, monkeypatch: pytest.MonkeyPatch, error: type[Exception]
 ) -> None:
-    Hands(stride=5).hold(monkeypatch, "steady")
+    FakeClock(stride=5).hold(monkeypatch, "steady")
     world.holders.clear()
 
     with pytest.raises(error, match=r"^the stack did not become healthy within 20 s: no balancer holds the VIP"):

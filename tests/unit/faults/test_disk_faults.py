@@ -9,7 +9,7 @@ from pytest_rmqha.cluster import Cluster
 from pytest_rmqha.errors import FaultNotInjected, ToolFailed, UnsupportedSetting
 from pytest_rmqha.faults.chaos import Chaos
 from pytest_rmqha.faults.disk import MEGABYTE, disk_filled, disk_stalled, power_cut, power_cut_everywhere
-from tests.support.fakes import Hands, World
+from tests.support.fakes import FakeClock, World
 
 
 @pytest.fixture
@@ -29,7 +29,7 @@ def world():
 
 
 def inject(world, fault):
-    hands = Hands(stride=5)
+    hands = FakeClock(stride=5)
     with Chaos(world.timeline, clock=hands.now, sleep=hands.sleep).inject(fault):
         return dict(world.containers.states)
 

@@ -10,7 +10,7 @@ import pytest
 from pytest_rmqha.cluster import Node
 from pytest_rmqha.errors import BudgetSpent, ToolFailed
 from pytest_rmqha.faults import Fault, cluster, node
-from tests.support.fakes import Hands, World
+from tests.support.fakes import FakeClock, World
 
 
 @pytest.fixture
@@ -233,7 +233,7 @@ def test_the_cluster_is_stopped_in_one_order_and_started_in_another(world: World
 
 
 def test_the_next_broker_is_not_stopped_before_the_last_is_down(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
-    Hands(stride=5).hold(monkeypatch, "faults.cluster")
+    FakeClock(stride=5).hold(monkeypatch, "faults.cluster")
     monkeypatch.setattr(world.containers, "state", lambda _service: "running")
     fault = cluster.stopped_whole(world.cluster, stop=world.nodes, start=world.nodes)
 

@@ -11,7 +11,7 @@ from pytest_rmqha.errors import InvariantNotUpheld, ToolFailed
 from pytest_rmqha.faults import Fault
 from pytest_rmqha.faults.membership import grow_replicas, join_by_hand, left_by_reset, running_by_itself
 from pytest_rmqha.links import Link, apply_in_parallel
-from tests.support.fakes import Answer, Hands, World
+from tests.support.fakes import Answer, FakeClock, World
 
 GROW = "rmq1: rabbitmq-queues grow rabbit@host3 all"
 JOINED = ["stop_app", "join_cluster rabbit@host1", "start_app"]
@@ -24,8 +24,8 @@ TIMED_OUT = f"{BANNER}{TABLE}/\tq\t?\terror: the operation timed out and may not
 
 
 @pytest.fixture(autouse=True)
-def hands(monkeypatch: pytest.MonkeyPatch) -> Hands:
-    hands = Hands(stride=5)
+def hands(monkeypatch: pytest.MonkeyPatch) -> FakeClock:
+    hands = FakeClock(stride=5)
     hands.hold(monkeypatch, "faults.membership")
     return hands
 
@@ -203,7 +203,7 @@ def test_healing_in_vain_joins_it_once(world: World, fault: Fault, grow: list[An
     assert asked == JOINED
 
 
-def test_it_is_not_grown_before_it_is_seen_running(world: World, leaver: Node, fault: Fault, hands: Hands) -> None:
+def test_it_is_not_grown_before_it_is_seen_running(world: World, leaver: Node, fault: Fault, hands: FakeClock) -> None:
     """``grow`` would pass over every queue, and say nothing of it."""
     world.apis[0].seen[leaver.name]["running"] = False
     hands.then = lambda: world.finds(leaver)

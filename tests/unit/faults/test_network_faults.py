@@ -15,7 +15,7 @@ from pytest_rmqha.errors import FaultNotInjected, ToolFailed
 from pytest_rmqha.faults import Fault, network
 from pytest_rmqha.faults.chaos import Chaos
 from tests.support.fakes import World
-from tests.support.waits import GIVE_UP
+from tests.support.waits import WAIT_TIMEOUT
 
 
 @pytest.fixture
@@ -56,7 +56,7 @@ def epmd(*parts: bytes, hang: bool = False, endless: bytes = b"") -> Iterator[st
             over.set()
             with contextlib.suppress(OSError):
                 server.shutdown(socket.SHUT_RDWR)
-            thread.join(GIVE_UP)
+            thread.join(WAIT_TIMEOUT)
 
 
 NAMES = b"name rabbit at port 25672\n"
@@ -78,7 +78,7 @@ def test_a_peers_epmd_answers_through_the_proxy(world: World, parts: tuple[bytes
     link = world.links.all[0]
     with epmd(*parts) as address:
         world.proxies.listen[link.proxies[0]] = address
-        assert network.epmd_answers(link, timeout=GIVE_UP)
+        assert network.epmd_answers(link, timeout=WAIT_TIMEOUT)
 
 
 @pytest.mark.parametrize("parts", [(), (PORT,), (PORT, b"name other at port 1\n")])
@@ -86,7 +86,7 @@ def test_an_epmd_that_does_not_know_the_broker_is_no_answer(world: World, parts:
     link = world.links.all[0]
     with epmd(*parts) as address:
         world.proxies.listen[link.proxies[0]] = address
-        assert not network.epmd_answers(link, timeout=GIVE_UP)
+        assert not network.epmd_answers(link, timeout=WAIT_TIMEOUT)
 
 
 @pytest.mark.parametrize(("names", "known"), [(b"name mq1 at port 25672\n", True), (NAMES, False)])
@@ -95,7 +95,7 @@ def test_epmd_is_asked_for_the_nodes_own_name(world: World, names: bytes, known:
     link = replace(link, target=replace(link.target, called="mq1@mq1.example.org"))
     with epmd(PORT, names) as address:
         world.proxies.listen[link.proxies[0]] = address
-        assert network.epmd_answers(link, timeout=GIVE_UP) == known
+        assert network.epmd_answers(link, timeout=WAIT_TIMEOUT) == known
 
 
 def test_a_broker_that_is_named_is_an_answer_before_the_peer_closes(world: World) -> None:
@@ -103,8 +103,8 @@ def test_a_broker_that_is_named_is_an_answer_before_the_peer_closes(world: World
     with epmd(PORT, NAMES, hang=True) as address:
         world.proxies.listen[link.proxies[0]] = address
         began = time.monotonic()
-        assert network.epmd_answers(link, timeout=GIVE_UP)
-        assert time.monotonic() - began < GIVE_UP, "it waited for the end"
+        assert network.epmd_answers(link, timeout=WAIT_TIMEOUT)
+        assert time.monotonic() - began < WAIT_TIMEOUT, "it waited for the end"
 
 
 def test_an_epmd_that_never_ends_is_given_up_when_time_is_over(world: World, monkeypatch: pytest.MonkeyPatch) -> None:

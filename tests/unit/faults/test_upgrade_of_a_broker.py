@@ -21,7 +21,7 @@ from pytest_rmqha.expectations.line import Line
 from pytest_rmqha.faults.chaos import Chaos
 from pytest_rmqha.faults.upgrade import upgraded
 from pytest_rmqha.topology import BrokerSpec, Topology
-from tests.support.fakes import FakeClient, FakeStack, Hands, World
+from tests.support.fakes import FakeClient, FakeClock, FakeStack, World
 
 ONE = Topology("one", (BrokerSpec("rmq1", "rmq1", "198.18.40.40"),), (), None, "198.18.40.0/24", "198.18.40.1", "s")
 
@@ -47,7 +47,7 @@ def test_an_upgrade_is_over_when_the_broker_itself_tells_another_version() -> No
 
 
 def test_a_next_version_that_does_not_start_is_the_stacks_failure_with_its_last_words() -> None:
-    world, hands = World(), Hands(stride=5)
+    world, hands = World(), FakeClock(stride=5)
     victim, chaos = world.nodes[0], Chaos(world.timeline, clock=hands.now, sleep=hands.sleep)
     hands.then = lambda: world.loses(victim)
     world.containers.lines["rmq1"] = ["unknown key cluster_formation.randomized_startup_delay_range.min"]
@@ -74,7 +74,7 @@ def test_a_next_version_that_is_restarted_again_and_again_is_not_awaited() -> No
 
 
 def test_a_next_version_that_never_joins_is_the_stacks_failure_too() -> None:
-    world, hands = World(), Hands(stride=50)
+    world, hands = World(), FakeClock(stride=50)
     victim, chaos = world.nodes[0], Chaos(world.timeline, clock=hands.now, sleep=hands.sleep)
     hands.then = lambda: world.loses(victim)
 

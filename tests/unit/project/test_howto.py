@@ -12,8 +12,8 @@ from pytest_rmqha.config.diagnosis.rules import RULES
 from pytest_rmqha.config.keepalived.vrrp import find_other_vips
 from pytest_rmqha.config.lint.image_files import check_paths
 from tests.mutation.howto import CHECK, ENGINE, EXAMPLE, MENDED, MISTAKES, PRINTED, main
-from tests.mutation.scenarios import answered_by
-from tests.support.read_folders import blamed, read, said
+from tests.mutation.scenarios import index_tests
+from tests.support.read_folders import format_findings, format_suspects, read
 
 
 @pytest.mark.parametrize("name", [name for name, mistake in MISTAKES.items() if mistake.seen_by not in (ENGINE, "")])
@@ -21,7 +21,7 @@ def test_a_mistake_is_named_by_file_and_line_and_the_mended_files_are_not(name: 
     mistake, folder = MISTAKES[name], tmp_path / "config"
     assert main([name, str(folder)]) == 0
 
-    look = said if mistake.seen_by == CHECK else lambda place: blamed(place, mistake.seen_by)
+    look = format_findings if mistake.seen_by == CHECK else lambda place: format_suspects(place, mistake.seen_by)
     assert mistake.seen_by in (CHECK, *RULES)
     assert re.search(mistake.says, look(folder)), look(folder)
     assert not re.search(mistake.says, look(MENDED))
@@ -43,7 +43,7 @@ def test_a_script_that_is_nowhere_is_named_once_the_image_was_looked_into(tmp_pa
 
 
 def test_the_printed_files_are_named_with_what_keeps_the_stack_from_one_holder_and_more() -> None:
-    found = said(PRINTED, "3node-ram")
+    found = format_findings(PRINTED, "3node-ram")
     for words in (
         r"lb1/keepalived\.conf:29: warning: the passwords differ .*gateway",
         r"lb1/keepalived\.conf:52: warning: the passwords differ .*rabbitmq",
@@ -55,7 +55,7 @@ def test_the_printed_files_are_named_with_what_keeps_the_stack_from_one_holder_a
 
 def test_of_the_mended_files_nothing_is_said_and_both_vips_are_known() -> None:
     for topology in ("3node", str(EXAMPLE / "compose.yaml")):
-        assert said(MENDED, topology) == ""
+        assert format_findings(MENDED, topology) == ""
         declared, files = read(MENDED, topology)
         assert find_other_vips(declared.vip or "", files.balancers) == ("198.18.40.45",)
 
@@ -76,7 +76,7 @@ def test_whoever_makes_a_mistake_is_told_which_tests_show_it(
 ) -> None:
     assert main(["guest", str(tmp_path / "config")]) == 0
     assert f"--rmq-config={tmp_path}/config -k 'test_no_default_login" in capsys.readouterr().out
-    assert all(set(mistake.shown_by) <= set(answered_by()) for mistake in MISTAKES.values())
+    assert all(set(mistake.shown_by) <= set(index_tests()) for mistake in MISTAKES.values())
 
 
 def test_a_folder_that_is_there_is_not_written_over(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:

@@ -22,12 +22,12 @@ from tests.mutation.edits import (
     Replaced,
     SavedOnWindows,
     Shared,
-    written,
+    write_edited,
 )
 from tests.mutation.harmless import HARMLESS
-from tests.mutation.mutant import REFERENCE, Harmless, Mutant, base
+from tests.mutation.mutant import REFERENCE, Harmless, Mutant, write_reference
 from tests.mutation.mutants import MUTANTS, NOT_FILES
-from tests.mutation.scenarios import answered_by, expression
+from tests.mutation.scenarios import build_selection, index_tests
 
 CHANGES: tuple[Mutant | Harmless, ...] = (*MUTANTS, *(change for change in HARMLESS if not change.untouched))
 AT_LEAST = 22
@@ -62,7 +62,7 @@ def base_of(name: str, edits: tuple[Edit, ...], reference: Mapping[str, tuple[in
 def test_a_change_differs_from_the_reference_in_its_own_lines_only(change: Mutant | Harmless, tmp_path: Path) -> None:
     folder, made = change.write(tmp_path / "mutant"), (*getattr(change, "around", ()), *change.edits)
 
-    reference, mutant = contents(base(change.line, tmp_path / "reference")), contents(folder)
+    reference, mutant = contents(write_reference(change.line, tmp_path / "reference")), contents(folder)
     differing = {name for name in reference.keys() | mutant.keys() if reference.get(name) != mutant.get(name)}
     assert differing == {edit.file for edit in made}
     for name in differing:
@@ -98,7 +98,7 @@ def test_no_two_changes_are_the_same(tmp_path: Path) -> None:
 @pytest.mark.parametrize("change", CHANGES, ids=lambda change: change.id)
 def test_every_scenario_that_is_to_bite_has_a_test(change: Mutant | Harmless) -> None:
     assert change.scenarios
-    assert expression(change.scenarios, answered_by())
+    assert build_selection(change.scenarios, index_tests())
 
 
 @pytest.mark.parametrize("mutant", MUTANTS, ids=lambda mutant: mutant.id)
@@ -127,7 +127,7 @@ def test_a_mutant_says_which_line_must_make_it_red(mutant: Mutant) -> None:
 )
 def test_an_edit_that_changes_nothing_fails(edit: Edit, tmp_path: Path) -> None:
     with pytest.raises(EditFailed):
-        written(REFERENCE, tmp_path / "mutant", (edit,))
+        write_edited(REFERENCE, tmp_path / "mutant", (edit,))
 
 
 def test_a_mutant_without_an_edit_fails(tmp_path: Path) -> None:

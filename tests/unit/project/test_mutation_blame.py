@@ -9,13 +9,13 @@ import pytest
 
 from pytest_rmqha.location import Location
 from tests.mutation import judging
-from tests.mutation.blame import ELSEWHERE, ITS_FILE, NOTHING, THE_LINE, first_named
+from tests.mutation.blame import ELSEWHERE, ITS_FILE, NOTHING, THE_LINE, classify_first_suspect
 from tests.mutation.expiry import fingerprint, is_current
 from tests.mutation.judging import Result
 from tests.mutation.mutant import LINES, REFERENCE
 from tests.mutation.mutants import BY_ID
-from tests.mutation.scenarios import sources_of
-from tests.support.read_folders import places
+from tests.mutation.scenarios import collect_sources
+from tests.support.read_folders import locate_suspects
 
 
 def number_of(text: str, file: str = "rabbitmq.conf") -> int:
@@ -38,14 +38,14 @@ def number_of(text: str, file: str = "rabbitmq.conf") -> int:
     ],
 )
 def test_a_red_line_names_the_changed_line_or_another(mutant: str, said: list[Location], named: str) -> None:
-    assert first_named(BY_ID[mutant], said) == named
+    assert classify_first_suspect(BY_ID[mutant], said) == named
 
 
 def test_a_members_own_copy_is_held_against_the_file_that_it_was_copied_from() -> None:
     changed = number_of("cluster_formation.classic_config.nodes.1")
 
-    assert first_named(BY_ID["R13"], [Location("rmq3/rabbitmq.conf", changed)]) == THE_LINE
-    assert first_named(BY_ID["R13"], [Location("rmq3/rabbitmq.conf", changed + 5)]) == ITS_FILE
+    assert classify_first_suspect(BY_ID["R13"], [Location("rmq3/rabbitmq.conf", changed)]) == THE_LINE
+    assert classify_first_suspect(BY_ID["R13"], [Location("rmq3/rabbitmq.conf", changed + 5)]) == ITS_FILE
 
 
 def test_a_mutant_of_another_line_is_made_of_that_lines_reference(tmp_path: Path) -> None:
@@ -75,12 +75,12 @@ def test_the_plays_of_a_test_are_part_of_what_was_asked(tmp_path: Path) -> None:
         "from plays.one import act\n@pytest.mark.rmq_scenario('G1')\ndef test_a(observe):\n    observe(act)\n"
         "@pytest.mark.rmq_scenario('G2')\ndef test_b():\n    pass\n"
     )
-    before = [sources_of([name], tmp_path) for name in ("G1", "G2")]
+    before = [collect_sources([name], tmp_path) for name in ("G1", "G2")]
 
     play.write_text("def act(): return 1\n")
 
-    assert sources_of(["G1"], tmp_path) != before[0]
-    assert sources_of(["G2"], tmp_path) == before[1]
+    assert collect_sources(["G1"], tmp_path) != before[0]
+    assert collect_sources(["G2"], tmp_path) == before[1]
 
 
 @pytest.mark.parametrize(
@@ -97,11 +97,11 @@ def test_a_result_expires_with_whatever_its_tests_use_and_nothing_else(tmp_path,
         "from plays import two\nfrom plays.one import act\n@pytest.fixture\ndef whole(): return two.look()\n"
         "@pytest.mark.rmq_scenario('G1')\ndef test_a(observe, whole):\n    observe(act)\n"
     )
-    asked = sources_of(["G1"], tmp_path)
+    asked = collect_sources(["G1"], tmp_path)
 
     two.write_text(two.read_text().replace(before, after))
 
-    assert (sources_of(["G1"], tmp_path) != asked) is expires
+    assert (collect_sources(["G1"], tmp_path) != asked) is expires
 
 
 @pytest.mark.parametrize(
@@ -120,6 +120,6 @@ def test_a_result_expires_with_whatever_its_tests_use_and_nothing_else(tmp_path,
     ],
 )
 def test_the_measure_that_a_mistake_breaks_leads_to_its_line_first(mutant, measure, tmp_path):
-    said = places(BY_ID[mutant].write(tmp_path / "config"), [measure])
+    said = locate_suspects(BY_ID[mutant].write(tmp_path / "config"), [measure])
 
-    assert first_named(BY_ID[mutant], said) == THE_LINE, said
+    assert classify_first_suspect(BY_ID[mutant], said) == THE_LINE, said

@@ -20,7 +20,7 @@ from tests.mutation.mutants import BY_ID, MUTANTS
 from tests.mutation.public_stacks import PUBLIC_STACKS
 from tests.mutation.run_mutants import with_control
 
-GREEN = Result(CONTROL.id, judging.GREEN, ran=CONTROL.scenarios, asked_of=fingerprint(CONTROL))
+GREEN = Result(CONTROL.id, judging.PASSED_GATE, ran=CONTROL.scenarios, asked_of=fingerprint(CONTROL))
 RED = Result(CONTROL.id, judging.FALSE_ALARM, "G6", line="BROKEN connections_are_spread: …", ran=CONTROL.scenarios)
 K08, H05 = BY_ID["K08"], BY_ID["H05"]
 
@@ -55,7 +55,7 @@ def test_a_mutant_of_another_line_has_that_lines_control() -> None:
     [
         (None, True),
         (RED, True),
-        (Result(CONTROL.id, judging.GREEN, ran=CONTROL.scenarios, asked_of="of-then"), True),
+        (Result(CONTROL.id, judging.PASSED_GATE, ran=CONTROL.scenarios, asked_of="of-then"), True),
         (GREEN, False),
     ],
     ids=["never-run", "was-red", "asked-something-else-then", "was-green"],
@@ -116,7 +116,7 @@ def test_what_is_missing_begins_with_the_control(bench: Any) -> None:
 
 
 def test_public_stacks_are_run_when_they_are_asked_for_and_behind_the_control_of_their_line(bench: Any) -> None:
-    green = {one.id: Result(one.id, judging.GREEN, asked_of=fingerprint(one)) for one in CONTROLS.values()}
+    green = {one.id: Result(one.id, judging.PASSED_GATE, asked_of=fingerprint(one)) for one in CONTROLS.values()}
     names = [stack.id for stack in PUBLIC_STACKS]
 
     assert bench(green, "--public") == (0, [*green, *names])
@@ -133,7 +133,7 @@ def test_a_table_or_a_list_runs_nothing(bench: Any) -> None:
     ("first", "runs"),
     [
         (judging.CAUGHT, 1),
-        (judging.OTHERWISE, 2),
+        (judging.OTHER_FAILURE, 2),
         (judging.NO_VERDICT, 2),
         (judging.MISSED, 1),
     ],
@@ -156,7 +156,7 @@ def test_a_mutant_is_asked_everything_only_when_its_first_red_names_another_reas
 
 
 def test_harmless_changes_share_a_stack_where_their_edits_allow_it(bench: Any, tmp_path: Path) -> None:
-    says = {name: Result(name, judging.GREEN) for name in ("together", "inter-2s")} | {CONTROL.id: GREEN}
+    says = {name: Result(name, judging.PASSED_GATE) for name in ("together", "inter-2s")} | {CONTROL.id: GREEN}
 
     assert bench(says, "--together", "inter-faster", "inter-2s", "leastconn") == (
         0,

@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from tests.mutation import judging, table
-from tests.mutation.judging import Result, of_harmless, of_mutant
+from tests.mutation.judging import Result, judge_harmless, judge_mutant
 from tests.mutation.mutants import MUTANTS
 from tests.mutation.public_stacks import PUBLIC_STACKS
 from tests.support import manifests
@@ -33,7 +33,7 @@ def manifest(*scenarios: tuple[str, str, list[str], str]) -> dict[str, Any]:
     ("scenario", "outcome"),
     [
         (("G1", "failed", [IDLE], "InvariantNotUpheld: BROKEN"), judging.CAUGHT),
-        (("G1", "failed", ["BROKEN something_else: 1 of 2"], "x"), judging.OTHERWISE),
+        (("G1", "failed", ["BROKEN something_else: 1 of 2"], "x"), judging.OTHER_FAILURE),
         (("G1", "harness", [], "BudgetSpent: idle_client_survives"), judging.NO_VERDICT),
         (("G1", "undecided", ["UNDECIDED idle_client_survives: nothing"], "NoVerdict: x"), judging.NO_VERDICT),
         (("G1", "passed", ["HELD idle_client_survives: all well"], ""), judging.MISSED),
@@ -41,7 +41,7 @@ def manifest(*scenarios: tuple[str, str, list[str], str]) -> dict[str, Any]:
     ],
 )
 def test_only_a_failure_with_the_right_line_is_caught(scenario: Any, outcome: str) -> None:
-    result = of_mutant("H05", "idle_client_survives", manifest(scenario), "")
+    result = judge_mutant("H05", "idle_client_survives", manifest(scenario), "")
 
     assert result.outcome == outcome
     assert result.ran == ("G1",)
@@ -50,31 +50,31 @@ def test_only_a_failure_with_the_right_line_is_caught(scenario: Any, outcome: st
 def test_the_line_that_matches_counts_before_the_others() -> None:
     seen = manifest(("G6", "failed", ["BROKEN other: 1"], "x"), ("G1", "failed", [IDLE], "x"))
 
-    result = of_mutant("H05", "idle_client_survives.*budget 90 s", seen, "")
+    result = judge_mutant("H05", "idle_client_survives.*budget 90 s", seen, "")
 
     assert (result.id, result.measure, result.value, result.budget) == ("G1", "idle_client_survives", "9 s", "90 s")
     assert result.blamed == ("config/haproxy.cfg", 17, "timeout client 9s")
 
 
 def test_nothing_that_ran_is_no_verdict() -> None:
-    assert of_mutant("H05", ".", manifest(), "").outcome == judging.NO_VERDICT
+    assert judge_mutant("H05", ".", manifest(), "").outcome == judging.NO_VERDICT
 
 
 @pytest.mark.parametrize("left", [None, manifest()], ids=["nothing", "a manifest without tests"])
 def test_a_configuration_that_is_refused_is_said_so(left: dict[str, Any] | None) -> None:
     said = "ERROR: configuration: got 1 error before anything was started:\n  haproxy.cfg:23: error: no"
 
-    assert of_mutant("H23", ".", left, said).outcome == judging.REFUSED
-    assert of_mutant("H23", ".", left, "Segmentation fault").outcome == judging.NO_VERDICT
+    assert judge_mutant("H23", ".", left, said).outcome == judging.REFUSED
+    assert judge_mutant("H23", ".", left, "Segmentation fault").outcome == judging.NO_VERDICT
 
 
 def test_a_harmless_change_is_green_or_a_false_alarm() -> None:
     good = ("G6", "passed", ["HELD connections_are_spread: well"], "")
 
-    assert of_harmless("leastconn", manifest(good), "").outcome == judging.GREEN
+    assert judge_harmless("leastconn", manifest(good), "").outcome == judging.PASSED_GATE
     for bad in (("G6", "failed", ["BROKEN x: 1"], "x"), ("G6", "harness", [], "ToolFailed: x")):
-        assert of_harmless("leastconn", manifest(good, bad), "").outcome == judging.FALSE_ALARM
-    assert of_harmless("leastconn", None, "").outcome == judging.FALSE_ALARM
+        assert judge_harmless("leastconn", manifest(good, bad), "").outcome == judging.FALSE_ALARM
+    assert judge_harmless("leastconn", None, "").outcome == judging.FALSE_ALARM
 
 
 def test_the_table_has_a_row_for_every_mutant_and_keeps_what_is_around_it(tmp_path: Path) -> None:
@@ -112,7 +112,7 @@ def test_the_table_says_what_red_public_stacks_name_first(tmp_path: Path) -> Non
             line=line.format(15),
             blamed=("lb1/keepalived.conf", 15, "weight 2"),
         ),
-        "two-vips": Result("two-vips", judging.GREEN, preflight=False),
+        "two-vips": Result("two-vips", judging.PASSED_GATE, preflight=False),
     }
 
     table.write(page, results)

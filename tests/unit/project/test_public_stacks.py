@@ -10,12 +10,12 @@ import pytest
 
 from pytest_rmqha.config.rabbitmq.broker_settings import read_settings
 from pytest_rmqha.location import Location
-from tests.mutation.blame import ITS_FILE, THE_LINE, changes, first_named
+from tests.mutation.blame import ITS_FILE, THE_LINE, changes, classify_first_suspect
 from tests.mutation.harmless import CONTROLS, HARMLESS
 from tests.mutation.mutant import REFERENCE, Harmless, Mutant
 from tests.mutation.mutants import MUTANTS
 from tests.mutation.public_stacks import PUBLIC_STACKS
-from tests.support.read_folders import blamed, places, read, said
+from tests.support.read_folders import format_findings, format_suspects, locate_suspects, read
 
 BY_ID = {stack.id: stack for stack in PUBLIC_STACKS}
 HARMS = {stack.id: stack for stack in PUBLIC_STACKS if isinstance(stack, Mutant)}
@@ -47,7 +47,7 @@ def test_the_control_of_its_line_is_asked_whatever_a_public_stack_is_asked(stack
 
 @pytest.mark.parametrize("name", BY_ID)
 def test_nothing_false_is_said_before_a_run(name: str, tmp_path: Path) -> None:
-    found = said(written(name, tmp_path), line=BY_ID[name].line)
+    found = format_findings(written(name, tmp_path), line=BY_ID[name].line)
 
     if name in SAID:
         assert all(re.search(SAID[name].replace("lb1", r"lb\d"), line) for line in found.splitlines()), found
@@ -76,10 +76,10 @@ def test_nothing_false_is_said_before_a_run(name: str, tmp_path: Path) -> None:
 )
 def test_the_first_line_that_is_named_is_to_blame(name: str, measure: str, line: str, tmp_path: Path) -> None:
     folder = written(name, tmp_path)
-    found = blamed(folder, measure)
+    found = format_suspects(folder, measure)
 
     assert found.partition("; see ")[2].removeprefix("config/").startswith(line), found
-    assert first_named(HARMS[name], places(folder, [measure])) == THE_LINE
+    assert classify_first_suspect(HARMS[name], locate_suspects(folder, [measure])) == THE_LINE
 
 
 def test_what_a_stack_has_besides_its_mistake_is_not_to_blame() -> None:
@@ -92,7 +92,7 @@ def test_what_a_stack_has_besides_its_mistake_is_not_to_blame() -> None:
         if "priority 150" in line
     )
 
-    assert first_named(stack, [Location("lb1/keepalived.conf", priority)]) == ITS_FILE
+    assert classify_first_suspect(stack, [Location("lb1/keepalived.conf", priority)]) == ITS_FILE
     assert {*changes(HARMS["other-port-killall"])} == {"lb1/keepalived.conf", "lb2/keepalived.conf"}
 
 
@@ -114,7 +114,7 @@ def test_what_a_stack_has_besides_its_mistake_is_not_to_blame() -> None:
     ],
 )
 def test_nothing_of_a_stack_that_is_right_is_suspect(name: str, measure: str, tmp_path: Path) -> None:
-    assert blamed(written(name, tmp_path), measure) == ""
+    assert format_suspects(written(name, tmp_path), measure) == ""
 
 
 @pytest.mark.parametrize(
@@ -155,14 +155,14 @@ def test_a_certificate_is_made_when_it_is_written(tmp_path: Path) -> None:
 
 
 def test_it_is_the_partners_nopreempt_that_makes_a_weight_useless(tmp_path: Path) -> None:
-    found = blamed(written("master-and-nopreempt", tmp_path), "take-over")
+    found = format_suspects(written("master-and-nopreempt", tmp_path), "take-over")
 
     assert found.startswith("; see lb1/keepalived.conf:15: weight -20 (with nopreempt")
     assert "larger" not in found
 
 
 def test_an_address_that_one_balancer_has_alone_is_named_on_both_sides(tmp_path: Path) -> None:
-    found = blamed(written("vip-of-one", tmp_path), "take-over")
+    found = format_suspects(written("vip-of-one", tmp_path), "take-over")
 
     assert re.findall(r"(lb\d)/keepalived.conf:\d+: virtual_ipaddress \{ 198.18.40.(\d+)", found) == [
         ("lb1", "46"),

@@ -11,7 +11,7 @@ from pathlib import Path
 import pytest
 
 from tests.sabotage.ending import Done, ended
-from tests.support.waits import GIVE_UP, late_once
+from tests.support.waits import WAIT_TIMEOUT, time_out_first_wait
 
 TEARS_DOWN = """
 import signal, sys, time
@@ -38,7 +38,7 @@ def run(program: str, place: Path, within: float, grace: float = 5) -> Done:
 
 def test_one_that_ends_by_itself_is_left_alone(tmp_path: Path) -> None:
     program = "import sys; print('out'); print('err', file=sys.stderr); sys.exit(3)"
-    done = run(program, tmp_path, within=GIVE_UP)
+    done = run(program, tmp_path, within=WAIT_TIMEOUT)
     assert (done.code, done.gave_up, sorted(done.output.split())) == (3, "", ["err", "out"])
 
 
@@ -49,8 +49,8 @@ def runs(place: Path) -> bool:
 def test_one_that_takes_too_long_is_asked_to_end_and_may_tear_down(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    late_once(monkeypatch, lambda: runs(tmp_path))
-    done = run(TEARS_DOWN, tmp_path, within=3, grace=GIVE_UP)
+    time_out_first_wait(monkeypatch, lambda: runs(tmp_path))
+    done = run(TEARS_DOWN, tmp_path, within=3, grace=WAIT_TIMEOUT)
     assert done.gave_up == "did not end within 3 s, and ended after SIGTERM"
     assert (done.code, done.output) == (5, "runs\ntorn down\n")
 
@@ -58,7 +58,7 @@ def test_one_that_takes_too_long_is_asked_to_end_and_may_tear_down(
 def test_one_that_does_not_listen_is_killed_after_the_grace_and_not_before(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    limits = late_once(monkeypatch, lambda: runs(tmp_path))
+    limits = time_out_first_wait(monkeypatch, lambda: runs(tmp_path))
     done = run(DEAF, tmp_path, within=3, grace=0.5)
     assert limits == [3, 0.5, None]
     assert "nor within 0.5 s after SIGTERM, and was killed" in done.gave_up
@@ -67,7 +67,7 @@ def test_one_that_does_not_listen_is_killed_after_the_grace_and_not_before(
 
 def test_children_that_outlive_it_keep_nobody_waiting(tmp_path: Path) -> None:
     program = "import subprocess; print(subprocess.Popen(['sleep', '600']).pid)"
-    child = int(run(program, tmp_path, within=GIVE_UP).output)
+    child = int(run(program, tmp_path, within=WAIT_TIMEOUT).output)
     os.kill(child, signal.SIGKILL)  # it is still there
 
 

@@ -14,7 +14,7 @@ import pytest
 from scripts import soak
 from scripts.soak_record import SoakRun, append, find_last_error, next_number, read_outcomes, summarise
 from tests.support.manifests import manifest, scenario
-from tests.support.waits import GIVE_UP, late_once, until
+from tests.support.waits import WAIT_TIMEOUT, time_out_first_wait, wait_until
 
 
 def run(number: int, exit_status: int = 0, **more: Any) -> SoakRun:
@@ -138,27 +138,27 @@ def is_up(place: Path) -> bool:
 
 def test_a_run_ends_with_its_own_exit_status(tmp_path: Path) -> None:
     output = tmp_path / "output.txt"
-    ended = soak.run_for([sys.executable, "-c", "print('hello'); raise SystemExit(3)"], output, GIVE_UP)
+    ended = soak.run_for([sys.executable, "-c", "print('hello'); raise SystemExit(3)"], output, WAIT_TIMEOUT)
 
     assert ended == (3, False, False)
     assert output.read_text() == "hello\n"
 
 
 def test_the_time_limit_interrupts_and_lets_it_tear_down(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    late_once(monkeypatch, lambda: is_up(tmp_path))
+    time_out_first_wait(monkeypatch, lambda: is_up(tmp_path))
     ended = soak.run_for([sys.executable, "-c", SLEEPS], tmp_path / "output.txt", 1.5)
     assert ended == (2, True, False)
 
 
 def test_an_interrupt_goes_on_to_the_run_once_and_ends_the_soak(tmp_path: Path) -> None:
     def interrupt() -> None:
-        until(lambda: is_up(tmp_path), "the run to be up")
+        wait_until(lambda: is_up(tmp_path), "the run to be up")
         signal.raise_signal(signal.SIGTERM)
 
     timer = Timer(0, interrupt)
     with soak.interrupts():
         timer.start()
-        ended = soak.run_for([sys.executable, "-c", SLEEPS], tmp_path / "output.txt", GIVE_UP)
+        ended = soak.run_for([sys.executable, "-c", SLEEPS], tmp_path / "output.txt", WAIT_TIMEOUT)
 
     timer.join()
     assert ended == (2, True, True)

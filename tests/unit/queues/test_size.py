@@ -10,7 +10,7 @@ from pytest_rmqha.faults.chaos import Chaos
 from pytest_rmqha.steady import SteadyState
 from pytest_rmqha.timeline import Timeline
 from pytest_rmqha.waiting import seconds
-from tests.support.fakes import Hands, World
+from tests.support.fakes import FakeClock, World
 
 
 def restart(hands, boot):
@@ -30,7 +30,7 @@ def restart(hands, boot):
     ("queues", "boot", "limit"), [(100, 59, None), (100, 61, 60), (1000, 61, None), (1000, 151, 150)]
 )
 def test_a_broker_gets_time_to_recover_its_queues(queues, boot, limit):
-    hands = Hands()
+    hands = FakeClock()
     chaos = Chaos(Timeline(), clock=hands.now, sleep=hands.sleep, queue_count=queues)
     outcome = pytest.raises(InvariantNotUpheld, match=f"after {limit} s") if limit else contextlib.nullcontext()
 
@@ -41,7 +41,7 @@ def test_a_broker_gets_time_to_recover_its_queues(queues, boot, limit):
 
 
 def test_a_fault_gets_no_more_time_to_take_effect():
-    hands = Hands()
+    hands = FakeClock()
     chaos = Chaos(Timeline(), clock=hands.now, sleep=hands.sleep, queue_count=1000)
     fault = Fault(title="none", inject=lambda: None, heal=lambda: None, in_effect=lambda: False, is_gone=lambda: True)
 
@@ -53,7 +53,7 @@ def test_a_fault_gets_no_more_time_to_take_effect():
     ("queues", "within", "waited", "polls"), [(100, 60, 60, 201), (1000, 60, 150, 51), (1000, 0, 0, 1)]
 )
 def test_steady_state_is_polled_less_often_and_for_longer(monkeypatch, queues, within, waited, polls):
-    world, hands, pauses = World(), Hands(), []
+    world, hands, pauses = World(), FakeClock(), []
     hands.hold(monkeypatch, "steady")
     hands.then = lambda: pauses.append(hands.at)
     world.has_queue("orders", type="quorum", state="down")

@@ -9,7 +9,7 @@ import pytest
 
 from pytest_rmqha import cli
 from tests.support.manifests import scenario
-from tests.support.run_folders import folder_of, measured, older
+from tests.support.run_folders import measured, old_manifest, write_run
 
 SILENT = (
     "BROKEN silent_client_is_noticed: a client stayed connected 80.4 s, 100% too long; heartbeat 0 s; "
@@ -46,9 +46,11 @@ def said(capsys: pytest.CaptureFixture[str], *words: object) -> str:
 def test_github_shows_a_suspect_line_where_it_stands(
     tmp_path: Path, checkout: Path, capsys: pytest.CaptureFixture[str], config: str
 ) -> None:
-    found = older("one", failed("G2", SILENT), failed("G7", ABSENT), settings={"config": config.format(repo=checkout)})
+    found = old_manifest(
+        "one", failed("G2", SILENT), failed("G7", ABSENT), settings={"config": config.format(repo=checkout)}
+    )
 
-    assert said(capsys, "annotations", folder_of(tmp_path, found)) == (
+    assert said(capsys, "annotations", write_run(tmp_path, found)) == (
         "::error file=ops/rmq/rabbitmq.conf,line=2,title=G2 failed::a client stayed connected 80.4 s, 100%25 too long; "
         "heartbeat 0 s. Look at: heartbeat = 0 (0 never notices, two to three are waited)\n"
         "::error file=ops/rmq/lb1/keepalived.conf,line=1,title=G7 failed::not at all, budget 10 s. "
@@ -64,7 +66,7 @@ def test_a_line_that_several_promises_name_is_shown_once_and_broken_ones_come_fi
         "error": "ToolFailed: no, engine: x",
     }
     red = (lost, failed("V1", SILENT.replace("80.4 s", "never")), failed("G2", SILENT))
-    out = said(capsys, "annotations", folder_of(tmp_path, older("one", *red, settings={"config": "/x/ops/rmq"})))
+    out = said(capsys, "annotations", write_run(tmp_path, old_manifest("one", *red, settings={"config": "/x/ops/rmq"})))
 
     first, second = out.splitlines()
     assert first.startswith(
@@ -76,7 +78,7 @@ def test_a_line_that_several_promises_name_is_shown_once_and_broken_ones_come_fi
 
 def test_gitlab_gets_a_code_quality_report(tmp_path: Path, checkout: Path, capsys: pytest.CaptureFixture[str]) -> None:
     red = (failed("G2", SILENT), failed("N1", error="InvariantNotUpheld: BROKEN x: 3 messages were lost"))
-    folder = folder_of(tmp_path, older("one", *red, settings={"config": "/x/ops/rmq"}))
+    folder = write_run(tmp_path, old_manifest("one", *red, settings={"config": "/x/ops/rmq"}))
 
     issues = json.loads(said(capsys, "annotations", folder, "--format=gitlab"))
 
@@ -87,7 +89,7 @@ def test_gitlab_gets_a_code_quality_report(tmp_path: Path, checkout: Path, capsy
 
 
 def test_a_green_run_has_nothing_to_show(tmp_path: Path, checkout: Path, capsys: pytest.CaptureFixture[str]) -> None:
-    folder = folder_of(tmp_path, older("one"))
+    folder = write_run(tmp_path, old_manifest("one"))
     assert said(capsys, "annotations", folder) == ""
     assert json.loads(said(capsys, "annotations", folder, "--format=gitlab")) == []
 
@@ -97,9 +99,11 @@ def test_the_summary_says_the_result_the_red_rows_and_the_change(
 ) -> None:
     lines = ["-default_pass = 0ldS3cret", "+heartbeat = 0", "+# ```"]
     change = {"name": "rabbitmq.conf", "members": ["rmq1", "rmq2"], "what": "changed", "lines": lines, "note": ""}
-    found = older("one", failed("G2", SILENT.replace("a client", "a <b>|client")), measured(), config_changes=[change])
+    found = old_manifest(
+        "one", failed("G2", SILENT.replace("a client", "a <b>|client")), measured(), config_changes=[change]
+    )
 
-    out = said(capsys, "summary", folder_of(tmp_path, found))
+    out = said(capsys, "summary", write_run(tmp_path, found))
 
     assert out.startswith("## ✕ RabbitMQ: NOT SAFE\n\nNOT SAFE: ")
     row = next(line for line in out.splitlines() if line.startswith("| **G2**"))
@@ -110,7 +114,7 @@ def test_the_summary_says_the_result_the_red_rows_and_the_change(
 
 
 def test_the_summary_of_a_green_run_is_short(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
-    out = said(capsys, "summary", folder_of(tmp_path, older("one")), "--lang=zh")
+    out = said(capsys, "summary", write_run(tmp_path, old_manifest("one")), "--lang=zh")
     assert out.startswith("## ✓ RabbitMQ: 安全（SAFE）\n\nSAFE: every promise passed.")
     assert "|" not in out
 
@@ -118,7 +122,7 @@ def test_the_summary_of_a_green_run_is_short(tmp_path: Path, capsys: pytest.Capt
 def test_the_summary_of_a_run_with_altered_evidence_is_not_safe(
     tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    folder = folder_of(tmp_path, older("one"))
+    folder = write_run(tmp_path, old_manifest("one"))
     (folder / "timeline.jsonl").unlink()
 
     out = said(capsys, "summary", folder)
@@ -128,4 +132,6 @@ def test_the_summary_of_a_run_with_altered_evidence_is_not_safe(
 
 
 def test_an_unknown_language_of_a_run_falls_back_to_english(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
-    assert "Repeat the run" in said(capsys, "summary", folder_of(tmp_path, older("one", settings={"lang": "fr"})))
+    assert "Repeat the run" in said(
+        capsys, "summary", write_run(tmp_path, old_manifest("one", settings={"lang": "fr"}))
+    )

@@ -24,7 +24,7 @@ from pytest_rmqha.results.model import Check, ScenarioRecord
 from pytest_rmqha.runs.manifest import DOCUMENT, parse_manifest
 from pytest_rmqha.session.output.allure_view import render_scenario
 from tests.support.manifests import left_out, scenario
-from tests.support.run_folders import ANY_STACK, LEDGER, PLAY, folder_of, measured, older
+from tests.support.run_folders import ANY_STACK, EXPERIMENT, LEDGER, measured, old_manifest, write_run
 
 NASTY = "<script>alert(\"q\")</script> & 'x' {ids} \x1b[31m"
 FETCHES = {
@@ -71,7 +71,7 @@ class Read(HTMLParser):
 
 
 def made(place: Path, found: dict[str, Any], **more: Any) -> Read:
-    folder = folder_of(place, found)
+    folder = write_run(place, found)
     page.write(parse_manifest(found, folder), folder, **more)
     return Read((folder / DOCUMENT).read_text(encoding="utf-8"))
 
@@ -79,7 +79,7 @@ def made(place: Path, found: dict[str, Any], **more: Any) -> Read:
 def test_the_document_says_what_holds_for_what(tmp_path: Path) -> None:
     own = {"value": "/srv/stack", "source": "option"}
     commit = {"commit": "abc123", "changed": True}
-    found = older(config_commit=commit)
+    found = old_manifest(config_commit=commit)
     found["settings"]["config"] = own
     text = made(tmp_path, found).text
 
@@ -98,7 +98,7 @@ def test_the_document_says_what_holds_for_what(tmp_path: Path) -> None:
 
 
 def test_a_promise_stands_beside_its_measure_and_limit(tmp_path: Path) -> None:
-    text = made(tmp_path, older()).text
+    text = made(tmp_path, old_manifest()).text
     row = text[text.index("N1 a synchronised replica takes over from a killed queue leader") :]
     assert row.startswith(
         "N1 a synchronised replica takes over from a killed queue leader passed longest publishing stall 6.3 s, limit 15 s "
@@ -107,7 +107,7 @@ def test_a_promise_stands_beside_its_measure_and_limit(tmp_path: Path) -> None:
 
 
 def test_the_picture_has_each_outage_in_its_phases(tmp_path: Path) -> None:
-    found = made(tmp_path, older())
+    found = made(tmp_path, old_manifest())
     assert "rmq3 killed N1 new leader 5.54 s first confirm 0.78 s 6.3 s longest phase: new leader, 5.5 s" in found.text
     assert "lb1 killed" not in found.text, "after that fault no client stalled"
 
@@ -117,7 +117,7 @@ def test_a_red_promise_has_its_story(tmp_path: Path) -> None:
         "BROKEN the_vip_is_taken_over: lb1 took the VIP not at all, budget 10 s; see lb1/keepalived.conf:25: advert_int 10 "
         "(three of them pass, then), config/check.sh: nothing says track (no check) (measured 11, budget 10)"
     )
-    text = made(tmp_path, older("old", measured(outcome="failed", verdicts=[said]))).text
+    text = made(tmp_path, old_manifest("old", measured(outcome="failed", verdicts=[said]))).text
 
     story = text[text.index("Failures") : text.index("Outages")]
     assert "failed N1 a synchronised" in story
@@ -128,12 +128,12 @@ def test_a_red_promise_has_its_story(tmp_path: Path) -> None:
         "Where to look lb1/keepalived.conf:25 : advert_int 10 Why: three of them pass, then config/check.sh : nothing"
         in story
     )
-    assert f"scenarios/{PLAY}.svg" in story and "evidence/" not in story
+    assert f"scenarios/{EXPERIMENT}.svg" in story and "evidence/" not in story
 
 
 def test_demonstrations_stand_apart(tmp_path: Path) -> None:
     shown = {**measured(("S1",), outcome="failed"), "kind": "demonstration"}
-    text = made(tmp_path, older("old", measured(), shown)).text
+    text = made(tmp_path, old_manifest("old", measured(), shown)).text
     assert "Failures" not in text
     assert (
         text.index("Demonstrations never count against the stack.")
@@ -144,7 +144,9 @@ def test_demonstrations_stand_apart(tmp_path: Path) -> None:
 
 def test_what_was_not_tested_says_why(tmp_path: Path) -> None:
     more = [left_out("a", "3node has 3 brokers, it takes exactly 1", ("B13",)), left_out("b", "belongs to shard 2/3")]
-    text = made(tmp_path, older(left_out=[*older()["left_out"], *more], not_reached=["x.py::test_it_holds"])).text
+    text = made(
+        tmp_path, old_manifest(left_out=[*old_manifest()["left_out"], *more], not_reached=["x.py::test_it_holds"])
+    ).text
     assert (
         "Not reached before the run ended x.py::test_it_holds Requires the profile “nightly” N3 killing a mirror or follower does not move the queue leader"
         in text
@@ -154,31 +156,34 @@ def test_what_was_not_tested_says_why(tmp_path: Path) -> None:
 
 
 def test_the_checksum_is_that_of_the_sums_and_the_document_is_in_none(tmp_path: Path) -> None:
-    text = made(tmp_path, older()).text
+    text = made(tmp_path, old_manifest()).text
     sums = (tmp_path / "old" / "SHA256SUMS").read_bytes()
     assert hashlib.sha256(sums).hexdigest() in text
     assert DOCUMENT.encode() not in sums
 
 
-@pytest.mark.parametrize("harm", ["timeline.jsonl", f"scenarios/{PLAY}.txt"])
+@pytest.mark.parametrize("harm", ["timeline.jsonl", f"scenarios/{EXPERIMENT}.txt"])
 def test_evidence_that_was_changed_is_no_pass(tmp_path: Path, harm: str) -> None:
-    folder = folder_of(tmp_path, older())
+    folder = write_run(tmp_path, old_manifest())
     (folder / harm).write_text("better numbers")
-    doc = page.write(parse_manifest(older(), folder), folder)
+    doc = page.write(parse_manifest(old_manifest(), folder), folder)
     assert doc.overall.state == "incomplete"
     assert f"Files were changed or removed after the run: {harm}" in Read((folder / DOCUMENT).read_text()).text
 
 
 def test_sums_that_lead_out_of_the_folder_are_not_followed(tmp_path: Path) -> None:
-    folder = folder_of(tmp_path, older())
+    folder = write_run(tmp_path, old_manifest())
     (tmp_path / "outside").write_text("x")
     outside = hashlib.sha256(b"x").hexdigest()
     (folder / "SHA256SUMS").write_text(f"{outside}  ../outside\n{outside}  {tmp_path}/outside\n")
-    assert page.write(parse_manifest(older(), folder), folder).evidence.altered == ("../outside", f"{tmp_path}/outside")
+    assert page.write(parse_manifest(old_manifest(), folder), folder).evidence.altered == (
+        "../outside",
+        f"{tmp_path}/outside",
+    )
 
 
 def test_a_run_that_was_killed_has_a_document(tmp_path: Path) -> None:
-    found = older(unfinished=True, exit_status=None, not_reached=["x.py::test_more"])
+    found = old_manifest(unfinished=True, exit_status=None, not_reached=["x.py::test_more"])
     for key in ("stack", "images", "image_tags", "config_sha256"):
         found.pop(key)
     folder = tmp_path / "old"
@@ -192,7 +197,7 @@ def test_a_run_that_was_killed_has_a_document(tmp_path: Path) -> None:
 def test_accepted_deviations_have_their_place(tmp_path: Path) -> None:
     red = measured(outcome="failed")
     deviation = AcceptedFailure(red["nodeid"], "moved in March", "A. Rossi", "2025-03-31")
-    text = made(tmp_path, older("old", red), deviations=[deviation]).text
+    text = made(tmp_path, old_manifest("old", red), deviations=[deviation]).text
     assert "SAFE, with conditions" in text
     assert "N1 a synchronised replica takes over from a killed queue leader moved in March A. Rossi 2025-03-31" in text
 
@@ -204,11 +209,11 @@ def test_somebodys_words_stay_words(tmp_path: Path, lang: str) -> None:
     red = measured((NASTY,), outcome="failed", nodeid=f"t.py::test_{NASTY}", verdicts=[check], error=NASTY)
     shown = {**red, "kind": "demonstration", "nodeid": "d"}
     outage = {"fault": NASTY, "at": NASTY, "lasted": 1.0, "seconds": 2.0, "phases": [{"label": NASTY, "seconds": 2.0}]}
-    found = older(
+    found = old_manifest(
         "old",
         red,
         shown,
-        outages={PLAY: [outage]},
+        outages={EXPERIMENT: [outage]},
         left_out=[left_out("n", NASTY, (NASTY,)), left_out("m", f"passed already in {NASTY}")],
         not_reached=[NASTY],
         lacking=[NASTY],
@@ -241,8 +246,10 @@ def test_somebodys_words_stay_words(tmp_path: Path, lang: str) -> None:
 )
 def test_passwords_never_appear(tmp_path: Path, said: str, secret: str) -> None:
     red = measured(outcome="failed", error=said, verdicts=[f"BROKEN x: {said}; see {said}"])
-    found = older("old", red, again=f"{said}\n{said}", left_out=[left_out("n", said)], merged=[said], lacking=[said])
-    folder = folder_of(tmp_path, found)
+    found = old_manifest(
+        "old", red, again=f"{said}\n{said}", left_out=[left_out("n", said)], merged=[said], lacking=[said]
+    )
+    folder = write_run(tmp_path, found)
     page.write(parse_manifest(found, folder), folder)
     markup = (folder / DOCUMENT).read_text()
     assert secret not in markup
@@ -250,16 +257,16 @@ def test_passwords_never_appear(tmp_path: Path, said: str, secret: str) -> None:
 
 
 def test_the_document_needs_nothing_from_elsewhere(tmp_path: Path) -> None:
-    read = made(tmp_path, older("old", measured(outcome="failed")))
+    read = made(tmp_path, old_manifest("old", measured(outcome="failed")))
     addresses = {value for name, value in read.attributes if name in ("src", "href", "srcset", "xlink:href", "data")}
     style = (TEMPLATES / "page.css").read_text()
-    assert addresses == {f"scenarios/{PLAY}.svg"}
+    assert addresses == {f"scenarios/{EXPERIMENT}.svg"}
     assert not FETCHES & set(read.tags) and not [name for name, _ in read.attributes if name.startswith("on")]
     assert not re.search(r"url\(|@import|//", style)
 
 
 def test_the_language_is_that_of_the_run_or_the_one_asked_for(tmp_path: Path) -> None:
-    found = older()
+    found = old_manifest()
     found["settings"]["lang"] = {"value": "zh", "source": "option"}
     assert "通过" in made(tmp_path / "a", found).text
     assert "SAFE Every" in made(tmp_path / "b", found, lang="en").text
@@ -281,12 +288,12 @@ def test_the_line_of_a_checker(line: str, wanted: tuple[object, ...]) -> None:
 
 
 def test_the_small_run_is_like_a_real_one() -> None:
-    assert {name for one in older()["scenarios"] for name in one["ids"]} == {*ANY_STACK, "N1"}
+    assert {name for one in old_manifest()["scenarios"] for name in one["ids"]} == {*ANY_STACK, "N1"}
     assert "by phases" in LEDGER and json.dumps(scenario("a"))
 
 
 def test_undecided_messages_stand_beside_the_lost_ones(tmp_path: Path) -> None:
-    found = older()
+    found = old_manifest()
     unread = {"undecided": 12, "why_undecided": "big could not be read to the end"}
     found["scenarios"][0]["measured"].update(unread)
 
@@ -297,8 +304,8 @@ def test_undecided_messages_stand_beside_the_lost_ones(tmp_path: Path) -> None:
 
 
 def with_records(place: Path, *records: ScenarioRecord) -> str:
-    folder = folder_of(place, older())
-    manifest = parse_manifest(older(), folder)
+    folder = write_run(place, old_manifest())
+    manifest = parse_manifest(old_manifest(), folder)
     page.write(manifest.model_copy(update={"scenarios": list(records)}), folder)
     return Read((folder / DOCUMENT).read_text(encoding="utf-8")).text
 
@@ -349,7 +356,7 @@ def test_without_a_workload_nothing_is_shown_as_measured(tmp_path: Path) -> None
 )
 @pytest.mark.parametrize("more", [{}, {"not_reached": ["t::x"]}])
 def test_the_result_is_the_word_of_the_final_line(tmp_path: Path, record: dict[str, Any], more: dict[str, Any]) -> None:
-    found = older("old", record, **more)
+    found = old_manifest("old", record, **more)
     word = format_final_lines(parse_manifest(found, tmp_path))[-1].partition(":")[0]
 
     assert made(tmp_path, found).text.strip().startswith(f"{word} – ")

@@ -11,7 +11,7 @@ from pytest_rmqha import cli
 from pytest_rmqha.runs.compare.times import RULE, Time
 from pytest_rmqha.runs.manifest import parse_manifest
 from tests.support.manifests import left_out, merge, scenario
-from tests.support.run_folders import LOST, PLAY, STALL, STOOD, folder_of, measured, older
+from tests.support.run_folders import EXPERIMENT, LOST, STACK_FACTS, STALL, measured, old_manifest, write_run
 
 NO_MIRRORS = "line 4.0 has no mirrored queues, lines 3.8 to 3.13 have"
 
@@ -47,7 +47,7 @@ def test_the_manual_has_the_rule_word_for_word() -> None:
 
 
 def test_the_same_again_has_nothing_to_say(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
-    one, two = folder_of(tmp_path, older("one")), folder_of(tmp_path, older("two", settings={"seed": 6}))
+    one, two = write_run(tmp_path, old_manifest("one")), write_run(tmp_path, old_manifest("two", settings={"seed": 6}))
 
     code, said = compare(capsys, one, two)
 
@@ -60,10 +60,10 @@ def test_the_same_again_has_nothing_to_say(tmp_path: Path, capsys: pytest.Captur
 
 def test_a_promise_that_is_broken_now_is_first_and_ends_red(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     mirrors = scenario("t::s2", ids=("S2",))
-    before = folder_of(tmp_path, older("before", measured(), mirrors))
+    before = write_run(tmp_path, old_manifest("before", measured(), mirrors))
     red = measured(outcome="failed", verdicts=[stalled(22.0, "BROKEN"), LOST])
     new = scenario("t::v1", ids=("V1",))
-    now = folder_of(tmp_path, older("now", red, new, left_out=[left_out("t::s2", NO_MIRRORS, ("S2",))]))
+    now = write_run(tmp_path, old_manifest("now", red, new, left_out=[left_out("t::s2", NO_MIRRORS, ("S2",))]))
 
     code, said = compare(capsys, before, now)
 
@@ -81,11 +81,11 @@ def test_a_promise_that_is_broken_now_is_first_and_ends_red(tmp_path: Path, caps
 
 def test_an_outage_says_which_phase_has_grown(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     """The earlier run is of format 1 and has ledgers, the later one notes its outages."""
-    before = folder_of(tmp_path, older("before"))
+    before = write_run(tmp_path, old_manifest("before"))
     phases = [{"label": "new leader", "seconds": 12.0}, {"label": "first confirm", "seconds": 0.7}]
-    outages = {PLAY: [{"fault": "rmq1 killed", "at": "", "lasted": 1.0, "seconds": 12.7, "phases": phases}]}
+    outages = {EXPERIMENT: [{"fault": "rmq1 killed", "at": "", "lasted": 1.0, "seconds": 12.7, "phases": phases}]}
     slow = measured(verdicts=[stalled(12.7), LOST])
-    now = folder_of(tmp_path, older("now", slow, format=2, outages=outages))
+    now = write_run(tmp_path, old_manifest("now", slow, format=2, outages=outages))
 
     _, said = compare(capsys, before, now)
 
@@ -95,11 +95,13 @@ def test_an_outage_says_which_phase_has_grown(tmp_path: Path, capsys: pytest.Cap
 
 def test_versions_images_and_settings(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     other: dict[str, Any] = {
-        "stack": {**STOOD["stack"], "rabbitmq": "4.0.5"},
-        "images": {**STOOD["images"], "lb1": "sha256:cc"},
+        "stack": {**STACK_FACTS["stack"], "rabbitmq": "4.0.5"},
+        "images": {**STACK_FACTS["images"], "lb1": "sha256:cc"},
         "settings": {"version": "4.0", "budget_scale": 2.0},
     }
-    _, said = compare(capsys, folder_of(tmp_path, older("one")), folder_of(tmp_path, older("two", **other)))
+    _, said = compare(
+        capsys, write_run(tmp_path, old_manifest("one")), write_run(tmp_path, old_manifest("two", **other))
+    )
 
     head = said.index("versions, images and settings:")
     assert said[head + 1 : said.index("", head)] == [
@@ -112,7 +114,7 @@ def test_versions_images_and_settings(tmp_path: Path, capsys: pytest.CaptureFixt
 
 def with_conf(place: Path, name: str, digest: str, text: str | None) -> Path:
     sums = {member: {"rabbitmq.conf": digest * 64} for member in ("rmq1", "rmq2")}
-    folder = folder_of(place, older(name, config_sha256=sums))
+    folder = write_run(place, old_manifest(name, config_sha256=sums))
     if text is not None:
         (folder / "configuration" / "rmq1").mkdir(parents=True)
         (folder / "configuration" / "rmq1" / "rabbitmq.conf").write_text(text)
@@ -160,10 +162,10 @@ def test_an_interrupted_run_has_no_answer_to_what_it_did_not_reach(
 ) -> None:
     """Its manifest has the test without its ids: the whole run knows them."""
     shown = {**scenario("t::s1", ids=("S4",)), "kind": "demonstration"}
-    whole = older("whole", measured(), scenario("t::v1", ids=("V1",)), scenario("t::v2", ids=("V2",)), shown)
-    ended = older("ended", measured(), not_reached=["t::v1", "t::v2", "t::s1"], exit_status=2, config_sha256={})
+    whole = old_manifest("whole", measured(), scenario("t::v1", ids=("V1",)), scenario("t::v2", ids=("V2",)), shown)
+    ended = old_manifest("ended", measured(), not_reached=["t::v1", "t::v2", "t::s1"], exit_status=2, config_sha256={})
 
-    code, said = compare(capsys, folder_of(tmp_path, whole), folder_of(tmp_path, ended))
+    code, said = compare(capsys, write_run(tmp_path, whole), write_run(tmp_path, ended))
 
     assert said[said.index("promises and demonstrations:") + 1 : -2] == [
         "  undecided (before: passed): V1 V2",
@@ -176,10 +178,10 @@ def test_an_interrupted_run_has_no_answer_to_what_it_did_not_reach(
 
 
 def test_a_merged_run_is_compared_like_any_other(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
-    parts = [older("a"), older("b", scenario("t::v1", ids=("V1",)))]
-    merged = merge([parse_manifest(part, folder_of(tmp_path, part)).as_dict() for part in parts], "merged")
+    parts = [old_manifest("a"), old_manifest("b", scenario("t::v1", ids=("V1",)))]
+    merged = merge([parse_manifest(part, write_run(tmp_path, part)).as_dict() for part in parts], "merged")
 
-    _, said = compare(capsys, folder_of(tmp_path, older("one")), folder_of(tmp_path, merged))
+    _, said = compare(capsys, write_run(tmp_path, old_manifest("one")), write_run(tmp_path, merged))
 
     head = said.index("promises and demonstrations:")
     assert said[head + 1].startswith("  passed (before: not run): V1 ")
@@ -187,7 +189,7 @@ def test_a_merged_run_is_compared_like_any_other(tmp_path: Path, capsys: pytest.
 
 
 def test_bad_input_is_said_once(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
-    one = folder_of(tmp_path, older("one"))
+    one = write_run(tmp_path, old_manifest("one"))
     for others, told in (
         ([str(one), str(one)], f"rmqha: rmqha report compare: got {one} twice; expected two runs. To do: "),
         ([str(one), str(tmp_path / "none")], "rmqha: rmqha report compare: got none; expected the name of a run"),

@@ -8,7 +8,7 @@ import pytest
 
 from pytest_rmqha.results.exit_code import INTERRUPTED, NO_VERDICT, NOTHING_RAN, SAFE, UNSAFE, WRONG_USE, get_exit_code
 from tests.support.manifests import NOT_CHOSEN, left_out, merge, parse
-from tests.support.run_folders import measured, older
+from tests.support.run_folders import measured, old_manifest
 
 RED = measured(outcome="failed")
 
@@ -16,23 +16,29 @@ RED = measured(outcome="failed")
 @pytest.mark.parametrize(
     ("found", "code"),
     [
-        (older(), SAFE),
-        (older("old", measured(outcome="accepted"), exit_status=0), SAFE),
-        (older("old", RED), UNSAFE),
-        (older("old", RED, measured(("N2",), outcome="harness")), UNSAFE),
-        (older("old", RED, not_reached=["n"], exit_status=2), UNSAFE),
-        (older(not_reached=["n"], exit_status=2), INTERRUPTED),
-        (older("old", measured(outcome="harness")), NO_VERDICT),
-        (older("old", measured(outcome="undecided")), NO_VERDICT),
-        (older(not_reached=["n"], exit_status=3), NO_VERDICT),
-        (older(not_reached=["n"], exit_status=2, uncollected=["a.py"]), NO_VERDICT),
-        (older(left_out=[left_out("n", NOT_CHOSEN)]), NO_VERDICT),
-        (older(left_out=[left_out("n", "belongs to shard 2/3")]), SAFE),
-        (older(left_out=[left_out("n", "passed already in run-1")]), SAFE),
-        (older(left_out=[left_out("n", "belongs to shard 2/3"), left_out("m", NOT_CHOSEN, ("N3",))]), NO_VERDICT),
-        (older("old", measured(outcome="undecided"), left_out=[left_out("n", "belongs to shard 2/3")]), NO_VERDICT),
-        (older(not_reached=["n"], exit_status=4), WRONG_USE),
-        ({**older(), "scenarios": [], "exit_status": 5}, NOTHING_RAN),
+        (old_manifest(), SAFE),
+        (old_manifest("old", measured(outcome="accepted"), exit_status=0), SAFE),
+        (old_manifest("old", RED), UNSAFE),
+        (old_manifest("old", RED, measured(("N2",), outcome="harness")), UNSAFE),
+        (old_manifest("old", RED, not_reached=["n"], exit_status=2), UNSAFE),
+        (old_manifest(not_reached=["n"], exit_status=2), INTERRUPTED),
+        (old_manifest("old", measured(outcome="harness")), NO_VERDICT),
+        (old_manifest("old", measured(outcome="undecided")), NO_VERDICT),
+        (old_manifest(not_reached=["n"], exit_status=3), NO_VERDICT),
+        (old_manifest(not_reached=["n"], exit_status=2, uncollected=["a.py"]), NO_VERDICT),
+        (old_manifest(left_out=[left_out("n", NOT_CHOSEN)]), NO_VERDICT),
+        (old_manifest(left_out=[left_out("n", "belongs to shard 2/3")]), SAFE),
+        (old_manifest(left_out=[left_out("n", "passed already in run-1")]), SAFE),
+        (
+            old_manifest(left_out=[left_out("n", "belongs to shard 2/3"), left_out("m", NOT_CHOSEN, ("N3",))]),
+            NO_VERDICT,
+        ),
+        (
+            old_manifest("old", measured(outcome="undecided"), left_out=[left_out("n", "belongs to shard 2/3")]),
+            NO_VERDICT,
+        ),
+        (old_manifest(not_reached=["n"], exit_status=4), WRONG_USE),
+        ({**old_manifest(), "scenarios": [], "exit_status": 5}, NOTHING_RAN),
     ],
 )
 def test_a_run_ends_with_its_verdict(found: dict[str, Any], code: int) -> None:
@@ -42,5 +48,8 @@ def test_a_run_ends_with_its_verdict(found: dict[str, Any], code: int) -> None:
 @pytest.mark.parametrize(("outcome", "code"), [("passed", SAFE), ("failed", UNSAFE), ("harness", NO_VERDICT)])
 def test_a_merge_ends_with_the_verdict_of_the_whole(outcome: str, code: int) -> None:
     assert (
-        get_exit_code(parse(merge([older("one"), older("two", measured(("N2",), outcome=outcome))], "whole"))) == code
+        get_exit_code(
+            parse(merge([old_manifest("one"), old_manifest("two", measured(("N2",), outcome=outcome))], "whole"))
+        )
+        == code
     )

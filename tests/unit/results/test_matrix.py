@@ -14,7 +14,7 @@ from pytest_rmqha import cli
 from pytest_rmqha.expectations.line import Line
 from scripts import matrix as series
 from tests.support.manifests import left_out, scenario
-from tests.support.run_folders import folder_of, measured, older
+from tests.support.run_folders import measured, old_manifest, write_run
 from tests.unit.report.test_signoff_document import FETCHES, NASTY, Read
 
 NO_MIRRORS = "line 4.3 has no mirrored queues, lines 3.8 to 3.13 have"
@@ -23,11 +23,11 @@ NIGHTLY = "profile gate has it not, nightly has"
 
 def of_line(name: str, version: str, *scenarios: dict[str, Any], **more: Any) -> dict[str, Any]:
     settings = {"version": version, **more.pop("settings", {})}
-    return older(name, *scenarios, settings=settings, **more)
+    return old_manifest(name, *scenarios, settings=settings, **more)
 
 
 def shard(index: int, *scenarios: dict[str, Any]) -> dict[str, Any]:
-    return older(f"part{index}", *scenarios, shard={"index": index, "count": 2, "of": "x"}, left_out=[])
+    return old_manifest(f"part{index}", *scenarios, shard={"index": index, "count": 2, "of": "x"}, left_out=[])
 
 
 def matrix(capsys: pytest.CaptureFixture[str], reports: Path, *names: str) -> tuple[int, list[str]]:
@@ -38,11 +38,11 @@ def matrix(capsys: pytest.CaptureFixture[str], reports: Path, *names: str) -> tu
 @pytest.fixture
 def lines(tmp_path: Path) -> Path:
     """Three lines: one kept all, one has a broken promise and one without a verdict, one was not asked and ended early."""
-    folder_of(tmp_path, of_line("new", "4.3", measured(("V1",)), left_out=[left_out("t::n1", NO_MIRRORS, ("N1",))]))
+    write_run(tmp_path, of_line("new", "4.3", measured(("V1",)), left_out=[left_out("t::n1", NO_MIRRORS, ("N1",))]))
     red = measured(outcome="failed", verdicts=["BROKEN order_is_kept: 3 messages out of order; see a.conf:1: x"])
     open_ = scenario("t::v1", "undecided", ids=("V1",))
-    folder_of(tmp_path, of_line("middle", "4.0", red, open_, settings={"store": "khepri"}))
-    folder_of(tmp_path, of_line("old", "3.10", measured(), scenario("t::v1", ids=("V1",))))
+    write_run(tmp_path, of_line("middle", "4.0", red, open_, settings={"store": "khepri"}))
+    write_run(tmp_path, of_line("old", "3.10", measured(), scenario("t::v1", ids=("V1",))))
     return tmp_path
 
 
@@ -68,7 +68,7 @@ def test_green_lines_end_green(lines: Path, capsys: pytest.CaptureFixture[str]) 
 
 
 def test_an_incomplete_run_is_not_reported_as_passed(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
-    folder_of(tmp_path, older("part", promises=["N1", "V4"]))
+    write_run(tmp_path, old_manifest("part", promises=["N1", "V4"]))
     assert matrix(capsys, tmp_path, "part")[1][-1] == "matrix: nothing failed, but incomplete: 3.10"
 
 
@@ -88,7 +88,7 @@ def test_each_cell_leads_to_the_document_of_its_run(lines: Path, capsys: pytest.
 
 def test_somebodys_words_stay_words(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     red = {**scenario("t::x1", "failed", ids=("X1",)), "error": f"{NASTY} default_pass = Sup3r"}
-    folder = folder_of(tmp_path, older('a:b#"?%<i>', red, own_scenarios={"X1": NASTY}))
+    folder = write_run(tmp_path, old_manifest('a:b#"?%<i>', red, own_scenarios={"X1": NASTY}))
 
     matrix(capsys, tmp_path, str(folder))
 
@@ -101,8 +101,8 @@ def test_somebodys_words_stay_words(tmp_path: Path, capsys: pytest.CaptureFixtur
 
 
 def test_the_shards_of_a_run_are_one_column(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
-    folder_of(tmp_path, shard(1, measured()))
-    folder_of(tmp_path, shard(2, scenario("t::v1", "failed", ids=("V1",))))
+    write_run(tmp_path, shard(1, measured()))
+    write_run(tmp_path, shard(2, scenario("t::v1", "failed", ids=("V1",))))
 
     code, said = matrix(capsys, tmp_path, "part1", "part2")
 
@@ -113,21 +113,21 @@ def test_the_shards_of_a_run_are_one_column(tmp_path: Path, capsys: pytest.Captu
 
 
 def test_a_shard_that_is_missing_is_red(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
-    folder_of(tmp_path, shard(1, measured()))
+    write_run(tmp_path, shard(1, measured()))
     code, said = matrix(capsys, tmp_path, "part1")
     assert (code, said[1].split(), said[-1]) == (1, ["INCOMPLETE"], "matrix: not passed: 3.10")
 
 
 def test_two_runs_of_one_line_are_told_apart(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     for name in ("one", "two"):
-        folder_of(tmp_path, older(name))
+        write_run(tmp_path, old_manifest(name))
     assert matrix(capsys, tmp_path, "one", "two")[1][0].split() == ["3.10", "one", "3.10", "two"]
 
 
 def test_bad_input_is_said_once(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
-    folder_of(tmp_path, older("one"))
-    folder_of(tmp_path, {**shard(1), "seed": 7, "settings": older(settings={"seed": 7})["settings"]})
-    folder_of(tmp_path, shard(2))
+    write_run(tmp_path, old_manifest("one"))
+    write_run(tmp_path, {**shard(1), "seed": 7, "settings": old_manifest(settings={"seed": 7})["settings"]})
+    write_run(tmp_path, shard(2))
     for arguments, told in (
         (["one", "one"], f"rmqha report matrix: got {tmp_path}/one twice; expected each run once. To do: "),
         (["one", "none"], "rmqha report matrix: got none; expected the name of a run"),
@@ -145,9 +145,9 @@ def test_bad_input_is_said_once(tmp_path: Path, capsys: pytest.CaptureFixture[st
 LEAVES_A_RUN = """
 import sys
 from pathlib import Path
-from tests.support.run_folders import folder_of, measured, older
+from tests.support.run_folders import write_run, measured, old_manifest
 _, line, outcome, folder = sys.argv
-folder_of(Path(folder), older("run" + line, measured(outcome=outcome), settings={"version": line}))
+write_run(Path(folder), old_manifest("run" + line, measured(outcome=outcome), settings={"version": line}))
 raise SystemExit(outcome != "passed")
 """
 
@@ -194,7 +194,7 @@ def test_an_interrupt_ends_the_series_and_the_page_has_what_there_is(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
     def run_for(_command: list[str], output: Path, _longest: float) -> tuple[int, bool, bool]:
-        folder_of(output.parent, of_line("cut", "3.8", measured(), exit_status=2, not_reached=["t::v1"]))
+        write_run(output.parent, of_line("cut", "3.8", measured(), exit_status=2, not_reached=["t::v1"]))
         output.write_text("!!! KeyboardInterrupt !!!")
         return 2, True, True
 

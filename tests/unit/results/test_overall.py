@@ -14,7 +14,7 @@ from pytest_rmqha import catalogue
 from pytest_rmqha.results.overall import OverallResult, overall_result
 from pytest_rmqha.runs.settings import PROFILES
 from tests.support.manifests import NOT_CHOSEN, left_out, merge, parse, scenario
-from tests.support.run_folders import measured, older
+from tests.support.run_folders import measured, old_manifest
 
 SUITES = Path(__file__).resolve().parents[3] / "suites"
 
@@ -24,33 +24,33 @@ def result_of(data: dict[str, Any], accepted: Collection[str] = ()) -> OverallRe
 
 
 def test_a_run_that_was_asked_everything_and_kept_it_has_passed() -> None:
-    found = result_of(older())
+    found = result_of(old_manifest())
     assert (found.state, found.failed, found.open) == ("passed", (), ())
 
 
 @pytest.mark.parametrize("outcome", ["failed", "harness", "undecided"])
 def test_a_demonstration_never_counts_against_the_stack(outcome: str) -> None:
     shown = {**scenario("s", outcome, ids=("S1",)), "kind": "demonstration"}
-    found = result_of(older("old", measured(), shown))
+    found = result_of(old_manifest("old", measured(), shown))
     assert (found.state, found.failed, found.verdict) == ("incomplete", (), "undecided")
     assert [(one.why, one.ids) for one in found.open] == [("blind", ("S1",))], "a loss may go unseen"
 
 
 def test_one_broken_promise_is_a_failure_whatever_else_is_open() -> None:
-    found = result_of(older("old", measured(outcome="failed"), not_reached=["x"]))
+    found = result_of(old_manifest("old", measured(outcome="failed"), not_reached=["x"]))
     assert (found.state, found.failed, found.verdict) == ("failed", ("N1",), "not_safe")
     assert [one.why for one in found.open] == ["not_reached"]
 
 
 def test_an_id_is_kept_when_all_its_tests_have_passed() -> None:
     both = (measured(("P2",)), {**measured(("P2",), outcome="failed"), "nodeid": "another"})
-    found = result_of(older("old", *both))
+    found = result_of(old_manifest("old", *both))
     assert found.failed == ("P2",)
 
 
 def test_what_somebody_has_accepted_makes_conditions() -> None:
     red = measured(outcome="failed")
-    found = result_of(older("old", red), {red["nodeid"]})
+    found = result_of(old_manifest("old", red), {red["nodeid"]})
     assert (found.state, found.failed, found.verdict) == ("conditions", (), "conditions")
 
 
@@ -73,12 +73,12 @@ def test_what_somebody_has_accepted_makes_conditions() -> None:
 def test_a_promise_without_an_answer_leaves_the_run_incomplete(
     more: dict[str, Any], why: str, ids: tuple[str, ...]
 ) -> None:
-    found = result_of(older(**more))
+    found = result_of(old_manifest(**more))
     assert (found.state, [(one.why, one.ids) for one in found.open]) == ("incomplete", [(why, ids)])
 
 
 def test_what_ended_the_run_early_is_said() -> None:
-    found = result_of(older(not_reached=["n"], ended_by="the deadline of 5 minutes has passed", exit_status=2))
+    found = result_of(old_manifest(not_reached=["n"], ended_by="the deadline of 5 minutes has passed", exit_status=2))
     assert [(one.why, one.detail) for one in found.open] == [
         ("not_reached", "1"),
         ("ended", "the deadline of 5 minutes has passed"),
@@ -86,36 +86,36 @@ def test_what_ended_the_run_early_is_said() -> None:
 
 
 def test_an_undecided_promise_leaves_the_run_incomplete() -> None:
-    found = result_of(older("old", measured(outcome="undecided")))
+    found = result_of(old_manifest("old", measured(outcome="undecided")))
     assert (found.state, [(one.why, one.ids) for one in found.open]) == ("incomplete", [("undecided", ("N1",))])
 
 
 def test_a_demonstration_that_was_not_chosen_leaves_nothing_open() -> None:
     unchosen = {**left_out("n", NOT_CHOSEN, ("V6",)), "kind": "demonstration"}
-    assert result_of(older(left_out=[unchosen])).state == "passed"
-    assert result_of(older(left_out=[{**unchosen, "kind": "promise"}])).state == "incomplete"
+    assert result_of(old_manifest(left_out=[unchosen])).state == "passed"
+    assert result_of(old_manifest(left_out=[{**unchosen, "kind": "promise"}])).state == "incomplete"
 
 
 def test_a_red_verdict_of_the_run_that_was_resumed_stays() -> None:
     red = left_out("n", "FAILED already in run-1: a verdict is never retried")
-    found = result_of(older(left_out=[red], exit_status=1))
+    found = result_of(old_manifest(left_out=[red], exit_status=1))
     assert (found.state, found.failed) == ("failed", ("N2",))
 
 
 def test_a_demonstration_that_failed_in_the_run_before_is_still_blind() -> None:
     red = {**left_out("n", "FAILED already in run-1: a verdict is never retried", ("S1",)), "kind": "demonstration"}
-    assert [one.why for one in result_of(older(left_out=[red], exit_status=1)).open] == ["blind"]
+    assert [one.why for one in result_of(old_manifest(left_out=[red], exit_status=1)).open] == ["blind"]
 
 
 def test_a_run_without_a_promise_has_not_passed() -> None:
-    shown = {**older(), "scenarios": [], "promises": []}
+    shown = {**old_manifest(), "scenarios": [], "promises": []}
     assert [one.why for one in result_of(shown).open] == ["nothing"]
 
 
 def test_a_run_and_the_one_that_resumed_it_pass_together() -> None:
-    first = older("one", measured(), not_reached=["n"], exit_status=2)
+    first = old_manifest("one", measured(), not_reached=["n"], exit_status=2)
     rest = [left_out(one["nodeid"], "passed already in one", tuple(one["ids"])) for one in first["scenarios"]]
-    second = {**older("two"), "scenarios": [scenario("n", ids=("N2",))], "left_out": rest}
+    second = {**old_manifest("two"), "scenarios": [scenario("n", ids=("N2",))], "left_out": rest}
 
     assert {result_of(first).state, result_of(second).state} == {"incomplete"}
     assert result_of(merge([first, second], "whole")).state == "passed"

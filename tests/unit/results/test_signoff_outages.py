@@ -16,7 +16,7 @@ from pytest_rmqha.runs.manifest import read_manifest
 from pytest_rmqha.runs.merge import merge
 from pytest_rmqha.timeline import Event
 from pytest_rmqha.workload.history import History, Stream, TrafficGap
-from tests.support.run_folders import LEDGER, PLAY, folder_of, older
+from tests.support.run_folders import EXPERIMENT, LEDGER, old_manifest, write_run
 
 EVENTS = [
     Event(100, "scenario.begin", "kill"),
@@ -49,12 +49,12 @@ def test_an_older_run_has_its_outages_in_its_ledgers(tmp_path: Path) -> None:
     wanted = [FaultOutage("rmq3 killed", 6.32, phases, lasted=5.99), FaultOutage("lb1 killed")]
     struck = ("2025-01-01T00:10:03.620+00:00", "2025-01-01T00:10:20.000+00:00")
     assert parse_ledger(LEDGER) == wanted
-    found = read_manifest(folder_of(tmp_path, older()), asked_by="x").outages
-    assert found == {PLAY: [replace(one, at=at) for one, at in zip(wanted, struck, strict=True)]}
+    found = read_manifest(write_run(tmp_path, old_manifest()), asked_by="x").outages
+    assert found == {EXPERIMENT: [replace(one, at=at) for one, at in zip(wanted, struck, strict=True)]}
     assert wanted[0].longest == Phase("new leader", 5.54)
 
 
 def test_a_merge_has_the_outages_of_all_its_runs(tmp_path: Path) -> None:
-    runs = [read_manifest(folder_of(tmp_path, older(name)), asked_by="x") for name in ("one", "two")]
-    found = merge(runs, "whole").outages[PLAY]
+    runs = [read_manifest(write_run(tmp_path, old_manifest(name)), asked_by="x") for name in ("one", "two")]
+    found = merge(runs, "whole").outages[EXPERIMENT]
     assert [one.seconds for one in found] == pytest.approx([6.32, 0.0, 6.32, 0.0])

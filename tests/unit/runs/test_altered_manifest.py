@@ -7,12 +7,12 @@ import pytest
 from pytest_rmqha import cli
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.runs.resume import read_earlier
-from tests.support.run_folders import folder_of, measured, older
+from tests.support.run_folders import measured, old_manifest, write_run
 
 
 @pytest.fixture
 def edited(tmp_path):
-    folder_of(tmp_path, older("one", measured(outcome="failed")))
+    write_run(tmp_path, old_manifest("one", measured(outcome="failed")))
     file = tmp_path / "one" / "manifest.json"
     file.write_text(file.read_text().replace('"failed"', '"passed"'))
     return file.parent

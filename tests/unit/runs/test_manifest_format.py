@@ -18,7 +18,7 @@ from pytest_rmqha.results.legacy import parse_check
 from pytest_rmqha.results.model import Check, Manifest, Measured, ScenarioRecord
 from pytest_rmqha.runs import manifest as manifests
 from tests.support.manifests import merge, parse, scenario, validate
-from tests.support.run_folders import folder_of, older
+from tests.support.run_folders import old_manifest, write_run
 
 OLD_RUNS = Path(__file__).with_name("old_runs")
 
@@ -39,7 +39,7 @@ def test_the_shipped_schema_is_that_of_the_model(capsys: pytest.CaptureFixture[s
 
 @pytest.mark.parametrize("wrong", [{"format": 1}, {"seed": "5"}, {"scenarios": [scenario("a", "green")]}])
 def test_the_schema_rejects_wrong_values(wrong: dict[str, Any]) -> None:
-    merged = json.loads(json.dumps(merge([older("one"), older("two")], "merged")))
+    merged = json.loads(json.dumps(merge([old_manifest("one"), old_manifest("two")], "merged")))
     validate(merged)
     with pytest.raises(jsonschema.ValidationError):
         validate(merged | wrong)
@@ -71,22 +71,22 @@ def test_old_suspect_lines_in_a_folder_with_a_space_are_kept_apart() -> None:
 def test_the_gaps_of_an_old_merge_are_closed_by_a_later_run() -> None:
     left_out = [{"nodeid": "b[x: y]", "ids": ["N2"], "reason": "belongs to shard 2/2"}]
     lacking = ["no run reached a", "b[x: y]: belongs to shard 2/2, and no run has it"]
-    old = older("old", merged=["one"], left_out=left_out, not_reached=["a"], lacking=lacking, exit_status=1)
+    old = old_manifest("old", merged=["one"], left_out=left_out, not_reached=["a"], lacking=lacking, exit_status=1)
     assert merge([old], "again")["lacking"] == lacking
-    assert merge([old, older("new", scenario("a"), scenario("b[x: y]"))], "again")["lacking"] == []
+    assert merge([old, old_manifest("new", scenario("a"), scenario("b[x: y]"))], "again")["lacking"] == []
 
 
 def test_non_finite_numbers_are_stored_as_valid_json(tmp_path: Path) -> None:
     checks = (Check("x", "failed", "never", math.inf, "s", math.nan),)
     record = ScenarioRecord(("N1",), "a", "promise", "failed", 1.0, Measured(-math.inf), checks=checks)
-    manifests.write(tmp_path, parse(older()).model_copy(update={"scenarios": [record]}).as_dict())
+    manifests.write(tmp_path, parse(old_manifest()).model_copy(update={"scenarios": [record]}).as_dict())
 
     validate(json.loads((tmp_path / "manifest.json").read_text(), parse_constant=pytest.fail))
     assert repr(read(tmp_path).scenarios) == repr([record])
 
 
 def test_a_byte_order_mark_is_ignored(tmp_path: Path) -> None:
-    (tmp_path / "manifest.json").write_text(json.dumps(older()), encoding="utf-8-sig")
+    (tmp_path / "manifest.json").write_text(json.dumps(old_manifest()), encoding="utf-8-sig")
     assert len(read(tmp_path).scenarios) == 12
 
 
@@ -97,16 +97,16 @@ def test_a_byte_order_mark_is_ignored(tmp_path: Path) -> None:
         (b'{"run": "\xff', "is not valid JSON"),
         (b"[]", "is not a pytest-rmqha manifest"),
         (b'{"format": 4}', "has format 4.*upgrade pytest-rmqha"),
-        (json.dumps(older(format="x")).encode(), "is invalid at format"),
-        (json.dumps(older("old", scenario("a", "green"))).encode(), r"is invalid at scenarios\.11\.outcome"),
-        (json.dumps(older(format=3, left_out=[1])).encode(), r"is invalid at left_out\.0"),
-        (json.dumps(older("old", scenario("a", ids=()))).encode(), r"is invalid at scenarios\.11\.ids"),
-        (json.dumps(older("old", scenario("a", "failed") | {"kind": "x"})).encode(), r"at scenarios\.11\.kind"),
+        (json.dumps(old_manifest(format="x")).encode(), "is invalid at format"),
+        (json.dumps(old_manifest("old", scenario("a", "green"))).encode(), r"is invalid at scenarios\.11\.outcome"),
+        (json.dumps(old_manifest(format=3, left_out=[1])).encode(), r"is invalid at left_out\.0"),
+        (json.dumps(old_manifest("old", scenario("a", ids=()))).encode(), r"is invalid at scenarios\.11\.ids"),
+        (json.dumps(old_manifest("old", scenario("a", "failed") | {"kind": "x"})).encode(), r"at scenarios\.11\.kind"),
     ],
     ids=range(9),
 )
 def test_an_unusable_manifest_is_refused_with_the_reason(tmp_path: Path, content: bytes, message: str) -> None:
-    folder = folder_of(tmp_path, older())
+    folder = write_run(tmp_path, old_manifest())
     (folder / "manifest.json").write_bytes(content)
     with pytest.raises(UserInputError, match=message):
         read(folder)

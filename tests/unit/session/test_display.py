@@ -12,7 +12,7 @@ from typing import Any
 import pytest
 
 from pytest_rmqha.session.output.live import WIPE, Display, is_terminal
-from tests.support.waits import until
+from tests.support.waits import wait_until
 
 
 class Screen:
@@ -32,7 +32,7 @@ class Screen:
         return self.text
 
     def until(self, true: Callable[[str], object]) -> str:
-        until(lambda: true(self.seen()), "the right text on the screen")
+        wait_until(lambda: true(self.seen()), "the right text on the screen")
         return self.text
 
 

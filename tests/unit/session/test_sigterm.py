@@ -12,7 +12,7 @@ import pytest
 
 from pytest_rmqha.session.clean_stop import CleanStop
 from pytest_rmqha.waiting import await_match, seconds
-from tests.support.waits import GIVE_UP
+from tests.support.waits import WAIT_TIMEOUT
 
 NUMBERS = (signal.SIGTERM, signal.SIGINT)
 
@@ -55,7 +55,7 @@ def test_while_a_stack_stands_it_waits_for_the_next_poll(stop: CleanStop, number
         return False
 
     with pytest.raises(KeyboardInterrupt, match=number.name):
-        await_match(ask, bool, what="it", within=seconds(GIVE_UP), every=0.01)
+        await_match(ask, bool, what="it", within=seconds(WAIT_TIMEOUT), every=0.01)
     assert done == ["what was begun is done"]
 
 
@@ -65,8 +65,8 @@ def test_without_a_poll_it_interrupts_when_the_grace_is_over(impatient: CleanSto
 
     with pytest.raises(KeyboardInterrupt, match="SIGTERM"):
         sent(signal.SIGTERM)
-        time.sleep(GIVE_UP)
-    assert 0.15 < time.monotonic() - began < GIVE_UP
+        time.sleep(WAIT_TIMEOUT)
+    assert 0.15 < time.monotonic() - began < WAIT_TIMEOUT
 
 
 def test_it_interrupts_once_and_the_teardown_may_poll(impatient: CleanStop) -> None:
@@ -115,7 +115,7 @@ def test_a_deadline_interrupts_at_the_next_poll_and_says_which(stop: CleanStop) 
     stop.defers = True
     stop.end_after(0.1 / 60)
     with pytest.raises(KeyboardInterrupt, match=r"the deadline of .* minutes \(--rmq-deadline\) has passed"):
-        await_match(lambda: False, bool, what="it", within=seconds(GIVE_UP), every=0.01)
+        await_match(lambda: False, bool, what="it", within=seconds(WAIT_TIMEOUT), every=0.01)
     assert "--rmq-deadline" in stop.ended_by
 
 
@@ -123,7 +123,7 @@ def test_a_deadline_that_is_forgotten_strikes_no_more(stop: CleanStop) -> None:
     stop.end_after(10)
     assert stop._deadline
     stop.forget_deadline()
-    stop._deadline.join(GIVE_UP)
+    stop._deadline.join(WAIT_TIMEOUT)
 
     assert not stop._deadline.is_alive()
     assert (stop.seen, stop.ended_by) == (0, "")

@@ -10,7 +10,7 @@ import pytest
 from pytest_rmqha.backends.containers.bring_up import parse_user_ids, require_statistics, select_metadata_store
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.expectations import Line
-from tests.support.fakes import Hands
+from tests.support.fakes import FakeClock
 
 
 def test_brokers_that_report_statistics_are_taken() -> None:
@@ -90,7 +90,7 @@ ENABLED = ("rmq1", "rabbitmqctl", "enable_feature_flag", "--experimental", "khep
 def test_a_cluster_is_moved_to_khepri_where_it_does_not_begin_on_it(
     monkeypatch: pytest.MonkeyPatch, line: Line, state: str, told: list[tuple[str, ...]]
 ) -> None:
-    Hands().hold(monkeypatch, "backends.containers.bring_up")
+    FakeClock().hold(monkeypatch, "backends.containers.bring_up")
     brokers: Any = Brokers(line, state)
 
     select_metadata_store(brokers)
@@ -119,7 +119,7 @@ def test_a_cluster_is_moved_to_khepri_where_it_does_not_begin_on_it(
 def test_a_store_that_files_or_image_have_chosen_is_not_judged_as_the_other(
     monkeypatch: pytest.MonkeyPatch, line: Line, state: str, message: str
 ) -> None:
-    Hands().hold(monkeypatch, "backends.containers.bring_up")
+    FakeClock().hold(monkeypatch, "backends.containers.bring_up")
     brokers: Any = Brokers(line, state)
 
     with pytest.raises(UserInputError, match=message):

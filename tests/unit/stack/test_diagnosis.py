@@ -20,8 +20,8 @@ from pytest_rmqha.masking.known import clean
 from pytest_rmqha.timeline import Timeline
 from pytest_rmqha.waiting import seconds
 from tests.mutation.edits import Added, Mode, OwnCopy, Removed, Replaced, Shared
-from tests.mutation.mutant import base
-from tests.support.fakes import Answer, FakeStack, Hands, World
+from tests.mutation.mutant import write_reference
+from tests.support.fakes import Answer, FakeClock, FakeStack, World
 from tests.support.read_folders import read
 
 KEEPALIVED = "lb2/keepalived.conf"
@@ -47,7 +47,7 @@ def world():
 @pytest.fixture
 def configure(tmp_path):
     def configure(*edits):
-        folder = base("4.3", tmp_path / "config")
+        folder = write_reference("4.3", tmp_path / "config")
         for edit in edits:
             edit.apply(folder)
         return read(folder, line="4.3")[1]
@@ -289,7 +289,7 @@ def test_the_slow_balancer_of_a_failover(released, acquired, slow):
 
 @pytest.mark.parametrize("program", ["haproxy", "keepalived"])
 def test_bring_up_stops_waiting_for_a_program_that_exited(world, monkeypatch, program):
-    hands = Hands(stride=1)
+    hands = FakeClock(stride=1)
     hands.hold(monkeypatch, "steady")
     began, monitor = hands.now(), ExitMonitor(world.nodes, world.balancers, hands.now)
     world.holders.clear()

@@ -16,7 +16,7 @@ from pytest_rmqha.errors import NoVerdict, ToolFailed, UserInputError
 from pytest_rmqha.queues.limit import MAX_QUEUES
 from pytest_rmqha.timeline import Timeline
 from tests.support.definitions import bind, export, inventory, policy, queue
-from tests.support.read_folders import read, said
+from tests.support.read_folders import format_findings, read
 
 
 def configured(folder, *entries, settings=None):
@@ -36,7 +36,7 @@ def test_only_the_users_own_settings_load_definitions_at_boot(tmp_path, settings
     assert [bool(find_boot_definitions(its)) for its in files.brokers.values()] == [at_boot] * 3
     assert (files.export is None) == at_boot
     assert [file.origin for file in files.definitions] == [tmp_path / "definitions.json"]
-    assert ("single replica" in said(tmp_path, line="4.3")) == at_boot
+    assert ("single replica" in format_findings(tmp_path, line="4.3")) == at_boot
 
 
 def test_batches_hold_everything_once_and_shovels_come_after_their_queues():

@@ -19,7 +19,7 @@ from pytest_rmqha.expectations.problems import Measure
 from pytest_rmqha.outside import ServiceState
 from pytest_rmqha.topology import DEFAULT_SERVICES, ServiceEndpoint, Services
 from pytest_rmqha.waiting import await_match
-from tests.support.fakes import Hands
+from tests.support.fakes import FakeClock
 from tests.support.rewritten import file
 
 LOOPBACK = b"# ours\nlisteners.tcp.local = 127.0.0.1:5672\n"
@@ -29,7 +29,7 @@ class Brokers:
     """``open``: the ports on which each one is reached."""
 
     def __init__(self, patch: pytest.MonkeyPatch, **ports: set[int]) -> None:
-        hands = Hands()
+        hands = FakeClock()
         patch.setattr(listening, "await_match", functools.partial(await_match, clock=hands.now, sleep=hands.sleep))
         patch.setattr(listening, "_is_open", lambda host, port: port in ports[host])
         self.nodes = [Named(name) for name in ports]

@@ -21,14 +21,14 @@ from pytest_rmqha.location import Diagnosis, Location
 from pytest_rmqha.session.stack_fixture import blame_configuration
 from pytest_rmqha.steady import SteadyState
 from pytest_rmqha.waiting import seconds
-from tests.mutation.blame import THE_LINE, first_named
-from tests.mutation.edits import Edit, Replaced, written
+from tests.mutation.blame import THE_LINE, classify_first_suspect
+from tests.mutation.edits import Edit, Replaced, write_edited
 from tests.mutation.harmless import HARMLESS
-from tests.mutation.mutant import Harmless, base
+from tests.mutation.mutant import Harmless, write_reference
 from tests.mutation.mutants import BY_ID
 from tests.mutation.public_stacks import PUBLIC_STACKS
-from tests.support.fakes import Hands, World
-from tests.support.read_folders import places
+from tests.support.fakes import FakeClock, World
+from tests.support.read_folders import locate_suspects
 
 SEEN = "waited in vain for the stack in steady state (60.0 s of 60 s); last seen: ['198.18.40.46 has 2 holders']\nmore"
 CONF, CFG, NOTIFY = "rabbitmq.conf", "haproxy.cfg", "notify.sh"
@@ -144,7 +144,7 @@ def seen_in(amiss: Callable[[World], None], patch: pytest.MonkeyPatch) -> StackN
     """What the wait for steady state raises in a world where this is amiss."""
     world = World()
     amiss(world)
-    Hands(stride=30).hold(patch, "steady")
+    FakeClock(stride=30).hold(patch, "steady")
     with pytest.raises(StackNotUp) as raised:
         SteadyState(world.cluster, world.balancers, world.vip, world.links).wait(
             within=seconds(60), error=StackNotUp, what="the stack in steady state"
@@ -186,14 +186,14 @@ def test_a_problem_leads_to_the_line_of_the_mistake(
 ) -> None:
     error = seen_in(amiss, monkeypatch)
 
-    failure = judged(error, [], places(BY_ID[mutant].write(tmp_path / "config"), error.measures))
+    failure = judged(error, [], locate_suspects(BY_ID[mutant].write(tmp_path / "config"), error.measures))
 
     assert line in str(failure).partition("\n")[0]
-    assert first_named(BY_ID[mutant], failure.locations) == THE_LINE
+    assert classify_first_suspect(BY_ID[mutant], failure.locations) == THE_LINE
 
 
 def test_brokers_that_do_not_find_each_other_are_governed_by_their_lists(monkeypatch: pytest.MonkeyPatch) -> None:
-    Hands(stride=30).hold(monkeypatch, "backends.containers.bring_up")
+    FakeClock(stride=30).hold(monkeypatch, "backends.containers.bring_up")
     views = [SimpleNamespace(name=name, service=name, running_peers=lambda name=name: {name}) for name in ("a", "b")]
     stack: Any = SimpleNamespace(nodes=views)
 
@@ -212,7 +212,7 @@ def test_brokers_that_do_not_find_each_other_are_governed_by_their_lists(monkeyp
     ],
 )
 def test_a_broker_that_alone_rejects_the_administrator_is_in_another_cluster(rejecting, message, hosts, monkeypatch):
-    Hands(stride=30).hold(monkeypatch, "backends.containers.bring_up")
+    FakeClock(stride=30).hold(monkeypatch, "backends.containers.bring_up")
     nodes = [Mock(service=name, answers=lambda name=name: name not in rejecting) for name in "abc"]
     for node in nodes:
         node.api.get.side_effect = None if node.answers() else Unauthorised("401")
@@ -224,12 +224,12 @@ def test_a_broker_that_alone_rejects_the_administrator_is_in_another_cluster(rej
 
 @pytest.mark.parametrize("line", LINES)
 def test_the_reference_has_no_suspect_whatever_is_amiss(line: str, tmp_path: Path) -> None:
-    assert places(base(line, tmp_path / "config"), UNHEALTHY, line) == []
+    assert locate_suspects(write_reference(line, tmp_path / "config"), UNHEALTHY, line) == []
 
 
 @pytest.mark.parametrize("change", SOUND, ids=lambda change: change.id)
 def test_no_harmless_stack_has_one(change: Harmless, tmp_path: Path) -> None:
-    assert places(change.write(tmp_path / "config"), UNHEALTHY, change.line) == []
+    assert locate_suspects(change.write(tmp_path / "config"), UNHEALTHY, change.line) == []
 
 
 @pytest.mark.parametrize(
@@ -248,7 +248,12 @@ def test_no_harmless_stack_has_one(change: Harmless, tmp_path: Path) -> None:
     ],
 )
 def test_a_harmless_line_is_not_named(measure: str, edit: Edit, tmp_path: Path) -> None:
-    assert places(written(base("3.10", tmp_path / "sound"), tmp_path / "config", (edit,)), [measure]) == []
+    assert (
+        locate_suspects(
+            write_edited(write_reference("3.10", tmp_path / "sound"), tmp_path / "config", (edit,)), [measure]
+        )
+        == []
+    )
 
 
 @pytest.mark.parametrize(
@@ -290,7 +295,9 @@ def test_a_harmless_line_is_not_named(measure: str, edit: Edit, tmp_path: Path) 
     ],
 )
 def test_a_line_that_does_harm_is_named(measure: str, edit: Edit, line: str, tmp_path: Path) -> None:
-    (place,) = places(written(base("3.10", tmp_path / "sound"), tmp_path / "config", (edit,)), [measure])
+    (place,) = locate_suspects(
+        write_edited(write_reference("3.10", tmp_path / "sound"), tmp_path / "config", (edit,)), [measure]
+    )
 
     assert line in str(place)
 

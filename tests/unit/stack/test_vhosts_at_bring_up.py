@@ -10,7 +10,7 @@ import pytest
 from pytest_rmqha.backends.containers import bring_up
 from pytest_rmqha.errors import StackNotUp
 from pytest_rmqha.timeline import Timeline
-from tests.support.fakes import Hands
+from tests.support.fakes import FakeClock
 
 
 class Api:
@@ -29,7 +29,7 @@ class Api:
 
 @pytest.mark.parametrize("obeys", [True, False])
 def test_a_vhost_that_did_not_start_is_started(monkeypatch: pytest.MonkeyPatch, obeys: bool) -> None:
-    hands, api = Hands(), Api(obeys)
+    hands, api = FakeClock(), Api(obeys)
     hands.hold(monkeypatch, "backends.containers.bring_up")
     stack: Any = SimpleNamespace(nodes=[SimpleNamespace(api=api)], timeline=Timeline())
 

@@ -11,9 +11,9 @@ from pytest_rmqha.backends.common import watchers as watching
 from pytest_rmqha.backends.common.watchers import Watch
 from pytest_rmqha.timeline import Timeline
 from pytest_rmqha.waiting import await_match, seconds
-from tests.support.waits import GIVE_UP
+from tests.support.waits import WAIT_TIMEOUT
 
-SOON = seconds(GIVE_UP)
+SOON = seconds(WAIT_TIMEOUT)
 
 
 class Looks:
@@ -113,7 +113,7 @@ def test_a_look_that_ends_after_all_writes_nothing_beside_the_one_in_its_place(
     fresh = watch.restart()
     looks.state = "not held"
     looks.free.set()
-    watch._thread.join(GIVE_UP)
+    watch._thread.join(WAIT_TIMEOUT)
     until(lambda: "not held" in told(watch), "the fresh look")
     fresh.stop()
 

@@ -18,7 +18,7 @@ from pytest_rmqha.topology import Services
 from tests.mutation.mutant import REFERENCE
 from tests.mutation.mutants import BY_ID
 from tests.mutation.scenarios import SUITES
-from tests.support.fakes import Hands
+from tests.support.fakes import FakeClock
 
 VIP = "192.0.2.100"
 
@@ -83,9 +83,9 @@ def timeline() -> Timeline:
 
 
 @pytest.fixture
-def hands(experiment: Any, monkeypatch: pytest.MonkeyPatch) -> Hands:
+def hands(experiment: Any, monkeypatch: pytest.MonkeyPatch) -> FakeClock:
     """The experiment's clock, at the moment of the return."""
-    found, module = Hands(), experiment("baseline.balancer_failover")
+    found, module = FakeClock(), experiment("baseline.balancer_failover")
     found.at = 110.0
     found.hold(monkeypatch, "waiting")
     monkeypatch.setattr(module, "await_match", importlib.import_module("pytest_rmqha.waiting").await_match)
@@ -95,7 +95,7 @@ def hands(experiment: Any, monkeypatch: pytest.MonkeyPatch) -> Hands:
 
 @pytest.mark.parametrize("name", ["rabbit", ""])
 def test_clients_of_a_vip_that_leads_to_the_management_alone_ask_for_it(
-    experiment: Any, hands: Hands, name: str
+    experiment: Any, hands: FakeClock, name: str
 ) -> None:
     stage = SimpleNamespace(services=Services(amqp_at_vip=None), name_through_the_vip=lambda: name)
 
@@ -106,7 +106,7 @@ Counted = Callable[..., tuple[int, str]]
 
 
 @pytest.fixture
-def counted(experiment: Any, hands: Hands, timeline: Timeline) -> Counted:
+def counted(experiment: Any, hands: FakeClock, timeline: Timeline) -> Counted:
     def count(watched: float = 22.0, taken_after: float | None = 3.5) -> tuple[int, str]:
         turn = SimpleNamespace(failed="lb1", successor="lb2", taken_after=taken_after)
         stage = stage_of(experiment, REFERENCE, timeline)
@@ -117,7 +117,7 @@ def counted(experiment: Any, hands: Hands, timeline: Timeline) -> Counted:
     return count
 
 
-def test_a_return_that_waits_its_turn_interrupts_nobody(counted: Counted, hands: Hands) -> None:
+def test_a_return_that_waits_its_turn_interrupts_nobody(counted: Counted, hands: FakeClock) -> None:
     assert counted() == (0, "")
     assert hands.at == pytest.approx(132.0)
 
@@ -139,7 +139,7 @@ def test_a_return_that_nobody_saw_is_not_counted_as_quiet(counted: Counted, time
     assert unseen.startswith(f"the holder of {VIP} after the restart is unknown: lb1 for 0.5 s")
 
 
-def test_a_return_that_is_due_too_late_is_not_watched(counted: Counted, hands: Hands) -> None:
+def test_a_return_that_is_due_too_late_is_not_watched(counted: Counted, hands: FakeClock) -> None:
     count, unseen = counted(watched=312.0)
 
     assert (count, unseen) == (0, "keepalived may preempt up to 312 s after a restart; the watch ends at 90 s")
@@ -155,7 +155,7 @@ def test_without_a_take_over_there_is_no_return_to_judge(counted: Counted) -> No
     [(("lb1",), 12.0, 122.0), (("rmq1",), 12.0, 111.0), (("rmq1",), 200.0, 111.0), (("rmq1",), 55.0, 115.0)],
 )
 def test_a_balancer_that_came_back_just_now_settles_first(
-    experiment: Any, hands: Hands, targets: tuple[str, ...], within: float, begins: float
+    experiment: Any, hands: FakeClock, targets: tuple[str, ...], within: float, begins: float
 ) -> None:
     events = Timeline()
     events.add("wait.begin", "bring-up: create containers", at=60.0)

@@ -10,16 +10,16 @@ import pytest
 
 from pytest_rmqha.waiting import matches_in_time
 from tests.mutation.scenarios import SUITES
-from tests.support.fakes import Hands, World
+from tests.support.fakes import FakeClock, World
 
 
 @pytest.fixture
-def hands() -> Hands:
-    return Hands()
+def hands() -> FakeClock:
+    return FakeClock()
 
 
 @pytest.fixture
-def experiment(monkeypatch: pytest.MonkeyPatch, hands: Hands) -> Any:
+def experiment(monkeypatch: pytest.MonkeyPatch, hands: FakeClock) -> Any:
     monkeypatch.syspath_prepend(str(SUITES))
     experiment = importlib.import_module("experiments.restart.whole_cluster")
     monkeypatch.setattr(
@@ -35,7 +35,7 @@ def world() -> World:
     return world
 
 
-def test_a_queue_that_tells_no_state_is_waited_for(experiment: Any, hands: Hands, world: World) -> None:
+def test_a_queue_that_tells_no_state_is_waited_for(experiment: Any, hands: FakeClock, world: World) -> None:
     quorum = world.has_queue("quorum", leader="rabbit@host1", members=["rabbit@host1"], mute=True)
     hands.then = lambda: quorum.update(state="running") if hands.at > 110 else None
 
@@ -45,7 +45,7 @@ def test_a_queue_that_tells_no_state_is_waited_for(experiment: Any, hands: Hands
 
 @pytest.mark.parametrize(("reported", "state"), [({}, ""), ({"state": None}, ""), ({"state": "down"}, "down")])
 def test_one_that_does_not_run_after_30_s_is_told(
-    experiment: Any, hands: Hands, world: World, reported: dict[str, Any], state: str
+    experiment: Any, hands: FakeClock, world: World, reported: dict[str, Any], state: str
 ) -> None:
     world.has_queue("quorum", leader="rabbit@host1", members=["rabbit@host1"], mute=True, **reported)
 
@@ -53,7 +53,9 @@ def test_one_that_does_not_run_after_30_s_is_told(
     assert hands.at == pytest.approx(130, abs=0.3)
 
 
-def test_a_queue_that_answers_runs_though_the_statistics_are_late(experiment: Any, hands: Hands, world: World) -> None:
+def test_a_queue_that_answers_runs_though_the_statistics_are_late(
+    experiment: Any, hands: FakeClock, world: World
+) -> None:
     world.has_queue("late", node="rabbit@host1")
 
     assert experiment.await_queue_states(world.cluster) == {"classic": "running", "late": "running"}

@@ -15,7 +15,7 @@ from typing import Any
 import pytest
 
 from tests.mutation.scenarios import SUITES
-from tests.support.waits import GIVE_UP
+from tests.support.waits import WAIT_TIMEOUT
 
 
 class OnlyStats(BaseHTTPRequestHandler):
@@ -61,7 +61,11 @@ def test_a_path_without_an_answer_hides_no_open_page(
     ]
 
     output = subprocess.run(
-        [sys.executable, "-c", script, json.dumps(doors)], capture_output=True, text=True, timeout=GIVE_UP, check=True
+        [sys.executable, "-c", script, json.dumps(doors)],
+        capture_output=True,
+        text=True,
+        timeout=WAIT_TIMEOUT,
+        check=True,
     )
 
     answers = {url: (code, is_page) for url, _, code, is_page in map(json.loads, output.stdout.splitlines())}

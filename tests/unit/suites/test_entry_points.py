@@ -21,7 +21,7 @@ from pytest_rmqha.lease import Stage
 from pytest_rmqha.timeline import Event, Timeline
 from pytest_rmqha.topology import ServiceEndpoint, Services
 from tests.mutation.scenarios import SUITES
-from tests.support.fakes import Hands, World
+from tests.support.fakes import FakeClock, World
 
 BROKERS = ("198.18.0.1", "198.18.0.2", "198.18.0.3")
 
@@ -29,7 +29,7 @@ BROKERS = ("198.18.0.1", "198.18.0.2", "198.18.0.3")
 @pytest.fixture
 def suite(monkeypatch: pytest.MonkeyPatch) -> Any:
     monkeypatch.syspath_prepend(str(SUITES))
-    hands = Hands()
+    hands = FakeClock()
     waits = functools.partial(waiting.await_match, clock=hands.now, sleep=hands.sleep)
     monkeypatch.setattr("pytest_rmqha.waiting.await_match", waits)
     monkeypatch.setattr("pytest_rmqha.faults.vip.proxy_killed", lambda proxy, _served: proxy, raising=False)

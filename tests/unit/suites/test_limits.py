@@ -19,7 +19,7 @@ from pytest_rmqha.expectations.line import Line
 from pytest_rmqha.location import Diagnosis, Location
 from pytest_rmqha.queues.queue import Queue
 from pytest_rmqha.waiting import seconds
-from tests.mutation.mutant import base
+from tests.mutation.mutant import write_reference
 from tests.mutation.scenarios import SUITES
 from tests.support.read_folders import read
 
@@ -163,7 +163,7 @@ def test_a_missing_cluster_name_depends_on_timing_and_a_wrong_one_does_not(
     ],
 )
 def test_failed_takeover_names_the_check_script_unless_a_rule_explains_it(limits, tmp_path, found, added):
-    files = read(base("4.3", tmp_path / "config"), line="4.3")[1]
+    files = read(write_reference("4.3", tmp_path / "config"), line="4.3")[1]
     stack = SimpleNamespace(config_files=files.members, diagnose=lambda *_: Diagnosis(found))
 
     locations = limits.make_diagnoser(stack)("take-over", host="lb1").locations

@@ -13,7 +13,7 @@ import pytest
 from pytest_rmqha import clock, waiting
 from pytest_rmqha.workload.history import Connect, History
 from tests.mutation.scenarios import SUITES
-from tests.support.fakes import Hands
+from tests.support.fakes import FakeClock
 
 WAY = "192.0.2.100:5672"
 
@@ -127,7 +127,7 @@ def test_a_session_from_before_may_have_lived_through_a_freeze_and_is_held_to_no
 def test_a_line_may_lag_behind_but_not_for_ever(
     experiment: Any, monkeypatch: pytest.MonkeyPatch, late: float, missing: tuple[str, ...]
 ) -> None:
-    hands = Hands()
+    hands = FakeClock()
     waits = functools.partial(waiting.await_match, clock=hands.now, sleep=hands.sleep)
     monkeypatch.setattr(waiting, "await_match", waits)
     balancer = SimpleNamespace(

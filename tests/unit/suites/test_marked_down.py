@@ -15,7 +15,7 @@ from pytest_rmqha import waiting
 from pytest_rmqha.errors import NoVerdict
 from pytest_rmqha.timeline import Event
 from tests.mutation.scenarios import SUITES
-from tests.support.fakes import Hands, World
+from tests.support.fakes import FakeClock, World
 from tests.unit.adapters.test_servers_by_address import PageWithAddresses
 
 AMQP, WEB = "192.0.2.3:5672", "192.0.2.3:15672"
@@ -25,7 +25,7 @@ AMQP, WEB = "192.0.2.3:5672", "192.0.2.3:15672"
 def experiment(monkeypatch: pytest.MonkeyPatch) -> Any:
     """Return an importer of experiment modules whose waits use a fake clock."""
     monkeypatch.syspath_prepend(str(SUITES))
-    hands = Hands()
+    hands = FakeClock()
 
     def imported(name: str) -> Any:
         module = importlib.import_module(name)

@@ -18,16 +18,16 @@ from pytest_rmqha.checkers.verdict import Outcome
 from pytest_rmqha.errors import ToolFailed
 from pytest_rmqha.topology import DEFAULT_SERVICES, ServiceEndpoint
 from tests.mutation.scenarios import SUITES
-from tests.support.fakes import Answer, Hands, World
+from tests.support.fakes import Answer, FakeClock, World
 
 
 @pytest.fixture
-def hands() -> Hands:
-    return Hands()
+def hands() -> FakeClock:
+    return FakeClock()
 
 
 @pytest.fixture
-def suite(monkeypatch: pytest.MonkeyPatch, hands: Hands) -> Callable[[str], Any]:
+def suite(monkeypatch: pytest.MonkeyPatch, hands: FakeClock) -> Callable[[str], Any]:
     """A module of the suites whose waits pass on ``hands``."""
     monkeypatch.syspath_prepend(str(SUITES))
 
@@ -43,7 +43,7 @@ def suite(monkeypatch: pytest.MonkeyPatch, hands: Hands) -> Callable[[str], Any]
     return imported
 
 
-def stage_where(hands: Hands, answers: Callable[[int], str]) -> Any:
+def stage_where(hands: FakeClock, answers: Callable[[int], str]) -> Any:
     """A stage whose logins are numbered from 1; each takes a second."""
     tries = iter(range(1, 10_000))
 
@@ -78,7 +78,7 @@ def the_dead_one_is_marked_down_in_time(number: int) -> str:
     [(served, 1.0), (the_dead_one_is_marked_down_in_time, 6.5), (one_of_three_is_dead, math.inf), (refused, math.inf)],
 )
 def test_one_login_among_failed_ones_is_luck(
-    suite: Any, hands: Hands, monkeypatch: pytest.MonkeyPatch, answers: Any, after: float
+    suite: Any, hands: FakeClock, monkeypatch: pytest.MonkeyPatch, answers: Any, after: float
 ) -> None:
     logins = suite("experiments.probes.logins")
     monkeypatch.setattr(logins, "is_management_page", lambda *_: True)
@@ -91,7 +91,7 @@ def test_one_login_among_failed_ones_is_luck(
     assert login.worked or "no answer" in login.why
 
 
-def test_a_page_that_nobody_serves_is_a_value(suite: Any, hands: Hands, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_page_that_nobody_serves_is_a_value(suite: Any, hands: FakeClock, monkeypatch: pytest.MonkeyPatch) -> None:
     logins = suite("experiments.probes.logins")
 
     def refuse(*_: Any) -> bool:
@@ -184,7 +184,9 @@ def test_sessions_that_are_missing_or_out_of_order_are_two_things(suite: Any) ->
 # pages and the broker that died
 
 
-def test_a_page_that_is_late_is_told_and_not_raised(suite: Any, hands: Hands, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_page_that_is_late_is_told_and_not_raised(
+    suite: Any, hands: FakeClock, monkeypatch: pytest.MonkeyPatch
+) -> None:
     views, world = suite("experiments.balancers.monitoring"), World()
     monkeypatch.setattr(views, "_serves", lambda node: node.service != "rmq2")
     began = hands.at

@@ -12,7 +12,7 @@ import pytest
 
 from pytest_rmqha.waiting import await_match, seconds
 from tests.mutation.scenarios import SUITES
-from tests.support.fakes import Hands, World
+from tests.support.fakes import FakeClock, World
 
 
 class Cut:
@@ -20,7 +20,7 @@ class Cut:
 
     def __init__(self, patch: pytest.MonkeyPatch) -> None:
         patch.syspath_prepend(str(SUITES))
-        self.hands = Hands()
+        self.hands = FakeClock()
         self.refuses: dict[str, tuple[float, float]] = {}
         self.partitions: Any = importlib.import_module("experiments.partitions.cuts")
         self.watch = importlib.import_module("test_3_partitions").WATCH_AFTER_FIRST_PAUSE

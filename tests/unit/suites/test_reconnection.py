@@ -12,12 +12,12 @@ import pytest
 
 from pytest_rmqha import waiting
 from tests.mutation.scenarios import SUITES
-from tests.support.fakes import Hands, World
+from tests.support.fakes import FakeClock, World
 
 
 @pytest.fixture
 def hands():
-    return Hands()
+    return FakeClock()
 
 
 @pytest.fixture
@@ -36,7 +36,7 @@ def suite(monkeypatch, hands):
     return load
 
 
-def test_a_short_lived_name_waits_no_longer_than_its_monitor(suite: Any, hands: Hands) -> None:
+def test_a_short_lived_name_waits_no_longer_than_its_monitor(suite: Any, hands: FakeClock) -> None:
     ways, world = suite("experiments.clients.reconnection"), World()
     stage, began = SimpleNamespace(balancers=world.balancers), hands.at
     world.pages["lb1"].servers = {"amqp/rmq1": "UP", "amqp/rmq2": "DOWN"}
@@ -75,7 +75,7 @@ def test_consumers_are_counted_whatever_they_are(suite: Any, consumers: int, see
 
 @pytest.mark.parametrize(("goes_after", "count", "took"), [(12.0, 1, 16.0), (math.inf, 2, 26.0)])
 def test_a_zombie_is_waited_for_as_long_as_its_heartbeats_may_take(
-    suite: Any, hands: Hands, goes_after: float, count: int, took: float
+    suite: Any, hands: FakeClock, goes_after: float, count: int, took: float
 ) -> None:
     left_behind, world = suite("experiments.clients.reconnection"), World()
     queue, began = world.has_queue("ha.load", consumers=2), hands.at
@@ -91,7 +91,7 @@ def test_a_zombie_is_waited_for_as_long_as_its_heartbeats_may_take(
     assert hands.at - began == pytest.approx(took, abs=0.6)
 
 
-def test_a_count_that_is_right_for_a_moment_is_not_the_end_of_a_zombie(suite: Any, hands: Hands) -> None:
+def test_a_count_that_is_right_for_a_moment_is_not_the_end_of_a_zombie(suite: Any, hands: FakeClock) -> None:
     left_behind, world = suite("experiments.clients.reconnection"), World()
     queue, began = world.has_queue("ha.load", consumers=1), hands.at
     world.has_queue("quorum.load")

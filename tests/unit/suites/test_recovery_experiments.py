@@ -12,7 +12,7 @@ import pytest
 from pytest_rmqha.errors import ToolFailed
 from pytest_rmqha.waiting import await_match, matches_in_time
 from tests.mutation.scenarios import SUITES
-from tests.support.fakes import Hands, World
+from tests.support.fakes import FakeClock, World
 from tests.unit.suites.test_start_alone import CLUSTER, open_to_all
 
 WAITS = "9999 Waiting for Mnesia tables for 5000 ms, 1 retries left"
@@ -22,7 +22,7 @@ FAILED = ("9999 Timeout contacting cluster nodes: [rabbit@host2].", '9999 "rabbi
 @pytest.fixture
 def experiment(monkeypatch: pytest.MonkeyPatch) -> Callable[[str], Any]:
     """Return an importer of experiment modules whose waits use a fake clock."""
-    hands = Hands()
+    hands = FakeClock()
     monkeypatch.syspath_prepend(str(SUITES))
 
     def load(name: str) -> Any:

@@ -12,7 +12,7 @@ import pytest
 from pytest_rmqha.errors import ToolFailed
 from pytest_rmqha.waiting import matches_in_time
 from tests.mutation.scenarios import SUITES
-from tests.support.fakes import Hands, World
+from tests.support.fakes import FakeClock, World
 
 CLUSTER = frozenset({4369, 25672})
 
@@ -23,7 +23,7 @@ class Watched:
     def __init__(self, patch: pytest.MonkeyPatch) -> None:
         patch.syspath_prepend(str(SUITES))
         self.play = importlib.import_module("experiments.restart.start_alone")
-        self.hands = Hands()
+        self.hands = FakeClock()
         self.ports: list[tuple[float, frozenset[int] | None]] = [(0, CLUSTER)]
         self.waits = float("inf")
         patch.setattr(

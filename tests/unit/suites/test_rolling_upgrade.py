@@ -21,7 +21,7 @@ from pytest_rmqha.steady import SteadyState
 from pytest_rmqha.waiting import seconds
 from pytest_rmqha.workload.history import History, Stream
 from tests.mutation.scenarios import SUITES
-from tests.support.fakes import Answer, Hands, World
+from tests.support.fakes import Answer, FakeClock, World
 
 
 @pytest.fixture
@@ -124,7 +124,7 @@ def test_a_broker_on_whom_a_majority_hangs_is_not_stopped(module: Any) -> None:
 
 
 def test_nobody_goes_on_while_a_queue_is_behind(module: Any, monkeypatch: pytest.MonkeyPatch) -> None:
-    world, hands, experiment = World(), Hands(stride=25), module("experiments.maintenance.rolling_upgrade")
+    world, hands, experiment = World(), FakeClock(stride=25), module("experiments.maintenance.rolling_upgrade")
     names = world.names
     queue = world.has_queue("q", type="quorum", leader=names[0], members=names, online=names[:2], state="running")
     hands.hold(monkeypatch, "steady")

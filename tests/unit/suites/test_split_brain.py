@@ -17,7 +17,7 @@ from pytest_rmqha.errors import InvariantNotUpheld
 from pytest_rmqha.timeline import Event
 from pytest_rmqha.topology import HostSpec
 from tests.mutation.scenarios import SUITES
-from tests.support.fakes import Answer, Hands, World
+from tests.support.fakes import Answer, FakeClock, World
 
 LINK = "02:00:00:00:00:01"
 HEALED = 130.0
@@ -27,7 +27,7 @@ HEALED = 130.0
 def experiments(monkeypatch: pytest.MonkeyPatch) -> Any:
     monkeypatch.syspath_prepend(str(SUITES))
     module = importlib.import_module("experiments.balancers.failover")
-    hands = Hands()
+    hands = FakeClock()
     waits = functools.partial(waiting.await_match, clock=hands.now, sleep=hands.sleep)
     monkeypatch.setattr(waiting, "await_match", waits)
     monkeypatch.setattr(vips, "await_match", waits)

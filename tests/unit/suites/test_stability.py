@@ -8,14 +8,14 @@ import pytest
 from pytest_rmqha.errors import BudgetSpent
 from pytest_rmqha.waiting import seconds
 from tests.mutation.scenarios import SUITES
-from tests.support.fakes import Hands
+from tests.support.fakes import FakeClock
 
 
 @pytest.fixture
 def wait(monkeypatch):
     """Provide a wait for 3 s of stability, which passes the elapsed time to ``ask`` and returns it with the answer."""
     monkeypatch.syspath_prepend(str(SUITES))
-    module, hands = importlib.import_module("experiments.waits"), Hands()
+    module, hands = importlib.import_module("experiments.waits"), FakeClock()
     monkeypatch.setattr(module, "clock", SimpleNamespace(now=hands.now))
     began, options = (
         hands.at,

@@ -11,7 +11,7 @@ import pytest
 from pytest_rmqha.errors import ToolFailed
 from pytest_rmqha.waiting import await_match, matches_in_time, seconds
 from tests.mutation.scenarios import SUITES
-from tests.support.fakes import Answer, Hands, World
+from tests.support.fakes import Answer, FakeClock, World
 
 HEAD = "  sl  local_address rem_address   st tx_queue rx_queue tr tm->when retrnsmt   uid  timeout inode\n"
 CLUSTER = {4369, 25672}
@@ -33,15 +33,15 @@ def experiment(monkeypatch: pytest.MonkeyPatch) -> Any:
 
 
 @pytest.fixture
-def hands(experiment: Any, monkeypatch: pytest.MonkeyPatch) -> Hands:
-    hands = Hands()
+def hands(experiment: Any, monkeypatch: pytest.MonkeyPatch) -> FakeClock:
+    hands = FakeClock()
     for wait in (await_match, matches_in_time):
         monkeypatch.setattr(experiment, wait.__name__, functools.partial(wait, clock=hands.now, sleep=hands.sleep))
     monkeypatch.setattr(experiment.clock, "now", hands.now)
     return hands
 
 
-def says(world: World, hands: Hands, *steps: tuple[float, set[int]]) -> None:
+def says(world: World, hands: FakeClock, *steps: tuple[float, set[int]]) -> None:
     """From each moment (seconds since the start) on, the broker listens on those ports. Its API is not up while it boots."""
 
     def answer(_service: str, _command: tuple[str, ...]) -> Answer:
@@ -79,7 +79,7 @@ def test_an_answer_that_was_lost_on_the_way_is_none(experiment: Any) -> None:
         experiment.listening_ports(world.nodes[0])
 
 
-def test_a_broker_that_says_so_for_5_s_waits(experiment: Any, hands: Hands) -> None:
+def test_a_broker_that_says_so_for_5_s_waits(experiment: Any, hands: FakeClock) -> None:
     world = World()
     says(world, hands, (3, CLUSTER))
     hands.then = lambda: (
@@ -93,7 +93,7 @@ def test_a_broker_that_says_so_for_5_s_waits(experiment: Any, hands: Hands) -> N
     assert "it reported waiting" in str(seen)
 
 
-def test_a_broker_that_says_so_as_every_boot_does_and_goes_on_does_not_wait(experiment: Any, hands: Hands) -> None:
+def test_a_broker_that_says_so_as_every_boot_does_and_goes_on_does_not_wait(experiment: Any, hands: FakeClock) -> None:
     world = World()
     says(world, hands, (3, CLUSTER), (41.5, {*CLUSTER, 15672}))
     hands.then = lambda: (
@@ -105,7 +105,7 @@ def test_a_broker_that_says_so_as_every_boot_does_and_goes_on_does_not_wait(expe
     assert (seen.waited, seen.served) == (False, {15672})
 
 
-def test_a_silent_log_is_made_up_for_by_a_long_look_at_the_ports(experiment: Any, hands: Hands) -> None:
+def test_a_silent_log_is_made_up_for_by_a_long_look_at_the_ports(experiment: Any, hands: FakeClock) -> None:
     world = World()
     says(world, hands, (3, CLUSTER))
 
@@ -117,7 +117,7 @@ def test_a_silent_log_is_made_up_for_by_a_long_look_at_the_ports(experiment: Any
     assert experiment.extend_by_watch_time(seconds(120), seen).seconds == pytest.approx(148, abs=1)
 
 
-def test_a_broker_that_goes_on_alone_is_seen_serving(experiment: Any, hands: Hands) -> None:
+def test_a_broker_that_goes_on_alone_is_seen_serving(experiment: Any, hands: FakeClock) -> None:
     world = World()
     says(world, hands, (3, CLUSTER), (52, {*CLUSTER, 5672}))
 
@@ -129,7 +129,7 @@ def test_a_broker_that_goes_on_alone_is_seen_serving(experiment: Any, hands: Han
     assert "it accepted clients on 5672" in str(seen)
 
 
-def test_the_port_of_the_look_for_its_own_name_early_in_a_boot_serves_nobody(experiment: Any, hands: Hands) -> None:
+def test_the_port_of_the_look_for_its_own_name_early_in_a_boot_serves_nobody(experiment: Any, hands: FakeClock) -> None:
     world = World()
     says(world, hands, (1, {4369, 36539}), (3, CLUSTER))
 
@@ -144,7 +144,7 @@ def test_a_service_counts_whatever_else_listens(experiment: Any) -> None:
     assert experiment.client_ports(frozenset({*CLUSTER, 5672, 36539})) == {5672, 36539}
 
 
-def test_a_broker_that_says_that_it_waits_and_serves_does_not_wait(experiment: Any, hands: Hands) -> None:
+def test_a_broker_that_says_that_it_waits_and_serves_does_not_wait(experiment: Any, hands: FakeClock) -> None:
     world = World()
     says(world, hands, (0, {*CLUSTER, 15672}))
     world.containers.lines["rmq1"] = ["9999 Waiting for Mnesia tables for 30000 ms"]
@@ -152,7 +152,7 @@ def test_a_broker_that_says_that_it_waits_and_serves_does_not_wait(experiment: A
     assert not experiment.watch_waiting(world.nodes[0], 100.0).waited
 
 
-def test_a_broker_that_ends_and_boots_again_and_again_does_not_wait(experiment: Any, hands: Hands) -> None:
+def test_a_broker_that_ends_and_boots_again_and_again_does_not_wait(experiment: Any, hands: FakeClock) -> None:
     world = World()
     says(world, hands, *((at, CLUSTER if at % 40 else {4369}) for at in range(0, 200, 20)))
 
@@ -162,7 +162,7 @@ def test_a_broker_that_ends_and_boots_again_and_again_does_not_wait(experiment: 
     assert seen.lasted == pytest.approx(90, abs=1)
 
 
-def test_a_broker_that_does_not_run_does_not_wait(experiment: Any, hands: Hands) -> None:
+def test_a_broker_that_does_not_run_does_not_wait(experiment: Any, hands: FakeClock) -> None:
     world = World()
     world.containers.states["rmq1"] = "exited"
 

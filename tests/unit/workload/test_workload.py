@@ -13,14 +13,14 @@ from pytest_rmqha.errors import InvariantNotUpheld, NoVerdict, ToolFailed
 from pytest_rmqha.timeline import Timeline
 from pytest_rmqha.waiting import seconds
 from pytest_rmqha.workload.workload import Access, NoProgress, Workload
-from tests.support.fakes import FakeClient, Hands
+from tests.support.fakes import FakeClient, FakeClock
 
 ACCESS = Access("192.0.2.100", "u", "secret", "mine")
 
 
 @pytest.fixture
-def hands(monkeypatch: pytest.MonkeyPatch) -> Hands:
-    hands = Hands(stride=1)
+def hands(monkeypatch: pytest.MonkeyPatch) -> FakeClock:
+    hands = FakeClock(stride=1)
     hands.hold(monkeypatch, "workload.workload")
     hands.hold(monkeypatch, "workload.outstanding")
     return hands
@@ -38,7 +38,7 @@ def load(client: FakeClient, *queues: str, **options: Any) -> Workload:
 # from beginning to end
 
 
-def test_a_load_begins_moves_and_ends_in_this_order(client: FakeClient, hands: Hands) -> None:
+def test_a_load_begins_moves_and_ends_in_this_order(client: FakeClient, hands: FakeClock) -> None:
     workload = load(client, "q", "r")
 
     with workload.running():
@@ -55,7 +55,7 @@ def test_a_load_begins_moves_and_ends_in_this_order(client: FakeClient, hands: H
     assert [stream.name for stream in workload.history.streams] == ["p.q", "p.r"]
 
 
-def test_the_target_and_the_pace_are_handed_on(client: FakeClient, hands: Hands) -> None:
+def test_the_target_and_the_pace_are_handed_on(client: FakeClient, hands: FakeClock) -> None:
     with load(client, rate=20, window=7, patience=12.0).running():
         pass
 
@@ -69,7 +69,7 @@ def test_a_password_is_not_shown() -> None:
     assert "secret" not in repr(ACCESS)
 
 
-def test_without_consumers_nothing_is_consumed_awaited_or_drained(client: FakeClient, hands: Hands) -> None:
+def test_without_consumers_nothing_is_consumed_awaited_or_drained(client: FakeClient, hands: FakeClock) -> None:
     client.steps["p.q"] = (1, 0)
 
     with load(client, quiet_clients=False).running(consume=False):
@@ -78,7 +78,7 @@ def test_without_consumers_nothing_is_consumed_awaited_or_drained(client: FakeCl
     assert client.verbs == ["reset", "open", "publish", "stop", "stop", "dump"]
 
 
-def test_there_is_no_history_before_the_end(client: FakeClient, hands: Hands) -> None:
+def test_there_is_no_history_before_the_end(client: FakeClient, hands: FakeClock) -> None:
     workload = load(client)
 
     with pytest.raises(NoVerdict, match="there is no history yet"):
@@ -87,7 +87,7 @@ def test_there_is_no_history_before_the_end(client: FakeClient, hands: Hands) ->
         _ = workload.history
 
 
-def test_a_second_run_forgets_the_first(client: FakeClient, hands: Hands) -> None:
+def test_a_second_run_forgets_the_first(client: FakeClient, hands: FakeClock) -> None:
     workload = load(client)
     with workload.running():
         pass
@@ -97,7 +97,7 @@ def test_a_second_run_forgets_the_first(client: FakeClient, hands: Hands) -> Non
     assert client.verbs.count("reset") == 2
 
 
-def test_what_was_published_before_stays_in_the_ledger(client: FakeClient, hands: Hands) -> None:
+def test_what_was_published_before_stays_in_the_ledger(client: FakeClient, hands: FakeClock) -> None:
     workload = load(client)
     workload.prepare()
     workload.publish_some("q", 3, stream="before")
@@ -114,7 +114,7 @@ def test_what_was_published_before_stays_in_the_ledger(client: FakeClient, hands
 
 @pytest.mark.parametrize(("steps", "told"), [((0, 0), "0 confirmed and 0 delivered"), ((1, 0), "and 0 delivered")])
 def test_a_load_that_does_not_move_does_not_begin(
-    client: FakeClient, hands: Hands, steps: tuple[int, int], told: str
+    client: FakeClient, hands: FakeClock, steps: tuple[int, int], told: str
 ) -> None:
     client.steps["p.r"] = steps
 
@@ -128,7 +128,7 @@ def test_a_load_that_does_not_move_does_not_begin(
     assert hands.at - 100 == pytest.approx(20)
 
 
-def test_a_load_that_stands_still_does_not_end(client: FakeClient, hands: Hands) -> None:
+def test_a_load_that_stands_still_does_not_end(client: FakeClient, hands: FakeClock) -> None:
     workload = load(client)
 
     with pytest.raises(NoProgress, match="progress"), workload.running(progress_within=seconds(30)):
@@ -138,7 +138,7 @@ def test_a_load_that_stands_still_does_not_end(client: FakeClient, hands: Hands)
     assert "dump" in client.verbs, "what there is of the history belongs into the report of a red verdict"
 
 
-def test_a_load_that_moves_again_in_time_ends(client: FakeClient, hands: Hands) -> None:
+def test_a_load_that_moves_again_in_time_ends(client: FakeClient, hands: FakeClock) -> None:
     workload = load(client)
 
     def recover() -> None:
@@ -152,7 +152,7 @@ def test_a_load_that_moves_again_in_time_ends(client: FakeClient, hands: Hands) 
     assert workload.history.streams
 
 
-def test_progress_can_be_asked_of_some_streams(client: FakeClient, hands: Hands) -> None:
+def test_progress_can_be_asked_of_some_streams(client: FakeClient, hands: FakeClock) -> None:
     workload = load(client, "q", "r")
 
     with workload.running():
@@ -173,7 +173,7 @@ def test_standing_still_is_no_verdict() -> None:
 # whose standstill it is
 
 
-def test_a_load_that_tries_and_gets_no_confirm_is_a_broken_promise(client: FakeClient, hands: Hands) -> None:
+def test_a_load_that_tries_and_gets_no_confirm_is_a_broken_promise(client: FakeClient, hands: FakeClock) -> None:
     workload = load(client)
 
     with (
@@ -184,7 +184,7 @@ def test_a_load_that_tries_and_gets_no_confirm_is_a_broken_promise(client: FakeC
         workload.await_progress(within=seconds(5))
 
 
-def test_a_load_whose_messages_are_all_refused_is_a_broken_promise(client: FakeClient, hands: Hands) -> None:
+def test_a_load_whose_messages_are_all_refused_is_a_broken_promise(client: FakeClient, hands: FakeClock) -> None:
     workload = load(client)
 
     def refuse() -> None:
@@ -199,7 +199,9 @@ def test_a_load_whose_messages_are_all_refused_is_a_broken_promise(client: FakeC
         workload.await_progress(within=seconds(5))
 
 
-def test_a_load_that_gets_no_connection_is_a_broken_promise_at_the_end_too(client: FakeClient, hands: Hands) -> None:
+def test_a_load_that_gets_no_connection_is_a_broken_promise_at_the_end_too(
+    client: FakeClient, hands: FakeClock
+) -> None:
     with (
         pytest.raises(InvariantNotUpheld, match=r"clients are not served: p\.q cannot connect"),
         load(client).running(progress_within=seconds(5)),
@@ -209,7 +211,7 @@ def test_a_load_that_gets_no_connection_is_a_broken_promise_at_the_end_too(clien
     assert "dump" in client.verbs
 
 
-def test_a_load_that_was_never_served_proves_nothing_about_the_stack(client: FakeClient, hands: Hands) -> None:
+def test_a_load_that_was_never_served_proves_nothing_about_the_stack(client: FakeClient, hands: FakeClock) -> None:
     client.steps["p.q"] = (0, 0)
     client.disconnected.add("p.q")
 
@@ -217,14 +219,14 @@ def test_a_load_that_was_never_served_proves_nothing_about_the_stack(client: Fak
         pytest.fail("the body must not run")
 
 
-def test_a_publisher_that_ended_by_itself_is_ours(client: FakeClient, hands: Hands) -> None:
+def test_a_publisher_that_ended_by_itself_is_ours(client: FakeClient, hands: FakeClock) -> None:
     with pytest.raises(NoProgress, match="0 confirmed"), load(client).running(progress_within=seconds(5)):
         client.steps["p.q"] = (0, 0)
         client.disconnected.add("p.q")
         client.ended.add("p.q")
 
 
-def test_deliveries_that_stop_while_confirms_go_on_are_no_verdict(client: FakeClient, hands: Hands) -> None:
+def test_deliveries_that_stop_while_confirms_go_on_are_no_verdict(client: FakeClient, hands: FakeClock) -> None:
     with pytest.raises(NoProgress, match="and 0 delivered"), load(client).running(progress_within=seconds(5)):
         client.steps["p.q"], client.unanswered["p.q"] = (1, 0), 3
 
@@ -232,7 +234,7 @@ def test_deliveries_that_stop_while_confirms_go_on_are_no_verdict(client: FakeCl
 # a body that fails
 
 
-def test_a_body_that_fails_still_leaves_its_history(client: FakeClient, hands: Hands) -> None:
+def test_a_body_that_fails_still_leaves_its_history(client: FakeClient, hands: FakeClock) -> None:
     workload = load(client)
 
     with pytest.raises(InvariantNotUpheld, match="two leaders"), workload.running():
@@ -242,7 +244,7 @@ def test_a_body_that_fails_still_leaves_its_history(client: FakeClient, hands: H
     assert client.arguments("drain")[0]["for"] == 5
 
 
-def test_what_a_broken_off_load_has_not_delivered_is_undecided(client: FakeClient, hands: Hands) -> None:
+def test_what_a_broken_off_load_has_not_delivered_is_undecided(client: FakeClient, hands: FakeClock) -> None:
     workload = load(client)
 
     with pytest.raises(InvariantNotUpheld, match="two leaders"), workload.running():
@@ -257,7 +259,7 @@ def test_what_a_broken_off_load_has_not_delivered_is_undecided(client: FakeClien
     assert verdict.reason == "1 of 1 confirmed messages did not arrive, and the experiment was aborted"
 
 
-def test_a_client_that_is_gone_hides_no_error_of_the_body(client: FakeClient, hands: Hands) -> None:
+def test_a_client_that_is_gone_hides_no_error_of_the_body(client: FakeClient, hands: FakeClock) -> None:
     workload = load(client)
 
     with pytest.raises(InvariantNotUpheld, match="two leaders"), workload.running():
@@ -268,7 +270,7 @@ def test_a_client_that_is_gone_hides_no_error_of_the_body(client: FakeClient, ha
         _ = workload.history
 
 
-def test_a_client_that_is_gone_at_the_end_is_an_error(client: FakeClient, hands: Hands) -> None:
+def test_a_client_that_is_gone_at_the_end_is_an_error(client: FakeClient, hands: FakeClock) -> None:
     with pytest.raises(ToolFailed, match="gone"), load(client).running():
         client.fails["dump"] = ToolFailed("the load client is gone")
 
@@ -276,7 +278,7 @@ def test_a_client_that_is_gone_at_the_end_is_an_error(client: FakeClient, hands:
 # late messages
 
 
-def test_nothing_missing_is_drained_once(client: FakeClient, hands: Hands) -> None:
+def test_nothing_missing_is_drained_once(client: FakeClient, hands: FakeClock) -> None:
     workload = load(client, holds=lambda _queues: True)
 
     with workload.running():
@@ -286,7 +288,7 @@ def test_nothing_missing_is_drained_once(client: FakeClient, hands: Hands) -> No
     assert workload.timeline.last("wait.begin", "messages held by a dead session") is None
 
 
-def test_what_a_dead_session_holds_is_waited_for(client: FakeClient, hands: Hands) -> None:
+def test_what_a_dead_session_holds_is_waited_for(client: FakeClient, hands: FakeClock) -> None:
     client.missing = [3, 3, 1, 0]
     workload = load(client, holds=lambda queues: queues == ["q"])
 
@@ -298,7 +300,7 @@ def test_what_a_dead_session_holds_is_waited_for(client: FakeClient, hands: Hand
     assert workload.timeline.last("wait.begin", "messages held by a dead session") is not None
 
 
-def test_what_nobody_holds_gets_one_more_look_and_no_wait(client: FakeClient, hands: Hands) -> None:
+def test_what_nobody_holds_gets_one_more_look_and_no_wait(client: FakeClient, hands: FakeClock) -> None:
     client.missing = [3]
     workload = load(client, holds=lambda _queues: False)
 
@@ -309,7 +311,7 @@ def test_what_nobody_holds_gets_one_more_look_and_no_wait(client: FakeClient, ha
     assert hands.at < 102
 
 
-def test_the_wait_for_late_messages_ends(client: FakeClient, hands: Hands) -> None:
+def test_the_wait_for_late_messages_ends(client: FakeClient, hands: FakeClock) -> None:
     client.missing = [3]
 
     def holds(_queues: Sequence[str]) -> bool:
@@ -322,7 +324,7 @@ def test_the_wait_for_late_messages_ends(client: FakeClient, hands: Hands) -> No
     assert client.verbs.count("drain") == 1 + 8
 
 
-def test_what_no_consumer_got_to_is_looked_for_in_its_queue(client: FakeClient, hands: Hands) -> None:
+def test_what_no_consumer_got_to_is_looked_for_in_its_queue(client: FakeClient, hands: FakeClock) -> None:
     client.missing = [3]
     workload = load(client, holds=lambda _queues: False, broker=lambda: "192.0.2.1")
 
@@ -335,7 +337,7 @@ def test_what_no_consumer_got_to_is_looked_for_in_its_queue(client: FakeClient, 
 
 @pytest.mark.parametrize(("fuller", "lost", "unseen"), [(set(), 2, 0), ({"q"}, 0, 2)])
 def test_what_may_be_in_a_queue_that_nobody_read_to_its_end_is_not_lost(
-    client: FakeClient, hands: Hands, fuller: set[str], lost: int, unseen: int
+    client: FakeClient, hands: FakeClock, fuller: set[str], lost: int, unseen: int
 ) -> None:
     client.missing, client.fuller = [2], fuller
     workload = load(client, holds=lambda _queues: False, broker=lambda: "192.0.2.1")
@@ -353,7 +355,7 @@ def test_what_may_be_in_a_queue_that_nobody_read_to_its_end_is_not_lost(
 # a known number of messages
 
 
-def test_some_are_published_and_each_answer_counts(client: FakeClient, hands: Hands) -> None:
+def test_some_are_published_and_each_answer_counts(client: FakeClient, hands: FakeClock) -> None:
     client.counts["p.q"] = {"confirmed": 0, "delivered": 0, "nacked": 2, "returned": 1}
     workload = load(client)
 
@@ -365,7 +367,7 @@ def test_some_are_published_and_each_answer_counts(client: FakeClient, hands: Ha
     assert client.counts["p.q"]["confirmed"] == 6, "five more answers than the three and one that there were"
 
 
-def test_some_that_get_no_answer_are_no_verdict(client: FakeClient, hands: Hands) -> None:
+def test_some_that_get_no_answer_are_no_verdict(client: FakeClient, hands: FakeClock) -> None:
     client.steps["s"] = (0, 0)
 
     with pytest.raises(NoProgress, match=r"to answer 5 messages published to q.*last seen: 0"):
@@ -373,7 +375,7 @@ def test_some_that_get_no_answer_are_no_verdict(client: FakeClient, hands: Hands
     assert client.arguments("publish")[0]["host"] == "192.0.2.1"
 
 
-def test_a_load_can_be_collected_by_hand(client: FakeClient, hands: Hands) -> None:
+def test_a_load_can_be_collected_by_hand(client: FakeClient, hands: FakeClock) -> None:
     workload = load(client)
     workload.prepare()
     workload.publish_some("q", 2)
@@ -382,7 +384,7 @@ def test_a_load_can_be_collected_by_hand(client: FakeClient, hands: Hands) -> No
     assert client.arguments("drain")[0]["for"] == 3
 
 
-def test_streams_that_no_promise_covers_are_left_out(client: FakeClient, hands: Hands) -> None:
+def test_streams_that_no_promise_covers_are_left_out(client: FakeClient, hands: FakeClock) -> None:
     workload = load(client)
     workload.prepare()
     workload.publish_some("q", 1, stream="transient.q")
@@ -395,7 +397,7 @@ def test_streams_that_no_promise_covers_are_left_out(client: FakeClient, hands: 
 
 @pytest.mark.parametrize("streams", [None, []])
 def test_where_nobody_publishes_there_is_no_progress(
-    client: FakeClient, hands: Hands, streams: list[str] | None
+    client: FakeClient, hands: FakeClock, streams: list[str] | None
 ) -> None:
     workload = load(client)
     workload.queues = () if streams is None else workload.queues
@@ -404,7 +406,7 @@ def test_where_nobody_publishes_there_is_no_progress(
         workload.await_progress(within=seconds(5), streams=streams)
 
 
-def test_a_publisher_that_ended_before_the_load_did_saw_too_little(client: FakeClient, hands: Hands) -> None:
+def test_a_publisher_that_ended_before_the_load_did_saw_too_little(client: FakeClient, hands: FakeClock) -> None:
     workload = load(client)
     workload.prepare()
     workload.publish("q", rate=10)

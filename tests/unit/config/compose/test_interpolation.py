@@ -14,7 +14,7 @@ from pytest_rmqha.config.source import shipped
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.runs.settings import resolve
 from pytest_rmqha.topology import Topology
-from tests.support.rewritten import TIMES
+from tests.support.rewritten import VARIANT_COUNT
 
 SHELL = {"IP": "10.0.0.1", "EMPTY": ""}
 TEMPLATES = {
@@ -102,7 +102,7 @@ def test_an_env_file_beside_the_compose_file_is_read(tmp_path: Path, text: str, 
 
 def test_white_space_quotes_comments_order_and_encoding_change_no_variable(tmp_path: Path) -> None:
     hand, stated = random.Random(1), {"TAG": "3.13-management", "NET": "198.19.9", "GREETING": "a b=c", "EMPTY": ""}
-    for _ in range(TIMES):
+    for _ in range(VARIANT_COUNT):
         lines = []
         for name, value in hand.sample(sorted(stated.items()), len(stated)):
             quoted = hand.choice((value, f'"{value}"', f"'{value}'"))

@@ -11,8 +11,8 @@ from pytest_rmqha.config.diagnosis.rules import RULES
 from pytest_rmqha.config.diagnosis.suspects import suspects
 from pytest_rmqha.config.loading.member_files import load_member_files
 from pytest_rmqha.config.source.config_file import MemberFiles
-from tests.mutation.edits import Edit, Replaced, written
-from tests.mutation.mutant import base
+from tests.mutation.edits import Edit, Replaced, write_edited
+from tests.mutation.mutant import write_reference
 from tests.mutation.mutants import BY_ID
 from tests.unit.config.diagnosis.test_suspects import told
 
@@ -36,11 +36,11 @@ def in_all(old: str, new: str) -> tuple[Edit, ...]:
 
 
 def told_of(measure: str, edits: tuple[Edit, ...], place: Path) -> str:
-    return told(measure, written(base("3.10", place / "sound"), place / "config", edits))
+    return told(measure, write_edited(write_reference("3.10", place / "sound"), place / "config", edits))
 
 
 def test_the_reference_has_no_suspect(tmp_path: Path) -> None:
-    folder = base("3.10", tmp_path / "config")
+    folder = write_reference("3.10", tmp_path / "config")
 
     assert {measure for measure in RULES if told(measure, folder)} == ALWAYS
 

@@ -16,9 +16,9 @@ from pytest_rmqha.config.loading.origin import Files
 from pytest_rmqha.config.loading.tree import TOPOLOGY_FILE
 from pytest_rmqha.config.source.config_file import ConfigFile, MemberFiles
 from pytest_rmqha.expectations.line import Line
-from tests.mutation.blame import THE_LINE, first_named
+from tests.mutation.blame import THE_LINE, classify_first_suspect
 from tests.mutation.mutants import BY_ID
-from tests.support.rewritten import by_other_hands, file
+from tests.support.rewritten import file, generate_variants
 
 CHECK = "vrrp_script chk {\n    interval 1\n}\n"
 MEMBERS = {"rmq1": "broker", "rmq2": "broker", "rmq3": "broker", "lb1": "balancer", "lb2": "balancer"}
@@ -121,7 +121,9 @@ def test_a_mutant_is_traced_to_its_line(mutant: str, measure: str, line: str, tm
     said = told(measure, BY_ID[mutant].write(tmp_path / "config"))
 
     assert line in said
-    assert first_named(BY_ID[mutant], find_suspects([measure], members_in(tmp_path / "config"))) == THE_LINE, said
+    assert (
+        classify_first_suspect(BY_ID[mutant], find_suspects([measure], members_in(tmp_path / "config"))) == THE_LINE
+    ), said
 
 
 def test_the_default_tick_time_is_suspect_only_where_neither_file_states_one(tmp_path: Path) -> None:
@@ -713,8 +715,8 @@ def test_white_space_comments_order_and_line_ends_change_no_suspect() -> None:
     vrrp = [("vrrp_instance a", ("nopreempt", "advert_int 9", "track_script x"))]
     wanted = {"idle client": "timeout client 5s", "connections spread": "balance source", "take-over": "advert_int 9"}
 
-    theirs = by_other_hands(vrrp, "#!", ends=("{", "}"), times=20)
-    for one, other in zip(by_other_hands(cfg, "#", times=20), theirs, strict=True):
+    theirs = generate_variants(vrrp, "#!", ends=("{", "}"), times=20)
+    for one, other in zip(generate_variants(cfg, "#", times=20), theirs, strict=True):
         files = [file("haproxy.cfg", one), file("keepalived.conf", other)]
         for measure, line in wanted.items():
             told = re.findall(r":\d+: (.*?) \(", suspects(measure, [files]))

@@ -9,7 +9,7 @@ from pytest_rmqha.config.haproxy.parser import find_backup_servers, find_idle_ti
 from pytest_rmqha.config.lint.consistency import check_members
 from pytest_rmqha.config.lint.health_checks import check_httpchk_credentials, check_httpchk_port
 from pytest_rmqha.config.source.findings import UNCHECKED
-from tests.support.rewritten import by_other_hands, file
+from tests.support.rewritten import file, generate_variants
 
 SHORT = "defaults\n  timeout client 50000\n  timeout server 50s\n"
 AMQP = "listen amqp\n  bind :5672\n  server rmq1 192.0.2.1:5672 check\n"
@@ -163,7 +163,7 @@ def test_white_space_comments_order_and_line_ends_change_nothing() -> None:
         ("listen amqp from base", ("bind :5672,abns@x:9", "mode tcp", "timeout client 3h", server, 'option "tcpka"')),
         ("frontend page", ("mode http", "bind ipv4@*:8404 ssl", "timeout client 5s")),
     ]
-    for text in by_other_hands(blocks, "#"):
+    for text in generate_variants(blocks, "#"):
         cfg = file("haproxy.cfg", text)
         assert sorted((which, seconds) for _, which, seconds in find_idle_timeouts(cfg)) == [
             ("client", 10800),

@@ -14,7 +14,7 @@ from pytest_rmqha.config.loading.passwords import extract_secrets
 from pytest_rmqha.config.source.config_file import MemberFiles
 from pytest_rmqha.config.source.findings import UNCHECKED, WARNING
 from tests.support import read_folders
-from tests.support.rewritten import by_other_hands, file
+from tests.support.rewritten import file, generate_variants
 
 ADDRESSES = {"lb1": "192.0.2.3", "lb2": "192.0.2.4"}
 INCLUDED = "authentication {\nauth_type PASS\ninclude /etc/keepalived/its_password.conf\n}"
@@ -252,7 +252,7 @@ def test_white_space_comments_order_and_line_ends_change_nothing() -> None:
     lines = ("advert_int 2", "nopreempt", "priority 150", "@lb1 state BACKUP", "@lb2 state MASTER", 'notify "/a"')
     blocks = [("vrrp_script chk", ("weight 2", "script /x.sh")), ("vrrp_instance VI_1", lines)]
 
-    for text in by_other_hands(blocks, "#!", ends=("{", "}")):
+    for text in generate_variants(blocks, "#!", ends=("{", "}")):
         (instance,) = instances(text, "lb1")
         values = {key: value for key, (_, value) in instance.values.items()}
         assert values == {"advert_int": "2", "nopreempt": "", "priority": "150", "state": "BACKUP", "notify": "/a"}
@@ -377,7 +377,7 @@ def test_conditions_and_parameters_come_before_an_include(
     assert [one.target for one in balancers["lb1"] if one.origin == included] == [place]
     assert [name for name, its in balancers.items() if find_other_vips("", {name: its}) == ("192.0.2.7",)] == hosts
     assert [
-        line for line in read_folders.said(tmp_path).splitlines() if "lists the VIP" not in line
+        line for line in read_folders.format_findings(tmp_path).splitlines() if "lists the VIP" not in line
     ] == []  # its one instance has another
 
 

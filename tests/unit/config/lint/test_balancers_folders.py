@@ -24,7 +24,7 @@ from pytest_rmqha.config.loading.site_settings import SiteSettings
 from pytest_rmqha.config.source.config_file import ConfigFile, join_haproxy_configs
 from pytest_rmqha.config.source.findings import UNCHECKED, WARNING
 from pytest_rmqha.topology import BalancerSpec
-from tests.support.file_variants import QUICK, typed
+from tests.support.file_variants import QUICK, reformatted
 
 DEFAULTS = ("defaults", "mode tcp", "timeout client 5s", "timeout server 3h")
 AMQP = ("listen amqp", "bind :5672", "bind $PORT", "server a 192.0.2.1:5672 check backup")
@@ -54,7 +54,7 @@ def test_a_finding_names_the_file_of_its_line() -> None:
 @QUICK
 @given(st.data())
 def test_where_a_haproxy_cfg_is_cut_in_two_changes_nothing(data: st.DataObject) -> None:
-    blocks = [data.draw(typed(block, "##")) for block in (DEFAULTS, PAGE, AMQP)]
+    blocks = [data.draw(reformatted(block, "##")) for block in (DEFAULTS, PAGE, AMQP)]
     cut = data.draw(st.integers(1, 3))
     files = haproxy(*("\n".join(part) for part in (blocks[:cut], blocks[cut:]) if part))
 
@@ -142,8 +142,8 @@ def test_keepalived_names_an_included_file_by_a_relative_path() -> None:
 @given(st.data())
 def test_how_an_included_file_is_typed_changes_nothing(data: st.DataObject) -> None:
     lines = ("vrrp_instance a {", "advert_int 3", "virtual_ipaddress {", "192.0.2.1/24", "}", "}")
-    main = data.draw(typed(("include conf.d/*.conf",), "#!"))
-    text = data.draw(typed(lines, "#!"))
+    main = data.draw(reformatted(("include conf.d/*.conf",), "#!"))
+    text = data.draw(reformatted(lines, "#!"))
 
     vrrp = read_vrrp([file("keepalived/keepalived.conf", main), file("keepalived/conf.d/a.conf", text)])
     assert vrrp is not None

@@ -15,7 +15,7 @@ from pytest_rmqha.config.loading.member_files import load_member_files
 from pytest_rmqha.config.loading.passwords import extract_secrets
 from pytest_rmqha.config.source.config_file import ConfigFile
 from pytest_rmqha.masking.words import redact
-from tests.support.rewritten import by_other_hands
+from tests.support.rewritten import generate_variants
 
 REFERENCE = Path(__file__).resolve().parents[4] / "compose" / "reference"
 
@@ -121,7 +121,7 @@ def test_a_comment_states_none() -> None:
 def test_white_space_comments_order_and_encoding_hide_no_password(
     name: str, comments: str, lines: tuple[str, ...]
 ) -> None:
-    for number, text in enumerate(by_other_hands([(lines[0], lines[1:])], comments)):
+    for number, text in enumerate(generate_variants([(lines[0], lines[1:])], comments)):
         encoding = ("utf-8", "utf-8-sig", "utf-16")[number % 3]
         found = extract_secrets([ConfigFile(name, Path(name), f"/etc/{name}", text.encode(encoding), 0o644)])
         assert {"hunter2x", "t0p!secret"} <= found

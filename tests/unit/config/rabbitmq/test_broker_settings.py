@@ -20,7 +20,7 @@ from pytest_rmqha.config.source.config_file import ConfigFile, MemberFiles, get_
 from pytest_rmqha.config.source.findings import UNCHECKED, WARNING
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.topology import BrokerSpec, Topology
-from tests.support.file_variants import QUICK, SAVED, between, typed
+from tests.support.file_variants import ENCODINGS, QUICK, reformatted, separators
 
 
 def file(target: str, text: str | bytes) -> ConfigFile:
@@ -256,11 +256,11 @@ LINES = ("cluster_name = a b", "heartbeat = 0", "load_definitions = /d.json", "h
 
 
 @QUICK
-@given(st.data(), st.integers(0, 4), SAVED)
+@given(st.data(), st.integers(0, 4), ENCODINGS)
 def test_where_the_settings_stand_and_how_they_are_typed_changes_nothing(
     data: st.DataObject, cut: int, encoding: str
 ) -> None:
-    halves = [data.draw(typed(lines, "##")) for lines in (LINES[:cut], LINES[cut:])]
+    halves = [data.draw(reformatted(lines, "##")) for lines in (LINES[:cut], LINES[cut:])]
     names = data.draw(st.sampled_from((("rabbitmq.conf", "conf.d/a.conf"), ("conf.d/1.conf", "conf.d/10.conf"))))
     files = [file(name, text.encode(encoding)) for name, text in zip(names, halves, strict=True)]
 
@@ -272,7 +272,7 @@ def test_where_the_settings_stand_and_how_they_are_typed_changes_nothing(
 
 
 @QUICK
-@given(st.data(), SAVED)
+@given(st.data(), ENCODINGS)
 def test_how_the_classic_file_is_typed_changes_nothing(data: st.DataObject, encoding: str) -> None:
     tokens = [
         "[",
@@ -298,7 +298,7 @@ def test_how_the_classic_file_is_typed_changes_nothing(data: st.DataObject, enco
         "]",
         ".",
     ]
-    gaps = itertools.cycle(data.draw(st.lists(between("%"), min_size=1, max_size=4)))
+    gaps = itertools.cycle(data.draw(st.lists(separators("%"), min_size=1, max_size=4)))
     text = "".join(gap + token for gap, token in zip(gaps, tokens, strict=False))
 
     found = places(file("rabbitmq.config", f"{text}\n".encode(encoding)))

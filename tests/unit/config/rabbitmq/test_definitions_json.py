@@ -10,7 +10,7 @@ import pytest
 from pytest_rmqha.config.lint.definitions import check_importable
 from pytest_rmqha.config.rabbitmq.definitions import read_definitions
 from pytest_rmqha.config.source.findings import ERROR, WARNING
-from tests.support.rewritten import TIMES, file
+from tests.support.rewritten import VARIANT_COUNT, file
 
 BODY = {"vhosts": [{"name": "/"}], "users": [{"name": "Müller", "tags": "a,] // b"}], "rabbit_version": "3.10.8"}
 TEXT = json.dumps(BODY, indent=2, ensure_ascii=False)
@@ -62,7 +62,7 @@ def test_a_backslash_before_any_letter_stays() -> None:
 
 def test_encoding_white_space_order_and_what_jsx_forgives_change_nothing() -> None:
     hand = random.Random(1)
-    for _ in range(TIMES):
+    for _ in range(VARIANT_COUNT):
         sections = dict(hand.sample(sorted(BODY.items()), len(BODY)))
         text = json.dumps(sections, indent=hand.choice((None, 1, "\t")), ensure_ascii=hand.random() < 0.5)
         text = hand.choice(("", "// old: {\n", "/* , ] */")) + text.replace("\n", hand.choice(("\n", "\r\n")))

@@ -8,7 +8,7 @@ from hypothesis import strategies as st
 
 from pytest_rmqha.config.rabbitmq.definitions import find_entry_line
 from pytest_rmqha.config.source.config_file import ConfigFile
-from tests.support.file_variants import QUICK, SAVED, between
+from tests.support.file_variants import ENCODINGS, QUICK, separators
 
 
 def saved(text, encoding="utf-8"):
@@ -16,11 +16,11 @@ def saved(text, encoding="utf-8"):
 
 
 @QUICK
-@given(st.data(), st.text('{}[]:,"\\/*ä', max_size=6), SAVED)
+@given(st.data(), st.text('{}[]:,"\\/*ä', max_size=6), ENCODINGS)
 def test_a_key_is_found_whatever_stands_around_it(data, name, encoding):
     entry = dict(data.draw(st.permutations([("name", name), ("arguments", {"vhost": 1}), ("vhost", "here")])))
     body = {"users": [{"name": name}], "queues": [{"name": name, "vhost": "/"}, 7, entry]}
-    text = "".join(line + data.draw(between(["//"])) for line in json.dumps(body, indent=1).splitlines())
+    text = "".join(line + data.draw(separators(["//"])) for line in json.dumps(body, indent=1).splitlines())
 
     found = find_entry_line(saved(text, encoding), "queues", entry, "vhost")
 

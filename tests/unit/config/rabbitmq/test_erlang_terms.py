@@ -21,7 +21,7 @@ from pytest_rmqha.config.rabbitmq.erlang_terms import (
     Term,
     parse_terms,
 )
-from tests.support.file_variants import QUICK, between
+from tests.support.file_variants import QUICK, separators
 
 
 @pytest.mark.parametrize(
@@ -105,7 +105,7 @@ def bare(term: Term) -> object:
 @QUICK
 @given(tokens=TOKENS, data=st.data())
 def test_white_space_comments_and_line_ends_change_nothing(tokens: list[str], data: st.DataObject) -> None:
-    gaps = itertools.cycle(data.draw(st.lists(between("%"), min_size=1, max_size=4)))
+    gaps = itertools.cycle(data.draw(st.lists(separators("%"), min_size=1, max_size=4)))
     typed = "".join(gap + token for gap, token in zip(gaps, tokens, strict=False))
 
     assert list(map(bare, parse_terms(f"{typed}.\r\n"))) == list(map(bare, parse_terms(f"{''.join(tokens)}.")))

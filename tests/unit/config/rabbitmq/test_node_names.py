@@ -10,7 +10,7 @@ import pytest
 from pytest_rmqha.config.rabbitmq.broker_environment import reject_duplicate_node_names, resolve_node_name
 from pytest_rmqha.config.source.config_file import ConfigFile
 from pytest_rmqha.errors import UserInputError
-from tests.support.rewritten import TIMES
+from tests.support.rewritten import VARIANT_COUNT
 
 
 def env(text: str) -> list[ConfigFile]:
@@ -55,7 +55,7 @@ def test_a_node_is_called_as_its_environment_says(conf: str, environment: dict[s
 
 def test_quotes_prefixes_and_comments_change_no_name() -> None:
     hand = random.Random(1)
-    for _ in range(TIMES):
+    for _ in range(VARIANT_COUNT):
         parts = [
             hand.choice((part, f'"{part}"', *(() if "$" in part else (f"'{part}'", f"\\{part}"))))
             for part in ("bunny", "@", hand.choice(("mq1", "$HOSTNAME", "${HOSTNAME}", "$(hostname -s)")))

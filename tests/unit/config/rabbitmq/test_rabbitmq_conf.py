@@ -7,7 +7,7 @@ import pytest
 from pytest_rmqha.config.lint.consistency import check_members
 from pytest_rmqha.config.rabbitmq.broker_settings import parse_settings
 from pytest_rmqha.config.source.findings import WARNING
-from tests.support.rewritten import by_other_hands, file
+from tests.support.rewritten import file, generate_variants
 
 
 @pytest.mark.parametrize(
@@ -38,7 +38,7 @@ def test_white_space_comments_order_and_line_ends_change_nothing() -> None:
         "listeners.tcp.1": "192.0.2.1:5672",
         "load_definitions": "/d.json",
     }
-    for text in by_other_hands([("log.file = false", [f"{key} = {value}" for key, value in stated.items()])], "#"):
+    for text in generate_variants([("log.file = false", [f"{key} = {value}" for key, value in stated.items()])], "#"):
         values = {key: " ".join(value.split()) for _, key, value in parse_settings(file("rabbitmq.conf", text))}
         assert values == stated | {"log.file": "false"}
 

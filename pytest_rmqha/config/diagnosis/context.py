@@ -1,29 +1,31 @@
-"""What a rule's predicate can consult besides the line itself: the other files of the member, and those of the stack."""
+"""Provides what a rule's predicate can consult besides its line: the member's other files, and those of the stack."""
 
 from __future__ import annotations
 
 import contextlib
 import math
 import re
-from collections.abc import Sequence
+from collections.abc import Collection, Iterable, Sequence
 from dataclasses import dataclass
 from functools import cached_property
+from typing import NamedTuple
 
 from pytest_rmqha.config.haproxy.binds import WILDCARD_HOSTS, binds, is_open, read_binds
 from pytest_rmqha.config.haproxy.parser import (
     PROXIES,
     BackendServer,
+    Directive,
     Lines,
     Section,
+    collect_backends,
     find_amqp_sections,
     find_idle_timeouts,
     join_words,
-    list_backends,
     read_sections,
     select_effective_lines,
     split_words,
 )
-from pytest_rmqha.config.keepalived.parser import ReadLine, parse_statements, read
+from pytest_rmqha.config.keepalived.parser import LoadedFiles, ReadLine, Statement, parse_statements, read
 from pytest_rmqha.config.keepalived.vrrp import Vrrp, VrrpInstance, read_vrrp
 from pytest_rmqha.config.loading.endpoints import find_services, find_unrelated_servers
 from pytest_rmqha.config.loading.origin import Files, find_imported_definitions
@@ -43,6 +45,8 @@ from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.objectives import HEARTBEAT
 
 GUEST = "guest"
+_NUMBER = re.compile(r"\d+(\.\d*)?")
+"""Matches ``2`` and ``0.5``."""
 
 
 @dataclass(frozen=True)
@@ -52,20 +56,22 @@ class StackContext:
     members: Sequence[Files]
 
     @cached_property
-    def _settings(self) -> list[tuple[MemberFiles, BrokerSettings]]:
-        found = [(get_member(files), read_settings(files)) for files in self.members]
-        return [(files, settings) for files, settings in found if settings.files]
+    def _broker_files(self) -> list[MemberFiles]:
+        return [get_member(files) for files in self.members if read_settings(files).files]
 
     @cached_property
     def brokers(self) -> list[BrokerSettings]:
-        return [settings for _, settings in self._settings]
+        return [read_settings(files) for files in self._broker_files]
 
     @cached_property
     def heartbeat(self) -> float:
         """The longest heartbeat of any broker that has heartbeats enabled, in seconds."""
-        values = [one.values["heartbeat"].value for one in self.brokers if "heartbeat" in one.values]
-        found = [float(text) for text in values if text.isdecimal() and int(text)]
-        return max(found) if found else HEARTBEAT
+        intervals = []
+        for broker in self.brokers:
+            value = broker.get_value("heartbeat")
+            if value and value.isdecimal() and int(value) > 0:
+                intervals.append(float(value))
+        return max(intervals, default=HEARTBEAT)
 
     @cached_property
     def amqp(self) -> tuple[int, ...]:
@@ -84,97 +90,127 @@ class StackContext:
     @cached_property
     def hosts(self) -> frozenset[str]:
         """The names and addresses of the brokers, as far as they are known."""
-        return frozenset(name for files, _ in self._settings for name in (files.host, files.address) if name)
+        names = {files.host for files in self._broker_files if files.host}
+        addresses = {files.address for files in self._broker_files if files.address}
+        return frozenset(names | addresses)
 
     @cached_property
     def idle_limit(self) -> float:
         """The shortest time after which an HAProxy disconnects an idle client, in seconds."""
-        texts = [(cfg, get_member(files).environment) for files in self.members for cfg in join_haproxy_configs(files)]
-        limits = [limit for cfg, known in texts for _, _, limit in find_idle_timeouts(cfg, self.amqp, known)]
-        return min(limits, default=math.inf)
+        timeouts = []
+        for files in self.members:
+            for config in join_haproxy_configs(files):
+                timeouts += find_idle_timeouts(config, self.amqp, get_member(files).environment)
+        return min((timeout.seconds for timeout in timeouts), default=math.inf)
 
     @cached_property
     def amqp_at_vip(self) -> int | None:
         """The port of the VIP on which the test clients reach AMQP, if any."""
-        known = {str(n): get_member(files) for n, files in enumerate(self.members)}
-        brokers = {name: files for name, files in known.items() if read_settings(files).files} or {"": MemberFiles()}
-        balancers = {name: files for name, files in known.items() if join_haproxy_configs(files)}
-        environments = {name: files.environment for name, files in known.items()}
-        bound = {one.host for name, files in balancers.items() for one in read_binds(files, environments[name])}
-        vip = next((vip for one, _ in self.instances for vip in sorted(one.vips) if vip in bound), None)
+        members = {str(index): get_member(files) for index, files in enumerate(self.members)}
+        brokers = {name: files for name, files in members.items() if read_settings(files).files}
+        if not brokers:
+            brokers = {"": MemberFiles()}  # a broker with the default settings
+        balancers = {name: files for name, files in members.items() if join_haproxy_configs(files)}
+        environments = {name: files.environment for name, files in members.items()}
+        vip = self._find_bound_vip(balancers.values())
         try:
-            found = find_services(brokers, balancers, vip, environments).amqp_at_vip
+            endpoint = find_services(brokers, balancers, vip, environments).amqp_at_vip
         except UserInputError:
             return None
-        return found.port if found else None
+        return endpoint.port if endpoint else None
+
+    def _find_bound_vip(self, balancers: Iterable[MemberFiles]) -> str | None:
+        """Return the first VIP that an HAProxy binds by its address."""
+        bound_hosts: set[str] = set()
+        for files in balancers:
+            bound_hosts.update(bind.host for bind in read_binds(files, files.environment))
+        for instance, _ in self.instances:
+            if bound_vips := instance.vips & bound_hosts:
+                return min(bound_vips)
+        return None
 
     def amqp_lines(self, files: Files) -> list[list[str]]:
         """Return the words of each line with which a member's HAProxy serves AMQP."""
-        each = (read_sections(cfg, get_member(files).environment) for cfg in join_haproxy_configs(files))
-        found = (select_effective_lines(find_amqp_sections(sections, self.amqp), sections) for sections in each)
-        return [words for lines in found for _, words in lines if words]
+        directives = []
+        for config in join_haproxy_configs(files):
+            sections = read_sections(config, get_member(files).environment)
+            directives += select_effective_lines(find_amqp_sections(sections, self.amqp), sections)
+        return [directive.words for directive in directives if directive.words]
 
     @cached_property
     def expects_proxy(self) -> bool:
         """Whether every broker expects the PROXY protocol."""
-        values = [one.values.get("proxy_protocol") for one in self.brokers]
-        return bool(values) and all(one is not None and one.value == "true" for one in values)
+        return bool(self.brokers) and all(broker.get_value("proxy_protocol") == "true" for broker in self.brokers)
 
     @cached_property
     def sends_proxy(self) -> bool:
         """Whether every balancer sends the PROXY protocol to every broker."""
-        found = []
-        for lines in map(self.amqp_lines, self.members):
+        has_servers = False
+        for files in self.members:
+            lines = self.amqp_lines(files)
+            servers = [words for words in lines if words[0] == "server"]
             by_default = any(words[0] == "default-server" and _has_send_proxy(words) for words in lines)
-            found += [by_default or _has_send_proxy(words) for words in lines if words[0] == "server"]
-        return bool(found) and all(found)
+            if not by_default and not all(_has_send_proxy(server) for server in servers):
+                return False
+            if servers:
+                has_servers = True
+        return has_servers
 
     @cached_property
     def balancers(self) -> list[tuple[Vrrp, Files]]:
         """Each balancer's VRRP configuration, with its files."""
-        read = [(read_vrrp(files, get_member(files).host), files) for files in self.members]
-        return [(vrrp, files) for vrrp, files in read if vrrp is not None]
+        balancers = []
+        for files in self.members:
+            if vrrp := read_vrrp(files, get_member(files).host):
+                balancers.append((vrrp, files))
+        return balancers
 
     @cached_property
     def instances(self) -> list[tuple[VrrpInstance, Files]]:
-        return [(one, files) for vrrp, files in self.balancers for one in vrrp.instances]
+        """Each VRRP instance, with the files of its balancer."""
+        instances = []
+        for vrrp, files in self.balancers:
+            instances += [(instance, files) for instance in vrrp.instances]
+        return instances
 
     @cached_property
     def node_names(self) -> frozenset[str]:
         """The brokers' Erlang node names, except those that only a shell could evaluate."""
-        found = set()
-        for files in (files for files, _ in self._settings if files.host):
-            hostname = files.environment.get("HOSTNAME", files.host or "")
-            with contextlib.suppress(UserInputError):
-                found.add(resolve_node_name(files, hostname, files.environment))
-        return frozenset(found)
+        names = set()
+        for files in self._broker_files:
+            if files.host:
+                hostname = files.environment.get("HOSTNAME", files.host)
+                with contextlib.suppress(UserInputError):
+                    names.add(resolve_node_name(files, hostname, files.environment))
+        return frozenset(names)
 
     @cached_property
     def has_guest(self) -> bool:
-        """Whether a broker may have the user guest.
-
-        A broker creates it unless it has another default user or loads definitions (``maybe_insert_default_data`` in rabbit.erl).
-        """
-        names = {str(user.get("name")) for user in self.defined.every("users")}
-        for files, settings in self._settings:
-            if "load_definitions" in settings.values:
-                continue
-            values = settings.values.get("default_user")
-            variable = get_variable("DEFAULT_USER", files, files.environment)[0]  # takes precedence (rabbit.erl)
-            names.add(variable or (values.value if values else GUEST))
-        return GUEST in names
+        """Whether a broker may have the user guest."""
+        is_defined = any(user.get("name") == GUEST for user in self.defined.every("users"))
+        return is_defined or any(_find_default_user(files) == GUEST for files in self._broker_files)
 
     @cached_property
     def defined(self) -> Definitions:
         """All definitions. The default queue type counts only if the brokers agree on it, as any of them may import."""
-        files = {
-            file
-            for of_member in self.members
-            for file in (*find_imported_definitions(of_member), *(f for f in of_member if f.name == TOPOLOGY_FILE))
-        }
-        values = [one.values.get("default_queue_type") for one in self.brokers]
-        types = {one.value if one else None for one in values}
-        return Definitions([read_definitions(file) for file in files], types.pop() if len(types) == 1 else None)
+        files: set[ConfigFile] = set()
+        for member in self.members:
+            files.update(find_imported_definitions(member))
+            files.update(file for file in member if file.name == TOPOLOGY_FILE)
+        default_types = {broker.get_value("default_queue_type") for broker in self.brokers}
+        usual_type = default_types.pop() if len(default_types) == 1 else None
+        return Definitions([read_definitions(file) for file in files], usual_type)
+
+
+def _find_default_user(broker: MemberFiles) -> str | None:
+    """Return the user that a broker creates on its first boot (``maybe_insert_default_data`` in rabbit.erl)."""
+    values = read_settings(broker).values
+    if "load_definitions" in values:
+        return None
+    from_variable, _ = get_variable("DEFAULT_USER", broker, broker.environment)
+    if from_variable:
+        return from_variable
+    return values["default_user"].value if "default_user" in values else GUEST
 
 
 def _has_send_proxy(words: Sequence[str]) -> bool:
@@ -193,19 +229,27 @@ class Context:
         return read_settings(self.own)
 
     @cached_property
+    def haproxy(self) -> ConfigFile | None:
+        return find_haproxy_config(self.own)
+
+    @cached_property
     def sections(self) -> list[Section]:
-        cfg = find_haproxy_config(self.own)
-        return read_sections(cfg, get_member(self.own).environment) if cfg else []
+        return read_sections(self.haproxy, get_member(self.own).environment) if self.haproxy else []
 
     @cached_property
     def client_sections(self) -> list[Section]:
         """The HAProxy sections that the test clients pass through. They connect by address, to one port of the VIP."""
         fronts = [section for section in self.sections if section.kind in PROXIES and is_open(section)]
-        entry = [section for section in fronts if binds(section, self.stack.amqp_at_vip)]
-        used = {name for section in entry for name in list_backends(section)}
-        others = [section for section in fronts if section not in entry and section.name not in used]
-        elsewhere = {name for section in others for name in list_backends(section)} - used
-        return [s for s in self.sections if not entry or (s not in others and s.name not in elsewhere)]
+        entries = [front for front in fronts if binds(front, self.stack.amqp_at_vip)]
+        if not entries:
+            return self.sections
+
+        used_backends = collect_backends(entries)
+        other_fronts = [front for front in fronts if front not in entries and front.name not in used_backends]
+        other_backends = collect_backends(other_fronts) - used_backends
+        return [
+            section for section in self.sections if section not in other_fronts and section.name not in other_backends
+        ]
 
     @cached_property
     def _serving(self) -> list[Section]:
@@ -214,25 +258,28 @@ class Context:
         return [section for section in serving if section in self.client_sections] or serving
 
     @cached_property
-    def haproxy(self) -> Sequence[tuple[ConfigFile, Lines, Lines]]:
-        """HAProxy's configuration, all its normalised lines, and those of them that serve AMQP."""
-        cfg = find_haproxy_config(self.own)
-        everything, serving = (
-            [(number, join_words(words)) for number, words in select_effective_lines(chosen, self.sections) if words]
-            for chosen in ((), self._serving)
-        )
-        return [(cfg, everything, serving)] if cfg else []
+    def haproxy_lines(self) -> Lines:
+        """All of HAProxy's lines, normalised."""
+        return _normalise(select_effective_lines((), self.sections))
+
+    @cached_property
+    def haproxy_amqp_lines(self) -> Lines:
+        """The normalised lines with which HAProxy serves AMQP to the test clients."""
+        return _normalise(select_effective_lines(self._serving, self.sections))
 
     @cached_property
     def expects_a_reply(self) -> bool:
         """Whether HAProxy's health check inspects the broker's reply."""
         keywords = ("tcp-check expect", "http-check expect", "option httpchk", "type httpchk")
-        return any(line.startswith(keywords) for _, _, serving in self.haproxy for _, line in serving)
+        return any(line.startswith(keywords) for _, line in self.haproxy_amqp_lines)
 
     @cached_property
     def amqp_servers(self) -> list[BackendServer]:
         """HAProxy's AMQP servers, or all its servers if those cannot be determined."""
-        return [server for section in self._serving or self.sections for server in section.servers]
+        servers = []
+        for section in self._serving or self.sections:
+            servers += section.servers
+        return servers
 
     @cached_property
     def other_servers(self) -> frozenset[str]:
@@ -242,48 +289,73 @@ class Context:
         return find_unrelated_servers(self.own, get_member(self.own).environment, stack.hosts, ports, stack.other_ports)
 
     def find_server(self, line: str) -> BackendServer | None:
+        """Return the AMQP server that a normalised line declares."""
         words = split_words(line)
-        return next((server for server in self.amqp_servers if server.words == words), None)
+        for server in self.amqp_servers:
+            if server.words == words:
+                return server
+        return None
 
     @cached_property
     def vip_ports(self) -> frozenset[int | None]:
         """The ports on which HAProxy accepts clients of a VIP."""
-        vips = {vip for one, _ in self.stack.instances for vip in one.vips}
-        bound = read_binds(self.own, get_member(self.own).environment)
-        return frozenset(one.port for one in bound if one.host.strip("[]") in {*WILDCARD_HOSTS, "::", *vips})
+        hosts = set(WILDCARD_HOSTS)
+        for instance, _ in self.stack.instances:
+            hosts.update(instance.vips)
+        own_binds = read_binds(self.own, get_member(self.own).environment)
+        return frozenset(bind.port for bind in own_binds if bind.host.strip("[]") in hosts)
 
     @cached_property
     def instances(self) -> tuple[VrrpInstance, ...]:
-        return tuple(one for one, files in self.stack.instances if files is self.own)
+        return tuple(instance for instance, files in self.stack.instances if files is self.own)
 
     @cached_property
-    def keepalived(self) -> tuple[Sequence[ConfigFile], Sequence[ReadLine]]:
-        """The files that keepalived reads, and their lines, except those of untracked checks."""
-        reading = read(self.own, get_member(self.own).host)
-        unused = {line for vrrp, files in self.stack.balancers if files is self.own for line in vrrp.unused}
-        return reading.files, [line for line in reading.lines if line not in unused]
+    def keepalived(self) -> LoadedFiles:
+        return read(self.own, get_member(self.own).host)
 
     @cached_property
-    def detection_times(self) -> list[tuple[frozenset[str], float]]:
-        """The lines of each keepalived check, and the seconds that it can take to detect a failure."""
-        found: dict[str, dict[str, tuple[str, str]]] = {}
-        for one in parse_statements(self.keepalived[1]):
-            if one.block and one.block[0].startswith("vrrp_script") and len(one.words) > 1:
-                found.setdefault(one.block[0], {})[one.words[0]] = (one.line.text, one.words[1])
-        return [(frozenset(text for text, _ in values.values()), _detection_time(values)) for values in found.values()]
+    def keepalived_lines(self) -> list[ReadLine]:
+        """The lines that keepalived reads, except those of untracked checks."""
+        unused: set[ReadLine] = set()
+        for vrrp, files in self.stack.balancers:
+            if files is self.own:
+                unused.update(vrrp.unused)
+        return [line for line in self.keepalived.lines if line not in unused]
+
+    @cached_property
+    def detection_times(self) -> list[DetectionTime]:
+        """The detection time of each keepalived check."""
+        checks: dict[str, dict[str, Statement]] = {}
+        for statement in parse_statements(self.keepalived_lines):
+            if statement.outer_kind.startswith("vrrp_script") and len(statement.words) > 1:
+                settings = checks.setdefault(statement.block[0], {})
+                settings[statement.keyword] = statement
+        return [_compute_detection_time(settings.values()) for settings in checks.values()]
 
     def partners(self, instance: VrrpInstance) -> list[tuple[VrrpInstance, MemberFiles]]:
         """Return the instances of other balancers that share a VIP with it, or its name if it has no VIP."""
-        others = [(one, get_member(files)) for one, files in self.stack.instances if files is not self.own]
-        return [
-            (one, files)
-            for one, files in others
-            if one.vips & instance.vips or (one.name == instance.name and not instance.vips)
-        ]
+        partners = []
+        for other, files in self.stack.instances:
+            is_partner = bool(other.vips & instance.vips) if instance.vips else other.name == instance.name
+            if is_partner and files is not self.own:
+                partners.append((other, get_member(files)))
+        return partners
 
 
-def _detection_time(values: dict[str, tuple[str, str]]) -> float:
-    """By default keepalived checks once a second, and one failure is enough (vrrp_parser.c)."""
-    numbers = {key: float(value) for key, (_, value) in values.items() if re.fullmatch(r"\d+(\.\d*)?", value)}
+def _normalise(directives: Iterable[Directive]) -> Lines:
+    return [(number, join_words(words)) for number, words in directives if words]
+
+
+class DetectionTime(NamedTuple):
+    """The lines of a keepalived check, and the seconds that it can take to detect a failure."""
+
+    lines: frozenset[str]
+    seconds: float
+
+
+def _compute_detection_time(settings: Collection[Statement]) -> DetectionTime:
+    numbers = {setting.keyword: float(setting.argument) for setting in settings if _NUMBER.fullmatch(setting.argument)}
+    # By default keepalived checks once a second, and one failure is enough (vrrp_parser.c).
     interval = numbers.get("interval", 1.0)
-    return interval * numbers.get("fall", 1.0) + numbers.get("timeout", interval)
+    seconds = interval * numbers.get("fall", 1.0) + numbers.get("timeout", interval)
+    return DetectionTime(frozenset(setting.line.text for setting in settings), seconds)

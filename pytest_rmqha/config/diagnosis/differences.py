@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from difflib import SequenceMatcher, get_close_matches
+from typing import NamedTuple
 
 from pytest_rmqha.config.diagnosis.suspects import locate
 from pytest_rmqha.config.keepalived.parser import read
@@ -18,14 +19,32 @@ from pytest_rmqha.waiting import truncate
 
 Members = Mapping[str, Sequence[ConfigFile]]
 MAX_QUOTE = 100
+MIN_BROKERS_FOR_OUTLIER = 3
+
+# Searching for the most similar line is slow, so it is limited to this many lines of this length.
+MAX_CANDIDATES = 50
+MAX_COMPARED_LENGTH = 1000
+
+_MAIN_FILES = ("rabbitmq.conf", "haproxy.cfg", "keepalived.conf")
 _COMPARED = (".conf", ".cfg", ".config", ".json", "enabled_plugins")
 """Scripts are compared too. Keys, certificates and password files are never quoted."""
 _EXPECTED = re.compile(r"(router_id|priority|state) \S+|[{}]")
+"""Matches the lines that are not compared, such as ``priority 150`` and a lone brace."""
+_KEYWORD_END = re.compile(r"[\s=,:]")
+"""Matches what follows the keyword in ``maxconn 100``, ``heartbeat=10``, ``{heartbeat, 10}`` and ``"name": "a"``."""
+
+
+class _ComparedLine(NamedTuple):
+    number: int
+    text: str
 
 
 @dataclass(frozen=True)
 class FileDifference:
-    """``location.why`` says what the partner has instead. ``target`` is the file's path on the host."""
+    """A place where a host's file differs from its partner's.
+
+    ``location.why`` says what the partner has instead. ``target`` is the file's path on the host.
+    """
 
     location: Location
     target: str
@@ -35,81 +54,126 @@ class FileDifference:
 def compare(members: Members, host: str, partner: str) -> list[FileDifference]:
     """Return the places where the files of ``host`` differ from those of ``partner``.
 
-    Comments, spacing, the order of lines, each host's own name and address, and keepalived's ``router_id``, ``priority`` and
-    ``state`` are ignored.
+    Comments, spacing, the order of lines, each host's own name and address, and keepalived's ``router_id``,
+    ``priority`` and ``state`` are ignored.
     """
     return list(_Comparison(members, host, partner).differences())
 
 
 def find_outlier(members: Members) -> list[FileDifference]:
     """Return the differences of the one broker whose files differ while all the others agree. Needs three brokers."""
-    brokers = [name for name, files in members.items() if any("/rabbitmq/" in file.target for file in files)]
-    for host in brokers if len(brokers) > 2 else ():
-        first, *others = (name for name in brokers if name != host)
-        if (found := compare(members, host, first)) and not any(compare(members, name, first) for name in others):
-            return found
+    brokers = [name for name, files in members.items() if _has_broker_files(files)]
+    if len(brokers) < MIN_BROKERS_FOR_OUTLIER:
+        return []
+    for host in brokers:
+        baseline, *others = [name for name in brokers if name != host]
+        differences = compare(members, host, baseline)
+        if differences and not any(compare(members, name, baseline) for name in others):
+            return differences
     return []
 
 
+def _has_broker_files(files: Sequence[ConfigFile]) -> bool:
+    return any("/rabbitmq/" in file.target for file in files)
+
+
 class _Comparison:
+    """Compares one host with its partner. Every difference is located in the host's own files."""
+
     def __init__(self, members: Members, host: str, partner: str) -> None:
-        self.own, self.other, self.partner = get_member(members[host]), get_member(members[partner]), partner
+        self.own = get_member(members[host])
+        self.other = get_member(members[partner])
+        self.partner = partner
+        self.swapped: dict[str, str] = {}
         pairs = ((host, partner), (self.own.host, self.other.host), (self.own.address, self.other.address))
-        self.swapped = {a: b for pair in pairs for a, b in (pair, pair[::-1]) if a and b}
+        for own_name, other_name in pairs:
+            if own_name and other_name:
+                self.swapped[own_name] = other_name
+                self.swapped[other_name] = own_name
 
     def differences(self) -> Iterator[FileDifference]:
-        own, other = _select(self.own), _select(self.other)
-        for target, file in own.items():
-            twin = other.get(target)
-            if file.is_script and self.own.is_broker and (twin is None or twin.origin.name != file.origin.name):
-                continue  # the first broker and those that join it have different start scripts
-            if twin and file.is_script and twin.mode & ~file.mode & 0o100:
-                yield FileDifference(
-                    locate(file, 1, "not executable", f"executable on {self.partner}", "Make the script executable."),
-                    target,
-                )
-            if twin != file or "/keepalived/" in target:  # a shared keepalived.conf can have @host conditions
-                yield from self._compare_lines(file, _read(file, self.own), _read(twin, self.other) if twin else [])
-        for target in sorted(other.keys() - own.keys()):
-            mains = (f for f in own.values() if f.name in ("rabbitmq.conf", "haproxy.cfg", "keepalived.conf"))
-            if main := next((f for f in mains if target.startswith(f.target.removesuffix(f.name))), None):
+        own_files = _select(self.own)
+        other_files = _select(self.other)
+        for target, file in own_files.items():
+            yield from self._compare_file(file, other_files.get(target))
+        for target in sorted(other_files.keys() - own_files.keys()):
+            if main := _find_main_file(own_files.values(), target):
                 yield self._report_missing(main, 1, target)
 
+    def _compare_file(self, file: ConfigFile, twin: ConfigFile | None) -> Iterator[FileDifference]:
+        """Compare a file with ``twin``, the partner's file at the same path."""
+        is_start_script = file.is_script and self.own.is_broker
+        if is_start_script and (twin is None or twin.origin.name != file.origin.name):
+            return  # the first broker and those that join it have different start scripts
+        if file.is_script and twin and twin.is_executable and not file.is_executable:
+            location = locate(file, 1, "not executable", f"executable on {self.partner}", "Make the script executable.")
+            yield FileDifference(location, file.target)
+        if twin != file or "/keepalived/" in file.target:  # a shared keepalived.conf can have @host conditions
+            twin_lines = _read(twin, self.other) if twin else []
+            yield from self._compare_lines(file, _read(file, self.own), twin_lines)
+
     def _compare_lines(
-        self, file: ConfigFile, own: Sequence[tuple[int, str]], other: Sequence[tuple[int, str]]
+        self, file: ConfigFile, own: Sequence[_ComparedLine], other: Sequence[_ComparedLine]
     ) -> Iterator[FileDifference]:
-        extra: list[tuple[int, str]] = []
-        missing: list[tuple[int, str]] = []  # numbered by the host's line before the gap
-        matcher = SequenceMatcher(None, [text for _, text in own], [text for _, text in other])
+        extra, missing = self._diff(own, other)
+        previous_numbers = {line.number: _get_previous_number(own, index) for index, line in enumerate(own)}
+        extra_keywords = {_get_keyword(line.text) for line in extra}
+        for line in extra:
+            counterpart = _find_counterpart(line.text, missing, previous_numbers[line.number], extra_keywords)
+            if counterpart is not None:
+                _remove_first(missing, counterpart)
+            yield self._report_extra(file, line, counterpart)
+
+        gaps: dict[int, list[str]] = {}
+        for line in missing:
+            gaps.setdefault(line.number, []).append(line.text)
+        for number, texts in gaps.items():
+            yield self._report_missing(file, number, f'"{self._quote(*texts)}"')
+
+    def _diff(
+        self, own: Sequence[_ComparedLine], other: Sequence[_ComparedLine]
+    ) -> tuple[list[_ComparedLine], list[_ComparedLine]]:
+        """Return the host's extra lines and its missing lines. A missing line is numbered by the line before it."""
+        unmatched: list[_ComparedLine] = []
+        missing: list[_ComparedLine] = []
+        matcher = SequenceMatcher(None, [line.text for line in own], [line.text for line in other])
         for kind, start, end, other_start, other_end in matcher.get_opcodes():
             if kind != "equal":
-                extra += own[start:end]
-                missing += [(own[start - 1][0] if start else 1, text) for _, text in other[other_start:other_end]]
-        extra = [(n, text) for n, text in extra if not (_take(missing, text) or _take(missing, self._mirror(text)))]
-        previous = {number: own[index - 1][0] if index else 1 for index, (number, _) in enumerate(own)}
-        keywords = {_keyword(text) for _, text in extra}
-        for number, text in extra:
-            replaced = [line for at, line in missing[:50] if at == previous[number] and _keyword(line) not in keywords]
-            candidates = [line for _, line in missing[:50] if _keyword(line) == _keyword(text)] or replaced
-            note = f"not on {self.partner}"
-            for closest in get_close_matches(text, candidates, 1, 0) if len(text) < 1000 else candidates[:1]:
-                _take(missing, closest)
-                quoted = self._quote(closest)
-                note = f"{self.partner} has {'another value' if quoted == self._quote(text) else quoted}"
-            fix = f"Make this line match {self.partner}, unless the difference is intended."
-            yield FileDifference(locate(file, number, self._quote(text), note, fix), file.target)
-        for number in dict.fromkeys(number for number, _ in missing):
-            quoted = self._quote(*(text for at, text in missing if at == number))
-            yield self._report_missing(file, number, f'"{quoted}"')
+                unmatched += own[start:end]
+                gap = _get_previous_number(own, start)
+                missing += [_ComparedLine(gap, line.text) for line in other[other_start:other_end]]
+
+        extra = []
+        for line in unmatched:
+            if _remove_first(missing, line.text):
+                continue  # the line was only moved
+            if _remove_first(missing, self._mirror(line.text)):
+                continue
+            extra.append(line)
+        return extra, missing
+
+    def _report_extra(self, file: ConfigFile, line: _ComparedLine, counterpart: str | None) -> FileDifference:
+        quoted = self._quote(line.text)
+        if counterpart is None:
+            why = f"not on {self.partner}"
+        elif self._quote(counterpart) == quoted:  # the difference is masked or truncated
+            why = f"{self.partner} has another value"
+        else:
+            why = f"{self.partner} has {self._quote(counterpart)}"
+        fix = f"Make this line match {self.partner}, unless the difference is intended."
+        return FileDifference(locate(file, line.number, quoted, why, fix), file.target)
 
     def _report_missing(self, file: ConfigFile, number: int, what: str) -> FileDifference:
-        why, fix = f"present on {self.partner}", f"Copy it from {self.partner}."
+        why = f"present on {self.partner}"
+        fix = f"Copy it from {self.partner}."
         return FileDifference(locate(file, number, f"{what} is missing", why, fix), file.target, is_missing=True)
 
     def _mirror(self, text: str) -> str:
         """Return the line as the partner would write it, with the names and addresses of the two hosts swapped."""
-        names = "|".join(map(re.escape, sorted(self.swapped, key=len, reverse=True)))
-        return re.sub(rf"(?<![^\W_])(?:{names})(?![^\W_])", lambda found: self.swapped[found[0]], text)
+        longest_first = sorted(self.swapped, key=len, reverse=True)
+        names = "|".join(re.escape(name) for name in longest_first)
+        whole_name = rf"(?<![^\W_])(?:{names})(?![^\W_])"  # lb1 in "check_lb1", but not in "lb10"
+        return re.sub(whole_name, lambda match: self.swapped[match[0]], text)
 
     def _quote(self, *lines: str) -> str:
         secrets = Values(extract_secrets([*self.own, *self.other]))
@@ -121,24 +185,56 @@ def _select(files: Sequence[ConfigFile]) -> dict[str, ConfigFile]:
     return {file.target: file for file in files if file.is_script or file.name.endswith(_COMPARED)}
 
 
-def _read(file: ConfigFile, files: Sequence[ConfigFile]) -> list[tuple[int, str]]:
+def _find_main_file(files: Iterable[ConfigFile], target: str) -> ConfigFile | None:
+    """Return the main file of the program in whose folder ``target`` lies."""
+    for file in files:
+        if file.name in _MAIN_FILES and target.startswith(file.target.removesuffix(file.name)):
+            return file
+    return None
+
+
+def _read(file: ConfigFile, files: Sequence[ConfigFile]) -> list[_ComparedLine]:
     """Return the numbered lines that are in force on the host that has ``files``."""
     keepalived = read(files, get_member(files).host)
     lines = file.bare_lines
     if file in keepalived.files:
         lines = [(line.number, line.text) for line in (*keepalived.lines, *keepalived.elsewhere) if line.file == file]
-    normalised = ((number, " ".join(text.split())) for number, text in sorted(lines))
-    return [(number, text) for number, text in normalised if text and not _EXPECTED.fullmatch(text)]
+    normalised = [_ComparedLine(number, " ".join(text.split())) for number, text in sorted(lines)]
+    return [line for line in normalised if line.text and not _EXPECTED.fullmatch(line.text)]
 
 
-def _keyword(line: str) -> str:
+def _get_previous_number(lines: Sequence[_ComparedLine], index: int) -> int:
+    return lines[index - 1].number if index > 0 else 1
+
+
+def _find_counterpart(
+    text: str, missing: Sequence[_ComparedLine], gap: int, extra_keywords: Collection[str]
+) -> str | None:
+    """Return the partner's line that an extra line most likely replaces.
+
+    That is a line with the same keyword, or else one in the same ``gap`` whose keyword no extra line claims.
+    """
+    considered = missing[:MAX_CANDIDATES]
+    candidates = [line.text for line in considered if _get_keyword(line.text) == _get_keyword(text)]
+    if not candidates:
+        in_gap = [line.text for line in considered if line.number == gap]
+        candidates = [candidate for candidate in in_gap if _get_keyword(candidate) not in extra_keywords]
+    if not candidates:
+        return None
+    if len(text) >= MAX_COMPARED_LENGTH:
+        return candidates[0]
+    return get_close_matches(text, candidates, n=1, cutoff=0)[0]
+
+
+def _get_keyword(line: str) -> str:
     """Return the setting that a line sets. It is empty for a bare address."""
-    return re.split(r"[\s=,:]", line, maxsplit=1)[0].lstrip("0123456789./")
+    return _KEYWORD_END.split(line, maxsplit=1)[0].lstrip("0123456789./")
 
 
-def _take(lines: list[tuple[int, str]], text: str) -> bool:
+def _remove_first(lines: list[_ComparedLine], text: str) -> bool:
     """Remove the first line with that text, and return whether there was one."""
-    found = next((line for line in lines if line[1] == text), None)
-    if found:
-        lines.remove(found)
-    return found is not None
+    for line in lines:
+        if line.text == text:
+            lines.remove(line)
+            return True
+    return False

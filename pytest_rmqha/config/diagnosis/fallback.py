@@ -28,33 +28,59 @@ ROLES = {
     "definitions.json": "decides how queues are replicated and limited",
 }
 """What each kind of file decides, by the ``file`` of a rule."""
-BALANCER_FILES, BROKER_FILES = ("keepalived.conf", "haproxy.cfg", "nginx.conf"), ("rabbitmq.conf", "definitions.json")
+BALANCER_FILES = ("keepalived.conf", "haproxy.cfg", "nginx.conf")
+BROKER_FILES = ("rabbitmq.conf", "definitions.json")
 
 
 def locate_concerned(files: Configuration, symptoms: Iterable[str], default: Iterable[str]) -> tuple[Location, ...]:
-    """Return the places to review: the kinds of file that the rules for ``symptoms`` search, or else those in ``default``."""
-    kinds = {rule.file for symptom in symptoms for rule in RULES.get(symptom, ())} or set(default)
-    kinds |= {"nginx.conf"} if "haproxy.cfg" in kinds else set()
-    differences = [*_compare_balancers(files.balancers)] if kinds & {*BALANCER_FILES} else []
-    differences += [one.location for one in find_outlier(files.brokers)] if kinds & {*BROKER_FILES} else []
-    members = [*files.members.values(), *([[files.imported]] if files.imported else [])]
-    whole = locate_files(kinds, members, files.own)
-    return tuple(dict.fromkeys((*(replace(one, fix=COMPARE) for one in differences), *whole)))
+    """Return the places to review in the kinds of file that the rules for ``symptoms`` search, or else ``default``."""
+    kinds = _select_kinds(symptoms, default)
+
+    differences: list[Location] = []
+    if kinds.intersection(BALANCER_FILES):
+        differences += _compare_balancers(files.balancers)
+    if kinds.intersection(BROKER_FILES):
+        differences += [difference.location for difference in find_outlier(files.brokers)]
+    locations = [replace(location, fix=COMPARE) for location in differences]
+
+    members = list(files.members.values())
+    if files.imported:
+        members.append([files.imported])
+    locations += locate_files(kinds, members, files.own)
+    return tuple(dict.fromkeys(locations))
+
+
+def _select_kinds(symptoms: Iterable[str], default: Iterable[str]) -> set[str]:
+    kinds: set[str] = set()
+    for symptom in symptoms:
+        kinds.update(rule.file for rule in RULES.get(symptom, ()))
+    if not kinds:
+        kinds = set(default)
+    if "haproxy.cfg" in kinds:
+        kinds.add("nginx.conf")  # nginx has no rules, but may stand in HAProxy's place
+    return kinds
 
 
 def locate_files(kinds: Container[str], members: Sequence[Files], within: Path | None = None) -> list[Location]:
     """Return the members' files of these kinds, without a line. ``within`` leaves out generated and shipped files."""
-    return [
-        locate(file, 0, NO_LINE, role, FIX_CHECK if kind == CHECK_SCRIPTS else REVIEW)
-        for kind, role in ROLES.items()
-        for file in (find_searched_files(kind, members) if kind in kinds else ())
-        if within is None or file.origin.is_relative_to(within)
-    ]
+    locations = []
+    for kind, role in ROLES.items():
+        if kind not in kinds:
+            continue
+        fix = FIX_CHECK if kind == CHECK_SCRIPTS else REVIEW
+        for file in find_searched_files(kind, members):
+            if within is None or file.origin.is_relative_to(within):
+                locations.append(locate(file, 0, NO_LINE, role, fix))
+    return locations
 
 
 def _compare_balancers(balancers: Members) -> Iterator[Location]:
     """Yield both sides of each difference, because either balancer may be wrong."""
-    names = list(balancers)
-    for other in names[1:]:
-        for sides in zip_longest(compare(balancers, names[0], other), compare(balancers, other, names[0])):
-            yield from (one.location for one in sides if one)
+    if not balancers:
+        return
+    first, *others = balancers
+    for other in others:
+        on_first = compare(balancers, first, other)
+        on_other = compare(balancers, other, first)
+        for sides in zip_longest(on_first, on_other):
+            yield from (side.location for side in sides if side is not None)

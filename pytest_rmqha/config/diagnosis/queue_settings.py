@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import json
 from collections.abc import Iterator, Sequence
+from dataclasses import dataclass
+from typing import NamedTuple
 
 from pytest_rmqha.config.diagnosis.suspects import locate
 from pytest_rmqha.config.rabbitmq.definitions import Entry, find_entry_line, matches_queue, read_definitions
@@ -12,39 +14,73 @@ from pytest_rmqha.location import Location
 from pytest_rmqha.queues.queue import Queue
 
 
+class DefinedPolicy(NamedTuple):
+    """A policy, and the entry that holds it. An operator policy is the value of an entry in ``parameters``."""
+
+    section: str
+    entry: Entry
+    policy: Entry
+
+
+@dataclass(frozen=True)
+class _SettingsSource:
+    """An entry of the definitions, and the settings that it gives the queue."""
+
+    file: ConfigFile
+    section: str
+    entry: Entry
+    settings: Entry
+
+    def locate_key(self, key: str, why: str, fix: str) -> Location:
+        line = find_entry_line(self.file, self.section, self.entry, key)
+        json_object = json.dumps({key: self.settings[key]}, ensure_ascii=False)
+        return locate(self.file, line, json_object.removeprefix("{").removesuffix("}"), why, fix)
+
+
 def locate_settings(
     files: Sequence[ConfigFile], queue: Queue, keys: Sequence[str], why: str, fix: str
 ) -> list[Location]:
     """Return the location of each key: a field of the queue such as ``name``, or a policy key without ``x-``."""
-    sources = [(file, *source) for file in files for source in _sources(file, queue)]
-    return [
-        locate(file, find_entry_line(file, section, entry, spelling), _quote(spelling, settings), why, fix)
-        for key in keys
-        for file, section, entry, settings in sources
-        for spelling in (key, f"x-{key}")
-        if spelling in settings
-    ]
+    sources: list[_SettingsSource] = []
+    for file in files:
+        sources += _find_sources(file, queue)
+
+    locations = []
+    for key in keys:
+        for source in sources:
+            for spelling in (key, f"x-{key}"):
+                if spelling in source.settings:
+                    locations.append(source.locate_key(spelling, why, fix))
+    return locations
 
 
-def _quote(key: str, settings: Entry) -> str:
-    return json.dumps({key: settings[key]}, ensure_ascii=False)[1:-1]
-
-
-def iter_policies(file: ConfigFile) -> Iterator[tuple[str, Entry, Entry]]:
-    """Yield section, entry and policy. An operator policy is the value of a runtime parameter."""
+def iter_policies(file: ConfigFile) -> Iterator[DefinedPolicy]:
+    """Yield the policies and operator policies that have a definition."""
     definitions = read_definitions(file)
-    found = [("policies", entry, entry) for entry in definitions.get("policies", [])]
+    for entry in definitions.get("policies", []):
+        if _has_definition(entry):
+            yield DefinedPolicy("policies", entry, policy=entry)
     for entry in definitions.get("parameters", []):
         if entry.get("component") == "operator_policy" and isinstance(entry.get("value"), dict):
-            found.append(("parameters", entry, {**entry, **entry["value"]}))
-    yield from (one for one in found if isinstance(one[2].get("definition"), dict))
+            policy = {**entry, **entry["value"]}
+            if _has_definition(policy):
+                yield DefinedPolicy("parameters", entry, policy)
 
 
-def _sources(file: ConfigFile, queue: Queue) -> Iterator[tuple[str, Entry, Entry]]:
+def _has_definition(policy: Entry) -> bool:
+    return isinstance(policy.get("definition"), dict)
+
+
+def _find_sources(file: ConfigFile, queue: Queue) -> Iterator[_SettingsSource]:
+    """Yield the queue's own entry, and then the policies that apply to it."""
     for entry in read_definitions(file).get("queues", []):
-        if (entry.get("vhost"), entry.get("name")) == (queue.vhost, queue.name):
-            yield "queues", entry, {**entry, **(entry.get("arguments") or {})}
+        if entry.get("vhost") == queue.vhost and entry.get("name") == queue.name:
+            arguments = entry.get("arguments") or {}
+            yield _SettingsSource(file=file, section="queues", entry=entry, settings={**entry, **arguments})
+
     for section, entry, policy in iter_policies(file):
         is_applied = section == "parameters" or policy.get("name") == queue.policy
         if is_applied and matches_queue(policy, {"vhost": queue.vhost, "name": queue.name}):
-            yield section, entry, {k: v for k, v in policy["definition"].items() if queue.effective_policy.get(k) == v}
+            definition = policy["definition"]
+            effective = {key: value for key, value in definition.items() if queue.effective_policy.get(key) == value}
+            yield _SettingsSource(file=file, section=section, entry=entry, settings=effective)

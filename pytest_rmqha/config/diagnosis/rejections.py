@@ -21,8 +21,8 @@ CORRECT = "Correct or remove the entry, or state the RabbitMQ series that you ru
 ADD_PLUGIN = "Correct the name, or add its plugin to enabled_plugins and use an image that has the plugin."
 DEFINE = "Add the missing object to the definitions, or remove the entry that refers to it."
 REMOVE_MIRRORING = (
-    "RabbitMQ 4.0 removed mirroring. Remove the ha-* keys, and the policy if it has no others, and declare its queues with "
-    '"x-queue-type": "quorum".'
+    "RabbitMQ 4.0 removed mirroring. Remove the ha-* keys, and the policy if it has no others, "
+    'and declare its queues with "x-queue-type": "quorum".'
 )
 NOUNS = {
     "users": "user",
@@ -43,6 +43,7 @@ POLICIES = ("policies", "parameters")
 _BOOT_TERM = re.compile(r'\{error,\s*(?:<<)?"((?:[^"\\]|\\.)*)')
 """Matches ``{error,<<"TEXT">>}``, even if it was truncated."""
 _QUOTED = (re.compile(r'"([^"]*)"'), re.compile(r"'([^']*)'"))
+"""Match ``"shop"`` and ``'orders'``. They are applied separately, because one kind of quote can enclose the other."""
 _SETTING = re.compile(r'\{<<"([^"]+)">>,[^{}]*\}')
 """Matches ``{<<"ha-mode">>,<<"all">>}``."""
 _FRAME = re.compile(r"^Validation failed|^precondition_failed:|\(vhost: .*")
@@ -107,7 +108,10 @@ UNKNOWN = Complaint("", tuple(NOUNS))
 
 @dataclass(frozen=True)
 class Rejection:
-    """``is_recognised`` says that the reason is typical of definitions, which matters because a boot can fail in other ways."""
+    """An explained rejection.
+
+    ``is_recognised`` says that the reason is typical of definitions. A boot can also fail in other ways.
+    """
 
     location: Location
     is_recognised: bool
@@ -136,10 +140,10 @@ def explain_rejection(files: Sequence[ConfigFile], answer: str) -> Rejection:
         culprit = candidates[0]
         key = complaint.key or _choose_key(culprit.entry, names)
         line = find_entry_line(culprit.file, culprit.section, culprit.entry, key)
-        location = locate(culprit.file, line, _describe(culprit), why, complaint.fix, REJECTED_DEFINITION)
+        location = locate(culprit.file, line, _describe(culprit), why, fix=complaint.fix, rule=REJECTED_DEFINITION)
     else:
         subject = "an entry" if len(files) == 1 else "an entry of this or a later file"
-        location = locate(files[0], 0, subject, why, complaint.fix, REJECTED_DEFINITION)
+        location = locate(files[0], 0, subject, why, fix=complaint.fix, rule=REJECTED_DEFINITION)
     return Rejection(location, is_recognised=complaint is not UNKNOWN, needs_plugin=complaint.fix is ADD_PLUGIN)
 
 
@@ -166,7 +170,9 @@ def _to_words(reason: str) -> str:
 
 def _replace_punctuation(match: re.Match[str]) -> str:
     quoted, comma = match.groups()
-    return ", " if comma else quoted or ""
+    if comma:
+        return ", "
+    return quoted or ""
 
 
 def _find_candidates(files: Sequence[ConfigFile], complaint: Complaint, names: set[str]) -> list[_Candidate]:
@@ -203,9 +209,13 @@ def _flatten(entry: Entry) -> Iterator[tuple[str, str]]:
 def _choose_key(entry: Entry, names: set[str]) -> str:
     """Return the key that the broker names, or else the key whose value it names."""
     settings = [(key, value) for key, value in _flatten(entry) if key not in ("name", "vhost")]
-    by_key = [key for key, _ in settings if key in names]
-    by_value = [key for key, value in settings if value in names]
-    return (by_key or by_value or ["name"])[0]
+    for key, _ in settings:
+        if key in names:
+            return key
+    for key, value in settings:
+        if value in names:
+            return key
+    return "name"
 
 
 def _describe(candidate: _Candidate) -> str:

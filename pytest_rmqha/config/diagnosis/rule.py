@@ -13,7 +13,8 @@ from pytest_rmqha.expectations.problems import Symptom
 
 PORTS = "AMQP_PORTS"
 """In ``pattern``, ``required`` and ``setting``: any port on which the brokers listen for AMQP."""
-CHECK_SCRIPTS, NOTIFY_SCRIPTS = "*.sh", "notify*.sh"
+CHECK_SCRIPTS = "*.sh"
+NOTIFY_SCRIPTS = "notify*.sh"
 """As ``file``: the scripts that keepalived runs as checks or on transitions, whatever their names."""
 START_SCRIPTS = "start*.sh"
 """As ``file``: the scripts of a deployment's broker, whatever their names."""
@@ -57,22 +58,34 @@ class Rule:
         return self.id.partition(".")[0]
 
     def with_ports(self, ports: Iterable[int]) -> Rule:
+        """Return the rule with these ports in place of ``PORTS``."""
         numbers = [str(port) for port in ports]
-        pattern, required = (text.replace(PORTS, "|".join(numbers)) for text in (self.pattern, self.required))
-        setting = self.setting.replace(PORTS, " or ".join(numbers))
-        return replace(self, pattern=pattern, required=required, setting=setting)
+        alternatives = "|".join(numbers)
+        return replace(
+            self,
+            pattern=self.pattern.replace(PORTS, alternatives),
+            required=self.required.replace(PORTS, alternatives),
+            setting=self.setting.replace(PORTS, " or ".join(numbers)),
+        )
 
     def applies_to(self, series: Line | None) -> bool:
-        return series is None or not self.needs or series.facts[self.needs].value is True
+        if series is None or not self.needs:
+            return True
+        return series.facts[self.needs].value is True
 
 
 DECLARED: list[Rule] = []
 
 
 def _registering(create: Callable[_Fields, Rule]) -> Callable[_Fields, Callable[[Predicate], Predicate]]:
+    """Build the ``rule`` function. Wrapping the constructor lets mypy check each declaration against its fields."""
+
     def register(*args: _Fields.args, **fields: _Fields.kwargs) -> Callable[[Predicate], Predicate]:
-        new, index = create(*args, **fields), len(DECLARED)
-        DECLARED.append(replace(new, file=new.file or MAIN_FILES[new.program]))
+        declared = create(*args, **fields)
+        if not declared.file:
+            declared = replace(declared, file=MAIN_FILES[declared.program])
+        index = len(DECLARED)
+        DECLARED.append(declared)
 
         def attach(predicate: Predicate) -> Predicate:
             DECLARED[index] = replace(DECLARED[index], predicate=predicate)

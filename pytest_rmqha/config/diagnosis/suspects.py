@@ -5,6 +5,7 @@ These lines are suspects, not proof. No verdict depends on them.
 
 from __future__ import annotations
 
+import itertools
 import json
 import re
 from collections.abc import Iterable, Iterator, Mapping, Sequence
@@ -15,19 +16,26 @@ from pytest_rmqha.config.diagnosis.context import Context, StackContext
 from pytest_rmqha.config.diagnosis.rule import CHECK_SCRIPTS, NOTIFY_SCRIPTS, START_SCRIPTS, Rule
 from pytest_rmqha.config.diagnosis.rules import RULES
 from pytest_rmqha.config.haproxy.parser import DEFAULT_AMQP_PORTS, Lines, join_words, split_words
-from pytest_rmqha.config.keepalived.parser import ReadLine, read
 from pytest_rmqha.config.loading.origin import Files, find_imported_definitions
 from pytest_rmqha.config.rabbitmq.definitions import find_entry_line, read_definitions
 from pytest_rmqha.config.source.comments import strip_comment
-from pytest_rmqha.config.source.config_file import TARGETS, ConfigFile, get_member, join_haproxy_configs
+from pytest_rmqha.config.source.config_file import (
+    BALANCER_TARGETS,
+    BROKER_TARGETS,
+    ConfigFile,
+    get_member,
+    join_haproxy_configs,
+)
 from pytest_rmqha.expectations.line import Line
 from pytest_rmqha.location import MAX_SHOWN, Location, format_locations
 
 MAX_QUOTE = 160
 """A longer line of Erlang terms is quoted as the setting that it makes, and a longer block by its heading."""
 _JSON_VALUE = r'(?:\s*:\s*(?:"[^"]*"|[\w.-]+))?'
+"""Matches the scalar value, if any, after a JSON key: ``: "all"`` or ``: 2``."""
 _ADDRESS_BLOCK = re.compile(r"(?:unicast_peer|virtual_ipaddress)\b")
-_STANDARD_NAMES = frozenset(name for names in TARGETS.values() for name in names)
+"""Matches the start of ``unicast_peer {`` and ``virtual_ipaddress {``."""
+_STANDARD_NAMES = frozenset((*BROKER_TARGETS, *BALANCER_TARGETS))
 _DROP_INS = {"rabbitmq.conf": "*.conf", "haproxy.cfg": "*.cfg"}
 
 
@@ -38,7 +46,7 @@ def suspects(
     line: Line | None = None,
     beside: Iterable[Files] = (),
 ) -> str:
-    """Return the suspects for one symptom as ``; see FILE:LINE: TEXT (why), ...``, or an empty string. See ``find_suspects``."""
+    """Format ``find_suspects`` for one symptom as ``; see FILE:LINE: TEXT (why), ...``, or as an empty string."""
     return format_locations(find_suspects([measure], members, line, beside), most)
 
 
@@ -47,46 +55,65 @@ def find_suspects(
 ) -> list[Location]:
     """Return each suspect line in the files of ``members`` once, in the order of ``symptoms``. Secrets are masked.
 
-    ``line`` is the brokers' release series, if known; settings without effect in it are ignored. ``beside`` has the files of
-    healthy members, for comparison only. Raise KeyError for an unknown symptom.
+    ``line`` is the brokers' release series, if known; settings without effect in it are ignored. ``beside`` has the
+    files of healthy members, for comparison only. Raise KeyError for an unknown symptom.
     """
     searched = list(members)
     stack = StackContext([*searched, *beside])
-    rules = [rule.with_ports(stack.amqp) for symptom in symptoms for rule in RULES[symptom] if rule.applies_to(line)]
     contexts = [Context(stack, files) for files in searched]
-    found: dict[tuple[str, str], Location] = {}
-    for location in (one for rule in rules for context in contexts for one in _apply(rule, context)):
-        found.setdefault((location.position, location.text), location)
-    return list(found.values())
+    rules = []
+    for symptom in symptoms:
+        rules += [rule.with_ports(stack.amqp) for rule in RULES[symptom] if rule.applies_to(line)]
+
+    distinct: dict[tuple[str, str], Location] = {}
+    for rule in rules:
+        for context in contexts:
+            for location in _apply(rule, context):
+                distinct.setdefault((location.position, location.text), location)
+    return list(distinct.values())
 
 
 def find_searched_files(kind: str, members: Sequence[Files]) -> list[ConfigFile]:
     """Return the files that a rule with this ``file`` searches."""
-    stack, rule = StackContext(members), Rule(id="", symptoms=(), message="", fix="", file=kind)
-    return [file for files in members for file in _lines_of(rule, Context(stack, files))]
+    stack = StackContext(members)
+    blank_rule = Rule(id="", symptoms=(), message="", fix="", file=kind)
+    searched: list[ConfigFile] = []
+    for files in members:
+        searched += _select_lines(blank_rule, Context(stack, files)).keys()
+    return searched
 
 
-def _lines_of(rule: Rule, context: Context) -> Mapping[ConfigFile, Lines]:
+def _select_lines(rule: Rule, context: Context) -> Mapping[ConfigFile, Lines]:
     """Return the member's lines that the rule searches, by file and without comments."""
-    files = context.own
     if rule.file == "keepalived.conf":
-        names, loaded = context.keepalived
-        return {file: _with_addresses([line for line in loaded if line.file == file]) for file in names}
+        return {file: _keepalived_lines(file, context) for file in context.keepalived.files}
     if rule.file == "definitions.json":
-        return {file: _definition_lines(file, rule, context) for file in find_imported_definitions(files)}
+        return {file: _definition_lines(file, rule, context) for file in find_imported_definitions(context.own)}
     if rule.file == "rabbitmq.conf":
-        settings = [(one.file, (one.line, f"{one.key} = {one.value}")) for one in context.settings.values.values()]
-        return {file: [line for source, line in settings if source == file] for file in context.settings.files}
-    if get_member(files).is_broker:
-        is_script_rule = rule.file == START_SCRIPTS
-        return {f: _code_lines(f) for f in files if (f.is_script if is_script_rule else f.name == rule.file)}
-    if rule.file == CHECK_SCRIPTS:
-        return {file: _code_lines(file) for file in files if file.is_script and _is_check_script(file, context)}
-    if rule.file == NOTIFY_SCRIPTS:
-        return {file: _code_lines(file) for file in files if file.is_script and _is_notify_script(file, context)}
-    if rule.file == "haproxy.cfg":
-        return {cfg: everything if rule.all_sections else serving for cfg, everything, serving in context.haproxy}
-    return {file: _code_lines(file) for file in files if file.name == rule.file}
+        return {file: _setting_lines(file, context) for file in context.settings.files}
+    if rule.file == "haproxy.cfg" and not get_member(context.own).is_broker:
+        if context.haproxy is None:
+            return {}
+        lines = context.haproxy_lines if rule.all_sections else context.haproxy_amqp_lines
+        return {context.haproxy: lines}
+    return {file: _code_lines(file) for file in context.own if _is_of_kind(file, rule.file, context)}
+
+
+def _is_of_kind(file: ConfigFile, kind: str, context: Context) -> bool:
+    is_broker = get_member(context.own).is_broker
+    if kind == START_SCRIPTS and is_broker:
+        return file.is_script
+    if kind == CHECK_SCRIPTS and not is_broker:
+        return file.is_script and _is_check_script(file, context)
+    if kind == NOTIFY_SCRIPTS and not is_broker:
+        return file.is_script and _is_notify_script(file, context)
+    return file.name == kind
+
+
+def _setting_lines(file: ConfigFile, context: Context) -> Lines:
+    """Return the file's effective settings in the notation of rabbitmq.conf."""
+    settings = context.settings.values.values()
+    return [(setting.line, f"{setting.key} = {setting.value}") for setting in settings if setting.file == file]
 
 
 def _definition_lines(file: ConfigFile, rule: Rule, context: Context) -> Lines:
@@ -94,97 +121,117 @@ def _definition_lines(file: ConfigFile, rule: Rule, context: Context) -> Lines:
     if rule.entries is None:
         return _code_lines(file)
     section, is_selected = rule.entries
-    return [
-        (find_entry_line(file, section, entry, key), json.dumps({key: value}, ensure_ascii=False))
-        for entry in read_definitions(file).get(section, [])
-        if is_selected(entry, context)
-        for key, value in entry.items()
-    ]
+    lines = []
+    for entry in read_definitions(file).get(section, []):
+        if is_selected(entry, context):
+            for key, value in entry.items():
+                number = find_entry_line(file, section, entry, key)
+                lines.append((number, json.dumps({key: value}, ensure_ascii=False)))
+    return lines
 
 
-def _with_addresses(lines: Iterable[ReadLine]) -> Lines:
+def _keepalived_lines(file: ConfigFile, context: Context) -> Lines:
     """Return the lines, with each address block also appended to its heading, so that a rule sees the addresses."""
-    found: list[tuple[int, str]] = []
-    heading: int | None = None
-    for line in lines:
-        if heading is not None:
-            found[heading] = (found[heading][0], f"{found[heading][1]} {line.text}")
+    lines: list[tuple[int, str]] = []
+    heading_index: int | None = None
+    for line in context.keepalived_lines:
+        if line.file != file:
+            continue
+        if heading_index is not None:
+            number, heading = lines[heading_index]
+            lines[heading_index] = (number, f"{heading} {line.text}")
         elif _ADDRESS_BLOCK.match(line.text):
-            heading = len(found)
-        found.append((line.number, line.text))
-        heading = None if "}" in line.text else heading
-    return found
+            heading_index = len(lines)
+        lines.append((line.number, line.text))
+        if "}" in line.text:
+            heading_index = None
+    return lines
 
 
-def _path_pattern(script: ConfigFile) -> re.Pattern[str]:
-    return re.compile(rf"{re.escape(script.target)}(?![\w.-])")
+def _names_script(line: str, script: ConfigFile) -> bool:
+    whole_path = rf"{re.escape(script.target)}(?![\w.-])"  # /etc/check.sh, but not /etc/check.sh.old
+    return re.search(whole_path, line) is not None
 
 
-def _find_calls(script: ConfigFile, context: Context) -> list[str] | None:
-    """Return the keywords with which keepalived calls the script, except in untracked checks; None if no line names it."""
-    name = _path_pattern(script)
-    if not any(name.search(line.text) for line in read(context.own, get_member(context.own).host).lines):
-        return None
-    return [line.text.split()[0] for line in context.keepalived[1] if name.search(line.text)]
+def _find_calls(script: ConfigFile, context: Context) -> list[str]:
+    """Return the keywords with which keepalived calls the script, except in untracked checks."""
+    return [line.text.split()[0] for line in context.keepalived_lines if _names_script(line.text, script)]
 
 
 def _is_check_script(script: ConfigFile, context: Context) -> bool:
     """Return False for a notify script, an untracked check, and an external check that only HAProxy runs."""
-    calls = _find_calls(script, context)
-    if calls is not None:
-        return not all(word.startswith("notify") for word in calls)
-    return not any(
-        _path_pattern(script).search(line) for cfg in join_haproxy_configs(context.own) for _, line in cfg.bare_lines
-    )
+    if any(_names_script(line.text, script) for line in context.keepalived.lines):
+        return any(not keyword.startswith("notify") for keyword in _find_calls(script, context))
+    for config in join_haproxy_configs(context.own):
+        if any(_names_script(line, script) for _, line in config.bare_lines):
+            return False
+    return True
 
 
 def _is_notify_script(script: ConfigFile, context: Context) -> bool:
-    calls = _find_calls(script, context) or ()
-    return any(word.startswith("notify") and word != "notify_stop" for word in calls)
+    return any(keyword.startswith("notify") and keyword != "notify_stop" for keyword in _find_calls(script, context))
 
 
 def _code_lines(file: ConfigFile) -> Lines:
     return [(number, line) for number, line in file.bare_lines if line.strip()]
 
 
-def _any_matches(pattern: str, lines: Iterable[tuple[int, str]]) -> bool:
+def _any_matches(pattern: str, lines: Lines) -> bool:
     return any(re.match(pattern, line) for _, line in lines)
 
 
-def _cancelled(context: Context) -> Lines:
+def _find_cancelled_lines(context: Context) -> Lines:
     """Return each ``nopreempt`` line that keepalived ignores."""
-    instances = [one for one in context.instances if "nopreempt" in one.values and not one.never_preempts]
-    lines = [instance.values["nopreempt"][0] for instance in instances]
+    lines = [instance.values["nopreempt"].line for instance in context.instances if instance.ignores_nopreempt]
     return [(line.number, line.text) for line in lines]
 
 
 def locate(file: ConfigFile, line: int, text: str, why: str, fix: str, rule: str = "") -> Location:
     """Return the location of a line, or of the file if ``line`` is 0. The file is named ``FOLDER/FILE``."""
     source, number = file.place(line)
-    return Location("/".join(source.origin.parts[-2:]), number or None, text, why, fix, rule)
+    return Location(file=source.short_origin, line=number or None, text=text, why=why, fix=fix, rule=rule)
 
 
 def _apply(rule: Rule, context: Context) -> Iterator[Location]:
-    lines = _lines_of(rule, context)
-    everything = [line for of_file in lines.values() for line in of_file]
-    cancelled = _cancelled(context) if rule.only_if or rule.unless else ()
-    in_force = [line for line in everything if line not in cancelled]
-    has_defaults_only = not lines and rule.file == "rabbitmq.conf" and get_member(context.own).is_broker
-    if (not lines and not has_defaults_only) or (rule.only_if and not _any_matches(rule.only_if, in_force)):
+    """Yield the rule's suspects in one member's files."""
+    lines_by_file = _select_lines(rule, context)
+    may_run_on_defaults = rule.file == "rabbitmq.conf" and get_member(context.own).is_broker
+    if not lines_by_file and not may_run_on_defaults:
         return
+    all_lines = list(itertools.chain.from_iterable(lines_by_file.values()))
+    if not _meets_conditions(rule, all_lines, context):
+        return
+
+    if _lacks_required_setting(rule, all_lines, context):
+        yield _locate_missing_setting(rule, list(lines_by_file))
+    if rule.pattern:
+        for file, lines in lines_by_file.items():
+            for number, line in lines:
+                for text in _quote_matches(rule, file, number, line, context):
+                    yield locate(file, number, text, why=rule.message, fix=rule.fix, rule=rule.id)
+
+
+def _meets_conditions(rule: Rule, lines: Lines, context: Context) -> bool:
+    if not rule.only_if and not rule.unless:
+        return True
+    cancelled = _find_cancelled_lines(context)
+    in_force = [line for line in lines if line not in cancelled]
     if rule.unless and _any_matches(rule.unless, in_force):
-        return
-    is_missing = rule.required and not _any_matches(rule.required, everything)
-    if is_missing and (not rule.default or _is_suspect(rule, rule.default, context)):
-        text = f"{rule.setting} is not set"
-        if has_defaults_only:
-            yield Location(rule.file, text=text, why=rule.message, fix=rule.fix, rule=rule.id)
-        else:
-            yield locate(next(iter(lines)), 0, text, rule.message, rule.fix, rule.id)
-    for file, of_file in lines.items() if rule.pattern else ():
-        for number, line in of_file:
-            for text in _quote_matches(rule, file, number, line, context):
-                yield locate(file, number, text, rule.message, rule.fix, rule.id)
+        return False
+    return not rule.only_if or _any_matches(rule.only_if, in_force)
+
+
+def _lacks_required_setting(rule: Rule, lines: Lines, context: Context) -> bool:
+    if not rule.required or _any_matches(rule.required, lines):
+        return False
+    return not rule.default or _is_suspect(rule, rule.default, context)
+
+
+def _locate_missing_setting(rule: Rule, files: Sequence[ConfigFile]) -> Location:
+    text = f"{rule.setting} is not set"
+    if not files:
+        return Location(rule.file, text=text, why=rule.message, fix=rule.fix, rule=rule.id)
+    return locate(files[0], 0, text, why=rule.message, fix=rule.fix, rule=rule.id)
 
 
 def _is_suspect(rule: Rule, text: str, context: Context) -> bool:
@@ -192,35 +239,56 @@ def _is_suspect(rule: Rule, text: str, context: Context) -> bool:
 
 
 def _quote_matches(rule: Rule, file: ConfigFile, number: int, line: str, context: Context) -> Iterator[str]:
-    """Yield the line if it is suspect. JSON lines can be of any length, so yield only the matching keys and their values."""
+    """Yield the line if it is suspect. Of JSON, whose lines can be of any length, yield only keys with their values."""
     if rule.file.endswith(".json"):
-        entries = (found[0] for found in re.finditer(rule.pattern.removeprefix(".*") + _JSON_VALUE, line))
-        yield from (entry for entry in entries if _is_suspect(rule, entry, context))
+        key_and_value = rule.pattern.removeprefix(".*") + _JSON_VALUE
+        for match in re.finditer(key_and_value, line):
+            if _is_suspect(rule, match[0], context):
+                yield match[0]
     elif re.match(rule.pattern, line) and _is_suspect(rule, line, context):
-        written = file.bare_lines[number - 1][1] if rule.file in ("rabbitmq.conf", "haproxy.cfg") else line
-        is_long = file.name.endswith(".config") and len(written) > MAX_QUOTE
-        shown = (line if is_long else written).strip()
-        is_long_block = rule.file == "keepalived.conf" and len(shown) > MAX_QUOTE
-        yield f"{shown.partition('{')[0]}{{ …" if is_long_block else shown
+        yield _quote_line(rule, file, number, line)
+
+
+def _quote_line(rule: Rule, file: ConfigFile, number: int, line: str) -> str:
+    """Return the line as the user wrote it, rather than as it was normalised, unless that is too long."""
+    if rule.file in ("rabbitmq.conf", "haproxy.cfg"):
+        _, written = file.bare_lines[number - 1]
+        is_long_term = file.name.endswith(".config") and len(written) > MAX_QUOTE
+        if not is_long_term:
+            return written.strip()
+
+    text = line.strip()
+    if rule.file == "keepalived.conf" and len(text) > MAX_QUOTE:
+        heading = text.partition("{")[0]
+        return heading + "{ …"
+    return text
 
 
 def find_symptoms(name: str, line: str) -> frozenset[str]:
-    """Return the symptoms that a line can affect, whatever its value and context. ``name`` is its file's name or path."""
+    """Return the symptoms that a line can affect, whatever its value and context. ``name`` is a file name or path."""
     file = PurePosixPath(name).name
     text = join_words(split_words(line)) if file.endswith(".cfg") else strip_comment(name, line)
-    return frozenset(
-        symptom
-        for symptom, rules in RULES.items()
-        if text.strip() and any(_searches(rule, file) and _line_matches(rule, text) for rule in rules)
-    )
+    if not text.strip():
+        return frozenset()
+
+    symptoms = set()
+    for symptom, rules in RULES.items():
+        if any(_searches(rule, file) and _line_matches(rule, text) for rule in rules):
+            symptoms.add(symptom)
+    return frozenset(symptoms)
 
 
 def _searches(rule: Rule, name: str) -> bool:
     """Return whether the rule searches a file of this name. Definitions and drop-ins can have any name."""
-    pattern = rule.file if name in _STANDARD_NAMES else _DROP_INS.get(rule.file, rule.file)
-    return fnmatchcase(name, "*.json" if rule.file == "definitions.json" else pattern)
+    if rule.file == "definitions.json":
+        return name.endswith(".json")
+    if rule.file in _DROP_INS and name not in _STANDARD_NAMES:
+        return fnmatchcase(name, _DROP_INS[rule.file])
+    return fnmatchcase(name, rule.file)
 
 
 def _line_matches(rule: Rule, text: str) -> bool:
-    usual = rule.with_ports(DEFAULT_AMQP_PORTS)
-    return rule.entries is None and any(re.match(one, text) for one in (usual.pattern, usual.required) if one)
+    if rule.entries is not None:
+        return False
+    rule = rule.with_ports(DEFAULT_AMQP_PORTS)
+    return any(re.match(pattern, text) for pattern in (rule.pattern, rule.required) if pattern)

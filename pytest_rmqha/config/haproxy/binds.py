@@ -6,6 +6,7 @@ import itertools
 import re
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
+from typing import NamedTuple
 
 from pytest_rmqha.config.haproxy.conditions import ClientTraits, is_met
 from pytest_rmqha.config.haproxy.parser import Section, list_backends, read_sections
@@ -14,15 +15,20 @@ from pytest_rmqha.config.source.config_file import ConfigFile, find_haproxy_conf
 from pytest_rmqha.topology import AMQP, MANAGEMENT, ServiceEndpoint
 
 WILDCARD_HOSTS = ("", "*", "0.0.0.0", "::", "[::]")  # noqa: S104 - only compared, never bound
-DEFAULT_AMQP_PORTS, DEFAULT_MANAGEMENT_PORTS = (AMQP.port, 5671), (MANAGEMENT.port, 15671)
+DEFAULT_AMQP_PORTS = (AMQP.port, 5671)
+DEFAULT_MANAGEMENT_PORTS = (MANAGEMENT.port, 15671)
 _TO_TLS = re.compile(r"\bredirect\s+(?:scheme\s+https\b|(?:prefix|location)\s+https://)")
+"""Matches ``redirect scheme https`` and ``redirect location https://``."""
 _SOCKET = re.compile(r"(?:stream\+)?(?:(abnsz?@)|unix@|uxst@|(?=/))(.+)")
-PORT = re.compile(r".*:(\d+)(?:-(\d+))?")
+"""Matches ``/run/amqp.sock``, ``unix@amqp.sock`` and ``abns@amqp``. The groups are the namespace and the name."""
+_PORT_RANGE = re.compile(r".*:(?P<first>\d+)(?:-(?P<last>\d+))?")
+"""Matches ``*:5672`` and ``192.0.2.1:5670-5679``."""
 NO_TCP_PORT = re.compile(
     r"/|(?:stream\+|dgram\+|quic\+)?(?:unix|uxst|uxdg|abnsz?|fd|sockpair|rhttp)@|(?:dgram|quic)\+|(?:udp|quic)[46]?@"
 )
-"""Socket, reverse connection and UDP addresses (HAProxy manual, "Address formats")."""
+"""Matches socket, reverse and UDP addresses, such as ``fd@3`` and ``udp@:514`` (HAProxy manual, "Address formats")."""
 FAMILY = re.compile(r"^(?:stream\+)?(?:ipv|tcp)[46]?@")
+"""Matches ``ipv4@`` in ``ipv4@192.0.2.1:5672``."""
 MAX_PORTS_PER_RANGE = 100
 MANAGEMENT_PORT = 15672
 
@@ -44,7 +50,7 @@ class Bind:
     by_request: bool = False
     redirects: bool = False
 
-    def shown(self, with_host: bool) -> str:
+    def describe(self, with_host: bool) -> str:
         host = f" of {self.host}" if with_host else ""
         return f"port {self.port}{host} ({self.file.where(self.line)})"
 
@@ -55,6 +61,10 @@ class Bind:
         return is_used and self.port is not None and not self.host.startswith(LOOPBACK)
 
     @property
+    def terminates_tls(self) -> bool:
+        return "ssl" in self.options
+
+    @property
     def requires_certificate(self) -> bool:
         return ("verify", "required") in itertools.pairwise(self.options)
 
@@ -63,22 +73,35 @@ class Bind:
         """Return whether the PROXY protocol is required. Upstream proxies send it, but clients do not."""
         return "accept-proxy" in self.options
 
-    def find_route(self, ways: Sequence[ServiceEndpoint], default_ports: Sequence[int]) -> ServiceEndpoint | None:
-        """Return how a client reaches a broker service through this address, or None if it leads elsewhere.
+    def find_route(self, listeners: Sequence[ServiceEndpoint], default_ports: Sequence[int]) -> ServiceEndpoint | None:
+        """Return how a client reaches the brokers' ``listeners`` through this address, or None if it leads elsewhere.
 
         A default port counts for its service even if no broker listens on it, so that the scenarios find the mistake.
         """
-        if self.port is None or (self.redirects and "ssl" not in self.options):
+        if self.port is None or (self.redirects and not self.terminates_tls):
             return None
-        ends = {way.port: way for way in ways}
-        for port, uses_tls in self.servers:
-            if (end := ends.get(port if port is not None else self.port)) is not None:
-                return ServiceEndpoint(self.port, "ssl" in self.options or (end.tls and not uses_tls), end.prefix)
-        others = {*DEFAULT_AMQP_PORTS, *DEFAULT_MANAGEMENT_PORTS} - {*default_ports}
-        known = {self.port, *(port for port, _ in self.servers)}
-        if not known.isdisjoint(default_ports) and not any(port in others for port, _ in self.servers):
-            return ServiceEndpoint(self.port, "ssl" in self.options, ways[0].prefix)
+
+        listeners_by_port = {listener.port: listener for listener in listeners}
+        for server_port, server_uses_tls in self.servers:
+            listener = listeners_by_port.get(self.port if server_port is None else server_port)
+            if listener is not None:
+                passes_tls_through = listener.tls and not server_uses_tls
+                return ServiceEndpoint(self.port, self.terminates_tls or passes_tls_through, listener.prefix)
+
+        server_ports = {port for port, _ in self.servers}
+        other_service_ports = {*DEFAULT_AMQP_PORTS, *DEFAULT_MANAGEMENT_PORTS} - set(default_ports)
+        has_default_port = self.port in default_ports or not server_ports.isdisjoint(default_ports)
+        if has_default_port and server_ports.isdisjoint(other_service_ports):
+            return ServiceEndpoint(self.port, self.terminates_tls, listeners[0].prefix)
         return None
+
+
+class BindAddress(NamedTuple):
+    """A bound address without its TCP family prefix, and the number and text of its line."""
+
+    line: int
+    text: str
+    address: str
 
 
 @dataclass(frozen=True)
@@ -89,13 +112,39 @@ class _BindLine:
     options: tuple[str, ...]
 
 
+class _FinalServer(NamedTuple):
+    """A server outside HAProxy. ``tls_options`` are those of any inner bind that terminates the client's TLS."""
+
+    port: int | None
+    uses_tls: bool
+    tls_options: tuple[str, ...] = ()
+
+
 @dataclass
 class _Chain:
-    """What lies behind a frontend, as in ``Bind``. Each server has the options of any inner bind that ends TLS."""
+    """What lies behind a frontend. The flags are those of ``Bind``."""
 
-    servers: list[tuple[int | None, bool, tuple[str, ...]]]
+    servers: list[_FinalServer]
     by_request: bool
     redirects: bool
+
+    def extend(self, inner: _Chain, link: _BindLine, connects_with_tls: bool) -> None:
+        """Add what lies behind ``link``, a bind of the same HAProxy to which one of the servers connects."""
+        terminates_tls = "ssl" in link.options
+        for server in inner.servers:
+            if connects_with_tls:  # HAProxy starts this TLS session, so its options do not concern clients
+                tls_options: tuple[str, ...] = ()
+            elif terminates_tls:
+                tls_options = tuple(word for word in link.options if word != "accept-proxy")
+            else:
+                tls_options = server.tls_options
+            uses_tls = server.uses_tls or (connects_with_tls and not terminates_tls)
+            self.servers.append(_FinalServer(server.port, uses_tls, tls_options))
+
+        if inner.by_request:
+            self.by_request = True
+        if inner.redirects and not terminates_tls:
+            self.redirects = True
 
 
 def read_binds(files: Sequence[ConfigFile], environment: Mapping[str, str]) -> Iterator[Bind]:
@@ -104,24 +153,41 @@ def read_binds(files: Sequence[ConfigFile], environment: Mapping[str, str]) -> I
     if haproxy is None:
         return
     sections = read_sections(haproxy, environment)
-    for bind in (bind for bind in _list_bind_lines(sections) if not NO_TCP_PORT.match(bind.address)):
-        host, port = bind.address.rpartition(":")[0], _parse_port(bind.address)
+    for bind in _list_bind_lines(sections):
+        if NO_TCP_PORT.match(bind.address):
+            continue
+        port = _parse_port(bind.address)
         chain = _follow_chain(bind.section, port, sections)
-        servers = tuple((at, uses_tls) for at, uses_tls, _ in chain.servers)
-        inner = min((options for _, _, options in chain.servers), key=len, default=())  # prefer one without TLS
-        yield Bind(haproxy, bind.line, host, port, bind.options + inner, servers, chain.by_request, chain.redirects)
+        # Taking the fewest options prefers a route without TLS.
+        inner_options = min((server.tls_options for server in chain.servers), key=len, default=())
+        yield Bind(
+            file=haproxy,
+            line=bind.line,
+            host=bind.address.rpartition(":")[0],
+            port=port,
+            options=bind.options + inner_options,
+            servers=tuple((server.port, server.uses_tls) for server in chain.servers),
+            by_request=chain.by_request,
+            redirects=chain.redirects,
+        )
 
 
-def _find_reachable_backends(section: Section, port: int | None) -> frozenset[str]:
+def _find_reachable_backends(section: Section, port: int | None) -> set[str]:
     """Return the backends that may serve test clients on this port, up to the first rule that is certain to match."""
-    found = set()
+    names = set()
     for _, words in section.find_all("use_backend"):
-        is_used = is_met(words, section, ClientTraits(port=port)) if len(words) > 1 else False
-        found |= {words[1]} if is_used is not False else set()
+        if len(words) < 2:
+            continue
+        is_used = is_met(words, section, ClientTraits(port=port))
+        if is_used is not False:
+            names.add(words[1])
         if is_used:
-            return frozenset(found)
+            return names
+
     default = section.find_last("default_backend")
-    return frozenset(found | {*default[1][1:2]} if default else found)
+    if default and len(default.words) > 1:
+        names.add(default.words[1])
+    return names
 
 
 def _redirects(section: Section, port: int | None) -> bool:
@@ -134,38 +200,44 @@ def _redirects(section: Section, port: int | None) -> bool:
 def _follow_chain(front: Section, port: int | None, sections: Sequence[Section]) -> _Chain:
     """Collect the servers behind a frontend, following those that point to another bind of the same HAProxy."""
     reachable = _find_reachable_backends(front, port)
-    ends = [front, *(s for s in sections if s.kind in ("backend", "listen") and s.name in reachable)]
-    found = _Chain([], reachable != {*list_backends(front)}, any(end.is_http and _redirects(end, port) for end in ends))
-    rest = [section for section in sections if section is not front]  # prevents endless loops
-    for server in (server for end in ends for server in end.servers):
-        uses_tls = server.find_last("ssl", "no-ssl") == "ssl"
-        link = _find_link(server.address, rest)
-        if link is None:
-            found.servers.append((_parse_port(server.address), uses_tls, ()))
-            continue
-        inner = _follow_chain(link.section, _parse_port(link.address) or port, rest)
-        ends_tls = "ssl" in link.options
-        own = tuple(word for word in link.options if ends_tls and word != "accept-proxy")
-        for at, tls, options in inner.servers:
-            found.servers.append((at, tls or (uses_tls and not ends_tls), () if uses_tls else own or options))
-        found.by_request |= inner.by_request
-        found.redirects |= inner.redirects and not ends_tls
-    return found
+    backends = [section for section in sections if section.is_backend and section.name in reachable]
+    proxies = [front, *backends]
+    chain = _Chain(
+        servers=[],
+        by_request=reachable != set(list_backends(front)),
+        redirects=any(proxy.is_http and _redirects(proxy, port) for proxy in proxies),
+    )
+
+    unvisited = [section for section in sections if section is not front]  # prevents endless loops
+    for proxy in proxies:
+        for server in proxy.servers:
+            uses_tls = server.find_last("ssl", "no-ssl") == "ssl"
+            link = _find_link(server.address, unvisited)
+            if link is None:
+                chain.servers.append(_FinalServer(_parse_port(server.address), uses_tls))
+            else:
+                inner = _follow_chain(link.section, _parse_port(link.address) or port, unvisited)
+                chain.extend(inner, link, connects_with_tls=uses_tls)
+    return chain
 
 
 def list_destinations(front: Section, sections: Sequence[Section]) -> list[Section]:
     """Return the sections with servers to which a frontend may send any client, also through other binds of HAProxy."""
+    unvisited = [section for section in sections if section is not front]  # prevents endless loops
+    backends = [section for section in unvisited if section.is_backend]
     names = list_backends(front)
     is_dynamic = any("%[" in name for name in names)
-    backends = [section for section in sections if section.kind in ("backend", "listen") and section is not front]
-    rest = [section for section in sections if section is not front]  # prevents endless loops
+    if not is_dynamic:
+        backends = [backend for backend in backends if backend.name in names]
+
     destinations = []
-    for end in (front, *(backend for backend in backends if is_dynamic or backend.name in names)):
-        links = [_find_link(server.address, rest) for server in end.servers]
+    for proxy in (front, *backends):
+        links = [_find_link(server.address, unvisited) for server in proxy.servers]
         if None in links:
-            destinations.append(end)
-        for link in filter(None, links):
-            destinations += list_destinations(link.section, rest)
+            destinations.append(proxy)
+        for link in links:
+            if link is not None:
+                destinations += list_destinations(link.section, unvisited)
     return destinations
 
 
@@ -174,45 +246,66 @@ def find_unchecked_links(sections: Sequence[Section]) -> Iterator[str]:
     for section in sections:
         for server in section.servers:
             if server.find_last("check", "no-check") != "check" and _find_link(server.address, sections):
-                yield from (f"{section.name}/{name}" for name in server.names)
+                yield from section.qualify_names(server)
 
 
 def _find_link(server: str, sections: Sequence[Section]) -> _BindLine | None:
-    if not (_SOCKET.match(server) or FAMILY.sub("", server).startswith(LOOPBACK)):
+    """Return the bind of the same HAProxy to which a server's address points, if any."""
+    is_local = _SOCKET.match(server) or FAMILY.sub("", server).startswith(LOOPBACK)
+    if not is_local:
         return None
-    return next((bind for bind in _list_bind_lines(sections) if _leads_to(server, bind.address)), None)
+    for bind in _list_bind_lines(sections):
+        if _leads_to(server, bind.address):
+            return bind
+    return None
 
 
 def _list_bind_lines(sections: Sequence[Section]) -> Iterator[_BindLine]:
-    for section in (s for s in sections if s.kind in ("frontend", "listen") and not s.is_disabled):
-        rules = section.find_all("tcp-request", "connection", "expect-proxy", "layer4")
-        implied = ("accept-proxy",) if any(len(rule) == 4 for _, rule in rules) else ()  # a rule without a condition
-        words = {number: (*line_words[1:], *implied) for number, _, line_words in section.lines}
-        yield from (
-            _BindLine(section, number, address, words[number]) for number, _, address in list_bind_addresses(section)
-        )
+    for section in sections:
+        if not section.is_frontend or section.is_disabled:
+            continue
+        implied_options = ["accept-proxy"] if _always_expects_proxy(section) else []
+        arguments_by_line = {line.number: line.words[1:] for line in section.lines}
+        for bind in list_bind_addresses(section):
+            options = (*arguments_by_line[bind.line], *implied_options)
+            yield _BindLine(section=section, line=bind.line, address=bind.address, options=options)
+
+
+def _always_expects_proxy(section: Section) -> bool:
+    unconditional_rule = ["tcp-request", "connection", "expect-proxy", "layer4"]
+    return any(rule.words == unconditional_rule for rule in section.find_all("tcp-request"))
 
 
 def _leads_to(server: str, bound: str) -> bool:
-    """Return whether a socket or loopback server reaches a bind. ``abns@`` pads its name, so never matches ``abnsz@``."""
-    if socket := _SOCKET.fullmatch(server):
-        return (other := _SOCKET.fullmatch(bound)) is not None and socket.groups() == other.groups()
-    host, _, port = FAMILY.sub("", server).rpartition(":")
-    return bound in (f"{at}:{port}" for at in (host, *WILDCARD_HOSTS))
+    """Return whether the address of a socket or loopback server reaches a bound address."""
+    if server_socket := _SOCKET.fullmatch(server):
+        bound_socket = _SOCKET.fullmatch(bound)
+        # The namespaces must be equal too: abns@ pads its name, so it never matches abnsz@.
+        return bound_socket is not None and server_socket.groups() == bound_socket.groups()
+    server_host, _, port = FAMILY.sub("", server).rpartition(":")
+    return any(bound == f"{host}:{port}" for host in (server_host, *WILDCARD_HOSTS))
 
 
 def _parse_port(address: str) -> int | None:
     """Return the port, or None. A server without a port uses the port that the client connected to."""
-    match = PORT.fullmatch(address)
-    return int(match[1]) if match else None
+    match = _PORT_RANGE.fullmatch(address)
+    return int(match["first"]) if match else None
+
+
+def _parse_port_range(address: str) -> tuple[int, int] | None:
+    """Return the first and last port, which are equal for a single port."""
+    match = _PORT_RANGE.fullmatch(address)
+    if match is None:
+        return None
+    return int(match["first"]), int(match["last"] or match["first"])
 
 
 @dataclass(frozen=True)
 class ListeningPorts:
     """The ports that HAProxy listens on.
 
-    ``ports`` holds only the first 100 ports of each of the ``ranges``, to limit probing. ``unparsed`` holds ``FILE:LINE:
-    TEXT`` for lines whose port is unknown, for example because of a variable.
+    ``ports`` holds only the first 100 ports of each of the ``ranges``, to limit probing. ``unparsed`` holds
+    ``FILE:LINE: TEXT`` for lines whose port is unknown, for example because of a variable.
     """
 
     ports: frozenset[int]
@@ -232,40 +325,57 @@ def listens(files: Iterable[ConfigFile], environment: Mapping[str, str] | None =
     balancers' variables.
     """
     ranges: list[tuple[int, int]] = []
-    unread: list[str] = []
+    unparsed: list[str] = []
     for file in join_haproxy_configs(list(files)):
-        for section in (section for section in read_sections(file, environment) if not section.is_disabled):
-            for number, text, address in list_bind_addresses(section):
-                if NO_TCP_PORT.match(address):
-                    continue
-                if port := PORT.fullmatch(address):
-                    ranges.append((int(port[1]), int(port[2] or port[1])))
+        for section in read_sections(file, environment):
+            if section.is_disabled:
+                continue
+            for bind in _list_tcp_addresses(section):
+                if port_range := _parse_port_range(bind.address):
+                    ranges.append(port_range)
                 else:
-                    source, line = file.place(number)
-                    unread.append(f"{'/'.join(source.origin.parts[-2:])}:{line}: {text.strip()}")
-    ports = {port for first, last in ranges for port in range(first, min(last, first + MAX_PORTS_PER_RANGE - 1) + 1)}
-    return ListeningPorts(frozenset(ports), tuple(dict.fromkeys(unread)), tuple(dict.fromkeys(ranges)))
+                    source, line = file.place(bind.line)
+                    unparsed.append(f"{source.short_origin}:{line}: {bind.text.strip()}")
+
+    ports: set[int] = set()
+    for first, last in ranges:
+        ports.update(range(first, last + 1)[:MAX_PORTS_PER_RANGE])
+    return ListeningPorts(frozenset(ports), tuple(dict.fromkeys(unparsed)), tuple(dict.fromkeys(ranges)))
 
 
 def is_open(section: Section) -> bool:
     """Return whether other hosts can reach the section, unlike an inner proxy of a chain."""
-    addresses = (address for _, _, address in list_bind_addresses(section))
-    return any(not (address.startswith(LOOPBACK) or NO_TCP_PORT.match(address)) for address in addresses)
+    return any(not bind.address.startswith(LOOPBACK) for bind in _list_tcp_addresses(section))
 
 
 def binds(section: Section, port: int | None) -> bool:
     """Return whether the section certainly listens on this TCP port."""
-    found = [
-        PORT.fullmatch(address) for _, _, address in list_bind_addresses(section) if not NO_TCP_PORT.match(address)
-    ]
-    return port is not None and any(one and int(one[1]) <= port <= int(one[2] or one[1]) for one in found)
+    if port is None:
+        return False
+    for bind in _list_tcp_addresses(section):
+        if port_range := _parse_port_range(bind.address):
+            first, last = port_range
+            if first <= port <= last:
+                return True
+    return False
 
 
-def list_bind_addresses(section: Section) -> Iterator[tuple[int, str, str]]:
-    """Yield (line, text, address) for each address that the section binds, without a TCP family prefix."""
-    for number, text, words in section.lines:
-        # Before HAProxy 1.6, the heading of a listen or frontend section could have an address after its name.
-        is_legacy = words[:1] in (["listen"], ["frontend"]) and words[2:3] != ["from"]
-        at = 1 if words[:1] == ["bind"] else 2 if is_legacy else 0
-        for address in words[at].split(",") if at and len(words) > at else ():
-            yield number, text, FAMILY.sub("", address)
+def _list_tcp_addresses(section: Section) -> list[BindAddress]:
+    return [bind for bind in list_bind_addresses(section) if not NO_TCP_PORT.match(bind.address)]
+
+
+def list_bind_addresses(section: Section) -> Iterator[BindAddress]:
+    """Yield each address that the section binds."""
+    for line in section.lines:
+        for address in _parse_bound_addresses(line.words):
+            yield BindAddress(line.number, line.text, FAMILY.sub("", address))
+
+
+def _parse_bound_addresses(words: Sequence[str]) -> list[str]:
+    match words:
+        case ["bind", addresses, *_]:
+            return addresses.split(",")
+        # Before HAProxy 1.6, the heading of a listen or frontend section could have addresses after its name.
+        case ["listen" | "frontend", _, addresses, *_] if addresses != "from":
+            return addresses.split(",")
+    return []

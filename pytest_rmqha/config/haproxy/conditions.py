@@ -1,18 +1,28 @@
-"""Evaluates HAProxy conditions for the test clients, which connect to the VIP by address and send no host name."""
+"""Evaluates HAProxy conditions for the test clients, which connect to the VIP by address and send no host name.
+
+Every result is True, False, or None if it cannot be known from the files.
+"""
 
 from __future__ import annotations
 
 import ipaddress
 import operator
 import re
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass
 
 from pytest_rmqha.config.haproxy.parser import Section
 
 _NAME_FETCH = re.compile(r"(?:req\.|req_|s)?(?:f?hdr|path|url|base|query|cook)|req[._]ssl_sni|ssl_fc_sni")
-_KNOWN = {"TRUE": True, "FALSE": False, "LOCALHOST": False, "always_true": True, "always_false": False}
+"""Matches the fetches that select by host name or path, such as ``hdr_beg``, ``path`` and ``req.ssl_sni``."""
+_CONSTANTS = {"TRUE": True, "FALSE": False, "LOCALHOST": False, "always_true": True, "always_false": False}
 _COUNTS_CLIENTS = re.compile(r"(?:src|sc\d?)_(?:conn|sess)_(?:rate|cur|cnt)")
+"""Matches ``src_conn_rate`` and ``sc0_sess_cnt``."""
+_FETCH_NAME_END = re.compile(r"[(,]")
+"""Matches the start of the arguments or converters in ``hdr(host),lower``."""
+_PORT_RANGE = re.compile(r"(\d*)(:?)(\d*)")
+"""Matches ``5672``, ``5670:5679``, and the open ranges ``1024:`` and ``:1023``."""
+MAX_PORT = 65535
 UNREACHED_COUNT = 1000
 """More connections than a run opens within the period of any connection counter."""
 _OPERATORS = {"eq": operator.eq, "ge": operator.ge, "gt": operator.gt, "le": operator.le, "lt": operator.lt}
@@ -29,12 +39,12 @@ class ClientTraits:
 
 def is_met(words: Sequence[str], section: Section, client: ClientTraits) -> bool | None:
     """Return whether a line's ``if`` or ``unless`` condition holds: True if it has none, None if it is unknown."""
-    at = next((number for number, word in enumerate(words) if word in ("if", "unless")), None)
-    if at is None:
-        return True
-    alternatives = [_all(_evaluate_terms(group, section, client)) for group in _split(words[at + 1 :])]
-    found = _any(alternatives)
-    return found if words[at] == "if" or found is None else not found
+    for index, word in enumerate(words):
+        if word in ("if", "unless"):
+            alternatives = _split(words[index + 1 :])
+            result = _any(_all(_evaluate_terms(terms, section, client)) for terms in alternatives)
+            return result if word == "if" else _not(result)
+    return True
 
 
 def _split(words: Iterable[str]) -> list[list[str]]:
@@ -49,70 +59,110 @@ def _split(words: Iterable[str]) -> list[list[str]]:
 
 
 def _evaluate_terms(words: Sequence[str], section: Section, client: ClientTraits) -> Iterator[bool | None]:
-    inside: list[str] | None = None
+    """Yield the result of each ``NAME`` or ``{ FETCH PATTERN }``, either of which may follow a ``!``."""
+    braced_words: list[str] | None = None  # None outside braces
     is_negated = False
     for word in words:
-        if inside is None:
-            is_negated ^= word.startswith("!")
+        if braced_words is None and word.startswith("!"):
+            is_negated = not is_negated
             word = word.lstrip("!")
+
         if word == "{":
-            inside = []
-        elif inside is not None and word != "}":
-            inside.append(word)
+            braced_words = []
+        elif braced_words is not None and word != "}":
+            braced_words.append(word)
         elif word:
-            found = _evaluate_test(inside, client) if inside is not None else _evaluate_acl(word, section, client)
-            yield found if found is None else found != is_negated
-            inside, is_negated = None, False
+            if braced_words is None:
+                result = _evaluate_acl(word, section, client)
+            else:
+                result = _evaluate_test(braced_words, client)
+            yield _not(result) if is_negated else result
+            braced_words = None
+            is_negated = False
 
 
 def _evaluate_acl(name: str, section: Section, client: ClientTraits) -> bool | None:
     """Evaluate a named ACL, which matches if any of its lines does."""
-    patterns = [words[2:] for _, words in section.find_all("acl", name)]
-    return _any(_evaluate_test(test, client) for test in patterns) if patterns else _KNOWN.get(name)
+    tests = [acl.words[2:] for acl in section.find_all("acl", name)]
+    if not tests:
+        return _CONSTANTS.get(name)
+    return _any(_evaluate_test(test, client) for test in tests)
 
 
 def _evaluate_test(test: Sequence[str], client: ClientTraits) -> bool | None:
-    name = re.split(r"[(,]", test[0])[0] if test else ""
+    """Evaluate a fetch and its patterns, such as ``src 10.0.0.0/8``."""
+    if not test:
+        return None
+    fetch, *patterns = test
+    name = _FETCH_NAME_END.split(fetch)[0]
+
     if name == "src" and client.address:
-        return _is_within(client.address, test[1:])
+        return _is_within(client.address, patterns)
     if name == "dst_port" and client.port is not None:
-        return _matches_port(client.port, test[1:])
-    if _COUNTS_CLIENTS.fullmatch(name) and test[1:2] in (["gt"], ["ge"]) and "".join(test[2:3]).isdecimal():
-        return False if int(test[2]) >= UNREACHED_COUNT else None
+        return _matches_port(client.port, patterns)
+    if _COUNTS_CLIENTS.fullmatch(name) and _is_unreached_limit(patterns):
+        return False
     if name == "ssl_fc":
         return client.tls
-    return False if _NAME_FETCH.match(name) else _KNOWN.get(name)
+    if _NAME_FETCH.match(name):
+        return False
+    return _CONSTANTS.get(name)
+
+
+def _is_unreached_limit(patterns: Sequence[str]) -> bool:
+    match patterns:
+        case ["gt" | "ge", limit, *_]:
+            return limit.isdecimal() and int(limit) >= UNREACHED_COUNT
+    return False
 
 
 def _is_within(address: str, networks: Iterable[str]) -> bool | None:
     """Return whether the address is in one of the networks. A single-host network never denotes a test client."""
     try:
-        known = [ipaddress.ip_network(one, strict=False) for one in networks]
+        parsed = [ipaddress.ip_network(network, strict=False) for network in networks]
     except ValueError:
         return None
-    return any(ipaddress.ip_address(address) in one and one.num_addresses > 1 for one in known)
+    return any(ipaddress.ip_address(address) in network and network.num_addresses > 1 for network in parsed)
 
 
 def _matches_port(port: int, patterns: Sequence[str]) -> bool | None:
     """Match a port against numbers, ranges and comparisons (HAProxy manual, 7.1.2)."""
-    compared = _OPERATORS.get(patterns[0]) if patterns else None
-    ranges = [re.fullmatch(r"(\d*)(:?)(\d*)", one) for one in (patterns[1:] if compared else patterns)]
-    found: list[bool | None] = []
-    for one in ranges:
-        if one is None or not (one[1] or one[3]):
-            found.append(None)
-        elif compared:
-            found.append(bool(compared(port, int(one[1] or 0))))
-        else:
-            found.append(int(one[1] or 0) <= port <= int(one[3] or (65535 if one[2] else one[1])))
-    return _any(found)
+    compare = None
+    if patterns and patterns[0] in _OPERATORS:
+        compare = _OPERATORS[patterns[0]]
+        patterns = patterns[1:]
+    return _any(_matches_port_pattern(port, pattern, compare) for pattern in patterns)
 
 
-def _all(found: Iterable[bool | None]) -> bool | None:
-    known = list(found)
-    return False if False in known else None if None in known else True
+def _matches_port_pattern(port: int, pattern: str, compare: Callable[[int, int], bool] | None) -> bool | None:
+    match = _PORT_RANGE.fullmatch(pattern)
+    if match is None:
+        return None
+    first, colon, last = match.groups()
+    if not first and not last:
+        return None
+
+    lowest = int(first or 0)
+    if compare:
+        return compare(port, lowest)
+    if colon:
+        return lowest <= port <= int(last or MAX_PORT)
+    return port == lowest
 
 
-def _any(found: Iterable[bool | None]) -> bool | None:
-    known = list(found)
-    return True if True in known else None if None in known else False
+def _not(result: bool | None) -> bool | None:
+    return None if result is None else not result
+
+
+def _all(results: Iterable[bool | None]) -> bool | None:
+    distinct = set(results)
+    if False in distinct:
+        return False
+    return None if None in distinct else True
+
+
+def _any(results: Iterable[bool | None]) -> bool | None:
+    distinct = set(results)
+    if True in distinct:
+        return True
+    return None if None in distinct else False

@@ -10,21 +10,29 @@ import re
 from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import lru_cache
+from typing import NamedTuple
 
 from pytest_rmqha.config.source.comments import strip_haproxy_comment
 from pytest_rmqha.config.source.config_file import ConfigFile
 
 _WORD = re.compile(r"(?:\"(?:\\.|[^\"\\])*\"|'[^']*'|\\.|\S)+")
+"""Matches one word, in which spaces may be quoted or escaped: ``realm="a b"``."""
 _PIECE = re.compile(r"\"((?:\\.|[^\"\\])*)\"|'([^']*)'|(\\x[0-9A-Fa-f]{2}|\\.)|(\$)")
+r"""Matches the special parts of a word, with a group for each: ``"a"``, ``'a'``, an escape like ``\x41``, ``$``."""
 _ESCAPED = re.compile(r"\\(x[0-9A-Fa-f]{2}|[\\\"'$# nrt])")
+r"""Matches the escapes that HAProxy knows, such as ``\x41``, ``\#`` and ``\n``."""
 _CONTROL = {"n": "\n", "r": "\r", "t": "\t"}
-_ESCAPES = {"\\": r"\\", '"': r"\"", "\n": r"\n", "\r": r"\r", "\t": r"\t"}
+_ESCAPES = str.maketrans({"\\": r"\\", '"': r"\"", "\n": r"\n", "\r": r"\r", "\t": r"\t"})
 _PLAIN_DOLLAR = "\ue000"
 """A placeholder for a ``$`` that is escaped or outside double quotes. It starts a variable only in an address."""
 _UNEXPANDED = re.compile(_PLAIN_DOLLAR + r"\{\w+(?:-[^}]*)?\}")
+"""Matches what ``${NAME}`` outside double quotes becomes."""
 _NEEDS_QUOTES = re.compile(r"[\s\"'#\\]|^$")
-_VARIABLE = re.compile(r"\$(?:\{(\w+)(?:\[\*\])?(?:-([^}]*))?\}|(\w+))")
+"""Matches in a word such as ``a b`` or ``a#b``, and matches the empty word."""
+_VARIABLE = re.compile(r"\$(?:\{(?P<braced>\w+)(?:\[\*\])?(?:-(?P<default>[^}]*))?\}|(?P<bare>\w+))")
+"""Matches ``$PORT``, ``${PORT}``, ``${PORT-5672}`` and ``${OPTIONS[*]}``."""
 _ADDRESS_AT = {"bind": 1, "server": 2, "server-template": 3, "listen": 2, "frontend": 2}
+"""The index of the word that is an address, by the first word of the line."""
 _BEFORE_AN_ADDRESS = ("addr", "source")
 _OLD_NAMES: Mapping[str, tuple[str, ...]] = {
     "contimeout": ("timeout", "connect"),
@@ -34,7 +42,9 @@ _OLD_NAMES: Mapping[str, tuple[str, ...]] = {
     "redispatch": ("option", "redispatch"),
 }
 """Legacy keywords that HAProxy accepts before 2.1."""
+
 Lines = Sequence[tuple[int, str]]
+"""The number and text of each line."""
 SECONDS = {"us": 1e-6, "ms": 1e-3, "": 1e-3, "s": 1.0, "m": 60.0, "h": 3600.0, "d": 86400.0}
 DEFAULT_AMQP_PORTS = (5671, 5672)
 PROXIES = ("frontend", "backend", "listen")
@@ -42,10 +52,13 @@ _HEADING = re.compile(
     r"global|defaults|frontend|backend|listen|userlist|peers|resolvers|mailers|cache|program|ring|http-errors"
     r"|log-forward|log-profile|fcgi-app|crt-store|traces|acme|healthcheck|namespace_list"
 )
+"""Matches a keyword that starts a section."""
 _DURATION = re.compile(r"(\d+)(us|ms|s|m|h|d|)")
-_SERVER_ADDRESS_AT = {"server": 2, "server-template": 3}
+"""Matches ``30s``, and ``5000`` without a unit."""
 MAX_TEMPLATE_SERVERS = 10_000
+
 _SWITCHES = ("no", "default")
+"""Prefixes that disable or reset a setting, as in ``no option redispatch``."""
 _NAMED = ("timeout", "option")
 """Keywords whose setting is identified by the next word."""
 _IGNORED_BY: Mapping[tuple[str, ...], str] = {
@@ -65,46 +78,72 @@ def split_words(line: str) -> list[str]:
 
 @lru_cache(4096)  # the same files are parsed for every query
 def _split(line: str) -> tuple[str, ...]:
-    found = [_PIECE.sub(_unquote, word) for word in _WORD.findall(strip_haproxy_comment(line))]
-    return (*_OLD_NAMES.get(found[0], found[:1]), *found[1:]) if found else ()
+    words = [_PIECE.sub(_unquote, word) for word in _WORD.findall(strip_haproxy_comment(line))]
+    if words and words[0] in _OLD_NAMES:
+        return (*_OLD_NAMES[words[0]], *words[1:])
+    return tuple(words)
+
+
+def get_word(words: Sequence[str], index: int) -> str:
+    """Return the word at this index, or "" if the line is shorter."""
+    return words[index] if index < len(words) else ""
+
+
+def find_option_value(options: Sequence[str], key: str) -> str:
+    """Return the word after the last ``key``, or "" if there is none."""
+    following_words = dict(itertools.pairwise(options))
+    return following_words.get(key, "")
 
 
 def _unquote(piece: re.Match[str]) -> str:
-    if piece[1] is not None:
-        return _ESCAPED.sub(_decode_escape, piece[1])
-    if piece[3]:
-        found = _ESCAPED.fullmatch(piece[3])
-        return _decode_escape(found) if found and found[1] != "$" else piece[3].replace("$", _PLAIN_DOLLAR)
-    return (piece[2] or piece[4] or "").replace("$", _PLAIN_DOLLAR)
+    double_quoted, single_quoted, escape, dollar = piece.groups()
+    if double_quoted is not None:
+        return _ESCAPED.sub(_decode_escape, double_quoted)
+    if single_quoted is not None:
+        return single_quoted.replace("$", _PLAIN_DOLLAR)
+    if dollar:
+        return _PLAIN_DOLLAR
+    known_escape = _ESCAPED.fullmatch(escape)
+    if known_escape and escape != r"\$":  # only in double quotes can a dollar sign be escaped
+        return _decode_escape(known_escape)
+    return escape.replace("$", _PLAIN_DOLLAR)
 
 
 def _decode_escape(escaped: re.Match[str]) -> str:
     """Decode an escape. Unknown escapes never get here: they keep their backslash."""
     code = escaped[1]
-    if len(code) > 1:
+    if code.startswith("x"):
         return chr(int(code[1:], 16))
     return _PLAIN_DOLLAR if code == "$" else _CONTROL.get(code, code)
 
 
 def join_words(words: Iterable[str]) -> str:
     """Join words into a normalised line for pattern matching, with quotes only where needed."""
-    escapes = str.maketrans(_ESCAPES)
-    return " ".join(f'"{word.translate(escapes)}"' if _NEEDS_QUOTES.search(word) else word for word in words)
+    return " ".join(_quote(word) for word in words)
+
+
+def _quote(word: str) -> str:
+    if not _NEEDS_QUOTES.search(word):
+        return word
+    escaped = word.translate(_ESCAPES)
+    return f'"{escaped}"'
 
 
 def expand_variables(word: str, environment: Mapping[str, str]) -> str:
     """Expand known variables, and use the default in ``${NAME-DEFAULT}`` for unknown ones."""
 
-    def value(found: re.Match[str]) -> str:
-        return environment.get(found[1] or found[3], found[0] if found[2] is None else found[2])
+    def substitute(variable: re.Match[str]) -> str:
+        name = variable["braced"] or variable["bare"]
+        fallback = variable[0] if variable["default"] is None else variable["default"]
+        return environment.get(name, fallback)
 
-    return _VARIABLE.sub(value, word)
+    return _VARIABLE.sub(substitute, word)
 
 
 def has_unexpanded_variable(line: str) -> bool:
     """Return whether a ``${NAME}`` stays unexpanded because it is neither in double quotes nor in an address."""
     words = _split(line)
-    return any(_UNEXPANDED.search(word) and not _is_address(words, at) for at, word in enumerate(words))
+    return any(_UNEXPANDED.search(word) and not _is_address(words, index) for index, word in enumerate(words))
 
 
 def expand_words(line: str, environment: Mapping[str, str]) -> list[str]:
@@ -112,23 +151,50 @@ def expand_words(line: str, environment: Mapping[str, str]) -> list[str]:
 
     Variables are expanded in double quotes, and always in an address (env_expand in src/tools.c).
     """
-    found: list[str] = []
+    expanded: list[str] = []
     words = _split(line)
-    for at, word in enumerate(words):
-        value = expand_variables(word.replace(_PLAIN_DOLLAR, "$") if _is_address(words, at) else word, environment)
-        value = value.replace(_PLAIN_DOLLAR, "$")
-        found += value.split() if "[*]" in word and "[*]" not in value else [value]
-    return found
+    for index, word in enumerate(words):
+        if _is_address(words, index):
+            word = word.replace(_PLAIN_DOLLAR, "$")
+        value = expand_variables(word, environment).replace(_PLAIN_DOLLAR, "$")
+        if "[*]" in word and "[*]" not in value:
+            expanded += value.split()
+        else:
+            expanded.append(value)
+    return expanded
 
 
-def _is_address(words: Sequence[str], at: int) -> bool:
-    return at == _ADDRESS_AT.get(words[0]) or words[max(at - 1, 0)] in _BEFORE_AN_ADDRESS
+def _is_address(words: Sequence[str], index: int) -> bool:
+    if index == 0:
+        return False
+    return index == _ADDRESS_AT.get(words[0]) or words[index - 1] in _BEFORE_AN_ADDRESS
 
 
 def parse_duration(word: str) -> float | None:
     """Convert an HAProxy duration to seconds, or return None if it is invalid."""
-    found = _DURATION.fullmatch(word)
-    return int(found[1]) * SECONDS[found[2]] if found else None
+    match = _DURATION.fullmatch(word)
+    if match is None:
+        return None
+    amount, unit = match.groups()
+    return int(amount) * SECONDS[unit]
+
+
+class SectionLine(NamedTuple):
+    """A line as it is written, and its words with variables expanded."""
+
+    number: int
+    text: str
+    words: list[str]
+
+    def starts_with(self, *key: str) -> bool:
+        return tuple(self.words[: len(key)]) == key
+
+
+class Directive(NamedTuple):
+    """The number and the expanded words of a line that applies to a section."""
+
+    number: int
+    words: list[str]
 
 
 @dataclass(frozen=True)
@@ -138,13 +204,18 @@ class BackendServer:
     words: list[str]
     address: str
     options: list[str]
+    line: int
 
     def find_last(self, *words: str) -> str:
         """Return whichever of the words, such as ``check`` and ``no-check``, comes last, or "" if there is none."""
-        return next((word for word in reversed(self.options) if word in words), "")
+        for option in reversed(self.options):
+            if option in words:
+                return option
+        return ""
 
     def value_of(self, key: str) -> str:
-        return next((value for word, value in reversed([*itertools.pairwise(self.options)]) if word == key), "")
+        """Return the effective value of an option such as ``port``, or "" if it is not set."""
+        return find_option_value(self.options, key)
 
     @property
     def names(self) -> list[str]:
@@ -155,35 +226,39 @@ class BackendServer:
         first = first or "1"
         if not (first.isdecimal() and last.isdecimal()):
             return []
-        return [f"{self.words[1]}{number}" for number in range(int(first), int(last) + 1)[:MAX_TEMPLATE_SERVERS]]
+        prefix = self.words[1]
+        numbers = range(int(first), int(last) + 1)
+        return [f"{prefix}{number}" for number in numbers[:MAX_TEMPLATE_SERVERS]]
 
     @property
     def is_checked(self) -> bool:
         return self.find_last("check", "no-check") == "check" or bool(self.find_last("track", "agent-check"))
 
     @property
-    def waits(self) -> bool:
+    def is_backup(self) -> bool:
         """Return whether this is a backup server, which is used only when all others are down."""
         return self.find_last("backup", "no-backup") == "backup"
 
 
 @dataclass(eq=False)
 class Section:
-    """A section. ``lines`` holds (number, text, expanded words), heading first; ``inherits`` is its defaults."""
+    """A section of haproxy.cfg. ``lines`` starts with the heading, and ``inherits`` is its ``defaults`` section."""
 
     kind: str = ""
     name: str = ""
     inherits: Section | None = None
-    lines: list[tuple[int, str, list[str]]] = field(default_factory=list)
+    lines: list[SectionLine] = field(default_factory=list)
 
-    def find_last(self, *key: str) -> tuple[int, list[str]] | None:
-        """Return (line, words) for the last line that starts with ``key``, here or else in the inherited defaults."""
-        return next(reversed(self.find_all(*key)), None)
+    def find_last(self, *key: str) -> Directive | None:
+        """Return the last line that starts with ``key``, here or else in the inherited defaults."""
+        directives = self.find_all(*key)
+        return directives[-1] if directives else None
 
-    def find_all(self, *key: str) -> list[tuple[int, list[str]]]:
-        """Return (line, words) for every line that starts with ``key``, inherited ones first."""
-        above = self.inherits.find_all(*key) if self.inherits else []
-        return above + [(number, words) for number, _, words in self.lines if tuple(words[: len(key)]) == key]
+    def find_all(self, *key: str) -> list[Directive]:
+        """Return every line that starts with ``key``, inherited ones first."""
+        inherited = self.inherits.find_all(*key) if self.inherits else []
+        own = [Directive(line.number, line.words) for line in self.lines if line.starts_with(*key)]
+        return inherited + own
 
     def ancestors(self) -> Iterator[Section]:
         if self.inherits:
@@ -192,15 +267,32 @@ class Section:
 
     @property
     def servers(self) -> list[BackendServer]:
-        above = self.inherits.find_all("default-server") if self.inherits else []
-        default_options, found = [word for _, words in above for word in words[1:]], []
-        for words in (words for _, _, words in self.lines if words):
-            at = _SERVER_ADDRESS_AT.get(words[0])
-            if words[0] == "default-server":
-                default_options = default_options + words[1:]
-            elif at and len(words) > at:
-                found.append(BackendServer(words, words[at], default_options + words[at + 1 :]))
-        return found
+        default_options: list[str] = []
+        if self.inherits:
+            for directive in self.inherits.find_all("default-server"):
+                default_options += directive.words[1:]
+
+        servers = []
+        for line in self.lines:
+            match line.words:
+                case ["default-server", *options]:
+                    default_options += options
+                case ["server", _, address, *options] | ["server-template", _, _, address, *options]:
+                    options = default_options + options
+                    servers.append(BackendServer(words=line.words, address=address, options=options, line=line.number))
+        return servers
+
+    def qualify_names(self, server: BackendServer) -> list[str]:
+        """Return the names of one of this section's servers as "backend/server"."""
+        return [f"{self.name}/{name}" for name in server.names]
+
+    @property
+    def is_frontend(self) -> bool:
+        return self.kind in ("frontend", "listen")
+
+    @property
+    def is_backend(self) -> bool:
+        return self.kind in ("backend", "listen")
 
     @property
     def side(self) -> str:
@@ -211,12 +303,15 @@ class Section:
     @property
     def is_http(self) -> bool:
         mode = self.find_last("mode")
-        return mode is not None and mode[1][1:2] == ["http"]
+        return mode is not None and get_word(mode.words, 1) == "http"
 
     @property
     def is_disabled(self) -> bool:
-        off, on = self.find_last("disabled"), self.find_last("enabled")
-        return off is not None and (on is None or on[0] < off[0])
+        disabled = self.find_last("disabled")
+        if disabled is None:
+            return False
+        enabled = self.find_last("enabled")
+        return enabled is None or enabled.number < disabled.number
 
 
 def read_sections(file: ConfigFile, environment: Mapping[str, str] | None = None) -> list[Section]:
@@ -225,35 +320,54 @@ def read_sections(file: ConfigFile, environment: Mapping[str, str] | None = None
     A section inherits from the defaults that it names with ``from``; a proxy otherwise inherits from the preceding
     defaults (HAProxy manual, 4). ``environment`` holds the variables that HAProxy is started with.
     """
-    known = dict(environment or {})
-    found, last, by_name = [Section()], None, dict[str, Section]()
+    variables = dict(environment or {})
+    sections = [Section()]
+    defaults: list[Section] = []
     for number, text in enumerate(file.lines, 1):
-        words = expand_words(text, known)
-        _set_variables(words, known)
+        words = expand_words(text, variables)
+        _set_variables(words, variables)
         if words and _HEADING.fullmatch(words[0]):
             name = words[1] if len(words) > 1 and words[1] != "from" else ""
-            base = by_name.get(words[words.index("from") + 1]) if "from" in words[1:-1] else None
-            inherits = base or (last if words[0] in PROXIES else None)
-            found.append(Section(words[0], name, inherits))
-            if words[0] == "defaults":
-                last = by_name[name] = found[-1]
-        found[-1].lines.append((number, text, words))
-    return found
+            section = Section(kind=words[0], name=name, inherits=_find_defaults(words, defaults))
+            sections.append(section)
+            if section.kind == "defaults":
+                defaults.append(section)
+        sections[-1].lines.append(SectionLine(number, text, words))
+    return sections
 
 
-def _set_variables(words: Sequence[str], known: dict[str, str]) -> None:
+def _find_defaults(heading: Sequence[str], earlier_defaults: Sequence[Section]) -> Section | None:
+    """Return the defaults that the section with this heading inherits."""
+    if "from" in heading[1:-1]:
+        name = heading[heading.index("from") + 1]
+        for defaults in reversed(earlier_defaults):
+            if defaults.name == name:
+                return defaults
+    if heading[0] in PROXIES and earlier_defaults:
+        return earlier_defaults[-1]
+    return None
+
+
+def _set_variables(words: Sequence[str], variables: dict[str, str]) -> None:
     """Apply a directive that changes variables for the following lines (HAProxy manual, 3.1)."""
     match words:
         case ["setenv", name, value, *_]:
-            known[name] = value
+            variables[name] = value
         case ["presetenv", name, value, *_]:
-            known.setdefault(name, value)
+            variables.setdefault(name, value)
         case ["unsetenv", *names]:
             for name in names:
-                known.pop(name, None)
+                variables.pop(name, None)
         case ["resetenv", *names]:
-            for name in known.keys() - {*names}:
-                del known[name]
+            for name in variables.keys() - set(names):
+                del variables[name]
+
+
+def mentions_port(lines: Iterable[Sequence[str]], ports: Iterable[int]) -> bool:
+    """Return whether one of the ports appears as a whole number in any line, given as its words."""
+    alternatives = "|".join(str(port) for port in ports)
+    any_port = re.compile(rf"\b({alternatives})\b")
+    return any(any_port.search(" ".join(words)) for words in lines)
 
 
 def find_amqp_sections(sections: Iterable[Section], ports: Collection[int] = DEFAULT_AMQP_PORTS) -> list[Section]:
@@ -261,34 +375,44 @@ def find_amqp_sections(sections: Iterable[Section], ports: Collection[int] = DEF
 
     ``ports`` holds the brokers' ports; the default AMQP ports always count.
     """
-    everything, port = list(sections), re.compile(rf"\b({'|'.join(map(str, {*ports, *DEFAULT_AMQP_PORTS}))})\b")
-    idle = find_unused_backends(everything)
-    known = [section for section in everything if section not in idle]
-    serving = [
-        s for s in known if s.kind != "defaults" and any(port.search(" ".join(words)) for _, _, words in s.lines)
-    ]
-    names = {section.name for section in serving if section.kind in ("backend", "listen")}
-    # If one frontend serves both AMQP and the management API, keep only its backends with an AMQP port.
-    leads_to = [list_backends(section) for section in serving]
-    used = {name for backends in leads_to for name in names.intersection(backends) or backends}
-    checks = {other for section in serving for other in _list_health_checks(section)}
-    return [
-        section
-        for section in known
-        if section in serving
-        or (section.kind == "backend" and section.name in used)
-        or (section.kind == "healthcheck" and section.name in checks)
-        or (section.kind in ("frontend", "listen") and not names.isdisjoint(list_backends(section)))
-    ]
+    all_sections = list(sections)
+    unused = find_unused_backends(all_sections)
+    candidates = [section for section in all_sections if section not in unused]
+    with_port = [section for section in candidates if _has_amqp_port(section, ports)]
+    backends_with_port = {section.name for section in with_port if section.is_backend}
+
+    used_backends: set[str] = set()
+    used_checks: set[str] = set()
+    for section in with_port:
+        backends = list_backends(section)
+        # If one frontend serves both AMQP and the management API, keep only its backends with an AMQP port.
+        used_backends.update(backends_with_port.intersection(backends) or backends)
+        used_checks.update(_list_health_checks(section))
+
+    def serves_amqp(section: Section) -> bool:
+        if section in with_port:
+            return True
+        if section.kind == "backend":
+            return section.name in used_backends
+        if section.kind == "healthcheck":
+            return section.name in used_checks
+        return section.is_frontend and not backends_with_port.isdisjoint(list_backends(section))
+
+    return [section for section in candidates if serves_amqp(section)]
+
+
+def _has_amqp_port(section: Section, broker_ports: Collection[int]) -> bool:
+    lines = [line.words for line in section.lines]
+    return section.kind != "defaults" and mentions_port(lines, {*broker_ports, *DEFAULT_AMQP_PORTS})
 
 
 def find_unused_backends(sections: Sequence[Section]) -> list[Section]:
     """Return the backends that no frontend refers to, or nothing if a backend is chosen dynamically."""
-    fronts = [section for section in sections if section.kind in ("frontend", "listen")]
-    named = {name for section in fronts for name in list_backends(section)}
-    if not fronts or any(name.startswith(("%[", "$")) for name in named):
+    frontends = [section for section in sections if section.is_frontend]
+    used_names = collect_backends(frontends)
+    if not frontends or any(name.startswith(("%[", "$")) for name in used_names):
         return []
-    return [section for section in sections if section.kind == "backend" and section.name not in named]
+    return [section for section in sections if section.kind == "backend" and section.name not in used_names]
 
 
 def _list_health_checks(section: Section) -> Iterator[str]:
@@ -299,69 +423,121 @@ def _list_health_checks(section: Section) -> Iterator[str]:
 
 def list_backends(section: Section) -> list[str]:
     """Return the backends to which a frontend may send a client."""
-    default = section.find_last("default_backend")
-    chosen = [words for _, words in section.find_all("use_backend")] + ([default[1]] if default else [])
-    return [words[1] for words in chosen if len(words) > 1]
+    rules = section.find_all("use_backend")
+    if default := section.find_last("default_backend"):
+        rules.append(default)
+    return [rule.words[1] for rule in rules if len(rule.words) > 1]
 
 
-def select_effective_lines(serving: Sequence[Section], sections: Sequence[Section]) -> list[tuple[int, list[str]]]:
+def collect_backends(frontends: Iterable[Section]) -> set[str]:
+    """Return the backends to which any of the frontends may send a client."""
+    names: set[str] = set()
+    for frontend in frontends:
+        names.update(list_backends(frontend))
+    return names
+
+
+def select_effective_lines(serving: Sequence[Section], sections: Sequence[Section]) -> list[Directive]:
     """Return the lines of the ``serving`` sections and of their defaults, except defaults that all of them override.
 
     Without any such section, return all lines.
     """
-    kept = [(number, words) for section in serving or sections for number, _, words in section.lines]
-    for defaults in (section for section in sections if section.kind == "defaults"):
+    effective = []
+    for section in serving or sections:
+        effective += [Directive(line.number, line.words) for line in section.lines]
+
+    defaults_sections = [section for section in sections if section.kind == "defaults"]
+    for defaults in defaults_sections:
         children = [section for section in serving if defaults in section.ancestors()]
-        for number, _, words in defaults.lines if children else ():
-            if not all(_overrides(child, words, defaults) for child in children):
-                kept.append((number, words))
-    return sorted(kept)
+        for line in defaults.lines:
+            if any(not _overrides(child, line.words, defaults) for child in children):
+                effective.append(Directive(line.number, line.words))
+    return sorted(effective)
 
 
 def _overrides(child: Section, words: Sequence[str], defaults: Section) -> bool:
     """Return whether a default is irrelevant to the section, or is overridden by it or by intermediate defaults."""
-    if child.side == _IGNORED_BY.get(_get_setting_key(words)):
-        return True
-    between = [child, *child.ancestors()]
     key = _get_setting_key(words)
-    below = between[: between.index(defaults)]
-    return bool(key) and any(_get_setting_key(own) == key for section in below for _, _, own in section.lines)
+    if not key:
+        return False
+    if child.side == _IGNORED_BY.get(key):
+        return True
+    for section in (child, *child.ancestors()):
+        if section is defaults:
+            break
+        if any(_get_setting_key(line.words) == key for line in section.lines):
+            return True
+    return False
 
 
 def _get_setting_key(words: Sequence[str]) -> tuple[str, ...]:
     """Return the setting that a line assigns, or () if such lines do not override each other."""
-    bare = words[1:] if words[:1] and words[0] in _SWITCHES else words
-    if bare[:1] and bare[0] in _NAMED:
-        return tuple(bare[:2])
-    return tuple(bare[:1]) if bare[:1] and bare[0] in ("mode", "balance", "retries", "maxconn", "fullconn") else ()
+    if get_word(words, 0) in _SWITCHES:
+        words = words[1:]
+    keyword = get_word(words, 0)
+    if keyword in _NAMED:
+        return tuple(words[:2])
+    if keyword in ("mode", "balance", "retries", "maxconn", "fullconn"):
+        return (keyword,)
+    return ()
+
+
+class IdleTimeout(NamedTuple):
+    """A ``timeout`` line. Its ``name`` is "client", "server" or "tunnel"."""
+
+    line: int
+    name: str
+    seconds: float
 
 
 def find_idle_timeouts(
     haproxy: ConfigFile, ports: Collection[int] = DEFAULT_AMQP_PORTS, environment: Mapping[str, str] | None = None
-) -> list[tuple[int, str, float]]:
-    """Return (line, "client", "server" or "tunnel", seconds) for each timeout that closes an idle AMQP connection.
-
-    ``timeout tunnel`` replaces the other two on an established TCP connection, and 0 means no limit (HAProxy manual).
-    """
+) -> list[IdleTimeout]:
+    """Return each timeout that closes an idle AMQP connection, in file order."""
     sections = read_sections(haproxy, environment)
-    proxies = [section for section in sections if section.kind in PROXIES]
-    relevant = [s for s in find_amqp_sections(sections, ports) if s.kind in PROXIES] or proxies
-    relevant = relevant or [section for section in sections if section.kind == "defaults"]
-    found: dict[int, tuple[int, str, float]] = {}
-    for section in (section for section in relevant if not section.is_http):
-        backends = [s for s in relevant if s.kind in ("backend", "listen") and s.name in list_backends(section)]
-        ends = backends if section.side == "frontend" and backends else [section]
-        is_tunnel = all(end.find_last("timeout", "tunnel") for end in ends)
-        sides = {"frontend": ("client",), "backend": ("server",)}.get(section.side, ("client", "server"))
-        for end, side in [(e, "tunnel") for e in ends] if is_tunnel else [(section, side) for side in sides]:
-            directive = end.find_last("timeout", side)
-            limit = parse_duration(directive[1][2]) if directive and len(directive[1]) > 2 else None
-            if directive and limit:
-                found[directive[0]] = (directive[0], side, limit)
-    return [found[number] for number in sorted(found)]
+    relevant = [section for section in find_amqp_sections(sections, ports) if section.kind in PROXIES]
+    if not relevant:
+        relevant = [section for section in sections if section.kind in PROXIES]
+    if not relevant:
+        relevant = [section for section in sections if section.kind == "defaults"]
+
+    timeouts = set()
+    for section in relevant:
+        if section.is_http:
+            continue
+        for owner, name in _list_applicable_timeouts(section, relevant):
+            directive = owner.find_last("timeout", name)
+            if directive is None:
+                continue
+            seconds = parse_duration(get_word(directive.words, 2))
+            if seconds:  # 0 means no limit
+                timeouts.add(IdleTimeout(directive.number, name, seconds))
+    return sorted(timeouts)
+
+
+def _list_applicable_timeouts(section: Section, proxies: Sequence[Section]) -> list[tuple[Section, str]]:
+    """Return (section to look in, name) for each timeout that applies to the connections of ``section``.
+
+    ``timeout tunnel`` replaces the other two on an established TCP connection (HAProxy manual).
+    """
+    backends = [proxy for proxy in proxies if proxy.is_backend and proxy.name in list_backends(section)]
+    if section.side != "frontend" or not backends:
+        backends = [section]
+
+    if all(backend.find_last("timeout", "tunnel") for backend in backends):
+        return [(backend, "tunnel") for backend in backends]
+    if section.side == "frontend":
+        return [(section, "client")]
+    if section.side == "backend":
+        return [(section, "server")]
+    return [(section, "client"), (section, "server")]
 
 
 def find_backup_servers(haproxy: ConfigFile) -> frozenset[str]:
     """Return "backend/server" for each backup server."""
-    backups = ((section, server) for section in read_sections(haproxy) for server in section.servers if server.waits)
-    return frozenset(f"{section.name}/{name}" for section, server in backups for name in server.names)
+    names = []
+    for section in read_sections(haproxy):
+        for server in section.servers:
+            if server.is_backup:
+                names += section.qualify_names(server)
+    return frozenset(names)

@@ -16,10 +16,16 @@ from pytest_rmqha.config.source.references import KEEPALIVED_INCLUDE, WITH_PARAM
 
 MAX_DEPTH = 10
 """The nesting limit for includes and for parameters that refer to other parameters."""
-_CONDITION = re.compile(r"@(\^?)(\S*)[ \t]+(.*)", re.DOTALL)
-_DEFINES = re.compile(r"\$([A-Za-z_]\w*)=[ \t]*(.*)", re.DOTALL | re.ASCII)
-_USES = re.compile(r"\$(?:\{([A-Za-z_]\w*)\}|([A-Za-z_]\w*)(?=[ \t,)]|$))", re.ASCII)
-_WORDS = re.compile(r"\"[^\"]*\"|[{}]|[^\s{}\"]+")
+_EXECUTABLE_BY_ANYONE = 0o111
+
+_CONDITION = re.compile(r"@(?P<negated>\^?)(?P<host>\S*)[ \t]+(?P<rest>.*)", re.DOTALL)
+"""Matches ``@lb1 priority 150``, and ``@^lb1 priority 100`` for every other host."""
+_DEFINITION = re.compile(r"\$([A-Za-z_]\w*)=[ \t]*(.*)", re.DOTALL | re.ASCII)
+"""Matches ``$VIP=192.0.2.10``."""
+_PARAMETER = re.compile(r"\$(?:\{(?P<braced>[A-Za-z_]\w*)\}|(?P<bare>[A-Za-z_]\w*)(?=[ \t,)]|$))", re.ASCII)
+"""Matches ``${VIP}``, and ``$VIP`` at the end of a word."""
+_WORD = re.compile(r"\"[^\"]*\"|[{}]|[^\s{}\"]+")
+"""Matches ``"pidof haproxy"``, a brace or a bare word."""
 
 
 @dataclass(frozen=True)
@@ -42,6 +48,30 @@ class Statement:
     block: tuple[str, ...]
     words: tuple[str, ...]
     heading: ReadLine
+
+    @property
+    def keyword(self) -> str:
+        return self.words[0]
+
+    @property
+    def argument(self) -> str:
+        """Return the word after the keyword, or "" if there is none."""
+        return self.words[1] if len(self.words) > 1 else ""
+
+    @property
+    def outer_kind(self) -> str:
+        """Return the keyword of the outermost block, such as ``vrrp_instance``, or "" at the top level."""
+        return self.block[0].partition(" ")[0] if self.block else ""
+
+    @property
+    def outer_name(self) -> str:
+        """Return the name of the outermost block, such as ``VI_1``, or "" if it has none."""
+        return self.block[0].partition(" ")[2] if self.block else ""
+
+    @property
+    def inner_blocks(self) -> tuple[str, ...]:
+        """Return the enclosing blocks below the outermost one."""
+        return self.block[1:]
 
 
 @dataclass
@@ -70,10 +100,11 @@ def read(files: Sequence[ConfigFile], host: str | None = None) -> LoadedFiles:
 
     ``@host`` conditions are compared with the short name ``host``. Without a host, all of them match.
     """
-    reader = _IncludeReader({file.target: file for file in files}, host, {"_INSTANCE": host} if host else {})
+    parameters = {"_INSTANCE": host} if host else {}
+    reader = _IncludeReader({file.target: file for file in files}, host, parameters)
     if main := find_file(files, "keepalived.conf"):
         reader.read(main)
-    return reader.found
+    return reader.result
 
 
 def find_expanded_paths(files: Sequence[ConfigFile], host: str = "") -> Iterator[tuple[ConfigFile, str]]:
@@ -81,106 +112,180 @@ def find_expanded_paths(files: Sequence[ConfigFile], host: str = "") -> Iterator
 
     Without a host, do so for every host that a condition names, and for any other host.
     """
-    conditions = (_CONDITION.match(line.strip()) for file in files for line in file.lines)
-    for name in [host] if host else sorted({"*", *(found[2] for found in conditions if found)}):
-        reading = read(files, name)
-        yield from ((line.file, path) for line, path in reading.included)
-        for line in reading.lines:
-            yield from ((line.file, path) for path in find_paths(WITH_PARAMETER.sub("", line.text)))
+    hosts = [host] if host else _list_possible_hosts(files)
+    for name in hosts:
+        loaded = read(files, name)
+        for line, path in loaded.included:
+            yield line.file, path
+        for line in loaded.lines:
+            for path in find_paths(WITH_PARAMETER.sub("", line.text)):
+                yield line.file, path
+
+
+def _list_possible_hosts(files: Sequence[ConfigFile]) -> list[str]:
+    hosts = {"*"}  # stands for any host that no condition names
+    for file in files:
+        for line in file.lines:
+            if condition := _CONDITION.match(line.strip()):
+                hosts.add(condition["host"])
+    return sorted(hosts)
 
 
 @dataclass
 class _IncludeReader:
-    places: Mapping[str, ConfigFile]
+    """Collects the lines that apply to one host from a file and those that it includes."""
+
+    files_by_target: Mapping[str, ConfigFile]
     host: str | None
     parameters: dict[str, str]
-    found: LoadedFiles = field(default_factory=LoadedFiles)
+    result: LoadedFiles = field(default_factory=LoadedFiles)
     unfinished: str = ""
     """The parameter whose value continues on the next line."""
 
     def read(self, file: ConfigFile, depth: int = 0) -> None:
-        self.found.files += [] if file in self.found.files else [file]
+        if file not in self.result.files:
+            self.result.files.append(file)
         for number, raw in enumerate(file.lines, 1):
-            text = strip_keepalived_comment(raw).strip(" \t")
+            text = _strip_line(raw)
             if self.unfinished:
-                self.parameters[self.unfinished] += "\n" + text.removesuffix("\\").rstrip(" \t")
-                self.unfinished = self.unfinished if text.endswith("\\") else ""
+                self._define(self.unfinished, f"{self.parameters[self.unfinished]}\n{text}")
             elif text:
                 self._process_line(ReadLine(file, number, text), depth)
 
-    def _include(self, line: ReadLine, pattern: str, depth: int) -> None:
-        """Read the matching files in glob order, skipping executable ones (check_glob_file in lib/parser.c)."""
-        try:
-            wanted = expand_braces(resolve_path(line.file, pattern))
-        except ValueError:
-            wanted = []
-        if depth >= MAX_DEPTH or not wanted:
-            self.found.unparsed.append(line)
-            return
-        self.found.included += [(line, one) for one in wanted if "$" not in one]
-        found = [other for one in wanted for target, other in sorted(self.places.items()) if matches(target, one)]
-        if not found and not WILDCARD.search(pattern) and pattern.startswith("/"):  # it may be in the image
-            self.found.elsewhere.append(line)
-        elif not found:
-            self.found.skipped.append((line, f"no file in the folder matches {pattern}, so nothing is included"))
-        for other in found:
-            if other.mode & 0o111:
-                reason = f"keepalived ignores {other.target} because it is executable; run chmod -x {other.name}"
-                self.found.skipped.append((line, reason))
-            else:
-                self.read(other, depth + 1)
+    def _define(self, name: str, value: str) -> None:
+        self.parameters[name] = value.removesuffix("\\").rstrip(" \t")
+        self.unfinished = name if value.endswith("\\") else ""
 
     def _process_line(self, line: ReadLine, depth: int, expansions: int = 0) -> None:
         """Apply conditions and expand parameters repeatedly. Only the final text can be recognised as an include."""
         self.parameters["_PWD"] = resolve_path(line.file, ".")
-        text = line.text
-        if text.startswith("@"):
-            condition = _CONDITION.fullmatch(text)
-            if condition is None or (self.host is not None and (condition[2] == self.host) == bool(condition[1])):
-                return
-            text = condition[3]
-        if text.startswith("$") and (defines := _DEFINES.fullmatch(text)):
-            name, value = defines[1], defines[2]
-            self.parameters[name] = value.removesuffix("\\").rstrip(" \t")
-            self.unfinished = name if value.endswith("\\") else ""
-        elif text.startswith("~"):
-            self.found.unparsed.append(line)
-        elif expansions < MAX_DEPTH and (replaced := _USES.sub(self._get_parameter, text)) != text:
-            for part in filter(None, (strip_keepalived_comment(part).strip(" \t") for part in replaced.split("\n"))):
-                self._process_line(ReadLine(line.file, line.number, part), depth, expansions + 1)
+        text = self._apply_condition(line.text)
+        if text is None:
+            return
+        if definition := _DEFINITION.fullmatch(text):
+            self._define(name=definition[1], value=definition[2])
+            return
+        if text.startswith("~"):  # sequence blocks such as ~SEQ(...) are not evaluated
+            self.result.unparsed.append(line)
+            return
+
+        expanded = _PARAMETER.sub(self._get_parameter, text) if expansions < MAX_DEPTH else text
+        if expanded != text:
+            for raw in expanded.split("\n"):
+                if part := _strip_line(raw):
+                    self._process_line(ReadLine(line.file, line.number, part), depth, expansions + 1)
         elif include := KEEPALIVED_INCLUDE.fullmatch(text):
             self._include(ReadLine(line.file, line.number, text), include[1].strip("\"' \t"), depth)
         else:
-            self.found.lines.append(ReadLine(line.file, line.number, text))
+            self.result.lines.append(ReadLine(line.file, line.number, text))
 
-    def _get_parameter(self, use: re.Match[str]) -> str:
+    def _apply_condition(self, text: str) -> str | None:
+        """Return the text without its ``@host`` condition, or None if it does not apply to this host."""
+        if not text.startswith("@"):
+            return text
+        condition = _CONDITION.fullmatch(text)
+        if condition is None:
+            return None
+        if self.host is None:
+            return condition["rest"]
+        names_this_host = condition["host"] == self.host
+        applies = not names_this_host if condition["negated"] else names_this_host
+        return condition["rest"] if applies else None
+
+    def _get_parameter(self, parameter: re.Match[str]) -> str:
         """Return a parameter's value. An undefined parameter is left as written."""
-        return self.parameters.get(use[1] or use[2], use[0])
+        name = parameter["braced"] or parameter["bare"]
+        return self.parameters.get(name, parameter[0])
+
+    def _include(self, line: ReadLine, pattern: str, depth: int) -> None:
+        """Read the matching files in glob order, skipping executable ones (check_glob_file in lib/parser.c)."""
+        try:
+            paths = expand_braces(resolve_path(line.file, pattern))
+        except ValueError:
+            paths = []
+        if depth >= MAX_DEPTH or not paths:
+            self.result.unparsed.append(line)
+            return
+        self.result.included += [(line, path) for path in paths if "$" not in path]
+
+        files = []
+        for path in paths:
+            files += [file for target, file in sorted(self.files_by_target.items()) if matches(target, path)]
+        if not files:
+            self._record_missing_include(line, pattern)
+        for file in files:
+            if file.mode & _EXECUTABLE_BY_ANYONE:
+                reason = f"keepalived ignores {file.target} because it is executable; run chmod -x {file.name}"
+                self.result.skipped.append((line, reason))
+            else:
+                self.read(file, depth + 1)
+
+    def _record_missing_include(self, line: ReadLine, pattern: str) -> None:
+        may_be_in_image = pattern.startswith("/") and not WILDCARD.search(pattern)
+        if may_be_in_image:
+            self.result.elsewhere.append(line)
+        else:
+            self.result.skipped.append((line, f"no file in the folder matches {pattern}, so nothing is included"))
+
+
+def _strip_line(line: str) -> str:
+    return strip_keepalived_comment(line).strip(" \t")
 
 
 def parse_statements(lines: Iterable[ReadLine]) -> Iterator[Statement]:
     """Yield each statement with its enclosing blocks. An opening brace may be on the line after its heading."""
-    block: list[str] = []
-    heading: ReadLine | None = None
-    pending: Statement | None = None
+    parser = _BlockParser()
     for line in lines:
+        yield from parser.parse_line(line)
+    yield from parser.release_pending()
+
+
+@dataclass
+class _BlockParser:
+    """Tracks the open blocks from line to line. Each method yields the statements that it completes."""
+
+    open_blocks: list[str] = field(default_factory=list)
+    outer_heading: ReadLine | None = None
+    pending: Statement | None = None
+    """The last statement, held back because a brace on the next line would make it a heading."""
+
+    def parse_line(self, line: ReadLine) -> Iterator[Statement]:
         words: list[str] = []
-        for word in _WORDS.findall(line.text):
+        for word in _WORD.findall(line.text):
             if word == "{":
-                begins = Statement(line, (), tuple(words), line) if words or pending is None else pending
-                if words and pending:
-                    yield pending
-                heading = heading if block and heading else begins.line
-                block.append(" ".join(begins.words))
+                yield from self._open_block(line, words)
+                words = []
             elif word == "}":
-                yield from [pending] if pending else []
-                yield from [Statement(line, tuple(block), tuple(words), heading or line)] if words else []
-                del block[-1:]
+                yield from self._close_block(line, words)
+                words = []
             else:
                 words.append(word.strip('"'))
-                continue
-            words, pending = [], None
         if words:
-            yield from [pending] if pending else []
-            pending = Statement(line, tuple(block), tuple(words), heading if block and heading else line)
-    yield from [pending] if pending else []
+            yield from self.release_pending()
+            heading = self.outer_heading if self.open_blocks else None
+            self.pending = self._make_statement(line, words, heading)
+
+    def release_pending(self) -> Iterator[Statement]:
+        if self.pending:
+            yield self.pending
+            self.pending = None
+
+    def _open_block(self, line: ReadLine, words: Sequence[str]) -> Iterator[Statement]:
+        if self.pending and not words:  # the previous line was the heading
+            line = self.pending.line
+            words = self.pending.words
+            self.pending = None
+        yield from self.release_pending()
+        if not self.open_blocks:
+            self.outer_heading = line
+        self.open_blocks.append(" ".join(words))
+
+    def _close_block(self, line: ReadLine, words: Sequence[str]) -> Iterator[Statement]:
+        yield from self.release_pending()
+        if words:
+            yield self._make_statement(line, words, self.outer_heading)
+        if self.open_blocks:
+            self.open_blocks.pop()
+
+    def _make_statement(self, line: ReadLine, words: Sequence[str], heading: ReadLine | None) -> Statement:
+        return Statement(line=line, block=tuple(self.open_blocks), words=tuple(words), heading=heading or line)

@@ -6,18 +6,26 @@ The rules follow vrrp_complete_instance, sync_group_tracking_init and vrrp_compl
 from __future__ import annotations
 
 import ipaddress
-from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
+from typing import NamedTuple
 
 from pytest_rmqha.config.keepalived.parser import ReadLine, Statement, parse_statements, read
 from pytest_rmqha.config.source.config_file import ConfigFile
 
 MASTER = "MASTER"
 """keepalived treats any other spelling as BACKUP."""
-SCRIPTS = ("vrrp_script", "vrrp_track_process")
-TRACKED = ("track_script", "track_process")
+CHECK_BLOCKS = ("vrrp_script", "vrrp_track_process")
+TRACKING_BLOCKS = ("track_script", "track_process")
 OWNER = "255"
 """The priority of the address owner, which weights do not change."""
+PASSWORD_LENGTH = 8
+"""keepalived uses only this many characters of ``auth_pass``."""
+
+
+class VrrpSetting(NamedTuple):
+    line: ReadLine
+    value: str
 
 
 @dataclass(frozen=True)
@@ -35,27 +43,30 @@ class TrackedChecks:
 
 @dataclass(frozen=True)
 class VrrpInstance:
-    """A VRRP instance. ``values`` maps keywords to (line, value); addresses have no prefix length.
-
-    ``advertised`` holds the VIPs in its advertisements. ``no_accept_line`` is the line, if any, that makes the holder drop
-    packets sent to the VIP. ``is_complete`` is set if all included files are available.
-    """
+    """A ``vrrp_instance`` block. Its addresses have no prefix length."""
 
     name: str
     line: ReadLine
-    values: Mapping[str, tuple[ReadLine, str]]
+    values: Mapping[str, VrrpSetting]
+    """The settings by keyword, including those of the ``authentication`` block."""
     peers: frozenset[str]
     vips: frozenset[str]
     tracked: TrackedChecks = field(default_factory=TrackedChecks)
     version: str = "2"
     advertised: frozenset[str] = frozenset()
+    """The VIPs in its advertisements."""
     no_accept_line: ReadLine | None = None
+    """The line, if any, that makes the holder drop packets sent to the VIP."""
     is_complete: bool = True
+    """Whether all included files are available."""
+
+    def get_value(self, keyword: str, default: str = "") -> str:
+        return self.values[keyword].value if keyword in self.values else default
 
     @property
     def source(self) -> str:
-        """Return the ``unicast_src_ip``, if set."""
-        return normalise_address(self.values["unicast_src_ip"][1]) if "unicast_src_ip" in self.values else ""
+        """Return the ``unicast_src_ip``, or "" if it is not set."""
+        return normalise_address(self.get_value("unicast_src_ip"))
 
     def expected_source(self, own: str, others: Collection[str]) -> str:
         """Return the source address that peers should expect: ``own``, unless one outside ``others`` is configured."""
@@ -64,14 +75,20 @@ class VrrpInstance:
     @property
     def never_preempts(self) -> bool:
         """Return whether ``nopreempt`` applies. It is ignored if the initial state is MASTER (keepalived.conf(5))."""
-        return "nopreempt" in self.values and self.values.get("state", (self.line, ""))[1] != MASTER
+        return "nopreempt" in self.values and self.get_value("state") != MASTER
+
+    @property
+    def ignores_nopreempt(self) -> bool:
+        return "nopreempt" in self.values and not self.never_preempts
 
     def keeps_the_vip(self, partners: Sequence[VrrpInstance]) -> bool:
         """Return whether it keeps the VIP at any priority, because no backup preempts (vrrp_state_backup in vrrp.c).
 
         If no partner is known, the partner is assumed to be configured like this instance.
         """
-        return all(one.never_preempts for one in partners or (self,))
+        if not partners:
+            return self.never_preempts
+        return all(partner.never_preempts for partner in partners)
 
 
 @dataclass(frozen=True)
@@ -92,33 +109,49 @@ class Vrrp:
 
 def read_vrrp(files: Sequence[ConfigFile], host: str | None = None) -> Vrrp | None:
     """Return a balancer's VRRP configuration on this host, or None if it has no keepalived.conf."""
-    reading = read(files, host)
-    if not reading.files:
+    loaded = read(files, host)
+    if not loaded.files:
         return None
-    known = list(parse_statements(reading.lines))
-    security = next((s.line for s in known if s.words[0] == "enable_script_security"), None)
-    user = any(
-        s.words[0] == "script_user" or (s.words[0] == "user" and s.block and s.block[0].startswith("vrrp_script"))
-        for s in known
+    statements = list(parse_statements(loaded.lines))
+
+    instances: dict[str, VrrpInstance] = {}
+    skipped = list(loaded.skipped)
+    for (title, heading), body in _group_instance_blocks(statements).items():
+        if title in instances:  # vrrp_handler in vrrp_parser.c
+            skipped.append((heading, f"{title} is already defined, so keepalived ignores this block"))
+        else:
+            instances[title] = _build_instance(body, statements, loaded.is_complete)
+
+    return Vrrp(
+        security=_find_line("enable_script_security", statements),
+        script_user=any(_sets_script_user(statement) for statement in statements),
+        instances=tuple(instances.values()),
+        unparsed=tuple(loaded.unparsed),
+        skipped=tuple(skipped),
+        unused=find_unused_check_lines(statements),
     )
-    first, duplicates = _find_headings(known)
-    instances = []
-    for name, line in first.items():
-        inside = [s for s in known if s.heading == line and s.block[:1] == (name,)]
-        instances.append(_build_instance(name.partition(" ")[2], line, inside, known, reading.is_complete))
-    ignored = [(line, f"{name} is already defined, so keepalived ignores this block") for name, line in duplicates]
-    skipped = (*reading.skipped, *ignored)
-    unread, unused = tuple(reading.unparsed), find_unused_check_lines(known)
-    return Vrrp(security, user, tuple(instances), unread, skipped, unused)
+
+
+def read_balancers(balancers: Mapping[str, Sequence[ConfigFile]], hosts: Mapping[str, str]) -> dict[str, Vrrp]:
+    """Return the VRRP configuration of each service that has one. A host name defaults to the service name."""
+    configs = {}
+    for service, files in balancers.items():
+        short_hostname = hosts.get(service, service).partition(".")[0]
+        if vrrp := read_vrrp(files, short_hostname):
+            configs[service] = vrrp
+    return configs
 
 
 def find_other_vips(
     vip: str, balancers: Mapping[str, Sequence[ConfigFile]], hosts: Mapping[str, str] | None = None
 ) -> tuple[str, ...]:
-    """Return the other IPv4 addresses that keepalived manages. A host name missing from ``hosts`` is the service name."""
-    configs = (read_vrrp(files, (hosts or {}).get(name, name).partition(".")[0]) for name, files in balancers.items())
-    found = {address for vrrp in configs if vrrp for instance in vrrp.instances for address in instance.vips}
-    return tuple(sorted(address for address in found - {vip} if is_ipv4(address)))
+    """Return the IPv4 addresses that keepalived manages besides ``vip``."""
+    addresses: set[str] = set()
+    for vrrp in read_balancers(balancers, hosts or {}).values():
+        for instance in vrrp.instances:
+            addresses.update(instance.vips)
+    addresses.discard(vip)
+    return tuple(sorted(address for address in addresses if is_ipv4(address)))
 
 
 def is_ipv4(address: str) -> bool:
@@ -129,56 +162,84 @@ def is_ipv4(address: str) -> bool:
         return False
 
 
-def _find_headings(known: Sequence[Statement]) -> tuple[Mapping[str, ReadLine], list[tuple[str, ReadLine]]]:
-    """Return the first heading of each instance, and the duplicates (vrrp_handler in vrrp_parser.c)."""
-    found = dict.fromkeys(
-        (s.block[0], s.heading) for s in known if s.block and s.block[0].split()[:1] == ["vrrp_instance"]
-    )
-    first: dict[str, ReadLine] = {}
-    return first, [(name, line) for name, line in found if first.setdefault(name, line) != line]
+def _find_line(keyword: str, statements: Iterable[Statement]) -> ReadLine | None:
+    for statement in statements:
+        if statement.keyword == keyword:
+            return statement.line
+    return None
 
 
-def _build_instance(
-    name: str, heading: ReadLine, inside: Sequence[Statement], known: Sequence[Statement], is_complete: bool
-) -> VrrpInstance:
-    def list_addresses(block: str) -> list[str]:
-        return [normalise_address(s.words[0]) for s in inside if s.block[1:] == (block,)]
+def _sets_script_user(statement: Statement) -> bool:
+    if statement.keyword == "user":
+        return statement.outer_kind.startswith("vrrp_script")
+    return statement.keyword == "script_user"
 
-    version = next((s.words[1] for s in known if s.words[0] == "vrrp_version" and len(s.words) > 1), "")
-    strict = next((s.line for s in known if s.words[0] == "vrrp_strict"), None)
-    own = [s for s in inside if s.block[1:] in ((), ("authentication",))]
-    values = {s.words[0]: (s.line, s.words[1] if len(s.words) > 1 else "") for s in own}
-    listed = list_addresses("virtual_ipaddress")
-    is_v6 = ":" in "".join(listed[:1])  # the first address sets the family; others are ignored
-    advertised = frozenset(address for address in listed if (":" in address) is is_v6)
-    version = values["version"][1] if "version" in values else version or ("3" if is_v6 else "2")  # IPv6 needs 3
+
+def _group_instance_blocks(statements: Iterable[Statement]) -> dict[tuple[str, ReadLine], list[Statement]]:
+    """Return the statements of each instance, by its title, such as "vrrp_instance VI_1", and its first line."""
+    blocks: dict[tuple[str, ReadLine], list[Statement]] = {}
+    for statement in statements:
+        if statement.outer_kind == "vrrp_instance":
+            blocks.setdefault((statement.block[0], statement.heading), []).append(statement)
+    return blocks
+
+
+def _build_instance(body: Sequence[Statement], statements: Sequence[Statement], is_complete: bool) -> VrrpInstance:
+    """Build an instance. ``body`` holds its own statements, and ``statements`` those of the entire file."""
+    name = body[0].outer_name
+    values = {}
+    for statement in body:
+        if not statement.inner_blocks or statement.inner_blocks == ("authentication",):
+            values[statement.keyword] = VrrpSetting(statement.line, statement.argument)
+
+    # The first address sets the family. keepalived ignores the addresses of the other family.
+    addresses = _list_addresses(body, "virtual_ipaddress")
+    ipv6_addresses = frozenset(address for address in addresses if ":" in address)
+    is_ipv6 = bool(addresses) and addresses[0] in ipv6_addresses
+    advertised = ipv6_addresses if is_ipv6 else frozenset(addresses) - ipv6_addresses
+
+    version = values["version"].value if "version" in values else _find_default_version(statements, is_ipv6)
     return VrrpInstance(
-        name,
-        heading,
-        values,
-        frozenset(list_addresses("unicast_peer")),
-        advertised.union(list_addresses("virtual_ipaddress_excluded")),
-        _find_tracked_checks(name, inside, known, is_complete),
-        version,
-        advertised,
-        _find_no_accept(values, strict, version),
-        is_complete,
+        name=name,
+        line=body[0].heading,
+        values=values,
+        peers=frozenset(_list_addresses(body, "unicast_peer")),
+        vips=advertised.union(_list_addresses(body, "virtual_ipaddress_excluded")),
+        tracked=_find_tracked_checks(name, body, statements, is_complete),
+        version=version,
+        advertised=advertised,
+        no_accept_line=_find_no_accept(values, _find_line("vrrp_strict", statements), version),
+        is_complete=is_complete,
     )
 
 
-def _find_no_accept(
-    values: Mapping[str, tuple[ReadLine, str]], strict: ReadLine | None, version: str
-) -> ReadLine | None:
+def _list_addresses(body: Iterable[Statement], block: str) -> list[str]:
+    return [normalise_address(statement.words[0]) for statement in body if statement.inner_blocks == (block,)]
+
+
+def _find_default_version(statements: Iterable[Statement], is_ipv6: bool) -> str:
+    family_default = "3" if is_ipv6 else "2"  # IPv6 needs VRRP 3
+    for statement in statements:
+        if statement.keyword == "vrrp_version" and len(statement.words) > 1:
+            return statement.argument or family_default
+    return family_default
+
+
+def _find_no_accept(values: Mapping[str, VrrpSetting], strict_line: ReadLine | None, version: str) -> ReadLine | None:
     """Return the ``no_accept`` or strict mode line that makes a non-owner drop packets (vrrp_complete_instance)."""
-    priority = values["priority"][1] if "priority" in values else ""
-    is_master = "state" in values and values["state"][1] == MASTER
-    if priority == OWNER or (is_master and not priority):
+    priority = values["priority"].value if "priority" in values else ""
+    is_master = "state" in values and values["state"].value == MASTER
+    is_owner = priority == OWNER or (is_master and not priority)
+    if is_owner:
         return None
-    if "strict_mode" in values:
-        strict = None if values["strict_mode"][1].lower() in ("off", "no", "false") else values["strict_mode"][0]
-    if strict and not ("accept" in values and version == "3"):
-        return strict
-    return values["no_accept"][0] if "no_accept" in values else None
+
+    if strict_mode := values.get("strict_mode"):  # overrides the global vrrp_strict
+        is_off = strict_mode.value.lower() in ("off", "no", "false")
+        strict_line = None if is_off else strict_mode.line
+    accepts_despite_strict_mode = "accept" in values and version == "3"
+    if strict_line and not accepts_despite_strict_mode:
+        return strict_line
+    return values["no_accept"].line if "no_accept" in values else None
 
 
 def normalise_address(word: str) -> str:
@@ -191,73 +252,124 @@ def normalise_address(word: str) -> str:
 
 
 def _find_tracked_checks(
-    name: str, inside: Sequence[Statement], known: Sequence[Statement], is_complete: bool
+    name: str, body: Sequence[Statement], statements: Sequence[Statement], is_complete: bool
 ) -> TrackedChecks:
-    """Return an instance's checks. ``inside`` holds its own statements, and ``known`` those of the entire file."""
-    group = _find_sync_group(name, known)
-    unknown = {s.words[0]: s.line for s in _find_undefined_checks((*inside, *group), known) if is_complete}
-    own = {check: one for check, one in _find_weights(inside, known) if check not in unknown}
-    from_group = {check: one for check, one in _find_weights(group, known) if check not in unknown}
-    priorities = [s.words[1] for s in inside if s.words[0] == "priority" and len(s.block) == 1 and len(s.words) > 1]
-    if priorities[-1:] == [OWNER]:
-        reason = f"it has a weight, and {name} has priority {OWNER}"
-    elif group and not any(s.words[0] in ("sync_group_tracking_weight", "global_tracking") for s in group):
-        reason = f"it has a weight, and {name} is in a sync group"
-    else:
-        return TrackedChecks({**from_group, **own}, {}, unknown)
-    left_out = {check: (line, reason) for check, (line, weight) in own.items() if weight}
-    kept = {check: one for check, one in own.items() if check not in left_out}
-    return TrackedChecks({**from_group, **kept}, left_out, unknown)
+    """Return an instance's checks. ``body`` holds its own statements, and ``statements`` those of the entire file."""
+    group = _find_sync_group(name, statements)
+    # An included file that is not available might define any check.
+    unknown = _find_undefined_checks((*body, *group), statements) if is_complete else {}
+    reason = _explain_ignored_weights(name, body, group)
+
+    weights = _find_weights(group, statements, skip=unknown)
+    left_out = {}
+    for check, (line, weight) in _find_weights(body, statements, skip=unknown).items():
+        if weight and reason:
+            left_out[check] = (line, reason)
+        else:
+            weights[check] = (line, weight)
+    return TrackedChecks(weights, left_out, unknown)
 
 
-def find_unused_check_lines(known: Sequence[Statement]) -> frozenset[ReadLine]:
+def _explain_ignored_weights(name: str, body: Sequence[Statement], group: Sequence[Statement]) -> str:
+    """Return why keepalived ignores the instance's weighted checks, or "" if it uses them."""
+    priority = ""
+    for statement in body:
+        if statement.keyword == "priority" and not statement.inner_blocks and len(statement.words) > 1:
+            priority = statement.argument
+    if priority == OWNER:
+        return f"it has a weight, and {name} has priority {OWNER}"
+
+    allows_weights = any(statement.keyword in ("sync_group_tracking_weight", "global_tracking") for statement in group)
+    if group and not allows_weights:
+        return f"it has a weight, and {name} is in a sync group"
+    return ""
+
+
+def _configures_check(statement: Statement) -> bool:
+    return statement.outer_kind in CHECK_BLOCKS and not statement.inner_blocks
+
+
+def _tracks_check(statement: Statement) -> bool:
+    """Return whether the statement is in a block such as ``track_script``. Its first word then names a check."""
+    return bool(statement.inner_blocks) and statement.inner_blocks[0] in TRACKING_BLOCKS
+
+
+def find_unused_check_lines(statements: Sequence[Statement]) -> frozenset[ReadLine]:
     """Return the lines of checks that are not tracked, and so never run."""
-    used = {s.words[0] for s in known if s.block and s.block[-1] in TRACKED}
-    checks = [(s, s.block[0].partition(" ")) for s in known if len(s.block) == 1]
-    return frozenset(s.line for s, (kind, _, name) in checks if kind in SCRIPTS and name not in used)
+    tracked_names = set()
+    for statement in statements:
+        if statement.block and statement.block[-1] in TRACKING_BLOCKS:
+            tracked_names.add(statement.words[0])
+    check_settings = filter(_configures_check, statements)
+    return frozenset(setting.line for setting in check_settings if setting.outer_name not in tracked_names)
 
 
-def _find_undefined_checks(inside: Iterable[Statement], known: Iterable[Statement]) -> Iterator[Statement]:
-    """Yield the statements that track a check before its definition (alloc_track_script in vrrp_track.c)."""
-    own, defined = {id(s) for s in inside}, set()
-    for s in (s for s in known if s.block):
-        kind, _, name = s.block[0].partition(" ")
-        if kind in SCRIPTS:
-            defined.add(name)
-        elif id(s) in own and s.block[1:2] and s.block[1] in TRACKED and s.words[0] not in defined:
-            yield s
+def _find_undefined_checks(body: Iterable[Statement], statements: Iterable[Statement]) -> dict[str, ReadLine]:
+    """Return the checks that ``body`` tracks before their definition (alloc_track_script in vrrp_track.c)."""
+    body_ids = {id(statement) for statement in body}  # a file that is included twice yields equal statements
+    defined_names = set()
+    undefined = {}
+    for statement in statements:
+        if statement.outer_kind in CHECK_BLOCKS:
+            defined_names.add(statement.outer_name)
+        elif id(statement) in body_ids and _tracks_check(statement):
+            check = statement.words[0]
+            if check not in defined_names:
+                undefined[check] = statement.line
+    return undefined
 
 
-def list_sync_partners(name: str, known: Iterable[Statement]) -> set[str]:
+def list_sync_partners(name: str, statements: Iterable[Statement]) -> set[str]:
     """Return the other instances of the instance's sync group."""
-    members = [statement for statement in _find_sync_group(name, known) if statement.block[1:] == ("group",)]
-    return {word for statement in members for word in statement.words} - {name}
+    return _list_group_members(_find_sync_group(name, statements)) - {name}
 
 
-def _find_sync_group(name: str, known: Iterable[Statement]) -> list[Statement]:
+def _list_group_members(group: Iterable[Statement]) -> set[str]:
+    names: set[str] = set()
+    for statement in group:
+        if statement.inner_blocks == ("group",):
+            names.update(statement.words)
+    return names
+
+
+def _find_sync_group(name: str, statements: Iterable[Statement]) -> list[Statement]:
     """Return the statements of the first sync group that names the instance."""
     groups: dict[str, list[Statement]] = {}
-    for s in known:
-        if s.block and s.block[0].split()[:1] == ["vrrp_sync_group"]:
-            groups.setdefault(s.block[0], []).append(s)
-    return next((g for g in groups.values() if any(s.block[1:] == ("group",) and name in s.words for s in g)), [])
+    for statement in statements:
+        if statement.outer_kind == "vrrp_sync_group":
+            groups.setdefault(statement.block[0], []).append(statement)
+    for group in groups.values():
+        if name in _list_group_members(group):
+            return group
+    return []
 
 
 def _find_weights(
-    inside: Iterable[Statement], known: Iterable[Statement]
-) -> Iterator[tuple[str, tuple[ReadLine, int]]]:
-    """Yield each check's weight: the one given where it is tracked, or else the one in its definition."""
+    body: Iterable[Statement], statements: Iterable[Statement], skip: Collection[str]
+) -> dict[str, tuple[ReadLine, int]]:
+    """Return each check's weight: the one given where ``body`` tracks it, or else the one in its definition."""
     defaults = {}
-    for s in known:
-        heading = s.block[0].split() if len(s.block) == 1 else []
-        if len(heading) > 1 and heading[0] in SCRIPTS and s.words[0] == "weight" and _is_number(s, at=1):
-            defaults[" ".join(heading[1:])] = (s.line, int(s.words[1]))
-    for s in (s for s in inside if s.block[1:2] and s.block[1] in TRACKED):
-        if s.words[1:2] == ("weight",) and _is_number(s, at=2):
-            yield s.words[0], (s.line, int(s.words[2]))
-        elif s.words[0] in defaults:
-            yield s.words[0], defaults[s.words[0]]
+    for statement in filter(_configures_check, statements):
+        check = " ".join(statement.outer_name.split())
+        weight = _parse_weight(statement.words)
+        if check and weight is not None:
+            defaults[check] = (statement.line, weight)
+
+    weights = {}
+    for statement in filter(_tracks_check, body):
+        check, *options = statement.words
+        if check in skip:
+            continue
+        weight = _parse_weight(options)
+        if weight is not None:
+            weights[check] = (statement.line, weight)
+        elif check in defaults:
+            weights[check] = defaults[check]
+    return weights
 
 
-def _is_number(statement: Statement, at: int) -> bool:
-    return len(statement.words) > at and statement.words[at].lstrip("+-").isdecimal()
+def _parse_weight(words: Sequence[str]) -> int | None:
+    match words:
+        case ["weight", number, *_] if number.lstrip("+-").isdecimal():
+            return int(number)
+    return None

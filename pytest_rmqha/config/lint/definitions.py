@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from typing import Any
 
 from pytest_rmqha.checkers.notes import format_list
@@ -10,6 +10,7 @@ from pytest_rmqha.config.loading.origin import Files, find_boot_definitions, fin
 from pytest_rmqha.config.rabbitmq.broker_settings import BrokerSettings, read_settings
 from pytest_rmqha.config.rabbitmq.definitions import (
     Definitions,
+    Entry,
     check_json,
     find_entry_line,
     get_queue_type,
@@ -17,6 +18,7 @@ from pytest_rmqha.config.rabbitmq.definitions import (
     parse_definitions,
     read_definitions,
 )
+from pytest_rmqha.config.rabbitmq.versions import is_older_than
 from pytest_rmqha.config.source.config_file import ConfigFile
 from pytest_rmqha.config.source.findings import ERROR, WARNING, Finding, make_finding, select_errors
 from pytest_rmqha.config.source.patterns import compile_policy_pattern
@@ -35,21 +37,27 @@ REQUIRED_KEYS: Mapping[str, tuple[str, ...]] = {
 
 DEFAULTS_SINCE: Mapping[str, tuple[int, int]] = {"queues": (3, 11), "exchanges": (4, 2)}
 """From here on ``durable`` and ``auto_delete`` are optional (``add_queue_int``; ``add_exchange_int`` in 4.2.2)."""
-REFUSED_WITHOUT_VHOST, VHOST_SECTIONS = (3, 13), ("queues", "exchanges", "bindings")
+VHOST_SECTIONS = ("queues", "exchanges", "bindings")
+REFUSED_WITHOUT_VHOST = (3, 13)
 """A single-vhost export is rejected at boot (``any_orphaned_in_doc``), also by later patches of 3.11 and 3.12."""
 STRICT_SECTIONS = ("permissions", "policies")
 """Sections in which a missing key aborts the import, and with it the boot."""
+NO_DEFAULT_USER_SINCE = (3, 10)
+"""From here on no default user or vhost is created, even if it is the management plugin that loads definitions."""
 
 SIZE_HINT = "cluster_formation.target_cluster_size_hint"
 RAFT = ("quorum", "stream")
 MAX_SHOWN = 4
-_ONE_VHOST = "have no vhost, as in an export of a single vhost"
 
 
 def check_definitions(files: Files, series: str = "") -> list[Finding]:
     """Report what prevents a broker of this release series from importing its definitions."""
-    found = [finding for file in find_imported_definitions(files) for finding in check_importable(file, series)]
-    return found if select_errors(found) else [*found, *_check_permissions(files, series)]
+    findings = []
+    for file in find_imported_definitions(files):
+        findings += check_importable(file, series)
+    if not select_errors(findings):
+        findings += _check_permissions(files, series)
+    return findings
 
 
 def check_importable(file: ConfigFile, series: str = "") -> list[Finding]:
@@ -57,34 +65,58 @@ def check_importable(file: ConfigFile, series: str = "") -> list[Finding]:
 
     RabbitMQ reads a missing key as ``undefined``, which is fatal only in some sections (rabbit_definitions.erl).
     """
-    found = list(check_json(file, series))
-    if select_errors(found):
-        return found
+    findings = list(check_json(file, series))
+    if select_errors(findings):
+        return findings
     body = parse_definitions(file)
     if not isinstance(body, dict):
-        return [*found, make_finding(file, 0, "expected a JSON object at the top level", DEFINITIONS, ERROR)]
-    for section, needed in REQUIRED_KEYS.items():
-        optional = ["durable", "auto_delete"] if parse_version(series) >= DEFAULTS_SINCE.get(section, (99, 0)) else []
+        findings.append(make_finding(file, 0, "expected a JSON object at the top level", DEFINITIONS, ERROR))
+        return findings
+
+    findings += _check_sections(file, body, series)
+    for user in body.get("users", []):
+        if isinstance(user, dict):
+            findings += _check_user(file, user)
+    return findings
+
+
+def _check_sections(file: ConfigFile, body: Mapping[str, Any], series: str) -> Iterator[Finding]:
+    has_reported_export = False
+    for section in REQUIRED_KEYS:
         entries = body.get(section, [])
         if not isinstance(entries, list) or not all(isinstance(entry, dict) for entry in entries):
-            found.append(make_finding(file, 0, f"{section}: expected a list of objects", DEFINITIONS, ERROR))
+            yield make_finding(file, 0, f"{section}: expected a list of objects", DEFINITIONS, ERROR)
             continue
-        if section in VHOST_SECTIONS and any("vhost" not in entry for entry in entries):
-            found += [] if any(_ONE_VHOST in one.text for one in found) else [_report_single_vhost_export(file, series)]
-            optional.append("vhost")
-        severity = ERROR if section in STRICT_SECTIONS else WARNING
-        for entry in entries:
-            if missing := [key for key in needed if key not in entry and key not in optional]:
-                name = entry.get("name", entry.get("user", "an entry"))
-                text = f"{section}: {name} lacks {', '.join(missing)}"
-                found.append(make_finding(file, find_entry_line(file, section, entry), text, DEFINITIONS, severity))
-    users = body.get("users", [])
-    return [*found, *(one for user in users if isinstance(user, dict) for one in _check_user(file, user))]
+        lacks_vhost = section in VHOST_SECTIONS and any("vhost" not in entry for entry in entries)
+        if lacks_vhost and not has_reported_export:
+            yield _report_single_vhost_export(file, series)
+            has_reported_export = True
+        yield from _check_required_keys(file, section, entries, series)
+
+
+def _check_required_keys(file: ConfigFile, section: str, entries: Sequence[Entry], series: str) -> Iterator[Finding]:
+    optional = []
+    if section in DEFAULTS_SINCE and parse_version(series) >= DEFAULTS_SINCE[section]:
+        optional += ["durable", "auto_delete"]
+    if section in VHOST_SECTIONS:
+        optional.append("vhost")  # reported once for the whole file
+    required = [key for key in REQUIRED_KEYS[section] if key not in optional]
+    severity = ERROR if section in STRICT_SECTIONS else WARNING
+
+    for entry in entries:
+        missing = [key for key in required if key not in entry]
+        if missing:
+            name = entry.get("name", entry.get("user", "an entry"))
+            text = f"{section}: {name} lacks {', '.join(missing)}"
+            yield make_finding(file, find_entry_line(file, section, entry), text, DEFINITIONS, severity)
 
 
 def _report_single_vhost_export(file: ConfigFile, series: str) -> Finding:
-    is_refused = not parse_version(series) or parse_version(series) >= REFUSED_WITHOUT_VHOST
-    text = f"queues, exchanges or bindings {_ONE_VHOST}, which cannot be imported at boot; export all vhosts"
+    is_refused = not is_older_than(series, REFUSED_WITHOUT_VHOST)
+    text = (
+        "queues, exchanges or bindings have no vhost, as in an export of a single vhost, "
+        "which cannot be imported at boot; export all vhosts"
+    )
     return make_finding(file, 0, text, DEFINITIONS, ERROR if is_refused else WARNING)
 
 
@@ -104,36 +136,51 @@ def _check_permissions(files: Files, series: str) -> Iterator[Finding]:
     Up to 3.9 it did create them if the management plugin loaded the definitions (``has_configured_definitions_to_load``
     in rabbit_definitions.erl).
     """
-    if () < parse_version(series) < (3, 10) and "load_definitions" not in read_settings(files).values:
+    if is_older_than(series, NO_DEFAULT_USER_SINCE) and "load_definitions" not in read_settings(files).values:
         return
     bodies = {file: read_definitions(file) for file in find_boot_definitions(files)}
-    known = {s: {one.get("name") for body in bodies.values() for one in body.get(s, [])} for s in ("users", "vhosts")}
+    definitions = Definitions(list(bodies.values()), usual_type=None)
+    defined_names = {
+        "user": {user.get("name") for user in definitions.every("users")},
+        "vhost": {vhost.get("name") for vhost in definitions.every("vhosts")},
+    }
     for file, body in bodies.items():
         for section in ("permissions", "topic_permissions"):
             for entry in body.get(section, []):
-                named = {"user": entry.get("user"), "vhost": entry.get("vhost")}
-                for key in (key for key, name in named.items() if name is not None and name not in known[f"{key}s"]):
-                    text = f"{section}: {key} {named[key]} is not defined under {key}s, so the import fails"
-                    yield make_finding(file, find_entry_line(file, section, entry, key), text, DEFINITIONS, ERROR)
+                yield from _check_references(file, section, entry, defined_names)
+
+
+def _check_references(
+    file: ConfigFile, section: str, entry: Entry, defined_names: Mapping[str, Collection[object]]
+) -> Iterator[Finding]:
+    for key, names in defined_names.items():
+        name = entry.get(key)
+        if name is not None and name not in names:
+            text = f"{section}: {key} {name} is not defined under {key}s, so the import fails"
+            yield make_finding(file, find_entry_line(file, section, entry, key), text, DEFINITIONS, ERROR)
 
 
 def declares_alone(settings: BrokerSettings, brokers: int) -> bool:
     """Return whether queues are declared at boot before the last broker has joined (``apply_defs``)."""
-    hint = settings.values.get(SIZE_HINT)
-    return (int(hint.value) if hint and hint.value.isdecimal() else 1) < brokers
+    hint = settings.get_value(SIZE_HINT)
+    awaited_brokers = int(hint) if hint and hint.isdecimal() else 1
+    return awaited_brokers < brokers
 
 
 def check_replicas(files: Files, brokers: int) -> Iterator[Finding]:
     """Report quorum queues and streams that are declared before the other brokers join, and so get one replica."""
-    for file in find_boot_definitions(files) if declares_alone(read_settings(files), brokers) else ():
-        queues = [q for q in read_definitions(file).get("queues", []) if get_queue_type(q) in RAFT]
+    if not declares_alone(read_settings(files), brokers):
+        return
+    for file in find_boot_definitions(files):
+        queues = [queue for queue in read_definitions(file).get("queues", []) if get_queue_type(queue) in RAFT]
         if queues:
             names = format_list([queue.get("name") for queue in queues], MAX_SHOWN)
-            text = f"{names}: declared by the first broker before the others join, and so left with a single replica"
-            number = find_entry_line(file, "queues", queues[0], "x-queue-type")
-            yield make_finding(
-                file, number, f"{text}; set {SIZE_HINT} = {brokers} to wait for all brokers", DEFINITIONS
+            text = (
+                f"{names}: declared by the first broker before the others join, and so left with a single replica; "
+                f"set {SIZE_HINT} = {brokers} to wait for all brokers"
             )
+            number = find_entry_line(file, "queues", queues[0], "x-queue-type")
+            yield make_finding(file, number, text, DEFINITIONS)
 
 
 def check_transient(files: Files) -> Iterator[Finding]:
@@ -152,30 +199,59 @@ def check_policies(files: Files, series: str, imported: ConfigFile | None = None
     ``imported`` holds the definitions imported after clustering. A policy in a vhost without queues may be meant for
     queues that clients declare, so it is reported only if a queue elsewhere has no policy.
     """
-    later = [imported] if imported is not None else []
-    bodies = {file: read_definitions(file) for file in (*find_imported_definitions(files), *later)}
-    queues = [(str(q.get("vhost")), str(q.get("name"))) for body in bodies.values() for q in body.get("queues", [])]
-    defined = Definitions(list(bodies.values()), None)
-    is_each_reached = all(any(matches_queue(p, q) for p in defined.policies) for q in defined.every("queues"))
-    found: list[Finding] = []
-    for file, policy in ((file, policy) for file, body in bodies.items() for policy in body.get("policies", [])):
-        name, vhost, pattern = (str(policy.get(key, "")) for key in ("name", "vhost", "pattern"))
-        definition = policy.get("definition")
-        removed = sorted(key for key in definition if key.startswith("ha-")) if isinstance(definition, dict) else []
-        if removed and not Line(series).has_mirrors:
-            text = f"policy {name} sets {', '.join(removed)}, but mirroring was removed in 4.0: queues are not replicated, and 4.3 does not boot"
-            number = find_entry_line(file, "policies", policy, removed[0])
-            found.append(make_finding(file, number, text, "RabbitMQ 4.0 release notes"))
-        if not queues or policy.get("apply-to") == "exchanges":
-            continue
-        if is_each_reached and vhost not in (queue_vhost for queue_vhost, _ in queues):
-            continue
-        if (known := compile_policy_pattern(pattern)) is None:
-            continue
-        reached = [where for where, queue in queues if known.search(queue)]
-        if vhost not in reached:
-            other = f"; it would match in vhost {', '.join(dict.fromkeys(reached))}" if reached else ""
-            text = f"policy {name}: {pattern} matches no queue defined in vhost {vhost}{other}"
-            number = find_entry_line(file, "policies", policy, "vhost" if reached else "pattern")
-            found.append(make_finding(file, number, text, "rabbitmq.com/docs/parameters"))
-    return found
+    bodies = {file: read_definitions(file) for file in find_imported_definitions(files)}
+    if imported is not None:
+        bodies[imported] = read_definitions(imported)
+    definitions = Definitions(list(bodies.values()), usual_type=None)
+    queues = definitions.every("queues")
+    vhosts_with_queues = {str(queue.get("vhost")) for queue in queues}
+    some_queue_lacks_policy = not all(_has_policy(queue, definitions) for queue in queues)
+
+    findings: list[Finding] = []
+    for file, body in bodies.items():
+        for policy in body.get("policies", []):
+            findings += _check_mirroring_keys(file, policy, series)
+            if some_queue_lacks_policy or str(policy.get("vhost", "")) in vhosts_with_queues:
+                findings += _check_policy_pattern(file, policy, queues)
+    return findings
+
+
+def _has_policy(queue: Entry, definitions: Definitions) -> bool:
+    return any(matches_queue(policy, queue) for policy in definitions.policies)
+
+
+def _check_mirroring_keys(file: ConfigFile, policy: Entry, series: str) -> Iterator[Finding]:
+    definition = policy.get("definition")
+    if not isinstance(definition, dict):
+        return
+    keys = sorted(key for key in definition if key.startswith("ha-"))
+    if keys and not Line(series).has_mirrors:
+        name = policy.get("name", "")
+        text = (
+            f"policy {name} sets {', '.join(keys)}, but mirroring was removed in 4.0: "
+            "queues are not replicated, and 4.3 does not boot"
+        )
+        number = find_entry_line(file, "policies", policy, keys[0])
+        yield make_finding(file, number, text, "RabbitMQ 4.0 release notes")
+
+
+def _check_policy_pattern(file: ConfigFile, policy: Entry, queues: Sequence[Entry]) -> Iterator[Finding]:
+    if policy.get("apply-to") == "exchanges":
+        return
+    pattern = compile_policy_pattern(str(policy.get("pattern", "")))
+    if pattern is None:
+        return
+    matching_queues = [queue for queue in queues if pattern.search(str(queue.get("name")))]
+    matching_vhosts = dict.fromkeys(str(queue.get("vhost")) for queue in matching_queues)
+    vhost = str(policy.get("vhost", ""))
+    if vhost in matching_vhosts:
+        return
+
+    name = policy.get("name", "")
+    text = f"policy {name}: {pattern.pattern} matches no queue defined in vhost {vhost}"
+    suspect_key = "pattern"
+    if matching_vhosts:
+        text += f"; it would match in vhost {', '.join(matching_vhosts)}"
+        suspect_key = "vhost"
+    number = find_entry_line(file, "policies", policy, suspect_key)
+    yield make_finding(file, number, text, "rabbitmq.com/docs/parameters")

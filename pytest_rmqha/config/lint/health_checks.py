@@ -7,18 +7,31 @@ import re
 from collections.abc import Iterable, Iterator, Sequence
 
 from pytest_rmqha.config.haproxy.binds import DEFAULT_MANAGEMENT_PORTS
-from pytest_rmqha.config.haproxy.parser import DEFAULT_AMQP_PORTS, Section, read_sections
+from pytest_rmqha.config.haproxy.parser import (
+    DEFAULT_AMQP_PORTS,
+    Directive,
+    Section,
+    find_option_value,
+    get_word,
+    mentions_port,
+    read_sections,
+)
 from pytest_rmqha.config.source.config_file import ConfigFile
 from pytest_rmqha.config.source.findings import Finding, make_finding
 
+SOURCE = "HAProxy manual, option httpchk"
+UNAUTHORIZED = 401
+
 _API_PATH = re.compile(r"(/[^/?]+)*?/api/")
+"""Matches ``/api/``, also after a path prefix as in ``/rabbitmq/api/``."""
 _PUBLIC_PATH = re.compile(
     r"/api/(?:auth|version|health/checks/(?:below-node-connection-limit|is-in-service|reached-target-cluster-size|"
     r"ready-to-serve-clients))\b"
 )
-"""API paths that need no login: those without ``is_authorized`` in RabbitMQ's rabbit_mgmt_wm_*.erl."""
-_MATCHES = ("status", "rstatus", "string", "rstring", "hdr", "fhdr")
-_CODES = re.compile(r"(\d+)(?:-(\d+))?", re.ASCII)
+"""Matches paths that need no login, such as ``/api/version``: no ``is_authorized`` in their rabbit_mgmt_wm_*.erl."""
+_MATCH_KINDS = ("status", "rstatus", "string", "rstring", "hdr", "fhdr")
+_STATUS_RANGE = re.compile(r"(\d+)(?:-(\d+))?", re.ASCII)
+"""Matches each item of ``200,300-399``."""
 
 
 def check_httpchk_credentials(haproxy: ConfigFile, management: Iterable[int] = ()) -> Iterator[Finding]:
@@ -26,67 +39,108 @@ def check_httpchk_credentials(haproxy: ConfigFile, management: Iterable[int] = (
 
     ``management`` holds the brokers' management ports, since other services also have an ``/api/``.
     """
-    port = re.compile(rf"\b({'|'.join(map(str, {*DEFAULT_MANAGEMENT_PORTS, *management}))})\b")
-    for section in (section for section in read_sections(haproxy) if section.kind in ("backend", "listen")):
-        httpchk = _find_httpchk(section)
-        servers = [server.words for server in section.servers]
-        if httpchk is None or not servers:
+    ports = {*DEFAULT_MANAGEMENT_PORTS, *management}
+    for section, httpchk in _find_http_checks(haproxy):
+        directives = [httpchk, *section.find_all("http-check")]
+        if not _checks_port(section, directives, ports):
             continue
-        lines = [httpchk, *section.find_all("http-check")]
-        check_lines = [*servers, *(words for _, words in (*lines, *section.find_all("default-server")))]
-        if not any(port.search(" ".join(words)) for words in check_lines):
+        request = _find_last_api_request(directives)
+        if request is None or _sends_credentials(directives) or _tolerates_401(section):
             continue
-        paths = [(number, word) for number, words in lines for word in words if _API_PATH.match(word)]
-        has_login = any("authorization" in word.lower() for _, words in lines for word in words)
-        expected = [words for _, words in lines if words[:2] == ["http-check", "expect"]]
-        if paths and not has_login and not (expected and all(map(_accepts_401, expected))):
-            number, path = paths[-1]
-            if not _PUBLIC_PATH.search(path):
-                text = f"httpchk requests {path} without credentials, so RabbitMQ answers 401 and every server is DOWN"
-                yield make_finding(haproxy, number, text, "HAProxy manual, option httpchk")
+        number, path = request
+        if not _PUBLIC_PATH.search(path):
+            text = f"httpchk requests {path} without credentials, so RabbitMQ answers 401 and every server is DOWN"
+            yield make_finding(haproxy, number, text, SOURCE)
 
 
 def check_httpchk_port(haproxy: ConfigFile, amqp: Iterable[int] = ()) -> Iterator[Finding]:
     """Report an ``option httpchk`` that is sent to a default AMQP port or to one of the ports in ``amqp``."""
     amqp_ports = {*DEFAULT_AMQP_PORTS, *amqp}
-    for section in (section for section in read_sections(haproxy) if section.kind in ("backend", "listen")):
-        httpchk = _find_httpchk(section)
-        connects = [word for _, line in section.find_all("http-check", "connect") for word in line]
-        for server in section.servers:
-            if "check" not in server.options or "healthcheck" in server.options:
-                continue
-            port = _find_port(connects) or _find_port(server.options) or server.address.rpartition(":")[2]
-            if httpchk and port.isdecimal() and int(port) in amqp_ports:
+    for section, httpchk in _find_http_checks(haproxy):
+        for port in _list_check_ports(section):
+            if port.isdecimal() and int(port) in amqp_ports:
                 text = f"httpchk sends HTTP to the AMQP port {port}, so every server is DOWN"
                 remedy = "set 'check port' to the management port"
-                yield make_finding(haproxy, httpchk[0], f"{text}; {remedy}", "HAProxy manual, option httpchk")
+                yield make_finding(haproxy, httpchk.number, f"{text}; {remedy}", SOURCE)
                 break
 
 
-def _find_port(options: Sequence[str]) -> str:
-    return next((value for key, value in reversed([*itertools.pairwise(options)]) if key == "port"), "")
+def _find_http_checks(haproxy: ConfigFile) -> Iterator[tuple[Section, Directive]]:
+    """Yield each backend whose servers are checked over HTTP, with its ``option httpchk`` line."""
+    for section in read_sections(haproxy):
+        if not section.is_backend or not section.servers:
+            continue
+        httpchk = None
+        for option in section.find_all("option"):
+            name = get_word(option.words, 1)
+            if name == "httpchk":
+                httpchk = option
+            elif name.endswith("-check"):  # only the last kind of check applies
+                httpchk = None
+        if httpchk:
+            yield section, httpchk
 
 
-def _find_httpchk(section: Section) -> tuple[int, list[str]] | None:
-    """Return the ``option httpchk`` line if it is the last check option, which is the one that applies."""
-    options = [(number, words) for number, words in section.find_all("option") if len(words) > 1]
-    kinds = [(number, words) for number, words in options if words[1] == "httpchk" or words[1].endswith("-check")]
-    return kinds[-1] if kinds and kinds[-1][1][1] == "httpchk" else None
+def _list_check_ports(section: Section) -> Iterator[str]:
+    """Yield the port on which each server gets the section's check."""
+    connect_options = []
+    for directive in section.find_all("http-check", "connect"):
+        connect_options += directive.words
+    connect_port = find_option_value(connect_options, "port")
+
+    for server in section.servers:
+        if "check" in server.options and "healthcheck" not in server.options:
+            traffic_port = server.address.rpartition(":")[2]
+            yield connect_port or server.value_of("port") or traffic_port
+
+
+def _checks_port(section: Section, directives: Sequence[Directive], ports: Iterable[int]) -> bool:
+    """Return whether the servers or their check name one of the ports."""
+    lines = [server.words for server in section.servers]
+    lines += [directive.words for directive in (*directives, *section.find_all("default-server"))]
+    return mentions_port(lines, ports)
+
+
+def _find_last_api_request(directives: Sequence[Directive]) -> tuple[int, str] | None:
+    """Return the line number and path of the last request to the management API."""
+    for directive in reversed(directives):
+        for word in reversed(directive.words):
+            if _API_PATH.match(word):
+                return directive.number, word
+    return None
+
+
+def _sends_credentials(directives: Sequence[Directive]) -> bool:
+    return any("authorization" in " ".join(directive.words).lower() for directive in directives)
+
+
+def _tolerates_401(section: Section) -> bool:
+    expectations = section.find_all("http-check", "expect")
+    return bool(expectations) and all(_accepts_401(expectation.words) for expectation in expectations)
 
 
 def _accepts_401(expect: Sequence[str]) -> bool:
-    """Return whether an ``http-check expect`` accepts status 401, or True if that is unknown."""
-    at = next((number for number, word in enumerate(expect[:-1]) if word in _MATCHES), 0)
-    kind, pattern = expect[at], expect[at + 1]
-    if kind == "status":
-        is_met = any(int(first) <= 401 <= int(last or first) for first, last in _CODES.findall(pattern))
-    elif kind == "rstatus":
-        try:
-            is_met = re.search(pattern, "401") is not None
-        except re.error:
+    """Return whether ``http-check expect [!] KIND PATTERN`` accepts status 401, or True if that is unknown."""
+    for index, (kind, pattern) in enumerate(itertools.pairwise(expect)):
+        if kind not in _MATCH_KINDS:
+            continue
+        is_match = _matches_401(kind, pattern)
+        if is_match is None:
             return True
-    elif kind in ("string", "rstring"):
-        is_met = False
-    else:
-        return True
-    return is_met != (expect[at - 1] == "!")
+        is_negated = expect[index - 1] == "!"
+        return not is_match if is_negated else is_match
+    return True
+
+
+def _matches_401(kind: str, pattern: str) -> bool | None:
+    """Return whether the pattern matches RabbitMQ's 401 response, or None if that is unknown."""
+    if kind == "status":
+        return any(int(first) <= UNAUTHORIZED <= int(last or first) for first, last in _STATUS_RANGE.findall(pattern))
+    if kind == "rstatus":
+        try:
+            return re.search(pattern, str(UNAUTHORIZED)) is not None
+        except re.error:
+            return None
+    if kind in ("string", "rstring"):
+        return False
+    return None

@@ -3,67 +3,114 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
+from enum import StrEnum
 
-from pytest_rmqha.config.haproxy.parser import read_sections
+from pytest_rmqha.config.haproxy.parser import Section, get_word, read_sections
 from pytest_rmqha.config.loading.origin import Files
 from pytest_rmqha.config.source.config_file import find_haproxy_config
 from pytest_rmqha.config.source.findings import ERROR, UNCHECKED, WARNING, Finding, make_finding
 from pytest_rmqha.config.source.references import find_required_paths
 
+FILES_PER_CONNECTION = 2
 EXTRA_FILES = 100
 """Files that HAProxy opens besides connections: listeners, checks, logs and pipes (38 with three listeners)."""
 
-_RUNS = re.compile(r"\s*(?:script|notify\w*|misc_path)\s")
+_RUNS_A_SCRIPT = re.compile(r"\s*(?:script|notify\w*|misc_path)\s")
+"""Matches the start of keepalived's ``notify_master /etc/keepalived/master.sh``."""
 _NO_SHELL = re.compile(r"\b(bash): (?:command )?not found")
-_SCRIPT_PLACE = re.compile(r"(?:\w+: )?(/[^:]+): (?:line )?(\d+): (.*)")
+"""Matches ``bash: not found``."""
+_SCRIPT_ERROR = re.compile(r"(?:\w+: )?(/[^:]+): (?:line )?(\d+): (.*)")
+"""Matches ``/etc/keepalived/check.sh: line 3: syntax error``."""
+
+
+class ImagePathState(StrEnum):
+    """What the inspection of an image reports for a path that may be unusable."""
+
+    ABSENT = "absent"
+    NOT_EXECUTABLE = "plain"
 
 
 def check_paths(files: Files, states: Mapping[str, str]) -> list[Finding]:
-    """Report unusable paths. ``states`` maps a path in the image to "absent" or "plain" (present, not executable)."""
-    found = []
+    """Report unusable paths. ``states`` maps paths in the image to values of ``ImagePathState``."""
+    findings = []
     for file, number, path in find_required_paths(files):
-        if states.get(path) == "absent":
+        state = states.get(path)
+        if state == ImagePathState.ABSENT:
             text = f"{path} is in neither the folder nor the image"
-            found.append(make_finding(file, number, text, "image inspection"))
-        elif states.get(path) == "plain" and _RUNS.match(file.lines[number - 1]):
+            findings.append(make_finding(file, number, text, "image inspection"))
+        elif state == ImagePathState.NOT_EXECUTABLE and _RUNS_A_SCRIPT.match(file.lines[number - 1]):
             text = f"{path} is not executable, so keepalived logs a message and ignores it"
-            found.append(make_finding(file, number, text, "image inspection"))
-    return found
+            findings.append(make_finding(file, number, text, "image inspection"))
+    return findings
 
 
 def parse_shell_output(output: str) -> list[Finding]:
     """Parse ``sh -n`` and ``bash -n``. Programs start despite a broken script, so these are warnings."""
-    places = (match for line in output.splitlines() if (match := _SCRIPT_PLACE.match(line)))
-    found = {(m[1], m[2]): Finding(m[1], int(m[2]), WARNING, m[3], "sh -n") for m in reversed([*places])}
-    shells = dict.fromkeys(_NO_SHELL.findall(output))
-    return [*found.values(), *(Finding("scripts", 0, UNCHECKED, f"the image has no {one}", "sh -n") for one in shells)]
+    by_position = {}
+    for message in reversed(output.splitlines()):  # of several messages about one line, the first wins
+        if error := _SCRIPT_ERROR.match(message):
+            path, line, text = error.groups()
+            by_position[path, line] = Finding(file=path, line=int(line), severity=WARNING, text=text, source="sh -n")
+
+    findings = list(by_position.values())
+    if missing_shell := _NO_SHELL.search(output):
+        text = f"the image has no {missing_shell[1]}"
+        findings.append(Finding(file="scripts", line=0, severity=UNCHECKED, text=text, source="sh -n"))
+    return findings
 
 
 def check_shebangs(files: Files) -> list[Finding]:
     """Report scripts whose ``#!`` line ends with a carriage return."""
-    text = "the first line ends with a carriage return, so the interpreter is not found; use Unix line endings"
-    scripts = (file for file in files if file.content.startswith(b"#!"))
-    return [make_finding(f, 1, text, "execve(2)") for f in scripts if f.content.split(b"\n", 1)[0].endswith(b"\r")]
+    findings = []
+    for file in files:
+        first_line = file.content.partition(b"\n")[0]
+        if first_line.startswith(b"#!") and first_line.endswith(b"\r"):
+            text = "the first line ends with a carriage return, so the interpreter is not found; use Unix line endings"
+            findings.append(make_finding(file, 1, text, "execve(2)"))
+    return findings
 
 
-def check_file_limit(most: str, files: Files) -> list[Finding]:
-    """Report a ``maxconn`` that needs more than ``most`` open files (``ulimit -Hn``), at two per connection.
+def check_file_limit(limit: str, files: Files) -> list[Finding]:
+    """Report a ``maxconn`` that needs more open files than ``limit``, the output of ``ulimit -Hn``.
 
     On a real host root raises the limit, so this is reported before the run instead of failing a scenario. See "Cannot
     raise FD limit" and compute_ideal_maxconn in src/haproxy.c.
     """
     haproxy = find_haproxy_config(files)
-    sections = [section for section in read_sections(haproxy) if section.kind == "global"] if haproxy else []
-    directives = filter(None, (section.find_last("maxconn") for section in sections))
-    stated = [(number, int(words[1])) for number, words in directives if words[1:2] and words[1].isdecimal()]
-    line, maxconn = stated[-1] if stated else (0, 0)  # without the directive, HAProxy derives it from the limit
-    if haproxy is None or not line or not most.isdigit() or 2 * maxconn + EXTRA_FILES <= int(most):
+    if haproxy is None or not limit.isdigit():
         return []
-    text = f"maxconn {maxconn} needs about {2 * maxconn + EXTRA_FILES} open files, but the container allows {most}"
-    strict = [words for section in sections for _, _, words in section.lines if "strict-limits" in words[:2]]
-    if strict[-1:] == [["no", "strict-limits"]]:  # it applies by default since 2.3, and the last directive wins
+    global_sections = [section for section in read_sections(haproxy) if section.kind == "global"]
+    setting = _find_maxconn(global_sections)
+    if setting is None:  # HAProxy then derives maxconn from the limit
+        return []
+    line, maxconn = setting
+    needed = FILES_PER_CONNECTION * maxconn + EXTRA_FILES
+    if needed <= int(limit):
+        return []
+
+    text = f"maxconn {maxconn} needs about {needed} open files, but the container allows {limit}"
+    if not _has_strict_limits(global_sections):
         text += "; HAProxy still starts because of 'no strict-limits'"
         return [make_finding(haproxy, line, text, "ulimit -Hn")]
     remedy = "raise ulimits in the Compose file or LimitNOFILE of docker.service, or lower maxconn"
     return [make_finding(haproxy, line, f"{text}; {remedy}", "ulimit -Hn", ERROR)]
+
+
+def _find_maxconn(global_sections: Sequence[Section]) -> tuple[int, int] | None:
+    """Return the line number and value of the effective ``maxconn``."""
+    for section in reversed(global_sections):
+        directive = section.find_last("maxconn")
+        if directive and get_word(directive.words, 1).isdecimal():
+            return directive.number, int(directive.words[1])
+    return None
+
+
+def _has_strict_limits(global_sections: Sequence[Section]) -> bool:
+    """Return whether ``strict-limits`` applies. It is the default since 2.3, and the last directive wins."""
+    is_strict = True
+    for section in global_sections:
+        for line in section.lines:
+            if "strict-limits" in line.words[:2]:
+                is_strict = line.words != ["no", "strict-limits"]
+    return is_strict

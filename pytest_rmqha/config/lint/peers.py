@@ -2,26 +2,29 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Collection, Iterator, Mapping
 
 from pytest_rmqha.config.loading.origin import Files
 from pytest_rmqha.config.rabbitmq.broker_environment import resolve_node_name
-from pytest_rmqha.config.rabbitmq.broker_settings import BrokerSetting, read_settings
+from pytest_rmqha.config.rabbitmq.broker_settings import BrokerSetting, BrokerSettings, read_settings
+from pytest_rmqha.config.rabbitmq.versions import is_older_than
 from pytest_rmqha.config.source.config_file import get_member
 from pytest_rmqha.config.source.findings import Finding, make_finding
 from pytest_rmqha.errors import UserInputError
-from pytest_rmqha.expectations.line import MNESIA, Line, parse_version
+from pytest_rmqha.expectations.line import MNESIA, Line
 from pytest_rmqha.expectations.partitions import STRATEGIES, PartitionOutcome, expect_partition
 
-BACKEND, NODES = "cluster_formation.peer_discovery_backend", "cluster_formation.classic_config.nodes."
+BACKEND = "cluster_formation.peer_discovery_backend"
+NODES = "cluster_formation.classic_config.nodes."
 CLASSIC = ("classic_config", "classic", "config")
 """The names of the backend that reads a static list of nodes (rabbit.schema)."""
-PLATFORMS: Mapping[str, str] = {"k8s": "Kubernetes", "kubernetes": "Kubernetes", "aws": "AWS"}
+KUBERNETES_BACKENDS = ("k8s", "kubernetes")
 KUBERNETES_API_UNTIL = (4, 1)
 """From 4.1 on, the plugin joins the peer ending in ``-0`` without an API call (rabbit_peer_discovery_k8s.erl)."""
 FORMATION = "rabbitmq.com/docs/cluster-formation"
 PREFERRED = "cluster_partition_handling.pause_if_all_down.nodes."
-KEY, DEFAULT_STRATEGY = "cluster_partition_handling", "ignore"
+STRATEGY_KEY = "cluster_partition_handling"
+DEFAULT_STRATEGY = "ignore"
 CONSEQUENCES: Mapping[PartitionOutcome, str] = {
     PartitionOutcome.PAUSES: "the other also stops serving until it returns",
     PartitionOutcome.SPLITS: "the other keeps serving, except for quorum queues. In a partition both do, "
@@ -38,32 +41,58 @@ def check_peers(brokers: Mapping[str, Files], series: str) -> Iterator[Finding]:
     try:
         nodes = {service: _get_node_name(files) for service, files in brokers.items()}
     except UserInputError:
-        return
-    backends = [one for files in brokers.values() if (one := read_settings(files).values.get(BACKEND))]
-    names = [backend.value.removeprefix("rabbit_peer_discovery_") for backend in backends]
-    for backend, name in zip(backends, names, strict=True):
-        platform = PLATFORMS.get(name, "")
-        if platform and (platform != "Kubernetes" or () < parse_version(series) < KUBERNETES_API_UNTIL):
+        return  # an invalid node name is reported elsewhere
+
+    uses_static_lists = True
+    for backend in _collect_setting(brokers, BACKEND):
+        name = backend.value.removeprefix("rabbit_peer_discovery_")
+        if name not in CLASSIC:
+            uses_static_lists = False
+        if platform := _find_required_platform(name, series):
+            first_node = next(iter(nodes.values()))
             text = f"peer discovery by {name} needs {platform}, which a run lacks, so each broker boots alone"
-            remedy = f"list the brokers for this run, starting with {NODES}1 = {next(iter(nodes.values()))}"
+            remedy = f"list the brokers for this run, starting with {NODES}1 = {first_node}"
             yield make_finding(backend.file, backend.line, f"{text}; {remedy}", FORMATION)
-    if len(nodes) < 2 or "" in nodes.values() or any(name not in CLASSIC for name in names):
-        return
-    listed = {service: _list_settings(files, NODES) for service, files in brokers.items()}
-    groups = _group_nodes({nodes[s]: {one.value for one in peers} & {*nodes.values()} for s, peers in listed.items()})
-    first = max(groups, key=len)
+
+    knows_all_nodes = "" not in nodes.values()
+    if uses_static_lists and knows_all_nodes and len(nodes) > 1:
+        yield from _check_static_lists(brokers, nodes)
+
+
+def _find_required_platform(backend: str, series: str) -> str | None:
+    """Return the platform whose API a discovery backend calls."""
+    if backend == "aws":
+        return "AWS"
+    if backend in KUBERNETES_BACKENDS and is_older_than(series, KUBERNETES_API_UNTIL):
+        return "Kubernetes"
+    return None
+
+
+def _check_static_lists(brokers: Mapping[str, Files], nodes: Mapping[str, str]) -> Iterator[Finding]:
+    """Report the brokers that the lists of peers leave outside the largest cluster. ``nodes`` is keyed by service."""
+    peers_by_node = {}
     for service, files in brokers.items():
-        settings = read_settings(files).files
-        if (nodes[service] in first and len(first) > 1) or not settings:
-            continue
-        unknown = [one for one in listed[service] if one.value not in nodes.values()]
-        if unknown:
-            text = f"{unknown[0].value} is not a broker of this stack, so a node with this list finds no peer"
-            text += f" and boots alone; the brokers are {', '.join(nodes.values())}"
-            yield make_finding(unknown[0].file, unknown[0].line, text, FORMATION)
-        else:
-            text = "no peers are configured, so a broker boots alone unless its image joins it to the cluster"
-            yield make_finding(settings[0], 0, f"{text}; list them as {NODES}1 and so on", FORMATION)
+        listed = {peer.value for peer in read_settings(files).with_prefix(NODES)}
+        peers_by_node[nodes[service]] = listed.intersection(nodes.values())
+    largest_cluster = max(_group_nodes(peers_by_node), key=len)
+
+    for service, files in brokers.items():
+        settings = read_settings(files)
+        is_clustered = nodes[service] in largest_cluster and len(largest_cluster) > 1
+        if settings.files and not is_clustered:
+            yield _report_lone_broker(settings, nodes.values())
+
+
+def _report_lone_broker(settings: BrokerSettings, nodes: Collection[str]) -> Finding:
+    for peer in settings.with_prefix(NODES):
+        if peer.value not in nodes:
+            text = (
+                f"{peer.value} is not a broker of this stack, so a node with this list finds no peer and boots alone; "
+                f"the brokers are {', '.join(nodes)}"
+            )
+            return make_finding(peer.file, peer.line, text, FORMATION)
+    text = "no peers are configured, so a broker boots alone unless its image joins it to the cluster"
+    return make_finding(settings.files[0], 0, f"{text}; list them as {NODES}1 and so on", FORMATION)
 
 
 def check_preferred_nodes(brokers: Mapping[str, Files], series: str) -> Iterator[Finding]:
@@ -78,13 +107,15 @@ def check_preferred_nodes(brokers: Mapping[str, Files], series: str) -> Iterator
     if "" in nodes or MNESIA not in Line(series).stores:
         return
     for files in brokers.values():
-        listed = _list_settings(files, PREFERRED)
-        unknown = [one for one in listed if one.value not in nodes]
-        for one in unknown:
-            effect = " and no node ever pauses" if len(unknown) == len(listed) else ""
-            text = f"{one.value} is not a broker of this stack, so pause_if_all_down ignores it{effect}"
-            text += f"; the brokers are {', '.join(nodes)}"
-            yield make_finding(one.file, one.line, text, "rabbitmq.com/docs/partitions")
+        listed = read_settings(files).with_prefix(PREFERRED)
+        unknown = [setting for setting in listed if setting.value not in nodes]
+        effect = " and no node ever pauses" if len(unknown) == len(listed) else ""
+        for setting in unknown:
+            text = (
+                f"{setting.value} is not a broker of this stack, so pause_if_all_down ignores it{effect}; "
+                f"the brokers are {', '.join(nodes)}"
+            )
+            yield make_finding(setting.file, setting.line, text, "rabbitmq.com/docs/partitions")
 
 
 def _get_node_name(files: Files) -> str:
@@ -94,33 +125,42 @@ def _get_node_name(files: Files) -> str:
     return resolve_node_name(files, host, member.environment) if host else ""
 
 
-def _list_settings(files: Files, prefix: str) -> list[BrokerSetting]:
-    return [one for key, one in read_settings(files).values.items() if key.startswith(prefix)]
+def _collect_setting(brokers: Mapping[str, Files], key: str) -> list[BrokerSetting]:
+    """Return this setting of each broker that has it."""
+    all_values = [read_settings(files).values for files in brokers.values()]
+    return [values[key] for values in all_values if key in values]
 
 
-def _group_nodes(known: Mapping[str, set[str]]) -> list[set[str]]:
+def _group_nodes(peers_by_node: Mapping[str, set[str]]) -> list[set[str]]:
     """Group the nodes into the clusters that they would form, given the peers that each one lists."""
-    groups: list[set[str]] = []
-    for node, others in known.items():
-        cluster = {node, *others}
-        apart = [group for group in groups if group.isdisjoint(cluster)]
-        groups = [*apart, cluster.union(*(group for group in groups if group not in apart))]
-    return groups
+    clusters: list[set[str]] = []
+    for node, peers in peers_by_node.items():
+        merged = {node, *peers}
+        separate = []
+        for cluster in clusters:
+            if cluster.isdisjoint(merged):
+                separate.append(cluster)
+            else:
+                merged |= cluster
+        clusters = [*separate, merged]
+    return clusters
 
 
 def describe_two_node_cluster(brokers: Mapping[str, Files], series: Line) -> list[str]:
     """Return a header line on what happens when one of exactly two brokers is down."""
     if len(brokers) != 2:
         return []
-    setting = next((one for files in brokers.values() if (one := read_settings(files).values.get(KEY))), None)
+    settings = _collect_setting(brokers, STRATEGY_KEY)
+    setting = settings[0] if settings else None
     handling = setting.value if setting else DEFAULT_STRATEGY
     if handling not in STRATEGIES:
         return []  # the broker's own check reports the invalid value
+
     if not series.has_partition_strategies:
         context = f"on {series}"
     elif setting:
-        context = f"with {KEY} = {handling} ({setting.file.where(setting.line)})"
+        context = f"with {STRATEGY_KEY} = {handling} ({setting.file.where(setting.line)})"
     else:
-        context = f"with {KEY} = {handling}, the default"
+        context = f"with {STRATEGY_KEY} = {handling}, the default"
     outcome = PartitionOutcome(expect_partition(series, handling, "half").outcome)
     return [f"two-node cluster: one broker alone has no majority. If one is down, {context}, {CONSEQUENCES[outcome]}"]

@@ -11,6 +11,7 @@ from pytest_rmqha.config.loading.haproxy_paths import find_haproxy_paths, read_c
 from pytest_rmqha.config.rabbitmq.broker_settings import read_settings
 from pytest_rmqha.config.source.config_file import ConfigFile
 from pytest_rmqha.config.source.findings import Finding, make_finding
+from pytest_rmqha.config.source.references import PathReference
 
 _BROKER_KEYS = ("certfile", "keyfile", "cacertfile")
 
@@ -44,27 +45,38 @@ def find_missing_certificates(
     Paths under the host mounts ``mounted`` cannot be written, and paths with a variable that is not in ``environment``
     cannot be resolved, so both are skipped.
     """
+    environment = environment or {}
     supplied = [PurePosixPath(file.target) for file in files]
-    found: dict[str, MissingCertificate] = {}
-    for file, line, raw, may_be_folder in _find_references(files, environment or {}):
-        name = expand_variables(raw, environment or {})
+    missing: dict[PurePosixPath, MissingCertificate] = {}
+    for reference, may_be_folder in _find_references(files, environment):
+        name = expand_variables(reference.path, environment)
         path = PurePosixPath(name)
-        is_supplied = any(own == path or path in own.parents for own in supplied)
-        is_mounted = any(path.is_relative_to(place) for place in mounted)
-        if path.is_absolute() and "$" not in name and not is_supplied and not is_mounted:
-            is_folder = may_be_folder and (name.endswith("/") or path.suffix in ("", ".d"))
-            found.setdefault(str(path), MissingCertificate(file, line, str(path), is_folder))
-    return tuple(found.values())
+        if not path.is_absolute() or "$" in name or path in missing:
+            continue
+        is_supplied = any(target.is_relative_to(path) for target in supplied)
+        is_mounted = any(path.is_relative_to(mount) for mount in mounted)
+        if is_supplied or is_mounted:
+            continue
+        looks_like_folder = name.endswith("/") or path.suffix in ("", ".d")
+        missing[path] = MissingCertificate(
+            file=reference.file, line=reference.line, path=str(path), is_folder=may_be_folder and looks_like_folder
+        )
+    return tuple(missing.values())
 
 
 def _find_references(
     files: Sequence[ConfigFile], environment: Mapping[str, str]
-) -> Iterator[tuple[ConfigFile, int, str, bool]]:
-    """Yield (file, line, path, whether a folder is allowed) for each certificate reference."""
+) -> Iterator[tuple[PathReference, bool]]:
+    """Yield each reference to a certificate, and whether it may name a folder."""
     haproxy = find_haproxy_paths(files, environment)
-    yield from ((*one, True) for one in haproxy.certificates)
-    for file in (file for file in files if file.target in haproxy.lists):
-        yield from ((file, line, path, False) for line, path in read_crt_list(file, haproxy))
+    for reference in haproxy.certificates:
+        yield reference, True
+
+    for file in files:
+        if file.target in haproxy.lists:
+            for line, path in read_crt_list(file, haproxy):
+                yield PathReference(file, line, path), False
+
     for key, setting in read_settings(files).values.items():
         if key.rpartition(".")[2] in _BROKER_KEYS:
-            yield setting.file, setting.line, setting.value, False
+            yield PathReference(setting.file, setting.line, setting.value), False

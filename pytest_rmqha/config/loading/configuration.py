@@ -49,11 +49,21 @@ class Configuration:
     def of_deployment(cls, deployment: Deployment) -> Configuration:
         members: dict[str, list[ConfigFile]] = {}
         for member in deployment.topology.members:
-            files, known = deployment.services[member.service].files, dict(member.environment)
-            host = member.hostname.partition(".")[0]
-            variables, is_broker = {"HOSTNAME": member.hostname, **known}, member in deployment.topology.brokers
-            members[member.service] = MemberFiles(files, host, member.address, variables, is_broker=is_broker)
-        return cls(deployment.topology, (), deployment.folder, members, deployment.imported, deployment)
+            members[member.service] = MemberFiles(
+                deployment.services[member.service].files,
+                host=member.hostname.partition(".")[0],
+                address=member.address,
+                environment={"HOSTNAME": member.hostname, **dict(member.environment)},
+                is_broker=member in deployment.topology.brokers,
+            )
+        return cls(
+            topology=deployment.topology,
+            folders=(),
+            own=deployment.folder,
+            members=members,
+            imported=deployment.imported,
+            deployment=deployment,
+        )
 
     @classmethod
     def read(cls, topology: Topology, folders: Sequence[Path], own: Path | None) -> Configuration:
@@ -62,7 +72,8 @@ class Configuration:
         brokers = [members[broker.service] for broker in topology.brokers]
         if own is not None:
             defer_export(brokers, own)
-        return cls(topology, tuple(folders), own, members, read_topology_to_import(folders, own, brokers))
+        imported = read_topology_to_import(folders, own, brokers)
+        return cls(topology=topology, folders=tuple(folders), own=own, members=members, imported=imported)
 
     def with_folder(self, folder: Path) -> Configuration:
         """Return this configuration with a variant folder layered on top."""
@@ -75,7 +86,8 @@ class Configuration:
     @property
     def balancers(self) -> Files:
         """Return the files of the balancers that run HAProxy."""
-        return {b.service: self.members[b.service] for b in self.topology.balancers if b.program == HAPROXY}
+        services = [balancer.service for balancer in self.topology.balancers if balancer.program == HAPROXY]
+        return {service: self.members[service] for service in services}
 
     @property
     def needs_cookie(self) -> bool:
@@ -90,26 +102,43 @@ class Configuration:
     @property
     def definitions(self) -> list[ConfigFile]:
         """Return each definitions file that reaches the cluster, in import order."""
-        files = {file.origin: file for broker in self.brokers.values() for file in find_imported_definitions(broker)}
-        return [*files.values(), *([self.imported] if self.imported is not None else [])]
+        by_origin = {}
+        for broker in self.brokers.values():
+            for file in find_imported_definitions(broker):
+                by_origin[file.origin] = file
+        files = list(by_origin.values())
+        if self.imported is not None:
+            files.append(self.imported)
+        return files
 
     @cached_property
     def queue_count(self) -> int:
-        queues = (queue for file in self.definitions for queue in read_definitions(file).get("queues", ()))
-        return len({(str(queue.get("vhost")), str(queue.get("name"))) for queue in queues})
+        """Return the number of distinct queues in the definitions."""
+        queues = set()
+        for file in self.definitions:
+            for queue in read_definitions(file).get("queues", ()):
+                queues.add((str(queue.get("vhost")), str(queue.get("name"))))
+        return len(queues)
 
     @property
     def export(self) -> ConfigFile | None:
-        return next((file for file in self.definitions if isinstance(file, Export)), None)
+        """Return the user's definitions if none of the user's settings loads them."""
+        for file in self.definitions:
+            if isinstance(file, Export):
+                return file
+        return None
 
     @cached_property
     def services(self) -> Services:
         """Return the AMQP and management endpoints. Raise UserInputError if the test clients cannot use them."""
-        environments = {b.service: dict(b.environment) for b in self.topology.members}
-        topology = self.topology
-        moved = {*self.other_vips} - {balancer.address for balancer in topology.balancers}
+        fixed_addresses = {balancer.address for balancer in self.topology.balancers}
         return find_services(
-            self.brokers, self.balancers, topology.vip, environments, moved, entry_port=topology.entry_port
+            self.brokers,
+            self.balancers,
+            vip=self.topology.vip,
+            environments={member.service: dict(member.environment) for member in self.topology.members},
+            other_vips=set(self.other_vips) - fixed_addresses,
+            entry_port=self.topology.entry_port,
         )
 
     @cached_property
@@ -118,12 +147,13 @@ class Configuration:
 
     def servers_elsewhere(self, balancer: str) -> frozenset[str]:
         """Return "backend/server" for a balancer's HAProxy servers that do not stand for a broker."""
-        brokers = self.topology.brokers
-        hosts = {name for b in brokers for name in (b.service, b.hostname, b.address)}
-        ports = {*amqp_ports(self.brokers.values()), *management_ports(self.brokers.values())}
+        hosts: set[str] = set()
+        for broker in self.topology.brokers:
+            hosts.update((broker.service, broker.hostname, broker.address))
+        broker_files = self.brokers.values()
+        ports = {*amqp_ports(broker_files), *management_ports(broker_files)}
         environment = dict(self.topology.member(balancer).environment)
-        others = plugin_ports(self.brokers.values())
-        return find_unrelated_servers(self.members[balancer], environment, hosts, ports, others)
+        return find_unrelated_servers(self.members[balancer], environment, hosts, ports, plugin_ports(broker_files))
 
     @cached_property
     def node_names(self) -> Mapping[str, str]:
@@ -134,8 +164,9 @@ class Configuration:
         if self.own is None:
             return []
         if self.deployment is not None:
-            at = "the VIP" if self.topology.vip else "the proxy"
-            return format_header_lines(self.services, at) if self.topology.balancers else []
+            entry = "the VIP" if self.topology.vip else "the proxy"
+            return format_header_lines(self.services, entry) if self.topology.balancers else []
+
         members = dict(self.members)
         if self.imported is not None and is_user_supplied(self.imported, self.own):
             members["cluster"] = [self.imported]
@@ -143,5 +174,7 @@ class Configuration:
         lines += describe_omitted_files(self.folders, self.own, self.brokers)
         if self.export is not None:
             lines.append(f"{self.export.name} is imported after the cluster has formed: none of your settings loads it")
-        endpoints = format_header_lines(self.services) if self.topology.vip else []
-        return [*lines, *endpoints, *describe_untested_files(self.own, self.topology)]
+        if self.topology.vip:
+            lines += format_header_lines(self.services)
+        lines += describe_untested_files(self.own, self.topology)
+        return lines

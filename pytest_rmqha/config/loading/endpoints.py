@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Mapping, Sequence
+import itertools
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from statistics import mode
 
 from pytest_rmqha.checkers.notes import format_list
@@ -15,8 +16,20 @@ from pytest_rmqha.config.haproxy.binds import (
     find_unchecked_links,
     read_binds,
 )
-from pytest_rmqha.config.haproxy.parser import find_amqp_sections, find_unused_backends, read_sections
-from pytest_rmqha.config.rabbitmq.listeners import LOOPBACK, PLUGIN_PORTS, read_listeners, reject_loopback_only
+from pytest_rmqha.config.haproxy.parser import (
+    BackendServer,
+    Section,
+    find_amqp_sections,
+    find_unused_backends,
+    read_sections,
+)
+from pytest_rmqha.config.rabbitmq.listeners import (
+    LOOPBACK,
+    PLUGIN_PORTS,
+    Listeners,
+    read_listeners,
+    reject_loopback_only,
+)
 from pytest_rmqha.config.source.config_file import ConfigFile, find_haproxy_config
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.topology import AMQP, MANAGEMENT, ServiceEndpoint, Services
@@ -33,50 +46,166 @@ def find_services(
     other_vips: Collection[str] = (),
     entry_port: int | None = None,
 ) -> Services:
-    """Return the endpoints of the brokers and of the entry point. Raise UserInputError if test clients cannot use them.
+    """Return the endpoints of the brokers and the entry point. Raise UserInputError if test clients cannot use them.
 
     ``environments`` holds each member's variables. ``other_vips`` are further VIPs, which the test clients do not use.
     ``balancers`` holds only those that run HAProxy. An opaque proxy passes AMQP through at ``entry_port``.
     """
-    known = environments or {}
-    reject_loopback_only([(files, known.get(name, {})) for name, files in brokers.items()])
-    each = [read_listeners(files, known.get(name)) for name, files in brokers.items()]
-    # A broker whose listeners differ from those of most others is misconfigured, and will be unreachable.
-    amqp, management = mode(one.amqp for one in each), mode(one.management for one in each)
+    environments = environments or {}
+    listeners = _read_common_listeners(brokers, environments)
     if not balancers:
-        behind = next((way for way in amqp if way.port == entry_port), amqp[0])
-        return Services(amqp[0], management[0], ServiceEndpoint(entry_port, behind.tls) if entry_port else None, None)
-    bound = [list(read_binds(files, known.get(name, {}))) for name, files in balancers.items()]
-    aside = [one for binds in bound for one in binds if one.host in other_vips]
-    amqp_at_vip = _choose_vip_endpoint(bound, amqp, DEFAULT_AMQP_PORTS, vip or "", aside)
-    management_at_vip = _choose_vip_endpoint(bound, management, DEFAULT_MANAGEMENT_PORTS, vip or "", aside)
-    if amqp_at_vip is None and (
-        other := next((one for one in aside if one.find_route(amqp, DEFAULT_AMQP_PORTS)), None)
-    ):
-        got = f"{other.host}:{other.port}, which is on a different VIP"
-        expected = f"AMQP on {vip}, the VIP that the test clients use"
-        remedy = f"give each balancer the label rmqha.vip: {other.host} in the Compose file (--rmq-topology)"
-        raise UserInputError(f"AMQP in {other.file.where(other.line)}", got, expected, remedy)
-    if amqp_at_vip is None and management_at_vip is None:
-        amqp_at_vip = AMQP  # an entry point that leads to no broker is a mistake that the scenarios must expose
-    taken = {way.port for way in (amqp_at_vip, management_at_vip) if way}
-    left = [one for binds in bound for one in binds if one.is_open and (one in aside or one.port not in taken)]
-    entry = (*WILDCARD_HOSTS, vip, *other_vips)  # G16 tests every AMQP port on these addresses
-    left = [one for one in left if not one.find_route(amqp, DEFAULT_AMQP_PORTS) or (vip and one.host not in entry)]
-    others = tuple(dict.fromkeys(one.shown(with_host=one in aside) for one in left))
-    return Services(amqp[0], management[0], amqp_at_vip, management_at_vip, others)
+        entry = _find_opaque_entry(listeners.amqp, entry_port)
+        return Services(
+            amqp=listeners.amqp[0], management=listeners.management[0], amqp_at_vip=entry, management_at_vip=None
+        )
+
+    binds_by_balancer = [list(read_binds(files, environments.get(name, {}))) for name, files in balancers.items()]
+    entry_point = _EntryBinds(binds_by_balancer, vip, other_vips)
+    amqp_at_vip = entry_point.choose_endpoint(listeners.amqp, DEFAULT_AMQP_PORTS)
+    management_at_vip = entry_point.choose_endpoint(listeners.management, DEFAULT_MANAGEMENT_PORTS)
+    if amqp_at_vip is None:
+        entry_point.reject_amqp_on_other_vip(listeners.amqp)
+        if management_at_vip is None:
+            amqp_at_vip = AMQP  # an entry point that leads to no broker is a mistake that the scenarios must expose
+
+    tested_ports = {endpoint.port for endpoint in (amqp_at_vip, management_at_vip) if endpoint}
+    return Services(
+        amqp=listeners.amqp[0],
+        management=listeners.management[0],
+        amqp_at_vip=amqp_at_vip,
+        management_at_vip=management_at_vip,
+        others=entry_point.describe_untested(listeners.amqp, tested_ports),
+    )
+
+
+def _read_common_listeners(brokers: Files, environments: Mapping[str, Mapping[str, str]]) -> Listeners:
+    """Return the listeners of most brokers. A broker with other listeners is misconfigured, and will be unreachable."""
+    reject_loopback_only([(files, environments.get(name, {})) for name, files in brokers.items()])
+    per_broker = [read_listeners(files, environments.get(name)) for name, files in brokers.items()]
+    return Listeners(
+        amqp=mode(listeners.amqp for listeners in per_broker),
+        management=mode(listeners.management for listeners in per_broker),
+    )
+
+
+def _find_opaque_entry(amqp: Sequence[ServiceEndpoint], entry_port: int | None) -> ServiceEndpoint | None:
+    """Return an opaque proxy's endpoint. It is taken to lead to the listener with its port, or else to the first."""
+    if not entry_port:
+        return None
+    for listener in amqp:
+        if listener.port == entry_port:
+            return ServiceEndpoint(entry_port, listener.tls)
+    return ServiceEndpoint(entry_port, amqp[0].tls)
+
+
+class _EntryBinds:
+    """The binds of all balancers, as seen by the test clients, which use only ``vip``."""
+
+    def __init__(self, by_balancer: Sequence[Sequence[Bind]], vip: str | None, other_vips: Collection[str]) -> None:
+        self.by_balancer = by_balancer
+        self.vip = vip
+        self.other_vips = other_vips
+        self.all_binds = list(itertools.chain.from_iterable(by_balancer))
+        self.on_other_vips = [bind for bind in self.all_binds if bind.host in other_vips]
+
+    def choose_endpoint(
+        self, listeners: Sequence[ServiceEndpoint], default_ports: Sequence[int]
+    ) -> ServiceEndpoint | None:
+        """Return the best endpoint that leads to the ``listeners``, preferring one that all balancers have.
+
+        If a bind cannot be parsed, the default port is assumed.
+        """
+        routes_by_balancer = []
+        has_unparsed_bind = False
+        for binds in self._select_candidates(listeners, default_ports):
+            routes = {}
+            for bind in binds:
+                if bind.port is None:
+                    has_unparsed_bind = True
+                elif endpoint := bind.find_route(listeners, default_ports):
+                    routes[endpoint] = bind
+            routes_by_balancer.append(routes)
+
+        choices = _merge_routes(routes_by_balancer)
+        if choices:
+            return min(choices, key=lambda choice: self._list_drawbacks(choice, choices[choice], default_ports))
+        if has_unparsed_bind:
+            return ServiceEndpoint(default_ports[0], prefix=listeners[0].prefix)
+        return None
+
+    def _select_candidates(
+        self, listeners: Sequence[ServiceEndpoint], default_ports: Sequence[int]
+    ) -> Iterator[list[Bind]]:
+        """Yield each balancer's binds, except those on other VIPs, and on loopback if another VIP has the service.
+
+        Any other address that misses the VIP is kept: it is a mistake for the scenarios to find.
+        """
+        is_on_other_vip = any(bind.find_route(listeners, default_ports) for bind in self.on_other_vips)
+        for binds in self.by_balancer:
+            candidates = [bind for bind in binds if bind.host not in self.other_vips]
+            if is_on_other_vip:
+                candidates = [bind for bind in candidates if not bind.host.startswith(LOOPBACK)]
+            yield candidates
+
+    def _list_drawbacks(self, endpoint: ServiceEndpoint, bind: Bind, default_ports: Sequence[int]) -> list[bool]:
+        """Return a sort key with the worst drawback first."""
+        is_unreachable = bind.host not in (*WILDCARD_HOSTS, self.vip) if self.vip else bind.host.startswith(LOOPBACK)
+        has_unusual_port = endpoint.port not in default_ports
+        return [bind.expects_proxy, bind.requires_certificate, is_unreachable, endpoint.tls, has_unusual_port]
+
+    def reject_amqp_on_other_vip(self, amqp: Sequence[ServiceEndpoint]) -> None:
+        for bind in self.on_other_vips:
+            if bind.find_route(amqp, DEFAULT_AMQP_PORTS):
+                got = f"{bind.host}:{bind.port}, which is on a different VIP"
+                expected = f"AMQP on {self.vip}, the VIP that the test clients use"
+                remedy = f"give each balancer the label rmqha.vip: {bind.host} in the Compose file (--rmq-topology)"
+                raise UserInputError(f"AMQP in {bind.file.where(bind.line)}", got, expected, remedy)
+
+    def describe_untested(self, amqp: Sequence[ServiceEndpoint], tested_ports: Collection[int]) -> tuple[str, ...]:
+        """Describe the open binds that no scenario connects to."""
+        descriptions = []
+        for bind in self.all_binds:
+            is_on_other_vip = bind.host in self.other_vips
+            is_tested = bind.port in tested_ports and not is_on_other_vip
+            if not bind.is_open or is_tested:
+                continue
+            is_entry_address = not self.vip or bind.host in (*WILDCARD_HOSTS, self.vip, *self.other_vips)
+            if is_entry_address and bind.find_route(amqp, DEFAULT_AMQP_PORTS):
+                continue  # scenario G16 tests every AMQP port on these addresses
+            descriptions.append(bind.describe(with_host=is_on_other_vip))
+        return tuple(dict.fromkeys(descriptions))
+
+
+def _merge_routes(routes_by_balancer: Sequence[Mapping[ServiceEndpoint, Bind]]) -> dict[ServiceEndpoint, Bind]:
+    """Return the endpoints that all balancers offer, or else those that any offers, with the first balancer's bind."""
+    offered: dict[ServiceEndpoint, Bind] = {}
+    for routes in routes_by_balancer:
+        for endpoint, bind in routes.items():
+            offered.setdefault(endpoint, bind)
+
+    common = {}
+    for endpoint, bind in offered.items():
+        if all(endpoint in routes for routes in routes_by_balancer):
+            common[endpoint] = bind
+    return common or offered
 
 
 def format_header_lines(services: Services, entry: str = "the VIP") -> list[str]:
     """Return header lines for non-default and untested endpoints. ``entry`` names the entry point."""
-    behind = (("AMQP", services.amqp_at_vip, AMQP), ("the management API", services.management_at_vip, MANAGEMENT))
-    others = [f"{name} on {way}" for name, way, default in behind if way is not None and way != default]
-    found = [f"at {entry}: {', '.join(others)}"] if others else []
+    unusual = []
+    if services.amqp_at_vip not in (None, AMQP):
+        unusual.append(f"AMQP on {services.amqp_at_vip}")
+    if services.management_at_vip not in (None, MANAGEMENT):
+        unusual.append(f"the management API on {services.management_at_vip}")
+
+    lines = []
+    if unusual:
+        lines.append(f"at {entry}: {', '.join(unusual)}")
     if services.amqp_at_vip is None:
-        found.append(f"AMQP is not behind {entry}: the test clients try each broker in turn")
+        lines.append(f"AMQP is not behind {entry}: the test clients try each broker in turn")
     if services.others:
-        found.append(f"behind {entry} but not tested: {format_list(services.others, MAX_SHOWN)}")
-    return found
+        lines.append(f"behind {entry} but not tested: {format_list(services.others, MAX_SHOWN)}")
+    return lines
 
 
 def find_unrelated_servers(
@@ -92,20 +221,42 @@ def find_unrelated_servers(
     address in a backend of brokers is a mistake and is not returned, unless it is a ``backup``. ``hosts`` holds the
     brokers' names and addresses, ``ports`` their AMQP and management ports, and ``of_plugins`` their other ports.
     """
-    haproxy, found = find_haproxy_config(files), set()
-    known = {*ports, *DEFAULT_AMQP_PORTS, *DEFAULT_MANAGEMENT_PORTS}
-    sections = read_sections(haproxy, environment) if haproxy else []
-    serving = find_amqp_sections(sections, known)
-    for section in (idle := find_unused_backends(sections)):
-        found |= {f"{section.name}/{name}" for server in section.servers for name in server.names}
-    for section in (section for section in sections if section not in idle):
-        more = None if section in serving else of_plugins
-        servers = [(server, _is_broker_address(server.address, hosts, known, more)) for server in section.servers]
-        has_brokers = any(is_broker for _, is_broker in servers)
-        for server, is_broker in servers:
-            if is_broker is False and (not has_brokers or "backup" in server.options):
-                found |= {f"{section.name}/{name}" for name in server.names}
-    return frozenset(found).union(find_unchecked_links(sections))
+    haproxy = find_haproxy_config(files)
+    if haproxy is None:
+        return frozenset()
+    sections = read_sections(haproxy, environment)
+    broker_ports = {*ports, *DEFAULT_AMQP_PORTS, *DEFAULT_MANAGEMENT_PORTS}
+    serving = find_amqp_sections(sections, broker_ports)
+    unused = find_unused_backends(sections)
+
+    names = set(find_unchecked_links(sections))
+    for section in sections:
+        if section in unused:
+            unrelated = section.servers
+        elif section in serving:
+            unrelated = _find_foreign_servers(section, hosts, broker_ports, of_plugins=None)
+        else:
+            unrelated = _find_foreign_servers(section, hosts, broker_ports, of_plugins)
+        for server in unrelated:
+            names.update(section.qualify_names(server))
+    return frozenset(names)
+
+
+def _find_foreign_servers(
+    section: Section, hosts: Collection[str], ports: Collection[int], of_plugins: Collection[int] | None
+) -> list[BackendServer]:
+    """Return the servers that are certainly not brokers. In a backend of brokers, only backups are returned."""
+    has_brokers = False
+    foreign = []
+    for server in section.servers:
+        is_broker = _is_broker_address(server.address, hosts, ports, of_plugins)
+        if is_broker:
+            has_brokers = True
+        elif is_broker is False:
+            foreign.append(server)
+    if has_brokers:
+        return [server for server in foreign if "backup" in server.options]
+    return foreign
 
 
 def _is_broker_address(
@@ -116,38 +267,13 @@ def _is_broker_address(
     A broker's host counts only with a port in ``of_plugins``, or with any port if that is None.
     """
     host, _, port = FAMILY.sub("", address).rpartition(":")
-    number = int(port) if port.isdecimal() else None
     is_broker_host = host in hosts or host.partition(".")[0] in hosts
-    if number in ports or (is_broker_host and (of_plugins is None or number is None or number in of_plugins)):
+    if not port.isdecimal():
+        return True if is_broker_host else None
+    if int(port) in ports:
         return True
-    return False if number is not None and "$" not in host else None
-
-
-def _choose_vip_endpoint(
-    balancers: Sequence[Sequence[Bind]],
-    ways: Sequence[ServiceEndpoint],
-    default: Sequence[int],
-    vip: str,
-    aside: Sequence[Bind],
-) -> ServiceEndpoint | None:
-    """Return the entry point's endpoint, preferring one that all balancers have, without TLS and on the default port.
-
-    If a bind cannot be parsed, the default port is assumed. ``aside`` holds the binds on other VIPs. Any other address
-    that misses the VIP is a mistake for the scenarios to find.
-    """
-    local = LOOPBACK if any(one.find_route(ways, default) for one in aside) else ()
-    balancers = [[one for one in binds if one not in aside and not one.host.startswith(local)] for binds in balancers]
-    found = [{way: one for one in binds if (way := one.find_route(ways, default))} for binds in balancers]
-    offered = [way for by_way in found for way in by_way]
-    everywhere = [way for way in found[0] if all(way in other for other in found)] or offered
-    if not everywhere:
-        unread = any(one.port is None for binds in balancers for one in binds)
-        return ServiceEndpoint(default[0], prefix=ways[0].prefix) if unread else None
-    places = {way: one for binds in reversed(found) for way, one in binds.items()}
-
-    def rank(way: ServiceEndpoint) -> tuple[bool, ...]:
-        bind = places[way]
-        is_unreachable = bind.host not in (*WILDCARD_HOSTS, vip) if vip else bind.host.startswith(LOOPBACK)
-        return bind.expects_proxy, bind.requires_certificate, is_unreachable, way.tls, way.port not in default
-
-    return min(everywhere, key=rank)
+    if is_broker_host and (of_plugins is None or int(port) in of_plugins):
+        return True
+    if "$" in host:  # an unexpanded variable
+        return None
+    return False

@@ -2,17 +2,17 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import replace
 from pathlib import Path, PurePosixPath
 
 from pytest_rmqha.config.keepalived.parser import find_expanded_paths
 from pytest_rmqha.config.loading.haproxy_paths import HaproxyPaths, expand_crt_list, find_haproxy_paths
-from pytest_rmqha.config.loading.tree import Tree, list_files
+from pytest_rmqha.config.loading.tree import Tree, list_files, select_subfolder
 from pytest_rmqha.config.rabbitmq.env_conf import read_env_conf
 from pytest_rmqha.config.source.config_file import BROKER_TARGETS, DROP_INS, TARGETS, ConfigFile, read_file
 from pytest_rmqha.config.source.patterns import WILDCARD
-from pytest_rmqha.config.source.references import detect_language, find_references
+from pytest_rmqha.config.source.references import ConfLanguage, detect_language, find_references
 
 SCRIPT_FOLDER = "/etc/keepalived"
 SHARED = "conf.d"
@@ -36,116 +36,174 @@ def load_member_files(
     Broker settings in the user's folder ``own`` are never mixed with the reference's, which could hide slow failure
     detection or a missing setting. Other reference files fill gaps, but never satisfy a path in a user's file.
     """
-    listed = {folder: list_files(folder) for folder in folders}
+    listings = {folder: list_files(folder) for folder in folders}
+    tested_listings = [listings[own]] if own is not None and own in listings else listings.values()
+    other_languages = _find_other_languages(role, tested_listings)
+
     layers: list[dict[str, Path]] = []
-    other_languages = {"broker": {"keepalived"}, "balancer": {"rabbitmq"}}[role]
-    tested = [listed[own]] if own is not None and own in listed else listed.values()
-    if role == "broker" and any(name.endswith("keepalived.conf") for files in tested for name in files):
-        other_languages.add("unclear")  # a fragment of a keepalived block, such as auth_pass
-    for folder, files in listed.items():
+    for folder, files in listings.items():
         folder_layers = _split_layers(files, member, hostname, members)
         if folder == own and role == "broker":
             for name in _find_replaced_files(Tree(folder_layers), other_languages):
-                layers = [{key: path for key, path in layer.items() if key != name} for layer in layers]
+                for layer in layers:
+                    layer.pop(name, None)
         layers += folder_layers
-    return Collector(Tree(layers), role, own, other_languages, environment or {}).files(hostname.partition(".")[0])
+
+    collector = Collector(Tree(layers), role, own, other_languages, environment or {})
+    return collector.files(host=hostname.partition(".")[0])
+
+
+def _find_other_languages(role: str, listings: Iterable[Mapping[str, Path]]) -> set[ConfLanguage]:
+    """Return the languages by which a file in a shared ``conf.d`` is known to belong to the other role."""
+    if role == "balancer":
+        return {ConfLanguage.RABBITMQ}
+    for listing in listings:
+        if any(name.endswith("keepalived.conf") for name in listing):
+            # An unclear file is then taken for a fragment of a keepalived block, such as auth_pass.
+            return {ConfLanguage.KEEPALIVED, ConfLanguage.UNCLEAR}
+    return {ConfLanguage.KEEPALIVED}
 
 
 def _split_layers(
     files: Mapping[str, Path], member: str, hostname: str, members: Collection[str]
 ) -> list[dict[str, Path]]:
     """Return a folder's layers: the shared files, then those under the member's host name and service name."""
-    names = dict.fromkeys(name for name in (hostname, member) if name)
-    shared = {key: path for key, path in files.items() if key.partition("/")[0] not in {*members, *names}}
-    inside = ({k.removeprefix(f"{n}/"): path for k, path in files.items() if k.startswith(f"{n}/")} for n in names)
-    return [shared, *inside]
+    own_names = dict.fromkeys(name for name in (hostname, member) if name)
+    private_names = {*members, *own_names}
+    shared = {key: path for key, path in files.items() if key.partition("/")[0] not in private_names}
+    return [shared] + [select_subfolder(files, name) for name in own_names]
 
 
 def _find_replaced_files(user_files: Tree, other_languages: Collection[str]) -> tuple[str, ...]:
     """Return the reference settings files that the user's files replace."""
-    more = (read_file(path, target) for target, path in user_files.matching(DROP_INS["broker"]).items())
-    has_drop_ins = (detect_language(file) not in {"", *other_languages} for file in more)
-    if user_files.at(BROKER_TARGETS["rabbitmq.config"]) or any(has_drop_ins):
-        return "rabbitmq.conf", "advanced.config"
-    return ("advanced.config",) if user_files.at(BROKER_TARGETS["rabbitmq.conf"]) else ()
+    if user_files.at(BROKER_TARGETS["rabbitmq.config"]) or _has_broker_drop_ins(user_files, other_languages):
+        return ("rabbitmq.conf", "advanced.config")
+    if user_files.at(BROKER_TARGETS["rabbitmq.conf"]):
+        return ("advanced.config",)
+    return ()
+
+
+def _has_broker_drop_ins(tree: Tree, other_languages: Collection[str]) -> bool:
+    for target, path in tree.matching(DROP_INS["broker"]).items():
+        language = detect_language(read_file(path, target))
+        if language != ConfLanguage.EMPTY and language not in other_languages:
+            return True
+    return False
 
 
 class Collector:
-    """Collects one member's files."""
+    """Collects one member's files. Each ``_add`` method returns the new files, whose references are yet to follow."""
 
     def __init__(
         self, tree: Tree, role: str, own: Path | None, other_languages: Collection[str], environment: Mapping[str, str]
     ) -> None:
-        self.tree, self.role, self.own = tree, role, own
-        self.other_languages, self.environment = other_languages, environment
-        self.found: dict[str, ConfigFile] = {}
+        self.tree = tree
+        self.role = role
+        self.own = own
+        self.other_languages = other_languages
+        self.environment = environment
+        self.collected: dict[str, ConfigFile] = {}
         self.targets: set[str] = set()
-        self.visited: set[tuple[str, bool]] = set()
+        self.visited: set[tuple[str, bool]] = set()  # the arguments of each call to _add_path
 
     def files(self, host: str) -> dict[str, ConfigFile]:
-        standard = {target: path for target in TARGETS[self.role].values() if (path := self.tree.at(target))}
-        unread = self._add_files(standard) + self._add_files(self.tree.matching(DROP_INS[self.role]))
-        is_balancer = self.role == "balancer"
-        haproxy = find_haproxy_paths(list(self.found.values()), self.environment) if is_balancer else HaproxyPaths()
-        from_user = any(f.name.endswith(".cfg") and self._is_user_supplied(f.origin) for f in self.found.values())
-        unread += [new for path in haproxy.named for new in self._add_path(path, from_user)]
-        self._follow(unread, haproxy)
-        while more := self._add_computed_path(host):
-            self._follow(more, haproxy)
-        if is_balancer:
-            for place in (*self._list_script_folders(), SCRIPT_FOLDER):
-                self._follow(self._add_files(self.tree.matching(f"{place}/*.sh"), only_new=True), haproxy)
-        return self.found
+        """Return the role's main files and all that they refer to. ``host`` is the member's short host name."""
+        new_files = self._add_main_files()
+        haproxy = HaproxyPaths()
+        if self.role == "balancer":
+            haproxy = find_haproxy_paths(new_files, self.environment)
+            new_files += self._add_haproxy_paths(haproxy)
+        self._follow(new_files, haproxy)
+
+        while new_files := self._add_computed_path(host):
+            self._follow(new_files, haproxy)
+
+        if self.role == "balancer":
+            for folder in (*self._list_script_folders(), SCRIPT_FOLDER):
+                scripts = self._add_files(self.tree.matching(f"{folder}/*.sh"), only_new=True)
+                self._follow(scripts, haproxy)
+        return self.collected
+
+    def _add_main_files(self) -> list[ConfigFile]:
+        standard = {}
+        for target in TARGETS[self.role].values():
+            if path := self.tree.at(target):
+                standard[target] = path
+        return self._add_files(standard) + self._add_files(self.tree.matching(DROP_INS[self.role]))
+
+    def _add_haproxy_paths(self, haproxy: HaproxyPaths) -> list[ConfigFile]:
+        configs = [file for file in self.collected.values() if file.name.endswith(".cfg")]
+        from_user = any(self._is_user_supplied(config.origin) for config in configs)
+        new_files = []
+        for path in haproxy.named:
+            new_files += self._add_path(path, from_user)
+        return new_files
 
     def _add_computed_path(self, host: str) -> list[ConfigFile]:
         """Add the files of the next path that depends on parameters or variables. They may affect later paths."""
-        files = list(self.found.values())
-        is_broker = self.role == "broker"
-        paths = read_env_conf(files, self.environment).sourced if is_broker else find_expanded_paths(files, host)
-        added = (self._add_path(path, self._is_user_supplied(file.origin)) for file, path in paths)
-        return next(filter(None, added), [])
+        files = list(self.collected.values())
+        references: Iterable[tuple[ConfigFile, str]]
+        if self.role == "broker":
+            references = read_env_conf(files, self.environment).sourced
+        else:
+            references = find_expanded_paths(files, host)
+        for file, path in references:
+            new_files = self._add_path(path, self._is_user_supplied(file.origin))
+            if new_files:
+                return new_files
+        return []
 
     def _list_script_folders(self) -> list[str]:
-        """Return the folders that hold scripts. A script may load its neighbours by names that only a shell resolves."""
-        scripts = (file for file in self.found.values() if file.content.startswith(b"#!"))
+        """Return the folders with scripts. A script may load its neighbours by names that only a shell resolves."""
+        scripts = (file for file in self.collected.values() if file.content.startswith(b"#!"))
         return sorted({str(PurePosixPath(file.target).parent) for file in scripts} - {SCRIPT_FOLDER})
 
-    def _follow(self, unparsed: list[ConfigFile], haproxy: HaproxyPaths) -> None:
-        """Add the files that the ``unread`` files refer to, transitively."""
-        while unparsed:
-            file = unparsed.pop()
+    def _follow(self, pending: list[ConfigFile], haproxy: HaproxyPaths) -> None:
+        """Add the files that the ``pending`` files refer to, transitively."""
+        while pending:
+            file = pending.pop()
             is_list = file.target in haproxy.lists
             paths = expand_crt_list(file, haproxy) if is_list else find_references(file, self.environment)
             for path in paths:
-                unparsed += self._add_path(path, self._is_user_supplied(file.origin))
+                pending += self._add_path(path, self._is_user_supplied(file.origin))
 
     def _add_path(self, path: str, from_user: bool) -> list[ConfigFile]:
         """Add the files at a path, once. A reference in a user's file matches only the user's files."""
         if (path, from_user) in self.visited:
             return []
         self.visited.add((path, from_user))
-        one = self.tree.at(path)
-        if one is None and WILDCARD.search(path):
-            try:
-                places = self.tree.matching(path)
-            except ValueError:  # the file's parser reports the pattern
-                return []
-        else:
-            places = {path: one} if one else self.tree.below(path)
-        return self._add_files({at: f for at, f in places.items() if self._is_user_supplied(f) or not from_user})
+        origins = self._find_origins(path)
+        if from_user:
+            origins = {target: origin for target, origin in origins.items() if self._is_user_supplied(origin)}
+        return self._add_files(origins)
 
-    def _add_files(self, places: Mapping[str, Path], only_new: bool = False) -> list[ConfigFile]:
-        taken = []
-        for target, path in places.items():
-            if target in self.targets or (only_new and path in {file.origin for file in self.found.values()}):
+    def _find_origins(self, path: str) -> dict[str, Path]:
+        """Return the files for a container path, which may be a file, a folder or a pattern."""
+        if origin := self.tree.at(path):
+            return {path: origin}
+        if not WILDCARD.search(path):
+            return self.tree.below(path)
+        try:
+            return self.tree.matching(path)
+        except ValueError:  # the file's parser reports the pattern
+            return {}
+
+    def _add_files(self, origins: Mapping[str, Path], only_new: bool = False) -> list[ConfigFile]:
+        """Add files by container path. With ``only_new``, skip those that already have another container path."""
+        new_files = []
+        for target, origin in origins.items():
+            if target in self.targets:
                 continue
-            file = replace(read_file(path, target), name=PurePosixPath(target).name)
+            if only_new and any(file.origin == origin for file in self.collected.values()):
+                continue
+            file = replace(read_file(origin, target), name=PurePosixPath(target).name)
             if self._is_for_other_role(file):
                 continue
-            self.found[target if file.name in self.found else file.name] = file
+            key = target if file.name in self.collected else file.name
+            self.collected[key] = file
             self.targets.add(target)
-            taken.append(file)
-        return taken
+            new_files.append(file)
+        return new_files
 
     def _is_for_other_role(self, file: ConfigFile) -> bool:
         """Return whether this file is in a shared ``conf.d`` and uses the syntax of the other role."""

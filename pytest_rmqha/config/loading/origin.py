@@ -10,12 +10,13 @@ from pytest_rmqha.checkers.notes import format_list
 from pytest_rmqha.config.haproxy.parser import SECONDS as SECONDS
 from pytest_rmqha.config.loading.member_files import load_member_files
 from pytest_rmqha.config.loading.tree import TOPOLOGY_FILE
-from pytest_rmqha.config.rabbitmq.broker_settings import is_settings_file, read_settings
-from pytest_rmqha.config.source.config_file import TARGETS, ConfigFile, Export, find_file, read_file
+from pytest_rmqha.config.rabbitmq.broker_settings import BrokerSetting, is_settings_file, read_settings
+from pytest_rmqha.config.source.config_file import TARGETS, ConfigFile, Export, find_file, find_file_at, read_file
 from pytest_rmqha.topology import Topology
 
 Files = Sequence[ConfigFile]
-CONF, ADVANCED = "rabbitmq.conf", "advanced.config"
+CONF = "rabbitmq.conf"
+ADVANCED = "advanced.config"
 MAX_SHOWN = 20
 LOAD_KEYS = ("load_definitions", "management.load_definitions", "definitions.local.path")
 
@@ -29,66 +30,100 @@ def describe_origins(folder: Path, files: Mapping[str, Files]) -> list[str]:
 
     A file that only some members take from the user is listed with those members, because that is rarely intended.
     """
-    names: dict[str, tuple[list[str], list[str]]] = {}
+    files_by_name: dict[str, list[tuple[str, ConfigFile]]] = {}
     for member, member_files in files.items():
         for file in member_files:
-            sides = names.setdefault(file.name, ([], []))
-            side = sides[0 if is_user_supplied(file, folder) else 1]
-            if member not in side:
-                side.append(member)
-    yours = _format_files({name: user if default else [] for name, (user, default) in names.items() if user})
-    filled = _format_files({name: default if user else [] for name, (user, default) in names.items() if default})
-    text = f"configuration {folder}: {yours or 'nothing'} from this folder"
-    return [text + (f"; {filled} from the reference" if filled else "")]
+            files_by_name.setdefault(file.name, []).append((member, file))
+
+    user_files = []
+    reference_files = []
+    for name, uses in files_by_name.items():
+        with_user_file = [member for member, file in uses if is_user_supplied(file, folder)]
+        with_reference = [member for member, file in uses if not is_user_supplied(file, folder)]
+        if with_user_file and with_reference:
+            user_files.append(_format_with_members(name, with_user_file))
+            reference_files.append(_format_with_members(name, with_reference))
+        elif with_user_file:
+            user_files.append(name)
+        else:
+            reference_files.append(name)
+
+    supplied = format_list(user_files, MAX_SHOWN) or "nothing"
+    text = f"configuration {folder}: {supplied} from this folder"
+    if reference_files:
+        text += f"; {format_list(reference_files, MAX_SHOWN)} from the reference"
+    return [text]
+
+
+def _format_with_members(name: str, members: Sequence[str]) -> str:
+    distinct_members = ", ".join(dict.fromkeys(members))
+    return f"{name} (on {distinct_members})"
 
 
 def describe_untested_files(own: Path, topology: Topology) -> list[str]:
     """Return a header line for the user's balancer files if the topology has no balancer."""
     if topology.balancers:
         return []
-    names = sorted(load_member_files([own], "", "balancer").keys() & TARGETS["balancer"].keys())
-    return [f"not tested: {', '.join(names)} (topology {topology.name} has no balancer)"] if names else []
+    balancer_files = load_member_files([own], member="", role="balancer")
+    names = sorted(name for name in balancer_files if name in TARGETS["balancer"])
+    if not names:
+        return []
+    return [f"not tested: {', '.join(names)} (topology {topology.name} has no balancer)"]
 
 
 def describe_omitted_files(folders: Sequence[Path], own: Path, files: Mapping[str, Files]) -> list[str]:
     """Return a header line for reference files that are omitted although the user has no file of that name."""
     reference = [folder for folder in folders if folder != own]
-    found = []
-    customised = [
-        broker for broker in files.values() if any(is_user_supplied(f, own) and is_settings_file(f) for f in broker)
-    ]
+    customised = [broker for broker in files.values() if _has_user_settings(broker, own)]
+
+    omitted = []
     reasons = {CONF: "your settings are in other files", ADVANCED: "used only with the reference rabbitmq.conf"}
     for name, reason in reasons.items():
         is_shipped = any((folder / name).is_file() for folder in reference)
         if is_shipped and any(find_file(broker, name) is None for broker in customised):
-            found.append(f"{name} ({reason})")
-    if topology_to_import(reference, None, []) is not None and topology_to_import(folders, own, files.values()) is None:
-        found.append(f"{TOPOLOGY_FILE} (used only with the reference definitions)")
-    return [f"reference files not used: {', '.join(found)}"] if found else []
+            omitted.append(f"{name} ({reason})")
+
+    is_topology_shipped = topology_to_import(reference, own=None, brokers=[]) is not None
+    if is_topology_shipped and topology_to_import(folders, own, files.values()) is None:
+        omitted.append(f"{TOPOLOGY_FILE} (used only with the reference definitions)")
+    if not omitted:
+        return []
+    return [f"reference files not used: {', '.join(omitted)}"]
 
 
-def _format_files(names: Mapping[str, Sequence[str]]) -> str:
-    return format_list([f"{name} (on {', '.join(on)})" if on else name for name, on in names.items()], MAX_SHOWN)
+def _has_user_settings(broker: Files, own: Path) -> bool:
+    return any(is_user_supplied(file, own) and is_settings_file(file) for file in broker)
 
 
 def defer_export(brokers: Sequence[list[ConfigFile]], own: Path) -> None:
     """Mark the user's definitions.json as an export, unless the user's own settings load definitions at boot.
 
-    The reference's rabbitmq.conf then loses its ``load_definitions``: the first broker would import the file alone, and leave
-    each quorum queue with one member.
+    The reference's rabbitmq.conf then loses its ``load_definitions``: the first broker would import the file alone, and
+    leave each quorum queue with one member. The lists in ``brokers`` are changed in place.
     """
-    loading = [[one for key, one in read_settings(files).values.items() if key in LOAD_KEYS] for files in brokers]
-    if any(is_user_supplied(setting.file, own) for settings in loading for setting in settings):
-        return
-    for files, settings in zip(brokers, loading, strict=True):
-        found = next((file for file in files if file.target == TARGETS["broker"]["definitions.json"]), None)
-        if found is None or not is_user_supplied(found, own):
+    for files in brokers:
+        if any(is_user_supplied(setting.file, own) for setting in _find_load_settings(files)):
+            return
+
+    for files in brokers:
+        file = find_file_at(files, TARGETS["broker"]["definitions.json"])
+        if file is None or not is_user_supplied(file, own):
             continue
-        files[files.index(found)] = Export(found.name, found.origin, found.target, found.content, found.mode)
-        for setting in settings:
-            lines = setting.file.content.splitlines(keepends=True)
-            lines[setting.line - 1] = b"# " + lines[setting.line - 1]
-            files[files.index(setting.file)] = replace(setting.file, content=b"".join(lines))
+        for setting in _find_load_settings(files):
+            files[files.index(setting.file)] = _comment_out(setting.file, setting.line)
+        export = Export(name=file.name, origin=file.origin, target=file.target, content=file.content, mode=file.mode)
+        files[files.index(file)] = export
+
+
+def _find_load_settings(files: Files) -> list[BrokerSetting]:
+    values = read_settings(files).values
+    return [values[key] for key in LOAD_KEYS if key in values]
+
+
+def _comment_out(file: ConfigFile, line: int) -> ConfigFile:
+    lines = file.content.splitlines(keepends=True)
+    lines[line - 1] = b"# " + lines[line - 1]
+    return replace(file, content=b"".join(lines))
 
 
 def find_imported_definitions(files: Files) -> list[ConfigFile]:
@@ -101,17 +136,18 @@ def find_boot_definitions(files: Files) -> list[ConfigFile]:
 
     See rabbit_definitions_import_local_filesystem.erl.
     """
-    values = read_settings(files).values
-    for place in (PurePosixPath(values[key].value) for key in LOAD_KEYS if key in values):
-        found = [file for file in files if place in (PurePosixPath(file.target), PurePosixPath(file.target).parent)]
-        if found:
-            return sorted(found, key=lambda file: file.target)
+    for setting in _find_load_settings(files):
+        path = PurePosixPath(setting.value)
+        loaded = [file for file in files if path in (PurePosixPath(file.target), PurePosixPath(file.target).parent)]
+        if loaded:
+            return sorted(loaded, key=lambda file: file.target)
     return []
 
 
 def loaded_definitions(files: Files) -> ConfigFile | None:
     """Return the first definitions file that a broker imports at boot, or None."""
-    return next(iter(find_boot_definitions(files)), None)
+    definitions = find_boot_definitions(files)
+    return definitions[0] if definitions else None
 
 
 def topology_to_import(folders: Sequence[Path], own: Path | None, brokers: Iterable[Files]) -> Path | None:
@@ -126,8 +162,10 @@ def topology_to_import(folders: Sequence[Path], own: Path | None, brokers: Itera
         loaded = [loaded_definitions(files) for files in brokers]
         if any(file is None or is_user_supplied(file, own) for file in loaded):
             return None
-    found = [folder / TOPOLOGY_FILE for folder in folders if (folder / TOPOLOGY_FILE).is_file()]
-    return found[-1] if found else None
+    for folder in reversed(folders):
+        if (folder / TOPOLOGY_FILE).is_file():
+            return folder / TOPOLOGY_FILE
+    return None
 
 
 def read_topology_to_import(folders: Sequence[Path], own: Path | None, brokers: Iterable[Files]) -> ConfigFile | None:

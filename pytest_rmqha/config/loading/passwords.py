@@ -17,19 +17,27 @@ from pytest_rmqha.config.source.references import VALUE_IN_A_FILE, resolve_path
 from pytest_rmqha.masking.words import find_secrets, find_secrets_in_data
 
 _KEY_BODY = re.compile(r"-----BEGIN [A-Z ]*PRIVATE KEY-----(.*?)-----END", re.DOTALL)
+"""Matches a private key in PEM format. The group is the text between its first and last line."""
 
 
 def extract_secrets(files: Iterable[ConfigFile]) -> frozenset[str]:
     """Return the secrets outside comments, the lines of private keys, and the content of files that hold a secret."""
-    known = set(files)
-    found = {(file, password) for file in known for password in _extract_from_file(file)}
-    elsewhere = {resolve_path(file, named[1]) for file, text in found if (named := VALUE_IN_A_FILE.fullmatch(text))}
-    return frozenset({text for _, text in found} | {file.text.strip() for file in known if file.target in elsewhere})
+    distinct_files = set(files)
+    secrets = set()
+    secret_paths = set()
+    for file in distinct_files:
+        for secret in _extract_from_file(file):
+            secrets.add(secret)
+            if reference := VALUE_IN_A_FILE.fullmatch(secret):  # default_pass = $(</run/secrets/password)
+                secret_paths.add(resolve_path(file, reference[1]))
+
+    secrets.update(file.text.strip() for file in distinct_files if file.target in secret_paths)
+    return frozenset(secrets)
 
 
 @lru_cache(maxsize=256)
 def _extract_from_file(file: ConfigFile) -> frozenset[str]:
-    return frozenset(filter(None, _scan_file(file)))
+    return frozenset(secret for secret in _scan_file(file) if secret)
 
 
 def _scan_file(file: ConfigFile) -> Iterator[str]:
@@ -37,19 +45,25 @@ def _scan_file(file: ConfigFile) -> Iterator[str]:
     text = "\n".join(lines)
     for line in lines:
         yield from find_secrets(line)
-    for filled in read([file]).lines:  # auth_pass $SECRET: the value is in a parameter
-        yield from find_secrets(filled.text)
+    for expanded in read([file]).lines:  # keepalived's auth_pass $SECRET: the value is in a parameter
+        yield from find_secrets(expanded.text)
     for body in _KEY_BODY.findall(text):
         yield from (line.strip() for line in body.splitlines())
     if file.name == ".erlang.cookie":
         yield text.strip()
+
     suffix = PurePosixPath(file.name).suffix
-    if suffix == ".config":  # a term may continue on the next line
-        yield from find_secrets(" ".join(line.strip() for _, line in file.bare_lines))
-        with contextlib.suppress(ErlangSyntaxError):
-            for _, settings in parse_erlang_settings(file.text):
-                for key, value, _ in settings:
-                    yield from find_secrets(f"{key} = {value}")
+    if suffix == ".config":
+        yield from _scan_erlang_terms(file)
     if suffix == ".json":  # also the values with escapes decoded
         with contextlib.suppress(ValueError, RecursionError):
             yield from find_secrets_in_data(json.loads(text))
+
+
+def _scan_erlang_terms(file: ConfigFile) -> Iterator[str]:
+    single_line = " ".join(line.strip() for _, line in file.bare_lines)  # a term may continue on the next line
+    yield from find_secrets(single_line)
+    with contextlib.suppress(ErlangSyntaxError):
+        for _, settings in parse_erlang_settings(file.text):
+            for setting in settings:
+                yield from find_secrets(f"{setting.key} = {setting.value}")

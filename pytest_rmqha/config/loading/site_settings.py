@@ -1,20 +1,20 @@
-"""Finds the production settings that would keep the test clients out or change their queues, and says how a run adapts."""
+"""Finds the production settings that would keep test clients out or change their queues, and says how a run adapts."""
 
 from __future__ import annotations
 
 import itertools
 import re
-from collections.abc import Mapping, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, field
 
 from pytest_rmqha.checkers.notes import ASSUMPTION, Note, merge_notes
 from pytest_rmqha.client.resolver import ADDRESS as RESOLVER
 from pytest_rmqha.config.haproxy.binds import FAMILY, WILDCARD_HOSTS, Bind, read_binds
-from pytest_rmqha.config.haproxy.parser import Section, find_amqp_sections, read_sections
+from pytest_rmqha.config.haproxy.parser import Section, SectionLine, find_amqp_sections, get_word, read_sections
 from pytest_rmqha.config.loading.haproxy_paths import find_haproxy_paths
 from pytest_rmqha.config.rabbitmq.broker_settings import BrokerSetting, read_settings
 from pytest_rmqha.config.rabbitmq.listeners import amqp_ports, read_listeners
-from pytest_rmqha.config.source.config_file import ConfigFile, find_haproxy_config, get_member
+from pytest_rmqha.config.source.config_file import ConfigFile, find_haproxy_config
 from pytest_rmqha.location import Location
 from pytest_rmqha.topology import HAPROXY, BalancerSpec, BrokerSpec, Topology
 
@@ -22,19 +22,28 @@ Address = tuple[str, int]
 Files = Sequence[ConfigFile]
 HEADROOM = {"vhost_max": 10, "cluster_queue_limit": 200, "cluster_exchange_limit": 200}
 """Limits on the whole cluster, and the room that the run's own objects need."""
+DNS_PORT = 53
+_NAMESERVER = re.compile(r"(?:dgram\+)?(?:(?:udp4?|ipv4)@)?(?P<host>\d+(?:\.\d+){3})(?::(?P<port>\d+))?")
+"""Matches ``192.0.2.53`` and ``udp@192.0.2.53:5353``, but no IPv6 or TCP address."""
+_CERTIFICATE_FETCH = re.compile(r"ssl_c_(s_dn|i_dn|sha1|serial)")
+"""Matches a fetch that identifies a client certificate, as in ``ssl_c_s_dn(CN) orders``."""
+
 _ADAPTED = {
     r"default_queue_type": "the run's own virtual hosts state a queue type instead of taking this default",
-    r"credential_validator\.validation_backend": "the run's own users get a password hash, which these rules do not check",
+    r"credential_validator\.validation_backend": (
+        "the run's own users get a password hash, which these rules do not check"
+    ),
     r"default_(limits|policies)\..*": "these defaults are removed from the run's own virtual hosts; yours keep them",
 }
+"""The note for each broker setting that a run works around, by the pattern of its key."""
 _RAISED = "the copy raises this limit to make room for the run's own objects; yours must still fit it"
-_NAMESERVER = re.compile(r"(?:dgram\+)?(?:(?:udp4?|ipv4)@)?(\d+(?:\.\d+){3})(?::(\d+))?")
 _DIRECT = "test clients that connect straight to a broker send the PROXY protocol's header, as a balancer would"
 _UPSTREAM = "test clients send the PROXY protocol's header, in place of the proxy that is assumed in front of this one"
 _TRUST = (
     "the copy also trusts a throw-away CA, which signed the test clients' certificate; your clients' are not tested"
 )
 _DNS = "the copy answers in place of this name server, with the addresses of the stack's own hosts"
+_MATCHED_NAME = "this name is taken to mean the broker whose host name it starts with"
 _PROVIDE_FILE = "Put this file into the folder, as a regular file."
 
 
@@ -49,19 +58,22 @@ class TrustFile:
 
 @dataclass
 class SiteSettings:
-    """What a run must adapt to. The mappings are keyed by service; ``obstacles`` are the lines it cannot adapt to.
-
-    ``names`` are those that HAProxy asks a name server for, each with the address of the broker that it stands for.
-    """
+    """The settings that a run must adapt to."""
 
     expect_proxy: set[Address] = field(default_factory=set)
+    """The addresses that require the PROXY protocol."""
     trust_files: dict[str, list[TrustFile]] = field(default_factory=dict)
+    """By service, the files against which client certificates are verified."""
     nameservers: dict[str, list[Address]] = field(default_factory=dict)
+    """By service, the name servers that the copy stands in for."""
     names: dict[str, str] = field(default_factory=dict)
+    """The names that HAProxy asks a name server for, each with the address of the broker that it stands for."""
     limits: dict[str, list[BrokerSetting]] = field(default_factory=dict)
+    """By service, the settings that ``HEADROOM`` lists."""
     default_queue_type: str = ""
     notes: list[Note] = field(default_factory=list)
     obstacles: list[Location] = field(default_factory=list)
+    """The lines that a run cannot adapt to."""
 
     def add_note(self, text: str, position: str) -> None:
         self.notes = merge_notes([*self.notes, Note(ASSUMPTION, text, (position,))])
@@ -69,17 +81,14 @@ class SiteSettings:
 
 def _format_position(file: ConfigFile, line: int) -> str:
     source, number = file.place(line)
-    return f"{_shorten_path(source)}:{number}" if number else _shorten_path(source)
-
-
-def _shorten_path(file: ConfigFile) -> str:
-    return "/".join(file.origin.parts[-2:])
+    return f"{source.short_origin}:{number}" if number else source.short_origin
 
 
 def locate_line(file: ConfigFile, line: int, why: str = "", *, fix: str) -> Location:
+    """Return a location that quotes the line as the user wrote it."""
     source, number = file.place(line)
     text = source.lines[number - 1].strip() if 0 < number <= len(source.lines) else ""
-    return Location(_shorten_path(source), number or None, text, why, fix)
+    return Location(file=source.short_origin, line=number or None, text=text, why=why, fix=fix)
 
 
 def is_raised(limit: BrokerSetting) -> bool:
@@ -89,142 +98,226 @@ def is_raised(limit: BrokerSetting) -> bool:
 
 def find_settings(members: Mapping[str, Files], pattern: str) -> list[BrokerSetting]:
     """Return the brokers' settings whose key matches, each line once."""
-    values = (one for files in members.values() for one in read_settings(files).values.values())
-    return list({(one.file.origin, one.line): one for one in values if re.fullmatch(pattern, one.key)}.values())
+    by_position = {}
+    for files in members.values():
+        for setting in read_settings(files).values.values():
+            if re.fullmatch(pattern, setting.key):
+                by_position[setting.file.origin, setting.line] = setting
+    return list(by_position.values())
 
 
 def read_site_settings(
     topology: Topology, members: Mapping[str, Files], other_vips: Sequence[str] = ()
 ) -> SiteSettings:
-    site, brokers = SiteSettings(), {broker.service: members[broker.service] for broker in topology.brokers}
-    balancers = [one for one in topology.balancers if one.program == HAPROXY]
-    binds = {one.service: list(read_binds(members[one.service], dict(one.environment))) for one in balancers}
-    for pattern, text in _ADAPTED.items():
-        for setting in find_settings(brokers, pattern):
-            site.add_note(text, _format_position(setting.file, setting.line))
-    for setting in find_settings(brokers, "default_queue_type"):
-        site.default_queue_type = next((kind for kind in ("quorum", "stream") if kind in setting.value), "")
-    is_required = any(bind.requires_certificate for found in binds.values() for bind in found)
+    """Read the settings that a run must adapt to from the files of each service."""
+    site = SiteSettings()
+    brokers = {broker.service: members[broker.service] for broker in topology.brokers}
+    balancers = [balancer for balancer in topology.balancers if balancer.program == HAPROXY]
+    binds = {
+        balancer.service: list(read_binds(members[balancer.service], dict(balancer.environment)))
+        for balancer in balancers
+    }
+    all_binds = list(itertools.chain.from_iterable(binds.values()))
+
+    _read_cluster_defaults(site, brokers)
+    needs_certificate = any(bind.requires_certificate for bind in all_binds)
     for broker in topology.brokers:
-        is_required |= _read_broker(site, broker, brokers[broker.service], [*itertools.chain(*binds.values())])
+        _read_broker(site, broker, brokers[broker.service])
+        if _read_broker_tls(site, broker, brokers[broker.service], all_binds):
+            needs_certificate = True
+
+    vips = [topology.vip, *other_vips] if topology.vip else other_vips
     for balancer in balancers:
+        _read_proxy_protocol(site, binds[balancer.service], addresses=[balancer.address, *vips])
         files = members[balancer.service]
-        addresses = [balancer.address, *filter(None, [topology.vip]), *other_vips]
-        for bind in (one for one in binds[balancer.service] if one.expects_proxy and one.is_open):
-            site.expect_proxy |= {(a, bind.port or 0) for a in addresses if bind.host in (*WILDCARD_HOSTS, a)}
-            site.add_note(_UPSTREAM, _format_position(bind.file, bind.line))
         if config := find_haproxy_config(files):
-            sections = read_sections(config, dict(balancer.environment))
-            amqp = find_amqp_sections(sections, amqp_ports(brokers.values()))
-            _read_verification(site, balancer, files, config, sections, amqp)
-            _read_resolvers(site, balancer, config, sections)
-            if balancer.service in site.nameservers:
-                _read_server_names(site, topology, balancer, config, sections, amqp)
-    if not is_required:  # the clients then present no certificate, so nothing has to trust one
+            reader = _HaproxySiteReader(site, balancer, config, amqp_ports(brokers.values()))
+            reader.read_verification(files)
+            reader.read_resolvers()
+            reader.read_server_names(topology)
+
+    if not needs_certificate:  # the clients then present none, so nothing has to trust one
         site.trust_files.clear()
-    for file in itertools.chain(*site.trust_files.values()):
+    for file in itertools.chain.from_iterable(site.trust_files.values()):
         site.add_note(_TRUST, file.location.position)
     site.obstacles = list(dict.fromkeys(site.obstacles))
     return site
 
 
-def _read_broker(site: SiteSettings, broker: BrokerSpec, files: Files, binds: Sequence[Bind]) -> bool:
-    """Add a broker's settings, and return whether it requires a client certificate."""
+def _read_cluster_defaults(site: SiteSettings, brokers: Mapping[str, Files]) -> None:
+    for pattern, text in _ADAPTED.items():
+        for setting in find_settings(brokers, pattern):
+            site.add_note(text, _format_position(setting.file, setting.line))
+    for setting in find_settings(brokers, "default_queue_type"):
+        site.default_queue_type = _parse_replicated_type(setting.value)
+
+
+def _parse_replicated_type(value: str) -> str:
+    """Return "quorum", "stream" or "". The value may be a module name such as ``rabbit_quorum_queue``."""
+    for queue_type in ("quorum", "stream"):
+        if queue_type in value:
+            return queue_type
+    return ""
+
+
+def _read_broker(site: SiteSettings, broker: BrokerSpec, files: Files) -> None:
+    """Add a broker's use of the PROXY protocol, and its limits."""
     values = read_settings(files).values
-    listeners = read_listeners(files, get_member(files).environment)
-    if (proxy := values.get("proxy_protocol")) and proxy.value == "true":
-        site.expect_proxy |= {(broker.address, one.port) for one in listeners.amqp}
+    proxy = values.get("proxy_protocol")
+    if proxy and proxy.value == "true":
+        site.expect_proxy.update((broker.address, listener.port) for listener in read_listeners(files).amqp)
         site.add_note(_DIRECT, _format_position(proxy.file, proxy.line))
+
     site.limits[broker.service] = [values[key] for key in HEADROOM if key in values and values[key].value.isdecimal()]
     for limit in filter(is_raised, site.limits[broker.service]):
         site.add_note(_RAISED, _format_position(limit.file, limit.line))
-    is_required = False
-    for prefix, ways in (("ssl_options", listeners.amqp), ("management.ssl", listeners.management)):
-        options = {key.removeprefix(f"{prefix}."): one for key, one in values.items() if key.startswith(f"{prefix}.")}
-        stated = {key: one.value for key, one in options.items()}
-        ports = {way.port for way in ways if way.tls}
-        if not ports or stated.get("verify") != "verify_peer":
+
+
+def _read_broker_tls(site: SiteSettings, broker: BrokerSpec, files: Files, binds: Sequence[Bind]) -> bool:
+    """Add how a broker verifies its clients, and return whether it requires a client certificate."""
+    settings = read_settings(files)
+    listeners = read_listeners(files)
+    needs_certificate = False
+    for prefix, endpoints in (("ssl_options", listeners.amqp), ("management.ssl", listeners.management)):
+        tls_ports = {endpoint.port for endpoint in endpoints if endpoint.tls}
+        if not tls_ports or settings.get_value(f"{prefix}.verify") != "verify_peer":
             continue
-        if ca := options.get("cacertfile"):
-            location = locate_line(ca.file, ca.line, fix=_PROVIDE_FILE)
-            site.trust_files.setdefault(broker.service, []).append(TrustFile(ca.value, location))
-        if stated.get("fail_if_no_peer_cert") == "false":  # from Erlang 26 on, it is true by default
+        if ca_file := settings.values.get(f"{prefix}.cacertfile"):
+            location = locate_line(ca_file.file, ca_file.line, fix=_PROVIDE_FILE)
+            site.trust_files.setdefault(broker.service, []).append(TrustFile(ca_file.value, location))
+        if settings.get_value(f"{prefix}.fail_if_no_peer_cert") == "false":  # from Erlang 26 on, the default is true
             continue
-        is_required = True
-        is_used = ways[0].tls or any(port in ports for bind in binds for port, _ in bind.servers)
-        if is_used and stated.get("crl_check") in ("true", "peer"):
+        needs_certificate = True
+
+        run_uses_tls = endpoints[0].tls or any(_forwards_to(bind, tls_ports) for bind in binds)
+        crl_check = settings.values.get(f"{prefix}.crl_check")
+        if run_uses_tls and crl_check and crl_check.value in ("true", "peer"):
             why = "the test clients' certificate is on no revocation list that the broker can fetch"
-            crl = options["crl_check"]
-            site.obstacles.append(locate_line(crl.file, crl.line, why, fix="Set it to best_effort for this run."))
-    return is_required
+            fix = "Set it to best_effort for this run."
+            site.obstacles.append(locate_line(crl_check.file, crl_check.line, why, fix=fix))
+    return needs_certificate
 
 
-def _read_verification(
-    site: SiteSettings,
-    balancer: BalancerSpec,
-    files: Files,
-    config: ConfigFile,
-    sections: Sequence[Section],
-    amqp: Sequence[Section],
-) -> None:
-    """Add the files against which HAProxy verifies clients, and the rules that admit only certain certificates."""
-    lines = [(number, words) for section in sections for number, _, words in section.lines]
-    verifying = {n for n, words in lines if words[:1] == ["bind"] and "verify" in words and "none" not in words}
-    for line, key, path in find_haproxy_paths(files, dict(balancer.environment)).trusted:
-        if line in verifying:
-            trusted = TrustFile(path, locate_line(config, line, fix=_PROVIDE_FILE), is_crl=key == "crl-file")
-            site.trust_files.setdefault(balancer.service, []).append(trusted)
-    for section in (one for one in amqp if any(number in verifying for number, _, _ in one.lines)):
-        for number, _, words in section.lines:
-            if words[:1] in (["acl"], ["tcp-request"]) and re.search(r"ssl_c_(s_dn|i_dn|sha1|serial)", " ".join(words)):
-                why = "the rule asks for a particular certificate, which only your CA can issue"
-                site.obstacles.append(locate_line(config, number, why, fix="Remove the rule for this run."))
+def _forwards_to(bind: Bind, ports: Collection[int]) -> bool:
+    return any(port in ports for port, _ in bind.servers)
 
 
-def _read_resolvers(
-    site: SiteSettings, balancer: BalancerSpec, config: ConfigFile, sections: Sequence[Section]
-) -> None:
-    """Add the name servers that the copy can stand in for: those with an IPv4 address that are asked over UDP."""
-    used = {server.value_of("resolvers") for section in sections for server in section.servers}
-    for section in (one for one in sections if one.kind == "resolvers" and one.name in used):
-        lines = section.find_all("nameserver")
-        usable = {number: found for number, words in lines if (found := _NAMESERVER.fullmatch("".join(words[2:3])))}
-        for number, found in usable.items():
-            if found[1] != RESOLVER:
-                site.nameservers.setdefault(balancer.service, []).append((found[1], int(found[2] or 53)))
-                site.add_note(_DNS, _format_position(config, number))
-        if lines and not usable and not section.find_last("parse-resolv-conf"):
+def _read_proxy_protocol(site: SiteSettings, binds: Sequence[Bind], addresses: Sequence[str]) -> None:
+    """Add the ports on a balancer's ``addresses`` that require the PROXY protocol."""
+    for bind in binds:
+        if bind.port is None or not bind.expects_proxy or not bind.is_open:
+            continue
+        for address in addresses:
+            if bind.host == address or bind.host in WILDCARD_HOSTS:
+                site.expect_proxy.add((address, bind.port))
+        site.add_note(_UPSTREAM, _format_position(bind.file, bind.line))
+
+
+class _HaproxySiteReader:
+    """Adds the settings of one balancer's HAProxy to ``site``."""
+
+    def __init__(
+        self, site: SiteSettings, balancer: BalancerSpec, config: ConfigFile, broker_ports: Collection[int]
+    ) -> None:
+        self.site = site
+        self.balancer = balancer
+        self.config = config
+        self.sections = read_sections(config, dict(balancer.environment))
+        self.amqp_sections = find_amqp_sections(self.sections, broker_ports)
+
+    def read_verification(self, files: Files) -> None:
+        """Add the files against which HAProxy verifies clients, and the rules that admit only certain certificates."""
+        verifying_lines: set[int] = set()
+        for section in self.sections:
+            verifying_lines.update(line.number for line in section.lines if _verifies_clients(line))
+
+        for number, keyword, path in find_haproxy_paths(files, dict(self.balancer.environment)).trusted:
+            if number in verifying_lines:
+                location = locate_line(self.config, number, fix=_PROVIDE_FILE)
+                trust_file = TrustFile(path, location, is_crl=keyword == "crl-file")
+                self.site.trust_files.setdefault(self.balancer.service, []).append(trust_file)
+
+        for section in self.amqp_sections:
+            if any(_verifies_clients(line) for line in section.lines):
+                for line in filter(_selects_certificate, section.lines):
+                    why = "the rule asks for a particular certificate, which only your CA can issue"
+                    self._add_obstacle(line.number, why, fix="Remove the rule for this run.")
+
+    def read_resolvers(self) -> None:
+        """Add the name servers that the copy can stand in for: those with an IPv4 address that are asked over UDP."""
+        used_names: set[str] = set()
+        for section in self.sections:
+            used_names.update(server.value_of("resolvers") for server in section.servers)
+        for section in self.sections:
+            if section.kind == "resolvers" and section.name in used_names:
+                self._read_nameservers(section)
+
+    def _read_nameservers(self, resolvers: Section) -> None:
+        directives = resolvers.find_all("nameserver")
+        has_usable_server = False
+        for number, words in directives:
+            match = _NAMESERVER.fullmatch(get_word(words, 2))
+            if match is None:
+                continue
+            has_usable_server = True
+            if match["host"] != RESOLVER:
+                address = (match["host"], int(match["port"] or DNS_PORT))
+                self.site.nameservers.setdefault(self.balancer.service, []).append(address)
+                self.site.add_note(_DNS, _format_position(self.config, number))
+
+        if directives and not has_usable_server and not resolvers.find_last("parse-resolv-conf"):
             why = "the copy can stand in only for a name server with an IPv4 address that is asked over UDP"
-            site.obstacles.append(locate_line(config, lines[0][0], why, fix="Add such a nameserver line for this run."))
+            self._add_obstacle(directives[0].number, why, fix="Add such a nameserver line for this run.")
+
+    def read_server_names(self, topology: Topology) -> None:
+        """Match the names that only the site's name servers know to brokers, by their first label.
+
+        One unknown name among known ones is a mistake for the scenarios to find. If all are unknown, nothing can be
+        tested.
+        """
+        if self.balancer.service not in self.site.nameservers:
+            return
+        addresses_by_label = {}
+        for broker in topology.brokers:
+            addresses_by_label[_get_first_label(broker.hostname)] = broker.address
+            addresses_by_label[_get_first_label(broker.service)] = broker.address
+        known_names = {*addresses_by_label, *dict(self.balancer.hosts)}
+        for host in topology.hosts:
+            known_names.update((host.name, host.address, *host.aliases, *host.hosts_file.split()))
+
+        for section in self.sections:
+            names = _find_resolved_names(section)
+            knows_any = any(
+                name in known_names or _get_first_label(name) in addresses_by_label for name in names.values()
+            )
+            for line, name in names.items():
+                address = addresses_by_label.get(_get_first_label(name))
+                if address and name not in known_names:
+                    self.site.names[name] = address
+                    self.site.add_note(_MATCHED_NAME, _format_position(self.config, line))
+                elif section in self.amqp_sections and not knows_any:
+                    why = "only your name servers know which brokers this name stands for"
+                    fix = "Write one server line for each broker, with its host name, for this run."
+                    self._add_obstacle(line, why, fix)
+
+    def _add_obstacle(self, line: int, why: str, fix: str) -> None:
+        self.site.obstacles.append(locate_line(self.config, line, why, fix=fix))
 
 
-def _read_server_names(
-    site: SiteSettings,
-    topology: Topology,
-    balancer: BalancerSpec,
-    config: ConfigFile,
-    sections: Sequence[Section],
-    amqp: Sequence[Section],
-) -> None:
-    """Match the names that only the site's name servers know to brokers, by their first label.
+def _verifies_clients(line: SectionLine) -> bool:
+    return line.starts_with("bind") and "verify" in line.words and "none" not in line.words
 
-    One unknown name among known ones is a mistake for the scenarios to find. If all are unknown, nothing can be tested.
-    """
-    brokers = {name.partition(".")[0]: one.address for one in topology.brokers for name in (one.hostname, one.service)}
-    known = {name for one in topology.hosts for name in (one.name, one.address, *one.aliases, *one.hosts_file.split())}
-    known |= {*brokers, *dict(balancer.hosts)}
-    for section in sections:
-        asked = [server for server in section.servers if server.value_of("resolvers")]
-        names = [FAMILY.sub("", server.address).partition(":")[0] for server in asked]
-        for name, server in zip(names, asked, strict=True):
-            line = next(number for number, _, words in section.lines if words is server.words)
-            if name not in known and (address := brokers.get(name.partition(".")[0])):
-                site.names[name] = address
-                site.add_note(
-                    "this name is taken to mean the broker whose host name it starts with",
-                    _format_position(config, line),
-                )
-            elif section in amqp and not any(one in known or one.partition(".")[0] in brokers for one in names):
-                why = "only your name servers know which brokers this name stands for"
-                fix = "Write one server line for each broker, with its host name, for this run."
-                site.obstacles.append(locate_line(config, line, why, fix=fix))
+
+def _selects_certificate(line: SectionLine) -> bool:
+    is_rule = line.starts_with("acl") or line.starts_with("tcp-request")
+    return is_rule and any(_CERTIFICATE_FETCH.search(word) for word in line.words)
+
+
+def _find_resolved_names(section: Section) -> dict[int, str]:
+    """Return the host of each server that uses a ``resolvers`` section, by line number."""
+    servers = [server for server in section.servers if server.value_of("resolvers")]
+    return {server.line: FAMILY.sub("", server.address).partition(":")[0] for server in servers}
+
+
+def _get_first_label(name: str) -> str:
+    return name.partition(".")[0]

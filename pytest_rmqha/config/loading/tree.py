@@ -11,7 +11,7 @@ from collections.abc import Collection, Iterator, Mapping, Sequence
 from functools import cached_property
 from pathlib import Path, PurePosixPath
 
-from pytest_rmqha.config.source.config_file import TARGETS
+from pytest_rmqha.config.source.config_file import BALANCER_TARGETS, BROKER_TARGETS
 from pytest_rmqha.config.source.patterns import WILDCARD, expand_braces, matches
 from pytest_rmqha.errors import UserInputError
 
@@ -19,9 +19,11 @@ MAX_FILES = 2000
 MAX_DEPTH = 8
 TOPOLOGY_FILE = "topology.json"
 """Queues, exchanges and bindings that are imported once the cluster has formed; no member reads it."""
-PROGRAM_FOLDERS = frozenset(str(PurePosixPath(path).parent) for known in TARGETS.values() for path in known.values())
+_MAIN_TARGETS = {**BROKER_TARGETS, **BALANCER_TARGETS}
+PROGRAM_FOLDERS = frozenset(str(PurePosixPath(target).parent) for target in _MAIN_TARGETS.values())
 """The programs' configuration folders. A pattern matches top-level files only if it is in one of these."""
-_NEVER_BY_PATTERN = {TOPOLOGY_FILE, *(name for known in TARGETS.values() for name in known)}
+_NEVER_BY_PATTERN = {TOPOLOGY_FILE, *_MAIN_TARGETS}
+"""Top-level files that have a place of their own, so that ``include *.conf`` does not pick them up."""
 
 
 def list_files(folder: Path) -> dict[str, Path]:
@@ -29,11 +31,20 @@ def list_files(folder: Path) -> dict[str, Path]:
 
     Raise UserInputError if the folder is too large or too deep, as with a link loop.
     """
-    paths = itertools.islice(_walk(folder, folder, 1), MAX_FILES + 1) if folder.is_dir() else ()
-    found = {path.relative_to(folder).as_posix(): path for path in paths}
-    if len(found) > MAX_FILES:
-        raise _make_error(folder, f"more than {MAX_FILES} files")
-    return found
+    if not folder.is_dir():
+        return {}
+    files = {}
+    for path in _walk(folder, folder, depth=1):
+        files[path.relative_to(folder).as_posix()] = path
+        if len(files) > MAX_FILES:
+            raise _make_error(folder, f"more than {MAX_FILES} files")
+    return files
+
+
+def select_subfolder(files: Mapping[str, Path], subfolder: str) -> dict[str, Path]:
+    """Return the files below a sub-folder, by their path relative to it."""
+    prefix = f"{subfolder}/"
+    return {name.removeprefix(prefix): path for name, path in files.items() if name.startswith(prefix)}
 
 
 def _walk(top: Path, place: Path, depth: int) -> Iterator[Path]:
@@ -61,45 +72,68 @@ class Tree:
 
     @cached_property
     def _folders(self) -> Collection[str]:
-        names = (name for layer in self.layers for name in layer)
-        return {parent.as_posix() for name in names for parent in PurePosixPath(name).parents[:-1]}
+        """Return the relative path of every sub-folder in any layer."""
+        folders: set[str] = set()
+        for layer in self.layers:
+            for name in layer:
+                folders.update(parent.as_posix() for parent in PurePosixPath(name).parents)
+        return folders - {"."}
 
     def at(self, target: str) -> Path | None:
         """Return the file for an absolute container path."""
-        ends = _list_suffixes(target)
-        return next((layer[end] for layer in reversed(self.layers) for end in ends if end in layer), None)
+        suffixes = _list_suffixes(target)
+        for layer in reversed(self.layers):
+            for suffix in suffixes:
+                if suffix in layer:
+                    return layer[suffix]
+        return None
 
     def below(self, target: str) -> dict[str, Path]:
         """Return the files of the folder at an absolute container path, by container path."""
-        found: dict[str, Path] = {}
-        if target in PROGRAM_FOLDERS:
-            ends = _list_suffixes(target)
-        else:  # a folder named rabbitmq matches /etc/rabbitmq, but not /var/log/rabbitmq
-            ends = [end for end in _list_suffixes(target) if f"/etc/{end}" not in PROGRAM_FOLDERS]
-        for end in (end for end in reversed(ends) if end in self._folders):
+        suffixes = _list_suffixes(target)
+        if target not in PROGRAM_FOLDERS:  # a folder named rabbitmq matches /etc/rabbitmq, but not /var/log/rabbitmq
+            suffixes = [suffix for suffix in suffixes if f"/etc/{suffix}" not in PROGRAM_FOLDERS]
+        subfolders = [suffix for suffix in suffixes if suffix in self._folders]
+
+        base = target.rstrip("/")
+        files = {}
+        for subfolder in reversed(subfolders):  # the longest match comes last, and wins
             for layer in self.layers:
-                inside = {name: path for name, path in layer.items() if name.startswith(f"{end}/")}
-                found |= {f"{target.rstrip('/')}/{name.removeprefix(end + '/')}": path for name, path in inside.items()}
-        return found
+                for name, path in select_subfolder(layer, subfolder).items():
+                    files[f"{base}/{name}"] = path
+        return files
 
     def matching(self, pattern: str) -> dict[str, Path]:
         """Return the files that match an absolute pattern, by container path. Raise ValueError if it is too broad."""
-        found: dict[str, Path] = {}
-        for one in expand_braces(pattern):
-            parts = PurePosixPath(one).parts
-            fixed = next((at for at, part in enumerate(parts) if WILDCARD.search(part)), len(parts) - 1)
-            before, open_parts = str(PurePosixPath(*parts[:fixed])), len(parts) - fixed
-            ends = {*_list_suffixes(before), *([""] if before in PROGRAM_FOLDERS else [])}
-            for layer in self.layers:
-                for name, path in sorted(layer.items(), key=lambda item: item[0].count("/")):
-                    names = PurePosixPath(name).parts
-                    end, rest = "/".join(names[:-open_parts]), "/".join(names[-open_parts:])
-                    if end in ends and (end or name not in _NEVER_BY_PATTERN) and matches(f"{before}/{rest}", one):
-                        found[f"{before}/{rest}"] = path
-        return found
+        files: dict[str, Path] = {}
+        for alternative in expand_braces(pattern):
+            files.update(self._match_without_braces(alternative))
+        return files
+
+    def _match_without_braces(self, pattern: str) -> Iterator[tuple[str, Path]]:
+        """Yield the container path and the file of each match, the winning ones last."""
+        base, depth = _split_pattern(pattern)
+        subfolders = set(_list_suffixes(base))
+        if base in PROGRAM_FOLDERS:
+            subfolders.add("")  # the top level
+
+        for layer in self.layers:
+            for name in sorted(layer, key=lambda name: name.count("/")):
+                parts = PurePosixPath(name).parts
+                subfolder = "/".join(parts[:-depth])
+                target = "/".join((base, *parts[-depth:]))
+                if subfolder in subfolders and name not in _NEVER_BY_PATTERN and matches(target, pattern):
+                    yield target, layer[name]
+
+
+def _split_pattern(pattern: str) -> tuple[str, int]:
+    """Return the folder before the first wildcard and the number of levels below it: ("/a", 2) for ``/a/*/c``."""
+    parts = PurePosixPath(pattern).parts
+    fixed_parts = list(itertools.takewhile(lambda part: not WILDCARD.search(part), parts[:-1]))
+    return str(PurePosixPath(*fixed_parts)), len(parts) - len(fixed_parts)
 
 
 def _list_suffixes(target: str) -> list[str]:
     """Return the suffixes of a path: ``a/b/c``, ``b/c`` and ``c`` for ``/a/b/c``."""
     parts = target.strip("/").split("/")
-    return ["/".join(parts[at:]) for at in range(len(parts))]
+    return ["/".join(parts[start:]) for start in range(len(parts))]

@@ -12,12 +12,13 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from pytest_rmqha.config.rabbitmq.env_conf import LITERAL, Assignment, read_env_conf
-from pytest_rmqha.config.source.config_file import ConfigFile, get_member
+from pytest_rmqha.config.source.config_file import ConfigFile, LineProblem, get_member
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.topology import Topology
 
 PREFIX = "RABBITMQ_"
 ARGUMENTS = re.compile(r"RABBITMQ_SERVER_(?:(?:ADDITIONAL_)?ERL|START)_ARGS")
+"""Matches the variables that hold Erlang arguments, such as ``RABBITMQ_SERVER_ADDITIONAL_ERL_ARGS``."""
 RELEVANT_VARIABLES = (
     "NODENAME",
     "USE_LONGNAME",
@@ -30,28 +31,49 @@ RELEVANT_VARIABLES = (
 """The variables that a run depends on, besides the Erlang arguments."""
 YES = ("1", "yes", "true")
 _COMMAND_OUTPUT = r"(?:\$\(\s*(?:{0})\s*\)|`\s*(?:{0})\s*`)"
+"""A template for the pattern of a command substitution, with either ``$(...)`` or backquotes."""
 _SHORT_HOSTNAME = re.compile(
     _COMMAND_OUTPUT.format(r"(?:env\s+)?hostname\s+(?:-s|--short|\|\s*cut\s+-d\s*'?\.'?\s+-f\s*1)")
     + r"|\$\{HOSTNAME%%\.\*\}"
 )
+"""Matches ``$(hostname -s)``, ``$(hostname | cut -d. -f1)`` and ``${HOSTNAME%%.*}``."""
 _FULL_HOSTNAME = re.compile(
     _COMMAND_OUTPUT.format(r"(?:env\s+)?hostname(?:\s+(?:-f|--fqdn|--long))?|uname\s+-n|cat\s+/etc/hostname")
     + r"|\$\{?HOSTNAME\b\}?"
 )
+"""Matches ``$(hostname -f)``, ``$(uname -n)``, ``$(cat /etc/hostname)`` and ``$HOSTNAME``."""
 
 
 def resolve_node_name(files: Sequence[ConfigFile], hostname: str, environment: Mapping[str, str]) -> str:
     """Return ``NAME@HOST``. Raise UserInputError if the name needs a shell to evaluate, or cannot join a cluster."""
-    is_long = get_variable("USE_LONGNAME", files, environment)[0].strip().lower() in YES
-    host = hostname if is_long else hostname.partition(".")[0]
+    use_longname, _ = get_variable("USE_LONGNAME", files, environment)
+    is_long = use_longname.strip().lower() in YES
+    short_hostname = hostname.partition(".")[0]
+
     value, place = _get_raw_variable("NODENAME", files, environment)
-    name = _FULL_HOSTNAME.sub(hostname, _SHORT_HOSTNAME.sub(hostname.partition(".")[0], value))
-    if re.search(rf"[$`{LITERAL}]", name):
+    name = _SHORT_HOSTNAME.sub(short_hostname, value)
+    name = _FULL_HOSTNAME.sub(hostname, name)
+    if _needs_shell(name) or LITERAL in name:
         expected = "a literal name, or one that uses only $(hostname) or $HOSTNAME"
         remedy = "write the literal name in a rabbitmq-env.conf in that broker's sub-folder"
         raise UserInputError(f"node name in {place}", value.replace(LITERAL, "$"), expected, remedy)
-    name = name if "@" in name else f"{name or 'rabbit'}@{host}"
-    what, has_dot = f"node name from {place or f'host name {hostname}'}", "." in name.partition("@")[2]
+
+    if "@" not in name:
+        prefix = name or "rabbit"
+        host = hostname if is_long else short_hostname
+        name = f"{prefix}@{host}"
+    _require_matching_host(name, is_long, source=place or f"host name {hostname}")
+    return name
+
+
+def _needs_shell(value: str) -> bool:
+    return "$" in value or "`" in value
+
+
+def _require_matching_host(name: str, is_long: bool, source: str) -> None:
+    """Raise UserInputError if a long node name has a short host, or a short node name a qualified host."""
+    what = f"node name from {source}"
+    has_dot = "." in name.partition("@")[2]
     if is_long and not has_dot:  # inet_tcp_dist.erl cannot connect
         expected = "a fully qualified host name, which Erlang requires when RABBITMQ_USE_LONGNAME is set"
         remedy = "give the broker a host name such as mq1.example.org, or remove RABBITMQ_USE_LONGNAME"
@@ -59,12 +81,14 @@ def resolve_node_name(files: Sequence[ConfigFile], hostname: str, environment: M
     if has_dot and not is_long:  # Erlang exits
         expected = "a host name without a dot, which Erlang requires unless long names are enabled"
         raise UserInputError(what, name, expected, "set RABBITMQ_USE_LONGNAME=true on every broker")
-    return name
 
 
 def resolve_node_names(topology: Topology, files: Mapping[str, Sequence[ConfigFile]]) -> dict[str, str]:
     """Return the node name of each broker, by service."""
-    return {b.service: resolve_node_name(files[b.service], b.hostname, dict(b.environment)) for b in topology.brokers}
+    return {
+        broker.service: resolve_node_name(files[broker.service], broker.hostname, dict(broker.environment))
+        for broker in topology.brokers
+    }
 
 
 def reject_duplicate_node_names(names: Mapping[str, str]) -> None:
@@ -76,7 +100,8 @@ def reject_duplicate_node_names(names: Mapping[str, str]) -> None:
                 f"node name of {service}",
                 name,
                 f"a unique name, but {taken[name]} already uses this one",
-                "give each broker its own rabbitmq-env.conf in a sub-folder named after it, or write rabbit@$(hostname)",
+                "give each broker its own rabbitmq-env.conf in a sub-folder named after it, "
+                "or write rabbit@$(hostname)",
             )
         taken[name] = service
 
@@ -90,16 +115,27 @@ class Variables(ConfigFile):
 
 
 def read_compose_arguments(files: Sequence[ConfigFile]) -> ConfigFile | None:
-    """Return the Erlang arguments from the Compose file that rabbitmq-env.conf does not override, as a virtual file."""
-    made = read_env_conf(files, get_member(files).environment).made
-    replaced = {one.name for one in made if one.value == one.added}
-    given = {name: text for name, text in get_member(files).environment.items() if ARGUMENTS.fullmatch(name) and text}
-    lines = [f"{name}={' '.join(text.split())}" for name, text in given.items() if name not in replaced]
+    """Return the Compose file's Erlang arguments that rabbitmq-env.conf does not override, as a virtual file."""
+    environment = get_member(files).environment
+    assignments = read_env_conf(files, environment).certain
+    overridden = {assignment.name for assignment in assignments if not assignment.extends_previous_value}
+
+    lines = []
+    for name, value in environment.items():
+        if value and ARGUMENTS.fullmatch(name) and name not in overridden:
+            arguments = " ".join(value.split())
+            lines.append(f"{name}={arguments}")
     return _make_virtual_file(lines) if lines else None
 
 
 def _make_virtual_file(lines: Sequence[str]) -> Variables:
-    return Variables("environment", Path("the Compose file's environment"), "", "\n".join(lines).encode(), 0o644)
+    return Variables(
+        name="environment",
+        origin=Path("the Compose file's environment"),
+        target="",
+        content="\n".join(lines).encode(),
+        mode=0o644,
+    )
 
 
 def get_variable(name: str, files: Sequence[ConfigFile], environment: Mapping[str, str]) -> tuple[str, str]:
@@ -109,38 +145,51 @@ def get_variable(name: str, files: Sequence[ConfigFile], environment: Mapping[st
 
 
 def _get_raw_variable(name: str, files: Sequence[ConfigFile], environment: Mapping[str, str]) -> tuple[str, str]:
-    """Do the same, but keep the ``LITERAL`` placeholders."""
-    found = find_effective_assignment(name, files, environment)
-    if found is None:
+    """Return a variable's effective value, with its ``LITERAL`` placeholders, and where it is set."""
+    assignment = find_effective_assignment(name, files, environment)
+    if assignment is None:
         return "", ""
-    is_given = isinstance(found.file, Variables)
-    return found.value, f"{found.name} in the Compose file" if is_given else found.file.where(found.line)
+    if isinstance(assignment.file, Variables):
+        return assignment.value, f"{assignment.name} in the Compose file"
+    return assignment.value, assignment.file.where(assignment.line)
 
 
 def find_effective_assignment(
     name: str, files: Sequence[ConfigFile], environment: Mapping[str, str]
 ) -> Assignment | None:
     """Return the effective assignment of a variable. ``name`` has no ``RABBITMQ_`` prefix."""
-    last, text = read_env_conf(files, environment).last, environment.get(PREFIX + name, "")
-    given = Assignment(PREFIX + name, text, text, _make_virtual_file([f"{PREFIX}{name}={text}"]), 1)
-    return next((one for one in (last.get(PREFIX + name), given, last.get(name)) if one and one.value), None)
+    prefixed_name = PREFIX + name
+    in_env_conf = read_env_conf(files, environment).last
+    value = environment.get(prefixed_name, "")
+    virtual_file = _make_virtual_file([f"{prefixed_name}={value}"])
+    in_container = Assignment(name=prefixed_name, value=value, added=value, file=virtual_file, line=1)
+
+    by_precedence = (in_env_conf.get(prefixed_name), in_container, in_env_conf.get(name))
+    for assignment in by_precedence:
+        if assignment and assignment.value:
+            return assignment
+    return None
 
 
 def may_be_set(name: str, files: Sequence[ConfigFile], environment: Mapping[str, str]) -> bool:
     """Return whether a variable is set, even if only under a condition that needs a shell to evaluate."""
-    conditional = {one.name.removeprefix(PREFIX) for one in read_env_conf(files, environment).conditional}
-    return name in conditional or find_effective_assignment(name, files, environment) is not None
+    for assignment in read_env_conf(files, environment).conditional:
+        if assignment.name.removeprefix(PREFIX) == name:
+            return True
+    return find_effective_assignment(name, files, environment) is not None
 
 
-def find_unevaluated(files: Sequence[ConfigFile]) -> Iterator[tuple[ConfigFile, int, str]]:
-    """Yield (file, line, reason) for relevant values that need a shell. Node names are validated separately."""
+def find_unevaluated(files: Sequence[ConfigFile]) -> Iterator[LineProblem]:
+    """Yield the lines whose relevant values need a shell. Node names are validated separately."""
     conf = read_env_conf(files, get_member(files).environment)
     yield from conf.unparsed
-    for one in filter(_is_relevant, conf.conditional):
-        yield one.file, one.line, f"cannot determine without a shell whether {one.name} is set; assuming it is not"
-    for one in filter(_is_relevant, conf.last.values()):
-        if re.search("[$`]", one.added) and not one.name.endswith("NODENAME"):
-            yield one.file, one.line, f"cannot evaluate {one.name} without a shell; use a literal value"
+    for assignment in filter(_is_relevant, conf.conditional):
+        reason = f"cannot determine without a shell whether {assignment.name} is set; assuming it is not"
+        yield LineProblem(assignment.file, assignment.line, reason)
+    for assignment in filter(_is_relevant, conf.last.values()):
+        if _needs_shell(assignment.added) and not assignment.name.endswith("NODENAME"):
+            reason = f"cannot evaluate {assignment.name} without a shell; use a literal value"
+            yield LineProblem(assignment.file, assignment.line, reason)
 
 
 def _is_relevant(assignment: Assignment) -> bool:

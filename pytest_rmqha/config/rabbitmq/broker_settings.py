@@ -7,18 +7,26 @@ arguments such as ``SERVER_ADDITIONAL_ERL_ARGS="-kernel net_ticktime 10"``.
 
 from __future__ import annotations
 
-import contextlib
 import re
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from functools import lru_cache
+from typing import NamedTuple
 
 from pytest_rmqha.config.rabbitmq.broker_environment import PREFIX, find_effective_assignment, read_compose_arguments
 from pytest_rmqha.config.rabbitmq.env_conf import read_env_conf
 from pytest_rmqha.config.rabbitmq.erlang_settings import get_erlang_variable, parse_erlang_settings
 from pytest_rmqha.config.rabbitmq.erlang_terms import ErlangSyntaxError
 from pytest_rmqha.config.source.comments import strip_cuttlefish_comment
-from pytest_rmqha.config.source.config_file import ConfigFile, MemberFiles, find_file, get_member, is_drop_in
+from pytest_rmqha.config.source.config_file import (
+    ConfigFile,
+    LineProblem,
+    MemberFiles,
+    find_file,
+    find_file_at,
+    get_member,
+    is_drop_in,
+)
 from pytest_rmqha.config.source.patterns import matches
 from pytest_rmqha.config.source.references import (
     CUTTLEFISH_INCLUDE,
@@ -29,16 +37,32 @@ from pytest_rmqha.config.source.references import (
 )
 from pytest_rmqha.topology import AMQP
 
+BY_VARIABLES = "listeners.tcp.by_variables"
+"""A made-up key for the listener that environment variables define."""
+MAX_INCLUDE_DEPTH = 10
+CACHE_SIZE = 16
+
 _QUOTED = r""""[^\s"]*"|'[^\s']*'"""
 _ARGUMENTS = re.compile(
     rf"""(?<![\w-])-(kernel|rabbit|rabbitmq_management)((?:\s+(?:{_QUOTED}|[^\s"'-])(?:{_QUOTED}|[^\s"'])*)+)"""
 )
-BY_VARIABLES = "listeners.tcp.by_variables"
-MAX_INCLUDE_DEPTH = 10
-CACHE_SIZE = 16
-_KEY = r"[ \t]*((?:\\\.|[\w-])+(?:\.(?:\\\.|[\w-])+)*)[ \t]*=[ \t]*"
-_SETTING = re.compile(rf"{_KEY}(?:'([^']*)'|(.*?))[ \t]*", re.ASCII)
-_MULTILINE = re.compile(rf"{_KEY}'''(.*)", re.ASCII)
+"""Matches ``-kernel net_ticktime 10``, up to the next option. The groups are the application and the rest."""
+_KEY = r"[ \t]*(?P<key>(?:\\\.|[\w-])+(?:\.(?:\\\.|[\w-])+)*)[ \t]*=[ \t]*"
+_SETTING = re.compile(rf"{_KEY}(?:'(?P<quoted>[^']*)'|(?P<bare>.*?))[ \t]*", re.ASCII)
+"""Matches ``log.console = true`` and ``cluster_name = 'a b'``."""
+_MULTILINE = re.compile(rf"{_KEY}'''(?P<start>.*)", re.ASCII)
+"""Matches ``motd = '''first line``."""
+_DOUBLE_QUOTED = re.compile(r'".*"')
+_LITERAL_ADDRESS = re.compile(r"[\w.:-]+")
+"""Matches ``192.0.2.1`` and ``::1``, but not ``$(hostname -i)``."""
+
+
+class ConfLine(NamedTuple):
+    """A setting as it is written in rabbitmq.conf, before its references are expanded."""
+
+    line: int
+    key: str
+    value: str
 
 
 @dataclass(frozen=True)
@@ -55,117 +79,160 @@ class BrokerSetting:
 class BrokerSettings:
     """A broker's effective settings, and the files they came from in reading order.
 
-    ``unparsed`` holds (file, line, reason) for what could not be parsed, and ``skipped`` for what RabbitMQ ignores.
+    ``unparsed`` holds what could not be parsed, and ``skipped`` what RabbitMQ ignores.
     """
 
     files: tuple[ConfigFile, ...]
     values: Mapping[str, BrokerSetting]
-    unparsed: tuple[tuple[ConfigFile, int, str], ...] = ()
-    skipped: tuple[tuple[ConfigFile, int, str], ...] = ()
+    unparsed: tuple[LineProblem, ...] = ()
+    skipped: tuple[LineProblem, ...] = ()
+
+    def get_value(self, key: str) -> str | None:
+        setting = self.values.get(key)
+        return setting.value if setting else None
+
+    def with_prefix(self, prefix: str) -> list[BrokerSetting]:
+        """Return the settings whose key starts with ``prefix``."""
+        return [setting for key, setting in self.values.items() if key.startswith(prefix)]
 
 
 @dataclass
 class _SettingsReader:
-    places: Sequence[ConfigFile]
-    read: list[ConfigFile] = field(default_factory=list)
+    """Accumulates settings file by file. Includes and ``$(<FILE)`` are looked up in ``available_files``."""
+
+    available_files: Sequence[ConfigFile]
+    files_read: list[ConfigFile] = field(default_factory=list)
     values: dict[str, BrokerSetting] = field(default_factory=dict)
-    unparsed: list[tuple[ConfigFile, int, str]] = field(default_factory=list)
-    skipped: list[tuple[ConfigFile, int, str]] = field(default_factory=list)
+    unparsed: list[LineProblem] = field(default_factory=list)
+    skipped: list[LineProblem] = field(default_factory=list)
 
     def read_conf(self, file: ConfigFile, depth: int = 0) -> None:
         """Read a file in rabbitmq.conf syntax. A later setting overrides an earlier one, even an included one."""
-        self.read += [] if file in self.read else [file]
-        entries: list[tuple[int, BrokerSetting | str]] = [
-            (n, path) for n, path in find_includes(file, CUTTLEFISH_INCLUDE)
-        ]
-        for n, key, value in parse_settings(file):
-            entries.append((n, BrokerSetting(key, self._resolve_value(file, n, value), file, n)))
-        for number, what in sorted(entries, key=lambda one: one[0]):
-            if isinstance(what, BrokerSetting):
-                self.values.pop(what.key, None)
-                self.values[what.key] = what
-            elif depth >= MAX_INCLUDE_DEPTH:
-                self.unparsed.append((file, number, f"includes are nested more than {MAX_INCLUDE_DEPTH} levels deep"))
-            elif included := [other for other in self.places if matches(other.target, what)]:
-                for other in sorted(included, key=lambda one: one.target):
-                    self.read_conf(other, depth + 1)
+        if file not in self.files_read:
+            self.files_read.append(file)
+
+        includes_by_line = dict(find_includes(file, CUTTLEFISH_INCLUDE))
+        settings_by_line = {}
+        for line, key, written_value in parse_settings(file):
+            value = self._resolve_value(file, line, written_value)
+            settings_by_line[line] = BrokerSetting(key=key, value=value, file=file, line=line)
+
+        for line in sorted(includes_by_line.keys() | settings_by_line.keys()):
+            if line in includes_by_line:
+                self._include(file, line, includes_by_line[line], depth)
             else:
-                self.skipped.append((file, number, f"no file in the folder matches {what}, so nothing is included"))
+                setting = settings_by_line[line]
+                self.values.pop(setting.key, None)  # keeps the values in the order of their effective lines
+                self.values[setting.key] = setting
+
+    def _include(self, file: ConfigFile, line: int, pattern: str, depth: int) -> None:
+        if depth >= MAX_INCLUDE_DEPTH:
+            reason = f"includes are nested more than {MAX_INCLUDE_DEPTH} levels deep"
+            self.unparsed.append(LineProblem(file, line, reason))
+            return
+
+        matching_files = [candidate for candidate in self.available_files if matches(candidate.target, pattern)]
+        if not matching_files:
+            reason = f"no file in the folder matches {pattern}, so nothing is included"
+            self.skipped.append(LineProblem(file, line, reason))
+        for included in sorted(matching_files, key=lambda candidate: candidate.target):
+            self.read_conf(included, depth + 1)
 
     def _resolve_value(self, file: ConfigFile, line: int, value: str) -> str:
         """Replace ``$(<FILE)`` with the content of that file (cuttlefish_conf.erl)."""
-        if not (elsewhere := VALUE_IN_A_FILE.fullmatch(value)):
+        reference = VALUE_IN_A_FILE.fullmatch(value)
+        if reference is None:
             return value
-        place = resolve_path(file, elsewhere[1])
-        found = next((other for other in self.places if other.target == place), None)
-        if found is None:
-            self.unparsed.append((file, line, f"the value is read from {place}, which is not in the folder"))
-        return found.text.removesuffix("\n").removesuffix("\r") if found else value
+        path = resolve_path(file, reference[1])
+        value_file = find_file_at(self.available_files, path)
+        if value_file is None:
+            self.unparsed.append(LineProblem(file, line, f"the value is read from {path}, which is not in the folder"))
+            return value
+        return value_file.text.removesuffix("\n").removesuffix("\r")
 
     def expand_references(self, environment: Mapping[str, str]) -> None:
         """Replace each ``$(NAME)`` with the setting of that name, or else the environment variable."""
-        entries = {key: one for key, one in self.values.items() if one.file in self.read}
-        for key, one in entries.items():
-            if VARIABLE.search(one.value):
-                self.values[key] = replace(one, value=self._expand(one, entries, environment, {key}))
+        settings = {key: setting for key, setting in self.values.items() if setting.file in self.files_read}
+        for key, setting in settings.items():
+            if VARIABLE.search(setting.value):
+                self.values[key] = replace(setting, value=self._expand(setting, settings, environment, {key}))
 
     def _expand(
         self,
         setting: BrokerSetting,
-        entries: Mapping[str, BrokerSetting],
+        settings: Mapping[str, BrokerSetting],
         environment: Mapping[str, str],
-        seen: Collection[str],
+        keys_being_expanded: Collection[str],
     ) -> str:
-        def substitute(found: re.Match[str]) -> str:
-            name = found[1]
-            if name in entries and name not in seen:
-                return self._expand(entries[name], entries, environment, {*seen, name})
-            if name in environment and name not in entries:
+        def substitute(reference: re.Match[str]) -> str:
+            name = reference[1]
+            if name in settings and name not in keys_being_expanded:
+                return self._expand(settings[name], settings, environment, {*keys_being_expanded, name})
+            if name in environment and name not in settings:
                 return environment[name]
             reason = f"the value uses the variable {name}, which the Compose file does not set"
-            self.unparsed.append((setting.file, setting.line, reason))
-            return found[0]
+            self.unparsed.append(LineProblem(setting.file, setting.line, reason))
+            return reference[0]
 
         return VARIABLE.sub(substitute, setting.value)
 
     def read_terms(self, file: ConfigFile) -> None:
         """Read a file of Erlang terms. Each variable replaces its earlier value, including all nested keys."""
-        self.read.append(file)
+        self.files_read.append(file)
         try:
             variables = parse_erlang_settings(file.text)
         except ErlangSyntaxError as error:
-            self.unparsed.append((file, error.line, f"could not be parsed: {error.why}"))
+            self.unparsed.append(LineProblem(file, error.line, f"could not be parsed: {error.why}"))
             return
         for variable, entries in variables:
-            self.values = {key: one for key, one in self.values.items() if get_erlang_variable(key) != variable}
-            self.values |= {key: BrokerSetting(key, value, file, line) for key, value, line in entries}
+            self.values = {key: setting for key, setting in self.values.items() if get_erlang_variable(key) != variable}
+            for key, value, line in entries:
+                self.values[key] = BrokerSetting(key=key, value=value, file=file, line=line)
 
 
-def _parse_arguments(files: MemberFiles) -> Iterator[BrokerSetting]:
-    """Yield the settings in Erlang arguments of the form ``-APPLICATION NAME TERM``, the Compose file's first."""
-    given = read_compose_arguments(files)
-    texts = [(given, number, line) for number, line in enumerate(given.lines, 1)] if given else []
-    taken = {line.partition("=")[0].removeprefix(PREFIX) for _, _, line in texts}
-    made = [one for one in read_env_conf(files, files.environment).made if "CTL_ERL_ARGS" not in one.name]
-    texts += [(one.file, one.line, one.added) for one in made if one.name not in taken]
-    for file, number, line in texts:
-        for application, arguments in _ARGUMENTS.findall(line.replace('\\"', '"')):
-            words = arguments.split()
-            for name, value in zip(words[::2], words[1::2], strict=False):
-                with contextlib.suppress(ErlangSyntaxError):
-                    for _, entries in parse_erlang_settings(f"[{{{application}, [{{{name}, {value}}}]}}]."):
-                        yield from (BrokerSetting(key, text, file, number) for key, text, _ in entries)
+def _read_arguments(files: MemberFiles) -> Iterator[BrokerSetting]:
+    """Yield the settings in the broker's Erlang arguments, the Compose file's first."""
+    overridden_names = set()
+    if compose_arguments := read_compose_arguments(files):
+        for line, text in enumerate(compose_arguments.lines, 1):
+            variable = text.partition("=")[0]
+            overridden_names.add(variable.removeprefix(PREFIX))
+            yield from _parse_arguments(compose_arguments, line, text)
+
+    for assignment in read_env_conf(files, files.environment).certain:
+        is_for_cli_tools = "CTL_ERL_ARGS" in assignment.name
+        if not is_for_cli_tools and assignment.name not in overridden_names:
+            yield from _parse_arguments(assignment.file, assignment.line, assignment.added)
+
+
+def _parse_arguments(file: ConfigFile, line: int, text: str) -> Iterator[BrokerSetting]:
+    """Yield the settings in Erlang arguments of the form ``-APPLICATION NAME TERM [NAME TERM ...]``."""
+    for application, arguments in _ARGUMENTS.findall(text.replace('\\"', '"')):
+        words = arguments.split()
+        for name, term in zip(words[::2], words[1::2], strict=False):
+            as_advanced_config = f"[{{{application}, [{{{name}, {term}}}]}}]."
+            try:
+                variables = parse_erlang_settings(as_advanced_config)
+            except ErlangSyntaxError:
+                continue
+            for _, entries in variables:
+                for entry in entries:
+                    yield BrokerSetting(key=entry.key, value=entry.value, file=file, line=line)
 
 
 def _find_variable_listener(files: MemberFiles) -> BrokerSetting | None:
     """Return the default listener that NODE_IP_ADDRESS and NODE_PORT define (rabbit_env.erl)."""
     address = find_effective_assignment("NODE_IP_ADDRESS", files, files.environment)
     port = find_effective_assignment("NODE_PORT", files, files.environment)
-    port = port if port and port.value.isdecimal() else None
-    number = port.value if port else str(AMQP.port)
-    if address and address.value != "auto" and re.fullmatch(r"[\w.:-]+", address.value):
-        return BrokerSetting(BY_VARIABLES, f"{address.value}:{number}", address.file, address.line)
-    return BrokerSetting(BY_VARIABLES, number, port.file, port.line) if port else None
+    if port and not port.value.isdecimal():
+        port = None
+
+    if address and address.value != "auto" and _LITERAL_ADDRESS.fullmatch(address.value):
+        number = port.value if port else AMQP.port
+        return BrokerSetting(key=BY_VARIABLES, value=f"{address.value}:{number}", file=address.file, line=address.line)
+    if port:
+        return BrokerSetting(key=BY_VARIABLES, value=port.value, file=port.file, line=port.line)
+    return None
 
 
 def is_settings_file(file: ConfigFile) -> bool:
@@ -181,24 +248,39 @@ def read_settings(files: Sequence[ConfigFile]) -> BrokerSettings:
 @lru_cache(maxsize=CACHE_SIZE)
 def _read_settings(own: tuple[ConfigFile, ...], environment: tuple[tuple[str, str], ...]) -> BrokerSettings:
     files = MemberFiles(own, environment=dict(environment))
-    arguments = {one.key: one for one in _parse_arguments(files)}
-    reading = _SettingsReader(files, values=dict(arguments))
+    from_variables = {setting.key: setting for setting in _read_arguments(files)}
+    reader = _SettingsReader(files, values=dict(from_variables))
+
     classic = find_file(files, "rabbitmq.config")
-    main = None if classic else find_file(files, "rabbitmq.conf")
-    drop_ins = sorted((file for file in files if is_drop_in(file, "broker")), key=lambda file: file.target)
-    for file in (*([main] if main else []), *drop_ins):
-        reading.read_conf(file)
-    reading.expand_references(files.environment)
-    if terms := classic or find_file(files, "advanced.config"):
-        reading.read_terms(terms)
-    if not any(key.startswith("listeners.tcp") for key in reading.values) and (one := _find_variable_listener(files)):
-        reading.values[one.key] = arguments[one.key] = one
-    reading.read += dict.fromkeys(one.file for one in arguments.values())
-    return BrokerSettings(tuple(reading.read), reading.values, tuple(reading.unparsed), tuple(reading.skipped))
+    main = find_file(files, "rabbitmq.conf")
+    if main and not classic:
+        reader.read_conf(main)
+    drop_ins = [file for file in files if is_drop_in(file, "broker")]
+    for drop_in in sorted(drop_ins, key=lambda file: file.target):
+        reader.read_conf(drop_in)
+    reader.expand_references(files.environment)
+
+    terms_file = classic or find_file(files, "advanced.config")
+    if terms_file:
+        reader.read_terms(terms_file)
+
+    if not any(key.startswith("listeners.tcp") for key in reader.values):
+        listener = _find_variable_listener(files)
+        if listener:
+            reader.values[listener.key] = listener
+            from_variables[listener.key] = listener
+
+    variable_files = dict.fromkeys(setting.file for setting in from_variables.values())
+    return BrokerSettings(
+        files=(*reader.files_read, *variable_files),
+        values=reader.values,
+        unparsed=tuple(reader.unparsed),
+        skipped=tuple(reader.skipped),
+    )
 
 
-def parse_settings(file: ConfigFile) -> Iterator[tuple[int, str, str]]:
-    """Yield (line, key, value) for each setting of a file in rabbitmq.conf syntax. Keys and values are case-sensitive.
+def parse_settings(file: ConfigFile) -> Iterator[ConfLine]:
+    """Yield each setting of a file in rabbitmq.conf syntax. Keys and values are case-sensitive.
 
     Double quotes are part of a value and single quotes are not. A value in triple single quotes may span lines
     (cuttlefish's conf_parse.peg).
@@ -206,23 +288,32 @@ def parse_settings(file: ConfigFile) -> Iterator[tuple[int, str, str]]:
     lines = enumerate(file.lines, 1)
     for number, line in lines:
         if opened := _MULTILINE.fullmatch(line):
-            value = opened[2]
-            while "'''" not in value and (more := next(lines, None)):
-                value += f"\n{more[1]}"
-            yield number, _unescape_key(opened), value.partition("'''")[0].strip("\r\n")
+            yield ConfLine(number, _unescape_key(opened), _read_multiline_value(opened["start"], lines))
         elif setting := _SETTING.fullmatch(strip_cuttlefish_comment(line)):
-            yield number, _unescape_key(setting), setting[2] if setting[2] is not None else setting[3]
+            value = setting["bare"] if setting["quoted"] is None else setting["quoted"]
+            yield ConfLine(number, _unescape_key(setting), value)
+
+
+def _read_multiline_value(start: str, following_lines: Iterator[tuple[int, str]]) -> str:
+    """Consume the lines up to the closing triple quotes, and return the whole value."""
+    value = start
+    if "'''" not in start:
+        for _, line in following_lines:
+            value += f"\n{line}"
+            if "'''" in line:
+                break
+    return value.partition("'''")[0].strip("\r\n")
 
 
 def find_quoted_values(file: ConfigFile) -> Iterator[tuple[int, str]]:
     """Yield (line, quotation mark) for each value that is enclosed in quotes."""
     for number, line in enumerate(file.lines, 1):
         if setting := _SETTING.fullmatch(strip_cuttlefish_comment(line)):
-            if setting[2] is not None:
+            if setting["quoted"] is not None:
                 yield number, "'"
-            elif re.fullmatch(r'".*"', setting[3]):
+            elif _DOUBLE_QUOTED.fullmatch(setting["bare"]):
                 yield number, '"'
 
 
-def _unescape_key(found: re.Match[str]) -> str:
-    return found[1].replace("\\.", ".")
+def _unescape_key(setting: re.Match[str]) -> str:
+    return setting["key"].replace("\\.", ".")

@@ -8,7 +8,6 @@ rabbit_definitions.erl).
 
 from __future__ import annotations
 
-import contextlib
 import json
 import re
 from collections import defaultdict
@@ -17,18 +16,33 @@ from dataclasses import dataclass
 from functools import cached_property, lru_cache
 from typing import Any
 
+from pytest_rmqha.config.rabbitmq.versions import is_older_than
 from pytest_rmqha.config.source.config_file import ConfigFile
 from pytest_rmqha.config.source.findings import ERROR, WARNING, Finding, make_finding
 from pytest_rmqha.config.source.patterns import compile_policy_pattern
 from pytest_rmqha.expectations.line import parse_version
 
-STRICT_JSON_SINCE, ACCEPTS_BOM_SINCE = (3, 11), (4, 3)
+STRICT_JSON_SINCE = (3, 11)
+ACCEPTS_BOM_SINCE = (4, 3)
+BOM_DEPENDS_ON_PATCH = (4, 2)
 SOURCE = "rabbit_json.erl"
-_STRING_OR_COMMENT = re.compile(r'"(?:\\.|[^"\\])*"|//[^\n]*|/\*.*?\*/', re.DOTALL)
-_STRING_OR_COMMA = re.compile(r'"(?:\\.|[^"\\])*"|,(?=\s*[\]}])', re.DOTALL)
+
+# Strings are matched first, so that nothing inside them is taken for syntax.
+_STRING = r'"(?:\\.|[^"\\])*"'
+_COMMENT = r"//[^\n]*|/\*.*?\*/"
+_STRING_OR_COMMENT = re.compile(rf"{_STRING}|{_COMMENT}", re.DOTALL)
+"""Matches ``"text"``, ``// note`` and ``/* note */``."""
+_STRING_OR_COMMA = re.compile(rf"{_STRING}|,(?=\s*[\]}}])", re.DOTALL)
+"""Matches ``"text"``, and the trailing comma in ``[1, 2,]``."""
 _ESCAPE = re.compile(r'\\(?:["\\/bfnrt]|u[0-9A-Fa-f]{4})?')
-_PIECE = re.compile(r'"(?:\\.|[^"\\])*"|//[^\n]*|/\*.*?\*/|[{}\[\]:\n]', re.DOTALL)
+r"""Matches a valid escape such as ``\n``, but only the backslash of an unknown one such as ``\.``."""
+_LEXEME = re.compile(rf"{_STRING}|{_COMMENT}|[{{}}\[\]:\n]", re.DOTALL)
+"""Matches what is needed to locate keys: a string, a comment, a bracket, a colon or a line break."""
 _IN_AN_ENTRY = ["{", "[", "{"]
+"""The brackets that are open after ``{"queues": [{``."""
+
+CLASSIC_QUEUE_TARGETS = ("all", "queues", "classic_queues")
+"""The values of a policy's ``apply-to`` that include classic queues."""
 CLASSIC = (None, "undefined", "classic", "rabbit_classic_queue")
 """The names of the classic queue type. The last is used in Erlang terms (rabbit.schema)."""
 Entry = Mapping[str, Any]
@@ -57,45 +71,83 @@ def read_definitions(file: ConfigFile) -> Mapping[str, list[Mapping[str, Any]]]:
         return {}
     if not isinstance(body, dict):
         return {}
-    return {k: [o for o in v if isinstance(o, dict)] for k, v in body.items() if isinstance(v, list)}
+
+    sections: dict[str, list[Entry]] = {}
+    for name, entries in body.items():
+        if isinstance(entries, list):
+            sections[name] = [entry for entry in entries if isinstance(entry, dict)]
+    return sections
 
 
 def check_json(file: ConfigFile, series: str) -> Iterator[Finding]:
     """Report encoding and JSON problems for a release series. An unknown series is treated as a recent one."""
-    is_lenient = () < parse_version(series) < STRICT_JSON_SINCE
+    is_lenient = is_older_than(series, STRICT_JSON_SINCE)
     severity = WARNING if is_lenient else ERROR
-    note = "RabbitMQ up to 3.10 still imports it, but 3.11 and later do not"
+
     encoding = json.detect_encoding(file.content)
     if encoding not in ("utf-8", "utf-8-sig"):
         text = f"the file is encoded in {encoding.upper()}, but RabbitMQ reads only UTF-8; save it as UTF-8"
         yield make_finding(file, 1, text, SOURCE, ERROR)
         return
-    if encoding == "utf-8-sig" and () < parse_version(series) < ACCEPTS_BOM_SINCE:
+    if encoding == "utf-8-sig" and is_older_than(series, ACCEPTS_BOM_SINCE):
         text = "begins with a byte order mark (BOM), which RabbitMQ 3.11 to 4.2.4 reject; save it as UTF-8 without BOM"
-        yield make_finding(file, 1, text, SOURCE, WARNING if parse_version(series) == (4, 2) else severity)
+        bom_severity = WARNING if parse_version(series) == BOM_DEPENDS_ON_PATCH else severity
+        yield make_finding(file, 1, text, SOURCE, bom_severity)
+
+    yield from _check_utf8(file, severity)
+    yield from _check_syntax(file, is_lenient)
+
+
+def _check_utf8(file: ConfigFile, severity: str) -> Iterator[Finding]:
     try:
         file.content.decode()
     except UnicodeDecodeError as error:
-        at = file.content.count(b"\n", 0, error.start) + 1
+        line = file.content.count(b"\n", 0, error.start) + 1
         reason = f"invalid UTF-8: {error.reason} at byte {error.start}"
-        text = f"{reason}; RabbitMQ up to 3.10 substitutes �, and later versions reject the file"
-        yield make_finding(file, at, text, SOURCE, severity)
+        text = f"{reason}; RabbitMQ up to 3.10 substitutes \ufffd, and later versions reject the file"
+        yield make_finding(file, line, text, SOURCE, severity)
+
+
+def _check_syntax(file: ConfigFile, is_lenient: bool) -> Iterator[Finding]:
     try:
         json.loads(file.text)
     except json.JSONDecodeError as error:
-        is_read = False
-        with contextlib.suppress(ValueError):
-            parse_definitions(file)
-            is_read = is_lenient
-        reason = f"invalid JSON: {error.msg} (column {error.colno})" + (f"; {note}" if is_read else "")
-        yield make_finding(file, error.lineno, reason, SOURCE if is_read else "JSON", WARNING if is_read else ERROR)
+        reason = f"invalid JSON: {error.msg} (column {error.colno})"
+        if _is_accepted_by_jsx(file) and is_lenient:
+            text = f"{reason}; RabbitMQ up to 3.10 still imports it, but 3.11 and later do not"
+            yield make_finding(file, error.lineno, text, SOURCE, WARNING)
+        else:
+            yield make_finding(file, error.lineno, reason, "JSON", ERROR)
+
+
+def _is_accepted_by_jsx(file: ConfigFile) -> bool:
+    try:
+        parse_definitions(file)
+    except ValueError:
+        return False
+    return True
 
 
 def _normalise_like_jsx(text: str) -> str:
     """Remove comments and trailing commas, and keep unknown escapes literally. Line numbers are preserved."""
-    bare = _STRING_OR_COMMENT.sub(lambda m: m[0] if m[0][0] == '"' else " " + "\n" * m[0].count("\n"), text)
-    escaped = _ESCAPE.sub(lambda m: m[0] if len(m[0]) > 1 else r"\\", bare)
-    return _STRING_OR_COMMA.sub(lambda m: m[0] if m[0][0] == '"' else "", escaped)
+    text = _STRING_OR_COMMENT.sub(_blank_comment, text)
+    text = _ESCAPE.sub(_double_lone_backslash, text)
+    return _STRING_OR_COMMA.sub(_drop_comma, text)
+
+
+def _blank_comment(match: re.Match[str]) -> str:
+    text = match[0]
+    if text.startswith('"'):
+        return text
+    return " " + "\n" * text.count("\n")
+
+
+def _double_lone_backslash(match: re.Match[str]) -> str:
+    return "\\\\" if match[0] == "\\" else match[0]
+
+
+def _drop_comma(match: re.Match[str]) -> str:
+    return "" if match[0] == "," else match[0]
 
 
 def find_entry_line(file: ConfigFile, section: str, entry: Mapping[str, Any], key: str = "name") -> int:
@@ -106,35 +158,43 @@ def find_entry_line(file: ConfigFile, section: str, entry: Mapping[str, Any], ke
 
 @lru_cache(maxsize=8)
 def _index_entries(file: ConfigFile) -> Mapping[tuple[str, str], Keys]:
-    found = _scan_sections("\n".join(file.lines))
-    return {
-        (section, json.dumps(entry)): keys
-        for section, entries in read_definitions(file).items()
-        for entry, keys in zip(entries, found.get(section, ()), strict=False)
-    }
+    """Return the lines of each entry's keys, by the entry's section and JSON text."""
+    keys_by_section = _scan_sections("\n".join(file.lines))
+    index = {}
+    for section, entries in read_definitions(file).items():
+        for entry, keys in zip(entries, keys_by_section.get(section, ()), strict=False):
+            index[section, json.dumps(entry)] = keys
+    return index
 
 
 def _scan_sections(text: str) -> Mapping[str, list[Keys]]:
-    found: dict[str, list[Keys]] = defaultdict(list)
-    inside: list[str] = []
-    number, section, last, last_at = 1, "", "", 0
-    for piece in (match[0] for match in _PIECE.finditer(text)):
-        if piece[0] == '"':
-            last, last_at = piece[1:-1], number
-        elif piece in ("{", "["):
-            inside.append(piece)
-            if inside == _IN_AN_ENTRY:
-                found[section].append({"": number})
-        elif piece in ("}", "]"):
-            del inside[-1:]
-        elif piece == ":" and len(inside) == 1:
-            section, found[last] = last, []
-        elif piece == ":" and inside[:3] == _IN_AN_ENTRY:
-            keys = found[section][-1]
-            if inside == _IN_AN_ENTRY or last not in keys:  # a top-level key wins over a nested one
-                keys[last] = last_at
-        number += piece.count("\n")
-    return found
+    """Return the lines of each entry's keys, by section. The json module does not report positions."""
+    sections: dict[str, list[Keys]] = defaultdict(list)
+    open_brackets: list[str] = []
+    section = ""
+    line = 1
+    last_string = ""  # a colon makes it a key
+    last_string_line = 0
+    for match in _LEXEME.finditer(text):
+        lexeme = match[0]
+        if lexeme.startswith('"'):
+            last_string = lexeme[1:-1]
+            last_string_line = line
+        elif lexeme in ("{", "["):
+            open_brackets.append(lexeme)
+            if open_brackets == _IN_AN_ENTRY:
+                sections[section].append({"": line})
+        elif lexeme in ("}", "]") and open_brackets:
+            open_brackets.pop()
+        elif lexeme == ":" and len(open_brackets) == 1:
+            section = last_string
+            sections[section] = []
+        elif lexeme == ":" and open_brackets[: len(_IN_AN_ENTRY)] == _IN_AN_ENTRY:
+            keys = sections[section][-1]
+            if open_brackets == _IN_AN_ENTRY or last_string not in keys:  # a top-level key wins over a nested one
+                keys[last_string] = last_string_line
+        line += lexeme.count("\n")
+    return sections
 
 
 @dataclass(frozen=True)
@@ -145,6 +205,7 @@ class Definitions:
     usual_type: str | None
 
     def every(self, section: str) -> list[Entry]:
+        """Return the entries of this section in all files."""
         return [entry for body in self.bodies for entry in body.get(section, [])]
 
     @cached_property
@@ -155,12 +216,26 @@ class Definitions:
     @cached_property
     def unmirrored(self) -> list[tuple[Entry, Entry | None]] | None:
         """Return each unmirrored durable classic queue with its effective policy, or None if no queues are defined."""
-        default = {str(vhost.get("name")): _get_default_type(vhost) for vhost in self.every("vhosts")}
-        types = [(queue, default.get(str(queue.get("vhost"))) or self.usual_type) for queue in self.every("queues")]
-        queues = [queue for queue, default_type in types if _is_classic(queue, default_type)]
-        policies = [one for one in self.policies if one.get("apply-to", "all") in ("all", "queues", "classic_queues")]
-        reached = [(queue, next((p for p in policies if matches_queue(p, queue)), None)) for queue in queues]
-        return [(q, p) for q, p in reached if p is None or not is_mirroring_policy(p)] if types else None
+        queues = self.every("queues")
+        if not queues:
+            return None
+
+        vhost_types = {str(vhost.get("name")): _get_default_type(vhost) for vhost in self.every("vhosts")}
+        unmirrored = []
+        for queue in queues:
+            default_type = vhost_types.get(str(queue.get("vhost"))) or self.usual_type
+            if not _is_classic(queue, default_type):
+                continue
+            policy = self._find_effective_policy(queue)
+            if policy is None or not is_mirroring_policy(policy):
+                unmirrored.append((queue, policy))
+        return unmirrored
+
+    def _find_effective_policy(self, classic_queue: Entry) -> Entry | None:
+        for policy in self.policies:
+            if policy.get("apply-to", "all") in CLASSIC_QUEUE_TARGETS and matches_queue(policy, classic_queue):
+                return policy
+        return None
 
 
 def matches_queue(policy: Entry, queue: Entry) -> bool:
@@ -194,4 +269,5 @@ def _get_default_type(vhost: Entry) -> str | None:
 
 def _is_classic(queue: Entry, default: str | None) -> bool:
     """Return whether this is a durable classic queue. Queues are durable by default."""
-    return bool(queue.get("durable", True)) and (get_queue_type(queue) or default) in CLASSIC
+    queue_type = get_queue_type(queue) or default
+    return bool(queue.get("durable", True)) and queue_type in CLASSIC

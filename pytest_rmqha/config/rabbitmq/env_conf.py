@@ -9,24 +9,40 @@ import os.path
 import re
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
+from typing import NamedTuple
 
-from pytest_rmqha.config.source.config_file import ConfigFile, find_file
+from pytest_rmqha.config.source.config_file import ConfigFile, LineProblem, find_file
 
-_ASSIGNS = re.compile(r"([A-Za-z_]\w*)=(.*)", re.DOTALL)
-_USES = re.compile(r"\$(?:(\w+)|\{(\w+)(?:(:?[-=])((?:[^{}]|\{[^{}]*\})*))?\})")
+_ASSIGNMENT = re.compile(r"(?P<name>[A-Za-z_]\w*)=(?P<value>.*)", re.DOTALL)
+"""Matches ``NODE_PORT=5673``."""
+_VARIABLE = re.compile(
+    r"\$(?:(?P<bare>\w+)|\{(?P<braced>\w+)(?:(?P<operator>:?[-=])(?P<default>(?:[^{}]|\{[^{}]*\})*))?\})"
+)
+"""Matches ``$PORT``, ``${PORT}``, ``${PORT:-5672}`` and ``${PORT:=${OTHER}}``."""
 _FILE_TEST = re.compile(r"(?:\[|test) -[efr] (\S+)(?: \])?")
+"""Matches ``[ -f /etc/rabbitmq/local ]`` and ``test -r /etc/rabbitmq/local``."""
 _HERE_DOCUMENT = re.compile(r"(?<!<)<<-?\s*[\"'\\]?([A-Za-z_]\w*)")
-_ENDS = {"if": "fi", "case": "esac", "for": "done", "while": "done", "until": "done", "{": "}"}
-_KEYWORDS = {*_ENDS, *_ENDS.values(), "then", "elif", "else", "do"}
+"""Matches ``<<EOF`` and ``<<-'EOF'``, but not the here-string ``<<<text``."""
+_CLOSING_WORDS = {"if": "fi", "case": "esac", "for": "done", "while": "done", "until": "done", "{": "}"}
+_KEYWORDS = {*_CLOSING_WORDS, *_CLOSING_WORDS.values(), "then", "elif", "else", "do"}
 
 LITERAL = "\ue000"
 """A placeholder for a ``$`` or backquote that is single-quoted or escaped, and so starts no expansion."""
 _EXPANSION = r"\$\((?:[^()]|\([^()]*\))*\)|`[^`]*`|\$\{[^}]*\}"
+"""Matches ``$(hostname -s)``, the same in backquotes, and ``${NAME}``."""
 _QUOTED = rf"\"(?:\\.|{_EXPANSION}|[^\"\\])*\"|'[^']*'|\\."
+"""Matches ``"a b"``, ``'a b'`` and a character after a backslash."""
 _TOKEN = re.compile(rf"(&&|\|\||[;&|()])|(?:{_EXPANSION}|{_QUOTED}|[<>]&|[^\s;&|()\"'`\\])+")
+"""Matches an operator such as ``&&``, which is the only group, or a whole word such as ``NAME="a b"``."""
 _PIECE = re.compile(rf"{_EXPANSION}|{_QUOTED}")
+"""Matches the expansions and quoted parts within a word."""
 _IN_DOUBLE_QUOTES = re.compile(rf"{_EXPANSION}|\\([$`\"\\])")
-_NEXT = {"": re.compile(r"\\.|[\\\"']|(?:^|(?<=[\s;]))#"), '"': re.compile(r"\\.|[\\\"]"), "'": re.compile("'")}
+r"""Matches what is special in double quotes: an expansion, or an escape such as ``\$``."""
+_SPECIAL_CHARACTERS = {
+    "": re.compile(r"\\.|[\\\"']|(?:^|(?<=[\s;]))#"),
+    '"': re.compile(r"\\.|[\\\"]"),
+    "'": re.compile("'"),
+}
 """The characters that affect line continuation, by the quote that is open."""
 
 
@@ -40,24 +56,30 @@ class Assignment:
     file: ConfigFile
     line: int
 
+    @property
+    def extends_previous_value(self) -> bool:
+        """Return whether this has the form ``ARGS="$ARGS more"``."""
+        return self.value != self.added
+
 
 @dataclass
 class EnvConf:
-    """The result of reading rabbitmq-env.conf.
+    """The result of reading rabbitmq-env.conf."""
 
-    ``made`` holds the certain assignments in order, and ``conditional`` the conditional ones. ``sourced`` holds (file,
-    sourced path). ``unparsed`` holds (file, line, reason) for commands that could assign anything.
-    """
-
-    made: list[Assignment] = field(default_factory=list)
+    certain: list[Assignment] = field(default_factory=list)
+    """The assignments that are certain to run, in order."""
     conditional: list[Assignment] = field(default_factory=list)
     sourced: list[tuple[ConfigFile, str]] = field(default_factory=list)
-    unparsed: list[tuple[ConfigFile, int, str]] = field(default_factory=list)
+    """Each file that sources another, with the path that it sources."""
+    unparsed: list[LineProblem] = field(default_factory=list)
+    """The commands that could assign anything."""
     files: dict[str, ConfigFile] = field(default_factory=dict)
+    """The files that were read, by their path in the container."""
 
     @property
     def last(self) -> dict[str, Assignment]:
-        return {one.name: one for one in self.made}
+        """Return the last certain assignment of each variable."""
+        return {assignment.name: assignment for assignment in self.certain}
 
 
 def read_env_conf(files: Sequence[ConfigFile], environment: Mapping[str, str]) -> EnvConf:
@@ -65,118 +87,184 @@ def read_env_conf(files: Sequence[ConfigFile], environment: Mapping[str, str]) -
     reader = _EnvConfReader({file.target: file for file in files}, dict(environment))
     if conf := find_file(files, "rabbitmq-env.conf"):
         reader.read(conf)
-    return reader.found
+    return reader.result
+
+
+class _SimpleCommand(NamedTuple):
+    """The unquoted words between two operators such as ``&&``. At either end of a line the operator is ""."""
+
+    operator_before: str
+    words: list[str]
+    operator_after: str
+
+
+class _ShellBlock(NamedTuple):
+    closing_word: str
+    is_certain: bool
 
 
 @dataclass
 class _Flow:
-    """The control flow in a file. ``blocks`` has each open block's closing word, and whether it is certain to run."""
+    """Tracks the control flow in one file, to tell which commands are certain to run."""
 
-    blocks: list[tuple[str, bool]] = field(default_factory=list)
+    open_blocks: list[_ShellBlock] = field(default_factory=list)
     succeeded: bool = False
+    """Whether the previous command is certain to have run and succeeded."""
     may_have_left: bool = False
+    """Whether the shell may never get here, as after a ``return``."""
+    pending_operator: str = ""
+    """An operator at the end of a line, which applies to the next command."""
+    here_document_end: str = ""
+    """The word that ends the here-document being skipped."""
 
-    def enter_command(self, before: str, words: list[str]) -> tuple[list[str], bool]:
+    def enter_command(self, command: _SimpleCommand) -> tuple[list[str], bool]:
         """Return the words after any keywords, and whether the command is certain to run."""
-        is_reached = before not in ("||", "|") and (before != "&&" or self.succeeded)
-        if before == "(":
-            self.blocks.append((")", False))
-        self._close(before)
+        operator = command.operator_before or self.pending_operator
+        continues_on_next_line = not command.words and operator in ("&&", "||", "|")
+        self.pending_operator = operator if continues_on_next_line else ""
+
+        is_reached = self.succeeded if operator == "&&" else operator not in ("||", "|")
+        if operator == "(":  # a subshell's assignments do not persist
+            self.open_blocks.append(_ShellBlock(")", is_certain=False))
+        self._close_block(operator)
+
+        words = command.words
         while words and words[0] in _KEYWORDS:
             keyword, *words = words
-            self._close(keyword)
-            if keyword in _ENDS:
-                self.blocks.append((_ENDS[keyword], keyword == "if" and is_reached))
-            elif keyword in ("then", "elif", "else"):
-                self.blocks[-1:] = [("fi", keyword == "then" and self.succeeded)]
-        return words, is_reached and not self.may_have_left and all(is_sure for _, is_sure in self.blocks)
+            self._apply_keyword(keyword, is_reached)
+        is_certain = is_reached and not self.may_have_left and all(block.is_certain for block in self.open_blocks)
+        return words, is_certain
 
-    def _close(self, word: str) -> None:
-        if self.blocks and self.blocks[-1][0] == word:
-            self.blocks.pop()
+    def _apply_keyword(self, keyword: str, is_reached: bool) -> None:
+        self._close_block(keyword)
+        if keyword in _CLOSING_WORDS:
+            self.open_blocks.append(_ShellBlock(_CLOSING_WORDS[keyword], is_certain=keyword == "if" and is_reached))
+        elif keyword in ("then", "elif", "else"):
+            if self.open_blocks:
+                self.open_blocks.pop()
+            self.open_blocks.append(_ShellBlock("fi", is_certain=keyword == "then" and self.succeeded))
+
+    def _close_block(self, word: str) -> None:
+        if self.open_blocks and self.open_blocks[-1].closing_word == word:
+            self.open_blocks.pop()
 
 
 @dataclass
 class _EnvConfReader:
-    """A reader. A variable is None if only a shell could evaluate it; ``within`` is the stack of open files."""
+    """Follows a file and those that it sources. A variable is None if only a shell could evaluate it."""
 
-    places: Mapping[str, ConfigFile]
+    files_by_target: Mapping[str, ConfigFile]
     variables: dict[str, str | None]
-    found: EnvConf = field(default_factory=EnvConf)
-    within: list[ConfigFile] = field(default_factory=list)
+    result: EnvConf = field(default_factory=EnvConf)
+    open_files: list[ConfigFile] = field(default_factory=list)
 
-    def read(self, file: ConfigFile, is_sure: bool = True) -> None:
-        self.within.append(file)
-        self.found.files[file.target] = file
-        flow, waiting, document = _Flow(may_have_left=not is_sure), "", ""
-        for number, line in join_logical_lines(file.lines):
-            if document:
-                document = "" if line.strip() == document else document
+    def read(self, file: ConfigFile, is_certain: bool = True) -> None:
+        self.open_files.append(file)
+        self.result.files[file.target] = file
+        flow = _Flow(may_have_left=not is_certain)
+        for line, text in join_logical_lines(file.lines):
+            if not flow.here_document_end:
+                self._read_line(file, line, text, flow)
+            elif text.strip() == flow.here_document_end:
+                flow.here_document_end = ""
+        self.open_files.pop()
+
+    def _read_line(self, file: ConfigFile, line: int, text: str, flow: _Flow) -> None:
+        for command in _split_commands(text):
+            words, is_certain = flow.enter_command(command)
+            if not words:
                 continue
-            for operator, all_words, after in split_commands(line):
-                before = operator or waiting
-                waiting = before if not all_words and before in ("&&", "||", "|") else ""
-                words, is_reached = flow.enter_command(before, all_words)
-                if words:
-                    self._record(words, file, number, is_reached and after not in ("|", "&"))
-                    tested = _FILE_TEST.fullmatch(self._expand(" ".join(words)))
-                    is_true = tested[1] in self.places if tested else _cannot_fail(words)
-                    flow.succeeded = is_reached and is_true
-                    flow.may_have_left |= words[0] == "return"
-                    is_redirected = any(word.startswith("<<") for word in words)
-                    if is_redirected and (begun := _HERE_DOCUMENT.search(line)):
-                        document = begun[1]
-        self.within.pop()
+            is_in_subshell = command.operator_after in ("|", "&")
+            self._record(words, file, line, is_certain and not is_in_subshell)
 
-    def _record(self, words: list[str], file: ConfigFile, line: int, is_sure: bool) -> None:
-        if words[0] in (".", "source") and len(words) > 1:
-            self._source(os.path.normpath(self._expand(words[1])), file, line, is_sure)
-        elif words[0] == "eval" or (words[0] == "export" and any(word.startswith(("$", "`")) for word in words)):
-            self.found.unparsed.append((file, line, f"cannot determine without a shell what this {words[0]} sets"))
+            flow.succeeded = is_certain and self._must_succeed(words)
+            if words[0] == "return":
+                flow.may_have_left = True
+            if any(word.startswith("<<") for word in words):
+                here_document = _HERE_DOCUMENT.search(text)
+                if here_document:
+                    flow.here_document_end = here_document[1]
+
+    def _must_succeed(self, words: Sequence[str]) -> bool:
+        """Return whether the command tests for a file that is in the folder, or only assigns variables."""
+        text = " ".join(words)
+        if file_test := _FILE_TEST.fullmatch(self._expand(text)):
+            return file_test[1] in self.files_by_target
+        runs_a_program = "$(" in text or "`" in text
+        return bool(_find_assignments(words)) and not runs_a_program
+
+    def _record(self, words: list[str], file: ConfigFile, line: int, is_certain: bool) -> None:
+        program = words[0]
+        exports_computed_names = program == "export" and any(word.startswith(("$", "`")) for word in words)
+        if program in (".", "source") and len(words) > 1:
+            self._source(os.path.normpath(self._expand(words[1])), file, line, is_certain)
+        elif program == "eval" or exports_computed_names:
+            reason = f"cannot determine without a shell what this {program} sets"
+            self.result.unparsed.append(LineProblem(file, line, reason))
+
         for name, text in _find_assignments(words):
-            one = Assignment(name, self._expand(text), self._expand(text, but=name), file, line)
-            self.variables[name] = one.value if is_sure else None
-            if is_sure:
-                self.found.made.append(one)
+            value = self._expand(text)
+            assignment = Assignment(name=name, value=value, added=self._expand(text, omit=name), file=file, line=line)
+            if is_certain:
+                self.variables[name] = value
+                self.result.certain.append(assignment)
             else:
-                self.found.conditional.append(one)
+                self.variables[name] = None
+                self.result.conditional.append(assignment)
 
-    def _source(self, path: str, file: ConfigFile, line: int, is_sure: bool) -> None:
+    def _source(self, path: str, file: ConfigFile, line: int, is_certain: bool) -> None:
         if path.startswith("/") and "$" not in path:
-            self.found.sourced.append((file, path))
-        if path not in self.places:
+            self.result.sourced.append((file, path))
+        if path not in self.files_by_target:
             reason = f"{path} is not in the folder, so it is not checked; add it, and source it by its absolute path"
-            self.found.unparsed.append((file, line, reason))
-        elif self.places[path] in self.within:
-            self.found.unparsed.append((file, line, f"{path} sources itself"))
+            self.result.unparsed.append(LineProblem(file, line, reason))
+        elif self.files_by_target[path] in self.open_files:
+            self.result.unparsed.append(LineProblem(file, line, f"{path} sources itself"))
         else:
-            self.read(self.places[path], is_sure)
+            self.read(self.files_by_target[path], is_certain)
 
-    def _expand(self, text: str, but: str = "") -> str:
-        """Expand variables. An unknown one without a default is left as written, because the image may set it."""
+    def _expand(self, text: str, omit: str = "") -> str:
+        """Expand variables, and remove the one named ``omit``.
 
-        def value(use: re.Match[str]) -> str:
-            name = use[1] or use[2]
-            known = self.variables.get(name)
-            if use[3] and (name not in self.variables or (known == "" and use[3].startswith(":"))):
-                return self._expand(use[4], but)
-            return "" if name == but else use[0] if known is None else known
+        An unknown variable without a default is left as written, because the image may set it.
+        """
 
-        return _USES.sub(value, text)
+        def substitute(variable: re.Match[str]) -> str:
+            name = variable["bare"] or variable["braced"]
+            value = self.variables.get(name)
+            if operator := variable["operator"]:
+                counts_as_unset = name not in self.variables or (value == "" and operator.startswith(":"))
+                if counts_as_unset:
+                    return self._expand(variable["default"], omit)
+            if name == omit:
+                return ""
+            return variable[0] if value is None else value
+
+        return _VARIABLE.sub(substitute, text)
 
 
 def _find_assignments(words: Sequence[str]) -> list[tuple[str, str]]:
-    """Return the (name, value) pairs that a command sets. Assignments before a program name do not persist."""
+    """Return the (name, value) pairs that a command sets."""
     if words[0] == "unset":
         return [(name, "") for name in words[1:]]
     if words[0] == ":":
-        return [(use[2], use[0]) for word in words for use in _USES.finditer(word) if "=" in (use[3] or "")]
-    found = [(one[1], one[2]) for one in map(_ASSIGNS.fullmatch, words) if one]
-    return found if words[0] in ("export", "readonly") or len(found) == len(words) else []
+        return list(_find_assigned_defaults(words))
+
+    assignments = []
+    for word in words:
+        if match := _ASSIGNMENT.fullmatch(word):
+            assignments.append((match["name"], match["value"]))
+    if words[0] in ("export", "readonly") or len(assignments) == len(words):
+        return assignments
+    return []  # assignments before a program name do not persist
 
 
-def _cannot_fail(words: Sequence[str]) -> bool:
-    return bool(_find_assignments(words)) and not re.search(r"\$\(|`", " ".join(words))
+def _find_assigned_defaults(words: Sequence[str]) -> Iterator[tuple[str, str]]:
+    """Yield the (name, value) pairs of the idiom ``: ${NAME:=default}``."""
+    for word in words:
+        for variable in _VARIABLE.finditer(word):
+            if variable["operator"] in ("=", ":="):
+                yield variable["braced"], variable[0]
 
 
 def join_logical_lines(lines: Iterable[str]) -> Iterator[tuple[int, str]]:
@@ -185,51 +273,74 @@ def join_logical_lines(lines: Iterable[str]) -> Iterator[tuple[int, str]]:
     A line continues after a trailing backslash and while a quote is open.
     """
     parts: list[str] = []
-    first, quote = 0, ""
+    first_number = 0
+    open_quote = ""
     for number, line in enumerate(lines, 1):
-        first = first or number
-        text, quote, continues = _scan_line(line, quote)
-        parts.append(text)
-        if not continues:
-            yield first, "".join(parts)
-            parts, first = [], 0
+        if not parts:
+            first_number = number
+        scanned = _scan_line(line, open_quote)
+        open_quote = scanned.open_quote
+        parts.append(scanned.text)
+        if not scanned.continues:
+            yield first_number, "".join(parts)
+            parts = []
     if parts:
-        yield first, "".join(parts)
+        yield first_number, "".join(parts)
 
 
-def _scan_line(line: str, quote: str) -> tuple[str, str, bool]:
+class _ScannedLine(NamedTuple):
+    text: str
+    open_quote: str
+    continues: bool
+
+
+def _scan_line(line: str, open_quote: str) -> _ScannedLine:
     """Return the line without its comment, the quote still open at its end, and whether it continues."""
-    at = 0
-    while found := _NEXT[quote].search(line, at):
-        at, mark = found.end(), found[0]
+    position = 0
+    while match := _SPECIAL_CHARACTERS[open_quote].search(line, position):
+        position = match.end()
+        mark = match[0]
         if mark == "#":
-            return line[: found.start()], "", False
+            return _ScannedLine(line[: match.start()], open_quote="", continues=False)
         if mark == "\\":
-            return line[: found.start()], quote, True
-        if len(mark) == 1:
-            quote = "" if quote else mark
-    return line + "\n" * bool(quote), quote, bool(quote)
+            return _ScannedLine(line[: match.start()], open_quote, continues=True)
+        if mark in ("'", '"'):
+            open_quote = "" if open_quote else mark
+    if open_quote:
+        return _ScannedLine(line + "\n", open_quote, continues=True)
+    return _ScannedLine(line, open_quote="", continues=False)
 
 
-def split_commands(line: str) -> Iterator[tuple[str, list[str], str]]:
-    """Yield (preceding operator, unquoted words, following operator) for each command of a line, even an empty one."""
-    before, words = "", list[str]()
-    for found in _TOKEN.finditer(line):
-        if found[1]:
-            yield before, words, found[1]
-            before, words = found[1], []
+def _split_commands(line: str) -> Iterator[_SimpleCommand]:
+    """Yield each command of a line, even an empty one."""
+    previous_operator = ""
+    words: list[str] = []
+    for token in _TOKEN.finditer(line):
+        if operator := token[1]:
+            yield _SimpleCommand(previous_operator, words, operator)
+            previous_operator = operator
+            words = []
         else:
-            words.append(_PIECE.sub(_unquote, found[0]))
-    yield before, words, ""
+            words.append(_PIECE.sub(_unquote, token[0]))
+    yield _SimpleCommand(previous_operator, words, "")
 
 
 def _unquote(piece: re.Match[str]) -> str:
     """Remove quotes and escapes, leaving expansions as they are written."""
     text = piece[0]
-    if text[0] == '"':
-        return _IN_DOUBLE_QUOTES.sub(lambda found: _mark_literal(found[1]) if found[1] else found[0], text[1:-1])
-    return _mark_literal(text.strip("'") if text[0] == "'" else text[1:]) if text[0] in "'\\" else text
+    if text.startswith('"'):
+        return _IN_DOUBLE_QUOTES.sub(_unescape_in_double_quotes, text[1:-1])
+    if text.startswith("'"):
+        return _mark_literal(text.strip("'"))
+    if text.startswith("\\"):
+        return _mark_literal(text[1:])
+    return text
+
+
+def _unescape_in_double_quotes(match: re.Match[str]) -> str:
+    escaped_character = match[1]
+    return _mark_literal(escaped_character) if escaped_character else match[0]
 
 
 def _mark_literal(text: str) -> str:
-    return re.sub(r"[$`]", LITERAL, text)
+    return text.replace("$", LITERAL).replace("`", LITERAL)

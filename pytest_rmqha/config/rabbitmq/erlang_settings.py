@@ -5,8 +5,9 @@ The keys follow rabbit.schema and rabbitmq_management.schema. A setting without 
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from functools import lru_cache
+from typing import NamedTuple
 
 from pytest_rmqha.config.rabbitmq.erlang_terms import (
     ATOM,
@@ -18,9 +19,6 @@ from pytest_rmqha.config.rabbitmq.erlang_terms import (
     Term,
     parse_terms,
 )
-
-SettingEntry = tuple[str, str, int]
-"""A key, its value and its line number."""
 
 KEY_PREFIXES: Mapping[str, str] = {
     "rabbit.tcp_listeners": "listeners.tcp",
@@ -40,10 +38,18 @@ KEY_PREFIXES: Mapping[str, str] = {
 """The key prefix for each path in the terms. The first match is used."""
 NODE_TYPE = "cluster_formation.node_type"
 PARTITIONS = "rabbit.cluster_partition_handling"
-BACKENDS = "rabbit_peer_discovery_"
+DISCOVERY_MODULE_PREFIX = "rabbit_peer_discovery_"
 LIMITS: Mapping[str, str] = {"vm_memory_high_watermark": "relative", "disk_free_limit": "absolute"}
 """The kind of limit that a bare value sets."""
 _SHAPE = "expected one list of applications, each with a list of settings"
+
+
+class SettingEntry(NamedTuple):
+    """A setting in the notation of rabbitmq.conf, with the line of its Erlang term."""
+
+    key: str
+    value: str
+    line: int
 
 
 @lru_cache(maxsize=64)
@@ -52,11 +58,14 @@ def parse_erlang_settings(text: str) -> tuple[tuple[str, tuple[SettingEntry, ...
 
     Raise ErlangSyntaxError if RabbitMQ would also reject the text.
     """
-    found = parse_terms(text)
-    if len(found) != 1 or found[0].kind != LIST:
-        raise ErlangSyntaxError(found[1].line if len(found) > 1 else 1, _SHAPE)
+    terms = parse_terms(text)
+    if len(terms) > 1:
+        raise ErlangSyntaxError(terms[1].line, _SHAPE)
+    if not terms or terms[0].kind != LIST:
+        raise ErlangSyntaxError(1, _SHAPE)
+
     entries = []
-    for application in found[0].parts:
+    for application in terms[0].parts:
         name, settings = _split_pair(application)
         if settings.kind != LIST:
             raise ErlangSyntaxError(settings.line, _SHAPE)
@@ -71,8 +80,11 @@ def get_erlang_variable(key: str) -> str:
     """Return the Erlang variable that a rabbitmq.conf key sets."""
     for path, prefix in KEY_PREFIXES.items():
         if prefix and (key == prefix or key.startswith(f"{prefix}.")):
-            return ".".join((path + key.removeprefix(prefix)).split(".")[:2])
-    return f"rabbit.{key.partition('.')[0]}"
+            full_path = path + key.removeprefix(prefix)
+            application_and_variable = full_path.split(".")[:2]
+            return ".".join(application_and_variable)
+    variable = key.partition(".")[0]
+    return f"rabbit.{variable}"
 
 
 def _split_pair(term: Term) -> tuple[Term, Term]:
@@ -89,27 +101,40 @@ def _translate_path(path: str) -> str:
 
 
 def _flatten(path: str, value: Term, line: int) -> Iterator[SettingEntry]:
+    """Yield the rabbitmq.conf settings that are equivalent to the value at this path."""
     key = _translate_path(path)
-    if path == "rabbit.cluster_nodes" and value.kind == TUPLE and len(value.parts) == 2:
-        yield from _flatten(path, value.parts[0], line)
-        yield NODE_TYPE, value.parts[1].text, value.parts[1].line
-    elif value.kind == LIST and value.parts and all(map(_is_pair, value.parts)):
-        for part in value.parts:
-            yield from _flatten(f"{path}.{part.parts[0].text}", part.parts[1], part.line)
+    if path == "rabbit.cluster_nodes" and value.kind == TUPLE and len(value.parts) == 2:  # {Nodes, disc}
+        nodes, node_type = value.parts
+        yield from _flatten(path, nodes, line)
+        yield SettingEntry(NODE_TYPE, node_type.text, node_type.line)
     elif value.kind == LIST:
-        yield from ((f"{key}.{at}", _format_term(part), part.line) for at, part in enumerate(value.parts, 1))
-        yield from [] if value.parts else [(key, "none", line)]
+        yield from _flatten_list(path, value.parts, line)
     elif _is_pair(value):  # {absolute, "1GB"}, {mem_relative, 1.0}
-        yield f"{key}.{value.parts[0].text.removeprefix('mem_')}", _format_term(value.parts[1]), line
+        tag, amount = value.parts
+        kind = tag.text.removeprefix("mem_")
+        yield SettingEntry(f"{key}.{kind}", _format_term(amount), line)
     elif path == PARTITIONS and len(value.parts) == 3:  # {pause_if_all_down, Nodes, Recover}
         strategy, nodes, recover = value.parts
-        yield key, strategy.text, line
+        yield SettingEntry(key, strategy.text, line)
         yield from _flatten(f"{path}.{strategy.text}.nodes", nodes, line)
-        yield f"{key}.{strategy.text}.recover", recover.text, recover.line
+        yield SettingEntry(f"{key}.{strategy.text}.recover", recover.text, recover.line)
     elif key in LIMITS and value.kind in (NUMBER, STRING):
-        yield f"{key}.{LIMITS[key]}", value.text, line
+        yield SettingEntry(f"{key}.{LIMITS[key]}", value.text, line)
     else:
-        yield key, _format_term(value).removeprefix(BACKENDS), line
+        yield SettingEntry(key, _format_term(value).removeprefix(DISCOVERY_MODULE_PREFIX), line)
+
+
+def _flatten_list(path: str, items: Sequence[Term], line: int) -> Iterator[SettingEntry]:
+    key = _translate_path(path)
+    if not items:
+        yield SettingEntry(key, "none", line)
+    elif all(_is_pair(item) for item in items):  # [{port, 15672}] becomes KEY.port
+        for item in items:
+            name, value = item.parts
+            yield from _flatten(f"{path}.{name.text}", value, item.line)
+    else:  # [5672, 5673] becomes KEY.1 and KEY.2
+        for position, item in enumerate(items, 1):
+            yield SettingEntry(f"{key}.{position}", _format_term(item), item.line)
 
 
 def _is_pair(term: Term) -> bool:

@@ -6,15 +6,25 @@ Atoms, strings, binaries, numbers, tuples, lists and maps are supported. Sizes i
 from __future__ import annotations
 
 import re
+import sys
 from collections.abc import Iterator
 from dataclasses import dataclass
 
 MAX_LENGTH = 1_000_000
 MAX_DEPTH = 100
-ATOM, STRING, BINARY, NUMBER, TUPLE, LIST, MAP = "atom", "string", "binary", "number", "tuple", "list", "map"
+
+# The kinds of term.
+ATOM = "atom"
+STRING = "string"
+BINARY = "binary"
+NUMBER = "number"
+TUPLE = "tuple"
+LIST = "list"
+MAP = "map"
 
 _BLANK = "\x00-\x20\x80-\xa0"
 _ESCAPE = r"\\(?:x\{[0-9a-fA-F]+\}|x[0-9a-fA-F]{2}|[0-7]{1,3}|\^.|.)"
+r"""Matches ``\x{20AC}``, ``\x41``, ``\101``, ``\^A`` and ``\n``."""
 _TOKEN = re.compile(
     rf"""(?P<gap>(?:[{_BLANK}]+|%[^\n]*)+)
     |(?P<end>\.(?=[{_BLANK}%]|\Z))
@@ -28,6 +38,7 @@ _TOKEN = re.compile(
     |(?P<mark><<|>>|=>|\#\{{|[{{}}\[\],|/+:-])""",
     re.VERBOSE | re.DOTALL,
 )
+"""Matches one token. The group names its kind: ``16#ff`` is based, ``$a`` a char, ``'a b'`` quoted, ``{`` a mark."""
 _ESCAPED = re.compile(_ESCAPE, re.DOTALL)
 _NAMED = {"n": "\n", "t": "\t", "r": "\r", "b": "\b", "d": "\x7f", "e": "\x1b", "f": "\f", "s": " ", "v": "\v"}
 _NOUNS = {"atom": "a word", "quoted": "a word", "string": "a string"}
@@ -39,7 +50,8 @@ class ErlangSyntaxError(ValueError):
 
     def __init__(self, line: int, why: str) -> None:
         super().__init__(line, why)
-        self.line, self.why = line, why
+        self.line = line
+        self.why = why
 
 
 @dataclass(frozen=True)
@@ -54,7 +66,7 @@ class Term:
 
 @dataclass(frozen=True)
 class _Token:
-    kind: str
+    kind: str  # a group name of _TOKEN, or "" at the end of the file
     text: str
     line: int
 
@@ -68,23 +80,24 @@ def parse_terms(text: str) -> list[Term]:
     if len(text) > MAX_LENGTH:
         raise ErlangSyntaxError(0, f"more than {MAX_LENGTH // 1_000_000} MB of Erlang terms")
     reader = _TermReader(_tokenise(text))
-    found = []
+    terms = []
     while reader.next.kind:
-        found.append(reader.read_term(0))
+        terms.append(reader.read_term(0))
         reader.take("end", "a full stop")
-    return found
+    return terms
 
 
 def _tokenise(text: str) -> Iterator[_Token]:
-    at, line = 0, 1
-    while at < len(text):
-        found = _TOKEN.match(text, at)
-        if found is None:
-            raise ErlangSyntaxError(line, f"unexpected character {text[at]}")
-        if found.lastgroup != "gap":
-            yield _Token(str(found.lastgroup), found[0], line)
-        line += found[0].count("\n")
-        at = found.end()
+    position = 0
+    line = 1
+    while position < len(text):
+        match = _TOKEN.match(text, position)
+        if match is None:
+            raise ErlangSyntaxError(line, f"unexpected character {text[position]}")
+        if match.lastgroup != "gap":
+            yield _Token(str(match.lastgroup), match[0], line)
+        line += match[0].count("\n")
+        position = match.end()
     yield _Token("", "the end of the file", line)
 
 
@@ -97,7 +110,8 @@ class _TermReader:
         """Consume the next token, which must have the given kind or text."""
         token = self.next
         if (kind and token.kind != kind) or (text and token.text != text):
-            raise ErlangSyntaxError(token.line, f"expected {wanted or text} before {token}")
+            expected = wanted or text
+            raise ErlangSyntaxError(token.line, f"expected {expected} before {token}")
         self.next = next(self.tokens, token)
         return token
 
@@ -129,11 +143,12 @@ class _TermReader:
         parts: list[Term] = []
         while self.next.text != closing or self.next.kind != "mark":
             if parts:
-                self.take("mark", f"a comma or {closing}", "," if self.next.text != "|" or kind != LIST else "|")
+                separator = "|" if kind == LIST and self.next.text == "|" else ","
+                self.take("mark", f"a comma or {closing}", text=separator)
             part = self.read_term(depth)
             if kind == MAP:
-                self.take("mark", "", "=>")
-                part = Term(TUPLE, part.line, "", (part, self.read_term(depth)))
+                self.take("mark", text="=>")
+                part = Term(TUPLE, part.line, parts=(part, self.read_term(depth)))
             elif kind == BINARY:
                 while self.next.text in (":", "/", "-"):  # <<"ä"/utf8>>, <<5000:64/native-unsigned>>
                     self.take()
@@ -141,11 +156,13 @@ class _TermReader:
             parts.append(part)
         self.take()
         if kind == BINARY:
-            return Term(BINARY, opened.line, "".join(p.text if p.kind == STRING else _decode_byte(p) for p in parts))
-        return Term(kind, opened.line, "", tuple(parts))
+            return Term(BINARY, opened.line, "".join(_decode_segment(part) for part in parts))
+        return Term(kind, opened.line, parts=tuple(parts))
 
 
-def _decode_byte(part: Term) -> str:
+def _decode_segment(part: Term) -> str:
+    if part.kind == STRING:
+        return part.text
     if part.kind != NUMBER or not part.text.isdecimal():
         raise ErlangSyntaxError(part.line, "expected text or bytes in a binary")
     return chr(int(part.text) % 256)
@@ -165,14 +182,15 @@ def _format_number(token: _Token) -> str:
 
 
 def _unescape(text: str) -> str:
-    return _ESCAPED.sub(lambda found: _decode_escape(found[0][1:]), text)
+    return _ESCAPED.sub(lambda match: _decode_escape(match[0].removeprefix("\\")), text)
 
 
 def _decode_escape(escape: str) -> str:
     if escape[0] == "x" and len(escape) > 1:
-        return chr(min(int(escape[1:].strip("{}"), 16), 0x10FFFF))
+        code_point = int(escape[1:].strip("{}"), 16)
+        return chr(min(code_point, sys.maxunicode))
     if escape[0] in "01234567":
         return chr(int(escape, 8))
     if escape[0] == "^" and len(escape) > 1:
-        return chr(ord(escape[1]) % 32)
+        return chr(ord(escape[1]) % 32)  # ^A is the control character 1
     return _NAMED.get(escape, escape)

@@ -22,18 +22,29 @@ WITH_MANAGEMENT = {
 
 def require_management_plugin(files: Sequence[ConfigFile]) -> None:
     """Raise UserInputError if the management plugin is disabled. Syntax errors are left to the broker's own check."""
-    value, place = get_variable("ENABLED_PLUGINS", files, get_member(files).environment)
-    plugins = {name.strip() for name in value.split(",")}
-    if not value:
-        file = find_file(files, "enabled_plugins")
-        try:
-            found = parse_terms(file.text) if file else []
-        except ErlangSyntaxError:
-            return
-        if not found or found[0].kind != LIST:
-            return
-        plugins, place = {part.text for part in found[0].parts}, file.where(found[0].line) if file else ""
+    enabled = _read_enabled_plugins(files)
+    if enabled is None:
+        return
+    plugins, place = enabled
     if plugins != {"ALL"} and plugins.isdisjoint(WITH_MANAGEMENT):
-        got = ", ".join(sorted(filter(None, plugins))) or "none"
+        got = ", ".join(sorted(name for name in plugins if name)) or "none"
         expected = "a list that includes rabbitmq_management, because the tests use its HTTP API"
         raise UserInputError(f"plugins in {place}", got, expected, "add rabbitmq_management for this run")
+
+
+def _read_enabled_plugins(files: Sequence[ConfigFile]) -> tuple[set[str], str] | None:
+    """Return the enabled plugins and where they are listed, or None if there is no valid list."""
+    value, place = get_variable("ENABLED_PLUGINS", files, get_member(files).environment)
+    if value:
+        return {name.strip() for name in value.split(",")}, place
+
+    file = find_file(files, "enabled_plugins")
+    if file is None:
+        return None
+    try:
+        terms = parse_terms(file.text)
+    except ErlangSyntaxError:
+        return None
+    if not terms or terms[0].kind != LIST:
+        return None
+    return {plugin.text for plugin in terms[0].parts}, file.where(terms[0].line)

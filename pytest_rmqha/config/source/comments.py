@@ -8,11 +8,14 @@ from functools import partial
 from pathlib import PurePosixPath
 
 # Each pattern consumes quoted and escaped text first, so its only group matches the start of a comment.
-_HAPROXY = re.compile(r"\"(?:\\.|[^\"\\])*(?:\"|$)|'[^']*(?:'|$)|\\.|(#)")
-_CUTTLEFISH = re.compile(r"^[^=#]*=[ \t]*'[^']*'|(#)")
-_ERLANG = re.compile(r"\"(?:\\.|[^\"\\])*(?:\"|$)|'(?:\\.|[^'\\])*(?:'|$)|\$\\?.|(%)")
-_SHELL = re.compile(r"\"(?:\\.|[^\"\\])*(?:\"|$)|'[^']*(?:'|$)|\\.|(?:^|(?<=[\s;]))(#)")
-_KEEPALIVED = re.compile(r"\"(?:\\.|[^\"\\])*(?:\"|$)|\\.|([#!])")
+# In each example, the comment is "note".
+_DOUBLE_QUOTED = r"\"(?:\\.|[^\"\\])*(?:\"|$)"
+_SINGLE_QUOTED = r"'[^']*(?:'|$)"
+_HAPROXY = re.compile(rf"{_DOUBLE_QUOTED}|{_SINGLE_QUOTED}|\\.|(#)")  # stats realm "a#b"# note
+_CUTTLEFISH = re.compile(r"^[^=#]*=[ \t]*'[^']*'|(#)")  # cluster_name = 'a#b' # note
+_ERLANG = re.compile(rf"{_DOUBLE_QUOTED}|'(?:\\.|[^'\\])*(?:'|$)|\$\\?.|(%)")  # {"50%", $%} % note
+_SHELL = re.compile(rf"{_DOUBLE_QUOTED}|{_SINGLE_QUOTED}|\\.|(?:^|(?<=[\s;]))(#)")  # NAME=a#b # note
+_KEEPALIVED = re.compile(rf"{_DOUBLE_QUOTED}|\\.|([#!])")  # script "test ! -f down" ! note
 
 
 def is_cuttlefish(name: str) -> bool:
@@ -26,14 +29,16 @@ def get_comment_stripper(name: str) -> Callable[[str], str]:
     """Return the function that strips comments from a line of this file. JSON has no comments."""
     path = PurePosixPath(name)
     if path.suffix == ".json":
-        return str
+        return lambda line: line
     if path.suffix == ".cfg":
         return strip_haproxy_comment
     if is_cuttlefish(name):
         return strip_cuttlefish_comment
     if path.suffix == ".conf" and path.name != "rabbitmq-env.conf":
         return strip_keepalived_comment
-    return partial(_cut, _ERLANG if path.suffix == ".config" or path.name == "enabled_plugins" else _SHELL)
+    if path.suffix == ".config" or path.name == "enabled_plugins":
+        return partial(_cut, _ERLANG)
+    return partial(_cut, _SHELL)
 
 
 def strip_comment(name: str, line: str) -> str:
@@ -55,5 +60,8 @@ def strip_keepalived_comment(line: str) -> str:
     return _cut(_KEEPALIVED, line)
 
 
-def _cut(marks: re.Pattern[str], line: str) -> str:
-    return next((line[: found.start(1)] for found in marks.finditer(line) if found[1]), line)
+def _cut(syntax: re.Pattern[str], line: str) -> str:
+    for match in syntax.finditer(line):
+        if match[1]:
+            return line[: match.start(1)]
+    return line

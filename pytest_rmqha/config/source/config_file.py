@@ -5,10 +5,12 @@ from __future__ import annotations
 import hashlib
 import json
 import re
+import stat
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import cached_property
 from pathlib import Path
+from typing import NamedTuple
 
 from pytest_rmqha.config.source.comments import get_comment_stripper
 from pytest_rmqha.errors import UserInputError
@@ -31,6 +33,7 @@ BALANCER_TARGETS: Mapping[str, str] = {
     "keepalived.conf": "/etc/keepalived/keepalived.conf",
 }
 TARGETS: Mapping[str, Mapping[str, str]] = {"broker": BROKER_TARGETS, "balancer": BALANCER_TARGETS}
+"""The standard path in the container of each main file, by role and file name."""
 DROP_INS: Mapping[str, str] = {"broker": "/etc/rabbitmq/conf.d/*.conf", "balancer": "/etc/haproxy/conf.d/*.cfg"}
 """Files read in name order after the main file (rabbit_env.erl; ``-f`` in HAProxy's haproxy.service.in)."""
 
@@ -44,6 +47,15 @@ class ConfigFile:
     target: str
     content: bytes = field(repr=False)
     mode: int
+
+    @property
+    def short_origin(self) -> str:
+        """Return the origin as ``FOLDER/FILE``, which is how reports name the file."""
+        return "/".join(self.origin.parts[-2:])
+
+    @property
+    def is_executable(self) -> bool:
+        return bool(self.mode & stat.S_IXUSR)
 
     @property
     def sha256(self) -> str:
@@ -61,8 +73,8 @@ class ConfigFile:
     @cached_property
     def bare_lines(self) -> Sequence[tuple[int, str]]:
         """Return the number and text of each line, without comments."""
-        bare = get_comment_stripper(self.target or self.name)
-        return tuple((number, bare(line)) for number, line in enumerate(self.lines, 1))
+        strip_comment = get_comment_stripper(self.target or self.name)
+        return tuple((number, strip_comment(line)) for number, line in enumerate(self.lines, 1))
 
     @property
     def is_script(self) -> bool:
@@ -76,6 +88,14 @@ class ConfigFile:
         """Format the source position as ``FILE:LINE``."""
         file, number = self.place(line)
         return f"{file.origin}:{number}" if number else str(file.origin)
+
+
+class LineProblem(NamedTuple):
+    """A line that could not be evaluated, or that its program ignores."""
+
+    file: ConfigFile
+    line: int
+    reason: str
 
 
 @dataclass(frozen=True)
@@ -94,10 +114,13 @@ class JoinedFiles(ConfigFile):
         return [line for part in self.parts for line in part.lines]
 
     def place(self, line: int) -> tuple[ConfigFile, int]:
-        for part in self.parts if line else ():
-            if line <= (count := len(part.lines)):
+        if not line:
+            return self.parts[0], 0
+        for part in self.parts:
+            line_count = len(part.lines)
+            if line <= line_count:
                 return part, line
-            line -= count
+            line -= line_count
         return self.parts[0], 0
 
 
@@ -115,7 +138,9 @@ class MemberFiles(list[ConfigFile]):
     ) -> None:
         super().__init__(files)
         self.is_broker = is_broker  # a deployment's broker may have no file that shows it
-        self.host, self.address, self.environment = host, address, environment or {}
+        self.host = host
+        self.address = address
+        self.environment = environment or {}
 
 
 def get_member(files: Sequence[ConfigFile]) -> MemberFiles:
@@ -139,7 +164,8 @@ def read_file(path: Path, target: str) -> ConfigFile:
         ) from None
     if len(content) > LARGE_FILE_BYTES:
         _refuse_large_definitions(path, convert_to_utf8(content))
-    return ConfigFile(path.name, path, target, content, 0o755 if path.stat().st_mode & 0o100 else 0o644)
+    mode = 0o755 if path.stat().st_mode & stat.S_IXUSR else 0o644
+    return ConfigFile(name=path.name, origin=path, target=target, content=content, mode=mode)
 
 
 def _refuse_large_definitions(path: Path, content: bytes) -> None:
@@ -160,8 +186,20 @@ def _refuse_large_definitions(path: Path, content: bytes) -> None:
 
 def find_file(files: Sequence[ConfigFile], name: str) -> ConfigFile | None:
     """Return the file of this name, preferring the one at the standard path."""
-    usual = next((targets[name] for targets in TARGETS.values() if name in targets), "")
-    return min((file for file in files if file.name == name), key=lambda file: file.target != usual, default=None)
+    standard_target = BROKER_TARGETS.get(name) or BALANCER_TARGETS.get(name, "")
+    candidates = [file for file in files if file.name == name]
+    for file in candidates:
+        if file.target == standard_target:
+            return file
+    return candidates[0] if candidates else None
+
+
+def find_file_at(files: Iterable[ConfigFile], target: str) -> ConfigFile | None:
+    """Return the file with this path in the container."""
+    for file in files:
+        if file.target == target:
+            return file
+    return None
 
 
 def join_haproxy_configs(files: Sequence[ConfigFile]) -> list[ConfigFile]:
@@ -169,18 +207,23 @@ def join_haproxy_configs(files: Sequence[ConfigFile]) -> list[ConfigFile]:
 
     Defaults carry over from one file to the next (``curr_defproxy`` in HAProxy's src/cfgparse-listen.c).
     """
-    found: list[list[ConfigFile]] = []
+    groups: list[list[ConfigFile]] = []
     for file in files:
         if file.name == "haproxy.cfg" and not is_drop_in(file, "balancer"):
-            found.append([file])
-        elif found and is_drop_in(file, "balancer"):
-            found[-1].append(file)
-    return [_join(first, *sorted(more, key=lambda file: file.target)) if more else first for first, *more in found]
+            groups.append([file])
+        elif groups and is_drop_in(file, "balancer"):
+            groups[-1].append(file)
+    return [_join(main, drop_ins) for main, *drop_ins in groups]
 
 
-def _join(first: ConfigFile, *more: ConfigFile) -> JoinedFiles:
-    content = b"\n".join(part.content for part in (first, *more))
-    return JoinedFiles(first.name, first.origin, first.target, content, first.mode, (first, *more))
+def _join(main: ConfigFile, drop_ins: Sequence[ConfigFile]) -> ConfigFile:
+    if not drop_ins:
+        return main
+    parts = (main, *sorted(drop_ins, key=lambda file: file.target))
+    content = b"\n".join(part.content for part in parts)
+    return JoinedFiles(
+        name=main.name, origin=main.origin, target=main.target, content=content, mode=main.mode, parts=parts
+    )
 
 
 def is_drop_in(file: ConfigFile, role: str) -> bool:
@@ -190,7 +233,8 @@ def is_drop_in(file: ConfigFile, role: str) -> bool:
 
 def find_haproxy_config(files: Sequence[ConfigFile]) -> ConfigFile | None:
     """Return one balancer's haproxy.cfg, joined with its drop-in files."""
-    return next(iter(join_haproxy_configs(files)), None)
+    configs = join_haproxy_configs(files)
+    return configs[0] if configs else None
 
 
 def build_drop_in_options(files: Sequence[ConfigFile]) -> list[str]:

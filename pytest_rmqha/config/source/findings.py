@@ -14,8 +14,13 @@ from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.location import Location
 from pytest_rmqha.masking.known import clean
 
-ERROR, WARNING, UNCHECKED = "error", "warning", "not checked"
-MOST = 20
+ERROR = "error"
+WARNING = "warning"
+UNCHECKED = "not checked"
+_SEVERITY_ORDER = (ERROR, UNCHECKED, WARNING)
+
+MAX_SHOWN = 20
+MAX_SHOWN_IN_ERROR = 200
 CORRECT = "Correct what the message names, and check the files again with 'rmqha config check'."
 
 
@@ -33,39 +38,52 @@ class Finding:
     def place(self) -> str:
         return f"{self.file}:{self.line}" if self.line else self.file
 
+    @property
+    def citation(self) -> str:
+        """Return the suffix that names the source, or "" if there is none."""
+        return f" [{self.source}]" if self.source else ""
+
     def __str__(self) -> str:
-        return f"{self.place}: {self.severity}: {clean(self.text)}" + (f" [{self.source}]" if self.source else "")
+        return f"{self.place}: {self.severity}: {clean(self.text)}{self.citation}"
 
 
 def make_finding(file: ConfigFile, line: int, text: str, source: str, severity: str = WARNING) -> Finding:
-    its, number = file.place(line)
-    return Finding(str(its.origin), number, severity, text, source)
+    """Return a finding at the line's position in the user's own file, even if ``file`` joins several."""
+    original, number = file.place(line)
+    return Finding(file=str(original.origin), line=number, severity=severity, text=text, source=source)
 
 
 def select_errors(findings: Iterable[Finding]) -> list[Finding]:
     return [finding for finding in findings if finding.severity == ERROR]
 
 
-def format_findings(findings: Sequence[Finding], most: int = MOST) -> list[str]:
+def format_findings(findings: Sequence[Finding], most: int = MAX_SHOWN) -> list[str]:
     """Format up to ``most`` distinct findings: errors first, then unchecked items, then warnings."""
-    order = (ERROR, UNCHECKED, WARNING)
-    shown = [str(f) for f in sorted(dict.fromkeys(findings), key=lambda f: (order.index(f.severity), f.file, f.line))]
-    return shown[:most] + ([f"and {len(shown) - most} more"] if len(shown) > most else [])
+    distinct = list(dict.fromkeys(findings))
+    distinct.sort(key=lambda finding: (_SEVERITY_ORDER.index(finding.severity), finding.file, finding.line))
+    lines = [str(finding) for finding in distinct[:most]]
+    if len(distinct) > most:
+        lines.append(f"and {len(distinct) - most} more")
+    return lines
 
 
 def refuse(findings: Sequence[Finding]) -> None:
     """Raise UserInputError with all findings if any of them is an error."""
-    if wrong := select_errors(findings):
-        error = UserInputError(
-            "configuration",
-            f"{len(wrong)} {'error' if len(wrong) == 1 else 'errors'} before anything was started:\n  "
-            + "\n  ".join(format_findings(findings, most=200))
-            + "\n",
-            "files that RabbitMQ, HAProxy and keepalived accept",
-            "correct the errors, and check the files again with 'rmqha config check'",
-        )
-        error.locations = tuple(
-            Location(one.file, one.line or None, one.text + (f" [{one.source}]" if one.source else ""), fix=CORRECT)
-            for one in dict.fromkeys(wrong)
-        )
-        raise error
+    errors = select_errors(findings)
+    if not errors:
+        return
+
+    noun = "error" if len(errors) == 1 else "errors"
+    listing = "\n  ".join(format_findings(findings, most=MAX_SHOWN_IN_ERROR))
+    refusal = UserInputError(
+        "configuration",
+        f"{len(errors)} {noun} before anything was started:\n  {listing}\n",
+        "files that RabbitMQ, HAProxy and keepalived accept",
+        "correct the errors, and check the files again with 'rmqha config check'",
+    )
+    refusal.locations = tuple(_locate(error) for error in dict.fromkeys(errors))
+    raise refusal
+
+
+def _locate(finding: Finding) -> Location:
+    return Location(finding.file, finding.line or None, finding.text + finding.citation, fix=CORRECT)

@@ -1,4 +1,7 @@
-"""Parses the durations and sizes of hand-written files. Units have any letter case, and the decimal separator is a point."""
+"""Parses the durations and sizes of hand-written files.
+
+Units have any letter case, and the decimal separator is a point.
+"""
 
 from __future__ import annotations
 
@@ -21,38 +24,57 @@ BYTES: Mapping[str, int] = {
 }
 """As in RabbitMQ's own settings, kB and MB are decimal, and the other multiples are binary."""
 _TERM = re.compile(r"(\d{1,3}(?:[ _]\d{3}){1,3}|\d{1,12}(?:\.\d{1,20})?|\.\d{1,20}) ?([a-z]*) ?")
+"""Matches a number and its optional unit: ``10 000 kb``, ``1.5m``, ``.5 s``."""
 _WITH_COMMA = re.compile(r"(\d{1,6}),(\d{1,6})( ?[A-Za-z]*)")
+"""Matches ``1,5 s`` and ``4,000``."""
 
 
 def parse_seconds(text: str) -> float | None:
     """Return the seconds in ``90``, ``90 s``, ``1.5m`` or ``1m30s``, or None if the text is not a duration."""
     terms = _split_terms(text, SECONDS)
+    if not terms:
+        return None
     factors = [factor for _, factor in terms]
-    is_descending = factors == sorted({*factors}, reverse=True)
-    return float(sum(number * factor for number, factor in terms)) if terms and is_descending else None
+    if factors != sorted(set(factors), reverse=True):  # each unit must be smaller than the one before
+        return None
+    return float(sum(number * factor for number, factor in terms))
 
 
 def parse_bytes(text: str) -> int | None:
     """Return the bytes in ``4000``, ``4kB`` or ``1.5 KiB``, or None if the text is not a whole number of bytes."""
     terms = _split_terms(text, BYTES)
-    size = terms[0][0] * terms[0][1] if len(terms) == 1 else None
-    return int(size) if size is not None and size.denominator == 1 else None
+    if len(terms) != 1:
+        return None
+    number, factor = terms[0]
+    size = number * factor
+    return int(size) if size.denominator == 1 else None
 
 
 def advise_on_comma(text: str) -> str:
     """Return how to write a number without its comma, with both readings if it has two, or "" if it has no comma."""
-    if not (found := _WITH_COMMA.fullmatch(text)):
+    match = _WITH_COMMA.fullmatch(text)
+    if match is None:
         return ""
-    whole, part, unit = found.groups()
+    whole, part, unit = match.groups()
     decimal = f"{whole}.{part}".rstrip("0").rstrip(".") + unit
-    if len(part) == 3 and len(whole) <= 3 and int(whole):
+    may_separate_thousands = len(part) == 3 and len(whole) <= 3 and int(whole) > 0
+    if may_separate_thousands:
         return f"write {whole}{part}{unit} if the comma separates thousands, or else {decimal}"
     return f"write {decimal}"
 
 
 def _split_terms(text: str, units: Mapping[str, Fraction | int]) -> list[tuple[Fraction, Fraction | int]]:
     """Return each number with the factor of its unit, or nothing if the text has anything else."""
-    terms = _TERM.findall(text := text.casefold())
-    if _TERM.sub("", text) or any(unit not in units and (unit or len(terms) > 1) for _, unit in terms):
+    text = text.casefold()
+    if _TERM.sub("", text):
         return []
-    return [(Fraction(re.sub("[ _]", "", number)), units.get(unit, 1)) for number, unit in terms]
+
+    written_terms = _TERM.findall(text)
+    terms = []
+    for number, unit in written_terms:
+        is_bare_number = not unit and len(written_terms) == 1
+        if unit not in units and not is_bare_number:
+            return []
+        digits = number.replace(" ", "").replace("_", "")
+        terms.append((Fraction(digits), units.get(unit, 1)))
+    return terms

@@ -5,27 +5,57 @@ from __future__ import annotations
 import os.path
 import re
 from collections.abc import Iterable, Iterator, Mapping, Sequence
+from enum import StrEnum
 from pathlib import PurePosixPath
+from typing import NamedTuple
 
 from pytest_rmqha.config.source.comments import is_cuttlefish, strip_keepalived_comment
 from pytest_rmqha.config.source.config_file import ConfigFile
 
 _PATH = re.compile(r"(?<![\w./:~*-])/(?:[\w.+@%-]+/)*[\w+@%-][\w.+@%-]*")
+"""Matches ``/etc/haproxy/site.pem``, but not the path in a URL or the rest of a relative path."""
 _NO_PATTERN = re.compile(r"(?!/?[\w.+@%/-]*[*?\[{])")
+"""Matches at the end of a path, unless a wildcard follows as after ``/etc/conf.d`` in ``/etc/conf.d/*.conf``."""
 KEEPALIVED_INCLUDE = re.compile(r"include[rmwba]?[ \t]+(.+)")
+"""Matches ``include conf.d/*.conf``, and its stricter variants such as ``includer``."""
 WITH_PARAMETER = re.compile(r"(?<![^\s\"'])[^\s\"']*\$\{[^\s\"']*")
+"""Matches a whole word that contains a keepalived parameter, such as ``${DIR}/two.conf``."""
 CUTTLEFISH_INCLUDE = re.compile(r"[ \t]*include[ \t]+([\w.*/-]+)[ \t]*", re.ASCII)
+"""Matches ``include conf.d/*.conf`` in rabbitmq.conf."""
 VALUE_IN_A_FILE = re.compile(r"\$\(<\s*([^)]+?)\s*\)")
+"""Matches ``$(</run/secrets/password)`` in rabbitmq.conf."""
 VARIABLE = re.compile(r"\$\(\s*([^()<\s][^()]*?)\s*\)")
-"""A reference in rabbitmq.conf to another setting or an environment variable (cuttlefish_generator.erl)."""
+"""Matches ``$(NAME)`` in rabbitmq.conf: another setting or an environment variable (cuttlefish_generator.erl)."""
 _SCRIPT_COMMAND = re.compile(
     r"\s*(?:script|notify\w*|misc_path)\s+[\"']*(?:\S*/(?:\w*sh|python[\d.]*|perl|env)\s.*|\S+)"
 )
 """Matches ``script "/usr/bin/mysqladmin`` without the arguments that follow, but the whole line of an interpreter."""
 
-# System paths and files created at run time are not expected in a configuration folder.
-_FILES = re.compile(r"/(?:etc|usr|opt|srv|home|root|bin|sbin|lib|lib64|mnt|media|var)/")
-_RUNTIME_PATHS = re.compile(r"/(?:var/(?:run|log|lib|cache|tmp|spool)|usr/share/zoneinfo|etc/default)(?:/|$)")
+_INSTALLED_PATH = re.compile(r"/(?:etc|usr|opt|srv|home|root|bin|sbin|lib|lib64|mnt|media|var)/")
+"""Matches the start of ``/etc/ssl/site.pem``, but not of ``/dev/log`` or of a URI such as ``/stats``."""
+_RUNTIME_PATH = re.compile(r"/(?:var/(?:run|log|lib|cache|tmp|spool)|usr/share/zoneinfo|etc/default)(?:/|$)")
+"""Matches the start of paths such as ``/var/run/haproxy.pid``, which are not expected in a configuration folder."""
+_RABBITMQ_LINE = re.compile(r"[\w.\\-]+\s*=")
+"""Matches ``log.console =``."""
+_KEEPALIVED_LINE = re.compile(r"[$@~]|[\w-]+(?:\s+\S+)?\s*\{|(?:vrrp|static|virtual|global)_")
+"""Matches the start of ``$NAME=value``, ``@lb1 priority 100``, ``track_script {`` and ``global_defs``."""
+
+
+class ConfLanguage(StrEnum):
+    """The syntax of a ``.conf`` file."""
+
+    RABBITMQ = "rabbitmq"
+    KEEPALIVED = "keepalived"
+    UNCLEAR = "unclear"
+    EMPTY = ""
+
+
+class PathReference(NamedTuple):
+    """A path in the container, and the line that names it."""
+
+    file: ConfigFile
+    line: int
+    path: str
 
 
 def _strip_parameters(file: ConfigFile) -> Sequence[tuple[int, str]]:
@@ -42,20 +72,25 @@ def _may_be_keepalived_file(file: ConfigFile) -> bool:
 
 def find_paths(line: str) -> Iterator[str]:
     """Yield the absolute paths in a line, except those that begin a pattern."""
-    return (match[0].rstrip(".") for match in _PATH.finditer(line) if _NO_PATTERN.match(line, match.end()))
+    for match in _PATH.finditer(line):
+        if _NO_PATTERN.match(line, match.end()):
+            yield match[0].rstrip(".")
 
 
-def find_required_paths(files: Iterable[ConfigFile]) -> Iterator[tuple[ConfigFile, int, str]]:
-    """Yield (file, line number, path) for each path that a configuration file, not a script, needs at startup."""
+def find_required_paths(files: Iterable[ConfigFile]) -> Iterator[PathReference]:
+    """Yield each path that a configuration file, not a script, needs at startup."""
     for file in files:
-        if PurePosixPath(file.target).suffix in (".conf", ".cfg", ".config"):
-            for number, line in _strip_parameters(file):
-                paths = (found.rstrip(".") for found in _PATH.findall(_strip_script_arguments(line)))
-                yield from ((file, number, at) for at in paths if _FILES.match(at) and not _RUNTIME_PATHS.match(at))
+        if PurePosixPath(file.target).suffix not in (".conf", ".cfg", ".config"):
+            continue
+        for number, line in _strip_parameters(file):
+            for match in _PATH.finditer(_strip_script_arguments(line)):
+                path = match[0].rstrip(".")
+                if _INSTALLED_PATH.match(path) and not _RUNTIME_PATH.match(path):
+                    yield PathReference(file, number, path)
 
 
 def _strip_script_arguments(line: str) -> str:
-    """keepalived needs only the script. An argument may be another service's file, which is not in the folder."""
+    """Remove a keepalived script's arguments, which may name another service's files that are not in the folder."""
     command = _SCRIPT_COMMAND.match(line)
     return command[0] if command else line
 
@@ -68,8 +103,8 @@ def resolve_path(file: ConfigFile, name: str) -> str:
 def find_includes(file: ConfigFile, language: re.Pattern[str]) -> Iterator[tuple[int, str]]:
     """Yield the line number and the absolute path or pattern of each include directive."""
     for number, line in file.bare_lines:
-        if found := language.fullmatch(line.strip(" \t")):
-            yield number, resolve_path(file, found[1].strip("\"' \t"))
+        if include := language.fullmatch(line.strip(" \t")):
+            yield number, resolve_path(file, include[1].strip("\"' \t"))
 
 
 def find_references(file: ConfigFile, environment: Mapping[str, str]) -> Iterator[str]:
@@ -77,25 +112,37 @@ def find_references(file: ConfigFile, environment: Mapping[str, str]) -> Iterato
 
     ``environment`` holds the variables that rabbitmq.conf may use in a path.
     """
-    has_variables = is_cuttlefish(file.target)
+    is_rabbitmq_conf = is_cuttlefish(file.target)
     for _, line in _strip_parameters(file):
-        yield from find_paths(VARIABLE.sub(lambda v: environment.get(v[1], v[0]), line) if has_variables else line)
+        if is_rabbitmq_conf:
+            line = VARIABLE.sub(lambda variable: environment.get(variable[1], variable[0]), line)
+        yield from find_paths(line)
+
     if _may_be_keepalived_file(file):
-        yield from (path for _, path in find_includes(file, KEEPALIVED_INCLUDE) if "$" not in path)
-    if is_cuttlefish(file.target):
-        yield from (path for _, path in find_includes(file, CUTTLEFISH_INCLUDE))
-        yield from (resolve_path(file, name) for _, line in file.bare_lines for name in VALUE_IN_A_FILE.findall(line))
+        for _, path in find_includes(file, KEEPALIVED_INCLUDE):
+            if "$" not in path:
+                yield path
+
+    if is_rabbitmq_conf:
+        for _, path in find_includes(file, CUTTLEFISH_INCLUDE):
+            yield path
+        for _, line in file.bare_lines:
+            for name in VALUE_IN_A_FILE.findall(line):
+                yield resolve_path(file, name)
 
 
-def detect_language(file: ConfigFile) -> str:
-    """Return "rabbitmq", "keepalived", "unclear" or "" (empty), judging by the first line that is not an include.
+def detect_language(file: ConfigFile) -> ConfLanguage:
+    """Return the syntax of a file, judging by its first line that is not an include.
 
     Both programs read ``conf.d/*.conf``, and a configuration folder may have one ``conf.d`` for both.
     """
-    lines = (line.strip() for line in map(strip_keepalived_comment, file.lines))
-    first = next((line for line in lines if line and not KEEPALIVED_INCLUDE.fullmatch(line)), "")
-    if re.match(r"[\w.\\-]+\s*=", first):
-        return "rabbitmq"
-    if re.match(r"[$@~]|[\w-]+(?:\s+\S+)?\s*\{|(?:vrrp|static|virtual|global)_", first):
-        return "keepalived"
-    return first and "unclear"
+    for line in file.lines:
+        text = strip_keepalived_comment(line).strip()
+        if not text or KEEPALIVED_INCLUDE.fullmatch(text):
+            continue
+        if _RABBITMQ_LINE.match(text):
+            return ConfLanguage.RABBITMQ
+        if _KEEPALIVED_LINE.match(text):
+            return ConfLanguage.KEEPALIVED
+        return ConfLanguage.UNCLEAR
+    return ConfLanguage.EMPTY

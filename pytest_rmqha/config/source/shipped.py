@@ -38,8 +38,9 @@ def topology_file(name: str) -> Path:
 
 
 def variants() -> tuple[str, ...]:
-    """Return the names that ``rmq_variant`` accepts. A variant holds only the files that differ from the reference."""
-    return tuple(sorted(path.name for path in (compose_folder() / "variants").glob("*") if path.is_dir()))
+    """Return the names that ``rmq_variant`` accepts. A variant has only the files that differ from the reference."""
+    entries = (compose_folder() / "variants").glob("*")
+    return tuple(sorted(path.name for path in entries if path.is_dir()))
 
 
 def variant_folder(name: str) -> Path:

@@ -7,14 +7,21 @@ import re
 import yaml
 
 _END_OF_LINE = re.compile(r"[ \t]*[#\r\n\0]")
+"""Matches blanks before a comment, a line break or the NUL with which PyYAML ends its buffer."""
 
 
 class TabTolerantLoader(yaml.SafeLoader):
-    """A loader for strings, not streams. Tabs in values are kept because the scanner copies values without ``peek``."""
+    """Loads strings, not streams. Tabs in values are kept because the scanner copies values without ``peek``."""
 
     def peek(self, index: int = 0) -> str:
-        text, at = str(self.buffer), self.pointer + index
-        if text[at] != "\t":
-            return text[at]
-        follows_text = text[text.rfind("\n", 0, at) + 1 : at].strip()
-        return " " if follows_text or _END_OF_LINE.match(text, at) else "\t"
+        """Return an upcoming character, with a space in place of any tab that does not indent text."""
+        text = str(self.buffer)
+        position = self.pointer + index
+        if text[position] != "\t":
+            return text[position]
+
+        line_start = text.rfind("\n", 0, position) + 1
+        preceding_text = text[line_start:position].strip()
+        if preceding_text or _END_OF_LINE.match(text, position):
+            return " "
+        return "\t"

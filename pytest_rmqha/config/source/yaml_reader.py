@@ -1,7 +1,7 @@
 """The base of readers for hand-written YAML files, which report each mistake with its file and line.
 
-It tolerates a byte order mark, UTF-16, CRLF, Unicode spaces and any letter case. It uses the text of a value rather than
-its YAML type, so a date may be quoted and ``010`` is ten.
+It tolerates a byte order mark, UTF-16, CRLF, Unicode spaces and any letter case. It uses the text of a value rather
+than its YAML type, so a date may be quoted and ``010`` is ten.
 """
 
 from __future__ import annotations
@@ -18,9 +18,18 @@ from pytest_rmqha.config.source.quantities import advise_on_comma
 from pytest_rmqha.config.source.yaml_loader import TabTolerantLoader
 from pytest_rmqha.errors import UserInputError
 
-UNICODE_SPACES = {**dict.fromkeys((0xA0, 0x2007, 0x202F, 0x3000), " "), **dict.fromkeys((0x200B, 0xFEFF))}
-TABBED = re.compile(r" *\t\s*[^\s#]")
-SEPARATED = re.compile(r"[\s_-]+")
+UNICODE_SPACES = {
+    ord("\N{NO-BREAK SPACE}"): " ",
+    ord("\N{FIGURE SPACE}"): " ",
+    ord("\N{NARROW NO-BREAK SPACE}"): " ",
+    ord("\N{IDEOGRAPHIC SPACE}"): " ",
+    ord("\N{ZERO WIDTH SPACE}"): "",
+    ord("\N{ZERO WIDTH NO-BREAK SPACE}"): "",
+}
+_TAB_INDENTATION = re.compile(r" *\t\s*[^\s#]")
+"""Matches a line such as ``<TAB>key: value``, but not a blank line or a comment."""
+_WORD_SEPARATOR = re.compile(r"[\s_-]+")
+"""Matches what separates the words in ``max outage``, ``max-outage`` and ``max_outage``."""
 MAX_SHOWN = 60
 MAX_BRACKETS = 50
 MAX_BYTES = 1_000_000
@@ -37,7 +46,7 @@ class _ShallowLoader(TabTolerantLoader):
 
 @dataclass(frozen=True)
 class YamlReader:
-    """``name`` begins each error message, as in "agreement limits.yaml"."""
+    """The steps that all readers share. ``name`` begins each error message, as in "agreement limits.yaml"."""
 
     name: str
 
@@ -58,9 +67,10 @@ class YamlReader:
             raise self._make_error(line, "text", got, "UTF-8", "save the file as UTF-8") from None
 
     def _parse_yaml(self, text: str) -> yaml.Node | None:
+        """Return the root node, or None if the document is empty."""
         try:
             loader = _ShallowLoader(text)
-            found: yaml.Node | None = loader.get_single_node()
+            root: yaml.Node | None = loader.get_single_node()
         except yaml.reader.ReaderError as error:
             line = text[: error.position].count("\n") + 1
             got = f"the character U+{ord(text[error.position]):04X}"
@@ -69,34 +79,43 @@ class YamlReader:
             line = loader.line + 1
             raise self._make_error(line, "YAML", "very deep nesting", "a few levels", "check the brackets") from None
         except yaml.MarkedYAMLError as error:
-            mark = error.problem_mark or error.context_mark
-            line = mark.line + 1 if mark else 1
-            lines = text.splitlines()
-            if tabbed := next((n for n, source_line in enumerate(lines[:line], 1) if TABBED.match(source_line)), 0):
-                raise self._make_error(
-                    tabbed, "indentation", "a tab", "spaces", "replace the tab with spaces"
-                ) from None
-            shown = f"'{lines[line - 1].strip()}'" if line <= len(lines) else "the end of the file"
-            remedy = f"correct the syntax ({error.problem or error.context})"
-            raise self._make_error(line, "YAML", shown, "valid YAML", remedy) from None
-        return None if found is None or is_null(found) else found
+            raise self._explain_syntax_error(error, text.splitlines()) from None
+        return None if root is None or is_null(root) else root
+
+    def _explain_syntax_error(self, error: yaml.MarkedYAMLError, lines: list[str]) -> UserInputError:
+        mark = error.problem_mark or error.context_mark
+        line = mark.line + 1 if mark else 1
+        for number, text in enumerate(lines[:line], 1):
+            if _TAB_INDENTATION.match(text):
+                return self._make_error(number, "indentation", "a tab", "spaces", "replace the tab with spaces")
+
+        shown = f"'{lines[line - 1].strip()}'" if line <= len(lines) else "the end of the file"
+        problem = error.problem or error.context
+        return self._make_error(line, "YAML", shown, "valid YAML", f"correct the syntax ({problem})")
 
     def _read_mapping(self, node: yaml.Node, known: Collection[str], what: str) -> dict[str, yaml.Node]:
         """Return a mapping's values by canonical key, rejecting unknown and duplicate keys."""
         if not isinstance(node, yaml.MappingNode):
-            remedy = f"write a key such as '{next(iter(known))}:', followed by a space and its value"
+            example = next(iter(known))
+            remedy = f"write a key such as '{example}:', followed by a space and its value"
             raise self._make_error(get_line(node), what, describe_node(node), ", ".join(known), remedy)
-        found: dict[str, yaml.Node] = {}
+
+        values: dict[str, yaml.Node] = {}
         for key, value in node.value:
-            if node.flow_style and found and is_null(value):  # between braces, a comma ends the value before it
-                last, before = [*found.items()][-1]
-                if advice := advise_on_comma(text := f"{before.value},{key.value}"):
-                    raise self._make_error(get_line(key), last, f"'{text}'", "a number without a comma", advice)
+            if node.flow_style and values and is_null(value):
+                previous_name = list(values)[-1]
+                self._reject_split_number(previous_name, values[previous_name], key)
             name = self._read_choice(key, known, "key")
-            if name in found:
+            if name in values:
                 raise self._make_error(get_line(key), "key", f"{name} twice", "no duplicates", "merge the two")
-            found[name] = value
-        return found
+            values[name] = value
+        return values
+
+    def _reject_split_number(self, name: str, value: yaml.Node, next_key: yaml.Node) -> None:
+        """Raise UserInputError for ``{name: 1,5}``, which YAML reads as the value 1 followed by the key 5."""
+        text = f"{value.value},{next_key.value}"
+        if advice := advise_on_comma(text):
+            raise self._make_error(get_line(next_key), name, f"'{text}'", "a number without a comma", advice)
 
     def _read_text(self, node: yaml.Node, what: str) -> str:
         if not isinstance(node, yaml.ScalarNode) or not node.value.strip():
@@ -105,6 +124,7 @@ class YamlReader:
         return " ".join(node.value.split())
 
     def _read_choice(self, node: yaml.Node, known: Collection[str], what: str, allowed: str = "") -> str:
+        """Return the name in ``known`` that the node spells, or raise UserInputError suggesting the closest."""
         text = self._read_text(node, what)
         by_key = {_normalise_key(name): name for name in known}
         if _normalise_key(text) in by_key:
@@ -115,7 +135,7 @@ class YamlReader:
 
 
 def _normalise_key(text: str) -> str:
-    return SEPARATED.sub("_", text.strip().casefold())
+    return _WORD_SEPARATOR.sub("_", text.strip().casefold())
 
 
 def get_line(node: yaml.Node) -> int:

@@ -1,14 +1,25 @@
-"""The diagnosis rules, one module per program. ``RULES`` lists them by symptom, in the order in which suspects are reported."""
+"""Collects the diagnosis rules. There is one module per program, and importing it declares its rules."""
 
 from dataclasses import replace
 
-from pytest_rmqha.config.diagnosis.rule import DECLARED, MAIN_FILES
+from pytest_rmqha.config.diagnosis.rule import DECLARED, MAIN_FILES, Rule
 from pytest_rmqha.config.diagnosis.rules import definitions, haproxy, keepalived, rabbitmq  # noqa: F401
 from pytest_rmqha.expectations.problems import Symptom
 
-_ORDERED = [
-    replace(rule, file=file)
-    for rule in sorted(DECLARED, key=lambda rule: (rule.rank, list(MAIN_FILES).index(rule.program)))
-    for file in filter(None, (rule.file, rule.also_in))
-]
-RULES = {symptom.value: [rule for rule in _ORDERED if symptom in rule.symptoms] for symptom in Symptom}
+
+def _group_by_symptom() -> dict[str, list[Rule]]:
+    programs = list(MAIN_FILES)
+    ordered = []
+    for declared in sorted(DECLARED, key=lambda rule: (rule.rank, programs.index(rule.program))):
+        ordered.append(declared)
+        if declared.also_in:
+            ordered.append(replace(declared, file=declared.also_in))
+
+    by_symptom = {}
+    for symptom in Symptom:
+        by_symptom[symptom.value] = [rule for rule in ordered if symptom in rule.symptoms]
+    return by_symptom
+
+
+RULES = _group_by_symptom()
+"""The rules for each symptom, in the order in which their suspects are reported."""

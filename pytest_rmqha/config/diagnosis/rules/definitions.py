@@ -3,21 +3,35 @@
 from __future__ import annotations
 
 import re
-from typing import Any
+from typing import Any, NamedTuple
 
 from pytest_rmqha.config.diagnosis.context import GUEST, Context
 from pytest_rmqha.config.diagnosis.rule import rule
 from pytest_rmqha.config.lint.definitions import RAFT, declares_alone
 from pytest_rmqha.config.loading.origin import find_boot_definitions
-from pytest_rmqha.config.rabbitmq.definitions import Entry, is_mirroring_policy, matches_queue, parse_lenient_json
+from pytest_rmqha.config.rabbitmq.definitions import (
+    CLASSIC_QUEUE_TARGETS,
+    Entry,
+    is_mirroring_policy,
+    matches_queue,
+    parse_lenient_json,
+)
 from pytest_rmqha.expectations.problems import Symptom
 from pytest_rmqha.objectives import Objectives
 
-MIN_TTL, MIN_LENGTH = 1000 * Objectives().longest_absence[0], 100
-"""How many milliseconds, and how many messages, a queue must keep while its consumers reconnect."""
+# What a queue must keep while its consumers reconnect.
+_LONGEST_ABSENCE_SECONDS, _ = Objectives().longest_absence
+MIN_TTL_MILLISECONDS = 1000 * _LONGEST_ABSENCE_SECONDS
+MIN_LENGTH = 100
+MIN_LENGTH_BYTES = MIN_LENGTH * 1024
+
+MIN_QUORUM_MEMBERS = 3
+MIN_MIRRORED_COPIES = 2
+
 _PRIVATE = r"\(?(?:amq\\\.|(?:\.\*)?_fanout_|reply_)(?:\.\*)?\)?"
+"""Matches a pattern for the queues of a single client: ``amq.*``, and OpenStack's reply and fanout queues."""
 _MATCHES_ALL = re.compile(rf"\^?(?:\(\?!\(?{_PRIVATE}(?:\|{_PRIVATE})*\)?\))?(?:\.[*+]\$?)?")
-"""A policy pattern that excludes only the queues of a single client: ``amq.*``, and OpenStack's reply and fanout queues."""
+r"""Matches a policy pattern that excludes at most such queues: ``.*`` or ``^(?!amq\.).*``."""
 _AUTOMATIC_SYNC = r'.*"ha-sync-mode":\s*"automatic"'
 
 rule(
@@ -67,8 +81,8 @@ rule(
     fix="Set it to at least 3, or remove it.",
 )
 def has_few_members(entry: str, _: Context) -> bool:
-    value = _parse(entry)[1]
-    return not isinstance(value, int) or value < 3
+    value = _parse(entry).value
+    return not isinstance(value, int) or value < MIN_QUORUM_MEMBERS
 
 
 @rule(
@@ -79,9 +93,10 @@ def has_few_members(entry: str, _: Context) -> bool:
     fix="Set cluster_formation.target_cluster_size_hint to the number of brokers.",
 )
 def is_declared_alone(entry: str, context: Context) -> bool:
+    if not find_boot_definitions(context.own) or _parse(entry).value not in RAFT:
+        return False
     brokers = context.stack.brokers
-    at_boot = bool(find_boot_definitions(context.own))
-    return at_boot and _parse(entry)[1] in RAFT and any(declares_alone(broker, len(brokers)) for broker in brokers)
+    return any(declares_alone(broker, len(brokers)) for broker in brokers)
 
 
 @rule(
@@ -95,7 +110,9 @@ def is_declared_alone(entry: str, context: Context) -> bool:
 )
 def keeps_one_copy(entry: str, _: Context) -> bool:
     key, value = _parse(entry)
-    return value not in ("all", "exactly") if key == "ha-mode" else not isinstance(value, int) or value < 2
+    if key == "ha-mode":
+        return value not in ("all", "exactly")
+    return not isinstance(value, int) or value < MIN_MIRRORED_COPIES
 
 
 rule(
@@ -112,11 +129,15 @@ rule(
 def is_in_another_vhost(policy: Entry, context: Context) -> bool:
     """Return whether the policy would mirror an unmirrored queue of a vhost that has no mirroring policy."""
     defined = context.stack.defined
-    covered = {str(one.get("vhost")) for one in defined.policies if is_mirroring_policy(one)}
-    queues = (queue for queue, _ in defined.unmirrored or () if str(queue.get("vhost")) not in covered)
-    return is_mirroring_policy(policy) and any(
-        matches_queue({**policy, "vhost": queue.get("vhost")}, queue) for queue in queues
-    )
+    if not defined.unmirrored or not is_mirroring_policy(policy):
+        return False
+    mirrored_vhosts = {str(other.get("vhost")) for other in defined.policies if is_mirroring_policy(other)}
+    for queue, _ in defined.unmirrored:
+        vhost = queue.get("vhost")
+        moved_policy = {**policy, "vhost": vhost}
+        if str(vhost) not in mirrored_vhosts and matches_queue(moved_policy, queue):
+            return True
+    return False
 
 
 rule(
@@ -147,16 +168,18 @@ def misses_a_queue(entry: str, context: Context) -> bool:
     if value is not None and not policies:  # an operator policy, which has no effect on mirroring
         return False
     if key == "apply-to":
-        return (unmirrored is None or bool(unmirrored)) and value not in ("all", "queues", "classic_queues")
-    if unmirrored is None:
+        may_have_unmirrored = unmirrored is None or bool(unmirrored)
+        return may_have_unmirrored and value not in CLASSIC_QUEUE_TARGETS
+    if unmirrored is None:  # no queues are defined, so clients may declare any name
         return not _MATCHES_ALL.fullmatch(str(value))
-    mirroring = [one for one in policies if is_mirroring_policy(one)]
-    return any(
-        policy in policies
-        if policy is not None
-        else mirroring and not any(matches_queue(one, queue) for one in mirroring)
-        for queue, policy in unmirrored
-    )
+
+    mirroring = [policy for policy in policies if is_mirroring_policy(policy)]
+    for queue, effective_policy in unmirrored:
+        if effective_policy in policies:
+            return True
+        if effective_policy is None and mirroring and not any(matches_queue(policy, queue) for policy in mirroring):
+            return True
+    return False
 
 
 @rule(
@@ -169,7 +192,8 @@ def misses_a_queue(entry: str, context: Context) -> bool:
 )
 def drops_early(entry: str, _: Context) -> bool:
     key, value = _parse(entry)
-    minimum = {"max-length": MIN_LENGTH, "max-length-bytes": MIN_LENGTH * 1024}.get(key.removeprefix("x-"), MIN_TTL)
+    length_limits = {"max-length": MIN_LENGTH, "max-length-bytes": MIN_LENGTH_BYTES}
+    minimum = length_limits.get(key.removeprefix("x-"), MIN_TTL_MILLISECONDS)
     return not isinstance(value, int) or value < minimum
 
 
@@ -200,13 +224,18 @@ rule(
     fix="Grant your application's user permissions on its vhost.",
 )
 def permits_only_guest(_: str, context: Context) -> bool:
-    return all(one.get("user") == GUEST for one in context.stack.defined.every("permissions"))
+    return all(permission.get("user") == GUEST for permission in context.stack.defined.every("permissions"))
 
 
-def _parse(entry: str) -> tuple[str, Any]:
-    """Return the key and value of a JSON member. The value is None for a list or an object."""
+class _JsonMember(NamedTuple):
+    key: str
+    value: Any
+
+
+def _parse(entry: str) -> _JsonMember:
+    """Parse text such as ``"ha-params": 2``. The value is None for a list or an object."""
     try:
-        ((key, value),) = parse_lenient_json(f"{{{entry}}}").items()
+        [(key, value)] = parse_lenient_json("{" + entry + "}").items()
     except ValueError:
-        return entry.strip('" :'), None
-    return key, value
+        return _JsonMember(entry.strip('" :'), None)
+    return _JsonMember(key, value)

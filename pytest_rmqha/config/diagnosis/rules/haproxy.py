@@ -9,23 +9,32 @@ from pytest_rmqha.config.diagnosis.context import Context
 from pytest_rmqha.config.diagnosis.rule import PORTS, rule
 from pytest_rmqha.config.haproxy.binds import NO_TCP_PORT, list_bind_addresses
 from pytest_rmqha.config.haproxy.conditions import ClientTraits, is_met
-from pytest_rmqha.config.haproxy.parser import PROXIES, BackendServer, Section, parse_duration, split_words
+from pytest_rmqha.config.haproxy.parser import PROXIES, BackendServer, Section, get_word, parse_duration, split_words
 from pytest_rmqha.config.rabbitmq.listeners import LOOPBACK
 from pytest_rmqha.config.source.config_file import get_member
 from pytest_rmqha.expectations.problems import Symptom
 
-DEFAULT_INTER, DEFAULT_FALL = 2.0, 3
+# HAProxy's defaults for a server. The interval is in seconds.
+DEFAULT_INTER = 2.0
+DEFAULT_FALL = 3
+DEFAULT_RISE = 2
+DEFAULT_WEIGHT = 1
+
 MAX_RISE_TIME = 20.0
 """Seconds within which a recovered broker should be back in service."""
 MAX_CONNECT_TIMEOUT = 10.0
 """Seconds. About 4 are enough to cover a lost packet (HAProxy manual, timeout connect)."""
-_SERVER = r"\s*server(-template)?\s"
-_TUNNEL = r"\s*timeout\s+tunnel\s"
-_CHECK_TIMING = r".*\s(inter|fall|fastinter|downinter)\s"
-_SHUTDOWN_SESSIONS = r".*\bon-marked-down\s+shutdown-sessions\b"
-_WRITING_CHECK = r".*\b(PUT|POST)\b"
+
+_SERVER = r"\s*server(-template)?\s"  # server mq1 mq1:5672
+_TUNNEL = r"\s*timeout\s+tunnel\s"  # timeout tunnel 1h
+_CHECK_TIMING = r".*\s(inter|fall|fastinter|downinter)\s"  # default-server inter 5s
+_SHUTDOWN_SESSIONS = r".*\bon-marked-down\s+shutdown-sessions\b"  # default-server on-marked-down shutdown-sessions
+_WRITING_CHECK = r".*\b(PUT|POST)\b"  # http-check send meth PUT
 _DEEP_CHECK = r".*\b(check\b.*\bssl|ssl\b.*\bcheck|option\s+external-check|type\s+httpchk)\b"
-"""Other checks that fail on a frozen broker, which completes no TLS handshake either."""
+"""Matches other checks that fail on a frozen broker, such as ``check ssl``: it completes no TLS handshake either."""
+_FALL_OPTION = re.compile(r"\s(inter|fastinter|fall)\s+(\S+)")  # fall 3
+_RISE_OPTION = re.compile(r"\s(inter|downinter|rise)\s+(\S+)")  # rise 2
+_CHECK_PORT = re.compile(r"\bport\s+(\d+)")  # port 15672
 
 
 @rule(
@@ -44,7 +53,7 @@ _DEEP_CHECK = r".*\b(check\b.*\bssl|ssl\b.*\bcheck|option\s+external-check|type\
     fix="Raise it to at least three heartbeats.",
 )
 def disconnects_idle_clients(line: str, context: Context) -> bool:
-    limit = parse_duration(_third_word(line))
+    limit = _parse_timeout(line)
     return limit is None or 0 < limit < 2 * context.stack.heartbeat
 
 
@@ -74,11 +83,12 @@ rule(
     fix="Use the brokers' AMQP port.",
 )
 def misses_the_amqp_port(line: str, context: Context) -> bool:
+    """Return whether every server states a port, and none of them is an AMQP port of the brokers."""
+    if _parse_port(_get_server_address(line)) is None:
+        return False
     ports = {server.address.rpartition(":")[2] for server in context.amqp_servers}
-    known = {str(port) for port in context.stack.amqp}
-    return (
-        _third_word(line).rpartition(":")[2].isdecimal() and all(map(str.isdecimal, ports)) and ports.isdisjoint(known)
-    )
+    broker_ports = {str(port) for port in context.stack.amqp}
+    return all(port.isdecimal() for port in ports) and ports.isdisjoint(broker_ports)
 
 
 @rule(
@@ -90,8 +100,11 @@ def misses_the_amqp_port(line: str, context: Context) -> bool:
     fix="Use a port on which the brokers listen.",
 )
 def uses_a_closed_port(line: str, context: Context) -> bool:
-    ports = [server.value_of("port") or server.address.rpartition(":")[2] for server in _broker_servers(line, context)]
-    return any(port.isdecimal() and not _is_open(int(port), context) for port in ports)
+    for server in _broker_servers(line, context):
+        checked_port = server.value_of("port") or server.address.rpartition(":")[2]
+        if checked_port.isdecimal() and not _is_open(int(checked_port), context):
+            return True
+    return False
 
 
 @rule(
@@ -118,15 +131,15 @@ def sends_unexpected_header(line: str, context: Context) -> bool:
 
 @rule(
     id="haproxy.bind-misses-vip",
-    pattern=r"\s*bind\s+(?!0\.0\.0\.0|\*|:)\S*:\d",
+    pattern=r"\s*bind\s+(?!0\.0\.0\.0|\*|:)\S*:\d",  # bind 192.0.2.1:5672, but no wildcard address
     rank=1,
     symptoms=[Symptom.CONNECTIONS_SERVED],
     message="clients of the VIP cannot reach this address",
     fix="Bind to the VIP, or to all addresses.",
 )
 def misses_the_vip(line: str, context: Context) -> bool:
-    ports = [address.rpartition(":")[2] for address in line.split()[1].split(",")]
-    return any((int(port) if port.isdecimal() else None) not in context.vip_ports for port in ports)
+    addresses = line.split()[1].split(",")
+    return any(_parse_port(address) not in context.vip_ports for address in addresses)
 
 
 @rule(
@@ -139,13 +152,17 @@ def misses_the_vip(line: str, context: Context) -> bool:
 )
 def rejects_clients(line: str, context: Context) -> bool:
     """Return whether the condition may match the test clients, and no earlier ``tcp-request`` has decided on them."""
-    client, own = ClientTraits(get_member(context.own).address), split_words(line)
+    client = ClientTraits(get_member(context.own).address)
+    rejection = split_words(line)
     for section in context.client_sections:
         requests = [words for _, words in section.find_all("tcp-request") if len(words) > 2]
-        for words in requests if own in requests else ():
-            met = is_met(words, section, client)
-            if words == own or (met and words[2] in ("accept", "reject")):
-                return words == own and met is not False
+        if rejection not in requests:
+            continue
+        for earlier in requests[: requests.index(rejection)]:
+            action = earlier[2]
+            if action in ("accept", "reject") and is_met(earlier, section, client):
+                return False
+        return is_met(rejection, section, client) is not False
     return False
 
 
@@ -181,13 +198,13 @@ def keeps_sessions(line: str, context: Context) -> bool:
     fix="Set timeout connect to between 3 and 10 seconds.",
 )
 def connects_slowly(line: str, _: Context) -> bool:
-    limit = parse_duration(_third_word(line))
+    limit = _parse_timeout(line)
     return not limit or limit > MAX_CONNECT_TIMEOUT
 
 
 rule(
     id="haproxy.low-maxconn",
-    pattern=r"\s*((default-)?server\s.*\s)?maxconn\s+[1-9]\d?\b",
+    pattern=r"\s*((default-)?server\s.*\s)?maxconn\s+[1-9]\d?\b",  # maxconn 1 to 99
     rank=2,
     symptoms=[Symptom.CONNECTIONS_SERVED],
     message="connections beyond this number have to wait",
@@ -230,11 +247,13 @@ rule(
 def has_uneven_weight(line: str, context: Context) -> bool:
     """Return whether the weight is below half or above twice the median of the servers that are not backups."""
     own = context.find_server(line)
-    if own is None or own.waits:
+    if own is None or own.is_backup:
         return False
-    weights = [_weight(server) for server in context.amqp_servers if not server.waits and _weight(server)] or [0]
-    medians = (statistics.median_low(weights), statistics.median_high(weights))
-    return any(_weight(own) > 2 * median or median > 2 * _weight(own) for median in medians)
+    own_weight = _weight(own)
+    weights = [_weight(server) for server in context.amqp_servers if not server.is_backup and _weight(server) > 0]
+    if not weights:
+        return False
+    return own_weight > 2 * statistics.median_low(weights) or 2 * own_weight < statistics.median_high(weights)
 
 
 rule(
@@ -289,15 +308,22 @@ def is_unchecked(line: str, context: Context) -> bool:
 )
 def only_connects(_: str, context: Context) -> bool:
     """Return False only if every server tracks another one whose check expects a reply."""
-    names = {server.value_of("track").partition("/")[0] for server in context.amqp_servers}
-    tracked = [section for section in context.sections if section.name in names]
+    backends = {server.value_of("track").partition("/")[0] for server in context.amqp_servers}  # track BACKEND/SERVER
+    every_server_tracks = "" not in backends
+    tracked = [section for section in context.sections if section.name in backends]
+    if not every_server_tracks or not tracked:
+        return True
+    return not all(_expects_a_reply(section) for section in tracked)
+
+
+def _expects_a_reply(section: Section) -> bool:
     keys = (("option", "httpchk"), ("http-check",), ("tcp-check", "expect"))
-    return not tracked or "" in names or not all(any(section.find_last(*key) for key in keys) for section in tracked)
+    return any(section.find_last(*key) for key in keys)
 
 
 @rule(
     id="haproxy.checks-another-port",
-    pattern=rf"(.*\bcheck\s+(.*\s)?|\s*tcp-check\s+connect\s+)port\s+(?!({PORTS})\b)",
+    pattern=rf"(.*\bcheck\s+(.*\s)?|\s*tcp-check\s+connect\s+)port\s+(?!({PORTS})\b)",  # check port 15672
     symptoms=[Symptom.MARKED_DOWN],
     message="checks a port other than the AMQP port",
     fix="Check the brokers' AMQP port.",
@@ -335,8 +361,9 @@ rule(
     fix="Use inter 2s fall 3, or less.",
 )
 def falls_slowly(line: str, _: Context) -> bool:
-    options = dict(re.findall(r"\s(inter|fastinter|fall)\s+(\S+)", line))
-    inter = parse_duration(options.get("inter", "2s"))
+    """Return whether marking a server DOWN takes longer than with HAProxy's defaults."""
+    options = dict(_FALL_OPTION.findall(line))
+    inter = parse_duration(options["inter"]) if "inter" in options else DEFAULT_INTER
     fast = parse_duration(options["fastinter"]) if "fastinter" in options else inter
     fall = options.get("fall", str(DEFAULT_FALL))
     if inter is None or fast is None or not fall.isdecimal():
@@ -353,7 +380,7 @@ def falls_slowly(line: str, _: Context) -> bool:
     fix="Lower timeout check to 2s.",
 )
 def waits_long_for_a_check(line: str, _: Context) -> bool:
-    limit = parse_duration(_third_word(line))
+    limit = _parse_timeout(line)
     return limit is None or limit > DEFAULT_INTER
 
 
@@ -367,9 +394,10 @@ def waits_long_for_a_check(line: str, _: Context) -> bool:
     fix="Use inter 2s rise 2, or less.",
 )
 def rises_slowly(line: str, _: Context) -> bool:
-    options = dict(re.findall(r"\s(inter|downinter|rise)\s+(\S+)", line))
-    interval = parse_duration(options.get("downinter") or options.get("inter") or "2s")
-    rise = options.get("rise", "2")
+    options = dict(_RISE_OPTION.findall(line))
+    stated_interval = options.get("downinter") or options.get("inter")
+    interval = parse_duration(stated_interval) if stated_interval else DEFAULT_INTER
+    rise = options.get("rise", str(DEFAULT_RISE))
     return interval is not None and rise.isdecimal() and interval * int(rise) > MAX_RISE_TIME
 
 
@@ -382,33 +410,43 @@ def rises_slowly(line: str, _: Context) -> bool:
     fix="Require a login for the page, or bind it to 127.0.0.1.",
 )
 def is_open_page(line: str, context: Context) -> bool:
+    """Return whether the line is the effective ``stats uri`` of an unprotected proxy."""
     words = split_words(line)
-    uris = [(s, s.find_last("stats", "uri")) for s in context.sections if s.kind in PROXIES and s.is_http]
-    return words[1] != "auth" and not all(_is_protected(section) for section, uri in uris if uri and uri[1] == words)
+    for section in context.sections:
+        if section.kind not in PROXIES or not section.is_http:
+            continue
+        uri = section.find_last("stats", "uri")
+        if uri and uri.words == words and not _is_protected(section):
+            return True
+    return False
 
 
 def _is_protected(section: Section) -> bool:
     """Return whether the section requires a login, or listens on loopback only."""
     keys = (("stats", "auth"), ("stats", "http-request"), ("http-request", "auth"), ("http-request", "deny"))
-    is_loopback = {address.startswith(LOOPBACK) for _, _, address in list_bind_addresses(section)}
-    return any(section.find_last(*key) for key in keys) or is_loopback == {True}
+    if any(section.find_last(*key) for key in keys):
+        return True
+    addresses = [bind.address for bind in list_bind_addresses(section)]
+    return bool(addresses) and all(address.startswith(LOOPBACK) for address in addresses)
 
 
 def _broker_servers(line: str, context: Context) -> list[BackendServer]:
     """Return the servers that the line declares, except those of services other than RabbitMQ."""
     words = split_words(line)
-    return [
-        server
-        for section in context.sections
-        for server in section.servers
-        if server.words == words and not {f"{section.name}/{name}" for name in server.names} <= context.other_servers
-    ]
+    servers = []
+    for section in context.sections:
+        for server in section.servers:
+            if server.words == words and not context.other_servers.issuperset(section.qualify_names(server)):
+                servers.append(server)
+    return servers
 
 
 def _is_remote(line: str) -> bool:
     """Return False for a server on the balancer itself, such as an error page or the next proxy in a chain."""
-    address = _third_word(line)
-    return line.split()[:1] != ["server"] or not (address.startswith(LOOPBACK) or NO_TCP_PORT.match(address))
+    if get_word(line.split(), 0) != "server":
+        return True
+    address = _get_server_address(line)
+    return not address.startswith(LOOPBACK) and not NO_TCP_PORT.match(address)
 
 
 def _is_open(port: int, context: Context) -> bool:
@@ -416,13 +454,24 @@ def _is_open(port: int, context: Context) -> bool:
 
 
 def _check_ports(line: str) -> set[int]:
-    return {int(port) for port in re.findall(r"\bport\s+(\d+)", line)}
+    return {int(port) for port in _CHECK_PORT.findall(line)}
 
 
 def _weight(server: BackendServer) -> int:
     value = server.value_of("weight")
-    return int(value) if value.isdecimal() else 1
+    return int(value) if value.isdecimal() else DEFAULT_WEIGHT
 
 
-def _third_word(line: str) -> str:
-    return "".join(line.split()[2:3])
+def _parse_port(address: str) -> int | None:
+    port = address.rpartition(":")[2]
+    return int(port) if port.isdecimal() else None
+
+
+def _get_server_address(line: str) -> str:
+    """Return the address in ``server NAME ADDRESS``."""
+    return get_word(line.split(), 2)
+
+
+def _parse_timeout(line: str) -> float | None:
+    """Return the seconds in ``timeout NAME DURATION``, or None if the duration is invalid."""
+    return parse_duration(get_word(line.split(), 2))

@@ -3,34 +3,56 @@
 from __future__ import annotations
 
 import re
+from collections.abc import Iterable, Iterator
+from typing import NamedTuple
 
 from pytest_rmqha.config.diagnosis.context import Context
 from pytest_rmqha.config.diagnosis.rule import CHECK_SCRIPTS, NOTIFY_SCRIPTS, rule
-from pytest_rmqha.config.keepalived.vrrp import VrrpInstance, normalise_address
+from pytest_rmqha.config.keepalived.vrrp import PASSWORD_LENGTH, VrrpInstance, normalise_address
 from pytest_rmqha.config.source.config_file import get_member
 from pytest_rmqha.expectations.problems import Symptom
 
 MAX_DETECTION_TIME = 10.0
 """Seconds: the default ``failover`` objective for a balancer."""
+DEFAULT_PRIORITY = 100
+MAX_ROUTER_ID_DIGITS = 3
+
 _FINDS_A_PROCESS = (
-    r"\b(?:(?:kill|killall|pkill)\s(?:.*\s)?(?:-0|-s\s*0|--signal[\s=]0)\b|(?:pidof|pgrep)\b|ps\s+(?:-\w|a?u?x)"
-    r"|systemctl\s(?:.*\s)?(?:is-active|status)\b|(?:service\s+|/init\.d/)\S+\s+status\b|(?:ss|netstat|lsof)\s+-|test\s+-[edfsS]\s)"
-    r"|\[\s+-[edfsS]\s"
+    r"\b(?:(?:kill|killall|pkill)\s(?:.*\s)?(?:-0|-s\s*0|--signal[\s=]0)\b"  # killall -0 haproxy
+    r"|(?:pidof|pgrep)\b"  # pidof haproxy
+    r"|ps\s+(?:-\w|a?u?x)"  # ps aux
+    r"|systemctl\s(?:.*\s)?(?:is-active|status)\b"  # systemctl is-active haproxy
+    r"|(?:service\s+|/init\.d/)\S+\s+status\b"  # service haproxy status
+    r"|(?:ss|netstat|lsof)\s+-"  # ss -ltn
+    r"|test\s+-[edfsS]\s)"  # test -f /run/haproxy.pid
+    r"|\[\s+-[edfsS]\s"  # [ -S /run/haproxy.sock ]
 )
-"""Commands that look for a process, socket or file, all of which a frozen program still has."""
+"""Matches commands that look for a process, socket or file, all of which a frozen program still has."""
 _CONNECTS = (
-    r"/dev/tcp/|\b(?:nc|ncat|netcat)\s(?:.*\s)?-\w*z|\b(?:telnet|nmap)\s|\bcheck_tcp\b(?!.*\s-e)"
-    r"|\bcreate_connection\(|\.connect(?:_ex)?\("
+    r"/dev/tcp/"  # </dev/tcp/localhost/5672
+    r"|\b(?:nc|ncat|netcat)\s(?:.*\s)?-\w*z"  # nc -z localhost 5672
+    r"|\b(?:telnet|nmap)\s"  # telnet localhost 5672
+    r"|\bcheck_tcp\b(?!.*\s-e)"  # check_tcp -p 5672, without an expected reply
+    r"|\bcreate_connection\(|\.connect(?:_ex)?\("  # Python's sockets
 )
+"""Matches commands that open a TCP connection."""
 _FATAL_SIGNAL = r"(?![^;&|]*\s-(?:s\s*|-signal[\s=])?(?:SIG)?(?:0|HUP|1|USR2|12)\b)"
+"""Matches unless the rest of the command names a harmless signal, such as ``-0``, ``-HUP`` or ``-s USR2``."""
 _STOPS_HAPROXY = (
     rf"\b(?:(?:pkill|killall|kill)\b{_FATAL_SIGNAL}|(?:systemctl|docker|podman)\s(?:[^;&|]*\s)?(?:stop|kill|mask)\b)"
     r"[^;&|]*\bhaproxy(?![\w-])|(?:\bservice\s+|/init\.d/)haproxy\s+stop\b"
 )
-_SENDS_A_REQUEST = re.compile(r"\b(?:curl|wget|socat)\b|\b(?:nc|ncat|netcat)\b(?!.*\s-\w*z)")
-_READS_A_REPLY = re.compile(r"\bread\b|<&\s*\d|\brecv\w*\(")
-_WEIGHT = r"(\s*|.*\s)weight\s+[+-]?0*[1-9]"
-_SLOW_ADVERTS = r"\s*advert_int\s+(?!0*1(\.0*)?(\s|$))0*[1-9]"
+"""Matches ``pkill haproxy``, ``systemctl stop haproxy`` and ``service haproxy stop``."""
+_SENDS_A_REQUEST = re.compile(r"\b(?:curl|wget|socat)\b|\b(?:nc|ncat|netcat)\b(?!.*\s-\w*z)")  # curl URL, not nc -z
+_READS_A_REPLY = re.compile(r"\bread\b|<&\s*\d|\brecv\w*\(")  # read reply, head <&3, sock.recv(8)
+_OR_EXIT = re.compile(r"\|\|\s*exit\b")  # || exit 1
+
+_WEIGHT = r"(\s*|.*\s)weight\s+[+-]?0*[1-9]"  # weight -20, but not weight 0
+_WEIGHT_VALUE = re.compile(r"weight\s+([+-]?\d+)")  # captures -20
+_SLOW_ADVERTS = r"\s*advert_int\s+(?!0*1(\.0*)?(\s|$))0*[1-9]"  # advert_int above 1
+_UNQUOTED_WORD = re.compile(r"""[^\s"']+""")  # each of the three words in: script "/bin/sh check.sh"
+_KEYWORD_END = re.compile(r"[\s{]")  # a space, or the brace in unicast_peer{
+_REDUNDANT_ZEROS = re.compile(r"^0+|\.0*$")  # all but the 1 in 01.0
 
 
 @rule(
@@ -42,7 +64,7 @@ _SLOW_ADVERTS = r"\s*advert_int\s+(?!0*1(\.0*)?(\s|$))0*[1-9]"
     fix="Remove this line, or add accept to the instance.",
 )
 def drops_vip_traffic(line: str, context: Context) -> bool:
-    return any(one.no_accept_line is not None and one.no_accept_line.text == line for one in context.instances)
+    return any(instance.no_accept_line and instance.no_accept_line.text == line for instance in context.instances)
 
 
 @rule(
@@ -53,8 +75,11 @@ def drops_vip_traffic(line: str, context: Context) -> bool:
     fix="Make the script executable.",
 )
 def is_not_executable(line: str, context: Context) -> bool:
-    program = re.findall(r"""[^\s"']+""", line)[1:2]  # a script that is passed to a shell need not be executable
-    return any([file.target] == program and not file.mode & 0o100 for file in context.own)
+    words = _UNQUOTED_WORD.findall(line)
+    if len(words) < 2:
+        return False
+    program = words[1]  # a script that is passed to a shell need not be executable
+    return any(file.target == program and not file.is_executable for file in context.own)
 
 
 @rule(
@@ -65,18 +90,25 @@ def is_not_executable(line: str, context: Context) -> bool:
     fix="Remove the weight.",
 )
 def disables_a_check(line: str, context: Context) -> bool:
-    return any(at.text == line for one in context.instances for at, _ in one.tracked.left_out.values())
+    for instance in context.instances:
+        if any(weight_line.text == line for weight_line, _ in instance.tracked.left_out.values()):
+            return True
+    return False
 
 
 @rule(
     id="keepalived.unknown-check",
+    # A check's name on its own line, or in a one-line block: track_script { chk_haproxy weight 2 }
     pattern=r"\s*(track_\w+\s*\{\s*)?\"?[A-Za-z][\w-]*\"?(\s+weight\b.*)?\s*\}?\s*$",
     symptoms=[Symptom.TAKE_OVER],
     message="no earlier vrrp_script has this name, so keepalived ignores it",
     fix="Define a vrrp_script with this name above the instance.",
 )
 def tracks_an_unknown_check(line: str, context: Context) -> bool:
-    return any(at.text == line for one in context.instances for at in one.tracked.unknown.values())
+    for instance in context.instances:
+        if any(tracking_line.text == line for tracking_line in instance.tracked.unknown.values()):
+            return True
+    return False
 
 
 @rule(
@@ -87,10 +119,14 @@ def tracks_an_unknown_check(line: str, context: Context) -> bool:
     fix="Remove the weight, or make it larger than the gap.",
 )
 def is_too_small(line: str, context: Context) -> bool:
-    found = re.search(r"weight\s+([+-]?\d+)", line)
-    tracking = [one for one in _weighted_by(line, context) if _can_lose_by_weight(one, context)]
-    gaps = [abs(_priority(one) - _priority(other)) for one in tracking for other, _ in context.partners(one)]
-    return bool(tracking) and (not gaps or found is None or abs(int(found[1])) <= max(gaps))
+    instances = [instance for instance in _weighted_by(line, context) if _can_lose_by_weight(instance, context)]
+    if not instances:
+        return False
+    gaps = [abs(_priority(pair.local) - _priority(pair.peer)) for pair in _pair_with_partners(instances, context)]
+    weight = _WEIGHT_VALUE.search(line)
+    if not gaps or weight is None:
+        return True
+    return abs(int(weight[1])) <= max(gaps)
 
 
 @rule(
@@ -101,23 +137,46 @@ def is_too_small(line: str, context: Context) -> bool:
     fix="Remove the weight, so that a failed check releases the VIP.",
 )
 def has_no_effect(line: str, context: Context) -> bool:
-    return any(one.keeps_the_vip([other for other, _ in context.partners(one)]) for one in _weighted_by(line, context))
+    return any(instance.keeps_the_vip(_list_partners(instance, context)) for instance in _weighted_by(line, context))
 
 
-def _weighted_by(line: str, context: Context) -> list[VrrpInstance]:
-    return [one for one in context.instances if any(at.text == line for at, _ in one.tracked.weights.values())]
+def _weighted_by(line: str, context: Context) -> Iterator[VrrpInstance]:
+    """Yield the instances that track a check whose weight this line sets."""
+    for instance in context.instances:
+        if any(weight_line.text == line for weight_line, _ in instance.tracked.weights.values()):
+            yield instance
+
+
+class _InstancePair(NamedTuple):
+    """An instance of this balancer, and its partner on the balancer at ``peer_address``."""
+
+    local: VrrpInstance
+    peer: VrrpInstance
+    peer_address: str
+
+
+def _pair_with_partners(instances: Iterable[VrrpInstance], context: Context) -> list[_InstancePair]:
+    pairs = []
+    for instance in instances:
+        for peer, files in context.partners(instance):
+            pairs.append(_InstancePair(instance, peer, normalise_address(files.address)))
+    return pairs
+
+
+def _list_partners(instance: VrrpInstance, context: Context) -> list[VrrpInstance]:
+    return [partner for partner, _ in context.partners(instance)]
 
 
 def _can_lose_by_weight(instance: VrrpInstance, context: Context) -> bool:
     """Return whether a larger weight would help. A lower-priority instance with nopreempt has no VIP to lose."""
-    partners = [other for other, _ in context.partners(instance)]
+    partners = _list_partners(instance, context)
     is_second = instance.never_preempts and any(_priority(other) > _priority(instance) for other in partners)
     return not is_second and not instance.keeps_the_vip(partners)
 
 
 def _priority(instance: VrrpInstance) -> int:
-    value = instance.values.get("priority", (None, ""))[1]
-    return int(value) if value.isdecimal() else 100
+    value = instance.get_value("priority")
+    return int(value) if value.isdecimal() else DEFAULT_PRIORITY
 
 
 rule(
@@ -165,9 +224,11 @@ rule(
 )
 def only_finds_a_process(line: str, context: Context) -> bool:
     """Return False if HAProxy must also answer a request, in the same line or elsewhere in the script."""
-    others = [text for text in _script_lines(line, context) if not re.search(_FINDS_A_PROCESS, text)]
-    also_requests = _SENDS_A_REQUEST.search(line) and "||" not in re.sub(r"\|\|\s*exit\b", "", line)
-    return not also_requests and not any(map(_SENDS_A_REQUEST.search, others))
+    has_alternative = "||" in _OR_EXIT.sub("", line)  # "curl ... || pidof haproxy" passes without an answer
+    if _SENDS_A_REQUEST.search(line) and not has_alternative:
+        return False
+    other_lines = [text for text in _script_lines(line, context) if not re.search(_FINDS_A_PROCESS, text)]
+    return not any(_SENDS_A_REQUEST.search(text) for text in other_lines)
 
 
 @rule(
@@ -192,8 +253,13 @@ def only_connects(line: str, context: Context) -> bool:
 
 def _script_lines(line: str, context: Context) -> list[str]:
     """Return all lines of the scripts that contain this line."""
-    scripts = [[text for _, text in file.bare_lines] for file in context.own if file.is_script]
-    return [text for script in scripts if line in script for text in script]
+    lines = []
+    for file in context.own:
+        if file.is_script:
+            script = [text for _, text in file.bare_lines]
+            if line in script:
+                lines += script
+    return lines
 
 
 @rule(
@@ -204,8 +270,10 @@ def _script_lines(line: str, context: Context) -> list[str]:
     fix="Use interval 1, fall 2 and timeout 2.",
 )
 def detects_failure_late(line: str, context: Context) -> bool:
-    lines, seconds = min(context.detection_times, key=lambda one: one[1], default=(frozenset(), 0.0))
-    return line in lines and seconds > MAX_DETECTION_TIME
+    if not context.detection_times:
+        return False
+    fastest = min(context.detection_times, key=lambda check: check.seconds)
+    return line in fastest.lines and fastest.seconds > MAX_DETECTION_TIME
 
 
 rule(
@@ -227,9 +295,14 @@ rule(
     fix="Configure the same VIP on both balancers.",
 )
 def has_no_backup(line: str, context: Context) -> bool:
-    listed = {normalise_address(word) for word in line.split()}
-    alone = (one for one in context.instances if not context.partners(one))
-    return len(context.stack.balancers) > 1 and any(one.vips & listed for one in alone)
+    addresses = _parse_addresses(line)
+    without_partner = [instance for instance in context.instances if not context.partners(instance)]
+    return len(context.stack.balancers) > 1 and any(instance.vips & addresses for instance in without_partner)
+
+
+def _parse_addresses(line: str) -> set[str]:
+    """Return the line's words as normalised addresses. A rule gets the heading of an address block with its content."""
+    return {normalise_address(word) for word in line.split()}
 
 
 @rule(
@@ -240,32 +313,43 @@ def has_no_backup(line: str, context: Context) -> bool:
     fix="Use the same router id, authentication and VIP on both, each with the other as its peer.",
 )
 def differs_between_balancers(line: str, context: Context) -> bool:
-    key = re.split(r"[\s{]", line.strip())[0]
-    words = {normalise_address(word) for word in line.split()}  # the heading of a block comes with its addresses
+    keyword = _KEYWORD_END.split(line.strip())[0]
+    instances = [instance for instance in context.instances if _has_line(instance, keyword, line)]
+    pairs = _pair_with_partners(instances or context.instances, context)
 
-    def has_line(one: VrrpInstance) -> bool:
-        block = {"unicast_peer": one.peers, "virtual_ipaddress": one.advertised}.get(key)
-        if block is not None:
-            return bool(block) and block <= words
-        return key in one.values and one.values[key][0].text == line
+    if keyword == "unicast_src_ip":
+        return any(pair.local.source == pair.peer_address for pair in pairs)
+    if keyword == "unicast_peer":
+        own_address = get_member(context.own).address
+        return not pairs or not all(_lists_peer(pair, own_address) for pair in pairs)
+    if keyword == "virtual_ipaddress":
+        return any(pair.local.advertised != pair.peer.advertised for pair in pairs)
 
-    instances = [one for one in context.instances if has_line(one)] or context.instances
-    pairs = [(one, other, files) for one in instances for other, files in context.partners(one)]
-    if key == "unicast_src_ip":
-        return any(one.source == normalise_address(files.address) for one, _, files in pairs)
-    if key == "unicast_peer":
-        own = [get_member(context.own).address]
-        sources = [(one, other.expected_source(normalise_address(files.address), own)) for one, other, files in pairs]
-        return not pairs or any(not address or address not in one.peers for one, address in sources)
-    if key == "virtual_ipaddress":
-        return any(one.advertised != other.advertised for one, other, _ in pairs)
-    values = [[_normalise(one.values.get(key, (None, ""))[1]) for one in pair[:2]] for pair in pairs]
-    return not any(map(any, values)) or any(first != second for first, second in values)
+    local_values = [_normalise(pair.local.get_value(keyword)) for pair in pairs]
+    peer_values = [_normalise(pair.peer.get_value(keyword)) for pair in pairs]
+    has_nothing_to_compare = not any(local_values)
+    return has_nothing_to_compare or local_values != peer_values
+
+
+def _has_line(instance: VrrpInstance, keyword: str, line: str) -> bool:
+    """Return whether the line, which starts with ``keyword``, belongs to the instance."""
+    address_blocks = {"unicast_peer": instance.peers, "virtual_ipaddress": instance.advertised}
+    if keyword in address_blocks:
+        addresses = address_blocks[keyword]
+        return bool(addresses) and addresses <= _parse_addresses(line)
+    return keyword in instance.values and instance.values[keyword].line.text == line
+
+
+def _lists_peer(pair: _InstancePair, own_address: str) -> bool:
+    source = pair.peer.expected_source(pair.peer_address, [own_address])
+    return bool(source) and source in pair.local.peers
 
 
 def _normalise(value: str) -> str:
-    """Return the value as keepalived compares it: ``051`` is 51, and only 8 characters of a password count."""
-    return str(int(value)) if value.isdecimal() and len(value) < 4 else value[:8]
+    """Return the value as keepalived compares it: ``051`` is 51, and only the start of a password counts."""
+    if value.isdecimal() and len(value) <= MAX_ROUTER_ID_DIGITS:
+        return str(int(value))
+    return value[:PASSWORD_LENGTH]
 
 
 @rule(
@@ -276,12 +360,16 @@ def _normalise(value: str) -> str:
     fix="Set advert_int 1 on both balancers.",
 )
 def advertises_differently(line: str, context: Context) -> bool:
-    def interval(one: VrrpInstance) -> str:
-        return re.sub(r"^0+|\.0*$", "", one.values.get("advert_int", (None, "1"))[1])
+    """Return whether the interval differs from a peer's. The side with the default of 1 is not the suspect."""
+    instances = [instance for instance in context.instances if _has_line(instance, "advert_int", line)]
+    for pair in _pair_with_partners(instances, context):
+        if pair.local.version == "2" and _advert_interval(pair.local) not in ("1", _advert_interval(pair.peer)):
+            return True
+    return False
 
-    own = [one for one in context.instances if "advert_int" in one.values and one.values["advert_int"][0].text == line]
-    pairs = [(one, other) for one in own for other, _ in context.partners(one)]
-    return any(one.version == "2" and interval(one) not in ("1", interval(other)) for one, other in pairs)
+
+def _advert_interval(instance: VrrpInstance) -> str:
+    return _REDUNDANT_ZEROS.sub("", instance.get_value("advert_int", default="1"))
 
 
 rule(
@@ -316,7 +404,7 @@ rule(
     fix="Use state BACKUP on both balancers.",
 )
 def cancels_nopreempt(_: str, context: Context) -> bool:
-    return any("nopreempt" in one.values and not one.never_preempts for one in context.instances)
+    return any(instance.ignores_nopreempt for instance in context.instances)
 
 
 rule(

@@ -12,17 +12,23 @@ from pytest_rmqha.config.rabbitmq.listeners import LOOPBACK, amqp_ports, managem
 from pytest_rmqha.config.source.config_file import get_member
 from pytest_rmqha.expectations.problems import Symptom
 from pytest_rmqha.objectives import SHORT_TICK
-from pytest_rmqha.topology import AMQP
 
-MIN_HEARTBEAT, MAX_HEARTBEAT = 5, 20
-"""Seconds. Below this range busy clients are disconnected (rabbitmq.com/docs/heartbeats); above it dead ones are noticed late."""
+MIN_HEARTBEAT = 5
+"""Seconds. With a shorter heartbeat, busy clients are disconnected (rabbitmq.com/docs/heartbeats)."""
+MAX_HEARTBEAT = 20
+"""Seconds. With a longer heartbeat, dead clients are noticed late."""
 TABLE_LOADING_DEFAULTS = {"mnesia_table_loading_retry_limit": 10, "mnesia_table_loading_retry_timeout": 30_000}
 FREE_DISK = 4 * 2**30
-"""Bytes. A run requires 5 GiB of free disk (``stack.doctor``) and uses less than one."""
-MIN_MEMORY, MIN_MEMORY_SHARE = 256 * 2**20, 0.1
+"""Bytes. A run requires 5 GiB of free disk (``rmqha doctor``) and uses less than one."""
+MIN_MEMORY = 256 * 2**20
+MIN_MEMORY_SHARE = 0.1
 """What an idle broker may use, in bytes and as a share of the smallest supported machine (4 GiB)."""
-_HEARTBEAT = r"\s*heartbeat\s*="
-_STRATEGY = r"\s*cluster_partition_handling\b"
+
+_HEARTBEAT = r"\s*heartbeat\s*="  # heartbeat = 10
+_STRATEGY = r"\s*cluster_partition_handling\b"  # cluster_partition_handling = autoheal
+_DECIMAL = re.compile(r"\d*\.?\d+")  # 0.4
+_SIZE = re.compile(r"(\d+)\s*(?:([kmgtp])(i?b)?)?")  # 512, 1g, 1gb, 1gib
+_SIZE_EXPONENTS = {"k": 1, "m": 2, "g": 3, "t": 4, "p": 5}
 
 rule(
     id="rabbitmq.heartbeat-off",
@@ -82,8 +88,10 @@ rule(
 def listens_elsewhere(line: str, context: Context) -> bool:
     if _is_extra_loopback_listener(line, context):
         return False
-    host = _value(line).rpartition(":")[0] if not line.startswith("management") else _value(line)
-    return host.strip("[]") not in ("", "0.0.0.0", "::", get_member(context.own).address)  # noqa: S104
+    host = _value(line)
+    if not line.startswith("management"):  # an AMQP listener is [HOST:]PORT
+        host = host.rpartition(":")[0]
+    return host.strip("[]") not in ("", "0.0.0.0", "::", get_member(context.own).address)  # noqa: S104 - never bound
 
 
 @rule(
@@ -97,8 +105,11 @@ def uses_another_port(line: str, context: Context) -> bool:
     if _is_extra_loopback_listener(line, context):
         return False
     others = [files for files in context.stack.members if files is not context.own]
-    ports = management_ports if line.lstrip().startswith("management.") else amqp_ports
-    return not others or any(_int(_value(line).rpartition(":")[2]) not in ports([files]) for files in others)
+    if not others:
+        return True
+    port = _int(_value(line).rpartition(":")[2])
+    find_ports = management_ports if line.lstrip().startswith("management.") else amqp_ports
+    return any(port not in find_ports([files]) for files in others)
 
 
 def _is_extra_loopback_listener(line: str, context: Context) -> bool:
@@ -106,12 +117,15 @@ def _is_extra_loopback_listener(line: str, context: Context) -> bool:
     kind = _key(line).rpartition(".")[0]
     if kind not in ("listeners.tcp", "listeners.ssl") or not _value(line).startswith(LOOPBACK):
         return False
-    values = {key: one.value for key, one in context.settings.values.items()}
-    plain = [value for key, value in values.items() if key.startswith("listeners.tcp.")] or [str(AMQP.port)]
-    tls = [value for key, value in values.items() if key.startswith("listeners.ssl.")]
-    others = [] if values.get("listeners.tcp") == "none" else plain
-    others += tls if kind == "listeners.ssl" else []
-    return not all(value.startswith(LOOPBACK) for value in others)
+
+    listeners = []
+    if context.settings.get_value("listeners.tcp") != "none":
+        listeners = context.settings.with_prefix("listeners.tcp.")
+        if not listeners:
+            return True  # the default listener is on all addresses
+    if kind == "listeners.ssl":
+        listeners += context.settings.with_prefix("listeners.ssl.")
+    return any(not listener.value.startswith(LOOPBACK) for listener in listeners)
 
 
 @rule(
@@ -183,13 +197,21 @@ def pauses_slowly(line: str, _: Context) -> bool:
     fix="Let the retry limit times the retry timeout be at least 300 seconds.",
 )
 def gives_up_early(line: str, context: Context) -> bool:
-    settings = {key: context.settings.values.get(key) for key in TABLE_LOADING_DEFAULTS}
-    values = [_int(one.value) if one else TABLE_LOADING_DEFAULTS[key] for key, one in settings.items()]
-    own = _number(line)
-    if own is None or None in values:
+    """Return whether the line lowers its setting, and the other setting does not make up for it."""
+    own_value = _number(line)
+    if own_value is None:
         return True
-    wait = math.prod(value for value in values if value is not None)
-    return own < TABLE_LOADING_DEFAULTS.get(_key(line), math.inf) and wait < math.prod(TABLE_LOADING_DEFAULTS.values())
+
+    total_wait = 1
+    for key, default in TABLE_LOADING_DEFAULTS.items():
+        setting = context.settings.values.get(key)
+        factor = _int(setting.value) if setting else default
+        if factor is None:
+            return True
+        total_wait *= factor
+
+    is_lowered = own_value < TABLE_LOADING_DEFAULTS.get(_key(line), math.inf)
+    return is_lowered and total_wait < math.prod(TABLE_LOADING_DEFAULTS.values())
 
 
 rule(
@@ -213,7 +235,7 @@ rule(
 rule(
     id="rabbitmq.reset-at-start",
     file=START_SCRIPTS,
-    pattern=r"(?=.*\brabbitmqctl\b).*\b(force_)?reset\b",
+    pattern=r"(?=.*\brabbitmqctl\b).*\b(force_)?reset\b",  # rabbitmqctl -n rabbit@mq2 reset
     symptoms=[Symptom.FORMED, Symptom.LOSS, Symptom.REPLICAS, Symptom.SYNCHRONISED, Symptom.DECLARED_THINGS],
     message="a reset at each start deletes the broker's messages and its replicas of quorum queues",
     fix="Form the cluster with peer discovery, or reset only a broker that has never joined.",
@@ -237,14 +259,15 @@ rule(
     fix="List the brokers' exact node names.",
 )
 def misses_peers(line: str, context: Context) -> bool:
-    key, value = _key(line), _value(line)
+    key = _key(line)
+    value = _value(line)
     if ".nodes." in key:
         return value not in context.stack.node_names
-    usual = {
-        "peer_discovery_backend": (*CLASSIC, "rabbit_peer_discovery_classic_config"),
-        "node_type": ("disc", "disk"),
-    }
-    return value not in usual.get(key.rpartition(".")[2], (value,))
+    if key.endswith(".peer_discovery_backend"):
+        return value not in (*CLASSIC, "rabbit_peer_discovery_classic_config")
+    if key.endswith(".node_type"):
+        return value not in ("disc", "disk")
+    return False
 
 
 rule(
@@ -296,7 +319,7 @@ def allows_remote_guest(line: str, context: Context) -> bool:
 def allows_little_memory(line: str, _: Context) -> bool:
     value = _value(line)
     if _key(line).endswith("relative"):
-        return not re.fullmatch(r"\d*\.?\d+", value) or float(value) < MIN_MEMORY_SHARE
+        return not _DECIMAL.fullmatch(value) or float(value) < MIN_MEMORY_SHARE
     size = _parse_size(value)
     return size is None or size < MIN_MEMORY
 
@@ -315,10 +338,15 @@ def requires_much_disk(line: str, _: Context) -> bool:
 
 def _parse_size(text: str) -> int | None:
     """Return bytes, as RabbitMQ reads a size: ``1GB`` is 1000 MB; ``1GiB`` and ``1G`` are 1024 MiB."""
-    found = re.fullmatch(r"(\d+)\s*(?:([kmgtp])(i?b)?)?", text.lower())
-    if found is None:
+    match = _SIZE.fullmatch(text.lower())
+    if match is None:
         return None
-    return int(found[1]) * int((1000 if found[3] == "b" else 1024) ** " kmgtp".index(found[2] or " "))
+    amount, prefix, unit = match.groups()
+    if not prefix:
+        return int(amount)
+    base = 1000 if unit == "b" else 1024
+    multiple: int = base ** _SIZE_EXPONENTS[prefix]
+    return int(amount) * multiple
 
 
 def _key(line: str) -> str:

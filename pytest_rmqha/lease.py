@@ -39,15 +39,18 @@ from pytest_rmqha.workload.workload import Access, Workload
 
 LOAD_USER = "rmqha-load"
 MAX_PLACED = 20
+"""The number of publishers after which ``place_publishers`` gives up."""
 
 
 class DeclaredFiles(Protocol):
+    """The part of the configuration that scenarios read."""
+
     @property
     def definitions(self) -> Sequence[ConfigFile]: ...
 
 
 class Guard(Protocol):
-    """Protects a stack that is not disposable. ``before_fault`` and ``after_scenario`` raise a HarnessError to object."""
+    """Protects a stack that is not disposable. ``before_fault`` and ``after_scenario`` object with a HarnessError."""
 
     @property
     def manager(self) -> ServiceManager: ...
@@ -164,7 +167,7 @@ class Stage:
         self.timeline.add("note", self.name, f"loss is expected in {', '.join(streams)}: {reason}")
 
     def expect_two_holders(self, during: Fault) -> Fault:
-        """Declare that this fault puts the VIP on two hosts, from its injection until it is healed. Return the fault."""
+        """Declare that this fault puts the VIP on two hosts, from its injection until it is healed. Return it."""
         self.expected_splits.append(during.title)
         return during
 
@@ -289,39 +292,52 @@ class Stage:
         """
         if self.stack.wire is None:
             raise HarnessError("the load client is not connected: the stack never became healthy")
-        direct, front = self.services.amqp, self.stack.front
-        if self.services.amqp_at_vip and any(node.address == front for node in self.cluster.nodes):
-            front = f"{front},{front}"  # the proxy shares a broker's host, whose bare address must mean the broker
-        endpoint = direct if host and host != front else self.services.front
-        login = LOAD_USER, self.stack.load_password, self.cluster.vhost
-        access = Access(host or front, *login, endpoint.port, tls=endpoint.tls, direct=direct)
-
-        def pending(more: Sequence[str] = ()) -> int:
-            """Count the messages in the workload's queues and in ``more``, including unacknowledged ones.
-
-            A queue that cannot be queried counts as one message; a missing queue in ``more`` counts as none.
-            """
-            total = 0
-            for queue in dict.fromkeys((*queues, *more)):
-                try:
-                    waiting = self.cluster.replicas(queue).messages
-                    total += 1 if waiting is None else waiting
-                except HarnessError:
-                    total += 1
-                except KeyError:
-                    total += queue in queues
-            return total
-
-        holds = self.cluster.holds_messages
-        more = {"pending": pending, "holds": holds, "broker": lambda: self.cluster.any_answering().address}
-        workload = Workload(self.stack.wire, self.timeline, access, queues, **{**more, **options})
+        probes: dict[str, Any] = {
+            "pending": lambda more=(): self._count_pending(queues, more),
+            "holds": self.cluster.holds_messages,
+            "broker": lambda: self.cluster.any_answering().address,
+        }
+        workload = Workload(self.stack.wire, self.timeline, self._build_access(host), queues, **(probes | options))
         self.workloads.append(workload)
         return workload
 
+    def _build_access(self, host: str | None) -> Access:
+        front = self.stack.front
+        if self.services.amqp_at_vip and any(node.address == front for node in self.cluster.nodes):
+            front = f"{front},{front}"  # the proxy shares a broker's host, whose bare address must mean the broker
+        endpoint = self.services.amqp if host and host != front else self.services.front
+        return Access(
+            host=host or front,
+            user=LOAD_USER,
+            password=self.stack.load_password,
+            vhost=self.cluster.vhost,
+            port=endpoint.port,
+            tls=endpoint.tls,
+            direct=self.services.amqp,
+        )
+
+    def _count_pending(self, queues: Sequence[str], optional_queues: Sequence[str]) -> int:
+        """Count the messages in the queues, including unacknowledged ones.
+
+        A queue that cannot be queried counts as one message. So does a missing one, unless it is optional.
+        """
+        total = 0
+        for queue in dict.fromkeys((*queues, *optional_queues)):
+            try:
+                waiting = self.cluster.replicas(queue).messages
+                total += 1 if waiting is None else waiting
+            except HarnessError:
+                total += 1
+            except KeyError:
+                if queue in queues:
+                    total += 1
+        return total
+
     def workload_led_by(self, home: Node, quorum_home: Node | None = None, **options: Any) -> Workload:
-        """Return the standard workload: a replicated queue led by ``home``, and a quorum queue led there by default."""
-        queues = self.replicated("ha.load", home=home), self.quorum("quorum.load", home=quorum_home or home)
-        return self.workload(*queues, **options)
+        """Return the standard workload: a replicated queue and a quorum queue, by default both led by ``home``."""
+        replicated = self.replicated("ha.load", home=home)
+        quorum = self.quorum("quorum.load", home=quorum_home or home)
+        return self.workload(replicated, quorum, **options)
 
     def fill_queues(self, workload: Workload, queues: Sequence[str], count: int) -> dict[str, int]:
         """Publish ``count`` persistent messages to each queue, as a stream of its name. Return the confirm counts."""
@@ -343,17 +359,22 @@ class Stage:
             streams = [f"elsewhere.{number}" for number in range(first, first + batch)]
             for stream in streams:
                 workload.publish(queue, stream=stream, rate=20, window=100, patience=patience)
-            seen = await_match(
-                lambda: self.cluster.clients(excluded=(node,)),
-                lambda where, streams=streams: where.keys() >= {*streams},  # type: ignore[misc]
-                what=f"the connections of {', '.join(streams)} in the API",
-                within=seconds(10),
-                every=0.1,
-                ignore=(ToolFailed,),
-            )
-            if placed := tuple(stream for stream in streams if seen[stream] == node.name):
+            brokers = self._await_connections(streams, excluded=node)
+            placed = tuple(stream for stream in streams if brokers[stream] == node.name)
+            if placed:
                 return placed
         return ()
+
+    def _await_connections(self, streams: Sequence[str], *, excluded: Node) -> Mapping[str, str]:
+        """Return the broker of each client, once the API lists these streams. The ``excluded`` node is not asked."""
+        return await_match(
+            lambda: self.cluster.clients(excluded=(excluded,)),
+            lambda brokers: all(stream in brokers for stream in streams),
+            what=f"the connections of {', '.join(streams)} in the API",
+            within=seconds(10),
+            every=0.1,
+            ignore=(ToolFailed,),
+        )
 
     def find_serving_balancers(self) -> tuple[Balancer, ...]:
         """Return the HAProxy balancers that clients reach: the VIP's holders, or all of them if there is no VIP."""
@@ -371,7 +392,8 @@ class Stage:
 
     def create_application(self, file: Path | None = None) -> Application:
         """Create an instance of the application in ``file`` (default: ``--rmq-app``), in place of any earlier one."""
-        if (file := file or self.application_file) is None:
+        file = file or self.application_file
+        if file is None:
             raise HarnessError("no application: pass its Compose file, or set --rmq-app")
         for earlier in self.applications:
             earlier.containers.remove()
@@ -390,7 +412,7 @@ class Stage:
         return application
 
     def mirrored(self, name: str, *, home: Node | None = None, copies: int | None = None, **policy: Any) -> str:
-        """Declare a durable queue that is mirrored to every node, with automatic sync and ``when-synced`` promotion."""
+        """Declare a durable queue, mirrored to every node, with automatic sync and ``when-synced`` promotion."""
         definition: dict[str, Any] = {
             "ha_mode": "all",
             "ha_sync_mode": "automatic",
@@ -411,8 +433,8 @@ class Stage:
     def quorum(self, name: str, *, home: Node | None = None) -> str:
         """Declare a quorum queue with a member on every node."""
         brokers = len(self.cluster.nodes)
-        more: dict[str, Any] = {"x_quorum_initial_group_size": brokers} if brokers > QUORUM_MEMBERS else {}
-        self.cluster.declare(name, home=home, x_queue_type="quorum", **more)
+        arguments: dict[str, Any] = {"x_quorum_initial_group_size": brokers} if brokers > QUORUM_MEMBERS else {}
+        self.cluster.declare(name, home=home, x_queue_type="quorum", **arguments)
         self.cluster.await_synced(name, copies=brokers)
         return name
 
@@ -428,13 +450,16 @@ class Stage:
     def detour_between(self, balancer: Balancer, broker: Node) -> Detour:
         """Return a detour from a balancer to a broker's AMQP port. Raise NoVerdict unless it has an L7 check."""
         address = f"{broker.address}:{broker.services.amqp.port}"
-        checks, servers = balancer.page.checks(), balancer.servers_of(broker, broker.services.amqp.port)
+        checks = balancer.page.checks()
+        servers = balancer.servers_of(broker, broker.services.amqp.port)
         if not servers:
             raise NoVerdict(f"{balancer} has no server at {address}")
-        if weak := [s for s in sorted(servers) if not checks.get(s, "").startswith("L7")]:
-            found = ", ".join(f"{server} ({checks.get(server) or 'no check'})" for server in weak)
+        weak = [server for server in sorted(servers) if not checks.get(server, "").startswith("L7")]
+        if weak:
+            weak_checks = {server: checks.get(server) or "no check" for server in weak}
+            names = ", ".join(f"{server} ({check})" for server, check in weak_checks.items())
             raise NoVerdict(
-                f"{balancer} has no L7 health check for {found}: an L4 check through a link proxy always succeeds, "
+                f"{balancer} has no L7 health check for {names}: an L4 check through a link proxy always succeeds, "
                 "so it would report a dead broker as UP"
             )
         return self.stack.detour(balancer.service, address)
@@ -446,9 +471,12 @@ class Stage:
     @property
     def histories(self) -> tuple[History, ...]:
         """Return the histories of the finished workloads, in order of creation."""
-        found = (*(w._history for w in self.workloads), *(one.history for one in self.applications))
-        return tuple(history for history in found if history is not None)
+        histories = [workload._history for workload in self.workloads]
+        histories += [application.history for application in self.applications]
+        return tuple(history for history in histories if history is not None)
 
     @property
     def history(self) -> History | None:
-        return next(reversed(self.histories), None)
+        """Return the history of the last finished workload."""
+        histories = self.histories
+        return histories[-1] if histories else None

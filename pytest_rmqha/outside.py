@@ -56,7 +56,9 @@ class ServiceControl(Protocol):
     def exec_often(self, service: str, *command: str) -> CommandResult:
         """Run a short command that is polled many times a second."""
 
-    def must(self, service: str, *command: str, user: str = "", within: float | None = None) -> str: ...
+    def must(self, service: str, *command: str, user: str = "", within: float | None = None) -> str:
+        """Run a command and return its output. Raise ToolFailed if it fails."""
+
     def write_file(self, service: str, path: str, content: bytes, mode: int) -> None: ...
     def on_host_of(self, service: str, *command: str) -> str:
         """Run a command on a stopped service's data and return its output. Raise ToolFailed if it cannot."""
@@ -106,22 +108,22 @@ class ServiceManager(Protocol):
         """Connect from the host of ``source``, and return "open", "refused" or "silent"."""
 
     def count_vrrp(self, service: str, router: int | None = None) -> AbstractContextManager[Callable[[], int]]:
-        """Count the advertisements that the host's firewall lets in during the block, of one virtual router or of all."""
+        """Count the advertisements that the host's firewall lets in during the block, of one virtual router or all."""
 
 
 class Disks(Protocol):
-    """The disks of the brokers' hosts, addressed by the broker's service. ``obstacle`` says why there are none, if so."""
+    """The disks of the brokers' hosts, addressed by the broker's service. If there are none, ``obstacle`` says why."""
 
     obstacle: str
 
     def sync(self) -> None:
-        """Write all cached data to every disk, then leave an unsynced marker that is as old as the load that follows."""
+        """Write all cached data to every disk, then leave an unsynced marker, as old as the load that follows."""
 
     def cut(self, services: Sequence[str], halt: Callable[[], object]) -> None:
-        """Call ``halt``, and at once drop every write that was not synced. The disks then fail until the services restart."""
+        """Call ``halt``, and at once drop every unsynced write. The disks then fail until the services restart."""
 
     def has_lost_unsynced(self, service: str) -> bool:
-        """Return whether the stopped service's disk has kept the synced marker of its last cut, and lost the unsynced ones.
+        """Return whether the stopped service's disk has kept only the synced marker of its last cut.
 
         The marker of the last ``sync`` counts until the kernel's regular writeback, a restart, a stall or a full disk.
         """

@@ -9,6 +9,8 @@ from typing import Protocol
 
 from pytest_rmqha.clock import RemoteClock
 
+CORE_LINE = re.compile(r"^cpu\d", re.MULTILINE)  # "cpu0 4705 356 584 ..." in /proc/stat
+
 
 class Machine(Protocol):
     @property
@@ -25,7 +27,8 @@ def use(machine: Machine | None) -> None:
     global _machine  # noqa: PLW0603
     _machine = machine
     while machine is not None and _waiting:
-        _waiting.pop()()
+        action = _waiting.pop()
+        action()
 
 
 def defer_until_readable(action: Callable[[], None]) -> None:
@@ -44,4 +47,6 @@ def read_proc(name: str) -> str:
 
 
 def count_cores() -> int:
-    return len(re.findall(r"^cpu\d", read_proc("stat"), re.MULTILINE)) or os.cpu_count() or 1
+    """Return the number of cores of the stack's machine, or else of this one."""
+    cores = len(CORE_LINE.findall(read_proc("stat")))
+    return cores or os.cpu_count() or 1

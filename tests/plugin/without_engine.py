@@ -27,7 +27,8 @@ from pytest_rmqha.config.compose.interpolation import interpolate_tree
 from pytest_rmqha.config.source.findings import ERROR, WARNING, Finding
 from pytest_rmqha.errors import StackNotUp
 
-SAYS, UP = "TEST_SAYS", "TEST_UP"
+SAYS = "TEST_SAYS"
+UP = "TEST_UP"
 
 
 def read_answer() -> str:
@@ -59,7 +60,8 @@ class Engine:
 
 
 class Broker:
-    without_disk, api = "", SimpleNamespace(get=lambda *_, **__: {})
+    without_disk = ""
+    api = SimpleNamespace(get=lambda *_, **__: {})
 
     def __str__(self) -> str:
         return "rmq1"
@@ -69,7 +71,8 @@ class WithoutEngine(Stack):
     def __post_init__(self) -> None:
         self.engine: Any = Engine()
         compose.read_config(self.compose_file, {})
-        self.config_files, self.imported = self.configuration.members, self.configuration.imported
+        self.config_files = self.configuration.members
+        self.imported = self.configuration.imported
         self.cluster: Any = SimpleNamespace(nodes=(Broker(),))
         self.load_client: Any = SimpleNamespace(on_load=None)
         self.logs: Any = SimpleNamespace(earlier={})

@@ -1,13 +1,15 @@
-"""Saves the masked logs and state of every container after a failure. A source that fails leaves its error instead."""
+"""Saves the masked logs and state of every member after a failure. A source that fails leaves its error instead."""
 
 from __future__ import annotations
 
 import json
 from collections.abc import Callable, Mapping
+from functools import partial
 from pathlib import Path
 
 from pytest_rmqha.cluster import Cluster
 from pytest_rmqha.errors import HarnessError
+from pytest_rmqha.node import Node
 from pytest_rmqha.outside import ServiceControl
 from pytest_rmqha.topology import Topology
 
@@ -45,18 +47,23 @@ def collect(
 
     services = engine.services()
     for service in services:
-        save(f"{service}-log.txt", lambda s=service: engine.logs(s))  # type: ignore[misc]
+        save(f"{service}-log.txt", partial(engine.logs, service))
     for service, log in (earlier or {}).items():
-        save(f"{service}-log-before.txt", lambda text=log: text)  # type: ignore[misc]
-    save("states.txt", lambda: "\n".join(f"{s} {engine.state(s)}" for s in services))
+        (folder / f"{service}-log-before.txt").write_text(mask(log))
+    save("states.txt", lambda: "\n".join(f"{service} {engine.state(service)}" for service in services))
     if logs_only:
         return
+
     for balancer in topology.balancers:
         for name, script in BALANCER_COMMANDS.items():
-            save(f"{balancer.service}-{name}", lambda b=balancer, c=script: _run_script(engine, b.service, c))  # type: ignore[misc]
+            save(f"{balancer.service}-{name}", partial(_run_script, engine, balancer.service, script))
     for node in cluster.nodes:
-        for question in API_PATHS:
-            save(f"{node}-{question}.json", lambda n=node, q=question: json.dumps(n.api.get(q, timeout=3), indent=1))  # type: ignore[misc]
+        for path in API_PATHS:
+            save(f"{node}-{path}.json", partial(_read_api, node, path))
+
+
+def _read_api(node: Node, path: str) -> str:
+    return json.dumps(node.api.get(path, timeout=3), indent=1)
 
 
 def _run_script(engine: ServiceControl, service: str, script: str) -> str:

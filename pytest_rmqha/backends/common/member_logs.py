@@ -7,6 +7,7 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, field
 from datetime import datetime
+from typing import NamedTuple
 
 from pytest_rmqha.checkers.logs import AllowedLog, find_known_bugs, find_unexpected_lines, format_log_lines
 from pytest_rmqha.outside import ServiceControl
@@ -14,17 +15,22 @@ from pytest_rmqha.timeline import Timeline
 from pytest_rmqha.topology import Topology
 
 SECOND = len("2026-01-31T23:59:59")
+# "2026-01-31T23:59:59.123456789Z "
 LOGGED = re.compile(r"^(?P<at>\S+?)(?P<us>\.\d{1,6})?\d*Z ")
+# "queue 'orders' in vhost '/': detected a new leader {'%2F_orders',rabbit@rmq2} in term 3"
 ELECTED = re.compile(
     r"queue '(?P<queue>[^']+)' in vhost '(?P<vhost>[^']+)': detected a new leader \{'?[^',]+'?,'?(?P<node>[^}']+)'?\} "
     r"in term (?P<term>\d+)"
 )
+# "queue 'orders' in vhost '/': Promoting mirror <rabbit@rmq2.1.812.0> to leader"
 PROMOTED = re.compile(
     r"queue '(?P<queue>[^']+)' in vhost '(?P<vhost>[^']+)': Promoting (?:mirror|slave) "
     r"<(?P<node>[^>]+?)(?:\.\d+){3}> to (?:leader|master)"
 )
+# "2026-01-31T23:59:59.123Z [info] rabbit on node rabbit@rmq2 down"
 PEER_CHANGE = re.compile(
-    r"^(?P<at>\S+?)(?P<us>\.\d{1,6})?\d*Z .*?\b(?:(?P<app>rabbit on )?node) '?(?P<peer>[\w.-]+@[\w.-]+)'? (?P<state>down|up)\b"
+    r"^(?P<at>\S+?)(?P<us>\.\d{1,6})?\d*Z .*?"
+    r"\b(?:(?P<app>rabbit on )?node) '?(?P<peer>[\w.-]+@[\w.-]+)'? (?P<state>down|up)\b"
 )
 
 
@@ -47,23 +53,31 @@ class MemberLogs:
 
     def unexplained(self, since: float, allowed: Sequence[AllowedLog]) -> tuple[str, ...]:
         """Return a message for each member that has logged unexpected lines."""
-        roles = [(b, "broker") for b in self.topology.brokers] + [(b, "balancer") for b in self.topology.balancers]
-        logs = self._read([member.service for member, _ in roles], since)
+        brokers = [broker.service for broker in self.topology.brokers]
+        balancers = [balancer.service for balancer in self.topology.balancers]
+        logs = self._read(brokers + balancers, since)
         self.audited.clear()
-        self.audited[since] = {broker.service: logs[broker.service] for broker in self.topology.brokers}
-        unexplained = {m.service: find_unexpected_lines(role, logs[m.service], allowed) for m, role in roles}
-        return tuple(format_log_lines(service, lines) for service, lines in unexplained.items() if lines)
+        self.audited[since] = {service: logs[service] for service in brokers}
+
+        messages = []
+        for service, log in logs.items():
+            role = "balancer" if service in balancers else "broker"
+            if lines := find_unexpected_lines(role, log, allowed):
+                messages.append(format_log_lines(service, lines))
+        return tuple(messages)
 
     def diagnosed(self, since: float, until: float | None = None) -> tuple[str, ...]:
         """Return a message for each broker whose log shows a known problem in that period."""
         logs = self._read([broker.service for broker in self.topology.brokers], since, until)
-        known = {service: find_known_bugs(log) for service, log in logs.items()}
-        return tuple(f"{service}: {'; '.join(found)}" for service, found in known.items() if found)
+        known_bugs = {service: find_known_bugs(log) for service, log in logs.items()}
+        return tuple(f"{service}: {'; '.join(bugs)}" for service, bugs in known_bugs.items() if bugs)
 
     def record_changes(self, since: float, vhost: str) -> None:
         """Add the peer changes, and the leader changes in ``vhost``, from the brokers' logs to the timeline."""
         leaders: list[LeaderChange] = []
-        logs = self.audited.pop(since, None) or self._read([b.service for b in self.topology.brokers], since)
+        logs = self.audited.pop(since, None)
+        if not logs:
+            logs = self._read([broker.service for broker in self.topology.brokers], since)
         for service, log in logs.items():
             for at, peer, state in peer_changes(log):
                 self.timeline.add("peer", f"{service}/{peer}", state, self.engine.clock.from_utc(at), state=state)
@@ -73,16 +87,21 @@ class MemberLogs:
 
     def _read(self, services: Sequence[str], start: float, end: float | None = None) -> Mapping[str, str]:
         """Return the log of each service. They are read in parallel, since every experiment waits for them."""
-        since, until = self.engine.clock.to_utc(start), None if end is None else self.engine.clock.to_utc(end)
+        since = self.engine.clock.to_utc(start)
+        until = None if end is None else self.engine.clock.to_utc(end)
         with ThreadPoolExecutor(max_workers=max(1, len(services))) as pool:
             logs = list(pool.map(lambda service: self.engine.logs(service, since=since, until=until), services))
-        earlier = (between(self.earlier.get(service, ""), since, until) for service in services)
-        return {service: old + new for service, old, new in zip(services, earlier, logs, strict=True)}
+
+        whole_logs = {}
+        for service, log in zip(services, logs, strict=True):
+            whole_logs[service] = between(self.earlier.get(service, ""), since, until) + log
+        return whole_logs
 
 
 def between(log: str, since: datetime, until: datetime | None = None) -> str:
     """Return the lines of a timestamped log that fall in this period, to the second."""
-    first, last = (moment.isoformat()[:SECOND] if moment else "9" for moment in (since, until))
+    first = since.isoformat()[:SECOND]
+    last = until.isoformat()[:SECOND] if until else "9"  # sorts after every time stamp
     return "".join(line for line in log.splitlines(keepends=True) if first <= line[:SECOND] <= last)
 
 
@@ -103,37 +122,63 @@ def leader_changes(log: str) -> Iterator[LeaderChange]:
     Source: ra_server_proc.erl and rabbit_mirror_queue_slave.erl, level info; 3.8 calls a mirror a slave.
     """
     for line in log.splitlines():
-        found = (ELECTED.search(line) or PROMOTED.search(line)) if "queue '" in line else None
-        moment = LOGGED.match(line)
-        if found and moment:
-            at = datetime.fromisoformat(f"{moment['at']}{moment['us'] or ''}+00:00")
-            term = found.groupdict().get("term")
-            yield LeaderChange(at, found["vhost"], found["queue"], found["node"], int(term) if term else None)
+        if "queue '" not in line:  # much faster than the patterns
+            continue
+        change = ELECTED.search(line) or PROMOTED.search(line)
+        stamp = LOGGED.match(line)
+        if change and stamp:
+            term = change.groupdict().get("term")
+            yield LeaderChange(
+                at=_parse_time(stamp),
+                vhost=change["vhost"],
+                queue=change["queue"],
+                node=change["node"],
+                term=int(term) if term else None,
+            )
 
 
 def deduplicate_changes(changes: Iterable[LeaderChange], vhost: str) -> list[LeaderChange]:
     """Return one vhost's changes in order, without duplicates from other brokers or late reports of old terms."""
     latest: dict[str, LeaderChange] = {}
-    found = []
+    distinct = []
     for change in sorted(changes, key=lambda change: change.at):
-        known = latest.get(change.queue)
-        is_late = known is not None and (change.term or 0) < (known.term or 0)
-        if change.vhost != vhost or is_late or (known and (known.node, known.term) == (change.node, change.term)):
-            continue
-        latest[change.queue] = change
-        found.append(change)
-    return found
+        if change.vhost == vhost and _is_new(change, latest.get(change.queue)):
+            latest[change.queue] = change
+            distinct.append(change)
+    return distinct
 
 
-def peer_changes(log: str) -> Iterator[tuple[datetime, str, str]]:
-    """Yield (UTC time, peer, "down" or "up") for each peer change in a timestamped log.
+def _is_new(change: LeaderChange, previous: LeaderChange | None) -> bool:
+    if previous is None:
+        return True
+    is_late = (change.term or 0) < (previous.term or 0)
+    is_repeated = change.node == previous.node and change.term == previous.term
+    return not is_late and not is_repeated
+
+
+class PeerChange(NamedTuple):
+    """A broker's report that another is "down" or "up". ``at`` is in UTC."""
+
+    at: datetime
+    peer: str
+    state: str
+
+
+def peer_changes(log: str) -> Iterator[PeerChange]:
+    """Yield the peer changes in a timestamped log.
 
     A peer is down when its connection or its application goes, and up when its application starts. Source:
     rabbit_node_monitor.erl, level info, unchanged since 3.8.
     """
     for line in log.splitlines():
         # Thousands of lines are about clients; trying the pattern on each would cost 0.2 s per experiment.
-        found = PEER_CHANGE.match(line) if "node" in line and (" down" in line or " up" in line) else None
-        if found and (found["state"] == "down" or found["app"]):
-            at = datetime.fromisoformat(f"{found['at']}{found['us'] or ''}+00:00")
-            yield at, found["peer"], found["state"]
+        if "node" not in line or not (" down" in line or " up" in line):
+            continue
+        change = PEER_CHANGE.match(line)
+        if change and (change["state"] == "down" or change["app"]):
+            yield PeerChange(_parse_time(change), change["peer"], change["state"])
+
+
+def _parse_time(stamp: re.Match[str]) -> datetime:
+    fraction = stamp["us"] or ""
+    return datetime.fromisoformat(f"{stamp['at']}{fraction}+00:00")

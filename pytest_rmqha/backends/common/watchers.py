@@ -12,7 +12,14 @@ from pytest_rmqha.clock import now
 from pytest_rmqha.timeline import Timeline
 from pytest_rmqha.vip import Vip
 
+HELD = "held"
+NOT_HELD = "not held"
+UNANSWERED = "unanswered"
+
+VIP_INTERVAL = 0.15
+OTHER_VIP_INTERVAL = 0.5
 SLOW = 3.0
+"""If a probe takes more seconds than this, the states during it count as unknown."""
 STUCK = 10.0
 """A probe that takes this many seconds is hung, since the steady state check has just used the same engine.
 
@@ -22,6 +29,8 @@ The longest gap seen in full runs was 5.3 s, next to a frozen HAProxy, whose pro
 
 @dataclass
 class Watchers:
+    """The watchers of a stack: one for each balancer's servers, and one for each VIP on each balancer."""
+
     timeline: Timeline
     balancers: Sequence[Balancer]
     vip: Vip | None
@@ -29,14 +38,22 @@ class Watchers:
     other_vips: Sequence[Vip] = ()
 
     def start(self) -> None:
-        watches = [Watch(b.service, self.timeline, "backend", functools.partial(_backends, b)) for b in self.balancers]
-        for vip in filter(None, (self.vip, *self.other_vips)):
-            every = 0.15 if vip is self.vip else 0.5
-            probes = (functools.partial(_holds, vip, balancer) for balancer in vip.balancers)
-            watches += [Watch(vip.address, self.timeline, "vip", probe, every) for probe in probes]
+        watches = []
+        for balancer in self.balancers:
+            probe = functools.partial(_backends, balancer)
+            watches.append(Watch(balancer.service, self.timeline, "backend", probe))
+        if self.vip is not None:
+            watches += self._make_vip_watches(self.vip, VIP_INTERVAL)
+        for vip in self.other_vips:
+            watches += self._make_vip_watches(vip, OTHER_VIP_INTERVAL)
+
         for watch in watches:
             watch.start()
         self.running = watches
+
+    def _make_vip_watches(self, vip: Vip, every: float) -> list[Watch]:
+        probes = [functools.partial(_holds, vip, balancer) for balancer in vip.balancers]
+        return [Watch(vip.address, self.timeline, "vip", probe, every) for probe in probes]
 
     def replace_stalled(self) -> tuple[str, ...]:
         """Replace the watchers that have died or hung, and return their names."""
@@ -57,7 +74,7 @@ def _backends(balancer: Balancer) -> Mapping[str, str]:
 
 
 def _holds(vip: Vip, balancer: Balancer) -> Mapping[str, str]:
-    return {str(balancer): "held" if vip.held_by(balancer) else "not held"}
+    return {str(balancer): HELD if vip.held_by(balancer) else NOT_HELD}
 
 
 class Watch:
@@ -66,7 +83,11 @@ class Watch:
     def __init__(
         self, name: str, timeline: Timeline, kind: str, probe: Callable[[], Mapping[str, str]], every: float = 0.25
     ) -> None:
-        self.name, self._timeline, self._kind, self._probe, self._every = name, timeline, kind, probe, every
+        self.name = name
+        self._timeline = timeline
+        self._kind = kind
+        self._probe = probe
+        self._every = every
         self.last: dict[str, str] = {}
         self._probing_since: float | None = None
         self._stop = threading.Event()
@@ -83,17 +104,17 @@ class Watch:
         while not self._stop.is_set():
             began = self._probing_since = now()
             try:
-                seen = dict(self._probe())
+                states = dict(self._probe())
             except Exception:  # an exception would be lost in this thread, so record the gap instead
-                seen = dict.fromkeys(self.last or [self.name], "unanswered")
+                states = dict.fromkeys(self.last or [self.name], UNANSWERED)
             self._probing_since = None
             if self._stop.is_set():  # it may have been replaced during the probe
                 return
             if now() - began > SLOW:
                 for subject in self.last:
-                    self._emit(subject, "unanswered", began)
+                    self._emit(subject, UNANSWERED, began)
                 self.last.clear()
-            for subject, state in seen.items():
+            for subject, state in states.items():
                 if self.last.get(subject) != state:
                     self.last[subject] = state
                     self._emit(subject, state)
@@ -102,9 +123,10 @@ class Watch:
     def restart(self) -> Watch:
         """Start and return a replacement. This watcher records nothing more, even if its probe returns."""
         self._stop.set()
-        if (since := self._probing_since) is not None:
+        since = self._probing_since
+        if since is not None:
             for subject in list(self.last):
-                self._emit(subject, "unanswered", since)
+                self._emit(subject, UNANSWERED, since)
         fresh = Watch(self.name, self._timeline, self._kind, self._probe, self._every)
         fresh.start()
         return fresh
@@ -118,6 +140,6 @@ class Watch:
 
     def _emit(self, subject: str, state: str, at: float | None = None) -> None:
         if self._kind == "vip":
-            self._timeline.add("vip", self.name, state, at, member=subject, held=state == "held")
+            self._timeline.add("vip", self.name, state, at, member=subject, held=state == HELD)
         else:
             self._timeline.add(self._kind, subject, state, at, state=state)

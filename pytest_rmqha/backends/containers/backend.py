@@ -1,4 +1,4 @@
-"""Builds a stack from the settings: its topology, release series and images. This is the ``Backend`` for containers."""
+"""The ``Backend`` for containers: derives the topology, release series and images from the settings."""
 
 from __future__ import annotations
 

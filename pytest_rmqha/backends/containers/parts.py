@@ -1,4 +1,8 @@
-"""The components of a run's stack: its files, its containers and the objects that control them."""
+"""The components of a run's stack: its files, its containers and the objects that control them.
+
+The steps of bring-up (``bring_up``, ``control``, ``variants`` and others) work on ``Parts``. Its subclass ``Stack``
+calls them in order. A single class would have to import the modules that import it.
+"""
 
 from __future__ import annotations
 
@@ -7,6 +11,7 @@ import json
 from collections.abc import Mapping
 from dataclasses import dataclass, field
 from pathlib import Path
+from typing import Any
 
 from pytest_rmqha import dialling
 from pytest_rmqha.adapters import tunnel
@@ -45,6 +50,7 @@ from pytest_rmqha.config.source import shipped
 from pytest_rmqha.config.source.config_file import ConfigFile
 from pytest_rmqha.errors import HarnessError
 from pytest_rmqha.expectations.line import Line
+from pytest_rmqha.lease import LOAD_USER
 from pytest_rmqha.links import Detour, Link, Links
 from pytest_rmqha.steady import SteadyState
 from pytest_rmqha.timeline import Timeline
@@ -57,40 +63,41 @@ FIRST_DETOUR_PORT = 21000
 
 @dataclass
 class Parts(RunningStack):
-    """The components of one stack. Creating it starts nothing.
-
-    ``worn`` means that a scenario left it unhealthy, so it needs a rebuild. ``took`` has the seconds per bring-up step.
-    ``deleted_queues`` are the vhosts and names of the user's queues that the run deleted as surplus.
-    ``compose_file`` is not used for a deployment, whose ``built_images`` are keyed by service.
-    ``expect_proxy`` has the endpoints that expect the PROXY protocol; ``certificates`` is set if the clients need one.
-    ``tested`` is the release that the stack was created with. Only a stack that ``rolls_out`` ever runs another.
-    ``disk_room`` is the number of bytes that each broker may write to a disk of its own; with 0 it gets none.
-    With ``hides_image_settings``, the brokers do not read the files that their image has in conf.d.
-    """
+    """The components of one stack. Creating it starts nothing."""
 
     run: str
     topology: Topology
     images: Mapping[str, str]
     configuration: Configuration
     compose_file: Path
+    """The topology's file. It is not used for a deployment."""
     reports: Path
     timeline: Timeline
     line: Line
     secrets: Secrets = field(default_factory=Secrets)
     took: dict[str, float] = field(default_factory=dict)
+    """The seconds that each step of bring-up took."""
     dump_policy: str = "on-failure"
     variant: str | None = None
     leases: int = 0
     worn: bool = False
+    """Whether a scenario has left the stack unhealthy, so that it needs a rebuild."""
     failed_rebuilds: int = 0
     next_version: NextVersion | None = None
     deleted_queues: set[tuple[str, str]] = field(default_factory=set)
+    """The vhosts and names of the user's queues that the run has deleted as surplus."""
     built_images: Mapping[str, str] = field(default_factory=dict)
+    """The images that were built from a deployment's Dockerfiles, by service."""
     rolls_out: bool = False
+    """Whether the stack may run another release than ``tested``, with which it was created."""
     expect_proxy: set[tuple[str, int]] = field(default_factory=set)
+    """The endpoints that expect the PROXY protocol."""
     certificates: Certificates | None = field(default=None, repr=False)
+    """Set if the clients need a certificate."""
     disk_room: int = 0
+    """The bytes that each broker may write to a disk of its own. With 0 it gets no disk."""
     hides_image_settings: bool = False
+    """Whether the brokers ignore the files that their image has in conf.d."""
     engine: Engine = field(init=False, repr=False)
 
     def __post_init__(self) -> None:
@@ -102,38 +109,48 @@ class Parts(RunningStack):
 
     def assemble(self, release: Release) -> None:
         """Derive the containers and their handles from a release. The stack must be down."""
-        self.configuration, self.built_images = release.configuration, release.built_images
+        self.configuration = release.configuration
+        self.built_images = release.built_images
         self.topology = self.configuration.topology
-        if (deployment := self.configuration.deployment) is None:
-            source, folder = read_config(self.compose_file, image_variables(self.images)), self.compose_file.parent
+
+        deployment = self.configuration.deployment
+        if deployment is None:
+            source = read_config(self.compose_file, image_variables(self.images))
+            folder = self.compose_file.parent
         else:
-            source, folder = project.render_services(deployment.services), self.reports
+            source = project.render_services(deployment.services)
+            folder = self.reports
         self.compose_digest = hash_services(source)
-        self._read: dict[str | None, Configuration] = {None: self.configuration}
+
+        self._variants: dict[str | None, Configuration] = {None: self.configuration}
         self.config_files = self.files_of_members()
         self.imported = self.configuration.imported
         self.engine.helper_labels = {**build_owner_labels(self.run), DIGEST: digest(self)}
-        cookie = self.secrets.cookie if self.configuration.needs_cookie else ""
-        variables = project.find_broker_variables(self.topology, self.line, self.configuration.members, cookie)
-        self.composition = Composition(
-            self.engine,
-            self.configuration,
-            source,
-            self.images,
-            variables,
-            dict(self.built_images),
-            replaces_brokers=self.next_version is not None or self.rolls_out,
-            hides_image_settings=self.hides_image_settings,
-        )
+
+        self.composition = self._make_composition(source)
         folders = disks.find_data_folders(self.configuration, source)
         obstacle = disks.find_obstacle(folders, source) if self.disk_room else disks.TURNED_OFF
         self.disks = LoopDisks(self.engine, self.images["client"], folders, obstacle)
         self.link_map = self.composition.addresses.links
         self.project = ComposeProject(f"rmqha-{self.run}", folder, self.composition.render)
+
         self._tunnel: tunnel.Tunnel | None = None
         if self.topology.is_sealed:
             dialling.seal(self.composition.all_addresses)
         self._make_handles()
+
+    def _make_composition(self, source: Mapping[str, Any]) -> Composition:
+        cookie = self.secrets.cookie if self.configuration.needs_cookie else ""
+        return Composition(
+            engine=self.engine,
+            configuration=self.configuration,
+            source=source,
+            images=self.images,
+            variables=project.find_broker_variables(self.topology, self.line, self.configuration.members, cookie),
+            service_images=dict(self.built_images),
+            replaces_brokers=self.next_version is not None or self.rolls_out,
+            hides_image_settings=self.hides_image_settings,
+        )
 
     @property
     def folders(self) -> tuple[Path, ...]:
@@ -141,26 +158,32 @@ class Parts(RunningStack):
 
     def files_of_members(self) -> Mapping[str, list[ConfigFile]]:
         """Return each service's configuration files, with the current variant applied."""
-        if self.variant not in self._read:
-            self._read[self.variant] = self.configuration.with_folder(shipped.variant_folder(str(self.variant)))
-        return self._read[self.variant].members
+        if self.variant not in self._variants:
+            self._variants[self.variant] = self.configuration.with_folder(shipped.variant_folder(str(self.variant)))
+        return self._variants[self.variant].members
 
     def _make_handles(self) -> None:
-        self.nodes = tuple(map(self._make_node, self.topology.brokers))
+        self.nodes = tuple(self._make_node(spec) for spec in self.topology.brokers)
         self.cluster = Cluster(self.nodes, self.timeline)
+
         programs = {self._make_balancer(spec): spec.program for spec in self.topology.balancers}
         self.entry_proxies = tuple(programs)
         self.balancers = tuple(balancer for balancer, program in programs.items() if program == HAPROXY)
         self.vip = Vip(self.topology.vip, self.balancers) if self.topology.vip else None
         self.other_vips = tuple(Vip(address, self.balancers) for address in self.configuration.other_vips)
-        self.proxies = proxies = Proxies(self.composition.addresses.switch) if self.link_map else None
-        self.links = None if proxies is None else Links(tuple(self._make_link(one, proxies) for one in self.link_map))
+
+        self.proxies: Proxies | None = None
+        self.links = None
+        if self.link_map:
+            self.proxies = Proxies(self.composition.addresses.switch)
+            self.links = Links(tuple(self._make_link(link, self.proxies) for link in self.link_map))
+
         self.steady = SteadyState(
-            self.cluster,
-            self.balancers,
-            self.vip,
-            self.links,
-            self.other_vips,
+            cluster=self.cluster,
+            balancers=self.balancers,
+            vip=self.vip,
+            links=self.links,
+            other_vips=self.other_vips,
             queue_count=self.configuration.queue_count,
             opaque_proxies=tuple(proxy for proxy in self.entry_proxies if proxy not in self.balancers),
         )
@@ -169,19 +192,34 @@ class Parts(RunningStack):
         self.logs = MemberLogs(self.topology, self.engine, self.timeline)
 
     def _make_node(self, spec: BrokerSpec) -> Node:
-        name, services = self.configuration.node_names[spec.service], self.services
-        api = Management(spec.address, ADMIN, self.secrets.admin, way=services.management, amqp=services.amqp)
-        hosts, scripted = self.composition.hosts, self.composition.has_start_script(spec.service)
+        services = self.services
         return Node(
-            spec.service, spec.hostname, spec.address, api, self.engine, hosts, name, services, scripted, self.disks
+            service=spec.service,
+            hostname=spec.hostname,
+            address=spec.address,
+            api=Management(spec.address, ADMIN, self.secrets.admin, way=services.management, amqp=services.amqp),
+            containers=self.engine,
+            hosts=self.composition.hosts,
+            called=self.configuration.node_names[spec.service],
+            services=services,
+            has_start_script=self.composition.has_start_script(spec.service),
+            disks=self.disks,
         )
 
     def _make_balancer(self, spec: BalancerSpec) -> Balancer:
         page = StatisticsPage(spec.address, "stats", self.secrets.statistics, STATS_PORT, STATS_URI)
         elsewhere = self.configuration.servers_elsewhere(spec.service)
         elsewhere |= self.tested.configuration.servers_elsewhere(spec.service)
-        packet_filter, hosts = self.filter_on(spec.service), self.composition.hosts
-        return Balancer(spec.service, spec.hostname, spec.address, self.engine, page, packet_filter, elsewhere, hosts)
+        return Balancer(
+            service=spec.service,
+            hostname=spec.hostname,
+            address=spec.address,
+            containers=self.engine,
+            page=page,
+            filter=self.filter_on(spec.service),
+            elsewhere=elsewhere,
+            hosts=self.composition.hosts,
+        )
 
     def _make_link(self, link: LinkAddress, proxies: Proxies) -> Link:
         names = tuple(link.proxy(port) for port in DISTRIBUTION_PORTS)
@@ -201,7 +239,7 @@ class Parts(RunningStack):
         if (address, int(target_port)) in self.expect_proxy:  # the link proxy passes the header on
             self.announce_proxy_endpoints({*self.expect_proxy, (self.composition.addresses.switch, port)})
         redirect = NetworkRedirect(self.engine, source, target, via)
-        return Detour(source, target, via, (name,), self.proxies, redirect)
+        return Detour(source=source, target=target, via=via, proxies=(name,), server=self.proxies, redirect=redirect)
 
     def announce_proxy_endpoints(self, endpoints: set[tuple[str, int]]) -> None:
         """Tell the load client, and the relay that carries pytest's connections, who expects the PROXY protocol."""
@@ -221,7 +259,7 @@ class Parts(RunningStack):
     def connect(self) -> None:
         """Attach the load client, create its user, and start watching the balancers and the VIP."""
         self.load_client.attach()
-        self.nodes[0].api.put_user("rmqha-load", self.secrets.load)
+        self.nodes[0].api.put_user(LOAD_USER, self.secrets.load)
         self.watchers.start()
 
     def disconnect(self) -> None:
@@ -239,14 +277,17 @@ def digest(stack: Parts) -> str:
     inputs: list[object] = [stack.topology, stack.compose_digest]
     inputs += [(role, stack.engine.image_id(tag)) for role, tag in sorted(stack.images.items())]
     inputs += [(name, _read_content(stack.engine, tag)) for name, tag in sorted(stack.built_images.items())]
-    inputs += [] if stack.line.store_is_by_default else [("store", stack.line.store)]
-    inputs += [(stack.imported.name, stack.imported.sha256)] if stack.imported is not None else []
-    inputs += [(m, f.target, f.mode, f.sha256) for m, files in sorted(stack.config_files.items()) for f in files]
+    if not stack.line.store_is_by_default:
+        inputs.append(("store", stack.line.store))
+    if stack.imported is not None:
+        inputs.append((stack.imported.name, stack.imported.sha256))
+    for member, files in sorted(stack.config_files.items()):
+        inputs += [(member, file.target, file.mode, file.sha256) for file in files]
     return hashlib.sha256(repr(inputs).encode()).hexdigest()
 
 
 def _read_content(engine: Engine, tag: str) -> str:
-    """Return an image's layers and settings. Unlike its ID, they stay the same when a cached build is attested again."""
+    """Return an image's layers and settings. Unlike its ID, they stay the same if a cached build is attested again."""
     with as_tool_failure(f"could not inspect image {tag}"):
         image = engine.client.images.get(tag).attrs
     return json.dumps([image["RootFS"], image["Config"]], sort_keys=True)

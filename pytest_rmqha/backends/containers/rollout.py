@@ -35,7 +35,8 @@ class Rollout:
 
         They are also copied to the brokers, which may load them at their next boot.
         """
-        stack, configuration = self.stack, release.configuration
+        stack = self.stack
+        configuration = release.configuration
         targets = {file.target for file in configuration.definitions}
         for broker, files in configuration.brokers.items():
             self._replace_files(broker, [file for file in files if file.target in targets], ())
@@ -50,13 +51,15 @@ class Rollout:
         return ""
 
     def install(self, step: RolloutStep) -> None:
-        """Put the step's files in place. The member must be running; its programs read them when they reload or start."""
+        """Put the step's files on the running member. Its programs read them when they reload or start."""
         self._replace_files(step.member, step.files, step.removed)
 
     def prepare_start(self, step: RolloutStep, release: Release, *, is_installed: bool = True) -> None:
-        """Complete the change of a stopped member: a new container if the step needs one, and the files that it lacks."""
-        stack, configuration = self.stack, release.configuration
-        stack.topology, stack.configuration = configuration.topology, configuration
+        """Complete the change of a stopped member: a new container if the step needs one, and the files it lacks."""
+        stack = self.stack
+        configuration = release.configuration
+        stack.topology = configuration.topology
+        stack.configuration = configuration
         stack.config_files = {**stack.config_files, step.member: configuration.members[step.member]}
         if step.recreates:
             stack.composition.configuration = configuration

@@ -124,20 +124,20 @@ class Stack(Parts):
         return RunningContainers(self, file, vhost)
 
     def upgrade(self, service: str) -> None:
-        """Replace a stopped broker's container with one of the next version, as a package upgrade would, and do not start it.
+        """Replace a stopped broker's container with one of the next version, and do not start it.
 
-        The name, host, variables and volumes stay the same. Raise ToolFailed or StackNotUp.
+        As in a package upgrade, the name, host, variables and volumes stay the same. Raise ToolFailed or StackNotUp.
         """
         if self.next_version is None:
             raise HarnessError("--rmq-upgrade-to is not set; mark the scenario with rmq_requires('upgrade')")
-        before = bring_up.read_broker_ids(self, service)
+        previous_owner = bring_up.read_broker_ids(self, service)
         self.logs.keep(service)
         self.composition.service_images[service] = self.next_version.image
         self.project.replace(service)
         self.engine.forget()
         bring_up.copy_broker_files(self, service, self.next_version.members[service])
         owner = bring_up.read_broker_ids(self, service)
-        if owner != before:  # UIDs differ between images
+        if owner != previous_owner:  # UIDs differ between images
             self.engine.on_host_of(service, "chown", "-R", f"{owner[0]}:{owner[1]}", project.DATA)
 
     @property
@@ -160,6 +160,7 @@ class Stack(Parts):
         self.failed_rebuilds += 1
         self.down()
         self.engine.forget()
+
         if self.rolls_out:
             self.assemble(release or self.tested)
         self.logs.earlier.clear()
@@ -168,8 +169,11 @@ class Stack(Parts):
         self.config_files = self.files_of_members()
         self.deleted_queues.clear()
         self.steady = replace(self.steady, queue_count=self.configuration.queue_count)
+
         self.up()
-        self.leases, self.worn, self.failed_rebuilds = 0, False, 0
+        self.leases = 0
+        self.worn = False
+        self.failed_rebuilds = 0
 
     def start_rollout(self, deployed: Configuration) -> rollout.Rollout:
         """Rebuild the stack from the deployed files. Raise NoVerdict if the change cannot be rolled out to them."""
@@ -205,6 +209,7 @@ class Stack(Parts):
                 bring_up.start_links(self)
         with self._timed("start containers"):
             bring_up.start_members(self)
+
         exits = ExitMonitor(self.nodes, self.entry_proxies, vip=self.vip is not None)
         with self._timed("brokers boot and form the cluster"):
             listening.await_listeners(self, exits.check)
@@ -220,6 +225,10 @@ class Stack(Parts):
             self.steady.wait(
                 within=seconds(60), error=StackNotUp, what="the stack to become healthy", check=exits.check
             )
+        self._prepare_for_scenarios()
+
+    def _prepare_for_scenarios(self) -> None:
+        """Check the healthy stack and connect to it, while its disks settle in the background."""
         with ThreadPoolExecutor(max_workers=1) as pool:
             settled = pool.submit(bring_up.settle_disks, self)
             with self._timed("files in place"):

@@ -21,38 +21,63 @@ OPTIONS = {"broker": "--rmq-image", "balancer": "--rmq-balancer-image"}
 
 def describe_as_run(deployment: Deployment, settings: Settings) -> Description:
     """Describe the deployment as it runs with these settings, whose release series must be resolved."""
-    found, topology = describe(deployment), deployment.topology
-    given = {"broker": settings.image, "balancer": settings.balancer_image if topology.balancers else None}
-    obsolete = {text for role, image in given.items() if image for text in deployment.image_notes.get(role, ())}
-    assumptions = [text for text in found.assumptions if text not in obsolete]
-    substitutions = [text for text in found.substitutions if text not in obsolete]
-    stated = dict(topology.images)
-    is_other_series = parse_version(deployment.version) != parse_version(settings.broker_series)
-    if is_other_series and "broker" in stated and not settings.image:
+    description = describe(deployment)
+    option_images = _get_option_images(deployment, settings)
+    obsolete_notes: set[str] = set()
+    for role in option_images:
+        obsolete_notes.update(deployment.image_notes.get(role, ()))
+    assumptions = [text for text in description.assumptions if text not in obsolete_notes]
+    substitutions = [text for text in description.substitutions if text not in obsolete_notes]
+
+    series = settings.broker_series
+    stated_images = dict(deployment.topology.images)
+    is_other_series = parse_version(deployment.version) != parse_version(series)
+    if is_other_series and "broker" in stated_images and not settings.image:
         assumptions = [text for text in assumptions if text not in deployment.image_notes.get("broker", ())]
-        assumptions.append(f"{stated['broker']} is RabbitMQ {settings.broker_series}. The run stops if it is not.")
+        assumptions.append(f"{stated_images['broker']} is RabbitMQ {series}. The run stops if it is not.")
     elif is_other_series and deployment.version:
-        substitutions.append(
-            f"RabbitMQ {settings.broker_series} replaces the deployment's version, {deployment.version}."
-        )
-    for role, image in given.items():
-        if image and image != stated.get(role):
-            replaced = f"replaces {stated[role]}" if role in stated else f"is the image of the {role}s"
-            substitutions.append(f"{image} {replaced} ({OPTIONS[role]}).")
-    substitutions += describe_broker_image(settings, topology, deployment)
-    for spec in image_specs(settings.version, {}):
-        if spec.role == "balancer" and topology.balancers and not (settings.balancer_image or spec.role in stated):
-            programs = "HAProxy and keepalived run" if topology.vip else "HAProxy runs"
-            substitutions.append(f"{programs} from Debian's packages, in the image {spec.tag}.")
+        substitutions.append(f"RabbitMQ {series} replaces the deployment's version, {deployment.version}.")
+
+    substitutions += _describe_images(deployment, settings)
+    substitutions += _list_additions(deployment)
     return replace(
-        found,
-        version="" if settings.image or is_other_series else found.version,
+        description,
+        version="" if settings.image or is_other_series else description.version,
         assumptions=tuple(assumptions),
-        substitutions=(*substitutions, *_list_additions(deployment)),
+        substitutions=tuple(substitutions),
     )
 
 
+def _get_option_images(deployment: Deployment, settings: Settings) -> dict[str, str]:
+    """Return the images that options name, for the roles that the deployment has."""
+    images = {}
+    if settings.image:
+        images["broker"] = settings.image
+    if settings.balancer_image and deployment.topology.balancers:
+        images["balancer"] = settings.balancer_image
+    return images
+
+
+def _describe_images(deployment: Deployment, settings: Settings) -> Iterator[str]:
+    """Yield a sentence for each image that the deployment does not name itself."""
+    topology = deployment.topology
+    stated_images = dict(topology.images)
+    for role, image in _get_option_images(deployment, settings).items():
+        if role not in stated_images:
+            yield f"{image} is the image of the {role}s ({OPTIONS[role]})."
+        elif image != stated_images[role]:
+            yield f"{image} replaces {stated_images[role]} ({OPTIONS[role]})."
+
+    yield from describe_broker_image(settings, topology, deployment)
+
+    if topology.balancers and not settings.balancer_image and "balancer" not in stated_images:
+        tags = {spec.role: spec.tag for spec in image_specs(settings.version, {})}
+        programs = "HAProxy and keepalived run" if topology.vip else "HAProxy runs"
+        yield f"{programs} from Debian's packages, in the image {tags['balancer']}."
+
+
 def _list_additions(deployment: Deployment) -> Iterator[str]:
+    """Yield a sentence for each thing that the run adds to the deployment, or does differently."""
     topology = deployment.topology
     brokers = [deployment.services[broker.service] for broker in topology.brokers]
     if deployment.needs_cookie:
@@ -65,7 +90,10 @@ def _list_additions(deployment: Deployment) -> Iterator[str]:
     if topology.links:
         yield "Connections between the brokers pass through Toxiproxy."
     if any(broker.restart != "no" for broker in brokers):
-        yield f"A broker that fails by itself is restarted after 10 s, at most {MAX_RESTARTS} times. A killed one is not."
-    if topology.joined_by == BY_SCRIPT or any(one.build or is_start_script(one.settings, {}) for one in brokers):
+        yield (
+            f"A broker that fails by itself is restarted after 10 s, at most {MAX_RESTARTS} times. A killed one is not."
+        )
+    may_have_script = any(broker.build or is_start_script(broker.settings, {}) for broker in brokers)
+    if topology.joined_by == BY_SCRIPT or may_have_script:
         yield "Where a script starts a broker, a clean stop sends SIGTERM to the broker itself, not to the script."
         yield "Brokers that join by a script are first started one after another, and later all at once."

@@ -70,9 +70,7 @@ def validate_machine(settings: Settings, topology: Topology) -> None:
     if settings.confirm is not None:
         refuse_unwritable(settings.reports)
     files = load_configuration(settings, topology)
-    if files.site.trust_files or any(one.program != HAPROXY for one in topology.balancers):
-        got = "a listener that requires client certificates" if files.site.trust_files else "a proxy other than HAProxy"
-        raise UserInputError("servers", got, "HAProxy, and logins with a password", "test a copy with rmqha verify")
+    _refuse_unsupported(files, topology)
     with contextlib.ExitStack() as closing:
         inspection = _inspect(settings, files, closing)
         if not settings.allow_clients:
@@ -81,13 +79,26 @@ def validate_machine(settings: Settings, topology: Topology) -> None:
             raise propose(inspection)
 
 
+def _refuse_unsupported(files: Configuration, topology: Topology) -> None:
+    if files.site.trust_files:
+        got = "a listener that requires client certificates"
+    elif any(balancer.program != HAPROXY for balancer in topology.balancers):
+        got = "a proxy other than HAProxy"
+    else:
+        return
+    raise UserInputError("servers", got, "HAProxy, and logins with a password", "test a copy with rmqha verify")
+
+
 def _inspect(settings: Settings, files: Configuration, closing: contextlib.ExitStack) -> Inspection:
+    """Connect to the servers, and check that they are those of the folder. ``closing`` receives the connections."""
     assert settings.servers is not None
     record = require_collected(settings.servers)
     config = str(settings.ssh_config or record.ssh_config)
     connections = closing.enter_context(survey.connect(record.hosts.values(), config))
     client_access = list_hosts([settings.client_host], None)[0] if settings.client_host else None
-    load_host = LoadHost(closing.enter_context(contextlib.closing(SshConnection(client_access, config, as_root=False))))
+    client_connection = SshConnection(client_access, config, as_root=False)
+    closing.callback(client_connection.close)
+    load_host = LoadHost(client_connection)
 
     hosts = survey.on_each(connections, lambda ssh: survey.survey_host(ssh, TOOLS))
     survey.require_one_cluster(hosts)
@@ -122,25 +133,33 @@ def _require_identified(host: survey.Survey) -> None:
 def _match(hosts: Sequence[survey.Survey], topology: Topology, settings: Settings) -> dict[str, Server]:
     """Return the server of each member. Raise UserInputError if the folder describes other hosts or programs."""
     changes: list[ServerChange] = []
-    by_address = {
-        address: server for server in (Server(host, changes) for host in hosts) for address in server.survey.addresses
-    }
+    by_address = {}
+    for host in hosts:
+        server = Server(host, changes)
+        for address in host.addresses:
+            by_address[address] = server
 
     def check(service: str) -> Server:
         member = topology.member(service)
         needed = [survey.RABBITMQ]
         if member not in topology.brokers:
             needed = [survey.HAPROXY, survey.KEEPALIVED] if topology.vip else [survey.HAPROXY]
-        if (server := by_address.get(member.address)) is None:
+
+        server = by_address.get(member.address)
+        if server is None:
             raise ToolFailed(f"{service}: none of the hosts has its address, {member.address}")
-        if missing := [program for program in needed if program not in server.survey.programs]:
+        missing = [program for program in needed if program not in server.survey.programs]
+        if missing:
             raise ToolFailed(f"{service}: {' and '.join(missing)} is not running")
-        if server.survey.broker and find_series(version := server.survey.versions[survey.RABBITMQ]) != settings.version:
-            raise ToolFailed(f"{service}: it runs RabbitMQ {version}, not {settings.version}")
+        if server.survey.broker:
+            version = server.survey.versions[survey.RABBITMQ]
+            if find_series(version) != settings.version:
+                raise ToolFailed(f"{service}: it runs RabbitMQ {version}, not {settings.version}")
         return server
 
     services = [member.service for member in topology.members]
-    return dict(zip(services, survey.on_each(services, check, "start it, or collect the servers again"), strict=True))
+    servers = survey.on_each(services, check, "start it, or collect the servers again")
+    return dict(zip(services, servers, strict=True))
 
 
 def make_stack(
@@ -161,11 +180,12 @@ def make_stack(
 def _require_same_files(hosts: Sequence[survey.Survey], folder: Path) -> None:
     """Raise UserInputError unless the programs run with the folder's files.
 
-    The folder decides what is expected of the servers, and which lines a failure blames. A file that is not loaded would
-    take effect at the first restart, so the run would deploy it, and test two configurations in part.
+    The folder decides what is expected of the servers, and which lines a failure blames. A file that is not loaded
+    would take effect at the first restart, so the run would deploy it, and test two configurations in part.
     """
     reading = collect.read_servers(hosts, "")
-    if drift := "".join(f"\n  - {line}" for line in collect.list_drift(reading, folder)):
+    drift = "".join(f"\n  - {line}" for line in collect.list_drift(reading, folder))
+    if drift:
         remedy = "collect the servers into a new folder, or deploy this one. Nothing was changed"
         raise UserInputError("servers", f"differences from the folder:{drift}\n", "none", remedy)
     if unloaded := "".join(f"\n  - {line}" for line in reading.unloaded):

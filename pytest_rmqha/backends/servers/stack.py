@@ -43,10 +43,11 @@ from pytest_rmqha.runs.records import Facts
 from pytest_rmqha.runs.settings import Settings
 from pytest_rmqha.steady import SteadyState
 from pytest_rmqha.timeline import Timeline
-from pytest_rmqha.topology import BrokerSpec, ServiceEndpoint
+from pytest_rmqha.topology import BalancerSpec, BrokerSpec, ServiceEndpoint
 from pytest_rmqha.vip import Vip
 from pytest_rmqha.waiting import poll_until, seconds
 
+# Erlang that adds the administrator. Unlike rabbitmqctl add_user, it takes the password's hash, in place of HASH.
 ADD_ADMIN = (
     'rabbit_auth_backend_internal:put_user(#{name => <<"%s">>, password_hash => <<"HASH">>, '  # noqa: UP031
     'hashing_algorithm => rabbit_password_hashing_sha256, tags => <<"administrator">>}, <<"rmqha">>).' % ADMIN
@@ -55,7 +56,10 @@ SETTLED_WITHIN = seconds(30)
 
 
 class ServerStack(RunningStack):
-    """``traces`` and ``differences`` are what the final audit found. Before it, ``traces`` is None."""
+    """The ``ManagedStack`` of servers. ``up`` adds the run's users; ``down`` removes them and audits the servers.
+
+    ``traces`` and ``differences`` are what that audit found. Before it, ``traces`` is None.
+    """
 
     engine: ServerServices
 
@@ -67,20 +71,34 @@ class ServerStack(RunningStack):
         files: Configuration,
         inspection: Inspection,
     ) -> None:
-        servers, load_host = inspection.policy.servers, inspection.load_host
+        servers = inspection.policy.servers
+        load_host = inspection.load_host
         self.inspection = inspection
-        self.run, self.reports, self.settings, self.configuration = run, reports, settings, files
-        self.topology, self.config_files, self.imported = files.topology, files.members, files.imported
-        self.line, self.dump_policy, self.timeline, self.secrets = settings.line, settings.dump, Timeline(), Secrets()
-        self.leases, self.worn, self.failed_rebuilds, self.deleted_queues = 0, False, 0, set()
+        self.run = run
+        self.reports = reports
+        self.settings = settings
+        self.configuration = files
+        self.topology = files.topology
+        self.config_files = files.members
+        self.imported = files.imported
+        self.line = settings.line
+        self.dump_policy = settings.dump
+        self.timeline = Timeline()
+        self.secrets = Secrets()
+
+        self.leases = 0
+        self.worn = False
+        self.failed_rebuilds = 0
+        self.deleted_queues = set()
         self.hosts = inspection.hosts
         self.traces: list[str] | None = None
         self.differences: list[ServerDifference] = []
         self._leaving = contextlib.ExitStack()
+
+        programs: dict[str, tuple[str, ...]] = {}
         balancing = (HAPROXY, KEEPALIVED) if self.topology.vip else (HAPROXY,)
-        programs = {
-            one.service: (RABBITMQ,) if one in self.topology.brokers else balancing for one in self.topology.members
-        }
+        for member in self.topology.members:
+            programs[member.service] = (RABBITMQ,) if member in self.topology.brokers else balancing
         addresses = {member.service: member.address for member in self.topology.members}
         self.engine = ServerServices(servers, programs, addresses, load_host, may_reboot=not settings.no_reboot)
         self.load_client = LoadClient(load_host, self.timeline)
@@ -89,27 +107,22 @@ class ServerStack(RunningStack):
         reports.mkdir(mode=0o700, parents=True, exist_ok=True)
 
     def _make_handles(self, servers: Mapping[str, Server]) -> None:
-        files, engine = self.configuration, self.engine
+        files = self.configuration
+        engine = self.engine
         self.nodes = tuple(self._make_node(broker, servers[broker.service]) for broker in self.topology.brokers)
         self.cluster = Cluster(self.nodes, self.timeline)
-        self.entry_proxies = self.balancers = tuple(
-            ServerBalancer(
-                one.service,
-                one.hostname,
-                one.address,
-                engine,
-                servers[one.service].haproxy,
-                self.filter_on(one.service),
-                files.servers_elsewhere(one.service),
-                engine,
-            )
-            for one in self.topology.balancers
-        )
+        self.balancers = tuple(self._make_balancer(spec, servers[spec.service]) for spec in self.topology.balancers)
+        self.entry_proxies = self.balancers
         self.vip = Vip(self.topology.vip, self.balancers, self.inspection.router_id) if self.topology.vip else None
         self.other_vips = tuple(Vip(address, self.balancers) for address in files.other_vips)
         self.links = self._make_links(servers)
         self.steady = SteadyState(
-            self.cluster, self.balancers, self.vip, self.links, self.other_vips, queue_count=files.queue_count
+            cluster=self.cluster,
+            balancers=self.balancers,
+            vip=self.vip,
+            links=self.links,
+            other_vips=self.other_vips,
+            queue_count=files.queue_count,
         )
         self.watchers = Watchers(self.timeline, self.balancers, self.vip, other_vips=self.other_vips)
         self.logs = MemberLogs(self.topology, engine, self.timeline)
@@ -127,6 +140,18 @@ class ServerStack(RunningStack):
             services=self.services,
             epmd_port=epmd_port,
             distribution_port=distribution_port,
+        )
+
+    def _make_balancer(self, spec: BalancerSpec, server: Server) -> ServerBalancer:
+        return ServerBalancer(
+            service=spec.service,
+            hostname=spec.hostname,
+            address=spec.address,
+            containers=self.engine,
+            page=server.haproxy,
+            filter=self.filter_on(spec.service),
+            elsewhere=self.configuration.servers_elsewhere(spec.service),
+            hosts=self.engine,
         )
 
     def _make_links(self, servers: Mapping[str, Server]) -> Links | None:
@@ -147,7 +172,7 @@ class ServerStack(RunningStack):
         return self.engine.load_host.clock
 
     def read_proc(self, name: str) -> str:
-        """Read the load client's host. The servers have the hardware that is being accepted, so nothing excuses them."""
+        """Read the load client's host. The servers' hardware is being accepted, so its load excuses nothing."""
         with contextlib.suppress(ToolFailed):
             return self.engine.load_host.run("cat", f"/proc/{name}").out
         return ""
@@ -157,11 +182,15 @@ class ServerStack(RunningStack):
 
     def _make_api(self, address: str, way: ServiceEndpoint, amqp: ServiceEndpoint) -> RestrictedManagement:
         api = RestrictedManagement(address, ADMIN, self.secrets.admin, way=way, amqp=amqp)
-        service = next(
-            (name for name, at in self.engine.addresses.items() if at == address), self.topology.brokers[0].service
-        )
-        api.record = self.engine.servers[service].record
+        api.record = self._find_server(address).record
         return api
+
+    def _find_server(self, address: str) -> Server:
+        """Return the server with this address. The first broker stands for the VIP."""
+        for service, member_address in self.engine.addresses.items():
+            if member_address == address:
+                return self.engine.servers[service]
+        return self.engine.servers[self.topology.brokers[0].service]
 
     def run_preflight(self, _settings: Settings) -> list[str]:
         """Return no warnings: the programs have accepted their files, as connecting has shown."""
@@ -173,39 +202,56 @@ class ServerStack(RunningStack):
 
     def up(self) -> None:
         """Start the load client and add the run's users. Raise UserInputError if the stack is not healthy."""
-        load_host, first = self.engine.load_host, self.engine.servers[self.nodes[0].service]
-        load_host.install()
-        load_host.write_file(ENDPOINTS_FILE, json.dumps(sorted(self.configuration.site.expect_proxy)).encode())
-        relay = self._leaving.enter_context(contextlib.closing(tunnel.Tunnel(load_host.open_streams(*tunnel.COMMAND))))
-        dialling.use_tunnel(relay.locate)
-        self._leaving.callback(dialling.use_tunnel, None)
+        self._open_tunnel()
         self._require_routes()
+
         assert self.settings.servers is not None
         cleaning.mark(self.settings.servers, self.run, self.settings.ssh_config)
         self._leaving.callback(self._clean_up, self.settings.servers)
-        # A here-document keeps the password's hash out of every command line.
-        expression = ADD_ADMIN.replace("HASH", hash_password(self.secrets.admin))
-        shown = f"rabbitmqctl eval (adds the administrator {ADMIN})"
-        first.change(f"rabbitmqctl eval <<'END'\n{expression}\nEND\n", shown=shown)
+        self._add_admin()
         try:
             self.steady.wait(within=seconds(30), error=ToolFailed, what="a healthy stack", when="before any fault")
         except ToolFailed as error:
-            raise UserInputError(
-                "servers", error.args[0], "a healthy stack", "repair it; no fault was injected"
-            ) from None
+            remedy = "repair it; no fault was injected"
+            raise UserInputError("servers", error.args[0], "a healthy stack", remedy) from None
+
         self.nodes[0].api.put_user(LOAD_USER, self.secrets.load)
         self.load_client.attach()
         machine.use(self)
         self.watchers.start()
 
+    def _open_tunnel(self) -> None:
+        """Install the load client on its host, and route the connections of this process through that host."""
+        load_host = self.engine.load_host
+        load_host.install()
+        load_host.write_file(ENDPOINTS_FILE, json.dumps(sorted(self.configuration.site.expect_proxy)).encode())
+        relay = tunnel.Tunnel(load_host.open_streams(*tunnel.COMMAND))
+        self._leaving.callback(relay.close)
+        dialling.use_tunnel(relay.locate)
+        self._leaving.callback(dialling.use_tunnel, None)
+
+    def _add_admin(self) -> None:
+        server = self.engine.servers[self.nodes[0].service]
+        expression = ADD_ADMIN.replace("HASH", hash_password(self.secrets.admin))
+        shown = f"rabbitmqctl eval (adds the administrator {ADMIN})"
+        # A here-document keeps the password's hash out of every command line.
+        server.change(f"rabbitmqctl eval <<'END'\n{expression}\nEND\n", shown=shown)
+
     def _require_routes(self) -> None:
-        wanted = [
-            (node.address, way.port) for node in self.nodes for way in (self.services.amqp, self.services.management)
-        ]
+        wanted = []
+        for node in self.nodes:
+            wanted.append((node.address, self.services.amqp.port))
+            wanted.append((node.address, self.services.management.port))
         wanted += [(address, self.services.front.port) for address in self.front.split(",")]
-        if closed := [f"{address}:{port}" for address, port in wanted if dialling.probe(address, port, 3) != "open"]:
+
+        closed = []
+        for address, port in wanted:
+            if dialling.probe(address, port, 3) != "open":
+                closed.append(f"{address}:{port}")
+        if closed:
             got = f"{self.engine.load_host.ssh}, which cannot connect to {', '.join(closed)}"
-            expected, remedy = "one that reaches the entry point and each broker", "name one with --client-host HOST"
+            expected = "one that reaches the entry point and each broker"
+            remedy = "name one with --client-host HOST"
             raise UserInputError("host of the load client", got, expected, f"{remedy}. Nothing was changed")
 
     def _clean_up(self, folder: Path) -> None:
@@ -224,7 +270,7 @@ class ServerStack(RunningStack):
         self.traces = traces  # last, because it marks the audit as complete
 
     def _compare(self) -> list[ServerDifference]:
-        """Return the differences that do not disappear soon. Mirrors may be synchronising, and a VIP on its way back."""
+        """Return the differences that do not disappear soon. Mirrors may be synchronising, and a VIP moving back."""
 
         def look() -> list[ServerDifference]:
             try:
@@ -252,6 +298,7 @@ class ServerStack(RunningStack):
             pool.submit(self._leave).result()
 
     def _leave(self) -> None:
+        """Run every step of the clean-up, from the last line to the first, even if one of them fails."""
         with contextlib.ExitStack() as ending:
             for server in self.hosts:
                 ending.callback(server.ssh.close)
@@ -275,9 +322,10 @@ class ServerStack(RunningStack):
     def describe(self) -> ServersReport:
         surveys = {server.survey.name: server.survey for server in self.hosts}
         addresses = {str(self.engine.servers[service]): address for service, address in self.engine.addresses.items()}
+        hosts = tuple(ServerHost(name, addresses[name], host.system, host.versions) for name, host in surveys.items())
         return ServersReport(
             cluster=str(self.settings.confirm),
-            hosts=tuple(ServerHost(name, addresses[name], one.system, one.versions) for name, one in surveys.items()),
+            hosts=hosts,
             client_host=str(self.engine.load_host.ssh),
             changes=tuple(self.hosts[0].changes),
             traces=None if self.traces is None else tuple(self.traces),

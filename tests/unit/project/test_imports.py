@@ -185,7 +185,7 @@ def test_no_class_name_is_defined_twice() -> None:
     places = defaultdict(list)
     for path in [*PACKAGE_FILES, *SUITE_FILES]:
         for node in list_nodes(path):
-            if isinstance(node, ast.ClassDef) and node.col_offset == 0:  # a local class has no name outside its function
+            if isinstance(node, ast.ClassDef) and node.col_offset == 0:  # local classes do not count
                 places[node.name].append(f"{path.relative_to(ROOT)}:{node.lineno}")
     assert {name: where for name, where in places.items() if len(where) > 1} == {}
 

@@ -6,7 +6,8 @@ from types import SimpleNamespace
 
 import pytest
 
-from pytest_rmqha.backends.common.diagnosis import BalancerState, diagnose, quote_haproxy
+from pytest_rmqha.backends.common.diagnosis import diagnose
+from pytest_rmqha.backends.common.quotes import BalancerState, quote_haproxy
 from pytest_rmqha.backends.containers.exits import ExitMonitor
 from pytest_rmqha.checkers.vip import find_slow_balancer
 from pytest_rmqha.config.diagnosis.differences import compare, find_outlier

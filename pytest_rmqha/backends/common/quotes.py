@@ -1,0 +1,196 @@
+"""Picks from a suspect member's log and state what a healthy one does not show, for a diagnosis to quote."""
+
+from __future__ import annotations
+
+import contextlib
+import re
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass, field
+from typing import NamedTuple
+
+from pytest_rmqha.balancers import Balancer
+from pytest_rmqha.checkers.logs import find_failed_boots
+from pytest_rmqha.errors import HarnessError
+
+Quote = tuple[str, str]
+"""A description such as "keepalived logged", and the log line that follows it, if any."""
+MAX_BROKER_LINES = 2
+
+# A leading "2026-01-31T23:59:59.1Z ", or a colour code.
+_DECORATION = re.compile(r"^\d{4}-\S+Z |\x1b\[[\d;]*m", re.MULTILINE)
+_NUMBER = re.compile(r"\d+")
+# "Sat Jan 31 23:59:59 2026: (VI_1) Entering BACKUP STATE"
+_KEEPALIVED = re.compile(r"^\w{3} \w{3} [ \d]\d [\d:.]+ \d{4}: (.+)", re.MULTILINE)
+_VRRP_STATE = re.compile(r"entering \w+ state", re.IGNORECASE)
+# "VRRP_Script(check_haproxy) failed"
+_SCRIPT_RESULT = re.compile(r"VRRP_Script\((.+?)\) (succeeded|failed|timed_out)")
+# "Unknown keyword 'prority'"
+_COMPLAINT = re.compile(
+    r"invalid|unknown|mismatch|unable|cannot|can't|error|disabling|ignoring|unsafe|expect|exist"
+    r"|not (used|found|present)",
+    re.IGNORECASE,
+)
+# "[ALERT] (1) : cannot bind socket". It omits the alerts that explain no exit, such as that of an orderly stop.
+_ALERT = re.compile(r"^\[ALERT\].*? : (?!.*no server available|.*exited with code 143)(.+)", re.MULTILINE)
+# "[error] <0.231.0> Partial partition detected"
+_BROKER = re.compile(r"\[(erro|crit|warn)\w*\] +(?:<[\d.]+> )?(?!BOOT FAILED)([A-Za-z*].+)")
+# Healthy brokers log these too, while the cluster forms and the balancers check them.
+_ROUTINE = re.compile(
+    r"closing AMQP connection|client unexpectedly closed|ra_leave|exited with shutdown|rebuilding indices"
+    r"|balancer-check|[Dd]eprecated|th(is|e) feature"
+)
+# "%eth0" in "10.0.0.5%eth0:5672"
+_INTERFACE = re.compile(r"%[^:]+")
+
+_CHECK_RESULTS = {
+    "L4OK": "port is open",
+    "L4CON": "connection failed",
+    "L4TOUT": "connection timed out",
+    "L6RSP": "TLS handshake failed",
+    "L7TOUT": "no response in time",
+    "L7RSP": "unexpected response",
+    "L7STS": "error status",
+}
+"""HAProxy's log is no substitute: it has the reason for the first failure only, when the broker was still booting."""
+_DOCKER_DNS = "127.0.0.11:"
+_LOCAL_ADDRESS_COLUMN = 3
+
+
+class CheckedServer(NamedTuple):
+    """A server as HAProxy reports it. ``check`` is the result of its last health check, such as L4OK."""
+
+    address: str
+    state: str
+    check: str
+
+    def describe_state(self) -> str:
+        if self.check in _CHECK_RESULTS:
+            return f"{self.state} ({self.check}: {_CHECK_RESULTS[self.check]})"
+        if self.check:
+            return f"{self.state} ({self.check})"
+        return "unchecked" if self.state == "no" else self.state  # the first word of HAProxy's "no check"
+
+
+@dataclass
+class BalancerState:
+    """What a balancer shows at the time of a diagnosis. None means that the host did not answer."""
+
+    log: str = ""
+    servers: dict[str, CheckedServer] | None = None
+    """The servers by "backend/server"."""
+    listeners: set[str] | None = None
+    keepalived_runs: bool = True
+    keepalived: list[str] = field(init=False)
+    """The messages of keepalived since its last start."""
+
+    def __post_init__(self) -> None:
+        self.log = _DECORATION.sub("", self.log)
+        self.keepalived = _KEEPALIVED.findall(self.log.rpartition("Starting Keepalived")[2])
+
+    @classmethod
+    def read(cls, balancer: Balancer, log: str) -> BalancerState:
+        state = cls(log)
+        with contextlib.suppress(HarnessError):
+            addresses = balancer.page.addresses()
+            checks = balancer.page.checks()
+            state.servers = {
+                name: CheckedServer(addresses.get(name, ""), status, checks.get(name, ""))
+                for name, status in balancer.in_service().items()
+            }
+        with contextlib.suppress(HarnessError):
+            state.keepalived_runs = balancer.runs("keepalived")
+            state.listeners = _read_listeners(balancer) or None
+        return state
+
+    @property
+    def check_never_passed(self) -> bool:
+        """Return whether a tracked script has never passed here. A correct one may fail just after each start."""
+        results = _SCRIPT_RESULT.findall(self.log)
+        return any((script, "succeeded") not in results for script, _ in results)
+
+    def refuses(self, address: str, port: int) -> bool:
+        """Return whether the host is known to have no listener for that address and port."""
+        if self.listeners is None:
+            return False
+        accepted = {f"{host}:{port}" for host in (address, "0.0.0.0", "*", "[::]")}  # noqa: S104
+        return accepted.isdisjoint(_INTERFACE.sub("", listener) for listener in self.listeners)
+
+
+def _read_listeners(balancer: Balancer) -> set[str]:
+    """Return the ``address:port`` of each listening TCP socket."""
+    listeners = set()
+    for line in balancer.containers.must(balancer.service, "ss", "-Hltn").splitlines():
+        columns = line.split()
+        if len(columns) > _LOCAL_ADDRESS_COLUMN and _DOCKER_DNS not in columns[_LOCAL_ADDRESS_COLUMN]:
+            listeners.add(columns[_LOCAL_ADDRESS_COLUMN])
+    return listeners
+
+
+def quote_haproxy(own: BalancerState, healthy: BalancerState) -> Iterator[Quote]:
+    """Yield why HAProxy exited, or the first server that is down or is checked differently on the healthy balancer."""
+    if own.servers is None:
+        alerts = [alert for alert in _ALERT.findall(own.log) if alert not in healthy.log]
+        if alerts:
+            yield "HAProxy logged", alerts[0]
+        return
+
+    names = [name for name, server in own.servers.items() if server.state != "UP"]
+    if not names and healthy.servers:
+        names = [name for name, server in own.servers.items() if server not in healthy.servers.values()]
+    if names:
+        server = own.servers[names[0]]
+        where = f" at {server.address}" if server.address else ""
+        yield f"HAProxy reports {names[0]}{where} as {server.describe_state()}", ""
+
+
+def quote_keepalived(own: BalancerState, healthy: BalancerState) -> Iterator[Quote]:
+    """Yield the first complaint that the healthy balancer does not share, the last script result and the last state."""
+    shared = {_without_numbers(line) for line in healthy.keepalived}
+    complaints = [line for line in own.keepalived if _COMPLAINT.search(line) and _without_numbers(line) not in shared]
+    results = [line for line in own.keepalived if _SCRIPT_RESULT.match(line)]
+    states = [line for line in own.keepalived if _VRRP_STATE.search(line)]
+
+    lines = []
+    if complaints:
+        lines.append(complaints[0])
+    if results:
+        lines.append(results[-1])
+    if states:
+        lines.append(states[-1])
+
+    if lines:
+        yield "keepalived logged", " | ".join(dict.fromkeys(lines))
+    if states and not results:
+        yield "keepalived logged no script result", ""
+
+
+def quote_broker(log: str, healthy_log: str) -> Sequence[Quote]:
+    """Return the first errors, or else warnings, that a healthy broker did not log, and why the last boot failed."""
+    log = _DECORATION.sub("", log)
+    shared = _read_broker_entries(_DECORATION.sub("", healthy_log))
+    errors = []
+    warnings = []
+    for wording, (level, text) in _read_broker_entries(log).items():
+        is_shared = wording in shared and "alarm set" not in wording  # every broker logs the alarm of one
+        if is_shared or _ROUTINE.search(wording):
+            continue
+        if level == "warn":
+            warnings.append(text)
+        else:
+            errors.append(text)
+
+    lines = (errors or warnings)[:MAX_BROKER_LINES]
+    failed_boots = find_failed_boots(log)
+    if failed_boots and not any(failed_boots[-1] in line for line in lines):
+        lines.append(failed_boots[-1])
+    return [("RabbitMQ logged", " | ".join(lines))] if lines else []
+
+
+def _read_broker_entries(log: str) -> dict[str, tuple[str, str]]:
+    """Return the level and text of the last warning or error of each wording."""
+    return {_without_numbers(text): (level, text) for level, text in _BROKER.findall(log)}
+
+
+def _without_numbers(line: str) -> str:
+    """Make lines comparable that differ only in process ids, addresses or times."""
+    return _NUMBER.sub("", line)

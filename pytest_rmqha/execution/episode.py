@@ -15,7 +15,8 @@ from pytest_rmqha.execution.safety import find_unreported
 from pytest_rmqha.execution.stated_load import check_load
 from pytest_rmqha.waiting import format_error
 
-RECOVERS, RAN = "the_stack_recovers", "the_schedule_ran"
+RECOVERS = "the_stack_recovers"
+RAN = "the_schedule_ran"
 
 
 @dataclass
@@ -31,12 +32,14 @@ class Episode:
 
     @property
     def problems(self) -> list[Verdict]:
-        """The failures that are not accepted, or else the undecided checks, which would only be their consequence.
+        """Return the failures that are not accepted, or else the undecided checks, which failures would explain.
 
         Failures that do not depend on timing come first, as they reproduce best.
         """
-        found = [one for one in self.verdicts if one.outcome is not Outcome.HELD and not is_accepted(one)]
-        return sorted([one for one in found if one.outcome is Outcome.BROKEN] or found, key=is_timed)
+        not_passed = [verdict for verdict in self.verdicts if verdict.outcome is not Outcome.HELD]
+        problems = [verdict for verdict in not_passed if not is_accepted(verdict)]
+        failures = [verdict for verdict in problems if verdict.outcome is Outcome.BROKEN]
+        return sorted(failures or problems, key=is_timed)
 
     @property
     def failed_checks(self) -> list[str]:
@@ -44,21 +47,25 @@ class Episode:
 
     def fails(self, check: str) -> bool | None:
         """Return whether the check failed, or None if the episode is undecided."""
-        return check in self.failed_checks if self.failed_checks or not self.problems else None
+        if self.problems and not self.failed_checks:
+            return None
+        return check in self.failed_checks
 
-    def conclude(self, seen: Observed) -> None:
-        """Add the verdicts on the stated load, an abort and safety, and excuse time limits if the machine was starved."""
-        histories = (*seen.earlier, *filter(None, [seen.history]))
-        self.verdicts += check_load(seen.load) if seen.load else []
+    def conclude(self, observed: Observed) -> None:
+        """Add the verdicts on the stated load, an abort and safety. Excuse time limits if the machine was starved."""
+        if observed.load:
+            self.verdicts += check_load(observed.load)
         reported = [verdict.reason for verdict in self.verdicts if verdict.outcome is not Outcome.HELD]
-        if seen.error is not None and not any(reason in str(seen.error) for reason in reported):
-            self.verdicts.append(_to_verdict(seen.error))
-        self.verdicts += find_unreported(seen.safety, self.verdicts)
-        overload = "" if has_lost(histories) else seen.overload
+        if observed.error is not None and not any(reason in str(observed.error) for reason in reported):
+            self.verdicts.append(_to_verdict(observed.error))
+        self.verdicts += find_unreported(observed.safety, self.verdicts)
+
+        overload = "" if has_lost(observed.histories) else observed.overload
         self.verdicts[:] = [excuse_time_limit(verdict, overload) for verdict in self.verdicts]
 
 
 def name_check(verdict: Verdict) -> str:
+    """Return the name of a verdict's check, without the arguments in brackets."""
     return verdict.checker.partition("(")[0]
 
 

@@ -11,6 +11,7 @@ import traceback
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import replace
 
+from pytest_rmqha.backends.common.accounts import ADMIN
 from pytest_rmqha.checkers.logs import ENDED, AllowedLog, blamed_on_the_version
 from pytest_rmqha.checkers.verdict import Outcome
 from pytest_rmqha.errors import FaultWithheld, HarnessError, InvariantNotUpheld, NoVerdict, StackNotUp
@@ -18,10 +19,15 @@ from pytest_rmqha.execution.safety import check_safety
 from pytest_rmqha.expectations.problems import Symptom
 from pytest_rmqha.faults.chaos import Chaos
 from pytest_rmqha.lease import LOAD_USER, LeasedStack, Stage
+from pytest_rmqha.location import Location
 from pytest_rmqha.steady import VHOST_PREFIX
 from pytest_rmqha.waiting import seconds
 
+STEADY_BEFORE = seconds(60)
 STEADY_AFTER = seconds(60)
+DELETE_ATTEMPTS = 3
+MAX_NAME_IN_VHOST = 60
+PUNCTUATION = re.compile(r"[^A-Za-z0-9]+")  # "_", "[" and "]" in "test_kill[rmq1]"
 LOGS = "the_logs_are_clean"
 LEAD_TO_BUGS = (Symptom.HEALED, Symptom.PARTITION, Symptom.FORMED, Symptom.SYNCHRONISED, Symptom.LOSS)
 """The symptoms of the settings that can bring a cluster into the states in which the known bugs occur."""
@@ -36,15 +42,35 @@ def lease(
 
     However the scenario ends, the result of the safety checks is left in ``stage.safety``.
 
-    On an interrupt, evidence is saved, faults are healed and the vhost is deleted, as the stack may be kept. Recovery is not
-    awaited, so the stack is marked as dirty. A second interrupt aborts this clean-up.
+    On an interrupt, evidence is saved, faults are healed and the vhost is deleted, as the stack may be kept. Recovery
+    is not awaited, so the stack is marked as dirty. A second interrupt aborts this clean-up.
     """
     stack.leases += 1
-    vhost = VHOST_PREFIX + re.sub(r"[^A-Za-z0-9]+", "-", name)[:60]
+    vhost = VHOST_PREFIX + PUNCTUATION.sub("-", name)[:MAX_NAME_IN_VHOST]
+    _prepare(stack, name, vhost)
+    started = stack.timeline.add("scenario.begin", name).at
+    stage = Stage(
+        name=name,
+        stack=stack,
+        cluster=replace(stack.cluster, vhost=vhost),
+        chaos=chaos(),
+        started=started,
+        allowed_logs=tuple(allowed_logs),
+    )
+    try:
+        yield stage
+    except BaseException as error:
+        _end_aborted(stack, stage, vhost, error)
+        raise
+    _end_completed(stack, stage, vhost)
+
+
+def _prepare(stack: LeasedStack, name: str, vhost: str) -> None:
+    """Wait for steady state, and create the scenario's vhost."""
     try:
         with stack.timeline.waiting("steady state before"):
             stack.steady.wait(
-                within=seconds(60), error=StackNotUp, what=f"steady state before {name}", when=f"before {name}"
+                within=STEADY_BEFORE, error=StackNotUp, what=f"steady state before {name}", when=f"before {name}"
             )
         _make_vhost(stack, vhost)
     except BaseException as error:
@@ -52,37 +78,42 @@ def lease(
         if isinstance(error, StackNotUp):
             add_diagnosis(stack, error)
         raise
-    started = stack.timeline.add("scenario.begin", name).at
-    stage = Stage(name, stack, replace(stack.cluster, vhost=vhost), chaos(), started, tuple(allowed_logs))
+
+
+def _end_aborted(stack: LeasedStack, stage: Stage, vhost: str, error: BaseException) -> None:
+    """End the lease of a scenario that raised ``error``. Raise only a failure that outweighs it."""
+    stage.is_broken_off = True
+    if isinstance(error, InvariantNotUpheld):
+        add_diagnosis(stack, error, stage)
+    _save_evidence(stack, stage.name, None if isinstance(error, FaultWithheld) else error)
+
     try:
-        yield stage
-    except BaseException as error:
-        stage.is_broken_off = True
-        if isinstance(error, InvariantNotUpheld):
-            add_diagnosis(stack, error, stage)
-        with contextlib.suppress(Exception):
-            stack.dump(name, "" if isinstance(error, FaultWithheld) else "".join(traceback.format_exception(error)))
-        try:
-            if isinstance(error, ENDS_THE_SESSION):
-                _abandon(stack, stage, vhost)
-            else:
-                _release(stack, stage, vhost)
-        except Exception as failure:
-            is_harness_error = isinstance(error, Exception) and not isinstance(error, AssertionError)
-            if isinstance(failure, InvariantNotUpheld) and is_harness_error:
-                raise failure from error  # a failure of the stack outweighs an error of the harness
-            error.add_note(f"The stack was also unhealthy afterwards: {type(failure).__name__}: {failure}")
-        raise
-    with contextlib.suppress(Exception):
-        stack.dump(name, "")
+        if isinstance(error, ENDS_THE_SESSION):
+            _abandon(stack, stage, vhost)
+        else:
+            _release(stack, stage, vhost)
+    except Exception as failure:
+        is_harness_error = isinstance(error, Exception) and not isinstance(error, AssertionError)
+        if isinstance(failure, InvariantNotUpheld) and is_harness_error:
+            raise failure from error  # a failure of the stack outweighs an error of the harness
+        error.add_note(f"The stack was also unhealthy afterwards: {type(failure).__name__}: {failure}")
+
+
+def _end_completed(stack: LeasedStack, stage: Stage, vhost: str) -> None:
+    _save_evidence(stack, stage.name, None)
     try:
         _release(stack, stage, vhost)
         if missed := stage.chaos.missed:
             raise NoVerdict(f"the checks prove nothing, because a fault never took effect: {'; '.join(missed)}")
     except (InvariantNotUpheld, HarnessError) as error:
-        with contextlib.suppress(Exception):
-            stack.dump(name, "".join(traceback.format_exception(error)))
+        _save_evidence(stack, stage.name, error)
         raise
+
+
+def _save_evidence(stack: LeasedStack, name: str, error: BaseException | None) -> None:
+    with contextlib.suppress(Exception):  # missing evidence does not change the verdict
+        text = "" if error is None else "".join(traceback.format_exception(error))
+        stack.dump(name, text)
 
 
 def blame_version(error: InvariantNotUpheld, defects: tuple[str, ...]) -> InvariantNotUpheld:
@@ -95,13 +126,23 @@ def blame_version(error: InvariantNotUpheld, defects: tuple[str, ...]) -> Invari
 def explain_by_known_bugs(
     stack: LeasedStack, error: InvariantNotUpheld, defects: tuple[str, ...]
 ) -> InvariantNotUpheld:
-    """Attribute a failure to the RabbitMQ bugs that the logs show, unless a setting is suspect: it may have led there."""
-    suspects = error.locations or tuple(one for verdict in error.verdicts for one in verdict.locations)
-    if not (suspects := suspects or tuple(stack.suspects(LEAD_TO_BUGS))):
+    """Attribute a failure to the RabbitMQ bugs in the logs, unless a suspect setting may have led to them."""
+    suspects = _find_suspects(stack, error)
+    if not suspects:
         return blame_version(error, defects)
     error.locations = suspects
     error.findings += tuple(f"known RabbitMQ behaviour in the log of {defect}" for defect in defects)
     return error
+
+
+def _find_suspects(stack: LeasedStack, error: InvariantNotUpheld) -> tuple[Location, ...]:
+    """Return the lines that the failure names, or else those of its verdicts, or else those that lead to bugs."""
+    if error.locations:
+        return error.locations
+    of_verdicts: list[Location] = []
+    for verdict in error.verdicts:
+        of_verdicts += verdict.locations
+    return tuple(of_verdicts or stack.suspects(LEAD_TO_BUGS))
 
 
 def add_diagnosis(stack: LeasedStack, error: StackNotUp | InvariantNotUpheld, stage: Stage | None = None) -> None:
@@ -112,9 +153,11 @@ def add_diagnosis(stack: LeasedStack, error: StackNotUp | InvariantNotUpheld, st
         if stage and stage.chaos.stayed_down and not error.hosts:
             problems = stack.steady.problems()
             error.hosts = tuple(stack.steady.find_hosts(problems))
-            error.measures = error.measures or tuple(dict.fromkeys(p.measure for p in problems if p.measure))
+            if not error.measures:
+                error.measures = tuple(dict.fromkeys(problem.measure for problem in problems if problem.measure))
         diagnosis = stack.diagnose(error.measures, error.hosts, stage.started if stage else 0.0)
-        error.locations, error.findings = diagnosis.locations, error.findings + diagnosis.findings
+        error.locations = diagnosis.locations
+        error.findings = error.findings + diagnosis.findings
     except Exception as failure:  # the verdict stands, and the stack still has to be healed
         error.add_note(f"The diagnosis failed: {type(failure).__name__}: {failure}")
 
@@ -123,7 +166,7 @@ def _make_vhost(stack: LeasedStack, vhost: str) -> None:
     api = stack.cluster.any_answering().api
     try:
         api.put_vhost(vhost)
-        for user in ("rmqha-admin", LOAD_USER):
+        for user in (ADMIN, LOAD_USER):
             api.put_permissions(vhost, user)
     except BaseException:
         with contextlib.suppress(Exception):
@@ -159,7 +202,8 @@ def _checking_safety(stage: Stage) -> Iterator[None]:
         yield
     finally:
         stage.safety = check_safety(stage)
-        stage.stack.worn |= not stage.is_disposable and any(one.outcome is Outcome.BROKEN for one in stage.safety)
+        if not stage.is_disposable and any(verdict.outcome is Outcome.BROKEN for verdict in stage.safety):
+            stage.stack.worn = True  # it gets no further fault
 
 
 def _audit(stack: LeasedStack, stage: Stage) -> None:
@@ -168,24 +212,28 @@ def _audit(stack: LeasedStack, stage: Stage) -> None:
     stack.worn = bool(failures) or stage.is_used_up
     if guard := stack.guard:
         failures += _collect_failures(guard.after_scenario)
-        stack.worn |= bool(failures) or stage.chaos.stayed_down
+        if failures or stage.chaos.stayed_down:
+            stack.worn = True
     failures += _collect_failures(lambda: _check_watchers(stack, stage), lambda: _audit_logs(stack, stage))
-    if failures:
-        worst = next((error for error in failures if isinstance(error, InvariantNotUpheld)), failures[0])
-        for error in failures:
-            if error is not worst:
-                worst.add_note(f"Also: {type(error).__name__}: {error}")
-        raise worst
+    if not failures:
+        return
+
+    of_stack = [error for error in failures if isinstance(error, InvariantNotUpheld)]
+    worst = of_stack[0] if of_stack else failures[0]
+    for error in failures:
+        if error is not worst:
+            worst.add_note(f"Also: {type(error).__name__}: {error}")
+    raise worst
 
 
 def _collect_failures(*audits: Callable[[], None]) -> list[Exception]:
-    found = []
+    failures = []
     for audit in audits:
         try:
             audit()
         except Exception as error:
-            found.append(error)
-    return found
+            failures.append(error)
+    return failures
 
 
 def _reset(stack: LeasedStack) -> None:
@@ -194,29 +242,33 @@ def _reset(stack: LeasedStack) -> None:
 
 
 def _check_watchers(stack: LeasedStack, stage: Stage) -> None:
-    if blind := stack.replace_stalled_watchers():
+    if stalled := stack.replace_stalled_watchers():
         stage.is_timeline_incomplete = True
-        raise HarnessError(f"the watcher of {', '.join(blind)} stopped, so the timeline is incomplete")
+        raise HarnessError(f"the watcher of {', '.join(stalled)} stopped, so the timeline is incomplete")
 
 
 def _audit_logs(stack: LeasedStack, stage: Stage) -> None:
-    if bad := stack.unexpected_logs(stage.started, stage.allowed_logs):
-        error = InvariantNotUpheld(
-            f"unexpected log messages (if the scenario causes them, allow them with the rmq_allows_log marker): {'; '.join(bad)}"
-        )
-        error.check = LOGS
-        error.locations = tuple(stack.suspects([Symptom.FORMED])) if any(map(ENDED.search, bad)) else ()
-        raise error
+    messages = stack.unexpected_logs(stage.started, stage.allowed_logs)
+    if not messages:
+        return
+    error = InvariantNotUpheld(
+        "unexpected log messages (if the scenario causes them, allow them with the rmq_allows_log marker): "
+        f"{'; '.join(messages)}"
+    )
+    error.check = LOGS
+    if any(ENDED.search(message) for message in messages):
+        error.locations = tuple(stack.suspects([Symptom.FORMED]))
+    raise error
 
 
 def _delete(stack: LeasedStack, vhost: str) -> None:
     """Delete the vhost, in up to three attempts: a broker that has just restarted may be slow to answer."""
-    for retries in (2, 1, 0):
+    for attempt in range(1, DELETE_ATTEMPTS + 1):
         try:
             with stack.timeline.waiting("the scenario's queues deleted"):
                 _delete_once(stack, vhost)
         except HarnessError:
-            if not retries:
+            if attempt == DELETE_ATTEMPTS:
                 raise
         else:
             return
@@ -229,7 +281,7 @@ def _delete_once(stack: LeasedStack, vhost: str) -> None:
 
 
 def _await_steady(stack: LeasedStack, stage: Stage) -> None:
-    """Wait for steady state. A known RabbitMQ bug in a broker's log is named in the failure, but does not excuse it."""
+    """Wait for steady state. A known RabbitMQ bug in a log is named in the failure, but does not excuse it."""
     steady = replace(stack.steady, broken_off=stage.cluster.vhost) if stage.is_broken_off else stack.steady
     if not stage.judges_classic_queues:
         steady = replace(steady, with_classic_queues=False)
@@ -244,13 +296,16 @@ def _await_steady(stack: LeasedStack, stage: Stage) -> None:
                 when=f"after {stage.name}",
             )
     except InvariantNotUpheld as error:
-        known: tuple[str, ...] = ()
+        known_bugs: tuple[str, ...] = ()
         with contextlib.suppress(HarnessError):  # an unreadable log does not change the verdict
-            known = stack.diagnoses(stage.started)
+            known_bugs = stack.diagnoses(stage.started)
         add_diagnosis(stack, error, stage)
-        if known and (explained := explain_by_known_bugs(stack, error, known)) is not error:
-            raise explained from error
+        if known_bugs:
+            explained = explain_by_known_bugs(stack, error, known_bugs)
+            if explained is not error:
+                raise explained from error
         raise
+
     if not stage.judges_classic_queues:
         try:
             stack.steady.wait(within=within, error=StackNotUp, what="classic queues to recover")

@@ -27,7 +27,9 @@ def read_settings(**options: object) -> Settings:
     if unknown := sorted(options.keys() - known):
         raise UserInputError("option", ", ".join(unknown), ", ".join(known), "correct or omit it")
     given = {name: str(value) for name, value in options.items() if value is not None}
-    return resolve(lambda one: given.get(one.name), os.environ, lambda _: None, here=Path.cwd(), beside_ini=Path.cwd())
+    return resolve(
+        lambda option: given.get(option.name), os.environ, lambda _: None, here=Path.cwd(), beside_ini=Path.cwd()
+    )
 
 
 def load_files(settings: Settings) -> tuple[Settings, Configuration]:
@@ -53,7 +55,8 @@ def open_stack(
         settings, files = load_files(settings)
     name = f"{datetime.now(UTC):%Y%m%d-%H%M%S}-{secrets.token_hex(2)}"
     stack = get_backend(settings).make_stack(settings, files, name, settings.reports / name, say)
-    is_up, failed = False, True
+    is_up = False
+    failed = True
 
     def print_warnings(warnings: list[str]) -> None:
         for warning in warnings:
@@ -84,9 +87,10 @@ def leave_or_keep(stack: ManagedStack, settings: Settings, *, is_up: bool, faile
 
     A reused stack always stays. A new one that never came up, or that cannot be marked as kept, is removed.
     """
+    should_keep = settings.keep == "always" or (settings.keep == "on-failure" and failed)
     with contextlib.ExitStack() as ending:
         ending.callback(stack.disconnect if settings.reuse else stack.down)
-        if is_up and (settings.reuse or settings.keep == "always" or (settings.keep == "on-failure" and failed)):
+        if is_up and (settings.reuse or should_keep):
             lines = stack.keep()
             ending.pop_all()
             return lines

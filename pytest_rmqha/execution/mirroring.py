@@ -1,6 +1,8 @@
-"""Decides whether the scenarios may mirror their queues. A stack that mirrors nothing is not judged by mirrored queues."""
+"""Decides whether the scenarios may mirror their queues. A stack that mirrors nothing is not judged by mirrors."""
 
 from __future__ import annotations
+
+from collections.abc import Iterator
 
 from pytest_rmqha.backends.protocol import ManagedStack
 from pytest_rmqha.config.diagnosis.queue_settings import iter_policies
@@ -16,16 +18,25 @@ def detect_mirroring(stack: ManagedStack, settings: Settings) -> bool:
         return True
     api = stack.cluster.any_answering().api
     policies = [*api.get("policies"), *api.get("operator-policies")]
-    return declares_mirroring(stack.configuration) or any(
-        is_mirroring_policy(p) for p in policies if not p["vhost"].startswith(VHOST_PREFIX)
-    )
+    if declares_mirroring(stack.configuration):
+        return True
+    return any(is_mirroring_policy(policy) for policy in policies if not policy["vhost"].startswith(VHOST_PREFIX))
 
 
 def declares_mirroring(files: Configuration) -> bool:
-    """Return whether the definitions, a script or a command set a mirroring policy. The selection has no broker to ask."""
-    if any(is_mirroring_policy(policy) for file in files.definitions for _, _, policy in iter_policies(file)):
-        return True
-    scripts = (file.text for own in files.brokers.values() for file in own if file.is_script)
-    lines = (line for text in scripts for line in text.splitlines() if not line.lstrip().startswith("#"))
-    commands = (str(service.settings) for service in files.deployment.services.values()) if files.deployment else ()
-    return any("ha-mode" in text for text in (*lines, *commands))
+    """Return whether the definitions, a script or a command set a mirroring policy. This needs no broker."""
+    for file in files.definitions:
+        if any(is_mirroring_policy(policy) for _, _, policy in iter_policies(file)):
+            return True
+    return any("ha-mode" in command for command in _iter_commands(files))
+
+
+def _iter_commands(files: Configuration) -> Iterator[str]:
+    """Yield the lines of the brokers' scripts, without comments, and the Compose settings of every service."""
+    for broker_files in files.brokers.values():
+        for file in broker_files:
+            if file.is_script:
+                yield from (line for line in file.text.splitlines() if not line.lstrip().startswith("#"))
+    if files.deployment:
+        for service in files.deployment.services.values():
+            yield str(service.settings)

@@ -6,6 +6,7 @@ import contextlib
 from collections.abc import Callable, Sequence
 from contextlib import AbstractContextManager
 from dataclasses import dataclass, field
+from itertools import chain
 from pathlib import Path
 from typing import Any
 
@@ -42,10 +43,12 @@ class Observed:
     history: History | None
     events: tuple[Event, ...]
     landed: tuple[str, ...]
+    """The titles of the faults that took effect."""
     began: float
     ended: float
     files: dict[str, Path] = field(default_factory=dict)
     shown: bool = False
+    """Whether a test has presented the experiment already."""
     earlier: tuple[History, ...] = ()
     overload: str = ""
     load: LoadRun | None = None
@@ -54,30 +57,35 @@ class Observed:
     @staticmethod
     def of(stage: Stage, result: Any, error: BaseException | None, *, is_over: bool = True) -> Observed:
         """Capture the stage. ``is_over`` is False if the experiment was aborted before it drained its queues."""
-        landed = tuple(f.title for f in stage.chaos.landed)
+        landed = tuple(fault.title for fault in stage.chaos.landed)
         with contextlib.suppress(HarnessError):  # an unreachable broker gets no lane in the chart
             stage.stack.note_changes(stage.started, stage.cluster.vhost)
         ended = clock.now()
-        so_far = tuple(stage.timeline.between(0, ended))
+        events = tuple(stage.timeline.between(0, ended))
         is_over = is_over or any(verdict.outcome is Outcome.BROKEN for verdict in stage.safety)
-        loads = tuple(history if is_over else history.broken_off() for history in stage.histories)
-        last = loads[-1] if loads else None
+        histories = tuple(history if is_over else history.broken_off() for history in stage.histories)
+        last = histories[-1] if histories else None
         return Observed(
-            stage.name,
-            result,
-            error,
-            last,
-            so_far,
-            landed,
-            stage.started,
-            ended,
-            earlier=loads[:-1],
+            name=stage.name,
+            result=result,
+            error=error,
+            history=last,
+            events=events,
+            landed=landed,
+            began=stage.started,
+            ended=ended,
+            earlier=histories[:-1],
             overload=stage.overload,
             load=stage.load,
             safety=stage.safety,
         )
 
+    @property
+    def histories(self) -> tuple[History, ...]:
+        return self.earlier if self.history is None else (*self.earlier, self.history)
+
     def outcome(self) -> Any:
+        """Return the experiment's result, or raise its error."""
         if self.error is not None:
             raise self.error
         return self.result
@@ -85,16 +93,16 @@ class Observed:
     def outages(self) -> list[OutageMilestones]:
         """Return each fault with the longest outage that any of the loads measured for it."""
         by_load = (outages(history, self.events) for history in (*self.earlier, self.history or History(())))
-        return [max(same, key=lambda outage: outage.seconds) for same in zip(*by_load, strict=False)]
+        return [max(of_fault, key=lambda outage: outage.seconds) for of_fault in zip(*by_load, strict=False)]
 
     def properties(self) -> list[tuple[str, str]]:
         """Return the JUnit properties: injected faults, message counts, outages by phase and latencies."""
         rows = [("rmq.play", self.name), ("rmq.faults", "; ".join(self.landed))]
         if self.history is not None:
-            streams = [stream for history in (*self.earlier, self.history) for stream in history.streams]
+            streams = list(chain.from_iterable(history.streams for history in self.histories))
             rows += [
-                ("rmq.attempted", str(sum(s.attempted for s in streams))),
-                ("rmq.confirmed", str(sum(s.confirmed.count() for s in streams))),
+                ("rmq.attempted", str(sum(stream.attempted for stream in streams))),
+                ("rmq.confirmed", str(sum(stream.confirmed.count() for stream in streams))),
                 *measurements.properties(self.history, self.events),
             ]
         return rows
@@ -104,7 +112,8 @@ class Observed:
         if self.history is None:
             return []
         last = max((event.at for event in self.events), default=self.began)
-        start, stop = (int(clock.utc(at).timestamp() * 1e3) for at in (self.began, max(last, self.began)))
+        start = _to_epoch_milliseconds(self.began)
+        stop = _to_epoch_milliseconds(max(last, self.began))
         return measurements.measurements(self.name, self.history, self.events, start, stop)
 
 
@@ -112,7 +121,7 @@ class Observations:
     """A cache that runs each experiment once per session and variant."""
 
     def __init__(self) -> None:
-        self._seen: dict[tuple[Callable[[Stage], Any], str | None], Observed] = {}
+        self._observed: dict[tuple[Callable[[Stage], Any], str | None], Observed] = {}
 
     def of(
         self,
@@ -120,9 +129,9 @@ class Observations:
         open_lease: Callable[[], AbstractContextManager[Stage]],
         variant: str | None = None,
     ) -> Observed:
-        if (experiment, variant) not in self._seen:
-            self._seen[experiment, variant] = run_experiment(experiment.__name__, experiment, open_lease)
-        return self._seen[experiment, variant]
+        if (experiment, variant) not in self._observed:
+            self._observed[experiment, variant] = run_experiment(experiment.__name__, experiment, open_lease)
+        return self._observed[experiment, variant]
 
 
 def run_experiment(
@@ -140,44 +149,63 @@ def run_experiment(
         raise
     except BaseException as error:  # pytest.fail and pytest.skip do not derive from Exception
         if stage is None:
-            return Observed(name, None, error, None, (), (), clock.now(), clock.now())
+            return Observed(
+                name=name,
+                result=None,
+                error=error,
+                history=None,
+                events=(),
+                landed=(),
+                began=clock.now(),
+                ended=clock.now(),
+            )
         return Observed.of(stage, None, error, is_over=is_over)
     return Observed.of(stage, result, None)
 
 
-def present(seen: Observed, folder: Path) -> Measured:
-    """Write the experiment's chart and ledger summary once, attach them to the current test and return its figures."""
-    if seen.shown:
-        allure.replay(seen.landed, seen.name)
-    seen.shown = True
-    if seen.history is None:
+def present(observed: Observed, folder: Path) -> Measured:
+    """Write the experiment's chart and ledger once, attach them to the current test and return its figures."""
+    if observed.shown:
+        allure.replay(observed.landed, observed.name)
+    observed.shown = True
+    if observed.history is None:
         return Measured()
-    if not seen.files:
-        directory = folder / "scenarios"
-        directory.mkdir(parents=True, exist_ok=True)
-        seen.files["timeline.svg"] = directory / f"{seen.name}.svg"
-        seen.files["timeline.svg"].write_text(
-            plot(seen.history, seen.events, title=seen.name, anchor=clock.utc(seen.began))
-        )
-        seen.files["ledger.txt"] = directory / f"{seen.name}.txt"
-        seen.files["ledger.txt"].write_text(
-            "\n".join(format_ledger(h, seen.events) for h in (*seen.earlier, seen.history))
-        )
-        for path in seen.files.values():
-            mask_file(path)
-    for name, path in seen.files.items():
+
+    if not observed.files:
+        _write_files(observed, observed.history, folder / "scenarios")
+    for name, path in observed.files.items():
         allure.attach_file(path, name)
-    loads = [figures(history, seen.events) for history in (*seen.earlier, seen.history)]
+    return _measure(observed)
+
+
+def _write_files(observed: Observed, charted: History, directory: Path) -> None:
+    directory.mkdir(parents=True, exist_ok=True)
+    chart = directory / f"{observed.name}.svg"
+    observed.files["timeline.svg"] = chart
+    chart.write_text(plot(charted, observed.events, title=observed.name, anchor=clock.utc(observed.began)))
+
+    ledger = directory / f"{observed.name}.txt"
+    observed.files["ledger.txt"] = ledger
+    ledger.write_text("\n".join(format_ledger(history, observed.events) for history in observed.histories))
+
+    mask_file(chart)
+    mask_file(ledger)
+
+
+def _measure(observed: Observed) -> Measured:
+    """Return the longest outage of the experiment's workloads, and the sums of their message counts."""
+    loads = [figures(history, observed.events) for history in observed.histories]
     longest = max(loads, key=lambda load: _find_longest_gap(load) or 0.0)
+    doubts = [load.why_undecided for load in loads if load.undecided]
     return Measured(
         outage=_find_longest_gap(longest),
         lost=sum(load.lost for load in loads),
         duplicated=sum(load.duplicated for load in loads),
         unknown=sum(load.unknown for load in loads),
         dominating=describe_longest_phase(longest.outages),
-        play=seen.name,
+        play=observed.name,
         undecided=sum(load.undecided for load in loads),
-        why_undecided=next((load.why_undecided for load in loads if load.undecided), ""),
+        why_undecided=doubts[0] if doubts else "",
     )
 
 
@@ -185,16 +213,28 @@ def to_fault_outages(outages: Sequence[OutageMilestones]) -> list[FaultOutage]:
     """Convert the outages of an experiment into the form that the manifest stores."""
     return [
         FaultOutage(
-            fault=one.fault,
-            seconds=round(one.seconds, 3),
-            phases=tuple(Phase(phase.label.value, round(phase.seconds, 3)) for phase in one.phases),
-            at=clock.utc(one.struck).isoformat(timespec="milliseconds"),
-            lasted=next((round(m.after, 3) for m in one.milestones if m.label is MilestoneKind.FAULT_HEALED), None),
+            fault=outage.fault,
+            seconds=round(outage.seconds, 3),
+            phases=tuple(Phase(phase.label.value, round(phase.seconds, 3)) for phase in outage.phases),
+            at=clock.utc(outage.struck).isoformat(timespec="milliseconds"),
+            lasted=_find_fault_duration(outage),
         )
-        for one in outages
+        for outage in outages
     ]
 
 
 def _find_longest_gap(load: Figures) -> float | None:
     """Return the longest gap in publishing or delivery, or None if no client ran."""
-    return max((s for s in (load.longest_outage, load.longest_delivery_gap) if s is not None), default=None)
+    gaps = [gap for gap in (load.longest_outage, load.longest_delivery_gap) if gap is not None]
+    return max(gaps, default=None)
+
+
+def _find_fault_duration(outage: OutageMilestones) -> float | None:
+    for milestone in outage.milestones:
+        if milestone.label is MilestoneKind.FAULT_HEALED:
+            return round(milestone.after, 3)
+    return None
+
+
+def _to_epoch_milliseconds(at: float) -> int:
+    return int(clock.utc(at).timestamp() * 1e3)

@@ -1,7 +1,7 @@
 """Distinguishes a machine that is too slow from a configuration that is too slow.
 
-All members share the cores of one machine. A time limit that is missed while they are starved of CPU says nothing about the
-user's servers, so it is undecided. A lost message or a split brain fails regardless.
+All members share the cores of one machine. A time limit that is missed while they are starved of CPU says nothing about
+the user's servers, so it is undecided. A lost message or a split brain fails regardless.
 
 If that machine's clock has stepped, no time can be trusted, so a pass is undecided too.
 """
@@ -11,6 +11,7 @@ from __future__ import annotations
 import contextlib
 from collections.abc import Callable, Iterable, Iterator
 from dataclasses import replace
+from typing import NamedTuple
 
 from pytest_rmqha import clock
 from pytest_rmqha.backends import machine
@@ -22,23 +23,38 @@ from pytest_rmqha.waiting import is_timeout
 from pytest_rmqha.workload.history import History
 
 STARVED = 0.85
-"""The share of time in which tasks waited for a core, or the hypervisor withheld it. Usual values: docs/performance.md."""
-SATURATED, EXHAUSTED = 0.85, 0.97
-"""The share of busy time that counts with many queues or a stated load, and on a kernel that does not report pressure."""
+"""The share of time in which tasks waited for a core, or the hypervisor withheld it. See docs/performance.md."""
+SATURATED = 0.85
+"""The share of busy time that counts as an overload with many queues or a stated load."""
+EXHAUSTED = 0.97
+"""The share of busy time that counts as an overload on a kernel that does not report pressure."""
+CPU_COLUMNS = ("user", "nice", "system", "idle", "iowait", "irq", "softirq", "steal")
+"""The numbers in the first line of /proc/stat."""
 CLOCKS = "the_clocks_agree"
+
+
+class CpuTimes(NamedTuple):
+    """Clock ticks since boot. ``busy`` includes the ticks that the hypervisor has ``stolen``."""
+
+    busy: int
+    stolen: int
+    total: int
 
 
 class CpuMonitor:
     """Measures the CPU use and pressure of the stack's machine, and watches its clock, from its creation on."""
 
     def __init__(self, queues: int, is_loaded: bool = False) -> None:
-        self._queues, self._is_loaded = queues, is_loaded
+        self._queues = queues
+        self._is_loaded = is_loaded
         self._begin()
         machine.defer_until_readable(self._begin)
 
     def _begin(self) -> None:
         machine.get_clock().synchronise()  # an earlier step does not count
-        self._began, self._start, self._pressure = clock.now(), read_cpu_times(), read_pressure()
+        self._began = clock.now()
+        self._start = read_cpu_times()
+        self._pressure = read_pressure()
 
     def describe_clock_doubt(self) -> str:
         return machine.get_clock().describe_doubt(self._began)
@@ -58,21 +74,36 @@ class CpuMonitor:
                 f"this machine is too slow for {burden} ({cores} were {busy / total:.0%} busy); "
                 "use more cores, or allow more time, as with --rmq-budget-scale=2"
             )
-        if self._pressure and (pressure := read_pressure()):
-            waited, elapsed = (now - then for now, then in zip(pressure, self._pressure, strict=True))
-            share = 1 - max(0.0, 1 - waited / elapsed) * (1 - stolen / total)
-            found = f"tasks waited for one of {cores} {share:.0%} of the time" if share >= STARVED else ""
+
+        waiting = self._measure_waiting(stolen / total)
+        if waiting is not None and waiting >= STARVED:
+            evidence = f"tasks waited for one of {cores} {waiting:.0%} of the time"
+        elif waiting is None and busy / total >= EXHAUSTED:
+            evidence = f"{cores} were {busy / total:.0%} busy"
         else:
-            found = f"{cores} were {busy / total:.0%} busy" if busy / total >= EXHAUSTED else ""
-        return found and f"this machine was starved of CPU ({found}); stop other jobs, or use fewer workers (-n)"
+            return ""
+        return f"this machine was starved of CPU ({evidence}); stop other jobs, or use fewer workers (-n)"
+
+    def _measure_waiting(self, stolen_share: float) -> float | None:
+        """Return the share of time in which a task waited for a core, or None if the kernel does not report it."""
+        if not self._pressure:
+            return None
+        pressure = read_pressure()
+        if not pressure:
+            return None
+        waited, elapsed = (now - then for now, then in zip(pressure, self._pressure, strict=True))
+        unhindered_share = max(0.0, 1 - waited / elapsed) * (1 - stolen_share)
+        return 1 - unhindered_share
 
 
-def read_cpu_times() -> tuple[int, int, int]:
-    """Return the busy, stolen and total clock ticks since boot; zeros without /proc. Busy includes stolen."""
-    ticks = [int(word) for word in machine.read_proc("stat").split()[1:9] if word.isdigit()]
-    if len(ticks) < 8:
-        return 0, 0, 0
-    return sum(ticks) - ticks[3] - ticks[4], ticks[7], sum(ticks)
+def read_cpu_times() -> CpuTimes:
+    """Return the times of all cores together, or zeros without /proc."""
+    words = machine.read_proc("stat").split()[1:]
+    ticks = {column: int(word) for column, word in zip(CPU_COLUMNS, words, strict=False) if word.isdigit()}
+    if len(ticks) < len(CPU_COLUMNS):
+        return CpuTimes(0, 0, 0)
+    total = sum(ticks.values())
+    return CpuTimes(busy=total - ticks["idle"] - ticks["iowait"], stolen=ticks["steal"], total=total)
 
 
 def read_pressure() -> tuple[float, float] | None:
@@ -89,14 +120,16 @@ def watch_for_overload(
     lease: contextlib.AbstractContextManager[Stage], queues: int, *, is_loaded: bool = False
 ) -> Iterator[Stage]:
     """Record an overload on the stage. An experiment that then timed out is undecided, unless it had lost messages."""
-    monitor, stage = CpuMonitor(queues, is_loaded), None
+    monitor = CpuMonitor(queues, is_loaded)
+    stage = None
     try:
         with lease as stage:
             stage.measure_overload = monitor.describe_overload
             yield stage
     except InvariantNotUpheld as error:
         is_excusable = is_timeout(error) and not error.verdicts and not (stage and has_lost(stage.histories))
-        if is_excusable and (overload := monitor.describe_overload()):
+        overload = monitor.describe_overload() if is_excusable else ""
+        if overload:
             raise NoVerdict(explain_overload(overload, error.args[0])) from error
         raise
     finally:
@@ -112,7 +145,10 @@ def excuse_time_limits(describe_overload: Callable[[], str]) -> contextlib.Abstr
 
 
 def describe_overload_so_far(stage: Stage) -> str:
-    """After a loss, nothing is excused: an undecided time limit would end the scenario before it reports the loss."""
+    """Return why the running scenario's time limits cannot be judged, or an empty string.
+
+    After a loss, nothing is excused: an undecided time limit would end the scenario before it reports the loss.
+    """
     return "" if has_lost(stage.histories) else stage.measure_overload()
 
 
@@ -121,7 +157,11 @@ def has_lost(histories: Iterable[History]) -> bool:
 
 
 def is_timed(verdict: Verdict) -> bool:
-    return not verdict.is_safety and (verdict.depends_on_timing or (verdict.unit == "s" and bool(verdict.budget)))
+    """Return whether a slow machine could make this check fail."""
+    if verdict.is_safety:
+        return False
+    has_time_limit = verdict.unit == "s" and bool(verdict.budget)
+    return verdict.depends_on_timing or has_time_limit
 
 
 def excuse_time_limit(verdict: Verdict, overload: str) -> Verdict:

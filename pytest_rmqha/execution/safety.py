@@ -26,13 +26,13 @@ from pytest_rmqha.workload.workload import Batch, Workload
 
 def check_safety(stage: Stage) -> tuple[Verdict, ...]:
     """Return the safety checks that did not pass. Call it before the scenario's queues are deleted."""
-    found: list[Verdict] = []
+    verdicts: list[Verdict] = []
     for check in (_check_workloads, _check_stated_load, _check_applications, _check_vip):
         try:
-            found.extend(verdict for verdict in check(stage) if verdict.outcome is not Outcome.HELD)
+            verdicts.extend(verdict for verdict in check(stage) if verdict.outcome is not Outcome.HELD)
         except Exception as error:
-            found.append(Verdict(Outcome.UNDECIDED, LOSS, f"a safety check crashed: {format_error(error)}"))
-    return tuple(found)
+            verdicts.append(Verdict(Outcome.UNDECIDED, LOSS, f"a safety check crashed: {format_error(error)}"))
+    return tuple(verdicts)
 
 
 def find_unreported(safety: Iterable[Verdict], reported: Iterable[Verdict]) -> list[Verdict]:
@@ -55,23 +55,35 @@ def _check_workloads(stage: Stage) -> Iterator[Verdict]:
 
 def _check_batch(stage: Stage, workload: Workload, batch: Batch, history: History) -> Iterator[Verdict]:
     yield from _check_phantoms(history)
-    own = stage.cluster.vhost
-    # The harness's own queues are never lossy, or a broad pattern would switch this check off.
-    lossy = {
-        stream.name
-        for stream in history.streams
-        if not (vhost := batch.vhosts.get(stream.name, own)).startswith(own)
-        and any(one.matches(vhost, stream.queue) for one in stage.lossy_queues)
-    }
+
+    lossy = _find_lossy_streams(stage, batch, history)
     history = history.only(lambda name: name not in lossy and not _is_expected(stage, name))
     if not any(stream.name in batch.vhosts or stream.confirmed.count() for stream in history.streams):
         return
+
+    # A missing message is not lost while a queue that was never emptied may still hold it.
     unswept = {stream.queue for stream in history.streams if stream.lost.count()} - batch.swept
     history = history.with_more_in([queue for queue in unswept if _may_hold(workload, queue)])
     if history.is_broken_off:
         history = _settle_aborted(stage, workload, batch, history)
-    verdict = (workload.check_loss or nothing_confirmed_is_lost)(history)
-    yield verdict if workload.check_loss else _diagnose(stage, verdict, Symptom.LOSS)
+
+    if workload.check_loss:
+        yield workload.check_loss(history)
+    else:
+        yield _diagnose(stage, nothing_confirmed_is_lost(history), Symptom.LOSS)
+
+
+def _find_lossy_streams(stage: Stage, batch: Batch, history: History) -> set[str]:
+    """Return the streams to the user's queues that the agreement allows to lose messages."""
+    own_vhost = stage.cluster.vhost
+    names = set()
+    for stream in history.streams:
+        vhost = batch.vhosts.get(stream.name, own_vhost)
+        if vhost.startswith(own_vhost):  # otherwise a broad pattern would switch the check off
+            continue
+        if any(pattern.matches(vhost, stream.queue) for pattern in stage.lossy_queues):
+            names.add(stream.name)
+    return names
 
 
 def _settle_aborted(stage: Stage, workload: Workload, batch: Batch, history: History) -> History:
@@ -79,14 +91,18 @@ def _settle_aborted(stage: Stage, workload: Workload, batch: Batch, history: His
 
     Every queue of the scenario must be empty, because a message may have moved to one that had no consumer yet.
     """
-    own = stage.cluster.vhost
-    swept = [one for one in history.streams if one.queue in batch.swept and batch.vhosts.get(one.name) == own]
-    if stage.stack.worn or not any(one.unseen.count() for one in swept):
+    vhost = stage.cluster.vhost
+    own_streams = [stream for stream in history.streams if batch.vhosts.get(stream.name) == vhost]
+    swept = [stream for stream in own_streams if stream.queue in batch.swept]
+    if stage.stack.worn or not any(stream.unseen.count() for stream in swept):
         return history
-    queues = [one for one in stage.cluster.any_answering().api.queues() if one["vhost"].startswith(own)]
-    if any(one["vhost"] != own for one in queues) or workload.holds([one["name"] for one in queues]):
+
+    queues = [queue for queue in stage.cluster.any_answering().api.queues() if queue["vhost"].startswith(vhost)]
+    uses_further_vhosts = any(queue["vhost"] != vhost for queue in queues)
+    if uses_further_vhosts or workload.holds([queue["name"] for queue in queues]):
         return history
-    streams = (replace(one, unseen=Bitmap()) if one in swept else one for one in history.streams)
+
+    streams = (replace(stream, unseen=Bitmap()) if stream in swept else stream for stream in history.streams)
     return replace(history, streams=tuple(streams))
 
 
@@ -102,8 +118,9 @@ def _may_hold(workload: Workload, queue: str) -> bool:
 
 
 def _check_phantoms(history: History) -> Iterator[Verdict]:
-    """A history without deliveries has no phantoms, so only a failure counts here."""
-    if (verdict := nothing_comes_from_nowhere(history)).outcome is Outcome.BROKEN:
+    """Yield only a failure: a history without deliveries has no phantoms, so it is not undecided here."""
+    verdict = nothing_comes_from_nowhere(history)
+    if verdict.outcome is Outcome.BROKEN:
         yield verdict
 
 
@@ -114,11 +131,13 @@ def _check_stated_load(stage: Stage) -> Iterator[Verdict]:
 
 
 def _check_applications(stage: Stage) -> Iterator[Verdict]:
-    yield from (one.loss for one in stage.applications if one.loss and one.loss.outcome is Outcome.BROKEN)
+    for application in stage.applications:
+        if application.loss and application.loss.outcome is Outcome.BROKEN:
+            yield application.loss
 
 
 def _check_vip(stage: Stage) -> Iterator[Verdict]:
-    expected = [*_list_expected_splits(stage)]
+    expected = list(_list_expected_splits(stage))
     verdict = vip_is_not_held_twice(stage.timeline.events, TRANSITION, (stage.started, clock.now()), expected)
     yield _diagnose(stage, verdict, Symptom.ONE_HOLDER)
 
@@ -126,9 +145,15 @@ def _check_vip(stage: Stage) -> Iterator[Verdict]:
 def _list_expected_splits(stage: Stage) -> Iterator[Window]:
     """Yield the time from each declared fault's injection to the end of its heal."""
     events = [event for event in stage.events if event.subject in stage.expected_splits]
-    for injected in (event for event in events if event.kind == "fault.injected"):
-        heals = (e for e in events if e.kind == "fault.healed" and e.subject == injected.subject and e.at > injected.at)
-        yield injected.at, min((e.at + float(str(e.data.get("took", 0))) for e in heals), default=math.inf)
+    injections = [event for event in events if event.kind == "fault.injected"]
+    heals = [event for event in events if event.kind == "fault.healed"]
+    for injection in injections:
+        end = math.inf
+        for heal in heals:
+            if heal.subject == injection.subject and heal.at > injection.at:
+                took = float(str(heal.data.get("took", 0)))
+                end = min(end, heal.at + took)
+        yield injection.at, end
 
 
 def _diagnose(stage: Stage, verdict: Verdict, symptom: Symptom) -> Verdict:

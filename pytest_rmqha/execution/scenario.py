@@ -37,10 +37,12 @@ def open_stage(
     """Lease the stack and watch for starvation. The caller must judge ``stage.safety`` afterwards."""
     queues = stack.steady.queue_count
     chaos = partial(Chaos, stack.timeline, on_step=allure.step, queue_count=queues)
-    guard = stack.guard
-    leased = lease(stack, name, partial(chaos, permit=guard.before_fault) if guard else chaos, allowed_logs)
+    if stack.guard:
+        chaos = partial(chaos, permit=stack.guard.before_fault)
+    leased = lease(stack, name, chaos, allowed_logs)
     with watch_for_overload(leased, queues, is_loaded=is_loaded) as stage:
-        stage.application_file, stage.demonstrates = settings.app, settings.is_reference
+        stage.application_file = settings.app
+        stage.demonstrates = settings.is_reference
         yield stage
 
 
@@ -48,12 +50,15 @@ class OpenStack:
     """A running stack outside pytest. ``managed`` is the back end's own handle."""
 
     def __init__(self, managed: ManagedStack, settings: Settings) -> None:
-        self.managed, self.settings = managed, settings
+        self.managed = managed
+        self.settings = settings
 
     @contextlib.contextmanager
     def lease(self, name: str, load: Load | None = None, allowed_logs: Sequence[AllowedLog] = ()) -> Iterator[Stage]:
         """Lease the stack to one scenario. Raise InvariantNotUpheld or NoVerdict unless its safety checks pass."""
-        stack, settings, stage = self.managed, self.settings, None
+        stack = self.managed
+        settings = self.settings
+        stage = None
         prepare_stack(stack)
         try:
             with open_stage(stack, settings, name, allowed_logs, is_loaded=load is not None) as stage:
@@ -62,13 +67,20 @@ class OpenStack:
                 with carry_load(stage, load), excuse_time_limits(lambda: describe_overload_so_far(stage)):
                     yield stage
         except BaseException as error:
-            broken = [one for one in (stage.safety if stage else ()) if one.outcome is Outcome.BROKEN]
-            if broken and isinstance(error, Exception) and not isinstance(error, InvariantNotUpheld):
-                judge(*broken)
-            for verdict in broken:
-                error.add_note(f"Also: {verdict}")
+            if stage is not None:
+                _report_safety_failures(stage, error)
             raise
+
         if stage.safety:
             judge(*stage.safety)
         if stage.load:
             judge_load(stage.load, ())
+
+
+def _report_safety_failures(stage: Stage, error: BaseException) -> None:
+    """Raise the failed safety checks in place of ``error``. If that is a failure or an interrupt, note them on it."""
+    failures = [verdict for verdict in stage.safety if verdict.outcome is Outcome.BROKEN]
+    if failures and isinstance(error, Exception) and not isinstance(error, InvariantNotUpheld):
+        judge(*failures)
+    for verdict in failures:
+        error.add_note(f"Also: {verdict}")

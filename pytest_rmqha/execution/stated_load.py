@@ -1,7 +1,7 @@
-"""Runs the agreement's load beside an experiment, measures it before the fault, and accounts for its messages afterwards.
+"""Runs the agreement's load beside an experiment, measures it before the fault, and accounts for its messages.
 
-The load has a vhost and a client session of its own, so the experiment's queues, clients and checks stay as they are. Each
-broker leads an equal share of it, so that any fault of a broker hits some.
+The load has a vhost and a client session of its own, so the experiment's queues, clients and checks stay as they are.
+Each broker leads an equal share of it, so that any fault of a broker hits some.
 """
 
 from __future__ import annotations
@@ -12,6 +12,7 @@ from dataclasses import dataclass, replace
 from typing import Any
 
 from pytest_rmqha import clock
+from pytest_rmqha.backends.common.accounts import ADMIN
 from pytest_rmqha.checkers.delivery import nothing_confirmed_is_lost
 from pytest_rmqha.checkers.verdict import Outcome, Verdict, judge
 from pytest_rmqha.errors import BudgetSpent, HarnessError, InvariantNotUpheld, NoVerdict, ToolFailed
@@ -22,9 +23,11 @@ from pytest_rmqha.workload.history import History
 from pytest_rmqha.workload.load import PREFIX, Load, LoadRun
 
 ENOUGH = 0.95  # of the rate
-WARM_UP, PERIOD = 2.0, 4.0  # seconds
+WARM_UP = 2.0  # seconds before the rate is measured
+PERIOD = 4.0  # seconds between two readings of the rate
 PERIODS = 3
-WINDOW, MOST_UNCONFIRMED = 500, 8_000_000  # messages and bytes, for each publisher or consumer
+WINDOW = 500  # unconfirmed messages of each publisher or consumer
+MOST_UNCONFIRMED = 8_000_000  # the same limit in bytes
 SLOWEST = 1000  # messages per second, at which a backlog must at least be filled and drained
 HEARTBEAT = 4  # seconds; a stale session holds its messages until this expires
 CROWD = f"{PREFIX}.idle"
@@ -50,7 +53,9 @@ def carry_load(stage: Stage, load: Load | None) -> Iterator[None]:
     if load is None:
         yield
         return
-    stage.load = run = LoadRun()
+
+    run = LoadRun()
+    stage.load = run
     generator = LoadGenerator(stage, load)
     try:
         try:
@@ -75,12 +80,22 @@ def carry_load(stage: Stage, load: Load | None) -> Iterator[None]:
 
 
 def judge_load(run: LoadRun, others: Sequence[History]) -> None:
-    """Fail if the load lost a message. If it was not applied in full, fail on a loss in ``others``, or else raise NoVerdict."""
-    own = [nothing_confirmed_is_lost(run.history)] if run.history else []
-    unverified = (f"the stated load: {one.reason}" for one in own if one.outcome is Outcome.UNDECIDED)
-    problem = run.problem or next(unverified, "")
-    verdicts = [*own, *map(nothing_confirmed_is_lost, others if problem else ())]
-    if losses := [one for one in verdicts if one.outcome is Outcome.BROKEN]:
+    """Fail if the load lost a message.
+
+    If it was not applied in full, fail on a loss in ``others`` too, and otherwise raise NoVerdict.
+    """
+    verdicts = []
+    problem = run.problem
+    if run.history:
+        verdict = nothing_confirmed_is_lost(run.history)
+        verdicts.append(verdict)
+        if not problem and verdict.outcome is Outcome.UNDECIDED:
+            problem = f"the stated load: {verdict.reason}"
+    if problem:
+        verdicts += [nothing_confirmed_is_lost(history) for history in others]
+
+    losses = [verdict for verdict in verdicts if verdict.outcome is Outcome.BROKEN]
+    if losses:
         judge(*losses)
     if problem:
         raise NoVerdict(problem)
@@ -88,20 +103,27 @@ def judge_load(run: LoadRun, others: Sequence[History]) -> None:
 
 def check_load(run: LoadRun) -> list[Verdict]:
     """Return the verdict on the load's messages, and an undecided one if the load was not applied in full."""
-    shortfall = [Verdict(Outcome.UNDECIDED, "the_stated_load_ran", run.problem)] if run.problem else []
-    return [*([nothing_confirmed_is_lost(run.history)] if run.history else []), *shortfall]
+    verdicts = []
+    if run.history:
+        verdicts.append(nothing_confirmed_is_lost(run.history))
+    if run.problem:
+        verdicts.append(Verdict(Outcome.UNDECIDED, "the_stated_load_ran", run.problem))
+    return verdicts
 
 
 def describe_shortfall(asked: Load, achieved: Load, error: str = "") -> str:
-    """Return why the achieved load does not count as the stated one, or "". ``error`` is that of the last failed connection."""
-    cause = f" (last error: {error})" if error else ""
-    parts = (
-        (achieved.rate < ENOUGH * asked.rate, f"{achieved.rate} of {asked.rate} messages per second"),
-        (achieved.message_size < asked.message_size, f"{achieved.message_size} of {asked.message_size} bytes"),
-        (achieved.backlog < asked.backlog, f"{achieved.backlog} of {asked.backlog} messages of backlog"),
-        (achieved.connections < asked.connections, f"{achieved.connections} of {asked.connections} connections{cause}"),
-    )
-    if not (short := [text for is_short, text in parts if is_short]):
+    """Return why the achieved load falls short, or "". ``error`` is that of the last failed connection."""
+    short = []
+    if achieved.rate < ENOUGH * asked.rate:
+        short.append(f"{achieved.rate} of {asked.rate} messages per second")
+    if achieved.message_size < asked.message_size:
+        short.append(f"{achieved.message_size} of {asked.message_size} bytes")
+    if achieved.backlog < asked.backlog:
+        short.append(f"{achieved.backlog} of {asked.backlog} messages of backlog")
+    if achieved.connections < asked.connections:
+        cause = f" (last error: {error})" if error else ""
+        short.append(f"{achieved.connections} of {asked.connections} connections{cause}")
+    if not short:
         return ""
     return (
         f"this machine did not generate the stated load: {', '.join(short)}. Use more cores or state a lower load, "
@@ -110,6 +132,7 @@ def describe_shortfall(asked: Load, achieved: Load, error: str = "") -> str:
 
 
 def divide(total: int, parts: int) -> list[int]:
+    """Split a total into parts that differ by one at most."""
     return [(total + number) // parts for number in range(parts)]
 
 
@@ -117,22 +140,30 @@ class LoadGenerator:
     """The queues and clients of a stated load."""
 
     def __init__(self, stage: Stage, load: Load) -> None:
-        self.load, self.cluster = load, replace(stage.cluster, vhost=f"{stage.cluster.vhost}.load")
+        self.load = load
+        self.cluster = replace(stage.cluster, vhost=f"{stage.cluster.vhost}.load")
         api = self.cluster.any_answering().api
         api.put_vhost(self.cluster.vhost)
-        for user in ("rmqha-admin", LOAD_USER):
+        for user in (ADMIN, LOAD_USER):
             api.put_permissions(self.cluster.vhost, user)
-        own, nodes = replace(stage, cluster=self.cluster, workloads=[]), self.cluster.nodes
-        live = [own.quorum(f"{PREFIX}.live.{node}", home=node) for node in nodes]
-        shares = zip(nodes, divide(load.backlog, len(nodes)), strict=True)
-        self.backlogs = {own.quorum(f"{PREFIX}.backlog.{node}", home=node): count for node, count in shares if count}
-        self.workload = own.workload(*live)
+
+        load_stage = replace(stage, cluster=self.cluster, workloads=[])
+        nodes = self.cluster.nodes
+        live_queues = [load_stage.quorum(f"{PREFIX}.live.{node}", home=node) for node in nodes]
+        self.backlogs: dict[str, int] = {}
+        for node, count in zip(nodes, divide(load.backlog, len(nodes)), strict=True):
+            if count:
+                queue = load_stage.quorum(f"{PREFIX}.backlog.{node}", home=node)
+                self.backlogs[queue] = count
+
+        self.workload = load_stage.workload(*live_queues)
         self.workload.wire = SessionWire(self.workload.wire)
         self.window = min(WINDOW, MOST_UNCONFIRMED // load.message_size)
 
     def start(self) -> None:
-        """Fill the backlog, open the connections and start the traffic. ``measure`` finds out how far that succeeded."""
-        load, workload = self.load, self.workload
+        """Fill the backlog, open the connections and start the traffic. ``measure`` tells how far that succeeded."""
+        load = self.load
+        workload = self.workload
         workload.prepare()
         options: dict[str, Any] = {"body": load.message_size, "window": self.window}
         for queue, count in self.backlogs.items():
@@ -143,8 +174,10 @@ class LoadGenerator:
 
         _wait(is_filled, "the backlog of the stated load", 30 + load.backlog / SLOWEST)
         workload.stop(stream="*")
+
         workload.crowd(CROWD, load.connections)
         _wait(lambda: len(workload.census(CROWD)[0]) == load.connections, "the connections of the stated load", 30)
+
         workload.access = replace(workload.access, heartbeat=HEARTBEAT)
         workload.open()
         for queue in workload.queues:
@@ -158,19 +191,23 @@ class LoadGenerator:
         backlog = sum(self.cluster.settled_messages(queue, self.cluster.any_answering()) for queue in self.backlogs)
         names, error = self.workload.census(CROWD)
         connections = len(names & self.cluster.clients().keys()) if names else 0
-        achieved = Load(rate, size, backlog, connections)
+        achieved = Load(rate=rate, message_size=size, backlog=backlog, connections=connections)
         return achieved, describe_shortfall(self.load, achieved, error)
 
     def _measure_rate(self) -> int:
-        """Return the messages per second that are both confirmed and delivered. A brief stall only prolongs the measurement."""
+        """Return the messages per second that are confirmed and delivered. A brief stall prolongs the measurement."""
         streams = [self.workload.stream_of(queue) for queue in self.workload.queues]
         _pause(WARM_UP)
-        began, before = clock.now(), self.workload.progress()
+        began = clock.now()
+        before = self.workload.progress()
         for _ in range(PERIODS):
             _pause(PERIOD)
-            ended, after = clock.now(), self.workload.progress()
-            moved = min(sum(after[name][kind] - before[name][kind] for name in streams) for kind in (0, 1))
-            if (rate := round(moved / (ended - began))) >= ENOUGH * self.load.rate:
+            ended = clock.now()
+            after = self.workload.progress()
+            confirmed = sum(after[name][0] - before[name][0] for name in streams)
+            delivered = sum(after[name][1] - before[name][1] for name in streams)
+            rate = round(min(confirmed, delivered) / (ended - began))
+            if rate >= ENOUGH * self.load.rate:
                 break
         return rate
 
@@ -184,10 +221,12 @@ class LoadGenerator:
 
 
 def _wait(is_done: Callable[[], bool], what: str, within: float) -> None:
+    """Wait for a condition, and go on if it does not come: the measurement reports the shortfall."""
     with contextlib.suppress(BudgetSpent):
         await_match(is_done, bool, what=what, within=seconds(within), ignore=(ToolFailed,))
 
 
 def _pause(duration: float) -> None:
+    """Sleep by polling, so that the status line shows the wait and an interrupt can end it."""
     until = clock.now() + duration
     _wait(lambda: clock.now() >= until, "the rate of the stated load", duration + 30)

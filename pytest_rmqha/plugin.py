@@ -1,6 +1,7 @@
 """The entry point of the pytest plugin: its options, markers and fixtures.
 
-pytest loads this module in every project, so it imports almost nothing. ``session/activation`` loads the rest on demand.
+pytest loads this module in every project, so it imports almost nothing. ``session/activation`` loads the rest on
+demand.
 """
 
 from __future__ import annotations
@@ -56,11 +57,12 @@ def pytest_xdist_auto_num_workers(config: pytest.Config) -> int | None:
 
 
 def pytest_configure(config: pytest.Config) -> None:
-    is_requested, lines = activation.is_requested(config), list(activation.MARKERS)
+    is_requested = activation.is_requested(config)
+    lines = list(activation.MARKERS)  # the names alone need no import
     if is_requested or config.getoption("markers", False):
-        from pytest_rmqha.session.markers import MARKERS
+        from pytest_rmqha.session.markers import MARKERS, describe_marker
 
-        lines = [" ".join((function.__doc__ or name).split()) for name, function in MARKERS.items()]
+        lines = [describe_marker(name) for name in MARKERS]
     for line in lines:
         config.addinivalue_line("markers", line)
     if is_requested:

@@ -11,7 +11,7 @@ from pytest_rmqha.budgets import BUDGETS
 from pytest_rmqha.objectives import ANOTHER_BOOT, SITUATIONS, Objectives, list_metrics
 from pytest_rmqha.runs.settings import CONSENT, OPTIONS, Option
 from pytest_rmqha.session.capabilities import CAPABILITIES
-from pytest_rmqha.session.markers import MARKERS
+from pytest_rmqha.session.markers import MARKERS, describe_marker
 
 ROOT = Path(__file__).resolve().parents[1]
 FILE = ROOT / "docs" / "options.md"
@@ -67,7 +67,7 @@ def row(option: Option) -> str:
 
 
 def format_marker_row(name: str) -> str:
-    usage, _, meaning = (MARKERS[name].__doc__ or "").splitlines()[0].partition("): ")
+    usage, _, meaning = describe_marker(name).partition("): ")
     return f"| `{usage})` | {meaning} |"
 
 

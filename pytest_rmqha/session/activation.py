@@ -1,7 +1,7 @@
 """Loads the rest of the plugin as soon as a session uses it. Until then, nothing is imported, read or printed.
 
-A session uses the plugin if it has one of its options, ini keys, hooks, markers or fixtures, or names the shipped suites.
-Environment variables do not count, because other projects use the prefix ``RMQ_`` too.
+A session uses the plugin if it has one of its options, ini keys, hooks, markers or fixtures, or names the shipped
+suites. Environment variables do not count, because other projects use the prefix ``RMQ_`` too.
 """
 
 from __future__ import annotations
@@ -17,10 +17,18 @@ from pytest_rmqha.runs.options import OPTIONS
 from pytest_rmqha.session import hookspecs
 from pytest_rmqha.session.parallel import ORDERS, STANDBY
 
-HOOKS, FIXTURES = "pytest_rmqha.session.hooks", "pytest_rmqha.session.fixtures"
-MASKING, VERIFICATION = "pytest_rmqha.session.output.masked_reports", "pytest_rmqha.session.verification"
+HOOKS = "pytest_rmqha.session.hooks"
+FIXTURES = "pytest_rmqha.session.fixtures"
+MASKING = "pytest_rmqha.session.output.masked_reports"
+VERIFICATION = "pytest_rmqha.session.verification"
 MARKERS = (
-    *("rmq_scenario", "rmq_fresh_cluster", "rmq_requires", "rmq_slo", "rmq_allows_log", "rmq_variant", "rmq_profile"),
+    "rmq_scenario",
+    "rmq_fresh_cluster",
+    "rmq_requires",
+    "rmq_slo",
+    "rmq_allows_log",
+    "rmq_variant",
+    "rmq_profile",
     "rmq_safety_checks",
     "rmq_on_servers",
 )
@@ -32,22 +40,36 @@ _IS_USED: pytest.StashKey[bool] = pytest.StashKey()
 
 
 def has_orders(config: pytest.Config) -> bool:
+    """Return whether the session is a worker to which this plugin's controller has assigned a shard."""
     return ORDERS in getattr(config, "workerinput", {})
 
 
 def is_requested(config: pytest.Config) -> bool:
     """Return whether it is known before collection that the session uses the plugin."""
-    package = Path(__file__).resolve().parents[1]
-    has_data = (package / "data").is_dir()
-    suites = (package / "data" if has_data else package.parent) / "suites"
-    paths = (config.invocation_params.dir / word.partition("::")[0] for word in config.args)
     return (
         has_orders(config)
         or config.pluginmanager.hasplugin(VERIFICATION)
-        or any(config.getoption(option.ini, None) is not None or config.getini(option.ini) for option in OPTIONS)
-        or any(getattr(config.hook, name).get_hookimpls() for name in vars(hookspecs) if name.startswith("pytest_"))
-        or any(path.resolve().is_relative_to(suites) for path in paths)
+        or _has_setting(config)
+        or _implements_hook(config)
+        or _names_shipped_suites(config)
     )
+
+
+def _has_setting(config: pytest.Config) -> bool:
+    return any(config.getoption(option.ini, None) is not None or config.getini(option.ini) for option in OPTIONS)
+
+
+def _implements_hook(config: pytest.Config) -> bool:
+    names = [name for name in vars(hookspecs) if name.startswith("pytest_")]
+    return any(getattr(config.hook, name).get_hookimpls() for name in names)
+
+
+def _names_shipped_suites(config: pytest.Config) -> bool:
+    package = Path(__file__).resolve().parents[1]
+    is_wheel = (package / "data").is_dir()
+    suites = package / "data" / "suites" if is_wheel else package.parent / "suites"
+    paths = (config.invocation_params.dir / word.partition("::")[0] for word in config.args)
+    return any(path.resolve().is_relative_to(suites) for path in paths)
 
 
 def activate_for(config: pytest.Config, items: Sequence[pytest.Item]) -> bool:
@@ -59,10 +81,13 @@ def activate_for(config: pytest.Config, items: Sequence[pytest.Item]) -> bool:
 
 def _uses_plugin(item: pytest.Item) -> bool:
     """Return whether the test has a marker or a fixture of this plugin. A project's own ``rmq_x`` is neither."""
-    fixtures = getattr(getattr(item, "_fixtureinfo", None), "name2fixturedefs", {})
-    return any(mark.name in MARKERS for mark in item.iter_markers()) or any(
-        name.startswith("rmq_") and found[-1].func.__module__ == FIXTURES for name, found in fixtures.items()
-    )
+    if any(mark.name in MARKERS for mark in item.iter_markers()):
+        return True
+    fixture_info = getattr(item, "_fixtureinfo", None)
+    for name, definitions in getattr(fixture_info, "name2fixturedefs", {}).items():
+        if name.startswith("rmq_") and definitions[-1].func.__module__ == FIXTURES:  # the last one is in effect
+            return True
+    return False
 
 
 def activate(config: pytest.Config, *, is_late: bool = False) -> None:
@@ -98,7 +123,8 @@ class Standby:
     """Stands in for the controller of a parallel session, which collects no tests, until a worker uses the plugin."""
 
     def __init__(self, config: pytest.Config) -> None:
-        self._config, self._cleanup = config, contextlib.ExitStack()
+        self._config = config
+        self._cleanup = contextlib.ExitStack()
         self._channels: dict[Any, Any] = {}
         self._specs: Sequence[Any] = ()
 
@@ -108,7 +134,9 @@ class Standby:
 
     @pytest.hookimpl(optionalhook=True)
     def pytest_configure_node(self, node: Any) -> None:
-        node.workerinput[STANDBY] = self._channels[node] = channel = node.gateway.newchannel()
+        channel = node.gateway.newchannel()
+        node.workerinput[STANDBY] = channel
+        self._channels[node] = channel
         channel.setcallback(self._notify)
 
     def _notify(self, _message: object) -> None:

@@ -31,14 +31,14 @@ def record_agreement(config: pytest.Config) -> None:
 
 
 def get_objectives(config: pytest.Config) -> Objectives:
-    """Return the objectives of the session. A session without scenarios has no topology and assumes three brokers."""
+    """Return the objectives of the session. Without scenarios it has no topology, and three brokers are assumed."""
     agreed = config.stash.get(AGREEMENT, AgreementTerms()).objectives
     brokers = len(config.stash[TOPOLOGY].brokers) if TOPOLOGY in config.stash else 3
     return Objectives(agreed, config.stash[SETTINGS].is_reference, brokers)
 
 
 def accept_deviations(item: pytest.Item) -> AbstractContextManager[None]:
-    """Accept missed service levels that the agreement lists for this test, as of the day on which the run started."""
+    """Accept the missed service levels that the agreement lists for this test, as of the day the run started."""
     agreement = item.config.stash.get(AGREEMENT, AgreementTerms())
     day = datetime.fromtimestamp(item.config.stash[RUN].started).date()
     return install_hook(HOOKS.accept, lambda verdict: apply_deviations(agreement, item.stash[MARKS].ids, verdict, day))

@@ -1,13 +1,14 @@
 """The capabilities for ``rmq_requires``. Each is a function that returns why the stack lacks it, or "".
 
 ``reference``, ``mirroring_policy``, ``proxy_amqp``, ``vip_amqp``, ``vip_management`` and ``upgrade`` also depend on
-options or configuration files, which ``selection`` checks. ``disposable``, ``links``, ``disks`` and ``servers`` depend on the back end.
-A balancer is a proxy that runs HAProxy.
+options or configuration files, which ``selection`` checks. ``disposable``, ``links``, ``disks`` and ``servers`` depend
+on the back end. A balancer is a proxy that runs HAProxy.
 """
 
 from __future__ import annotations
 
 from collections.abc import Callable, Collection, Mapping
+from enum import StrEnum
 
 from pytest_rmqha.backends.protocol import OPTIONAL_CAPABILITIES
 from pytest_rmqha.checkers.notes import format_count
@@ -15,7 +16,22 @@ from pytest_rmqha.expectations.line import KHEPRI, MNESIA, SERIES, Line, format_
 from pytest_rmqha.topology import HAPROXY, Topology
 
 Lack = Callable[[Topology, str], str]
+"""Takes the topology and the name of the release series, and returns why the capability is missing, or ""."""
 SeriesCheck = Callable[[Topology, Line], str]
+
+
+class CountedMember(StrEnum):
+    """The kinds of member of which a scenario can require a number. The values appear in messages."""
+
+    BROKER = "broker"
+    BALANCER = "balancer"
+    DISC_NODE = "disc node"
+    RAM_NODE = "RAM node"
+
+
+def _require_nothing(_topology: Topology, _series: str) -> str:
+    """Accept every topology and series. ``selection`` checks the options and the back end."""
+    return ""
 
 
 def _require_store(store: str) -> SeriesCheck:
@@ -43,21 +59,24 @@ def _require_series(first: str, feature: str) -> SeriesCheck:
     return check
 
 
-def _count(topology: Topology, noun: str) -> int:
-    if noun == "balancer":
-        return sum(balancer.program == HAPROXY for balancer in topology.balancers)
-    return sum(noun in ("broker", f"{broker.node_type} node") for broker in topology.brokers)
+def _count(topology: Topology, kind: CountedMember) -> int:
+    if kind is CountedMember.BROKER:
+        return len(topology.brokers)
+    if kind is CountedMember.BALANCER:
+        return len([balancer for balancer in topology.balancers if balancer.program == HAPROXY])
+    node_type = "ram" if kind is CountedMember.RAM_NODE else "disc"
+    return len([broker for broker in topology.brokers if broker.node_type == node_type])
 
 
-def _require(number: int, noun: str, *, exactly: bool = False, why: str = "") -> Lack:
-    """Require a number of members. ``noun`` is "broker", "balancer", "disc node" or "ram node"."""
+def _require(number: int, kind: CountedMember, *, exactly: bool = False, why: str = "") -> Lack:
+    """Return a check for a number of members. ``why`` is added to its message."""
 
     def check(topology: Topology, _series: str) -> str:
-        found = _count(topology, noun)
-        if found == number or (found > number and not exactly):
+        count = _count(topology, kind)
+        if count == number or (count > number and not exactly):
             return ""
-        required = format_count(number, noun.replace("ram", "RAM"))
-        return f"requires {'exactly' if exactly else 'at least'} {required}{why} ({topology.name} has {found})"
+        bound = "exactly" if exactly else "at least"
+        return f"requires {bound} {format_count(number, kind.value)}{why} ({topology.name} has {count})"
 
     return check
 
@@ -71,13 +90,13 @@ def _require_proxy(topology: Topology, _series: str) -> str:
 
 
 def _require_haproxy(topology: Topology, _series: str) -> str:
-    if not topology.balancers or _count(topology, "balancer"):
+    if not topology.balancers or _count(topology, CountedMember.BALANCER):
         return _require_proxy(topology, _series)
     return f"requires HAProxy ({topology.name} has {topology.balancers[0].program}, whose state is not read)"
 
 
 def _require_no_vip_pair(topology: Topology, _series: str) -> str:
-    has_pair = topology.vip and _count(topology, "balancer") > 1
+    has_pair = topology.vip and _count(topology, CountedMember.BALANCER) > 1
     return "two balancers share a VIP, so G7 tests their failover instead" if has_pair else ""
 
 
@@ -85,11 +104,15 @@ def _require_ram(topology: Topology, series: Line) -> str:
     if not series.has_ram_nodes:
         store = "" if series.store_is_by_default else f" on {series.store}"
         return f"requires RAM nodes, which RabbitMQ {series.name} does not support{store}"
-    return "" if _count(topology, "ram node") else f"requires a RAM node ({topology.name} has disc nodes only)"
+    if _count(topology, CountedMember.RAM_NODE):
+        return ""
+    return f"requires a RAM node ({topology.name} has disc nodes only)"
 
 
 def _require_all_disc(topology: Topology, _series: str) -> str:
-    return f"requires disc nodes only ({topology.name} has RAM nodes)" if _count(topology, "ram node") else ""
+    if _count(topology, CountedMember.RAM_NODE):
+        return f"requires disc nodes only ({topology.name} has RAM nodes)"
+    return ""
 
 
 def _require_no_mirrors(_topology: Topology, series: Line) -> str:
@@ -128,35 +151,37 @@ def _on_default_store(check: SeriesCheck) -> Lack:
 
 CAPABILITIES: Mapping[str, Lack] = {
     **{name: _on_default_store(check) for name, check in SERIES_CHECKS.items()},
-    "reference": lambda _topology, _series: "",
-    "upgrade": lambda _topology, _series: "",
-    "disposable": lambda _topology, _series: "",
-    "disks": lambda _topology, _series: "",
-    "servers": lambda _topology, _series: "",
-    "reboots": lambda _topology, _series: "",
-    "rollout": lambda _topology, _series: "",
-    "campaign": lambda _topology, _series: "",
-    "replay": lambda _topology, _series: "",
-    "app": lambda _topology, _series: "",
+    "reference": _require_nothing,
+    "upgrade": _require_nothing,
+    "disposable": _require_nothing,
+    "disks": _require_nothing,
+    "servers": _require_nothing,
+    "reboots": _require_nothing,
+    "rollout": _require_nothing,
+    "campaign": _require_nothing,
+    "replay": _require_nothing,
+    "app": _require_nothing,
     "vip_amqp": _require_vip,
     "vip_management": _require_vip,
-    "quorum": lambda _topology, _series: "",
-    "single": _require(1, "broker", exactly=True),
-    "links": _require(2, "broker"),
-    "two_nodes": _require(2, "broker"),
-    "majority": _require(3, "broker", why=", so that a majority remains when one fails"),
-    "three_nodes": _require(3, "broker", exactly=True, why=", each with its own role and a replica of every queue"),
-    "five_nodes": _require(5, "broker"),
-    "balancers": _require(1, "balancer"),
-    "two_balancers": _require(2, "balancer"),
+    "quorum": _require_nothing,
+    "single": _require(1, CountedMember.BROKER, exactly=True),
+    "links": _require(2, CountedMember.BROKER),
+    "two_nodes": _require(2, CountedMember.BROKER),
+    "majority": _require(3, CountedMember.BROKER, why=", so that a majority remains when one fails"),
+    "three_nodes": _require(
+        3, CountedMember.BROKER, exactly=True, why=", each with its own role and a replica of every queue"
+    ),
+    "five_nodes": _require(5, CountedMember.BROKER),
+    "balancers": _require(1, CountedMember.BALANCER),
+    "two_balancers": _require(2, CountedMember.BALANCER),
     "vip": _require_vip,
     "haproxy": _require_haproxy,
     "proxy_amqp": _require_proxy,
     "no_vip_pair": _require_no_vip_pair,
     "all_disc": _require_all_disc,
-    "two_discs": _require(2, "disc node"),
-    "one_disc": _require(1, "disc node", exactly=True),
-    "two_rams": _require(2, "ram node"),
+    "two_discs": _require(2, CountedMember.DISC_NODE),
+    "one_disc": _require(1, CountedMember.DISC_NODE, exactly=True),
+    "two_rams": _require(2, CountedMember.RAM_NODE),
 }
 
 
@@ -165,13 +190,17 @@ def explain_missing(
 ) -> str:
     """Return why the stack lacks the capabilities, or "". A series given by name uses its default store."""
     series = Line(series) if isinstance(series, str) else series
-    table = {**CAPABILITIES, **(more or {})}
-
-    def check(name: str) -> str:
-        series_check = SERIES_CHECKS.get(name) if name not in (more or {}) else None
-        return series_check(topology, series) if series_check else table[name](topology, series.name)
-
-    return "; ".join(dict.fromkeys(reason for reason in map(check, needed) if reason))
+    reasons = []
+    for name in needed:
+        if more and name in more:
+            reason = more[name](topology, series.name)
+        elif name in SERIES_CHECKS:
+            reason = SERIES_CHECKS[name](topology, series)
+        else:
+            reason = CAPABILITIES[name](topology, series.name)
+        if reason and reason not in reasons:
+            reasons.append(reason)
+    return "; ".join(reasons)
 
 
 def explain_unsupported(needed: Collection[str], offered: Collection[str]) -> str:

@@ -30,10 +30,10 @@ class CleanStop:
     """
 
     def __init__(self, grace: float = GRACE) -> None:
-        self.seen = 0
-        self.defers = False
+        self.seen = 0  # the number of signals so far
+        self.defers = False  # whether the first signal waits for a safe point
         self._grace = grace
-        self._before: dict[int, Any] = {}
+        self._previous_handlers: dict[int, Any] = {}
         self._pending: str | None = None
         self._is_forced = False
         self._deadline: threading.Timer | None = None
@@ -46,21 +46,21 @@ class CleanStop:
             return
         for number in SIGNALS:
             if signal.getsignal(number) is not signal.SIG_IGN:  # shells ignore SIGINT in background jobs
-                self._before[number] = signal.signal(number, self._stop)
+                self._previous_handlers[number] = signal.signal(number, self._stop)
         waiting.set_interrupt_check(self.check)
 
     def restore(self) -> None:
         if threading.current_thread() is not threading.main_thread():
             return
         self.forget_deadline()
-        for number, before in self._before.items():
-            signal.signal(number, before if before is not None else signal.SIG_DFL)
-        self._before.clear()
+        for number, handler in self._previous_handlers.items():
+            signal.signal(number, handler if handler is not None else signal.SIG_DFL)
+        self._previous_handlers.clear()
         waiting.set_interrupt_check(None)
 
     def end_after(self, minutes: float) -> None:
         """Interrupt the session after this time and set ``ended_by``. Call ``install`` first."""
-        if signal.SIGTERM in self._before:
+        if signal.SIGTERM in self._previous_handlers:
             reason = f"the deadline of {minutes:g} minutes (--rmq-deadline) has passed"
             self._deadline = threading.Timer(minutes * 60, self.request, (reason,))
             self._deadline.daemon = True
@@ -72,14 +72,16 @@ class CleanStop:
             self._deadline.cancel()
 
     def delegate(self, on_stop: Callable[[str], None], grace: float) -> None:
-        """Pass the first interrupt to ``on_stop``, and defer it until ``check`` is called or ``grace`` seconds have passed."""
-        self.defers, self._on_stop, self._grace = True, on_stop, grace
+        """Pass the first interrupt to ``on_stop``, and defer it until the next ``check``, or for ``grace`` seconds."""
+        self.defers = True
+        self._on_stop = on_stop
+        self._grace = grace
 
     def request(self, reason: str) -> None:
         """Interrupt the session from any thread and set ``ended_by``, unless it has been interrupted already."""
         if self.seen == 0:
             self.ended_by = reason
-            signal.pthread_kill(threading.main_thread().ident or 0, signal.SIGTERM)
+            _signal_main_thread()
 
     def check(self) -> None:
         """Raise a deferred interrupt. Call this at safe points; it does nothing outside the main thread."""
@@ -87,7 +89,9 @@ class CleanStop:
             self._raise()
 
     def _raise(self) -> None:
-        name, self._pending, self._is_forced = self._pending, None, False
+        name = self._pending
+        self._pending = None
+        self._is_forced = False
         raise KeyboardInterrupt(name)
 
     def _stop(self, number: int, _frame: FrameType | None) -> None:
@@ -102,7 +106,8 @@ class CleanStop:
             timer.start()
             self._on_stop(name)
         elif self.seen == 1 or number == signal.SIGINT:
-            self._pending, self.is_impatient = None, self.seen > 1
+            self._pending = None
+            self.is_impatient = self.seen > 1
             raise KeyboardInterrupt(name)
         else:
             print(f"rmqha: {name} again: already cleaning up", file=sys.stderr)
@@ -110,8 +115,13 @@ class CleanStop:
     def _force(self) -> None:
         """Interrupt the main thread, because it has not reached a safe point within the grace period."""
         if self._pending is not None:
-            self._is_forced = self.is_impatient = True
-            signal.pthread_kill(threading.main_thread().ident or 0, signal.SIGTERM)
+            self._is_forced = True
+            self.is_impatient = True
+            _signal_main_thread()
+
+
+def _signal_main_thread() -> None:
+    signal.pthread_kill(threading.main_thread().ident or 0, signal.SIGTERM)
 
 
 CLEAN_STOP: pytest.StashKey[CleanStop] = pytest.StashKey()

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import contextlib
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from pathlib import Path
 
 import pytest
@@ -20,6 +20,7 @@ from pytest_rmqha.results.model import Shard
 from pytest_rmqha.runs import paths, shards
 from pytest_rmqha.runs import records as runs_records
 from pytest_rmqha.runs.records import Deselected
+from pytest_rmqha.runs.resume import Resumed
 from pytest_rmqha.session import agreement, ending, order, resumed_run, selection
 from pytest_rmqha.session.capabilities import Lack
 from pytest_rmqha.session.experiments import group_by_experiment
@@ -40,19 +41,26 @@ from pytest_rmqha.topology import Topology
 
 
 def get_user_scenarios(config: pytest.Config) -> dict[str, Scenario]:
-    return {scenario.id: scenario for found in config.hook.pytest_rmqha_scenarios(config=config) for scenario in found}
+    scenarios = {}
+    for of_plugin in config.hook.pytest_rmqha_scenarios(config=config):
+        for scenario in of_plugin:
+            scenarios[scenario.id] = scenario
+    return scenarios
 
 
 def get_user_capabilities(config: pytest.Config) -> dict[str, Lack]:
-    return {
-        name: lack for found in config.hook.pytest_rmqha_capabilities(config=config) for name, lack in found.items()
-    }
+    capabilities: dict[str, Lack] = {}
+    for of_plugin in config.hook.pytest_rmqha_capabilities(config=config):
+        capabilities.update(of_plugin)
+    return capabilities
 
 
 def refuse_deployment_paths(config: pytest.Config, items: Sequence[pytest.Item]) -> None:
     """Raise UsageError for a deployment among the paths of tests, where pytest would ignore it."""
     settings = config.stash[SETTINGS]
-    for word in config.args if config.args_source is pytest.Config.ArgsSource.ARGS else ():
+    if config.args_source is not pytest.Config.ArgsSource.ARGS:
+        return
+    for word in config.args:
         path = (config.invocation_params.dir / word).resolve()
         if not path.is_dir() or path in (settings.own_files, settings.config_base):
             continue
@@ -66,53 +74,85 @@ def settle(config: pytest.Config, items: list[pytest.Item]) -> None:
     """Reduce the scenarios in ``items`` to the selected ones, in running order. Other tests stay in place."""
     capabilities = get_user_capabilities(config)
     scenarios = selection.read_marks(items, get_user_scenarios(config), capabilities)
-    if not is_disposable(config.stash[SETTINGS]) and (
-        plain := [one for one in items if _uses_stack([one]) and one not in scenarios]
-    ):
-        expected, remedy = (
-            "scenarios only, which the safety rules cover",
-            "mark it with rmq_scenario and rmq_on_servers",
-        )
-        raise pytest.UsageError(str(UserInputError("--rmq-servers", f"the test {plain[0].nodeid}", expected, remedy)))
+    _refuse_unguarded_tests(config, items, scenarios)
+    _refuse_unknown_ids(config, scenarios)
+
     is_worker = hasattr(config, "workerinput")
-    collected = [*(item.stash[MARKS] for item in scenarios), *config.stash[NOT_CHOSEN].values()]
-    with _as_usage_error():
-        selection.refuse_unknown_ids(config.stash[SETTINGS], [name for marks in collected for name in marks.ids])
     if not scenarios and not resumed_run.is_requested(config):
         if _uses_stack(items) and not is_worker:
             with _as_usage_error():
                 _load_input(config, items)
                 _check_machine(config, items)
         return
+
     selection.refuse_repeats(config)
     with _as_usage_error():
         if not scenarios:
             resumed_run.refuse_empty_selection(config)
         files = _load_input(config, items)
         resumed = resumed_run.load_settled(config)
-        settled = resumed.settled
-        found = selection.select(scenarios, config.stash[SETTINGS], files, capabilities, settled, may_idle=is_worker)
-        selection.refuse_conflicting_markers(found.runs)
-        resumed_run.refuse_partial_selection(config, found.runs)
-        _check_machine(config, found.runs)
+        settings = config.stash[SETTINGS]
+        chosen = selection.select(scenarios, settings, files, capabilities, resumed.settled, may_idle=is_worker)
+        selection.refuse_conflicting_markers(chosen.runs)
+        resumed_run.refuse_partial_selection(config, chosen.runs)
+        _check_machine(config, chosen.runs)
+
+    _record_deselected(config, chosen, resumed, capabilities)
+    _record_facts(config, chosen)
+    selection.put_back(items, scenarios, order.of_session(config, chosen.runs))
+    if chosen.out:
+        config.hook.pytest_deselected(items=chosen.out)
+    config.stash[ACCEPTED] = True
+
+
+def _refuse_unguarded_tests(
+    config: pytest.Config, items: Sequence[pytest.Item], scenarios: Sequence[pytest.Item]
+) -> None:
+    """Raise UsageError if an ordinary test would use a stack that is not disposable."""
+    if is_disposable(config.stash[SETTINGS]):
+        return
+    for item in items:
+        if _uses_stack([item]) and item not in scenarios:
+            expected = "scenarios only, which the safety rules cover"
+            remedy = "mark it with rmq_scenario and rmq_on_servers"
+            raise pytest.UsageError(str(UserInputError("--rmq-servers", f"the test {item.nodeid}", expected, remedy)))
+
+
+def _refuse_unknown_ids(config: pytest.Config, scenarios: Sequence[pytest.Item]) -> None:
+    collected_ids: list[str] = []
+    for item in scenarios:
+        collected_ids += item.stash[MARKS].ids
+    for marks in config.stash[NOT_CHOSEN].values():
+        collected_ids += marks.ids
+    with _as_usage_error():
+        selection.refuse_unknown_ids(config.stash[SETTINGS], collected_ids)
+
+
+def _record_deselected(
+    config: pytest.Config, chosen: selection.Selection, resumed: Resumed, capabilities: Mapping[str, Lack]
+) -> None:
+    """List every scenario that does not run, with the most informative reason."""
+    stash = config.stash
+    deselected = []
+    for test in stash[LEFT_OUT]:
+        marks = stash[NOT_CHOSEN].get(test.nodeid)
+        if marks is not None:
+            test = selection.refine_reason(test, marks, stash[SETTINGS], stash[CONFIGURATION], capabilities)
+        deselected.append(test)
+    deselected += chosen.reasons
+
+    # An earlier failure is handed on even if this session does not select or collect its test.
+    stash[LEFT_OUT][:] = [test for test in deselected if test.nodeid not in resumed.failed]
+    stash[LEFT_OUT].extend(resumed.failures)
+
+
+def _record_facts(config: pytest.Config, chosen: selection.Selection) -> None:
+    facts = config.stash[RUN].facts
     shard = config.stash[SETTINGS].shard
     if shard is not None:
-        config.stash[RUN].facts["shard"] = Shard(shard.index, shard.count, shards.digest(found.all_shards))
-    not_chosen = config.stash[NOT_CHOSEN]
-    left_out = [
-        selection.refine_reason(one, not_chosen[one.nodeid], config.stash[SETTINGS], files, capabilities)
-        if one.nodeid in not_chosen
-        else one
-        for one in config.stash[LEFT_OUT]
-    ] + found.reasons
-    # An earlier failure is handed on even if this session does not select or collect its test.
-    config.stash[LEFT_OUT][:] = [*(one for one in left_out if one.nodeid not in resumed.failed), *resumed.failures]
+        facts["shard"] = Shard(shard.index, shard.count, shards.digest(chosen.all_shards))
     if user_scenarios := get_user_scenarios(config):
-        config.stash[RUN].facts["own_scenarios"] = {name: scenario.title for name, scenario in user_scenarios.items()}
-    selection.put_back(items, scenarios, order.of_session(config, found.runs))
-    if found.out:
-        config.hook.pytest_deselected(items=found.out)
-    config.stash[ACCEPTED] = True
+        facts["own_scenarios"] = {name: scenario.title for name, scenario in user_scenarios.items()}
 
 
 @contextlib.contextmanager
@@ -130,7 +170,8 @@ def _uses_stack(items: Sequence[pytest.Item]) -> bool:
 def _load_input(config: pytest.Config, items: Sequence[pytest.Item]) -> Configuration:
     """Read and check the agreement, the topology, the configuration, the application and the schedule."""
     agreement.load_session_agreement(config, {**CATALOGUE, **get_user_scenarios(config)})
-    config.stash[TOPOLOGY] = topology = config.hook.pytest_rmqha_topology(config=config)
+    topology = config.hook.pytest_rmqha_topology(config=config)
+    config.stash[TOPOLOGY] = topology
     agreement.record_agreement(config)
 
     backend = get_backend(config.stash[SETTINGS])
@@ -173,6 +214,6 @@ def note_not_chosen(items: list[pytest.Item]) -> None:
     for item in items:
         left_out = item.config.stash[LEFT_OUT]
         marks, _ = read(item, get_user_scenarios(item.config))
-        if marks.ids and item.nodeid not in {one.nodeid for one in left_out}:
+        if marks.ids and item.nodeid not in {test.nodeid for test in left_out}:
             left_out.append(Deselected.because(runs_records.NOT_CHOSEN, item.nodeid, marks.ids, marks.kind))
             item.config.stash[NOT_CHOSEN][item.nodeid] = marks

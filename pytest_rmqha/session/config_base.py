@@ -1,9 +1,10 @@
-"""``--rmq-config-base``: compares the tested files with the deployed ones, and ranks experiments by relevance to the change."""
+"""Compares the tested files with those of ``--rmq-config-base``, and ranks experiments by relevance to the change."""
 
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
+from enum import IntEnum
 
 import pytest
 
@@ -20,36 +21,39 @@ from pytest_rmqha.runs.compare.files import CHANGED, deployed_changes
 from pytest_rmqha.runs.compare.services import compare_services
 from pytest_rmqha.runs.settings import Settings
 from pytest_rmqha.session.experiments import ExperimentGroup
-from pytest_rmqha.session.markers import MARKS
 from pytest_rmqha.session.stash import CONFIGURATION, RUN, SETTINGS
 
 CHANGES: pytest.StashKey[list[FileChange]] = pytest.StashKey()
 MAX_LINES = 200
 EVERYTHING = "everything"
-QUEUES, BROKERS = frozenset({0, 2}), frozenset({1, 3, 4, 5})
-"""The chapters that test the definitions, and those that test the brokers."""
+"""Stands in for the name of the changed file if the deployed files cannot be read."""
+QUEUES = frozenset({0, 2})
+"""The chapters that test the definitions."""
+BROKERS = frozenset({1, 3, 4, 5})
+"""The chapters that test the brokers."""
 
 
 def record_changes(config: pytest.Config) -> list[FileChange]:
     """Find the changes and record them for the report. Raise UsageError if the option cannot be used."""
-    settings, files = config.stash[SETTINGS], config.stash[CONFIGURATION]
+    settings = config.stash[SETTINGS]
+    files = config.stash[CONFIGURATION]
     if settings.config_base is None:
         return []
     try:
-        found = _find_changes(settings, files)
+        changes = _find_changes(settings, files)
     except UserInputError as error:
         raise pytest.UsageError(str(error)) from None
-    config.stash[CHANGES] = found
-    config.stash[RUN].facts["config_changes"] = [_truncate(change) for change in found]
-    return found
+    config.stash[CHANGES] = changes
+    config.stash[RUN].facts["config_changes"] = [_truncate(change) for change in changes]
+    return changes
 
 
 def _truncate(change: FileChange) -> FileChange:
     """Truncate a change for the report: a definitions export can differ in thousands of lines."""
-    more = len(change.lines) - MAX_LINES
-    if more <= 0:
+    excess = len(change.lines) - MAX_LINES
+    if excess <= 0:
         return change
-    return replace(change, lines=change.lines[:MAX_LINES], note=f"and {format_count(more, 'more line')}")
+    return replace(change, lines=change.lines[:MAX_LINES], note=f"and {format_count(excess, 'more line')}")
 
 
 def read_deployed(settings: Settings, files: Configuration) -> Configuration:
@@ -105,20 +109,31 @@ def _find_changes(settings: Settings, files: Configuration) -> list[FileChange]:
     return [*deployed_changes(base, files, clean), *compare_services(base.deployment, files.deployment, clean)]
 
 
+class Closeness(IntEnum):
+    """How closely an experiment relates to a change. The closest run first."""
+
+    TESTS_CHANGED_LINE = 0
+    TESTS_CHANGED_FILE = 1
+    UNRELATED = 2
+
+
 class Relevance:
-    """Ranks an experiment: 0 if a changed line affects a symptom that it tests, 1 if a file for its chapter changed, else 2."""
+    """Ranks experiments by the symptoms that the changed lines can cause, and the chapters of the changed files."""
 
-    def __init__(self, found: Sequence[FileChange], files: Configuration) -> None:
-        self._symptoms = {
-            symptom for change in found for line in change.lines for symptom in find_symptoms(change.name, line[1:])
-        }
-        self._chapters = {chapter for change in found for chapter in _find_chapters(change, files.balancers)}
+    def __init__(self, changes: Sequence[FileChange], files: Configuration) -> None:
+        self._symptoms: set[str] = set()
+        self._chapters: set[int] = set()
+        for change in changes:
+            for line in change.lines:
+                self._symptoms.update(find_symptoms(change.name, line[1:]))  # without the leading + or -
+            self._chapters.update(_find_chapters(change, files.balancers))
 
-    def __call__(self, experiment: ExperimentGroup) -> int:
+    def __call__(self, experiment: ExperimentGroup) -> Closeness:
         if self._symptoms & experiment.symptoms:
-            return 0
-        chapters = {scenario.turn for item in experiment.items for scenario in item.stash[MARKS].scenarios}
-        return 1 if self._chapters & chapters else 2
+            return Closeness.TESTS_CHANGED_LINE
+        if any(scenario.turn in self._chapters for scenario in experiment.scenarios):
+            return Closeness.TESTS_CHANGED_FILE
+        return Closeness.UNRELATED
 
 
 def _find_chapters(change: FileChange, balancers: Mapping[str, object]) -> frozenset[int]:
@@ -131,10 +146,11 @@ def format_header(config: pytest.Config) -> list[str]:
     """Return the header lines that list the changed files, and say if their rollout is not tested."""
     if CHANGES not in config.stash:
         return []
-    found, base = config.stash[CHANGES], config.stash[SETTINGS].config_base
+    changes = config.stash[CHANGES]
+    base = config.stash[SETTINGS].config_base
     untested = summarise_notes(list_rollout_notes(config.stash[SETTINGS], config.stash[CONFIGURATION]))
-    if not found:
+    if not changes:
         return untested or [f"nothing has changed in {base}"]
-    files = "; ".join(f"{change.name} of {', '.join(change.members)}" for change in found)
-    unreadable = [change.note for change in found if change.name == EVERYTHING]
+    files = "; ".join(f"{change.name} of {', '.join(change.members)}" for change in changes)
+    unreadable = [change.note for change in changes if change.name == EVERYTHING]
     return [f"changed in {base}: {files}. The affected scenarios run first", *unreadable, *untested]

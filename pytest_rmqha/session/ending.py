@@ -30,25 +30,40 @@ from pytest_rmqha.session.uncollected import list_collection_errors
 
 
 def estimates(config: pytest.Config) -> Estimates:
+    """Return the durations of earlier runs of this stack."""
     settings = config.stash[SETTINGS]
     return Estimates(newest_first(settings.reports), topology=settings.subject, version=settings.version)
 
 
 def finish(session: pytest.Session) -> None:
-    """Set the exit status and write the manifest. A scenario without a verdict fails the session, as do unclean servers."""
+    """Set the exit status and write the manifest. A missing verdict fails the session, as do unclean servers."""
     config = session.config
     if CLEAN_STOP in config.stash:
         config.stash[CLEAN_STOP].forget_deadline()
-    records = config.stash.get(RECORDS, [])
     if resumed_run.has_failed(config) and not is_dry_run(config):
-        session.exitstatus = session.exitstatus or pytest.ExitCode.TESTS_FAILED
-    chosen = [item.nodeid for item in config.stash.get(CHOSEN, [])]
-    if chosen and ACCEPTED in config.stash and is_dry_run(config):
-        _check_planned_files(session)
-    if ACCEPTED not in config.stash or is_dry_run(config) or hasattr(config, "workerinput"):
+        fail_if_successful(session)
+    if ACCEPTED not in config.stash:
         return
-    if session.exitstatus == pytest.ExitCode.OK and any(record.outcome not in SUCCESSFUL for record in records):
+
+    chosen = [item.nodeid for item in config.stash.get(CHOSEN, [])]
+    if is_dry_run(config):
+        if chosen:
+            _check_planned_files(session)
+    elif not hasattr(config, "workerinput"):
+        _finish_run(session, chosen)
+
+
+def fail_if_successful(session: pytest.Session) -> None:
+    """Fail the session, but keep any other exit status, such as that of an interrupt."""
+    if session.exitstatus == pytest.ExitCode.OK:
         session.exitstatus = pytest.ExitCode.TESTS_FAILED
+
+
+def _finish_run(session: pytest.Session, chosen: list[str]) -> None:
+    config = session.config
+    if any(record.outcome not in SUCCESSFUL for record in config.stash.get(RECORDS, [])):
+        fail_if_successful(session)
+
     run = config.stash[RUN]
     if ended_by := config.stash[CLEAN_STOP].ended_by:
         run.facts["ended_by"] = ended_by
@@ -57,23 +72,30 @@ def finish(session: pytest.Session) -> None:
     config.stash[MANIFEST] = recorder.build_manifest(config, chosen, int(session.exitstatus))
     if not chosen:
         return
+
     if session.exitstatus == pytest.ExitCode.OK and _servers_prevent_success(config.stash[MANIFEST], chosen):
         session.exitstatus = pytest.ExitCode.TESTS_FAILED
         config.stash[MANIFEST] = recorder.build_manifest(config, chosen, int(session.exitstatus))
+    _write_manifest(session)
+    _write_document(config, run.folder)
+
+
+def _write_manifest(session: pytest.Session) -> None:
+    config = session.config
+    run = config.stash[RUN]
     data = config.stash[MANIFEST].as_dict()
     config.hook.pytest_rmqha_manifest(config=config, manifest=data)
     try:
         manifest.write(run.folder, data)
     except OSError as error:
         session.exitstatus = pytest.ExitCode.INTERNAL_ERROR
-        lost = UserInputError(
+        problem = UserInputError(
             "evidence of the run",
             f"{run.folder}, where it could not be written ({error})",
             "a folder that can be written until the run ends",
             "free some space or name another place with --rmq-reports, and run again",
         )
-        raise pytest.UsageError(str(lost)) from error
-    _write_document(config, run.folder)
+        raise pytest.UsageError(str(problem)) from error
 
 
 def _check_planned_files(session: pytest.Session) -> None:
@@ -87,7 +109,7 @@ def _check_planned_files(session: pytest.Session) -> None:
 
 
 def _servers_prevent_success(result: Manifest, chosen: list[str]) -> bool:
-    """pytest counts a test whose fault was withheld as skipped, which must not let a pipeline go on."""
+    """Return whether the final audit has findings, or a fault was withheld, which pytest counts as a mere skip."""
     was_withheld = any(test.code == WITHHELD and test.nodeid in chosen for test in result.left_out)
     return was_withheld or result.has_audit_findings
 

@@ -11,6 +11,7 @@ from collections import Counter
 from collections.abc import Callable, Iterator
 from dataclasses import replace
 from pathlib import Path
+from typing import NamedTuple
 
 import pytest
 
@@ -42,22 +43,34 @@ MAX_UNSUCCESSFUL = 20
 """A campaign ends after this many failed or undecided episodes, each of which saves all logs."""
 
 
+class EpisodeRank(NamedTuple):
+    """Orders episodes by how much they deserve the report's only chart. Earlier fields weigh more."""
+
+    lost: int
+    has_problems: bool
+    longest_outage: float
+
+
 class Episodes:
-    """The episodes of one test. ``experiment(stage, episode, repertoire)`` runs one, and records its observations in it."""
+    """The episodes of one test. ``experiment(stage, episode, repertoire)`` runs one, and records its observations."""
 
     def __init__(
         self, item: pytest.Item, stack: ManagedStack, experiment: Callable[[Stage, Episode, Repertoire], None]
     ):
-        self.item, self.stack, self.experiment = item, stack, experiment
+        self.item = item
+        self.stack = stack
+        self.experiment = experiment
         settings = item.config.stash[SETTINGS]
         self.repertoire = Repertoire.of(stack.topology, with_disks=settings.campaign_disks or bool(settings.replay))
         self.problems: list[Verdict] = []
         self._passed: dict[str, Verdict] = {}
-        self._folder, self._began = item.config.stash[RUN].folder, time.monotonic()
+        self._folder = item.config.stash[RUN].folder
+        self._began = time.monotonic()
         self._notes: list[Note] = []
         self._pairs: Counter[tuple[str, str]] = Counter()
         self._result = CampaignResult(offered=self.repertoire.faults)
-        self._shown: tuple[tuple[int, bool, float], Observed] | None = None
+        self._shown: Observed | None = None
+        self._shown_rank: EpisodeRank | None = None
         self._lost = 0
 
     @property
@@ -69,37 +82,41 @@ class Episodes:
         return len(self._result.unsuccessful) >= MAX_UNSUCCESSFUL
 
     def run(self, name: str, schedule: Schedule, *, is_trial: bool = False) -> Episode:
-        """Run a schedule. A trial of shrinking leaves no verdict and no files, unless it fails a further safety check."""
-        episode, load = Episode(name, schedule), self.item.config.stash[AGREEMENT].load
+        """Run a schedule. A trial of shrinking leaves no verdict or file, unless it fails a further safety check."""
+        episode = Episode(name, schedule)
+        load = self.item.config.stash[AGREEMENT].load
         policy = self.stack.dump_policy
         self.stack.dump_policy = "never" if is_trial else policy
         try:
-            seen = run_experiment(
+            observed = run_experiment(
                 name,
                 lambda stage: self.experiment(stage, episode, self.repertoire),
                 lambda: open_lease(self.item, self.stack, name, load),
             )
         except KeyboardInterrupt:
-            if self._is_news(episode):
+            if self._has_new_failure(episode):
                 self._report(episode)
             raise
         finally:
             self.stack.dump_policy = policy
-        if isinstance(seen.error, pytest.exit.Exception):
-            raise seen.error
-        episode.conclude(seen)
+
+        if isinstance(observed.error, pytest.exit.Exception):
+            raise observed.error
+        episode.conclude(observed)
         self._count(episode)
-        if not is_trial or self._is_news(episode):
-            self._record(episode, seen)
+        if not is_trial or self._has_new_failure(episode):
+            self._record(episode, observed)
         self.stack.timeline.archive()
         return episode
 
     def require_check(self, episode: Episode) -> bool:
         """Make the test undecided and return False if the episode passed without the check that its schedule names."""
-        names, check = sorted({*map(name_check, episode.verdicts), RECOVERS, LOGS}), episode.schedule.check
-        if is_missing := bool(check) and check not in names and not episode.problems:
-            self.leave_undecided(f"the schedule names the check {check}, but only these were made: {', '.join(names)}")
-        return not is_missing
+        check = episode.schedule.check
+        names = sorted({name_check(verdict) for verdict in episode.verdicts} | {RECOVERS, LOGS})
+        if not check or check in names or episode.problems:
+            return True
+        self.leave_undecided(f"the schedule names the check {check}, but only these were made: {', '.join(names)}")
+        return False
 
     def leave_undecided(self, reason: str) -> None:
         self.problems.append(Verdict(Outcome.UNDECIDED, RAN, reason))
@@ -131,61 +148,84 @@ class Episodes:
                 self.item.session.shouldstop = str(error) or "interrupted"
             else:
                 self.leave_undecided(f"no further episode ran: {format_error(error)}")
+        self._store_result()
+        self._note_unjudged_metrics()
+        add_notes(self.item, *self._notes)
+        judge(*self.problems, *self._passed.values())
+
+    def _store_result(self) -> None:
         pairs = tuple(FaultPair(*pair, count) for pair, count in sorted(self._pairs.items()))
         seconds = round(time.monotonic() - self._began, 1)
         self.item.stash[CAMPAIGN] = replace(self._result, pairs=pairs, seconds=seconds)
         if self._shown:
-            show(self.item, self._shown[1])
+            show(self.item, self._shown)
             self.item.stash[MEASURED] = replace(self.item.stash.get(MEASURED, Measured()), lost=self._lost)
+
+    def _note_unjudged_metrics(self) -> None:
         judged = {*self._passed, *(verdict.checker for verdict in self.problems)}
-        if unjudged := tuple(metric for metric in METRICS if f"{SERVED}({metric})" not in judged):
-            text = "availability during faults, as none left a majority and an entry point for longer than clients may wait"
+        unjudged = tuple(metric for metric in METRICS if f"{SERVED}({metric})" not in judged)
+        if unjudged:
+            text = (
+                "availability during faults, as none left a majority and an entry point "
+                "for longer than clients may wait"
+            )
             self._notes.append(Note(NOT_TESTED, text, unjudged))
-        add_notes(self.item, *self._notes)
-        judge(*self.problems, *self._passed.values())
 
     def _count(self, episode: Episode) -> None:
         self._pairs.update(list_pairs(episode.injections))
         self._notes = merge_notes([*self._notes, *episode.notes])
-        faults = sum(not injection.is_masked for injection in episode.injections)
+        faults = len([injection for injection in episode.injections if not injection.is_masked])
         self.add_result(episodes=self._result.episodes + 1, faults=self._result.faults + faults)
 
-    def _is_news(self, episode: Episode) -> bool:
+    def _has_new_failure(self, episode: Episode) -> bool:
         """Return whether the episode failed a safety check that no earlier one has."""
         known = {verdict.checker for verdict in self.problems if verdict.outcome is Outcome.BROKEN}
         failed = (verdict for verdict in episode.problems if verdict.outcome is Outcome.BROKEN)
         return any(not is_timed(verdict) and verdict.checker not in known for verdict in failed)
 
-    def _record(self, episode: Episode, seen: Observed) -> None:
+    def _record(self, episode: Episode, observed: Observed) -> None:
+        self._keep_worst_passes(episode)
+        if episode.problems:
+            error = InvariantNotUpheld("\n".join(map(str, episode.problems)))
+            bugs = save_for_experiment(self.stack, self._folder, episode.name, error, observed.began, observed.ended)
+            self._report(episode, bugs)
+            present(observed, self._folder)
+
+        history = observed.history or History(())
+        rank = EpisodeRank(
+            lost=sum(stream.lost.count() for stream in history.streams),
+            has_problems=bool(episode.problems),
+            longest_outage=max((gap.seconds for gap in history.gaps), default=0.0),
+        )
+        self._lost += rank.lost
+        if self._shown_rank is None or rank > self._shown_rank:
+            self._shown = observed
+            self._shown_rank = rank
+
+    def _keep_worst_passes(self, episode: Episode) -> None:
         for verdict in episode.verdicts:
-            known = self._passed.get(verdict.checker)
-            is_worse = known is None or (verdict.measured or 0) > (known.measured or 0)
+            worst = self._passed.get(verdict.checker)
+            is_worse = worst is None or (verdict.measured or 0) > (worst.measured or 0)
             if is_worse and (verdict.outcome is Outcome.HELD or is_accepted(verdict)):
                 self._passed[verdict.checker] = replace(verdict, reason=f"{episode.name}: {verdict.reason}")
-        if episode.problems:
-            error, window = InvariantNotUpheld("\n".join(map(str, episode.problems))), (seen.began, seen.ended)
-            self._report(episode, save_for_experiment(self.stack, self._folder, episode.name, error, *window))
-            present(seen, self._folder)
-        # The report has room for one episode: that of the greatest loss, or else of a problem, or else of the longest outage.
-        history = seen.history or History(())
-        lost, outage = sum(one.lost.count() for one in history.streams), max([0.0, *(g.seconds for g in history.gaps)])
-        self._lost += lost
-        rank = lost, bool(episode.problems), outage
-        if self._shown is None or rank > self._shown[0]:
-            self._shown = rank, seen
 
     def _report(self, episode: Episode, bugs: tuple[str, ...] = ()) -> None:
         """Keep the episode's problems, and save its schedule. ``bugs`` are those of RabbitMQ that its logs show."""
-        failed, name = episode.failed_checks, f"{FOLDER}/{episode.name}.yaml"
+        failed = episode.failed_checks
+        name = f"{FOLDER}/{episode.name}.yaml"
         # With several faults, a known bug in a log does not prove that the configuration is sound.
         known = [f"known RabbitMQ behaviour in the log of {bug}" for bug in bugs]
         for verdict in episode.problems:
             findings = (*verdict.findings, *known)
             self.problems.append(replace(verdict, reason=f"{name}: {verdict.reason}", findings=findings))
         self.add_result(unsuccessful=(*self._result.unsuccessful, name))
-        comments = (*(verdict.reason for verdict in episode.problems), f"Roles: {episode.roles or 'not resolved'}")
-        file = self.save(episode.name, replace(episode.schedule, check=next(iter(failed), "")), *comments)
+
+        reasons = [verdict.reason for verdict in episode.problems]
+        roles = episode.roles or "not resolved"
+        schedule = replace(episode.schedule, check=failed[0] if failed else "")
+        file = self.save(episode.name, schedule, *reasons, f"Roles: {roles}")
         save_failures(self.item, self.problems)
         send_evidence(self.item.config)
         if reporter := self.item.config.pluginmanager.get_plugin("terminalreporter"):
-            reporter.write_line(clean(f"\nrmqha: {episode.name} {'failed' if failed else 'is undecided'}: {file}"))
+            outcome = "failed" if failed else "is undecided"
+            reporter.write_line(clean(f"\nrmqha: {episode.name} {outcome}: {file}"))

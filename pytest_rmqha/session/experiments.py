@@ -17,6 +17,7 @@ from types import CodeType, FunctionType, ModuleType
 
 import pytest
 
+from pytest_rmqha.catalogue import Scenario
 from pytest_rmqha.config.source.shipped import suites_folder
 from pytest_rmqha.experiment import Declaration, get_declaration
 from pytest_rmqha.runs.estimates import REQUESTED, Estimate, estimate_without_history
@@ -24,13 +25,15 @@ from pytest_rmqha.session.markers import MARKS
 from pytest_rmqha.session.stash import SETTINGS
 
 GroupKey = tuple[FunctionType | str, str | None]
+"""An experiment, or the node id of a test that observes none, and the variant."""
 
 
 @dataclass(frozen=True)
 class ExperimentGroup:
     """The tests that share an experiment, in running order.
 
-    ``name`` is that of the experiment, or the node id of a test that uses none. ``faults`` holds names and descriptions.
+    ``name`` is that of the experiment, or the node id of a test that uses none. ``faults`` holds names and
+    descriptions.
     """
 
     name: str
@@ -40,8 +43,16 @@ class ExperimentGroup:
     symptoms: frozenset[str] = frozenset()
 
     @property
+    def scenarios(self) -> list[Scenario]:
+        """Return the scenarios of all tests. One that several tests check is repeated."""
+        scenarios: list[Scenario] = []
+        for item in self.items:
+            scenarios += item.stash[MARKS].scenarios
+        return scenarios
+
+    @property
     def ids(self) -> tuple[str, ...]:
-        return tuple(dict.fromkeys(name for item in self.items for name in item.stash[MARKS].ids))
+        return tuple(dict.fromkeys(scenario.id for scenario in self.scenarios))
 
     @property
     def nodeids(self) -> tuple[str, ...]:
@@ -49,8 +60,16 @@ class ExperimentGroup:
 
     @property
     def turn(self) -> int:
-        """The earliest chapter with which one of its scenarios runs."""
-        return min(scenario.turn for item in self.items for scenario in item.stash[MARKS].scenarios)
+        """Return the earliest chapter with which one of its scenarios runs."""
+        return min(scenario.turn for scenario in self.scenarios)
+
+
+@dataclass(eq=False)
+class _GrowingGroup:
+    """The tests that are known so far to share experiments. ``keys`` is used as an ordered set."""
+
+    items: list[pytest.Item]
+    keys: dict[GroupKey, None]
 
 
 def group_by_experiment(items: Sequence[pytest.Item]) -> list[ExperimentGroup]:
@@ -58,59 +77,89 @@ def group_by_experiment(items: Sequence[pytest.Item]) -> list[ExperimentGroup]:
 
     A test that observes two experiments joins them into one group, which is named after the first.
     """
-    groups: list[tuple[list[pytest.Item], dict[GroupKey, None]]] = []
+    growing: list[_GrowingGroup] = []
     for item in items:
-        variant = item.stash[MARKS].variant
-        keys: dict[GroupKey, None] = dict.fromkeys(
-            (experiment, variant) for experiment in (find_experiments(item) or (item.nodeid,))
-        )
-        merged: list[pytest.Item] = []
-        for group in [group for group in groups if group[1].keys() & keys.keys()]:
-            groups.remove(group)
-            merged, keys = merged + group[0], {**group[1], **keys}
-        groups.append(([*merged, item], keys))
+        merged = _GrowingGroup([item], dict.fromkeys(_list_keys(item)))
+        overlapping = [group for group in growing if group.keys.keys() & merged.keys.keys()]
+        for group in overlapping:
+            growing.remove(group)
+            merged = _GrowingGroup(group.items + merged.items, group.keys | merged.keys)
+        growing.append(merged)
+
     position = {item: number for number, item in enumerate(items)}
-    found = [_build_group(sorted(group, key=position.__getitem__), tuple(keys)) for group, keys in groups]
-    return sorted(found, key=lambda experiment: position[experiment.items[0]])
+    for group in growing:
+        group.items.sort(key=lambda item: position[item])
+    growing.sort(key=lambda group: position[group.items[0]])
+    return [_build_group(group.items, tuple(group.keys)) for group in growing]
+
+
+def _list_keys(item: pytest.Item) -> list[GroupKey]:
+    variant = item.stash[MARKS].variant
+    experiments = find_experiments(item)
+    if not experiments:
+        return [(item.nodeid, variant)]
+    return [(experiment, variant) for experiment in experiments]
 
 
 def _build_group(items: list[pytest.Item], keys: tuple[GroupKey, ...]) -> ExperimentGroup:
     experiments = [(experiment, variant) for experiment, variant in keys if isinstance(experiment, FunctionType)]
-    sources = [experiment for experiment, _ in experiments] or [
-        function for item in items if (function := _get_test_function(item)) is not None
-    ]
-    faults = dict.fromkeys((fault.__name__, _summarise(fault)) for source in sources for fault in find_faults(source))
-    name = items[0].nodeid
     if experiments:
+        sources = [experiment for experiment, _ in experiments]
         first, variant = experiments[0]
         name = f"{first.__name__} [{variant}]" if variant else first.__name__
-    marks = items[0].stash[MARKS]
+    else:
+        functions = [_get_test_function(item) for item in items]
+        sources = [function for function in functions if function is not None]
+        name = items[0].nodeid
+
+    symptoms: set[str] = set()
+    for source in sources:
+        symptoms.update(get_declaration(source).symptoms)
+    return ExperimentGroup(
+        name=name,
+        items=tuple(items),
+        estimate=_estimate(items[0], sources),
+        faults=_describe_faults(items[0], sources),
+        symptoms=frozenset(symptoms),
+    )
+
+
+def _estimate(item: pytest.Item, sources: Sequence[FunctionType]) -> Estimate:
+    marks = item.stash[MARKS]
+    if marks.schedule_option:
+        settings = item.config.stash[SETTINGS]
+        minutes = settings.campaign or settings.shrink
+        if minutes:
+            return Estimate(60 * minutes, REQUESTED)
     declared = get_declaration(sources[0]).get_seconds(marks.variant) if sources else None
-    estimate = estimate_without_history(declared, marks.profile)
-    if option := next((name for name in ("campaign", "replay") if name in marks.requires), None):
-        settings = items[0].config.stash[SETTINGS]
-        if minutes := settings.campaign or settings.shrink:
-            estimate = Estimate(60 * minutes, REQUESTED)
-        faults = {(f"--rmq-{option}", "The faults of its schedules."): None}
-    symptoms = frozenset(symptom for source in sources for symptom in get_declaration(source).symptoms)
-    return ExperimentGroup(name, tuple(items), estimate, tuple(faults), symptoms)
+    return estimate_without_history(declared, marks.profile)
+
+
+def _describe_faults(item: pytest.Item, sources: Sequence[FunctionType]) -> tuple[tuple[str, str], ...]:
+    if option := item.stash[MARKS].schedule_option:
+        return ((option, "The faults of its schedules."),)
+    faults = []
+    for source in sources:
+        faults += [(fault.__name__, _summarise(fault)) for fault in find_faults(source)]
+    return tuple(dict.fromkeys(faults))
 
 
 def find_experiments(item: pytest.Item) -> list[FunctionType]:
     """Return the experiments that a test may observe, in the order in which its code names them."""
     function = _get_test_function(item)
-    fixtures = {*getattr(item, "fixturenames", ())}
+    fixtures = getattr(item, "fixturenames", ())
     # A test with a lease of its own observes nothing. The functions to which it passes its stage are helpers.
     if function is None or ("rmq_stage" in fixtures and "rmq_observe" not in fixtures):
         return []
-    given = getattr(getattr(item, "callspec", None), "params", {}).values()
-    named = [*_find_reachable(function), *(value for value in given if isinstance(value, FunctionType))]
+    named = _find_reachable(function)
+    if hasattr(item, "callspec"):
+        named += [value for value in item.callspec.params.values() if isinstance(value, FunctionType)]
     return list(dict.fromkeys(experiment for experiment in named if is_experiment(experiment)))
 
 
 def find_faults(function: FunctionType) -> list[FunctionType]:
     """Return the ``Fault`` factories that a function uses, directly or through helpers outside this package."""
-    return [found for found in _find_reachable(function) if _returns_fault(found)]
+    return [reached for reached in _find_reachable(function) if _returns_fault(reached)]
 
 
 @cache  # called about thirty times per function in a session
@@ -129,7 +178,9 @@ def _takes_only_stage(function: FunctionType) -> bool:
         parameters = list(inspect.signature(function).parameters.values())
     except (TypeError, ValueError):
         return False
-    needed = [p for p in parameters if p.default is p.empty and p.kind in (p.POSITIONAL_ONLY, p.POSITIONAL_OR_KEYWORD)]
+    kinds = (inspect.Parameter.POSITIONAL_ONLY, inspect.Parameter.POSITIONAL_OR_KEYWORD)
+    positional = [parameter for parameter in parameters if parameter.kind in kinds]
+    needed = [parameter for parameter in positional if parameter.default is parameter.empty]
     if len(needed) != 1 or function.__name__.startswith("_"):
         return False
     return needed[0].name == "stage" or _get_type_name(needed[0].annotation) == "Stage"
@@ -141,33 +192,41 @@ def _get_type_name(annotation: object) -> str:
 
 
 def _get_test_function(item: pytest.Item) -> FunctionType | None:
-    found = inspect.unwrap(getattr(item, "function", None) or (lambda: None))
-    return found if isinstance(found, FunctionType) and isinstance(item, pytest.Function) else None
+    if not isinstance(item, pytest.Function):
+        return None
+    function = inspect.unwrap(item.function)
+    return function if isinstance(function, FunctionType) else None
 
 
 def _find_reachable(start: FunctionType) -> list[FunctionType]:
     """Return the functions that ``start`` names, directly or through helpers. Experiments are not entered."""
-    found: dict[FunctionType, None] = {}
+    reached: dict[FunctionType, None] = {}
     waiting = [start]
     while waiting:
         for function in _find_named(waiting.pop(0)):
-            is_new = function not in found and function is not start
-            found.setdefault(function)
+            is_new = function not in reached and function is not start
+            reached.setdefault(function)
             if is_new and not _is_in_package(function) and not is_experiment(function):
                 waiting.append(function)
-    return list(found)
+    return list(reached)
 
 
 def _find_named(function: FunctionType) -> Iterator[FunctionType]:
     """Yield the plain functions that a function's code names. ``module.name`` is followed by one step."""
-    names = list(dict.fromkeys(name for code in _walk_code(function.__code__) for name in code.co_names))
-    known = dict(function.__globals__)
+    names: dict[str, None] = {}
+    for code in _walk_code(function.__code__):
+        names |= dict.fromkeys(code.co_names)
+
+    scope = dict(function.__globals__)
     for name, cell in zip(function.__code__.co_freevars, function.__closure__ or (), strict=True):
         with contextlib.suppress(ValueError):  # not set yet
-            known[name] = cell.cell_contents
-    values = [known[name] for name in [*names, *function.__code__.co_freevars] if name in known]
+            scope[name] = cell.cell_contents
+
+    values = [scope[name] for name in [*names, *function.__code__.co_freevars] if name in scope]
     modules = [value for value in values if isinstance(value, ModuleType)]
-    values += [vars(module)[name] for module in modules for name in names if name in vars(module)]
+    for module in modules:
+        values += [vars(module)[name] for name in names if name in vars(module)]
+
     for value in values:
         plain = inspect.unwrap(value) if callable(value) else value
         if isinstance(plain, FunctionType):

@@ -40,7 +40,7 @@ def _get_settings(request: pytest.FixtureRequest) -> Settings:
 
 
 def _delegate(request: pytest.FixtureRequest) -> Any:
-    """Return the value of the private fixture that activation registers. A public one would replace users' overrides."""
+    """Return the value of the private fixture that activation registers. A public one would hide users' overrides."""
     activate(request.config, is_late=True)
     return request.getfixturevalue(f"_{request.fixturename}")
 
@@ -94,8 +94,8 @@ def rmq_timeline(rmq_stack: ManagedStack) -> Timeline:
 def rmq_budget(request: pytest.FixtureRequest) -> Budgets:
     """The time limits of this test. A limit set by ``rmq_slo`` takes precedence.
 
-    ``rmq_budget("publishing", default)`` falls back to ``default``, and ``rmq_budget.of("broker_killed", "publishing")``
-    to the objective for that situation.
+    ``rmq_budget("publishing", default)`` falls back to ``default``, and ``rmq_budget.of("broker_killed",
+    "publishing")`` to the objective for that situation.
     """
     from pytest_rmqha.budgets import Budgets
     from pytest_rmqha.session.agreement import get_objectives
@@ -149,7 +149,9 @@ def rmq_amqp_url(rmq_stage: Stage, rmq_stack: ManagedStack) -> str:
     from pytest_rmqha import dialling
     from pytest_rmqha.masking.known import learn
 
-    api, vhost, password = rmq_stage.cluster.any_answering().api, rmq_stage.cluster.vhost, secrets.token_urlsafe(16)
+    api = rmq_stage.cluster.any_answering().api
+    vhost = rmq_stage.cluster.vhost
+    password = secrets.token_urlsafe(16)
     learn([password])
     api.put_user(TEST_USER, password)
     rmq_stage.clean_up.callback(
@@ -157,14 +159,17 @@ def rmq_amqp_url(rmq_stage: Stage, rmq_stack: ManagedStack) -> str:
     )
     api.put_permissions(vhost, TEST_USER)
     rmq_stack.use_default_queue_type(vhost)
+
     endpoint = rmq_stage.services.front
-    host, port = rmq_stage.clean_up.enter_context(dialling.forwarding(rmq_stage.stack.front.split(","), endpoint.port))
-    return f"{'amqps' if endpoint.tls else 'amqp'}://{TEST_USER}:{password}@{host}:{port}/{vhost}"
+    addresses = rmq_stage.stack.front.split(",")
+    host, port = rmq_stage.clean_up.enter_context(dialling.forwarding(addresses, endpoint.port))
+    scheme = "amqps" if endpoint.tls else "amqp"
+    return f"{scheme}://{TEST_USER}:{password}@{host}:{port}/{vhost}"
 
 
 @pytest.fixture
 def rmq_app(request: pytest.FixtureRequest, rmq_stage: Stage) -> Callable[..., Application]:
-    """A function that starts an application: ``rmq_app("app.yaml")``, relative to the test's file, or else ``--rmq-app``."""
+    """A function that starts an application: ``rmq_app("app.yaml")``, relative to the test, or else ``--rmq-app``."""
     return lambda file=None: rmq_stage.start_application(None if file is None else request.path.parent / file)
 
 

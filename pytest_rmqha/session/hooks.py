@@ -1,8 +1,7 @@
-"""The hooks of a session that uses the plugin. ``activation`` registers them. Each delegates to a module of ``session/``."""
+"""The hooks of a session that uses the plugin. ``activation`` registers them, and each delegates to another module."""
 
 from __future__ import annotations
 
-import contextlib
 import itertools
 import os
 import random
@@ -16,6 +15,7 @@ import pytest
 from pytest_rmqha.backends.choice import get_backend, is_disposable
 from pytest_rmqha.config.deployment.describe import format_description
 from pytest_rmqha.config.lint.peers import describe_two_node_cluster
+from pytest_rmqha.config.loading.configuration import Configuration
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.masking.known import clean
 from pytest_rmqha.results.former_names import find_former_nodeid, to_present_nodeid
@@ -84,38 +84,55 @@ def begin(config: pytest.Config, *, is_late: bool) -> None:
         raise pytest.UsageError(str(error)) from None
     if not is_disposable(settings):
         server_reports.begin_private_session(config)
+
     started = time.time()
     name = f"{datetime.fromtimestamp(started, UTC):%Y%m%d-%H%M%S}-{secrets.token_hex(2)}"
     rerun = settings.rerun_command([str(argument) for argument in config.invocation_params.args])
     scale_budgets(settings.budget_scale)
     config.stash[SETTINGS] = settings
-    config.stash[RUN] = Run(name, settings.reports / name, started, rerun)
+    config.stash[RUN] = Run(name=name, folder=settings.reports / name, started=started, rerun=rerun)
     config.stash[RECORDS] = []
     config.stash[LEFT_OUT] = []
     config.stash[NOT_CHOSEN] = {}
     config.stash[IS_LATE] = is_late
+
+    _ignore_expected_warnings(config)
+    if not hasattr(config, "workerinput"):
+        _prepare_main_process(config, settings, is_late=is_late)
+
+
+def _ignore_expected_warnings(config: pytest.Config) -> None:
     # The replacement that pika 1.5 suggests does not exist in the older supported versions.
     config.addinivalue_line("filterwarnings", "ignore:BlockingConnection is deprecated:DeprecationWarning")
     # adapters/http does not verify the certificates of the stack's own members.
     config.addinivalue_line(
         "filterwarnings", "ignore:Unverified HTTPS request:urllib3.exceptions.InsecureRequestWarning"
     )
-    if not hasattr(config, "workerinput"):
-        if not is_late:
-            controller.register(config)
-        config.stash[CLEAN_STOP] = CleanStop()
-        config.stash[CLEAN_STOP].install()
-        if settings.deadline is not None and not is_dry_run(config):
-            config.stash[CLEAN_STOP].end_after(settings.deadline)
-        capture = config.pluginmanager.get_plugin("capturemanager") if is_late else None
-        with capture.global_and_fixture_disabled() if capture else contextlib.nullcontext():
+
+
+def _prepare_main_process(config: pytest.Config, settings: Settings, *, is_late: bool) -> None:
+    """Take charge of the workers, the signals and the terminal."""
+    if not is_late:
+        controller.register(config)
+
+    config.stash[CLEAN_STOP] = CleanStop()
+    config.stash[CLEAN_STOP].install()
+    if settings.deadline is not None and not is_dry_run(config):
+        config.stash[CLEAN_STOP].end_after(settings.deadline)
+
+    capture = config.pluginmanager.get_plugin("capturemanager")
+    if is_late and capture:
+        with capture.global_and_fixture_disabled():
             live.prepare(config)
+    else:
+        live.prepare(config)
 
 
 def _check_consent(config: pytest.Config, settings: Settings) -> None:
-    """pytest also takes options from ``addopts``, ``PYTEST_ADDOPTS`` and ``@FILE``, none of which may supply consent."""
+    """Refuse consent that was not typed: pytest also reads options from addopts, PYTEST_ADDOPTS and ``@FILE``."""
     words = [str(word) for word in config.invocation_params.args]
-    typed = {*words, *(f"{word}={following}" for word, following in itertools.pairwise(words))}
+    typed = set(words)
+    typed.update(f"{word}={following}" for word, following in itertools.pairwise(words))  # "--option value"
     for option in OPTIONS:
         if option.name not in CONSENT or not getattr(settings, option.name):
             continue
@@ -151,35 +168,40 @@ def pytest_report_collectionfinish(config: pytest.Config) -> list[str]:
     if CONFIGURATION not in config.stash:
         return []
     files = config.stash[CONFIGURATION]
-    engine = [config.stash[ENGINE]] if ENGINE in config.stash else []
-    stated = list_compose_images(settings, files.topology)
+    lines = [config.stash[ENGINE]] if ENGINE in config.stash else []
+    lines += _describe_images(settings, files)
+    lines += _describe_files(settings, files)
+    lines += describe_two_node_cluster(files.brokers, settings.line)
+    if settings.own_files is not None:
+        lines += config_base.format_header(config)
+    return lines
+
+
+def _describe_images(settings: Settings, files: Configuration) -> list[str]:
     origin = "the deployment" if files.deployment else "the Compose file"
-    images = [f"{role} image: {tag} (from {origin})" for role, tag in stated]
-    if (source := settings.sources["version"]).startswith(OF_IMAGE):
-        images.append(f"RabbitMQ series: {settings.unknown_series or settings.line}, {source}")
-    images += [f"ASSUMED: {text}" for text in describe_series_assumptions(settings)]
+    lines = [f"{role} image: {tag} (from {origin})" for role, tag in list_compose_images(settings, files.topology)]
+    source = settings.sources["version"]
+    if source.startswith(OF_IMAGE):
+        series = settings.unknown_series or settings.line
+        lines.append(f"RabbitMQ series: {series}, {source}")
+    lines += [f"ASSUMED: {text}" for text in describe_series_assumptions(settings)]
+    return lines
+
+
+def _describe_files(settings: Settings, files: Configuration) -> list[str]:
     if settings.own_files is None:
-        hint = (
-            [] if settings.is_reference else ["configuration: reference files only; use --rmq-deployment to test yours"]
-        )
-        return [*engine, *images, *hint, *describe_two_node_cluster(files.brokers, settings.line)]
-    described = (
-        format_description(get_backend(config.stash[SETTINGS]).describe_deployment(files.deployment, settings))
-        if files.deployment
-        else []
-    )
-    return [
-        *engine,
-        *images,
-        *map(clean, described),
-        *files.origin(),
-        *describe_two_node_cluster(files.brokers, settings.line),
-        *config_base.format_header(config),
-    ]
+        hint = "configuration: reference files only; use --rmq-deployment to test yours"
+        return [] if settings.is_reference else [hint]
+    lines = []
+    if files.deployment:
+        description = get_backend(settings).describe_deployment(files.deployment, settings)
+        lines = [clean(line) for line in format_description(description)]
+    return [*lines, *files.origin()]
 
 
 @pytest.hookimpl(tryfirst=True)
 def pytest_collection(session: pytest.Session) -> None:
+    """Let the command line name a renamed test by its former node id."""
     session.config.args[:] = map(to_present_nodeid, session.config.args)
 
 
@@ -200,27 +222,32 @@ def pytest_rmqha_topology(config: pytest.Config) -> Topology:
 
 @pytest.hookimpl(tryfirst=True)
 def pytest_runtestloop(session: pytest.Session) -> object:
+    """Run no test in a plan. A result other than None keeps pytest's own loop from being called."""
     return True if session.config.stash[SETTINGS].plan else None
 
 
 def pytest_collection_finish(session: pytest.Session) -> None:
     """Start the run. pytest also calls this after a usage error, in which case nothing is written."""
     config = session.config
-    if not is_disposable(config.stash[SETTINGS]) and server_reports.has_started(config):
+    settings = config.stash[SETTINGS]
+    if not is_disposable(settings) and server_reports.has_started(config):
         server_reports.require_private(config)
-    config.stash[CHOSEN] = chosen = [item for item in session.items if is_scenario(item)]
-    if chosen and not is_dry_run(config) and not hasattr(config, "workerinput"):
-        is_serial = not config.pluginmanager.hasplugin("dsession")
-        if is_serial:
-            live.begin(config, chosen, ending.estimates(config))
-        config.stash[RUN].facts["narrowed"] = narrowed(config)
-        if ACCEPTED in config.stash:
-            if deployment := config.stash[CONFIGURATION].deployment:
-                config.stash[RUN].facts["deployment"] = get_backend(config.stash[SETTINGS]).describe_deployment(
-                    deployment, config.stash[SETTINGS]
-                )
-            if is_serial:
-                recorder.write_progress(config, [item.nodeid for item in chosen])
+    chosen = [item for item in session.items if is_scenario(item)]
+    config.stash[CHOSEN] = chosen
+    if not chosen or is_dry_run(config) or hasattr(config, "workerinput"):
+        return
+
+    is_serial = not config.pluginmanager.hasplugin("dsession")
+    if is_serial:
+        live.begin(config, chosen, ending.estimates(config))
+    config.stash[RUN].facts["narrowed"] = narrowed(config)
+    if ACCEPTED not in config.stash:
+        return
+
+    if deployment := config.stash[CONFIGURATION].deployment:
+        config.stash[RUN].facts["deployment"] = get_backend(settings).describe_deployment(deployment, settings)
+    if is_serial:
+        recorder.write_progress(config, [item.nodeid for item in chosen])
 
 
 @pytest.hookimpl(wrapper=True, trylast=True)
@@ -262,11 +289,13 @@ def pytest_runtest_call(item: pytest.Item) -> Generator[None, object, object]:
 def pytest_runtest_makereport(
     item: pytest.Item, call: pytest.CallInfo[None]
 ) -> Generator[None, pytest.TestReport, pytest.TestReport]:
+    """Save a scenario's record after its teardown, and as soon as an earlier phase has not passed."""
     record = record_phase(item, call) if is_scenario(item) else None
     report = yield
-    if record is not None or (is_scenario(item) and is_unsuccessful(item)):
-        recorder.save_record(item, record or build_record(item))
+    if record is None and is_scenario(item) and is_unsuccessful(item):
+        recorder.save_record(item, build_record(item))
     if record is not None:
+        recorder.save_record(item, record)
         allure_view.finish(item, record)
         item.config.hook.pytest_rmqha_scenario_ended(config=item.config, record=record)
         if not is_disposable(item.config.stash[SETTINGS]) and _must_spare_servers(item, record):

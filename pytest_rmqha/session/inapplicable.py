@@ -1,4 +1,4 @@
-"""Deselects a scenario that turns out not to apply while it runs, such as one about publishers for a service that has none."""
+"""Deselects a scenario that turns out not to apply while it runs, such as one about publishers if there are none."""
 
 from __future__ import annotations
 
@@ -13,16 +13,16 @@ REASON: pytest.StashKey[Reason | str] = pytest.StashKey()
 
 
 def deselect(item: pytest.Item, reason: Reason | str) -> NoReturn:
-    """End the test. pytest counts it as skipped, and the run lists it like one that ``rmq_requires`` has deselected."""
+    """End the test. pytest counts it as skipped, and the run lists it like one that ``rmq_requires`` deselected."""
     item.stash[REASON] = reason
     pytest.skip(reason if isinstance(reason, str) else reason.text)
 
 
 def list_as_deselected(item: pytest.Item, record: ScenarioRecord) -> bool:
-    """List the test and return True if ``deselect`` ended it. Any other problem, such as a failed check, keeps its record."""
+    """List the test and return True if ``deselect`` ended it. A test with any other problem keeps its record."""
     is_deselected = REASON in item.stash and record.outcome == SKIPPED
     left_out = item.config.stash[LEFT_OUT]
-    left_out[:] = [one for one in left_out if one.nodeid != item.nodeid]
+    left_out[:] = [test for test in left_out if test.nodeid != item.nodeid]
     if is_deselected:
         left_out.append(Deselected.because(item.stash[REASON], item.nodeid, record.ids, record.kind))
     return is_deselected

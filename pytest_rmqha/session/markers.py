@@ -1,6 +1,6 @@
 """The scenario markers. Each is a function whose signature is that of the marker and which validates its arguments.
 
-The first line of each docstring appears in ``pytest --markers`` and docs/options.md.
+Each marker's docstring appears in ``pytest --markers`` and docs/options.md.
 """
 
 from __future__ import annotations
@@ -11,6 +11,7 @@ import re
 from collections import ChainMap
 from collections.abc import Callable, Collection, Mapping
 from dataclasses import dataclass, field
+from itertools import chain
 from typing import Any
 
 import pytest
@@ -25,6 +26,8 @@ from pytest_rmqha.runs.settings import PROFILES
 from pytest_rmqha.session.capabilities import CAPABILITIES
 
 SEVERAL = "several"
+"""The value of ``Marks.on_servers`` for a test that strikes several members at once."""
+VARIANT_NAME = re.compile(r"[\w.-]+")  # "autoheal"
 
 
 def rmq_scenario(*ids: str, kind: str | None = None) -> tuple[tuple[str, ...], str | None]:
@@ -45,7 +48,9 @@ def rmq_fresh_cluster() -> bool:
 
 
 def rmq_requires(*capabilities: str) -> tuple[str, ...]:
-    """rmq_requires("mirrors", "vip", ...): deselect this test, with a reason, unless the stack has these capabilities."""
+    """rmq_requires("mirrors", "vip", ...): deselect this test, with a reason, unless the stack has these
+    capabilities.
+    """
     if not capabilities or not all(isinstance(name, str) for name in capabilities):
         given = ", ".join(map(repr, capabilities)) or "none"
         raise UserInputError("capabilities", given, ", ".join(CAPABILITIES), "name at least one")
@@ -65,7 +70,9 @@ def rmq_slo(**budgets: float) -> Mapping[str, float]:
 
 
 def rmq_allows_log(pattern: str, *, reason: str) -> AllowedLog:
-    """rmq_allows_log(pattern, reason="..."): allow log lines that match this regular expression, because the test causes them."""
+    """rmq_allows_log(pattern, reason="..."): allow log lines that match this regular expression, because the
+    test causes them.
+    """
     if not isinstance(pattern, str):
         raise UserInputError("pattern", repr(pattern), "a regular expression as a string", "correct it")
     if not isinstance(reason, str) or not reason.strip():
@@ -82,8 +89,10 @@ def rmq_allows_log(pattern: str, *, reason: str) -> AllowedLog:
 
 
 def rmq_variant(name: str) -> str:
-    """rmq_variant("autoheal"): run this test with a shipped variant, which replaces some reference configuration files."""
-    if not isinstance(name, str) or not re.fullmatch(r"[\w.-]+", name):
+    """rmq_variant("autoheal"): run this test with a shipped variant, which replaces some reference
+    configuration files.
+    """
+    if not isinstance(name, str) or not VARIANT_NAME.fullmatch(name):
         raise UserInputError("variant", repr(name), "the name of a variant", "use letters, digits and hyphens")
     if name not in shipped.variants():
         raise _build_unknown_error("variant", name, shipped.variants())
@@ -103,7 +112,9 @@ def rmq_safety_checks() -> bool:
 
 
 def rmq_on_servers(*, several_members: bool = False) -> str:
-    """rmq_on_servers(several_members=False): this test may run on servers; say whether it strikes several members at once."""
+    """rmq_on_servers(several_members=False): this test may run on servers; say whether it strikes several
+    members at once.
+    """
     return SEVERAL if several_members else "one"
 
 
@@ -121,6 +132,11 @@ MARKERS: Mapping[str, Callable[..., Any]] = {
         rmq_on_servers,
     )
 }
+
+
+def describe_marker(name: str) -> str:
+    """Return a marker's usage and meaning as one line."""
+    return " ".join((MARKERS[name].__doc__ or name).split())
 
 
 @dataclass(frozen=True)
@@ -144,9 +160,19 @@ class Marks:
 
     @property
     def capabilities(self) -> frozenset[str]:
-        """The required capabilities, with those that other markers imply."""
-        replaces_stack = self.fresh_cluster or self.variant or {"upgrade", "rollout"} & {*self.requires}
-        return frozenset({*self.requires, "disposable"} if replaces_stack or not self.on_servers else self.requires)
+        """Return the required capabilities, with those that other markers imply."""
+        replaces_stack = self.fresh_cluster or self.variant or "upgrade" in self.requires or "rollout" in self.requires
+        if replaces_stack or not self.on_servers:
+            return frozenset({*self.requires, "disposable"})
+        return frozenset(self.requires)
+
+    @property
+    def schedule_option(self) -> str:
+        """Return the option that supplies the test's schedules of faults, or "" if it runs none."""
+        for name in ("campaign", "replay"):
+            if name in self.requires:
+                return f"--rmq-{name}"
+        return ""
 
 
 MARKS: pytest.StashKey[Marks] = pytest.StashKey()
@@ -169,9 +195,11 @@ def read(
             values[mark.name].append(_evaluate(mark))
         except UserInputError as error:
             errors.append(f"{item.nodeid}: marker {mark.name}: {error}")
-    orphaned = [name for name, results in values.items() if results] if not values["rmq_scenario"] else []
-    if orphaned and not errors:
-        where, remedy = f"{item.nodeid}: marker {orphaned[0]}", "add rmq_scenario with the ids of the test"
+
+    present = [name for name, results in values.items() if results]
+    if present and not values["rmq_scenario"] and not errors:
+        where = f"{item.nodeid}: marker {present[0]}"
+        remedy = "add rmq_scenario with the ids of the test"
         errors.append(str(UserInputError(where, "no rmq_scenario marker", "both markers together", remedy)))
     try:
         return _combine(values, scenarios or {}, capabilities), errors
@@ -184,21 +212,31 @@ def _evaluate(mark: pytest.Mark) -> Any:
     try:
         inspect.signature(function).bind(*mark.args, **mark.kwargs)
     except TypeError as error:
-        usage = (function.__doc__ or "").splitlines()[0].partition("): ")[0] + ")"
-        given = ", ".join([*(repr(a) for a in mark.args), *(f"{k}={v!r}" for k, v in mark.kwargs.items())])
+        usage = describe_marker(mark.name).partition("): ")[0] + ")"
+        arguments = [repr(value) for value in mark.args]
+        arguments += [f"{name}={value!r}" for name, value in mark.kwargs.items()]
+        given = ", ".join(arguments)
         raise UserInputError("arguments", f"({given})", usage, f"correct them: {error}") from None
     return function(*mark.args, **mark.kwargs)
 
 
 def _combine(values: Mapping[str, list[Any]], more: Mapping[str, Scenario], capabilities: Collection[str]) -> Marks:
     """Combine the results of the markers. ``values`` lists them per marker, innermost first."""
-    names = dict.fromkeys(name for ids, _ in reversed(values["rmq_scenario"]) for name in ids)
-    scenarios = tuple(catalogue.find(name, more) for name in names)
-    kind = next((kind for _, kind in values["rmq_scenario"] if kind), None)
-    requires = tuple(dict.fromkeys(name for names_ in reversed(values["rmq_requires"]) for name in names_))
+    names: list[str] = []
+    kind = None
+    for ids, stated_kind in reversed(values["rmq_scenario"]):
+        names += ids
+        kind = stated_kind or kind
+    scenarios = tuple(catalogue.find(name, more) for name in dict.fromkeys(names))
+
+    requires = tuple(dict.fromkeys(chain.from_iterable(reversed(values["rmq_requires"]))))
     for name in requires:
         if name not in capabilities:
             raise _build_unknown_error("marker rmq_requires: capability", name, capabilities)
+
+    def innermost(marker: str, default: str | None) -> Any:
+        return values[marker][0] if values[marker] else default
+
     return Marks(
         scenarios=scenarios,
         kind=_choose_kind(scenarios, kind),
@@ -206,10 +244,10 @@ def _combine(values: Mapping[str, list[Any]], more: Mapping[str, Scenario], capa
         requires=requires,
         budgets=dict(ChainMap(*values["rmq_slo"])),
         allowed_logs=tuple(values["rmq_allows_log"]),
-        variant=next(iter(values["rmq_variant"]), None),
-        profile=next(iter(values["rmq_profile"]), PROFILES[0]),
+        variant=innermost("rmq_variant", None),
+        profile=innermost("rmq_profile", PROFILES[0]),
         safety_checks=bool(values["rmq_safety_checks"]),
-        on_servers=next(iter(values["rmq_on_servers"]), ""),
+        on_servers=innermost("rmq_on_servers", ""),
     )
 
 
@@ -219,7 +257,7 @@ def _choose_kind(scenarios: tuple[Scenario, ...], stated: str | None) -> str:
     if len(kinds) > 1:
         raise UserInputError(
             "marker rmq_scenario: kind",
-            ", ".join(f"{s.id} is a {s.kind}" for s in scenarios),
+            ", ".join(f"{scenario.id} is a {scenario.kind}" for scenario in scenarios),
             "one kind for all ids of a test",
             'split the test, or state the kind of what it asserts: kind="promise" or kind="demonstration"',
         )

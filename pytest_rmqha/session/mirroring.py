@@ -12,7 +12,7 @@ _MIRRORS: pytest.StashKey[bool] = pytest.StashKey()
 
 
 def may_mirror(config: pytest.Config, stack: ManagedStack) -> bool:
-    """Return whether queues may be mirrored. The brokers are asked only once, and only if their series can mirror."""
+    """Return whether queues may be mirrored. The brokers are asked once, and only if their series can mirror."""
     if not stack.line.has_mirrors:
         return True
     if _MIRRORS not in config.stash:

@@ -30,7 +30,8 @@ RUNBOOK: pytest.StashKey[tuple[RunbookStep, ...]] = pytest.StashKey()
 CAMPAIGN: pytest.StashKey[CampaignResult] = pytest.StashKey()
 MIRRORED_RACE = (
     "mirrored queues can lose confirmed messages in a partial partition, through a race in RabbitMQ 3.x (observed on "
-    "3.10.8). The gate runs P7 on quorum queues only; the nightly profile runs this race. Quorum queues are not affected"
+    "3.10.8). The gate runs P7 on quorum queues only; the nightly profile runs this race. "
+    "Quorum queues are not affected"
 )
 
 
@@ -47,14 +48,21 @@ def add_runbook(item: pytest.Item, *steps: RunbookStep) -> None:
 
 
 def collect_notes(item: pytest.Item) -> tuple[Note, ...]:
-    """Return the test's notes. Each record carries those of the whole run, so that no selection, shard or merge drops them."""
+    """Return the test's notes. They include those of the whole run, so that no selection, shard or merge drops them."""
     stash = item.config.stash
     if _NOTES not in stash and CONFIGURATION in stash:
-        stash[_NOTES] = known_risks(stash[CONFIGURATION], stash[SETTINGS].line)
-        stash[_NOTES] += list_series_notes(stash[SETTINGS], datetime.now(UTC).date())
-        stash[_NOTES] += list_image_notes(stash[SETTINGS], stash[CONFIGURATION])
-        stash[_NOTES] += list_rollout_notes(stash[SETTINGS], stash[CONFIGURATION])
-    return tuple(merge_notes([*stash.get(_NOTES, []), *stash.get(_OF_STACK, []), *item.stash.get(_NOTES, [])]))
+        stash[_NOTES] = _list_run_notes(stash[SETTINGS], stash[CONFIGURATION])
+    notes = [*stash.get(_NOTES, []), *stash.get(_OF_STACK, []), *item.stash.get(_NOTES, [])]
+    return tuple(merge_notes(notes))
+
+
+def _list_run_notes(settings: Settings, configuration: Configuration) -> list[Note]:
+    return [
+        *known_risks(configuration, settings.line),
+        *list_series_notes(settings, datetime.now(UTC).date()),
+        *list_image_notes(settings, configuration),
+        *list_rollout_notes(settings, configuration),
+    ]
 
 
 def list_series_notes(settings: Settings, today: date) -> list[Note]:
@@ -84,13 +92,16 @@ def describe_series_assumptions(settings: Settings) -> list[str]:
 
 
 def known_risks(configuration: Configuration, line: Line) -> list[Note]:
-    skipped = configuration.deployment.skipped_setup if configuration.deployment else ()
-    found = [Note(KNOWN_RISK, NOT_APPLIED, skipped)] if skipped else []
-    if not line.has_mirrors or len(configuration.brokers) < 3:
-        return found
-    return found + [
-        Note(KNOWN_RISK, MIRRORED_RACE, (describe("policy", str(policy.get("vhost")), str(policy.get("name"))),))
-        for file in configuration.definitions
-        for _, _, policy in iter_policies(file)
-        if is_mirroring_policy(policy)
-    ]
+    """Return the risks that no scenario of the gate covers: skipped set-up steps, and the race of mirrored queues."""
+    risks = []
+    if configuration.deployment and configuration.deployment.skipped_setup:
+        risks.append(Note(KNOWN_RISK, NOT_APPLIED, configuration.deployment.skipped_setup))
+    if not line.has_mirrors or len(configuration.brokers) < 3:  # a partial partition takes three brokers
+        return risks
+
+    for file in configuration.definitions:
+        for _, _, policy in iter_policies(file):
+            if is_mirroring_policy(policy):
+                name = describe("policy", str(policy.get("vhost")), str(policy.get("name")))
+                risks.append(Note(KNOWN_RISK, MIRRORED_RACE, (name,)))
+    return risks

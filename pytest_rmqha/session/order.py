@@ -17,7 +17,11 @@ from pytest_rmqha.session.stash import CONFIGURATION, SETTINGS
 SHORT = 30.0
 """The limit in seconds for a short experiment. Longer ones stay in chapter order."""
 
+RUNS_FIRST = "G10"
 BEGIN, BETWEEN, END = range(3)
+"""The parts of a run."""
+ASCENDING = 1
+DESCENDING = -1
 
 Rank = Callable[[ExperimentGroup], int]
 """How closely an experiment relates to the configuration change; 0 is the closest."""
@@ -30,34 +34,52 @@ def of_session(config: pytest.Config, items: Sequence[pytest.Item]) -> list[pyte
     settings = config.stash[SETTINGS]
     rank: Rank = Relevance(changes, config.stash[CONFIGURATION]) if settings.own_files else lambda _: 0
     if hasattr(config, "workerinput") and settings.shard and settings.shard.count > 1:
-        # Booting brokers takes the CPU, while balancer faults mostly wait. Neighbouring workers do these at different times.
-        return short_ones_first(by_chapter, rank, direction=1 if settings.shard.index % 2 else -1)
+        # Booting brokers takes the CPU, while balancer faults mostly wait.
+        # Neighbouring workers therefore do these at different times.
+        direction = ASCENDING if settings.shard.index % 2 else DESCENDING
+        return short_ones_first(by_chapter, rank, direction)
     return short_ones_first(by_chapter, rank) if settings.own_files else by_chapter
 
 
 def short_ones_first(items: Sequence[pytest.Item], rank: Rank, direction: int = 0) -> list[pytest.Item]:
-    """Reorder the result of ``selection.in_order``: G10 first, then by ``rank``, with short experiments first in each rank.
+    """Reorder the result of ``selection.in_order``: G10 first, then by ``rank``, and within a rank short ones first.
 
     Variants, fresh clusters and the promises about the entire run stay at the end. Short balancer and whole-cluster
     experiments come first because they disconnect every client. The idle clients of G1 can then complete their 90 s
-    during the faults of single brokers, instead of delaying the end of the run. With a ``direction`` of 1 or -1, the
+    during the faults of single brokers, instead of delaying the end of the run. With a ``direction``, the
     faults of each rank run in ascending or descending chapter order instead.
     """
     position = {item: number for number, item in enumerate(items)}
 
     def key(experiment: ExperimentGroup) -> tuple[Any, ...]:
-        first, marks = position[experiment.items[0]], experiment.items[0].stash[MARKS]
-        scenarios = [scenario for item in experiment.items for scenario in item.stash[MARKS].scenarios]
-        if "G10" in experiment.ids:
-            return BEGIN, first
-        if marks.variant or marks.fresh_cluster or all(one.runs_with == AT_THE_END for one in scenarios):
-            return END, first
-        if direction:
-            return BETWEEN, rank(experiment), bool(experiment.faults), direction * experiment.turn, first
-        seconds = experiment.estimate.seconds
-        if seconds > SHORT:
-            return BETWEEN, rank(experiment), True, first
-        disconnects_all = experiment.turn in (BALANCERS, WHOLE_CLUSTER)
-        return BETWEEN, rank(experiment), False, bool(experiment.faults), not disconnects_all, seconds, first
+        original_position = position[experiment.items[0]]
+        if RUNS_FIRST in experiment.ids:
+            return BEGIN, original_position
+        if _runs_last(experiment):
+            return END, original_position
+        return BETWEEN, rank(experiment), _key_within_rank(experiment, direction), original_position
 
-    return [item for experiment in sorted(group_by_experiment(items), key=key) for item in experiment.items]
+    ordered: list[pytest.Item] = []
+    for experiment in sorted(group_by_experiment(items), key=key):
+        ordered += experiment.items
+    return ordered
+
+
+def _runs_last(experiment: ExperimentGroup) -> bool:
+    marks = experiment.items[0].stash[MARKS]
+    if marks.variant or marks.fresh_cluster:
+        return True
+    return all(scenario.runs_with == AT_THE_END for scenario in experiment.scenarios)
+
+
+def _key_within_rank(experiment: ExperimentGroup, direction: int) -> tuple[float, ...]:
+    """Return the sort key among experiments of one rank. False sorts before True."""
+    has_faults = bool(experiment.faults)
+    if direction:
+        return has_faults, direction * experiment.turn
+
+    is_long = experiment.estimate.seconds > SHORT
+    if is_long:
+        return (is_long,)
+    keeps_some_clients = experiment.turn not in (BALANCERS, WHOLE_CLUSTER)
+    return is_long, has_faults, keeps_some_clients, experiment.estimate.seconds

@@ -94,18 +94,27 @@ def to_error(error: BaseException) -> Error:
     name = type(error).__name__
     if not isinstance(error, DiagnosedError):
         return Error(name, _first_line(error))
-    message, findings = _first_line(error.args[0] if error.args else ""), tuple(map(clean, error.findings))
-    return Error(name, message, tuple(error.locations), findings, error.stack_not_up, error.known_defects)
+    return Error(
+        type=name,
+        message=_first_line(error.args[0] if error.args else ""),
+        locations=tuple(error.locations),
+        findings=tuple(clean(finding) for finding in error.findings),
+        stack_not_up=error.stack_not_up,
+        known_defects=error.known_defects,
+    )
 
 
 def _first_line(message: object) -> str:
-    return (clean(str(message)).strip().splitlines() or [""])[0][:MAX_MESSAGE]
+    lines = clean(str(message)).strip().splitlines()
+    return lines[0][:MAX_MESSAGE] if lines else ""
 
 
 def format_verdict(verdict: Verdict) -> str:
     """Return the line that ``ScenarioRecord.verdicts`` and the JUnit property ``rmq.verdict`` hold."""
     check = to_check(verdict)
-    numbers = f" (measured {check.value:g}, budget {check.limit:g})" if check.value is not None and check.limit else ""
+    numbers = ""
+    if check.value is not None and check.limit:
+        numbers = f" (measured {check.value:g}, budget {check.limit:g})"
     return f"{verdict.word} {check.checker}: {check.summary}{format_locations(check.locations)}{numbers}"
 
 
@@ -117,14 +126,14 @@ def require_verdict(item: pytest.Item) -> Iterator[None]:
     with recording() as verdicts, accept_deviations(item):
         try:
             yield
-        except (pytest.skip.Exception, pytest.xfail.Exception) as left:
+        except (pytest.skip.Exception, pytest.xfail.Exception) as skip:
             if inapplicable.REASON in item.stash:
                 raise
-            raise to_no_verdict(left) from None
+            raise to_no_verdict(skip) from None
         finally:
             phases.verdicts = tuple(verdicts)
             # A failed verdict counts even if the test caught its exception.
-            phases.outcomes += [ACCEPTED if one.is_accepted else OUTCOMES[one.outcome] for one in verdicts]
+            phases.outcomes += [ACCEPTED if verdict.is_accepted else OUTCOMES[verdict.outcome] for verdict in verdicts]
     if not phases.verdicts:
         raise NoVerdict(
             "the scenario asserts nothing: it recorded no verdict. End it with verify(history, <checkers>) "
@@ -139,10 +148,10 @@ def add_verdicts(item: pytest.Item, verdicts: Sequence[Verdict]) -> None:
     phases.outcomes += [OUTCOMES[verdict.outcome] for verdict in verdicts]
 
 
-def to_no_verdict(left: BaseException) -> NoVerdict:
+def to_no_verdict(skip: BaseException) -> NoVerdict:
     """Return the error for a scenario that ended with a skip or an xfail."""
     return NoVerdict(
-        f"the scenario ended as {type(left).__name__.lower()} ({left}). Use rmq_requires or rmq_profile to deselect "
+        f"the scenario ended as {type(skip).__name__.lower()} ({skip}). Use rmq_requires or rmq_profile to deselect "
         "a scenario that does not apply"
     )
 
@@ -158,7 +167,7 @@ def is_unsuccessful(item: pytest.Item) -> bool:
 
 
 def record_phase(item: pytest.Item, call: pytest.CallInfo[None]) -> ScenarioRecord | None:
-    """Record one phase, and return the record after the last. JUnit reads the properties from the teardown report."""
+    """Record one phase, and return the record after the last. JUnit reads the properties of the teardown report."""
     phases = item.stash.setdefault(PHASES, Phases())
     error = call.excinfo.value if call.excinfo else None
     phases.outcomes.append(classify(error))
@@ -167,10 +176,14 @@ def record_phase(item: pytest.Item, call: pytest.CallInfo[None]) -> ScenarioReco
     if error is not None and phases.error is None and not is_deselection:
         phases.error = to_error(error)
         phases.symptoms = error.measures if isinstance(error, DiagnosedError) else ()
-    if call.when == "teardown" and not inapplicable.list_as_deselected(item, build_record(item)):
-        item.user_properties += properties(found := build_record(item))
-        return found
-    return None
+    if call.when != "teardown":
+        return None
+
+    record = build_record(item)
+    if inapplicable.list_as_deselected(item, record):
+        return None
+    item.user_properties += properties(record)
+    return record
 
 
 def save_record(item: pytest.Item, record: ScenarioRecord) -> None:
@@ -184,7 +197,8 @@ def save_record(item: pytest.Item, record: ScenarioRecord) -> None:
 
 def save_failures(item: pytest.Item, verdicts: Sequence[Verdict]) -> None:
     """Record the failures of a test that is still running, so that they count if the process is killed."""
-    if failures := tuple(verdict for verdict in verdicts if verdict.outcome is Outcome.BROKEN):
+    failures = tuple(verdict for verdict in verdicts if verdict.outcome is Outcome.BROKEN)
+    if failures:
         error = to_error(InvariantNotUpheld(str(failures[0])))
         save_record(item, build_record(item, Phases([FAILED], error=error, verdicts=failures)))
 
@@ -221,39 +235,44 @@ def _add_fallback(item: pytest.Item, record: ScenarioRecord, phases: Phases) -> 
 
     This comes last, because a failure is attributed to a known RabbitMQ bug only if it has no suspects.
     """
-    error, marks = record.exception, item.stash[MARKS]
+    error = record.exception
+    marks = item.stash[MARKS]
     if record.outcome != FAILED or error is None or error.known_defects or "app" in marks.requires:
         return record
     if record.locations or any(check.fix for check in record.checks) or item.config.stash[SETTINGS].own_files is None:
         return record
-    symptoms = [*phases.symptoms, *(name for verdict in phases.verdicts for name in verdict.symptoms)]
-    is_balancers = any(scenario.chapter == BALANCERS for scenario in marks.scenarios)
-    default = BALANCER_FILES if is_balancers else (*BROKER_FILES, *BALANCER_FILES)
-    locations = locate_concerned(item.config.stash[CONFIGURATION], symptoms, default)
-    checks = [
-        replace(one, locations=locations) if one.outcome == FAILED and not one.accepted else one
-        for one in record.checks
-    ]
+
+    symptoms = list(phases.symptoms)
+    for verdict in phases.verdicts:
+        symptoms += verdict.symptoms
+    tests_balancers = any(scenario.chapter == BALANCERS for scenario in marks.scenarios)
+    default_files = BALANCER_FILES if tests_balancers else (*BROKER_FILES, *BALANCER_FILES)
+    locations = locate_concerned(item.config.stash[CONFIGURATION], symptoms, default_files)
+
+    checks = []
+    for check in record.checks:
+        if check.outcome == FAILED and not check.accepted:
+            check = replace(check, locations=locations)
+        checks.append(check)
     return replace(record, checks=tuple(checks), exception=replace(error, locations=locations))
 
 
 def properties(record: ScenarioRecord) -> list[tuple[str, object]]:
     """Return the record as JUnit properties."""
-    found: list[tuple[str, object]] = [("rmq.scenario", name) for name in record.ids]
-    found += [("rmq.kind", record.kind), ("rmq.outcome", record.outcome)]
+    rows: list[tuple[str, object]] = [("rmq.scenario", name) for name in record.ids]
+    rows += [("rmq.kind", record.kind), ("rmq.outcome", record.outcome)]
     if record.former_nodeid:
-        found.append(("rmq.former_nodeid", record.former_nodeid))
+        rows.append(("rmq.former_nodeid", record.former_nodeid))
     if record.measured.outage is not None:
-        found.append(("rmq.outage.seconds", round(record.measured.outage, 3)))
-    found += [
-        (f"rmq.{name}", getattr(record.measured, name)) for name in ("lost", "undecided", "duplicated", "unknown")
-    ]
-    return found + [("rmq.verdict", line) for line in record.verdicts]
+        rows.append(("rmq.outage.seconds", round(record.measured.outage, 3)))
+    rows += [(f"rmq.{name}", getattr(record.measured, name)) for name in ("lost", "undecided", "duplicated", "unknown")]
+    return rows + [("rmq.verdict", line) for line in record.verdicts]
 
 
 def build_manifest(config: pytest.Config, selected: Sequence[str], exit_status: int | None) -> Manifest:
-    records, left_out = config.stash[RECORDS], config.stash[LEFT_OUT]
-    deselected = {one.nodeid for one in left_out}
+    records = config.stash[RECORDS]
+    left_out = config.stash[LEFT_OUT]
+    deselected = {test.nodeid for test in left_out}
     selected = [nodeid for nodeid in selected if nodeid not in deselected]
     return manifest.build(config.stash[RUN], config.stash[SETTINGS], records, left_out, selected, exit_status)
 

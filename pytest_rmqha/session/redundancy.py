@@ -24,11 +24,11 @@ def check_session(config: pytest.Config) -> Verdict:
 
 
 def predict_failure(config: pytest.Config) -> str:
-    """Return the last line of the plan if the stack cannot be SAFE, whichever tests are selected. Otherwise return ""."""
+    """Return the last line of the plan if the stack cannot be SAFE whichever tests are selected, or else ""."""
     if CONFIGURATION not in config.stash or config.stash[SETTINGS].subject == SINGLE_BROKER:
         return ""
     verdict = check_session(config)
-    text = (
-        f"This stack is NOT SAFE ({REDUNDANCY}): {verdict.reason}{format_locations(verdict.locations)}. {verdict.fix}"
-    )
-    return text if verdict.outcome is Outcome.BROKEN else ""
+    if verdict.outcome is not Outcome.BROKEN:
+        return ""
+    suspects = format_locations(verdict.locations)
+    return f"This stack is NOT SAFE ({REDUNDANCY}): {verdict.reason}{suspects}. {verdict.fix}"

@@ -1,4 +1,4 @@
-"""Applies ``--rmq-resume`` to a session: inherits the seed, and finds the settled tests once the topology is known."""
+"""Applies ``--rmq-resume`` to a session: inherits the seed, and finds the tests that have a verdict already."""
 
 from __future__ import annotations
 
@@ -32,28 +32,32 @@ def begin(config: pytest.Config, settings: Settings) -> Settings:
 
 def load_settled(config: pytest.Config) -> Resumed:
     """Return what the earlier run has settled, if any, and record the digests that a later run will compare."""
-    settings, earlier = config.stash[SETTINGS], config.stash[EARLIER]
+    settings = config.stash[SETTINGS]
+    earlier = config.stash[EARLIER]
     digest = identity.config_digest(settings, config.stash[CONFIGURATION])
     if settings.rollout:  # its verdicts depend on the deployed files too
         with contextlib.suppress(UserInputError):
             deployed = identity.config_digest(settings, read_deployed(settings, config.stash[CONFIGURATION]))
             digest = hashlib.sha256(f"{digest} {deployed}".encode()).hexdigest()
+
     # sys.modules holds only the last of several conftest files.
     code = identity.code_digest([*sys.modules.values(), *config.pluginmanager.get_plugins()], config.rootpath)
     images = identity.requested_images(settings, config.stash[TOPOLOGY])
     facts = config.stash[RUN].facts
     facts |= {"config_digest": digest, "code_sha256": code, "images_asked": images}
-    found = Resumed("")
+
+    resumed = Resumed("")
     if earlier is not None:
-        found = resume.resume(earlier, settings, digest, code, images)
+        resumed = resume.resume(earlier, settings, digest, code, images)
         facts["settled_on"] = identity.inherited_stack(earlier)
-    config.stash[RESUMED] = found
-    return found
+    config.stash[RESUMED] = resumed
+    return resumed
 
 
 def refuse_another_stack(config: pytest.Config) -> None:
     """Raise UserInputError if the stack that has just started differs from that of the earlier run."""
-    earlier, facts = config.stash[EARLIER], config.stash[RUN].facts
+    earlier = config.stash[EARLIER]
+    facts = config.stash[RUN].facts
     if earlier is None:
         return
     try:
@@ -83,9 +87,9 @@ def has_failed(config: pytest.Config) -> bool:
 
 def refuse_partial_selection(config: pytest.Config, runs: Sequence[pytest.Item]) -> None:
     """Raise UserInputError if this session omits a test that the earlier run left without a verdict."""
-    found = config.stash[RESUMED]
-    if omitted := sorted(found.pending - {item.nodeid for item in runs}):
-        got = f"{found.run}, without {format_list(omitted, 5)}"
+    resumed = config.stash[RESUMED]
+    if omitted := sorted(resumed.pending - {item.nodeid for item in runs}):
+        got = f"{resumed.run}, without {format_list(omitted, 5)}"
         raise UserInputError(resume.OPTION, got, ALL_PENDING, SAME_SELECTION)
 
 

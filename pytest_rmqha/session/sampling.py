@@ -6,6 +6,7 @@ simultaneous elections take longer than the election time-out, and the elections
 
 from __future__ import annotations
 
+from collections.abc import Sequence
 from dataclasses import replace
 
 import pytest
@@ -23,6 +24,7 @@ from pytest_rmqha.queues.queue import EFFECTIVE_POLICY, Queue
 from pytest_rmqha.queues.sample import find_surplus
 from pytest_rmqha.queues.shovel import read_shovels
 from pytest_rmqha.queues.size import MANY_QUEUES
+from pytest_rmqha.runs.settings import Settings
 from pytest_rmqha.session.notes import add_notes
 from pytest_rmqha.session.stash import AGREEMENT, SETTINGS
 from pytest_rmqha.waiting import await_match, seconds
@@ -37,15 +39,10 @@ def reduce_queues(item: pytest.Item, stack: ManagedStack) -> None:
     A stack that outlives the run keeps all queues, or the next run would miss them.
     """
     cores = machine.count_cores()
-    limit, settings = MANY_QUEUES * cores, item.config.stash[SETTINGS]
-    if (
-        stack.steady.queue_count <= limit
-        or stack.leases
-        or settings.reuse
-        or not is_disposable(settings)
-        or settings.keep != "never"
-    ):
+    limit = MANY_QUEUES * cores
+    if stack.steady.queue_count <= limit or stack.leases or _outlives_run(item.config.stash[SETTINGS]):
         return
+
     api = stack.cluster.any_answering().api
     try:
         inventory = _read_inventory(api)
@@ -53,19 +50,29 @@ def reduce_queues(item: pytest.Item, stack: ManagedStack) -> None:
         return
     hosts = list_host_names(stack.cluster.nodes, stack.entry_proxies, stack.vip) if inventory.parameters else ()
     needed = ShovelRouter(inventory, read_shovels(inventory.parameters, hosts)).list_needed_queues()
-    surplus = find_surplus(make_plan(inventory, item.config.stash[AGREEMENT].lossy_queues), limit, needed)
+    plan = make_plan(inventory, item.config.stash[AGREEMENT].lossy_queues)
+    surplus = find_surplus(plan, limit, needed)
     if not surplus:
         return
+
     text = (
-        f"deleted before the first fault, because {format_count(cores, 'core')} can take about {limit} queues through one. "
-        "Queues with the same settings were tested; the time that a failover takes with all queues was not"
+        f"deleted before the first fault, because {format_count(cores, 'core')} can take about {limit} queues "
+        "through one. Queues with the same settings were tested; the time that a failover takes with all queues was not"
     )
     add_notes(item, Note(NOT_TESTED, text, tuple(map(str, surplus))))
     stack.deleted_queues |= {(queue.vhost, queue.name) for queue in surplus}
     stack.steady = replace(stack.steady, queue_count=len(inventory.queues) - len(surplus))
-    for first in range(0, len(surplus), BATCH):
-        batch = surplus[first : first + BATCH]
-        with stack.timeline.waiting(f"deleting surplus queues {first + 1} to {first + len(batch)} of {len(surplus)}"):
+    _delete_queues(stack, api, surplus)
+
+
+def _outlives_run(settings: Settings) -> bool:
+    return bool(settings.reuse) or not is_disposable(settings) or settings.keep != "never"
+
+
+def _delete_queues(stack: ManagedStack, api: BrokerApi, queues: Sequence[Queue]) -> None:
+    for first in range(0, len(queues), BATCH):
+        batch = queues[first : first + BATCH]
+        with stack.timeline.waiting(f"deleting surplus queues {first + 1} to {first + len(batch)} of {len(queues)}"):
             for queue in batch:
                 api.delete_queue(queue.vhost, queue.name)
 
@@ -73,12 +80,17 @@ def reduce_queues(item: pytest.Item, stack: ManagedStack) -> None:
 def _read_inventory(api: BrokerApi) -> Inventory:
     entries = await_match(
         api.queues,
-        lambda found: all(EFFECTIVE_POLICY in entry for entry in found),
+        lambda queues: all(EFFECTIVE_POLICY in entry for entry in queues),
         what="the policies of each queue in the API",
         within=seconds(TIMEOUT),
         every=2,
         ignore=(HarnessError,),
     )
-    sections = (api.get(section, TIMEOUT) for section in ("exchanges", "bindings", "policies", "parameters"))
-    consumed = {Queue.from_api(entry) for entry in entries if entry.get("consumers")}
-    return replace(Inventory([*map(Queue.from_api, entries)], *sections), consumed=consumed)
+    return Inventory(
+        queues=[Queue.from_api(entry) for entry in entries],
+        exchanges=api.get("exchanges", TIMEOUT),
+        bindings=api.get("bindings", TIMEOUT),
+        policies=api.get("policies", TIMEOUT),
+        parameters=api.get("parameters", TIMEOUT),
+        consumed={Queue.from_api(entry) for entry in entries if entry.get("consumers")},
+    )

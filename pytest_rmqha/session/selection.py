@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 import difflib
+from collections import deque
 from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass, field, replace
-from typing import Any
 
 import pytest
 
@@ -31,6 +31,7 @@ from pytest_rmqha.session.markers import MARKS, SEVERAL, Marks, read
 from pytest_rmqha.session.redundancy import NOT_HIGHLY_AVAILABLE, REDUNDANCY
 
 NOT_NAMED = Reason("not chosen on the command line (--rmq-scenario)", NOT_CHOSEN.code)
+MAX_MARKER_ERRORS = 20
 RERUN_OPTIONS = ("reruns", "retries", "force_flaky")
 REFUSED_MARKS = {
     "flaky": "a verdict is never retried",
@@ -46,21 +47,21 @@ def read_marks(
     errors: list[str] = []
     known = tuple({**CAPABILITIES, **more})
     for item in items:
-        item.stash[MARKS], found = read(item, scenarios, known)
-        errors += dict.fromkeys(found)
+        item.stash[MARKS], item_errors = read(item, scenarios, known)
+        errors += dict.fromkeys(item_errors)
+
     selected = [item for item in items if item.stash[MARKS].ids]
     for item in selected:
-        errors += [
-            str(
-                UserInputError(
-                    f"{item.nodeid}: marker {name}", "it on a scenario", f"none: {reason}", "remove the marker"
-                )
-            )
-            for name, reason in REFUSED_MARKS.items()
-            if item.get_closest_marker(name)
-        ]
+        for name, reason in REFUSED_MARKS.items():
+            if item.get_closest_marker(name):
+                where = f"{item.nodeid}: marker {name}"
+                errors.append(str(UserInputError(where, "it on a scenario", f"none: {reason}", "remove the marker")))
+
     if errors:
-        raise pytest.UsageError("\n".join(errors[:20] + ([f"and {len(errors) - 20} more"] if len(errors) > 20 else [])))
+        lines = errors[:MAX_MARKER_ERRORS]
+        if len(errors) > MAX_MARKER_ERRORS:
+            lines.append(f"and {len(errors) - MAX_MARKER_ERRORS} more")
+        raise pytest.UsageError("\n".join(lines))
     return selected
 
 
@@ -91,75 +92,118 @@ def explain_deselection(
             return f"requires --rmq-{name}"
     if reason := _explain_inapplicable(marks, settings, files, more):
         return reason
-    is_schedule = {"campaign", "replay"} & set(marks.requires)
-    return ONLY_SCHEDULES if (settings.campaign or settings.replay) and not is_schedule else ""
+    if (settings.campaign or settings.replay) and not marks.schedule_option:
+        return ONLY_SCHEDULES
+    return ""
 
 
 def _explain_inapplicable(
     marks: Marks, settings: Settings, files: Configuration, more: Mapping[str, Lack]
 ) -> Reason | str:
+    """Return the first reason why the test does not apply, or "". Each check returns its reason in the same way."""
     if REDUNDANCY in marks.ids and settings.subject == SINGLE_BROKER:
         return NOT_HIGHLY_AVAILABLE
+    return (
+        _check_options(marks, settings, files)
+        or _check_consent(marks, settings)
+        or _check_profile(marks, settings)
+        or _check_reference(marks, settings)
+        or _check_proxied_services(marks, files)
+        or _check_variant(marks, settings)
+        or _check_backend(marks, settings)
+        or explain_missing(marks.requires, files.topology, settings.line, more)
+        or _check_mirroring(marks, files)
+    )
+
+
+def _check_options(marks: Marks, settings: Settings, files: Configuration) -> str:
     if "upgrade" in marks.requires and settings.upgrade_to is None:
         return "requires --rmq-upgrade-to"
-    if "rollout" in marks.requires and not settings.rollout:
-        return "requires --rmq-rollout"
-    if "rollout" in marks.requires and has_nothing_to_roll_out(settings, files):
-        return "requires a change: the tested files equal the deployed ones"
-    if "rollout" in marks.requires and (reason := explain_untested_rollout(settings, files)):
-        return f"the rollout is not tested: {reason}"
+    if "rollout" in marks.requires:
+        if not settings.rollout:
+            return "requires --rmq-rollout"
+        if has_nothing_to_roll_out(settings, files):
+            return "requires a change: the tested files equal the deployed ones"
+        if reason := explain_untested_rollout(settings, files):
+            return f"the rollout is not tested: {reason}"
     if "disks" in marks.requires and settings.disks == "off":
         return "requires disks, which --rmq-disks=off turns off"
     if "app" in marks.requires and settings.app is None:
         return "requires --rmq-app"
+    return ""
+
+
+def _check_consent(marks: Marks, settings: Settings) -> Reason | str:
     if settings.allow_clients and marks.on_servers == SEVERAL:
         return Reason("strikes several members at once, which --allow-clients rules out", WITHHELD)
     if "reboots" in marks.requires and settings.no_reboot:
         return Reason("reboots the hosts, which --no-reboot rules out", WITHHELD)
-    if not is_disposable(settings) and not marks.on_servers:
-        return explain_unsupported(marks.capabilities, get_backend(settings).CAPABILITIES)
-    if PROFILES.index(marks.profile) > PROFILES.index(settings.profile) and is_disposable(settings):
+    return ""
+
+
+def _check_profile(marks: Marks, settings: Settings) -> Reason | str:
+    """Check the profile. On a stack that is not disposable, ``rmq_on_servers`` takes its place."""
+    if not is_disposable(settings):
+        return "" if marks.on_servers else _check_backend(marks, settings)
+    if PROFILES.index(marks.profile) > PROFILES.index(settings.profile):
         return requires_profile(marks.profile)
-    if marks.kind == catalogue.DEMONSTRATION and not settings.is_reference:
+    return ""
+
+
+def _check_reference(marks: Marks, settings: Settings) -> Reason | str:
+    if settings.is_reference:
+        return ""
+    if marks.kind == catalogue.DEMONSTRATION:
         return Reason("demonstrations run only on the reference stack", "demonstration")
-    if "reference" in marks.requires and not settings.is_reference:
+    if "reference" in marks.requires:
         return "requires the reference configuration (its logging or recovery settings)"
-    if files.topology.balancers and (reason := _check_proxied_services(marks, files)):
-        return reason
-    if marks.variant and not settings.is_reference:
+    return ""
+
+
+def _check_proxied_services(marks: Marks, files: Configuration) -> str:
+    if not files.topology.balancers:
+        return ""
+    has_vip = bool(files.topology.vip)
+    needs_amqp = "proxy_amqp" in marks.requires or (has_vip and "vip_amqp" in marks.requires)
+    needs_management = has_vip and "vip_management" in marks.requires
+
+    missing = []
+    if needs_amqp and files.services.amqp_at_vip is None:
+        missing.append("AMQP")
+    if needs_management and files.services.management_at_vip is None:
+        missing.append("the management API")
+    if not missing:
+        return ""
+    entry = "the VIP" if has_vip else "the proxy"
+    return f"requires {' and '.join(missing)} behind {entry}, which no haproxy.cfg provides"
+
+
+def _check_variant(marks: Marks, settings: Settings) -> str:
+    if not marks.variant:
+        return ""
+    if not settings.is_reference:
         return f"variant {marks.variant} applies only to the reference configuration"
-    if (
-        marks.variant
-        and settings.line.configured_like != REFERENCE
-        and any(shipped.variant_folder(marks.variant).glob("rabbitmq*"))
-    ):
+    if settings.line.configured_like != REFERENCE and any(shipped.variant_folder(marks.variant).glob("rabbitmq*")):
         return f"variant {marks.variant} requires the broker configuration of RabbitMQ {REFERENCE}"
-    if reason := explain_unsupported(marks.capabilities, get_backend(settings).CAPABILITIES):
-        return reason
-    if reason := explain_missing(marks.requires, files.topology, settings.line, more):
-        return reason
+    return ""
+
+
+def _check_backend(marks: Marks, settings: Settings) -> str:
+    return explain_unsupported(marks.capabilities, get_backend(settings).CAPABILITIES)
+
+
+def _check_mirroring(marks: Marks, files: Configuration) -> str:
     if "mirroring_policy" in marks.requires and not declares_mirroring(files):
         return "requires a policy that mirrors queues, and this stack has none"
     return ""
 
 
-def _check_proxied_services(marks: Marks, files: Configuration) -> str:
-    services, has_vip = files.services, bool(files.topology.vip)
-    endpoints = {"proxy_amqp": ("AMQP", services.amqp_at_vip)}
-    if has_vip:
-        endpoints["vip_amqp"] = ("AMQP", services.amqp_at_vip)
-        endpoints["vip_management"] = ("the management API", services.management_at_vip)
-    missing = {name for needed, (name, endpoint) in endpoints.items() if needed in marks.requires and endpoint is None}
-    names, entry = " and ".join(sorted(missing)), "the VIP" if has_vip else "the proxy"
-    return f"requires {names} behind {entry}, which no haproxy.cfg provides" if missing else ""
-
-
 def refine_reason(
-    one: Deselected, marks: Marks, settings: Settings, files: Configuration, more: Mapping[str, Lack]
+    test: Deselected, marks: Marks, settings: Settings, files: Configuration, more: Mapping[str, Lack]
 ) -> Deselected:
-    """Prefer a reason from the stack or profile to "deselected on the command line", because it is more informative."""
-    reason = explain_deselection(marks, settings, files, more) if one.code == NOT_CHOSEN.code else ""
-    return Deselected.because(reason, one.nodeid, one.ids, one.kind) if reason else one
+    """Prefer a reason from the stack or profile to the less informative "deselected on the command line"."""
+    reason = explain_deselection(marks, settings, files, more) if test.code == NOT_CHOSEN.code else ""
+    return Deselected.because(reason, test.nodeid, test.ids, test.kind) if reason else test
 
 
 @dataclass
@@ -196,19 +240,25 @@ def select(
 ) -> Selection:
     """Select the tests that apply to the stack, belong to this shard and are not ``settled`` by an earlier run.
 
-    Sharding comes before resuming, so that a resumed shard keeps the same tests. With ``may_idle``, a shard can be empty.
+    Sharding comes before resuming, so that a resumed shard keeps the same tests. With ``may_idle``, a shard can be
+    empty.
     """
     selection = Selection(list(items))
     selection.leave_out(_build_scenario_filter(items, settings, files, more))
     selection.all_shards = tuple(item.nodeid for item in selection.runs)
     if settings.shard is not None and selection.runs:
         selection.leave_out(_build_shard_filter(in_order(selection.runs), settings.shard, may_idle))
-    selection.leave_out(lambda item: (settled or {}).get(item.nodeid, ""))
+    if settled:
+        selection.leave_out(lambda item: settled.get(item.nodeid, ""))
     return selection
 
 
 def _split_ids(settings: Settings) -> set[str]:
     return {name.strip().upper() for name in settings.scenario.split(",")} if settings.scenario else set()
+
+
+def _get_upper_ids(item: pytest.Item) -> set[str]:
+    return {name.upper() for name in item.stash[MARKS].ids}
 
 
 def refuse_unknown_ids(settings: Settings, collected: Collection[str]) -> None:
@@ -229,14 +279,19 @@ def _build_scenario_filter(
     A named id runs as in the profile. If it has no test there, its tests of the larger profiles run.
     """
     named = _split_ids(settings)
-    ids = {item: {name.upper() for name in item.stash[MARKS].ids} for item in items}
     reasons = {item: explain_deselection(item.stash[MARKS], settings, files, more) for item in items}
-    outside = named.difference(*(ids[item] for item in items if not reasons[item]))
+    named_without_test = set(named)
+    for item in items:
+        if not reasons[item]:
+            named_without_test -= _get_upper_ids(item)
 
     def why(item: pytest.Item) -> Reason | str:
-        if ids[item] & outside:
+        ids = _get_upper_ids(item)
+        if ids & named_without_test:
             return explain_deselection(item.stash[MARKS], replace(settings, profile=PROFILES[-1]), files, more)
-        return reasons[item] or (NOT_NAMED if named and not ids[item] & named else "")
+        if reasons[item]:
+            return reasons[item]
+        return NOT_NAMED if named and not ids & named else ""
 
     return why
 
@@ -246,51 +301,69 @@ def _build_shard_filter(
 ) -> Callable[[pytest.Item], Reason | str]:
     """Return a function that gives the reason for deselecting a test of another shard.
 
-    Raise UserInputError if a shard would be empty, unless it ``may_idle``. Tests of ``shards.ON_EVERY_STACK`` are not assigned
-    to one shard.
+    Raise UserInputError if a shard would be empty, unless it ``may_idle``. Tests of ``shards.ON_EVERY_STACK`` are not
+    assigned to one shard.
     """
-    assignable = [item for item in items if not set(item.stash[MARKS].ids) <= shards.ON_EVERY_STACK] or list(items)
-    experiments = group_by_experiment(assignable)
+    assignable = [item for item in items if not set(item.stash[MARKS].ids) <= shards.ON_EVERY_STACK]
+    experiments = group_by_experiment(assignable or items)
     if may_idle:
         shard = ShardSelection(shard.index, min(shard.count, len(experiments)))
     elif len(experiments) < shard.count:
         expected = f"at most {format_count(len(experiments), 'shard')}, one per selected experiment"
         raise UserInputError("--rmq-shard", shard, expected, "use fewer shards")
-    costs = {experiment.nodeids[0]: experiment.estimate.seconds for experiment in experiments}
-    parts = shards.assign_shards(costs, shard.count, _fill_idle_wait(experiments, shard.count))
-    shard_of = {nodeid: parts[experiment.nodeids[0]] for experiment in experiments for nodeid in experiment.nodeids}
-    position = {item.nodeid: number for number, item in enumerate(items)}
-    with_faults = {
-        position[experiment.nodeids[0]]: parts[experiment.nodeids[0]] for experiment in experiments if experiment.faults
-    }
 
-    def asked_in(item: pytest.Item) -> Collection[int]:
+    shard_of = _assign_tests(experiments, shard.count)
+    position = {item.nodeid: number for number, item in enumerate(items)}
+    fault_tests = [experiment.nodeids[0] for experiment in experiments if experiment.faults]
+
+    def find_shards(item: pytest.Item) -> Collection[int]:
         if item.nodeid in shard_of:
             return (shard_of[item.nodeid],)
-        before = [part for number, part in with_faults.items() if number < position[item.nodeid]]
-        return shards.find_shards_for_check(shard.count, before, after_faults="G11" in item.stash[MARKS].ids)
+        struck_before = [shard_of[nodeid] for nodeid in fault_tests if position[nodeid] < position[item.nodeid]]
+        return shards.find_shards_for_check(shard.count, struck_before, after_faults="G11" in item.stash[MARKS].ids)
 
     def why(item: pytest.Item) -> Reason | str:
-        own_shards = asked_in(item)
+        own_shards = find_shards(item)
         return "" if shard.index in own_shards else shards.why_elsewhere(min(own_shards), shard.count)
 
     return why
 
 
-def _fill_idle_wait(experiments: Sequence[ExperimentGroup], count: int) -> list[str]:
-    """Return the first tests of the experiments that share a shard with the idle clients, and leave some of them connected.
+def _assign_tests(experiments: Sequence[ExperimentGroup], count: int) -> dict[str, int]:
+    """Return the shard of each test. The tests of an experiment go where its first test goes."""
+    costs = {experiment.nodeids[0]: experiment.estimate.seconds for experiment in experiments}
+    shard_of_first = shards.assign_shards(costs, count, _fill_idle_wait(experiments, count))
+    shard_of = {}
+    for experiment in experiments:
+        for nodeid in experiment.nodeids:
+            shard_of[nodeid] = shard_of_first[experiment.nodeids[0]]
+    return shard_of
 
-    After a restart of the cluster or a balancer fault, the wait of these clients would begin again and delay the shard.
+
+def _fill_idle_wait(experiments: Sequence[ExperimentGroup], count: int) -> list[str]:
+    """Return the first tests of the experiments that share a shard with the idle clients.
+
+    These must leave some clients connected. After a restart of the cluster or a balancer fault, the clients' wait
+    would begin again and delay the shard.
     """
-    chosen = [one for one in experiments if shards.IDLE_CLIENTS.issuperset(one.ids)]
-    share = max(shards.IDLE_SECONDS, sum(one.estimate.seconds for one in experiments) / count)
-    for one in sorted(experiments, key=lambda one: (-one.estimate.seconds, one.nodeids)) if chosen else ():
-        marks = one.items[0].stash[MARKS]
-        keeps_clients = one.turn <= PARTITIONS and not (marks.variant or marks.fresh_cluster)
-        if keeps_clients and sum(other.estimate.seconds for other in (one, *chosen)) <= share:
-            chosen.append(one)
+    chosen = [experiment for experiment in experiments if shards.IDLE_CLIENTS.issuperset(experiment.ids)]
+    if not chosen:
+        return []
+
+    share = max(shards.IDLE_SECONDS, _sum_seconds(experiments) / count)
+    longest_first = sorted(experiments, key=lambda experiment: (-experiment.estimate.seconds, experiment.nodeids))
+    for experiment in longest_first:
+        marks = experiment.items[0].stash[MARKS]
+        keeps_clients = experiment.turn <= PARTITIONS and not (marks.variant or marks.fresh_cluster)
+        if keeps_clients and _sum_seconds([experiment, *chosen]) <= share:
+            chosen.append(experiment)
+
     leaves_a_shard_empty = len(experiments) - len(chosen) < count - 1
-    return [] if leaves_a_shard_empty else [one.nodeids[0] for one in chosen]
+    return [] if leaves_a_shard_empty else [experiment.nodeids[0] for experiment in chosen]
+
+
+def _sum_seconds(experiments: Sequence[ExperimentGroup]) -> float:
+    return sum(experiment.estimate.seconds for experiment in experiments)
 
 
 def in_order(items: Sequence[pytest.Item]) -> list[pytest.Item]:
@@ -298,29 +371,36 @@ def in_order(items: Sequence[pytest.Item]) -> list[pytest.Item]:
 
     A fresh cluster is built with its variant, so switching variants costs nothing there.
     """
-    variants = {v: n for n, v in enumerate(sorted({item.stash[MARKS].variant or "" for item in items}))}
 
-    def key(item: pytest.Item) -> tuple[Any, ...]:
+    def key(item: pytest.Item) -> tuple[bool, str, int]:
         marks = item.stash[MARKS]
-        return marks.fresh_cluster, variants[marks.variant or ""], min(s.turn for s in marks.scenarios)
+        chapter = min(scenario.turn for scenario in marks.scenarios)
+        return marks.fresh_cluster, marks.variant or "", chapter
 
     return sorted(items, key=key)
 
 
 def put_back(items: list[pytest.Item], scenarios: Sequence[pytest.Item], ordered: Sequence[pytest.Item]) -> None:
     """Replace ``scenarios`` in ``items`` with ``ordered``, leaving other tests in place."""
-    replaced, waiting = set(scenarios), iter(ordered)
-    placed = [next(waiting, None) if item in replaced else item for item in items]
-    items[:] = [item for item in placed if item is not None]
+    replaced = set(scenarios)
+    waiting = deque(ordered)
+    placed = []
+    for item in items:
+        if item not in replaced:
+            placed.append(item)
+        elif waiting:
+            placed.append(waiting.popleft())
+    items[:] = placed
 
 
 def refuse_conflicting_markers(items: Sequence[pytest.Item]) -> None:
     """Raise UsageError if tests that share an experiment, which runs only once, have conflicting markers."""
     for experiment in group_by_experiment(items):
-        markers = {
-            (m.fresh_cluster, frozenset(log.pattern.pattern for log in m.allowed_logs))
-            for m in (item.stash[MARKS] for item in experiment.items)
-        }
+        markers = set()
+        for item in experiment.items:
+            marks = item.stash[MARKS]
+            allowed_patterns = frozenset(log.pattern.pattern for log in marks.allowed_logs)
+            markers.add((marks.fresh_cluster, allowed_patterns))
         if len(markers) > 1:
             error = UserInputError(
                 f"markers of tests that share the experiment {experiment.name}",

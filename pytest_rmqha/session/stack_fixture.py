@@ -48,75 +48,110 @@ CPU: pytest.StashKey[CpuMonitor] = pytest.StashKey()
 @pytest.fixture(scope="session", name="_rmq_stack")
 def rmq_stack(request: pytest.FixtureRequest, rmq_settings: Settings, rmq_topology: Topology) -> Iterator[ManagedStack]:
     """Implement the fixture of this name in ``fixtures``."""
-    run, backend = request.config.stash[RUN], get_backend(rmq_settings)
+    config = request.config
+    run = config.stash[RUN]
     try:
-        files = request.config.stash.get(CONFIGURATION, None) or load_configuration(rmq_settings, rmq_topology)
-        stack: ManagedStack = backend.make_stack(
-            rmq_settings, files, run.name, run.folder, lambda text: print(f"rmqha: {text}")
-        )
+        files = config.stash.get(CONFIGURATION, None) or load_configuration(rmq_settings, rmq_topology)
+        stack = get_backend(rmq_settings).make_stack(rmq_settings, files, run.name, run.folder, _print_progress)
     except UserInputError as error:
-        pytest.exit(f"{error}", returncode=pytest.ExitCode.USAGE_ERROR)
-    interrupts = request.config.stash.get(CLEAN_STOP, None)
-    if interrupts is not None:
-        interrupts.defers = True
-    began, cpu = time.monotonic(), CpuMonitor(files.queue_count)
-    allure.write_categories(request.config.getoption("allure_report_dir", None))
+        pytest.exit(str(error), returncode=pytest.ExitCode.USAGE_ERROR)
+
+    if CLEAN_STOP in config.stash:
+        config.stash[CLEAN_STOP].defers = True
+    began = time.monotonic()
+    cpu = CpuMonitor(files.queue_count)
+    allure.write_categories(config.getoption("allure_report_dir", None))
     journal = Journal(stack.timeline, run.folder)
+
     try:
-        rates = LoadRates()
-        stack.follow_load(rates.counted)
-        live.follow(request.config, stack.timeline, rates)
-        run.facts |= stack.describe_files()
-        lifecycle.start(stack, rmq_settings, lambda warnings: run.facts.update({"preflight": warnings}))
-        run.facts["bring_up_seconds"] = round(time.monotonic() - began, 1)
-        run.facts |= stack.describe_stack(rmq_settings.app)
-        resumed_run.refuse_another_stack(request.config)
-        allure_view.describe_stack(request.config)
-        request.config.stash[STACK], request.config.stash[CPU] = stack, CpuMonitor(files.queue_count)
+        _bring_up(config, stack, rmq_settings, began)
+        config.stash[CPU] = CpuMonitor(files.queue_count)
+        config.stash[STACK] = stack
         if obstacle := stack.cluster.nodes[0].without_disk:
-            note_untested_power_cuts(request.config, obstacle)
+            note_untested_power_cuts(config, obstacle)
         yield stack
     except UserInputError as error:
-        lines = [f"{one.position}: error: {one.text}" for one in error.locations]
+        lines = [f"{location.position}: error: {location.text}" for location in error.locations]
         run.facts |= {"refused": lines, "refused_locations": error.locations}
         failure_evidence.save_for_start_up(stack, run.folder, error)
-        pytest.exit(f"{error}", returncode=pytest.ExitCode.USAGE_ERROR)
+        pytest.exit(str(error), returncode=pytest.ExitCode.USAGE_ERROR)
     except HarnessError as error:
         failure_evidence.save_for_start_up(stack, run.folder, error)
         if isinstance(error, UnsupportedSetting):  # unlike shouldstop, this gives the exit code of an undecided run
             request.session.shouldfail = "no scenario can run with this setting"
-        # A program that exits ends bring-up at once, however busy the machine is.
-        timed_out = isinstance(error, StackNotUp) and isinstance(error.__context__, BudgetSpent)
-        if timed_out and (overload := cpu.describe_overload()):
-            raise NoVerdict(explain_overload(overload, error.args[0])) from error
-        if isinstance(error, DefinitionsRejected) and not rmq_settings.is_reference:
-            raise blame_configuration(error, (), Diagnosis()) from None
-        if isinstance(error, StackNotUp) and not rmq_settings.is_reference:
-            without_vip = replace(stack.topology, vip=None)
-            findings = check_stack(without_vip, stack.config_files, rmq_settings.version, stack.imported)
-            raise blame_configuration(error, findings, stack.diagnose(error.measures, error.hosts)) from error
         if isinstance(error, StackNotUp):
-            add_diagnosis(stack, error)
+            _explain_not_up(stack, rmq_settings, error, cpu)
         raise
     except BaseException as error:
-        if STACK not in request.config.stash:
+        if STACK not in config.stash:
             failure_evidence.save_for_start_up(stack, run.folder, error)
         raise
     finally:
-        if interrupts is not None:
-            interrupts.forget_deadline()
-        journal.finalise(run.folder / "timeline.jsonl")
-        is_up, failed = STACK in request.config.stash, request.session.testsfailed > 0
-        try:
-            if instructions := lifecycle.leave_or_keep(stack, rmq_settings, is_up=is_up, failed=failed):
-                run.facts["kept"] = instructions
-        finally:
-            if not is_disposable(rmq_settings):  # now with every change, and the final audit
-                run.facts |= stack.describe_stack()
-                allure_view.describe_stack(request.config, is_final=True)
-        if interrupts is not None:
-            interrupts.defers = False
-            interrupts.check()  # raises an interrupt that was deferred during teardown
+        _tear_down(request, stack, rmq_settings, journal)
+
+
+def _print_progress(text: str) -> None:
+    print(f"rmqha: {text}")
+
+
+def _bring_up(config: pytest.Config, stack: ManagedStack, settings: Settings, began: float) -> None:
+    """Start the stack, and record in the manifest what it consists of."""
+    rates = LoadRates()
+    stack.follow_load(rates.counted)
+    live.follow(config, stack.timeline, rates)
+
+    run = config.stash[RUN]
+    run.facts |= stack.describe_files()
+    lifecycle.start(stack, settings, lambda warnings: run.facts.update({"preflight": warnings}))
+    run.facts["bring_up_seconds"] = round(time.monotonic() - began, 1)
+    run.facts |= stack.describe_stack(settings.app)
+
+    resumed_run.refuse_another_stack(config)
+    allure_view.describe_stack(config)
+
+
+def _explain_not_up(stack: ManagedStack, settings: Settings, error: StackNotUp, cpu: CpuMonitor) -> None:
+    """Raise what a failed bring-up means: no verdict on a starved machine, or a failure of the user's files.
+
+    On the reference configuration it remains an error of the harness, which only gets a diagnosis.
+    """
+    # A program that exits ends bring-up at once, however busy the machine is.
+    timed_out = isinstance(error.__context__, BudgetSpent)
+    overload = cpu.describe_overload() if timed_out else ""
+    if overload:
+        raise NoVerdict(explain_overload(overload, error.args[0])) from error
+    if settings.is_reference:
+        add_diagnosis(stack, error)
+        return
+
+    if isinstance(error, DefinitionsRejected):
+        raise blame_configuration(error, (), Diagnosis()) from None
+    without_vip = replace(stack.topology, vip=None)
+    findings = check_stack(without_vip, stack.config_files, settings.version, stack.imported)
+    raise blame_configuration(error, findings, stack.diagnose(error.measures, error.hosts)) from error
+
+
+def _tear_down(request: pytest.FixtureRequest, stack: ManagedStack, settings: Settings, journal: Journal) -> None:
+    config = request.config
+    run = config.stash[RUN]
+    interrupts = config.stash.get(CLEAN_STOP, None)
+    if interrupts is not None:
+        interrupts.forget_deadline()
+    journal.finalise(run.folder / "timeline.jsonl")
+
+    failed = request.session.testsfailed > 0
+    try:
+        instructions = lifecycle.leave_or_keep(stack, settings, is_up=STACK in config.stash, failed=failed)
+        if instructions:
+            run.facts["kept"] = instructions
+    finally:
+        if not is_disposable(settings):  # its description now has every change, and the final audit
+            run.facts |= stack.describe_stack()
+            allure_view.describe_stack(config, is_final=True)
+
+    if interrupts is not None:
+        interrupts.defers = False
+        interrupts.check()  # raises an interrupt that was deferred during teardown
 
 
 @pytest.hookimpl(tryfirst=True)
@@ -129,28 +164,48 @@ def pytest_runtest_setup(item: pytest.Item) -> None:
 def blame_configuration(error: StackNotUp, findings: Sequence[Finding], diagnosis: Diagnosis) -> InvariantNotUpheld:
     """Turn a failed bring-up into a failure of the user's configuration.
 
-    The suspect lines come first, as lint findings where there are any for them. Other lint findings come last, because they may
-    be unrelated.
+    The suspect lines come first, as lint findings where there are any for them. Other lint findings come last, because
+    they may be unrelated.
     """
     findings = [finding for finding in findings if finding.file not in diagnosis.cleared]
     named = {location.position for location in error.locations}
     suspects = [location for location in diagnosis.locations if location.position not in named]
-    related = [finding for finding in findings if any(_is_at(finding, one) for one in suspects)][:MAX_LINT_FINDINGS]
-    others = sorted((one for one in findings if one not in related), key=lambda one: one.severity == UNCHECKED)
+    related = [finding for finding in findings if _find_suspect_at(finding, suspects)][:MAX_LINT_FINDINGS]
+    others = [finding for finding in findings if finding not in related]
+    others.sort(key=lambda finding: finding.severity == UNCHECKED)
+
+    locations = [_locate(finding, suspects) for finding in related]
+    locations += error.locations
+    for suspect in suspects:
+        if not any(_is_at(finding, suspect) for finding in related):
+            locations.append(suspect)
+    room = MAX_LINT_FINDINGS - len(related)
+    locations += [_locate(finding, ()) for finding in others[:room]]
+
     failure = InvariantNotUpheld(f"this configuration does not come up: {error.args[0]}")
-    failure.findings, failure.stack_not_up = diagnosis.findings, True
-    failure.locations = (
-        *(_locate(finding, suspects) for finding in related),
-        *error.locations,
-        *(one for one in suspects if not any(_is_at(finding, one) for finding in related)),
-        *(_locate(finding, ()) for finding in others[: MAX_LINT_FINDINGS - len(related)]),
-    )
+    failure.findings = diagnosis.findings
+    failure.stack_not_up = True
+    failure.locations = tuple(locations)
     return failure
 
 
 def _locate(finding: Finding, suspects: Sequence[Location]) -> Location:
-    fix, rule = next(((one.fix, one.rule) for one in suspects if _is_at(finding, one)), (CORRECT, ""))
-    return Location(finding.file.rpartition("/config/")[2], finding.line or None, finding.text, fix=fix, rule=rule)
+    """Return a finding as a suspect line, with the advice of the suspect on the same line, if there is one."""
+    suspect = _find_suspect_at(finding, suspects)
+    return Location(
+        file=finding.file.rpartition("/config/")[2],
+        line=finding.line or None,
+        text=finding.text,
+        fix=suspect.fix if suspect else CORRECT,
+        rule=suspect.rule if suspect else "",
+    )
+
+
+def _find_suspect_at(finding: Finding, suspects: Sequence[Location]) -> Location | None:
+    for suspect in suspects:
+        if _is_at(finding, suspect):
+            return suspect
+    return None
 
 
 def _is_at(finding: Finding, location: Location) -> bool:

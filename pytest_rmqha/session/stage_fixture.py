@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import contextlib
 from collections.abc import Callable, Generator, Iterator, Sequence
-from dataclasses import replace
+from dataclasses import dataclass, replace
 from typing import Any
 
 import pytest
@@ -47,11 +47,16 @@ from pytest_rmqha.workload.load import Load
 MAX_REBUILDS = 2
 
 STAGE: pytest.StashKey[Stage] = pytest.StashKey()
+"""The stage of a test that has a lease of its own."""
+_LEASE: pytest.StashKey[contextlib.AbstractContextManager[Stage]] = pytest.StashKey()
+"""That lease. The fixture enters it, and the test's call phase ends it."""
 LEFT: pytest.StashKey[bool] = pytest.StashKey()
+"""Set once the call phase has taken charge of ending the lease."""
 OBSERVED: pytest.StashKey[Observed] = pytest.StashKey()
-_LEASE: pytest.StashKey[Any] = pytest.StashKey()
 _LATEST: pytest.StashKey[Stage] = pytest.StashKey()
+"""The stage that was last leased for the test, even if an interrupt has prevented its observation."""
 _SAFETY: pytest.StashKey[list[Verdict]] = pytest.StashKey()
+"""The safety checks that did not pass in the experiments that the test observes."""
 
 
 @pytest.fixture(name="_rmq_stage")
@@ -62,14 +67,17 @@ def rmq_stage(request: pytest.FixtureRequest, rmq_stack: ManagedStack) -> Stage:
     load = _get_load(item, item.function)
     leased = open_lease(item, rmq_stack, item.name, load)
     stage = leased.__enter__()
-    item.stash[STAGE], item.stash[_LEASE] = stage, leased
+    item.stash[STAGE] = stage
+    item.stash[_LEASE] = leased
     request.addfinalizer(lambda: _leave_uncalled(request, leased))
     return stage
 
 
 def _require_disks(item: pytest.Item, stack: ManagedStack) -> None:
-    """Whether the engine allows disks is known only once the stack runs."""
-    if "disks" in item.stash[MARKS].requires and (obstacle := stack.cluster.nodes[0].without_disk):
+    """Deselect a test that needs disks if the stack has none, which is known only once it runs."""
+    if "disks" not in item.stash[MARKS].requires:
+        return
+    if obstacle := stack.cluster.nodes[0].without_disk:
         note_untested_power_cuts(item.config, obstacle)
         deselect(item, f"requires disks: {obstacle}")
 
@@ -78,14 +86,16 @@ def _get_load(item: pytest.Item, function: object) -> Load | None:
     return item.config.stash[AGREEMENT].load if get_declaration(function).under_load else None
 
 
-def _leave_uncalled(request: pytest.FixtureRequest, leased: Any) -> None:
+def _leave_uncalled(request: pytest.FixtureRequest, leased: contextlib.AbstractContextManager[Stage]) -> None:
     """End the lease of a test that was never called, because another fixture failed or the session is ending."""
     if LEFT in request.node.stash:
         return
     stop = request.config.stash.get(CLEAN_STOP, None)
-    ended = KeyboardInterrupt("the session ends") if stop is not None and stop.seen else None
     request.node.stash[STAGE].is_broken_off = True
-    leased.__exit__(type(ended) if ended else None, ended, None)
+    if stop is not None and stop.seen:
+        leased.__exit__(KeyboardInterrupt, KeyboardInterrupt("the session ends"), None)
+    else:
+        leased.__exit__(None, None, None)
 
 
 @pytest.hookimpl(wrapper=True)
@@ -106,16 +116,20 @@ def _judging_safety(item: pytest.Item) -> Iterator[None]:
     if MARKS not in item.stash or not item.stash[MARKS].safety_checks:
         yield
         # Without the marker too, no time that the test has judged can be trusted once a clock has stepped.
-        _raise_safety(item, [one for one in _list_safety(item) if one.checker == CLOCKS and MARKS in item.stash])
+        if MARKS in item.stash:
+            _raise_safety(item, [verdict for verdict in _list_safety(item) if verdict.checker == CLOCKS])
         return
+
     try:
         yield
     except (*ENDS_THE_SESSION, pytest.exit.Exception):
-        found, latest = _list_safety(item), item.stash.get(_LATEST, None)
-        save_failures(item, found + [one for one in (latest.safety if latest else ()) if one not in found])
+        verdicts = _list_safety(item)
+        if _LATEST in item.stash:
+            verdicts += [verdict for verdict in item.stash[_LATEST].safety if verdict not in verdicts]
+        save_failures(item, verdicts)
         raise
     except BaseException as error:  # pytest.fail does not derive from Exception
-        broken = [one for one in _find_unreported(item) if one.outcome is Outcome.BROKEN]
+        broken = [verdict for verdict in _find_unreported(item) if verdict.outcome is Outcome.BROKEN]
         if classify(error) != FAILED:
             _raise_safety(item, broken, error)
         add_verdicts(item, broken)
@@ -141,13 +155,14 @@ def _raise_safety(item: pytest.Item, verdicts: Sequence[Verdict], cause: BaseExc
     try:
         judge(*verdicts)
     except DiagnosedError as error:
-        if seen := item.stash.get(OBSERVED, None):
+        if observed := item.stash.get(OBSERVED, None):
             folder = item.config.stash[RUN].folder
-            failure_evidence.save_for_experiment(item.config.stash[STACK], folder, seen.name, error, seen.began)
+            failure_evidence.save_for_experiment(item.config.stash[STACK], folder, observed.name, error, observed.began)
         raise error from cause
 
 
 def _call(item: pytest.Function) -> Generator[None, object, object]:
+    """Run the test and end its lease. Deselect it if its fault was withheld, and save the evidence if it fails."""
     try:
         with _ending_lease(item), excuse_time_limits(lambda: _describe_overload(item)):
             return (yield)
@@ -156,89 +171,135 @@ def _call(item: pytest.Function) -> Generator[None, object, object]:
     except FaultWithheld as withheld:
         if item.config.stash[STACK].worn or hasattr(withheld, "__notes__"):  # something else has gone wrong too
             raise
-        if seen := item.stash.get(OBSERVED, None):  # the chart of outages shows only tests with a result
-            item.config.stash[RUN].facts.get("outages", {}).pop(seen.name, None)
+        if observed := item.stash.get(OBSERVED, None):  # the chart of outages shows only tests with a result
+            item.config.stash[RUN].facts.get("outages", {}).pop(observed.name, None)
         deselect(item, Reason(withheld.args[0], WITHHELD))
     except BaseException as error:  # pytest.fail does not derive from Exception
-        if seen := item.stash.get(OBSERVED, None):
-            stack, folder = item.config.stash[STACK], item.config.stash[RUN].folder
-            known = failure_evidence.save_for_experiment(stack, folder, seen.name, error, seen.began, seen.ended)
-            if known and isinstance(error, InvariantNotUpheld):
-                explained = explain_by_known_bugs(stack, error, known)
-                if explained is not error:
-                    raise explained from error
+        if observed := item.stash.get(OBSERVED, None):
+            _explain_failure(item.config, observed, error)
         raise
+
+
+def _explain_failure(config: pytest.Config, observed: Observed, error: BaseException) -> None:
+    """Save the experiment's evidence. If known RabbitMQ bugs explain the failure, raise one that says so."""
+    stack = config.stash[STACK]
+    folder = config.stash[RUN].folder
+    bugs = failure_evidence.save_for_experiment(stack, folder, observed.name, error, observed.began, observed.ended)
+    if bugs and isinstance(error, InvariantNotUpheld):
+        explained = explain_by_known_bugs(stack, error, bugs)
+        if explained is not error:
+            raise explained from error
+
+
+@dataclass
+class _LeaseEnding:
+    """How a test with a lease of its own has ended."""
+
+    may_defer: bool
+    """Whether a check that did not pass waits for the audit and the stated load."""
+    deferred: DiagnosedError | None = None
+    """The error of that check."""
+    error: BaseException | None = None
+    """Any other error of the test or of the lease."""
+    is_over: bool = False
+    """Whether the test ran to its end, or to the deferred check."""
 
 
 @contextlib.contextmanager
 def _ending_lease(item: pytest.Function) -> Iterator[None]:
     """End the test's own lease, if it has one, and give the test the result that a shared experiment would.
 
-    There, the lease has ended before the first check. So a check that did not pass waits for the audit and the stated load.
+    There, the lease has ended before the first check. So a check that did not pass is deferred here.
     """
     if _LEASE not in item.stash:
         yield
         return
-    stage, item.stash[LEFT] = item.stash[STAGE], True
-    may_wait = item.stash[MARKS].safety_checks or stage.load is not None
-    is_over, waiting, ended = False, None, None
+
+    stage = item.stash[STAGE]
+    item.stash[LEFT] = True
+    ending = _LeaseEnding(may_defer=item.stash[MARKS].safety_checks or stage.load is not None)
     try:
-        with contextlib.ExitStack() as ending:
-            ending.push(item.stash[_LEASE])
+        with contextlib.ExitStack() as leaving:
+            leaving.push(item.stash[_LEASE])
             try:
                 yield
             except DiagnosedError as error:
-                if not (may_wait and error.verdicts) or any(history.is_broken_off for history in stage.histories):
+                is_aborted = any(history.is_broken_off for history in stage.histories)
+                if not ending.may_defer or not error.verdicts or is_aborted:
                     raise
-                waiting = error
-            is_over = True
+                ending.deferred = error
+            ending.is_over = True
     except ENDS_THE_SESSION:
         raise
     except BaseException as error:  # pytest.fail does not derive from Exception
-        ended = error
+        ending.error = error
+
+    _observe_own_lease(item, stage, ending)
+    if worst := _choose_error(ending.deferred, ending.error):
+        raise worst
+
+
+def _observe_own_lease(item: pytest.Item, stage: Stage, ending: _LeaseEnding) -> None:
+    """Present what happened under the lease, discard checks that prove nothing, and judge the stated load."""
     phases = item.stash.setdefault(PHASES, Phases())
     # A test that reached a verdict has got past its workload.
-    seen = item.stash[OBSERVED] = Observed.of(stage, None, None, is_over=is_over or bool(phases.verdicts))
-    show(item, seen)
-    if may_wait and (stage.chaos.missed or stage.is_timeline_incomplete or (stage.load and stage.load.problem)):
-        # These checks prove nothing. The safety checks of the lease, or the stated load, still report a loss.
-        phases.verdicts, phases.outcomes, waiting = (), [], None
+    observed = Observed.of(stage, None, None, is_over=ending.is_over or bool(phases.verdicts))
+    item.stash[OBSERVED] = observed
+    show(item, observed)
+
+    load_fell_short = stage.load and stage.load.problem
+    if ending.may_defer and (stage.chaos.missed or stage.is_timeline_incomplete or load_fell_short):
+        # The safety checks of the lease, or the stated load, still report a loss.
+        phases.verdicts = ()
+        phases.outcomes = []
+        ending.deferred = None
+
     with recording() as verdicts:
         try:
-            _judge_load(seen, ended)
+            _judge_load(observed, ending.error)
         finally:
             add_verdicts(item, verdicts)
-    if waiting and ended:
-        first, second = (waiting, ended) if classify(waiting) == FAILED != classify(ended) else (ended, waiting)
-        first.add_note(f"Also: {type(second).__name__}: {second}")
-        raise first
-    if raised := ended or waiting:
-        raise raised
 
 
-def _judge_load(seen: Observed, error: BaseException | None) -> None:
+def _choose_error(deferred: BaseException | None, later: BaseException | None) -> BaseException | None:
+    """Return the later error, unless only the deferred one is a failure of the stack. The other becomes a note."""
+    if deferred is None or later is None:
+        return later or deferred
+    if classify(deferred) == FAILED and classify(later) != FAILED:
+        worst = deferred
+        other = later
+    else:
+        worst = later
+        other = deferred
+    worst.add_note(f"Also: {type(other).__name__}: {other}")
+    return worst
+
+
+def _judge_load(observed: Observed, error: BaseException | None) -> None:
     """Judge the stated load. If ``error`` says that the fault was withheld, only a loss counts."""
-    if not seen.load:
+    if not observed.load:
         return
     try:
-        judge_load(seen.load, (*seen.earlier, *filter(None, [seen.history])))
+        judge_load(observed.load, observed.histories)
     except NoVerdict:
         if not isinstance(error, FaultWithheld):
             raise
 
 
-def show(item: pytest.Item, seen: Observed) -> None:
+def show(item: pytest.Item, observed: Observed) -> None:
+    """Add an experiment's chart, ledger and figures to the test's reports."""
     run = item.config.stash[RUN]
     try:
-        achieved = seen.load.achieved if seen.load else None
-        item.stash[MEASURED] = replace(present(seen, run.folder), play=seen.name, load=achieved)
-        run.facts.setdefault("outages", {})[seen.name] = to_fault_outages(seen.outages())
-        item.user_properties += seen.properties()
-        allure.write_performance(item.config.getoption("allure_report_dir", None), seen.name, seen.performance())
-    except Exception as error:  # a charting error must not hide the verdict
-        item.add_report_section(
-            "call", "rmqha", f"could not write the chart and ledger of {seen.name}: {type(error).__name__}: {error}"
+        achieved = observed.load.achieved if observed.load else None
+        item.stash[MEASURED] = replace(present(observed, run.folder), play=observed.name, load=achieved)
+        run.facts.setdefault("outages", {})[observed.name] = to_fault_outages(observed.outages())
+        item.user_properties += observed.properties()
+        allure.write_performance(
+            item.config.getoption("allure_report_dir", None), observed.name, observed.performance()
         )
+    except Exception as error:  # a charting error must not hide the verdict
+        problem = f"could not write the chart and ledger of {observed.name}: {type(error).__name__}: {error}"
+        item.add_report_section("call", "rmqha", problem)
 
 
 @pytest.fixture(scope="session")
@@ -256,12 +317,12 @@ def rmq_observe(
         _require_disks(request.node, rmq_stack)
         load = _get_load(request.node, play)
         variant = request.node.stash[MARKS].variant
-        seen = _rmq_observations.of(play, lambda: open_lease(request.node, rmq_stack, play.__name__, load), variant)
-        request.node.stash[OBSERVED] = seen
-        request.node.stash.setdefault(_SAFETY, []).extend(seen.safety)
-        show(request.node, seen)
-        _judge_load(seen, seen.error)
-        return seen.outcome()
+        observed = _rmq_observations.of(play, lambda: open_lease(request.node, rmq_stack, play.__name__, load), variant)
+        request.node.stash[OBSERVED] = observed
+        request.node.stash.setdefault(_SAFETY, []).extend(observed.safety)
+        show(request.node, observed)
+        _judge_load(observed, observed.error)
+        return observed.outcome()
 
     return observe
 
@@ -269,25 +330,28 @@ def rmq_observe(
 @contextlib.contextmanager
 def open_lease(item: pytest.Item, stack: ManagedStack, name: str, load: Load | None) -> Iterator[Stage]:
     """Lease the stack for an experiment of this test, with ``load`` running beside it."""
-    config, marks = item.config, item.stash[MARKS]
+    config = item.config
+    marks = item.stash[MARKS]
     rollout = _start_rollout(config, stack) if "rollout" in marks.requires else None
     if rollout is None:
         make_ready(stack, marks)
         reduce_queues(item, stack)
     with open_stage(stack, config.stash[SETTINGS], name, marks.allowed_logs, is_loaded=load is not None) as stage:
         item.stash[_LATEST] = stage
-        stage.objectives, stage.lossy_queues = get_objectives(config), config.stash[AGREEMENT].lossy_queues
+        stage.objectives = get_objectives(config)
+        stage.lossy_queues = config.stash[AGREEMENT].lossy_queues
         stage.recovery_points = config.stash[AGREEMENT].recovery_points
         stage.may_mirror = "mirrors" in marks.requires or may_mirror(config, stack)
-        stage.rollout, stage.is_used_up = rollout, rollout is not None
+        stage.rollout = rollout
+        stage.is_used_up = rollout is not None
         with carry_load(stage, load):
             yield stage
 
 
 def _describe_overload(item: pytest.Item) -> str:
     """Return why the test's time limits cannot be judged, or "". After a loss, nothing is excused."""
-    if seen := item.stash.get(OBSERVED, None):
-        return "" if item.stash.get(MEASURED, Measured()).lost else seen.overload
+    if observed := item.stash.get(OBSERVED, None):
+        return "" if item.stash.get(MEASURED, Measured()).lost else observed.overload
     if stage := item.stash.get(STAGE, None):
         return describe_overload_so_far(stage)
     # A test without a lease watches the whole run, as G1 does. Episodes are excused one by one.

@@ -17,11 +17,12 @@ SETTINGS: pytest.StashKey[Settings] = pytest.StashKey()
 TOPOLOGY: pytest.StashKey[Topology] = pytest.StashKey()
 CONFIGURATION: pytest.StashKey[Configuration] = pytest.StashKey()
 ENGINE: pytest.StashKey[str] = pytest.StashKey()
-"""The header line that names the Docker engine; set only if the session needs one."""
+"""The header line that says where the stack runs; set only if the session needs a stack."""
 AGREEMENT: pytest.StashKey[AgreementTerms] = pytest.StashKey()
 RUN: pytest.StashKey[Run] = pytest.StashKey()
 RECORDS: pytest.StashKey[list[ScenarioRecord]] = pytest.StashKey()
 LEFT_OUT: pytest.StashKey[list[Deselected]] = pytest.StashKey()
+"""The deselected scenarios, each with its reason."""
 FINDINGS: pytest.StashKey[list[Finding]] = pytest.StashKey()
 """The findings of the static checks, in a session that only plans."""
 MANIFEST: pytest.StashKey[Manifest] = pytest.StashKey()
@@ -32,6 +33,7 @@ CHOSEN: pytest.StashKey[list[pytest.Item]] = pytest.StashKey()
 ACCEPTED: pytest.StashKey[bool] = pytest.StashKey()
 """Set once collection has ended without a usage error; only then does the session have a run."""
 NOT_CHOSEN: pytest.StashKey[dict[str, Marks]] = pytest.StashKey()
+"""The markers of the scenarios that -k, -m or --deselect removed, by node id."""
 
 
 def is_dry_run(config: pytest.Config) -> bool:

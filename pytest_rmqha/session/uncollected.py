@@ -18,8 +18,14 @@ def narrowed(config: pytest.Config) -> list[str]:
     """
     stated = config.args if config.args_source is pytest.Config.ArgsSource.ARGS else []
     named = [word for word in stated if "::" in word or (config.invocation_params.dir / Path(word)).is_file()]
-    found = [f"the run was limited to {format_list(named, separator=' ')}"] if named else []
-    return found + [f"{option} excluded files" for name, option in NARROWING.items() if config.getoption(name, None)]
+
+    clauses = []
+    if named:
+        clauses.append(f"the run was limited to {format_list(named, separator=' ')}")
+    for name, option in NARROWING.items():
+        if config.getoption(name, None):
+            clauses.append(f"{option} excluded files")
+    return clauses
 
 
 def list_collection_errors(config: pytest.Config) -> list[str]:

@@ -1,4 +1,4 @@
-"""The pytest plugin of ``rmqha verify``: its exit codes, its messages, its command for repeating the run, and short paths."""
+"""The pytest plugin of ``rmqha verify``: its exit codes, messages, short paths and command for repeating the run."""
 
 from __future__ import annotations
 
@@ -53,7 +53,8 @@ def _spare_previous_reports(config: pytest.Config) -> None:
     if not config.getoption("rmq_confirm") and not only_lists:
         config.stash[IS_PREVIEW] = True
         option.allure_report_dir = None
-        option.verbose = option.verbose if option.verbose > 0 else SILENT
+        if option.verbose <= 0:
+            option.verbose = SILENT
     elif option.allure_report_dir:
         folder = Path(option.allure_report_dir).absolute()
         if option.clean_alluredir:
@@ -91,12 +92,14 @@ def pytest_collection_finish(session: pytest.Session) -> None:
 @pytest.hookimpl(trylast=True)
 def pytest_configure(config: pytest.Config) -> None:
     words = [str(argument) for argument in config.invocation_params.args]
-    own = words[words.index(__name__) + 1 :] if __name__ in words else words
+    # The command puts the user's arguments after "-p" and the name of this module.
+    user_words = words[words.index(__name__) + 1 :] if __name__ in words else words
     program = VERIFY
-    if own and own[0].startswith("--rmq-servers="):  # this is how rmqha accept passes its folder
+    if user_words and user_words[0].startswith("--rmq-servers="):  # this is how rmqha accept passes its folder
         program = ACCEPT
-        own[0] = own[0].partition("=")[2]
-    config.stash[RUN].rerun = config.stash[SETTINGS].rerun_command(own, program)
+        user_words[0] = user_words[0].partition("=")[2]
+    config.stash[RUN].rerun = config.stash[SETTINGS].rerun_command(user_words, program)
+
     # pytest shows paths relative to the current directory, from which an installed suite is ../../site-packages/...
     config.cwd_relative_nodeid = lambda nodeid: nodeid  # type: ignore[method-assign]
     if reporter := config.pluginmanager.get_plugin("terminalreporter"):
@@ -106,7 +109,13 @@ def pytest_configure(config: pytest.Config) -> None:
 @pytest.hookimpl(wrapper=True)
 def pytest_report_header() -> Generator[None, list[str | list[str]], list[str | list[str]]]:
     """Omit the root directory and the ini file, which are inside the installed package."""
-    lines = [line for result in (yield) for line in ([result] if isinstance(result, str) else result)[::-1]]
+    results = yield
+    lines = []
+    for result in results:
+        if isinstance(result, str):
+            lines.append(result)
+        else:
+            lines += reversed(result)  # pytest prints the results in reverse, and each line becomes a result
     return [line for line in lines if not line.startswith(("rootdir:", "configfile:"))]
 
 
@@ -125,7 +134,8 @@ def pytest_runtest_makereport() -> Generator[None, pytest.TestReport, pytest.Tes
     report = yield
     for traceback, *_ in getattr(report.longrepr, "chain", ()):
         for entry in traceback.reprentries:
-            if (location := getattr(entry, "reprfileloc", None)) and location.path.startswith(os.pardir):
+            location = getattr(entry, "reprfileloc", None)
+            if location and location.path.startswith(os.pardir):
                 location.path = str(Path(location.path).resolve())
     return report
 
@@ -135,13 +145,13 @@ def pytest_sessionfinish(session: pytest.Session) -> Generator[None, None, None]
     """Replace the exit code last, so that every other plugin sees pytest's."""
     try:
         yield
-        session.exitstatus = _code(session.config, int(session.exitstatus))
+        session.exitstatus = _choose_exit_code(session.config, int(session.exitstatus))
     except Exception as error:  # unwritable evidence, for example, is neither a usage error nor an unsafe stack
         raise pytest.exit.Exception(str(error), returncode=NO_VERDICT) from error
 
 
-def _code(config: pytest.Config, status: int) -> int:
-    if config.stash[SETTINGS].plan or config.getoption("collectonly"):
+def _choose_exit_code(config: pytest.Config, status: int) -> int:
+    if is_dry_run(config):
         return status
     manifest = config.stash.get(MANIFEST, None)
     if manifest is not None:

@@ -15,7 +15,7 @@ from pytest_rmqha.report.caveats import describe_audit
 from pytest_rmqha.report.html import content, manual
 from pytest_rmqha.report.html.rendering import render
 from pytest_rmqha.report.locales.translator import LANGUAGES
-from pytest_rmqha.results.model import FaultOutage, ScenarioRecord
+from pytest_rmqha.results.model import FaultOutage, ScenarioRecord, ServersReport
 from pytest_rmqha.runs.shards import ON_EVERY_STACK
 from pytest_rmqha.session import recorder
 from pytest_rmqha.session.markers import MARKS
@@ -25,24 +25,30 @@ from pytest_rmqha.session.stash import RUN, SETTINGS
 def begin(item: pytest.Item) -> None:
     marks = item.stash[MARKS]
     titles = {scenario.id: scenario.title for scenario in marks.scenarios}
-    if allure.begin_scenario("; ".join(f"{name}: {title}" for name, title in titles.items())):
-        number = marks.scenarios[0].chapter
-        chapter = f"{number} {CHAPTERS[number] if marks.ids[0] in CATALOGUE else 'User-defined scenarios'}"
-        allure.label(ids=marks.ids, chapter=chapter, titles=titles, kind=marks.kind)
-        if (shard := item.config.stash[SETTINGS].shard) and set(marks.ids) <= ON_EVERY_STACK:
-            allure.distinguish(str(shard))
+    heading = "; ".join(f"{name}: {title}" for name, title in titles.items())
+    if not allure.begin_scenario(heading):
+        return
+
+    number = marks.scenarios[0].chapter
+    chapter = CHAPTERS[number] if marks.ids[0] in CATALOGUE else "User-defined scenarios"
+    allure.label(ids=marks.ids, chapter=f"{number} {chapter}", titles=titles, kind=marks.kind)
+    shard = item.config.stash[SETTINGS].shard
+    if shard and set(marks.ids) <= ON_EVERY_STACK:
+        allure.distinguish(str(shard))
 
 
 def finish(item: pytest.Item, record: ScenarioRecord) -> None:
     begin(item)  # a test whose setup failed was never called
     if not allure.is_active():
         return
-    run, experiment = item.config.stash[RUN], record.measured.play
+    run = item.config.stash[RUN]
+    experiment = record.measured.play
     titles = {scenario.id: scenario.title for scenario in item.stash[MARKS].scenarios}
     faults = run.facts.get("outages", {}).get(experiment, ())
     svg = ""
-    with contextlib.suppress(OSError):
-        svg = (run.folder / "scenarios" / f"{experiment}.svg").read_text(encoding="utf-8") if experiment else ""
+    if experiment:
+        with contextlib.suppress(OSError):
+            svg = (run.folder / "scenarios" / f"{experiment}.svg").read_text(encoding="utf-8")
     allure.set_description(render_scenario(record, titles, faults, svg))
 
 
@@ -52,14 +58,21 @@ def describe_stack(config: pytest.Config, *, is_final: bool = False) -> None:
     if servers := config.stash[RUN].facts.get("servers"):
         audit = describe_audit(LANGUAGES["en"], recorder.build_manifest(config, (), None))
         facts |= {"tested": f"the servers of the cluster {servers.cluster}, not a copy", "final audit": audit}
-        facts |= {f"host {one.name}": f"{one.system}; {content.describe_versions(one)}" for one in servers.hosts}
+        for host in servers.hosts:
+            facts[f"host {host.name}"] = f"{host.system}; {content.describe_versions(host)}"
         facts = {sanitise(name): sanitise(str(fact)) for name, fact in facts.items()}
         if is_final:
-            lines = [*(f"{one.at} {one.host}: {one.command}" for one in servers.changes), audit]
-            for difference in servers.differences or ():
-                lines.append(f"{difference.text}: {difference.restore or 'expected'}")
-            allure.attach_text("\n".join(map(sanitise, lines)), LANGUAGES["en"]("server_changes"))
+            _attach_changes(servers, audit)
     allure.write_environment(config.getoption("allure_report_dir", None), facts)
+
+
+def _attach_changes(servers: ServersReport, audit: str) -> None:
+    lines = [f"{change.at} {change.host}: {change.command}" for change in servers.changes]
+    lines.append(audit)
+    for difference in servers.differences or ():
+        remedy = difference.restore or "expected"
+        lines.append(f"{difference.text}: {remedy}")
+    allure.attach_text("\n".join(map(sanitise, lines)), LANGUAGES["en"]("server_changes"))
 
 
 def render_scenario(record: ScenarioRecord, titles: Mapping[str, str], faults: Sequence[FaultOutage], svg: str) -> str:

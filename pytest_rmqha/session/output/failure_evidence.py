@@ -13,8 +13,10 @@ from pytest_rmqha.adapters import allure
 from pytest_rmqha.backends.protocol import ManagedStack
 from pytest_rmqha.checkers.notes import format_count
 
-MAX_LINES, MAX_CHARACTERS = 200, 60_000
-ERROR, LOGS = "error.txt", "-log.txt"
+MAX_LINES = 200
+MAX_CHARACTERS = 60_000
+ERROR = "error.txt"
+LOGS = "-log.txt"
 
 
 def has_evidence(folder: Path, name: str) -> bool:
@@ -33,13 +35,12 @@ def attach(folder: Path, name: str) -> None:
 
 def take_tail(text: str, path: str) -> str:
     """Return the end of a log, within both limits. If it is shortened, a first line refers to the full file."""
-    shown = "".join(text.splitlines(keepends=True)[-MAX_LINES:])[-MAX_CHARACTERS:]
+    last_lines = text.splitlines(keepends=True)[-MAX_LINES:]
+    shown = "".join(last_lines)[-MAX_CHARACTERS:]
+    if len(shown) == len(text):
+        return text
     omitted = text.count("\n") - shown.count("\n")
-    return (
-        shown
-        if len(shown) == len(text)
-        else f"(shortened by {format_count(omitted, 'line')}; the full text is in {path})\n{shown}"
-    )
+    return f"(shortened by {format_count(omitted, 'line')}; the full text is in {path})\n{shown}"
 
 
 def save_for_experiment(
@@ -47,8 +48,8 @@ def save_for_experiment(
 ) -> tuple[str, ...]:
     """Save and attach evidence when an experiment completed but one of its tests failed. It is saved only once.
 
-    Return the known RabbitMQ bugs that the logs show between ``since`` and ``until`` (monotonic seconds), unless the error
-    already names one. Later log entries belong to other experiments.
+    Return the known RabbitMQ bugs that the logs show between ``since`` and ``until`` (monotonic seconds), unless the
+    error already names one. Later log entries belong to other experiments.
     """
     with contextlib.suppress(Exception):
         if not has_evidence(folder, experiment):
@@ -61,7 +62,7 @@ def save_for_experiment(
 
 
 def save_for_start_up(stack: ManagedStack, folder: Path, error: BaseException) -> None:
-    """Save and attach evidence of a failed start-up, if containers exist. After an interrupt, save logs only, for speed."""
+    """Save and attach evidence of a failed start-up, if any member exists. After an interrupt, save only the logs."""
     with contextlib.suppress(Exception):
         if stack.engine.services():
             stack.dump("bring-up", f"{type(error).__name__}: {error}\n", logs_only=not isinstance(error, Exception))

@@ -17,12 +17,13 @@ from pytest_rmqha.runs.estimates import Estimates
 from pytest_rmqha.session.experiments import group_by_experiment
 from pytest_rmqha.session.markers import MARKS
 from pytest_rmqha.session.output.causes import CausePrinter
-from pytest_rmqha.session.output.status import PlannedTest, Status, WorkersStatus
+from pytest_rmqha.session.output.status import PlannedTest, Status, WorkerProgress, WorkersStatus
 from pytest_rmqha.timeline import Timeline
 
 REDRAW_INTERVAL = 0.5
 HEARTBEAT = 30.0
 RELAY_INTERVAL = 1.0
+DEFAULT_COLUMNS = 80
 MAKE_ROOM = "\x1bD\x1b[A"  # scroll by one line if necessary, keeping the cursor position
 DRAW = MAKE_ROOM + "\x1b7\r\n{}\x1b[K\x1b8"  # write below the reporter's line, then restore the cursor
 WIPE = "\x1b[J"
@@ -45,7 +46,7 @@ def begin(config: pytest.Config, items: Sequence[pytest.Item], estimates: Estima
         _start(config, Display(status, fd, terminal=is_terminal(fd, config, os.environ)))
 
 
-def begin_for_workers(config: pytest.Config, read: Callable[[], Sequence[tuple[str, str, float]]]) -> None:
+def begin_for_workers(config: pytest.Config, read: Callable[[], Sequence[WorkerProgress]]) -> None:
     """Start the display of a parallel run. ``read`` is that of ``WorkersStatus``."""
     if _is_wanted(config):
         fd = config.stash[OUTPUT]
@@ -57,7 +58,8 @@ def relay(
 ) -> None:
     """Pass a worker's status line and its remaining seconds to ``send``, instead of displaying them."""
     if items:
-        _start(config, StatusSender(Status(_build_steps(items, estimates), estimates.bring_up().seconds), send))
+        status = Status(_build_steps(items, estimates), estimates.bring_up().seconds)
+        _start(config, StatusSender(status, send))
 
 
 def _is_wanted(config: pytest.Config) -> bool:
@@ -80,7 +82,7 @@ def hidden(config: pytest.Config) -> contextlib.AbstractContextManager[None]:
 
 
 def follow(config: pytest.Config, timeline: Timeline, rates: Callable[[], str]) -> None:
-    """Show the phases of this timeline. The display thread calls ``rates`` up to twice a second, so it must not block."""
+    """Show the phases of this timeline. The display thread calls ``rates`` twice a second, so it must not block."""
     if LIVE in config.stash:
         timeline.subscribe(config.stash[LIVE].status.on_event)
         config.stash[LIVE].status.rates = rates
@@ -96,19 +98,24 @@ def end(config: pytest.Config) -> None:
 
 
 def _build_steps(items: Sequence[pytest.Item], estimates: Estimates) -> list[PlannedTest]:
-    durations = {
-        nodeid: (experiment.nodeids[0], estimates.of(experiment.nodeids, experiment.estimate).seconds)
-        for experiment in group_by_experiment(items)
-        for nodeid in experiment.nodeids
-    }
-    return [PlannedTest(item.nodeid, " ".join(item.stash[MARKS].ids), *durations[item.nodeid]) for item in items]
+    steps = {}
+    for experiment in group_by_experiment(items):
+        seconds = estimates.of(experiment.nodeids, experiment.estimate).seconds
+        for item in experiment.items:
+            label = " ".join(item.stash[MARKS].ids)
+            steps[item] = PlannedTest(
+                nodeid=item.nodeid, label=label, experiment=experiment.nodeids[0], seconds=seconds
+            )
+    return [steps[item] for item in items]
 
 
 def is_terminal(fd: int, config: pytest.Config, environment: Mapping[str, str]) -> bool:
     """Return whether the line can be redrawn in place, which it cannot if tests or logging write to the terminal."""
-    shared = config.getoption("capture", "fd") == "no" or config.getoption("log_cli_level", None) or _log_cli(config)
-    plain = environment.get("TERM", "dumb") in ("", "dumb") or environment.get("CI", "") not in ("", "0", "false")
-    return os.isatty(fd) and not shared and not plain
+    if config.getoption("capture", "fd") == "no" or config.getoption("log_cli_level", None) or _log_cli(config):
+        return False
+    is_dumb = environment.get("TERM", "dumb") in ("", "dumb")
+    is_ci = environment.get("CI", "") not in ("", "0", "false")
+    return os.isatty(fd) and not is_dumb and not is_ci
 
 
 def _log_cli(config: pytest.Config) -> bool:
@@ -127,7 +134,8 @@ class Display:
         self._terminal = terminal
         self._every = every or (REDRAW_INTERVAL if terminal else HEARTBEAT)
         self._lock = threading.Lock()
-        self._open = 0
+        self._showing = 0  # the number of blocks that allow drawing
+        self._hiding = 0  # the number of blocks that forbid it, which take precedence
         self._drawn = False
         self._at_line_start = False
         self._stopped = threading.Event()
@@ -154,7 +162,7 @@ class Display:
         """Draw the status; return False if it must not be shown at the moment."""
         line = clean(self.status.line(self._columns() - 1 if self._terminal else None))
         with self._lock:
-            if self._open <= 0 or self._fd < 0:
+            if self._showing <= 0 or self._hiding > 0 or self._fd < 0:
                 return False
             self._write(DRAW.format(self._cut(line)) if self._terminal else self._format_heartbeat(line))
             self._drawn = self._terminal
@@ -162,14 +170,15 @@ class Display:
 
     def _format_heartbeat(self, line: str) -> str:
         """Format a heartbeat line. It starts with a newline if the reporter's current line is unfinished."""
-        begin, self._at_line_start = "" if self._at_line_start else "\n", True
+        begin = "" if self._at_line_start else "\n"
+        self._at_line_start = True
         return f"{begin}rmqha {datetime.now(UTC):%H:%M:%S}Z {line}\n"
 
     def _columns(self) -> int:
         try:
-            return os.get_terminal_size(self._fd).columns or 80
+            return os.get_terminal_size(self._fd).columns or DEFAULT_COLUMNS
         except OSError:
-            return 80
+            return DEFAULT_COLUMNS
 
     def _cut(self, line: str) -> str:
         columns = self._columns()
@@ -183,26 +192,26 @@ class Display:
     def showing(self) -> Iterator[None]:
         """Allow drawing during the block, and erase the status line afterwards."""
         with self._lock:
-            self._open += 1
+            self._showing += 1
             self._at_line_start = False
         try:
             yield
         finally:
             with self._lock:
-                self._open -= 1
+                self._showing -= 1
                 self._wipe()
 
     @contextlib.contextmanager
     def hidden(self) -> Iterator[None]:
         """Erase the status line, and prevent drawing during the block."""
         with self._lock:
-            self._open -= 1000
+            self._hiding += 1
             self._wipe()
         try:
             yield
         finally:
             with self._lock:
-                self._open += 1000
+                self._hiding -= 1
                 self._at_line_start = False
 
     def _wipe(self) -> None:
@@ -228,19 +237,19 @@ class Display:
     def pytest_enter_pdb(self) -> None:
         """Stop drawing while the debugger uses the terminal."""
         with self._lock:
-            self._open -= 1000
+            self._hiding += 1
             self._wipe()
 
     def pytest_leave_pdb(self) -> None:
         with self._lock:
-            self._open += 1000
+            self._hiding -= 1
 
 
 class WorkersDisplay(Display):
     """The display of a controller, which runs no test. It is shown except while a result is printed."""
 
     def start(self) -> None:
-        self._open += 1
+        self._showing += 1
         super().start()
 
     @pytest.hookimpl(wrapper=True, tryfirst=True)

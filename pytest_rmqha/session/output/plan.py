@@ -29,7 +29,7 @@ def plan_lines(
     if not experiments:
         return []
     durations = [estimates.of(experiment.nodeids, experiment.estimate) for experiment in experiments]
-    tests_per_id = Counter(name for one in experiments for item in one.items for name in item.stash[MARKS].ids)
+    tests_per_id = _count_tests_per_id(experiments)
     lines = list(_format_application(settings.app)) if settings.app else []
     if verbose:
         for number, (experiment, duration) in enumerate(zip(experiments, durations, strict=True), 1):
@@ -44,9 +44,17 @@ def format_duration(experiments: Sequence[ExperimentGroup], estimates: Estimates
     """Format the duration and the ids of the scenarios, for the operator who is asked for consent."""
     durations = [estimates.of(experiment.nodeids, experiment.estimate) for experiment in experiments]
     total = minutes(sum(duration.seconds for duration in durations) + estimates.bring_up().seconds)
-    ids = dict.fromkeys(name for experiment in experiments for name in experiment.ids)
+    ids = list(_count_tests_per_id(experiments))
     lines = [f"Duration: {total} if no fault is left out, plus what your hosts need to boot."]
     return "\n".join([*lines, *wrap(f"Scenarios: {' '.join(ids)}", get_width())])
+
+
+def _count_tests_per_id(experiments: Sequence[ExperimentGroup]) -> Counter[str]:
+    """Return the number of tests of each scenario, in running order."""
+    counts: Counter[str] = Counter()
+    for experiment in experiments:
+        counts.update(scenario.id for scenario in experiment.scenarios)
+    return counts
 
 
 def check_files(files: Configuration, settings: Settings) -> list[Finding]:
@@ -68,9 +76,12 @@ def predict_refusal(findings: Sequence[Finding], settings: Settings) -> str:
     return f"A run would be refused. Correct the {format_count(len(errors), 'preflight error')} above."
 
 
-def format_problems(found: Sequence[Finding], *, verbose: bool) -> list[str]:
-    texts = format_findings(found, len(found) if verbose else MAX_PREFLIGHT)
-    return [line for text in texts for line in wrap(f"preflight: {text}", get_width())]
+def format_problems(findings: Sequence[Finding], *, verbose: bool) -> list[str]:
+    limit = len(findings) if verbose else MAX_PREFLIGHT
+    lines: list[str] = []
+    for text in format_findings(findings, limit):
+        lines += wrap(f"preflight: {text}", get_width())
+    return lines
 
 
 def _format_application(file: Path) -> Iterator[str]:
@@ -80,21 +91,27 @@ def _format_application(file: Path) -> Iterator[str]:
         logged = " and ".join(kind for kind in ("sent", "received") if (name, kind) in application.patterns)
         role = "judged" if name in application.judged else "runs, but is not judged"
         image = "built from its Dockerfile" if service.build else service.image
-        yield f"    {name} ({image}): {role}" + (f"; logs the ids that it has {logged}" if logged else "")
+        line = f"    {name} ({image}): {role}"
+        if logged:
+            line += f"; logs the ids that it has {logged}"
+        yield line
     if not application.patterns:
         yield "    message loss is not measured without the labels rmqha.sent and rmqha.received"
     yield from (f"    {note}" for note in application.notes)
 
 
 def _format_heading(number: int, experiment: ExperimentGroup, duration: Estimate) -> Iterator[str]:
-    marks = [item.stash[MARKS] for item in experiment.items]
-    notes = [*dict.fromkeys(one.kind for one in marks)]
-    notes += dict.fromkeys(f"variant {one.variant}" for one in marks if one.variant)
-    notes += ["fresh cluster"] * any(one.fresh_cluster for one in marks)
+    all_marks = [item.stash[MARKS] for item in experiment.items]
+    notes = list(dict.fromkeys(marks.kind for marks in all_marks))
+    notes += dict.fromkeys(f"variant {marks.variant}" for marks in all_marks if marks.variant)
+    if any(marks.fresh_cluster for marks in all_marks):
+        notes.append("fresh cluster")
     notes.append(f"{minutes(duration.seconds)} ({duration.source})")
     yield f"{number:>3} {' '.join(experiment.ids)}  {'; '.join(notes)}  {experiment.name}"
+
     for name, description in experiment.faults:
-        yield f"    fault: {name.replace('_', ' ').strip()}" + (f": {description}" if description else "")
+        title = name.replace("_", " ").strip()
+        yield f"    fault: {title}: {description}" if description else f"    fault: {title}"
     if not experiment.faults:
         yield "    fault: none found in the code"
 
@@ -114,8 +131,9 @@ def _format_total(experiments: Sequence[ExperimentGroup], durations: Sequence[Es
     tests = format_count(sum(len(experiment.items) for experiment in experiments), "test")
     total = minutes(sum(duration.seconds for duration in durations) + start_up.seconds)
     sources = Counter(duration.source for duration in durations).most_common()
+    source_counts = ", ".join(f"{count} {source}" for source, count in sources)
     return (
         f"estimated total {total}: {tests} in {format_count(len(experiments), 'experiment')}, "
         f"start-up {minutes(start_up.seconds)} ({start_up.source}); "
-        f"durations: {', '.join(f'{count} {source}' for source, count in sources)}"
+        f"durations: {source_counts}"
     )

@@ -40,6 +40,7 @@ def _end_private_session(config: pytest.Config, previous_umask: int) -> None:
 
 
 def require_private(config: pytest.Config) -> None:
+    """Make the existing reports private, or refuse the run with a UsageError."""
     try:
         _make_reports_private(config)
     except OSError as error:
@@ -61,7 +62,7 @@ def _make_reports_private(config: pytest.Config) -> None:
         folder = config.invocation_params.dir / results
         for pattern in ALLURE_FILES:
             files += folder.glob(pattern)
-        if folder.is_dir() and {*folder.iterdir()} <= {*files}:
+        if folder.is_dir() and set(folder.iterdir()) <= set(files):
             folder.chmod(0o700)
     for file in files:
         if file.is_file():

@@ -6,6 +6,7 @@ import re
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from threading import Lock
+from typing import NamedTuple
 
 from pytest_rmqha.checkers.notes import format_count
 from pytest_rmqha.clock import now
@@ -20,10 +21,11 @@ FAULT_PHASES = {
     "fault.healed": "healing",
     "fault.gone": "fault gone",
 }
-STALE_AFTER = 10.0
+STALE_AFTER = 10.0  # seconds after the last sample, at which the rates disappear
 MIN_SAMPLE_INTERVAL = 1.0
 MIN_CHARACTERS = 9
-RATE_WORDS = re.compile(" confirmed| delivered")
+RATE_WORDS = re.compile(" confirmed| delivered")  # in "298/s confirmed, 301/s delivered"
+WORKER_SEPARATOR = " || "
 
 
 @dataclass(frozen=True)
@@ -36,30 +38,48 @@ class PlannedTest:
     seconds: float
 
 
+class WorkerProgress(NamedTuple):
+    """The status that a busy worker has last reported."""
+
+    name: str
+    line: str
+    seconds_left: float
+
+
+class _LoadTotals(NamedTuple):
+    at: float
+    confirmed: int
+    delivered: int
+
+
 class LoadRates:
     """Message rates, computed from periodic samples of the workload's counters."""
 
     def __init__(self, clock: Callable[[], float] = now) -> None:
         self._clock = clock
-        self._seen: list[tuple[float, int, int]] = []
+        self._samples: list[_LoadTotals] = []  # the last two; always replaced whole, as another thread reads it
 
     def counted(self, at: float, confirmed: int, delivered: int) -> None:
-        """Record the totals at a monotonic time, from any thread. Lower totals mean that a new workload has started."""
-        last = self._seen[-1:]
-        if last and (confirmed < last[0][1] or delivered < last[0][2]):
-            last = []
-        if last and at - last[0][0] < MIN_SAMPLE_INTERVAL:
-            return
-        self._seen = [*last, (at, confirmed, delivered)]
+        """Record the totals at a monotonic time, from any thread. Lower totals mean that a new workload has begun."""
+        sample = _LoadTotals(at, confirmed, delivered)
+        previous = self._samples[-1] if self._samples else None
+        if previous is None or confirmed < previous.confirmed or delivered < previous.delivered:
+            self._samples = [sample]
+        elif at - previous.at >= MIN_SAMPLE_INTERVAL:
+            self._samples = [previous, sample]
 
     def __call__(self) -> str:
         """Return ``298/s confirmed, 301/s delivered``, or "" without recent samples."""
-        seen = self._seen
-        if len(seen) < 2 or self._clock() - seen[1][0] > STALE_AFTER or seen[1][0] <= seen[0][0]:
+        samples = self._samples
+        if len(samples) < 2:
             return ""
-        (then, confirmed, delivered), (at, confirmed_now, delivered_now) = seen
-        span = at - then
-        return f"{(confirmed_now - confirmed) / span:.0f}/s confirmed, {(delivered_now - delivered) / span:.0f}/s delivered"
+        previous, latest = samples
+        span = latest.at - previous.at
+        if self._clock() - latest.at > STALE_AFTER or span <= 0:
+            return ""
+        confirmed = (latest.confirmed - previous.confirmed) / span
+        delivered = (latest.delivered - previous.delivered) / span
+        return f"{confirmed:.0f}/s confirmed, {delivered:.0f}/s delivered"
 
 
 class Status:
@@ -75,7 +95,8 @@ class Status:
         clock: Callable[[], float] = now,
     ) -> None:
         self.rates = rates
-        self._steps = {step.nodeid: (number, step) for number, step in enumerate(steps, 1)}
+        self._steps = {step.nodeid: step for step in steps}
+        self._numbers = {step.nodeid: number for number, step in enumerate(steps, 1)}
         self._costs = {step.experiment: step.seconds for step in steps}
         self._bring_up = bring_up
         self._awaits = awaits
@@ -93,7 +114,8 @@ class Status:
         if nodeid not in self._steps:
             return
         with self._lock:
-            self._current, self._current_began = self._steps[nodeid][1], self._clock()
+            self._current = self._steps[nodeid]
+            self._current_began = self._clock()
             self._has_leased = False
             if self._is_up:
                 self._phase = "steady state"
@@ -103,7 +125,8 @@ class Status:
             if self._current is not None and self._current.nodeid == nodeid:
                 self._finished.add(self._current.experiment)
                 self._is_up = True
-                self._current, self._phase = None, "between scenarios"
+                self._current = None
+                self._phase = "between scenarios"
 
     def on_event(self, event: Event) -> None:
         """Update the phase from a timeline event."""
@@ -117,27 +140,29 @@ class Status:
             elif event.kind == "scenario.begin":
                 self._phase = "no fault yet"
                 if not self._has_leased:  # a campaign has many leases
-                    self._is_up, self._has_leased, self._current_began = True, True, event.at
+                    self._is_up = True
+                    self._has_leased = True
+                    self._current_began = event.at
 
     def left(self) -> float:
         """Estimate the seconds until the session ends. An overdue experiment counts as zero."""
         with self._lock:
-            now_ = self._clock()
-            current = self._current.experiment if self._current else ""
-            ahead = sum(
-                cost
-                for experiment, cost in self._costs.items()
-                if experiment not in self._finished and experiment != current
-            )
-            spent = now_ - self._current_began if self._is_up else 0.0
-            here = 0.0 if current in self._finished else max(0.0, self._costs.get(current, 0.0) - spent)
-            bring_up = 0.0 if self._is_up else max(0.0, self._bring_up - (now_ - self._began))
-            return ahead + here + bring_up
+            moment = self._clock()
+            remaining = {name: cost for name, cost in self._costs.items() if name not in self._finished}
+            current_cost = remaining.pop(self._current.experiment, 0.0) if self._current else 0.0
+            ahead = sum(remaining.values())
+            if self._is_up:
+                spent = moment - self._current_began
+                return ahead + max(0.0, current_cost - spent)
+            spent = moment - self._began
+            return ahead + current_cost + max(0.0, self._bring_up - spent)
 
     def _is_overdue(self) -> bool:
         with self._lock:
-            cost = self._costs.get(self._current.experiment, 0.0) if self._current and self._is_up else None
-            return cost is not None and self._clock() - self._current_began > cost + OVERDUE
+            if self._current is None or not self._is_up:
+                return False
+            cost = self._costs.get(self._current.experiment, 0.0)
+            return self._clock() - self._current_began > cost + OVERDUE
 
     def line(self, width: int | None = None, *, with_left: bool = True) -> str:
         """Format the scenario, the phase, the current wait, the rates and the remaining time.
@@ -145,24 +170,28 @@ class Status:
         To fit ``width``, the phase and the wait are shortened first, so that all numbers remain visible at 80 columns.
         """
         with self._lock:
-            step, phase = self._current, self._phase
-        where = (
-            f"{self._steps[step.nodeid][0]}/{len(self._steps)} {step.label}"
-            if step
-            else format_count(len(self._steps), "test")
-        )
-        wait, rates = self._awaits(), self._read_rates()
+            step = self._current
+            phase = self._phase
+        if step:
+            where = f"{self._numbers[step.nodeid]}/{len(self._steps)} {step.label}"
+        else:
+            where = format_count(len(self._steps), "test")
+        wait = self._awaits()
+        rates = self._read_rates()
         estimate = "at least" if self._is_overdue() else "about"
         left = f"session: {estimate} {_format_duration(self.left())} left" if with_left else ""
 
         def join(phase: str, what: str, rates: str, left: str) -> str:
-            awaits = [f"awaiting {what}, {wait.left:.0f} s left"] if wait is not None else []
-            return " | ".join(_printable(part) for part in [f"[{where}] {phase}", *awaits, rates, left] if part)
+            awaiting = f"awaiting {what}, {wait.left:.0f} s left" if wait is not None else ""
+            parts = [f"[{where}] {phase}", awaiting, rates, left]
+            return " | ".join(_printable(part) for part in parts if part)
 
         what = wait.what if wait is not None else ""
         if width is None or len(join(phase, what, rates, left)) <= width:
             return join(phase, what, rates, left)
-        rates, left = RATE_WORDS.sub("", rates), left.removeprefix(f"session: {estimate} ")
+
+        rates = RATE_WORDS.sub("", rates)
+        left = left.removeprefix(f"session: {estimate} ")
         what = _cut(what, len(join(phase, what, rates, left)) - width)
         phase = _cut(phase, len(join(phase, what, rates, left)) - width)
         return join(phase, what, rates, left)
@@ -175,24 +204,32 @@ class Status:
 
 
 class WorkersStatus(Status):
-    """The status of a parallel run. ``read`` returns the name, status line and remaining seconds of each busy worker."""
+    """The status of a parallel run. ``read`` returns the progress of each busy worker."""
 
-    def __init__(self, read: Callable[[], Sequence[tuple[str, str, float]]]) -> None:
+    def __init__(self, read: Callable[[], Sequence[WorkerProgress]]) -> None:
         super().__init__((), 0.0)
         self._read = read
 
     def line(self, width: int | None = None, *, with_left: bool = True) -> str:
         workers = self._read()
-        left = [f"about {_format_duration(max(one[2] for one in workers))} left"] if workers and with_left else []
+        if not workers:
+            return "waiting for the workers"
+        longest = max(seconds_left for _, _, seconds_left in workers)
+        left = f"about {_format_duration(longest)} left" if with_left else ""
+
         parts = [_printable(f"{name} {line}") for name, line, _ in workers]
-        if width is not None and parts:
-            share = (width - len("".join(left))) // len(parts) - len(" || ")
+        if width is not None:
+            share = (width - len(left)) // len(parts) - len(WORKER_SEPARATOR)
             parts = [_cut(part, len(part) - share) for part in parts]
-        return " || ".join([*parts, *left]) or "waiting for the workers"
+        if left:
+            parts.append(left)
+        return WORKER_SEPARATOR.join(parts)
 
 
 def _printable(text: str) -> str:
-    return " ".join("".join(c if c.isprintable() else " " for c in text).split())
+    """Return the text as one line without control characters."""
+    visible = "".join(character if character.isprintable() else " " for character in text)
+    return " ".join(visible.split())
 
 
 def _cut(text: str, excess: int) -> str:

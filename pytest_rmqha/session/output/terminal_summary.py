@@ -1,4 +1,4 @@
-"""Prints the plan or the summary of a session, and keeps pytest from repeating the failures that the summary explains."""
+"""Prints the plan or the summary of a session, and keeps pytest from repeating the failures that it explains."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ from pytest_rmqha.session.stash import ACCEPTED, CHOSEN, FINDINGS, LEFT_OUT, MAN
 
 COLOURS = {"safe": "green", "conditions": "green", "not_safe": "red", "undecided": "red", "incomplete": "yellow"}
 EXPLAINED = "rmqha_is_explained"
-"""An attribute of each report whose error the summary explains. It travels with the report of a pytest-xdist worker."""
+"""An attribute of each report whose error the summary explains. It also travels from a pytest-xdist worker."""
 
 
 @pytest.hookimpl(wrapper=True)
@@ -49,56 +49,85 @@ def pytest_runtest_makereport(
 def pytest_terminal_summary(
     terminalreporter: pytest.TerminalReporter, config: pytest.Config
 ) -> Generator[None, None, None]:
-    """Print the summary last. While pytest prints its sections, hide the explained reports, unless details are wanted.
+    """Print the summary last. Hide the explained reports from pytest's own sections, unless details are wanted.
 
     The reports themselves are not changed, so JUnit and Allure keep the traceback. pytest counts them afterwards.
     """
-    option, stats = config.option, terminalreporter.stats
-    has_style = option.tbstyle != "auto" or any(str(word).startswith("--tb") for word in config.invocation_params.args)
-    wants_details = has_style or option.fulltrace or option.showlocals or config.get_verbosity() > 0
-    hides = MANIFEST in config.stash and not wants_details
-    reports = {key: found for key, found in stats.items() if hides and key in ("failed", "error")}
-    stats |= {key: [r for r in found if not getattr(r, EXPLAINED, False)] for key, found in reports.items()}
+    stats = terminalreporter.stats
+    complete = {}
+    if MANIFEST in config.stash and not _wants_details(config):
+        complete = {outcome: stats[outcome] for outcome in ("failed", "error") if outcome in stats}
+    for outcome, reports in complete.items():
+        stats[outcome] = [report for report in reports if not getattr(report, EXPLAINED, False)]
     try:
         yield
     finally:
-        stats |= reports
+        stats.update(complete)
     _write(terminalreporter, config)
 
 
+def _wants_details(config: pytest.Config) -> bool:
+    option = config.option
+    has_style = option.tbstyle != "auto" or any(str(word).startswith("--tb") for word in config.invocation_params.args)
+    return bool(has_style or option.fulltrace or option.showlocals or config.get_verbosity() > 0)
+
+
 def _write(reporter: pytest.TerminalReporter, config: pytest.Config) -> None:
-    chosen, left_out = config.stash.get(CHOSEN, []), config.stash[LEFT_OUT]
+    chosen = config.stash.get(CHOSEN, [])
+    left_out = config.stash[LEFT_OUT]
     is_refused = chosen and ACCEPTED not in config.stash  # pytest prints why
     if is_refused or not (chosen or left_out):
         return
-    reporter.section(f"RabbitMQ HA {'plan' if is_dry_run(config) else 'verdict'}")
-    lines, markup = resumed_run.lines(config), {}
+
+    reporter.section("RabbitMQ HA plan" if is_dry_run(config) else "RabbitMQ HA verdict")
     if manifest := config.stash.get(MANIFEST, None):
-        lines += _format_run(config, manifest)
-        if format_final_lines(manifest):
-            markup = {"bold": True, COLOURS[overall_result(manifest).verdict]: True}
+        lines = resumed_run.lines(config) + _format_run(config, manifest)
+        colour = COLOURS[overall_result(manifest).verdict] if format_final_lines(manifest) else None
     else:
-        planned = group_by_experiment(chosen) if is_dry_run(config) else []
-        verbose = config.get_verbosity() > 0
-        lines[:0] = plan.plan_lines(planned, config.stash[SETTINGS], ending.estimates(config), verbose=verbose)
-        findings = config.stash.get(FINDINGS, [])
-        lines[:0] = plan.format_problems(findings, verbose=verbose)
-        lines += format_deselected(left_out) if verbose or not planned else count_deselected(left_out)
-        if is_dry_run(config) and (failure := redundancy.predict_failure(config)):
-            lines, markup = [*lines, failure], {"bold": True, COLOURS["not_safe"]: True}
-        if refusal := plan.predict_refusal(findings, config.stash[SETTINGS]):
-            lines.append(refusal)
-            markup = {"bold": True, "red": True}
+        lines = _format_plan(config)
+        predictions = _predict_problems(config)
+        lines += predictions
+        colour = "red" if predictions else None
+
     for number, line in enumerate(lines, 1):
-        reporter.write_line(clean(line), **(markup if number == len(lines) else {}))
+        is_last = number == len(lines)
+        markup = {"bold": True, colour: True} if colour and is_last else {}
+        reporter.write_line(clean(line), **markup)
+
+
+def _format_plan(config: pytest.Config) -> list[str]:
+    stash = config.stash
+    verbose = config.get_verbosity() > 0
+    planned = group_by_experiment(stash.get(CHOSEN, [])) if is_dry_run(config) else []
+
+    lines = plan.format_problems(stash.get(FINDINGS, []), verbose=verbose)
+    lines += plan.plan_lines(planned, stash[SETTINGS], ending.estimates(config), verbose=verbose)
+    lines += resumed_run.lines(config)
+    if verbose or not planned:
+        lines += format_deselected(stash[LEFT_OUT])
+    else:
+        lines += count_deselected(stash[LEFT_OUT])
+    return lines
+
+
+def _predict_problems(config: pytest.Config) -> list[str]:
+    """Return the last lines of a plan whose run would fail or be refused."""
+    failure = redundancy.predict_failure(config) if is_dry_run(config) else ""
+    refusal = plan.predict_refusal(config.stash.get(FINDINGS, []), config.stash[SETTINGS])
+    return [line for line in (failure, refusal) if line]
 
 
 def _format_run(config: pytest.Config, manifest: Manifest) -> list[str]:
     lines = [f"ENDED: {manifest.ended_by}"] if manifest.ended_by else []
-    unreached = (item for item in config.stash[CHOSEN] if item.nodeid in manifest.not_reached)
-    if ids := dict.fromkeys(name for item in unreached for name in item.stash[MARKS].ids):
-        lines.append(f"not reached: {' '.join(ids)}")
-    document, here = config.stash[RUN].folder / DOCUMENT, config.invocation_params.dir
+    unreached_ids: list[str] = []
+    for item in config.stash[CHOSEN]:
+        if item.nodeid in manifest.not_reached:
+            unreached_ids += item.stash[MARKS].ids
+    if unreached_ids:
+        lines.append(f"not reached: {' '.join(dict.fromkeys(unreached_ids))}")
+
+    document = config.stash[RUN].folder / DOCUMENT
+    here = config.invocation_params.dir
     shown = document.relative_to(here) if document.is_relative_to(here) else document
     verbose = config.get_verbosity() > 0
     return lines + format_summary(manifest, shown if document.is_file() else None, get_width(), verbose=verbose)

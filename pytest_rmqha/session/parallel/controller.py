@@ -1,7 +1,7 @@
 """The plugin of the pytest-xdist controller.
 
-It collects the tests itself, as a serial session does, and ends like one with the records of its workers. If the command line does
-not show that this is a scenario run, it stays out of the way until a worker announces scenarios.
+It collects the tests itself, as a serial session does, and ends like one with the records of its workers. If the
+command line does not show that this is a scenario run, it stays out of the way until a worker announces scenarios.
 """
 
 from __future__ import annotations
@@ -26,9 +26,10 @@ from pytest_rmqha.runs.manifest import parse_manifest, read_manifest
 from pytest_rmqha.runs.parsers import ShardSelection
 from pytest_rmqha.runs.records import Facts, Run
 from pytest_rmqha.runs.settings import Settings
-from pytest_rmqha.session import recorder
+from pytest_rmqha.session import ending, recorder
 from pytest_rmqha.session.clean_stop import CLEAN_STOP
 from pytest_rmqha.session.output import live
+from pytest_rmqha.session.output.status import WorkerProgress
 from pytest_rmqha.session.parallel import ORDERS, remote
 from pytest_rmqha.session.parallel.sizing import CAPACITY, is_scenario_run
 from pytest_rmqha.session.parallel.worker import ALLURE, RESULTS
@@ -48,9 +49,11 @@ def register(config: pytest.Config) -> None:
     if is_dry_run(config):
         config.option.dist = "no"
         return
-    if is_known := is_scenario_run(config, settings):
+    is_known = is_scenario_run(config, settings)
+    if is_known:
         _refuse_options(config, settings)
-        config.option.dist = "load" if config.option.dist == "no" else config.option.dist  # --tx alone has no effect
+        if config.option.dist == "no":  # --tx alone has no effect
+            config.option.dist = "load"
         config.pluginmanager.register(remote.Launcher(config), "rmqha-launcher")
     if config.option.dist != "no":
         config.pluginmanager.register(Controller(config, is_known=is_known), "rmqha-controller")
@@ -96,12 +99,23 @@ def _refuse_options(config: pytest.Config, settings: Settings) -> None:
 
 
 class Controller:
+    """Gives each worker a shard, checks that all test the same thing, and gathers their results.
+
+    ``is_known`` means that the command line shows this to be a scenario run. A ``node`` is pytest-xdist's handle of a
+    worker.
+    """
+
     def __init__(self, config: pytest.Config, *, is_known: bool) -> None:
-        self._config, self._is_known = config, is_known
+        self._config = config
+        self._is_known = is_known
         self._peers: dict[Any, Peer] = {}
         self._collections: dict[Any, Sequence[str]] = {}
-        self._workers = self._stacks = 0
-        self._has_collected = self._is_active = self._has_begun = self._is_stopping = False
+        self._workers = 0
+        self._stacks = 0  # fewer than the workers if the machine is too small
+        self._has_collected = False
+        self._is_active = False  # it has collected scenarios, so it schedules the tests
+        self._has_begun = False  # the workers have been checked and given their tests
+        self._is_stopping = False
         self._interrupted: Peer | None = None
         self._chosen: list[str] = []
 
@@ -118,8 +132,10 @@ class Controller:
         self._stacks = min(len(specs), self._config.stash.get(CAPACITY, len(specs)))
 
     def pytest_configure_node(self, node: Any) -> None:
-        config, run = self._config, self._config.stash[RUN]
-        self._peers[node] = peer = Peer(node, len(self._peers) + 1, run, config.getoption("allure_report_dir", None))
+        config = self._config
+        run = self._config.stash[RUN]
+        peer = Peer(node, len(self._peers) + 1, run, config.getoption("allure_report_dir", None))
+        self._peers[node] = peer
         node.workerinput[ORDERS] = {
             "channel": peer.channel,
             "shard": (peer.index, self._stacks),
@@ -149,11 +165,19 @@ class Controller:
                 self._xdist.sched = self._make_scheduler(self._xdist.sched.nodes)
 
     def _make_scheduler(self, nodes: Sequence[Any]) -> ShardScheduling:
-        return ShardScheduling(self._config, list(nodes), self._workers, self._collections, self._begin)
+        return ShardScheduling(
+            config=self._config,
+            nodes=list(nodes),
+            count=self._workers,
+            collections=self._collections,
+            begin=self._begin,
+        )
 
     def _collect(self) -> None:
         """Collect and validate like a serial session, and take over if there are scenarios to run."""
-        config, session, self._has_collected = self._config, self._session, True
+        config = self._config
+        session = self._session
+        self._has_collected = True
         _refuse_options(config, config.stash[SETTINGS])
         stops_at_errors = not config.getoption("continue_on_collection_errors")
         if not (session.testsfailed and stops_at_errors):  # a worker has reported the errors already
@@ -165,38 +189,56 @@ class Controller:
         if config.stash[CHOSEN]:
             self._is_active = True
             # pytest-xdist has no hooks for these. Its status line would count the tests of the first worker only.
-            self._xdist._max_worker_restart, self._xdist.terminal = 0, None
+            self._xdist._max_worker_restart = 0
+            self._xdist.terminal = None
             if reporter := config.pluginmanager.getplugin("terminaldistreporter"):
                 config.pluginmanager.unregister(reporter)
 
     def pytest_collection_modifyitems(self) -> None:
+        """Drop the shard that ``_collect`` has set, so that the controller selects the tests of all shards."""
         self._config.stash[SETTINGS] = replace(self._config.stash[SETTINGS], shard=None)
 
     def _begin(self) -> dict[Any, list[int]]:
-        """Check that every worker tests the same thing, and return what each runs. The first also runs the other tests."""
-        config, peers = self._config, self._peers.values()
-        self._chosen = chosen = [item.nodeid for item in config.stash[CHOSEN]]
-        own = recorder.build_manifest(config, chosen, None)
-        for peer in peers:
+        """Begin the run, and return the indices of the tests that each worker runs."""
+        config = self._config
+        self._chosen = [item.nodeid for item in config.stash[CHOSEN]]
+        self._require_same_subject()
+        plan = {node: self._choose_tests(node) for node in self._collections}
+
+        self._session.testscollected = len(self._session.items)
+        self._has_begun = True
+        recorder.write_progress(config, self._chosen)
+
+        counts = []
+        for peer in self._peers.values():
+            count = len(plan[peer.node])
+            counts.append(f"{peer.id} {count}" if count else f"{peer.id} idle")
+        self._write(f"tests per worker: {', '.join(counts)}", is_detail=True)
+        config.stash[CLEAN_STOP].delegate(self._stop, STOP_TIMEOUT)
+        live.begin_for_workers(config, self._list_progress)
+        return plan
+
+    def _require_same_subject(self) -> None:
+        """Raise UsageError unless every worker has the controller's package, files, settings and scenarios."""
+        own = recorder.build_manifest(self._config, self._chosen, None)
+        for peer in self._peers.values():
             if peer.announced is None:
                 peer.refuse()
             differences = merge.compare_with_worker(own, peer.announced)
-            if not differences and getattr(peer.announced.shard, "of", "") != shards.digest(chosen):
+            shard = peer.announced.shard
+            if not differences and (shard is None or shard.of != shards.digest(self._chosen)):
                 differences = ["other scenarios"]
             if differences:
                 expected = "the same package, files and settings as on this machine"
                 raise pytest.UsageError(str(UserInputError(peer.name, "; ".join(differences), expected, SAME_FILES)))
-        plan = {
-            node: [index for index, nodeid in enumerate(ids) if nodeid in chosen or self._peers[node].index == 1]
-            for node, ids in self._collections.items()
-        }
-        self._session.testscollected, self._has_begun = len(self._session.items), True
-        recorder.write_progress(config, chosen)
-        counts = (f"{peer.id} {len(plan[peer.node]) or 'idle'}" for peer in peers)
-        self._write(f"tests per worker: {', '.join(counts)}", is_detail=True)
-        config.stash[CLEAN_STOP].delegate(self._stop, STOP_TIMEOUT)
-        live.begin_for_workers(config, lambda: [(peer.id, peer.line, peer.left) for peer in peers if peer.line])
-        return plan
+
+    def _choose_tests(self, node: Any) -> list[int]:
+        """Return the indices of a worker's scenarios. The first worker also runs the ordinary tests."""
+        is_first = self._peers[node].index == 1
+        return [index for index, nodeid in enumerate(self._collections[node]) if is_first or nodeid in self._chosen]
+
+    def _list_progress(self) -> list[WorkerProgress]:
+        return [WorkerProgress(peer.id, peer.line, peer.left) for peer in self._peers.values() if peer.line]
 
     def _write(self, line: str, *, is_detail: bool = False) -> None:
         reporter = self._config.pluginmanager.get_plugin("terminalreporter")
@@ -258,25 +300,27 @@ class Controller:
     @pytest.hookimpl(tryfirst=True)
     def pytest_sessionfinish(self, session: pytest.Session) -> None:
         """Wait for the workers, clean up after the dead ones, and hand their results to ``ending.finish``."""
-        config, run = self._config, self._config.stash[RUN]
+        config = self._config
         if not self._has_collected:
             return
         config.stash[CLEAN_STOP].forget_deadline()
         self._await_workers()
-        if not self._has_begun:
-            if session.exitstatus == pytest.ExitCode.USAGE_ERROR and ACCEPTED in config.stash:
-                del config.stash[ACCEPTED]
-            return
+        if self._has_begun:
+            self._finish_run(session)
+        elif session.exitstatus == pytest.ExitCode.USAGE_ERROR and ACCEPTED in config.stash:
+            del config.stash[ACCEPTED]
+
+    def _finish_run(self, session: pytest.Session) -> None:
+        run = self._config.stash[RUN]
         peers = self._peers.values()
         dead = [peer for peer in peers if peer.status is None]
         # A second removal, because a command that the worker had started may have outlived it.
-        for warning in filter(None, [peer.remove_stack() for peer in dead]):
-            self._write(f"rmqha: {warning}")
-        gaps = [*self._gather(), *(problem for peer in peers for problem in peer.problems)]
-        try:
-            merge.move_evidence([peer.folder for peer in peers], run.folder)
-        except OSError as error:
-            gaps.append(f"the evidence of the workers could not be gathered: {error}")
+        warnings = [peer.remove_stack() for peer in dead]
+        for warning in warnings:
+            if warning:
+                self._write(f"rmqha: {warning}")
+
+        gaps = self._gather_evidence()
         if dead:
             run.facts["ended_by"] = f"{' and '.join(peer.name for peer in dead)} died"
         if gaps:
@@ -284,11 +328,22 @@ class Controller:
         if any(peer.status == pytest.ExitCode.INTERNAL_ERROR for peer in peers):
             session.exitstatus = pytest.ExitCode.INTERNAL_ERROR
         elif dead or gaps or self._has_unreached():
-            session.exitstatus = session.exitstatus or pytest.ExitCode.TESTS_FAILED
+            ending.fail_if_successful(session)
+
+    def _gather_evidence(self) -> list[str]:
+        """Adopt the workers' results, and move their files to the run's folder. Return what is missing or differs."""
+        gaps = list(self._gather())
+        for peer in self._peers.values():
+            gaps += peer.problems
+        try:
+            merge.move_evidence([peer.folder for peer in self._peers.values()], self._config.stash[RUN].folder)
+        except OSError as error:
+            gaps.append(f"the evidence of the workers could not be gathered: {error}")
+        return gaps
 
     def _has_unreached(self) -> bool:
         stash = self._config.stash
-        done = {record.nodeid for record in stash[RECORDS]} | {one.nodeid for one in stash[LEFT_OUT]}
+        done = {record.nodeid for record in stash[RECORDS]} | {test.nodeid for test in stash[LEFT_OUT]}
         return not done.issuperset(self._chosen)
 
     def _await_workers(self) -> None:
@@ -300,16 +355,20 @@ class Controller:
 
     def _gather(self) -> list[str]:
         """Adopt the workers' records and facts. Return the ways in which their stacks differ."""
-        stash, chosen = self._config.stash, self._chosen
-        manifests = [found for peer in self._peers.values() if (found := peer.read_manifest())]
+        stash = self._config.stash
+        chosen = self._chosen
+        manifests = []
+        for peer in self._peers.values():
+            if manifest := peer.read_manifest():
+                manifests.append(manifest)
         records, facts, differences = merge.merge_workers(manifests)
         stash[RECORDS][:] = sorted(records, key=lambda record: chosen.index(record.nodeid))
-        inapplicable = [
-            one
-            for found in manifests
-            for one in found.left_out
-            if one.nodeid in chosen and one.code == "not_applicable"
-        ]
+
+        inapplicable = []
+        for manifest in manifests:
+            for test in manifest.left_out:
+                if test.nodeid in chosen and test.code == "not_applicable":
+                    inapplicable.append(test)
         stash[LEFT_OUT][:] = dict.fromkeys([*stash[LEFT_OUT], *inapplicable])
         stash[RUN].facts |= cast("Facts", facts)  # with the keys that users' hooks have added
         return differences
@@ -318,22 +377,35 @@ class Controller:
 class Peer:
     """A worker as the controller sees it. Its messages are received in a thread of execnet.
 
-    ``announced`` is its manifest before the first test, if it has collected scenarios. ``status`` stays None if it dies.
-    ``problems`` are the ways in which its evidence is incomplete.
+    ``announced`` is its manifest before the first test, if it has collected scenarios. ``status`` stays None if it
+    dies. ``problems`` are the ways in which its evidence is incomplete.
     """
 
     def __init__(self, node: Any, index: int, run: Run, allure_folder: str | None) -> None:
-        self.node, self.index, self.id = node, index, str(node.gateway.id)
+        self.node = node
+        self.index = index
+        self.id = str(node.gateway.id)
         spec = node.gateway.spec
-        self.name = f"worker {self.id}" + (f" ({spec.ssh.split()[-1]})" if spec.ssh else "")
+        self.name = f"worker {self.id}"
+        if spec.ssh:
+            host = spec.ssh.split()[-1]
+            self.name += f" ({host})"
         self.is_remote = remote.is_remote(spec)
-        self.run, self.folder = f"{run.name}-w{index}", run.folder / WORKERS / str(index)
+        self.run = f"{run.name}-w{index}"
+        self.folder = run.folder / WORKERS / str(index)
         self.own_folder = f".rmqha-{self.run}" if self.is_remote else str(self.folder)
+
         self.announced: Manifest | None = None
         self.status: int | None = None
-        self.reason, self.line, self.left, self.has_stack = "", "", 0.0, False
+        self.reason = ""  # why it was interrupted
+        self.line = ""  # its status line
+        self.left = 0.0  # the seconds that it still needs
+        self.has_stack = False
         self.problems: list[str] = []
-        folders = {RESULTS: self.folder} | ({ALLURE: Path(allure_folder).absolute()} if allure_folder else {})
+
+        folders = {RESULTS: self.folder}
+        if allure_folder:
+            folders[ALLURE] = Path(allure_folder).absolute()
         self._receiver = mirror.Receiver(folders)
         self.channel = node.gateway.newchannel()
         self.channel.setcallback(self._receive)
@@ -346,15 +418,20 @@ class Peer:
                 case "secrets", values:
                     learn(values)
                 case "status", line, left:
-                    self.line, self.left = line, left
+                    self.line = line
+                    self.left = left
                 case ("stack",):
                     self.has_stack = True
                 case "file", name, offset, content:
                     self._receiver.apply(name, offset, content)
                 case "end", status, reason:
-                    self.status, self.reason, self.line, self.left = status, reason, "", 0.0
+                    self.status = status
+                    self.reason = reason
+                    self.line = ""
+                    self.left = 0.0
         except Exception as error:  # execnet would close the channel, and the worker could not be stopped
-            self.problems = self.problems or [f"the evidence of {self.name} is incomplete: {error}"]
+            if not self.problems:
+                self.problems = [f"the evidence of {self.name} is incomplete: {error}"]
 
     def read_manifest(self) -> Manifest | None:
         """Return the worker's results so far."""
@@ -383,7 +460,8 @@ class Peer:
 
     def remove_stack(self) -> str:
         """Remove what a dead worker has left. Return a warning if that fails."""
-        self.line, self.left = "", 0.0
+        self.line = ""
+        self.left = 0.0
         try:
             if self.is_remote:
                 remote.clean_up(self.node, self.run if self.has_stack else "", self.own_folder)
@@ -397,10 +475,10 @@ class Peer:
 
 @dataclass(eq=False)
 class ShardScheduling:
-    """The scheduler for pytest-xdist. It runs a fixed list of tests on each worker; those of a dead one are not run elsewhere.
+    """Makes pytest-xdist run a fixed list of tests on each worker. Those of a dead worker are not run elsewhere.
 
-    ``collections`` holds the node ids that each of the ``count`` workers has collected so far. Once all have, ``begin`` returns
-    the indices that each is to run.
+    ``collections`` holds the node ids that each of the ``count`` workers has collected so far. Once all have, ``begin``
+    returns the indices that each is to run.
     """
 
     config: pytest.Config  # other plugins read this and ``nodes``
@@ -441,4 +519,5 @@ class ShardScheduling:
         """Return the test during which the worker died, if it did."""
         self.nodes = [known for known in self.nodes if known is not node]
         pending = self._pending.pop(node, [])
-        return self.collections[node][pending[0]] if pending and not hasattr(node, "workeroutput") else None
+        has_died = not hasattr(node, "workeroutput")
+        return self.collections[node][pending[0]] if pending and has_died else None

@@ -1,4 +1,4 @@
-"""Starts workers on other machines, and cleans up there. Each machine has its own copy of this package and of the user's files."""
+"""Starts workers on other machines, and cleans up there. Each has its own copy of this package and the user's files."""
 
 from __future__ import annotations
 
@@ -24,6 +24,9 @@ from pytest_rmqha.runs.settings import OPTIONS
 from pytest_rmqha.session.clean_stop import SIGNALS
 
 TIMEOUT = 120.0
+EXCEPTION_NAME = re.compile(r"^[\w.]+(Error|Failed): ")  # "pytest_rmqha.errors.ToolFailed: "
+
+# Runs on a new worker: sends its version and the folders of its package, suites and work, then takes on variables.
 INSPECT = """
 import os
 try:
@@ -39,6 +42,7 @@ else:
     for name in [name for name in sys.modules if name.partition(".")[0] == "pytest_rmqha"]:
         del sys.modules[name]  # pytest warns about a plugin that is imported already
 """
+# Runs on the machine of a dead worker: removes its folder and its stack.
 CLEAN_UP = """
 import shutil
 from pytest_rmqha.backends.choice import remove_worker_stack
@@ -56,7 +60,8 @@ def is_remote(spec: Any) -> bool:
 
 def describe_error(error: object) -> str:
     """Return the last line of a remote traceback, without the exception's name."""
-    return re.sub(r"^[\w.]+(Error|Failed): ", "", (str(error).strip() or "no answer").splitlines()[-1])
+    text = str(error).strip() or "no answer"
+    return EXCEPTION_NAME.sub("", text.splitlines()[-1])
 
 
 class Launcher:
@@ -66,7 +71,8 @@ class Launcher:
     """
 
     def __init__(self, config: pytest.Config) -> None:
-        self._config, self._invocation = config, config.invocation_params
+        self._config = config
+        self._invocation = config.invocation_params
         self._waiting: list[Any] = []
 
     def pytest_xdist_setupnodes(self, specs: Sequence[Any]) -> None:
@@ -80,23 +86,37 @@ class Launcher:
             signal.pthread_sigmask(signal.SIG_BLOCK, SIGNALS)
 
     def pytest_xdist_newgateway(self, gateway: Any) -> None:
+        """Check a remote worker's version, and pass it the arguments and settings through its environment."""
         signal.pthread_sigmask(signal.SIG_UNBLOCK, SIGNALS)
         self._waiting = self._waiting[1:]
         if not is_remote(gateway.spec):
             return
+
         channel = gateway.remote_exec(INSPECT)
         version, places = channel.receive(TIMEOUT)
         if version != our_version():
             remedy = "install that version there, and name its interpreter with //python=PATH"
             what = f"{DISTRIBUTION} on worker {gateway.id}"
             raise pytest.UsageError(str(UserInputError(what, version, f"{our_version()}, as here", remedy)))
-        here = (Path(pytest_rmqha.__file__).parent, shipped.suites_folder().parent, self._invocation.dir)
-        moved = dict(zip(reversed(here), reversed(places), strict=True))
-        words = [*shlex.split(os.environ.get("PYTEST_ADDOPTS", "")), *map(str, self._invocation.args)]
-        variables = {one.environment: translate(os.environ.get(one.environment, ""), moved) for one in OPTIONS}
-        channel.send(variables | {"PYTEST_ADDOPTS": shlex.join(translate(word, moved) for word in words)})
+
+        channel.send(self._build_environment(places))
         channel.waitclose(TIMEOUT)
         self._config.invocation_params = replace(self._invocation, args=())
+
+    def _build_environment(self, places: Sequence[str]) -> dict[str, str]:
+        """Return a worker's variables. ``places`` are the folders that ``INSPECT`` has reported."""
+        package, beside_suites, working_directory = places
+        moved = {  # if two of these are the same folder here, the later one wins
+            self._invocation.dir: working_directory,
+            shipped.suites_folder().parent: beside_suites,
+            Path(pytest_rmqha.__file__).parent: package,
+        }
+        variables = {option.environment: translate(os.environ.get(option.environment, ""), moved) for option in OPTIONS}
+
+        words = shlex.split(os.environ.get("PYTEST_ADDOPTS", ""))
+        words += [str(argument) for argument in self._invocation.args]
+        variables["PYTEST_ADDOPTS"] = shlex.join(translate(word, moved) for word in words)
+        return variables
 
     def pytest_configure_node(self) -> None:
         self._config.invocation_params = self._invocation
@@ -122,15 +142,19 @@ class Launcher:
 
 def translate(word: str, moved: dict[Path, str]) -> str:
     """Return an argument, or ``NAME=PATH``, with the innermost of the ``moved`` folders replaced."""
-    name, sign, value = ("", "", word) if word.startswith("/") or "=" not in word else word.partition("=")
-    for folder in sorted(moved, key=lambda folder: -len(folder.parts)):
-        if Path(value).is_relative_to(folder):
-            return f"{name}{sign}{Path(moved[folder]) / Path(value).relative_to(folder)}"
+    prefix = ""
+    if "=" in word and not word.startswith("/"):
+        prefix = word.partition("=")[0] + "="
+    path = Path(word.removeprefix(prefix))
+
+    for folder in sorted(moved, key=lambda folder: len(folder.parts), reverse=True):
+        if path.is_relative_to(folder):
+            return prefix + str(moved[folder] / path.relative_to(folder))
     return word
 
 
 def clean_up(node: Any, run: str, folder: str) -> None:
-    """Remove a dead worker's folder, and the stack of ``run`` if one is named, through a new gateway to its machine."""
+    """Remove a dead worker's folder, and the stack of ``run`` if one is named, through a new gateway."""
     result: Future[None] = Future()
 
     def connect_and_remove() -> None:

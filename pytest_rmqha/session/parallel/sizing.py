@@ -5,7 +5,6 @@ from __future__ import annotations
 import contextlib
 import os
 import platform
-import re
 from pathlib import Path
 
 import pytest
@@ -24,10 +23,12 @@ CAPACITY: pytest.StashKey[int] = pytest.StashKey()
 
 
 def is_scenario_run(config: pytest.Config, settings: Settings) -> bool:
-    """Return whether the command names the shipped suites, or has a setting of this plugin as an option or an ini key."""
-    paths = ((config.invocation_params.dir / word.partition("::")[0]).resolve() for word in config.args)
+    """Return whether the command names the shipped suites, or has a setting of this plugin as an option or ini key."""
+    if any(source in ("option", "ini") for source in settings.sources.values()):
+        return True
     suites = shipped.suites_folder().resolve()
-    return bool({"option", "ini"} & set(settings.sources.values())) or any(p.is_relative_to(suites) for p in paths)
+    paths = (config.invocation_params.dir / word.partition("::")[0] for word in config.args)
+    return any(path.resolve().is_relative_to(suites) for path in paths)
 
 
 def choose_workers(config: pytest.Config, settings: Settings) -> int | None:
@@ -48,9 +49,12 @@ def choose_workers(config: pytest.Config, settings: Settings) -> int | None:
 
 
 def count_stacks(series: str, cores: int, memory: int | None) -> int:
-    """Return how many stacks fit. ``memory`` is in bytes. RabbitMQ 3 needs two cores for a stack, and RabbitMQ 4 one."""
-    by_cores = cores // 2 if series.startswith("3.") else cores
-    return max(1, by_cores if memory is None else min(by_cores, int(memory / MEMORY_PER_STACK)))
+    """Return how many stacks fit, but at least one. ``memory`` is in bytes."""
+    cores_per_stack = 2 if series.startswith("3.") else 1
+    stacks = cores // cores_per_stack
+    if memory is not None:
+        stacks = min(stacks, int(memory / MEMORY_PER_STACK))
+    return max(1, stacks)
 
 
 def find_resources(machine: MachineSize | None) -> tuple[int, int | None]:
@@ -71,7 +75,9 @@ def _count_own_cores() -> int:
 
 
 def _read_memory(name: str) -> int | None:
+    """Return the bytes of a line of /proc/meminfo, such as "MemTotal:  8048572 kB"."""
     with contextlib.suppress(OSError):
-        if found := re.search(rf"{name}:\s+(\d+) kB", Path("/proc/meminfo").read_text()):
-            return int(found[1]) * 1024
+        for line in Path("/proc/meminfo").read_text().splitlines():
+            if line.startswith(f"{name}:"):
+                return int(line.split()[1]) * 1024
     return None

@@ -26,8 +26,9 @@ from pytest_rmqha.session.parallel import ORDERS, STANDBY
 from pytest_rmqha.session.stash import ACCEPTED, CHOSEN, RUN, SETTINGS
 
 PLUGIN = "rmqha-worker"
-RESULTS, ALLURE = "run", "allure"
-"""The subfolders of a remote worker's folder."""
+# The subfolders of a remote worker's folder.
+RESULTS = "run"
+ALLURE = "allure"
 
 
 def register(config: pytest.Config) -> None:
@@ -55,14 +56,16 @@ def send_evidence(config: pytest.Config) -> None:
 
 
 class Worker:
-    """A local worker writes into the controller's run folder. A remote one writes into its own, and sends the files."""
+    """Runs a shard. A local worker writes into the controller's run folder; a remote one sends its files there."""
 
     def __init__(self, config: pytest.Config, orders: dict[str, Any]) -> None:
-        self._config, self._orders = config, orders
+        self._config = config
+        self._orders = orders
         self._folder = Path(orders["folder"]).absolute()
         self._sender = mirror.Sender(self._folder) if orders["is_remote"] else None
-        self._is_active = self._is_ending = False
-        self._reason = ""
+        self._is_active = False  # it has scenarios to run
+        self._is_ending = False
+        self._reason = ""  # why it was interrupted
         if self._sender and config.getoption("allure_report_dir", None):
             config.option.allure_report_dir = str(self._folder / ALLURE)
         config.option.clean_alluredir = False
@@ -73,8 +76,9 @@ class Worker:
 
     def send_evidence(self) -> None:
         self._send("secrets", list_known())
-        for change in self._sender.list_changes() if self._sender else ():
-            self._send("file", *change)
+        if self._sender:
+            for change in self._sender.list_changes():
+                self._send("file", *change)
 
     def _stop(self, reason: str) -> None:
         if not self._is_ending:
@@ -82,15 +86,17 @@ class Worker:
 
     @pytest.hookimpl(tryfirst=True)
     def pytest_sessionstart(self) -> None:
-        stash, orders = self._config.stash, self._orders
+        stash = self._config.stash
+        orders = self._orders
         stash[SETTINGS] = replace(stash[SETTINGS], seed=orders["seed"], shard=ShardSelection(*orders["shard"]))
         folder = self._folder / RESULTS if self._sender else self._folder
-        stash[RUN] = Run(orders["run"], folder, orders["started"], orders["rerun"])
+        stash[RUN] = Run(name=orders["run"], folder=folder, started=orders["started"], rerun=orders["rerun"])
 
     @pytest.hookimpl(wrapper=True)
     def pytest_collection_finish(self, session: pytest.Session) -> Generator[None, None, None]:
         """Announce the scenarios before pytest-xdist reports the collection."""
-        config, chosen = self._config, [item for item in session.items if recorder.is_scenario(item)]
+        config = self._config
+        chosen = [item for item in session.items if recorder.is_scenario(item)]
         if ACCEPTED in config.stash:
             self._is_active = True
             data = recorder.build_manifest(config, [item.nodeid for item in chosen], None).as_dict()
@@ -127,7 +133,9 @@ class Worker:
     @pytest.hookimpl(wrapper=True, trylast=True)
     def pytest_sessionfinish(self, session: pytest.Session) -> Generator[None, None, None]:
         """Report the end after the stack has been removed, and before pytest-xdist reports it."""
-        config, status, self._is_ending = self._config, int(session.exitstatus), True
+        config = self._config
+        status = int(session.exitstatus)
+        self._is_ending = True
         yield
         if self._is_active:
             if config.stash[RUN].folder.exists():

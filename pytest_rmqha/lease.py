@@ -29,7 +29,7 @@ from pytest_rmqha.objectives import Objectives
 from pytest_rmqha.outside import BrokerApi, ClientWire, Filter, ServiceManager
 from pytest_rmqha.queues.queue import LossyQueues, RecoveryPoint
 from pytest_rmqha.steady import SteadyState
-from pytest_rmqha.timeline import Event, Timeline
+from pytest_rmqha.timeline import Event, EventKind, Timeline
 from pytest_rmqha.topology import Services, Topology
 from pytest_rmqha.vip import Vip
 from pytest_rmqha.waiting import await_match, seconds
@@ -164,7 +164,7 @@ class Stage:
     def expect_loss(self, *streams: str, reason: str) -> None:
         """Declare that the scenario loses confirmed messages of these streams on purpose. Names may contain ``*``."""
         self.expected_losses += streams
-        self.timeline.add("note", self.name, f"loss is expected in {', '.join(streams)}: {reason}")
+        self.timeline.add(EventKind.NOTE, self.name, f"loss is expected in {', '.join(streams)}: {reason}")
 
     def expect_two_holders(self, during: Fault) -> Fault:
         """Declare that this fault puts the VIP on two hosts, from its injection until it is healed. Return it."""

@@ -82,7 +82,7 @@ class Hosts(Protocol):
         """Return whether the host runs other services too."""
 
     def answer(self, address: str, port: int) -> str:
-        """Probe the address from another member and return "open", "refused" or "silent"."""
+        """Probe the address from another member and return the value of a ``PortState``."""
 
 
 class ServiceManager(Protocol):
@@ -105,7 +105,7 @@ class ServiceManager(Protocol):
         """Return the host's boot id, and whether systemd has finished with the start of its programs."""
 
     def dial(self, source: str, address: str, port: int) -> str:
-        """Connect from the host of ``source``, and return "open", "refused" or "silent"."""
+        """Connect from the host of ``source``, and return the value of a ``PortState``."""
 
     def count_vrrp(self, service: str, router: int | None = None) -> AbstractContextManager[Callable[[], int]]:
         """Count the advertisements that the host's firewall lets in during the block, of one virtual router or all."""

@@ -21,6 +21,7 @@ from pytest_rmqha.faults.chaos import Chaos
 from pytest_rmqha.lease import LOAD_USER, LeasedStack, Stage
 from pytest_rmqha.location import Location
 from pytest_rmqha.steady import VHOST_PREFIX
+from pytest_rmqha.timeline import EventKind
 from pytest_rmqha.waiting import seconds
 
 STEADY_BEFORE = seconds(60)
@@ -48,7 +49,7 @@ def lease(
     stack.leases += 1
     vhost = VHOST_PREFIX + PUNCTUATION.sub("-", name)[:MAX_NAME_IN_VHOST]
     _prepare(stack, name, vhost)
-    started = stack.timeline.add("scenario.begin", name).at
+    started = stack.timeline.add(EventKind.SCENARIO_BEGIN, name).at
     stage = Stage(
         name=name,
         stack=stack,
@@ -193,7 +194,7 @@ def _release(stack: LeasedStack, stage: Stage, vhost: str) -> None:
     except BaseException:
         stack.worn = True
         raise
-    stack.timeline.add("scenario.end", stage.name)
+    stack.timeline.add(EventKind.SCENARIO_END, stage.name)
 
 
 @contextlib.contextmanager
@@ -310,7 +311,9 @@ def _await_steady(stack: LeasedStack, stage: Stage) -> None:
         try:
             stack.steady.wait(within=within, error=StackNotUp, what="classic queues to recover")
         except StackNotUp as error:
-            stack.timeline.add("note", stage.name, f"classic queues are not judged here; the stack is rebuilt: {error}")
+            stack.timeline.add(
+                EventKind.NOTE, stage.name, f"classic queues are not judged here; the stack is rebuilt: {error}"
+            )
             stage.is_used_up = True
 
 

@@ -215,7 +215,7 @@ def to_fault_outages(outages: Sequence[OutageMilestones]) -> list[FaultOutage]:
         FaultOutage(
             fault=outage.fault,
             seconds=round(outage.seconds, 3),
-            phases=tuple(Phase(phase.label.value, round(phase.seconds, 3)) for phase in outage.phases),
+            phases=_to_phases(outage),
             at=clock.utc(outage.struck).isoformat(timespec="milliseconds"),
             lasted=_find_fault_duration(outage),
         )
@@ -227,6 +227,10 @@ def _find_longest_gap(load: Figures) -> float | None:
     """Return the longest gap in publishing or delivery, or None if no client ran."""
     gaps = [gap for gap in (load.longest_outage, load.longest_delivery_gap) if gap is not None]
     return max(gaps, default=None)
+
+
+def _to_phases(outage: OutageMilestones) -> tuple[Phase, ...]:
+    return tuple(Phase(phase.label.value, round(phase.seconds, 3)) for phase in outage.phases)
 
 
 def _find_fault_duration(outage: OutageMilestones) -> float | None:

@@ -19,6 +19,7 @@ from pytest_rmqha.checkers.vip import TRANSITION, Window, vip_is_not_held_twice
 from pytest_rmqha.client.ledger import Bitmap
 from pytest_rmqha.expectations.problems import Symptom
 from pytest_rmqha.lease import Stage
+from pytest_rmqha.timeline import EventKind
 from pytest_rmqha.waiting import format_error
 from pytest_rmqha.workload.history import History
 from pytest_rmqha.workload.workload import Batch, Workload
@@ -145,8 +146,8 @@ def _check_vip(stage: Stage) -> Iterator[Verdict]:
 def _list_expected_splits(stage: Stage) -> Iterator[Window]:
     """Yield the time from each declared fault's injection to the end of its heal."""
     events = [event for event in stage.events if event.subject in stage.expected_splits]
-    injections = [event for event in events if event.kind == "fault.injected"]
-    heals = [event for event in events if event.kind == "fault.healed"]
+    injections = [event for event in events if event.kind == EventKind.FAULT_INJECTED]
+    heals = [event for event in events if event.kind == EventKind.FAULT_HEALED]
     for injection in injections:
         end = math.inf
         for heal in heals:

@@ -11,7 +11,7 @@ from typing import NamedTuple
 
 from pytest_rmqha.checkers.logs import AllowedLog, find_known_bugs, find_unexpected_lines, format_log_lines
 from pytest_rmqha.outside import ServiceControl
-from pytest_rmqha.timeline import Timeline
+from pytest_rmqha.timeline import EventKind, Timeline
 from pytest_rmqha.topology import Topology
 
 SECOND = len("2026-01-31T23:59:59")
@@ -80,10 +80,12 @@ class MemberLogs:
             logs = self._read([broker.service for broker in self.topology.brokers], since)
         for service, log in logs.items():
             for at, peer, state in peer_changes(log):
-                self.timeline.add("peer", f"{service}/{peer}", state, self.engine.clock.from_utc(at), state=state)
+                self.timeline.add(
+                    EventKind.PEER, f"{service}/{peer}", state, self.engine.clock.from_utc(at), state=state
+                )
             leaders += leader_changes(log)
         for change in deduplicate_changes(leaders, vhost):
-            self.timeline.add("leader", change.queue, change.node, self.engine.clock.from_utc(change.at))
+            self.timeline.add(EventKind.LEADER, change.queue, change.node, self.engine.clock.from_utc(change.at))
 
     def _read(self, services: Sequence[str], start: float, end: float | None = None) -> Mapping[str, str]:
         """Return the log of each service. They are read in parallel, since every experiment waits for them."""

@@ -9,7 +9,7 @@ from dataclasses import dataclass, field
 
 from pytest_rmqha.balancers import Balancer
 from pytest_rmqha.clock import now
-from pytest_rmqha.timeline import Timeline
+from pytest_rmqha.timeline import EventKind, Timeline
 from pytest_rmqha.vip import Vip
 
 HELD = "held"
@@ -41,7 +41,7 @@ class Watchers:
         watches = []
         for balancer in self.balancers:
             probe = functools.partial(_backends, balancer)
-            watches.append(Watch(balancer.service, self.timeline, "backend", probe))
+            watches.append(Watch(balancer.service, self.timeline, EventKind.BACKEND, probe))
         if self.vip is not None:
             watches += self._make_vip_watches(self.vip, VIP_INTERVAL)
         for vip in self.other_vips:
@@ -53,7 +53,7 @@ class Watchers:
 
     def _make_vip_watches(self, vip: Vip, every: float) -> list[Watch]:
         probes = [functools.partial(_holds, vip, balancer) for balancer in vip.balancers]
-        return [Watch(vip.address, self.timeline, "vip", probe, every) for probe in probes]
+        return [Watch(vip.address, self.timeline, EventKind.VIP, probe, every) for probe in probes]
 
     def replace_stalled(self) -> tuple[str, ...]:
         """Replace the watchers that have died or hung, and return their names."""
@@ -139,7 +139,7 @@ class Watch:
         return not self._stop.is_set() and (hangs or not self._thread.is_alive())
 
     def _emit(self, subject: str, state: str, at: float | None = None) -> None:
-        if self._kind == "vip":
-            self._timeline.add("vip", self.name, state, at, member=subject, held=state == HELD)
+        if self._kind == EventKind.VIP:
+            self._timeline.add(EventKind.VIP, self.name, state, at, member=subject, held=state == HELD)
         else:
             self._timeline.add(self._kind, subject, state, at, state=state)

@@ -41,6 +41,7 @@ from pytest_rmqha.expectations.line import Line
 from pytest_rmqha.rollout.state import State
 from pytest_rmqha.runs.records import Facts
 from pytest_rmqha.runs.settings import Settings
+from pytest_rmqha.timeline import EventKind
 from pytest_rmqha.waiting import seconds
 
 
@@ -155,7 +156,7 @@ class Stack(Parts):
 
     def rebuild(self, variant: str | None = None, release: Release | None = None) -> None:
         """Replace the stack with a new one of ``release``, by default the tested one."""
-        self.timeline.add("note", "stack", "taken down for a rebuild")
+        self.timeline.add(EventKind.NOTE, "stack", "taken down for a rebuild")
         self.worn = True
         self.failed_rebuilds += 1
         self.down()

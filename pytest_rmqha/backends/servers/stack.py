@@ -246,7 +246,7 @@ class ServerStack(RunningStack):
 
         closed = []
         for address, port in wanted:
-            if dialling.probe(address, port, 3) != "open":
+            if dialling.probe(address, port, 3) != dialling.PortState.OPEN:
                 closed.append(f"{address}:{port}")
         if closed:
             got = f"{self.engine.load_host.ssh}, which cannot connect to {', '.join(closed)}"
@@ -349,4 +349,4 @@ class ServerStack(RunningStack):
 
 
 def _answers(path: LinkPath, timeout: float) -> bool:
-    return path.source.dial(path.address, path.distribution_port, timeout) == "open"
+    return path.source.dial(path.address, path.distribution_port, timeout) == dialling.PortState.OPEN

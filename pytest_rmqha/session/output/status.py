@@ -10,16 +10,16 @@ from typing import NamedTuple
 
 from pytest_rmqha.checkers.notes import format_count
 from pytest_rmqha.clock import now
-from pytest_rmqha.timeline import Event
+from pytest_rmqha.timeline import Event, EventKind
 from pytest_rmqha.waiting import ActiveWait, get_current_wait
 
 OVERDUE = 10.0  # seconds beyond its estimate, after which an experiment makes the remaining time a lower bound
 BRING_UP = "bring-up: "
-FAULT_PHASES = {
-    "fault.injected": "fault injected",
-    "fault.seen": "fault in effect",
-    "fault.healed": "healing",
-    "fault.gone": "fault gone",
+FAULT_PHASES: dict[str, str] = {
+    EventKind.FAULT_INJECTED: "fault injected",
+    EventKind.FAULT_SEEN: "fault in effect",
+    EventKind.FAULT_HEALED: "healing",
+    EventKind.FAULT_GONE: "fault gone",
 }
 STALE_AFTER = 10.0  # seconds after the last sample, at which the rates disappear
 MIN_SAMPLE_INTERVAL = 1.0
@@ -133,11 +133,11 @@ class Status:
         with self._lock:
             if event.kind in FAULT_PHASES:
                 self._phase = f"{FAULT_PHASES[event.kind]}: {event.subject}"
-            elif event.kind == "wait.begin" and event.subject.startswith((BRING_UP, "steady state")):
+            elif event.kind == EventKind.WAIT_BEGIN and event.subject.startswith((BRING_UP, "steady state")):
                 self._phase = event.subject
-            elif event.kind == "scenario.end":
+            elif event.kind == EventKind.SCENARIO_END:
                 self._phase = "scenario finished"
-            elif event.kind == "scenario.begin":
+            elif event.kind == EventKind.SCENARIO_BEGIN:
                 self._phase = "no fault yet"
                 if not self._has_leased:  # a campaign has many leases
                     self._is_up = True

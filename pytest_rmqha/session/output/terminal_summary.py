@@ -54,7 +54,7 @@ def pytest_terminal_summary(
     The reports themselves are not changed, so JUnit and Allure keep the traceback. pytest counts them afterwards.
     """
     stats = terminalreporter.stats
-    complete = {}
+    complete: dict[str, list[object]] = {}
     if MANIFEST in config.stash and not _wants_details(config):
         complete = {outcome: stats[outcome] for outcome in ("failed", "error") if outcome in stats}
     for outcome, reports in complete.items():
@@ -97,23 +97,27 @@ def _write(reporter: pytest.TerminalReporter, config: pytest.Config) -> None:
 
 def _format_plan(config: pytest.Config) -> list[str]:
     stash = config.stash
+    chosen = stash.get(CHOSEN, [])
+    findings = stash.get(FINDINGS, [])
+    left_out = stash[LEFT_OUT]
     verbose = config.get_verbosity() > 0
-    planned = group_by_experiment(stash.get(CHOSEN, [])) if is_dry_run(config) else []
+    planned = group_by_experiment(chosen) if is_dry_run(config) else []
 
-    lines = plan.format_problems(stash.get(FINDINGS, []), verbose=verbose)
+    lines = plan.format_problems(findings, verbose=verbose)
     lines += plan.plan_lines(planned, stash[SETTINGS], ending.estimates(config), verbose=verbose)
     lines += resumed_run.lines(config)
     if verbose or not planned:
-        lines += format_deselected(stash[LEFT_OUT])
+        lines += format_deselected(left_out)
     else:
-        lines += count_deselected(stash[LEFT_OUT])
+        lines += count_deselected(left_out)
     return lines
 
 
 def _predict_problems(config: pytest.Config) -> list[str]:
     """Return the last lines of a plan whose run would fail or be refused."""
     failure = redundancy.predict_failure(config) if is_dry_run(config) else ""
-    refusal = plan.predict_refusal(config.stash.get(FINDINGS, []), config.stash[SETTINGS])
+    findings = config.stash.get(FINDINGS, [])
+    refusal = plan.predict_refusal(findings, config.stash[SETTINGS])
     return [line for line in (failure, refusal) if line]
 
 

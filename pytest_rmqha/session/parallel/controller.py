@@ -322,7 +322,8 @@ class Controller:
 
         gaps = self._gather_evidence()
         if dead:
-            run.facts["ended_by"] = f"{' and '.join(peer.name for peer in dead)} died"
+            names = " and ".join(peer.name for peer in dead)
+            run.facts["ended_by"] = f"{names} died"
         if gaps:
             run.facts |= {"gaps": [Gap(text) for text in gaps], "lacking": gaps}
         if any(peer.status == pytest.ExitCode.INTERNAL_ERROR for peer in peers):

@@ -62,7 +62,7 @@ def test_what_is_edited_while_the_run_goes_on_is_the_next_runs(tmp_path: Path) -
     file = tmp_path / "rabbitmq.conf"
     file.write_text("before")
     read = Configuration.read(topology, [tmp_path], tmp_path)
-    stack = cast(Any, SimpleNamespace(configuration=read, variant=None, _read={None: read}))
+    stack = cast(Any, SimpleNamespace(configuration=read, variant=None, _variants={None: read}))
     first = Stack.files_of_members(stack)
     file.write_text("after")
 

@@ -53,7 +53,7 @@ def stage(server, monkeypatch):
     monkeypatch.setattr(Cluster, "depth", lambda _cluster, queue, via=None: len(server.queues[queue]))
     monkeypatch.setattr(Cluster, "clients", lambda _cluster: dict(server.clients))
     monkeypatch.setattr(Cluster, "holds_messages", lambda _cluster, _queues: False)
-    monkeypatch.setattr("pytest_rmqha.workload.workload.sweep", lambda *_: ())
+    monkeypatch.setattr("pytest_rmqha.workload.workload.sweep", lambda *_: set())
     endpoint = replace(DEFAULT_SERVICES.amqp, port=server.port)
     services = SimpleNamespace(amqp=endpoint, front=endpoint, amqp_at_vip=None)
     node = type("Node", (SimpleNamespace,), {"__str__": lambda self: self.name})

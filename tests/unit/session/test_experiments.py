@@ -12,6 +12,7 @@ from typing import Any
 
 import pytest
 
+from pytest_rmqha.catalogue import CATALOGUE
 from pytest_rmqha.experiment import experiment
 from pytest_rmqha.faults import node as node_faults
 from pytest_rmqha.faults.fault import Fault
@@ -19,7 +20,7 @@ from pytest_rmqha.faults.node import killed
 from pytest_rmqha.lease import Stage
 from pytest_rmqha.session import experiments
 from pytest_rmqha.session.experiments import find_experiments, find_faults, group_by_experiment, is_experiment
-from pytest_rmqha.session.markers import MARKS
+from pytest_rmqha.session.markers import MARKS, Marks
 
 SUITES = Path(__file__).resolve().parents[3] / "suites"
 
@@ -82,7 +83,7 @@ class Given:
 
     def __init__(self, function: Callable[..., object], name: str = "", variant: str | None = None) -> None:
         self.function, self.nodeid = function, name or function.__name__
-        marks = types.SimpleNamespace(ids=("N1",), variant=variant, profile="gate", requires=())
+        marks = Marks(scenarios=(CATALOGUE["N1"],), variant=variant)
         self.stash = {MARKS: marks}
 
 

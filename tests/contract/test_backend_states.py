@@ -1,4 +1,4 @@
-"""The contract of ``BackendStates``, held by one haproxy's own page and by the fake of the unit tests."""
+"""The contract of ``BackendStates``, tested on a real HAProxy and on the fake of the unit tests."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from tests.contract.small_run import SmallRun
 from tests.support.fakes import FakePage
 from tests.support.waits import WAIT_TIMEOUT
 
-IT = "haproxy"
+SERVICE = "haproxy"
 TIMEOUT = 1.0
 CONFIGURATION = b"""
 global
@@ -49,8 +49,8 @@ frontend statistics
 
 
 @dataclass(frozen=True)
-class Side:
-    """One balancer with a server that is well and one that is dead; ``silence`` by freezing or by killing it."""
+class Implementation:
+    """A balancer with one healthy and one dead server. ``silence`` freezes or kills it."""
 
     page: BackendStates
     freeze: Callable[[], object]
@@ -58,7 +58,7 @@ class Side:
     revive: Callable[[], object]
 
 
-def of_the_fake() -> Side:
+def build_fake() -> Implementation:
     fake = FakePage()
     servers = {"brokers/well": "UP", "brokers/dead": "DOWN"}
     fake.servers = servers
@@ -69,13 +69,13 @@ def of_the_fake() -> Side:
     def revive() -> None:
         fake.servers = servers
 
-    return Side(fake, silence, silence, revive)
+    return Implementation(fake, silence, silence, revive)
 
 
 @pytest.fixture(scope="module")
-def balancer(small_run: SmallRun) -> Iterator[Side]:
+def balancer(small_run: SmallRun) -> Iterator[Implementation]:
     address = small_run.member(
-        IT,
+        SERVICE,
         "balancer",
         *("-W", "-db", "-f", "/etc/haproxy/haproxy.cfg"),
         entrypoint=["/usr/sbin/haproxy"],
@@ -84,20 +84,20 @@ def balancer(small_run: SmallRun) -> Iterator[Side]:
     engine = small_run.engine
 
     def revive() -> None:
-        engine.unpause(IT)
-        engine.start(IT)
+        engine.unpause(SERVICE)
+        engine.start(SERVICE)
 
     page = StatisticsPage(address, "stats", "secret", timeout=TIMEOUT)
-    yield Side(page, lambda: engine.pause(IT), lambda: engine.kill(IT), revive)
-    small_run.remove(IT)
+    yield Implementation(page, lambda: engine.pause(SERVICE), lambda: engine.kill(SERVICE), revive)
+    small_run.remove(SERVICE)
 
 
 @pytest.fixture(params=["fake", "real"])
-def side(request: pytest.FixtureRequest) -> Side:
-    """Checked at least once: what is dead is seen dead."""
+def implementation(request: pytest.FixtureRequest) -> Implementation:
+    """Provide each implementation, once its health checks have found the dead server."""
     if request.param == "fake":
-        return of_the_fake()
-    chosen: Side = request.getfixturevalue("balancer")
+        return build_fake()
+    chosen: Implementation = request.getfixturevalue("balancer")
     chosen.revive()
     await_match(
         chosen.page.states,
@@ -110,29 +110,33 @@ def side(request: pytest.FixtureRequest) -> Side:
     return chosen
 
 
-def test_servers_are_named_by_backend_and_nothing_else_is_one(side: Side) -> None:
-    assert side.page.states() == {"brokers/well": "UP", "brokers/dead": "DOWN"}
+def test_states_list_only_servers_by_backend(implementation: Implementation) -> None:
+    assert implementation.page.states() == {"brokers/well": "UP", "brokers/dead": "DOWN"}
 
 
-def test_checks_say_of_the_same_servers_how_they_ended(side: Side) -> None:
-    checks = side.page.checks()
-    assert checks.keys() == side.page.states().keys()
+def test_checks_report_the_last_result_of_each_server(implementation: Implementation) -> None:
+    checks = implementation.page.checks()
+    assert checks.keys() == implementation.page.states().keys()
     assert checks["brokers/well"].endswith("OK")
     assert not checks["brokers/dead"].endswith("OK")
 
 
 @pytest.mark.parametrize("silence", ["freeze", "kill"])
-def test_a_balancer_that_does_not_answer_is_a_tool_failure_within_the_time_out(side: Side, silence: str) -> None:
-    before = side.page.states()
-    getattr(side, silence)()
+def test_silent_balancer_is_a_tool_failure_within_the_timeout(implementation: Implementation, silence: str) -> None:
+    before = implementation.page.states()
+    getattr(implementation, silence)()
     try:
-        for ask in (side.page.states, side.page.checks):
-            began = now()
+        for ask in (implementation.page.states, implementation.page.checks):
+            started_at = now()
             with pytest.raises(ToolFailed):
                 ask()
-            assert now() - began < WAIT_TIMEOUT, "frozen, it would never answer"
+            assert now() - started_at < WAIT_TIMEOUT, "frozen, it would never answer"
     finally:
-        side.revive()
+        implementation.revive()
     await_match(
-        side.page.states, lambda s: s == before, what="the same states", within=seconds(10), ignore=(ToolFailed,)
+        implementation.page.states,
+        lambda s: s == before,
+        what="the same states",
+        within=seconds(10),
+        ignore=(ToolFailed,),
     )

@@ -1,4 +1,4 @@
-"""The contract of ``BrokerApi``, held by the management API of one broker and by the fake of the unit tests."""
+"""The contract of ``BrokerApi``, tested on a real management API and on the fake of the unit tests."""
 
 from __future__ import annotations
 
@@ -25,14 +25,14 @@ from tests.contract.small_run import SmallRun
 from tests.support.fakes import FakeApi
 from tests.support.waits import WAIT_TIMEOUT
 
-IT, NAME = "broker", "rabbit@broker"
+SERVICE, NAME = "broker", "rabbit@broker"
 TIMEOUT = 3.0
-"""The product's own: enough for a broker that has just booted on a busy machine."""
+"""The harness's own timeout, which is enough for a broker that has just booted on a busy machine."""
 
 
 @dataclass(frozen=True)
-class Side:
-    """``freeze`` takes the broker's answers away, ``thaw`` gives them back. ``address``: the real one's."""
+class Implementation:
+    """An API that stops answering between ``freeze`` and ``thaw``. Only the real one has an ``address``."""
 
     api: BrokerApi
     freeze: Callable[[], None]
@@ -49,35 +49,35 @@ class Side:
 
 
 @pytest.fixture(scope="module")
-def broker(small_run: SmallRun) -> Iterator[Side]:
-    """As a run's single broker is brought up: the reference's files, our cookie, our administrator."""
+def broker(small_run: SmallRun) -> Iterator[Implementation]:
+    """Start a single broker as a run does, with the reference files and the harness's cookie and administrator."""
     password = secrets.token_urlsafe(12)
     folders = [shipped.compose_folder() / "reference", shipped.compose_folder() / "1node"]
-    files = [FileToPut(f.target, f.content, f.mode) for f in load_member_files(folders, IT, "broker").values()]
+    files = [FileToPut(f.target, f.content, f.mode) for f in load_member_files(folders, SERVICE, "broker").values()]
     files.append(FileToPut("/var/lib/rabbitmq/.erlang.cookie", secrets.token_hex(16).encode(), 0o400))
     files.append(FileToPut("/run/rmqha/admin", password.encode(), 0o444))
     engine = small_run.engine
-    address = small_run.member(IT, "broker", files=files)
+    address = small_run.member(SERVICE, "broker", files=files)
     api = Management(address, ADMIN, password, timeout=TIMEOUT)
     try:
         await_match(
-            lambda: engine.logs(IT), lambda text: "startup complete" in text, what="a broker", within=seconds(60)
+            lambda: engine.logs(SERVICE), lambda text: "startup complete" in text, what="a broker", within=seconds(60)
         )
-        engine.must(IT, "rabbitmqctl", "eval", ADD_ADMIN)
+        engine.must(SERVICE, "rabbitmqctl", "eval", ADD_ADMIN)
         await_match(
             lambda: api.get("whoami"), bool, what="its API", within=seconds(20), ignore=(ToolFailed,), every=0.1
         )
-        yield Side(api, lambda: engine.pause(IT), lambda: engine.unpause(IT), address)
+        yield Implementation(api, lambda: engine.pause(SERVICE), lambda: engine.unpause(SERVICE), address)
     finally:
-        small_run.remove(IT)
+        small_run.remove(SERVICE)
 
 
 @pytest.fixture(params=["fake", "real"])
-def side(request: pytest.FixtureRequest) -> Iterator[Side]:
-    """With one vhost, ``v``, which is empty."""
+def implementation(request: pytest.FixtureRequest) -> Iterator[Implementation]:
+    """Provide each implementation, with the empty vhost ``v``."""
     if request.param == "fake":
         fake = FakeApi([NAME])
-        chosen = Side(fake, lambda: setattr(fake, "mute", True), lambda: setattr(fake, "mute", False))
+        chosen = Implementation(fake, lambda: setattr(fake, "mute", True), lambda: setattr(fake, "mute", False))
     else:
         chosen = request.getfixturevalue("broker")
     chosen.api.put_vhost("v")
@@ -86,15 +86,15 @@ def side(request: pytest.FixtureRequest) -> Iterator[Side]:
 
 
 @pytest.fixture
-def api(side: Side) -> BrokerApi:
-    return side.api
+def api(implementation: Implementation) -> BrokerApi:
+    return implementation.api
 
 
 def await_queues(api: BrokerApi, vhost: str | None, *names: str) -> None:
-    """The lists of a broker come from a cache that may be some milliseconds old."""
+    """Wait until these queues are listed. The broker's lists come from a cache that lags by milliseconds."""
     await_match(
         lambda: sorted(q["name"] for q in api.queues(vhost)),
-        lambda found: found == sorted(names),
+        lambda listed: listed == sorted(names),
         what=f"{names} in {vhost or 'all vhosts'}",
         within=seconds(5),
     )
@@ -115,16 +115,16 @@ def test_a_missing_vhost_is_a_key_error(api: BrokerApi, ask: Callable[[BrokerApi
         ask(api)
 
 
-def test_a_missing_object_asked_for_by_its_path_is_a_key_error(api: BrokerApi) -> None:
+def test_missing_object_requested_by_path_is_a_key_error(api: BrokerApi) -> None:
     assert api.get("vhosts/v")["name"] == "v"
     with pytest.raises(KeyError):
         api.get("vhosts/nowhere")
 
 
-def test_a_queue_that_was_put_is_found_in_its_vhost_only(api: BrokerApi) -> None:
+def test_declared_queue_is_found_only_in_its_vhost(api: BrokerApi) -> None:
     api.put_queue("v", "q", {})
-    found = api.queue("v", "q")
-    assert (found["vhost"], found["name"], found["durable"], found["node"]) == ("v", "q", True, NAME)
+    queue = api.queue("v", "q")
+    assert (queue["vhost"], queue["name"], queue["durable"], queue["node"]) == ("v", "q", True, NAME)
     await_queues(api, "v", "q")
     await_queues(api, None, "q")
     api.put_vhost("w")
@@ -134,20 +134,20 @@ def test_a_queue_that_was_put_is_found_in_its_vhost_only(api: BrokerApi) -> None
     api.delete_vhost("w")
 
 
-def test_names_are_taken_as_they_are(api: BrokerApi) -> None:
+def test_special_characters_in_names_are_preserved(api: BrokerApi) -> None:
     api.put_queue("v", "a/b ü%2F?c", {})
     assert api.queue("v", "a/b ü%2F?c")["name"] == "a/b ü%2F?c"
 
 
 def test_a_quorum_queue_names_its_leader_and_members(api: BrokerApi) -> None:
     api.put_queue("v", "quorum", {"x-queue-type": "quorum"})
-    found = await_match(
+    queue = await_match(
         lambda: api.queue("v", "quorum"), lambda q: q.get("leader") == NAME, what="a leader", within=seconds(10)
     )
-    assert (found["members"], found["type"]) == ([NAME], "quorum")
+    assert (queue["members"], queue["type"]) == ([NAME], "quorum")
 
 
-def test_putting_the_same_queue_again_is_no_error(api: BrokerApi) -> None:
+def test_declaring_the_same_queue_twice_succeeds(api: BrokerApi) -> None:
     for _ in range(2):
         api.put_queue("v", "q", {"x-max-length": 5})
     await_queues(api, "v", "q")
@@ -156,18 +156,18 @@ def test_putting_the_same_queue_again_is_no_error(api: BrokerApi) -> None:
 @pytest.mark.parametrize(
     "other", [lambda a: a.put_queue("v", "q", {"x-max-length": 5}), lambda a: a.put_queue("v", "q", {}, durable=False)]
 )
-def test_a_queue_is_not_put_again_as_another(api: BrokerApi, other: Callable[[BrokerApi], None]) -> None:
+def test_redeclaring_a_queue_with_other_properties_fails(api: BrokerApi, other: Callable[[BrokerApi], None]) -> None:
     api.put_queue("v", "q", {})
     with pytest.raises(ToolFailed):
         other(api)
 
 
-def test_no_queue_is_put_into_a_missing_vhost(api: BrokerApi) -> None:
+def test_declaring_a_queue_in_a_missing_vhost_fails(api: BrokerApi) -> None:
     with pytest.raises(KeyError):
         api.put_queue("nowhere", "q", {})
 
 
-def test_a_vhost_may_be_put_twice_and_deleted_twice(api: BrokerApi) -> None:
+def test_creating_and_deleting_a_vhost_are_idempotent(api: BrokerApi) -> None:
     api.put_vhost("v")
     for _ in range(2):
         api.delete_vhost("v")
@@ -175,7 +175,7 @@ def test_a_vhost_may_be_put_twice_and_deleted_twice(api: BrokerApi) -> None:
         api.get("vhosts/v")
 
 
-def test_a_vhost_takes_its_queues_with_it(api: BrokerApi) -> None:
+def test_deleting_a_vhost_deletes_its_queues(api: BrokerApi) -> None:
     api.put_queue("v", "q", {})
     api.delete_vhost("v")
     with pytest.raises(KeyError):
@@ -187,7 +187,7 @@ def test_definitions_name_the_vhosts(api: BrokerApi) -> None:
     assert "v" in {v["name"] for v in api.definitions()["vhosts"]}
 
 
-def test_what_a_scenario_sets_up_is_accepted(api: BrokerApi) -> None:
+def test_setup_requests_of_a_scenario_are_accepted(api: BrokerApi) -> None:
     api.put_user("somebody", "secret")
     api.put_permissions("v", "somebody")
     api.put_policy("v", "ha", "^ha\\.", {"ha-mode": "all"})
@@ -209,7 +209,7 @@ def test_an_unknown_action_is_a_tool_failure(api: BrokerApi) -> None:
 
 
 def test_an_action_on_a_missing_queue_is_refused(api: BrokerApi) -> None:
-    """3.10 answers 500 here and newer lines 404."""
+    """RabbitMQ 3.10 answers 500, and newer series answer 404."""
     with pytest.raises((KeyError, ToolFailed)):
         api.queue_action("v", "nobody", "sync")
 
@@ -222,31 +222,31 @@ QUESTIONS: dict[str, Callable[[BrokerApi], object]] = {
 
 
 @pytest.mark.parametrize("question", QUESTIONS)
-def test_a_frozen_node_is_a_tool_failure_within_the_time_out(side: Side, question: str) -> None:
-    with side.frozen():
-        began = now()
+def test_a_frozen_node_is_a_tool_failure_within_the_timeout(implementation: Implementation, question: str) -> None:
+    with implementation.frozen():
+        started_at = now()
         with pytest.raises(ToolFailed):
-            QUESTIONS[question](side.api)
-        assert now() - began < WAIT_TIMEOUT, "frozen, it would never answer"
-    await_match(side.api.nodes, bool, what="its answer", within=seconds(10), ignore=(ToolFailed,))
+            QUESTIONS[question](implementation.api)
+        assert now() - started_at < WAIT_TIMEOUT, "frozen, it would never answer"
+    await_match(implementation.api.nodes, bool, what="its answer", within=seconds(10), ignore=(ToolFailed,))
 
 
-def test_a_queue_tells_its_counts_at_once_and_one_that_is_not_there_is_no_zero(side: Side) -> None:
-    side.api.put_permissions("v", ADMIN)
-    side.api.put_queue("v", "q", {})
-    assert side.api.counts("v", "q") == (0, 0)
+def test_counts_are_immediate_and_a_missing_queue_is_not_counted_as_empty(implementation: Implementation) -> None:
+    implementation.api.put_permissions("v", ADMIN)
+    implementation.api.put_queue("v", "q", {})
+    assert implementation.api.counts("v", "q") == (0, 0)
     with pytest.raises(ToolFailed):
-        side.api.counts("v", "none")
+        implementation.api.counts("v", "none")
 
 
-def test_a_broker_that_does_not_answer_tells_no_counts(side: Side) -> None:
-    side.api.put_permissions("v", ADMIN)
-    side.api.put_queue("v", "q", {})
-    with side.frozen(), pytest.raises(ToolFailed):
-        side.api.counts("v", "q")
+def test_silent_broker_returns_no_counts(implementation: Implementation) -> None:
+    implementation.api.put_permissions("v", ADMIN)
+    implementation.api.put_queue("v", "q", {})
+    with implementation.frozen(), pytest.raises(ToolFailed):
+        implementation.api.counts("v", "q")
 
 
-def test_messages_are_counted_when_they_were_just_published(broker: Side) -> None:
+def test_messages_are_counted_when_they_were_just_published(broker: Implementation) -> None:
     api = broker.api
     api.put_vhost("v")
     api.put_permissions("v", ADMIN)
@@ -259,9 +259,9 @@ def test_messages_are_counted_when_they_were_just_published(broker: Side) -> Non
     api.delete_vhost("v")
 
 
-def test_a_client_in_the_middle_of_its_handshake_has_no_name_yet(broker: Side, small_run: SmallRun) -> None:
+def test_a_client_in_the_middle_of_its_handshake_has_no_name_yet(broker: Implementation, small_run: SmallRun) -> None:
     def evaluate(expression: str) -> str:
-        return small_run.engine.must(IT, "rabbitmqctl", "eval", expression)
+        return small_run.engine.must(SERVICE, "rabbitmqctl", "eval", expression)
 
     with socket.create_connection((broker.address, 5672), timeout=5) as client:
         client.sendall(b"AMQP\x00\x00\x09\x01")

@@ -1,4 +1,4 @@
-"""The contract of ``ClientWire``, held by the load client in its container and by the fake of the unit tests."""
+"""The contract of ``ClientWire``, tested on the real load client and on the fake of the unit tests."""
 
 from __future__ import annotations
 
@@ -20,13 +20,13 @@ from tests.contract.small_run import SmallRun
 from tests.support.fakes import FakeClient
 from tests.support.waits import WAIT_TIMEOUT
 
-IT = "client"
+SERVICE = "client"
 TEN = seconds(10)
 
 
 @dataclass(frozen=True)
-class Side:
-    """A client that was just started. ``frozen`` takes its answers away and gives them back; ``kill`` is for good."""
+class Implementation:
+    """A newly started client. ``frozen`` suspends it for a while, and ``kill`` ends it."""
 
     wire: ClientWire
     freeze: Callable[[], object]
@@ -43,9 +43,9 @@ class Side:
             self.thaw()
 
 
-def of_the_fake() -> Side:
+def build_fake() -> Implementation:
     fake = FakeClient(opened=False)
-    return Side(
+    return Implementation(
         fake,
         lambda: fake.fails.update(progress=ToolFailed("no answer in time")),
         fake.fails.clear,
@@ -54,23 +54,23 @@ def of_the_fake() -> Side:
 
 
 class Client:
-    """One container, started anew for each wire: ``target`` outlives a reset."""
+    """The client's container. It is restarted for each wire, because ``target`` survives a reset."""
 
     def __init__(self, small_run: SmallRun) -> None:
         self.engine = small_run.engine
-        small_run.member(IT, "client", stdin_open=True)
+        small_run.member(SERVICE, "client", stdin_open=True)
 
-    def side(self) -> Side:
-        self.engine.kill(IT)
-        await_match(lambda: self.engine.state(IT), lambda s: s == "exited", what="an old client's end", within=TEN)
-        self.engine.start(IT)
-        wire = Wire(self.engine.attach(IT), lambda _event: None)
+    def side(self) -> Implementation:
+        self.engine.kill(SERVICE)
+        await_match(lambda: self.engine.state(SERVICE), lambda s: s == "exited", what="an old client's end", within=TEN)
+        self.engine.start(SERVICE)
+        wire = Wire(self.engine.attach(SERVICE), lambda _event: None)
         wire.ask("hello", within=20)
-        return Side(
+        return Implementation(
             wire,
-            lambda: self.engine.pause(IT),
-            lambda: self.engine.unpause(IT),
-            lambda: self.engine.kill(IT),
+            lambda: self.engine.pause(SERVICE),
+            lambda: self.engine.unpause(SERVICE),
+            lambda: self.engine.kill(SERVICE),
             wire.close,
         )
 
@@ -78,12 +78,12 @@ class Client:
 @pytest.fixture(scope="module")
 def client(small_run: SmallRun) -> Iterator[Client]:
     yield Client(small_run)
-    small_run.remove(IT)
+    small_run.remove(SERVICE)
 
 
 @pytest.fixture(params=["fake", "real"])
-def side(request: pytest.FixtureRequest) -> Iterator[Side]:
-    chosen = of_the_fake() if request.param == "fake" else request.getfixturevalue("client").side()
+def implementation(request: pytest.FixtureRequest) -> Iterator[Implementation]:
+    chosen = build_fake() if request.param == "fake" else request.getfixturevalue("client").side()
     yield chosen
     chosen.close()
 
@@ -92,8 +92,8 @@ def opened(wire: ClientWire) -> None:
     wire.ask("open", host="127.0.0.1", user="nobody", password="secret", vhost="/")
 
 
-def test_a_client_says_which_protocol_it_speaks_and_that_all_is_well(side: Side) -> None:
-    hello = side.wire.ask("hello")
+def test_client_reports_its_protocol_version_and_health(implementation: Implementation) -> None:
+    hello = implementation.wire.ask("hello")
     assert (hello["protocol"], hello["ok"]) == (PROTOCOL, True)
 
 
@@ -102,46 +102,46 @@ REFUSED: dict[str, dict[str, Any]] = {
     "publish": {"stream": "p"},
     "consume": {"role": "c", "queue": "q"},
 }
-"""No such verb; one that lacks an argument; one that connects before anything is opened."""
+"""An unknown verb, a missing argument, and a request that connects before anything is opened."""
 
 
-def test_what_is_refused_is_a_tool_failure_that_names_it_and_the_client_goes_on(side: Side) -> None:
+def test_refused_request_is_a_tool_failure_and_the_client_continues(implementation: Implementation) -> None:
     for verb, arguments in REFUSED.items():
         with pytest.raises(ToolFailed, match=f"refused '{verb}'"):
-            side.wire.ask(verb, **arguments)
-    assert side.wire.ask("hello")["ok"] is True
+            implementation.wire.ask(verb, **arguments)
+    assert implementation.wire.ask("hello")["ok"] is True
 
 
-def test_a_client_that_was_not_asked_for_a_load_has_none(side: Side) -> None:
-    assert side.wire.ask("progress")["streams"] == {}
-    assert side.wire.ask("drain", **{"for": 1.0})["missing"] == 0
-    assert History.from_dump(side.wire.ask("dump")["dump"]).streams == ()
+def test_client_has_no_load_until_one_is_requested(implementation: Implementation) -> None:
+    assert implementation.wire.ask("progress")["streams"] == {}
+    assert implementation.wire.ask("drain", **{"for": 1.0})["missing"] == 0
+    assert History.from_dump(implementation.wire.ask("dump")["dump"]).streams == ()
 
 
-def test_a_stream_is_counted_from_its_beginning_until_a_reset(side: Side) -> None:
-    opened(side.wire)
-    side.wire.ask("publish", stream="p.q", queue="q", rate=1)
-    stream = side.wire.ask("progress")["streams"]["p.q"]
+def test_a_stream_is_counted_from_its_beginning_until_a_reset(implementation: Implementation) -> None:
+    opened(implementation.wire)
+    implementation.wire.ask("publish", stream="p.q", queue="q", rate=1)
+    stream = implementation.wire.ask("progress")["streams"]["p.q"]
     assert {"attempted", "confirmed", "nacked", "returned", "delivered", "connected"} <= stream.keys()
-    side.wire.ask("reset")
-    assert side.wire.ask("progress")["streams"] == {}
+    implementation.wire.ask("reset")
+    assert implementation.wire.ask("progress")["streams"] == {}
 
 
-def test_what_is_not_answered_in_time_is_a_tool_failure_and_its_late_answer_is_nobodys(side: Side) -> None:
-    with side.frozen():
-        began = now()
+def test_timeout_is_a_tool_failure_and_the_late_answer_is_discarded(implementation: Implementation) -> None:
+    with implementation.frozen():
+        started_at = now()
         with pytest.raises(ToolFailed):
-            side.wire.ask("progress", within=0.3)
-        assert now() - began < WAIT_TIMEOUT
-    hello = side.wire.ask("hello")
+            implementation.wire.ask("progress", within=0.3)
+        assert now() - started_at < WAIT_TIMEOUT
+    hello = implementation.wire.ask("hello")
     assert (hello["protocol"], "streams" in hello) == (PROTOCOL, False)
-    assert "streams" in side.wire.ask("progress")
+    assert "streams" in implementation.wire.ask("progress")
 
 
-def test_a_dead_client_is_told_at_once_not_after_the_time_out(side: Side) -> None:
-    side.kill()
-    began = now()
+def test_dead_client_is_reported_without_waiting_for_the_timeout(implementation: Implementation) -> None:
+    implementation.kill()
+    started_at = now()
     for verb in ("progress", "stop"):
         with pytest.raises(ToolFailed, match="gone"):
-            side.wire.ask(verb, within=2 * WAIT_TIMEOUT, role="*")
-    assert now() - began < WAIT_TIMEOUT
+            implementation.wire.ask(verb, within=2 * WAIT_TIMEOUT, role="*")
+    assert now() - started_at < WAIT_TIMEOUT

@@ -1,4 +1,4 @@
-"""The contract of ``Containers``, held by the engine on one small container and by the fake of the unit tests."""
+"""The contract of ``Containers``, tested on a real container and on the fake of the unit tests."""
 
 from __future__ import annotations
 
@@ -14,170 +14,174 @@ from tests.contract.small_run import SmallRun
 from tests.support.fakes import Answer, FakeContainers
 from tests.support.waits import wait_until
 
-IT = "member"
-SAYS = ("sh", "-c", "echo said; echo complained >&2; exit 3")
+SERVICE = "member"
+FAILING_COMMAND = ("sh", "-c", "echo said; echo complained >&2; exit 3")
 HOLDS = ("sh", "-c", "echo held")
 
 
-def told(_service: str, command: tuple[str, ...]) -> Answer:
-    return Answer(3, "said\n", "complained\n") if command == SAYS else Answer(0, "held\n")
+def answer_command(_service: str, command: tuple[str, ...]) -> Answer:
+    return Answer(3, "said\n", "complained\n") if command == FAILING_COMMAND else Answer(0, "held\n")
 
 
 @pytest.fixture(scope="module")
 def member(small_run: SmallRun) -> Iterator[Containers]:
-    small_run.member(IT, "balancer", "-c", "printf 'first\\nlast\\n'; exec sleep 600", entrypoint=["sh"])
+    small_run.member(SERVICE, "balancer", "-c", "printf 'first\\nlast\\n'; exec sleep 600", entrypoint=["sh"])
     yield small_run.engine
-    small_run.remove(IT)
+    small_run.remove(SERVICE)
 
 
 @pytest.fixture(params=["fake", "real"])
 def containers(request: pytest.FixtureRequest) -> Containers:
-    """With one container in it, which runs."""
+    """Provide each implementation, with one running container."""
     if request.param == "fake":
-        fake = FakeContainers(IT)
-        fake.says, fake.lines[IT] = told, ["first", "last"]
+        fake = FakeContainers(SERVICE)
+        fake.says, fake.lines[SERVICE] = answer_command, ["first", "last"]
         return fake
     engine: Containers = request.getfixturevalue("member")
-    engine.unpause(IT)
-    engine.start(IT)
-    reaches(engine, "running")
+    engine.unpause(SERVICE)
+    engine.start(SERVICE)
+    await_state(engine, "running")
     return engine
 
 
-def reaches(containers: Containers, state: str) -> None:
+def await_state(containers: Containers, state: str) -> None:
     await_match(
-        lambda: containers.state(IT), lambda s: s == state, what=f"{IT} {state}", within=seconds(10), every=0.05
+        lambda: containers.state(SERVICE),
+        lambda s: s == state,
+        what=f"{SERVICE} {state}",
+        within=seconds(10),
+        every=0.05,
     )
 
 
 def test_a_killed_container_is_exited_and_can_be_started_again(containers: Containers) -> None:
-    containers.kill(IT)
-    reaches(containers, "exited")
-    containers.start(IT)
-    reaches(containers, "running")
+    containers.kill(SERVICE)
+    await_state(containers, "exited")
+    containers.start(SERVICE)
+    await_state(containers, "running")
 
 
 def test_killing_a_dead_container_is_no_error(containers: Containers) -> None:
-    containers.kill(IT)
-    reaches(containers, "exited")
-    containers.kill(IT)
-    assert containers.state(IT) == "exited"
+    containers.kill(SERVICE)
+    await_state(containers, "exited")
+    containers.kill(SERVICE)
+    assert containers.state(SERVICE) == "exited"
 
 
-def test_its_last_end_tells_a_kill_from_any_other(containers: Containers) -> None:
-    assert containers.exit_code(IT) == 0
-    containers.kill(IT)
-    reaches(containers, "exited")
-    assert containers.exit_code(IT) == 137
-    containers.start(IT)
-    containers.kill(IT, signal="SIGTERM")
-    reaches(containers, "exited")
-    assert containers.exit_code(IT) != 137
+def test_last_exit_distinguishes_a_kill_from_other_exits(containers: Containers) -> None:
+    assert containers.exit_code(SERVICE) == 0
+    containers.kill(SERVICE)
+    await_state(containers, "exited")
+    assert containers.exit_code(SERVICE) == 137
+    containers.start(SERVICE)
+    containers.kill(SERVICE, signal="SIGTERM")
+    await_state(containers, "exited")
+    assert containers.exit_code(SERVICE) != 137
 
 
-def test_a_signal_that_ends_nothing_leaves_it_running(containers: Containers) -> None:
-    containers.kill(IT, signal="SIGCONT")
-    assert containers.state(IT) == "running"
+def test_harmless_signal_leaves_the_container_running(containers: Containers) -> None:
+    containers.kill(SERVICE, signal="SIGCONT")
+    assert containers.state(SERVICE) == "running"
 
 
 def test_a_paused_container_can_be_killed(containers: Containers) -> None:
-    containers.pause(IT)
-    containers.kill(IT)
-    reaches(containers, "exited")
+    containers.pause(SERVICE)
+    containers.kill(SERVICE)
+    await_state(containers, "exited")
 
 
 def test_a_stopped_container_is_exited_and_may_be_stopped_again(containers: Containers) -> None:
-    containers.stop(IT, grace=5)
-    reaches(containers, "exited")
-    containers.stop(IT, grace=5)
-    assert containers.state(IT) == "exited"
+    containers.stop(SERVICE, grace=5)
+    await_state(containers, "exited")
+    containers.stop(SERVICE, grace=5)
+    assert containers.state(SERVICE) == "exited"
 
 
-def test_starting_what_runs_is_no_error(containers: Containers) -> None:
-    containers.start(IT)
-    assert containers.state(IT) == "running"
+def test_starting_a_running_container_succeeds(containers: Containers) -> None:
+    containers.start(SERVICE)
+    assert containers.state(SERVICE) == "running"
 
 
-def test_a_paused_container_says_so_until_it_is_unpaused(containers: Containers) -> None:
-    containers.pause(IT)
-    assert containers.state(IT) == "paused"
-    containers.unpause(IT)
-    assert containers.state(IT) == "running"
+def test_container_is_reported_as_paused_until_it_is_unpaused(containers: Containers) -> None:
+    containers.pause(SERVICE)
+    assert containers.state(SERVICE) == "paused"
+    containers.unpause(SERVICE)
+    assert containers.state(SERVICE) == "running"
 
 
-def test_unpausing_what_is_not_paused_is_no_error(containers: Containers) -> None:
-    containers.unpause(IT)
-    assert containers.state(IT) == "running"
-    containers.kill(IT)
-    reaches(containers, "exited")
-    containers.unpause(IT)
-    assert containers.state(IT) == "exited"
+def test_unpausing_a_container_that_is_not_paused_succeeds(containers: Containers) -> None:
+    containers.unpause(SERVICE)
+    assert containers.state(SERVICE) == "running"
+    containers.kill(SERVICE)
+    await_state(containers, "exited")
+    containers.unpause(SERVICE)
+    assert containers.state(SERVICE) == "exited"
 
 
 @pytest.mark.parametrize("state", ["paused", "exited"])
-def test_only_what_runs_can_be_paused(containers: Containers, state: str) -> None:
-    {"paused": containers.pause, "exited": containers.kill}[state](IT)
-    reaches(containers, state)
+def test_only_a_running_container_can_be_paused(containers: Containers, state: str) -> None:
+    {"paused": containers.pause, "exited": containers.kill}[state](SERVICE)
+    await_state(containers, state)
     with pytest.raises(ToolFailed):
-        containers.pause(IT)
-    assert containers.state(IT) == state
+        containers.pause(SERVICE)
+    assert containers.state(SERVICE) == state
 
 
 def test_a_paused_container_is_not_started(containers: Containers) -> None:
-    containers.pause(IT)
+    containers.pause(SERVICE)
     with pytest.raises(ToolFailed):
-        containers.start(IT)
-    assert containers.state(IT) == "paused"
+        containers.start(SERVICE)
+    assert containers.state(SERVICE) == "paused"
 
 
-def test_a_commands_exit_code_is_an_answer(containers: Containers) -> None:
-    answer = containers.exec(IT, *SAYS)
+def test_exit_code_of_a_command_is_returned(containers: Containers) -> None:
+    answer = containers.exec(SERVICE, *FAILING_COMMAND)
     assert (answer.code, answer.out, answer.err) == (3, "said\n", "complained\n")
 
 
-def test_a_command_that_must_hold_gives_what_it_said(containers: Containers) -> None:
-    assert containers.must(IT, *HOLDS) == "held\n"
+def test_must_returns_the_output_of_the_command(containers: Containers) -> None:
+    assert containers.must(SERVICE, *HOLDS) == "held\n"
 
 
-def test_a_command_that_must_hold_and_does_not_is_a_tool_failure_with_its_words(containers: Containers) -> None:
+def test_must_raises_a_tool_failure_with_the_output_of_a_failed_command(containers: Containers) -> None:
     with pytest.raises(ToolFailed, match=r"3.*complained"):
-        containers.must(IT, *SAYS)
+        containers.must(SERVICE, *FAILING_COMMAND)
 
 
 @pytest.mark.parametrize("state", ["paused", "exited"])
-def test_no_command_runs_in_what_does_not_run(containers: Containers, state: str) -> None:
-    {"paused": containers.pause, "exited": containers.kill}[state](IT)
-    reaches(containers, state)
+def test_command_needs_a_running_container(containers: Containers, state: str) -> None:
+    {"paused": containers.pause, "exited": containers.kill}[state](SERVICE)
+    await_state(containers, state)
     for ask in (containers.exec, containers.must):
         with pytest.raises(ToolFailed):
-            ask(IT, *HOLDS)
+            ask(SERVICE, *HOLDS)
 
 
-def test_on_the_host_of_a_stopped_service_a_command_gives_what_it_said(containers: Containers) -> None:
-    containers.kill(IT)
-    reaches(containers, "exited")
-    assert containers.on_host_of(IT, *HOLDS) == "held\n"
+def test_command_on_the_host_of_a_stopped_service_returns_its_output(containers: Containers) -> None:
+    containers.kill(SERVICE)
+    await_state(containers, "exited")
+    assert containers.on_host_of(SERVICE, *HOLDS) == "held\n"
     with pytest.raises(ToolFailed, match=r"3.*complained"):
-        containers.on_host_of(IT, *SAYS)
+        containers.on_host_of(SERVICE, *FAILING_COMMAND)
 
 
-def test_on_the_host_of_a_service_that_runs_no_tool_may_touch_its_data(containers: Containers) -> None:
+def test_command_on_the_host_of_a_running_service_is_refused(containers: Containers) -> None:
     with pytest.raises(ToolFailed, match="running"):
-        containers.on_host_of(IT, *HOLDS)
+        containers.on_host_of(SERVICE, *HOLDS)
 
 
-def test_the_log_outlives_the_process_and_can_be_cut_to_its_end(containers: Containers) -> None:
+def test_log_outlives_the_process_and_can_be_tailed(containers: Containers) -> None:
     await_match(
-        lambda: containers.logs(IT),
+        lambda: containers.logs(SERVICE),
         lambda text: 0 < text.count("first") == text.count("last"),
         what="its log",
         within=seconds(5),
     )
-    containers.kill(IT)
-    reaches(containers, "exited")
-    assert "first" in containers.logs(IT)
-    assert "last" in containers.logs(IT, tail=1)
-    assert "first" not in containers.logs(IT, tail=1)
+    containers.kill(SERVICE)
+    await_state(containers, "exited")
+    assert "first" in containers.logs(SERVICE)
+    assert "last" in containers.logs(SERVICE, tail=1)
+    assert "first" not in containers.logs(SERVICE, tail=1)
 
 
 QUESTIONS: dict[str, Callable[[Containers], object]] = {
@@ -195,42 +199,42 @@ QUESTIONS: dict[str, Callable[[Containers], object]] = {
 
 
 @pytest.mark.parametrize("question", QUESTIONS)
-def test_a_service_that_the_run_does_not_have_is_a_tool_failure(containers: Containers, question: str) -> None:
+def test_unknown_service_is_a_tool_failure(containers: Containers, question: str) -> None:
     with pytest.raises(ToolFailed):
         QUESTIONS[question](containers)
 
 
-def test_a_command_that_does_not_end_is_named_and_ended_with_its_children(
-    small_run: SmallRun, member: Containers
-) -> None:
+def test_hanging_command_is_named_and_killed_with_its_children(small_run: SmallRun, member: Containers) -> None:
     engine = small_run.engine
-    engine.unpause(IT)
-    engine.start(IT)
-    reaches(member, "running")
+    engine.unpause(SERVICE)
+    engine.start(SERVICE)
+    await_state(member, "running")
     with pytest.raises(ToolFailed, match=r"sleep 987.* did not finish within 1 s"):
-        engine.exec(IT, "sh", "-c", "sleep 987 & wait", within=1)
+        engine.exec(SERVICE, "sh", "-c", "sleep 987 & wait", within=1)
     await_match(
-        lambda: engine.exec(IT, "pgrep", "-x", "sleep", "-a").out,
-        lambda said: "987" not in said,
+        lambda: engine.exec(SERVICE, "pgrep", "-x", "sleep", "-a").out,
+        lambda processes: "987" not in processes,
         what="the command gone",
         within=seconds(5),
     )
 
 
-def test_a_member_that_is_paused_under_a_command_holds_nobody_up(small_run: SmallRun, member: Containers) -> None:
+def test_pausing_a_container_during_a_command_does_not_block_the_caller(
+    small_run: SmallRun, member: Containers
+) -> None:
     engine = small_run.engine
-    engine.unpause(IT)
-    engine.start(IT)
-    reaches(member, "running")
+    engine.unpause(SERVICE)
+    engine.start(SERVICE)
+    await_state(member, "running")
 
     def pause_once_it_runs() -> None:
-        """A command that is asked for in a paused member is refused at once."""
-        wait_until(lambda: engine.exec(IT, "test", "-e", "/tmp/runs").code == 0, "the command")
-        engine.pause(IT)
+        """Wait for the command to start, because a paused container would refuse it at once."""
+        wait_until(lambda: engine.exec(SERVICE, "test", "-e", "/tmp/runs").code == 0, "the command")
+        engine.pause(SERVICE)
 
     pausing = threading.Thread(target=pause_once_it_runs)
     pausing.start()
     with pytest.raises(ToolFailed, match="did not finish within 2 s"):
-        engine.exec(IT, "sh", "-c", "touch /tmp/runs; exec sleep 30", within=2)
+        engine.exec(SERVICE, "sh", "-c", "touch /tmp/runs; exec sleep 30", within=2)
     pausing.join()
-    engine.unpause(IT)
+    engine.unpause(SERVICE)

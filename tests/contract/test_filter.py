@@ -1,4 +1,4 @@
-"""The contract of ``Filter``, held by nft in one small container's network namespace and by the fake of the unit tests."""
+"""The contract of ``Filter``, tested on nft in a real container and on the fake of the unit tests."""
 
 from __future__ import annotations
 
@@ -16,16 +16,17 @@ from pytest_rmqha.waiting import await_match, seconds
 from tests.contract.small_run import SmallRun
 from tests.support.fakes import FakeFilter
 
-IT = "filtered"
+SERVICE = "filtered"
 DISCARD = (("input", "udp dport 9"),)
 OTHER = (("input", "udp dport 7"), ("output", "meta l4proto 112"))
 
 
 @dataclass(frozen=True)
-class Side:
-    """``send`` sends one packet to the member's discard port (9); ``end`` ends the member, ``begin`` starts it again.
+class Implementation:
+    """The filter of a member that has its own network namespace, as a host does.
 
-    ``clear`` removes all rules. The member holds its own namespace, as a host does.
+    ``send`` sends one packet to its discard port (9). ``end`` stops the member and ``begin`` starts it again. ``clear``
+    removes all rules.
     """
 
     filter: Filter
@@ -35,7 +36,7 @@ class Side:
     begin: Callable[[], object]
 
 
-def of_the_fake() -> Side:
+def build_fake() -> Implementation:
     fake = FakeFilter()
 
     def send() -> None:
@@ -44,56 +45,56 @@ def of_the_fake() -> Side:
     def begin() -> None:
         fake.gone, fake.rules = False, None
 
-    return Side(fake, fake.lift, send, lambda: setattr(fake, "gone", True), begin)
+    return Implementation(fake, fake.lift, send, lambda: setattr(fake, "gone", True), begin)
 
 
 @pytest.fixture(scope="module")
-def member(small_run: SmallRun) -> Iterator[Side]:
-    address = small_run.member(IT, "client", "600", entrypoint=["sleep"], cap_add=["NET_ADMIN"])
+def member(small_run: SmallRun) -> Iterator[Implementation]:
+    address = small_run.member(SERVICE, "client", "600", entrypoint=["sleep"], cap_add=["NET_ADMIN"])
     engine = small_run.engine
 
     def send() -> None:
         with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as wire:
             wire.sendto(b"x", (address, 9))
 
-    drops = PacketFilter(engine, IT)
-    clear = functools.partial(engine.must, IT, "nft", "flush", "ruleset")
-    yield Side(drops, clear, send, lambda: engine.kill(IT), lambda: engine.start(IT))
-    small_run.remove(IT)
+    drops = PacketFilter(engine, SERVICE)
+    clear = functools.partial(engine.must, SERVICE, "nft", "flush", "ruleset")
+    yield Implementation(drops, clear, send, lambda: engine.kill(SERVICE), lambda: engine.start(SERVICE))
+    small_run.remove(SERVICE)
 
 
 @pytest.fixture(params=["fake", "real"])
-def side(request: pytest.FixtureRequest) -> Iterator[Side]:
-    chosen = of_the_fake() if request.param == "fake" else request.getfixturevalue("member")
+def implementation(request: pytest.FixtureRequest) -> Iterator[Implementation]:
+    chosen = build_fake() if request.param == "fake" else request.getfixturevalue("member")
     yield chosen
     chosen.clear()
 
 
 @pytest.fixture
-def drops(side: Side) -> Filter:
-    return side.filter
+def drops(implementation: Implementation) -> Filter:
+    return implementation.filter
 
 
 def test_without_rules_nothing_is_counted(drops: Filter) -> None:
     assert drops.dropped() is None
 
 
-def test_rules_count_what_they_drop_until_they_are_lifted(side: Side) -> None:
-    side.filter.drop(DISCARD)
-    assert side.filter.dropped() == 0
+def test_rules_count_what_they_drop_until_they_are_lifted(implementation: Implementation) -> None:
+    implementation.filter.drop(DISCARD)
+    assert implementation.filter.dropped() == 0
 
     def after_one_more() -> int | None:
-        side.send()
-        return side.filter.dropped()
+        implementation.send()
+        return implementation.filter.dropped()
 
     await_match(after_one_more, lambda n: (n or 0) > 0, what="a dropped packet", within=seconds(10))
-    side.filter.lift()
-    assert side.filter.dropped() is None
-    side.filter.drop(DISCARD)
-    assert side.filter.dropped() == 0, "the count of the rules before"
+    implementation.filter.lift()
+    assert implementation.filter.dropped() is None
+    implementation.filter.drop(DISCARD)
+    assert implementation.filter.dropped() == 0, "the count of the rules before"
 
 
-def test_lifting_what_is_not_there_is_no_error(drops: Filter) -> None:
+def test_lifting_absent_rules_succeeds(drops: Filter) -> None:
     for _ in range(2):
         drops.lift()
     assert drops.dropped() is None
@@ -109,7 +110,7 @@ def test_lifting_what_is_not_there_is_no_error(drops: Filter) -> None:
     ],
     ids=["no rule at all", "one good, one bad", "no such hook", "none"],
 )
-def test_rules_that_cannot_stand_are_a_tool_failure_and_none_of_them_stands(
+def test_invalid_rules_are_a_tool_failure_and_none_is_applied(
     drops: Filter, rules: tuple[tuple[str, str], ...]
 ) -> None:
     with pytest.raises(ToolFailed):
@@ -117,21 +118,21 @@ def test_rules_that_cannot_stand_are_a_tool_failure_and_none_of_them_stands(
     assert drops.dropped() is None
 
 
-def test_rules_on_top_of_rules_are_a_tool_failure_and_the_first_ones_stay(side: Side) -> None:
-    side.filter.drop(OTHER)
+def test_second_set_of_rules_is_refused_and_the_first_stays(implementation: Implementation) -> None:
+    implementation.filter.drop(OTHER)
     with pytest.raises(ToolFailed):
-        side.filter.drop(DISCARD)
-    side.send()
-    assert side.filter.dropped() == 0
+        implementation.filter.drop(DISCARD)
+    implementation.send()
+    assert implementation.filter.dropped() == 0
 
 
-def test_of_a_member_that_does_not_run_nothing_is_known(side: Side) -> None:
-    side.filter.drop(DISCARD)
-    side.end()
+def test_filter_of_a_stopped_member_raises_a_tool_failure(implementation: Implementation) -> None:
+    implementation.filter.drop(DISCARD)
+    implementation.end()
     try:
-        for ask in (side.filter.dropped, side.filter.lift):
+        for ask in (implementation.filter.dropped, implementation.filter.lift):
             with pytest.raises(ToolFailed):
                 ask()
     finally:
-        side.begin()
-    assert side.filter.dropped() is None, "rules do not outlive a host"
+        implementation.begin()
+    assert implementation.filter.dropped() is None, "rules do not outlive a host"

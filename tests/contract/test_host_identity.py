@@ -11,7 +11,7 @@ from pytest_rmqha.backends.containers.images.store import require_present
 from pytest_rmqha.errors import ToolFailed
 
 
-def test_only_what_is_not_inherited_is_named_and_nothing_is_left(monkeypatch):
+def test_probe_names_only_files_that_are_not_inherited_and_cleans_up(monkeypatch):
     monkeypatch.setitem(podman.SHARED_FILES, "/etc/passwd", "users")
     run = f"contract-{secrets.token_hex(3)}"
     image = require_present(image_specs("3.10", {}))["client"]

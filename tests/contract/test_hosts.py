@@ -204,7 +204,7 @@ def test_a_dead_service_is_refused_and_a_dead_host_is_silent_until_they_return(b
     assert answers == ["refused", "refused", "silent"]
 
 
-def test_a_real_host_takes_its_other_services_with_it_and_brings_them_back(sealed: Run) -> None:
+def test_real_host_stops_and_restarts_all_of_its_services(sealed: Run) -> None:
     sealed.hosts.power_off("rmq1")
     states = [sealed.engine.state(service) for service in PORTS]
     sealed.hosts.power_on("rmq1")
@@ -228,7 +228,7 @@ def test_real_multicast_passes_between_hosts(sealed: Run) -> None:
 
 
 def test_the_real_switch_keeps_its_mac_address_when_a_port_is_added(sealed: Run) -> None:
-    """A bridge takes the lowest address of its ports, after which hosts send to the old one until their ARP entry expires."""
+    """A bridge adopts the lowest MAC address of its ports, and hosts use the old one until their ARP entry expires."""
     script = (
         "cat /sys/class/net/br0/address; ip link add lowest address 02:00:00:00:00:00 type veth peer name other; "
         "ip link set lowest master br0; cat /sys/class/net/br0/address; ip link del lowest"
@@ -301,7 +301,7 @@ def test_no_real_connection_or_dns_query_reaches_the_decoy(
     def call_from_its_own_network() -> None:
         expected = len(list_arrivals()) + 2
         assert outside.engine.must("control", "python3", "-c", CALL_DECOY, address).split() == ["open"]
-        await_match(list_arrivals, lambda found: len(found) >= expected, what="the control", within=seconds(10))
+        await_match(list_arrivals, lambda arrivals: len(arrivals) >= expected, what="the control", within=seconds(10))
 
     earlier = len(list_arrivals())
     call_from_its_own_network()

@@ -1,4 +1,4 @@
-"""The contract of ``LinkProxies``, held by the real toxiproxy server (in its container) and by the fake of the unit tests."""
+"""The contract of ``LinkProxies``, tested on a real Toxiproxy server and on a fake."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ PROXY = {"name": "a>b:dist", "listen": "127.0.0.1:25672", "upstream": "127.0.0.1
 
 
 class FakeProxies:
-    """In memory; refuses what the server refuses."""
+    """Keeps proxies in memory, and refuses the same requests as the server."""
 
     def __init__(self) -> None:
         self._proxies: dict[str, dict[str, Any]] = {PROXY["name"]: {**PROXY, "toxics": []}}  # type: ignore[dict-item]
@@ -89,19 +89,19 @@ def test_a_disabled_proxy_reads_disabled_until_it_is_enabled_again(proxies: Link
     assert proxies.read("a>b:dist")["enabled"] is True
 
 
-def test_a_toxic_is_listed_from_adding_to_removing(proxies: LinkProxies) -> None:
+def test_toxic_is_listed_until_it_is_removed(proxies: LinkProxies) -> None:
     proxies.add_toxic("a>b:dist", "t", "timeout", "upstream", {"timeout": 0})
     assert proxies.toxics("a>b:dist") == ("t",)
     proxies.remove_toxic("a>b:dist", "t")
     assert proxies.toxics("a>b:dist") == ()
 
 
-def test_removing_a_toxic_that_is_not_there_is_no_error(proxies: LinkProxies) -> None:
+def test_removing_an_absent_toxic_succeeds(proxies: LinkProxies) -> None:
     proxies.remove_toxic("a>b:dist", "never added")
     assert proxies.toxics("a>b:dist") == ()
 
 
-def test_proxies_that_are_closed_together_have_no_toxics_and_open_as_they_were(proxies: LinkProxies) -> None:
+def test_proxies_closed_together_lose_their_toxics_and_reopen_unchanged(proxies: LinkProxies) -> None:
     names = ("one", "other")
     for port, name in enumerate(names, 25700):
         proxies.create(name, listen=f"127.0.0.1:{port}", upstream=f"127.0.0.1:{port + 100}")
@@ -125,17 +125,17 @@ def test_proxies_that_are_closed_together_have_no_toxics_and_open_as_they_were(p
         proxies.delete(name)
 
 
-def test_what_one_client_closed_another_one_opens(server: Proxies) -> None:
+def test_proxy_closed_by_one_client_can_be_opened_by_another(server: Proxies) -> None:
     server.close([PROXY["name"]])  # type: ignore[list-item]
     another = Proxies(server.host)
 
     another.enable("a>b:dist", True)
 
-    there = another.read("a>b:dist")
-    assert (there["enabled"], there["upstream"]) == (True, PROXY["upstream"])
+    state = another.read("a>b:dist")
+    assert (state["enabled"], state["upstream"]) == (True, PROXY["upstream"])
 
 
-def test_closing_one_that_is_not_there_is_a_tool_failure_and_closes_none(proxies: LinkProxies) -> None:
+def test_closing_an_unknown_proxy_fails_and_closes_no_other(proxies: LinkProxies) -> None:
     with pytest.raises(ToolFailed):
         proxies.close(["a>b:dist", "nobody"])
     assert proxies.read("a>b:dist")["enabled"] is True
@@ -152,11 +152,11 @@ def test_an_unknown_kind_of_toxic_is_a_tool_failure(proxies: LinkProxies) -> Non
     assert proxies.toxics("a>b:dist") == ()
 
 
-def test_a_proxy_is_there_from_making_it_to_deleting_it(proxies: LinkProxies) -> None:
+def test_created_proxy_exists_until_it_is_deleted(proxies: LinkProxies) -> None:
     for upstream in ("127.0.0.1:7", "127.0.0.1:13"):
         proxies.create("way", listen="127.0.0.1:25673", upstream=upstream)
-        made = proxies.read("way")
-        assert (made["listen"], made["upstream"], made["enabled"]) == ("127.0.0.1:25673", upstream, True)
+        created = proxies.read("way")
+        assert (created["listen"], created["upstream"], created["enabled"]) == ("127.0.0.1:25673", upstream, True)
     for _ in range(2):
         proxies.delete("way")
     with pytest.raises(ToolFailed):

@@ -1,4 +1,4 @@
-"""Whatever an HTTP interface answers, and if it answers nothing: each adapter makes a ToolFailed of it, within its time-out."""
+"""Each HTTP adapter turns a malformed or missing response into ``ToolFailed``, within its timeout."""
 
 from __future__ import annotations
 
@@ -35,8 +35,8 @@ ADAPTERS: dict[str, Callable[[int], object]] = {
 
 
 @contextlib.contextmanager
-def server(says: bytes | None) -> Iterator[int]:
-    """A port whose first caller gets these bytes and then a closed connection; with none of them, silence."""
+def server(response: bytes | None) -> Iterator[int]:
+    """Yield a port that sends ``response`` to its first caller and closes. With None, it never answers."""
     over = threading.Event()
     with socket.create_server(("127.0.0.1", 0)) as listening:
         port: int = listening.getsockname()[1]
@@ -46,13 +46,13 @@ def server(says: bytes | None) -> Iterator[int]:
                 wire, _ = listening.accept()
                 with wire:
                     wire.recv(4096)
-                    if says:
-                        wire.sendall(says)
+                    if response:
+                        wire.sendall(response)
                     else:
                         over.wait()
 
         thread = threading.Thread(target=serve, daemon=True)
-        if says is None:
+        if response is None:
             listening.close()
         else:
             thread.start()
@@ -68,23 +68,25 @@ def server(says: bytes | None) -> Iterator[int]:
 
 @pytest.mark.parametrize("adapter", ADAPTERS)
 @pytest.mark.parametrize("odd", ODD)
-def test_an_odd_answer_is_a_tool_failure_within_the_time_out(adapter: str, odd: str) -> None:
-    """The server that never answers would not end by itself."""
+def test_malformed_response_is_a_tool_failure_within_the_timeout(adapter: str, odd: str) -> None:
+    """Without the timeout, the silent server would block the adapter forever."""
     with server(ODD[odd]) as port:
-        began = now()
+        started_at = now()
         with pytest.raises(ToolFailed, match=r"127\.0\.0\.1|toxiproxy"):
             ADAPTERS[adapter](port)
-        assert now() - began < WAIT_TIMEOUT
+        assert now() - started_at < WAIT_TIMEOUT
 
 
 BOOTING = {
     "plain text": b"HTTP/1.1 404 Not Found\r\nContent-Type: text/plain\r\nContent-Length: 9\r\n\r\nNot Found",
-    "JSON": b'HTTP/1.1 404 Not Found\r\nContent-Type: application/json\r\nContent-Length: 20\r\n\r\n{"error":"not_found"}',
+    "JSON": (
+        b'HTTP/1.1 404 Not Found\r\nContent-Type: application/json\r\nContent-Length: 20\r\n\r\n{"error":"not_found"}'
+    ),
 }
 
 
 @pytest.mark.parametrize("kind", BOOTING)
-def test_a_booting_broker_that_knows_no_list_yet_does_not_answer(kind: str) -> None:
+def test_missing_list_of_a_booting_broker_counts_as_no_answer(kind: str) -> None:
     with server(BOOTING[kind]) as port, pytest.raises(ToolFailed, match="the API is not ready"):
         Management("127.0.0.1", "u", "p", port=port, timeout=WAIT_TIMEOUT).nodes()
 
@@ -94,10 +96,12 @@ def test_an_object_that_is_missing_is_a_key_error() -> None:
         Management("127.0.0.1", "u", "p", port=port, timeout=WAIT_TIMEOUT).queue("/", "q")
 
 
-def test_each_toxiproxy_server_is_asked_at_its_own_place() -> None:
-    """toxiproxy-python itself has one place for the whole process."""
-    found = b'HTTP/1.1 200 OK\r\nContent-Length: 16\r\n\r\n{"name": "%s"}'
-    with server(found % b"one.") as first, server(found % b"two.") as second:
-        one, two = (Proxies("127.0.0.1", port=port, timeout=WAIT_TIMEOUT) for port in (first, second))
+def test_each_toxiproxy_client_uses_its_own_address() -> None:
+    """toxiproxy-python itself keeps one address for the whole process."""
+    response = b'HTTP/1.1 200 OK\r\nContent-Length: 16\r\n\r\n{"name": "%s"}'
+    with server(response % b"one.") as first, server(response % b"two.") as second:
+        first_client, second_client = (
+            Proxies("127.0.0.1", port=port, timeout=WAIT_TIMEOUT) for port in (first, second)
+        )
 
-        assert (one.read("way")["name"], two.read("way")["name"]) == ("one.", "two.")
+        assert (first_client.read("way")["name"], second_client.read("way")["name"]) == ("one.", "two.")

@@ -29,16 +29,16 @@ CONTENT = "orders of ten years"
 
 
 @pytest.fixture
-def theirs(small_run: SmallRun) -> Iterator[str]:
-    """The name of a volume with a file in it that no run has made."""
+def user_volume(small_run: SmallRun) -> Iterator[str]:
+    """Provide the name of a volume that holds a file and belongs to no run."""
     client, name = small_run.engine.client, f"somebodys-{secrets.token_hex(3)}"
     volume = client.volumes.create(name)
-    in_it(small_run, name, f"printf '{CONTENT}' >/there/file")
+    read_volume(small_run, name, f"printf '{CONTENT}' >/there/file")
     yield name
     volume.remove(force=True)
 
 
-def in_it(run: SmallRun, volume: str, script: str) -> str:
+def read_volume(run: SmallRun, volume: str, script: str) -> str:
     mount = {volume: {"bind": "/there", "mode": "rw"}}
     container = run.engine.client.containers.create(
         run.images["broker"], ["-c", script], entrypoint="sh", volumes=mount, labels=owned(run.engine.run)
@@ -52,14 +52,21 @@ def in_it(run: SmallRun, volume: str, script: str) -> str:
 
 
 @pytest.fixture
-def project(small_run: SmallRun, theirs: str, tmp_path: Path) -> Iterator[tuple[str, ComposeProject]]:
-    """A run's name and its project: one service with a disk of the run's own, and theirs under its own name and as an external one."""
+def project(small_run: SmallRun, user_volume: str, tmp_path: Path) -> Iterator[tuple[str, ComposeProject]]:
+    """Provide a run's name and its project.
+
+    The only service mounts a volume of the run, and the user's volume both by name and as an external one.
+    """
     run = f"contract-{secrets.token_hex(3)}"
     image = small_run.images["broker"]
     file = tmp_path / "own.yaml"
     mounts = ["own:/own", "named:/named:ro", "external:/external:ro", "/anonymous"]
     broker = {"image": image, "entrypoint": ["sleep", "100"], "volumes": mounts, "network_mode": "none"}
-    volumes: dict[str, Any] = {"own": None, "named": {"name": theirs}, "external": {"external": True, "name": theirs}}
+    volumes: dict[str, Any] = {
+        "own": None,
+        "named": {"name": user_volume},
+        "external": {"external": True, "name": user_volume},
+    }
     file.write_text(yaml.safe_dump({"services": {"mq1": broker, "beside": broker}, "volumes": volumes}))
     document = read_config(file, {})
     label(document, owned(run))
@@ -68,20 +75,20 @@ def project(small_run: SmallRun, theirs: str, tmp_path: Path) -> Iterator[tuple[
         leftovers.remove(left, lambda _: None)
 
 
-def volumes_of(client: Any, run: str) -> list[str]:
+def list_volumes(client: Any, run: str) -> list[str]:
     return [v.name for v in client.volumes.list() if run in v.name]
 
 
 def clean(run: str) -> None:
-    """What somebody types after a run that was killed."""
+    """Run ``rmqha clean``, as a user does after a run was killed."""
     command = [sys.executable, "-m", "pytest_rmqha.cli", "clean", "--run", run]
-    done = subprocess.run(command, capture_output=True, text=True, timeout=60, env=dict(os.environ))
-    assert done.returncode == 0, done.stdout + done.stderr
+    result = subprocess.run(command, capture_output=True, text=True, timeout=60, env=dict(os.environ))
+    assert result.returncode == 0, result.stdout + result.stderr
 
 
 @pytest.mark.parametrize("end", [leftovers.take_down, clean])
-def test_clean_up_takes_the_runs_own_disks_and_leaves_theirs(
-    small_run: SmallRun, project: tuple[str, ComposeProject], theirs: str, end: Any
+def test_cleanup_removes_the_volumes_of_the_run_and_keeps_the_users(
+    small_run: SmallRun, project: tuple[str, ComposeProject], user_volume: str, end: Any
 ) -> None:
     client, (run, stack) = small_run.engine.client, project
     stack.create()
@@ -89,14 +96,14 @@ def test_clean_up_takes_the_runs_own_disks_and_leaves_theirs(
     containers = client.containers.list(filters={"label": f"rmqha.run={run}"})
     anonymous = [m["Name"] for c in containers for m in c.attrs["Mounts"] if m["Destination"] == "/anonymous"]
     assert len(containers) == len(anonymous) == 2
-    assert volumes_of(client, run) == [f"rmqha-{run}_own"]
+    assert list_volumes(client, run) == [f"rmqha-{run}_own"]
 
     end(run)
 
-    assert not volumes_of(client, run)
+    assert not list_volumes(client, run)
     assert not leftovers.find_runs(run)
     assert not {v.name for v in client.volumes.list()} & set(anonymous)
-    assert in_it(small_run, theirs, "cat /there/file") == CONTENT
+    assert read_volume(small_run, user_volume, "cat /there/file") == CONTENT
 
 
 def write_deployment(folder: Path, name: str) -> None:
@@ -121,26 +128,26 @@ def take_checksums(folder: Path) -> dict[Path, object]:
     return {path: describe(path) for path in (folder, *folder.rglob("*"))}
 
 
-def test_a_real_copy_of_a_deployment_leaves_its_folder_volume_and_container_untouched(
-    small_run: SmallRun, theirs: str, tmp_path: Path, request: pytest.FixtureRequest
+def test_real_copy_leaves_the_users_folder_volume_and_container_untouched(
+    small_run: SmallRun, user_volume: str, tmp_path: Path, request: pytest.FixtureRequest
 ) -> None:
     client, folder, run = small_run.engine.client, tmp_path / "project", f"contract-{secrets.token_hex(3)}"
-    write_deployment(folder, theirs)
+    write_deployment(folder, user_volume)
     original = client.containers.create(
         small_run.images["client"],
         entrypoint=["sleep", "600"],
-        name=theirs,
+        name=user_volume,
         network_mode="none",
-        volumes={theirs: {"bind": "/named", "mode": "rw"}},
+        volumes={user_volume: {"bind": "/named", "mode": "rw"}},
         labels={
             **owned(small_run.engine.run),
-            "com.docker.compose.project": theirs,
+            "com.docker.compose.project": user_volume,
             "com.docker.compose.service": "mq",
         },
     )
     request.addfinalizer(lambda: original.remove(force=True))
     original.start()
-    checksums, state = take_checksums(folder), client.containers.get(theirs).attrs["State"]
+    checksums, state = take_checksums(folder), client.containers.get(user_volume).attrs["State"]
     files = Configuration.of_deployment(load_deployment(folder))
     stack = Stack(run, files.topology, small_run.images, files, folder, tmp_path / "reports", Timeline(), Line("3.10"))
 
@@ -155,7 +162,7 @@ def test_a_real_copy_of_a_deployment_leaves_its_folder_volume_and_container_unto
     finally:
         stack.down()
 
-    assert not leftovers.find_runs(run) and not volumes_of(client, run)
+    assert not leftovers.find_runs(run) and not list_volumes(client, run)
     assert take_checksums(folder) == checksums
-    assert state["Running"] and client.containers.get(theirs).attrs["State"] == state
-    assert in_it(small_run, theirs, "cat /there/*") == CONTENT
+    assert state["Running"] and client.containers.get(user_volume).attrs["State"] == state
+    assert read_volume(small_run, user_volume, "cat /there/*") == CONTENT

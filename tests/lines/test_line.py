@@ -1,6 +1,6 @@
-"""Every RabbitMQ line: a cluster forms, takes traffic through the VIP, and outlives the death of a quorum leader.
+"""On every release series, a cluster forms, serves through the VIP and survives the loss of a quorum leader.
 
-``make lines`` runs it once for each line; it is no part of ``make test``.
+``make lines`` runs this once for each series. It is not part of ``make test``.
 """
 
 from __future__ import annotations
@@ -19,7 +19,9 @@ from pytest_rmqha.waiting import seconds
 
 @pytest.mark.rmq_scenario("N1")
 @pytest.mark.rmq_requires("quorum", "vip", "three_nodes")
-def test_a_line_forms_serves_through_the_vip_and_outlives_a_leader(rmq_stage: Stage, record_property: Any) -> None:
+def test_cluster_forms_serves_through_the_vip_and_survives_a_leader_kill(
+    rmq_stage: Stage, record_property: Any
+) -> None:
     queue = rmq_stage.quorum("quorum.load")
     leader = rmq_stage.cluster.leader_of(queue)
     workload = rmq_stage.workload(queue)

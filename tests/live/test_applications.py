@@ -89,7 +89,7 @@ def test_a_companion_runs_and_a_development_broker_does_not(rmq_app: Start, rmq_
 
     project = {"label": f"com.docker.compose.project={rmq_stack.project.name}-app"}
     created = rmq_stack.engine.client.containers.list(all=True, filters=project)
-    services = {one.labels["com.docker.compose.service"].removeprefix("rmqha-app-") for one in created}
+    services = {container.labels["com.docker.compose.service"].removeprefix("rmqha-app-") for container in created}
     assert services == {"store", "producer", "consumer"}
     assert application.profile.connections == {"producer": 1, "consumer": 1}
     assert [note for note in application.list_notes() if "rabbitmq" in note.text and "not started" in note.text]

@@ -1,6 +1,7 @@
-"""Which health check takes a broker without its peers out of rotation, and nobody else (``RMQHA_MINUTES``: of full load).
+"""Compares health checks: which one takes an isolated broker out of rotation, and no other?
 
-All candidates look at the same brokers at the same time. The table goes to ``reports/candidates.md``.
+All candidates check the same brokers at the same time. ``RMQHA_MINUTES`` is the duration of the full load. The table is
+written to ``reports/candidates.md``.
 """
 
 from __future__ import annotations
@@ -32,7 +33,7 @@ pytestmark = [pytest.mark.rmq_scenario("P16"), pytest.mark.rmq_requires("khepri"
 SUITES = Path(__file__).parents[2] / "suites"
 PAGE, TABLE = 19999, Path("reports/candidates.md")
 MINUTES = float(os.environ.get("RMQHA_MINUTES", "1"))
-OURS, HELD, CPU = "write", 25.0, 15.0
+RECOMMENDED, HELD, CPU = "write", 25.0, 15.0
 LONGEST_LOAD = 4.0
 """Minutes. A publisher ends after two million messages, which quick cores send in less than twelve."""
 MOST_WAITING = 20_000
@@ -51,14 +52,21 @@ STRIKES: tuple[tuple[str, Callable[[Stage, Node], Fault], str], ...] = (
     ("frozen", lambda stage, node: frozen(stage.cluster, node), "metadata leader"),
     ("frozen", lambda stage, node: frozen(stage.cluster, node), "queue leader"),
 )
-"""What is done to whom. A check that needs a leader fails on every broker until there is another."""
-USED = "cat /sys/fs/cgroup/cpuacct/cpuacct.usage 2>/dev/null || awk '/^usage_usec/ {print $2 * 1000}' /sys/fs/cgroup/cpu.stat"
-"""Nanoseconds: control groups of version 1, then of version 2."""
+"""Each fault and its target. A check that needs a leader fails on every broker until there is another."""
+USED = (
+    "cat /sys/fs/cgroup/cpuacct/cpuacct.usage 2>/dev/null || "
+    "awk '/^usage_usec/ {print $2 * 1000}' /sys/fs/cgroup/cpu.stat"
+)
+"""Prints the CPU time in nanoseconds, from cgroup v1 or else from cgroup v2."""
 
 
 @dataclass
 class Watched:
-    """``downs``: (monotonic seconds, candidate, broker) of each change to DOWN. ``took``: candidate -> ms of its last checks."""
+    """What HAProxy reported about the candidates.
+
+    ``downs`` has the monotonic time, the candidate and the broker of each change to DOWN. ``took`` has the milliseconds
+    of each candidate's latest checks.
+    """
 
     address: str
     downs: list[tuple[float, str, str]] = field(default_factory=list)
@@ -94,24 +102,27 @@ def watched(rmq_stage: Stage) -> Iterator[Watched]:
     lb.containers.must(
         lb.service, "sh", "-c", f"cat >/tmp/candidates.cfg <<'END'\n{text}END\nhaproxy -D -f /tmp/candidates.cfg"
     )
-    found = Watched(lb.address)
+    observations = Watched(lb.address)
     await_match(
-        lambda: set(found.states().values()), lambda s: s == {"UP"}, what="every candidate UP", within=seconds(20)
+        lambda: set(observations.states().values()),
+        lambda s: s == {"UP"},
+        what="every candidate UP",
+        within=seconds(20),
     )
-    thread = threading.Thread(target=found.watch, daemon=True)
+    thread = threading.Thread(target=observations.watch, daemon=True)
     thread.start()
-    yield found
-    found.over.set()
+    yield observations
+    observations.over.set()
     lb.containers.must(lb.service, "pkill", "-f", "candidates.cfg")
 
 
-def cpu(stage: Stage) -> float:
-    """Seconds of processor that the brokers have used."""
+def read_cpu_seconds(stage: Stage) -> float:
+    """Return the CPU time that the brokers have used."""
     return sum(int(n.containers.must(n.service, "sh", "-c", USED)) for n in stage.cluster.nodes) / 1e9
 
 
-def cost(stage: Stage, watched: Watched, names: list[str]) -> dict[str, float]:
-    """Candidate -> ms of the brokers' processors a second, beyond what they use with no check of ours."""
+def measure_costs(stage: Stage, watched: Watched, names: list[str]) -> dict[str, float]:
+    """Return the milliseconds of CPU time per second that each candidate costs the brokers."""
     lb = stage.balancers[1]
 
     def used(only: str) -> float:
@@ -121,21 +132,21 @@ def cost(stage: Stage, watched: Watched, names: list[str]) -> dict[str, float]:
             for order in orders.splitlines():
                 lb.containers.must(lb.service, "sh", "-c", f"echo '{order}' | socat - /tmp/candidates.sock")
         time.sleep(1)
-        before, at = cpu(stage), time.monotonic()
+        before, at = read_cpu_seconds(stage), time.monotonic()
         time.sleep(CPU)
-        return 1000 * (cpu(stage) - before) / (time.monotonic() - at)
+        return 1000 * (read_cpu_seconds(stage) - before) / (time.monotonic() - at)
 
     idle = used("")
-    found = {name: used(name) - idle for name in names}
+    costs = {name: used(name) - idle for name in names}
     for name in names:
         for node in stage.cluster.nodes:
             lb.containers.must(
                 lb.service, "sh", "-c", f"echo 'enable health {name}/{node.service}' | socat - /tmp/candidates.sock"
             )
-    return found
+    return costs
 
 
-def test_the_check_that_we_advise_drains_who_is_cut_off_and_nobody_else(
+def test_recommended_check_drains_only_the_isolated_broker(
     rmq_stage: Stage, watched: Watched, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.syspath_prepend(str(SUITES))
@@ -143,47 +154,51 @@ def test_the_check_that_we_advise_drains_who_is_cut_off_and_nobody_else(
 
     stage = rmq_stage
     names = sorted({server.split("/")[0] for server in watched.states()})
-    costs = cost(stage, watched, names)
+    costs = measure_costs(stage, watched, names)
 
     watched.downs.clear()
-    confirmed = under_full_load(stage, MINUTES)
-    false = {name: sum(one == name for _, one, _ in watched.downs) for name in names}
+    confirmed = run_full_load(stage, MINUTES)
+    false_alarms = {name: sum(candidate == name for _, candidate, _ in watched.downs) for name in names}
     TABLE.parent.mkdir(exist_ok=True)
-    TABLE.write_text(f"{confirmed} confirms, false drains: {false}; costs: {costs}\n", encoding="utf-8")
+    TABLE.write_text(f"{confirmed} confirms, false drains: {false_alarms}; costs: {costs}\n", encoding="utf-8")
 
     rows: dict[str, dict[str, str]] = {name: {} for name in names}
-    for head, fault, whom in STRIKES:
+    for head, fault, target in STRIKES:
         leader = metadata_leader(stage.cluster)
         victim = {
             "metadata leader": leader,
             "follower": stage.cluster.others(leader)[0],
             "queue leader": stage.cluster.leader_of(CANDIDATE),
-        }[whom]
+        }[target]
         watched.downs.clear()
-        began = time.monotonic()
+        started_at = time.monotonic()
         with stage.chaos.inject(fault(stage, victim)):
-            time.sleep(max(0.0, HELD - (time.monotonic() - began)))
-            seen = list(watched.downs)
+            time.sleep(max(0.0, HELD - (time.monotonic() - started_at)))
+            downs = list(watched.downs)
         for name in names:
-            rows[name][f"{whom} {head}"] = told(seen, name, victim.service, began)
+            rows[name][f"{target} {head}"] = format_downs(downs, name, victim.service, started_at)
         await_match(
             lambda: set(watched.states().values()), lambda s: s == {"UP"}, what="all UP again", within=seconds(60)
         )
-    write(rows, costs, false, watched, confirmed)
+    write_table(rows, costs, false_alarms, watched, confirmed)
     judge(
         observed(
             "nobody_else_is_drained",
-            not false[OURS] and all("!" not in cell for cell in rows[OURS].values()),
-            str(rows[OURS]),
+            not false_alarms[RECOMMENDED] and all("!" not in cell for cell in rows[RECOMMENDED].values()),
+            str(rows[RECOMMENDED]),
         ),
-        observed("who_is_cut_off_is_drained", all("DOWN" in cell for cell in rows[OURS].values()), str(rows[OURS])),
+        observed(
+            "who_is_cut_off_is_drained",
+            all("DOWN" in cell for cell in rows[RECOMMENDED].values()),
+            str(rows[RECOMMENDED]),
+        ),
     )
 
 
-def under_full_load(stage: Stage, minutes: float) -> int:
-    """Messages that were confirmed. A load ends by itself, so a long one is of several.
+def run_full_load(stage: Stage, minutes: float) -> int:
+    """Return the number of confirmed messages. A load ends by itself, so a long one consists of several.
 
-    The client publishes twice as fast as it consumes: the queues drop what it can't catch up with.
+    The client publishes twice as fast as it consumes, and the queues drop the surplus.
     """
     stage.cluster.policy("short", r"^full\.", max_length=MOST_WAITING)
     queues = [stage.quorum(f"full.{n}", home=node) for n, node in enumerate(stage.cluster.nodes)]
@@ -196,15 +211,17 @@ def under_full_load(stage: Stage, minutes: float) -> int:
     return confirmed
 
 
-def told(downs: list[tuple[float, str, str]], name: str, victim: str, began: float) -> str:
-    """When the victim went DOWN, and after a ``!`` who else did."""
-    mine = [(at - began, broker) for at, one, broker in downs if one == name]
-    drained = next((f"DOWN after {after:.0f} s" for after, broker in mine if broker == victim), "stays UP")
-    others = sorted({broker for _, broker in mine if broker != victim})
+def format_downs(downs: list[tuple[float, str, str]], name: str, victim: str, started_at: float) -> str:
+    """Format when the victim went DOWN, followed by ``!`` and any other broker that did."""
+    own_downs = [(at - started_at, broker) for at, candidate, broker in downs if candidate == name]
+    drained = next((f"DOWN after {after:.0f} s" for after, broker in own_downs if broker == victim), "stays UP")
+    others = sorted({broker for _, broker in own_downs if broker != victim})
     return drained + (f" ! and {len(others)} healthy" if others else "")
 
 
-def write(rows: Any, costs: dict[str, float], false: dict[str, int], watched: Watched, confirmed: int) -> None:
+def write_table(
+    rows: Any, costs: dict[str, float], false_alarms: dict[str, int], watched: Watched, confirmed: int
+) -> None:
     heads = list(next(iter(rows.values())))
     lines = [
         f"{MINUTES:g} minutes of full load, {confirmed / MINUTES / 60:,.0f} confirms a second",
@@ -216,7 +233,7 @@ def write(rows: Any, costs: dict[str, float], false: dict[str, int], watched: Wa
         took = sorted(watched.took.get(name, [0]))
         middle = took[len(took) // 2]
         lines.append(
-            f"| {name} | {' | '.join(cells[h] for h in heads)} | {false[name]} | {middle} | {costs[name]:.0f} |"
+            f"| {name} | {' | '.join(cells[h] for h in heads)} | {false_alarms[name]} | {middle} | {costs[name]:.0f} |"
         )
     TABLE.parent.mkdir(exist_ok=True)
     TABLE.write_text("\n".join(lines) + "\n", encoding="utf-8")

@@ -43,7 +43,8 @@ def write_haproxy(servers, options="", more=""):
 
 def write_keepalived(priority):
     return (
-        f"vrrp_instance mq {{\n  state BACKUP\n  nopreempt\n  interface eth0\n  virtual_router_id 7\n  priority {priority}\n"
+        f"vrrp_instance mq {{\n  state BACKUP\n  nopreempt\n  interface eth0\n  virtual_router_id 7\n"
+        f"  priority {priority}\n"
         "  virtual_ipaddress {\n    198.18.71.100/24\n  }\n}\n"
     )
 
@@ -119,7 +120,7 @@ def list_outcomes(records):
     return {name: record["outcome"] for name, record in records.items()}
 
 
-def test_a_mounted_configuration_folder_and_a_proxy_that_resolves_names(tmp_path, broker_image):
+def test_mounted_configuration_folder_and_resolving_proxy_pass(tmp_path, broker_image):
     imitate_balancer(docker.from_env(timeout=120), "haproxy")
     proxy = f"--rmq-balancer-image={plain('haproxy')}"
 
@@ -134,8 +135,11 @@ def test_keepalived_beside_each_proxy_moves_the_vip(tmp_path, broker_image):
     assert list_outcomes(records) == dict.fromkeys(("G3", "G6", "V2"), "passed")
 
 
-def test_brokers_with_a_user_and_a_proxy_with_an_official_error_page(tmp_path, broker_image):
-    own = '  user: "1000:1000"\n  platform: linux/s390x\n  volumes: [./rabbitmq:/etc/rabbitmq, ./data:/var/lib/rabbitmq/mnesia]'
+def test_brokers_with_a_user_and_proxy_with_an_official_error_page_pass(tmp_path, broker_image):
+    own = (
+        '  user: "1000:1000"\n  platform: linux/s390x\n'
+        "  volumes: [./rabbitmq:/etc/rabbitmq, ./data:/var/lib/rabbitmq/mnesia]"
+    )
     page = "  mode tcp\n  errorfile 503 /usr/local/etc/haproxy/errors/503.http\n"
     files = {
         **SIDECARS,
@@ -149,7 +153,7 @@ def test_brokers_with_a_user_and_a_proxy_with_an_official_error_page(tmp_path, b
     assert list_outcomes(records) == {"G3": "passed", "G6": "passed"}
 
 
-def test_a_flat_folder_with_one_proxy(tmp_path):
+def test_flat_folder_with_one_proxy_fails_as_a_single_point_of_failure(tmp_path):
     records = verify(tmp_path, FLAT, "-k", f"{SERVED} or single_point")
 
     assert list_outcomes(records) == {"G3": "passed", "G6": "passed", "G13": "failed"}

@@ -25,7 +25,7 @@ AMQP_HEADER = b"AMQP\x00\x00\x09\x01"
 
 
 def speaks_amqp(address: str, timeout: float = 2.0) -> bool:
-    """Does whoever listens there answer the protocol header?"""
+    """Return whether the listener answers the AMQP protocol header."""
     try:
         with socket.create_connection((address, 5672), timeout=timeout) as wire:
             wire.settimeout(timeout)
@@ -35,8 +35,8 @@ def speaks_amqp(address: str, timeout: float = 2.0) -> bool:
         return False
 
 
-def round_trip(stage: Stage, a: Node, b: Node) -> float:
-    """Seconds for epmd's answer over the link from a to b; infinite without one."""
+def measure_round_trip(stage: Stage, a: Node, b: Node) -> float:
+    """Return the seconds that epmd takes to answer over the link from a to b, or infinity."""
     link = next(x for x in stage.links.all if (x.source, x.target) == (a, b))
     start = time.monotonic()
     return time.monotonic() - start if network.epmd_answers(link, timeout=3) else float("inf")
@@ -51,7 +51,7 @@ def page_answers(stage: Stage, number: int) -> bool:
 
 @dataclass(frozen=True)
 class Case:
-    """``measure`` is True while the victim is well. ``after`` waits for it to be so again (a boot takes its time)."""
+    """A fault and its measurement. ``measure`` is true while the victim is healthy."""
 
     fault: Callable[[Stage], Fault]
     measure: Callable[[Stage], bool]
@@ -62,7 +62,7 @@ def amqp_of(number: int) -> Callable[[Stage], bool]:
 
 
 def link_of(a: int, b: int, at_most: float = 0.1) -> Callable[[Stage], bool]:
-    return lambda s: round_trip(s, s.cluster.nodes[a], s.cluster.nodes[b]) < at_most
+    return lambda s: measure_round_trip(s, s.cluster.nodes[a], s.cluster.nodes[b]) < at_most
 
 
 def other(s: Stage) -> Any:
@@ -115,7 +115,7 @@ CASES = {
 
 
 @pytest.mark.parametrize("name", CASES)
-def test_a_fault_is_felt_by_the_affected_peer_and_gone_after_its_heal(rmq_stage: Stage, name: str) -> None:
+def test_fault_affects_the_peer_until_it_is_healed(rmq_stage: Stage, name: str) -> None:
     case = CASES[name]
     assert case.measure(rmq_stage), "the victim was not well before the fault"
 
@@ -126,7 +126,7 @@ def test_a_fault_is_felt_by_the_affected_peer_and_gone_after_its_heal(rmq_stage:
     assert not during, "the affected peer felt nothing"
 
 
-def test_dropped_vrrp_makes_two_holders_and_one_again(rmq_stage: Stage) -> None:
+def test_dropped_vrrp_gives_two_vip_holders_until_it_is_healed(rmq_stage: Stage) -> None:
     assert len(rmq_stage.vip.holders()) == 1
 
     with rmq_stage.chaos.inject(vip.vrrp_dropped(rmq_stage.vip.holder(), rmq_stage.vip)):
@@ -135,13 +135,13 @@ def test_dropped_vrrp_makes_two_holders_and_one_again(rmq_stage: Stage) -> None:
     rmq_stage.vip.await_holders(1, within=seconds(10))
 
 
-def test_a_stopped_keepalived_gives_the_vip_away_and_takes_it_again_once_it_is_healed(rmq_stage: Stage) -> None:
+def test_stopped_keepalived_releases_the_vip_and_can_hold_it_once_healed(rmq_stage: Stage) -> None:
     first = rmq_stage.vip.holder()
     second = rmq_stage.vip.other(first)
 
-    for struck, heir in ((first, second), (second, first)):
-        with rmq_stage.chaos.inject(vip.keepalived_stopped(struck, rmq_stage.vip)):
-            rmq_stage.vip.await_holder(heir, within=seconds(10))
+    for victim, successor in ((first, second), (second, first)):
+        with rmq_stage.chaos.inject(vip.keepalived_stopped(victim, rmq_stage.vip)):
+            rmq_stage.vip.await_holder(successor, within=seconds(10))
 
 
 def test_a_killed_keepalived_leaves_two_holders_until_it_is_healed(rmq_stage: Stage) -> None:
@@ -160,7 +160,7 @@ CLEAN_CUTS: dict[str, Callable[[Stage], Fault]] = {
 
 
 @pytest.mark.parametrize("name", CLEAN_CUTS)
-def test_every_end_of_a_cleanly_cut_link_notices_at_one_moment(rmq_stage: Stage, name: str) -> None:
+def test_all_ends_of_a_clean_cut_notice_it_at_the_same_time(rmq_stage: Stage, name: str) -> None:
     fault = CLEAN_CUTS[name](rmq_stage)
     pairs = {"isolated": {(0, 2), (2, 0), (1, 2), (2, 1)}, "pair cut": {(0, 1), (1, 0)}}[name]
     nodes = rmq_stage.cluster.nodes
@@ -168,12 +168,12 @@ def test_every_end_of_a_cleanly_cut_link_notices_at_one_moment(rmq_stage: Stage,
 
     with rmq_stage.chaos.inject(fault):
         time.sleep(2)
-    began = next(e.at for e in rmq_stage.events if e.kind == "fault.injected")
+    started_at = next(e.at for e in rmq_stage.events if e.kind == "fault.injected")
 
-    rmq_stage.stack.note_changes(began, rmq_stage.cluster.vhost)
+    rmq_stage.stack.note_changes(started_at, rmq_stage.cluster.vhost)
     noticed: dict[str, float] = {}
     for event in rmq_stage.events:
-        if event.kind == "peer" and event.data["state"] == "down" and event.at >= began and event.subject in ends:
-            noticed.setdefault(event.subject, event.at - began)
+        if event.kind == "peer" and event.data["state"] == "down" and event.at >= started_at and event.subject in ends:
+            noticed.setdefault(event.subject, event.at - started_at)
     assert noticed.keys() == ends
     assert max(noticed.values()) - min(noticed.values()) < 0.3, noticed

@@ -47,7 +47,7 @@ def link_proxy() -> ImageSpec:
 
 @pytest.fixture
 def wanted_image(client: docker.DockerClient, link_proxy: ImageSpec) -> Iterator[ImageSpec]:
-    """A spec like the link proxy's under a name that is not on the engine; gone afterwards."""
+    """Provide the link proxy's spec under a name that the engine lacks, and remove that image afterwards."""
     spec = replace(link_proxy, tag="rmqha/toxiproxy:resolution-test")
     yield spec
     _forget(client, spec.tag)
@@ -57,7 +57,7 @@ def wanted_image(client: docker.DockerClient, link_proxy: ImageSpec) -> Iterator
 def registry(
     client: docker.DockerClient, link_proxy: ImageSpec, tmp_path_factory: pytest.TempPathFactory
 ) -> Iterator[str]:
-    """Debian's docker-registry on loopback, holding the link proxy's image as its makers' own and as ``team/own:1``."""
+    """Run Debian's docker-registry on loopback, with the link proxy's image as upstream's and as ``team/own:1``."""
     program = shutil.which("docker-registry")
     if program is None:
         pytest.skip("docker-registry is not installed (Debian: apt-get install docker-registry)")
@@ -81,14 +81,14 @@ def registry(
 
 
 @pytest.fixture
-def mute() -> Iterator[str]:
-    """A registry that takes connections and never says a word."""
+def silent_registry() -> Iterator[str]:
+    """Provide a registry that accepts connections and never answers."""
     with socket.create_server(("127.0.0.1", 0), backlog=64) as listener:
         yield f"127.0.0.1:{listener.getsockname()[1]}"
 
 
 class Stalling(BaseHTTPRequestHandler):
-    """A registry with one image of one layer, which it sends a tenth of and then nothing more."""
+    """A registry that stalls after sending a tenth of its only layer."""
 
     config = json.dumps(
         {
@@ -134,7 +134,7 @@ class Stalling(BaseHTTPRequestHandler):
             self.server.over.wait(60)  # type: ignore[attr-defined]
 
     def log_message(self, *_: object) -> None:
-        """Says nothing."""
+        """Suppress the request log."""
 
 
 @pytest.fixture
@@ -168,10 +168,10 @@ def _no_building(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(image_store, "toxiproxy_server", refuse)
 
 
-def _built_from_what_is_here(
+def _build_from_local_image(
     client: docker.DockerClient, link_proxy: ImageSpec, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """The fall-back without a compiler: the server is taken out of the image that is here."""
+    """Replace the fallback build with one that needs no compiler: it copies the server from the local image."""
     container = client.containers.create(link_proxy.tag, network_mode="none")
     try:
         pieces, _ = container.get_archive("/toxiproxy")
@@ -185,16 +185,21 @@ def test_an_image_in_the_registry_is_pulled_and_labelled(
     client: docker.DockerClient, registry: str, wanted_image: ImageSpec, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     _no_building(monkeypatch)
-    said: list[str] = []
+    messages: list[str] = []
 
-    ensure([wanted_image], registry=None, say=said.append, puller=Puller(registry, said.append, failed_registries={}))
+    ensure(
+        [wanted_image],
+        registry=None,
+        say=messages.append,
+        puller=Puller(registry, messages.append, failed_registries={}),
+    )
 
-    assert any(text.startswith(f"pulled {registry}/shopify/toxiproxy") for text in said)
+    assert any(text.startswith(f"pulled {registry}/shopify/toxiproxy") for text in messages)
     assert client.images.get(wanted_image.tag).labels["rmqha.image"] == "toxiproxy"
     _forget(client, f"{registry}/shopify/toxiproxy:{TOXIPROXY}")
 
 
-def test_somebodys_own_image_comes_through_the_prefix_under_its_own_name(
+def test_user_image_is_pulled_through_the_prefix_and_keeps_its_name(
     client: docker.DockerClient, registry: str, link_proxy: ImageSpec
 ) -> None:
     own = replace(link_proxy, tag="team/own:1", override="team/own:1")
@@ -205,7 +210,7 @@ def test_somebodys_own_image_comes_through_the_prefix_under_its_own_name(
         _forget(client, "team/own:1", f"{registry}/team/own:1")
 
 
-def test_an_own_image_that_is_nowhere_is_a_clear_error(registry: str, link_proxy: ImageSpec) -> None:
+def test_missing_user_image_is_a_clear_error(registry: str, link_proxy: ImageSpec) -> None:
     own = replace(link_proxy, tag="team/none:1", override="team/none:1")
     puller = Puller(registry, print, failed_registries={})
     with pytest.raises(UserInputError, match=r"toxiproxy image: got team/none:1"):
@@ -213,53 +218,53 @@ def test_an_own_image_that_is_nowhere_is_a_clear_error(registry: str, link_proxy
     assert not puller.failed_registries, "the registry answered: it may have other images"
 
 
-def test_a_registry_that_never_answers_costs_its_limit_once_and_the_image_is_built(
+def test_silent_registry_times_out_once_and_the_image_is_built(
     client: docker.DockerClient,
-    mute: str,
+    silent_registry: str,
     link_proxy: ImageSpec,
     wanted_image: ImageSpec,
     monkeypatch: pytest.MonkeyPatch,
     record_property: Callable[[str, object], None],
 ) -> None:
-    _built_from_what_is_here(client, link_proxy, monkeypatch)
-    puller = Puller(mute, print, failed_registries={})
-    began = time.monotonic()
+    _build_from_local_image(client, link_proxy, monkeypatch)
+    puller = Puller(silent_registry, print, failed_registries={})
+    started_at = time.monotonic()
 
     ensure([wanted_image], registry=None, say=print, puller=puller)
-    first = time.monotonic() - began
+    first = time.monotonic() - started_at
     assert puller.pull("debian:trixie-slim") is None
-    second = time.monotonic() - began - first
+    second = time.monotonic() - started_at - first
 
     assert require_present([wanted_image])
     assert first < 25
-    assert "no progress for 20 s" in puller.failed_registries[mute]
+    assert "no progress for 20 s" in puller.failed_registries[silent_registry]
     assert second < 1
     record_property("seconds_until_given_up_and_built", round(first, 1))
 
 
-def test_a_download_that_stops_midway_is_given_up(client: docker.DockerClient, stalling: str) -> None:
+def test_stalled_download_is_abandoned(client: docker.DockerClient, stalling: str) -> None:
     puller = Puller(stalling, print, stall_timeout=3, failed_registries={})
-    began = time.monotonic()
+    started_at = time.monotonic()
 
     assert puller.pull("team/half:1") is None
 
-    assert 2.5 < time.monotonic() - began < 8
+    assert 2.5 < time.monotonic() - started_at < 8
     assert "no progress for 3 s" in puller.failed_registries[stalling]
 
 
-def test_a_registry_that_refuses_costs_nothing(
+def test_refusing_registry_causes_no_delay(
     client: docker.DockerClient, link_proxy: ImageSpec, wanted_image: ImageSpec, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    _built_from_what_is_here(client, link_proxy, monkeypatch)
-    began = time.monotonic()
+    _build_from_local_image(client, link_proxy, monkeypatch)
+    started_at = time.monotonic()
 
     ensure([wanted_image], registry=None, say=print, puller=Puller("127.0.0.1:9", print, failed_registries={}))
 
     assert require_present([wanted_image])
-    assert time.monotonic() - began < 10
+    assert time.monotonic() - started_at < 10
 
 
-def test_looking_never_pulls(registry: str, link_proxy: ImageSpec) -> None:
+def test_checking_for_an_image_never_pulls_it(registry: str, link_proxy: ImageSpec) -> None:
     own = replace(link_proxy, tag=f"{registry}/team/own:1", override=f"{registry}/team/own:1")
     with pytest.raises(UserInputError, match=r"got no .* on the engine"):
         require_present([own])

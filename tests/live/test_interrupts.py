@@ -1,4 +1,4 @@
-"""An interrupted run leaves nothing behind and keeps its evidence; what a SIGKILL left is swept by ``rmqha clean``."""
+"""An interrupted run removes its stack and keeps its evidence. ``rmqha clean`` removes that of a killed run."""
 
 from __future__ import annotations
 
@@ -22,18 +22,21 @@ SCENARIO = "killing_the_holders_host"
 MOMENTS = ("bring-up", "fault", "teardown")
 
 
-def left_of_ours() -> list[str]:
-    """Names of containers, networks and volumes; also while a run takes its own away."""
-    client, ours = docker.from_env(), {"label": "rmqha.run"}
-    things = [*client.containers.list(all=True, filters=ours, ignore_removed=True), *client.networks.list(filters=ours)]
-    return [str(thing.name) for thing in [*things, *client.volumes.list(filters=ours)]]
+def list_leftovers() -> list[str]:
+    """Return the names of all runs' containers, networks and volumes, even while they are being removed."""
+    client, run_label = docker.from_env(), {"label": "rmqha.run"}
+    resources = [
+        *client.containers.list(all=True, filters=run_label, ignore_removed=True),
+        *client.networks.list(filters=run_label),
+    ]
+    return [str(resource.name) for resource in [*resources, *client.volumes.list(filters=run_label)]]
 
 
-def manifest_in(reports: Path) -> dict[str, Any]:
+def read_manifest(reports: Path) -> dict[str, Any]:
     files = list(reports.glob("*/manifest.json"))
     assert len(files) == 1, "the run wrote no manifest"
-    found: dict[str, Any] = json.loads(files[0].read_text())
-    return found
+    manifest: dict[str, Any] = json.loads(files[0].read_text())
+    return manifest
 
 
 def started_run(reports: Path, *more: str) -> subprocess.Popen[str]:
@@ -44,8 +47,12 @@ def started_run(reports: Path, *more: str) -> subprocess.Popen[str]:
     return subprocess.Popen(command, cwd=ROOT, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True)
 
 
-def until(moment: str, reports: Path) -> None:
-    """``bring-up``: containers exist. ``fault``: a balancer is dead. ``teardown``: the timeline is written, containers go."""
+def await_moment(moment: str, reports: Path) -> None:
+    """Wait until the run has reached a moment.
+
+    At ``bring-up`` its containers exist, at ``fault`` a balancer is dead, and at ``teardown`` the timeline has been
+    written.
+    """
     client = docker.from_env()
     deadline = time.monotonic() + 180
     while time.monotonic() < deadline:
@@ -62,12 +69,12 @@ def until(moment: str, reports: Path) -> None:
 
 @pytest.fixture(autouse=True)
 def nothing_else_runs() -> None:
-    assert left_of_ours() == [], "another run is on this engine: it would be mistaken for what these tests leave"
+    assert list_leftovers() == [], "another run is on this engine: it would be mistaken for what these tests leave"
 
 
 @pytest.fixture
-def stranger() -> Iterator[str]:
-    """Somebody else's container, with labels of its own; it must be there afterwards."""
+def unrelated_container() -> Iterator[str]:
+    """Provide a container that belongs to no run, which no cleanup may remove."""
     container = docker.from_env().containers.create("rmqha/base:bookworm", ["sleep", "60"], labels={"somebody": "else"})
     yield str(container.id)
     container.remove(force=True)
@@ -76,20 +83,20 @@ def stranger() -> Iterator[str]:
 @pytest.mark.parametrize("how", [signal.SIGINT, signal.SIGTERM])
 @pytest.mark.parametrize("moment", MOMENTS)
 def test_an_interrupted_run_leaves_nothing_and_keeps_its_evidence(
-    tmp_path: Path, how: signal.Signals, moment: str, stranger: str
+    tmp_path: Path, how: signal.Signals, moment: str, unrelated_container: str
 ) -> None:
     run = started_run(tmp_path)
-    until(moment, tmp_path)
+    await_moment(moment, tmp_path)
     run.send_signal(how)
     output, _ = run.communicate(timeout=150)
 
     assert run.returncode != 0, output[-2000:]
-    assert left_of_ours() == [], output[-2000:]
-    assert docker.from_env().containers.get(stranger)
+    assert list_leftovers() == [], output[-2000:]
+    assert docker.from_env().containers.get(unrelated_container)
     assert list(tmp_path.glob("*/timeline.jsonl")), "the timeline was not kept"
     assert not list(tmp_path.glob(f"*/{JOURNAL}")), "the timeline is written whole, so its journal is to go"
     assert (tmp_path / "junit.xml").exists(), output[-2000:]
-    written = manifest_in(tmp_path)
+    written = read_manifest(tmp_path)
     assert written["exit_status"] == pytest.ExitCode.INTERRUPTED
     assert len(written["not_reached"]) + len(written["scenarios"]) == 1
     place = {"bring-up": "bring-up", "fault": "*"}.get(moment)
@@ -97,25 +104,25 @@ def test_an_interrupted_run_leaves_nothing_and_keeps_its_evidence(
         assert list(tmp_path.glob(f"*/evidence/{place}/*-log.txt")), "the containers' logs were not kept"
 
 
-def test_a_run_whose_deadline_passes_leaves_nothing_and_says_so(tmp_path: Path) -> None:
+def test_run_past_its_deadline_reports_it_and_leaves_nothing(tmp_path: Path) -> None:
     run = started_run(tmp_path, "--rmq-deadline=0.5")
     output, _ = run.communicate(timeout=180)
 
     assert run.returncode == pytest.ExitCode.INTERRUPTED, output[-2000:]
     assert "ENDED: the deadline of 0.5 minutes (--rmq-deadline) has passed" in output
-    assert left_of_ours() == [], output[-2000:]
-    assert manifest_in(tmp_path)["not_reached"]
+    assert list_leftovers() == [], output[-2000:]
+    assert read_manifest(tmp_path)["not_reached"]
 
 
 def killed_run(moment: str, reports: Path) -> set[str]:
-    """Names of what a run left that was killed at that moment."""
+    """Kill a run at the given moment, and return the names of its leftovers."""
     run = started_run(reports)
-    until(moment, reports)
+    await_moment(moment, reports)
     run.kill()
     run.communicate(timeout=30)
-    left = set(left_of_ours())
+    left = set(list_leftovers())
     assert left, "the run left nothing: there was nothing to clean"
-    assert manifest_in(reports)["unfinished"]
+    assert read_manifest(reports)["unfinished"]
     kept, *_ = [*reports.glob(f"*/{JOURNAL}"), *reports.glob("*/timeline.jsonl")]
     events = [json.loads(line)["kind"] for line in kept.read_text().splitlines()]
     assert "wait.begin" in events and ("fault.injected" in events or moment == "bring-up")
@@ -123,31 +130,31 @@ def killed_run(moment: str, reports: Path) -> set[str]:
 
 
 @pytest.mark.parametrize("moment", MOMENTS)
-def test_what_a_killed_run_left_is_removed_by_the_next_start_and_nothing_else(
-    tmp_path: Path, moment: str, stranger: str
+def test_next_run_removes_only_the_leftovers_of_a_killed_run(
+    tmp_path: Path, moment: str, unrelated_container: str
 ) -> None:
     left = killed_run(moment, tmp_path / "killed")
 
     following = started_run(tmp_path / "following")
     try:
-        there = await_match(
-            left_of_ours, lambda names: bool(set(names) - left), what="something of the next run", within=seconds(120)
+        remaining = await_match(
+            list_leftovers, lambda names: bool(set(names) - left), what="something of the next run", within=seconds(120)
         )
-        assert not left & set(there)
+        assert not left & set(remaining)
     finally:
         following.send_signal(signal.SIGINT)
         output, _ = following.communicate(timeout=150)
 
-    assert left_of_ours() == [], output[-2000:]
-    assert docker.from_env().containers.get(stranger)
+    assert list_leftovers() == [], output[-2000:]
+    assert docker.from_env().containers.get(unrelated_container)
 
 
-def test_what_a_killed_run_left_is_removed_by_clean_and_nothing_else(tmp_path: Path, stranger: str) -> None:
+def test_clean_removes_only_the_leftovers_of_a_killed_run(tmp_path: Path, unrelated_container: str) -> None:
     killed_run("fault", tmp_path)
 
     clean = [str(Path(sys.executable).parent / "rmqha"), "clean"]
-    done = subprocess.run(clean, capture_output=True, text=True, timeout=120)
+    result = subprocess.run(clean, capture_output=True, text=True, timeout=120)
 
-    assert done.returncode == 0, done.stderr
-    assert left_of_ours() == []
-    assert docker.from_env().containers.get(stranger)
+    assert result.returncode == 0, result.stderr
+    assert list_leftovers() == []
+    assert docker.from_env().containers.get(unrelated_container)

@@ -1,4 +1,4 @@
-"""A stack by hand: brought up, got into as it says, run on twice, and taken down again."""
+"""A stack from ``rmqha up`` is reachable as printed, serves two runs, and is removed by ``rmqha down``."""
 
 from __future__ import annotations
 
@@ -17,36 +17,37 @@ ROOT = Path(__file__).resolve().parents[2]
 SCENARIO = "killing_the_holders_host"
 
 
-def said(*command: str, within: float = 300) -> subprocess.CompletedProcess[str]:
+def run_module(*command: str, within: float = 300) -> subprocess.CompletedProcess[str]:
     environment = {key: value for key, value in os.environ.items() if not key.startswith("RMQ_")}
     return subprocess.run(
         [sys.executable, "-m", *command], cwd=ROOT, capture_output=True, text=True, timeout=within, env=environment
     )
 
 
-def left(run: str) -> list[str]:
-    client, ours = docker.from_env(), {"label": f"rmqha.run={run}"}
-    things = [*client.containers.list(all=True, filters=ours), *client.networks.list(filters=ours)]
-    return [str(thing.name) for thing in [*things, *client.volumes.list(filters=ours)]]
+def list_resources(run: str) -> list[str]:
+    """Return the names of the run's containers, networks and volumes."""
+    client, run_label = docker.from_env(), {"label": f"rmqha.run={run}"}
+    resources = [*client.containers.list(all=True, filters=run_label), *client.networks.list(filters=run_label)]
+    return [str(resource.name) for resource in [*resources, *client.volumes.list(filters=run_label)]]
 
 
 def run_on(run: str, reports: Path) -> dict[str, Any]:
-    done = said(
+    result = run_module(
         "pytest", "suites", "-k", SCENARIO, f"--rmq-reuse={run}", f"--rmq-reports={reports}", "-p", "no:cacheprovider"
     )
-    assert done.returncode == 0, done.stdout[-3000:] + done.stderr[-1000:]
-    (found,) = reports.glob("*/manifest.json")
-    manifest: dict[str, Any] = json.loads(found.read_text())
+    assert result.returncode == 0, result.stdout[-3000:] + result.stderr[-1000:]
+    (manifest_file,) = reports.glob("*/manifest.json")
+    manifest: dict[str, Any] = json.loads(manifest_file.read_text())
     assert [scenario["outcome"] for scenario in manifest["scenarios"]] == ["passed"]
     return manifest
 
 
-def test_up_then_run_on_it_twice_then_down(tmp_path: Path) -> None:
-    up = said("pytest_rmqha.cli", "up", f"--reports={tmp_path / 'up'}")
+def test_kept_stack_serves_two_runs_and_is_removed_by_down(tmp_path: Path) -> None:
+    up = run_module("pytest_rmqha.cli", "up", f"--reports={tmp_path / 'up'}")
     assert up.returncode == 0, up.stdout + up.stderr
     (run,) = re.findall(r"remove it: rmqha down (\S+)", up.stdout)
     try:
-        assert left(run)
+        assert list_resources(run)
         (command,) = re.findall(r"its password: docker exec (\S+) cat (\S+)", up.stdout)
         password = docker.from_env().containers.get(command[0]).exec_run(["cat", command[1]]).output.decode().strip()
         pages = re.findall(r"http://[\d.]+:15672", up.stdout)
@@ -57,8 +58,8 @@ def test_up_then_run_on_it_twice_then_down(tmp_path: Path) -> None:
         for number in (1, 2):
             manifest = run_on(run, tmp_path / f"on-{number}")
             assert not manifest.get("unfinished")
-            assert left(run), "a run on a kept stack has taken it down"
+            assert list_resources(run), "a run on a kept stack has taken it down"
     finally:
-        down = said("pytest_rmqha.cli", "down", run)
+        down = run_module("pytest_rmqha.cli", "down", run)
     assert down.returncode == 0, down.stdout + down.stderr
-    assert left(run) == []
+    assert list_resources(run) == []

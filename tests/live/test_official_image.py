@@ -1,4 +1,4 @@
-"""``--rmq-image`` with an *imitation* of the official RabbitMQ image, built here: ``official/README.md`` says what it keeps."""
+"""``--rmq-image`` works with an imitation of the official RabbitMQ image, described in ``official/README.md``."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ LINE = "3.10"
 PLAIN, MANAGEMENT = plain(LINE), management(LINE)
 SCENARIO = "killing_the_leader_promotes"
 
-LOOK = """
+INSPECT_IMAGE = """
 id -u rabbitmq; id -g rabbitmq
 stat -c '%U %a' /var/lib/rabbitmq; stat -c '%U %a' /etc/rabbitmq
 command -v rabbitmq-server; command -v rabbitmqctl
@@ -29,7 +29,7 @@ for gone in ip ss nft start-broker; do command -v $gone; done
 echo "$HOME"
 ls /etc/rabbitmq/conf.d
 """
-SEEN = """
+EXPECTED_CONVENTIONS = """
 999
 999
 rabbitmq 1777
@@ -45,7 +45,7 @@ METRICS_OFF = "20-management_agent.disable_metrics_collector.conf"
 
 @dataclass(frozen=True)
 class Run:
-    """What an inner run said: exit code, output, test -> outcome, where its evidence is (None: none was written)."""
+    """The exit code, output and test outcomes of an inner run, and its evidence folder if it wrote one."""
 
     code: int
     output: str
@@ -63,17 +63,19 @@ def imitations(client: docker.DockerClient) -> None:
     imitate(client, LINE)
 
 
-def _said(client: docker.DockerClient, image: str, command: list[str], entrypoint: list[str] | None = None) -> str:
-    """One short command in a container without a network; its volume goes with it."""
+def _run_in_image(
+    client: docker.DockerClient, image: str, command: list[str], entrypoint: list[str] | None = None
+) -> str:
+    """Return the output of a short command in a temporary container without a network."""
     container = client.containers.create(image, command, entrypoint=entrypoint, network_mode="none")
     try:
         container.start()
         code = container.wait(timeout=60)["StatusCode"]
-        said = bytes(container.logs()).decode()
+        output = bytes(container.logs()).decode()
     finally:
         container.remove(force=True, v=True)
-    assert code == 0, f"{command} ended with {code}: {said}"
-    return said
+    assert code == 0, f"{command} ended with {code}: {output}"
+    return output
 
 
 @pytest.fixture
@@ -84,13 +86,13 @@ def run_with(tmp_path: Path) -> Callable[..., Run]:
             "-k", scenario, *options, f"--rmq-reports={tmp_path}/reports", f"--junitxml={tmp_path}/junit.xml",
             "-p", "no:cacheprovider", "--tb=short",
         ]  # fmt: skip
-        done = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, timeout=600)
+        result = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, timeout=600)
         outcomes = {
             str(case.get("name")): "red" if {"failure", "error", "skipped"} & {part.tag for part in case} else "passed"
             for case in ElementTree.parse(tmp_path / "junit.xml").iter("testcase")
         }
         folders = list((tmp_path / "reports").glob("*/timeline.jsonl"))
-        return Run(done.returncode, done.stdout + done.stderr, outcomes, folders[0].parent if folders else None)
+        return Run(result.returncode, result.stdout + result.stderr, outcomes, folders[0].parent if folders else None)
 
     return run
 
@@ -103,66 +105,69 @@ def test_the_imitation_keeps_the_conventions(client: docker.DockerClient, image:
     assert config["Cmd"] == ["rabbitmq-server"]
     assert list(config["Volumes"]) == ["/var/lib/rabbitmq"]
     assert not config.get("User")
-    assert _said(client, image, ["-c", LOOK], ["sh"]).split() == [*SEEN.split(), *more.split()]
+    assert _run_in_image(client, image, ["-c", INSPECT_IMAGE], ["sh"]).split() == [
+        *EXPECTED_CONVENTIONS.split(),
+        *more.split(),
+    ]
 
 
-def test_the_imitations_entrypoint_steps_down_and_rabbitmqctl_runs_as_root_too(client: docker.DockerClient) -> None:
-    assert _said(client, MANAGEMENT, ["rabbitmqctl", "version"]).strip().startswith(f"{LINE}.")
-    assert _said(client, MANAGEMENT, ["-c", "rabbitmqctl version"], ["sh"]).strip().startswith(f"{LINE}.")
-    assert _said(client, MANAGEMENT, ["id", "-u"]).strip() == "0", "a command that is not RabbitMQ's keeps its user"
+def test_entrypoint_drops_privileges_and_rabbitmqctl_also_runs_as_root(client: docker.DockerClient) -> None:
+    assert _run_in_image(client, MANAGEMENT, ["rabbitmqctl", "version"]).strip().startswith(f"{LINE}.")
+    assert _run_in_image(client, MANAGEMENT, ["-c", "rabbitmqctl version"], ["sh"]).strip().startswith(f"{LINE}.")
+    assert _run_in_image(client, MANAGEMENT, ["id", "-u"]).strip() == "0", (
+        "a command that is not RabbitMQ's keeps its user"
+    )
 
 
-def test_a_scenario_is_green_on_the_variant_with_management(
-    client: docker.DockerClient, run_with: Callable[..., Run]
-) -> None:
-    seen = run_with(MANAGEMENT)
+def test_scenario_passes_on_the_management_variant(client: docker.DockerClient, run_with: Callable[..., Run]) -> None:
+    run = run_with(MANAGEMENT)
 
-    assert seen.code == 0, seen.output[-4000:]
-    assert list(seen.outcomes.values()) == ["passed"], seen.output[-4000:]
-    assert seen.folder is not None
-    used = json.loads((seen.folder / "manifest.json").read_text())["images"]
+    assert run.code == 0, run.output[-4000:]
+    assert list(run.outcomes.values()) == ["passed"], run.output[-4000:]
+    assert run.folder is not None
+    used = json.loads((run.folder / "manifest.json").read_text())["images"]
     assert {used[broker] for broker in ("rmq1", "rmq2", "rmq3")} == {client.images.get(MANAGEMENT).id}
 
 
 def test_a_broker_whose_boot_fails_is_restarted(run_with: Callable[..., Run]) -> None:
     """C15 makes two boots fail, repairs the cookie file and expects the broker to return by itself."""
-    seen = run_with(MANAGEMENT, "a_cookie_file_that_others_may_read", "--rmq-profile=weekly", "--rmq-dump=always")
+    run = run_with(MANAGEMENT, "a_cookie_file_that_others_may_read", "--rmq-profile=weekly", "--rmq-dump=always")
 
-    assert list(seen.outcomes.values()) == ["passed"], seen.output[-4000:]
-    assert seen.folder is not None
-    assert any("restart 2 of 10" in log.read_text() for log in seen.folder.glob("evidence/*/*-log.txt"))
+    assert list(run.outcomes.values()) == ["passed"], run.output[-4000:]
+    assert run.folder is not None
+    assert any("restart 2 of 10" in log.read_text() for log in run.folder.glob("evidence/*/*-log.txt"))
 
 
 @pytest.mark.skipif(shutil.which("micromamba") is None, reason="micromamba fetches the brokers of these lines")
 @pytest.mark.parametrize("line", OTHERS)
-def test_a_scenario_is_green_on_the_real_broker_of_a_line_that_our_images_do_not_have(
+def test_scenario_passes_on_a_series_that_has_no_shipped_image(
     client: docker.DockerClient, run_with: Callable[..., Run], line: str
 ) -> None:
     imitate(client, line)
-    assert _said(client, management(line), ["rabbitmqctl", "version"]).strip() == OTHERS[line]
+    assert _run_in_image(client, management(line), ["rabbitmqctl", "version"]).strip() == OTHERS[line]
 
-    seen = run_with(management(line))
+    run = run_with(management(line))
 
-    assert seen.code == 0, seen.output[-4000:]
-    assert f"RabbitMQ series: {line} " in seen.output
-    assert list(seen.outcomes.values()) == ["passed"], seen.output[-4000:]
+    assert run.code == 0, run.output[-4000:]
+    assert f"RabbitMQ series: {line} " in run.output
+    assert list(run.outcomes.values()) == ["passed"], run.output[-4000:]
 
 
 def test_the_variant_without_statistics_is_refused_before_any_scenario(
     client: docker.DockerClient, run_with: Callable[..., Run]
 ) -> None:
-    seen = run_with(PLAIN)
+    run = run_with(PLAIN)
 
-    assert seen.code == pytest.ExitCode.USAGE_ERROR, seen.output[-4000:]
-    told = [line for line in seen.output.splitlines() if "management API statistics: got disabled" in line]
-    assert len(told) == 1, seen.output[-4000:]
-    assert PLAIN in told[0]
-    assert "To do: use the -management variant" in told[0]
-    assert "Traceback" not in seen.output
-    assert "passed" not in seen.outcomes.values()
-    assert seen.folder is not None
-    events = [json.loads(line) for line in (seen.folder / "timeline.jsonl").read_text().splitlines()]
+    assert run.code == pytest.ExitCode.USAGE_ERROR, run.output[-4000:]
+    refusals = [line for line in run.output.splitlines() if "management API statistics: got disabled" in line]
+    assert len(refusals) == 1, run.output[-4000:]
+    assert PLAIN in refusals[0]
+    assert "To do: use the -management variant" in refusals[0]
+    assert "Traceback" not in run.output
+    assert "passed" not in run.outcomes.values()
+    assert run.folder is not None
+    events = [json.loads(line) for line in (run.folder / "timeline.jsonl").read_text().splitlines()]
     assert events
     assert not [event for event in events if str(event.get("kind", "")).startswith("fault")]
-    left = client.containers.list(all=True, filters={"label": f"rmqha.run={seen.folder.name}"})
+    left = client.containers.list(all=True, filters={"label": f"rmqha.run={run.folder.name}"})
     assert not left, [container.name for container in left]

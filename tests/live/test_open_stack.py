@@ -5,7 +5,7 @@ import re
 import subprocess
 import sys
 
-from tests.live.test_kept_stack import ROOT, left
+from tests.live.test_kept_stack import ROOT, list_resources
 
 
 def test_the_documented_example_runs(tmp_path):
@@ -21,4 +21,4 @@ def test_the_documented_example_runs(tmp_path):
 
     assert result.returncode == 0, result.stdout + result.stderr
     assert re.search(r"^[1-9]\d* messages confirmed", result.stdout, re.MULTILINE)
-    assert left(re.search(r"as run (\S+)", result.stdout)[1]) == []
+    assert list_resources(re.search(r"as run (\S+)", result.stdout)[1]) == []

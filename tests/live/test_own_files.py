@@ -1,7 +1,7 @@
-"""Files that are nobody's copy of the reference (``examples/own-files``): checked, run byte for byte, and held to promises only.
+"""The files of ``examples/own-files`` are checked, run unchanged, and judged by promises only.
 
-They are safe and in everything else other than ours: listen sections, leastconn, VRRP version 3, an export as definitions,
-lazy queues with two copies, a tick time and a heartbeat of their own.
+They are safe, but differ from the reference throughout: listen sections, leastconn, VRRP version 3, an export as
+definitions, lazy queues with two copies, and another tick time and heartbeat.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ SPARE = "vrrp_instance spare {\n interface em9\n virtual_router_id 88\n virtual_
 
 
 def test_each_file_passes_its_own_programs_checker() -> None:
-    done = subprocess.run(
+    result = subprocess.run(
         [sys.executable, "-m", "pytest_rmqha.cli", "config", "check", str(OWN)],
         cwd=ROOT,
         capture_output=True,
@@ -32,12 +32,12 @@ def test_each_file_passes_its_own_programs_checker() -> None:
         timeout=180,
     )
 
-    assert done.returncode == 0, done.stdout + done.stderr
-    assert ": error: " not in done.stdout + done.stderr
+    assert result.returncode == 0, result.stdout + result.stderr
+    assert ": error: " not in result.stdout + result.stderr
 
 
-def test_they_run_byte_for_byte_and_promises_judge_them(tmp_path: Path) -> None:
-    code, output, manifest = gate(OWN, tmp_path)
+def test_user_files_run_unchanged_and_are_judged_by_promises(tmp_path: Path) -> None:
+    code, output, manifest = run_gate(OWN, tmp_path)
 
     assert code == 0, output
     assert manifest is not None
@@ -48,7 +48,7 @@ def test_they_run_byte_for_byte_and_promises_judge_them(tmp_path: Path) -> None:
     assert {scenario["kind"] for scenario in manifest["scenarios"]} == {"promise"}
 
 
-def test_demonstrations_do_not_run_on_them() -> None:
+def test_demonstrations_do_not_run_on_user_files() -> None:
     plan = [
         sys.executable,
         "-m",
@@ -61,14 +61,14 @@ def test_demonstrations_do_not_run_on_them() -> None:
         "no:cacheprovider",
     ]
 
-    done = subprocess.run(plan, cwd=ROOT, capture_output=True, text=True, timeout=60)
+    result = subprocess.run(plan, cwd=ROOT, capture_output=True, text=True, timeout=60)
 
-    assert done.returncode == 0, done.stdout + done.stderr
-    assert ": demonstrations run only on the reference stack" in done.stdout
+    assert result.returncode == 0, result.stdout + result.stderr
+    assert ": demonstrations run only on the reference stack" in result.stdout
 
 
 @pytest.mark.parametrize(
-    ("name", "line", "said"),
+    ("name", "line", "message"),
     [
         ("haproxy.cfg", "listen broken 0.0.0.0:9999\n", "haproxy.cfg:52"),
         ("lb1/keepalived.conf", SPARE, "keepalived.conf"),
@@ -76,25 +76,25 @@ def test_demonstrations_do_not_run_on_them() -> None:
         ("definitions.json", "}\n", "definitions.json:"),
     ],
 )
-def test_a_file_that_its_program_refuses_starts_nothing(tmp_path: Path, name: str, line: str, said: str) -> None:
+def test_a_file_that_its_program_refuses_starts_nothing(tmp_path: Path, name: str, line: str, message: str) -> None:
     folder = tmp_path / "files"
     shutil.copytree(OWN, folder)
     with (folder / name).open("a", encoding="utf-8") as file:
         file.write(line)
 
-    code, output, manifest = gate(folder, tmp_path)
+    code, output, manifest = run_gate(folder, tmp_path)
 
     assert code == 4, output
-    assert said in output
+    assert message in output
     assert "before anything was started" in output
     assert manifest is None or not manifest["scenarios"]
     assert docker.from_env().containers.list(all=True, filters={"label": "rmqha.run"}) == []
     assert docker.from_env().containers.list(all=True, filters={"label": "rmqha.role=preflight"}) == []
 
 
-def gate(folder: Path, place: Path) -> tuple[int, str, dict[str, object] | None]:
-    """(exit code, output, manifest if one was written)"""
-    done = subprocess.run(
+def run_gate(folder: Path, place: Path) -> tuple[int, str, dict[str, object] | None]:
+    """Return the exit code, the output, and the manifest if one was written."""
+    result = subprocess.run(
         [
             *(sys.executable, "-m", "pytest", "suites/", "--rmq-topology=3node", f"--rmq-config={folder}"),
             *(f"--rmq-reports={place / 'reports'}", "-q", "-p", "no:cacheprovider", "-k", CHOSEN),
@@ -104,5 +104,9 @@ def gate(folder: Path, place: Path) -> tuple[int, str, dict[str, object] | None]
         text=True,
         timeout=WHOLE_RUN,
     )
-    found = sorted((place / "reports").glob("*/manifest.json"))
-    return done.returncode, done.stdout + done.stderr, json.loads(found[-1].read_text()) if found else None
+    manifests = sorted((place / "reports").glob("*/manifest.json"))
+    return (
+        result.returncode,
+        result.stdout + result.stderr,
+        json.loads(manifests[-1].read_text()) if manifests else None,
+    )

@@ -53,16 +53,16 @@ def read_run(folder: Path) -> tuple[Path, Manifest]:
 
 
 def list_stacks(run: str) -> list[str]:
-    return [found.name for found in leftovers.find_runs() if found.name.startswith(run)]
+    return [stack.name for stack in leftovers.find_runs() if stack.name.startswith(run)]
 
 
 def find_second_worker(folder: Path) -> int:
     """Return the process id of the second worker once its stack has a broker, or 0."""
     for file in folder.glob("reports/*/manifest.json"):
-        for found in leftovers.find_runs(f"{file.parent.name}-w2"):
-            for one in found.resources:
-                if "rmq1" in one.name and getattr(one, "status", "") == "running":
-                    return int(one.labels["rmqha.pid"])
+        for stack in leftovers.find_runs(f"{file.parent.name}-w2"):
+            for resource in stack.resources:
+                if "rmq1" in resource.name and getattr(resource, "status", "") == "running":
+                    return int(resource.labels["rmqha.pid"])
     return 0
 
 

@@ -24,7 +24,7 @@ def test_a_command_of_the_readme_plans_the_deployment(command, tmp_path):
         shutil.copytree(ROOT / "examples/five-hosts", tmp_path / folder)
     program, *arguments = shlex.split(command)
 
-    done = subprocess.run(
+    result = subprocess.run(
         [Path(sys.executable).with_name(program), *arguments, "--plan"],
         cwd=tmp_path,
         capture_output=True,
@@ -32,5 +32,5 @@ def test_a_command_of_the_readme_plans_the_deployment(command, tmp_path):
         timeout=180,
     )
 
-    assert done.returncode == 0, done.stdout + done.stderr
-    assert "entry point: VIP" in done.stdout and "edge1" in done.stdout
+    assert result.returncode == 0, result.stdout + result.stderr
+    assert "entry point: VIP" in result.stdout and "edge1" in result.stdout

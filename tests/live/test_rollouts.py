@@ -1,4 +1,4 @@
-"""Changes to the reference configuration, each rolled out on a real stack. ``RMQ_VERSION`` selects 3.10 instead of 4.3."""
+"""Changes to the reference files, each rolled out on a real stack. ``RMQ_VERSION`` selects 3.10 instead of 4.3."""
 
 from __future__ import annotations
 
@@ -104,7 +104,7 @@ def test_a_harmless_change_passes_and_touches_nothing_else(tmp_path, name):
 
     records = roll_out(tmp_path, change)
 
-    assert {key: (one["outcome"], one["error"]) for key, one in records.items()} == dict.fromkeys(
+    assert {key: (record["outcome"], record["error"]) for key, record in records.items()} == dict.fromkeys(
         ("R7", "R10", "R11"), ("passed", "")
     )
     for steps in (records["R7"]["runbook"], records["R11"]["runbook"]):
@@ -137,6 +137,8 @@ def test_a_rollout_carries_the_stated_load(tmp_path):
 
     records = roll_out(tmp_path, HARMLESS["client_timeout"][0], f"--rmq-agreement={tmp_path}/agreement.yaml")
 
-    assert [one["outcome"] for one in records.values()] == ["passed"] * 3, [one["error"] for one in records.values()]
+    assert [record["outcome"] for record in records.values()] == ["passed"] * 3, [
+        record["error"] for record in records.values()
+    ]
     achieved = {"rate": pytest.approx(300, rel=0.1), "message_size": 512, "backlog": 3000, "connections": 50}
     assert records["R7"]["measured"]["load"] == achieved

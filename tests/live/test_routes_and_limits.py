@@ -58,7 +58,9 @@ def run(folder, *, is_sound):
 
 
 def list_suspects(record):
-    return " ".join(f"{one['file']} {one['text']}" for check in record["checks"] for one in check["locations"])
+    return " ".join(
+        f"{location['file']} {location['text']}" for check in record["checks"] for location in check["locations"]
+    )
 
 
 def list_notes(record, kind):

@@ -25,6 +25,6 @@ def test_sound_stack_passes_with_its_adaptations_listed(tmp_path):
     scenarios = "connections_through_the_vip or each_durable_queue_outlives or killing_every_broker_at_once"
     records = run_suites(tmp_path, "--rmq-version=4.3", f"--rmq-config={folder}", "-k", scenarios)
 
-    assert {name: one["outcome"] for name, one in records.items()} == dict.fromkeys(("G4", "G6", "B7"), "passed")
+    assert {name: record["outcome"] for name, record in records.items()} == dict.fromkeys(("G4", "G6", "B7"), "passed")
     listed = " ".join(note["text"] for note in records["G4"]["notes"])
     assert all(word in listed for word in ("queue type", "PROXY", "password hash", "defaults", "limit")), listed

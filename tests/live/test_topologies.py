@@ -1,6 +1,6 @@
-"""Other shapes of a stack: somebody else's compose file (``examples/foreign``), and the single mode (``1node``).
+"""Runs on other topologies: a user's Compose file (``examples/foreign``) and a single broker (``1node``).
 
-Each is run as anybody would run it, and judged by the exit code, the manifest and what was left out with which reason.
+Each is judged by its exit code, its manifest and the reasons for its deselections.
 """
 
 from __future__ import annotations
@@ -34,7 +34,7 @@ def single(tmp_path_factory: pytest.TempPathFactory) -> tuple[int, str, dict[str
     return run(tmp_path_factory.mktemp("single"), "--rmq-topology=1node")
 
 
-def test_n1_is_green_on_a_compose_file_with_other_names_and_another_subnet(
+def test_n1_passes_on_a_compose_file_with_other_names_and_another_subnet(
     foreign: tuple[int, str, dict[str, Any]],
 ) -> None:
     code, output, manifest = foreign
@@ -45,7 +45,7 @@ def test_n1_is_green_on_a_compose_file_with_other_names_and_another_subnet(
     assert all(scenario["outcome"] == "passed" and scenario["verdicts"] for scenario in manifest["scenarios"]), output
 
 
-def test_its_members_are_called_as_its_own_file_calls_them(foreign: tuple[int, str, dict[str, Any]]) -> None:
+def test_members_keep_the_names_of_the_compose_file(foreign: tuple[int, str, dict[str, Any]]) -> None:
     _, output, manifest = foreign
 
     members = {"bunny-1", "bunny-2", "bunny-3", "hap-a", "hap-b"}
@@ -53,7 +53,7 @@ def test_its_members_are_called_as_its_own_file_calls_them(foreign: tuple[int, s
     assert "rmq1" not in " ".join(manifest["config_sha256"])
 
 
-def test_the_single_mode_runs_b13_and_leaves_out_the_rest_with_a_reason(
+def test_single_broker_runs_b13_and_deselects_the_rest_with_a_reason(
     single: tuple[int, str, dict[str, Any]],
 ) -> None:
     code, output, manifest = single
@@ -62,26 +62,26 @@ def test_the_single_mode_runs_b13_and_leaves_out_the_rest_with_a_reason(
     ran = [scenario for scenario in manifest["scenarios"] if "B13" in scenario["ids"]]
     assert len(ran) == 4, output
     assert all(scenario["outcome"] == "passed" and scenario["verdicts"] for scenario in manifest["scenarios"]), output
-    assert not any("B13" in one["ids"] for one in manifest["left_out"])
-    missing = {"N1", "P2", "B1", "V1"} - {name for one in manifest["left_out"] for name in one["ids"]}
+    assert not any("B13" in deselection["ids"] for deselection in manifest["left_out"])
+    missing = {"N1", "P2", "B1", "V1"} - {name for deselection in manifest["left_out"] for name in deselection["ids"]}
     assert not missing, f"neither run nor left out: {missing}"
-    assert all(one["reason"].strip() for one in manifest["left_out"])
+    assert all(deselection["reason"].strip() for deselection in manifest["left_out"])
 
 
-def test_neither_left_anything_behind(
+def test_runs_leave_nothing_on_the_engine(
     foreign: tuple[int, str, dict[str, Any]], single: tuple[int, str, dict[str, Any]]
 ) -> None:
     engine = docker.from_env()
     for _, output, manifest in (foreign, single):
-        ours = {"label": f"rmqha.run={manifest['run']}"}
-        assert engine.containers.list(all=True, filters=ours) == [], output
-        assert engine.networks.list(filters=ours) == [], output
-        assert engine.volumes.list(filters=ours) == [], output
+        run_label = {"label": f"rmqha.run={manifest['run']}"}
+        assert engine.containers.list(all=True, filters=run_label) == [], output
+        assert engine.networks.list(filters=run_label) == [], output
+        assert engine.volumes.list(filters=run_label) == [], output
 
 
 def run(place: Path, *arguments: str) -> tuple[int, str, dict[str, Any]]:
-    """(exit code, output, manifest); a run without a manifest is red here."""
-    done = subprocess.run(
+    """Return the exit code, the output and the manifest. Fail if no manifest was written."""
+    result = subprocess.run(
         [
             *(sys.executable, "-m", "pytest", "suites/", "-q", "-p", "no:cacheprovider"),
             *(f"--rmq-reports={place / 'reports'}", *arguments),
@@ -91,7 +91,7 @@ def run(place: Path, *arguments: str) -> tuple[int, str, dict[str, Any]]:
         text=True,
         timeout=LONGEST,
     )
-    output = done.stdout + done.stderr
-    found = sorted((place / "reports").glob("*/manifest.json"))
-    assert found, output
-    return done.returncode, output, json.loads(found[-1].read_text())
+    output = result.stdout + result.stderr
+    manifests = sorted((place / "reports").glob("*/manifest.json"))
+    assert manifests, output
+    return result.returncode, output, json.loads(manifests[-1].read_text())

@@ -1,4 +1,4 @@
-"""Configurations with a known right verdict, on real containers. Each is an export, run under the reference's other files."""
+"""Definitions with a known verdict get that verdict on real containers, with the reference's other files."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ def run(folder, version, definitions=None, *options, select=QUEUES):
             [*command, f"--rmq-reports={folder}", "--tb=short", "-k", select], cwd=ROOT, stdout=output, timeout=600
         )
     (manifest,) = folder.glob("*/manifest.json")
-    records = {name: one for one in json.loads(manifest.read_text())["scenarios"] for name in one["ids"]}
+    records = {name: record for record in json.loads(manifest.read_text())["scenarios"] for name in record["ids"]}
     assert records, (folder / "output.txt").read_text()
     return records
 
@@ -56,7 +56,10 @@ def test_a_sound_topology_passes_and_everything_in_it_is_accounted_for(tmp_path,
     kind = "classic" if version == "3.10" else "quorum"
     definitions = export(
         *([policy("ha", "^(work|retry)", **MIRRORED)] if kind == "classic" else []),
-        *(exchange(name, its) for name, its in (("jobs", "topic"), ("later", "fanout"), ("tagged", "headers"))),
+        *(
+            exchange(name, exchange_type)
+            for name, exchange_type in (("jobs", "topic"), ("later", "fanout"), ("tagged", "headers"))
+        ),
         exchange("unused"),
         queue("work", kind, dead_letter_exchange="later"),
         queue("retry", kind, message_ttl=2000, dead_letter_exchange="jobs"),

@@ -1,4 +1,4 @@
-"""What an agreement makes of a session: accepted is green with conditions, and nothing hides behind it."""
+"""An accepted deviation makes a run safe with conditions, and hides no other failure."""
 
 from __future__ import annotations
 
@@ -34,13 +34,13 @@ RED = {
     "no_measure": 'slow(measure="")',
     "accepted_by_itself": "slow(81, is_accepted=True)",
 }
-"""What no deviation for publishers of 80 s covers."""
+"""Failures that the accepted 80 s wait of publishers does not cover."""
 Agreed = Callable[..., pytest.RunResult]
 
 
 @pytest.fixture
 def agreed(session: Session, pytester: pytest.Pytester) -> Agreed:
-    """``agreed(body)``: a session of these tests, where publishers of P2 may wait for 80 s."""
+    """Return a function that runs a session whose agreement lets the publishers of P2 wait for 80 s."""
 
     def run(body: str, *options: str, expires: str = "2099-12-31", scenario: str = "P2") -> pytest.RunResult:
         (pytester.path / "agreed.yaml").write_text(AGREED.format(expires=expires, scenario=scenario))
@@ -53,10 +53,10 @@ def scenario(body: str, name: str = "it", *given: str) -> str:
     return f'\n\n@pytest.mark.rmq_scenario("P2")\ndef test_{name}({", ".join(given)}):\n    {body}\n'
 
 
-def manifest_of(pytester: pytest.Pytester) -> dict[str, Any]:
+def read_single_manifest(pytester: pytest.Pytester) -> dict[str, Any]:
     (file,) = (pytester.path / "reports").glob("*/manifest.json")
-    found: dict[str, Any] = json.loads(file.read_text())
-    return found
+    manifest: dict[str, Any] = json.loads(file.read_text())
+    return manifest
 
 
 def test_an_accepted_deviation_is_safe_with_conditions(agreed: Agreed, pytester: pytest.Pytester) -> None:
@@ -71,22 +71,22 @@ def test_an_accepted_deviation_is_safe_with_conditions(agreed: Agreed, pytester:
             "SAFE, with conditions: 1 failure accepted as a deviation (P2).*",
         ]
     )
-    found = manifest_of(pytester)
-    assert found["exit_status"] == 0
-    validate(found)
-    noted = found["agreement"]
+    manifest = read_single_manifest(pytester)
+    assert manifest["exit_status"] == 0
+    validate(manifest)
+    noted = manifest["agreement"]
     assert noted["sha256"] == hashlib.sha256((pytester.path / "agreed.yaml").read_bytes()).hexdigest()
-    here = {(row["situation"], row["measure"]): row["seconds"] for row in noted["objectives"]}
-    assert here["silent_partition", "publishing"] == 25, "our own reference is held to what it can do"
-    (record,) = found["scenarios"]
+    limits = {(row["situation"], row["measure"]): row["seconds"] for row in noted["objectives"]}
+    assert limits["silent_partition", "publishing"] == 25, "our own reference is held to what it can do"
+    (record,) = manifest["scenarios"]
     assert record["outcome"] == "accepted"
     assert "by Ann: old switches" in record["accepted"][0]
     (document,) = (pytester.path / "reports").glob("*/verdict.html")
     assert re.search("old switches</td><td[^>]*>Ann</td><td[^>]*>2099-12-31<", document.read_text(encoding="utf-8"))
 
 
-def test_nothing_hides_behind_a_deviation(agreed: Agreed) -> None:
-    """Before it, after it, or caught by the test itself."""
+def test_deviation_hides_no_other_failure(agreed: Agreed) -> None:
+    """The other failure may come before the deviation or after it, or be caught by the test."""
     tests = [scenario(f"slow(); {red}", f"{name}_after") for name, red in RED.items()]
     tests += [scenario(f"{red}; slow()", f"{name}_before") for name, red in RED.items()]
     caught = "slow()\n    try: broken()\n    except AssertionError: pass"
@@ -99,7 +99,7 @@ def test_nothing_hides_behind_a_deviation(agreed: Agreed) -> None:
     result.stdout.no_fnmatch_line("SAFE*")
 
 
-def test_what_is_caught_or_comes_in_the_teardown_is_red_all_the_same(agreed: Agreed) -> None:
+def test_caught_failure_or_failed_teardown_still_fails(agreed: Agreed) -> None:
     caught = scenario("slow()\n    try: broken()\n    except AssertionError: pass")
     result = agreed(caught)
     assert result.ret == pytest.ExitCode.TESTS_FAILED
@@ -110,7 +110,7 @@ def test_what_is_caught_or_comes_in_the_teardown_is_red_all_the_same(agreed: Agr
     result.stdout.fnmatch_lines(["P2 is undecided: *", "accepted deviation: P2: *"])
 
 
-def test_a_loss_in_the_same_judgement_stands_first(agreed: Agreed) -> None:
+def test_loss_takes_precedence_over_a_deviation_judged_with_it(agreed: Agreed) -> None:
     stalls = 'Verdict(Outcome.BROKEN, "stalls", "long", (), 68.0, 25.0, "publishing")'
     result = agreed(scenario(f'judge({stalls}, Verdict(Outcome.BROKEN, "nothing_confirmed_is_lost", "3 are lost"))'))
 
@@ -118,28 +118,28 @@ def test_a_loss_in_the_same_judgement_stands_first(agreed: Agreed) -> None:
     result.stdout.fnmatch_lines(["P2 failed: *", "  3 are lost"])
 
 
-def test_an_expired_deviation_is_red_and_says_so(agreed: Agreed) -> None:
+def test_expired_deviation_fails_and_is_reported_as_expired(agreed: Agreed) -> None:
     result = agreed(scenario("slow()"), expires="2020-01-31")
 
     assert result.ret == pytest.ExitCode.TESTS_FAILED
     result.stdout.fnmatch_lines(["*the deviation expired after 2020-01-31*"])
 
 
-def test_a_scenario_that_there_is_not_ends_the_session_before_anything_starts(agreed: Agreed) -> None:
+def test_unknown_scenario_in_the_agreement_is_refused(agreed: Agreed) -> None:
     result = agreed(scenario("holds()"), scenario="P22")
 
     assert result.ret == pytest.ExitCode.USAGE_ERROR
     assert re.search(r"agreement agreed\.yaml:2: scenario: got 'P22'; .*To do: write P2\.", result.stderr.str())
 
 
-def test_a_file_that_is_not_there_is_named(session: Session) -> None:
+def test_missing_agreement_file_is_named(session: Session) -> None:
     result = session(scenario("holds()"), "--rmq-agreement=agred.yaml")
 
     assert result.ret == pytest.ExitCode.USAGE_ERROR
     assert re.search(r"--rmq-agreement: got agred\.yaml; .*agred\.yaml does not exist", result.stderr.str())
 
 
-def test_what_a_setting_costs_is_said_of_a_green_run(agreed: Agreed) -> None:
+def test_passing_run_reports_the_cost_of_a_setting(agreed: Agreed) -> None:
     result = agreed(scenario('judge(Verdict(Outcome.HELD, "stalls", "68 s", cost="a silent cut costs 68 s"))'), "-v")
 
     assert result.ret == pytest.ExitCode.OK

@@ -20,7 +20,8 @@ def rmq_stack():
 @pytest.mark.rmq_integration
 def test_unrelated(rmq_stack):
     loaded = {name.removeprefix("pytest_rmqha.") for name in sys.modules if name.startswith("pytest_rmqha.")}
-    assert loaded - {"session.parallel"} == {"plugin", "runs", "runs.options", "session", "session.activation", "session.fixtures", "session.hookspecs"}
+    assert loaded - {"session.parallel"} == {"plugin", "runs", "runs.options", "session", \
+"session.activation", "session.fixtures", "session.hookspecs"}
     assert not {"docker", "pika", "pydantic", "requests", "yaml"} & set(sys.modules)
     assert signal.getsignal(signal.SIGTERM) is signal.SIG_DFL
 """
@@ -78,7 +79,8 @@ def test_marker_alone_brings_all_checks(pytester, deployment, workers):
 
 def test_marker_that_a_hook_adds_brings_all_checks(pytester, deployment):
     pytester.makeconftest(
-        "import pytest\ndef pytest_collection_modifyitems(items):\n    items[0].add_marker(pytest.mark.rmq_scenario('N1'))"
+        "import pytest\ndef pytest_collection_modifyitems(items):\n"
+        "    items[0].add_marker(pytest.mark.rmq_scenario('N1'))"
     )
     pytester.makepyfile("def test_checks_nothing(): pass")
 

@@ -21,7 +21,7 @@ from pytest_rmqha.runs.identity import compare_stacks
 from pytest_rmqha.runs.manifest import read_manifest
 from pytest_rmqha.runs.merge import merge
 from tests.plugin.conftest import Session, in_session
-from tests.plugin.test_config_base import written
+from tests.plugin.test_config_base import write_files
 
 ROOT = Path(__file__).parents[2]
 CHAPTER = [f"A{number}" for number in range(1, 8)]
@@ -57,7 +57,8 @@ def rmq_stage(rmq_stack):
         yield stage
 
 def test_url(rmq_amqp_url):
-    assert rmq_amqp_url.startswith("amqp://rmqha-test:") and "@127.0.0.1:" in rmq_amqp_url and rmq_amqp_url.endswith("/own")
+    assert rmq_amqp_url.startswith("amqp://rmqha-test:") and "@127.0.0.1:" in rmq_amqp_url \
+and rmq_amqp_url.endswith("/own")
 
 def test_app(rmq_app, rmq_stage, request):
     rmq_app("shop/app.yaml")
@@ -67,15 +68,15 @@ def test_app(rmq_app, rmq_stage, request):
 
 @pytest.fixture
 def app(pytester: pytest.Pytester) -> Path:
-    written(pytester.path / "shop", {"app.yaml": APP, "worker.py": "print(1)\n"})
+    write_files(pytester.path / "shop", {"app.yaml": APP, "worker.py": "print(1)\n"})
     return pytester.path / "shop" / "app.yaml"
 
 
 def run(session: Session, *options: str) -> tuple[Manifest, Path]:
     before = {*Path("reports").glob("*")}
     session(SCENARIO + '\n@pytest.mark.rmq_scenario("N1")\ndef test_other(): holds()', "--rmq-seed=1", *options)
-    [made] = {*Path("reports").glob("*")} - before
-    return read_manifest(made, asked_by="test"), made
+    [run_folder] = {*Path("reports").glob("*")} - before
+    return read_manifest(run_folder, asked_by="test"), run_folder
 
 
 def plan(*options: str) -> str:
@@ -129,7 +130,7 @@ def test_definitions_with_several_vhosts_need_the_label(session: Session, app: P
     names = ("billing", "orders")
     queues = [{"name": "q", "vhost": name, "durable": True, "auto_delete": False, "arguments": {}} for name in names]
     definitions = {"vhosts": [{"name": name} for name in names], "queues": queues}
-    written(Path("config"), {"definitions.json": json.dumps(definitions)})
+    write_files(Path("config"), {"definitions.json": json.dumps(definitions)})
     options = (f"--rmq-app={app}", "--rmq-config=config", "--rmq-plan")
 
     refused = session(SCENARIO, *options)
@@ -208,5 +209,5 @@ def test_a_file_saved_on_windows_reads_the_same(app: Path, encoding: str) -> Non
 def test_a_shipped_application_is_readable_and_uses_an_example_image(file: Path) -> None:
     application = read_application(file)
 
-    built = {f"rmqha/example-{one.parent.name}" for one in ROOT.glob("examples/apps/*/Dockerfile")}
+    built = {f"rmqha/example-{dockerfile.parent.name}" for dockerfile in ROOT.glob("examples/apps/*/Dockerfile")}
     assert {service.image for service in application.services.values()} <= built

@@ -7,7 +7,7 @@ import pytest
 from pytest_rmqha.config.source import shipped
 from pytest_rmqha.results.exit_code import get_exit_code
 from tests.plugin.conftest import REQUIRE_NO_PROMISES
-from tests.plugin.test_accepted import manifest_of
+from tests.plugin.test_accepted import read_single_manifest
 from tests.support.manifests import parse
 
 SCENARIOS = """
@@ -72,7 +72,7 @@ def run(session, pytester):
     def run(behaviour, *options):
         body = SCENARIOS.format(suites=str(shipped.suites_folder()), behaviour=behaviour)
         result = session(body + REQUIRE_NO_PROMISES, *options)
-        manifest = parse(manifest_of(pytester))
+        manifest = parse(read_single_manifest(pytester))
         saved = {file.name: file.read_text() for file in pytester.path.glob("reports/*/schedules/*")}
         return result, manifest, saved
 

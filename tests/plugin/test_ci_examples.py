@@ -1,7 +1,7 @@
-"""The pipelines of examples/ci: their commands run as they stand, job by job, from a repository that holds a configuration.
+"""The commands of the pipelines in examples/ci run unchanged, job by job, in a repository with a configuration.
 
-What needs an engine or a network is stood in for: images are a list of names, nothing is installed, and a shard is planned and
-leaves a manifest that was made before. Merge, annotations and summary are the real ones.
+Whatever needs an engine or a network is faked: images are a list of names, nothing is installed, and a shard is only
+planned and leaves a prepared manifest. The merge, the annotations and the summary are real.
 """
 
 from __future__ import annotations
@@ -54,10 +54,10 @@ def checkout(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     for number in range(1, SHARDS + 1):
         red = scenario("suites/t.py::test_g2", "failed", ids=("G2",)) | {"verdicts": [BROKEN]}
         part = {"index": number, "count": SHARDS, "of": "x"}
-        its = old_manifest(
+        shard_manifest = old_manifest(
             f"run-{number}", *([red] if number == 2 else []), shard=part, settings={"config": "/ci/config"}
         )
-        write_run(tmp_path / "made", its)
+        write_run(tmp_path / "made", shard_manifest)
     programs = tmp_path / "programs"
     programs.mkdir()
     for name, text in {"rmqha": RMQHA, **STAND_INS}.items():
@@ -80,27 +80,27 @@ def checkout(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
 
 
 def bash(script: str, place: Path, **environment: str) -> subprocess.CompletedProcess[str]:
-    """As both services run a script: it ends with the first command that fails."""
+    """Run a script as both CI services do: it ends at the first command that fails."""
     command = ["bash", "-eo", "pipefail", "-c", script]
     return subprocess.run(command, cwd=place, env=os.environ | environment, capture_output=True, text=True, timeout=120)
 
 
-def is_planned(said: str) -> bool:
-    """With the change to what is deployed."""
+def is_planned(output: str) -> bool:
+    """Return whether the output has a plan that includes the change to the deployed files."""
     change = r"changed in \S+/deployed/config: rabbitmq.conf of rmq1, rmq2, rmq3\. The affected scenarios"
-    return bool(re.search(change, said) and re.search(r"estimated total .* tests in \d+ experiments", said))
+    return bool(re.search(change, output) and re.search(r"estimated total .* tests in \d+ experiments", output))
 
 
 @pytest.mark.parametrize(
     ("name", "schema"), [("github-actions.yml", "vendor.github-workflows"), ("gitlab-ci.yml", "vendor.gitlab-ci")]
 )
-def test_the_official_schema_of_its_service_takes_it(name: str, schema: str) -> None:
+def test_pipeline_matches_the_official_schema(name: str, schema: str) -> None:
     command = [sys.executable, "-m", "check_jsonschema", "--builtin-schema", schema, str(EXAMPLES / name)]
-    done = subprocess.run(command, capture_output=True, text=True, timeout=60)
-    assert done.returncode == 0, done.stdout + done.stderr
+    result = subprocess.run(command, capture_output=True, text=True, timeout=60)
+    assert result.returncode == 0, result.stdout + result.stderr
 
 
-def test_github_actions(checkout: Path, tmp_path: Path) -> None:
+def test_github_workflow_runs_job_by_job(checkout: Path, tmp_path: Path) -> None:
     workflow = yaml.safe_load((EXAMPLES / "github-actions.yml").read_text())
     summary = tmp_path / "summary.md"
     known = {
@@ -112,23 +112,23 @@ def test_github_actions(checkout: Path, tmp_path: Path) -> None:
 
     def run(job: str, **more: str) -> list[subprocess.CompletedProcess[str]]:
         def filled(text: object) -> str:
-            return re.sub(r"\$\{\{ (.*?) \}\}", lambda found: {**known, **more}[found[1]], str(text))
+            return re.sub(r"\$\{\{ (.*?) \}\}", lambda match: {**known, **more}[match[1]], str(text))
 
-        done = []
+        results = []
         for step in workflow["jobs"][job]["steps"]:
             if "run" in step:
                 given = {name: filled(value) for name, value in {**workflow["env"], **step.get("env", {})}.items()}
-                done.append(bash(filled(step["run"]), checkout, GITHUB_STEP_SUMMARY=str(summary), **given))
-        return done
+                results.append(bash(filled(step["run"]), checkout, GITHUB_STEP_SUMMARY=str(summary), **given))
+        return results
 
     assert run("images")[-1].stdout == "docker save --output images.tar rmqha/broker:1\n"
     assert run("verdict")[-2].returncode != 0, "the required check must fail without shards"
     assert workflow["jobs"]["verify"]["strategy"]["matrix"]["shard"] == [*range(1, SHARDS + 1)]
     subprocess.run(["git", "clone", "-q", "../origin", "deployed"], cwd=checkout, check=True)
     for number in range(1, SHARDS + 1):
-        done = run("verify", **{"matrix.shard": str(number)})
-        assert [one.returncode for one in done] == [0] * len(done), done
-        assert number > 1 or is_planned(done[-1].stdout), done
+        results = run("verify", **{"matrix.shard": str(number)})
+        assert [result.returncode for result in results] == [0] * len(results), results
+        assert number > 1 or is_planned(results[-1].stdout), results
         (checkout / "shards").mkdir(exist_ok=True)
         (checkout / "reports").rename(checkout / "shards" / f"shard-{number}")
 
@@ -164,7 +164,7 @@ def test_github_restores_the_cache_of_the_default_branch() -> None:
     assert {"push", "schedule"} <= workflow["on"].keys()
 
 
-def test_gitlab_ci(checkout: Path) -> None:
+def test_gitlab_pipeline_runs_job_by_job(checkout: Path) -> None:
     pipeline: dict[str, Any] = yaml.safe_load((EXAMPLES / "gitlab-ci.yml").read_text())
     given = {**pipeline["variables"], "RMQ_SEED": "7", "CI_MERGE_REQUEST_TARGET_BRANCH_NAME": "main"}
     scripts = {
@@ -173,15 +173,15 @@ def test_gitlab_ci(checkout: Path) -> None:
     assert pipeline["verify"]["parallel"] == SHARDS
     for number in range(1, SHARDS + 1):
         part = {"CI_NODE_INDEX": str(number), "CI_NODE_TOTAL": str(SHARDS)}
-        done = bash(scripts["verify"], checkout, **given, **part)
-        assert done.returncode == 0, done.stderr
-        assert number > 1 or is_planned(done.stdout), done
+        result = bash(scripts["verify"], checkout, **given, **part)
+        assert result.returncode == 0, result.stderr
+        assert number > 1 or is_planned(result.stdout), result
         bash("rm -r deployed", checkout)  # the runner cleans the checkout before each job
 
-    done = bash(scripts["verdict"], checkout, **given)
+    result = bash(scripts["verdict"], checkout, **given)
 
-    assert done.returncode == 1, done.stderr
-    assert "RabbitMQ: NOT SAFE" in done.stdout
+    assert result.returncode == 1, result.stderr
+    assert "RabbitMQ: NOT SAFE" in result.stdout
     [issue] = json.loads((checkout / "codequality.json").read_text())
     assert issue["location"] == {"path": "config/rabbitmq.conf", "lines": {"begin": 2}}
     artifacts = pipeline["verdict"]["artifacts"]
@@ -189,7 +189,7 @@ def test_gitlab_ci(checkout: Path) -> None:
 
 
 @pytest.mark.parametrize("name", ["github-actions.yml", "gitlab-ci.yml"])
-def test_what_a_pipeline_installs_is_pinned(name: str) -> None:
+def test_pipeline_installs_pinned_versions(name: str) -> None:
     text = (EXAMPLES / name).read_text()
     assert re.search(r"RMQHA: git\+\S+@COMMIT\n", text)
     assert {"--constraint rmqha.lock" in line for line in re.findall("pip install.*", text)} == {True}

@@ -1,4 +1,4 @@
-"""``--rmq-config-base``: what the change touches runs first, all of it runs, and the document shows the change."""
+"""With ``--rmq-config-base``, the scenarios that a change affects run first, and the document shows the change."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from tests.plugin.conftest import Session
-from tests.plugin.test_order import SCENARIOS, planned
+from tests.plugin.test_order import UNORDERED_SCENARIOS, list_planned_ids
 from tests.support.manifests import validate
 
 DEPLOYED = {
@@ -33,7 +33,8 @@ def test_haproxy(): holds()
 Change = Callable[[str, str], tuple[str, str]]
 
 
-def written(place: Path, files: dict[str, str]) -> None:
+def write_files(place: Path, files: dict[str, str]) -> None:
+    """Write each text to its path below ``place``, creating folders as needed."""
     for name, text in files.items():
         (place / name).parent.mkdir(parents=True, exist_ok=True)
         (place / name).write_text(text)
@@ -41,11 +42,11 @@ def written(place: Path, files: dict[str, str]) -> None:
 
 @pytest.fixture
 def change(pytester: pytest.Pytester) -> Change:
-    """``change(name, text)``: the judged folder is what is deployed, with another text in one file."""
+    """Return a function that writes the tested folder: the deployed files, with another text in one of them."""
 
     def write(name: str, text: str) -> tuple[str, str]:
-        written(pytester.path / "deployed", DEPLOYED)
-        written(pytester.path / "theirs", {**DEPLOYED, name: text})
+        write_files(pytester.path / "deployed", DEPLOYED)
+        write_files(pytester.path / "theirs", {**DEPLOYED, name: text})
         return "--rmq-config=theirs", "--rmq-config-base=deployed"
 
     return write
@@ -61,16 +62,18 @@ def change(pytester: pytest.Pytester) -> Change:
     ],
     ids=["a line that a test measures", "another line of the brokers", "a new file", "a line of the balancers"],
 )
-def test_what_the_change_touches_runs_first(
+def test_scenarios_affected_by_the_change_run_first(
     session: Session, change: Change, name: str, text: str, order: list[str]
 ) -> None:
     result = session(MEASURED, *change(name, text), "--rmq-plan", "-v")
-    assert planned(result) == order
+    assert list_planned_ids(result) == order
     result.stdout.fnmatch_lines([f"changed in */deployed: {Path(name).name} of *. The affected scenarios run first"])
 
 
-def test_the_ends_of_a_run_stay_where_they_are(session: Session, change: Change) -> None:
-    order = planned(session(SCENARIOS, *change("haproxy.cfg", "defaults\n  timeout client 1s\n"), "--rmq-plan", "-v"))
+def test_first_and_last_scenarios_keep_their_positions(session: Session, change: Change) -> None:
+    order = list_planned_ids(
+        session(UNORDERED_SCENARIOS, *change("haproxy.cfg", "defaults\n  timeout client 1s\n"), "--rmq-plan", "-v")
+    )
     assert order == ["G10", "V4 K1", "V1", "G3", "N2", "B1", "G11", "G1", "N3"]
 
 
@@ -97,31 +100,31 @@ def test_the_document_shows_a_new_file(session: Session, pytester: pytest.Pytest
     assert "<pre>+heartbeat = 20\n+default_pass = ***</pre>" in page.read_text(encoding="utf-8")
 
 
-def test_the_same_files_change_nothing(session: Session, pytester: pytest.Pytester, change: Change) -> None:
+def test_identical_files_are_not_a_change(session: Session, pytester: pytest.Pytester, change: Change) -> None:
     result = session(MEASURED, *change("haproxy.cfg", DEPLOYED["haproxy.cfg"]))
     result.stdout.fnmatch_lines(["nothing has changed in */deployed"])
     [page] = (pytester.path / "reports").glob("*/verdict.html")
     assert "There are no differences from the deployed configuration" in page.read_text(encoding="utf-8")
 
 
-def test_what_is_wrong_in_the_deployed_files_stops_nothing(
+def test_error_in_the_deployed_files_does_not_stop_the_run(
     session: Session, pytester: pytest.Pytester, change: Change
 ) -> None:
-    """Or nobody could mend it."""
+    """Otherwise its repair could not be tested."""
     options = change("haproxy.cfg", "defaults\n")
     (pytester.path / "deployed" / "rmq9").mkdir()
     (pytester.path / "deployed" / "keepalive.conf").write_text("a name that nobody reads")
     result = session(MEASURED, *options, "--rmq-plan", "-v")
-    assert (result.ret, planned(result)[0]) == (pytest.ExitCode.OK, "V4")
+    assert (result.ret, list_planned_ids(result)[0]) == (pytest.ExitCode.OK, "V4")
 
 
-def test_a_folder_that_is_not_there_is_refused(session: Session, change: Change) -> None:
+def test_missing_base_folder_is_refused(session: Session, change: Change) -> None:
     result = session(MEASURED, change("haproxy.cfg", "defaults\n")[0], "--rmq-config-base=nowhere")
     assert result.ret == pytest.ExitCode.USAGE_ERROR
     result.stderr.fnmatch_lines(["ERROR: --rmq-config-base: got nowhere; *does not exist: correct the path*"])
 
 
-def test_what_is_deployed_alone_says_nothing(session: Session, change: Change) -> None:
+def test_base_without_a_configuration_is_refused(session: Session, change: Change) -> None:
     result = session(MEASURED, change("haproxy.cfg", "defaults\n")[1])
     assert result.ret == pytest.ExitCode.USAGE_ERROR
     result.stderr.fnmatch_lines(["ERROR: --rmq-config-base: got no --rmq-config or --rmq-deployment; expected both*"])

@@ -23,7 +23,7 @@ from pytest_rmqha.runs.manifest import read_manifest
 from pytest_rmqha.runs.merge import merge
 from pytest_rmqha.runs.settings import resolve
 from tests.plugin.conftest import Session
-from tests.plugin.test_config_base import written
+from tests.plugin.test_config_base import write_files
 from tests.support.manifests import validate
 
 SCENARIO = '@pytest.mark.rmq_scenario("N1")\ndef test_killed(): holds()'
@@ -50,15 +50,15 @@ def shop(pytester: pytest.Pytester, session: Session, monkeypatch: pytest.Monkey
         "from pytest_rmqha.backends.containers.images import store\nstore.detect_version = lambda image: ''"
     )
     monkeypatch.setattr("pytest_rmqha.backends.containers.images.store.detect_version", lambda _: "")
-    written(pytester.path / "shop", {"compose.yaml": COMPOSE, "haproxy.cfg": HAPROXY})
+    write_files(pytester.path / "shop", {"compose.yaml": COMPOSE, "haproxy.cfg": HAPROXY})
     return pytester.path / "shop"
 
 
 def run(session: Session, folder: Path, *options: str) -> tuple[Manifest, Path]:
     before = {*Path("reports").glob("*")}
     session(SCENARIO, f"--rmq-deployment={folder}", "--rmq-seed=1", *options)
-    [made] = {*Path("reports").glob("*")} - before
-    return read_manifest(made, asked_by="test"), made
+    [run_folder] = {*Path("reports").glob("*")} - before
+    return read_manifest(run_folder, asked_by="test"), run_folder
 
 
 @pytest.mark.parametrize(("lang", "heading"), [("en", "<h3>Substituted</h3>"), ("zh", "<h3>替换</h3>")])
@@ -99,7 +99,7 @@ def test_an_image_built_on_each_machine_does_not_prevent_a_merge() -> None:
 
 
 @pytest.mark.parametrize(
-    ("options", "version", "said", "unsaid"),
+    ("options", "version", "expected", "unexpected"),
     [
         ({}, "3.13", "The tag floats", "replaces"),
         ({"image": "team/mq:1"}, "", "team/mq:1 replaces rabbitmq:3-management (--rmq-image)", "floats"),
@@ -108,14 +108,16 @@ def test_an_image_built_on_each_machine_does_not_prevent_a_merge() -> None:
         ({"balancer_image": "team/lb:1"}, "3.13", "team/lb:1 replaces haproxy:2.8", "Debian"),
     ],
 )
-def test_options_are_substitutions(shop: Path, options: dict[str, str], version: str, said: str, unsaid: str) -> None:
+def test_options_are_substitutions(
+    shop: Path, options: dict[str, str], version: str, expected: str, unexpected: str
+) -> None:
     given = {"version": "3.13", **options}
     settings = resolve(lambda option: given.get(option.name), {}, lambda _: None, here=shop, beside_ini=shop)
 
-    found = describe_as_run(load_deployment(shop), settings)
+    description = describe_as_run(load_deployment(shop), settings)
 
-    text = "\n".join((*found.assumptions, *found.substitutions))
-    assert (found.version, said in text, unsaid in text) == (version, True, False), text
+    text = "\n".join((*description.assumptions, *description.substitutions))
+    assert (description.version, expected in text, unexpected in text) == (version, True, False), text
 
 
 def test_changed_service_settings_are_reported_without_their_secrets(session: Session, shop: Path) -> None:
@@ -145,7 +147,7 @@ def test_a_changed_host_is_reported(shop: Path) -> None:
 
 
 def test_a_base_that_cannot_be_imported_does_not_block_its_repair(session: Session, shop: Path) -> None:
-    written(shop.with_name("deployed"), {"compose.yaml": COMPOSE + "\n  ]"})
+    write_files(shop.with_name("deployed"), {"compose.yaml": COMPOSE + "\n  ]"})
 
     result = session(SCENARIO, "--rmq-deployment=shop", "--rmq-config-base=deployed", "--rmq-plan")
 
@@ -165,7 +167,7 @@ def test_the_images_of_a_deployment_are_listed(
 
 
 def test_a_check_needs_a_folder_or_a_deployment_but_not_both(shop: Path, capsys: pytest.CaptureFixture[str]) -> None:
-    written(shop.parent, {"config/haproxy.cfg": HAPROXY})
+    write_files(shop.parent, {"config/haproxy.cfg": HAPROXY})
 
     assert cli.main(["config", "check"]) == 2
     assert "name a deployment with --deployment" in capsys.readouterr().err

@@ -1,4 +1,4 @@
-"""A session that ends before its scenarios do has a manifest, an exit code and a sentence; random numbers repeat with the seed."""
+"""A session that ends early still has a manifest, an exit code and a final line. A seed repeats random numbers."""
 
 from __future__ import annotations
 
@@ -23,8 +23,8 @@ def test_two():
 
 def manifest(pytester: pytest.Pytester) -> dict[str, Any]:
     [file] = (pytester.path / "reports").glob("*/manifest.json")
-    found: dict[str, Any] = json.loads(file.read_text())
-    return found
+    stored: dict[str, Any] = json.loads(file.read_text())
+    return stored
 
 
 @pytest.mark.parametrize(
@@ -38,17 +38,17 @@ def test_a_run_that_ends_in_its_first_scenario_has_a_manifest(
     session: Session, pytester: pytest.Pytester, body: str, status: int
 ) -> None:
     assert session(TWO.format(body=body)).ret == status
-    found = manifest(pytester)
-    assert found["exit_status"] == status
-    assert found["scenarios"] == []
-    assert [name.partition("::")[2] for name in found["not_reached"]] == ["test_one", "test_two"]
+    stored = manifest(pytester)
+    assert stored["exit_status"] == status
+    assert stored["scenarios"] == []
+    assert [name.partition("::")[2] for name in stored["not_reached"]] == ["test_one", "test_two"]
 
 
 @pytest.mark.parametrize("ends", ["raise KeyboardInterrupt", "import os; os.kill(os.getpid(), 9)"])
-def test_a_red_verdict_stands_when_the_session_ends_in_its_teardown(
+def test_failure_is_kept_when_the_session_ends_during_teardown(
     session: Session, pytester: pytest.Pytester, ends: str
 ) -> None:
-    """The last test's teardown is the stack's, too, and takes seconds: a run that resumes this one must not try it again."""
+    """The last teardown also removes the stack, which takes seconds. A resumed run must not retry the test."""
     fixture = f"""
         @pytest.fixture
         def stack():
@@ -64,19 +64,21 @@ def test_a_red_verdict_stands_when_the_session_ends_in_its_teardown(
 
     session(fixture)
 
-    found = manifest(pytester)
-    assert [(s["nodeid"].partition("::")[2], s["outcome"]) for s in found["scenarios"]] == [("test_one", "failed")]
-    assert [name.partition("::")[2] for name in found["not_reached"]] == ["test_two"]
+    stored = manifest(pytester)
+    assert [(s["nodeid"].partition("::")[2], s["outcome"]) for s in stored["scenarios"]] == [("test_one", "failed")]
+    assert [name.partition("::")[2] for name in stored["not_reached"]] == ["test_two"]
 
 
 def test_a_run_that_is_killed_in_its_first_scenario_has_a_manifest(session: Session, pytester: pytest.Pytester) -> None:
     session(TWO.format(body="import os; os.kill(os.getpid(), 9)"))
-    found = manifest(pytester)
-    assert (found["exit_status"], found["unfinished"], len(found["not_reached"])) == (None, True, 2)
+    stored = manifest(pytester)
+    assert (stored["exit_status"], stored["unfinished"], len(stored["not_reached"])) == (None, True, 2)
 
 
 @pytest.mark.parametrize("arguments", [("--rmq-plan",), ("--collect-only",)])
-def test_looking_writes_no_manifest(session: Session, pytester: pytest.Pytester, arguments: tuple[str, ...]) -> None:
+def test_session_that_only_lists_tests_writes_no_manifest(
+    session: Session, pytester: pytest.Pytester, arguments: tuple[str, ...]
+) -> None:
     session(TWO.format(body="holds()"), *arguments)
     assert not (pytester.path / "reports").exists()
 
@@ -89,7 +91,7 @@ from pytest_rmqha.session.clean_stop import CLEAN_STOP
 @pytest.mark.rmq_scenario("N1")
 def test_one(request):
     deadline = request.config.stash[CLEAN_STOP]._deadline
-    deadline.function(*deadline.args)  # it passes now, however long the session took to get here
+    deadline.function(*deadline.args)  # the deadline passes now, however long the start took
     time.sleep(60)
 
 
@@ -105,9 +107,9 @@ def test_a_deadline_ends_the_session_and_is_named(session: Session, pytester: py
     result.stdout.fnmatch_lines(
         ["ENDED: the deadline of 30 minutes (--rmq-deadline) has passed", "not reached*: N1 N2"]
     )
-    found = manifest(pytester)
-    assert found["ended_by"] == "the deadline of 30 minutes (--rmq-deadline) has passed"
-    assert found["settings"]["deadline"] == {"value": 30, "source": "option"}
+    stored = manifest(pytester)
+    assert stored["ended_by"] == "the deadline of 30 minutes (--rmq-deadline) has passed"
+    assert stored["settings"]["deadline"] == {"value": 30, "source": "option"}
 
 
 DRAWS = """
@@ -131,7 +133,7 @@ def drawn(session: Session, *arguments: str) -> list[str]:
     return [line for line in session(DRAWS, "-s", *arguments).outlines if "drawn" in line]
 
 
-def test_random_numbers_are_those_of_seed_and_test(session: Session) -> None:
+def test_random_numbers_depend_on_the_seed_and_the_test(session: Session) -> None:
     both = drawn(session, "--rmq-seed=7")
     assert len(set(both)) == len(both) == 2
     numbers = [line.partition("drawn")[2] for line in both]

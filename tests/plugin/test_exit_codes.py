@@ -1,4 +1,4 @@
-"""The exit code that a session under ``rmqha verify`` ends with, and that plain pytest keeps its own."""
+"""``rmqha verify`` has an exit code for each result, and plain pytest keeps its own codes."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ def test_two(): {two}
         ("holds()", ("-k", "neither"), NOTHING_RAN, 5),
     ],
 )
-def test_each_end_has_a_code_of_its_own(
+def test_each_result_has_its_own_exit_code(
     session: Session, two: str, arguments: tuple[str, ...], code: int, plain: int
 ) -> None:
     body = TWO.format(whole=REQUIRE_NO_PROMISES, two=two)
@@ -39,34 +39,32 @@ def test_each_end_has_a_code_of_its_own(
     assert session(body, *arguments).ret == plain
 
 
-def test_tests_that_are_no_scenarios_say_nothing_of_a_stack(session: Session) -> None:
+def test_plain_tests_give_no_verdict_on_the_stack(session: Session) -> None:
     assert session("def test_plain(): pass", *VERIFY).ret == NOTHING_RAN
 
 
 @pytest.mark.parametrize(
     "beside", [TWO.format(whole=REQUIRE_NO_PROMISES, two="holds()"), ""], ids=["scenarios", "nothing"]
 )
-def test_a_file_that_can_not_be_collected_is_no_interrupt(
-    session: Session, pytester: pytest.Pytester, beside: str
-) -> None:
+def test_collection_error_is_not_an_interrupt(session: Session, pytester: pytest.Pytester, beside: str) -> None:
     pytester.makepyfile(test_other="import not_there_at_all")
     result = session(beside, *VERIFY)
     assert result.ret == NO_VERDICT
     assert bool(beside) == ("INCOMPLETE: nothing failed, but" in result.stdout.str())
 
 
-def test_looking_is_no_run(session: Session) -> None:
+def test_session_that_only_plans_succeeds(session: Session) -> None:
     assert session(TWO.format(whole="", two="holds()"), *VERIFY, "--rmq-plan").ret == 0
 
 
-def test_evidence_that_is_lost_leaves_no_verdict(session: Session, pytester: pytest.Pytester) -> None:
+def test_lost_evidence_gives_no_verdict(session: Session, pytester: pytest.Pytester) -> None:
     spoils = "import pathlib, shutil; shutil.rmtree('reports', True); pathlib.Path('reports').touch(); holds()"
     result = session(TWO.format(whole=REQUIRE_NO_PROMISES, two=spoils), *VERIFY)
     assert result.ret == NO_VERDICT
     assert "evidence of the run: got" in result.stderr.str()
 
 
-def test_the_run_is_repeated_by_the_same_command(session: Session) -> None:
+def test_rerun_hint_names_the_same_command(session: Session) -> None:
     result = session(TWO.format(whole="", two="holds()"), "-q", *VERIFY, "-k", "one", "--rmq-seed=3")
     result.stdout.fnmatch_lines(["to repeat: rmqha verify -k one --rmq-seed=3"])
 

@@ -1,4 +1,4 @@
-"""A failure's cause is printed before the next test runs, and a failure without suspects names the files it concerns."""
+"""A failure's cause is printed before the next test runs, and one without suspects names the files it concerns."""
 
 import pytest
 
@@ -16,7 +16,8 @@ from pytest_rmqha.masking.known import learn_environment
 def fail():
     learn_environment({"BROKER_PASSWORD": "tulip-9-orchard"}, [])
     suspects = (Location("a.cfg", 3, "retries 0"),)
-    judge(Verdict(Outcome.BROKEN, "served", "tulip-9-orchard was refused", locations=suspects, findings=("lb2 is down",)))
+    judge(Verdict(Outcome.BROKEN, "served", "tulip-9-orchard was refused", locations=suspects, \
+findings=("lb2 is down",)))
 
 @pytest.mark.rmq_scenario("N1")
 def test_first(): fail()
@@ -80,7 +81,9 @@ def advise(session, pytester):
             edit.apply(folder)
         in_session("--rmq-config=config", "--rmq-version=4.3", "-p", "tests.plugin.without_engine")
         [reports] = (pytester.path / "reports").glob("*/")
-        return {one.fix: one.positions for one in list_changes(read_manifest(reports, asked_by="a test").scenarios)}
+        return {
+            change.fix: change.positions for change in list_changes(read_manifest(reports, asked_by="a test").scenarios)
+        }
 
     return run
 

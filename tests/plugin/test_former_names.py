@@ -22,16 +22,16 @@ PRESENT = to_present_nodeid(FORMER)
 SOURCE = "\n".join(path.read_text() for path in (ROOT / "suites").rglob("*.py"))
 
 
-def collect(*words):
-    command = [sys.executable, "-m", "pytest", "--collect-only", "-q", "-p", "no:cacheprovider", *words]
+def collect(*arguments):
+    command = [sys.executable, "-m", "pytest", "--collect-only", "-q", "-p", "no:cacheprovider", *arguments]
     output = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, check=True).stdout
     return [line for line in output.splitlines() if re.fullmatch(r"suites/\S+::\S+", line)]
 
 
-@pytest.mark.parametrize("words", [[FORMER], ["suites/test_0_promises.py", "-k", "brokers_carry_everybody"]])
-def test_former_name_selects_the_renamed_test(words):
+@pytest.mark.parametrize("arguments", [[FORMER], ["suites/test_0_promises.py", "-k", "brokers_carry_everybody"]])
+def test_former_name_selects_the_renamed_test(arguments):
     assert PRESENT != FORMER
-    assert collect(*words) == [PRESENT]
+    assert collect(*arguments) == [PRESENT]
 
 
 def test_former_name_deselects_the_renamed_test():
@@ -76,7 +76,9 @@ def test_stored_run_opens_with_the_present_names():
 
 def test_stored_failure_links_to_its_files_under_their_former_name(tmp_path):
     stored, run = json.loads((STORED / "manifest.json").read_text()), tmp_path / "run"
-    record = next(one for one in stored["scenarios"] if one["measured"]["play"] in read_table(EXPERIMENT))
+    record = next(
+        scenario for scenario in stored["scenarios"] if scenario["measured"]["play"] in read_table(EXPERIMENT)
+    )
     record["outcome"], name = "failed", record["measured"]["play"]
     for file in (run / "scenarios" / f"{name}.svg", run / "evidence" / name / "error.txt"):
         file.parent.mkdir(parents=True)

@@ -48,12 +48,12 @@ def run(session, pytester, monkeypatch):
 
 
 @pytest.mark.parametrize("options", [(), ("-n", "2")], ids=["serial", "parallel"])
-def test_it_is_neither_passed_nor_open(run, options):
+def test_inapplicable_scenario_is_neither_passed_nor_open(run, options):
     result, manifest = run("", *options)
 
     result.assert_outcomes(passed=1, skipped=1)
     assert [record.ids for record in manifest.scenarios] == [("N1",)]
-    assert [(one.ids, one.code, one.reason) for one in manifest.left_out] == [
+    assert [(deselection.ids, deselection.code, deselection.reason) for deselection in manifest.left_out] == [
         (("N2",), "not_applicable", "requires a publisher")
     ]
     assert (result.ret, overall_result(manifest).verdict, manifest.not_reached) == (0, "safe", [])
@@ -61,14 +61,14 @@ def test_it_is_neither_passed_nor_open(run, options):
 
 
 @pytest.mark.parametrize("case", ["check", "teardown"])
-def test_it_hides_no_failure(run, case):
+def test_inapplicable_scenario_hides_no_failure(run, case):
     result, manifest = run(case)
 
     assert (result.ret, overall_result(manifest).failed, manifest.left_out) == (1, ("N2",), [])
     assert "requires a publisher" not in result.stdout.str()
 
 
-def test_it_completes_a_run_that_did_not_reach_it(run):
+def test_inapplicable_scenario_completes_a_run_that_did_not_reach_it(run):
     _, first = run("interrupt")
     _, second = run("", f"--rmq-resume={first.run}")
 

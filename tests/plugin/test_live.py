@@ -1,4 +1,4 @@
-"""The live status in real sessions: on a terminal, in a pipe, and where it has no place."""
+"""The live status in real sessions: on a terminal, in a pipe, and when it is turned off."""
 
 from __future__ import annotations
 
@@ -43,7 +43,7 @@ FAST = "\nfrom pytest_rmqha.session import live\nlive.HEARTBEAT = 0.3\n"
 
 @pytest.fixture
 def fast(session: Session, pytester: pytest.Pytester) -> Session:
-    """Heartbeats every 0.3 s."""
+    """Print a heartbeat every 0.3 s."""
     session()
     conftest = pytester.path / "conftest.py"
     conftest.write_text(conftest.read_text() + FAST)
@@ -51,7 +51,7 @@ def fast(session: Session, pytester: pytest.Pytester) -> Session:
 
 
 @pytest.mark.parametrize("capture", ["fd", "no"])
-def test_in_a_pipe_plain_lines(fast: Session, capture: str) -> None:
+def test_pipe_gets_plain_status_lines(fast: Session, capture: str) -> None:
     result = fast(SLOW, f"--capture={capture}")
 
     assert result.ret == pytest.ExitCode.OK
@@ -64,7 +64,7 @@ def test_in_a_pipe_plain_lines(fast: Session, capture: str) -> None:
     result.assert_outcomes(passed=3)
 
 
-def test_what_a_test_prints_is_captured_as_ever(fast: Session) -> None:
+def test_output_of_a_test_is_still_captured(fast: Session) -> None:
     body = SLOW.replace("    holds()\n", "    broken()\n", 1)
     result = fast(body, "--tb=short")
     result.stdout.fnmatch_lines(["*Captured stdout call*", "said by the test"])
@@ -73,23 +73,23 @@ def test_what_a_test_prints_is_captured_as_ever(fast: Session) -> None:
 
 
 @pytest.mark.parametrize("options", [["-p", "no:terminal"], ["-qq"], ["--rmq-plan"]])
-def test_where_it_has_no_place(fast: Session, options: list[str]) -> None:
+def test_status_is_omitted_in_quiet_sessions_and_plans(fast: Session, options: list[str]) -> None:
     assert "awaits" not in fast(SLOW, *options).stdout.str()
 
 
 def test_the_controller_shows_the_status_of_its_workers(fast: Session, pytester: pytest.Pytester) -> None:
     conftest = pytester.path / "conftest.py"
     conftest.write_text(conftest.read_text() + 'live.Display._write = lambda _, text: open("shown", "a").write(text)\n')
-    seen = 'os.path.exists("shown") and "awaiting a leader" in open("shown").read()'
-    result = fast("import os\n" + re.sub(r"seen = lambda: .*", f"seen = lambda: {seen}", SLOW), "-n2")
+    status_was_shown = 'os.path.exists("shown") and "awaiting a leader" in open("shown").read()'
+    result = fast("import os\n" + re.sub(r"seen = lambda: .*", f"seen = lambda: {status_was_shown}", SLOW), "-n2")
 
     result.assert_outcomes(passed=3)
     line = r"Z gw0 \[1/1 N1\] fault in effect: SIGKILL rmq3 \| awaiting a leader, .* \|\| about \d+ (s|min) left"
     assert re.search(line, (pytester.path / "shown").read_text())
 
 
-def on_a_terminal(pytester: pytest.Pytester, *options: str) -> str:
-    """A session whose output is a terminal; everything that reached it."""
+def run_on_terminal(pytester: pytest.Pytester, *options: str) -> str:
+    """Run a session on a pseudo-terminal, and return all of its output."""
     master, slave = pty.openpty()
     plugin = [] if installed() else ["-p", "pytest_rmqha.plugin"]
     command = [sys.executable, "-m", "pytest", "-p", "no:cacheprovider", *plugin, *options]
@@ -108,15 +108,15 @@ def on_a_terminal(pytester: pytest.Pytester, *options: str) -> str:
             while part := os.read(master, 65536):
                 text += part
         except OSError:
-            pass  # the last one has left the terminal
+            pass  # the last process has closed the terminal
         os.close(master)
     assert process.returncode == 0, text.decode()
     return text.decode()
 
 
-def test_on_a_terminal_one_line_below_the_reporters(session: Session, pytester: pytest.Pytester) -> None:
+def test_terminal_gets_one_status_line_below_the_progress(session: Session, pytester: pytest.Pytester) -> None:
     session(SLOW, "--collect-only")
-    text = on_a_terminal(pytester)
+    text = run_on_terminal(pytester)
     assert re.search(r"\x1b7\r\r\n\[1/2 N1\] fault in[^|]*… \| awaiting a leader, \d+ s left \| .* (s|min) left", text)
     assert text.rindex("\x1b[J") > text.rindex("\x1b8")
     assert "rmqha 1" not in text and "said by the test" not in text
@@ -124,6 +124,6 @@ def test_on_a_terminal_one_line_below_the_reporters(session: Session, pytester: 
 
 def test_a_terminal_that_tests_write_to_gets_plain_lines(fast: Session, pytester: pytest.Pytester) -> None:
     fast(SLOW, "--collect-only")
-    text = on_a_terminal(pytester, "-s")
+    text = run_on_terminal(pytester, "-s")
     assert "Z [1/2 N1] fault in effect" in text
     assert "\x1b7" not in text

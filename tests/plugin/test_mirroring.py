@@ -11,7 +11,7 @@ from pytest_rmqha.config.loading.configuration import Configuration
 from pytest_rmqha.expectations.line import Line
 from pytest_rmqha.session.mirroring import may_mirror
 from pytest_rmqha.session.stash import SETTINGS
-from tests.plugin.test_redundancy import MINORITY, run, write_deployment
+from tests.plugin.test_redundancy import MINORITY, run_in_checkout, write_deployment
 
 POLICY = {"vhost": "/", "name": "ha", "pattern": "", "definition": {"ha-mode": "all"}}
 
@@ -21,10 +21,10 @@ def test_mirror_scenarios_need_a_mirroring_policy(tmp_path, policies):
     export = write_deployment(tmp_path, 3, MINORITY, "quorum") / "export.json"
     export.write_text(json.dumps({**json.loads(export.read_text()), "policies": policies}))
 
-    done = run(tmp_path, "suites/", f"--rmq-deployment={export.parent}", "--rmq-plan", "-v")
+    result = run_in_checkout(tmp_path, "suites/", f"--rmq-deployment={export.parent}", "--rmq-plan", "-v")
 
-    assert ("deselected S2 S10 (2 tests): requires a policy that mirrors queues" in done.out) == (not policies)
-    assert ("S10  a queue with ha-mode" in done.out) == bool(policies)
+    assert ("deselected S2 S10 (2 tests): requires a policy that mirrors queues" in result.out) == (not policies)
+    assert ("S10  a queue with ha-mode" in result.out) == bool(policies)
 
 
 @pytest.mark.parametrize(

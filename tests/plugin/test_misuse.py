@@ -1,4 +1,4 @@
-"""Wrong markers and wrong company: one clear message, before anything starts."""
+"""Invalid markers and incompatible plugins give one clear message, before anything starts."""
 
 from __future__ import annotations
 
@@ -45,11 +45,11 @@ def test_a_wrong_marker_names_the_test_and_the_marker(session: Session, marker: 
 
 
 def _literal(message: str) -> str:
-    """Square brackets mean themselves."""
+    """Escape square brackets for fnmatch."""
     return message.replace("[", "[[]")
 
 
-def test_a_marker_without_a_scenario_means_nothing(session: Session) -> None:
+def test_marker_without_a_scenario_is_refused(session: Session) -> None:
     result = session("@pytest.mark.rmq_fresh_cluster\ndef test_it(): pass")
     assert result.ret == pytest.ExitCode.USAGE_ERROR
     result.stderr.fnmatch_lines(["*test_it: marker rmq_fresh_cluster: got no rmq_scenario marker; expected both*"])
@@ -70,5 +70,5 @@ def test_a_verdict_is_never_retried(session: Session, pytester: pytest.Pytester,
     result.stderr.fnmatch_lines(["ERROR: --reruns: got 2; *a verdict is never retried*"])
 
 
-def test_no_workers_are_no_workers(session: Session) -> None:
+def test_zero_workers_are_accepted(session: Session) -> None:
     assert session('@pytest.mark.rmq_scenario("N1")\ndef test_it(): holds()', "-n0").ret == pytest.ExitCode.OK

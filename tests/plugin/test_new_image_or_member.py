@@ -4,8 +4,8 @@ import pytest
 
 from pytest_rmqha import cli
 from tests.plugin.conftest import REQUIRE_NO_PROMISES
-from tests.plugin.test_config_base import written
-from tests.plugin.test_rollout import SCENARIOS
+from tests.plugin.test_config_base import write_files
+from tests.plugin.test_rollout import ROLLOUT_SCENARIOS
 
 PROJECT = "x-broker: &broker {image: 'rabbitmq:3.13.6-management', volumes: [./mq.conf:/etc/rabbitmq/rabbitmq.conf]}\n"
 PROJECT += "services:\n  mq1: *broker\n  mq2: *broker\n  mq3: *broker\n"
@@ -16,7 +16,7 @@ OPTIONS = ("--rmq-deployment=new", "--rmq-config-base=old", "--rmq-rollout")
 def write(folder, project):
     numbers = range(1, project.count("*broker") + 1)
     peers = "".join(f"cluster_formation.classic_config.nodes.{n} = rabbit@mq{n}\n" for n in numbers)
-    written(folder, {"compose.yaml": project, "mq.conf": PEERS + peers})
+    write_files(folder, {"compose.yaml": project, "mq.conf": PEERS + peers})
 
 
 @pytest.mark.parametrize(
@@ -25,14 +25,16 @@ def write(folder, project):
     ids=["image", "member"],
 )
 @pytest.mark.parametrize(("gate", "code"), [("holds()", 0), ("broken()", 1)])
-def test_the_gate_decides(session, pytester, capsys, project, changed, gate, code):
+def test_gate_decides_a_change_that_cannot_be_rolled_out(session, pytester, capsys, project, changed, gate, code):
     write(pytester.path / "old", PROJECT)
     write(pytester.path / "new", project)
     assert cli.main(["init", "old"]) == 0
     (pytester.path / "new/rmqha.yaml").write_text((pytester.path / "old/rmqha.yaml").read_text())
     note = f"the rollout and the rollback, because a running test stack cannot follow a change of {changed}"
 
-    result = session(SCENARIOS.replace("test_end(): holds()", f"test_end(): {gate}") + REQUIRE_NO_PROMISES, *OPTIONS)
+    result = session(
+        ROLLOUT_SCENARIOS.replace("test_end(): holds()", f"test_end(): {gate}") + REQUIRE_NO_PROMISES, *OPTIONS
+    )
 
     assert (result.ret, result.parseoutcomes()["deselected"]) == (code, 1)
     result.stdout.fnmatch_lines([f"not tested: {note}*", "*SAFE*1 untested item*"])
@@ -47,4 +49,4 @@ def test_the_rollout_alone_does_not_succeed(session, pytester):
     write(pytester.path / "old", PROJECT)
     write(pytester.path / "new", PROJECT.replace("3.13.6", "3.13.7"))
 
-    assert session(SCENARIOS, *OPTIONS, "-k", "test_rollout").ret == pytest.ExitCode.NO_TESTS_COLLECTED
+    assert session(ROLLOUT_SCENARIOS, *OPTIONS, "-k", "test_rollout").ret == pytest.ExitCode.NO_TESTS_COLLECTED

@@ -19,7 +19,7 @@ def test_it(request):
 """
 
 
-def test_the_summary_has_the_first_names_and_the_document_all_of_them_as_text(session, pytester):
+def test_summary_abridges_a_note_and_the_document_has_all_of_it(session, pytester):
     result = session(NOTED)
 
     (folder,) = (pytester.path / "reports").iterdir()

@@ -9,7 +9,7 @@ import pytest
 from tests.plugin.conftest import Session
 
 
-def test_the_header_prints_topology_and_seed_always(session: Session) -> None:
+def test_header_always_prints_topology_and_seed(session: Session) -> None:
     session("", "--rmq-seed=7").stdout.fnmatch_lines(["rmqha: topology 3node (default), seed 7 (option)"])
 
 
@@ -31,7 +31,7 @@ def test_an_option_wins_over_environment_and_ini(
     )
 
 
-def test_a_path_in_the_ini_file_counts_from_there(session: Session, pytester: pytest.Pytester) -> None:
+def test_path_in_the_ini_file_is_relative_to_that_file(session: Session, pytester: pytest.Pytester) -> None:
     pytester.makeini("[pytest]\nrmq_reports = evidence")
     inner = pytester.mkdir("inner")
     os.chdir(inner)
@@ -82,7 +82,7 @@ def test_every_marker_is_registered(session: Session) -> None:
         result.stdout.fnmatch_lines([f"@pytest.mark.rmq_{name}(*"])
 
 
-def test_tests_that_are_none_of_ours_are_left_alone(session: Session, pytester: pytest.Pytester) -> None:
+def test_unrelated_tests_are_not_affected(session: Session, pytester: pytest.Pytester) -> None:
     result = session("def test_it(): pass", "-n2", "--reruns=1")
     assert result.ret == pytest.ExitCode.OK
     result.stdout.no_fnmatch_line("*RabbitMQ HA*")

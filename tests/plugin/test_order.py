@@ -1,4 +1,4 @@
-"""On somebody's own files the short questions come first, those of the balancers before the others."""
+"""On a user's files, short experiments run first, and those of the balancers before those of the brokers."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ import pytest
 
 from tests.plugin.conftest import Session
 
-SCENARIOS = """
+UNORDERED_SCENARIOS = """
 from pytest_rmqha.experiment import experiment
 from pytest_rmqha.faults.node import killed
 
@@ -58,16 +58,16 @@ def test_the_start(): holds()
 """
 
 
-def planned(result: pytest.RunResult) -> list[str]:
-    """The ids of each play, in order."""
-    return [found[1] for line in result.outlines if (found := re.match(r" *\d+ ([A-Z]\d+(?: [A-Z]\d+)*)  ", line))]
+def list_planned_ids(result: pytest.RunResult) -> list[str]:
+    """Return the scenario ids of each experiment in the plan, in order."""
+    return [match[1] for line in result.outlines if (match := re.match(r" *\d+ ([A-Z]\d+(?: [A-Z]\d+)*)  ", line))]
 
 
-def test_short_plays_first_with_the_balancers_before_the_brokers(session: Session, pytester: pytest.Pytester) -> None:
+def test_short_experiments_run_first_and_balancers_before_brokers(session: Session, pytester: pytest.Pytester) -> None:
     pytester.mkdir("theirs").joinpath("haproxy.cfg").write_text("global\n")
 
-    own = planned(session(SCENARIOS, "--rmq-config=theirs", "--rmq-plan", "-v"))
-    reference = planned(session(SCENARIOS, "--rmq-plan", "-v"))
+    own = list_planned_ids(session(UNORDERED_SCENARIOS, "--rmq-config=theirs", "--rmq-plan", "-v"))
+    reference = list_planned_ids(session(UNORDERED_SCENARIOS, "--rmq-plan", "-v"))
 
     assert own == ["G10", "G3", "V4 K1", "V1", "N2", "B1", "G11", "G1", "N3"]
     assert reference == ["G3", "G10", "N2", "B1", "V1", "V4 K1", "G11", "G1", "N3"]
@@ -75,7 +75,9 @@ def test_short_plays_first_with_the_balancers_before_the_brokers(session: Sessio
 
 def test_the_idle_clients_share_a_shard_with_faults_that_leave_them_connected(session: Session) -> None:
     def plan(shard: str) -> set[str]:
-        return set(planned(session(SCENARIOS, "--rmq-plan", "-v", "--rmq-seed=1", f"--rmq-shard={shard}")))
+        return set(
+            list_planned_ids(session(UNORDERED_SCENARIOS, "--rmq-plan", "-v", "--rmq-seed=1", f"--rmq-shard={shard}"))
+        )
 
     assert plan("1/4") - {"G10", "G11"} == {"G1", "G3", "N2"}
     assert plan("7/7") - {"G10", "G11"}

@@ -1,4 +1,4 @@
-"""``--rmq-config``: a folder of somebody's own is taken as it is, or refused before anything starts."""
+"""``--rmq-config`` takes a user's folder unchanged, or refuses it before anything starts."""
 
 from __future__ import annotations
 
@@ -42,7 +42,7 @@ def test_a_file_that_would_go_untested_ends_the_session(
 
 
 @pytest.mark.parametrize(("port", "runs"), [(15672, True), (15673, False)])
-def test_who_keeps_the_management_off_the_vip_is_not_asked_for_it(
+def test_management_scenarios_need_management_on_the_vip(
     session: Session, pytester: pytest.Pytester, port: int, runs: bool
 ) -> None:
     folder = pytester.mkdir("theirs")
@@ -55,9 +55,7 @@ def test_who_keeps_the_management_off_the_vip_is_not_asked_for_it(
     assert ("requires the management API behind the VIP, which no haproxy.cfg provides" in text) is not runs, text
 
 
-def test_clients_of_a_vip_that_does_not_lead_to_amqp_are_not_asked_for(
-    session: Session, pytester: pytest.Pytester
-) -> None:
+def test_client_scenarios_need_amqp_on_the_vip(session: Session, pytester: pytest.Pytester) -> None:
     (pytester.mkdir("theirs") / "haproxy.cfg").write_text("frontend f\n    bind *:15672\n")
     needs = '@pytest.mark.rmq_requires("vip_amqp")\n@pytest.mark.rmq_scenario("V18")\ndef test_spread(): holds()\n'
 

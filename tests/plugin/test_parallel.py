@@ -103,7 +103,7 @@ def check_complete_run() -> None:
     assert (folder / "verdict.html").is_file()
     assert read_evidence(folder).files >= 5 and not read_evidence(folder).altered
     results = [json.loads(file.read_text()) for file in Path("allure").glob("*-result.json")]
-    assert len({one["historyId"] for one in results if "test_plain" not in one["fullName"]}) == 4
+    assert len({entry["historyId"] for entry in results if "test_plain" not in entry["fullName"]}) == 4
 
 
 def test_workers_make_one_run_and_a_spare_one_stays_idle(session: Session) -> None:
@@ -125,7 +125,7 @@ def test_one_worker_boots_brokers_while_its_neighbour_tests_balancers(session: S
     result = session(body, "-n2", "-v")
 
     ran = re.findall(r"\[(gw\d)\].* PASSED .*::test_([NV]\d)", result.stdout.str())
-    assert sorted(ran, key=lambda found: found[0]) == [("gw0", "N1"), ("gw0", "V1"), ("gw1", "V2"), ("gw1", "N2")]
+    assert sorted(ran, key=lambda entry: entry[0]) == [("gw0", "N1"), ("gw0", "V1"), ("gw1", "V2"), ("gw1", "N2")]
 
 
 def test_a_session_without_scenarios_is_left_to_xdist(session: Session) -> None:
@@ -211,9 +211,9 @@ def ssh(tmp_path: Path) -> Iterator[str]:
         yield f"{spec}//chdir={tmp_path / 'there'}"
 
 
-def run_with_remote(ssh: str, here: str, there: str, *options: str) -> pytest.RunResult:
+def run_with_remote(ssh: str, local: str, remote: str, *options: str) -> pytest.RunResult:
     folder = Path(ssh.rpartition("=")[2])
-    for place, body in ((Path(), here), (folder, there)):
+    for place, body in ((Path(), local), (folder, remote)):
         (place / "own").mkdir(parents=True)
         (place / "own/test_scenarios.py").write_text(HEAD + body)
     shutil.copy("conftest.py", folder)
@@ -239,7 +239,7 @@ def test_a_dead_remote_worker_is_cleaned_up_after(ssh: str, tmp_path: Path) -> N
 
 
 @pytest.mark.parametrize(
-    ("there", "options", "message"),
+    ("remote", "options", "message"),
     [
         (
             write(second="pass"),
@@ -251,11 +251,11 @@ def test_a_dead_remote_worker_is_cleaned_up_after(ssh: str, tmp_path: Path) -> N
     ids=["other code", "missing folder"],
 )
 def test_a_remote_worker_with_other_files_is_refused(
-    ssh: str, there: str, options: tuple[str, ...], message: str
+    ssh: str, remote: str, options: tuple[str, ...], message: str
 ) -> None:
     Path("config").mkdir()
     Path("config/rabbitmq.conf").write_text("heartbeat = 10\n")
-    result = run_with_remote(ssh, write(), there, *options)
+    result = run_with_remote(ssh, write(), remote, *options)
 
     assert result.ret == pytest.ExitCode.USAGE_ERROR
     result.stderr.fnmatch_lines([f"ERROR: {message}"])

@@ -1,4 +1,4 @@
-"""The plan: each play once with what it answers, what it does, what must be seen, how long it takes and who says so."""
+"""The plan lists each experiment once, with its scenarios, faults, expectations and estimated duration."""
 
 from __future__ import annotations
 
@@ -32,7 +32,9 @@ def test_what_a_client_believes(rmq_observe): rmq_observe(the_node_is_killed)
 """
 
 
-def test_each_play_once_with_its_fault_ids_and_minutes(session: Session, pytester: pytest.Pytester) -> None:
+def test_plan_lists_each_experiment_once_with_fault_ids_and_duration(
+    session: Session, pytester: pytest.Pytester
+) -> None:
     result = session(SCENARIOS, "--rmq-plan", "-v", "--rmq-version=4.3")
 
     result.stdout.fnmatch_lines(
@@ -50,13 +52,13 @@ def test_each_play_once_with_its_fault_ids_and_minutes(session: Session, pyteste
     assert not (pytester.path / "reports").exists()
 
 
-def test_tests_of_one_id_are_told_apart_by_name(session: Session) -> None:
+def test_tests_with_the_same_id_are_distinguished_by_name(session: Session) -> None:
     result = session(SCENARIOS.replace('"K1"', '"N1"'), "--rmq-plan", "-v")
     result.stdout.fnmatch_lines(["* test: test_killing_promotes_a_mirror", "* test: test_what_a_client_believes"])
     result.stdout.no_fnmatch_line("* test: test_alone")
 
 
-def test_what_was_measured_here_is_better(session: Session, pytester: pytest.Pytester) -> None:
+def test_locally_measured_durations_take_precedence(session: Session, pytester: pytest.Pytester) -> None:
     earlier = manifest(
         "run-1", scenario("test_scenarios.py::test_killing_promotes_a_mirror", seconds=150), bring_up_seconds=30
     )
@@ -73,9 +75,7 @@ def test_what_was_measured_here_is_better(session: Session, pytester: pytest.Pyt
     )
 
 
-def test_of_somebodys_own_stack_nothing_is_foretold_that_is_read_from_it(
-    session: Session, pytester: pytest.Pytester
-) -> None:
+def test_plan_predicts_no_value_that_is_read_from_the_users_stack(session: Session, pytester: pytest.Pytester) -> None:
     pytester.mkdir("theirs").joinpath("haproxy.cfg").write_text("global\n")
     result = session(SCENARIOS, "--rmq-plan", "-v", "--rmq-config=theirs")
     result.stdout.fnmatch_lines(["    N1   a synchronised replica takes over from a killed queue leader"])
@@ -83,17 +83,17 @@ def test_of_somebodys_own_stack_nothing_is_foretold_that_is_read_from_it(
 
 
 @pytest.mark.parametrize(
-    ("options", "said"),
+    ("options", "message"),
     [
         (["--rmq-version=3.13", "--rmq-store=khepri"], "ERROR: --rmq-store: got khepri with RabbitMQ 3.13*"),
         (["--rmq-version=4.1", "--rmq-upgrade-to=4.3"], "ERROR: --rmq-upgrade-to: got 4.3, from 4.1; expected 4.2.*"),
     ],
 )
-def test_what_is_refused_has_no_plan(session: Session, options: list[str], said: str) -> None:
+def test_refused_options_give_no_plan(session: Session, options: list[str], message: str) -> None:
     result = session(SCENARIOS, "--rmq-plan", "-v", *options)
 
     assert result.ret == pytest.ExitCode.USAGE_ERROR
-    result.stderr.fnmatch_lines([said])
+    result.stderr.fnmatch_lines([message])
     result.stdout.no_fnmatch_line("*RabbitMQ HA plan*")
 
 
@@ -104,7 +104,7 @@ def test_upgrade(): holds()
 """
 
 
-def test_an_upgrade_is_planned_where_somebody_names_a_version(session: Session) -> None:
+def test_upgrade_is_planned_when_a_target_version_is_given(session: Session) -> None:
     left_out = "deselected R9: requires --rmq-upgrade-to"
     session(UPGRADE, "--rmq-plan", "-v", "--rmq-version=4.2").stdout.fnmatch_lines([left_out])
 
@@ -112,7 +112,7 @@ def test_an_upgrade_is_planned_where_somebody_names_a_version(session: Session) 
     result.stdout.fnmatch_lines(["  1 R9  promise; *"])
 
 
-def test_tests_and_deselections_are_left_to_verbose(session):
+def test_tests_and_deselections_are_listed_only_when_verbose(session):
     result = session(SCENARIOS + UPGRADE, "--rmq-plan")
 
     assert result.outlines[-4:-1] == [

@@ -46,9 +46,9 @@ def plan(entry: str) -> tuple[frozenset[str], str]:
         Path(folder, "entry_point.py").write_text(PLUGIN.format(changes=CHANGES[entry]), encoding="utf-8")
         options = ["--rmq-version=4.3", "--rmq-profile=weekly", "--rmq-plan", "-v", "-o", f"pythonpath={folder}"]
         arguments = ["suites/", "-p", "no:cacheprovider", "-p", "entry_point", *options]
-        done = machine.run("session", arguments, ROOT, environment)
-    assert done.code == 0, done.text
-    return frozenset(name for names in PLANNED.findall(done.out) for name in names.split()), done.out
+        result = machine.run("session", arguments, ROOT, environment)
+    assert result.code == 0, result.text
+    return frozenset(name for names in PLANNED.findall(result.out) for name in names.split()), result.out
 
 
 def test_a_vip_pair_runs_everything_but_the_single_point_of_failure() -> None:

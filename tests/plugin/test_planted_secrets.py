@@ -1,4 +1,4 @@
-"""No secret of somebody's stack is in anything that a run leaves, whichever way it ends and whoever repeats it."""
+"""No secret of a user's stack appears in any output or file, however the run ends."""
 
 from __future__ import annotations
 
@@ -58,7 +58,7 @@ def spellings(secret: str) -> dict[str, str]:
 
 
 class Place:
-    """A folder with somebody's stack in it, and the secrets that are planted there."""
+    """A folder with a user's stack, and the secrets that are planted in it."""
 
     def __init__(self, folder: Path) -> None:
         self.folder = folder
@@ -67,20 +67,20 @@ class Place:
         self.plant_anew()
 
     def plant_anew(self) -> None:
-        """As after all passwords were changed."""
+        """Plant new secrets, as if all passwords had been changed."""
         self.former.append(self.secrets)
         self.secrets = {}
         folder = self.folder
         planted.write_stack(folder, self.secrets, (ROOT / "compose" / "3node.yaml").read_text())
         self.options = [planted.plant(option, self.secrets) for option in planted.OPTIONS]
         variables = {name: planted.plant(text, self.secrets) for name, text in planted.VARIABLES.items()}
-        says = folder / "says.txt"
+        output_file = folder / "says.txt"
         known = {place: secret for place, secret in self.secrets.items() if not place.startswith("?")}
-        says.write_text("\n".join(f"{n}. {s}" for k in known.values() for n, s in spellings(k).items()))
-        self.environment = {**os.environ, "PYTHONPATH": str(ROOT), without_engine.SAYS: str(says), **variables}
+        output_file.write_text("\n".join(f"{n}. {s}" for k in known.values() for n, s in spellings(k).items()))
+        self.environment = {**os.environ, "PYTHONPATH": str(ROOT), without_engine.SAYS: str(output_file), **variables}
         self.given = {
             folder / "compose.yaml",
-            says,
+            output_file,
             *(folder / name for name in planted.BESIDE),
             *folder.glob("theirs/*"),
         }
@@ -89,29 +89,34 @@ class Place:
         test = self.folder / "test_scenarios.py"
         test.write_text(HEAD + BODY.replace("ENDS", ends).replace("KNOWN", self.secrets["default_pass"]))
         self.given.add(test)
-        words = ["-p", "no:cacheprovider", "-p", "tests.plugin.without_engine", "-rA"]
-        words += [] if installed() else ["-p", "pytest_rmqha.plugin"]
-        words += ["--rmq-config=theirs", "--rmq-topology=./compose.yaml", "--junitxml=junit.xml", "--alluredir=allure"]
+        arguments = ["-p", "no:cacheprovider", "-p", "tests.plugin.without_engine", "-rA"]
+        arguments += [] if installed() else ["-p", "pytest_rmqha.plugin"]
+        arguments += [
+            "--rmq-config=theirs",
+            "--rmq-topology=./compose.yaml",
+            "--junitxml=junit.xml",
+            "--alluredir=allure",
+        ]
         environment = {**self.environment, without_engine.UP: up}
-        said = machine.run("session", [*words, "--showlocals", *self.options], self.folder, environment)
-        (self.folder / "terminal.txt").write_text(said.text)
-        return said
+        result = machine.run("session", [*arguments, "--showlocals", *self.options], self.folder, environment)
+        (self.folder / "terminal.txt").write_text(result.text)
+        return result
 
-    def rmqha(self, *words: str) -> machine.ProcessResult:
-        said = machine.run("rmqha", words, self.folder, self.environment, without_engine.for_commands)
-        (self.folder / f"{'-'.join(words[:2])}.txt").write_text(said.text)
-        return said
+    def rmqha(self, *arguments: str) -> machine.ProcessResult:
+        result = machine.run("rmqha", arguments, self.folder, self.environment, without_engine.for_commands)
+        (self.folder / f"{'-'.join(arguments[:2])}.txt").write_text(result.text)
+        return result
 
     def left(self) -> Iterator[Path]:
         yield from (path for path in sorted(self.folder.rglob("*")) if path.is_file() and path not in self.given)
 
     def leaks(self) -> list[str]:
         return [
-            f"{found} is in {path.relative_to(self.folder)}"
+            f"{leak} is in {path.relative_to(self.folder)}"
             for path in self.left()
             if "__pycache__" not in path.parts
             for known in (*self.former, self.secrets)
-            for found in planted.find_leaks(path.read_bytes().decode(errors="replace"), known, spellings)
+            for leak in planted.find_leaks(path.read_bytes().decode(errors="replace"), known, spellings)
         ]
 
 
@@ -133,9 +138,9 @@ def place(tmp_path: Path) -> Place:
     ids=["green", "red", "not up", "refused", "interrupted", "killed"],
 )
 def test_a_run_leaves_no_secret(place: Place, ends: str, up: str, code: int, files: set[str]) -> None:
-    said = place.run(ends, up)
+    result = place.run(ends, up)
 
-    assert said.code == code, said.text[-3000:]
+    assert result.code == code, result.text[-3000:]
     assert files <= {path.name for path in place.left()}
     assert place.leaks() == []
 
@@ -143,9 +148,9 @@ def test_a_run_leaves_no_secret(place: Place, ends: str, up: str, code: int, fil
 def test_a_parallel_run_leaves_no_secret(place: Place) -> None:
     place.options.append("-n2")
 
-    said = place.run("raise AssertionError(everything)")
+    result = place.run("raise AssertionError(everything)")
 
-    assert said.code == 1, said.text[-3000:]
+    assert result.code == 1, result.text[-3000:]
     (folder,) = (place.folder / "reports").iterdir()
     assert (folder / "evidence/one/error.txt").is_file()
     assert (folder / "configuration/lb1/haproxy.cfg").is_file()
@@ -153,7 +158,7 @@ def test_a_parallel_run_leaves_no_secret(place: Place) -> None:
     assert place.leaks() == []
 
 
-def test_what_is_made_of_runs_has_no_secret(place: Place) -> None:
+def test_reports_derived_from_runs_contain_no_secret(place: Place) -> None:
     place.run("holds(everything)")
     first = {path.name for path in (place.folder / "reports").iterdir()}
     place.plant_anew()
@@ -170,10 +175,10 @@ def test_what_is_made_of_runs_has_no_secret(place: Place) -> None:
 
 
 def test_a_check_of_the_files_shows_no_secret(place: Place) -> None:
-    said = place.rmqha("config", "check", "theirs", "--topology=./compose.yaml")
+    result = place.rmqha("config", "check", "theirs", "--topology=./compose.yaml")
 
-    assert said.code == 0, said.text
-    assert "theirs/haproxy.cfg:7: warning: unknown keyword 'as it is. ***'" in said.text
+    assert result.code == 0, result.text
+    assert "theirs/haproxy.cfg:7: warning: unknown keyword 'as it is. ***'" in result.text
     assert place.leaks() == []
 
 
@@ -187,7 +192,9 @@ def test_a_check_of_the_files_shows_no_secret(place: Place) -> None:
         ("a.yaml", "limits: {password: @agreement@}\n", "--rmq-agreement=a.yaml", "a.yaml:1"),
     ],
 )
-def test_who_refuses_a_text_repeats_no_secret(place: Place, name: str, text: str, options: str, shown: str) -> None:
+def test_error_about_a_refused_file_contains_no_secret(
+    place: Place, name: str, text: str, options: str, shown: str
+) -> None:
     if name:
         (place.folder / name).write_text(planted.plant(text, place.secrets))
         place.given.add(place.folder / name)
@@ -196,9 +203,9 @@ def test_who_refuses_a_text_repeats_no_secret(place: Place, name: str, text: str
 
     known = {variable: value for variable, value in place.environment.items() if variable != "PYTEST_ADDOPTS"}
 
-    said = machine.run("pytest", ["--rmq-plan", "test_it.py", option], place.folder, known)
+    result = machine.run("pytest", ["--rmq-plan", "test_it.py", option], place.folder, known)
 
-    (place.folder / "terminal.txt").write_text(said.text)
-    assert said.code == 4, said.text
-    assert shown in said.text
+    (place.folder / "terminal.txt").write_text(result.text)
+    assert result.code == 4, result.text
+    assert shown in result.text
     assert place.leaks() == []

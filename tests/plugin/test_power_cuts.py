@@ -129,11 +129,11 @@ def test_only_a_power_cut_with_a_result_counts_as_tested(run, body, limit):
         ("auto", "no loop devices", "requires disks: no loop devices"),
     ],
 )
-def test_run_without_disks_goes_on_and_says_that_power_cuts_were_not_tested(run, option, obstacle, reason):
+def test_run_without_disks_continues_and_lists_power_cuts_as_untested(run, option, obstacle, reason):
     result, stored = run(WITH_STACK.format(obstacle=obstacle), f"--rmq-disks={option}")
 
     assert result.ret == pytest.ExitCode.OK
-    assert [one.ids for one in stored.manifest.scenarios] == [("G3",)]
-    assert [(one.ids, one.reason) for one in stored.manifest.left_out] == [(("G20",), reason)]
+    assert [entry.ids for entry in stored.manifest.scenarios] == [("G3",)]
+    assert [(entry.ids, entry.reason) for entry in stored.manifest.left_out] == [(("G20",), reason)]
     result.stdout.fnmatch_lines([f"not tested: power cuts, because {obstacle}*", "SAFE: *not tested*"])
     assert list_limits(stored) == ["limit_no_power"] * 2

@@ -21,7 +21,7 @@ def test_two(): {two}
 
 
 @pytest.mark.parametrize(
-    ("two", "arguments", "word"),
+    ("second", "arguments", "word"),
     [
         ("holds()", (), "SAFE"),
         ("broken()", (), "NOT SAFE"),
@@ -29,8 +29,8 @@ def test_two(): {two}
         ("holds()", ("-k", "one"), "INCOMPLETE"),
     ],
 )
-def test_the_final_line_starts_with_the_result(session, two, arguments, word):
-    result = session(REQUIRE_NO_PROMISES + TWO.format(two=two), *arguments)
+def test_the_final_line_starts_with_the_result(session, second, arguments, word):
+    result = session(REQUIRE_NO_PROMISES + TWO.format(two=second), *arguments)
 
     assert re.findall(r"^(SAFE|NOT SAFE|UNDECIDED|INCOMPLETE)[:,]", result.stdout.str(), re.MULTILINE)[-1] == word
 
@@ -38,11 +38,11 @@ def test_the_final_line_starts_with_the_result(session, two, arguments, word):
 def test_junit_properties_keep_their_names_and_values(session, pytester):
     session(TWO.format(two="broken()"), "--junitxml=junit.xml")
 
-    one, two = (
-        {found.get("name"): found.get("value") for found in case.iter("property")}
+    first, second = (
+        {element.get("name"): element.get("value") for element in case.iter("property")}
         for case in ElementTree.parse(pytester.path / "junit.xml").iter("testcase")
     )
-    assert set(one.items()) >= {
+    assert set(first.items()) >= {
         ("rmq.scenario", "N1"),
         ("rmq.kind", "promise"),
         ("rmq.outcome", "passed"),
@@ -53,5 +53,5 @@ def test_junit_properties_keep_their_names_and_values(session, pytester):
         ("rmq.unknown", "0"),
         ("rmq.verdict", "HELD nothing_confirmed_is_lost: all 10 confirmed messages were delivered"),
     }
-    assert two["rmq.outcome"] == "failed"
-    assert two["rmq.verdict"].startswith("BROKEN nothing_confirmed_is_lost: ")
+    assert second["rmq.outcome"] == "failed"
+    assert second["rmq.verdict"].startswith("BROKEN nothing_confirmed_is_lost: ")

@@ -31,6 +31,7 @@ def pause_if_all_down(*nodes):
 
 
 def write_deployment(folder, brokers, settings="", queue_type="classic", advanced=""):
+    """Write the server files of this many brokers and an export with one queue, and return their folder."""
     names = [f"mq{n}" for n in range(1, brokers + 1)]
     peers = "".join(f"cluster_formation.classic_config.nodes.{name[2:]} = rabbit@{name}\n" for name in names)
     for name in names:
@@ -70,9 +71,9 @@ def test_too_few_brokers_fail_with_a_remedy(tmp_path, brokers, settings, queue_t
     assert verdict.outcome is Outcome.BROKEN
     assert reason in verdict.reason
     assert verdict.fix == f"{REMEDY}."
-    assert {Path(one.file).name for one in verdict.locations} == ({file} - {""})
-    for one in verdict.locations:
-        assert one.text in next(folder.rglob(file)).read_text().splitlines()[one.line - 1]
+    assert {Path(location.file).name for location in verdict.locations} == ({file} - {""})
+    for location in verdict.locations:
+        assert location.text in next(folder.rglob(file)).read_text().splitlines()[location.line - 1]
 
 
 def test_a_majority_fails_if_it_depends_on_one_listed_node(tmp_path):
@@ -113,7 +114,7 @@ def test_an_overridden_setting_and_a_lossy_queue_are_not_blamed(tmp_path):
 def test_brokers_on_one_host_are_lost_together(tmp_path, brokers, sharing, reason):
     files = Configuration.of_deployment(load_deployment(write_deployment(tmp_path, brokers)))
     members = files.topology.brokers
-    moved = tuple(replace(one, address=members[0].address) for one in members[:sharing])
+    moved = tuple(replace(member, address=members[0].address) for member in members[:sharing])
     files = replace(files, topology=replace(files.topology, brokers=moved + members[sharing:]))
 
     verdict = check_redundancy(files, Line("4.3"))
@@ -122,7 +123,8 @@ def test_brokers_on_one_host_are_lost_together(tmp_path, brokers, sharing, reaso
     assert (verdict.outcome is Outcome.HELD) == (brokers == 5)
 
 
-def run(folder, *options):
+def run_in_checkout(folder, *options):
+    """Run pytest in this checkout, with its reports below ``folder``."""
     environment = {name: value for name, value in os.environ.items() if not name.startswith(("RMQ_", "PYTEST_"))}
     arguments = ["-p", "no:cacheprovider", f"--rmq-reports={folder / 'reports'}", *options]
     return machine.run("session", arguments, ROOT, environment)
@@ -130,24 +132,28 @@ def run(folder, *options):
 
 @pytest.mark.parametrize("options", [(), ("-k", "killed")])
 def test_the_plan_predicts_the_failure_whatever_is_selected(tmp_path, options):
-    done = run(tmp_path, "suites/", f"--rmq-deployment={write_deployment(tmp_path, 1)}", "--rmq-plan", *options)
+    result = run_in_checkout(
+        tmp_path, "suites/", f"--rmq-deployment={write_deployment(tmp_path, 1)}", "--rmq-plan", *options
+    )
 
-    assert done.code == 0
-    assert "This stack is NOT SAFE (G14): the deployment has only one broker" in done.out
+    assert result.code == 0
+    assert "This stack is NOT SAFE (G14): the deployment has only one broker" in result.out
 
 
 def test_the_plan_of_a_sound_deployment_predicts_no_failure(tmp_path):
-    done = run(tmp_path, "suites/", f"--rmq-deployment={write_deployment(tmp_path, 3, MINORITY)}", "--rmq-plan", "-v")
+    result = run_in_checkout(
+        tmp_path, "suites/", f"--rmq-deployment={write_deployment(tmp_path, 3, MINORITY)}", "--rmq-plan", "-v"
+    )
 
-    assert "G14  the deployment survives" in done.out
-    assert "NOT SAFE" not in done.out
+    assert "G14  the deployment survives" in result.out
+    assert "NOT SAFE" not in result.out
 
 
 def test_the_shipped_single_broker_is_not_failed(tmp_path):
-    done = run(tmp_path, "suites/", "--rmq-topology=1node", "--rmq-plan", "-v")
+    result = run_in_checkout(tmp_path, "suites/", "--rmq-topology=1node", "--rmq-plan", "-v")
 
-    assert "deselected G14: the topology 1node has one broker by design, so high availability is not" in done.out
-    assert "NOT SAFE" not in done.out
+    assert "deselected G14: the topology 1node has one broker by design, so high availability is not" in result.out
+    assert "NOT SAFE" not in result.out
 
 
 @pytest.mark.parametrize("options", [(), ("-p", "pytest_rmqha.session.verification"), ("-n", "2")])
@@ -155,15 +161,17 @@ def test_one_broker_is_not_safe_in_every_report(tmp_path, options):
     deployment, junit = write_deployment(tmp_path, 1), tmp_path / "junit.xml"
     reports = (f"--junitxml={junit}", f"--alluredir={tmp_path / 'allure'}")
 
-    done = run(tmp_path, "suites/test_0_redundancy.py", f"--rmq-deployment={deployment}", *reports, *options)
+    result = run_in_checkout(
+        tmp_path, "suites/test_0_redundancy.py", f"--rmq-deployment={deployment}", *reports, *options
+    )
 
     [folder] = (tmp_path / "reports").glob("*/")
     [record] = read_manifest(folder, asked_by="test").scenarios
     [allure] = (tmp_path / "allure").glob("*-result.json")
     reason = "the deployment has only one broker, whose loss stops every client"
-    assert done.code == 1
-    assert f"\nNOT SAFE: 1 promise failed (G14): {reason}. Tested: the deployment {deployment}. The" in done.out
-    assert f"  1. {REMEDY}.\n     affects G14\n" in done.out
+    assert result.code == 1
+    assert f"\nNOT SAFE: 1 promise failed (G14): {reason}. Tested: the deployment {deployment}. The" in result.out
+    assert f"  1. {REMEDY}.\n     affects G14\n" in result.out
     assert REMEDY in junit.read_text()
     assert (record.ids, record.outcome, json.loads(allure.read_text())["status"]) == (("G14",), "failed", "failed")
     assert "<failure" in junit.read_text()
@@ -171,10 +179,12 @@ def test_one_broker_is_not_safe_in_every_report(tmp_path, options):
 
 
 def test_two_brokers_that_mirror_nothing_fail(tmp_path):
-    done = run(tmp_path, "suites/test_0_redundancy.py", f"--rmq-deployment={write_deployment(tmp_path, 2, AUTOHEAL)}")
+    result = run_in_checkout(
+        tmp_path, "suites/test_0_redundancy.py", f"--rmq-deployment={write_deployment(tmp_path, 2, AUTOHEAL)}"
+    )
 
-    assert done.code == 1
-    assert "no policy mirrors queues" in done.out
+    assert result.code == 1
+    assert "no policy mirrors queues" in result.out
 
 
 def test_two_sound_brokers_pass_with_a_note(tmp_path):
@@ -182,7 +192,7 @@ def test_two_sound_brokers_pass_with_a_note(tmp_path):
     policy = {"vhost": "/", "name": "ha", "pattern": "", "definition": {"ha-mode": "all"}}
     export.write_text(json.dumps({**json.loads(export.read_text()), "policies": [policy]}))
 
-    done = run(tmp_path, "suites/test_0_redundancy.py", f"--rmq-deployment={export.parent}")
+    result = run_in_checkout(tmp_path, "suites/test_0_redundancy.py", f"--rmq-deployment={export.parent}")
 
-    assert done.code == 0
-    assert "not tested: network partitions" in done.out
+    assert result.code == 0
+    assert "not tested: network partitions" in result.out

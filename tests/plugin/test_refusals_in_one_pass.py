@@ -4,7 +4,7 @@ import re
 
 import pytest
 
-from tests.plugin.test_config_base import written
+from tests.plugin.test_config_base import write_files
 from tests.plugin.test_deployment import SCENARIO
 
 SETTINGS = (
@@ -18,7 +18,9 @@ SETTINGS = (
 def test_following_the_first_message_leads_to_a_plan(pytester, session, hosts, options):
     pytester.makeconftest("")  # the default one replaces the topology
     folder = pytester.path / "site"
-    written(folder, {"rabbitmq-env.conf": "USE_LONGNAME=true\n", **{f"{one}rabbitmq.conf": SETTINGS for one in hosts}})
+    write_files(
+        folder, {"rabbitmq-env.conf": "USE_LONGNAME=true\n", **{f"{host}rabbitmq.conf": SETTINGS for host in hosts}}
+    )
     arguments = (SCENARIO, f"--rmq-deployment={folder}", "--rmq-plan", *options)
 
     message = session(*arguments).stderr.str()

@@ -4,23 +4,23 @@ from __future__ import annotations
 
 import pytest
 
-from tests.plugin.test_shards_and_resume import ENDING, newest, ran
+from tests.plugin.test_shards_and_resume import SCENARIOS_WITH_ENDINGS, list_passed_letters, read_newest_manifest
 
 VERIFY = ("-p", "pytest_rmqha.session.verification")
 
 
 @pytest.mark.parametrize("narrowed", [("-k", "test_d"), ("test_scenarios.py::test_d",)])
 def test_a_resumed_run_that_omits_a_failed_test_still_hands_on_its_failure(session, pytester, monkeypatch, narrowed):
-    monkeypatch.setenv("ENDS", "test_b=broken test_d=not_ours")
-    session(ENDING)
-    first = newest(pytester)["run"]
+    monkeypatch.setenv("ENDS", "test_b=broken test_d=harness_fails")
+    session(SCENARIOS_WITH_ENDINGS)
+    first = read_newest_manifest(pytester)["run"]
 
-    monkeypatch.setenv("ENDS", "test_d=not_ours")
-    second = session(ENDING, *VERIFY, f"--rmq-resume={first}", *narrowed)
+    monkeypatch.setenv("ENDS", "test_d=harness_fails")
+    second = session(SCENARIOS_WITH_ENDINGS, *VERIFY, f"--rmq-resume={first}", *narrowed)
     monkeypatch.delenv("ENDS")
-    third = session(ENDING, *VERIFY, "-v", f"--rmq-resume={newest(pytester)['run']}")
+    third = session(SCENARIOS_WITH_ENDINGS, *VERIFY, "-v", f"--rmq-resume={read_newest_manifest(pytester)['run']}")
 
-    assert "b" not in ran(third)
+    assert "b" not in list_passed_letters(third)
     for result in (second, third):
         assert result.ret == 1
         result.stdout.fnmatch_lines([f"NOT SAFE: N2 already failed in {first}, and a failure is never retried.*"])
@@ -34,6 +34,6 @@ def test_loses(request):
     raise NotHealed("the cut is still there")
 """
     session(body)
-    first = newest(pytester)["run"]
+    first = read_newest_manifest(pytester)["run"]
 
     session(body, f"--rmq-resume={first}").stdout.fnmatch_lines([f"lost messages without a verdict in {first} *: N13"])

@@ -6,11 +6,11 @@ import json
 
 import pytest
 
-from tests.plugin.test_config_base import DEPLOYED, written
-from tests.plugin.test_order import planned
+from tests.plugin.test_config_base import DEPLOYED, write_files
+from tests.plugin.test_order import list_planned_ids
 from tests.support.manifests import validate
 
-SCENARIOS = """
+ROLLOUT_SCENARIOS = """
 from pytest_rmqha.results.model import RunbookStep
 from pytest_rmqha.session.notes import add_runbook
 
@@ -18,7 +18,8 @@ from pytest_rmqha.session.notes import add_runbook
 @pytest.mark.rmq_requires("rollout")
 @pytest.mark.rmq_fresh_cluster
 def test_rollout(request):
-    add_runbook(request.node, RunbookStep("reload HAProxy on <lb2>", ("/etc/a",), ("systemctl reload haproxy",), 8, 1.5, 3))
+    add_runbook(request.node, RunbookStep("reload HAProxy on <lb2>", ("/etc/a",), \
+("systemctl reload haproxy",), 8, 1.5, 3))
     holds()
 
 @pytest.mark.rmq_scenario("G11")
@@ -29,30 +30,30 @@ FOLDERS = ("--rmq-config=theirs", "--rmq-config-base=deployed")
 
 @pytest.fixture(autouse=True)
 def folders(pytester):
-    written(pytester.path / "deployed", DEPLOYED)
-    written(pytester.path / "theirs", {**DEPLOYED, "haproxy.cfg": "defaults\n  timeout client 2h\n"})
+    write_files(pytester.path / "deployed", DEPLOYED)
+    write_files(pytester.path / "theirs", {**DEPLOYED, "haproxy.cfg": "defaults\n  timeout client 2h\n"})
 
 
-def test_it_runs_last_and_only_on_request(session):
-    assert planned(session(SCENARIOS, *FOLDERS, "--rmq-plan", "-v", "--rmq-rollout")) == ["G11", "R7"]
-    assert planned(session(SCENARIOS, *FOLDERS, "--rmq-plan", "-v")) == ["G11"]
+def test_rollout_runs_last_and_only_on_request(session):
+    assert list_planned_ids(session(ROLLOUT_SCENARIOS, *FOLDERS, "--rmq-plan", "-v", "--rmq-rollout")) == ["G11", "R7"]
+    assert list_planned_ids(session(ROLLOUT_SCENARIOS, *FOLDERS, "--rmq-plan", "-v")) == ["G11"]
 
 
-def test_it_is_deselected_without_a_change(session):
-    result = session(SCENARIOS, "--rmq-config=deployed", FOLDERS[1], "--rmq-rollout", "--rmq-plan", "-v")
+def test_rollout_is_deselected_without_a_change(session):
+    result = session(ROLLOUT_SCENARIOS, "--rmq-config=deployed", FOLDERS[1], "--rmq-rollout", "--rmq-plan", "-v")
 
     result.stdout.fnmatch_lines(["*R7*the tested files equal the deployed ones*"])
 
 
-def test_it_needs_the_deployed_files(session):
-    result = session(SCENARIOS, FOLDERS[0], "--rmq-rollout")
+def test_rollout_needs_the_deployed_files(session):
+    result = session(ROLLOUT_SCENARIOS, FOLDERS[0], "--rmq-rollout")
 
     assert result.ret == pytest.ExitCode.USAGE_ERROR
     result.stderr.fnmatch_lines(["*--rmq-rollout: got no --rmq-config-base*add --rmq-config-base=DIR*"])
 
 
 def test_the_steps_are_in_the_summary_the_manifest_and_the_document(session, pytester):
-    result = session(SCENARIOS, *FOLDERS, "--rmq-rollout")
+    result = session(ROLLOUT_SCENARIOS, *FOLDERS, "--rmq-rollout")
 
     result.stdout.fnmatch_lines(["steps of R7 * outage * dropped*", "1. reload HAProxy on <lb2> * 1.5 s * 3*"])
     (path,) = pytester.path.glob("reports/2*/manifest.json")
@@ -63,11 +64,11 @@ def test_the_steps_are_in_the_summary_the_manifest_and_the_document(session, pyt
 
 
 def test_a_run_is_not_resumed_from_other_deployed_files(session, pytester):
-    session(SCENARIOS, *FOLDERS, "--rmq-rollout")
+    session(ROLLOUT_SCENARIOS, *FOLDERS, "--rmq-rollout")
     (run,) = pytester.path.glob("reports/2*")
-    written(pytester.path / "deployed", {"haproxy.cfg": "defaults\n  timeout client 3h\n"})
+    write_files(pytester.path / "deployed", {"haproxy.cfg": "defaults\n  timeout client 3h\n"})
 
-    result = session(SCENARIOS, *FOLDERS, "--rmq-rollout", f"--rmq-resume={run.name}")
+    result = session(ROLLOUT_SCENARIOS, *FOLDERS, "--rmq-rollout", f"--rmq-resume={run.name}")
 
     assert result.ret == pytest.ExitCode.USAGE_ERROR
     result.stderr.fnmatch_lines(["*--rmq-resume*configuration*"])

@@ -1,4 +1,4 @@
-"""What the lease's safety checks make of a test, a session and its resumption. The stack is a fake."""
+"""How the lease's safety checks affect a test, a session and its resumption. The stack is a fake."""
 
 import importlib
 from pathlib import Path
@@ -86,7 +86,7 @@ def test_a_loss_fails_the_test_whatever_it_does(run, case):
 @pytest.mark.parametrize(
     ("case", "outcome"), [("sound", "passed"), ("undrained", "undecided"), ("sound silent", "undecided")]
 )
-def test_only_evidence_passes(run, case, outcome):
+def test_scenario_passes_only_with_evidence(run, case, outcome):
     assert [record.outcome for record in run(case).scenarios] == [outcome]
 
 

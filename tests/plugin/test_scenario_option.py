@@ -30,7 +30,7 @@ def list_tests(file):
 
 
 @pytest.mark.parametrize(
-    ("words", "expected"),
+    ("arguments", "expected"),
     [
         (["--rmq-scenario=n1"], ["test_gate"]),
         (["--rmq-scenario=V1, n13"], ["test_two_ids", "test_weekly"]),
@@ -38,8 +38,8 @@ def list_tests(file):
         (["--rmq-scenario=V1,N13", "-k", "weekly"], ["test_weekly"]),
     ],
 )
-def test_named_scenarios_run_and_the_run_is_incomplete(session, pytester, words, expected):
-    result = session(BODY, *words)
+def test_named_scenarios_run_and_the_run_is_incomplete(session, pytester, arguments, expected):
+    result = session(BODY, *arguments)
 
     (file,) = pytester.path.glob("reports/*/manifest.json")
     assert list_tests(file) == expected

@@ -1,4 +1,4 @@
-"""What runs, in which order, what is left out, and that this is always said."""
+"""Which scenarios run and in which order. Every deselection is reported."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ def test_variant(): holds()
 """
 
 
-def test_what_is_left_out_is_listed_with_its_reason(session: Session) -> None:
+def test_deselected_scenarios_are_listed_with_their_reasons(session: Session) -> None:
     result = session(SCENARIOS, "--rmq-version=4.0", "-v")
 
     result.assert_outcomes(passed=3, deselected=3)
@@ -46,7 +46,7 @@ def test_what_is_left_out_is_listed_with_its_reason(session: Session) -> None:
     )
 
 
-def test_somebodys_own_configuration_meets_promises_only(session: Session, pytester: pytest.Pytester) -> None:
+def test_user_configuration_runs_only_promises(session: Session, pytester: pytest.Pytester) -> None:
     pytester.mkdir("theirs").joinpath("haproxy.cfg").write_text("global\n")
 
     result = session(SCENARIOS, "--rmq-config=theirs", "--rmq-profile=nightly", "-v")
@@ -60,7 +60,7 @@ def test_somebodys_own_configuration_meets_promises_only(session: Session, pytes
     )
 
 
-def test_what_the_command_line_leaves_out_is_listed_too(session: Session) -> None:
+def test_scenarios_deselected_on_the_command_line_are_listed(session: Session) -> None:
     result = session(SCENARIOS, "-k", "promise", "-v")
     result.stdout.fnmatch_lines_random(
         [
@@ -71,34 +71,37 @@ def test_what_the_command_line_leaves_out_is_listed_too(session: Session) -> Non
     )
 
 
-def test_files_that_were_named_are_not_the_whole(session: Session) -> None:
+def test_run_limited_to_named_files_is_incomplete(session: Session) -> None:
     result = session(SCENARIOS, "test_scenarios.py")
     result.stdout.fnmatch_lines(
         [
-            "INCOMPLETE: nothing failed, but * promises were not collected (*; the run was limited to test_scenarios.py. *"
+            (
+                "INCOMPLETE: nothing failed, but * promises were not collected (*; "
+                "the run was limited to test_scenarios.py. *"
+            )
         ]
     )
 
 
-def test_the_manifest_lists_settings_and_what_was_left_out(session: Session, pytester: pytest.Pytester) -> None:
+def test_manifest_lists_settings_and_deselections(session: Session, pytester: pytest.Pytester) -> None:
     session(SCENARIOS, "--rmq-seed=11", "--rmq-version=4.3")
 
     (folder,) = (pytester.path / "reports").iterdir()
     manifest = json.loads((folder / "manifest.json").read_text())
     assert manifest["seed"] == 11
     assert manifest["settings"]["version"] == {"value": "4.3", "source": "option"}
-    assert {name for one in manifest["left_out"] for name in one["ids"]} == {"N6", "C2", "L8"}
-    assert all(one["reason"] for one in manifest["left_out"])
-    assert {name for one in manifest["scenarios"] for name in one["ids"]} == {"N1", "N8", "P2"}
+    assert {name for entry in manifest["left_out"] for name in entry["ids"]} == {"N6", "C2", "L8"}
+    assert all(entry["reason"] for entry in manifest["left_out"])
+    assert {name for entry in manifest["scenarios"] for name in entry["ids"]} == {"N1", "N8", "P2"}
     assert "manifest.json" in (folder / "SHA256SUMS").read_text()
 
 
-def test_when_everything_is_left_out_the_run_is_not_green(session: Session) -> None:
+def test_run_does_not_pass_when_everything_is_deselected(session: Session) -> None:
     result = session('@pytest.mark.rmq_scenario("C2")\n@pytest.mark.rmq_requires("ram")\ndef test_it(): holds()')
     assert result.ret == pytest.ExitCode.NO_TESTS_COLLECTED
 
 
-def test_chapters_in_order_each_variant_once_fresh_clusters_last(session: Session) -> None:
+def test_order_follows_chapters_groups_variants_and_ends_with_fresh_clusters(session: Session) -> None:
     result = session(
         """
         @pytest.mark.rmq_scenario("N3")
@@ -134,7 +137,7 @@ def test_chapters_in_order_each_variant_once_fresh_clusters_last(session: Sessio
     assert ran == ["1", "2", "3", "0", "4", "5", "6", "7"]
 
 
-def test_somebodys_own_scenarios_and_capabilities(session: Session, pytester: pytest.Pytester) -> None:
+def test_hooks_add_user_scenarios_and_capabilities(session: Session, pytester: pytest.Pytester) -> None:
     session()
     conftest = pytester.path / "conftest.py"
     conftest.write_text(
@@ -166,15 +169,15 @@ def pytest_rmqha_capabilities(config):
     )
 
 
-@pytest.mark.parametrize("look", ["--rmq-plan", "--collect-only"])
+@pytest.mark.parametrize("option", ["--rmq-plan", "--collect-only"])
 def test_the_plan_runs_nothing_and_needs_no_docker(
-    session: Session, pytester: pytest.Pytester, monkeypatch: pytest.MonkeyPatch, look: str
+    session: Session, pytester: pytest.Pytester, monkeypatch: pytest.MonkeyPatch, option: str
 ) -> None:
     session()
     (pytester.path / "conftest.py").write_text("")
     monkeypatch.setenv("DOCKER_HOST", "tcp://127.0.0.1:1")
 
-    result = session(SCENARIOS, look, "-v", "--rmq-topology=3node", "--rmq-version=4.3")
+    result = session(SCENARIOS, option, "-v", "--rmq-topology=3node", "--rmq-version=4.3")
 
     assert result.ret == pytest.ExitCode.OK
     result.stdout.fnmatch_lines(

@@ -21,7 +21,8 @@ def servers(request):
     yield
     hosts = (ServerHost("mq1", "198.18.0.1", "Debian\\nforged=1", {{"erlang": "25"}}),)
     changes = (ServerChange("12:00", "mq1", "systemctl stop haproxy"),)
-    request.config.stash[RUN].facts |= {{"stack": {{}}, "servers": ServersReport("orders", hosts, "", changes, {audit})}}
+    request.config.stash[RUN].facts |= {{"stack": {{}}, "servers": ServersReport("orders", hosts, "", \
+changes, {audit})}}
     allure_view.describe_stack(request.config, is_final=True)
 
 
@@ -45,7 +46,10 @@ def test_audit_decides_the_status_and_is_in_allure(session, traces, status, word
     assert audit in environment["final_audit"]
     containers = [json.loads(path.read_text()) for path in Path("allure").glob("*-container.json")]
     [attached] = [
-        one for each in containers for after in each.get("afters", ()) for one in after.get("attachments", ())
+        attachment
+        for container in containers
+        for after in container.get("afters", ())
+        for attachment in after.get("attachments", ())
     ]
     assert Path("allure", attached["source"]).read_text().startswith("12:00 mq1: systemctl stop haproxy\n")
 

@@ -1,4 +1,4 @@
-"""A session cut into parts, one that goes on where another ended, and the merge of both."""
+"""Sharded runs, resumed runs, and their merge."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from tests.plugin.bad_input import machine
 from tests.plugin.conftest import CONFTEST, Session, in_session
 from tests.support.manifests import manifest, scenario
 
-SCENARIOS = """
+LETTERED_SCENARIOS = """
 def a_play(stage): pass
 
 @pytest.mark.rmq_scenario("N1")
@@ -31,27 +31,33 @@ def test_d(): a_play; holds()
 """
 
 
-def ran(result: pytest.RunResult) -> set[str]:
+def list_passed_letters(result: pytest.RunResult) -> set[str]:
+    """Return the letter of each of ``LETTERED_SCENARIOS`` that passed in a verbose session."""
     return {line.split("::test_")[1][0] for line in result.outlines if "::test_" in line and " PASSED" in line}
 
 
-def manifests(pytester: pytest.Pytester) -> list[Path]:
+def list_manifests(pytester: pytest.Pytester) -> list[Path]:
+    """Return the manifests of all runs, oldest first."""
     return sorted((pytester.path / "reports").glob("*/manifest.json"), key=lambda path: path.stat().st_mtime_ns)
 
 
-def newest(pytester: pytest.Pytester) -> dict[str, Any]:
-    return dict(json.loads(manifests(pytester)[-1].read_text()))
+def read_newest_manifest(pytester: pytest.Pytester) -> dict[str, Any]:
+    return dict(json.loads(list_manifests(pytester)[-1].read_text()))
 
 
-def test_shards_are_a_partition_and_a_play_stays_together(session: Session, pytester: pytest.Pytester) -> None:
-    parts = [ran(session(SCENARIOS, "-v", f"--rmq-shard={n}/3", "--rmq-seed=1")) for n in (1, 2, 3)]
+def test_shards_partition_the_tests_and_keep_an_experiment_together(
+    session: Session, pytester: pytest.Pytester
+) -> None:
+    parts = [
+        list_passed_letters(session(LETTERED_SCENARIOS, "-v", f"--rmq-shard={n}/3", "--rmq-seed=1")) for n in (1, 2, 3)
+    ]
 
     assert sorted(map(sorted, parts)) == [["a", "d"], ["b"], ["c"]]
-    shards = [json.loads(path.read_text())["shard"] for path in manifests(pytester)]
+    shards = [json.loads(path.read_text())["shard"] for path in list_manifests(pytester)]
     assert sorted(shard["index"] for shard in shards) == [1, 2, 3]
     assert len({(shard["count"], shard["of"]) for shard in shards}) == 1
 
-    runs = [str(path.parent) for path in manifests(pytester)]
+    runs = [str(path.parent) for path in list_manifests(pytester)]
     merged = machine.run("rmqha", ["report", "merge", *runs, "--into", "whole"], pytester.path, os.environ)
     assert merged.code == 0
     pytest.LineMatcher(merged.out.splitlines()).fnmatch_lines(
@@ -63,14 +69,14 @@ def test_shards_are_a_partition_and_a_play_stays_together(session: Session, pyte
     )
 
 
-def test_a_measured_run_does_not_move_the_cuts(session: Session, pytester: pytest.Pytester) -> None:
-    """Another machine has measured other times, or none."""
+def test_measured_durations_do_not_change_the_shards(session: Session, pytester: pytest.Pytester) -> None:
+    """Another machine would have other measurements, or none."""
     plan = ("--rmq-shard=1/3", "--rmq-plan", "-v", "--rmq-seed=1")
-    before = session(SCENARIOS, *plan)
+    before = session(LETTERED_SCENARIOS, *plan)
     (pytester.path / "reports" / "slow").mkdir(parents=True)
     slow = manifest("slow", scenario("test_scenarios.py::test_b", seconds=900))
     (pytester.path / "reports" / "slow" / "manifest.json").write_text(json.dumps(slow))
-    after = session(SCENARIOS, *plan)
+    after = session(LETTERED_SCENARIOS, *plan)
 
     before.stdout.fnmatch_lines(
         ["*in 1 experiment,*", "deselected *: belongs to shard 2/3", "deselected *: belongs to shard 3/3"]
@@ -78,32 +84,32 @@ def test_a_measured_run_does_not_move_the_cuts(session: Session, pytester: pytes
     assert [line for line in before.outlines if "left out" in line] == [x for x in after.outlines if "left out" in x]
 
 
-def test_more_shards_than_plays_are_refused(session: Session) -> None:
-    result = session(SCENARIOS, "--rmq-shard=1/4")
+def test_more_shards_than_experiments_are_refused(session: Session) -> None:
+    result = session(LETTERED_SCENARIOS, "--rmq-shard=1/4")
     assert result.ret == pytest.ExitCode.USAGE_ERROR
     result.stderr.fnmatch_lines(["ERROR: --rmq-shard: got 1/4; expected at most 3 shards*use fewer shards*"])
 
 
-def test_what_is_no_shard_is_refused(session: Session) -> None:
-    result = session(SCENARIOS, "--rmq-shard=3/2")
+def test_invalid_shard_is_refused(session: Session) -> None:
+    result = session(LETTERED_SCENARIOS, "--rmq-shard=3/2")
     assert result.ret == pytest.ExitCode.USAGE_ERROR
     result.stderr.fnmatch_lines(["ERROR: --rmq-shard: got 3/2; expected I/N*"])
 
 
-ENDING = (
+SCENARIOS_WITH_ENDINGS = (
     (
         """
 import os, sys
 
 def ctrl_c(): raise KeyboardInterrupt
-def not_ours(): raise NotHealed("we failed")
+def harness_fails(): raise NotHealed("we failed")
 def dies(): os._exit(9)
 
 def ends():
-    how = dict(said.split("=") for said in os.environ.get("ENDS", "").split())
+    how = dict(pair.split("=") for pair in os.environ.get("ENDS", "").split())
     globals()[how.get(sys._getframe(1).f_code.co_name, "holds")]()
 """
-        + SCENARIOS
+        + LETTERED_SCENARIOS
     )
     .replace("; holds()", "; ends()")
     .replace(": holds()", ": ends()")
@@ -114,94 +120,96 @@ Ending = Callable[..., pytest.RunResult]
 
 @pytest.fixture
 def ending(session: Session, monkeypatch: pytest.MonkeyPatch) -> Ending:
-    """A session in which tests end as ``how`` says, by the same code: by other code nothing would be resumed."""
+    """Return a function that runs a session whose tests end as ``how`` says. Their code must not change to resume."""
 
     def run(*arguments: str, **how: str) -> pytest.RunResult:
-        monkeypatch.setenv("ENDS", " ".join(f"{test}={what}" for test, what in how.items()))
-        return session(ENDING, *arguments)
+        monkeypatch.setenv("ENDS", " ".join(f"{test}={outcome}" for test, outcome in how.items()))
+        return session(SCENARIOS_WITH_ENDINGS, *arguments)
 
     return run
 
 
-def test_a_run_goes_on_where_it_was_stopped(ending: Ending, pytester: pytest.Pytester) -> None:
-    assert ending(test_b="not_ours", test_c="ctrl_c").ret == pytest.ExitCode.INTERRUPTED
-    stopped = newest(pytester)
-    assert [one.partition("::")[2] for one in stopped["not_reached"]] == ["test_c", "test_d"]
+def test_resumed_run_continues_where_the_first_stopped(ending: Ending, pytester: pytest.Pytester) -> None:
+    assert ending(test_b="harness_fails", test_c="ctrl_c").ret == pytest.ExitCode.INTERRUPTED
+    stopped = read_newest_manifest(pytester)
+    assert [nodeid.partition("::")[2] for nodeid in stopped["not_reached"]] == ["test_c", "test_d"]
 
     result = ending("-v", f"--rmq-resume={stopped['run']}")
 
     assert result.ret == pytest.ExitCode.OK
-    assert ran(result) == {"b", "c", "d"}
+    assert list_passed_letters(result) == {"b", "c", "d"}
     result.stdout.fnmatch_lines(
         [
             f"*seed {stopped['seed']} (resumed from {stopped['run']})*",
             f"deselected N1: passed already in {stopped['run']}",
         ]
     )
-    assert newest(pytester)["seed"] == stopped["seed"]
+    assert read_newest_manifest(pytester)["seed"] == stopped["seed"]
 
 
 def test_a_run_that_was_killed_can_be_resumed(ending: Ending, pytester: pytest.Pytester) -> None:
     ending(test_c="dies")
-    killed = newest(pytester)
+    killed = read_newest_manifest(pytester)
     assert (killed["unfinished"], killed["exit_status"]) == (True, None)
-    assert ran(ending("-v", f"--rmq-resume={killed['run']}")) == {"c", "d"}
-    assert "unfinished" not in newest(pytester)
+    assert list_passed_letters(ending("-v", f"--rmq-resume={killed['run']}")) == {"c", "d"}
+    assert "unfinished" not in read_newest_manifest(pytester)
 
 
-def test_a_failed_verdict_stays_red(ending: Ending, pytester: pytest.Pytester) -> None:
-    ending(test_b="broken", test_d="not_ours")
-    run = newest(pytester)["run"]
+def test_failure_is_kept_when_a_run_is_resumed(ending: Ending, pytester: pytest.Pytester) -> None:
+    ending(test_b="broken", test_d="harness_fails")
+    run = read_newest_manifest(pytester)["run"]
 
     result = ending("-v", f"--rmq-resume={run}")
 
     assert result.ret == pytest.ExitCode.TESTS_FAILED
-    assert ran(result) == {"d"}
+    assert list_passed_letters(result) == {"d"}
     result.stdout.fnmatch_lines([f"failed already in {run} (a verdict is never retried): N2", "* (K1) * passed"])
 
 
-def test_a_chain_of_resumed_runs(ending: Ending, pytester: pytest.Pytester) -> None:
+def test_resumed_run_can_itself_be_resumed(ending: Ending, pytester: pytest.Pytester) -> None:
     for stop in ("test_b", "test_c"):
-        resume = [f"--rmq-resume={newest(pytester)['run']}"] if manifests(pytester) else []
+        resume = [f"--rmq-resume={read_newest_manifest(pytester)['run']}"] if list_manifests(pytester) else []
         ending(*resume, **{stop: "ctrl_c"})
-    assert ran(ending("-v", f"--rmq-resume={newest(pytester)['run']}")) == {"c", "d"}
+    assert list_passed_letters(ending("-v", f"--rmq-resume={read_newest_manifest(pytester)['run']}")) == {"c", "d"}
 
 
-PLAY = "def played(stage): return {}\n"
-USES = SCENARIOS.replace("def a_play(stage): pass", "from plays import played as a_play")
+EXPERIMENT = "def played(stage): return {}\n"
+USES = LETTERED_SCENARIOS.replace("def a_play(stage): pass", "from plays import played as a_play")
 
 
 @pytest.mark.parametrize(
     ("edit", "named"),
     [
-        ({"plays": PLAY.format(2)}, "plays.py"),
+        ({"plays": EXPERIMENT.format(2)}, "plays.py"),
         ({"conftest": "# later"}, "conftest.py"),
         ({"test_scenarios": "# later"}, "test_scenarios.py"),
     ],
     ids=["a-play", "the-conftest", "the-tests"],
 )
-def test_what_was_settled_by_other_code_is_not_taken_over(
+def test_results_of_changed_code_are_not_reused(
     session: Session, pytester: pytest.Pytester, edit: dict[str, str], named: str
 ) -> None:
-    pytester.makepyfile(plays=PLAY.format(1))
+    pytester.makepyfile(plays=EXPERIMENT.format(1))
     session(USES, "--rmq-seed=1")
     for name, text in edit.items():
         file = pytester.path / f"{name}.py"
         file.write_text(text if name == "plays" else f"{file.read_text()}{text}\n")
 
-    result = in_session(f"--rmq-resume={newest(pytester)['run']}")
+    result = in_session(f"--rmq-resume={read_newest_manifest(pytester)['run']}")
 
     assert result.ret == pytest.ExitCode.USAGE_ERROR
     result.stderr.fnmatch_lines([f"ERROR: --rmq-resume: got *the code differs: *{named}*"])
-    assert len(manifests(pytester)) == 1
+    assert len(list_manifests(pytester)) == 1
 
 
-def test_a_run_of_another_thing_is_refused(session: Session, pytester: pytest.Pytester) -> None:
-    session(SCENARIOS, "--rmq-seed=1")
-    result = session(SCENARIOS, "--rmq-seed=2", "--rmq-version=4.3", f"--rmq-resume={newest(pytester)['run']}")
+def test_run_with_other_settings_is_not_resumed(session: Session, pytester: pytest.Pytester) -> None:
+    session(LETTERED_SCENARIOS, "--rmq-seed=1")
+    result = session(
+        LETTERED_SCENARIOS, "--rmq-seed=2", "--rmq-version=4.3", f"--rmq-resume={read_newest_manifest(pytester)['run']}"
+    )
     assert result.ret == pytest.ExitCode.USAGE_ERROR
     result.stderr.fnmatch_lines(["ERROR: --rmq-resume: got *version was 3.10, here 4.3; seed was 1, here 2*"])
-    assert len(manifests(pytester)) == 1
+    assert len(list_manifests(pytester)) == 1
 
 
 PLAIN = "\n\ndef test_plain(): pass\n"
@@ -209,23 +217,23 @@ PLAIN = "\n\ndef test_plain(): pass\n"
 
 @pytest.mark.parametrize("how", ["broken", "holds"])
 def test_a_run_is_not_resumed_without_a_scenario(ending: Ending, pytester: pytest.Pytester, how: str) -> None:
-    """Plain tests that pass would be a green session beside the red that the run has."""
+    """Otherwise passing plain tests would make the session succeed, although the run has a failure."""
     ending("--rmq-seed=1", test_b=how)
     (plain := pytester.path / "test_plain.py").write_text(PLAIN)
     for chosen in (["-k", "plain"], [str(plain)]):
-        result = ending(f"--rmq-resume={newest(pytester)['run']}", *chosen)
+        result = ending(f"--rmq-resume={read_newest_manifest(pytester)['run']}", *chosen)
         assert result.ret == pytest.ExitCode.USAGE_ERROR
         result.stderr.fnmatch_lines(
             ["ERROR: --rmq-resume: got *, and no scenario is selected; expected a session that selects *"]
         )
-    assert len(manifests(pytester)) == 1
+    assert len(list_manifests(pytester)) == 1
     assert ending("-k", "plain").ret == pytest.ExitCode.OK
 
 
-def test_what_cannot_be_collected_is_told_beside_the_refusal(ending: Ending, pytester: pytest.Pytester) -> None:
+def test_collection_error_is_shown_with_the_refusal(ending: Ending, pytester: pytest.Pytester) -> None:
     ending("--rmq-seed=1")
     (broken := pytester.path / "test_plain.py").write_text("import not_there_at_all\n")
-    result = ending(f"--rmq-resume={newest(pytester)['run']}", str(broken))
+    result = ending(f"--rmq-resume={read_newest_manifest(pytester)['run']}", str(broken))
     assert result.ret != pytest.ExitCode.OK
     assert "not_there_at_all" in result.stdout.str() + result.stderr.str()
 
@@ -240,7 +248,8 @@ from pytest_rmqha.timeline import Timeline
 readiness.validate_machine = lambda settings, topology: None
 session_stack.lifecycle.leave_or_keep = lambda *_, **__: None
 describe_stack = lambda *_: {
-    "image_tags": {"lb1": "mine:latest"}, "images": {"lb1": os.environ["IMAGE_ID"]}, "stack": {"haproxy": os.environ["HAPROXY"]}
+    "image_tags": {"lb1": "mine:latest"}, "images": {"lb1": os.environ["IMAGE_ID"]}, \
+"stack": {"haproxy": os.environ["HAPROXY"]}
 }
 cluster = SimpleNamespace(nodes=[SimpleNamespace(without_disk="")])
 readiness.make_stack = lambda *_: SimpleNamespace(
@@ -253,10 +262,10 @@ readiness.make_stack = lambda *_: SimpleNamespace(
     describe_stack=describe_stack,
 )
 """
-ON_A_STACK = ENDING.replace("test_a()", "test_a(rmq_stack)").replace("test_b()", "test_b(rmq_stack)")
+ON_A_STACK = SCENARIOS_WITH_ENDINGS.replace("test_a()", "test_a(rmq_stack)").replace("test_b()", "test_b(rmq_stack)")
 
 
-def test_a_stack_of_other_content_under_the_same_names_is_refused(
+def test_changed_stack_with_the_same_names_is_not_resumed(
     session: Session, pytester: pytest.Pytester, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     pytester.makeconftest(CONFTEST + A_STACK)
@@ -268,26 +277,26 @@ def test_a_stack_of_other_content_under_the_same_names_is_refused(
 
     monkeypatch.setenv("ENDS", "test_b=ctrl_c")
     run("sha256:a", "2.6.12", "--rmq-seed=1")
-    stopped = newest(pytester)
+    stopped = read_newest_manifest(pytester)
     monkeypatch.setenv("ENDS", "")
     resume = f"--rmq-resume={stopped['run']}"
 
-    for image, haproxy, said in (
+    for image, haproxy, message in (
         ("sha256:b", "2.6.12", "the image id of lb1 was sha256:a, here sha256:b"),
         ("sha256:a", "2.6.13", "haproxy was 2.6.12, here 2.6.13"),
     ):
         result = run(image, haproxy, resume)
-        assert (result.ret, ran(result)) == (pytest.ExitCode.USAGE_ERROR, set())
-        result.stdout.fnmatch_lines([f"*--rmq-resume: got {stopped['run']}; *{said}*"])
-        refused = newest(pytester)
+        assert (result.ret, list_passed_letters(result)) == (pytest.ExitCode.USAGE_ERROR, set())
+        result.stdout.fnmatch_lines([f"*--rmq-resume: got {stopped['run']}; *{message}*"])
+        refused = read_newest_manifest(pytester)
         assert (refused["exit_status"], len(refused["not_reached"])) == (pytest.ExitCode.USAGE_ERROR, 3)
 
     assert run("sha256:b", "2.6.12", f"--rmq-resume={refused['run']}").ret == pytest.ExitCode.USAGE_ERROR
     result = run("sha256:a", "2.6.12", f"--rmq-resume={refused['run']}")
-    assert (result.ret, ran(result)) == (pytest.ExitCode.OK, {"b", "c", "d"})
+    assert (result.ret, list_passed_letters(result)) == (pytest.ExitCode.OK, {"b", "c", "d"})
 
 
-def test_a_run_that_is_not_there_is_refused(session: Session) -> None:
-    result = session(SCENARIOS, "--rmq-resume=nothing")
+def test_resuming_an_unknown_run_is_refused(session: Session) -> None:
+    result = session(LETTERED_SCENARIOS, "--rmq-resume=nothing")
     assert result.ret == pytest.ExitCode.USAGE_ERROR
     result.stderr.fnmatch_lines(["ERROR: --rmq-resume: got nothing; expected the name of a run*"])

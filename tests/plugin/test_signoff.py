@@ -31,7 +31,7 @@ def folder(pytester: pytest.Pytester) -> Path:
 
 
 @pytest.mark.parametrize(
-    ("one", "arguments", "state"),
+    ("body", "arguments", "state"),
     [
         ("holds()", (), "INCOMPLETE"),
         ("broken()", (), "NOT SAFE"),
@@ -41,11 +41,11 @@ def folder(pytester: pytest.Pytester) -> Path:
     ],
     ids=["passed", "failed", "chosen", "interrupted", "killed"],
 )
-def test_a_run_leaves_a_manifest_that_fits_and_a_document(
-    session: Session, pytester: pytest.Pytester, one: str, arguments: tuple[str, ...], state: str | None
+def test_run_writes_a_valid_manifest_and_a_document(
+    session: Session, pytester: pytest.Pytester, body: str, arguments: tuple[str, ...], state: str | None
 ) -> None:
-    """Two promises of the profile are not all of them, so nothing here has passed."""
-    session(SCENARIOS.format(one=one), *arguments)
+    """Only two promises of the profile run, so the run as a whole never passes."""
+    session(SCENARIOS.format(one=body), *arguments)
 
     place = folder(pytester)
     written = json.loads((place / "manifest.json").read_text())
@@ -59,7 +59,7 @@ def test_a_run_leaves_a_manifest_that_fits_and_a_document(
         assert "verdict.html" not in (place / "SHA256SUMS").read_text()
 
 
-def test_a_document_that_can_not_be_made_takes_no_verdict_away(session: Session, pytester: pytest.Pytester) -> None:
+def test_failure_to_write_the_document_keeps_the_verdict(session: Session, pytester: pytest.Pytester) -> None:
     pytester.makepyfile(odd="def pytest_rmqha_manifest(manifest): manifest['left_out'] = [{}]")
     result = session(SCENARIOS.format(one="holds()"), "-p", "odd")
 
@@ -69,7 +69,7 @@ def test_a_document_that_can_not_be_made_takes_no_verdict_away(session: Session,
     )
 
 
-def test_a_scenario_of_somebodys_own_has_its_title(session: Session, pytester: pytest.Pytester) -> None:
+def test_user_scenario_is_shown_with_its_title(session: Session, pytester: pytest.Pytester) -> None:
     pytester.makepyfile(
         own="""
         from pytest_rmqha.catalogue import Scenario
@@ -101,7 +101,7 @@ def test_three(): raise KeyboardInterrupt
 
     results = [json.loads(file.read_text()) for file in (pytester.path / "out").glob("*-result.json")]
     statuses = {"N1": "passed", "N2": "broken", "N5": "skipped"}
-    assert {one["name"]: one["status"] for one in results} == {
+    assert {entry["name"]: entry["status"] for entry in results} == {
         f"{name}: {CATALOGUE[name].title}": status for name, status in statuses.items()
     }
-    assert all(one["labels"].count({"name": "epic", "value": "Tests of promises"}) == 1 for one in results)
+    assert all(entry["labels"].count({"name": "epic", "value": "Tests of promises"}) == 1 for entry in results)

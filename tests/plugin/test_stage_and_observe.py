@@ -132,7 +132,7 @@ def test_both_fixtures_give_the_same_result(session, pytester):
         session(BODY + test.format(cases=[*OUTCOMES]), "--rmq-agreement=agreed.yaml")
         [folder] = {*Path("reports").glob("*")} - before
         manifest = read_manifest(folder, asked_by="the test")
-        records = {one.nodeid.partition("[")[2][:-1]: replace(one, seconds=0) for one in manifest.scenarios}
+        records = {entry.nodeid.partition("[")[2][:-1]: replace(entry, seconds=0) for entry in manifest.scenarios}
         files = {path.relative_to(folder) for name in ("evidence", "scenarios") for path in (folder / name).rglob("*")}
         return records, files, manifest.outages
 

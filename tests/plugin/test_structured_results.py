@@ -33,7 +33,10 @@ def test_two_lines_in_a_folder_with_a_space_are_kept_apart(session, pytester, bo
 
     (folder,) = (pytester.path / "reports").iterdir()
     annotations = build_annotations(read_manifest(folder, asked_by="a test"), Checkout(str(config), pytester.path))
-    assert [(one.file, one.line) for one in annotations] == [("my stack/rabbitmq.conf", 2), ("my stack/haproxy.cfg", 7)]
+    assert [(annotation.file, annotation.line) for annotation in annotations] == [
+        ("my stack/rabbitmq.conf", 2),
+        ("my stack/haproxy.cfg", 7),
+    ]
     document = (folder / "verdict.html").read_text()
     assert ">my stack/rabbitmq.conf:2" in document and ">my stack/haproxy.cfg:7" in document
 

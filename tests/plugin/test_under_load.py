@@ -1,10 +1,10 @@
-"""What the agreement's load makes of a session. The lease and the load generator are fakes."""
+"""How the agreement's load affects a session. The lease and the load generator are fakes."""
 
 from __future__ import annotations
 
 import pytest
 
-from tests.plugin.test_accepted import manifest_of
+from tests.plugin.test_accepted import read_single_manifest
 
 SCENARIOS = """
 import contextlib
@@ -73,11 +73,11 @@ def test_it(observe, play):
         (400, 1, 1, "failed"),
     ],
 )
-def test_only_experiments_under_load_depend_on_it(session, pytester, rate, outage, delivered, outcome):
+def test_only_experiments_under_load_depend_on_the_agreed_load(session, pytester, rate, outage, delivered, outcome):
     (pytester.path / "agreed.yaml").write_text("load: {rate: 1000}")
 
     result = session(SCENARIOS.format(rate=rate, outage=outage, delivered=delivered), "--rmq-agreement=agreed.yaml")
 
-    outcomes = {one["measured"]["play"]: one["outcome"] for one in manifest_of(pytester)["scenarios"]}
+    outcomes = {record["measured"]["play"]: record["outcome"] for record in read_single_manifest(pytester)["scenarios"]}
     assert outcomes == {"loaded": outcome, "plain": "passed"}
     result.stdout.fnmatch_lines(["load asked: 1,000 messages/s *", f"load achieved: {rate} messages/s *"])

@@ -1,4 +1,4 @@
-"""Red stays red: what counts as a verdict, who is to blame, and what the summary says of it."""
+"""What counts as a verdict, whether the stack or the harness is blamed, and what the summary reports."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ from tests.support.waits import WAIT_TIMEOUT, wait_until
         ('pytest.xfail("known")', "  the scenario ended as xfailed (known)*"),
     ],
 )
-def test_a_scenario_without_a_verdict_is_red(session: Session, body: str, message: str) -> None:
+def test_scenario_without_a_verdict_fails(session: Session, body: str, message: str) -> None:
     result = session(f'@pytest.mark.rmq_scenario("N1")\ndef test_it(): {body}')
 
     result.assert_outcomes(failed=1)
@@ -30,7 +30,7 @@ def test_a_scenario_without_a_verdict_is_red(session: Session, body: str, messag
     result.stdout.fnmatch_lines(["N1 is undecided: *", "1 test: 1 promise test; 1 undecided"])
 
 
-def test_a_scenario_that_nobody_could_watch_is_red(session: Session, pytester: pytest.Pytester) -> None:
+def test_scenario_whose_verdicts_cannot_be_observed_fails(session: Session, pytester: pytest.Pytester) -> None:
     result = session(
         'import unittest as u\n@pytest.mark.rmq_scenario("N1")\nclass TestIt(u.TestCase):\n    def test_it(self): pass',
         "--junitxml=junit.xml",
@@ -41,7 +41,7 @@ def test_a_scenario_that_nobody_could_watch_is_red(session: Session, pytester: p
 
 
 @pytest.mark.parametrize("caught", ["broken()", "judge(Verdict(Outcome.UNDECIDED, 'x', 'nothing happened', ()))"])
-def test_a_red_verdict_that_somebody_catches_is_red(session: Session, caught: str) -> None:
+def test_failed_verdict_counts_even_if_the_test_catches_it(session: Session, caught: str) -> None:
     result = session(
         f"""
         @pytest.mark.rmq_scenario("N1")
@@ -57,7 +57,7 @@ def test_a_red_verdict_that_somebody_catches_is_red(session: Session, caught: st
     result.stdout.fnmatch_lines(["N1 failed: *" if caught == "broken()" else "N1 is undecided: *"])
 
 
-def test_a_fixture_that_skips_leaves_the_run_red(session: Session) -> None:
+def test_skip_in_a_fixture_fails_the_run(session: Session) -> None:
     result = session(
         """
         @pytest.fixture
@@ -72,7 +72,7 @@ def test_a_fixture_that_skips_leaves_the_run_red(session: Session) -> None:
     result.stdout.fnmatch_lines(["N1 is undecided: *"])
 
 
-def test_the_stack_and_the_harness_are_told_apart(session: Session) -> None:
+def test_stack_failures_are_distinguished_from_harness_errors(session: Session) -> None:
     result = session(
         """
         @pytest.mark.rmq_scenario("N1", "V11")
@@ -136,7 +136,8 @@ def test_the_summary_adds_up_what_was_measured(session: Session, pytester: pytes
             "3 tests: 2 promise tests, 1 demonstration; 3 passed",
             "to repeat: pytest *--rmq-seed=5*",
             (
-                "SAFE: every promise passed. No confirmed message was lost. Longest outage: 4.2 s (queue leader killed). "
+                "SAFE: every promise passed. No confirmed message was lost. "
+                "Longest outage: 4.2 s (queue leader killed). "
                 "Tested: the reference stack (3node). "
                 "The report lists what was assumed or not tested: 1 known risk. Report: reports/*/verdict.html"
             ),
@@ -186,11 +187,11 @@ def test_sigterm_tears_down_and_writes_the_reports(session: Session, pytester: p
     wait_until((pytester.path / "begun").exists, "the second test")
     (pytester.path / "torn-down").unlink()
     running.send_signal(signal.SIGTERM)
-    said, _ = running.communicate(timeout=WAIT_TIMEOUT)
+    output, _ = running.communicate(timeout=WAIT_TIMEOUT)
 
     assert running.returncode == pytest.ExitCode.INTERRUPTED
     assert (pytester.path / "torn-down").exists()
     assert (pytester.path / "junit.xml").exists()
-    assert "not reached: N2 N3" in said
-    assert re.search(r"INCOMPLETE: nothing failed, but \d+ promises were not reached \(G1 ", said)
+    assert "not reached: N2 N3" in output
+    assert re.search(r"INCOMPLETE: nothing failed, but \d+ promises were not reached \(G1 ", output)
     assert list((pytester.path / "reports").glob("*/manifest.json"))

@@ -9,7 +9,7 @@ import pytest
 from tests.plugin.conftest import CONFTEST
 from tests.support.installed import COPIED_SCENARIOS, copy_scenarios, install_wheel, run_installed
 
-pytestmark = pytest.mark.xdist_group("wheel")  # one of the processes builds it, for all
+pytestmark = pytest.mark.xdist_group("wheel")  # one worker builds the wheel for all tests
 SCENARIOS = ("N1", "S1", "P3", "B7", "C9", "V12", "K1")
 NO_ENGINE = """
 
@@ -24,7 +24,7 @@ def pytest_runtest_setup():
 
 @pytest.fixture(scope="module")
 def fresh(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    """The folder with the programs of an environment that has our wheel."""
+    """Provide the bin folder of a new environment in which the wheel is installed."""
     return install_wheel(tmp_path_factory.mktemp("wheel"))
 
 
@@ -33,7 +33,8 @@ def test_scenarios_are_collected_from_an_installed_wheel(fresh: Path, tmp_path: 
         fresh / "python",
         "-c",
         "from pytest_rmqha import plugin; from pytest_rmqha.config.source import shipped; "
-        "print(plugin.__file__); print(shipped.suites_folder()); print(shipped.engine_script()); print(*shipped.topologies())",
+        "print(plugin.__file__); print(shipped.suites_folder()); print(shipped.engine_script()); "
+        "print(*shipped.topologies())",
         cwd=tmp_path,
     ).splitlines()
     assert all(place.startswith(str(fresh.parent)) and Path(place).exists() for place in places[:3]), places
@@ -51,7 +52,7 @@ def test_the_installed_command_plans_from_an_empty_folder(fresh: Path, tmp_path:
     assert list(tmp_path.iterdir()) == []
 
 
-def test_somebodys_own_project_in_the_folder_does_not_count(fresh: Path, tmp_path: Path) -> None:
+def test_user_project_in_the_current_folder_is_ignored(fresh: Path, tmp_path: Path) -> None:
     (tmp_path / "pytest.ini").write_text("[pytest]\naddopts = --of-another-plugin\nrmq_profile = none\ntestpaths = x\n")
     for name in ("conftest", "yaml", "docker", "test_theirs"):
         (tmp_path / f"{name}.py").write_text("raise SystemExit('this file is not ours')\n")
@@ -70,9 +71,9 @@ def test_no_path_leads_from_the_current_folder_into_the_installation(
         "words = command_line(sys.argv[1:], parse_settings(sys.argv[1:]), reports=False); "
         "subprocess.run([sys.executable, '-m', 'pytest', *words])"
     )
-    words = ("-p", "no_engine", "-k", "test_each_durable_queue_has", *options)
+    arguments = ("-p", "no_engine", "-k", "test_each_durable_queue_has", *options)
 
-    output = run_installed(fresh / "python", "-c", script, *words, cwd=tmp_path)
+    output = run_installed(fresh / "python", "-c", script, *arguments, cwd=tmp_path)
 
     assert "\nsuites/test_0_promises.py" in output
     assert "\nERROR suites/test_0_promises.py::" in output

@@ -1,4 +1,4 @@
-"""Every planted defect is red, with the right exception and a message that names it; every twin without it is green."""
+"""Every planted defect fails with the right exception and message, and every twin without a defect passes."""
 
 from __future__ import annotations
 
@@ -9,22 +9,22 @@ import pytest
 from conftest import InnerRun
 
 PLANTED = {
-    "test_a_deaf_kill": ("FaultNotInjected", r"rmq3 killed \(SIGKILL\)” to take effect"),
+    "test_a_kill_that_has_no_effect": ("FaultNotInjected", r"rmq3 killed \(SIGKILL\)” to take effect"),
     "test_a_cut_whose_api_answers_500": ("FaultNotInjected", r"cut off from its peers.*500"),
-    "test_a_cut_that_says_yes_and_does_nothing": ("FaultNotInjected", r"is not on proxy \S+ after it was added"),
-    "test_a_cut_that_says_yes_and_closes_nothing": ("FaultNotInjected", r"still enabled after being closed"),
-    "test_a_heal_that_sticks": ("NotHealed", r"cut off from its peers"),
+    "test_a_cut_that_reports_success_and_does_nothing": ("FaultNotInjected", r"is not on proxy \S+ after it was added"),
+    "test_a_cut_that_reports_success_and_closes_nothing": ("FaultNotInjected", r"still enabled after being closed"),
+    "test_a_heal_that_has_no_effect": ("NotHealed", r"cut off from its peers"),
     "test_a_load_that_never_publishes": ("NoProgress", r"progress \(new confirms and deliveries\)"),
     "test_a_consumer_that_stalls": ("NoProgress", r"progress \(new confirms and deliveries\)"),
     "test_a_broker_that_loses_a_message": ("InvariantNotUpheld", r"nothing_confirmed_is_lost.*1 of"),
     "test_a_broker_that_invents_a_message": ("InvariantNotUpheld", r"nothing_comes_from_nowhere"),
     "test_a_broker_that_duplicates_without_the_flag": ("InvariantNotUpheld", r"repeats_say_so"),
     "test_a_broker_that_reorders_a_message": ("InvariantNotUpheld", r"order_is_kept"),
-    "test_a_ledger_that_hears_nothing": ("NoProgress", r"progress"),
+    "test_a_ledger_that_records_nothing": ("NoProgress", r"progress"),
     "test_a_vip_held_twice": ("InvariantNotUpheld", r"one_holder_outside_transitions"),
     "test_a_checker_with_an_empty_history": ("NoVerdict", r"not measured: no message was published"),
     "test_a_scenario_that_asserts_nothing": ("NoVerdict", r"asserts nothing"),
-    "test_a_broker_that_dies_by_itself_and_is_back": (
+    "test_a_broker_that_crashes_and_restarts": (
         "InvariantNotUpheld",
         r"unexpected log messages.*rmq3's log.*the broker ended with 137 by itself",
     ),
@@ -46,23 +46,23 @@ TWINS = tuple(f"test_the_ordinary_{name}" for name in ("load", "kill", "cut", "v
 
 
 @pytest.mark.parametrize("name", PLANTED)
-def test_a_planted_defect_is_red_for_the_right_reason(inner: InnerRun, name: str) -> None:
+def test_planted_defect_fails_for_the_right_reason(inner: InnerRun, name: str) -> None:
     error, message = PLANTED[name]
-    outcome, said = inner.outcomes.get(name, ("not run", inner.output[-2000:]))
+    outcome, details = inner.outcomes.get(name, ("not run", inner.output[-2000:]))
 
-    assert outcome == "red", f"{name} was {outcome}: {said}"
-    assert error in said, said[:1500]
-    assert re.search(message, said, re.DOTALL), said[:1500]
+    assert outcome == "red", f"{name} was {outcome}: {details}"
+    assert error in details, details[:1500]
+    assert re.search(message, details, re.DOTALL), details[:1500]
 
 
 @pytest.mark.parametrize("name", TWINS)
-def test_the_same_scenario_without_the_defect_is_green(inner: InnerRun, name: str) -> None:
-    outcome, said = inner.outcomes.get(name, ("not run", inner.output[-2000:]))
+def test_same_scenario_passes_without_the_defect(inner: InnerRun, name: str) -> None:
+    outcome, details = inner.outcomes.get(name, ("not run", inner.output[-2000:]))
 
-    assert outcome == "passed", said[:3000]
+    assert outcome == "passed", details[:3000]
 
 
-def test_the_run_as_a_whole_is_red(inner: InnerRun) -> None:
+def test_run_with_planted_defects_fails(inner: InnerRun) -> None:
     assert inner.code == 1, inner.output[-3000:]
     assert set(inner.outcomes) == set(PLANTED) | set(TWINS)
 

@@ -100,7 +100,7 @@ def test_unexplained_address_and_declined_reboots_leave_the_run_incomplete(serve
     assert read_boot_ids(servers) == boots
 
 
-def test_queue_with_a_delivery_limit_is_protected_from_faults_while_clients_are_allowed(servers, accept):
+def test_queue_with_a_delivery_limit_is_spared_even_if_clients_are_allowed(servers, accept):
     timers = count_commands(servers)[:-1]
 
     run = accept("--scenario=N2,V4", "--allow-clients")

@@ -36,18 +36,18 @@ def is_healthy(servers):
 def test_sound_servers_are_safe_and_unchanged(servers, accept):
     servers.run("mq1", f"{ADMIN} publish routing_key=work.a payload=foreign properties='{{\"delivery_mode\": 2}}'")
     await_statistics()
-    before, began = read_state(servers), time.monotonic()
+    before, started_at = read_state(servers), time.monotonic()
 
     run = accept()
 
     assert run.returncode == 0
     assert "\nSAFE" in run.stdout
-    assert time.monotonic() - began < 15 * 60
+    assert time.monotonic() - started_at < 15 * 60
     assert read_state(servers) == before
     assert list_modes(servers.folder / "reports") == {0o600, 0o700}
 
 
-def test_wrong_name_unknown_key_and_foreign_client_each_stop_the_run_before_any_change(servers, folder, rmqha, accept):
+def test_wrong_name_unknown_key_or_foreign_client_stops_the_run_early(servers, folder, rmqha, accept):
     before, known = count_commands(servers), servers.folder / "known_hosts"
     keys = known.read_text()
 

@@ -1,4 +1,4 @@
-"""Folders that can't be read or written, full disks, and configurations that no member would read."""
+"""Inaccessible folders, full disks and configuration files that no member would read are refused."""
 
 from __future__ import annotations
 
@@ -10,18 +10,24 @@ from pytest_rmqha.runs import folder
 from tests.plugin.bad_input import machine
 from tests.plugin.bad_input.conftest import World
 
-WRITABLE = "expected a folder that user id {user} can write to. To do: give this user the right to write there, or name another place."
+WRITABLE = (
+    "expected a folder that user id {user} can write to. "
+    "To do: give this user the right to write there, or name another place."
+)
 
 
-def test_a_file_where_the_reports_should_be(world: World) -> None:
+def test_file_as_reports_folder_is_refused(world: World) -> None:
     world.write("evidence", "x")
     world.refuses(
         world.pytest("--rmq-reports=evidence"),
-        f"ERROR: --rmq-reports: got evidence; expected a folder. To do: {world.place}/evidence is a file: choose another path.",
+        (
+            "ERROR: --rmq-reports: got evidence; expected a folder. "
+            f"To do: {world.place}/evidence is a file: choose another path."
+        ),
     )
 
 
-def test_a_file_above_the_reports(world: World) -> None:
+def test_reports_folder_below_a_file_is_refused(world: World) -> None:
     world.write("evidence", "x")
     world.refuses(
         world.pytest("--rmq-reports=evidence/here"),
@@ -31,7 +37,7 @@ def test_a_file_above_the_reports(world: World) -> None:
 
 
 @pytest.mark.needs("nobody")
-def test_reports_that_this_user_may_not_write(world: World) -> None:
+def test_unwritable_reports_folder_is_refused(world: World) -> None:
     place = world.place / "evidence"
     place.mkdir(mode=0o755)
     world.refuses(
@@ -42,18 +48,19 @@ def test_reports_that_this_user_may_not_write(world: World) -> None:
 
 
 @pytest.mark.needs("mounts")
-def test_reports_on_a_full_disk(world: World) -> None:
+def test_reports_folder_on_a_full_disk_is_refused(world: World) -> None:
     place = world.place / "evidence"
     place.mkdir()
     world.refuses(
         world.pytest("--rmq-reports=evidence/today", changes=(partial(machine.small_disk, place, "48k"),)),
-        f"ERROR: --rmq-reports: got {place}/today on a disk with 0.0 MiB free; expected {folder.REQUIRED_SPACE // 2**20} MiB "
+        f"ERROR: --rmq-reports: got {place}/today on a disk with 0.0 MiB free; "
+        f"expected {folder.REQUIRED_SPACE // 2**20} MiB "
         "for the evidence of a run. To do: free some space, or name a place on another disk.",
     )
 
 
 @pytest.mark.needs("mounts")
-def test_reports_on_a_disk_that_is_read_only(world: World) -> None:
+def test_reports_folder_on_a_read_only_disk_is_refused(world: World) -> None:
     place = world.place / "evidence"
     place.mkdir()
     world.refuses(
@@ -63,33 +70,48 @@ def test_reports_on_a_disk_that_is_read_only(world: World) -> None:
     )
 
 
-def test_a_limit_on_what_may_be_written(world: World) -> None:
+def test_file_size_limit_is_reported(world: World) -> None:
     world.refuses(
         world.pytest("--rmq-reports=evidence", changes=(machine.small_files,)),
-        f"ERROR: --rmq-reports: got {world.place}/evidence, where nothing can be written (File too large in {world.place}); *",
+        (
+            f"ERROR: --rmq-reports: got {world.place}/evidence, "
+            f"where nothing can be written (File too large in {world.place}); *"
+        ),
     )
 
 
 CONFIGURATION = "ERROR: --rmq-config: got theirs; expected a readable folder with rabbitmq.conf, *. To do: "
-MEMBER = "expected a host of topology 3node: rmq1, rmq2, rmq3, lb1, lb2. To do: rename the sub-folder after a service or host name *"
+MEMBER = (
+    "expected a host of topology 3node: rmq1, rmq2, rmq3, lb1, lb2. "
+    "To do: rename the sub-folder after a service or host name *"
+)
 FOLDERS = {
     "an empty folder": ((), CONFIGURATION + "* contains none of these files: give the folder that does."),
     "notes only": (("README.md",), CONFIGURATION + "* contains none of these files: give the folder that does."),
-    "a misspelt file": (("rabitmq.conf", "haproxy.cfg"), CONFIGURATION + "no program reads rabitmq.conf, *: write rabbitmq.conf."),
-    "a file that nothing names": (("rabbitmq.conf", "old.txt"), CONFIGURATION + "no program reads old.txt, so it would not be tested: *"),
+    "a misspelt file": (
+        ("rabitmq.conf", "haproxy.cfg"),
+        CONFIGURATION + "no program reads rabitmq.conf, *: write rabbitmq.conf.",
+    ),
+    "an unreferenced file": (
+        ("rabbitmq.conf", "old.txt"),
+        CONFIGURATION + "no program reads old.txt, so it would not be tested: *",
+    ),
     "a member that does not exist": (
         ("rabbitmq.conf", "rmq9/rabbitmq.conf"),
         "ERROR: sub-folder of the configuration */theirs: got rmq9; " + MEMBER,
     ),
     "a balancer's file in a broker's folder": (
         ("haproxy.cfg", "rmq1/haproxy.cfg"),
-        "ERROR: configuration */theirs: got rmq1/haproxy.cfg; expected files that broker rmq1 reads: *. To do: move the file *",
+        (
+            "ERROR: configuration */theirs: got rmq1/haproxy.cfg; expected files that broker rmq1 reads: *. "
+            "To do: move the file *"
+        ),
     ),
-}  # fmt: skip
+}
 
 
 @pytest.mark.parametrize(("names", "message"), FOLDERS.values(), ids=FOLDERS.keys())
-def test_a_configuration_folder_is_refused(world: World, names: tuple[str, ...], message: str) -> None:
+def test_invalid_configuration_folder_is_refused(world: World, names: tuple[str, ...], message: str) -> None:
     (world.place / "theirs").mkdir()
     for name in names:
         world.write(f"theirs/{name}", "# empty\n")
@@ -97,12 +119,12 @@ def test_a_configuration_folder_is_refused(world: World, names: tuple[str, ...],
     world.refuses(world.pytest("--rmq-config=theirs"), message)
 
 
-def test_a_file_instead_of_a_configuration_folder(world: World) -> None:
+def test_file_as_configuration_folder_is_refused(world: World) -> None:
     world.write("theirs", "x")
     world.refuses(world.pytest("--rmq-config=theirs"), CONFIGURATION + "*/theirs is a file: correct the path.")
 
 
-def test_a_configuration_file_that_is_a_link_to_nothing(world: World) -> None:
+def test_dangling_link_in_the_configuration_is_refused(world: World) -> None:
     world.write("theirs/haproxy.cfg", "# empty\n")
     (world.place / "theirs" / "rabbitmq.conf").symlink_to("/nowhere/rabbitmq.conf")
     world.refuses(
@@ -121,7 +143,7 @@ def test_a_configuration_file_that_is_a_link_to_nothing(world: World) -> None:
     ],
     ids=["a file", "a member's folder", "the folder"],
 )
-def test_a_configuration_that_this_user_may_not_read(world: World, private: str, remedy: str) -> None:
+def test_unreadable_configuration_is_refused(world: World, private: str, remedy: str) -> None:
     world.write("theirs/rabbitmq.conf", "# empty\n")
     world.write("theirs/rmq1/advanced.config", "[].\n")
     (world.place / private).chmod(0o000)
@@ -130,7 +152,7 @@ def test_a_configuration_that_this_user_may_not_read(world: World, private: str,
 
 @pytest.mark.needs("nobody")
 @pytest.mark.parametrize(("option", "inner"), [("topology", "own.yaml"), ("config", "theirs"), ("reports", "evidence")])
-def test_what_lies_in_somebodys_private_folder(world: World, option: str, inner: str) -> None:
+def test_path_in_another_users_private_folder_is_refused(world: World, option: str, inner: str) -> None:
     world.write("private/own.yaml", "services: {}\n")
     world.write("private/theirs/rabbitmq.conf", "# empty\n")
     (world.place / "private").chmod(0o700)
@@ -141,11 +163,12 @@ def test_what_lies_in_somebodys_private_folder(world: World, option: str, inner:
 
 
 @pytest.mark.needs("nobody")
-def test_a_compose_file_that_this_user_may_not_read(world: World) -> None:
+def test_unreadable_compose_file_is_refused(world: World) -> None:
     world.write("own.yaml", "services: {}\n").chmod(0o000)
     world.refuses(
         world.pytest("--rmq-topology=./own.yaml", changes=(machine.become_nobody,)),
-        "ERROR: compose file: got */own.yaml; expected a file that 'docker compose config' accepts. To do: correct this "
+        "ERROR: compose file: got */own.yaml; expected a file that 'docker compose config' accepts. "
+        "To do: correct this "
         "error: open */own.yaml: permission denied.",
     )
 
@@ -156,9 +179,14 @@ def test_a_compose_file_that_this_user_may_not_read(world: World) -> None:
     ids=["a small subnet", "many brokers"],
 )
 @pytest.mark.parametrize("plan", [False, True], ids=["run", "plan"])
-def test_no_room_in_the_subnet(world: World, subnet: str, brokers: int, free: int, needed: int, plan: bool) -> None:
+def test_subnet_with_too_few_free_addresses_is_refused(
+    world: World, subnet: str, brokers: int, free: int, needed: int, plan: bool
+) -> None:
     services = "\n".join(
-        f"  mq{n}: {{image: x, hostname: mq{n}, labels: {{rmqha.role: broker}}, networks: {{stack: {{ipv4_address: 198.18.7.{10 + n}}}}}}}"
+        (
+            f"  mq{n}: {{image: x, hostname: mq{n}, labels: {{rmqha.role: broker}}, "
+            f"networks: {{stack: {{ipv4_address: 198.18.7.{10 + n}}}}}}}"
+        )
         for n in range(brokers)
     )
     networks = f"{{stack: {{ipam: {{config: [{{subnet: {subnet}}}]}}}}}}"
@@ -166,6 +194,7 @@ def test_no_room_in_the_subnet(world: World, subnet: str, brokers: int, free: in
 
     world.refuses(
         world.pytest("--rmq-topology=./own.yaml", *(["--rmq-plan"] if plan else [])),
-        f"ERROR: subnet of topology own: got {subnet} with {free} free addresses; expected {needed} free addresses, for the "
+        f"ERROR: subnet of topology own: got {subnet} with {free} free addresses; "
+        f"expected {needed} free addresses, for the "
         "load client and one link proxy per ordered pair of brokers. To do: use a larger subnet, or fewer brokers.",
     )

@@ -1,4 +1,4 @@
-"""``rmqha verify`` on a machine that lacks something, and with words that it can't use: one message, nothing started."""
+"""``rmqha verify`` answers a missing requirement or a bad argument with one message, and starts nothing."""
 
 from __future__ import annotations
 
@@ -13,35 +13,35 @@ from tests.plugin.bad_input.conftest import World
 
 @pytest.fixture
 def checkout(world: World) -> World:
-    """``rmqha verify`` becomes another program, which must find this package, too."""
+    """Put this package on PYTHONPATH, because ``rmqha verify`` replaces itself with another process."""
     world.environment["PYTHONPATH"] = str(Path(pytest_rmqha.__file__).parents[1])
     return world
 
 
-def test_all_that_a_machine_lacks_is_said_at_once(world: World) -> None:
+def test_all_missing_requirements_are_reported_at_once(world: World) -> None:
     world.environment |= {"PATH": "", "DOCKER_HOST": f"unix://{world.place}/none.sock"}
 
-    said = world.rmqha("verify")
+    result = world.rmqha("verify")
 
-    assert said.code == NO_VERDICT
-    engine, first, *lacking = said.err.splitlines()
+    assert result.code == NO_VERDICT
+    engine, first, *lacking = result.err.splitlines()
     assert engine == f"rmqha verify: docker engine: unix://{world.place}/none.sock (environment DOCKER_HOST)"
     assert first == "rmqha verify: this machine does not meet the requirements, so nothing was started:"
     assert [line.strip().partition(":")[0] for line in lacking] == ["docker engine", "permission", "compose plug-in"]
     assert all("To do: " in line for line in lacking)
-    assert said.out == "" and not (world.place / "reports").exists()
+    assert result.out == "" and not (world.place / "reports").exists()
 
 
-def test_no_engine_is_installed_unless_it_is_asked_for(world: World) -> None:
-    """Without bash it can't be, and says so."""
+def test_engine_is_installed_only_on_request(world: World) -> None:
+    """The installation needs bash, which is missing here, so the attempt shows as an error."""
     world.environment |= {"PATH": "", "DOCKER_HOST": f"unix://{world.place}/none.sock"}
-    said = world.rmqha("verify", "--install-engine")
-    assert (said.code, said.err.count("\n")) == (NO_VERDICT, 1)
-    assert said.err.startswith("rmqha verify: could not install Docker: bash cannot be run")
+    result = world.rmqha("verify", "--install-engine")
+    assert (result.code, result.err.count("\n")) == (NO_VERDICT, 1)
+    assert result.err.startswith("rmqha verify: could not install Docker: bash cannot be run")
 
 
 @pytest.mark.parametrize(
-    ("words", "message"),
+    ("arguments", "message"),
     [
         (("--rmq-version=3.7",), "rmqha verify: --rmq-version: got 3.7; expected *"),
         (("--rmq-config", "nowhere"), "rmqha verify: --rmq-config: got nowhere; expected *"),
@@ -51,18 +51,18 @@ def test_no_engine_is_installed_unless_it_is_asked_for(world: World) -> None:
         (("-v", "-Z"), "rmqha verify: option: got -Z; expected *To do: see 'rmqha verify --help'."),
     ],
 )
-def test_a_wrong_value_is_named_before_the_machine_is_looked_at(
-    world: World, words: tuple[str, ...], message: str
+def test_invalid_value_is_refused_before_the_machine_is_checked(
+    world: World, arguments: tuple[str, ...], message: str
 ) -> None:
-    world.refuses(world.rmqha("verify", *words), message, code=WRONG_USE)
+    world.refuses(world.rmqha("verify", *arguments), message, code=WRONG_USE)
     assert world.engine.asked == []
 
 
-def test_a_wrong_value_of_a_pytest_option_is_refused_before_the_machine_is_looked_at(world: World) -> None:
-    said = world.rmqha("verify", "--tb=shrot")
+def test_invalid_pytest_option_is_refused_before_the_machine_is_checked(world: World) -> None:
+    result = world.rmqha("verify", "--tb=shrot")
 
-    assert (said.code, world.engine.asked) == (WRONG_USE, [])
-    assert "invalid choice: 'shrot'" in said.err
+    assert (result.code, world.engine.asked) == (WRONG_USE, [])
+    assert "invalid choice: 'shrot'" in result.err
 
 
 @pytest.mark.parametrize(
@@ -85,16 +85,16 @@ def test_a_registry_with_its_scheme_is_refused(world: World) -> None:
     world.refuses(world.rmqha("verify"), message, code=WRONG_USE)
 
 
-def test_a_word_that_pytest_does_not_know_is_refused_by_it(checkout: World) -> None:
-    said = checkout.rmqha("verify", "--rmq-plan", "--not-there")
-    assert said.code == WRONG_USE
-    assert "unrecognized arguments: --not-there" in said.err
+def test_unknown_argument_is_refused_by_pytest(checkout: World) -> None:
+    result = checkout.rmqha("verify", "--rmq-plan", "--not-there")
+    assert result.code == WRONG_USE
+    assert "unrecognized arguments: --not-there" in result.err
 
 
-def test_an_engine_that_makes_nothing_gives_no_verdict(checkout: World) -> None:
-    """It answers questions alone: a run is begun, its stack never stands, and the reports are in this folder."""
-    said = checkout.rmqha("verify", "-k", "a_client_that_falls_silent_is_noticed")
-    assert said.code == NO_VERDICT, said.text
+def test_engine_that_creates_nothing_gives_no_verdict(checkout: World) -> None:
+    """The fake engine only answers queries, so the run begins and writes reports, but its stack never starts."""
+    result = checkout.rmqha("verify", "-k", "a_client_that_falls_silent_is_noticed")
+    assert result.code == NO_VERDICT, result.text
     reports = checkout.place / "reports"
     assert {"allure-results", "junit.xml"} <= {file.name for file in reports.iterdir()}
     assert len(list(reports.glob("*/verdict.html"))) == 1

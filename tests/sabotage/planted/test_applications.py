@@ -32,7 +32,7 @@ def test_the_ordinary_application(rmq_stage: Stage) -> None:
 
 @pytest.mark.rmq_scenario("A3")
 def test_an_application_without_confirms(rmq_stage: Stage) -> None:
-    """Only the publisher's broker is isolated. The queue is led by another, so that no election can stall the consumer."""
+    """Only the publisher's broker is isolated. Another leads the queue, so that no election can stall the consumer."""
     application = rmq_stage.start_application(PIKA / "defaults.yaml")
     cluster, victim = rmq_stage.cluster, application.broker
     names = (",".join(map(str, name.encode())) for name in (cluster.vhost, "orders"))

@@ -1,4 +1,4 @@
-"""Ordinary scenarios with a planted defect each, beside their twins without. Run by tests/sabotage, never by themselves."""
+"""Scenarios with one planted defect each, and their twins without it. Only test_sabotage.py runs them."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ ENOUGH = sabotage.AT + 150
 
 
 def ordinary_load(stage: Stage, until: Callable[[], bool] = lambda: True) -> None:
-    """``until``: the planted defect has struck; deliveries may be behind the confirms."""
+    """Verify a workload that runs ``until`` the defect has struck, because deliveries may lag behind confirms."""
     workload = stage.workload(stage.mirrored("ha.load"), rate=300)
     stream = workload.stream_of("ha.load")
 
@@ -65,15 +65,15 @@ def ordinary_cut(stage: Stage) -> None:
     )
 
     with workload.running(), stage.chaos.inject(fault):
-        await_match(victim.answers, lambda yes: not yes, what=f"{victim} paused", within=seconds(10))
+        await_match(victim.answers, lambda answers: not answers, what=f"{victim} paused", within=seconds(10))
 
     verify(workload.history, nothing_confirmed_is_lost)
 
 
 def ordinary_vip(stage: Stage) -> None:
-    began = clock.now()
+    started_at = clock.now()
     await_match(
-        lambda: clock.now() - began, lambda passed: passed > 5, what="five seconds of watching", within=seconds(9)
+        lambda: clock.now() - started_at, lambda passed: passed > 5, what="five seconds of watching", within=seconds(9)
     )
 
     window = (stage.started, clock.now())
@@ -96,7 +96,7 @@ def test_the_ordinary_vip(rmq_stage: Stage) -> None:
     ordinary_vip(rmq_stage)
 
 
-def test_a_deaf_kill(rmq_stage: Stage) -> None:
+def test_a_kill_that_has_no_effect(rmq_stage: Stage) -> None:
     with replaced(Engine, "kill", lambda self, service, signal="SIGKILL": None):
         ordinary_kill(rmq_stage)
 
@@ -109,7 +109,7 @@ def test_a_cut_whose_api_answers_500(rmq_stage: Stage) -> None:
         ordinary_cut(rmq_stage)
 
 
-def test_a_cut_that_says_yes_and_does_nothing(rmq_stage: Stage) -> None:
+def test_a_cut_that_reports_success_and_does_nothing(rmq_stage: Stage) -> None:
     def deaf(self: Proxies, method: str, path: str, body: Any = None, **options: Any) -> Any:
         return real(self, method, path, body, **options) if method == "GET" else {}
 
@@ -118,8 +118,8 @@ def test_a_cut_that_says_yes_and_does_nothing(rmq_stage: Stage) -> None:
         ordinary_cut(rmq_stage)
 
 
-def test_a_cut_that_says_yes_and_closes_nothing(rmq_stage: Stage) -> None:
-    """Nothing is swallowed before: lifting that closes connections for an instant, which a cluster may not outlive."""
+def test_a_cut_that_reports_success_and_closes_nothing(rmq_stage: Stage) -> None:
+    """``swallow`` is disabled too: lifting it closes connections for an instant, which a cluster may not survive."""
 
     def deaf(self: Proxies, method: str, path: str, body: Any = None, **options: Any) -> Any:
         return {} if path == "/populate" else real(self, method, path, body, **options)
@@ -129,7 +129,7 @@ def test_a_cut_that_says_yes_and_closes_nothing(rmq_stage: Stage) -> None:
         ordinary_cut(rmq_stage)
 
 
-def test_a_heal_that_sticks(rmq_stage: Stage) -> None:
+def test_a_heal_that_has_no_effect(rmq_stage: Stage) -> None:
     def sticking(self: Proxies, name: str, on: bool) -> None:
         if not on:
             real(self, name, on)
@@ -163,7 +163,7 @@ def test_a_broker_that_reorders_a_message(rmq_stage: Stage, in_the_client: Any) 
     ordinary_load(rmq_stage, until=in_the_client("reorder-one"))
 
 
-def test_a_ledger_that_hears_nothing(rmq_stage: Stage, in_the_client: Any) -> None:
+def test_a_ledger_that_records_nothing(rmq_stage: Stage, in_the_client: Any) -> None:
     ordinary_load(rmq_stage, until=in_the_client("deaf-ledger"))
 
 
@@ -186,13 +186,13 @@ def test_a_scenario_that_asserts_nothing(rmq_stage: Stage) -> None:
     rmq_stage.cluster.declare("nothing.is.asked.of.it")
 
 
-def test_a_broker_that_dies_by_itself_and_is_back(rmq_stage: Stage) -> None:
+def test_a_broker_that_crashes_and_restarts(rmq_stage: Stage) -> None:
     victim = rmq_stage.cluster.nodes[2]
     workload = rmq_stage.workload(rmq_stage.mirrored("ha.load"))
 
     with workload.running():
         victim.containers.must(victim.service, "sh", "-c", "kill -KILL $(pidof beam.smp)")
-        await_match(victim.answers, lambda yes: not yes, what=f"{victim} dead", within=seconds(5))
+        await_match(victim.answers, lambda answers: not answers, what=f"{victim} dead", within=seconds(5))
         rmq_stage.cluster.await_rejoined(victim)
 
     verify(workload.history, nothing_confirmed_is_lost)
@@ -211,7 +211,7 @@ def test_a_watcher_that_died(rmq_stage: Stage, rmq_stack: Any) -> None:
 def test_a_clock_that_steps(rmq_stage: Stage) -> None:
     def step() -> bool:
         before = time.monotonic
-        time.monotonic = lambda: before() + 2  # for good: a monotonic clock never goes back
+        time.monotonic = lambda: before() + 2  # never undone: a monotonic clock never goes back
         return True
 
     ordinary_load(rmq_stage, until=step)

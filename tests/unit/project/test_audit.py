@@ -29,7 +29,7 @@ def record(outcome, *checks, error=""):
 
 
 @pytest.mark.parametrize(
-    ("seen", "has_workload", "state"),
+    ("scenario_record", "has_workload", "state"),
     [
         (record("failed", SLOW, LOST), True, PROVEN),
         (record("failed", SLOW), True, UNPROVEN),
@@ -40,12 +40,12 @@ def record(outcome, *checks, error=""):
         (replace(record("undecided"), exception=Error("UnsupportedSetting", "in a fixture")), False, UNPROVEN),
     ],
 )
-def test_a_dropped_message_must_be_the_reason(seen, has_workload, state):
-    assert judge_drop(seen, has_workload, ()).state == state
+def test_a_dropped_message_must_be_the_reason(scenario_record, has_workload, state):
+    assert judge_drop(scenario_record, has_workload, ()).state == state
 
 
 @pytest.mark.parametrize(
-    ("seen", "faults", "state"),
+    ("scenario_record", "faults", "state"),
     [
         (record("harness", error=UNSEEN), ["kill"], PROVEN),
         (record("failed", error=UNSEEN), ["kill"], UNPROVEN),
@@ -54,8 +54,8 @@ def test_a_dropped_message_must_be_the_reason(seen, has_workload, state):
         (record("passed"), [], NOT_APPLICABLE),
     ],
 )
-def test_a_skipped_fault_must_be_the_reason(seen, faults, state):
-    assert judge_skip(seen, faults).state == state
+def test_a_skipped_fault_must_be_the_reason(scenario_record, faults, state):
+    assert judge_skip(scenario_record, faults).state == state
 
 
 def test_the_report_lists_what_was_not_covered(tmp_path):

@@ -1,4 +1,4 @@
-"""What the benchmarks make of their measurements; the measuring itself needs an engine, the ledger's alone does not."""
+"""How the benchmarks evaluate their measurements. Only the ledger's benchmark runs here, as it needs no engine."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ from tests.support.manifests import manifest
     ("measured", "bound", "kept"),
     [(1.1, AT_MOST, True), (1.2, AT_MOST, False), (0.9, AT_LEAST, True), (0.89, AT_LEAST, False)],
 )
-def test_a_row_is_kept_up_to_its_target(measured: float, bound: str, kept: bool) -> None:
+def test_row_passes_up_to_its_target(measured: float, bound: str, kept: bool) -> None:
     assert Row("x", measured, "", bound, 1.1 if bound == AT_MOST else 0.9, {}).kept is kept
 
 
@@ -46,10 +46,10 @@ def test_the_table_names_measured_target_and_ratio() -> None:
 
 def test_the_file_has_the_machine_and_every_row(tmp_path: Path) -> None:
     write(tmp_path / "reports" / "bench.json", [Row("x", 1.0, "s", AT_MOST, 2.0, {})], {"line": "3.10"})
-    found = json.loads((tmp_path / "reports" / "bench.json").read_text())
-    assert found["line"] == "3.10"
-    assert found["machine"]["cores"] >= 1
-    assert found["rows"][0] | {"ratio": 0.5, "kept": True} == found["rows"][0]
+    stored = json.loads((tmp_path / "reports" / "bench.json").read_text())
+    assert stored["line"] == "3.10"
+    assert stored["machine"]["cores"] >= 1
+    assert stored["rows"][0] | {"ratio": 0.5, "kept": True} == stored["rows"][0]
 
 
 def test_bring_ups_are_compared_by_their_medians() -> None:
@@ -71,14 +71,14 @@ def test_a_stall_in_the_middle_counts_as_time() -> None:
     assert rates.rate_of(buckets) == pytest.approx(100)
 
 
-def test_a_rate_of_samples_is_between_the_edges() -> None:
+def test_sampled_rate_excludes_the_edges() -> None:
     samples = [(n * 0.2, n * 50, n * 40) for n in range(30)]
     assert rates.rate_of_samples(samples) == pytest.approx(250)
     assert rates.rate_of_samples(samples, column=2) == pytest.approx(200)
 
 
 @pytest.mark.parametrize("counted", [[], [(0.0, 1)], [(0.0, 5), (1.0, 5)]])
-def test_too_short_a_load_is_no_rate(counted: list[tuple[float, int]]) -> None:
+def test_too_short_a_load_gives_no_rate(counted: list[tuple[float, int]]) -> None:
     with pytest.raises(ValueError, match=r"counted|too short"):
         rates.rate_of(counted)
     with pytest.raises(ValueError, match=r"counted|too short"):
@@ -86,7 +86,7 @@ def test_too_short_a_load_is_no_rate(counted: list[tuple[float, int]]) -> None:
 
 
 class Connection:
-    """Publishes into a list; the broker's answers are the test's."""
+    """A connection that publishes into a list. The test supplies the broker's answers."""
 
     def __init__(self, *_: object, **__: object) -> None:
         self.published: list[bytes] = []
@@ -110,10 +110,10 @@ def test_the_plain_script_keeps_its_window_and_counts_every_confirm(monkeypatch:
     assert (publisher.confirmed, len(publisher.waiting), len(publisher.channel.published)) == (7, 10, 17)
 
 
-# the stack by hand
+# the manual bring-up
 
 
-def test_by_hand_the_same_files_are_copied_in() -> None:
+def test_manual_bring_up_copies_the_same_files() -> None:
     topology = Topology(
         "two",
         (BrokerSpec("rmq1", "rmq1", "198.18.40.40"),),
@@ -141,15 +141,15 @@ def test_by_hand_the_same_files_are_copied_in() -> None:
 
 def test_containers_are_created_with_options_that_every_compose_has(monkeypatch: pytest.MonkeyPatch) -> None:
     """``create --quiet-pull`` came with 2.24.7."""
-    asked: list[tuple[str, ...]] = []
+    commands: list[tuple[str, ...]] = []
     stack = bare_stack.BareStack.__new__(bare_stack.BareStack)
     stack.took, stack.stack = {}, cast(Stack, SimpleNamespace(composition=SimpleNamespace(render=dict)))
-    monkeypatch.setattr(stack, "_docker", lambda *words, given: asked.append(words))
+    monkeypatch.setattr(stack, "_docker", lambda *arguments, given: commands.append(arguments))
 
     with pytest.raises(AttributeError):  # nothing else of it is there
         stack.up()
 
-    assert asked == [("compose", "-f", "-", "create", "--pull", "never")]
+    assert commands == [("compose", "-f", "-", "create", "--pull", "never")]
 
 
 # the ledger
@@ -164,12 +164,12 @@ def test_a_small_ledger_is_filled_and_judged(tmp_path: Path, case: str, outcome:
     assert float(str(filled["megabytes"])) > 1
 
 
-def test_every_second_one_is_lost() -> None:
+def test_lossy_ledger_loses_every_second_message() -> None:
     stream = ledger.half_lost(16).streams["p.bench"]
     assert list((stream.confirmed - stream.delivered).ones()) == [1, 3, 5, 7, 9, 11, 13, 15]
 
 
-# our share
+# the harness's share of the time
 
 
 def event(at: float, kind: str, subject: str, **data: Any) -> dict[str, Any]:
@@ -182,17 +182,17 @@ def wait(start: float, end: float, label: str, number: int | None = None) -> lis
     return [event(start, "wait.begin", label, **data), event(end, "wait.end", label, **data)]
 
 
-def of(*events: Mapping[str, Any], end: float = 100.0) -> share.Share:
-    return share.share(sorted(events, key=lambda one: float(one["at"])), 1000.0, 1000.0 + end)
+def compute_shares(*events: Mapping[str, Any], end: float = 100.0) -> share.Share:
+    return share.share(sorted(events, key=lambda entry: float(entry["at"])), 1000.0, 1000.0 + end)
 
 
-def test_a_run_without_any_wait_is_all_ours() -> None:
-    found = of(event(50, "note", "x"))
-    assert found.percent == pytest.approx(100)
+def test_run_without_waits_counts_entirely_as_harness_time() -> None:
+    shares = compute_shares(event(50, "note", "x"))
+    assert shares.percent == pytest.approx(100)
 
 
-def test_the_bring_up_is_parted_by_its_steps() -> None:
-    found = of(
+def test_bring_up_time_is_split_by_step() -> None:
+    shares = compute_shares(
         *wait(1, 3, "bring-up: create containers"),
         *wait(3, 4, "bring-up: link proxies"),
         *wait(4, 24, "bring-up: brokers boot and form the cluster"),
@@ -200,12 +200,12 @@ def test_the_bring_up_is_parted_by_its_steps() -> None:
         *wait(25, 29, "bring-up: steady state"),
         end=29,
     )
-    assert found.stack == pytest.approx({share.BOOT: 20, share.STEADY: 4})
-    assert found.harness == pytest.approx({share.BEFORE: 1, share.BRING_UP: 4})
+    assert shares.stack == pytest.approx({share.BOOT: 20, share.STEADY: 4})
+    assert shares.harness == pytest.approx({share.BEFORE: 1, share.BRING_UP: 4})
 
 
-def test_a_fault_is_the_stacks_from_its_injection_until_it_is_gone() -> None:
-    found = of(
+def test_fault_counts_as_stack_time_from_injection_until_it_is_gone() -> None:
+    shares = compute_shares(
         event(10, "scenario.begin", "a"),
         event(20.4, "fault.injected", "cut", took=0.6, called=0.4),
         *wait(21, 25, "“cut” in effect", 1),
@@ -217,53 +217,55 @@ def test_a_fault_is_the_stacks_from_its_injection_until_it_is_gone() -> None:
         event(60, "scenario.end", "a"),
         end=70,
     )
-    assert found.stack == pytest.approx(
+    assert shares.stack == pytest.approx(
         {share.ACT: 3, share.HOLD: 19, share.GONE: 5, share.STEADY: 6, share.DELETED: 2}
     )
-    assert found.harness == pytest.approx({share.BEFORE: 10, share.INSIDE: 15, share.AFTER: 10})
-    assert sum(found.stack.values()) + sum(found.harness.values()) == pytest.approx(found.wall)
+    assert shares.harness == pytest.approx({share.BEFORE: 10, share.INSIDE: 15, share.AFTER: 10})
+    assert sum(shares.stack.values()) + sum(shares.harness.values()) == pytest.approx(shares.wall)
 
 
-def test_a_moment_of_several_waits_is_counted_once() -> None:
-    found = of(
+def test_overlapping_waits_are_counted_once() -> None:
+    shares = compute_shares(
         event(0, "fault.injected", "a"),
         event(10, "fault.injected", "b"),
         *wait(10, 50, "messages held by a dead session", 1),
         event(40, "fault.healed", "b"),
         event(80, "fault.healed", "a"),
     )
-    assert found.stack == pytest.approx({share.HELD: 40, share.HOLD: 40})
+    assert shares.stack == pytest.approx({share.HELD: 40, share.HOLD: 40})
 
 
 def test_a_fault_that_was_never_healed_lasts_to_the_end() -> None:
-    found = of(event(60, "fault.injected", "a"), *wait(70, 80, "“a” in effect", 1)[:1])
-    assert sum(found.stack.values()) == pytest.approx(40)
+    shares = compute_shares(event(60, "fault.injected", "a"), *wait(70, 80, "“a” in effect", 1)[:1])
+    assert sum(shares.stack.values()) == pytest.approx(40)
 
 
 @pytest.mark.parametrize("label", ["restart of rmq1 with autoheal", "frozen for half the tick time"])
-def test_restarts_and_waits_that_a_scenario_names_are_the_stacks(label: str) -> None:
-    assert sum(of(*wait(10, 30, label, 1)).stack.values()) == pytest.approx(20)
+def test_restarts_and_named_waits_count_as_stack_time(label: str) -> None:
+    assert sum(compute_shares(*wait(10, 30, label, 1)).stack.values()) == pytest.approx(20)
 
 
 @pytest.mark.parametrize(
     "label",
     ["messages in transit to the consumers", "100 messages in q", "1 message in q", "the connection of p in the API"],
 )
-def test_a_silence_and_a_number_that_lags_are_ours(label: str) -> None:
+def test_waits_for_silence_and_lagging_counts_are_harness_time(label: str) -> None:
     assert share._wait(label, 0.0, 9.0) == []
     assert share._wait("a return to settle", 0.0, 9.0) == [share.Interval(0.0, 9.0, share.SHOWN)]
 
 
-def test_between_two_scenarios_is_ours() -> None:
+def test_time_between_scenarios_is_harness_time() -> None:
     moments = [(0, "begin"), (10, "end"), (13, "begin"), (20, "end")]
-    found = of(*(event(at, f"scenario.{what}", "a") for at, what in moments), end=25)
-    assert found.harness == pytest.approx({share.INSIDE: 17, share.BETWEEN: 3, share.AFTER: 5})
+    shares = compute_shares(*(event(at, f"scenario.{phase}", "a") for at, phase in moments), end=25)
+    assert shares.harness == pytest.approx({share.INSIDE: 17, share.BETWEEN: 3, share.AFTER: 5})
 
 
-def test_the_longest_stretches_of_ours_name_what_began_them() -> None:
-    found = of(event(2, "scenario.begin", "a"), *wait(30, 90, "steady state afterwards", 1), event(95, "vip", "x"))
-    assert [s.end - s.start for s in found.longest] == pytest.approx([30, 10])
-    assert [s.label for s in found.longest] == ["the start", "wait.end steady state afterwards"]
+def test_longest_stretches_of_harness_time_name_their_first_event() -> None:
+    shares = compute_shares(
+        event(2, "scenario.begin", "a"), *wait(30, 90, "steady state afterwards", 1), event(95, "vip", "x")
+    )
+    assert [s.end - s.start for s in shares.longest] == pytest.approx([30, 10])
+    assert [s.label for s in shares.longest] == ["the start", "wait.end steady state afterwards"]
 
 
 @pytest.fixture
@@ -272,14 +274,14 @@ def run(tmp_path: Path) -> Path:
     folder = tmp_path / "20250101-000000-abcd"
     folder.mkdir()
     times = {"started": "2025-01-01T00:00:00.000+00:00"}
-    found = manifest(folder.name, **times) | {"finished": "2025-01-01T00:01:40.000+00:00"}
-    (folder / "manifest.json").write_text(json.dumps(found))
+    stored = manifest(folder.name, **times) | {"finished": "2025-01-01T00:01:40.000+00:00"}
+    (folder / "manifest.json").write_text(json.dumps(stored))
     lines = [event(1, "scenario.begin", "a"), *wait(5, 95, "steady state afterwards", 1)]
     (folder / "timeline.jsonl").write_text("\n".join(map(json.dumps, lines)))
     return folder
 
 
-def test_the_share_of_a_run_on_disk(run: Path, capsys: pytest.CaptureFixture[str]) -> None:
+def test_share_is_computed_from_a_stored_run(run: Path, capsys: pytest.CaptureFixture[str]) -> None:
     assert share.main(str(run)) == 0
     assert "wall time 100.0 s, harness 10.0 s: 10.0 %, target at most 10 %" in capsys.readouterr().out
     assert bench.newest_run(run.parent) == run
@@ -287,7 +289,7 @@ def test_the_share_of_a_run_on_disk(run: Path, capsys: pytest.CaptureFixture[str
 
 
 @pytest.mark.parametrize("missing", ["manifest.json", "timeline.jsonl"])
-def test_a_run_that_tells_nothing_has_no_share(run: Path, missing: str, capsys: pytest.CaptureFixture[str]) -> None:
+def test_run_without_timing_data_has_no_share(run: Path, missing: str, capsys: pytest.CaptureFixture[str]) -> None:
     (run / missing).unlink()
     assert share.main(str(run)) == 2
     assert missing in capsys.readouterr().err
@@ -295,9 +297,9 @@ def test_a_run_that_tells_nothing_has_no_share(run: Path, missing: str, capsys: 
     assert bench.measure_share(None) == []
 
 
-def test_a_run_that_goes_on_has_no_share(run: Path) -> None:
-    found = json.loads((run / "manifest.json").read_text()) | {"unfinished": True}
-    (run / "manifest.json").write_text(json.dumps(found))
+def test_unfinished_run_has_no_share(run: Path) -> None:
+    stored = json.loads((run / "manifest.json").read_text()) | {"unfinished": True}
+    (run / "manifest.json").write_text(json.dumps(stored))
     with pytest.raises(ValueError, match="is unfinished"):
         share.read_share(run)
     assert bench.newest_run(run.parent) is None

@@ -1,4 +1,4 @@
-"""claims.md: made of its module, and no answer speaks of a line on which none of its scenarios runs."""
+"""claims.md is up to date, and each answer names only series on which one of its scenarios runs."""
 
 from __future__ import annotations
 
@@ -12,14 +12,16 @@ ROW = re.compile(r"^\| (?:<a id=\"\w+\"></a>)?(\w+) \|.*\| ([^|]+) \| \w+ \|$", 
 
 
 def lines_by_scenario() -> dict[str, set[str]]:
-    """As docs/scenarios.md has them, which a test of its own holds to the suites: ``3.8 to 3.13, 4.3``."""
-    found: dict[str, set[str]] = {}
-    for name, told in ROW.findall(scenarios.FILE.read_text(encoding="utf-8")):
-        for stretch in told.split(", "):
+    """Read each scenario's series, such as ``3.8 to 3.13, 4.3``, from docs/scenarios.md (tested separately)."""
+    series_by_id: dict[str, set[str]] = {}
+    for name, series_text in ROW.findall(scenarios.FILE.read_text(encoding="utf-8")):
+        for stretch in series_text.split(", "):
             first, _, last = stretch.partition(" to ")
             if first in SERIES:
-                found.setdefault(name, set()).update(SERIES[SERIES.index(first) : SERIES.index(last or first) + 1])
-    return found
+                series_by_id.setdefault(name, set()).update(
+                    SERIES[SERIES.index(first) : SERIES.index(last or first) + 1]
+                )
+    return series_by_id
 
 
 def test_the_page_is_up_to_date() -> None:
@@ -27,7 +29,7 @@ def test_the_page_is_up_to_date() -> None:
     assert now == claims.page(), "claims.md is not what scripts/claims.py says: run python -m scripts.claims"
 
 
-def test_every_answer_is_shown_on_its_lines() -> None:
+def test_every_answer_has_a_scenario_on_each_of_its_series() -> None:
     known = lines_by_scenario()
     for answer in claims.answers():
         for name in answer.shown_by:
@@ -40,7 +42,7 @@ def test_every_answer_is_shown_on_its_lines() -> None:
         )
 
 
-def test_no_line_has_two_answers_to_one_claim() -> None:
+def test_no_series_has_two_answers_to_one_claim() -> None:
     for of_title in claims.CLAIMS.values():
-        for claim, found in of_title.items():
-            assert all(SERIES.index(a.series[1]) < SERIES.index(b.series[0]) for a, b in pairwise(found)), claim
+        for claim, answers in of_title.items():
+            assert all(SERIES.index(a.series[1]) < SERIES.index(b.series[0]) for a, b in pairwise(answers)), claim

@@ -1,4 +1,4 @@
-"""Every mutant differs from the reference in the lines that its edits name and nowhere else, and every edit found its place."""
+"""Every edit of a mutant applies, and the mutant differs from the reference only in the edited lines."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ AT_LEAST = 22
 
 
 def contents(folder: Path) -> dict[str, tuple[int, list[str]]]:
-    """relative path -> (mode, lines)"""
+    """Return the mode and the lines of each file, by relative path."""
     return {
         path.relative_to(folder).as_posix(): (path.stat().st_mode & 0o777, path.read_text().splitlines())
         for path in sorted(folder.rglob("*"))
@@ -43,13 +43,13 @@ def contents(folder: Path) -> dict[str, tuple[int, list[str]]]:
 
 
 def changed_lines(before: list[str], after: list[str]) -> tuple[list[str], list[str]]:
-    """(gone, new)"""
+    """Return the removed lines and the added lines."""
     diff = list(difflib.ndiff(before, after))
     return [d[2:] for d in diff if d.startswith("- ")], [d[2:] for d in diff if d.startswith("+ ")]
 
 
 def touches(line: str, text: str) -> bool:
-    """Is the whole line in the text, or the text's only line within it?"""
+    """Return whether the text contains the whole line, or the line contains the text's only line."""
     return line in text.splitlines() or ("\n" not in text.strip("\n") and text.strip("\n") in line)
 
 
@@ -60,14 +60,14 @@ def base_of(name: str, edits: tuple[Edit, ...], reference: Mapping[str, tuple[in
 
 @pytest.mark.parametrize("change", CHANGES, ids=lambda change: change.id)
 def test_a_change_differs_from_the_reference_in_its_own_lines_only(change: Mutant | Harmless, tmp_path: Path) -> None:
-    folder, made = change.write(tmp_path / "mutant"), (*getattr(change, "around", ()), *change.edits)
+    folder, all_edits = change.write(tmp_path / "mutant"), (*getattr(change, "around", ()), *change.edits)
 
     reference, mutant = contents(write_reference(change.line, tmp_path / "reference")), contents(folder)
     differing = {name for name in reference.keys() | mutant.keys() if reference.get(name) != mutant.get(name)}
-    assert differing == {edit.file for edit in made}
+    assert differing == {edit.file for edit in all_edits}
     for name in differing:
-        edits = [edit for edit in made if edit.file == name]
-        gone, new = changed_lines(base_of(name, made, reference), mutant[name][1])
+        edits = [edit for edit in all_edits if edit.file == name]
+        gone, new = changed_lines(base_of(name, all_edits, reference), mutant[name][1])
         replaced = [edit for edit in edits if isinstance(edit, Replaced)]
         added = [edit.text for edit in edits if isinstance(edit, Added)]
         assert gone or new or any(isinstance(edit, Mode) for edit in edits)
@@ -76,7 +76,7 @@ def test_a_change_differs_from_the_reference_in_its_own_lines_only(change: Mutan
 
 
 @pytest.mark.parametrize("change", CHANGES, ids=lambda change: change.id)
-def test_what_is_json_stays_json(change: Mutant | Harmless, tmp_path: Path) -> None:
+def test_json_files_stay_valid(change: Mutant | Harmless, tmp_path: Path) -> None:
     for path in change.write(tmp_path / "mutant").rglob("*.json"):
         json.loads(path.read_text())
 
@@ -96,13 +96,13 @@ def test_no_two_changes_are_the_same(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("change", CHANGES, ids=lambda change: change.id)
-def test_every_scenario_that_is_to_bite_has_a_test(change: Mutant | Harmless) -> None:
+def test_every_scenario_expected_to_catch_a_mutant_has_a_test(change: Mutant | Harmless) -> None:
     assert change.scenarios
     assert build_selection(change.scenarios, index_tests())
 
 
 @pytest.mark.parametrize("mutant", MUTANTS, ids=lambda mutant: mutant.id)
-def test_a_mutant_says_which_line_must_make_it_red(mutant: Mutant) -> None:
+def test_mutant_states_the_failure_that_it_must_cause(mutant: Mutant) -> None:
     re.compile(mutant.because)
     assert mutant.because and mutant.bad and mutant.bites
 

@@ -1,4 +1,4 @@
-"""Which line of the files a red verdict names first, and until when a kept result counts."""
+"""Which configuration line a failure blames first, and when a stored result expires."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ def number_of(text: str, file: str = "rabbitmq.conf") -> int:
 
 
 @pytest.mark.parametrize(
-    ("mutant", "said", "named"),
+    ("mutant", "locations", "named"),
     [
         ("R08", [Location("config/rabbitmq.conf", number_of("heartbeat"))], THE_LINE),
         ("R08", [Location("rabbitmq.conf", 1), Location("config/rabbitmq.conf", number_of("heartbeat"))], ITS_FILE),
@@ -37,25 +37,25 @@ def number_of(text: str, file: str = "rabbitmq.conf") -> int:
         ("K09", [Location("lb1/keepalived.conf", None, "nopreempt is not set")], ITS_FILE),
     ],
 )
-def test_a_red_line_names_the_changed_line_or_another(mutant: str, said: list[Location], named: str) -> None:
-    assert classify_first_suspect(BY_ID[mutant], said) == named
+def test_blame_distinguishes_the_changed_line_from_others(mutant: str, locations: list[Location], named: str) -> None:
+    assert classify_first_suspect(BY_ID[mutant], locations) == named
 
 
-def test_a_members_own_copy_is_held_against_the_file_that_it_was_copied_from() -> None:
+def test_file_of_one_member_is_compared_with_its_original() -> None:
     changed = number_of("cluster_formation.classic_config.nodes.1")
 
     assert classify_first_suspect(BY_ID["R13"], [Location("rmq3/rabbitmq.conf", changed)]) == THE_LINE
     assert classify_first_suspect(BY_ID["R13"], [Location("rmq3/rabbitmq.conf", changed + 5)]) == ITS_FILE
 
 
-def test_a_mutant_of_another_line_is_made_of_that_lines_reference(tmp_path: Path) -> None:
+def test_mutant_is_based_on_the_reference_of_its_series(tmp_path: Path) -> None:
     folder = BY_ID["R25"].write(tmp_path / "config")
 
     assert (folder / "definitions.json").read_bytes() == (LINES / "4.3" / "definitions.json").read_bytes()
     assert "classic_queue.default_version = 1" in (folder / "rabbitmq.conf").read_text()
 
 
-def test_a_result_counts_until_what_it_was_asked_changes() -> None:
+def test_result_expires_when_its_inputs_change() -> None:
     mutant = BY_ID["R08"]
     kept = Result("R08", judging.CAUGHT, asked_of=fingerprint(mutant))
 
@@ -67,17 +67,17 @@ def test_a_result_counts_until_what_it_was_asked_changes() -> None:
     assert not is_current(replace(mutant, line="4.3"), kept)
 
 
-def test_the_plays_of_a_test_are_part_of_what_was_asked(tmp_path: Path) -> None:
+def test_experiments_of_a_test_count_as_its_inputs(tmp_path: Path) -> None:
     (tmp_path / "plays").mkdir()
-    play = tmp_path / "plays" / "one.py"
-    play.write_text("def act(): ...\n")
+    experiment = tmp_path / "plays" / "one.py"
+    experiment.write_text("def act(): ...\n")
     (tmp_path / "test_x.py").write_text(
         "from plays.one import act\n@pytest.mark.rmq_scenario('G1')\ndef test_a(observe):\n    observe(act)\n"
         "@pytest.mark.rmq_scenario('G2')\ndef test_b():\n    pass\n"
     )
     before = [collect_sources([name], tmp_path) for name in ("G1", "G2")]
 
-    play.write_text("def act(): return 1\n")
+    experiment.write_text("def act(): return 1\n")
 
     assert collect_sources(["G1"], tmp_path) != before[0]
     assert collect_sources(["G2"], tmp_path) == before[1]
@@ -97,11 +97,11 @@ def test_a_result_expires_with_whatever_its_tests_use_and_nothing_else(tmp_path,
         "from plays import two\nfrom plays.one import act\n@pytest.fixture\ndef whole(): return two.look()\n"
         "@pytest.mark.rmq_scenario('G1')\ndef test_a(observe, whole):\n    observe(act)\n"
     )
-    asked = collect_sources(["G1"], tmp_path)
+    sources = collect_sources(["G1"], tmp_path)
 
     two.write_text(two.read_text().replace(before, after))
 
-    assert (collect_sources(["G1"], tmp_path) != asked) is expires
+    assert (collect_sources(["G1"], tmp_path) != sources) is expires
 
 
 @pytest.mark.parametrize(
@@ -119,7 +119,7 @@ def test_a_result_expires_with_whatever_its_tests_use_and_nothing_else(tmp_path,
         ("K12", "take-over"),
     ],
 )
-def test_the_measure_that_a_mistake_breaks_leads_to_its_line_first(mutant, measure, tmp_path):
-    said = locate_suspects(BY_ID[mutant].write(tmp_path / "config"), [measure])
+def test_failed_measure_blames_the_mutated_line_first(mutant, measure, tmp_path):
+    locations = locate_suspects(BY_ID[mutant].write(tmp_path / "config"), [measure])
 
-    assert classify_first_suspect(BY_ID[mutant], said) == THE_LINE, said
+    assert classify_first_suspect(BY_ID[mutant], locations) == THE_LINE, locations

@@ -1,4 +1,4 @@
-"""The bench proves itself first: the untouched reference, asked whatever a mutant is asked, has to be green."""
+"""The control, which is the unchanged reference, must pass every scenario that a mutant runs."""
 
 from __future__ import annotations
 
@@ -39,19 +39,19 @@ def test_only_the_control_may_change_nothing(tmp_path: Path) -> None:
         Harmless("x", "nothing, by mistake", (), ("G3",)).write(tmp_path / "x")
 
 
-def test_the_control_is_asked_whatever_a_mutant_is_asked() -> None:
+def test_control_runs_every_scenario_of_the_mutants() -> None:
     assert set(CONTROL.scenarios) == {
         name for mutant in (*MUTANTS, *PUBLIC_STACKS) if mutant.line == "3.10" for name in mutant.scenarios
     }
     assert HARMLESS[0] is CONTROL
 
 
-def test_a_mutant_of_another_line_has_that_lines_control() -> None:
+def test_mutant_has_the_control_of_its_series() -> None:
     assert with_control([K08, BY_ID["R25"]], {CONTROL.id: GREEN}) == [CONTROLS["4.3"], K08, BY_ID["R25"]]
 
 
 @pytest.mark.parametrize(
-    ("kept", "comes"),
+    ("kept", "runs_control"),
     [
         (None, True),
         (RED, True),
@@ -60,30 +60,30 @@ def test_a_mutant_of_another_line_has_that_lines_control() -> None:
     ],
     ids=["never-run", "was-red", "asked-something-else-then", "was-green"],
 )
-def test_the_control_comes_first_until_a_green_one_is_kept(kept: Result | None, comes: bool) -> None:
+def test_control_runs_first_until_a_pass_is_stored(kept: Result | None, runs_control: bool) -> None:
     results = {CONTROL.id: kept} if kept else {}
 
-    assert with_control([K08, H05], results) == ([CONTROL, K08, H05] if comes else [K08, H05])
+    assert with_control([K08, H05], results) == ([CONTROL, K08, H05] if runs_control else [K08, H05])
 
 
-def test_a_control_that_is_asked_for_is_run_again_and_first() -> None:
+def test_requested_control_runs_again_and_first() -> None:
     assert with_control([K08, CONTROL], {CONTROL.id: GREEN}) == [CONTROL, K08]
 
 
 @pytest.fixture
 def bench(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Callable[..., tuple[int, list[str]]]:
-    """``bench(results of the gate by id, *arguments)``: exit code and what was run, in a folder of its own."""
+    """Return a function that runs the bench on given gate results, and returns its exit code and the ids it ran."""
     page, results = tmp_path / "README.md", tmp_path / "results.json"
     page.write_text(f"{table.BEGIN}\n{table.END}\n")
     monkeypatch.setattr(run_mutants, "PAGE", page)
     monkeypatch.setattr(run_mutants, "RESULTS", results)
 
-    def go(says: dict[str, Result], *arguments: str) -> tuple[int, list[str]]:
+    def go(gate_results: dict[str, Result], *arguments: str) -> tuple[int, list[str]]:
         ran: list[str] = []
 
         def run(change: Any, **_: Any) -> Result:
             ran.append(change.id)
-            return says.get(change.id) or Result(change.id, judging.CAUGHT, asked_of=fingerprint(change))
+            return gate_results.get(change.id) or Result(change.id, judging.CAUGHT, asked_of=fingerprint(change))
 
         monkeypatch.setattr(run_mutants, "run", run)
         return run_mutants.main(arguments), ran
@@ -91,9 +91,7 @@ def bench(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Callable[..., tupl
     return go
 
 
-def test_a_bench_ends_where_the_untouched_reference_is_red(
-    bench: Any, tmp_path: Path, capsys: pytest.CaptureFixture[str]
-) -> None:
+def test_bench_stops_if_the_control_fails(bench: Any, tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     assert bench({CONTROL.id: RED}, "K08", "H05") == (1, [CONTROL.id])
 
     *_, last = capsys.readouterr().out.splitlines()
@@ -102,21 +100,24 @@ def test_a_bench_ends_where_the_untouched_reference_is_red(
     assert f"| {CONTROL.what} |  | false alarm † | G6 |" in (tmp_path / "README.md").read_text()
 
 
-def test_a_bench_goes_on_behind_a_green_control_and_keeps_it(bench: Any) -> None:
+def test_bench_continues_after_a_passing_control_and_stores_it(bench: Any) -> None:
     assert bench({CONTROL.id: GREEN}, "K08") == (0, [CONTROL.id, "K08"])
     assert bench({}, "H05") == (0, ["H05"])
     assert bench({CONTROL.id: GREEN}, CONTROL.id) == (0, [CONTROL.id])
 
 
-def test_what_is_missing_begins_with_the_control(bench: Any) -> None:
-    says = {CONTROL.id: GREEN}
+def test_run_of_missing_results_starts_with_the_control(bench: Any) -> None:
+    gate_results = {CONTROL.id: GREEN}
 
-    assert bench(says, "--missing", "K08", "H05") == (0, [CONTROL.id, "K08", "H05"])
-    assert bench(says, "--missing", "K08", "H05") == (0, [])
+    assert bench(gate_results, "--missing", "K08", "H05") == (0, [CONTROL.id, "K08", "H05"])
+    assert bench(gate_results, "--missing", "K08", "H05") == (0, [])
 
 
-def test_public_stacks_are_run_when_they_are_asked_for_and_behind_the_control_of_their_line(bench: Any) -> None:
-    green = {one.id: Result(one.id, judging.PASSED_GATE, asked_of=fingerprint(one)) for one in CONTROLS.values()}
+def test_public_stacks_run_on_request_after_their_control(bench: Any) -> None:
+    green = {
+        control.id: Result(control.id, judging.PASSED_GATE, asked_of=fingerprint(control))
+        for control in CONTROLS.values()
+    }
     names = [stack.id for stack in PUBLIC_STACKS]
 
     assert bench(green, "--public") == (0, [*green, *names])
@@ -138,34 +139,39 @@ def test_a_table_or_a_list_runs_nothing(bench: Any) -> None:
         (judging.MISSED, 1),
     ],
 )
-def test_a_mutant_is_asked_everything_only_when_its_first_red_names_another_reason(monkeypatch, first, runs):
+def test_mutant_runs_all_scenarios_only_after_failing_for_another_reason(monkeypatch, first, runs):
     mutant = MUTANTS[0]
     answers = [Result(mutant.id, first, ran=("P2",)), Result(mutant.id, judging.CAUGHT, ran=("P2", "P3"))]
-    asked = []
+    calls = []
 
     def gate(_change, _folder, _reports, *options):
-        asked.append("--exitfirst" in options)
-        return answers[len(asked) - 1]
+        calls.append("--exitfirst" in options)
+        return answers[len(calls) - 1]
 
     monkeypatch.setattr(run_mutants, "_gate", gate)
 
     result = run_mutants.run(mutant, whole=False, budget_scale="1")
 
-    assert asked == [True, False][:runs]
+    assert calls == [True, False][:runs]
     assert result.ran == answers[runs - 1].ran
 
 
 def test_harmless_changes_share_a_stack_where_their_edits_allow_it(bench: Any, tmp_path: Path) -> None:
-    says = {name: Result(name, judging.PASSED_GATE) for name in ("together", "inter-2s")} | {CONTROL.id: GREEN}
+    gate_results = {name: Result(name, judging.PASSED_GATE) for name in ("together", "inter-2s")} | {CONTROL.id: GREEN}
 
-    assert bench(says, "--together", "inter-faster", "inter-2s", "leastconn") == (
+    assert bench(gate_results, "--together", "inter-faster", "inter-2s", "leastconn") == (
         0,
         [CONTROL.id, "together", "inter-2s"],
     )
     assert json.loads((tmp_path / "results.json").read_text())["leastconn"]["line"] == "one of 2 changes on one stack"
 
 
-def test_changes_that_are_not_green_together_run_each_by_itself(bench: Any) -> None:
-    says = {CONTROL.id: GREEN, "together": RED}
+def test_changes_that_fail_together_are_rerun_separately(bench: Any) -> None:
+    gate_results = {CONTROL.id: GREEN, "together": RED}
 
-    assert bench(says, "--together", "log-level", "leastconn")[1] == [CONTROL.id, "together", "log-level", "leastconn"]
+    assert bench(gate_results, "--together", "log-level", "leastconn")[1] == [
+        CONTROL.id,
+        "together",
+        "log-level",
+        "leastconn",
+    ]

@@ -1,4 +1,4 @@
-"""What a run of the gate says of a change: caught only when a test failed for the right reason."""
+"""A mutant counts as caught only if a test failed for the expected reason."""
 
 from __future__ import annotations
 
@@ -47,28 +47,28 @@ def test_only_a_failure_with_the_right_line_is_caught(scenario: Any, outcome: st
     assert result.ran == ("G1",)
 
 
-def test_the_line_that_matches_counts_before_the_others() -> None:
-    seen = manifest(("G6", "failed", ["BROKEN other: 1"], "x"), ("G1", "failed", [IDLE], "x"))
+def test_matching_failure_takes_precedence() -> None:
+    stored = manifest(("G6", "failed", ["BROKEN other: 1"], "x"), ("G1", "failed", [IDLE], "x"))
 
-    result = judge_mutant("H05", "idle_client_survives.*budget 90 s", seen, "")
+    result = judge_mutant("H05", "idle_client_survives.*budget 90 s", stored, "")
 
     assert (result.id, result.measure, result.value, result.budget) == ("G1", "idle_client_survives", "9 s", "90 s")
     assert result.blamed == ("config/haproxy.cfg", 17, "timeout client 9s")
 
 
-def test_nothing_that_ran_is_no_verdict() -> None:
+def test_run_without_scenarios_gives_no_verdict() -> None:
     assert judge_mutant("H05", ".", manifest(), "").outcome == judging.NO_VERDICT
 
 
 @pytest.mark.parametrize("left", [None, manifest()], ids=["nothing", "a manifest without tests"])
-def test_a_configuration_that_is_refused_is_said_so(left: dict[str, Any] | None) -> None:
-    said = "ERROR: configuration: got 1 error before anything was started:\n  haproxy.cfg:23: error: no"
+def test_refused_configuration_is_reported_as_refused(left: dict[str, Any] | None) -> None:
+    output = "ERROR: configuration: got 1 error before anything was started:\n  haproxy.cfg:23: error: no"
 
-    assert judge_mutant("H23", ".", left, said).outcome == judging.REFUSED
+    assert judge_mutant("H23", ".", left, output).outcome == judging.REFUSED
     assert judge_mutant("H23", ".", left, "Segmentation fault").outcome == judging.NO_VERDICT
 
 
-def test_a_harmless_change_is_green_or_a_false_alarm() -> None:
+def test_harmless_change_passes_or_is_a_false_alarm() -> None:
     good = ("G6", "passed", ["HELD connections_are_spread: well"], "")
 
     assert judge_harmless("leastconn", manifest(good), "").outcome == judging.PASSED_GATE
@@ -77,7 +77,7 @@ def test_a_harmless_change_is_green_or_a_false_alarm() -> None:
     assert judge_harmless("leastconn", None, "").outcome == judging.FALSE_ALARM
 
 
-def test_the_table_has_a_row_for_every_mutant_and_keeps_what_is_around_it(tmp_path: Path) -> None:
+def test_table_has_a_row_per_mutant_and_keeps_the_surrounding_text(tmp_path: Path) -> None:
     page = tmp_path / "README.md"
     page.write_text(f"before\n{table.BEGIN}\nold\n{table.END}\nafter\n")
 
@@ -90,7 +90,7 @@ def test_the_table_has_a_row_for_every_mutant_and_keeps_what_is_around_it(tmp_pa
     assert "Expired results (†): 1 of 1." in text and IDLE not in text
 
 
-def test_the_table_says_what_red_public_stacks_name_first(tmp_path: Path) -> None:
+def test_table_shows_what_failing_public_stacks_blame_first(tmp_path: Path) -> None:
     page = tmp_path / "README.md"
     page.write_text(f"{table.BEGIN}\n{table.END}\n")
     line = (
@@ -127,7 +127,7 @@ def test_the_table_says_what_red_public_stacks_name_first(tmp_path: Path) -> Non
     assert f"|  | {table.NOT_RUN} |" in rows["one-active"]
 
 
-def test_a_page_without_its_marks_is_not_written_to(tmp_path: Path) -> None:
+def test_page_without_markers_is_not_changed(tmp_path: Path) -> None:
     page = tmp_path / "README.md"
     page.write_text("nothing\n")
 

@@ -1,4 +1,4 @@
-"""The hook for pre-commit: what it calls checks a folder, and its pattern lets no file of a configuration through."""
+"""The pre-commit hooks check a folder or a deployment, and their pattern matches every configuration file."""
 
 from __future__ import annotations
 
@@ -30,10 +30,10 @@ def test_the_entry_checks_the_folder(
     (tmp_path / "config").mkdir()
     (tmp_path / "config" / "haproxy.cfg").write_text("global\n")
     monkeypatch.chdir(tmp_path)
-    program, *words = [*shlex.split(HOOK["entry"]), *HOOK["args"]]
+    program, *arguments = [*shlex.split(HOOK["entry"]), *HOOK["args"]]
 
     assert program == "rmqha"
-    assert cli.main(words) == code
+    assert cli.main(arguments) == code
     assert ("haproxy.cfg:3: error: unknown keyword" in capsys.readouterr().out) is bool(code)
 
 
@@ -49,7 +49,7 @@ def test_the_other_entry_checks_a_deployment(
     assert "entry point: VIP" in capsys.readouterr().out
 
 
-def test_a_change_to_any_file_of_a_configuration_calls_it() -> None:
+def test_change_to_any_configuration_file_triggers_the_hook() -> None:
     files = [path for path in (ROOT / "examples" / "own-files").rglob("*") if path.is_file()]
     assert len(files) > 5
     assert [path.name for path in files if not re.search(HOOK["files"], str(path))] == []

@@ -1,4 +1,4 @@
-"""What public stacks have is read as it is meant, and of their mistakes the first line that is named is the one to blame."""
+"""Stacks modelled on public ones are read correctly, and a diagnosis names their mistake first."""
 
 from __future__ import annotations
 
@@ -18,42 +18,46 @@ from tests.mutation.public_stacks import PUBLIC_STACKS
 from tests.support.read_folders import format_findings, format_suspects, locate_suspects, read
 
 BY_ID = {stack.id: stack for stack in PUBLIC_STACKS}
-HARMS = {stack.id: stack for stack in PUBLIC_STACKS if isinstance(stack, Mutant)}
-SAID = {
-    "quorum-loaded-alone": r"definitions\.json:\d+: warning: events: declared by the first broker before the others join",
+MUTANTS_BY_ID = {stack.id: stack for stack in PUBLIC_STACKS if isinstance(stack, Mutant)}
+EXPECTED_FINDINGS = {
+    "quorum-loaded-alone": (
+        r"definitions\.json:\d+: warning: events: declared by the first broker before the others join"
+    ),
     "nopreempt-weight": r"lb1/keepalived\.conf:15: warning: weight 2 of chk_haproxy cannot move the VIP",
     "master-and-nopreempt": r"lb1/keepalived\.conf:15: warning: weight -20 of chk_haproxy cannot move the VIP",
     "vip-of-one": r"lb2/keepalived\.conf:\d+: warning: no instance lists the VIP 198\.18\.40\.46, so lb2 never",
     "advanced-heartbeat": r"advanced\.config:6: warning: heartbeat is 0",
     "windows-definitions": r"definitions\.json:1: warning: begins with a byte order mark",
 }
-"""All that is said before a run; of the others nothing is."""
+"""The findings before a run. Stacks that are not listed have none."""
 
 
-def written(name: str, place: Path) -> Path:
+def write_stack(name: str, place: Path) -> Path:
     return BY_ID[name].write(place / "config")
 
 
-def test_each_has_a_name_of_its_own() -> None:
+def test_stack_ids_are_unique() -> None:
     assert len(BY_ID) == len(PUBLIC_STACKS)
     assert not BY_ID.keys() & {change.id for change in (*MUTANTS, *HARMLESS)}
 
 
 @pytest.mark.parametrize("stack", PUBLIC_STACKS, ids=lambda stack: stack.id)
-def test_the_control_of_its_line_is_asked_whatever_a_public_stack_is_asked(stack: Mutant | Harmless) -> None:
+def test_control_runs_every_scenario_of_the_public_stacks(stack: Mutant | Harmless) -> None:
     assert stack.scenarios
     assert {*stack.scenarios} <= {*CONTROLS[stack.line].scenarios}
 
 
 @pytest.mark.parametrize("name", BY_ID)
-def test_nothing_false_is_said_before_a_run(name: str, tmp_path: Path) -> None:
-    found = format_findings(written(name, tmp_path), line=BY_ID[name].line)
+def test_preflight_reports_only_the_expected_findings(name: str, tmp_path: Path) -> None:
+    findings = format_findings(write_stack(name, tmp_path), line=BY_ID[name].line)
 
-    if name in SAID:
-        assert all(re.search(SAID[name].replace("lb1", r"lb\d"), line) for line in found.splitlines()), found
-        assert re.search(SAID[name], found)
+    if name in EXPECTED_FINDINGS:
+        assert all(
+            re.search(EXPECTED_FINDINGS[name].replace("lb1", r"lb\d"), line) for line in findings.splitlines()
+        ), findings
+        assert re.search(EXPECTED_FINDINGS[name], findings)
     else:
-        assert found == ""
+        assert findings == ""
 
 
 @pytest.mark.parametrize(
@@ -74,16 +78,16 @@ def test_nothing_false_is_said_before_a_run(name: str, tmp_path: Path) -> None:
         ),
     ],
 )
-def test_the_first_line_that_is_named_is_to_blame(name: str, measure: str, line: str, tmp_path: Path) -> None:
-    folder = written(name, tmp_path)
-    found = format_suspects(folder, measure)
+def test_faulty_line_is_blamed_first(name: str, measure: str, line: str, tmp_path: Path) -> None:
+    folder = write_stack(name, tmp_path)
+    suspects = format_suspects(folder, measure)
 
-    assert found.partition("; see ")[2].removeprefix("config/").startswith(line), found
-    assert classify_first_suspect(HARMS[name], locate_suspects(folder, [measure])) == THE_LINE
+    assert suspects.partition("; see ")[2].removeprefix("config/").startswith(line), suspects
+    assert classify_first_suspect(MUTANTS_BY_ID[name], locate_suspects(folder, [measure])) == THE_LINE
 
 
-def test_what_a_stack_has_besides_its_mistake_is_not_to_blame() -> None:
-    stack = HARMS["nopreempt-weight"]
+def test_harmless_settings_beside_the_mistake_are_not_blamed() -> None:
+    stack = MUTANTS_BY_ID["nopreempt-weight"]
     priority = next(
         number
         for number, line in enumerate(
@@ -93,7 +97,7 @@ def test_what_a_stack_has_besides_its_mistake_is_not_to_blame() -> None:
     )
 
     assert classify_first_suspect(stack, [Location("lb1/keepalived.conf", priority)]) == ITS_FILE
-    assert {*changes(HARMS["other-port-killall"])} == {"lb1/keepalived.conf", "lb2/keepalived.conf"}
+    assert {*changes(MUTANTS_BY_ID["other-port-killall"])} == {"lb1/keepalived.conf", "lb2/keepalived.conf"}
 
 
 @pytest.mark.parametrize(
@@ -113,8 +117,8 @@ def test_what_a_stack_has_besides_its_mistake_is_not_to_blame() -> None:
         ("erlang-terms", "partition"),
     ],
 )
-def test_nothing_of_a_stack_that_is_right_is_suspect(name: str, measure: str, tmp_path: Path) -> None:
-    assert format_suspects(written(name, tmp_path), measure) == ""
+def test_sound_stack_has_no_suspects(name: str, measure: str, tmp_path: Path) -> None:
+    assert format_suspects(write_stack(name, tmp_path), measure) == ""
 
 
 @pytest.mark.parametrize(
@@ -126,19 +130,19 @@ def test_nothing_of_a_stack_that_is_right_is_suspect(name: str, measure: str, tm
         ("tls-at-haproxy", (5671, True), (15671, True)),
     ],
 )
-def test_clients_come_in_where_its_own_do(
+def test_clients_use_the_ports_that_the_stack_configures(
     name: str, amqp: tuple[int, bool] | None, management: tuple[int, bool], tmp_path: Path
 ) -> None:
-    services = read(written(name, tmp_path))[1].services
+    services = read(write_stack(name, tmp_path))[1].services
 
-    ways = (services.amqp_at_vip, services.management_at_vip)
-    assert tuple(way and (way.port, way.tls) for way in ways) == (amqp, management)
+    endpoints = (services.amqp_at_vip, services.management_at_vip)
+    assert tuple(endpoint and (endpoint.port, endpoint.tls) for endpoint in endpoints) == (amqp, management)
 
 
-def test_erlang_terms_say_what_the_reference_says(tmp_path: Path) -> None:
+def test_erlang_terms_give_the_same_settings_as_the_reference(tmp_path: Path) -> None:
     terms, reference = (
-        {key: one.value for key, one in read_settings(read(folder)[1].brokers["rmq1"]).values.items()}
-        for folder in (written("erlang-terms", tmp_path), REFERENCE)
+        {key: setting.value for key, setting in read_settings(read(folder)[1].brokers["rmq1"]).values.items()}
+        for folder in (write_stack("erlang-terms", tmp_path), REFERENCE)
     )
 
     own_names = ("listeners.tcp.", "log.", "cluster_formation.randomized", "cluster_formation.node_type")
@@ -147,24 +151,24 @@ def test_erlang_terms_say_what_the_reference_says(tmp_path: Path) -> None:
     }
 
 
-def test_a_certificate_is_made_when_it_is_written(tmp_path: Path) -> None:
+def test_writing_a_stack_generates_its_certificate(tmp_path: Path) -> None:
     stack = BY_ID["tls-at-haproxy"]
     ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER).load_cert_chain(stack.write(tmp_path / "config") / "tls" / "rabbitmq.pem")
 
     assert "PRIVATE KEY" not in repr(stack)
 
 
-def test_it_is_the_partners_nopreempt_that_makes_a_weight_useless(tmp_path: Path) -> None:
-    found = format_suspects(written("master-and-nopreempt", tmp_path), "take-over")
+def test_nopreempt_of_the_partner_is_blamed_for_an_ineffective_weight(tmp_path: Path) -> None:
+    suspects = format_suspects(write_stack("master-and-nopreempt", tmp_path), "take-over")
 
-    assert found.startswith("; see lb1/keepalived.conf:15: weight -20 (with nopreempt")
-    assert "larger" not in found
+    assert suspects.startswith("; see lb1/keepalived.conf:15: weight -20 (with nopreempt")
+    assert "larger" not in suspects
 
 
-def test_an_address_that_one_balancer_has_alone_is_named_on_both_sides(tmp_path: Path) -> None:
-    found = format_suspects(written("vip-of-one", tmp_path), "take-over")
+def test_address_of_only_one_balancer_is_blamed_on_both(tmp_path: Path) -> None:
+    suspects = format_suspects(write_stack("vip-of-one", tmp_path), "take-over")
 
-    assert re.findall(r"(lb\d)/keepalived.conf:\d+: virtual_ipaddress \{ 198.18.40.(\d+)", found) == [
+    assert re.findall(r"(lb\d)/keepalived.conf:\d+: virtual_ipaddress \{ 198.18.40.(\d+)", suspects) == [
         ("lb1", "46"),
         ("lb2", "45"),
     ]

@@ -22,7 +22,7 @@ signal.signal(signal.SIGTERM, stop)
 print("runs", flush=True)
 time.sleep(60)
 """
-DEAF = """
+IGNORES_SIGTERM = """
 import signal, time
 signal.signal(signal.SIGTERM, signal.SIG_IGN)
 print("runs", flush=True)
@@ -36,42 +36,40 @@ def run(program: str, place: Path, within: float, grace: float = 5) -> Done:
     )
 
 
-def test_one_that_ends_by_itself_is_left_alone(tmp_path: Path) -> None:
+def test_run_that_finishes_in_time_is_not_signalled(tmp_path: Path) -> None:
     program = "import sys; print('out'); print('err', file=sys.stderr); sys.exit(3)"
-    done = run(program, tmp_path, within=WAIT_TIMEOUT)
-    assert (done.code, done.gave_up, sorted(done.output.split())) == (3, "", ["err", "out"])
+    result = run(program, tmp_path, within=WAIT_TIMEOUT)
+    assert (result.code, result.gave_up, sorted(result.output.split())) == (3, "", ["err", "out"])
 
 
-def runs(place: Path) -> bool:
+def is_running(place: Path) -> bool:
     return "runs\n" in (place / "output.txt").read_text()
 
 
-def test_one_that_takes_too_long_is_asked_to_end_and_may_tear_down(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    time_out_first_wait(monkeypatch, lambda: runs(tmp_path))
-    done = run(TEARS_DOWN, tmp_path, within=3, grace=WAIT_TIMEOUT)
-    assert done.gave_up == "did not end within 3 s, and ended after SIGTERM"
-    assert (done.code, done.output) == (5, "runs\ntorn down\n")
+def test_slow_run_is_terminated_and_may_tear_down(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    time_out_first_wait(monkeypatch, lambda: is_running(tmp_path))
+    result = run(TEARS_DOWN, tmp_path, within=3, grace=WAIT_TIMEOUT)
+    assert result.gave_up == "did not end within 3 s, and ended after SIGTERM"
+    assert (result.code, result.output) == (5, "runs\ntorn down\n")
 
 
-def test_one_that_does_not_listen_is_killed_after_the_grace_and_not_before(
+def test_run_that_ignores_sigterm_is_killed_only_after_the_grace(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    limits = time_out_first_wait(monkeypatch, lambda: runs(tmp_path))
-    done = run(DEAF, tmp_path, within=3, grace=0.5)
+    limits = time_out_first_wait(monkeypatch, lambda: is_running(tmp_path))
+    result = run(IGNORES_SIGTERM, tmp_path, within=3, grace=0.5)
     assert limits == [3, 0.5, None]
-    assert "nor within 0.5 s after SIGTERM, and was killed" in done.gave_up
-    assert done.code < 0
+    assert "nor within 0.5 s after SIGTERM, and was killed" in result.gave_up
+    assert result.code < 0
 
 
-def test_children_that_outlive_it_keep_nobody_waiting(tmp_path: Path) -> None:
+def test_surviving_children_do_not_block_the_caller(tmp_path: Path) -> None:
     program = "import subprocess; print(subprocess.Popen(['sleep', '600']).pid)"
     child = int(run(program, tmp_path, within=WAIT_TIMEOUT).output)
     os.kill(child, signal.SIGKILL)  # it is still there
 
 
-def test_when_we_are_interrupted_it_is_ended_too(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_interrupt_also_ends_the_inner_run(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     waits = subprocess.Popen.wait
     tried: list[float | None] = []
 

@@ -39,16 +39,16 @@ def red(number: int, name: str = "V1", outcome: str = "failed", error: str = "In
 
 def test_the_outcomes_of_a_manifest_are_the_worst_of_each_id() -> None:
     broken = {**scenario("t.py::b", "failed", ids=("N1", "V11")), "error": "InvariantNotUpheld: lost"}
-    found = manifest("a", scenario("t.py::a"), broken, scenario("t.py::c", ids=("K1",)))
+    stored = manifest("a", scenario("t.py::a"), broken, scenario("t.py::c", ids=("K1",)))
 
-    outcomes, errors = read_outcomes(found)
+    outcomes, errors = read_outcomes(stored)
 
     assert outcomes == {"N1": "failed", "V11": "failed", "K1": "passed"}
     assert errors == {"N1": "InvariantNotUpheld: lost", "V11": "InvariantNotUpheld: lost"}
 
 
 @pytest.mark.parametrize(
-    ("output", "told"),
+    ("output", "expected"),
     [
         ("ERROR: --rmq-version: got 3.9\n\nbye\n", "ERROR: --rmq-version: got 3.9"),
         ("a\nb\n\n", "b"),
@@ -56,18 +56,18 @@ def test_the_outcomes_of_a_manifest_are_the_worst_of_each_id() -> None:
         ("x" * 1000, "x" * 300),
     ],
 )
-def test_the_last_words_of_a_run_without_a_manifest(output: str, told: str) -> None:
-    assert find_last_error(output) == told
+def test_error_of_a_run_without_a_manifest_comes_from_its_output(output: str, expected: str) -> None:
+    assert find_last_error(output) == expected
 
 
-def test_what_is_there_is_never_written_over(tmp_path: Path) -> None:
+def test_existing_results_are_never_overwritten(tmp_path: Path) -> None:
     assert next_number(tmp_path / "none") == 1
     for name in ("1", "9", "10", "notes"):
         (tmp_path / name).mkdir()
     assert next_number(tmp_path) == 11
 
 
-def test_each_run_is_a_line(tmp_path: Path) -> None:
+def test_each_run_is_stored_as_one_line(tmp_path: Path) -> None:
     file = tmp_path / "reports" / "soak.jsonl"
     append(file, run(1))
     append(file, red(2))
@@ -79,7 +79,7 @@ def test_each_run_is_a_line(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize(
-    ("one", "told"),
+    ("soak_run", "expected"),
     [
         (run(1), "run 1 passed after 501 s, seed 1"),
         (red(2), "run 2 failed after 502 s, seed 2: V1"),
@@ -87,14 +87,14 @@ def test_each_run_is_a_line(tmp_path: Path) -> None:
         (run(4, 2, cut_short=True), "run 4 cut short after 504 s, seed 4"),
     ],
 )
-def test_what_the_terminal_says_of_a_run(one: SoakRun, told: str) -> None:
-    assert one.describe().startswith(told.rstrip("*"))
+def test_terminal_line_describes_the_run(soak_run: SoakRun, expected: str) -> None:
+    assert soak_run.describe().startswith(expected.rstrip("*"))
 
 
-# many
+# several runs
 
 
-def test_the_summary_names_each_red_scenario_with_its_first_error() -> None:
+def test_summary_names_each_failed_scenario_with_its_first_error() -> None:
     late = red(4, "V1", "undecided", "NoVerdict: nobody there")
     lines = summarise([run(1), red(2), red(3, "N2", error="InvariantNotUpheld: slow"), late])
 
@@ -108,22 +108,22 @@ def test_the_summary_names_each_red_scenario_with_its_first_error() -> None:
     ]
 
 
-def test_a_run_that_was_cut_short_is_neither_green_nor_red() -> None:
+def test_interrupted_run_has_neither_passed_nor_failed() -> None:
     lines = summarise([run(1), run(2, 2, cut_short=True, outcomes={"N1": "harness"})])
     assert lines == ["soak: 2 runs, 1 passed, 0 failed, 1 cut short", "soak: median 501 s per run (501 to 501 s)"]
 
 
-def test_a_red_run_without_a_red_scenario_is_told_by_itself() -> None:
+def test_failed_run_without_a_failed_scenario_is_listed_separately() -> None:
     lines = summarise([run(1, 4, outcomes={}, error="ERROR: no images")])
     assert lines[-1] == "run 1 failed outside the scenarios: exit status 4, ERROR: no images"
 
 
-def test_runs_of_different_states_of_the_project_are_not_one_series() -> None:
+def test_runs_of_different_revisions_are_not_one_series() -> None:
     lines = summarise([run(1), run(2, dirty=True)])
     assert "soak: the runs used different revisions: abc, abc with uncommitted changes" in lines
 
 
-def test_no_run_at_all_is_told() -> None:
+def test_summary_reports_that_nothing_ran() -> None:
     assert summarise([]) == ["soak: 0 runs, 0 passed, 0 failed"]
 
 
@@ -144,13 +144,13 @@ def test_a_run_ends_with_its_own_exit_status(tmp_path: Path) -> None:
     assert output.read_text() == "hello\n"
 
 
-def test_the_time_limit_interrupts_and_lets_it_tear_down(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_time_limit_interrupts_the_run_and_lets_it_tear_down(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     time_out_first_wait(monkeypatch, lambda: is_up(tmp_path))
     ended = soak.run_for([sys.executable, "-c", SLEEPS], tmp_path / "output.txt", 1.5)
     assert ended == (2, True, False)
 
 
-def test_an_interrupt_goes_on_to_the_run_once_and_ends_the_soak(tmp_path: Path) -> None:
+def test_interrupt_is_forwarded_once_and_ends_the_soak(tmp_path: Path) -> None:
     def interrupt() -> None:
         wait_until(lambda: is_up(tmp_path), "the run to be up")
         signal.raise_signal(signal.SIGTERM)
@@ -164,22 +164,20 @@ def test_an_interrupt_goes_on_to_the_run_once_and_ends_the_soak(tmp_path: Path) 
     assert ended == (2, True, True)
 
 
-def test_each_run_has_a_seed_a_folder_and_a_line_and_red_does_not_end_it(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    asked: list[tuple[int, Path]] = []
+def test_soak_records_each_run_and_continues_after_a_failure(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    calls: list[tuple[int, Path]] = []
 
     def command(suites: str, profile: str, seed: int, folder: Path) -> list[str]:
-        asked.append((seed, folder))
+        calls.append((seed, folder))
         return [sys.executable, "-c", "raise SystemExit('ERROR: red')"]
 
     monkeypatch.setattr(soak, "command", command)
-    found = soak.soak(3, "suites/", "gate", None, tmp_path)
+    runs = soak.soak(3, "suites/", "gate", None, tmp_path)
 
-    assert [one.number for one in found] == [1, 2, 3]
-    assert all(one.has_failed and one.error == "ERROR: red" for one in found)
-    assert len({seed for seed, _ in asked}) == 3
-    assert [folder for _, folder in asked] == [tmp_path / "soak" / str(n) for n in (1, 2, 3)]
+    assert [soak_run.number for soak_run in runs] == [1, 2, 3]
+    assert all(soak_run.has_failed and soak_run.error == "ERROR: red" for soak_run in runs)
+    assert len({seed for seed, _ in calls}) == 3
+    assert [folder for _, folder in calls] == [tmp_path / "soak" / str(n) for n in (1, 2, 3)]
     assert len((tmp_path / "soak.jsonl").read_text().splitlines()) == 3
 
 
@@ -189,6 +187,6 @@ def test_no_run_begins_after_the_time_limit(tmp_path: Path, capsys: pytest.Captu
 
 
 def test_the_command_names_profile_seed_and_folder(tmp_path: Path) -> None:
-    told = " ".join(soak.command("suites/", "nightly", 7, tmp_path))
-    assert "-m pytest suites/ --rmq-profile=nightly --rmq-seed=7" in told
-    assert f"--rmq-reports={tmp_path} --junitxml={tmp_path / 'junit.xml'}" in told
+    command = " ".join(soak.command("suites/", "nightly", 7, tmp_path))
+    assert "-m pytest suites/ --rmq-profile=nightly --rmq-seed=7" in command
+    assert f"--rmq-reports={tmp_path} --junitxml={tmp_path / 'junit.xml'}" in command

@@ -13,7 +13,7 @@ import pytest
 
 from pytest_rmqha.config.compose.env_files import load_variables
 from pytest_rmqha.config.compose.interpolation import interpolate
-from tests.unit.config.compose.test_interpolation import ENV_FILES, SHELL, TEMPLATES, WRONG, WRONG_ENV_FILES
+from tests.support.compose_variables import ENV_FILES, SHELL, TEMPLATES, WRONG, WRONG_ENV_FILES
 
 PIECES = ("$IP", "${IP}", "$$", "$NONE", "${EMPTY}", "x", " ", ":", "-", "+", "?", "#", "a.b", "'", '"', "\\", "é")
 OPERATORS = (":-", "-", ":+", "+")

@@ -7,32 +7,12 @@ import subprocess
 import sys
 from pathlib import Path
 
-import docker.types
 import pytest
 
-from pytest_rmqha.adapters import run_owner
 from pytest_rmqha.backends.containers.adapters import leftovers
-from pytest_rmqha.backends.containers.adapters.disks import LoopDisks
-from pytest_rmqha.backends.containers.adapters.engine import SERVICE, Engine
-from pytest_rmqha.backends.containers.images.spec import image_specs
-from pytest_rmqha.backends.containers.images.store import require_present
 from pytest_rmqha.errors import ToolFailed
 from pytest_rmqha.waiting import await_match, seconds, watch_for
-
-MEGABYTE = 1 << 20
-
-
-def start_disk(run):
-    image, engine = require_present(image_specs("3.10", {}))["client"], Engine(run)
-    engine.helper_labels = run_owner.build_owner_labels(run)
-    disks = LoopDisks(engine, image, {"writer": "/data"})
-    disks.create(100 * MEGABYTE)
-    mounts, labels = [docker.types.Mount("/data", disks.name("writer"))], {**engine.helper_labels, SERVICE: "writer"}
-    engine.client.containers.run(
-        image, entrypoint=["sleep", "300"], mounts=mounts, labels=labels, network_mode="none", detach=True
-    )
-    disks.sync(500 * MEGABYTE)
-    return engine, disks
+from tests.support.loop_disks import start_disk
 
 
 def list_devices(run):
@@ -135,7 +115,8 @@ def test_helper_leaves_an_ordinary_volume_alone(disk):
 def test_clean_releases_the_stalled_disk_of_a_killed_run():
     run = f"contract-{secrets.token_hex(3)}"
     program = (
-        f"from tests.contract.test_disks import *; engine, disks = start_disk({run!r}); disks.stall('writer', 120);"
+        "import os, signal; from tests.support.loop_disks import start_disk;"
+        f"engine, disks = start_disk({run!r}); disks.stall('writer', 120);"
         "disks.is_stalled('writer'); engine.container('writer').exec_run(['touch', '/data/file'], detach=True);"
         "os.kill(os.getpid(), signal.SIGKILL)"
     )

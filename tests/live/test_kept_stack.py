@@ -13,6 +13,8 @@ from typing import Any
 import docker
 import requests
 
+from tests.support.engine_resources import list_resources
+
 ROOT = Path(__file__).resolve().parents[2]
 SCENARIO = "killing_the_holders_host"
 
@@ -22,13 +24,6 @@ def run_module(*command: str, within: float = 300) -> subprocess.CompletedProces
     return subprocess.run(
         [sys.executable, "-m", *command], cwd=ROOT, capture_output=True, text=True, timeout=within, env=environment
     )
-
-
-def list_resources(run: str) -> list[str]:
-    """Return the names of the run's containers, networks and volumes."""
-    client, run_label = docker.from_env(), {"label": f"rmqha.run={run}"}
-    resources = [*client.containers.list(all=True, filters=run_label), *client.networks.list(filters=run_label)]
-    return [str(resource.name) for resource in [*resources, *client.volumes.list(filters=run_label)]]
 
 
 def run_on(run: str, reports: Path) -> dict[str, Any]:

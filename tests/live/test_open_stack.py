@@ -5,7 +5,8 @@ import re
 import subprocess
 import sys
 
-from tests.live.test_kept_stack import ROOT, list_resources
+from tests.support.engine_resources import list_resources
+from tests.support.live_runs import ROOT
 
 
 def test_the_documented_example_runs(tmp_path):

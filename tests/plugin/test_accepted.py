@@ -3,16 +3,15 @@
 from __future__ import annotations
 
 import hashlib
-import json
 import re
 from collections.abc import Callable
-from typing import Any
 
 import pytest
 
 from tests.plugin.conftest import REQUIRE_NO_PROMISES, Session
-from tests.plugin.test_docs import blocks
+from tests.support.doc_blocks import blocks
 from tests.support.manifests import validate
+from tests.support.session_results import read_single_manifest
 
 SLOW = f"""
 {REQUIRE_NO_PROMISES}
@@ -51,12 +50,6 @@ def agreed(session: Session, pytester: pytest.Pytester) -> Agreed:
 
 def scenario(body: str, name: str = "it", *given: str) -> str:
     return f'\n\n@pytest.mark.rmq_scenario("P2")\ndef test_{name}({", ".join(given)}):\n    {body}\n'
-
-
-def read_single_manifest(pytester: pytest.Pytester) -> dict[str, Any]:
-    (file,) = (pytester.path / "reports").glob("*/manifest.json")
-    manifest: dict[str, Any] = json.loads(file.read_text())
-    return manifest
 
 
 def test_an_accepted_deviation_is_safe_with_conditions(agreed: Agreed, pytester: pytest.Pytester) -> None:

@@ -7,8 +7,8 @@ import pytest
 from pytest_rmqha.config.source import shipped
 from pytest_rmqha.results.exit_code import get_exit_code
 from tests.plugin.conftest import REQUIRE_NO_PROMISES
-from tests.plugin.test_accepted import read_single_manifest
 from tests.support.manifests import parse
+from tests.support.session_results import read_single_manifest
 
 SCENARIOS = """
 import contextlib

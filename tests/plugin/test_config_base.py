@@ -9,14 +9,11 @@ from pathlib import Path
 import pytest
 
 from tests.plugin.conftest import Session
-from tests.plugin.test_order import UNORDERED_SCENARIOS, list_planned_ids
 from tests.support.manifests import validate
+from tests.support.session_results import list_planned_ids
+from tests.support.session_scenarios import UNORDERED_SCENARIOS
+from tests.support.small_deployments import DEPLOYED, write_files
 
-DEPLOYED = {
-    "rabbitmq.conf": "cluster_partition_handling = pause_minority\ndefault_pass = 0ldS3cret\n",
-    "haproxy.cfg": "defaults\n  timeout client 1h\n",
-    "keepalived.conf": "vrrp_instance a {\n  advert_int 1\n}\n",
-}
 MEASURED = """
 from pytest_rmqha.experiment import experiment
 
@@ -31,13 +28,6 @@ def test_killed(): holds()
 def test_haproxy(): holds()
 """
 Change = Callable[[str, str], tuple[str, str]]
-
-
-def write_files(place: Path, files: dict[str, str]) -> None:
-    """Write each text to its path below ``place``, creating folders as needed."""
-    for name, text in files.items():
-        (place / name).parent.mkdir(parents=True, exist_ok=True)
-        (place / name).write_text(text)
 
 
 @pytest.fixture

@@ -23,10 +23,10 @@ from pytest_rmqha.runs.manifest import read_manifest
 from pytest_rmqha.runs.merge import merge
 from pytest_rmqha.runs.settings import resolve
 from tests.plugin.conftest import Session
-from tests.plugin.test_config_base import write_files
 from tests.support.manifests import validate
+from tests.support.session_scenarios import PASSING_SCENARIO
+from tests.support.small_deployments import write_files
 
-SCENARIO = '@pytest.mark.rmq_scenario("N1")\ndef test_killed(): holds()'
 COMPOSE = """\
 services:
   mq1: &broker
@@ -56,7 +56,7 @@ def shop(pytester: pytest.Pytester, session: Session, monkeypatch: pytest.Monkey
 
 def run(session: Session, folder: Path, *options: str) -> tuple[Manifest, Path]:
     before = {*Path("reports").glob("*")}
-    session(SCENARIO, f"--rmq-deployment={folder}", "--rmq-seed=1", *options)
+    session(PASSING_SCENARIO, f"--rmq-deployment={folder}", "--rmq-seed=1", *options)
     [run_folder] = {*Path("reports").glob("*")} - before
     return read_manifest(run_folder, asked_by="test"), run_folder
 
@@ -84,7 +84,7 @@ def test_checkouts_of_one_deployment_merge_and_resume_until_it_changes(session: 
     (copy / "compose.yaml").write_text(COMPOSE.replace("1g", "2g"))
     with pytest.raises(UserInputError, match="digest of the configuration"):
         merge([first, run(session, copy)[0]], "both")
-    refused = session(SCENARIO, f"--rmq-deployment={copy}", f"--rmq-resume={first.run}")
+    refused = session(PASSING_SCENARIO, f"--rmq-deployment={copy}", f"--rmq-resume={first.run}")
     assert "the configuration files or the agreement differ" in refused.stderr.str()
 
 
@@ -149,7 +149,7 @@ def test_a_changed_host_is_reported(shop: Path) -> None:
 def test_a_base_that_cannot_be_imported_does_not_block_its_repair(session: Session, shop: Path) -> None:
     write_files(shop.with_name("deployed"), {"compose.yaml": COMPOSE + "\n  ]"})
 
-    result = session(SCENARIO, "--rmq-deployment=shop", "--rmq-config-base=deployed", "--rmq-plan")
+    result = session(PASSING_SCENARIO, "--rmq-deployment=shop", "--rmq-config-base=deployed", "--rmq-plan")
 
     assert result.ret == 0 and "the deployed files cannot be compared" in result.stdout.str()
 

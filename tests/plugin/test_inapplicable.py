@@ -8,7 +8,7 @@ from pytest_rmqha.results.overall import overall_result
 from pytest_rmqha.runs.manifest import read_manifest
 from pytest_rmqha.runs.merge import merge
 from tests.plugin.conftest import CONFTEST, REQUIRE_NO_PROMISES
-from tests.plugin.test_parallel import VERIFY, WITHOUT_ENGINE
+from tests.support.session_scenarios import VERIFY, WITHOUT_ENGINE
 
 BODY = """
 import contextlib, os

@@ -11,7 +11,7 @@ from pytest_rmqha.config.loading.configuration import Configuration
 from pytest_rmqha.expectations.line import Line
 from pytest_rmqha.session.mirroring import may_mirror
 from pytest_rmqha.session.stash import SETTINGS
-from tests.plugin.test_redundancy import MINORITY, run_in_checkout, write_deployment
+from tests.support.small_deployments import MINORITY, run_in_checkout, write_deployment
 
 POLICY = {"vhost": "/", "name": "ha", "pattern": "", "definition": {"ha-mode": "all"}}
 

@@ -2,65 +2,11 @@
 
 from __future__ import annotations
 
-import re
-
 import pytest
 
 from tests.plugin.conftest import Session
-
-UNORDERED_SCENARIOS = """
-from pytest_rmqha.experiment import experiment
-from pytest_rmqha.faults.node import killed
-
-
-@experiment(seconds=18)
-def the_leaders_node_is_stopped(stage): stage.chaos.inject(killed(stage.cluster, stage.cluster.nodes[0]))
-@experiment(seconds=41)
-def the_last_stopped_starts_first(stage): stage.chaos.inject(killed(stage.cluster, stage.cluster.nodes[0]))
-@experiment(seconds=6)
-def haproxy_is_killed_on_the_holder(stage): stage.chaos.inject(killed(stage.cluster, stage.cluster.nodes[0]))
-@experiment(seconds=14)
-def keepalived_is_stopped_on_the_holder(stage): stage.chaos.inject(killed(stage.cluster, stage.cluster.nodes[0]))
-@experiment(seconds=6)
-def nobody_does_any_harm(stage): stage.cluster.nodes
-
-
-@pytest.mark.rmq_scenario("G11")
-def test_the_end(): holds()
-
-@pytest.mark.rmq_scenario("G1")
-def test_idle(): holds()
-
-@pytest.mark.rmq_scenario("B1")
-def test_cold(rmq_observe): rmq_observe(the_last_stopped_starts_first)
-
-@pytest.mark.rmq_scenario("N2")
-def test_stopped(rmq_observe): rmq_observe(the_leaders_node_is_stopped)
-
-@pytest.mark.rmq_scenario("V1")
-def test_keepalived(rmq_observe): rmq_observe(keepalived_is_stopped_on_the_holder)
-
-@pytest.mark.rmq_scenario("V4")
-def test_haproxy(rmq_observe): rmq_observe(haproxy_is_killed_on_the_holder)
-
-@pytest.mark.rmq_scenario("G3")
-def test_peace(rmq_observe): rmq_observe(nobody_does_any_harm)
-
-@pytest.mark.rmq_scenario("K1")
-def test_client(rmq_observe): rmq_observe(haproxy_is_killed_on_the_holder)
-
-@pytest.mark.rmq_scenario("N3")
-@pytest.mark.rmq_fresh_cluster
-def test_fresh(): holds()
-
-@pytest.mark.rmq_scenario("G10")
-def test_the_start(): holds()
-"""
-
-
-def list_planned_ids(result: pytest.RunResult) -> list[str]:
-    """Return the scenario ids of each experiment in the plan, in order."""
-    return [match[1] for line in result.outlines if (match := re.match(r" *\d+ ([A-Z]\d+(?: [A-Z]\d+)*)  ", line))]
+from tests.support.session_results import list_planned_ids
+from tests.support.session_scenarios import UNORDERED_SCENARIOS
 
 
 def test_short_experiments_run_first_and_balancers_before_brokers(session: Session, pytester: pytest.Pytester) -> None:

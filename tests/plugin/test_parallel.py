@@ -14,17 +14,8 @@ from pytest_rmqha.results.model import Manifest
 from pytest_rmqha.runs.manifest import read_evidence, read_manifest
 from tests.plugin.conftest import CONFTEST, HEAD, REQUIRE_NO_PROMISES, Session, in_session
 from tests.support import sshd
+from tests.support.session_scenarios import VERIFY, WITHOUT_ENGINE
 
-VERIFY = ("-p", "pytest_rmqha.session.verification")
-WITHOUT_ENGINE = """
-from pathlib import Path
-import pytest
-from pytest_rmqha.backends.containers.adapters import leftovers
-from pytest_rmqha.session import collecting, stack_fixture
-
-collecting._check_machine = lambda *_: None
-leftovers.take_down = lambda run: Path(f"removed-{run}").touch()
-"""
 BODY = """
 import os, signal, time
 from pathlib import Path

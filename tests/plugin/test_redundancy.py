@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-import os
 from dataclasses import replace
 from pathlib import Path
 
@@ -16,10 +15,8 @@ from pytest_rmqha.config.loading.configuration import Configuration
 from pytest_rmqha.expectations.line import Line
 from pytest_rmqha.queues.queue import LossyQueues
 from pytest_rmqha.runs.manifest import read_manifest
-from tests.plugin.bad_input import machine
+from tests.support.small_deployments import MINORITY, run_in_checkout, write_deployment
 
-ROOT = Path(__file__).parents[2]
-MINORITY = "cluster_partition_handling = pause_minority\n"
 AUTOHEAL = "cluster_partition_handling = autoheal\n"
 REMEDY = "Run at least three brokers, each on its own host"
 
@@ -28,22 +25,6 @@ def pause_if_all_down(*nodes):
     key = "cluster_partition_handling.pause_if_all_down"
     listed = "".join(f"{key}.nodes.{n} = rabbit@{node}\n" for n, node in enumerate(nodes, 1))
     return f"cluster_partition_handling = pause_if_all_down\n{key}.recover = autoheal\n{listed}"
-
-
-def write_deployment(folder, brokers, settings="", queue_type="classic", advanced=""):
-    """Write the server files of this many brokers and an export with one queue, and return their folder."""
-    names = [f"mq{n}" for n in range(1, brokers + 1)]
-    peers = "".join(f"cluster_formation.classic_config.nodes.{name[2:]} = rabbit@{name}\n" for name in names)
-    for name in names:
-        etc = folder / "shop" / name / "etc" / "rabbitmq"
-        etc.mkdir(parents=True)
-        (etc / "rabbitmq.conf").write_text(settings + peers)
-        if advanced:
-            (etc / "advanced.config").write_text(advanced)
-    queue = {"name": "orders", "vhost": "/", "durable": True, "arguments": {"x-queue-type": queue_type}}
-    export = {"rabbit_version": "3.10.8", "vhosts": [{"name": "/"}], "queues": [queue]}
-    (folder / "shop" / "export.json").write_text(json.dumps(export, indent=1))
-    return folder / "shop"
 
 
 def check(folder, line="3.10", store="", lossy=()) -> Verdict:
@@ -121,13 +102,6 @@ def test_brokers_on_one_host_are_lost_together(tmp_path, brokers, sharing, reaso
 
     assert reason in verdict.reason
     assert (verdict.outcome is Outcome.HELD) == (brokers == 5)
-
-
-def run_in_checkout(folder, *options):
-    """Run pytest in this checkout, with its reports below ``folder``."""
-    environment = {name: value for name, value in os.environ.items() if not name.startswith(("RMQ_", "PYTEST_"))}
-    arguments = ["-p", "no:cacheprovider", f"--rmq-reports={folder / 'reports'}", *options]
-    return machine.run("session", arguments, ROOT, environment)
 
 
 @pytest.mark.parametrize("options", [(), ("-k", "killed")])

@@ -4,8 +4,8 @@ import re
 
 import pytest
 
-from tests.plugin.test_config_base import write_files
-from tests.plugin.test_deployment import SCENARIO
+from tests.support.session_scenarios import PASSING_SCENARIO
+from tests.support.small_deployments import write_files
 
 SETTINGS = (
     "distribution.listener.port_range.min = 26000\ndistribution.listener.port_range.max = 26000\n"
@@ -21,7 +21,7 @@ def test_following_the_first_message_leads_to_a_plan(pytester, session, hosts, o
     write_files(
         folder, {"rabbitmq-env.conf": "USE_LONGNAME=true\n", **{f"{host}rabbitmq.conf": SETTINGS for host in hosts}}
     )
-    arguments = (SCENARIO, f"--rmq-deployment={folder}", "--rmq-plan", *options)
+    arguments = (PASSING_SCENARIO, f"--rmq-deployment={folder}", "--rmq-plan", *options)
 
     message = session(*arguments).stderr.str()
 

@@ -4,7 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from tests.plugin.test_shards_and_resume import SCENARIOS_WITH_ENDINGS, list_passed_letters, read_newest_manifest
+from tests.support.session_results import list_passed_letters, read_newest_manifest
+from tests.support.session_scenarios import SCENARIOS_WITH_ENDINGS
 
 VERIFY = ("-p", "pytest_rmqha.session.verification")
 

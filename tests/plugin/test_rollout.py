@@ -6,25 +6,11 @@ import json
 
 import pytest
 
-from tests.plugin.test_config_base import DEPLOYED, write_files
-from tests.plugin.test_order import list_planned_ids
 from tests.support.manifests import validate
+from tests.support.session_results import list_planned_ids
+from tests.support.session_scenarios import ROLLOUT_SCENARIOS
+from tests.support.small_deployments import DEPLOYED, write_files
 
-ROLLOUT_SCENARIOS = """
-from pytest_rmqha.results.model import RunbookStep
-from pytest_rmqha.session.notes import add_runbook
-
-@pytest.mark.rmq_scenario("R7")
-@pytest.mark.rmq_requires("rollout")
-@pytest.mark.rmq_fresh_cluster
-def test_rollout(request):
-    add_runbook(request.node, RunbookStep("reload HAProxy on <lb2>", ("/etc/a",), \
-("systemctl reload haproxy",), 8, 1.5, 3))
-    holds()
-
-@pytest.mark.rmq_scenario("G11")
-def test_end(): holds()
-"""
 FOLDERS = ("--rmq-config=theirs", "--rmq-config-base=deployed")
 
 

@@ -21,7 +21,7 @@ from pytest_rmqha.errors import FaultWithheld, NoVerdict
 from pytest_rmqha.session import stage_fixture
 from pytest_rmqha.session.stack_fixture import STACK
 from tests.support.fakes import FakeClient, FakeStack, World
-from tests.unit.execution.test_safety import publish
+from tests.support.fake_publishing import publish
 
 CASE = os.environ["CASE"]
 

@@ -5,44 +5,14 @@ from __future__ import annotations
 import json
 import os
 from collections.abc import Callable
-from pathlib import Path
-from typing import Any
 
 import pytest
 
 from tests.plugin.bad_input import machine
 from tests.plugin.conftest import CONFTEST, Session, in_session
 from tests.support.manifests import manifest, scenario
-
-LETTERED_SCENARIOS = """
-def a_play(stage): pass
-
-@pytest.mark.rmq_scenario("N1")
-def test_a(): a_play; holds()
-
-@pytest.mark.rmq_scenario("N2")
-def test_b(): holds()
-
-@pytest.mark.rmq_scenario("N3")
-def test_c(): holds()
-
-@pytest.mark.rmq_scenario("K1")
-def test_d(): a_play; holds()
-"""
-
-
-def list_passed_letters(result: pytest.RunResult) -> set[str]:
-    """Return the letter of each of ``LETTERED_SCENARIOS`` that passed in a verbose session."""
-    return {line.split("::test_")[1][0] for line in result.outlines if "::test_" in line and " PASSED" in line}
-
-
-def list_manifests(pytester: pytest.Pytester) -> list[Path]:
-    """Return the manifests of all runs, oldest first."""
-    return sorted((pytester.path / "reports").glob("*/manifest.json"), key=lambda path: path.stat().st_mtime_ns)
-
-
-def read_newest_manifest(pytester: pytest.Pytester) -> dict[str, Any]:
-    return dict(json.loads(list_manifests(pytester)[-1].read_text()))
+from tests.support.session_results import list_manifests, list_passed_letters, read_newest_manifest
+from tests.support.session_scenarios import LETTERED_SCENARIOS, SCENARIOS_WITH_ENDINGS
 
 
 def test_shards_partition_the_tests_and_keep_an_experiment_together(
@@ -95,25 +65,6 @@ def test_invalid_shard_is_refused(session: Session) -> None:
     assert result.ret == pytest.ExitCode.USAGE_ERROR
     result.stderr.fnmatch_lines(["ERROR: --rmq-shard: got 3/2; expected I/N*"])
 
-
-SCENARIOS_WITH_ENDINGS = (
-    (
-        """
-import os, sys
-
-def ctrl_c(): raise KeyboardInterrupt
-def harness_fails(): raise NotHealed("we failed")
-def dies(): os._exit(9)
-
-def ends():
-    how = dict(pair.split("=") for pair in os.environ.get("ENDS", "").split())
-    globals()[how.get(sys._getframe(1).f_code.co_name, "holds")]()
-"""
-        + LETTERED_SCENARIOS
-    )
-    .replace("; holds()", "; ends()")
-    .replace(": holds()", ": ends()")
-)
 
 Ending = Callable[..., pytest.RunResult]
 

@@ -21,7 +21,7 @@ from pytest_rmqha.session.stash import RUN
 from pytest_rmqha.waiting import seconds
 from pytest_rmqha.workload.history import History, Stream
 from tests.support.fakes import FakeClient, FakeStack, World
-from tests.unit.execution.test_safety import publish
+from tests.support.fake_publishing import publish
 
 pytestmark = [pytest.mark.rmq_scenario("N13", kind="promise"), pytest.mark.rmq_safety_checks]
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from tests.plugin.test_accepted import read_single_manifest
+from tests.support.session_results import read_single_manifest
 
 SCENARIOS = """
 import contextlib

@@ -21,6 +21,7 @@ from pytest_rmqha.config.source import shipped
 from pytest_rmqha.config.source.config_file import ConfigFile
 from pytest_rmqha.config.source.findings import ERROR, UNCHECKED, WARNING, Finding
 from pytest_rmqha.topology import Topology
+from tests.support.fake_preflight import engine as engine
 
 pytestmark = pytest.mark.usefixtures("engine_grants_open_files")
 
@@ -70,26 +71,6 @@ def test_an_export_overwrites_nothing(tmp_path: Path, capsys: pytest.CaptureFixt
     assert cli.main(["config", "export", str(tmp_path)]) == 2
     assert "a new or an empty folder" in capsys.readouterr().err
     assert (tmp_path / "haproxy.cfg").read_text() == "mine"
-
-
-@pytest.fixture
-def engine(monkeypatch: pytest.MonkeyPatch) -> list[Finding]:
-    """The findings that the engine is going to have."""
-    found: list[Finding] = []
-
-    def compose(file: Path, _environment: object) -> Any:
-        return yaml.safe_load(file.read_text())
-
-    def looked(*_: object, **__: object) -> list[Finding]:
-        return found
-
-    monkeypatch.setattr("pytest_rmqha.backends.containers.adapters.compose.read_config", compose)
-    monkeypatch.setattr(
-        "pytest_rmqha.backends.containers.images.store.require_present",
-        lambda specs: {spec.role: spec.tag for spec in specs},
-    )
-    monkeypatch.setattr(config, "preflight", looked)
-    return found
 
 
 def test_a_check_with_ones_own_broker_is_of_its_line(

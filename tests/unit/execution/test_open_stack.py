@@ -14,8 +14,8 @@ from pytest_rmqha.execution.scenario import OpenStack
 from pytest_rmqha.session.capabilities import explain_unsupported
 from pytest_rmqha.session.markers import Marks
 from pytest_rmqha.session.selection import explain_deselection
+from tests.support.fake_publishing import publish
 from tests.support.fakes import FakeClient, FakeStack, World
-from tests.unit.execution.test_safety import publish
 
 
 @pytest.fixture

@@ -20,6 +20,7 @@ from pytest_rmqha.location import Location
 from pytest_rmqha.queues.queue import LossyQueues
 from pytest_rmqha.timeline import Timeline
 from pytest_rmqha.workload.history import Stream
+from tests.support.fake_publishing import publish
 from tests.support.fakes import FakeClient, FakeStack, World
 
 VIP = "198.18.40.46"
@@ -38,20 +39,6 @@ def run(stack, scenario):
     ):
         scenario(stage)
     return [(verdict.checker, verdict.outcome) for verdict in stage.safety]
-
-
-def publish(stage, *, lost=0, stream="s", holds=lambda _: False, collect=True, workload=None, **options):
-    workload = workload or stage.workload("q", holds=holds)
-    workload.prepare()
-    workload.publish("q", stream=stream, limit=20, **options)
-    ledger = stage.stack.wire.ledger.streams[stream]
-    for number in range(20):
-        ledger.confirm(ledger.attempt())
-        if number >= lost:
-            ledger.deliver(number, False)
-    if collect:
-        workload.collect()
-    return workload
 
 
 def test_a_sound_history_passes(stack):

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+from pathlib import Path
 
 import pytest
 import yaml
@@ -11,9 +12,23 @@ from pytest_rmqha import cli
 from pytest_rmqha.config.compose.reader import from_compose
 from pytest_rmqha.faults import Fault
 from tests.plugin.conftest import CONFTEST, in_session
-from tests.support.doc_blocks import DOCS, Blocks, blocks
 
+DOCS = Path(__file__).resolve().parents[2] / "docs"
+BLOCK = re.compile(r"^```(\w+)\n(.*?)^```$", re.MULTILINE | re.DOTALL)
+NAMED = re.compile(r"# ([\w./-]+\.\w+)\n")
 SCENARIO, STACK = "writing-a-scenario.md", "configuration.md"
+Blocks = dict[str, str]
+
+
+def blocks(page: str) -> Blocks:
+    """file name -> code; a Python or YAML block that names no file fails, since nobody would try it."""
+    found: Blocks = {}
+    for language, code in BLOCK.findall((DOCS / page).read_text(encoding="utf-8")):
+        name = NAMED.match(code)
+        if language in ("python", "yaml"):
+            assert name, f"{page}: a block of {language} begins with no file name: {code[:60]!r}"
+            found[name[1]] = code
+    return found
 
 
 @pytest.fixture

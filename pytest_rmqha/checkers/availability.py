@@ -1,8 +1,8 @@
 """Checks on how long clients were without service, in seconds as measured by the clients on the run's clock.
 
 The history records only gaps of at least 0.25 s, so a shorter stall is reported as 0. A gap that is still open when the
-workload ends is a lower bound. If no client was active during a fault, the result is undecided. So is a missed limit that
-the load client's own timers explain (``timers``).
+workload ends is a lower bound. If no client was active during a fault, the result is undecided. So is a missed limit
+that the load client's own timers explain (``timers``).
 """
 
 from __future__ import annotations
@@ -11,7 +11,8 @@ import dataclasses
 import math
 from collections import defaultdict
 from collections.abc import Iterable, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
+from itertools import pairwise
 
 from pytest_rmqha.checkers.notes import format_count
 from pytest_rmqha.checkers.timers import excuse_timers, measure_timer_wait
@@ -42,18 +43,39 @@ class Outage:
         return self.end - self.start
 
     def describe(self, since: float) -> str:
-        still = ", not recovered when the workload ended" if self.is_open else ""
-        why = f" ({self.why})" if self.why else ""
-        return f"{self.role}: {self.seconds:.1f} s from +{self.start - since:.1f} s{still}{why}"
+        text = f"{self.role}: {self.seconds:.1f} s from +{self.start - since:.1f} s"
+        if self.is_open:
+            text += ", not recovered when the workload ended"
+        if self.why:
+            text += f" ({self.why})"
+        return text
+
+
+@dataclass(frozen=True)
+class _TrafficKind:
+    """Publishing or delivery, as the history, the budgets and the messages name it."""
+
+    gap_kind: str
+    measure: str
+    noun: str
+    verb: str
+
+
+_PUBLISHING = _TrafficKind(gap_kind="publish", measure="publishing", noun="confirm", verb="confirmed")
+_DELIVERY = _TrafficKind(gap_kind="deliver", measure="delivery", noun="delivery", verb="delivered")
 
 
 def publishing_stalls_for_at_most(budget: Budget) -> Checker:
-    """Return a check that no publisher waits longer than ``budget`` for a confirm. Undecided if nothing was confirmed."""
+    """Return a check that no publisher waits longer than ``budget`` for a confirm.
+
+    The result is undecided if nothing was confirmed.
+    """
     name = f"publishing_stalls_for_at_most({budget})"
 
     def check(history: History) -> Verdict:
         confirmed = sum(stream.confirmed.count() for stream in history.streams)
-        return _check_stalls(history, "publish", name, budget, confirmed, "confirmed")
+        verdict = _check_stalls(history, _PUBLISHING, name, budget, confirmed)
+        return _require_activity(verdict, history, _list_active_times(history, _PUBLISHING), "no publisher was active")
 
     return _with_name(check, name)
 
@@ -61,14 +83,17 @@ def publishing_stalls_for_at_most(budget: Budget) -> Checker:
 def delivery_stalls_for_at_most(budget: Budget) -> Checker:
     """Return a check that no consumer waits longer than ``budget`` for a delivery. Undecided if nothing was delivered.
 
-    A consumer's stall includes its publisher's. A stall that begins after the last confirm is ignored: the workload is over,
-    and messages held by a dead session may arrive late. Consuming only after publishing has ended is therefore undecided.
+    A consumer's stall includes its publisher's. A stall that begins after the last confirm is ignored: the workload is
+    over, and messages held by a dead session may arrive late. Consuming only after publishing has ended is therefore
+    undecided.
     """
     name = f"delivery_stalls_for_at_most({budget})"
 
     def check(history: History) -> Verdict:
         delivered = sum(stream.delivered.count() for stream in history.streams)
-        return _check_stalls(history, "deliver", name, budget, delivered, "delivered")
+        verdict = _check_stalls(history, _DELIVERY, name, budget, delivered)
+        verdict = _require_activity(verdict, history, _list_active_times(history, _DELIVERY), "no consumer was active")
+        return _require_messages_to_receive(verdict, history)
 
     return _with_name(check, name)
 
@@ -76,87 +101,124 @@ def delivery_stalls_for_at_most(budget: Budget) -> Checker:
 def new_connections_are_served_within(budget: Budget) -> Checker:
     """Return a check that no client needs longer than ``budget`` to connect.
 
-    An outage lasts from the first failed attempt to the end of the first successful one that is followed by 5 s without a
-    failure. Earlier successes do not end it: if one of three brokers hangs, so does every third attempt. Outside an outage,
-    each attempt counts with its own duration. Undecided if no attempt succeeded, because the harness may lack a route.
+    An outage lasts from the first failed attempt to the end of the first successful one that is followed by 5 s without
+    a failure. Earlier successes do not end it: if one of three brokers hangs, so does every third attempt. Outside an
+    outage, each attempt counts with its own duration. Undecided if no attempt succeeded, because the harness may lack a
+    route.
     """
     name = f"new_connections_are_served_within({budget})"
 
     def check(history: History) -> Verdict:
-        good = sum(connect.ok for connect in history.connects)
         if history.connects_unwritten:
-            reason = f"not measured: the history is full, and {format_count(history.connects_unwritten, 'connection attempt')} could not be recorded"
+            unwritten = format_count(history.connects_unwritten, "connection attempt")
+            reason = f"not measured: the history is full, and {unwritten} could not be recorded"
             return Verdict(Outcome.UNDECIDED, name, reason)
         if not history.connects:
             return Verdict(Outcome.UNDECIDED, name, "not measured: no client tried to connect")
-        if not good:
-            last = max(history.connects, key=lambda connect: connect.at)
-            reason = f"no connection succeeded in {format_count(len(history.connects), 'attempt')}; last error: {last.error or 'unknown'}"
-            return Verdict(Outcome.UNDECIDED, name, reason)
-        what = f"connecting took {{worst}}; {good} of {format_count(len(history.connects), 'attempt')} succeeded"
-        verdict = _check_outages(name, budget, _find_connection_outages(history), what, history, "connecting")
-        attempts = [(connect.at - PROBE_INTERVAL, _end(connect)) for connect in history.connects]
-        return _require_activity(verdict, history, attempts, "no client tried to connect")
+
+        attempts = format_count(len(history.connects), "attempt")
+        successes = [connect for connect in history.connects if connect.ok]
+        if not successes:
+            last_attempt = max(history.connects, key=lambda connect: connect.at)
+            last_error = last_attempt.error or "unknown"
+            return Verdict(Outcome.UNDECIDED, name, f"no connection succeeded in {attempts}; last error: {last_error}")
+
+        template = f"connecting took {{worst}}; {len(successes)} of {attempts} succeeded"
+        outages = _find_connection_outages(history)
+        verdict = _check_outages(history, outages, budget, name=name, template=template, measure="connecting")
+        verdict = excuse_timers(verdict, _measure_without_timers(history, outages, budget, "connecting"))
+        active_times = [(connect.at - PROBE_INTERVAL, _end(connect)) for connect in history.connects]
+        return _require_activity(verdict, history, active_times, "no client tried to connect")
 
     return _with_name(check, name)
 
 
 def quiet_clients_are_served_within(budget: Budget) -> Checker:
-    """Return the same check for the prober, the idle client and the holding consumer only. Undecided without a prober."""
+    """Return ``new_connections_are_served_within`` for the prober, the idle client and the holding consumer only.
+
+    The result is undecided if the prober did not run, or paused for longer than ``budget``.
+    """
     name = f"quiet_clients_are_served_within({budget})"
     check_all = new_connections_are_served_within(budget)
 
     def check(history: History) -> Verdict:
-        quiet = tuple(connect for connect in history.connects if connect.role in QUIET_CLIENTS)
-        attempts = sorted((connect for connect in quiet if connect.role == PROBER), key=lambda connect: connect.at)
-        if not attempts:
+        quiet_connects = tuple(connect for connect in history.connects if connect.role in QUIET_CLIENTS)
+        probes = [connect for connect in quiet_connects if connect.role == PROBER]
+        if not probes:
             return Verdict(Outcome.UNDECIDED, name, "not measured: the connection prober did not run")
-        began, ended = [t.at for t in attempts[1:]] + [history.window[1]], [_end(t) for t in attempts]
-        silent = max(later - earlier for earlier, later in zip(ended, began, strict=True))
-        if silent > budget.seconds:
-            reason = f"not measured: the connection prober made no attempt for {silent:.1f} s (limit {budget})"
+
+        pause = _measure_longest_pause(probes, history.window[1])
+        if pause > budget.seconds:
+            reason = f"not measured: the connection prober made no attempt for {pause:.1f} s (limit {budget})"
             return Verdict(Outcome.UNDECIDED, name, reason)
-        return dataclasses.replace(check_all(dataclasses.replace(history, connects=quiet)), checker=name)
+
+        verdict = check_all(dataclasses.replace(history, connects=quiet_connects))
+        return dataclasses.replace(verdict, checker=name)
 
     return _with_name(check, name)
 
 
-def _check_stalls(history: History, kind: str, name: str, budget: Budget, progress: int, verb: str) -> Verdict:
+def _measure_longest_pause(probes: Sequence[Connect], window_end: float) -> float:
+    """Return the longest time between two probes, or between the last one and the end of the workload."""
+    probes = sorted(probes, key=lambda probe: probe.at)
+    pauses = [later.at - _end(earlier) for earlier, later in pairwise(probes)]
+    pauses.append(window_end - _end(probes[-1]))
+    return max(pauses)
+
+
+def _check_stalls(history: History, traffic: _TrafficKind, name: str, budget: Budget, message_count: int) -> Verdict:
     start, end = history.window
-    if not progress:
-        return Verdict(Outcome.UNDECIDED, name, f"not measured: no message was {verb}")
+    if not message_count:
+        return Verdict(Outcome.UNDECIDED, name, f"not measured: no message was {traffic.verb}")
     if not end > start:
         return Verdict(Outcome.UNDECIDED, name, "not measured: the workload ran for 0 s")
-    outages = [Outage(gap.role, gap.start, *_close_gap(gap.end, end)) for gap in gaps_under_load(history, kind)]
-    what = f"the longest wait for a {'confirm' if kind == 'publish' else 'delivery'} was {{worst}}; {format_count(progress, 'message')} {verb} in {end - start:.1f} s"
-    verdict = _check_outages(name, budget, outages, what, history, "publishing" if kind == "publish" else "delivery")
+
+    outages = [_gap_to_outage(gap, end) for gap in gaps_under_load(history, traffic.gap_kind)]
+    messages = format_count(message_count, "message")
+    template = f"the longest wait for a {traffic.noun} was {{worst}}; {messages} {traffic.verb} in {end - start:.1f} s"
+    verdict = _check_outages(history, outages, budget, name=name, template=template, measure=traffic.measure)
     if verdict.outcome is Outcome.HELD and len(history.gaps) >= MOST_GAPS:
         reason = f"not measured: only the first {MOST_GAPS} stalls were recorded; increase the workload's rate"
         return Verdict(Outcome.UNDECIDED, name, reason)
-    active = [(one.start, one.end) for one in history.activity if one.kind == kind]
-    if kind == "publish":
-        return _require_activity(verdict, history, active, "no publisher was active")
-    verdict = _require_activity(verdict, history, active, "no consumer was active")
-    last_confirm = max((at + IN_FLIGHT for at, _ in history.rates.get("publish", ())), default=math.inf)
+    return excuse_timers(verdict, _measure_without_timers(history, outages, budget, traffic.gap_kind))
+
+
+def _list_active_times(history: History, traffic: _TrafficKind) -> list[tuple[float, float]]:
+    return [(span.start, span.end) for span in history.activity if span.kind == traffic.gap_kind]
+
+
+def _require_messages_to_receive(verdict: Verdict, history: History) -> Verdict:
+    """Turn a pass into undecided if publishing had ended before the consumers started, or before a fault."""
+    if verdict.outcome is not Outcome.HELD:
+        return verdict
+
+    start = history.window[0]
+    last_confirm = _find_last_confirm(history)
     first_delivery = min((at for at, _ in history.rates.get("deliver", ())), default=start)
-    if verdict.outcome is Outcome.HELD and not outages and first_delivery > last_confirm:
-        return Verdict(Outcome.UNDECIDED, name, "not measured: consumers started after the last message was confirmed")
-    return _require_activity(verdict, history, [(start, last_confirm - IN_FLIGHT)], "consumers had nothing to receive")
+    if not gaps_under_load(history, "deliver") and first_delivery > last_confirm + IN_FLIGHT:
+        reason = "not measured: consumers started after the last message was confirmed"
+        return Verdict(Outcome.UNDECIDED, verdict.checker, reason)
+    return _require_activity(verdict, history, [(start, last_confirm)], "consumers had nothing to receive")
+
+
+def _find_last_confirm(history: History) -> float:
+    return max((at for at, _ in history.rates.get("publish", ())), default=math.inf)
 
 
 def _require_activity(verdict: Verdict, history: History, active: Sequence[tuple[float, float]], lack: str) -> Verdict:
     """Turn a pass into undecided if a fault overlaps none of the ``active`` intervals. A measured failure stands."""
-    missed = [f for f in history.faults if not any(start < f.end and end > f.start for start, end in active)]
-    if verdict.outcome is not Outcome.HELD or not missed:
+    if verdict.outcome is not Outcome.HELD:
         return verdict
-    return Verdict(Outcome.UNDECIDED, verdict.checker, f'not measured: {lack} during the fault "{missed[0].name}"')
+    for fault in history.faults:
+        if not any(start < fault.end and end > fault.start for start, end in active):
+            return Verdict(Outcome.UNDECIDED, verdict.checker, f'not measured: {lack} during the fault "{fault.name}"')
+    return verdict
 
 
 def gaps_under_load(history: History, kind: str) -> tuple[TrafficGap, ...]:
-    """Return the gaps that count as stalls: all ``publish`` gaps, or the ``deliver`` gaps that began before the last confirm."""
-    confirms = history.rates.get("publish", ())
-    over = max((at for at, _ in confirms), default=math.inf) if kind == "deliver" else math.inf
-    return tuple(gap for gap in history.gaps if gap.kind == kind and gap.start < over - IN_FLIGHT)
+    """Return the gaps that count as stalls: all ``publish`` gaps, or the ``deliver`` gaps before the last confirm."""
+    load_end = _find_last_confirm(history) if kind == "deliver" else math.inf
+    return tuple(gap for gap in history.gaps if gap.kind == kind and gap.start < load_end - IN_FLIGHT)
 
 
 def measure_stall_after(history: History, healed: float) -> float:
@@ -168,79 +230,118 @@ def measure_stall_after(history: History, healed: float) -> float:
     return max((gap.end - max(gap.start, healed) for gap in gaps if gap.end > healed), default=0.0)
 
 
-def _close_gap(gap_end: float, window_end: float) -> tuple[float, bool]:
-    is_open = not math.isfinite(gap_end) or gap_end >= window_end
-    return (window_end if not math.isfinite(gap_end) else gap_end), is_open
+def _gap_to_outage(gap: TrafficGap, window_end: float) -> Outage:
+    end = gap.end if math.isfinite(gap.end) else window_end
+    return Outage(role=gap.role, start=gap.start, end=end, is_open=end >= window_end)
 
 
 def _find_connection_outages(history: History) -> list[Outage]:
     by_role: dict[str, list[Connect]] = defaultdict(list)
     for connect in sorted(history.connects, key=lambda connect: connect.at):
         by_role[connect.role].append(connect)
-    return [
-        outage for role, attempts in by_role.items() for outage in _find_outages_of(role, attempts, history.window[1])
-    ]
+
+    outages: list[Outage] = []
+    for attempts in by_role.values():
+        outages.extend(_find_outages_of_client(attempts, history.window[1]))
+    return outages
 
 
-def _find_outages_of(role: str, attempts: Sequence[Connect], window_end: float) -> Iterable[Outage]:
-    failed: list[Connect] = []
-    since: list[Connect] = []  # successes after the last failure
-    interleaved = 0  # successes between failures
-    for connect in attempts:
-        if connect.ok:
-            if since or not failed:
-                yield Outage(role, connect.at, _end(connect), False, _describe_attempts([], 0, connect.peer))
-            since.append(connect)
-            continue
-        if failed and since and connect.at - _end(failed[-1]) >= STEADY:
-            yield Outage(
-                role, failed[0].at, _end(since[0]), False, _describe_attempts(failed, interleaved, since[0].peer)
-            )
-            failed, interleaved = [], 0
-        elif failed:
-            interleaved += len(since)
-        failed.append(connect)
-        since = []
-    if failed and since:
-        yield Outage(role, failed[0].at, _end(since[0]), False, _describe_attempts(failed, interleaved, since[0].peer))
-    elif failed:
-        yield Outage(
-            role, failed[0].at, max(window_end, _end(failed[-1])), True, _describe_attempts(failed, interleaved, "")
-        )
+@dataclass
+class _FailedAttempts:
+    """The connection attempts of one client since the failure that began an outage."""
+
+    failures: list[Connect]
+    successes_in_between: int = 0
+    successes_since: list[Connect] = field(default_factory=list)
+
+    def add_failure(self, attempt: Connect) -> None:
+        self.failures.append(attempt)
+        self.successes_in_between += len(self.successes_since)
+        self.successes_since = []
+
+    def is_over(self, at: float) -> bool:
+        return bool(self.successes_since) and at - _end(self.failures[-1]) >= STEADY
+
+    def to_outage(self, window_end: float) -> Outage:
+        why = format_count(len(self.failures), "failed attempt")
+        if self.successes_in_between:
+            why += f" with {self.successes_in_between} successful in between"
+        last_error = self.failures[-1].error or "unknown"
+        why += f", last error: {last_error}"
+
+        if self.successes_since:
+            recovery = self.successes_since[0]
+            end = _end(recovery)
+            if recovery.peer:
+                why += f"; then served by {recovery.peer}"
+        else:
+            end = max(window_end, _end(self.failures[-1]))
+
+        first = self.failures[0]
+        return Outage(role=first.role, start=first.at, end=end, is_open=not self.successes_since, why=why)
+
+
+def _find_outages_of_client(attempts: Sequence[Connect], window_end: float) -> Iterable[Outage]:
+    """Yield an outage for each run of failures, and one for the duration of each success that ends no such run."""
+    run: _FailedAttempts | None = None
+    for attempt in attempts:
+        if attempt.ok:
+            if run is None or run.successes_since:
+                why = f"then served by {attempt.peer}" if attempt.peer else ""
+                yield Outage(role=attempt.role, start=attempt.at, end=_end(attempt), is_open=False, why=why)
+            if run is not None:
+                run.successes_since.append(attempt)
+        elif run is None:
+            run = _FailedAttempts([attempt])
+        elif run.is_over(attempt.at):
+            yield run.to_outage(window_end)
+            run = _FailedAttempts([attempt])
+        else:
+            run.add_failure(attempt)
+
+    if run is not None:
+        yield run.to_outage(window_end)
 
 
 def _end(connect: Connect) -> float:
     return connect.at + connect.seconds
 
 
-def _describe_attempts(failed: Sequence[Connect], interleaved: int, peer: str) -> str:
-    served = f"then served by {peer}" if peer else ""
-    if not failed:
-        return served
-    text = format_count(len(failed), "failed attempt")
-    text += f" with {interleaved} successful in between" if interleaved else ""
-    text += f", last error: {failed[-1].error or 'unknown'}"
-    return f"{text}; {served}" if served else text
-
-
 def _check_outages(
-    name: str, budget: Budget, outages: Sequence[Outage], what: str, history: History, measure: str
+    history: History, outages: Sequence[Outage], budget: Budget, *, name: str, template: str, measure: str
 ) -> Verdict:
-    """Compare the longest outage with the budget. An open outage is a lower bound, so it cannot be accepted as a deviation."""
+    """Compare the longest outage with the budget. The reason is ``template`` with the result in place of {worst}."""
     longest = max(outages, key=lambda outage: outage.seconds, default=None)
     measured = round(longest.seconds, 3) if longest else 0.0
-    worst = f"{'at least ' if longest and longest.is_open else ''}{measured:.1f} s (limit {budget})"
-    over = sorted((o for o in outages if o.seconds > budget.seconds), key=lambda outage: -outage.seconds)
-    outcome = Outcome.BROKEN if over else Outcome.HELD
-    evidence = tuple(outage.describe(history.window[0]) for outage in over)
-    kind = "deliver" if measure == "delivery" else measure
-    level = "" if any(outage.is_open for outage in over) else measure
-    verdict = Verdict(outcome, name, what.format(worst=worst), evidence, measured, budget.seconds, level, unit="s")
-    proven = (
-        o.seconds - (0.0 if o.is_open else measure_timer_wait(history, TrafficGap(o.role, kind, o.start, o.end)))
-        for o in over
+    worst = f"{measured:.1f} s (limit {budget})"
+    if longest and longest.is_open:
+        worst = f"at least {worst}"
+
+    too_long = [outage for outage in outages if outage.seconds > budget.seconds]
+    too_long.sort(key=lambda outage: outage.seconds, reverse=True)
+    # An open outage is a lower bound. Without a measure, it cannot be accepted as a deviation.
+    is_lower_bound = any(outage.is_open for outage in too_long)
+    return Verdict(
+        Outcome.BROKEN if too_long else Outcome.HELD,
+        name,
+        template.format(worst=worst),
+        evidence=tuple(outage.describe(history.window[0]) for outage in too_long),
+        measured=measured,
+        budget=budget.seconds,
+        measure="" if is_lower_bound else measure,
+        unit="s",
     )
-    return excuse_timers(verdict, max(proven, default=0.0))
+
+
+def _measure_without_timers(history: History, outages: Sequence[Outage], budget: Budget, gap_kind: str) -> float:
+    """Return the longest of the outages over the budget, less the time that the client spent on its own timers."""
+    durations = []
+    for outage in outages:
+        if outage.seconds > budget.seconds:
+            gap = TrafficGap(role=outage.role, kind=gap_kind, start=outage.start, end=outage.end)
+            timer_wait = 0.0 if outage.is_open else measure_timer_wait(history, gap)
+            durations.append(outage.seconds - timer_wait)
+    return max(durations, default=0.0)
 
 
 def _with_name(check: Checker, name: str) -> Checker:

@@ -9,8 +9,14 @@ from dataclasses import dataclass
 from datetime import UTC, datetime, timedelta
 
 WARNING_PERIOD = timedelta(days=30)
+# Matches one PEM block, and captures the base64 text between its BEGIN and END lines.
 _PEM = re.compile(rb"-----BEGIN CERTIFICATE-----(.+?)-----END CERTIFICATE-----", re.DOTALL)
-_VERSION, _UTC_TIME = 0xA0, 0x17
+_VERSION_TAG = 0xA0
+_UTC_TIME_TAG = 0x17
+_LONG_FORM = 0x80
+"""The bit of a DER length byte which says that its other bits count the bytes of the real length."""
+_GENERATED_NAME = b"\x05rmqha"
+"""The end of a generated certificate's subject: the length of its common name, and the name."""
 
 
 @dataclass(frozen=True)
@@ -28,21 +34,23 @@ class Certificate:
         """Decode the fields of RFC 5280, section 4.1. Raise ValueError if this is not a certificate."""
         (_, certificate), *_ = _split_elements(der)
         (_, signed), *_ = _split_elements(certificate)
-        fields = [content for tag, content in _split_elements(signed) if tag != _VERSION]
+        fields = [content for tag, content in _split_elements(signed) if tag != _VERSION_TAG]
         _serial, _algorithm, issuer, validity, subject = fields[:5]
         not_before, not_after = (_parse_time(*element) for element in _split_elements(validity))
-        return Certificate(der, issuer, subject, not_before, not_after)
+        return Certificate(der=der, issuer=issuer, subject=subject, not_before=not_before, not_after=not_after)
 
     @property
     def is_generated(self) -> bool:
         """Whether the run generated it in place of a missing file."""
-        return self.subject.endswith(b"\x05rmqha")
+        return self.subject.endswith(_GENERATED_NAME)
 
     def describe_invalidity(self, now: datetime) -> str:
         """Return why clients that verify it reject it at this time, or an empty string."""
         if now < self.not_before:
             return f"is not valid before {format_date(self.not_before)}"
-        return f"expired on {format_date(self.not_after)}" if now > self.not_after else ""
+        if now > self.not_after:
+            return f"expired on {format_date(self.not_after)}"
+        return ""
 
     def expires_soon(self, now: datetime) -> bool:
         return now <= self.not_after <= now + WARNING_PERIOD
@@ -50,11 +58,16 @@ class Certificate:
 
 def read_chain(pem: bytes) -> list[Certificate]:
     """Return the first certificate of a PEM file and its intermediates. Clients use their own copy of a root."""
-    found = []
+    certificates = []
     for block in _PEM.findall(pem):
         with contextlib.suppress(ValueError):
-            found.append(Certificate.from_der(base64.b64decode(block)))
-    return found[:1] + [one for one in found[1:] if one.issuer != one.subject]
+            certificates.append(Certificate.from_der(base64.b64decode(block)))
+    if not certificates:
+        return []
+
+    leaf, *issuers = certificates
+    intermediates = [certificate for certificate in issuers if certificate.issuer != certificate.subject]
+    return [leaf, *intermediates]
 
 
 def format_date(moment: datetime) -> str:
@@ -66,13 +79,18 @@ def _split_elements(der: bytes) -> list[tuple[int, bytes]]:
     elements = []
     while der:
         tag, length = der[:2]
-        start = 2 + (length & 0x7F if length & 0x80 else 0)
-        end = start + (int.from_bytes(der[2:start]) if length & 0x80 else length)
+        start = 2
+        if length & _LONG_FORM:
+            start += length - _LONG_FORM
+            length = int.from_bytes(der[2:start])
+        end = start + length
         elements.append((tag, der[start:end]))
         der = der[end:]
     return elements
 
 
 def _parse_time(tag: int, content: bytes) -> datetime:
-    century = ("20" if content < b"50" else "19") if tag == _UTC_TIME else ""
+    century = ""
+    if tag == _UTC_TIME_TAG:  # its two-digit years stand for 1950 to 2049
+        century = "20" if content < b"50" else "19"
     return datetime.strptime(century + content.decode(), "%Y%m%d%H%M%SZ").replace(tzinfo=UTC)

@@ -5,12 +5,18 @@ from __future__ import annotations
 import re
 from dataclasses import dataclass
 
-_LEVEL = r'(?:\[{0}\w*\]|"level": ?"{0}\w*")'
-_WARNING, _INFO = re.compile(_LEVEL.format("warn")), re.compile(_LEVEL.format("info"))
+# [warning] in a text log, or "level":"warning" in a JSON log
+_WARNING = re.compile(r'\[warn\w*\]|"level": ?"warn\w*"')
+# [info], or "level":"info"
+_INFO = re.compile(r'\[info\w*\]|"level": ?"info\w*"')
+# queue 'orders' in vhost '/'
 _QUEUE = re.compile(r"queue '(?P<name>.+?)' in vhost '(?P<vhost>.+?)'")
+# "Invalid" in "Invalid overflow strategy"
 _IGNORES = re.compile(r"(?i)\b(?:invalid|disabling|falling back|ignor(?:ing|ed|es)|unsupported|not supported)\b")
+# "overflow" in "Invalid overflow strategy"
 _SETTING = re.compile(r"\b(?:overflow|dead-letter|delivery.limit|max.length|ttl|expires|priority|argument|policy)")
-_MESSAGE = re.compile(r'<\d+\.\d+\.\d+> ([^\x1b]*)|"msg": ?"((?:[^"\\]|\\.)*)"')
+# <0.612.0> the message, up to a colour code; or "msg":"the message"
+_MESSAGE = re.compile(r'<\d+\.\d+\.\d+> (?P<text>[^\x1b]*)|"msg": ?"(?P<json>(?:[^"\\]|\\.)*)"')
 
 
 @dataclass(frozen=True)
@@ -28,14 +34,23 @@ class IgnoredSetting:
 
 def find_ignored_settings(log: str) -> list[IgnoredSetting]:
     """Return each such warning in a text or JSON log once (see ``overflow`` and ``dlh`` in rabbit_quorum_queue.erl)."""
-    found = []
-    for line in filter(_WARNING.search, log.splitlines()):
-        parts = _MESSAGE.search(line)
-        message = (parts[1] or parts[2] or "") if parts else line
+    settings = []
+    for line in log.splitlines():
+        if not _WARNING.search(line):
+            continue
+        message = _extract_message(line)
+        queue = _QUEUE.search(message)
         text = _QUEUE.sub("the queue", message).strip()
-        if (queue := _QUEUE.search(message)) and _IGNORES.search(text) and _SETTING.search(text):
-            found.append(IgnoredSetting(queue["vhost"], queue["name"], text))
-    return list(dict.fromkeys(found))
+        if queue and _IGNORES.search(text) and _SETTING.search(text):
+            settings.append(IgnoredSetting(queue["vhost"], queue["name"], text))
+    return list(dict.fromkeys(settings))
+
+
+def _extract_message(line: str) -> str:
+    match = _MESSAGE.search(line)
+    if match is None:
+        return line
+    return match["text"] or match["json"] or ""
 
 
 def shows_warnings(log: str) -> bool:

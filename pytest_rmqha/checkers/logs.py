@@ -3,8 +3,8 @@
 A program that crashed and was restarted looks healthy afterwards; only its log shows the crash. The idea comes from the
 audits of Pacemaker's CTS and the log allow-list of Redpanda's ducktape tests.
 
-If a broker exits for a known cause, the exit line is annotated with that cause and with the number of such exits so far:
-``(boot failed: incompatible_feature_flags, time 1)``. An ``AllowedLog`` pattern can match both.
+If a broker exits for a known cause, the exit line is annotated with that cause and with the number of such exits so
+far: ``(boot failed: incompatible_feature_flags, time 1)``. An ``AllowedLog`` pattern can match both.
 """
 
 from __future__ import annotations
@@ -15,81 +15,111 @@ from dataclasses import dataclass
 
 from pytest_rmqha.checkers.notes import format_list
 
-SHOWN, LONGEST = 3, 240
+LINES_SHOWN = 3
+MAX_LINE_LENGTH = 240
+
+# start-broker: the broker ended with 1 by itself
 ENDED = re.compile(r"(?:start-broker|systemd): the broker ended with \d+ by itself")
+# Crash dump is being written to: erl_crash.dump...done
 DUMPED = re.compile(r"[Cc]rash dump is being written")
-_WHY = re.compile(r"(?:Error during startup: |\s(?:exit|error|throw):)([{a-z].*)")
+# Error during startup: {error,no_epmd_port}
+_BOOT_ERROR = re.compile(r"(?:Error during startup: |\s(?:exit|error|throw):)([{a-z].*)")
 JUST_AFTER = 5
 """Lines after an exit within which a crash dump still belongs to it."""
-_IN_THE_CHECK = "rabbit_mnesia:with_running_or_clean_mnesia/1"
-CAUSES: Mapping[str, str] = {"incompatible_feature_flags": "{incompatible_feature_flags", "mnesia_check": _IN_THE_CHECK}
+_MNESIA_CHECK = "rabbit_mnesia:with_running_or_clean_mnesia/1"
+CAUSES: Mapping[str, str] = {"incompatible_feature_flags": "{incompatible_feature_flags", "mnesia_check": _MNESIA_CHECK}
 """Boot failures that can occur by chance while peers boot too, each with the text that identifies it in the log."""
 
+# A SIGKILL may reach Erlang's helper process first. The dump that this begins is cut off by the next boot's log, as in
+# "Crash dump is being written to: erl_crash.dump...2026-01-31 12:00:00", and does not count.
+_DUMP_AFTER_CRASH = re.compile(DUMPED.pattern + r"(?! to: \S+?\.\.\.\d{4}-)")
+_OUT_OF_MEMORY = re.compile(r"eheap_alloc: Cannot allocate")
+_BROKER_SEGFAULT = re.compile(r"Segmentation fault|core dumped")
+_BALANCER_SEGFAULT = re.compile(r"[Ss]egmentation fault|core dumped")
+# "VRRP child process(9) died: Respawning" (report_child_status and log_child_died in keepalived's lib/)
+_KEEPALIVED_CHILD_DIED = re.compile(r"Keepalived\w* exited (with|due to)|child process\(\d+\) died: Respawning")
+# "Current worker (8) exited with code 139". The codes 130 and 143 are a normal stop (HAProxy's src/mworker.c).
+_HAPROXY_WORKER_DIED = re.compile(
+    r"exit-on-failure: killing every process|worker .*exited with code (?!0 |130 |143 )\d+"
+)
+
 UNEXPECTED: Mapping[str, tuple[re.Pattern[str], ...]] = {
-    "broker": (
-        ENDED,
-        # A SIGKILL may reach Erlang's helper process first. The dump that this begins is cut off by the next boot's log.
-        re.compile(DUMPED.pattern + r"(?! to: \S+?\.\.\.\d{4}-)"),
-        re.compile(r"eheap_alloc: Cannot allocate"),
-        re.compile(r"Segmentation fault|core dumped"),
+    "broker": (ENDED, _DUMP_AFTER_CRASH, _OUT_OF_MEMORY, _BROKER_SEGFAULT),
+    "balancer": (_KEEPALIVED_CHILD_DIED, _HAPROXY_WORKER_DIED, _BALANCER_SEGFAULT),
+}
+"""The lines that indicate a crash, by the member's role."""
+
+# Everything from "SIGTERM received - shutting down" to the next boot.
+STOPPED = re.compile(r"SIGTERM received - shutting down(?s:.*?)(?=Starting RabbitMQ|\Z)")
+
+# Global hang workaround: global state on rabbit@rmq1 seems broken
+_GLOBAL_HANG = re.compile(r"Global hang workaround: global state on \S+ seems broken")
+
+# {incompatible_feature_flags ... {badmap,undefined} ... depends_on
+# The error name alone proves nothing: brokers whose flags really differ exit with it too.
+_PEER_WITHOUT_FLAGS = re.compile(
+    r"\{incompatible_feature_flags(?s:.{0,1500}?)\{badmap,\s*undefined\}(?s:.{0,600}?)depends_on"
+)
+
+# mnesia exited with reason: {normal,{mnesia_app,start ... rabbit_mnesia:with_running_or_clean_mnesia/1
+# The reason must match, because a wrong Mnesia setting fails the boot at the same place.
+_MNESIA_CHECK_FAILED = re.compile(
+    r"mnesia exited with reason: \{normal,\{mnesia_app,start(?s:.{0,2500}?)" + _MNESIA_CHECK
+)
+
+# rabbit_amqqueue_sup} ... shutdown_error ... reason: killed
+_HUNG_QUEUE_KILLED = re.compile(r"rabbit_amqqueue_sup\}(?s:.{0,400}?)shutdown_error(?s:.{0,200}?)reason: killed")
+
+# The last node of a cluster logs this too when it is stopped on purpose, or pauses just before that. The lookahead
+# therefore rejects the line if an orderly stop follows before the next boot.
+_MIRRORS_STOPPED = re.compile(
+    r"Stopping all nodes on master shutdown since no synchronised mirror"
+    r"(?!(?:(?!Starting RabbitMQ)(?s:.))*(?:Halting Erlang VM|\(stopped on purpose\)))"
+)
+
+# case_clause, ... <<0,0,0,0 ... osiris_log,recover_tracking
+_ZEROED_SEGMENT = re.compile(r"case_clause,(?s:.{0,300}?)<<0,0,0,0(?s:.{0,600}?)osiris_log,recover_tracking")
+
+# "declining vote for {q,rabbit@rmq2} for term 7, candidate last log index term was: {12,3}", and then four more such
+# lines with the same candidate and index.
+_VOTE_DECLINED_REPEATEDLY = re.compile(
+    r"declining vote for (\S+) for term \d+,\s+candidate last log index term was: (\{\d+,\d+\})"
+    r"(?:(?s:.)*?declining vote for \1 for term \d+,\s+candidate last log index term was: \2){4}"
+)
+
+DEFECTS: Mapping[re.Pattern[str], str] = {
+    _GLOBAL_HANG: "the boot hangs in Erlang's global module (rabbitmq-server issue 6034, fixed in 3.10.9)",
+    _PEER_WITHOUT_FLAGS: (
+        "the boot failed because a peer booting at the same time had no feature flags yet (code removed in 3.12)"
     ),
-    "balancer": (
-        # keepalived's parent reports its children (report_child_status, log_child_died in lib/). HAProxy's master
-        # reports its workers, for which 130 and 143 are a normal stop (src/mworker.c).
-        re.compile(r"Keepalived\w* exited (with|due to)|child process\(\d+\) died: Respawning"),
-        re.compile(r"exit-on-failure: killing every process|worker .*exited with code (?!0 |130 |143 )\d+"),
-        re.compile(r"[Ss]egmentation fault|core dumped"),
+    _MNESIA_CHECK_FAILED: (
+        "the boot failed because the temporary Mnesia instance for checking a peer did not start "
+        "(Mnesia was removed in 4.3)"
+    ),
+    _HUNG_QUEUE_KILLED: (
+        "pausing the node waited classic_queue_shutdown_timeout for a hung mirrored queue "
+        "(mirrored queues were removed in 4.0)"
+    ),
+    _MIRRORS_STOPPED: (
+        "a mirrored queue was stopped on every node because its leader shut down without a synchronised mirror "
+        "(mirrored queues were removed in 4.0)"
+    ),
+    _ZEROED_SEGMENT: (
+        "a stream cannot start, because a power cut has left zeros at the end of its segment (seen on 3.10.8)"
+    ),
+    _VOTE_DECLINED_REPEATEDLY: (
+        "a quorum queue elects no leader: a member declined the same candidate at least five times "
+        "(Ra issue 439, fixed in 3.13)"
     ),
 }
-
-STOPPED = re.compile(r"SIGTERM received - shutting down(?s:.*?)(?=Starting RabbitMQ|\Z)")
-_DECLINED = r"declining vote for %s for term \d+,\s+candidate last log index term was: %s"
-_DECLINED_AGAIN = _DECLINED % (r"\1", r"\2")
-
-DEFECTS: tuple[tuple[re.Pattern[str], str], ...] = (
-    (
-        re.compile(r"Global hang workaround: global state on \S+ seems broken"),
-        "the boot hangs in Erlang's global module (rabbitmq-server issue 6034, fixed in 3.10.9)",
-    ),
-    (
-        # The error name alone proves nothing: brokers whose flags really differ exit with it too.
-        re.compile(r"\{incompatible_feature_flags(?s:.{0,1500}?)\{badmap,\s*undefined\}(?s:.{0,600}?)depends_on"),
-        "the boot failed because a peer booting at the same time had no feature flags yet (code removed in 3.12)",
-    ),
-    (
-        # The reason must match, because a wrong Mnesia setting fails the boot at the same place.
-        re.compile(r"mnesia exited with reason: \{normal,\{mnesia_app,start(?s:.{0,2500}?)" + _IN_THE_CHECK),
-        "the boot failed because the temporary Mnesia instance for checking a peer did not start (Mnesia was removed in 4.3)",
-    ),
-    (
-        re.compile(r"rabbit_amqqueue_sup\}(?s:.{0,400}?)shutdown_error(?s:.{0,200}?)reason: killed"),
-        "pausing the node waited classic_queue_shutdown_timeout for a hung mirrored queue (mirrored queues were removed in 4.0)",
-    ),
-    (
-        # The last node of a cluster logs this too when it is stopped on purpose, or pauses just before that.
-        re.compile(
-            r"Stopping all nodes on master shutdown since no synchronised mirror"
-            r"(?!(?:(?!Starting RabbitMQ)(?s:.))*(?:Halting Erlang VM|\(stopped on purpose\)))"
-        ),
-        "a mirrored queue was stopped on every node because its leader shut down without a synchronised mirror (mirrored queues were removed in 4.0)",
-    ),
-    (
-        re.compile(r"case_clause,(?s:.{0,300}?)<<0,0,0,0(?s:.{0,600}?)osiris_log,recover_tracking"),
-        "a stream cannot start, because a power cut has left zeros at the end of its segment (seen on 3.10.8)",
-    ),
-    (
-        re.compile(_DECLINED % (r"(\S+)", r"(\{\d+,\d+\})") + rf"(?:(?s:.)*?{_DECLINED_AGAIN}){{4}}"),
-        "a quorum queue elects no leader: a member declined the same candidate at least five times (Ra issue 439, fixed in 3.13)",
-    ),
-)
-"""RabbitMQ bugs that a broker's log proves, with the release that fixes each. They explain a failure but never excuse it."""
+"""RabbitMQ bugs that a broker's log proves. They explain a failure but never excuse it."""
 KNOWN = "A defect of this RabbitMQ version, not of the files"
 """The start of a failure message for which a broker's log shows one of ``DEFECTS``."""
 
 
 @dataclass(frozen=True)
 class AllowedLog:
-    """A log line that a scenario causes on purpose. The pattern is matched against the line including its annotation."""
+    """A log line that a scenario causes on purpose. The pattern is matched against the line and its annotation."""
 
     pattern: re.Pattern[str]
     reason: str
@@ -97,31 +127,35 @@ class AllowedLog:
 
 def find_unexpected_lines(role: str, text: str, allowed: Iterable[AllowedLog] = ()) -> tuple[str, ...]:
     """Return the log lines that indicate a crash and are not allowed. ``role`` is "broker" or "balancer"."""
-    patterns = [one.pattern for one in allowed]
-    return tuple(
-        line.strip()[:LONGEST]
-        for line in _annotate_exits(text.splitlines())
-        if any(pattern.search(line) for pattern in UNEXPECTED.get(role, ()))
-        and not any(pattern.search(line) for pattern in patterns)
-    )
+    allowed_patterns = [allowance.pattern for allowance in allowed]
+    unexpected = []
+    for line in _annotate_exits(text.splitlines()):
+        is_crash = any(pattern.search(line) for pattern in UNEXPECTED.get(role, ()))
+        if is_crash and not any(pattern.search(line) for pattern in allowed_patterns):
+            unexpected.append(line.strip()[:MAX_LINE_LENGTH])
+    return tuple(unexpected)
 
 
 def find_failed_boots(text: str) -> tuple[str, ...]:
     """Return the logged error for each unrequested exit of the broker, except the first one with a known cause."""
-    found, why = [], ""
+    errors = []
+    first_error = ""  # of the current boot
     for line in _annotate_exits(text.splitlines()):
-        if logged := _WHY.search(line):
-            why = why or logged[1].strip()
+        if logged := _BOOT_ERROR.search(line):
+            if not first_error:
+                first_error = logged[1].strip()
         elif ended := ENDED.search(line):
-            found += [] if line.endswith(", time 1)") else [(why or ended[0])[:LONGEST]]
-            why = ""
-    return tuple(found)
+            if not line.endswith(", time 1)"):
+                error = first_error or ended[0]
+                errors.append(error[:MAX_LINE_LENGTH])
+            first_error = ""
+    return tuple(errors)
 
 
 def find_known_bugs(text: str) -> tuple[str, ...]:
-    """Return the known RabbitMQ bugs that a broker's log proves. Lines logged during an orderly shutdown are ignored."""
+    """Return the known RabbitMQ bugs that a broker's log proves, ignoring lines logged during an orderly shutdown."""
     alive = STOPPED.sub("(stopped on purpose)\n", text)
-    return tuple(meaning for pattern, meaning in DEFECTS if pattern.search(alive))
+    return tuple(meaning for pattern, meaning in DEFECTS.items() if pattern.search(alive))
 
 
 def blamed_on_the_version(known: Iterable[str], error: object) -> str:
@@ -130,32 +164,50 @@ def blamed_on_the_version(known: Iterable[str], error: object) -> str:
 
 
 def _annotate_exits(lines: Iterable[str]) -> Iterator[str]:
-    """Yield the lines, annotating each unrequested exit and its crash dump with the cause logged since the previous exit.
+    """Yield the lines, annotating each unrequested exit and its crash dump with the cause logged during that boot.
 
     The dump is reported on a different stream, so it can come before the exit line or just after it.
     """
-    times = 0
-    boot: list[str] = []
-    pending = ""
+    known_exits = 0
+    boot: list[str] = []  # the lines since the previous exit
+    note_for_late_dump = ""
     for line in lines:
-        if pending and len(boot) < JUST_AFTER and DUMPED.search(line):
-            yield from (*boot, line + pending)
-            boot, pending = [], ""
-            continue
-        boot.append(line)
-        if ENDED.search(line):
-            cause = next((name for name, sign in CAUSES.items() if any(sign in logged for logged in boot)), None)
-            pending = ""
-            if cause is not None:
-                times += 1
-                note = f" (boot failed: {cause}, time {times})"
-                pending = "" if any(DUMPED.search(logged) for logged in boot) else note
-                boot = [logged + note if ENDED.search(logged) or DUMPED.search(logged) else logged for logged in boot]
+        if note_for_late_dump and len(boot) < JUST_AFTER and DUMPED.search(line):
             yield from boot
+            yield line + note_for_late_dump
             boot = []
+            note_for_late_dump = ""
+            continue
+
+        boot.append(line)
+        if not ENDED.search(line):
+            continue
+
+        note_for_late_dump = ""
+        if cause := _find_cause(boot):
+            known_exits += 1
+            note = f" (boot failed: {cause}, time {known_exits})"
+            if not any(DUMPED.search(logged) for logged in boot):
+                note_for_late_dump = note
+            boot = [_annotate_if_exit(logged, note) for logged in boot]
+        yield from boot
+        boot = []
     yield from boot
+
+
+def _find_cause(boot: Sequence[str]) -> str | None:
+    for cause, text in CAUSES.items():
+        if any(text in line for line in boot):
+            return cause
+    return None
+
+
+def _annotate_if_exit(line: str, note: str) -> str:
+    if ENDED.search(line) or DUMPED.search(line):
+        return line + note
+    return line
 
 
 def format_log_lines(member: str, lines: Sequence[str]) -> str:
     """Format the first few unexpected lines of a member's log."""
-    return f"{member}'s log: {format_list(lines, SHOWN, ' | ')}"
+    return f"{member}'s log: {format_list(lines, LINES_SHOWN, ' | ')}"

@@ -1,17 +1,18 @@
-"""Notes qualify a verdict without changing it: what was assumed, what was not tested, and what is known to be at risk."""
+"""Notes qualify a verdict without changing it: what was assumed, was not tested, or is known to be at risk."""
 
 from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 
-KNOWN_RISK, ASSUMPTION, LOSS_BY_DESIGN, NOT_TESTED, TESTED = KINDS = (
-    "known_risk",
-    "assumption",
-    "loss_by_design",
-    "not_tested",
-    "tested",
-)
+KNOWN_RISK = "known_risk"
+ASSUMPTION = "assumption"
+LOSS_BY_DESIGN = "loss_by_design"
+NOT_TESTED = "not_tested"
+TESTED = "tested"
+KINDS = (KNOWN_RISK, ASSUMPTION, LOSS_BY_DESIGN, NOT_TESTED, TESTED)
+"""The kinds of note as they are stored, the most important first."""
+NAMES_IN_SUMMARY = 10
 
 
 @dataclass(frozen=True)
@@ -25,24 +26,33 @@ class Note:
 
 def merge_notes(notes: Iterable[Note]) -> list[Note]:
     """Return each statement once, with all of its names, the most important kind first."""
-    names: dict[tuple[str, str], dict[str, None]] = {}
+    names_by_statement: dict[tuple[str, str], list[str]] = {}
     for note in sorted(notes, key=lambda note: KINDS.index(note.kind)):
-        names.setdefault((note.kind, note.text), {}).update(dict.fromkeys(note.names))
-    return [Note(kind, text, tuple(merged)) for (kind, text), merged in names.items()]
+        names_by_statement.setdefault((note.kind, note.text), []).extend(note.names)
+    return [Note(kind, text, tuple(dict.fromkeys(names))) for (kind, text), names in names_by_statement.items()]
 
 
 def summarise_notes(notes: Iterable[Note]) -> list[str]:
     """Return a line for each note that limits the verdict. The sign-off document has all notes and all names."""
-    return [
-        f"{note.kind.replace('_', ' ')}: {format_list(note.names, 10) + ': ' if note.names else ''}{note.text}"
-        for note in merge_notes(notes)
-        if note.kind != TESTED
-    ]
+    return [_format_note(note) for note in merge_notes(notes) if note.kind != TESTED]
+
+
+def _format_note(note: Note) -> str:
+    kind = note.kind.replace("_", " ")
+    if not note.names:
+        return f"{kind}: {note.text}"
+    return f"{kind}: {format_list(note.names, NAMES_IN_SUMMARY)}: {note.text}"
 
 
 def format_list(items: Sequence[object], most: int = 3, separator: str = ", ") -> str:
-    return separator.join(map(str, items[:most])) + (f" and {len(items) - most} more" if len(items) > most else "")
+    """Format the first ``most`` items and count the rest: ``a, b, c and 2 more``."""
+    text = separator.join(str(item) for item in items[:most])
+    if len(items) > most:
+        text += f" and {len(items) - most} more"
+    return text
 
 
 def format_count(number: int, noun: str) -> str:
-    return f"{number} {noun}{'' if number == 1 else 's'}"
+    """Format a number with its noun: ``1 queue`` or ``2 queues``."""
+    ending = "" if number == 1 else "s"
+    return f"{number} {noun}{ending}"

@@ -20,17 +20,27 @@ def loss_is_seen(stream: Stream, at_least: int) -> Verdict:
 
     The result is undecided if no message was confirmed, or if the missing ones may be in a queue that was not drained.
     """
-    confirmed, lost = stream.confirmed.count(), stream.lost.count()
+    confirmed = stream.confirmed.count()
+    lost = stream.lost.count()
     if not confirmed:
         return Verdict(Outcome.UNDECIDED, "loss_is_seen", "not measured: no message was confirmed")
+
     at_least = max(at_least, 1)
-    reason = f"{lost} of {format_count(confirmed, 'confirmed message')} lost in {stream.queue} (expected at least {at_least})"
+    messages = format_count(confirmed, "confirmed message")
+    reason = f"{lost} of {messages} lost in {stream.queue} (expected at least {at_least})"
     if lost < at_least <= lost + stream.unseen.count():
         reason += f"; {stream.unseen.count()} more may be lost, but the queue was not drained"
         return Verdict(Outcome.UNDECIDED, "loss_is_seen", reason)
     outcome = Outcome.HELD if lost >= at_least else Outcome.BROKEN
     return Verdict(
-        outcome, "loss_is_seen", reason, (), lost, at_least, unit="messages", is_minimum=True, total=confirmed
+        outcome,
+        "loss_is_seen",
+        reason,
+        measured=lost,
+        budget=at_least,
+        unit="messages",
+        is_minimum=True,
+        total=confirmed,
     )
 
 
@@ -38,12 +48,16 @@ def format_names(found: Iterable[object], nothing: str = "none") -> str:
     """Format names for a message in sorted order: ``rmq1, rmq2``, or ``rmq1: 3, rmq2: 3`` for a mapping."""
     if isinstance(found, Mapping):
         values = {str(name): value for name, value in found.items()}
-        return ", ".join(f"{name}: {_format_value(values[name])}" for name in sorted(values)) or nothing
-    return ", ".join(sorted(map(str, found))) or nothing
+        parts = [f"{name}: {_format_value(values[name])}" for name in sorted(values)]
+    else:
+        parts = sorted(str(name) for name in found)
+    return ", ".join(parts) or nothing
 
 
 def _format_value(value: object) -> str:
-    return str(value) if isinstance(value, str) or not isinstance(value, Iterable) else format_names(value)
+    if isinstance(value, Iterable) and not isinstance(value, str):
+        return format_names(value)
+    return str(value)
 
 
 def format_groups(groups: Mapping[str, Iterable[object]]) -> str:
@@ -57,7 +71,12 @@ def format_remaining(counts: Mapping[str, int | None]) -> str:
 
 
 def format_seconds(times: Mapping[str, float]) -> str:
-    return ", ".join(f"{name}: {f'{took:.1f} s' if math.isfinite(took) else 'never'}" for name, took in times.items())
+    """Format durations as ``rmq1: 2.5 s, rmq2: never``, where "never" stands for infinity."""
+    parts = []
+    for name, seconds in times.items():
+        duration = f"{seconds:.1f} s" if math.isfinite(seconds) else "never"
+        parts.append(f"{name}: {duration}")
+    return ", ".join(parts)
 
 
 # Released names.

@@ -13,22 +13,25 @@ ELECTION = "election"
 def promoted(before_leader: str | None, after_leader: str | None, was_synced: frozenset[str]) -> Verdict:
     """Check that a synchronised mirror was promoted. All names are Erlang node names.
 
-    ``was_synced`` is the state before the fault; the old leader is ignored in it. The result is undecided if there was no
-    leader or no synchronised mirror, or if the leader did not change. Whether the oldest mirror was chosen is not checked.
+    ``was_synced`` is the state before the fault; the old leader is ignored in it. The result is undecided if there was
+    no leader or no synchronised mirror, or if the leader did not change. Whether the oldest mirror was chosen is not
+    checked.
     """
-    mirrors = was_synced - {before_leader}
-    if (undecided := _check_unchanged(PROMOTED, before_leader, after_leader)) is not None:
+    undecided = _check_unchanged(PROMOTED, before_leader, after_leader)
+    if undecided is not None:
         return undecided
+
+    mirrors = was_synced - {before_leader}
     if after_leader in mirrors:
         return Verdict(Outcome.HELD, PROMOTED, f"synchronised mirror {after_leader} replaced {before_leader} as leader")
     if after_leader is None:
         if not mirrors:
             reason = f"there was no synchronised mirror to promote when {before_leader} was lost"
             return Verdict(Outcome.UNDECIDED, PROMOTED, reason)
-        found = f"no leader replaced {before_leader}"
+        problem = f"no leader replaced {before_leader}"
     else:
-        found = f"unsynchronised mirror {after_leader} replaced {before_leader} as leader"
-    reason = f"{found} (synchronised mirrors: {format_names(mirrors)})"
+        problem = f"unsynchronised mirror {after_leader} replaced {before_leader} as leader"
+    reason = f"{problem} (synchronised mirrors: {format_names(mirrors)})"
     return Verdict(Outcome.BROKEN, PROMOTED, reason, depends_on_timing=after_leader is None)
 
 
@@ -42,10 +45,13 @@ def election(
 ) -> Verdict:
     """Check that another member was elected leader and, given ``within``, that ``took`` seconds were soon enough.
 
-    The result is undecided if there was no leader, if the leader did not change, or if ``within`` is given without ``took``.
+    The result is undecided if there was no leader, if the leader did not change, or if ``within`` is given without
+    ``took``.
     """
-    if (undecided := _check_unchanged(ELECTION, before_leader, after_leader)) is not None:
+    undecided = _check_unchanged(ELECTION, before_leader, after_leader)
+    if undecided is not None:
         return undecided
+
     voters = format_names(members - {before_leader})
     if after_leader is None:
         reason = f"no leader replaced {before_leader} (other members: {voters})"
@@ -53,6 +59,7 @@ def election(
     if after_leader not in members:
         reason = f"the new leader {after_leader} is not a member (other members: {voters})"
         return Verdict(Outcome.BROKEN, ELECTION, reason)
+
     elected = f"{after_leader} was elected to replace {before_leader}"
     if within is None:
         return Verdict(Outcome.HELD, ELECTION, elected, measured=took, unit="s")
@@ -61,10 +68,11 @@ def election(
         return Verdict(Outcome.UNDECIDED, ELECTION, reason, budget=within.seconds, unit="s")
     outcome = Outcome.HELD if took <= within.seconds else Outcome.BROKEN
     reason = f"{elected} in {took:.1f} s (limit {within})"
-    return Verdict(outcome, ELECTION, reason, (), took, within.seconds, unit="s")
+    return Verdict(outcome, ELECTION, reason, measured=took, budget=within.seconds, unit="s")
 
 
 def _check_unchanged(name: str, before: str | None, after: str | None) -> Verdict | None:
+    """Return an undecided verdict if there was no change of leader to judge, and otherwise None."""
     if before is None:
         return Verdict(Outcome.UNDECIDED, name, "the queue had no leader before the fault")
     if before == after:

@@ -1,8 +1,8 @@
 """Separates the stack's part of an outage from the time in which the load client only waited for its own timers.
 
-A client that waits for a silent peer to time out, or pauses between attempts, cannot see the stack recover. If it is served
-as soon as it connects again, the stack may have been ready throughout that last wait. Time on a connection whose broker
-answers, but does not confirm or deliver, always counts against the stack.
+A client that waits for a silent peer to time out, or pauses between attempts, cannot see the stack recover. If it is
+served as soon as it connects again, the stack may have been ready throughout that last wait. Time on a connection whose
+broker answers, but does not confirm or deliver, always counts against the stack.
 """
 
 from __future__ import annotations
@@ -17,26 +17,42 @@ PROMPTLY = 1.0
 
 
 def measure_timer_wait(history: History, gap: TrafficGap) -> float:
-    """Return the seconds at the end of a gap that were spent on timers. A consumer also waits for those of publishers."""
-    roles = {gap.role, *(stream.name for stream in history.streams if gap.kind == "deliver")}
-    timers = (one for one in history.activity if one.kind == "timer" and one.name in roles)
-    return max([0.0, *(one.end - max(one.start, gap.start) for one in timers if 0 <= gap.end - one.end <= PROMPTLY)])
+    """Return the seconds at the end of a gap that the client spent on timers."""
+    roles = {gap.role}
+    if gap.kind == "deliver":  # a consumer also waits for the timers of publishers
+        roles.update(stream.name for stream in history.streams)
+
+    timers = [span for span in history.activity if span.kind == "timer" and span.name in roles]
+    longest = 0.0
+    for timer in timers:
+        if 0 <= gap.end - timer.end <= PROMPTLY:
+            seconds_in_gap = timer.end - max(timer.start, gap.start)
+            longest = max(longest, seconds_in_gap)
+    return longest
 
 
 def excuse_timers(verdict: Verdict, proven: float) -> Verdict:
-    """Make a missed limit undecided if the ``proven`` seconds, which exclude the timers, keep it. A deviation stands."""
+    """Make a missed limit undecided if the ``proven`` seconds, which exclude the timers, are within it.
+
+    A miss that the agreement accepts as a deviation is left as it is.
+    """
     if verdict.outcome is not Outcome.BROKEN or proven > (verdict.budget or 0.0) or is_accepted(verdict):
         return verdict
     reason = (
-        f"{verdict.reason}; not judged: only {max(proven, 0.0):.1f} s are known to be the stack's, because the load client "
-        "spent the rest on its own timeout or back-off and was then served at once; repeat the scenario, or agree on a "
-        "limit that allows for a client's timeouts"
+        f"{verdict.reason}; not judged: only {max(proven, 0.0):.1f} s are known to be the stack's, "
+        "because the load client spent the rest on its own timeout or back-off and was then served at once; "
+        "repeat the scenario, or agree on a limit that allows for a client's timeouts"
     )
     return replace(verdict, outcome=Outcome.UNDECIDED, reason=reason, locations=(), findings=())
 
 
 def excuse_slow_return(verdict: Verdict, history: History) -> Verdict:
-    """Apply ``excuse_timers`` to the time that clients took to be served again, using every gap that exceeds its limit."""
-    long = (gap for gap in history.gaps if gap.seconds >= (verdict.budget or 0.0))
-    wait = min((measure_timer_wait(history, gap) for gap in long), default=0.0)
-    return excuse_timers(verdict, (verdict.measured or 0.0) - wait) if wait else verdict
+    """Apply ``excuse_timers`` to the time that clients took to be served again, using every gap over its limit."""
+    limit = verdict.budget or 0.0
+    long_gaps = [gap for gap in history.gaps if gap.seconds >= limit]
+    timer_wait = min((measure_timer_wait(history, gap) for gap in long_gaps), default=0.0)
+    if not timer_wait:
+        return verdict
+
+    measured = verdict.measured or 0.0
+    return excuse_timers(verdict, measured - timer_wait)

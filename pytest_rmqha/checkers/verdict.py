@@ -20,6 +20,7 @@ from pytest_rmqha.workload.history import History
 
 MOST_EVIDENCE = 20
 RUNS_SHOWN = 10
+TRACEBACK_ENTRIES = 3
 
 
 class Outcome(IntEnum):
@@ -32,37 +33,42 @@ class Outcome(IntEnum):
 
 @dataclass(frozen=True)
 class Verdict:
-    """The result of one check. ``reason`` is a self-contained sentence; ``evidence`` is truncated to 20 lines.
-
-    ``measured`` and ``budget`` are in ``unit``, such as "s" or "messages". ``is_minimum`` marks a budget that is a lower bound,
-    and ``total`` is the population that ``measured`` was counted in. ``measure`` names the service level in ``budgets.BUDGETS``;
-    it is empty for safety checks and where ``measured`` covers only part of it. ``cost`` states what a setting costs, whatever
-    the outcome. Only ``judge`` sets ``is_accepted``. ``locations`` are the suspect lines, and ``findings`` what the misbehaving
-    hosts reported; neither is part of ``reason``. ``depends_on_timing`` marks a check that is not measured in seconds, but
-    that a sound stack can fail on a starved machine. ``is_safety`` marks a failure that no starvation excuses, although it
-    is measured in seconds. ``fix`` is the change to make, where the check itself knows it. ``symptoms`` were diagnosed.
-    ``queue`` is the vhost and name of the queue whose recovery point was measured.
-    """
+    """The result of one check."""
 
     outcome: Outcome
     checker: str
     reason: str
+    """A self-contained sentence. It includes neither ``locations`` nor ``findings``."""
     evidence: tuple[str, ...] = ()
+    """Details, truncated to ``MOST_EVIDENCE`` lines."""
     measured: float | None = None
     budget: float | None = None
     measure: str = ""
+    """The service level in ``budgets.BUDGETS``. Empty for safety checks, and if ``measured`` covers only part of it."""
     cost: str = ""
+    """What a setting costs, whatever the outcome."""
     is_accepted: bool = False
+    """Whether the agreement accepts the failure. Only ``judge`` sets it."""
     unit: str = ""
+    """The unit of ``measured`` and ``budget``, such as "s" or "messages"."""
     is_minimum: bool = False
+    """Whether ``budget`` is a lower bound."""
     total: int | None = None
+    """The population that ``measured`` was counted in."""
     locations: tuple[Location, ...] = ()
+    """The suspect lines of the configuration."""
     findings: tuple[str, ...] = ()
+    """What the misbehaving hosts reported."""
     depends_on_timing: bool = False
+    """Whether a sound stack can fail the check on a starved machine, although it is not measured in seconds."""
     is_safety: bool = False
+    """Whether no starvation excuses a failure, although it is measured in seconds."""
     fix: str = ""
+    """The change to make, where the check itself knows it."""
     symptoms: tuple[str, ...] = ()
+    """The symptoms that were diagnosed."""
     queue: tuple[str, str] = ("", "")
+    """The vhost and name of the queue whose recovery point was measured."""
 
     def __post_init__(self) -> None:
         object.__setattr__(self, "evidence", truncate_lines(self.evidence))
@@ -70,7 +76,8 @@ class Verdict:
     def __str__(self) -> str:
         reason = f"{self.reason}. {self.fix.rstrip('.')}" if self.fix else self.reason
         head = f"{self.word} {self.checker}: {reason}{Diagnosis(self.locations, self.findings)}"
-        return "\n".join((head, *(f"    {line}" for line in self.evidence)))
+        details = [f"    {line}" for line in self.evidence]
+        return "\n".join([head, *details])
 
     @property
     def word(self) -> str:
@@ -82,7 +89,10 @@ Checker = Callable[[History], Verdict]
 
 @dataclass(frozen=True)
 class Acceptance:
-    """Whether a broken service level is accepted, and by whom or why not (empty if the agreement does not mention it)."""
+    """Whether a broken service level is accepted.
+
+    ``explanation`` says by whom, or why not. It is empty if the agreement does not mention the service level.
+    """
 
     is_accepted: bool = False
     explanation: str = ""
@@ -92,8 +102,8 @@ class Acceptance:
 class Hooks:
     """The steps of ``judge``, in order.
 
-    ``accept`` is asked about every broken service level with a known value. ``revise`` may replace a verdict that was not
-    accepted, using facts that only the session has. ``record`` receives every verdict before ``judge`` raises.
+    ``accept`` is asked about every broken service level with a known value. ``revise`` may replace a verdict that was
+    not accepted, using facts that only the session has. ``record`` receives every verdict before ``judge`` raises.
     """
 
     accept: list[Callable[[Verdict], Acceptance]]
@@ -101,7 +111,7 @@ class Hooks:
     record: list[Callable[[Verdict], object]]
 
 
-HOOKS = Hooks([], [], [])
+HOOKS = Hooks(accept=[], revise=[], record=[])
 _Hook = TypeVar("_Hook")
 
 
@@ -131,24 +141,29 @@ def verify(history: History, *checkers: Checker) -> tuple[Verdict, ...]:
 def judge(*verdicts: Verdict) -> tuple[Verdict, ...]:
     """Record the verdicts, and return them if each is HELD or accepted.
 
-    Raise InvariantNotUpheld if one is BROKEN, and NoVerdict if one is UNDECIDED or none was given. The error lists and carries
-    all verdicts, worst first, and has the diagnosis of the first.
+    Raise InvariantNotUpheld if one is BROKEN, and NoVerdict if one is UNDECIDED or none was given. The error lists and
+    carries all verdicts, worst first, and has the diagnosis of the first.
     """
     if not verdicts:
         raise NoVerdict("nothing was asserted: no checker was given")
+
     verdicts = tuple(_apply_agreement(verdict) for verdict in verdicts)
     for revise in tuple(HOOKS.revise):
         verdicts = tuple(verdict if verdict.is_accepted else revise(verdict) for verdict in verdicts)
     for verdict in verdicts:
         for hook in tuple(HOOKS.record):
             hook(verdict)
+
     worst = max((verdict.outcome for verdict in verdicts if not verdict.is_accepted), default=Outcome.HELD)
     if worst is Outcome.HELD:
         return verdicts
+
     ordered = tuple(sorted(verdicts, key=lambda verdict: (verdict.is_accepted, -verdict.outcome)))
     message = "\n".join(str(replace(verdict, locations=(), findings=())) for verdict in ordered)
     error = InvariantNotUpheld(message) if worst is Outcome.BROKEN else NoVerdict(message)
-    error.verdicts, error.locations, error.findings = ordered, ordered[0].locations, ordered[0].findings
+    error.verdicts = ordered
+    error.locations = ordered[0].locations
+    error.findings = ordered[0].findings
     raise error
 
 
@@ -158,14 +173,16 @@ def is_accepted(verdict: Verdict) -> bool:
 
 
 def _apply_agreement(verdict: Verdict) -> Verdict:
-    """Ask the ``accept`` hooks. A test cannot accept its own verdict, and only a finite service level can be accepted."""
-    verdict = replace(verdict, is_accepted=False)
+    """Ask the ``accept`` hooks about a broken service level with a finite value."""
+    verdict = replace(verdict, is_accepted=False)  # a test cannot accept its own verdict
     has_value = verdict.measured is not None and math.isfinite(verdict.measured)
     if verdict.outcome is not Outcome.BROKEN or not verdict.measure or not has_value:
         return verdict
+
     answers = [ask(verdict) for ask in tuple(HOOKS.accept)]
-    reason = "; ".join((verdict.reason, *(answer.explanation for answer in answers if answer.explanation)))
-    return replace(verdict, reason=reason, is_accepted=any(one.is_accepted for one in answers))
+    explanations = [answer.explanation for answer in answers if answer.explanation]
+    reason = "; ".join([verdict.reason, *explanations])
+    return replace(verdict, reason=reason, is_accepted=any(answer.is_accepted for answer in answers))
 
 
 def get_checker_name(checker: object) -> str:
@@ -176,9 +193,12 @@ def _run(checker: Checker, history: History) -> Verdict:
     try:
         answer: object = checker(history)
     except Exception as error:
-        trace = tuple(line for part in traceback.format_exception(error)[-3:] for line in part.rstrip().splitlines())
+        trace = []
+        for entry in traceback.format_exception(error)[-TRACEBACK_ENTRIES:]:
+            trace.extend(entry.rstrip().splitlines())
         reason = f"the checker crashed: {type(error).__name__}: {error}"
-        return Verdict(Outcome.UNDECIDED, get_checker_name(checker), reason, trace)
+        return Verdict(Outcome.UNDECIDED, get_checker_name(checker), reason, evidence=tuple(trace))
+
     if isinstance(answer, Verdict):
         return answer
     hint = "; call it with its budget first" if callable(answer) else ""
@@ -189,31 +209,44 @@ def _run(checker: Checker, history: History) -> Verdict:
 def truncate_lines(lines: Iterable[str], most: int = MOST_EVIDENCE) -> tuple[str, ...]:
     """Return at most ``most`` lines, and one more that counts the rest. The function is idempotent."""
     kept = tuple(lines)
-    if len(kept) <= most or (len(kept) == most + 1 and kept[-1].startswith("and ")):
+    is_truncated_already = len(kept) == most + 1 and kept[-1].startswith("and ")
+    if len(kept) <= most or is_truncated_already:
         return kept
     return (*kept[:most], f"and {len(kept) - most} more")
 
 
 def format_ranges(numbers: Iterable[int], shown: int = RUNS_SHOWN) -> str:
     """Format ascending numbers as ``3–5, 9``. Ranges beyond ``shown`` are only counted, as there can be millions."""
-    ranges: list[str] = []
-    count, first, last = 0, 0, -2
-    for number in numbers:
-        if number == last + 1:
-            last = number
-            continue
-        if 0 < count <= shown:
-            ranges.append(str(first) if first == last else f"{first}–{last}")
-        count, first, last = count + 1, number, number
-    if 0 < count <= shown:
-        ranges.append(str(first) if first == last else f"{first}–{last}")
+    parts = []
+    count = 0
+    for first, last in _find_ranges(numbers):
+        count += 1
+        if count <= shown:
+            parts.append(str(first) if first == last else f"{first}–{last}")
     if count > shown:
-        ranges.append(f"and {count - shown} more")
-    return ", ".join(ranges)
+        parts.append(f"and {count - shown} more")
+    return ", ".join(parts)
+
+
+def _find_ranges(numbers: Iterable[int]) -> Iterator[tuple[int, int]]:
+    """Yield the first and the last number of each run of consecutive numbers."""
+    first: int | None = None
+    last = 0
+    for number in numbers:
+        if first is None:
+            first = number
+        elif number != last + 1:
+            yield first, last
+            first = number
+        last = number
+    if first is not None:
+        yield first, last
 
 
 # Released names.
-accepting, revising, recorded = HOOKS.accept, HOOKS.revise, HOOKS.record
+accepting = HOOKS.accept
+revising = HOOKS.revise
+recorded = HOOKS.record
 Answer = Acceptance
 name_of = get_checker_name
 bounded = truncate_lines

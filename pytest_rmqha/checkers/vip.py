@@ -1,15 +1,16 @@
 """Checks on which balancer held the VIP, based on the timeline's ``vip`` events.
 
 An event has the address as its subject, and ``member`` and ``held`` as data. Watchers poll every 0.25 s and record only
-changes, so pass all events of the run and select the scenario with ``window``. A member's state is unknown before its first
-event and while it is ``unanswered``. If the result depends on an unknown state, it is undecided.
+changes, so pass all events of the run and select the scenario with ``window``. A member's state is unknown before its
+first event and while it is ``unanswered``. If the result depends on an unknown state, it is undecided.
 """
 
 from __future__ import annotations
 
 import math
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
+from itertools import chain, groupby
 
 from pytest_rmqha.checkers.notes import format_count
 from pytest_rmqha.checkers.verdict import Outcome, Verdict
@@ -40,44 +41,66 @@ class Stretch:
     @property
     def sole(self) -> str | None:
         """Return the only holder, or None if there is not exactly one or a member's state is unknown."""
-        return next(iter(self.holders)) if len(self.holders) == 1 and not self.unknown else None
+        if len(self.holders) != 1 or self.unknown:
+            return None
+        (holder,) = self.holders
+        return holder
 
     @property
     def outcome(self) -> Outcome:
         if self.sole:
             return Outcome.HELD
-        return Outcome.UNDECIDED if self.unknown and len(self.holders) < 2 else Outcome.BROKEN
+        if self.unknown and len(self.holders) < 2:
+            return Outcome.UNDECIDED
+        return Outcome.BROKEN
 
     @property
     def state(self) -> str:
         if self.outcome is Outcome.UNDECIDED:
-            return f"no answer from {' and '.join(sorted(self.unknown))}"
-        return f"held by {' and '.join(sorted(self.holders))}" if self.holders else "no holder"
+            return "no answer from " + " and ".join(sorted(self.unknown))
+        if self.holders:
+            return "held by " + " and ".join(sorted(self.holders))
+        return "no holder"
 
     def describe(self, since: float) -> str:
-        held = " and ".join(sorted(self.holders)) or "no holder"
-        unsure = f", {', '.join(sorted(self.unknown))} did not answer" if self.unknown else ""
-        return f"{held} for {self.seconds:.1f} s from +{self.start - since:.1f} s{unsure}"
+        holders = " and ".join(sorted(self.holders)) or "no holder"
+        text = f"{holders} for {self.seconds:.1f} s from +{self.start - since:.1f} s"
+        if self.unknown:
+            silent_members = ", ".join(sorted(self.unknown))
+            text += f", {silent_members} did not answer"
+        return text
 
 
 def stretches(events: Iterable[Event], address: str, window: Window | None = None) -> tuple[Stretch, ...]:
-    """Split the window into intervals with the same holders. It defaults to the time from the first ``vip`` event on."""
+    """Split the window into intervals with the same holders. By default it begins at the first ``vip`` event."""
     ordered = sorted(events, key=lambda event: event.at)
-    seen = [event for event in ordered if event.kind == "vip" and event.subject == address]
-    if not seen:
+    changes = [event for event in ordered if event.kind == "vip" and event.subject == address]
+    if not changes:
         return ()
-    start, end = window or (seen[0].at, ordered[-1].at)
-    held: set[str] = set()
-    unknown = {str(event.data.get("member", "")) for event in seen}
-    found: list[Stretch] = []
-    for event, until in zip(seen, [*(later.at for later in seen[1:]), end], strict=True):
-        member = str(event.data.get("member", ""))
-        (unknown.add if event.text == UNANSWERED else unknown.discard)(member)
-        (held.add if event.data.get("held") else held.discard)(member)
-        begin, close = max(event.at, start), min(until, end)
-        if close > begin:
-            _append(found, Stretch(begin, close, frozenset(held - unknown), frozenset(unknown)))
-    return tuple(found)
+
+    window_start, window_end = window or (changes[0].at, ordered[-1].at)
+    next_times = [change.at for change in changes[1:]] + [window_end]
+    holders: frozenset[str] = frozenset()
+    unknown = frozenset(_get_member(change) for change in changes)
+    intervals: list[Stretch] = []
+    for change, next_time in zip(changes, next_times, strict=True):
+        member = _get_member(change)
+        holders -= {member}
+        unknown -= {member}
+        if change.text == UNANSWERED:
+            unknown |= {member}
+        elif change.data.get("held"):
+            holders |= {member}
+
+        start = max(change.at, window_start)
+        end = min(next_time, window_end)
+        if end > start:
+            _append_or_merge(intervals, Stretch(start=start, end=end, holders=holders, unknown=unknown))
+    return tuple(intervals)
+
+
+def _get_member(event: Event) -> str:
+    return str(event.data.get("member", ""))
 
 
 def interruptions(found: Sequence[Stretch]) -> int:
@@ -86,15 +109,14 @@ def interruptions(found: Sequence[Stretch]) -> int:
     Counting starts at the first sole holder. A member that does not answer counts only if the holder then changes.
     """
     count = 0
-    before: str | None = None
-    interrupted = False
+    holder: str | None = None  # the sole holder, until an interruption has been counted
     for stretch in found:
-        if stretch.sole is None:
-            interrupted = before is not None and (interrupted or stretch.outcome is not Outcome.UNDECIDED)
-        else:
-            count += before is not None and (interrupted or stretch.sole != before)
-            before, interrupted = stretch.sole, False
-    return count + interrupted
+        if stretch.sole is None and stretch.outcome is Outcome.UNDECIDED:
+            continue
+        if holder is not None and stretch.sole != holder:
+            count += 1
+        holder = stretch.sole
+    return count
 
 
 def one_holder_outside_transitions(
@@ -102,54 +124,100 @@ def one_holder_outside_transitions(
 ) -> Verdict:
     """Check that no VIP is without exactly one holder for longer than ``allowed``. Undecided if no holder was seen.
 
-    Consecutive steps (two holders, then none) count as one transition. Up to ``unheld`` without any holder is not counted,
-    for use where a service level covers that time.
+    Consecutive steps (two holders, then none) count as one transition. Up to ``unheld`` without any holder is not
+    counted, for use where a service level covers that time.
     """
-    known = tuple(events)
-    by_address = {address: stretches(known, address, window) for address in _addresses(known)}
-    if not any(stretch.holders for found in by_address.values() for stretch in found):
+    events = tuple(events)
+    by_address = {address: stretches(events, address, window) for address in _list_addresses(events)}
+    if not any(stretch.holders for stretch in chain.from_iterable(by_address.values())):
         return Verdict(Outcome.UNDECIDED, ONE_HOLDER, "not measured: no balancer was seen holding a VIP")
-    outcome, longest, evidence, states = Outcome.HELD, 0.0, [], ""
-    for address, found in by_address.items():
-        for transition in _transitions(found):
-            spared = (
-                min(unheld.seconds, sum(part.seconds for part in transition if _is_unheld(part))) if unheld else 0.0
-            )
-            length = max(0.0, transition[-1].end - transition[0].start - spared)
+
+    verdict = _check_transitions(by_address, allowed, unheld)
+    held_twice = vip_is_not_held_twice(events, allowed, window)
+    if held_twice.outcome is not Outcome.BROKEN:
+        return verdict
+    if verdict.outcome is Outcome.BROKEN:
+        return replace(verdict, is_safety=True)
+    return held_twice
+
+
+def _check_transitions(by_address: Mapping[str, Sequence[Stretch]], allowed: Budget, unheld: Budget | None) -> Verdict:
+    outcome = Outcome.HELD
+    longest = 0.0
+    longest_states = ""
+    evidence = []
+    for address, intervals in by_address.items():
+        for transition in _list_transitions(intervals):
+            length = _measure_transition(transition, unheld)
             if length > longest:
-                longest, states = length, ", then ".join(dict.fromkeys(part.state for part in transition))
+                longest = length
+                longest_states = ", then ".join(dict.fromkeys(part.state for part in transition))
             if length > allowed.seconds:
-                certain = sum(part.seconds for part in transition if part.outcome is Outcome.BROKEN)
-                outcome = max(outcome, Outcome.BROKEN if certain > allowed.seconds else Outcome.UNDECIDED)
-                evidence += [f"{address}: {part.describe(found[0].start)}" for part in transition]
-    count = sum(interruptions(found) for found in by_address.values())
-    excluded = f", excluding up to {unheld} for failover" if unheld else ""
-    shown = f"{states}; " if round(longest, 1) else ""
-    reason = f"the longest time without exactly one VIP holder was {longest:.1f} s ({shown}limit {allowed}{excluded}); {format_count(count, 'interruption')}"
-    verdict = Verdict(outcome, ONE_HOLDER, reason, tuple(evidence), round(longest, 3), allowed.seconds, unit="s")
-    if (split := vip_is_not_held_twice(known, allowed, window)).outcome is Outcome.BROKEN:
-        return replace(verdict, is_safety=True) if outcome is Outcome.BROKEN else split
-    return verdict
+                outcome = max(outcome, _judge_long_transition(transition, allowed))
+                evidence += [f"{address}: {part.describe(intervals[0].start)}" for part in transition]
+
+    details = f"limit {allowed}"
+    if unheld:
+        details += f", excluding up to {unheld} for failover"
+    if round(longest, 1):
+        details = f"{longest_states}; {details}"
+    count = sum(interruptions(intervals) for intervals in by_address.values())
+    interrupted = format_count(count, "interruption")
+    reason = f"the longest time without exactly one VIP holder was {longest:.1f} s ({details}); {interrupted}"
+    return Verdict(
+        outcome,
+        ONE_HOLDER,
+        reason,
+        evidence=tuple(evidence),
+        measured=round(longest, 3),
+        budget=allowed.seconds,
+        unit="s",
+    )
+
+
+def _measure_transition(transition: Sequence[Stretch], unheld: Budget | None) -> float:
+    """Return the seconds that a transition took, less up to ``unheld`` of the time without any holder."""
+    length = transition[-1].end - transition[0].start
+    if unheld:
+        without_holder = sum(part.seconds for part in transition if _is_unheld(part))
+        length -= min(unheld.seconds, without_holder)
+    return max(0.0, length)
+
+
+def _judge_long_transition(transition: Sequence[Stretch], allowed: Budget) -> Outcome:
+    """Return BROKEN only if the transition is too long even without the time in which its state is unknown."""
+    certain = sum(part.seconds for part in transition if part.outcome is Outcome.BROKEN)
+    return Outcome.BROKEN if certain > allowed.seconds else Outcome.UNDECIDED
 
 
 def vip_is_not_held_twice(
     events: Iterable[Event], allowed: Budget, window: Window | None = None, expected: Sequence[Window] = ()
 ) -> Verdict:
-    """Check that no VIP has several holders for longer than ``allowed`` in one transition, outside ``expected`` periods."""
-    known = tuple(events)
-    longest, found = 0.0, "no VIP had two holders"
-    for address in _addresses(known):
-        for transition in _transitions(stretches(known, address, window)):
+    """Check that no VIP has several holders for longer than ``allowed`` in one transition.
+
+    Time within the ``expected`` periods is not counted.
+    """
+    events = tuple(events)
+    longest = 0.0
+    observation = "no VIP had two holders"
+    for address in _list_addresses(events):
+        for transition in _list_transitions(stretches(events, address, window)):
             shared = [part for part in transition if len(part.holders) > 1]
-            if (length := sum(_count_seconds_outside(part, expected) for part in shared)) > longest:
-                longest, found = length, f"the VIP {address} was {shared[0].state} for {length:.1f} s"
+            length = sum(_count_seconds_outside(part, expected) for part in shared)
+            if length > longest:
+                longest = length
+                observation = f"the VIP {address} was {shared[0].state} for {length:.1f} s"
+
     outcome = Outcome.BROKEN if longest > allowed.seconds else Outcome.HELD
-    reason = f"{found} (limit {allowed})"
-    return Verdict(outcome, ONE_HOLDER, reason, (), round(longest, 3), allowed.seconds, unit="s", is_safety=True)
+    reason = f"{observation} (limit {allowed})"
+    return Verdict(
+        outcome, ONE_HOLDER, reason, measured=round(longest, 3), budget=allowed.seconds, unit="s", is_safety=True
+    )
 
 
 def _count_seconds_outside(stretch: Stretch, periods: Sequence[Window]) -> float:
-    outside, position = 0.0, stretch.start
+    outside = 0.0
+    position = stretch.start
     for start, end in sorted(periods):
         outside += max(0.0, min(start, stretch.end) - position)
         position = max(position, end)
@@ -167,25 +235,39 @@ def holder_moved(
 ) -> Verdict:
     """Check that the VIP moved from ``before`` to ``after`` and, given ``times``, with that many interruptions.
 
-    The result is undecided if ``before`` was not the first sole holder, because the scenario's precondition did not hold.
+    The result is undecided if ``before`` was not the first sole holder, because the scenario's precondition did not
+    hold.
     """
-    found = stretches(events, address, window)
-    soles = [stretch.sole for stretch in found if stretch.sole]
-    if not soles or soles[0] != before:
-        first = f"started on {soles[0]}" if soles else "never had exactly one holder"
+    intervals = stretches(events, address, window)
+    sole_holders = [stretch.sole for stretch in intervals if stretch.sole]
+    if not sole_holders or sole_holders[0] != before:
+        first = f"started on {sole_holders[0]}" if sole_holders else "never had exactly one holder"
         return Verdict(Outcome.UNDECIDED, MOVED, f"the VIP {address} {first}; expected it to start on {before}")
-    count = interruptions(found)
-    way = " → ".join(name for i, name in enumerate(soles) if i == 0 or name != soles[i - 1])
+
+    count = interruptions(intervals)
+    way = " → ".join(holder for holder, _ in groupby(sole_holders))
     reason = f"the VIP {address} was held by {way}, with {format_count(count, 'interruption')}"
-    evidence = tuple(stretch.describe(found[0].start) for stretch in found)
-    if found[-1].sole != after:
-        outcome = max(found[-1].outcome, Outcome.BROKEN if found[-1].sole else Outcome.HELD)
+    evidence = tuple(stretch.describe(intervals[0].start) for stretch in intervals)
+
+    last = intervals[-1]
+    if last.sole != after:
+        outcome = Outcome.BROKEN if last.sole else last.outcome
         reason += f"; expected {after} as the only holder at the end"
     elif times is not None and count != times:
-        outcome, reason = Outcome.BROKEN, f"{reason} (expected {times})"
+        outcome = Outcome.BROKEN
+        reason += f" (expected {times})"
     else:
         outcome = Outcome.HELD
-    return Verdict(outcome, MOVED, reason, evidence, count, times, unit="interruptions", depends_on_timing=True)
+    return Verdict(
+        outcome,
+        MOVED,
+        reason,
+        evidence=evidence,
+        measured=count,
+        budget=times,
+        unit="interruptions",
+        depends_on_timing=True,
+    )
 
 
 def _is_unheld(stretch: Stretch) -> bool:
@@ -193,36 +275,37 @@ def _is_unheld(stretch: Stretch) -> bool:
     return not stretch.holders and len(stretch.unknown) < 2
 
 
-def _addresses(events: Iterable[Event]) -> tuple[str, ...]:
+def _list_addresses(events: Iterable[Event]) -> tuple[str, ...]:
     return tuple(dict.fromkeys(event.subject for event in events if event.kind == "vip"))
 
 
-def _append(found: list[Stretch], new: Stretch) -> None:
-    if found and (found[-1].holders, found[-1].unknown) == (new.holders, new.unknown):
-        found[-1] = Stretch(found[-1].start, new.end, new.holders, new.unknown)
+def _append_or_merge(intervals: list[Stretch], new: Stretch) -> None:
+    if intervals and intervals[-1].holders == new.holders and intervals[-1].unknown == new.unknown:
+        intervals[-1] = replace(intervals[-1], end=new.end)
     else:
-        found.append(new)
+        intervals.append(new)
 
 
-def _transitions(found: Sequence[Stretch]) -> list[list[Stretch]]:
+def _list_transitions(intervals: Sequence[Stretch]) -> list[list[Stretch]]:
     """Group consecutive intervals that have no sole holder."""
-    groups: list[list[Stretch]] = []
-    for before, stretch in zip([None, *found], found, strict=False):
-        if stretch.sole is None:
-            if before is None or before.sole is not None:
-                groups.append([])
-            groups[-1].append(stretch)
-    return groups
+    groups = groupby(intervals, key=lambda stretch: stretch.sole)
+    return [list(group) for sole_holder, group in groups if sole_holder is None]
 
 
 def find_slow_balancer(events: Sequence[Event], address: str, holder: str, successor: str) -> str:
-    """Return the balancer that took longer over the latest failover: ``holder`` to release, or ``successor`` to acquire."""
-    began = max(e.at for e in events if e.kind == "fault.injected")
-    ended = min((e.at for e in events if e.kind == "fault.healed" and e.at > began), default=math.inf)
-    changes = [e for e in events if e.kind == "vip" and e.subject == address and began <= e.at < ended]
+    """Return who took longer over the latest failover: ``holder`` to release the VIP, or ``successor`` to take it."""
+    began = max(event.at for event in events if event.kind == "fault.injected")
+    heals = [event.at for event in events if event.kind == "fault.healed" and event.at > began]
+    ended = min(heals, default=math.inf)
+    during_fault = [event for event in events if began <= event.at < ended]
+    changes = [event for event in during_fault if event.kind == "vip" and event.subject == address]
 
-    def first(member: str, state: str) -> float:
-        return min((e.at for e in changes if e.data["member"] == member and e.text == state), default=math.inf)
+    def find_first_change(member: str, state: str) -> float:
+        times = [change.at for change in changes if change.data["member"] == member and change.text == state]
+        return min(times, default=math.inf)
 
-    released, acquired = first(holder, "not held"), first(successor, "held")
-    return successor if released < math.inf and acquired - released > released - began else holder
+    released = find_first_change(holder, "not held")
+    acquired = find_first_change(successor, "held")
+    if released < math.inf and acquired - released > released - began:
+        return successor
+    return holder

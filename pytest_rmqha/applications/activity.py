@@ -16,8 +16,22 @@ from pytest_rmqha.errors import ToolFailed
 from pytest_rmqha.node import Node
 from pytest_rmqha.waiting import truncate
 
-USER_PREFIX, OWN_USER = "rmqha-app-", "user "
-PUBLISH, CONFIRM, ACK, AUTO_ACK, ROUTED = "publish", "confirm", "ack", "auto-ack", "routed"
+USER_PREFIX = "rmqha-app-"
+"""The start of the user name that the run gives to each service."""
+OWN_USER = "user "
+"""The start of ``Connection.service`` for a connection that uses other credentials."""
+
+# The kinds of counter, as QUERY names them.
+PUBLISH = "publish"
+CONFIRM = "confirm"
+ACK = "ack"
+AUTO_ACK = "auto-ack"
+ROUTED = "routed"
+
+# Runs Read on each of the NODES that is connected, and fails if none answers. Read returns a row for each connection,
+# channel and counter of the application, which is every user but those of the harness, and for each consumer. The
+# element() positions are the columns of the tables in rabbit_core_metrics.erl. The result is JSON in base64, so that
+# Erlang's printing does not change it. read_activity fills in NODES and WITH_STATE.
 QUERY = """
 Get = fun proplists:get_value/2,
 Id = fun(P) -> iolist_to_binary(io_lib:format("~w/~w", [node(P), erlang:phash2(P)])) end,
@@ -34,7 +48,8 @@ Read = fun() ->
   Count = fun(P, Kind, {resource, V, _, Name}, N) ->
     #{row => counter, channel => Id(P), kind => Kind, vhost => V, name => Name, count => N} end,
   [#{row => connection, id => Id(P), since => Get(connected_at, I), node => node(), user => Get(user, I),
-     heartbeat => Get(timeout, I), peer => Address(Get(peer_host, I)), blocked => IsBlocked(P)} || {P, I} <- Connections]
+     heartbeat => Get(timeout, I), peer => Address(Get(peer_host, I)), blocked => IsBlocked(P)} \
+|| {P, I} <- Connections]
   ++ [#{row => channel, id => Id(P), connection => Id(C),
         transactional => lists:any(fun({_, I}) -> Get(transactional, I) =:= true end, ets:lookup(channel_metrics, P))}
       || {P, C} <- maps:to_list(Channels)]
@@ -55,11 +70,15 @@ binary_to_list(base64:encode(iolist_to_binary(rabbit_json:encode(#{rows => Rows}
 
 QueueName = tuple[str, str]
 """A vhost and a name."""
+NO_QUEUE: QueueName = ("", "")
 
 
 @dataclass(frozen=True)
 class Connection:
-    """``service`` is known from the user name that the run gave it; with other credentials it is "user NAME"."""
+    """One AMQP connection of the application.
+
+    ``service`` is known from the user name that the run gave it; with other credentials it is "user NAME".
+    """
 
     id: str
     service: str
@@ -82,6 +101,8 @@ class Counter:
 
 @dataclass(frozen=True)
 class ObservedConsumer:
+    """One subscription. It is not active while it stands by for a queue's single active consumer."""
+
     connection: Connection
     queue: QueueName
     acknowledges: bool
@@ -90,6 +111,8 @@ class ObservedConsumer:
 
 @dataclass(frozen=True)
 class Activity:
+    """What the brokers see of the application at one moment."""
+
     connections: tuple[Connection, ...] = ()
     counters: tuple[Counter, ...] = ()
     consumers: tuple[ObservedConsumer, ...] = ()
@@ -97,57 +120,87 @@ class Activity:
     @property
     def working(self) -> tuple[Connection, ...]:
         """The connections that have moved a message or have a consumer."""
-        used = {one.connection for one in self.counters} | {one.connection for one in self.consumers}
-        return tuple(one for one in self.connections if one in used)
+        used = {counter.connection for counter in self.counters}
+        used |= {consumer.connection for consumer in self.consumers}
+        return tuple(connection for connection in self.connections if connection in used)
 
     def select(self, keep: Callable[[Connection], bool]) -> Activity:
+        """Return the activity on the connections for which ``keep`` is true."""
         return Activity(
-            tuple(filter(keep, self.connections)),
-            tuple(one for one in self.counters if keep(one.connection)),
-            tuple(one for one in self.consumers if keep(one.connection)),
+            tuple(connection for connection in self.connections if keep(connection)),
+            tuple(counter for counter in self.counters if keep(counter.connection)),
+            tuple(consumer for consumer in self.consumers if keep(consumer.connection)),
         )
 
 
 def read_activity(via: Node, nodes: Sequence[Node], *, with_state: bool = False) -> Activity:
     """Ask ``via`` about these nodes. One that is down or silent contributes nothing."""
-    names = ", ".join(f"binary_to_atom(<<{','.join(map(str, node.name.encode()))}>>, utf8)" for node in nodes)
-    output = via.evaluate(QUERY.replace("NODES", names).replace("WITH_STATE", str(with_state).lower()))
+    names = ", ".join(_format_atom(node.name) for node in nodes)
+    query = QUERY.replace("NODES", names).replace("WITH_STATE", str(with_state).lower())
+    output = via.evaluate(query)
     try:
-        return parse_activity(json.loads(base64.b64decode(output.strip().strip('"')))["rows"])
+        encoded = output.strip().strip('"')
+        answer = json.loads(base64.b64decode(encoded))
+        return parse_activity(answer["rows"])
     except (ValueError, KeyError) as error:
         raise ToolFailed(f"{via} did not report the application's activity: {truncate(output.strip(), 200)}") from error
 
 
 def parse_activity(rows: Sequence[Mapping[str, Any]]) -> Activity:
+    """Build the activity from the rows that ``QUERY`` returns."""
+
     def select(kind: str) -> list[Mapping[str, Any]]:
         return [row for row in rows if row["row"] == kind]
 
-    connections = {
-        row["id"]: Connection(
-            f"{row['id']}/{row['since']}",  # process ids recur after a restart
-            row["user"].removeprefix(USER_PREFIX) if row["user"].startswith(USER_PREFIX) else OWN_USER + row["user"],
-            row["node"],
-            row["peer"],
-            row["heartbeat"] if isinstance(row["heartbeat"], int) else 0,
-            row["blocked"],
-        )
-        for row in select("connection")
-    }
-    channels = {row["id"]: connections[row["connection"]] for row in select("channel")}
-    counters = [
-        Counter(channels[row["channel"]], row["channel"], row["kind"], (row["vhost"], row["name"]), row["count"])
-        for row in select("counter")
-        if row["count"]
-    ]
+    connections = {row["id"]: _parse_connection(row) for row in select("connection")}
+    by_channel = {row["id"]: connections[row["connection"]] for row in select("channel")}
+    counters = [_parse_counter(row, by_channel) for row in select("counter") if row["count"]]
+
     # A transaction protects a message as a confirm does.
-    committing = {row["id"] for row in select("channel") if row["transactional"]}
-    counters += [Counter(channels[channel], channel, CONFIRM, ("", ""), 1) for channel in committing]
-    consumers = (
-        ObservedConsumer(channels[row["channel"]], (row["vhost"], row["name"]), row["acks"], row["active"] is not False)
-        for row in select("consumer")
-        if row["channel"] in channels
-    )
+    transactional_channels = {row["id"] for row in select("channel") if row["transactional"]}
+    for channel in transactional_channels:
+        connection = by_channel[channel]
+        counters.append(Counter(connection=connection, channel=channel, kind=CONFIRM, resource=NO_QUEUE, count=1))
+
+    consumers = [_parse_consumer(row, by_channel) for row in select("consumer") if row["channel"] in by_channel]
     return Activity(tuple(connections.values()), tuple(counters), tuple(consumers))
+
+
+def _parse_connection(row: Mapping[str, Any]) -> Connection:
+    user = row["user"]
+    return Connection(
+        id=f"{row['id']}/{row['since']}",  # process ids recur after a restart
+        service=user.removeprefix(USER_PREFIX) if user.startswith(USER_PREFIX) else OWN_USER + user,
+        node=row["node"],
+        peer=row["peer"],
+        heartbeat=row["heartbeat"] if isinstance(row["heartbeat"], int) else 0,
+        is_blocked=row["blocked"],
+    )
+
+
+def _parse_counter(row: Mapping[str, Any], by_channel: Mapping[str, Connection]) -> Counter:
+    return Counter(
+        connection=by_channel[row["channel"]],
+        channel=row["channel"],
+        kind=row["kind"],
+        resource=(row["vhost"], row["name"]),
+        count=row["count"],
+    )
+
+
+def _parse_consumer(row: Mapping[str, Any], by_channel: Mapping[str, Connection]) -> ObservedConsumer:
+    return ObservedConsumer(
+        connection=by_channel[row["channel"]],
+        queue=(row["vhost"], row["name"]),
+        acknowledges=row["acks"],
+        is_active=row["active"] is not False,
+    )
+
+
+def _format_atom(name: str) -> str:
+    """Return an Erlang expression for an atom. It is spelled in bytes, so that no character needs quoting."""
+    codes = ",".join(str(byte) for byte in name.encode())
+    return f"binary_to_atom(<<{codes}>>, utf8)"
 
 
 Consumer = ObservedConsumer  # the released name

@@ -16,14 +16,21 @@ from pytest_rmqha.masking.known import clean
 from pytest_rmqha.waiting import truncate
 from pytest_rmqha.workload.history import MOST_GAPS, History, Stream, TrafficGap
 
-KEPT_LINES, KEPT_LENGTH, SHOWN_LENGTH = 20, 4000, 500
+KEPT_LINES = 20
+SHOWN_LENGTH = 500
+KEPT_LENGTH = 4000
 """More of a line is kept than is shown, because a secret that has been cut in two cannot be masked."""
-QUOTED_LINES, QUOTED_LENGTH = 4, 200
-COLOUR = re.compile(r"\x1b\[[0-9;]*m")
+QUOTED_LINES = 4
+QUOTED_LENGTH = 200
+COLOUR = re.compile(r"\x1b\[[0-9;]*m")  # ESC[1;31m
 FEWEST_SHARED = 3
-MAX_ID = 200
-BUCKET, SHORTEST_GAP = 0.2, 0.25
+"""A service is taken for a receiver of a fan-out only if another one got this many of its messages too."""
+MAX_ID_LENGTH = 200
+BUCKET = 0.2
+"""Seconds over which messages are counted for the history's rates."""
+SHORTEST_GAP = 0.25
 KINDS = {"sent": "publish", "received": "deliver"}
+"""The history's kind of traffic for each of the labels rmqha.sent and rmqha.received."""
 
 
 @dataclass(frozen=True)
@@ -43,7 +50,11 @@ class Missing:
 
 
 class OutputLedger:
-    """Records the output of an application's services. ``patterns`` maps (service, "sent" or "received") to an expression."""
+    """Records the output of an application's services. Lines may be added from several threads.
+
+    ``patterns`` maps (service, "sent" or "received") to the expression that finds message ids. ``counts`` has the same
+    keys, and holds the number of matches.
+    """
 
     def __init__(self, patterns: Mapping[tuple[str, str], re.Pattern[str]]) -> None:
         self.patterns = patterns
@@ -54,7 +65,7 @@ class OutputLedger:
         self._received: dict[str, Counter[str]] = defaultdict(Counter)
         self._fanned_out: list[str] = []
         self._rates: dict[str, Counter[int]] = {kind: Counter() for kind in KINDS.values()}
-        self._last: dict[tuple[str, str], float] = {}
+        self._last_logged_at: dict[tuple[str, str], float] = {}
         self._gaps: list[TrafficGap] = []
 
     @property
@@ -72,16 +83,25 @@ class OutputLedger:
             self._lines[service].append(line[:KEPT_LENGTH])
             for label in KINDS:
                 pattern = self.patterns.get((service, label))
-                for found in pattern.finditer(line) if pattern else ():
-                    self._record(service, label, (found[found.lastindex or 0] or "")[:MAX_ID], at)
+                if pattern is None:
+                    continue
+                for match in pattern.finditer(line):
+                    group = match.lastindex or 0  # the whole match if the expression has no group
+                    identifier = match[group] or ""
+                    self._record(service, label, identifier[:MAX_ID_LENGTH], at)
 
     def _record(self, service: str, label: str, identifier: str, at: float) -> None:
-        (self._sent if label == "sent" else self._received[service])[identifier] += 1
+        if label == "sent":
+            self._sent[identifier] += 1
+        else:
+            self._received[service][identifier] += 1
         self.counts[service, label] += 1
         self._rates[KINDS[label]][int(at / BUCKET)] += 1
-        last, self._last[service, label] = self._last.get((service, label), at), at
+
+        last = self._last_logged_at.get((service, label), at)
+        self._last_logged_at[service, label] = at
         if at - last >= SHORTEST_GAP and len(self._gaps) < MOST_GAPS:
-            self._gaps.append(TrafficGap(service, KINDS[label], last, at))
+            self._gaps.append(TrafficGap(role=service, kind=KINDS[label], start=last, end=at))
 
     def get_last_lines(self, service: str) -> list[str]:
         """Return the last lines of a service, with secrets masked."""
@@ -90,17 +110,22 @@ class OutputLedger:
         return [clean(line)[:SHOWN_LENGTH] for line in lines]
 
     def format_log(self, service: str) -> str:
-        last = [truncate(line.strip(), QUOTED_LENGTH) for line in self.get_last_lines(service) if line.strip()]
-        return f"{service} last logged “{' | '.join(last[-QUOTED_LINES:])}”" if last else f"{service} logged nothing"
+        """Return a sentence that quotes the last few lines of a service."""
+        lines = [truncate(line.strip(), QUOTED_LENGTH) for line in self.get_last_lines(service) if line.strip()]
+        if not lines:
+            return f"{service} logged nothing"
+        quotation = " | ".join(lines[-QUOTED_LINES:])
+        return f"{service} last logged “{quotation}”"
 
     def learn_fan_out(self, services: Collection[str]) -> None:
         """Remember which of these services have so far missed no message, although others got the same ones."""
         with self._lock:
             for service in self._received.keys() & services:
-                own = self._received[service]
-                numbers = [number for number, name in enumerate(self._sent) if name in own]
-                shared = sum(len(self._count_receipts(name)) > 1 for name in own)
-                if numbers and shared >= FEWEST_SHARED and numbers[-1] - numbers[0] < len(numbers):
+                received = self._received[service]
+                numbers = [number for number, identifier in enumerate(self._sent) if identifier in received]
+                shared = [identifier for identifier in received if len(self._count_receipts(identifier)) > 1]
+                is_consecutive = bool(numbers) and numbers[-1] - numbers[0] < len(numbers)
+                if is_consecutive and len(shared) >= FEWEST_SHARED:
                     self._fanned_out.append(service)
 
     def count_sent(self) -> list[int]:
@@ -110,10 +135,12 @@ class OutputLedger:
 
     def find_missing(self, sent: Sequence[int]) -> Missing:
         """Return what is missing of the messages in an earlier result of ``count_sent``."""
-        absent, partial, newest = [], [], dict[str, int]()
+        absent = []
+        partial = []
+        newest: dict[str, int] = {}  # the highest number that each service has received
         with self._lock:
-            for number, name in enumerate(self._sent):
-                receipts = self._count_receipts(name)
+            for number, identifier in enumerate(self._sent):
+                receipts = self._count_receipts(identifier)
                 newest |= dict.fromkeys(receipts, number)
                 if number >= len(sent):
                     continue
@@ -121,39 +148,67 @@ class OutputLedger:
                     absent.append(number)
                 elif sum(receipts.values()) < sent[number] or self._is_skipped(receipts, newest):
                     partial.append(number)
-        reached = min(newest.values(), default=-1)
-        return Missing(tuple(n for n in absent if n < reached), tuple(n for n in absent if n > reached), tuple(partial))
+
+        reached_by_all = min(newest.values(), default=-1)
+        return Missing(
+            overtaken=tuple(number for number in absent if number < reached_by_all),
+            trailing=tuple(number for number in absent if number > reached_by_all),
+            partial=tuple(partial),
+        )
 
     def _is_skipped(self, receipts: Collection[str], started: Collection[str]) -> bool:
-        """A receiver of a fan-out is owed nothing from before its first message, when its queue may not have existed."""
+        """Return whether a receiver of a fan-out has missed a message.
+
+        It is owed nothing from before its first message, when its queue may not have existed.
+        """
         return any(service in started and service not in receipts for service in self._fanned_out)
 
-    def _count_receipts(self, name: str) -> dict[str, int]:
-        return {service: found[name] for service, found in self._received.items() if name in found}
+    def _count_receipts(self, identifier: str) -> dict[str, int]:
+        """Return how often each service has logged this id as received."""
+        return {service: counts[identifier] for service, counts in self._received.items() if identifier in counts}
 
     def get_ids(self, numbers: Bitmap, most: int) -> list[str]:
+        """Return the ids of the first ``most`` of these message numbers."""
         with self._lock:
-            return [name for number, name in enumerate(self._sent) if numbers.test(number)][:most]
+            return [identifier for number, identifier in enumerate(self._sent) if numbers.test(number)][:most]
 
     def to_history(self, first: int, queue: str, window: tuple[float, float], late: Bitmap, unseen: Bitmap) -> History:
         """Return the history of the ``first`` messages. What the application logged as sent counts as confirmed."""
         with self._lock:
-            # Where services get a copy each, only a repetition within one of them is a duplicate.
-            combine = max if self._fanned_out else sum
-            times = [combine([0, *self._count_receipts(name).values()]) for name in list(self._sent)[:first]]
-            open_gaps = (
-                TrafficGap(service, KINDS[label], at, window[1]) for (service, label), at in self._last.items()
-            )
-            gaps = (*self._gaps, *(gap for gap in open_gaps if gap.seconds >= SHORTEST_GAP))
-            rates = {
-                kind: tuple((b * BUCKET, n) for b, n in sorted(found.items())) for kind, found in self._rates.items()
-            }
-        delivered, repeated = (Bitmap.of(*(n for n, count in enumerate(times) if count > least)) for least in (0, 1))
-        sent = Bitmap.first(first)
+            deliveries = [self._count_deliveries(identifier) for identifier in list(self._sent)[:first]]
+            gaps = self._list_gaps(until=window[1])
+            rates = {kind: self._list_rates(kind) for kind in self._rates}
+
+        delivered = [number for number, count in enumerate(deliveries) if count > 0]
+        repeated = [number for number, count in enumerate(deliveries) if count > 1]
         stream = Stream(
-            "application", queue, first, sent, delivered=delivered, repeated=repeated, late=late, unseen=unseen
+            name="application",
+            queue=queue,
+            attempted=first,
+            confirmed=Bitmap.first(first),
+            delivered=Bitmap.of(*delivered),
+            repeated=Bitmap.of(*repeated),
+            late=late,
+            unseen=unseen,
         )
         return History((stream,), gaps=gaps, rates=rates, window=window)
+
+    def _count_deliveries(self, identifier: str) -> int:
+        counts = self._count_receipts(identifier).values()
+        # Where services get a copy each, only a repetition within one of them is a duplicate.
+        return max(counts, default=0) if self._fanned_out else sum(counts)
+
+    def _list_gaps(self, until: float) -> tuple[TrafficGap, ...]:
+        """Return the recorded gaps, and those that are still open at ``until``."""
+        gaps = list(self._gaps)
+        for (service, label), at in self._last_logged_at.items():
+            open_gap = TrafficGap(role=service, kind=KINDS[label], start=at, end=until)
+            if open_gap.seconds >= SHORTEST_GAP:
+                gaps.append(open_gap)
+        return tuple(gaps)
+
+    def _list_rates(self, kind: str) -> tuple[tuple[float, int], ...]:
+        return tuple((bucket * BUCKET, count) for bucket, count in sorted(self._rates[kind].items()))
 
 
 def explain_missing(missing: Missing, queued: int, *, is_working: bool) -> tuple[Bitmap, Bitmap]:
@@ -161,28 +216,42 @@ def explain_missing(missing: Missing, queued: int, *, is_working: bool) -> tuple
 
     ``queued`` is the fewest messages that the queues have held since the last of these was sent.
     """
-    overtaken, trailing, partial = (Bitmap.of(*part) for part in (missing.overtaken, missing.trailing, missing.partial))
+    overtaken = Bitmap.of(*missing.overtaken)
+    trailing = Bitmap.of(*missing.trailing)
+    partial = Bitmap.of(*missing.partial)
     if not queued:
         # A working consumer may hold the trailing ids in its output buffer.
-        return Bitmap(), partial | trailing if is_working else partial
-    late = trailing if not is_working and len(missing.trailing) <= queued else Bitmap()
+        unknown = (partial | trailing) if is_working else partial
+        return Bitmap(), unknown
+
+    trailing_are_queued = not is_working and len(missing.trailing) <= queued
+    late = trailing if trailing_are_queued else Bitmap()
     return late, (overtaken | trailing | partial) - late
 
 
 def check_loss(history: History, missing: Missing, lost_ids: Sequence[str], reused_ids: int) -> Verdict:
+    """Check that no message logged as sent was lost. Undecided if the logged ids do not identify messages."""
     (stream,) = history.streams
     if not stream.delivered.count() or reused_ids > stream.attempted / 2:
-        counts = f"{format_count(stream.attempted, 'distinct id')} logged as sent, {stream.delivered.count()} of them as received"
-        counts += f", {format_count(reused_ids, 'repetition')} among those sent" if reused_ids else ""
+        distinct_ids = format_count(stream.attempted, "distinct id")
+        counts = f"{distinct_ids} logged as sent, {stream.delivered.count()} of them as received"
+        if reused_ids:
+            counts += f", {format_count(reused_ids, 'repetition')} among those sent"
         return report_unmeasured(f"{counts}. rmqha.sent and rmqha.received must pick the same unique ids")
-    reason = f"{stream.lost.count()} of {format_count(stream.attempted, 'message')} that the application logged as sent were lost"
+
+    messages = format_count(stream.attempted, "message")
+    reason = f"{stream.lost.count()} of {messages} that the application logged as sent were lost"
     if lost_ids:
         reason += f", first {clean(', '.join(lost_ids))}"
     reason += f"; {stream.late.count()} still queued, {stream.repeated.count()} duplicated"
-    if unseen := stream.unseen.count() - len(missing.partial):
+    unseen = stream.unseen.count() - len(missing.partial)
+    if unseen:
         reason += f"; {unseen} not received, which may be in a backlog, a dead-letter queue or an output buffer"
     if missing.partial:
-        reason += f"; {len(missing.partial)} may be lost: received less often than logged as sent, or missed by a service that got every message before the fault"
+        reason += (
+            f"; {len(missing.partial)} may be lost: received less often than logged as sent, "
+            "or missed by a service that got every message before the fault"
+        )
     return replace(nothing_confirmed_is_lost(history), checker=APPLICATION_LOSS, reason=reason, evidence=())
 
 

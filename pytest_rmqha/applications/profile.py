@@ -7,14 +7,29 @@ from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from itertools import pairwise
 
-from pytest_rmqha.applications.activity import ACK, AUTO_ACK, CONFIRM, OWN_USER, PUBLISH, ROUTED, Activity, QueueName
+from pytest_rmqha.applications.activity import (
+    ACK,
+    AUTO_ACK,
+    CONFIRM,
+    NO_QUEUE,
+    OWN_USER,
+    PUBLISH,
+    ROUTED,
+    Activity,
+    QueueName,
+)
 from pytest_rmqha.checkers.notes import KNOWN_RISK, NOT_TESTED, Note
 
 STEADY_FOR = 3.0
 """Work that ends within these seconds, such as a burst at start-up, is not expected again."""
 BUSY_EVERY = 2.0
 """A queue must get messages this often to be expected again. A service may choose its queues at random."""
-PROCESS, SUBSCRIBE, LISTEN = "process", "subscribe", "listen"
+
+# The kinds of duty for which the brokers have no counter.
+PROCESS = "process"
+SUBSCRIBE = "subscribe"
+LISTEN = "listen"
+
 ACTIONS = {
     PUBLISH: "publish again",
     ROUTED: "publish to queue {} again",
@@ -28,11 +43,14 @@ ACTIONS = {
 
 @dataclass(frozen=True, order=True)
 class Duty:
-    """One thing that a service does, on the ``connection`` with this id or else on any. ``kind`` is a key of ``ACTIONS``."""
+    """One thing that a service does, such as publishing or consuming from a queue.
+
+    ``kind`` is a key of ``ACTIONS``. ``connection`` is the id of the connection that does it, or empty for any.
+    """
 
     service: str
     kind: str
-    queue: QueueName = ("", "")
+    queue: QueueName = NO_QUEUE
     connection: str = ""
 
     @property
@@ -45,12 +63,16 @@ class Duty:
 
     @property
     def of_service(self) -> Duty:
+        """The same duty on any connection of the service."""
         return replace(self, connection="")
 
 
 @dataclass(frozen=True)
 class Share:
-    """One connection's part in a duty: its messages a second, and the seconds that its pauses may add to a measurement."""
+    """One connection's part in a duty.
+
+    ``rate`` is in messages per second. ``slack`` is the seconds that its usual pauses may add to a measurement.
+    """
 
     rate: float = 0.0
     slack: float = 0.0
@@ -67,21 +89,21 @@ class ActivitySample:
 
 @dataclass(frozen=True)
 class Profile:
-    """``duties`` maps each duty to the seconds that its usual pauses may add to a measurement.
-
-    ``queues`` holds the number of replicas of each lasting queue. ``suppliers`` is the publishing of services that are
-    not judged, on which the judged ones may depend for work. ``shares`` holds the duties that several connections did.
-    """
+    """The behaviour of an application without faults."""
 
     duties: Mapping[Duty, float] = field(default_factory=dict)
+    """The slack of each duty: the seconds that its usual pauses may add to a measurement."""
     queues: Mapping[QueueName, int] = field(default_factory=dict)
+    """The number of replicas of each lasting queue."""
     activity: Activity = field(default_factory=Activity)
     suppliers: Mapping[Duty, float] = field(default_factory=dict)
+    """The publishing of services that are not judged, on which the judged ones may depend for work, with its slack."""
     shares: Mapping[Duty, Sequence[Share]] = field(default_factory=dict)
+    """The duties that several connections did."""
 
     @property
     def connections(self) -> Mapping[str, int]:
-        return Counter(one.service for one in self.activity.connections)
+        return Counter(connection.service for connection in self.activity.connections)
 
     @property
     def publishers(self) -> set[str]:
@@ -89,45 +111,53 @@ class Profile:
 
     def list_notes(self, judged: Collection[str]) -> Iterator[Note]:
         """Yield the risks that the brokers can see, and what cannot be checked."""
-        for kind, found in ((KNOWN_RISK, self._find_risks()), (NOT_TESTED, self._find_unchecked(judged))):
-            yield from (Note(kind, text, tuple(sorted(names))) for text, names in found.items() if names)
+        yield from _make_notes(KNOWN_RISK, self._find_risks())
+        yield from _make_notes(NOT_TESTED, self._find_unchecked(judged))
 
     def _find_risks(self) -> dict[str, set[str]]:
-        counters = self.activity.counters
-        confirming = {one.channel for one in counters if one.kind == CONFIRM}
-        unconfirmed = {c.connection.service for c in counters if c.kind == PUBLISH and c.channel not in confirming}
+        activity = self.activity
+        confirming = {counter.channel for counter in activity.counters if counter.kind == CONFIRM}
+        publishes = [counter for counter in activity.counters if counter.kind == PUBLISH]
+        unconfirmed = {counter.connection.service for counter in publishes if counter.channel not in confirming}
+
+        consumers = [consumer for consumer in activity.consumers if consumer.queue in self.queues]
+        auto_acking = {consumer.connection.service for consumer in consumers if not consumer.acknowledges}
+
+        without_heartbeats = {connection.service for connection in activity.connections if not connection.heartbeat}
+        unreplicated = {f"queue {name}" for (_, name), replicas in self.queues.items() if replicas < 2}
         return {
             "publishes without confirms, so it cannot know whether a message arrived": unconfirmed & self.publishers,
-            "consumes with automatic acknowledgement, so messages in transit are lost with the connection": {
-                c.connection.service for c in self.activity.consumers if not c.acknowledges and c.queue in self.queues
-            },
-            "has a connection without heartbeats, so it may not notice a dead peer": {
-                one.service for one in self.activity.connections if not one.heartbeat
-            },
-            "is not replicated, so it is down while its node is": {
-                f"queue {name}" for (_, name), replicas in self.queues.items() if replicas < 2
-            },
+            "consumes with automatic acknowledgement, so messages in transit are lost with the connection": auto_acking,
+            "has a connection without heartbeats, so it may not notice a dead peer": without_heartbeats,
+            "is not replicated, so it is down while its node is": unreplicated,
         }
 
     def _find_unchecked(self, judged: Collection[str]) -> dict[str, set[str]]:
         busy = {(duty.service, duty.queue) for duty in self.duties if duty.kind in (ACK, AUTO_ACK)}
-        published = {one.connection.service for one in self.activity.counters if one.kind == PUBLISH}
-        own_users = {name for name in self.connections if name.startswith(OWN_USER)}
-        idle = {*self.connections, *(() if own_users else judged)} - {duty.service for duty in self.duties}
+        quiet = set()
+        for duty in self.duties:
+            if duty.kind == SUBSCRIBE and (duty.service, duty.queue) not in busy:
+                quiet.add(f"queue {duty.queue[1]} of {duty.service}")
+
+        services = set(self.connections)
+        own_users = {name for name in services if name.startswith(OWN_USER)}
+        if not own_users:
+            services.update(judged)
+        idle = services - {duty.service for duty in self.duties}
+
+        published = {counter.connection.service for counter in self.activity.counters if counter.kind == PUBLISH}
+        sporadic_publishers = published - self.publishers - idle
+        shared_users = own_users if len(judged) > 1 else set()
         return {
-            "no steady deliveries, so only the subscription is checked, and not that messages are processed": {
-                f"queue {duty.queue[1]} of {duty.service}"
-                for duty in self.duties
-                if duty.kind == SUBSCRIBE and (duty.service, duty.queue) not in busy
-            },
-            "did not publish steadily, so it is not checked that it publishes again": published
-            - self.publishers
-            - idle,
+            "no steady deliveries, so only the subscription is checked, and not that messages are processed": quiet,
+            "did not publish steadily, so it is not checked that it publishes again": sporadic_publishers,
             "was idle, so it is only checked that it keeps running and leaks no connections": idle,
-            "is not $AMQP_USER, so the services that share it are judged as one": own_users
-            if len(judged) > 1
-            else set(),
+            "is not $AMQP_USER, so the services that share it are judged as one": shared_users,
         }
+
+
+def _make_notes(kind: str, names_by_text: Mapping[str, set[str]]) -> list[Note]:
+    return [Note(kind, text, tuple(sorted(names))) for text, names in names_by_text.items() if names]
 
 
 def is_judged(service: str, judged: Collection[str]) -> bool:
@@ -137,92 +167,156 @@ def is_judged(service: str, judged: Collection[str]) -> bool:
 
 def count_work(samples: Sequence[ActivitySample]) -> list[Counter[Duty]]:
     """Return, for each sample but the first, by how much each duty has advanced, on each connection and in all."""
-    known: dict[object, int] = {}
+    previous_totals: dict[_WorkSource, int] = {}
     work = []
     for sample in samples:
-        totals: dict[tuple[Duty, object], int] = {(Duty(name, PROCESS), ""): n for name, n in sample.received.items()}
-        for one in sample.activity.counters:
-            if one.kind != CONFIRM:
-                queue = ("", "") if one.kind == PUBLISH else one.resource
-                duty = Duty(one.connection.service, one.kind, queue, one.connection.id)
-                totals[duty, (one.channel, one.resource)] = one.count
-        risen = Counter[Duty]()
-        for key, count in totals.items():
-            if count > known.get(key, 0):
-                risen.update(dict.fromkeys((key[0], key[0].of_service), count - known.get(key, 0)))
-        work.append(risen)
-        known.update(totals.items())
+        totals = _read_totals(sample)
+        advances: Counter[Duty] = Counter()
+        for source, total in totals.items():
+            increase = total - previous_totals.get(source, 0)
+            if increase > 0:
+                advances[source.duty] += increase
+                if source.duty.connection:
+                    advances[source.duty.of_service] += increase
+        work.append(advances)
+        previous_totals.update(totals)
     return work[1:]
+
+
+@dataclass(frozen=True)
+class _WorkSource:
+    """One running total that counts towards a duty: a counter of a broker, or the output of a service."""
+
+    duty: Duty
+    channel: str = ""
+    resource: QueueName = NO_QUEUE
+
+
+def _read_totals(sample: ActivitySample) -> dict[_WorkSource, int]:
+    totals = {_WorkSource(Duty(service, PROCESS)): count for service, count in sample.received.items()}
+    for counter in sample.activity.counters:
+        if counter.kind != CONFIRM:
+            queue = NO_QUEUE if counter.kind == PUBLISH else counter.resource
+            duty = Duty(counter.connection.service, counter.kind, queue, connection=counter.connection.id)
+            totals[_WorkSource(duty, counter.channel, counter.resource)] = counter.count
+    return totals
 
 
 def list_subscriptions(activity: Activity, queues: Collection[QueueName]) -> set[Duty]:
     """Return what each connection and each service consumes from. All but the lasting ``queues`` count as one."""
-    return {
-        Duty(one.connection.service, SUBSCRIBE, one.queue, connection)
-        if one.queue in queues
-        else Duty(one.connection.service, LISTEN, connection=connection)
-        for one in activity.consumers
-        for connection in (one.connection.id, "")
-    }
+    subscriptions = set()
+    for consumer in activity.consumers:
+        connection = consumer.connection
+        if consumer.queue in queues:
+            duty = Duty(connection.service, SUBSCRIBE, consumer.queue, connection=connection.id)
+        else:
+            duty = Duty(connection.service, LISTEN, connection=connection.id)
+        subscriptions.add(duty)
+        subscriptions.add(duty.of_service)
+    return subscriptions
 
 
 def has_settled(samples: Sequence[ActivitySample]) -> bool:
     """Return whether there is work, all of it is steady, and no connection or consumer is new."""
     first_seen: dict[object, float] = {}
     for sample in samples:
-        for one in (*sample.activity.connections, *sample.activity.consumers):
-            first_seen.setdefault(one, sample.at)
-    work = (seen for duty, seen in _index_work(samples).items() if duty.kind != ROUTED)
-    spans = [samples[seen[-1]].at - samples[seen[0]].at for seen in work]
-    return bool(spans) and min(*spans, samples[-1].at - max(first_seen.values(), default=0.0)) >= STEADY_FOR
+        for client in (*sample.activity.connections, *sample.activity.consumers):
+            first_seen.setdefault(client, sample.at)
+    newest_at = max(first_seen.values(), default=0.0)
+
+    spans = [_measure_span(samples, indexes) for duty, indexes in _index_work(samples).items() if duty.kind != ROUTED]
+    if not spans:
+        return False
+    return min(spans) >= STEADY_FOR and samples[-1].at - newest_at >= STEADY_FOR
 
 
 def build_profile(
     samples: Sequence[ActivitySample], queues: Mapping[QueueName, int], judged: Collection[str]
 ) -> Profile:
-    """Derive the duties from the samples. Only the lasting ``queues`` are named: others may come back under a new name."""
-    activity = samples[-1].activity.select(lambda one: is_judged(one.service, judged))
-    steady = dict(_find_steady_work(samples))
-    found = {duty: share for duty, share in steady.items() if duty.kind in (PUBLISH, PROCESS) or duty.queue in queues}
-    for one in activity.consumers:
-        kind = ACK if one.acknowledges else AUTO_ACK
-        if one.queue in queues or Duty(one.connection.service, kind, one.queue, one.connection.id) in steady:
-            found |= dict.fromkeys(list_subscriptions(Activity(consumers=(one,)), queues), Share())
-    # With one destination, publishing says it all. A queue without replicas takes no messages while its node is down.
+    """Derive the duties from the samples.
+
+    Only the lasting ``queues`` are named, because others may come back under a new name.
+    """
+    activity = samples[-1].activity.select(lambda connection: is_judged(connection.service, judged))
+    work = _find_lasting_work(samples, activity, queues)
     destinations = Counter(duty.service for duty in _index_work(samples) if duty.kind == ROUTED and not duty.connection)
-    duties = {
-        duty: share.slack
-        for duty, share in found.items()
-        if not duty.connection and (duty.kind != ROUTED or min(destinations[duty.service], queues[duty.queue]) > 1)
-    }
-    own = {duty: slack for duty, slack in duties.items() if is_judged(duty.service, judged)}
-    suppliers = {duty: slack for duty, slack in duties.items() if duty not in own and duty.kind == PUBLISH}
-    shares, still_open = defaultdict(list), {one.id for one in activity.connections}
-    for duty, share in found.items():
-        if duty.connection in still_open and duty.kind != ROUTED and duty.of_service in own:
+
+    duties = {}
+    suppliers = {}
+    for duty, share in work.items():
+        if duty.connection:
+            continue
+        # With one destination, PUBLISH covers it. A queue without replicas takes no messages while its node is down.
+        if duty.kind == ROUTED and (destinations[duty.service] < 2 or queues[duty.queue] < 2):
+            continue
+        if is_judged(duty.service, judged):
+            duties[duty] = share.slack
+        elif duty.kind == PUBLISH:
+            suppliers[duty] = share.slack
+
+    shares = _find_shared_duties(work, activity, duties)
+    return Profile(duties=duties, queues=queues, activity=activity, suppliers=suppliers, shares=shares)
+
+
+def _find_lasting_work(
+    samples: Sequence[ActivitySample], activity: Activity, queues: Collection[QueueName]
+) -> dict[Duty, Share]:
+    """Return the steady work that names no temporary queue, and the subscriptions to lasting or busy queues."""
+    steady = dict(_find_steady_work(samples))
+    work = {duty: share for duty, share in steady.items() if duty.kind in (PUBLISH, PROCESS) or duty.queue in queues}
+    for consumer in activity.consumers:
+        kind = ACK if consumer.acknowledges else AUTO_ACK
+        receiving = Duty(consumer.connection.service, kind, consumer.queue, connection=consumer.connection.id)
+        if consumer.queue in queues or receiving in steady:
+            for subscription in list_subscriptions(Activity(consumers=(consumer,)), queues):
+                work[subscription] = Share()
+    return work
+
+
+def _find_shared_duties(
+    work: Mapping[Duty, Share], activity: Activity, duties: Collection[Duty]
+) -> dict[Duty, list[Share]]:
+    """Return the shares of those ``duties`` that several open connections do."""
+    still_open = {connection.id for connection in activity.connections}
+    shares = defaultdict(list)
+    for duty, share in work.items():
+        if duty.connection in still_open and duty.kind != ROUTED and duty.of_service in duties:
             shares[duty.of_service].append(share)
-    return Profile(own, queues, activity, suppliers, {duty: parts for duty, parts in shares.items() if len(parts) > 1})
+    return {duty: parts for duty, parts in shares.items() if len(parts) > 1}
 
 
 def _find_steady_work(samples: Sequence[ActivitySample]) -> Iterator[tuple[Duty, Share]]:
     work = count_work(samples)
-    for duty, seen in _index_work(samples).items():
-        span = samples[seen[-1]].at - samples[seen[0]].at
-        is_steady = span >= STEADY_FOR or (len(seen) > 1 and seen[-1] == len(work) and not duty.connection)
-        if duty.kind == ROUTED:
-            is_steady = is_steady and _find_longest_pause(samples, [0, *seen, len(samples)]) < BUSY_EVERY
-        if is_steady:
-            rate = sum(work[index - 1][duty] for index in seen[1:]) / span
-            yield duty, Share(rate, span / (len(seen) - 1) + _find_longest_pause(samples, seen))
+    for duty, indexes in _index_work(samples).items():
+        if _is_steady(duty, samples, indexes):
+            span = _measure_span(samples, indexes)
+            messages = sum(work[index - 1][duty] for index in indexes[1:])  # work has no entry for the first sample
+            mean_interval = span / (len(indexes) - 1)
+            yield duty, Share(rate=messages / span, slack=mean_interval + _find_longest_pause(samples, indexes))
 
 
-def _find_longest_pause(samples: Sequence[ActivitySample], seen: Sequence[int]) -> float:
-    return max(samples[later - 1].at - samples[earlier].at for earlier, later in pairwise(seen))
+def _is_steady(duty: Duty, samples: Sequence[ActivitySample], indexes: Sequence[int]) -> bool:
+    """Return whether a duty that advanced in the samples with these indexes can be expected to continue."""
+    if duty.kind == ROUTED and _find_longest_pause(samples, [0, *indexes, len(samples)]) >= BUSY_EVERY:
+        return False
+    if _measure_span(samples, indexes) >= STEADY_FOR:
+        return True
+    is_ongoing = len(indexes) > 1 and indexes[-1] == len(samples) - 1
+    return is_ongoing and not duty.connection
+
+
+def _measure_span(samples: Sequence[ActivitySample], indexes: Sequence[int]) -> float:
+    return samples[indexes[-1]].at - samples[indexes[0]].at
+
+
+def _find_longest_pause(samples: Sequence[ActivitySample], indexes: Sequence[int]) -> float:
+    return max(samples[later - 1].at - samples[earlier].at for earlier, later in pairwise(indexes))
 
 
 def _index_work(samples: Sequence[ActivitySample]) -> dict[Duty, list[int]]:
-    seen = defaultdict(list)
+    """Return, for each duty, the indexes of the samples in which it had advanced."""
+    indexes = defaultdict(list)
     for index, duties in enumerate(count_work(samples), 1):
         for duty in duties:
-            seen[duty].append(index)
-    return seen
+            indexes[duty].append(index)
+    return indexes

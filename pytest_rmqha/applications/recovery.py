@@ -6,6 +6,7 @@ import math
 from collections import Counter, defaultdict
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
+from itertools import pairwise
 
 from pytest_rmqha.applications.activity import ACK, AUTO_ACK, Activity
 from pytest_rmqha.applications.profile import (
@@ -22,10 +23,33 @@ from pytest_rmqha.checkers.observed import observed
 from pytest_rmqha.checkers.verdict import Outcome, Verdict
 from pytest_rmqha.waiting import Budget, with_grace
 
-FEWEST_SAMPLES, MARGIN = 4, 2.0
+FEWEST_SAMPLES = 4
+MARGIN = 2.0
 """A duty is given up only after this many samples, and these seconds past its limit: it takes time to see it twice."""
 NOISE = 0.05
 """The fraction by which two measurements of the same rate may differ."""
+SAMPLING_ALLOWANCE = 10
+"""Seconds added to the longest wait, for the samples that decide it."""
+
+
+@dataclass(frozen=True)
+class _Resumption:
+    """What the samples show of the duties after a fault."""
+
+    seconds: dict[Duty, float]
+    """The time until each duty resumed on any connection, or infinity."""
+    connection_counts: list[tuple[float, Counter[Duty]]]
+    """The time of each sample, with the number of open connections on which each duty had resumed by then."""
+
+    def find_time_with(self, duty: Duty, connections: int) -> float:
+        """Return when the duty had first resumed on this many connections, or infinity."""
+        for at, counts in self.connection_counts:
+            if counts[duty] >= connections:
+                return at
+        return math.inf
+
+    def count_connections(self, duty: Duty, before: float) -> int:
+        return max((counts[duty] for at, counts in self.connection_counts if at < before), default=0)
 
 
 @dataclass(frozen=True)
@@ -39,110 +63,131 @@ class Recovery:
 
     @property
     def longest(self) -> Budget:
-        return Budget(
-            max(with_grace(self._get_limit(duty)).stated + self._get_longest_slack(duty) for duty in self._slack) + 10
-        )
+        """The longest time that it can take to decide every duty."""
+        waits = [with_grace(self._get_limit(duty)).stated + self._get_longest_slack(duty) for duty in self._slack]
+        return Budget(max(waits) + SAMPLING_ALLOWANCE)
 
     def measure(self, samples: Sequence[ActivitySample]) -> dict[Duty, float]:
         """Return the seconds until each duty resumed on as many connections as before, or infinity."""
-        resumed, counts = self._observe(samples)
+        resumption = self._observe(samples)
+        took = dict(resumption.seconds)
         for duty, shares in self.profile.shares.items():
-            complete = next((at for at, working in counts if working[duty] >= len(shares)), math.inf)
-            resumed[duty] = max(resumed[duty], complete - self.since - max(one.slack for one in shares))
-        return resumed
+            complete_at = resumption.find_time_with(duty, connections=len(shares))
+            slack = max(share.slack for share in shares)
+            took[duty] = max(took[duty], complete_at - self.since - slack)
+        return took
 
     def is_decided(self, samples: Sequence[ActivitySample]) -> bool:
         """Return whether every duty has resumed or is overdue."""
-        waited = samples[-1].at - self.since if len(samples) >= FEWEST_SAMPLES else -math.inf
         return all(
-            math.isfinite(took)
-            or waited - self._get_longest_slack(duty) > with_grace(self._get_limit(duty)).seconds + MARGIN
-            for duty, took in self.measure(samples).items()
+            math.isfinite(took) or self._is_overdue(duty, samples) for duty, took in self.measure(samples).items()
         )
 
     def check(self, samples: Sequence[ActivitySample], when: str) -> list[tuple[str, Verdict]]:
         """Return the verdicts, each with its service. A consumer is not blamed for work that nobody supplied."""
         took = self.measure(samples)
-        late = [duty for duty in sorted(self.profile.suppliers) if took[duty] >= self.publishing.seconds]
-        verdicts = [(duty, self._check_duty(duty, took[duty], when)) for duty in sorted(self.profile.duties)]
-        verdicts = [(duty, self._check_shares(duty, verdict, samples, when)) for duty, verdict in verdicts]
-        is_starved = late or any(duty.is_publishing and one.measured in (math.inf, None) for duty, one in verdicts)
-        owed = [
-            (duty.service, verdict)
-            for duty, verdict in verdicts
-            if duty.is_publishing or duty.kind in (SUBSCRIBE, LISTEN) or not is_starved
-        ]
-        for duty in late:
-            reason = f"consuming was not checked: {duty.service}, which supplies the messages and is not judged, did not publish again within {self.publishing} {when}"
-            owed.append((duty.service, Verdict(Outcome.UNDECIDED, "application_consumes_again", reason)))
-        return owed
+        verdicts = {}
+        for duty in sorted(self.profile.duties):
+            verdict = self._check_duty(duty, took[duty], when)
+            verdicts[duty] = self._check_shares(duty, verdict, samples, when)
+
+        late_suppliers = [duty for duty in sorted(self.profile.suppliers) if took[duty] >= self.publishing.seconds]
+        publishing_times = [verdict.measured for duty, verdict in verdicts.items() if duty.is_publishing]
+        has_supply = not late_suppliers and all(seconds not in (math.inf, None) for seconds in publishing_times)
+
+        results = []
+        for duty, verdict in verdicts.items():
+            if has_supply or duty.is_publishing or duty.kind in (SUBSCRIBE, LISTEN):
+                results.append((duty.service, verdict))
+        for duty in late_suppliers:
+            reason = (
+                f"consuming was not checked: {duty.service}, which supplies the messages and is not judged, "
+                f"did not publish again within {self.publishing} {when}"
+            )
+            results.append((duty.service, Verdict(Outcome.UNDECIDED, "application_consumes_again", reason)))
+        return results
 
     def list_pools(self, samples: Sequence[ActivitySample]) -> set[str]:
         """Return the services that do their work again in time, but on fewer connections."""
-        late = ((duty, self._check_duty(duty, took, "")) for duty, took in self.measure(samples).items())
-        return {
-            duty.service
-            for duty, verdict in late
-            if verdict.outcome is not Outcome.HELD
-            and self._check_shares(duty, verdict, samples, "").outcome is Outcome.HELD
-        }
+        pools = set()
+        for duty, took in self.measure(samples).items():
+            verdict = self._check_duty(duty, took, when="")
+            reconsidered = self._check_shares(duty, verdict, samples, when="")
+            if verdict.outcome is not Outcome.HELD and reconsidered.outcome is Outcome.HELD:
+                pools.add(duty.service)
+        return pools
 
-    def _observe(
-        self, samples: Sequence[ActivitySample]
-    ) -> tuple[dict[Duty, float], list[tuple[float, Counter[Duty]]]]:
-        """Return the seconds until each duty resumed on any connection, and on how many open ones it had at each time.
+    def _is_overdue(self, duty: Duty, samples: Sequence[ActivitySample]) -> bool:
+        if len(samples) < FEWEST_SAMPLES:
+            return False
+        waited = samples[-1].at - self.since - self._get_longest_slack(duty)
+        return waited > with_grace(self._get_limit(duty)).seconds + MARGIN
 
-        A duty must be seen twice, because the first time may be work that was already under way.
-        """
-        seen: dict[Duty, list[float]] = defaultdict(list)
-        counts = []
-        lasting = {*self.profile.queues, *(duty.queue for duty in self.profile.duties)}
-        for before, sample, done in zip(samples, samples[1:], map(set, count_work(samples)), strict=False):
-            subscribed = list_subscriptions(sample.activity, lasting)
+    def _observe(self, samples: Sequence[ActivitySample]) -> _Resumption:
+        """Find when each duty resumed. It must be seen twice, as the first time may be work that was under way."""
+        lasting_queues = set(self.profile.queues) | {duty.queue for duty in self.profile.duties}
+        sightings: dict[Duty, list[float]] = defaultdict(list)
+        connection_counts = []
+        for (previous, sample), work in zip(pairwise(samples), count_work(samples), strict=True):
+            done = set(work)
+            subscribed = list_subscriptions(sample.activity, lasting_queues)
             for duty in done | subscribed | _list_excused(sample.activity, done):
-                seen[duty].append(before.at)
-            for duty in [duty for duty in seen if duty.kind in (SUBSCRIBE, LISTEN) and duty not in subscribed]:
-                del seen[duty]
-            still_open = {one.id for one in sample.activity.connections}
-            working = (duty.of_service for duty, times in seen.items() if times[1:] and duty.connection in still_open)
-            counts.append((before.at, Counter(working)))
-        return {
-            duty: max(0.0, seen[duty][1] - self.since - slack) if len(seen[duty]) > 1 else math.inf
-            for duty, slack in self._slack.items()
-        }, counts
+                sightings[duty].append(previous.at)
+
+            cancelled = [duty for duty in sightings if duty.kind in (SUBSCRIBE, LISTEN) and duty not in subscribed]
+            for duty in cancelled:
+                del sightings[duty]
+            connection_counts.append((previous.at, _count_working_connections(sample.activity, sightings)))
+
+        seconds = {}
+        for duty, slack in self._slack.items():
+            times = sightings[duty]
+            resumed_at = times[1] if len(times) > 1 else math.inf
+            seconds[duty] = max(0.0, resumed_at - self.since - slack)
+        return _Resumption(seconds, connection_counts)
 
     def _check_shares(self, duty: Duty, verdict: Verdict, samples: Sequence[ActivitySample], when: str) -> Verdict:
         """Reconsider a duty that resumed in time on only some of its connections.
 
-        A pool opens connections on demand, so it passes if its rate is back. A subscription is never pooled, and the rate
-        says nothing about it, because the other consumers get its messages.
+        A pool opens connections on demand, so it passes if its rate is back. A subscription is never pooled, and the
+        rate says nothing about it, because the other consumers get its messages.
         """
-        if verdict.outcome is Outcome.HELD or not (shares := self.profile.shares.get(duty)):
+        shares = self.profile.shares.get(duty)
+        if verdict.outcome is Outcome.HELD or not shares:
             return verdict
-        (resumed, counts), limit = self._observe(samples), self._get_limit(duty).seconds
-        deadline = self.since + limit + max(one.slack for one in shares)
-        working = max((count[duty] for at, count in counts if at < deadline), default=0)
-        if resumed[duty] >= limit:
+
+        resumption = self._observe(samples)
+        took = resumption.seconds[duty]
+        limit = self._get_limit(duty).seconds
+        if took >= limit:
             return verdict
+
+        deadline = self.since + limit + max(share.slack for share in shares)
+        working = resumption.count_connections(duty, before=deadline)
         detail = f"; {working} of its {len(shares)} connections did in time"
         if duty.kind == LISTEN or Duty(duty.service, SUBSCRIBE, duty.queue) in self.profile.duties:
             return replace(verdict, reason=verdict.reason + detail)
-        # The first half is left out, because a service may catch up in a burst.
-        middle = (self.since + resumed[duty] + samples[-1].at) / 2
-        first = min(sum(one.at < middle for one in samples), len(samples) - 2)
-        rate = sum(risen[duty] for risen in count_work(samples)[first:]) / (samples[-1].at - samples[first].at)
-        rates, missing = sorted(one.rate for one in shares), len(shares) - working
-        detail += f", at {rate:.1f} messages a second instead of {sum(rates):.1f}"
-        drop = 1 - rate / sum(rates)
-        if drop <= max(NOISE, sum(rates[:missing]) / sum(rates) / 2):
-            verdict = self._check_duty(duty, resumed[duty], when)
-        elif drop <= missing / len(shares) / 2:
+
+        rate = _measure_rate(duty, samples, resumed_at=self.since + took)
+        former_rates = sorted(share.rate for share in shares)
+        former_rate = sum(former_rates)
+        detail += f", at {rate:.1f} messages a second instead of {former_rate:.1f}"
+
+        # The rate is back if it has dropped by at most half of what the loss of these connections would cost.
+        missing = len(shares) - working
+        drop = 1 - rate / former_rate
+        drop_if_slowest_lost = sum(former_rates[:missing]) / former_rate
+        drop_if_average_lost = missing / len(shares)
+        if drop <= max(NOISE, drop_if_slowest_lost / 2):
+            verdict = self._check_duty(duty, took, when)
+        elif drop <= drop_if_average_lost / 2:
             reason = f"{duty.service} may have lost a connection {when}, or may use a pool at a varying rate"
             verdict = Verdict(Outcome.UNDECIDED, verdict.checker, reason)
         return replace(verdict, reason=verdict.reason + detail)
 
     def _get_longest_slack(self, duty: Duty) -> float:
-        return max([self._slack[duty], *(one.slack for one in self.profile.shares.get(duty, ()))])
+        of_connections = [share.slack for share in self.profile.shares.get(duty, ())]
+        return max([self._slack[duty], *of_connections])
 
     @property
     def _slack(self) -> Mapping[Duty, float]:
@@ -165,10 +210,31 @@ class Recovery:
 
 def _list_excused(activity: Activity, done: set[Duty]) -> set[Duty]:
     """Return the duties of standby consumers, which get no messages, on queues whose single active consumer works."""
-    served = {duty.queue for duty in done if duty.kind in (ACK, AUTO_ACK)}
-    return {
-        Duty(one.connection.service, kind, ("", "") if kind == PROCESS else one.queue)
-        for one in activity.consumers
-        if not one.is_active and one.queue in served
-        for kind in (ACK, AUTO_ACK, PROCESS)
-    }
+    served_queues = {duty.queue for duty in done if duty.kind in (ACK, AUTO_ACK)}
+    excused = set()
+    for consumer in activity.consumers:
+        if not consumer.is_active and consumer.queue in served_queues:
+            service = consumer.connection.service
+            excused.add(Duty(service, ACK, consumer.queue))
+            excused.add(Duty(service, AUTO_ACK, consumer.queue))
+            excused.add(Duty(service, PROCESS))
+    return excused
+
+
+def _count_working_connections(activity: Activity, sightings: Mapping[Duty, Sequence[float]]) -> Counter[Duty]:
+    """Count, for each duty of a service, the open connections on which it has been seen twice."""
+    still_open = {connection.id for connection in activity.connections}
+    resumed = [duty for duty, times in sightings.items() if len(times) > 1]
+    return Counter(duty.of_service for duty in resumed if duty.connection in still_open)
+
+
+def _measure_rate(duty: Duty, samples: Sequence[ActivitySample], resumed_at: float) -> float:
+    """Return the messages per second since the duty resumed.
+
+    The first half of that time is left out, because a service may catch up in a burst.
+    """
+    middle = (resumed_at + samples[-1].at) / 2
+    early_samples = [sample for sample in samples if sample.at < middle]
+    first = min(len(early_samples), len(samples) - 2)  # a rate needs two samples
+    messages = sum(work[duty] for work in count_work(samples)[first:])
+    return messages / (samples[-1].at - samples[first].at)

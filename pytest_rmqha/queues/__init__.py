@@ -1,1 +1,1 @@
-"""The user's queues as the broker reports them, how messages reach and leave them, and which of them to load. No I/O."""
+"""The user's queues as the broker reports them, how messages reach and leave them, and which to load. No I/O."""

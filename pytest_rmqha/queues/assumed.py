@@ -1,4 +1,4 @@
-"""Definitions of the queues that applications are assumed to declare, in vhosts for which the configuration declares none."""
+"""Defines the queues that applications are assumed to declare, in vhosts for which the configuration declares none."""
 
 from __future__ import annotations
 
@@ -9,21 +9,34 @@ from typing import Any
 
 from pytest_rmqha.queues.routing import ANY_WORD, Entry
 
-NAME, DEAD_LETTERS = "rmqha-application", "rmqha-dead-letters"
+NAME = "rmqha-application"
+DEAD_LETTERS = "rmqha-dead-letters"
 QUORUM = {"x-queue-type": "quorum"}
 EXPLANATION = (
     "this vhost has no durable queue to load, so applications are assumed to declare durable quorum queues, or "
     "classic queues where a policy mirrors them. Any other classic queue has one replica and is not highly available"
 )
+
+# The syntax of a policy's pattern, which has to be replaced to get a name that the pattern matches.
+_NEGATION_OR_FLAG = re.compile(r"\(\?<?!(?:[^()]|\([^()]*\))*\)|\(\?i\)")  # (?!amq\.) or (?i)
+_GROUP = re.compile(r"\((?:\?:)?([^|()]*)[^()]*\)\??")  # (orders|jobs), capturing "orders"
+_OTHER_ALTERNATIVES = re.compile(r"\|.*")  # |jobs
+_ANY_TEXT = re.compile(r"(?<!\\)\.[*+]\??|\\w[*+]|\[\^[^]]*\][*+]?")  # .* or \w+ or [^.]+
+_DIGIT = re.compile(r"\\d")  # \d
+_CHARACTER_CLASS = re.compile(r"\[\\?(.)[^]]*\]")  # [a-z], capturing "a"
+_OPERATOR = re.compile(r"[\\^$*+?]")  # ^ or $
 _TO_EXAMPLE = (
-    (r"\(\?<?!(?:[^()]|\([^()]*\))*\)|\(\?i\)", ""),  # negative lookarounds
-    (r"\((?:\?:)?([^|()]*)[^()]*\)\??", r"\1"),  # the first alternative of a group
-    (r"\|.*", ""),
-    (r"(?<!\\)\.[*+]\??|\\w[*+]|\[\^[^]]*\][*+]?", ANY_WORD),
-    (r"\\d", "1"),
-    (r"\[\\?(.)[^]]*\]", r"\1"),
-    (r"[\\^$*+?]", ""),
+    (_NEGATION_OR_FLAG, ""),
+    (_GROUP, r"\1"),
+    (_OTHER_ALTERNATIVES, ""),
+    (_ANY_TEXT, ANY_WORD),
+    (_DIGIT, "1"),
+    (_CHARACTER_CLASS, r"\1"),
+    (_OPERATOR, ""),
 )
+
+_QueueArguments = dict[tuple[str, str], dict[str, str]]
+"""The arguments of each queue, by vhost and name."""
 
 
 def assumed_definitions(
@@ -31,43 +44,95 @@ def assumed_definitions(
 ) -> dict[str, list[Any]]:
     """Return a queue for each distinct policy, and a quorum queue in ``vhost`` unless a policy mirrors queues.
 
-    An application that declares its queues declares its dead-letter queue too, so an unbound dead-letter exchange gets one.
+    An application that declares its queues declares its dead-letter queue too, so an unbound dead-letter exchange gets
+    one.
     """
-    queues: dict[tuple[str, str], dict[str, str]] = {}
-    bound = {(one["vhost"], one["source"]) for one in bindings}
-    unbound = []
-    for policy in {json.dumps([p["definition"], p.get("apply-to")], sort_keys=True): p for p in policies}.values():
-        policy_vhost, definition = policy["vhost"], policy["definition"]
-        is_mirrored = "ha-mode" in definition
-        types = ("all", "queues", "classic_queues" if is_mirrored else "quorum_queues")
-        if policy.get("apply-to", "all") in types and (name := example_name(policy["pattern"])):
-            queues[policy_vhost, name] = {} if is_mirrored else queues.get((policy_vhost, name), QUORUM)
-            exchange, key = definition.get("dead-letter-exchange"), definition.get("dead-letter-routing-key", name)
-            if exchange == "":
-                queues.setdefault((policy_vhost, key), QUORUM)
-            elif exchange and (policy_vhost, exchange) not in bound:
-                unbound.append({"vhost": policy_vhost, "source": exchange, "routing_key": key})
-                queues[policy_vhost, DEAD_LETTERS] = QUORUM
-    if vhost is not None and all(queues.values()):
+    queues: _QueueArguments = {}
+    bound_exchanges = {(binding["vhost"], binding["source"]) for binding in bindings}
+    new_bindings = []
+    for policy in _list_distinct(policies):
+        name = _choose_queue_name(policy)
+        if not name:
+            continue
+
+        policy_vhost = policy["vhost"]
+        definition = policy["definition"]
+        if "ha-mode" in definition:
+            queues[policy_vhost, name] = {}  # a classic queue
+        else:
+            queues.setdefault((policy_vhost, name), QUORUM)
+
+        exchange = definition.get("dead-letter-exchange")
+        key = definition.get("dead-letter-routing-key", name)
+        if exchange == "":  # the default exchange routes to the queue that the key names
+            queues.setdefault((policy_vhost, key), QUORUM)
+        elif exchange and (policy_vhost, exchange) not in bound_exchanges:
+            new_bindings.append(_define_dead_letter_binding(policy_vhost, exchange, key))
+            queues[policy_vhost, DEAD_LETTERS] = QUORUM
+
+    if vhost is not None and all(arguments == QUORUM for arguments in queues.values()):
         queues[vhost, NAME] = QUORUM
-    missing = {(one["vhost"], one["source"]) for one in unbound} - {(one["vhost"], one["name"]) for one in exchanges}
-    durable = {"durable": True, "auto_delete": False, "arguments": {}}
     return {
-        "queues": [{**durable, "vhost": host, "name": name, "arguments": a} for (host, name), a in queues.items()],
-        "exchanges": [{**durable, "vhost": host, "name": name, "type": "fanout"} for host, name in sorted(missing)],
-        "bindings": [
-            {**one, "destination": DEAD_LETTERS, "destination_type": "queue", "arguments": {}} for one in unbound
-        ],
+        "queues": _define_queues(queues),
+        "exchanges": _define_missing_exchanges(new_bindings, exchanges),
+        "bindings": new_bindings,
+    }
+
+
+def _list_distinct(policies: Sequence[Entry]) -> list[Entry]:
+    """Return one policy for each combination of definition and apply-to."""
+    by_effect = {}
+    for policy in policies:
+        effect = json.dumps([policy["definition"], policy.get("apply-to")], sort_keys=True)
+        by_effect[effect] = policy
+    return list(by_effect.values())
+
+
+def _choose_queue_name(policy: Entry) -> str:
+    """Return the name of an assumed queue to which the policy would apply, or an empty string."""
+    assumed_type = "classic_queues" if "ha-mode" in policy["definition"] else "quorum_queues"
+    if policy.get("apply-to", "all") not in ("all", "queues", assumed_type):
+        return ""
+    return example_name(policy["pattern"])
+
+
+def _define_durable(vhost: str, name: str, **attributes: object) -> Entry:
+    return {"durable": True, "auto_delete": False, "arguments": {}, "vhost": vhost, "name": name, **attributes}
+
+
+def _define_queues(queues: _QueueArguments) -> list[Entry]:
+    return [_define_durable(vhost, name, arguments=arguments) for (vhost, name), arguments in queues.items()]
+
+
+def _define_missing_exchanges(bindings: Sequence[Entry], exchanges: Sequence[Entry]) -> list[Entry]:
+    needed = {(binding["vhost"], binding["source"]) for binding in bindings}
+    declared = {(exchange["vhost"], exchange["name"]) for exchange in exchanges}
+    return [_define_durable(vhost, name, type="fanout") for vhost, name in sorted(needed - declared)]
+
+
+def _define_dead_letter_binding(vhost: str, exchange: str, key: str) -> Entry:
+    return {
+        "vhost": vhost,
+        "source": exchange,
+        "routing_key": key,
+        "destination": DEAD_LETTERS,
+        "destination_type": "queue",
+        "arguments": {},
     }
 
 
 def example_name(pattern: str) -> str:
     """Return a queue name that a policy's pattern matches, or an empty string if none could be derived."""
-    literal = pattern
-    for syntax, replacement in _TO_EXAMPLE:
-        literal = re.sub(syntax, replacement, literal)
-    names = (name for name in (NAME, literal + NAME, NAME + literal, literal) if not name.startswith("amq."))
     try:
-        return next((name for name in names if re.search(pattern, name)), "")
+        compiled = re.compile(pattern)
     except re.error:
         return ""
+
+    literal = pattern
+    for syntax, replacement in _TO_EXAMPLE:
+        literal = syntax.sub(replacement, literal)
+
+    for name in (NAME, literal + NAME, NAME + literal, literal):
+        if not name.startswith("amq.") and compiled.search(name):
+            return name
+    return ""

@@ -10,7 +10,9 @@ from pytest_rmqha.queues.plan import MESSAGE_BYTES, Plan, Target, limits_in_reac
 from pytest_rmqha.queues.queue import LossyQueues
 
 LENGTH_LIMITS = ("max-length", "max-length-bytes")
-MAX_FILL, MAX_FILLED_QUEUES = 20_000, 10
+MAX_FILL = 20_000
+"""The highest limit, in messages, to which a queue is filled."""
+MAX_FILLED_QUEUES = 10
 MESSAGE_SIZES = (MESSAGE_BYTES, 1024)
 """The larger size reaches a limit in bytes that the smaller one would need more than ``MAX_FILL`` messages for."""
 EXCESS = 500
@@ -19,7 +21,10 @@ EXCESS = 500
 
 @dataclass(frozen=True)
 class Fill:
-    """How to exceed the limit of ``target``, which represents the queues in ``kind``."""
+    """A plan to exceed the limit of ``target`` with ``count`` messages of ``size`` bytes.
+
+    The target represents all queues in ``kind``.
+    """
 
     target: Target
     count: int
@@ -29,15 +34,25 @@ class Fill:
 
 def plan_fills(plan: Plan) -> list[Fill]:
     """Return a fill for the shortest queue of each kind. Those that must reject publishes come first."""
-    fills = [fill for kind in plan.kinds for fill in sorted(_list_fills(kind), key=lambda f: (f.size, f.count))[:1]]
-    return sorted(fills, key=lambda fill: not fill.target.queue.rejects_publishes)[:MAX_FILLED_QUEUES]
+    fills = []
+    for kind in plan.kinds:
+        candidates = list(_list_fills(kind))
+        if candidates:
+            fills.append(min(candidates, key=lambda fill: (fill.size, fill.count)))
+
+    fills.sort(key=lambda fill: not fill.target.queue.rejects_publishes)
+    return fills[:MAX_FILLED_QUEUES]
 
 
 def _list_fills(kind: tuple[Target, ...]) -> Iterator[Fill]:
-    # The backlog of a failover exceeds a low length limit already, and a short timer would cause losses of its own.
-    for target in (target for target in kind if not limits_in_reach(target.queue)):
-        for size in (size for size in MESSAGE_SIZES if target.queue.capacity(size) <= MAX_FILL):
-            yield Fill(target, math.ceil(target.queue.capacity(size)) + EXCESS, size, kind)
+    for target in kind:
+        # A failover's backlog exceeds a low length limit already, and a short timer would cause losses of its own.
+        if limits_in_reach(target.queue):
+            continue
+        for size in MESSAGE_SIZES:
+            capacity = target.queue.capacity(size)
+            if capacity <= MAX_FILL:
+                yield Fill(target=target, count=math.ceil(capacity) + EXCESS, size=size, kind=kind)
 
 
 def is_bounded(target: Target) -> bool:
@@ -45,7 +60,10 @@ def is_bounded(target: Target) -> bool:
 
 
 def list_bounded(plan: Plan, lossy: Sequence[LossyQueues]) -> list[Target]:
-    """Return the queues with a length limit. A shovel's source is included: it cannot be filled, but its settings count."""
+    """Return the queues with a length limit.
+
+    A shovel's source is included: it cannot be filled, but its settings count.
+    """
     without_consumers = make_plan(replace(plan.inventory, consumed=()), lossy)
     return [target for target in without_consumers.targets if is_bounded(target)]
 
@@ -56,6 +74,11 @@ def drops_by_definition(target: Target) -> bool:
 
 
 def format_duration(seconds: float) -> str:
-    if seconds < 120:
-        return f"{seconds:.0f} s"
-    return f"{seconds / 60:.0f} min" if seconds < 7200 else f"{seconds / 3600:.1f} h"
+    """Format a duration in the largest unit of which it has at least two."""
+    minutes = seconds / 60
+    hours = seconds / 3600
+    if hours >= 2:
+        return f"{hours:.1f} h"
+    if minutes >= 2:
+        return f"{minutes:.0f} min"
+    return f"{seconds:.0f} s"

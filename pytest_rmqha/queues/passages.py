@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field, replace
+from itertools import chain
 
 from pytest_rmqha.checkers.notes import ASSUMPTION, KNOWN_RISK, NOT_TESTED, Note
 from pytest_rmqha.queues.plan import Inventory, Plan, Target, build_routers, limits_in_reach
@@ -63,6 +64,8 @@ class Passage:
 
 @dataclass
 class ShovelPlan:
+    """The passages to test, and notes on the shovels that are at risk or are not tested."""
+
     passages: list[Passage] = field(default_factory=list)
     notes: list[Note] = field(default_factory=list)
 
@@ -76,7 +79,7 @@ class ShovelRouter:
         self._sources: dict[Shovel, Queue] = {}
         self._readers: dict[Queue, list[Shovel]] = defaultdict(list)
         self._temporary: set[Queue] = set()
-        self._bindings = [*inventory.bindings]
+        self._bindings = list(inventory.bindings)
         queues = {(queue.vhost, queue.name): queue for queue in inventory.queues}
         for shovel in shovels:
             if not shovel.is_internal:
@@ -87,6 +90,7 @@ class ShovelRouter:
             if source:
                 self._sources[shovel] = source
                 self._readers[source].append(shovel)
+
         extended = replace(inventory, queues=[*inventory.queues, *self._temporary], bindings=self._bindings)
         self._routers = defaultdict(lambda: Router((), (), ()), build_routers(extended))
 
@@ -112,15 +116,21 @@ class ShovelRouter:
         The load client knows queues by name, and would take the copies for duplicates.
         """
         for trail in self._follow(Trail(target.queue.vhost, target.route)):
-            if trail.is_cycle or (trail.shovels and trail.end and trail.end.name == target.queue.name):
+            has_same_name = trail.end is not None and trail.end.name == target.queue.name
+            if trail.is_cycle or (trail.shovels and has_same_name):
                 direct = replace(target, route=Route("", target.queue.name))
                 keeps_dead_letters = direct.dead_letter_queues == target.dead_letter_queues
-                return direct if keeps_dead_letters or not limits_in_reach(target.queue) else target
+                if keeps_dead_letters or not limits_in_reach(target.queue):
+                    return direct
+                return target
         return target
 
     def reroute(self, plan: Plan) -> Plan:
         """Apply ``avoid_copies`` to every queue that the plan loads."""
-        return replace(plan, kinds=tuple(tuple(map(self.avoid_copies, kind)) for kind in plan.kinds))
+        kinds = []
+        for kind in plan.kinds:
+            kinds.append(tuple(self.avoid_copies(target) for target in kind))
+        return replace(plan, kinds=tuple(kinds))
 
     def _add_temporary_queue(self, shovel: Shovel) -> Queue:
         """Stand in for the exclusive queue that a shovel binds to its src-exchange."""
@@ -158,10 +168,10 @@ class ShovelRouter:
                 yield from self._follow(onward)
 
     def _list_routes(self, shovel: Shovel) -> list[Route]:
-        """Return routes to the shovel's source. Where a binding leaves the key open, the destination's keys are tried."""
+        """Return routes to the shovel's source. Where a binding leaves the key open, try the destination's keys."""
         source = self._sources[shovel]
         router = self._routers[source.vhost]
-        routes = [*router.routes_to(source)]
+        routes = list(router.routes_to(source))
         exchanges = sorted({route.exchange for route in routes})
         if shovel.key is None:
             for onward in self._routers[shovel.destination_vhost or ""].list_routes():
@@ -169,17 +179,18 @@ class ShovelRouter:
                     route = replace(onward, exchange=exchange)
                     if shovel.forward(route) == onward and source in router.reach(route).queues:
                         routes.append(route)
+
         replaces_route = shovel.exchange is not None and shovel.key is not None
         if source not in self._temporary and (replaces_route or not routes):
             routes.append(Route("", source.name))
-        return [*dict.fromkeys(routes)]
+        return list(dict.fromkeys(routes))
 
     def _list_passages(self, shovel: Shovel) -> Iterator[Passage]:
         for route in self._list_routes(shovel):
-            trails = [*self._follow(Trail(self._sources[shovel].vhost, route))]
-            affected = frozenset[Queue]().union(*(trail.queues for trail in trails))
+            trails = list(self._follow(Trail(self._sources[shovel].vhost, route)))
+            affected = frozenset(chain.from_iterable(trail.queues for trail in trails))
             for trail in trails:
-                if trail.shovels[:1] == (shovel,):
+                if trail.shovels and trail.shovels[0] == shovel:
                     yield Passage(shovel=shovel, route=route, trail=trail, affected_queues=affected)
 
     def _add_passage(self, plan: ShovelPlan, shovel: Shovel, lossy: Sequence[LossyQueues]) -> str:
@@ -188,24 +199,28 @@ class ShovelRouter:
             return shovel.obstacle
         if len(plan.passages) == MAX_SHOVELS:
             return f"at most {MAX_SHOVELS} shovels are followed"
-        passages = [*self._list_passages(shovel)] if shovel in self._sources else []
+        passages = list(self._list_passages(shovel)) if shovel in self._sources else []
         if not passages:
             return "the workload cannot publish to its source"
+
         # A destination that takes only some keys may be a deliberate filter.
         candidates = [passage for passage in passages if passage.trail.end] or passages
         candidates.sort(key=lambda passage: (bool(passage.failover_obstacle), len(passage.affected_queues)))
-        chosen = next((passage for passage in candidates if not self._find_obstacle(passage, lossy)), None)
-        if chosen is None:
-            return self._find_obstacle(candidates[0], lossy)
-        plan.passages.append(chosen)
-        if shovel.risk:
-            plan.notes.append(Note(KNOWN_RISK, shovel.risk, (str(shovel),)))
-        if chosen.trail.end:
-            plan.notes += self._note_dropped_keys(chosen, passages)
-        return ""
+        for candidate in candidates:
+            if not self._find_obstacle(candidate, lossy):
+                plan.passages.append(candidate)
+                plan.notes.extend(self._note_risks(candidate, passages))
+                return ""
+        return self._find_obstacle(candidates[0], lossy)
 
-    def _note_dropped_keys(self, chosen: Passage, passages: Sequence[Passage]) -> Iterator[Note]:
+    def _note_risks(self, chosen: Passage, passages: Sequence[Passage]) -> Iterator[Note]:
+        """Yield the shovel's own risk, and a note for each routing key that its destination drops."""
         names = (str(chosen.shovel),)
+        if chosen.shovel.risk:
+            yield Note(KNOWN_RISK, chosen.shovel.risk, names)
+        if not chosen.trail.end:
+            return
+
         routed = {passage.route for passage in passages if passage.trail.end}
         for passage in passages:
             if passage.route in routed:
@@ -222,25 +237,14 @@ class ShovelRouter:
     def _find_obstacle(self, passage: Passage, lossy: Sequence[LossyQueues]) -> str:
         """Return why neither the arrival nor the absence of the passage's messages would prove anything."""
         trail = passage.trail
-        copies = [*self._follow(Trail(passage.vhost, passage.route))]
+        copies = list(self._follow(Trail(passage.vhost, passage.route)))
         if any(copy.is_cycle for copy in copies):
             return "its messages would circulate in a cycle of shovels"
-        route = passage.route
-        for shovel in trail.shovels:
-            if shovel.obstacle:
-                return f"it feeds {shovel}, which is not tested"
-            if len(self._readers[self._sources[shovel]]) > 1:
-                return f"several shovels share the messages of {self._sources[shovel]}"
-            route = shovel.forward(route)
-            if self._list_exchange_types(shovel.destination_vhost or "", route) - {*BUILT_IN}:
-                return "its messages pass through an exchange whose type comes from a plugin"
-        for queue in trail.queues:
-            if any(declared.matches(queue.vhost, queue.name) for declared in lossy):
-                return f"{queue} is listed under lossy_queues"
-            if not queue.durable or queue.type not in ("classic", "quorum"):
-                return f"{queue} is not a durable classic or quorum queue"
-            if limits := limits_in_reach(queue):
-                return f"the {limits[0]} of {queue} could drop the test messages"
+        if obstacle := self._find_shovel_obstacle(passage):
+            return obstacle
+        if obstacle := _find_queue_obstacle(trail.queues, lossy):
+            return obstacle
+
         if trail.end is None:
             return self._excuse_dead_end(passage)
         if trail.end in self._consumed:
@@ -248,6 +252,21 @@ class ShovelRouter:
         for copy in copies:
             if copy.end and copy.end.name == trail.end.name and passage.shovel not in copy.shovels:
                 return f"its messages cannot be distinguished from the copies that reach {copy.end} without it"
+        return ""
+
+    def _find_shovel_obstacle(self, passage: Passage) -> str:
+        """Return why messages cannot be followed through one of the passage's shovels, or an empty string."""
+        route = passage.route
+        for shovel in passage.trail.shovels:
+            if shovel.obstacle:
+                return f"it feeds {shovel}, which is not tested"
+            source = self._sources[shovel]
+            if len(self._readers[source]) > 1:
+                return f"several shovels share the messages of {source}"
+            route = shovel.forward(route)
+            exchange_types = self._list_exchange_types(shovel.destination_vhost or "", route)
+            if not exchange_types.issubset(BUILT_IN):
+                return "its messages pass through an exchange whose type comes from a plugin"
         return ""
 
     def _excuse_dead_end(self, passage: Passage) -> str:
@@ -282,3 +301,15 @@ class ShovelRouter:
     def _list_exchange_types(self, vhost: str, route: Route) -> set[str]:
         router = self._routers[vhost]
         return {router.exchanges[name]["type"] for name in router.reach(route).exchanges}
+
+
+def _find_queue_obstacle(queues: Sequence[Queue], lossy: Sequence[LossyQueues]) -> str:
+    """Return why one of these queues need not keep the test messages, or an empty string."""
+    for queue in queues:
+        if any(declared.matches(queue.vhost, queue.name) for declared in lossy):
+            return f"{queue} is listed under lossy_queues"
+        if not queue.durable or queue.type not in ("classic", "quorum"):
+            return f"{queue} is not a durable classic or quorum queue"
+        if limits := limits_in_reach(queue):
+            return f"the {limits[0]} of {queue} could drop the test messages"
+    return ""

@@ -1,4 +1,4 @@
-"""Groups the user's queues into kinds, chooses how to publish to each, and accounts for everything that is not loaded."""
+"""Groups the user's queues into kinds, chooses how to publish to each, and accounts for what is not loaded."""
 
 from __future__ import annotations
 
@@ -7,6 +7,7 @@ import math
 from collections import defaultdict
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass
+from itertools import chain
 
 from pytest_rmqha.checkers.notes import ASSUMPTION, LOSS_BY_DESIGN, NOT_TESTED, TESTED, Note
 from pytest_rmqha.objectives import RECONNECT, Objectives, delivery_after
@@ -17,8 +18,10 @@ MAX_KINDS = 40
 MAX_FAN_OUT = 10
 ABSENCE = delivery_after(RECONNECT)
 """Seconds without consumers, equal to the default time allowed for a broker failover."""
-BACKLOG, MAX_BACKLOG = 100, 3000
-"""Messages that accumulate during the absence. A length limit is filled up to what 150 messages per second amount to."""
+BACKLOG = 100
+"""Messages that accumulate during the absence."""
+MAX_BACKLOG = 3000
+"""A length limit below this is filled. It is what 150 messages per second amount to during the absence."""
 MESSAGE_BYTES = 64
 REDELIVERIES = 2
 """How often the experiment can return one message to its queue."""
@@ -30,7 +33,7 @@ MESSAGE_MOVERS = ("shovel", "federation-upstream")
 
 @dataclass(frozen=True)
 class Inventory:
-    """The contents of the user's vhosts. ``consumed`` are the queues that a shovel or federation link currently reads."""
+    """The contents of the user's vhosts. ``consumed`` are the queues that a shovel or federation link reads."""
 
     queues: Sequence[Queue]
     exchanges: Sequence[Entry] = ()
@@ -56,12 +59,18 @@ class Target:
     def affected_queues(self) -> set[Queue]:
         """Return every queue that can receive a copy of its messages."""
         direct = self.router.reach(self.route).queues
-        return {*direct, *(other for queue in direct for other in self.router.dead_letter_queues(queue, self.route))}
+        affected = set(direct)
+        for queue in direct:
+            affected.update(self.router.dead_letter_queues(queue, self.route))
+        return affected
 
     @property
     def backlog(self) -> int:
+        """The number of messages to publish without consumers. It exceeds a length limit that is low enough."""
         capacity = self.queue.capacity(MESSAGE_BYTES)
-        return BACKLOG + (int(capacity) if capacity < MAX_BACKLOG else 0)
+        if capacity < MAX_BACKLOG:
+            return BACKLOG + int(capacity)
+        return BACKLOG
 
     @property
     def is_short_lived(self) -> bool:
@@ -71,8 +80,12 @@ class Target:
     @property
     def forwards(self) -> bool:
         """Whether a failover alone can make it dead-letter messages, as a delay or retry queue does."""
-        is_early = self.queue.limit("message-ttl") < ABSENCE * 1000 or self.queue.limit("delivery-limit") < REDELIVERIES
-        return (is_early or self.queue.capacity(MESSAGE_BYTES) < BACKLOG) and bool(self.dead_letter_queues)
+        reaches_a_limit = (
+            self.queue.limit("message-ttl") < ABSENCE * 1000
+            or self.queue.limit("delivery-limit") < REDELIVERIES
+            or self.queue.capacity(MESSAGE_BYTES) < BACKLOG
+        )
+        return reaches_a_limit and bool(self.dead_letter_queues)
 
     def retention(self, horizon: float) -> float:
         return self.router.retention(self.queue, self.route, horizon)
@@ -80,7 +93,11 @@ class Target:
 
 @dataclass(frozen=True)
 class Plan:
-    """``kinds`` are groups of equivalent queues, of which one each is loaded. ``excess`` are the queues beyond ``MAX_KINDS``."""
+    """The queues to load, and notes on the others.
+
+    ``kinds`` are groups of equivalent queues, of which one each is loaded. ``excess`` are the queues beyond
+    ``MAX_KINDS``.
+    """
 
     inventory: Inventory
     kinds: tuple[tuple[Target, ...], ...]
@@ -89,35 +106,42 @@ class Plan:
 
     @property
     def targets(self) -> list[Target]:
-        return [*(target for kind in self.kinds for target in kind), *self.excess]
+        return list(chain(*self.kinds, self.excess))
 
     def coverage(
         self, loaded: Sequence[Target], moved: Sequence[Target], noted: Collection[str] = ()
     ) -> Iterator[Note]:
-        """Yield notes that name everything that holds or moves messages. ``moved``: seen to dead-letter messages.
+        """Yield notes that name everything that holds or moves messages.
 
-        ``noted`` names the shovels and source queues for which the caller has notes of its own.
+        ``moved`` are the targets that were seen to dead-letter messages. ``noted`` names the shovels and source queues
+        for which the caller has notes of its own.
         """
         yield from (note for note in self.notes if note.names[0] not in noted)
+        yield from self._note_kinds(loaded, moved)
+        yield from _note_used_exchanges(loaded, moved)
+        yield from self._note_unused_policies()
+        yield from self._note_message_movers(noted)
+
+    def _note_kinds(self, loaded: Sequence[Target], moved: Sequence[Target]) -> Iterator[Note]:
         for kind in self.kinds:
             names = tuple(str(target.queue) for target in kind)
-            if (chosen := next((target for target in kind if target in loaded), None)) is None:
-                yield Note(NOT_TESTED, "the experiment ended before the broker that leads it was killed", names)
+            tested = [target for target in kind if target in loaded]
+            if tested:
+                yield from _note_loaded_kind(tested[0], names, has_moved=tested[0] in moved)
             else:
-                yield from _coverage_of_kind(chosen, names, chosen in moved)
-        routes = [(target, target.route) for target in loaded]
-        routes += [
-            (one, route) for one in moved for route in one.router.dead_letter_hops(one.queue, one.route).values()
-        ]
-        used = {(one.queue.vhost, name) for one, route in routes for name in one.router.reach(route).exchanges}
-        yield from (Note(TESTED, "routed test messages", (describe("exchange", *key),)) for key in sorted(used))
-        applied = {(target.queue.vhost, target.queue.policy) for kind in self.kinds for target in kind}
+                yield Note(NOT_TESTED, "the experiment ended before the broker that leads it was killed", names)
+
+    def _note_unused_policies(self) -> Iterator[Note]:
+        applied = {(target.queue.vhost, target.queue.policy) for target in chain(*self.kinds)}
         for policy in self.inventory.policies:
-            if (key := (policy["vhost"], policy["name"])) not in applied:
-                yield Note(NOT_TESTED, "applies to no tested queue", (describe("policy", *key),))
-        for one in self.inventory.parameters:
-            if one["component"] in MESSAGE_MOVERS:
-                name = describe(one["component"], one["vhost"], one["name"])
+            if (policy["vhost"], policy["name"]) not in applied:
+                name = describe("policy", policy["vhost"], policy["name"])
+                yield Note(NOT_TESTED, "applies to no tested queue", (name,))
+
+    def _note_message_movers(self, noted: Collection[str]) -> Iterator[Note]:
+        for parameter in self.inventory.parameters:
+            if parameter["component"] in MESSAGE_MOVERS:
+                name = describe(parameter["component"], parameter["vhost"], parameter["name"])
                 if name not in noted:
                     yield Note(NOT_TESTED, "messages are not followed through it", (name,))
 
@@ -128,19 +152,24 @@ def make_plan(inventory: Inventory, lossy: Sequence[LossyQueues] = ()) -> Plan:
     kinds: dict[str, list[Target]] = defaultdict(list)
     notes = []
     for queue in inventory.queues:
-        if declared := next((one for one in lossy if one.matches(queue.vhost, queue.name)), None):
-            notes.append(Note(LOSS_BY_DESIGN, declared.reason, (str(queue),)))
+        reasons = [declared.reason for declared in lossy if declared.matches(queue.vhost, queue.name)]
+        if reasons:
+            notes.append(Note(LOSS_BY_DESIGN, reasons[0], (str(queue),)))
             continue
+
         target = Target(queue, _choose_route(queue, routers[queue.vhost]), routers[queue.vhost])
-        if reason := _obstacle(target, inventory.consumed):
+        if reason := _find_obstacle(target, inventory.consumed):
             notes.append(Note(NOT_TESTED, reason, (str(queue),)))
         else:
-            onward = sorted({_behaviour(other) for other in target.dead_letter_queues})
-            kinds[json.dumps([_behaviour(queue), onward])].append(target)
+            kinds[_describe_kind(target)].append(target)
+
+    # Kinds that can drop messages come first, and then the most common ones.
     ranked = sorted(kinds.values(), key=lambda kind: (not limits_in_reach(kind[0].queue), -len(kind)))
-    excess = tuple(target for kind in ranked[MAX_KINDS:] for target in kind)
-    notes += [Note(NOT_TESTED, f"at most {MAX_KINDS} kinds of queue are loaded", (str(one.queue),)) for one in excess]
-    return Plan(inventory, tuple(map(tuple, ranked[:MAX_KINDS])), excess, tuple(notes))
+    chosen = tuple(tuple(kind) for kind in ranked[:MAX_KINDS])
+    excess = tuple(chain.from_iterable(ranked[MAX_KINDS:]))
+    for target in excess:
+        notes.append(Note(NOT_TESTED, f"at most {MAX_KINDS} kinds of queue are loaded", (str(target.queue),)))
+    return Plan(inventory=inventory, kinds=chosen, excess=excess, notes=tuple(notes))
 
 
 def limits_in_reach(queue: Queue, absence: float = LONG_TIMER) -> list[str]:
@@ -158,23 +187,30 @@ def limits_in_reach(queue: Queue, absence: float = LONG_TIMER) -> list[str]:
 
 def build_routers(inventory: Inventory) -> Mapping[str, Router]:
     """Return the routing table of each vhost."""
-    parts: dict[str, tuple[list[Queue], list[Entry], list[Entry]]] = defaultdict(lambda: ([], [], []))
-    policies = {(policy["vhost"], policy["name"]): policy["definition"] for policy in inventory.policies}
+    queues = defaultdict(list)
     for queue in inventory.queues:
-        parts[queue.vhost][0].append(queue)
+        queues[queue.vhost].append(queue)
+
+    policies = {(policy["vhost"], policy["name"]): policy["definition"] for policy in inventory.policies}
+    exchanges = defaultdict(list)
     for exchange in inventory.exchanges:
-        arguments = {
-            **policies.get((exchange["vhost"], exchange.get("policy")), {}),
-            **(exchange.get("arguments") or {}),
-        }
-        parts[exchange["vhost"]][1].append({**exchange, "arguments": arguments})
+        arguments = dict(policies.get((exchange["vhost"], exchange.get("policy")), {}))
+        arguments.update(exchange.get("arguments") or {})
+        exchanges[exchange["vhost"]].append({**exchange, "arguments": arguments})
+
+    bindings = defaultdict(list)
     for binding in inventory.bindings:
-        parts[binding["vhost"]][2].append(binding)
-    return {vhost: Router(*entries) for vhost, entries in parts.items()}
+        bindings[binding["vhost"]].append(binding)
+
+    vhosts = dict.fromkeys([*queues, *exchanges, *bindings])
+    return {vhost: Router(queues[vhost], exchanges[vhost], bindings[vhost]) for vhost in vhosts}
 
 
 def _choose_route(queue: Queue, router: Router) -> Route:
-    """Prefer a binding whose dead letters go nowhere, then the one with the fewest copies; else the default exchange."""
+    """Return the route on which to publish to the queue, by default through the default exchange.
+
+    A binding whose dead letters go nowhere is preferred, and then the one with the fewest copies.
+    """
 
     def is_usable(route: Route) -> bool:
         # A confirm waits for every queue that gets a copy: another queue's outage must not count against this one.
@@ -192,16 +228,19 @@ def _choose_route(queue: Queue, router: Router) -> Route:
     )
 
 
-def _obstacle(target: Target, consumed: Collection[Queue]) -> str:
+def _find_obstacle(target: Target, consumed: Collection[Queue]) -> str:
     """Return why the queue cannot be judged, or an empty string."""
-    queue, router = target.queue, target.router
+    queue = target.queue
+    router = target.router
     if not queue.durable:
         return "not durable, so its messages are not expected to survive a broker failure"
     if queue.type not in ("classic", "quorum", "stream"):
         return f"the workload cannot consume from a queue of type {queue.type}; only its replicas are checked"
     if queue in consumed:
         return "a shovel or federation link consumes from it"
-    limits = {*limits_in_reach(queue, Objectives().longest_absence[0])}
+
+    absence = Objectives().longest_absence[0]
+    limits = set(limits_in_reach(queue, absence))
     if not limits or limits & {"auto_delete", "expires"}:  # no dead-letter route can change the result
         return ""
     if any(other in consumed or other.type == "stream" for other in target.dead_letter_queues):
@@ -212,7 +251,13 @@ def _obstacle(target: Target, consumed: Collection[Queue]) -> str:
     return ""
 
 
-def _behaviour(queue: Queue) -> str:
+def _describe_kind(target: Target) -> str:
+    """Return a key that is equal for queues that behave alike, and whose dead-letter queues do too."""
+    onward = sorted({_describe_behaviour(queue) for queue in target.dead_letter_queues})
+    return json.dumps([_describe_behaviour(target.queue), onward])
+
+
+def _describe_behaviour(queue: Queue) -> str:
     """Return everything about a queue but names. Unknown arguments count, so that none of them is a blind spot."""
 
     def normalised(key: str, value: object) -> object:
@@ -225,19 +270,39 @@ def _behaviour(queue: Queue) -> str:
     return json.dumps([queue.durable, queue.auto_delete, len(queue.replicas.members), settings], sort_keys=True)
 
 
-def _coverage_of_kind(target: Target, names: tuple[str, ...], has_moved: bool) -> Iterator[Note]:
-    queue, route = target.queue, target.route
+def _note_used_exchanges(loaded: Sequence[Target], moved: Sequence[Target]) -> Iterator[Note]:
+    routes = [(target, target.route) for target in loaded]
+    for target in moved:
+        hops = target.router.dead_letter_hops(target.queue, target.route)
+        routes.extend((target, route) for route in hops.values())
+
+    exchanges: set[tuple[str, str]] = set()
+    for target, route in routes:
+        exchanges.update((target.queue.vhost, name) for name in target.router.reach(route).exchanges)
+    for vhost, name in sorted(exchanges):
+        yield Note(TESTED, "routed test messages", (describe("exchange", vhost, name),))
+
+
+def _note_loaded_kind(target: Target, names: tuple[str, ...], has_moved: bool) -> Iterator[Note]:
+    """Yield what loading ``target`` has and has not shown about the queues of its kind, which are in ``names``."""
+    queue = target.queue
+    route = target.route
     way = f'exchange {route.exchange} with routing key "{route.key}"' if route.exchange else "the default exchange"
     yield Note(TESTED, f"loaded through {way}", (str(queue),))
-    if others := tuple(name for name in names if name != str(queue)):
+
+    others = tuple(name for name in names if name != str(queue))
+    if others:
         yield Note(TESTED, f"represented by {queue}, which is of the same kind", others)
     if target.forwards:
         yield Note(NOT_TESTED, "messages in it while its leader fails: it was loaded after the election", names)
     if target.router.depends_on_chosen_key(queue, route):
-        text = f'publishers use keys that its dead-letter exchange routes, such as "{route.key}"; other dead letters are dropped'
+        text = (
+            "publishers use keys that its dead-letter exchange routes, "
+            f'such as "{route.key}"; other dead letters are dropped'
+        )
         yield Note(ASSUMPTION, text, (str(queue),))
     if queue.setting("dead-letter-exchange") is not None and not has_moved:
-        found = "no message was dead-lettered" if target.dead_letter_queues else "it leads to no durable queue"
-        yield Note(NOT_TESTED, f"the dead-letter route: {found}", names)
+        why = "no message was dead-lettered" if target.dead_letter_queues else "it leads to no durable queue"
+        yield Note(NOT_TESTED, f"the dead-letter route: {why}", names)
     if REDELIVERIES <= queue.limit("delivery-limit") < math.inf:
         yield Note(NOT_TESTED, "what happens at its delivery-limit, which the workload does not reach", names)

@@ -1,4 +1,4 @@
-"""One queue with its arguments and effective policy, and the agreement's declarations that a queue may lose messages."""
+"""One queue with its arguments and effective policy, and the agreement's declarations of queues that lose messages."""
 
 from __future__ import annotations
 
@@ -30,23 +30,23 @@ class Queue:
     @staticmethod
     def from_api(entry: Mapping[str, Any]) -> Queue:
         return Queue(
-            entry["vhost"],
-            entry["name"],
-            str(entry.get("type", "classic")),
-            bool(entry.get("durable")),
-            bool(entry.get("auto_delete")),
-            entry.get("arguments") or {},
-            str(entry.get("policy") or ""),
-            entry.get(EFFECTIVE_POLICY) or {},
-            Replicas.of(entry),
+            vhost=entry["vhost"],
+            name=entry["name"],
+            type=str(entry.get("type", "classic")),
+            durable=bool(entry.get("durable")),
+            auto_delete=bool(entry.get("auto_delete")),
+            arguments=entry.get("arguments") or {},
+            policy=str(entry.get("policy") or ""),
+            effective_policy=entry.get(EFFECTIVE_POLICY) or {},
+            replicas=Replicas.of(entry),
         )
 
     def setting(self, key: str) -> Any:
-        """Return the value of a policy key such as ``dead-letter-exchange``; the queue's argument wins over the policy."""
+        """Return the value of a policy key such as ``dead-letter-exchange``. An argument wins over the policy."""
         return self.arguments.get(f"x-{key}", self.effective_policy.get(key))
 
     def limit(self, key: str) -> float:
-        """Return a numeric limit, infinite if there is none. The lower of argument and policy applies; -1 disables it."""
+        """Return a numeric limit, or infinity. The lower of argument and policy applies, and -1 disables either."""
         if self.type == "stream":  # its retention deletes whole segments only, which no workload fills
             return math.inf
         values = (self.arguments.get(f"x-{key}"), self.effective_policy.get(key))
@@ -70,7 +70,10 @@ class Queue:
 
 @dataclass(frozen=True)
 class LossyQueues:
-    """Queues that lose messages by design. ``pattern`` is a regular expression, as in a policy; no ``vhost`` means all."""
+    """Queues that lose messages by design.
+
+    ``pattern`` is a regular expression, as in a policy. An empty ``vhost`` means every vhost.
+    """
 
     pattern: str
     reason: str
@@ -89,7 +92,8 @@ class RecoveryPoint(LossyQueues):
 
 def find_recovery_point(points: Iterable[RecoveryPoint], vhost: str, name: str) -> RecoveryPoint | None:
     """Return the strictest recovery point that applies to a queue."""
-    return min((one for one in points if one.matches(vhost, name)), key=lambda one: one.seconds, default=None)
+    matching = [point for point in points if point.matches(vhost, name)]
+    return min(matching, key=lambda point: point.seconds, default=None)
 
 
 def describe(kind: str, vhost: str, name: str) -> str:

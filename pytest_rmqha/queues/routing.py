@@ -36,76 +36,69 @@ class Reach:
     exchanges: frozenset[str]
 
 
+@dataclass(frozen=True)
+class _QueueArrival:
+    """A message that enters a queue on ``route``, ``at`` seconds after it was published."""
+
+    queue: Queue
+    route: Route
+    at: float
+
+
 class Router:
     """The routing table of one vhost. Exchanges and bindings are entries as in a definitions file."""
 
     def __init__(self, queues: Iterable[Queue], exchanges: Iterable[Entry], bindings: Iterable[Entry]) -> None:
         self.queues = {queue.name: queue for queue in queues}
         self.exchanges = {exchange["name"]: exchange for exchange in exchanges}
-        self._from: dict[str, list[Entry]] = defaultdict(list)
-        self._to: dict[tuple[str, str], list[Entry]] = defaultdict(list)
+        self._by_source: dict[str, list[Entry]] = defaultdict(list)
+        self._by_destination: dict[tuple[str, str], list[Entry]] = defaultdict(list)
+        # Bindings by exchange and routing key. The key is None for those that need more than a comparison of keys.
         self._by_key: dict[tuple[str, str | None], list[Entry]] = defaultdict(list)
-        self._reach: dict[Route, Reach] = {}
+        self._reach_cache: dict[Route, Reach] = {}
         for binding in bindings:
             if binding["source"] and binding["source"] in self.exchanges:
-                self._from[binding["source"]].append(binding)
-                self._to[binding["destination_type"], binding["destination"]].append(binding)
-                self._by_key[binding["source"], binding["routing_key"] if self._is_exact(binding) else None].append(
-                    binding
-                )
+                self._by_source[binding["source"]].append(binding)
+                self._by_destination[binding["destination_type"], binding["destination"]].append(binding)
+                key = binding["routing_key"] if self._is_exact(binding) else None
+                self._by_key[binding["source"], key].append(binding)
 
     def is_bound(self, queue: Queue) -> bool:
-        return bool(self._to["queue", queue.name])
+        return bool(self._by_destination["queue", queue.name])
 
     def has_bindings(self, exchange: str) -> bool:
-        return bool(self._from[exchange])
+        return bool(self._by_source[exchange])
 
     def routes_to(self, queue: Queue) -> Iterator[Route]:
         """Yield a route for each binding that leads to the queue from an exchange that clients may publish to."""
-        for binding in self._to["queue", queue.name]:
-            fallback = None
-            for route in self._candidates(queue, binding):
-                if self._accepts_publishes(route.exchange) and queue in self.reach(route).queues:
-                    # A wildcard leaves the key to the application: assume one that its dead-letter exchange routes.
-                    if not self.dead_letters_by_published_key(queue) or self.dead_letter_hops(queue, route):
-                        fallback = route
-                        break
-                    fallback = fallback or route
-            if fallback is not None:
-                yield fallback
+        for binding in self._by_destination["queue", queue.name]:
+            route = self._choose_route(queue, binding)
+            if route is not None:
+                yield route
 
     def list_routes(self) -> list[Route]:
-        """Return a route for each binding, alternate exchange and unbound exchange, and one through the default exchange."""
-        routes = [route for queue in self.queues.values() for route in self.routes_to(queue)]
+        """Return a route for each binding, alternate exchange and unbound exchange, and for the default exchange."""
+        routes: list[Route] = []
+        for queue in self.queues.values():
+            routes.extend(self.routes_to(queue))
+
         for name, exchange in self.exchanges.items():
-            if name and not exchange.get("internal"):
-                routes += map(self._example, self._from[name])
-                is_unused = not self._from[name] and not name.startswith("amq.")
-                if is_unused or "alternate-exchange" in (exchange.get("arguments") or {}):
-                    routes.append(Route(name, UNBOUND_KEY))
-        return [*dict.fromkeys(routes), *(Route("", name) for name in sorted(self.queues)[:1])]
+            if not name or exchange.get("internal"):
+                continue
+            routes.extend(self._make_example(binding) for binding in self._by_source[name])
+            is_unused = not self._by_source[name] and not name.startswith("amq.")
+            if is_unused or "alternate-exchange" in _get_arguments(exchange):
+                routes.append(Route(name, UNBOUND_KEY))
+
+        if self.queues:
+            routes.append(Route("", min(self.queues)))
+        return list(dict.fromkeys(routes))
 
     def reach(self, route: Route) -> Reach:
         """Route a message. An exchange type from a plugin is assumed to use all of its bindings."""
-        if route not in self._reach:
-            names = set() if route.exchange else {route.key}
-            passed: set[str] = set()
-            pending = [route.exchange]
-            while pending:
-                name = pending.pop()
-                if not name or name in passed or name not in self.exchanges:
-                    continue
-                passed.add(name)
-                matching = [
-                    *self._by_key[name, route.key],
-                    *(b for b in self._by_key[name, None] if self._matches(b, route)),
-                ]
-                names |= {b["destination"] for b in matching if b["destination_type"] == "queue"}
-                pending += [b["destination"] for b in matching if b["destination_type"] == "exchange"]
-                if not matching:
-                    pending.append((self.exchanges[name].get("arguments") or {}).get("alternate-exchange", ""))
-            self._reach[route] = Reach(frozenset(self.queues[n] for n in names if n in self.queues), frozenset(passed))
-        return self._reach[route]
+        if route not in self._reach_cache:
+            self._reach_cache[route] = self._trace(route)
+        return self._reach_cache[route]
 
     def dead_letters_by_published_key(self, queue: Queue) -> bool:
         """Return whether the key that a message was published with decides where it is dead-lettered to."""
@@ -115,14 +108,15 @@ class Router:
 
     def depends_on_chosen_key(self, queue: Queue, route: Route) -> bool:
         """Return whether the queue's bindings also accept keys that its dead-letter exchange does not route."""
-        examples = map(self._example, self._to["queue", queue.name])
-        return bool(self.dead_letter_hops(queue, route)) and not all(
-            self.dead_letter_hops(queue, one) for one in examples
-        )
+        if not self.dead_letter_hops(queue, route):
+            return False
+        examples = (self._make_example(binding) for binding in self._by_destination["queue", queue.name])
+        return not all(self.dead_letter_hops(queue, example) for example in examples)
 
     def dead_letter_hops(self, queue: Queue, route: Route) -> dict[Queue, Route]:
-        """Return the other durable queues that get what this one dead-letters, each with the route that the message then has."""
-        exchange, key = queue.setting("dead-letter-exchange"), queue.setting("dead-letter-routing-key")
+        """Return the other durable queues that get this one's dead letters, each with the message's new route."""
+        exchange = queue.setting("dead-letter-exchange")
+        key = queue.setting("dead-letter-routing-key")
         if exchange is None:
             return {}
         onward = replace(route, exchange=exchange, key=route.key if key is None else key)
@@ -131,7 +125,7 @@ class Router:
     def dead_letter_queues(self, queue: Queue, route: Route) -> tuple[Queue, ...]:
         """Return every queue that a message can be moved to, over any number of hops."""
         visited = [(queue, route)]
-        for step in visited:
+        for step in visited:  # breadth-first: the list grows during the loop
             visited += [hop for hop in self.dead_letter_hops(*step).items() if hop not in visited]
         return tuple(dict.fromkeys(other for other, _ in visited if other != queue))
 
@@ -140,64 +134,133 @@ class Router:
 
         An expiring queue dead-letters nothing, and the broker drops a message that expires back into an earlier queue.
         """
-        longest, arrivals, visited = 0.0, [(queue, route, 0.0)], {queue}
-        for current, current_route, arrived in arrivals:
-            deleted, expired = current.limit("expires") / 1000, arrived + current.limit("message-ttl") / 1000
-            longest = max(longest, min(deleted, expired))
-            if expired < min(deleted, horizon):
-                hops = self.dead_letter_hops(current, current_route)
-                arrivals += [(other, onward, expired) for other, onward in hops.items() if other not in visited]
-                visited |= hops.keys()
+        longest = 0.0
+        arrivals = [_QueueArrival(queue, route, at=0.0)]
+        visited = {queue}
+        for arrival in arrivals:  # breadth-first: the list grows during the loop
+            deleted_at = arrival.queue.limit("expires") / 1000
+            expired_at = arrival.at + arrival.queue.limit("message-ttl") / 1000
+            longest = max(longest, min(deleted_at, expired_at))
+            if expired_at >= min(deleted_at, horizon):
+                continue
+            for next_queue, next_route in self.dead_letter_hops(arrival.queue, arrival.route).items():
+                if next_queue not in visited:
+                    visited.add(next_queue)
+                    arrivals.append(_QueueArrival(next_queue, next_route, at=expired_at))
         return min(longest, horizon)
 
-    def _candidates(self, queue: Queue, binding: Entry) -> Iterator[Route]:
-        own = self._example(binding)
-        upstream = [self._example(one) for one in self._to["exchange", binding["source"]]]
-        yield from (replace(own, exchange=one.exchange) for one in upstream)
-        yield from upstream
-        yield own
-        if self.dead_letters_by_published_key(queue) and not self._is_exact(binding):
-            exchange = queue.setting("dead-letter-exchange")
-            onward = map(self._example, self._from[exchange]) if exchange else (Route("", name) for name in self.queues)
-            yield from (Route(own.exchange, one.key, (*one.headers, *own.headers)) for one in onward)
+    def _trace(self, route: Route) -> Reach:
+        """Follow a message through bindings and alternate exchanges."""
+        queue_names = set() if route.exchange else {route.key}
+        passed: set[str] = set()
+        pending = [route.exchange]
+        while pending:
+            exchange = pending.pop()
+            if not exchange or exchange in passed or exchange not in self.exchanges:
+                continue
+            passed.add(exchange)
 
-    def _example(self, binding: Entry) -> Route:
-        key, kind = binding["routing_key"], self._type(binding)
+            bindings = self._list_matching_bindings(exchange, route)
+            if not bindings:
+                pending.append(_get_arguments(self.exchanges[exchange]).get("alternate-exchange", ""))
+            for binding in bindings:
+                if binding["destination_type"] == "queue":
+                    queue_names.add(binding["destination"])
+                elif binding["destination_type"] == "exchange":
+                    pending.append(binding["destination"])
+
+        queues = frozenset(self.queues[name] for name in queue_names if name in self.queues)
+        return Reach(queues, frozenset(passed))
+
+    def _list_matching_bindings(self, exchange: str, route: Route) -> list[Entry]:
+        inexact = [binding for binding in self._by_key[exchange, None] if self._matches(binding, route)]
+        return self._by_key[exchange, route.key] + inexact
+
+    def _choose_route(self, queue: Queue, binding: Entry) -> Route | None:
+        """Return a route on which a client can reach the queue through this binding, if there is one."""
+        fallback = None
+        for route in self._list_candidates(queue, binding):
+            if not self._accepts_publishes(route.exchange) or queue not in self.reach(route).queues:
+                continue
+            # A wildcard leaves the key to the application: assume one that its dead-letter exchange routes.
+            if not self.dead_letters_by_published_key(queue) or self.dead_letter_hops(queue, route):
+                return route
+            if fallback is None:
+                fallback = route
+        return fallback
+
+    def _list_candidates(self, queue: Queue, binding: Entry) -> Iterator[Route]:
+        """Yield routes that may match the binding, beginning with those through an exchange further upstream."""
+        direct = self._make_example(binding)
+        upstream_routes = [
+            self._make_example(upstream) for upstream in self._by_destination["exchange", binding["source"]]
+        ]
+        for route in upstream_routes:
+            yield replace(direct, exchange=route.exchange)
+        yield from upstream_routes
+        yield direct
+
+        if self.dead_letters_by_published_key(queue) and not self._is_exact(binding):
+            for onward in self._list_examples(queue.setting("dead-letter-exchange")):
+                yield Route(direct.exchange, onward.key, onward.headers + direct.headers)
+
+    def _list_examples(self, exchange: str) -> Iterator[Route]:
+        """Return a route for each binding of an exchange. The default exchange has one to every queue."""
+        if not exchange:
+            return (Route("", name) for name in self.queues)
+        return (self._make_example(binding) for binding in self._by_source[exchange])
+
+    def _make_example(self, binding: Entry) -> Route:
+        """Return a route that the binding matches."""
+        key = binding["routing_key"]
+        kind = self._get_exchange_type(binding)
         if kind == "topic":
             key = ".".join(ANY_WORD if word in WILDCARDS else word for word in key.split("."))
-        headers = _required_headers(binding).items() if kind == "headers" else ()
-        return Route(binding["source"], key, tuple((k, v) for k, v in headers if isinstance(v, str | int)))
+        required = _required_headers(binding) if kind == "headers" else {}
+        headers = tuple((name, value) for name, value in required.items() if isinstance(value, str | int))
+        return Route(binding["source"], key, headers)
 
     def _accepts_publishes(self, name: str) -> bool:
         return self.exchanges[name]["type"] in BUILT_IN and not self.exchanges[name].get("internal")
 
-    def _type(self, binding: Entry) -> str:
+    def _get_exchange_type(self, binding: Entry) -> str:
         return str(self.exchanges[binding["source"]]["type"])
 
     def _is_exact(self, binding: Entry) -> bool:
-        kind = self._type(binding)
-        return kind == "direct" or (kind == "topic" and not WILDCARDS & {*binding["routing_key"].split(".")})
+        """Return whether the binding matches exactly one routing key."""
+        kind = self._get_exchange_type(binding)
+        if kind == "topic":
+            return WILDCARDS.isdisjoint(binding["routing_key"].split("."))
+        return kind == "direct"
 
     def _matches(self, binding: Entry, route: Route) -> bool:
-        if self._type(binding) == "topic":
-            return _matches_topic(binding["routing_key"].split("."), route.key.split(".") if route.key else [])
-        if self._type(binding) == "headers":
-            test = any if str((binding.get("arguments") or {}).get("x-match")).startswith("any") else all
-            return test(header in route.headers for header in _required_headers(binding).items())
+        kind = self._get_exchange_type(binding)
+        if kind == "topic":
+            words = route.key.split(".") if route.key else []
+            return _matches_topic(binding["routing_key"].split("."), words)
+        if kind == "headers":
+            matches = [header in route.headers for header in _required_headers(binding).items()]
+            mode = str(_get_arguments(binding).get("x-match"))
+            return any(matches) if mode.startswith("any") else all(matches)
         return True
 
 
+def _get_arguments(entry: Entry) -> Entry:
+    return entry.get("arguments") or {}
+
+
 def _required_headers(binding: Entry) -> dict[str, Any]:
-    arguments = dict(binding.get("arguments") or {})
+    arguments = dict(_get_arguments(binding))
     with_x = str(arguments.pop("x-match", "")).endswith("-with-x")
     return {key: value for key, value in arguments.items() if with_x or not key.startswith("x-")}
 
 
 def _matches_topic(pattern: Sequence[str], words: Sequence[str]) -> bool:
-    positions = {0}
+    """Return whether a topic pattern matches a key. ``*`` stands for one word, and ``#`` for any number of words."""
+    positions = {0}  # how many words the pattern so far can have consumed
     for part in pattern:
         if part == "#":
-            positions = {*range(min(positions), len(words) + 1)}
+            positions = set(range(min(positions), len(words) + 1))
         else:
             positions = {at + 1 for at in positions if at < len(words) and part in ("*", words[at])}
         if not positions:

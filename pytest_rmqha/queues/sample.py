@@ -13,33 +13,45 @@ from pytest_rmqha.queues.routing import Route, Router
 
 
 def find_surplus(plan: Plan, limit: int, needed: Iterable[Queue] = ()) -> list[Queue]:
-    """Return queues whose removal brings the number down to ``limit``, as far as that cannot change a check of the queues.
+    """Return queues whose removal brings the number down to ``limit``, as far as that cannot change a check.
 
-    A queue is surplus only if it is healthy, and one that stays has the same kind, vhost, policy and timers. Queues that
-    delete themselves stay, because experiments declare them again. So do the dead-letter queues of every queue that stays,
-    and the ``needed`` ones.
+    A queue is surplus only if it is healthy, and one that stays has the same kind, vhost, policy and timers. Queues
+    that delete themselves stay, because experiments declare them again. So do the dead-letter queues of every queue
+    that stays, and the ``needed`` ones.
     """
-    groups: dict[tuple[int, str], list[Queue]] = defaultdict(list)
-    for number, kind in enumerate(plan.kinds):
-        for target in filter(_is_replaceable, kind):
-            groups[number, _describe_timers(target)].append(target.queue)
-    spare = [queue for group in groups.values() for queue in group[1:]]
+    routers = {target.queue.vhost: target.router for target in plan.targets}
     kept: set[Queue] = set()
 
-    def keep(queues: Iterable[Queue]) -> None:
-        pending = [*queues]
+    def keep_with_dead_letter_queues(queues: Iterable[Queue]) -> None:
+        pending = list(queues)
         while pending:
-            if (queue := pending.pop()) not in kept:
-                kept.add(queue)
-                pending += _list_dead_letter_queues(queue, routers[queue.vhost]) if queue.vhost in routers else []
+            queue = pending.pop()
+            if queue in kept:
+                continue
+            kept.add(queue)
+            if queue.vhost in routers:
+                pending += _list_dead_letter_queues(queue, routers[queue.vhost])
 
-    routers = {target.queue.vhost: target.router for target in plan.targets}
-    keep({*plan.inventory.queues} - {*spare})
-    keep(needed)
+    spare = _list_spare(plan)
+    keep_with_dead_letter_queues(set(plan.inventory.queues) - set(spare))
+    keep_with_dead_letter_queues(needed)
     for queue in spare:
         if len(kept) < limit:
-            keep([queue])
+            keep_with_dead_letter_queues([queue])
     return [queue for queue in spare if queue not in kept]
+
+
+def _list_spare(plan: Plan) -> list[Queue]:
+    """Return all but the first of each group of interchangeable queues."""
+    spare = []
+    for kind in plan.kinds:
+        groups: dict[str, list[Queue]] = defaultdict(list)
+        for target in kind:
+            if _is_replaceable(target):
+                groups[_describe_timers(target)].append(target.queue)
+        for group in groups.values():
+            spare.extend(group[1:])
+    return spare
 
 
 def _is_replaceable(target: Target) -> bool:
@@ -48,11 +60,14 @@ def _is_replaceable(target: Target) -> bool:
 
 
 def _describe_timers(target: Target) -> str:
-    """Return what sets queues of one kind apart: a kind treats all long timers as equal, and ignores vhost and policy name."""
+    """Return what sets queues of one kind apart: the vhost, the policy's name and the length of long timers."""
     return json.dumps([target.queue.vhost, target.queue.policy, target.retention(math.inf)])
 
 
 def _list_dead_letter_queues(queue: Queue, router: Router) -> list[Queue]:
     """Follow every route, because the removal of other queues can change which one the workload uses."""
     routes = (Route("", queue.name), *router.routes_to(queue))
-    return [other for route in routes for other in router.dead_letter_queues(queue, route)]
+    queues: list[Queue] = []
+    for route in routes:
+        queues.extend(router.dead_letter_queues(queue, route))
+    return queues

@@ -19,10 +19,13 @@ ESCAPES = re.compile(r"(?:%[0-9a-fA-F]{2})+")  # %2F
 
 @dataclass(frozen=True)
 class Shovel:
-    """The vhost of an end is None unless all of its URIs lead to the same vhost of this cluster.
+    """Where a shovel takes messages from, and where it republishes them.
 
-    A message keeps its exchange if ``exchange`` is None, and its routing key if ``key`` is None. ``obstacle`` says why no
-    message can be followed through the shovel, and ``risk`` why it is not expected to carry all of them through a failover.
+    The vhost of an end is None unless all of its URIs lead to the same vhost of this cluster.
+
+    A message keeps its exchange if ``exchange`` is None, and its routing key if ``key`` is None. ``obstacle`` says why
+    no message can be followed through the shovel, and ``risk`` why it is not expected to carry all of them through a
+    failover.
     """
 
     vhost: str
@@ -84,10 +87,14 @@ def _read_shovel(entry: Entry, hosts: Collection[str]) -> Shovel:
 
 
 def _find_vhost(uris: str | list[str], hosts: Collection[str]) -> str | None:
+    """Return the one vhost of this cluster to which all URIs lead, or None."""
     __tracebackhide__ = True
     known_hosts = {host.lower() for host in (*OWN_HOST, *hosts)}
+    if isinstance(uris, str):
+        uris = [uris]
+
     vhosts = set()
-    for uri in [uris] if isinstance(uris, str) else uris:
+    for uri in uris:
         parts = URI.fullmatch(uri)
         if parts is None or parts["host"].lower() not in known_hosts:
             return None

@@ -7,9 +7,9 @@ from pytest_rmqha.waiting import Budget
 MANY_QUEUES = 100
 """Up to this number, two cores meet every time limit."""
 RECOVERY_PER_QUEUE = 0.1
-"""Seconds. A booting broker recovers each queue: 1,000 quorum queues took 24 s on two idle cores, and 61 s under load."""
+"""Seconds for a booting broker to recover a queue. 1,000 quorum queues took 24 s on two idle cores, 61 s under load."""
 PAUSE_PER_QUEUE = 0.003
-"""Seconds. Listing 1,000 queues takes a broker 0.3 s, and polling without a pause starves the elections that it waits for."""
+"""Seconds between polls. Listing 1,000 queues takes a broker 0.3 s, and polling without a pause starves elections."""
 
 
 def extend_for_queues(budget: Budget, queues: int) -> Budget:

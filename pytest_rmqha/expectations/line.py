@@ -1,6 +1,7 @@
 """The supported RabbitMQ release series, and the facts about each with their sources.
 
-The facts follow from the version and the metadata store. An unknown series is rejected, because its facts would be guesses.
+The facts follow from the version and the metadata store. An unknown series is rejected, because its facts would be
+guesses.
 """
 
 from __future__ import annotations
@@ -8,18 +9,22 @@ from __future__ import annotations
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field
 from functools import cached_property
+from itertools import groupby
 from typing import Generic, TypeVar, cast
 
 from pytest_rmqha.errors import UserInputError
 
 T = TypeVar("T")
-MNESIA, KHEPRI = STORES = ("mnesia", "khepri")
+MNESIA = "mnesia"
+KHEPRI = "khepri"
+STORES = (MNESIA, KHEPRI)
 KHEPRI_FLAG = "khepri_db"
 """The feature flag that moves a cluster to Khepri. It cannot be disabled again."""
 SERIES = ("3.8", "3.9", "3.10", "3.11", "3.12", "3.13", "4.0", "4.1", "4.2", "4.3")
 REFERENCE = "3.10"
 """The default release series, whose configuration is the reference."""
 
+# The sources of the facts.
 NOTES = "https://github.com/rabbitmq/rabbitmq-server/blob/main/release-notes/"
 NOTES_4_0 = NOTES + "4.0.1.md"
 NOTES_4_3 = NOTES + "4.3.0.md"
@@ -29,7 +34,10 @@ MIRRORING = "https://www.rabbitmq.com/docs/3.13/ha"
 CLUSTERING = "https://www.rabbitmq.com/docs/3.13/clustering"
 PARTITIONS = "https://www.rabbitmq.com/docs/4.2/partitions"
 INFERRED = "inferred from the source code; undocumented and not yet verified on a broker"
-STRANDED = "measured, undocumented: after a quorum queue's leader died, confirms to one publisher stopped on 3.10.8; this was not seen on 4.3.6"
+STRANDED = (
+    "measured, undocumented: after a quorum queue's leader died, "
+    "confirms to one publisher stopped on 3.10.8; this was not seen on 4.3.6"
+)
 QUORUM = "https://www.rabbitmq.com/docs/quorum-queues"
 SOURCE = "https://github.com/rabbitmq/rabbitmq-server/blob/"
 DEAD_HOMES = SOURCE + "v3.11.0/deps/rabbit/src/rabbit_amqqueue.erl"
@@ -40,48 +48,55 @@ RECOVERED = SOURCE + "v4.3.0/deps/rabbit/src/rabbit_db_exchange.erl"
 DISCONNECTED = SOURCE + "v4.3.0/deps/rabbit/src/rabbit_fifo.erl"
 """See the handling of ``{down, Pid, noconnection}``: up to 4.2, the consumer's messages are requeued at once."""
 DISCOVERY = SOURCE + "v3.13.0/deps/rabbit/src/rabbit_peer_discovery.erl"
-"""A blank node tries peer discovery ten times in 5 s; from 3.13 on, thirty times with a second and a timeout in between."""
+"""A blank node tries peer discovery ten times in 5 s; from 3.13 on, thirty times, a second and a timeout apart."""
 FORMATION = SOURCE + "v3.9.0/deps/rabbit/src/rabbit_peer_discovery_classic_config.erl"
 """See ``lock/1``, which returns ``not_supported`` in 3.8."""
 FLAGS = SOURCE + "v4.2.0/deps/rabbit/src/rabbit_core_ff.erl"
-"""``khepri_db`` is experimental in 4.0 and 4.1, stable (so enabled on a blank node) in 4.2, and required from 4.3 on."""
+"""``khepri_db`` is experimental in 4.0 and 4.1, stable (so enabled on a blank node) in 4.2, and required from 4.3."""
 
 QUORUM_MEMBERS = 3
-"""A quorum queue's initial size (``quorum_cluster_size`` in rabbit_quorum_queue.erl, 3.9 to 4.3). 3.8 uses all nodes."""
+"""A new quorum queue's size (``quorum_cluster_size`` in rabbit_quorum_queue.erl, 3.9 to 4.3). 3.8 uses all nodes."""
 
 
 def parse_version(version: str) -> tuple[int, ...]:
     """Return (major, minor) of a version for comparison, or an empty tuple if it has none."""
     parts = version.split(".")[:2]
-    return tuple(int(part) for part in parts) if len(parts) == 2 and all(part.isdecimal() for part in parts) else ()
+    if len(parts) != 2 or not all(part.isdecimal() for part in parts):
+        return ()
+    return tuple(int(part) for part in parts)
 
 
 def find_newest_series(names: Iterable[str], version: str) -> str | None:
     """Return the newest of these series that is not newer than ``version``, or None."""
     number = parse_version(version)
-    return max((name for name in names if number and parse_version(name) <= number), key=parse_version, default=None)
+    if not number:
+        return None
+    candidates = [name for name in names if parse_version(name) <= number]
+    return max(candidates, key=parse_version, default=None)
 
 
 def find_series(version: str) -> str | None:
-    """Return the series that a version is tested as: its own, or the newest known one. None if it is too old or invalid."""
+    """Return the series that a version is tested as: its own, or the newest known one.
+
+    Return None if the version is too old or invalid.
+    """
     return find_newest_series(SERIES, version)
 
 
 def find_unknown_series(version: str) -> str:
-    """Return the series of a version that is tested as an older one because its own is not known, or an empty string."""
+    """Return the series of a version if it is unknown and tested as an older one, or else an empty string."""
     series = ".".join(map(str, parse_version(version)))
     return series if find_series(version) and series not in SERIES else ""
 
 
 def format_series(lines: Sequence[str]) -> str:
     """Format series as ranges, such as ``3.8 to 3.13, 4.3``."""
-    found: list[list[str]] = []
-    for name in (name for name in SERIES if name in lines):
-        if found and SERIES.index(name) == SERIES.index(found[-1][-1]) + 1:
-            found[-1].append(name)
-        else:
-            found.append([name])
-    return ", ".join(f"{one[0]} to {one[-1]}" if len(one) > 1 else one[0] for one in found)
+    ranges = []
+    for is_listed, group in groupby(SERIES, key=lambda name: name in lines):
+        if is_listed:
+            names = list(group)
+            ranges.append(f"{names[0]} to {names[-1]}" if len(names) > 1 else names[0])
+    return ", ".join(ranges)
 
 
 @dataclass(frozen=True)
@@ -115,8 +130,8 @@ class _Value(Generic[T]):
 class Line:
     """A RabbitMQ release series, given as ``Line("3.10")`` or by a full version such as ``Line("3.10.8")``.
 
-    ``store`` defaults to the series' own metadata store. Only 4.0 to 4.2 offer a choice: Khepri on 3.13 is unsupported and
-    excludes mirrored queues.
+    ``store`` defaults to the series' own metadata store. Only 4.0 to 4.2 offer a choice: Khepri on 3.13 is unsupported
+    and excludes mirrored queues.
     """
 
     version: str
@@ -137,7 +152,7 @@ class Line:
     keeps_every_exchange = _Value[bool]()
     """Whether a transient exchange survives a cluster restart."""
     strands_publishers = _Value[bool]()
-    """Whether a client that publishes just after a quorum queue's leader died may get no confirms until it reconnects."""
+    """Whether publishing just after a quorum queue's leader died may get no confirms until the client reconnects."""
     answers_for_dead_homes = _Value[bool]()
     """Whether declaring a queue whose only node is down is refused. Otherwise the request hangs."""
     waits_for_disconnected = _Value[bool]()
@@ -194,28 +209,33 @@ class Line:
     def facts(self) -> dict[str, Fact]:
         """Return every fact by name. The other attributes are shortcuts for ``facts[name].value``."""
         number = self._number
+        since_4_0 = number >= (4, 0)
+        since_4_3 = number >= (4, 3)
         khepri = self.store == KHEPRI
         return {
-            "store": Fact(self.store, NOTES_4_3 if number >= (4, 3) else ENABLE_KHEPRI),
-            "has_mirrors": Fact(number < (4, 0) and self.may_mirror, NOTES_4_0 if number >= (4, 0) else MIRRORING),
-            "has_ram_nodes": Fact(number < (4, 3) and not khepri, NOTES_4_3 if number >= (4, 3) else CLUSTERING),
-            "has_partition_strategies": Fact(not khepri, NOTES_4_3 if number >= (4, 3) else PARTITIONS),
-            "withholds_confirms_in_minority": Fact(khepri and number < (4, 3), INFERRED),
-            "allows_transient_queues": Fact(number < (4, 3), NOTES_4_3),
-            "delivery_limit": Fact(20 if number >= (4, 0) else None, NOTES_4_0 if number >= (4, 0) else QUORUM),
-            "waits_for_disconnected": Fact(number >= (4, 3), DISCONNECTED),
+            "store": Fact(self.store, NOTES_4_3 if since_4_3 else ENABLE_KHEPRI),
+            "has_mirrors": Fact(False, NOTES_4_0) if since_4_0 else Fact(self.may_mirror, MIRRORING),
+            "has_ram_nodes": Fact(False, NOTES_4_3) if since_4_3 else Fact(not khepri, CLUSTERING),
+            "has_partition_strategies": Fact(not khepri, NOTES_4_3 if since_4_3 else PARTITIONS),
+            "withholds_confirms_in_minority": Fact(khepri and not since_4_3, INFERRED),
+            "allows_transient_queues": Fact(not since_4_3, NOTES_4_3),
+            "delivery_limit": Fact(20, NOTES_4_0) if since_4_0 else Fact(None, QUORUM),
+            "waits_for_disconnected": Fact(since_4_3, DISCONNECTED),
             "answers_for_dead_homes": Fact(number < (3, 11), DEAD_HOMES),
-            "strands_publishers": Fact(number < (4, 0), STRANDED),
+            "strands_publishers": Fact(not since_4_0, STRANDED),
             "metadata_needs_majority": Fact(khepri, KHEPRI_FAQ),
             "keeps_every_exchange": Fact(khepri, RECOVERED),
             "store_is_by_default": Fact(self.store == self._default_store, FLAGS),
-            "home_argument": Fact("x-queue-leader-locator" if number >= (4, 0) else "x-queue-master-locator", LOCATORS),
+            "home_argument": Fact("x-queue-leader-locator" if since_4_0 else "x-queue-master-locator", LOCATORS),
             "forms_alone_in_time": Fact(number < (3, 13), DISCOVERY),
             "configured_like": Fact(self._configured_like(), NOTES_4_3 if khepri else FORMATION),
         }
 
     def _configured_like(self) -> str:
-        """Group the series by configuration: 3.8 has no formation lock, 4.0 no mirrors, and Khepri no partition handling."""
+        """Return the series whose configuration suits this one.
+
+        The differences are that 3.8 has no formation lock, 4.0 no mirrors, and Khepri no partition handling.
+        """
         if self.store == KHEPRI:
             return "4.3"
         if self._number >= (4, 0):

@@ -33,7 +33,10 @@ def expect_partition(line: Line, strategy: str, position: str, *, sees_listed: b
     if strategy == "ignore":
         return Expectation(PartitionOutcome.SPLITS, "ignore: no node reacts to the partition", PARTITIONS)
     if strategy == "autoheal":
-        reason = "autoheal acts when the partition ends; the side with the most client connections wins, then the one with the most nodes"
+        reason = (
+            "autoheal acts when the partition ends; the side with the most client connections wins, "
+            "then the one with the most nodes"
+        )
         return Expectation(PartitionOutcome.SERVES_UNTIL_HEALED, reason, PARTITIONS)
     if strategy == "pause_minority":
         if position == "majority":

@@ -43,11 +43,14 @@ class Symptom(StrEnum):
     DECLARED_THINGS = "declared things"
 
 
-Measure = Symptom
+Measure = Symptom  # the released name
 
 
 class Problem(str):
-    """A description of what is unhealthy, with its symptom (empty if no rule applies) and the services that misbehave."""
+    """A description of what is unhealthy.
+
+    ``measure`` is its symptom, or empty if no rule applies. ``hosts`` are the services that misbehave.
+    """
 
     __slots__ = ("hosts", "measure")
     hosts: tuple[str, ...]
@@ -55,7 +58,8 @@ class Problem(str):
 
     def __new__(cls, text: str, measure: Symptom | str = "", hosts: Iterable[str] = ()) -> Problem:
         problem = super().__new__(cls, text)
-        problem.measure, problem.hosts = measure, tuple(hosts)
+        problem.measure = measure
+        problem.hosts = tuple(hosts)
         return problem
 
     def of(self, member: str) -> Problem:
@@ -64,10 +68,17 @@ class Problem(str):
 
 
 def find_misbehaving_hosts(problems: Iterable[Problem]) -> list[str]:
-    """Return the hosts that misbehave. A problem shared by several hosts adds none if one of them has a problem of its own."""
+    """Return the hosts that misbehave.
+
+    A problem that several hosts share adds none of them if one has a problem of its own.
+    """
     groups = [problem.hosts for problem in problems]
     certain = {hosts[0] for hosts in groups if len(hosts) == 1}
-    return sorted(certain.union(*(hosts for hosts in groups if certain.isdisjoint(hosts))))
+    misbehaving = set(certain)
+    for hosts in groups:
+        if certain.isdisjoint(hosts):
+            misbehaving.update(hosts)
+    return sorted(misbehaving)
 
 
 @contextmanager
@@ -76,6 +87,7 @@ def blaming(measures: Iterable[str], hosts: Iterable[str] = ()) -> Iterator[None
     try:
         yield
     except (StackNotUp, InvariantNotUpheld) as error:
-        error.measures = tuple(dict.fromkeys(filter(None, measures)))
-        error.hosts = error.hosts or tuple(hosts)
+        error.measures = tuple(dict.fromkeys(measure for measure in measures if measure))
+        if not error.hosts:
+            error.hosts = tuple(hosts)
         raise

@@ -38,14 +38,15 @@ def expect_promotion(
     """Return what happens to a queue when its leader's node ``ends`` with a ``crash`` or a ``shutdown``.
 
     ``policy`` is the effective definition, empty if no pattern matches. ``synced`` means that at least one mirror was
-    synchronised, and ``majority`` that most members of a quorum queue are still up. A mirrored queue is assumed to have a
-    mirror on a running node, also with ``ha-mode: nodes``.
+    synchronised, and ``majority`` that most members of a quorum queue are still up. A mirrored queue is assumed to have
+    a mirror on a running node, also with ``ha-mode: nodes``.
     """
     _validate(queue_type, ends, policy)
     if queue_type == "quorum":
         if majority:
             return Expectation(QueueOutcome.ELECTED, "quorum queue with a majority of its members up", QUORUM)
         return Expectation(QueueOutcome.NO_MAJORITY, "quorum queue without a majority of its members", QUORUM)
+
     why = _why_unmirrored(line, policy)
     if why:
         source = NOTES_4_0 if "ha-mode" in policy and not line.has_mirrors else CLASSIC_QUEUES
@@ -80,6 +81,7 @@ def _expect_unsynchronised(policy: Mapping[str, object], ends: str) -> Expectati
     if ends == "shutdown" and on_shutdown == "when-synced":
         reason = "no mirror is synchronised and ha-promote-on-shutdown is when-synced (the default)"
         return Expectation(QueueOutcome.UNAVAILABLE, reason, MIRRORING)
+
     key = "ha-promote-on-failure" if ends == "crash" else "ha-promote-on-shutdown"
     default = " (the default)" if key not in policy else ""
     return Expectation(

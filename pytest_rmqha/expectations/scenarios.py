@@ -20,44 +20,50 @@ TO_UNSYNCED: Mapping[str, tuple[Mapping[str, object], str]] = {
     "S7": ({**PLAIN, "ha-promote-on-shutdown": "always"}, "shutdown"),
     "S8": ({**PLAIN, "ha-promote-on-shutdown": "always", "ha-promote-on-failure": "when-synced"}, "shutdown"),
 }
+"""The scenarios in which no mirror is synchronised, each with its policy and with how the leader's node ends."""
+
 Expect = Callable[[Line], Mapping[str, Expectation]]
+"""Returns the expectation for each part of a scenario, by the name under which the plan shows that part."""
 
 
-def _leader_ends(how: str) -> Expect:
+def _expect_new_leader(how: str) -> Expect:
     def expect(line: Line) -> Mapping[str, Expectation]:
-        mirrored = {"mirrored": expect_promotion(line, "classic", MIRRORED, ends=how)} if line.has_mirrors else {}
-        return {**mirrored, "quorum": expect_promotion(line, "quorum", {}, ends=how)}
+        parts = {}
+        if line.has_mirrors:
+            parts["mirrored"] = expect_promotion(line, "classic", MIRRORED, ends=how)
+        parts["quorum"] = expect_promotion(line, "quorum", {}, ends=how)
+        return parts
 
     return expect
 
 
-def _unsynced(policy: Mapping[str, object], how: str) -> Expect:
+def _expect_unsynced(policy: Mapping[str, object], how: str) -> Expect:
     return lambda line: {"unsynced": expect_promotion(line, "classic", policy, ends=how, synced=False)}
 
 
-def _partition(strategy: str) -> Expect:
+def _expect_both_sides(strategy: str) -> Expect:
     return lambda line: {f"the {side}": expect_partition(line, strategy, side) for side in ("minority", "majority")}
 
 
-def _unmirrored(line: Line) -> Mapping[str, Expectation]:
-    transient = (
-        {"not durable": expect_promotion(line, "classic", {}, durable=False)} if line.allows_transient_queues else {}
-    )
-    return {"durable": expect_promotion(line, "classic", {}), **transient}
+def _expect_unmirrored(line: Line) -> Mapping[str, Expectation]:
+    parts = {"durable": expect_promotion(line, "classic", {})}
+    if line.allows_transient_queues:
+        parts["not durable"] = expect_promotion(line, "classic", {}, durable=False)
+    return parts
 
 
 EXPECTATIONS: Mapping[str, Expect] = {
-    **{name: _leader_ends("crash") for name in ("N1", "N4", "N5", "N7")},
-    **{name: _leader_ends("shutdown") for name in ("N2", "N14")},
-    **{name: _unsynced(policy, how) for name, (policy, how) in TO_UNSYNCED.items()},
+    **{name: _expect_new_leader("crash") for name in ("N1", "N4", "N5", "N7")},
+    **{name: _expect_new_leader("shutdown") for name in ("N2", "N14")},
+    **{name: _expect_unsynced(policy, how) for name, (policy, how) in TO_UNSYNCED.items()},
     "N13": lambda line: {"quorum": expect_promotion(line, "quorum", {}, majority=False)},
-    "N15": _unmirrored,
+    "N15": _expect_unmirrored,
     "S2": lambda line: {"synced": expect_promotion(line, "classic", UNSAFE, ends="shutdown")},
-    "P1": _partition("ignore"),
-    "P2": _partition("pause_minority"),
-    "P3": _partition("pause_minority"),
-    "P4": _partition("autoheal"),
-    "P5": _partition("autoheal"),
+    "P1": _expect_both_sides("ignore"),
+    "P2": _expect_both_sides("pause_minority"),
+    "P3": _expect_both_sides("pause_minority"),
+    "P4": _expect_both_sides("autoheal"),
+    "P5": _expect_both_sides("autoheal"),
     "P7": lambda line: {"the pair": expect_partial_partition(line, "pause_minority")},
 }
 
@@ -65,13 +71,17 @@ EXPECTATIONS: Mapping[str, Expect] = {
 def describe_test(nodeid: str) -> str:
     """Return a test's name as a sentence, followed by its parameters."""
     name, _, parameters = nodeid.rpartition("::")[2].partition("[")
-    return name.removeprefix("test_").replace("_", " ") + (f" [{parameters}" if parameters else "")
+    sentence = name.removeprefix("test_").replace("_", " ")
+    return f"{sentence} [{parameters}" if parameters else sentence
 
 
 def describe_expectations(name: str, line: Line) -> list[str]:
     """Return the expected outcome and reason for each part of a scenario, or nothing if it has no expectation."""
     if name not in EXPECTATIONS:
         return []
-    return [
-        f"{part}: {seen.outcome.replace('_', ' ')} ({seen.reason})" for part, seen in EXPECTATIONS[name](line).items()
-    ]
+
+    descriptions = []
+    for part, expectation in EXPECTATIONS[name](line).items():
+        outcome = expectation.outcome.replace("_", " ")
+        descriptions.append(f"{part}: {outcome} ({expectation.reason})")
+    return descriptions

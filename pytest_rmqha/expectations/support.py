@@ -1,4 +1,4 @@
-"""Describes the end of a release series' support, and what is assumed about a series that is not known or not stated."""
+"""Describes the end of a release series' support, and what is assumed about an unknown or unstated series."""
 
 from __future__ import annotations
 

@@ -44,15 +44,19 @@ def refuse_upgrade(running: str, wished: str) -> None:
 
     Within a series, any later patch release is allowed. If a patch level is missing, the brokers are checked later.
     """
-    current, target_series = series(running), series(wished)
+    current = series(running)
+    target_series = series(wished)
     refusal = functools.partial(UserInputError, "--rmq-upgrade-to", f"{wished}, from {running}")
     if current == target_series:
-        patches = [tuple(int(part) for part in v.split(".") if part.isdecimal()) for v in (running, wished)]
-        if all(len(patch) > 2 for patch in patches) and patches[1] <= patches[0]:
+        running_release = _parse_release(running)
+        wished_release = _parse_release(wished)
+        have_patch_levels = len(running_release) > 2 and len(wished_release) > 2
+        if have_patch_levels and wished_release <= running_release:
             raise refusal(f"a later release than {running}", "choose a later release")
         return
     if target_series in PATHS.get(current, ()):
         return
+
     following = " or ".join(PATHS.get(current, ())) or f"none: {current} is the newest supported series"
     if parse_version(wished) < parse_version(running):
         remedy = "keep a copy of each broker's data folder, or build a second cluster and move the messages"
@@ -61,3 +65,7 @@ def refuse_upgrade(running: str, wished: str) -> None:
     if not steps:
         raise refusal(following, f"upgrade to one of the series {', '.join(SERIES)}")
     raise refusal(following, f"upgrade in steps, with one run for each: {', then '.join(steps)}")
+
+
+def _parse_release(version: str) -> tuple[int, ...]:
+    return tuple(int(part) for part in version.split(".") if part.isdecimal())

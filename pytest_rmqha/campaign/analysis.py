@@ -1,4 +1,4 @@
-"""Derives from the faults of an episode, as they really ran, which pairs were covered and when clients had to be served."""
+"""Derives from the faults of an episode, as they ran, which pairs were covered and when clients had to be served."""
 
 from __future__ import annotations
 
@@ -8,26 +8,27 @@ from dataclasses import dataclass, replace
 from itertools import combinations, pairwise
 
 from pytest_rmqha.budgets import Budgets
-from pytest_rmqha.campaign.schedule import BALANCER, FAULTS, Repertoire, Step
+from pytest_rmqha.campaign.schedule import FAULTS, Layer, Repertoire, Step
 from pytest_rmqha.checkers.availability import gaps_under_load
 from pytest_rmqha.checkers.timers import excuse_slow_return
 from pytest_rmqha.checkers.verdict import Outcome, Verdict
 from pytest_rmqha.clock import TOLERANCE
 from pytest_rmqha.waiting import Budget
-from pytest_rmqha.workload.history import History
+from pytest_rmqha.workload.history import History, TrafficGap
 
 SERVED = "clients_are_served_by_a_majority"
 METRICS = {"publishing": ("publish", "confirm"), "delivery": ("deliver", "delivery")}
 """The metrics of availability, each with its kind of gap and with what a client waits for."""
 RECOVERY = 10.0
-"""Seconds after a heal in which a further fault counts as combined with it. A killed broker takes about that to rejoin."""
+"""Seconds after a heal in which a further fault counts as combined with it. A killed broker rejoins in this time."""
 
 
 @dataclass(frozen=True)
 class Injection:
     """A confirmed fault, from the start of its injection to the end of its heal, in monotonic seconds.
 
-    It ``is_masked`` if other faults had impaired all its links already. It then counts as neither a fault nor part of a pair.
+    It ``is_masked`` if other faults had impaired all its links already. It then counts as neither a fault nor part of a
+    pair.
     """
 
     step: Step
@@ -46,11 +47,16 @@ class Period:
 
 
 def list_pairs(injections: Sequence[Injection]) -> set[tuple[str, str]]:
-    """Return the pairs of faults of which one began during the other or its recovery, each in the order of ``FAULTS``."""
-    ordered = sorted((one for one in injections if not one.is_masked), key=lambda one: one.began)
-    pairs = ((a.step.fault, b.step.fault) for a, b in combinations(ordered, 2) if b.began < a.healed + RECOVERY)
-    order = list(FAULTS).index
-    return {(min(pair, key=order), max(pair, key=order)) for pair in pairs}
+    """Return the pairs of faults of which one began during the other or its recovery, each ordered as in ``FAULTS``."""
+    effective = [injection for injection in injections if not injection.is_masked]
+    effective.sort(key=lambda injection: injection.began)
+
+    pairs = set()
+    for earlier, later in combinations(effective, 2):
+        if later.began < earlier.healed + RECOVERY:
+            first, second = sorted((earlier.step.fault, later.step.fault), key=list(FAULTS).index)
+            pairs.add((first, second))
+    return pairs
 
 
 def leaves_service(steps: Sequence[Step], repertoire: Repertoire) -> bool:
@@ -60,9 +66,18 @@ def leaves_service(steps: Sequence[Step], repertoire: Repertoire) -> bool:
     """
     if any(step.type.blocks_all for step in steps):
         return False
-    hit = {role for step in steps if step.type.is_disabling for role in step.targets}
-    has_entry_point = not repertoire.balancers or not hit.issuperset(repertoire.balancers)
-    return has_entry_point and 2 * len(set(repertoire.brokers) - hit) > len(repertoire.brokers)
+
+    disabled = _collect_targets([step for step in steps if step.type.is_disabling])
+    has_entry_point = not repertoire.balancers or not disabled.issuperset(repertoire.balancers)
+    spared_brokers = set(repertoire.brokers) - disabled
+    return has_entry_point and 2 * len(spared_brokers) > len(repertoire.brokers)
+
+
+def _collect_targets(steps: Sequence[Step]) -> set[str]:
+    roles: set[str] = set()
+    for step in steps:
+        roles.update(step.targets)
+    return roles
 
 
 def list_periods(
@@ -70,61 +85,116 @@ def list_periods(
 ) -> Iterator[Period]:
     """Yield the periods up to ``end``, or until the faults first leave no majority or no entry point.
 
-    A member counts as absent for ``rejoin`` seconds after its heal, because the stack may take that long to bring it back.
+    A member counts as absent for ``rejoin`` seconds after its heal, because the stack may take that long to bring it
+    back.
     """
-    changes = sorted({end, *(at for one in injections for at in (one.began, one.healed))})
-    for start, stop in pairwise(changes):
-        begun = [one for one in injections if one.began <= start]
-        if not leaves_service([one.step for one in begun if start < one.healed + rejoin], repertoire):
+    changes = {end}
+    for injection in injections:
+        changes.update((injection.began, injection.healed))
+
+    for start, stop in pairwise(sorted(changes)):
+        begun = [injection for injection in injections if injection.began <= start]
+        in_effect = [injection.step for injection in begun if start < injection.healed + rejoin]
+        if not leaves_service(in_effect, repertoire):
             return
-        yield Period(start, stop, tuple(one.step for one in begun))
+        yield Period(start, stop, tuple(injection.step for injection in begun))
 
 
 def get_limit(steps: Sequence[Step], budgets: Budgets, metric: str) -> Budget:
-    """Return the most lenient limit of the steps. A failover moves clients to a broker that may have failed too, so they add up."""
-    by_layer = [
-        max(budgets.of(situation, metric).stated for step in layer for situation in step.type.situations)
-        for is_balancer in (True, False)
-        if (layer := [step for step in steps if (step.type.hits == BALANCER) == is_balancer])
-    ]
-    return Budget(sum(by_layer), metric)
+    """Return the most lenient limit of the steps on balancers, plus that of the steps on brokers.
+
+    They add up because a failover moves clients to a broker that may have failed too.
+    """
+    balancer_limits = []
+    broker_limits = []
+    for step in steps:
+        limit = max(budgets.of(situation, metric).stated for situation in step.type.situations)
+        if step.type.hits == Layer.BALANCER:
+            balancer_limits.append(limit)
+        else:
+            broker_limits.append(limit)
+    return Budget(max(balancer_limits, default=0) + max(broker_limits, default=0), metric)
 
 
 def get_total_limit(steps: Sequence[Step], budgets: Budgets, metric: str) -> Budget:
     """Return the limit of an outage that continues through injections and heals.
 
-    A member that returns or fails again can interrupt a recovery, so each adds its own limit. It does so only once: however
-    often it fails, the others must take over.
+    A member that returns or fails again can interrupt a recovery, so each adds its own limit. It does so only once:
+    however often it fails, the others must take over.
     """
-    members = {role for step in steps for role in step.targets}
-    again = (get_limit([step for step in steps if role in step.targets], budgets, metric) for role in members)
-    return Budget(get_limit(steps, budgets, metric).stated + sum(limit.stated for limit in again), metric)
+    member_limits = []
+    for role in _collect_targets(steps):
+        own_steps = [step for step in steps if role in step.targets]
+        member_limits.append(get_limit(own_steps, budgets, metric).stated)
+    return Budget(get_limit(steps, budgets, metric).stated + sum(member_limits), metric)
+
+
+@dataclass(frozen=True)
+class _PeriodWait:
+    """The longest wait of a client within a period, and the limit that applies to it."""
+
+    seconds: float
+    limit: Budget
+    period: Period
+
+    @property
+    def is_too_long(self) -> bool:
+        return self.seconds > self.limit.seconds
 
 
 def check_availability(history: History, periods: Sequence[Period], budgets: Budgets, metric: str) -> Verdict | None:
-    """Check that no client waits longer than the limit of ``metric`` within a period, or the total limit across periods.
+    """Check that no client waits longer than the limit of ``metric`` within a period, or the total limit across them.
 
     Return None if the periods were shorter than these limits, because the check could then not have failed. A pass
     requires that the workload ran throughout the periods.
     """
     kind, noun = METRICS[metric]
-    gaps = gaps_under_load(history, kind)
-    windows = [(one, get_limit(one.steps, budgets, metric)) for one in periods]
-    windows += [(replace(one, start=periods[0].start), get_total_limit(one.steps, budgets, metric)) for one in periods]
-    waits = [
-        (max([0.0, *(min(gap.end, one.end) - max(gap.start, one.start) for gap in gaps)]), limit, one)
-        for one, limit in windows
-        if one.end - one.start > limit.seconds
-    ]
+    waits = _measure_waits(gaps_under_load(history, kind), periods, budgets, metric)
     if not waits:
         return None
-    wait, limit, period = max(waits, key=lambda one: (one[0] > one[1].seconds, one[0]))
-    start, end = (at - periods[0].start for at in history.window)
-    if wait <= limit.seconds and (start > TOLERANCE or history.window[1] < periods[-1].end - TOLERANCE):
-        reason = f"not measured: the workload ran from {start:+.1f} s to {end:+.1f} s after the first fault, and missed faults"
-        return Verdict(Outcome.UNDECIDED, f"{SERVED}({metric})", reason)
-    faults = ", ".join(dict.fromkeys(f"{step.fault} of {' and '.join(step.targets)}" for step in period.steps))
-    reason = f"the longest wait for a {noun} with a majority and an entry point was {wait:.1f} s (limit {limit}), after {faults}"
-    outcome = Outcome.BROKEN if wait > limit.seconds else Outcome.HELD
-    verdict = Verdict(outcome, f"{SERVED}({metric})", reason, (), round(wait, 3), limit.seconds, metric, unit="s")
+
+    name = f"{SERVED}({metric})"
+    worst = max(waits, key=lambda wait: (wait.is_too_long, wait.seconds))
+    workload_start, workload_end = history.window
+    start = workload_start - periods[0].start
+    end = workload_end - periods[0].start
+    missed_faults = start > TOLERANCE or workload_end < periods[-1].end - TOLERANCE
+    if missed_faults and not worst.is_too_long:
+        reason = (
+            f"not measured: the workload ran from {start:+.1f} s to {end:+.1f} s after the first fault, "
+            "and missed faults"
+        )
+        return Verdict(Outcome.UNDECIDED, name, reason)
+
+    faults = ", ".join(dict.fromkeys(_describe_fault(step) for step in worst.period.steps))
+    reason = (
+        f"the longest wait for a {noun} with a majority and an entry point was {worst.seconds:.1f} s "
+        f"(limit {worst.limit}), after {faults}"
+    )
+    outcome = Outcome.BROKEN if worst.is_too_long else Outcome.HELD
+    verdict = Verdict(
+        outcome, name, reason, measured=round(worst.seconds, 3), budget=worst.limit.seconds, measure=metric, unit="s"
+    )
     return excuse_slow_return(verdict, history)
+
+
+def _measure_waits(
+    gaps: Sequence[TrafficGap], periods: Sequence[Period], budgets: Budgets, metric: str
+) -> list[_PeriodWait]:
+    """Measure each period, and the time from the first fault to its end, if that is longer than its limit."""
+    windows = [(period, get_limit(period.steps, budgets, metric)) for period in periods]
+    for period in periods:
+        since_first_fault = replace(period, start=periods[0].start)
+        windows.append((since_first_fault, get_total_limit(period.steps, budgets, metric)))
+
+    waits = []
+    for period, limit in windows:
+        if period.end - period.start > limit.seconds:
+            overlaps = [min(gap.end, period.end) - max(gap.start, period.start) for gap in gaps]
+            waits.append(_PeriodWait(max([0.0, *overlaps]), limit, period))
+    return waits
+
+
+def _describe_fault(step: Step) -> str:
+    targets = " and ".join(step.targets)
+    return f"{step.fault} of {targets}"

@@ -6,17 +6,25 @@ import random
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass, replace
 
-from pytest_rmqha.campaign.schedule import BALANCER, BROKER, FAULTS, LINKS, PAIR, Repertoire, Schedule, Step
+from pytest_rmqha.campaign.schedule import FAULTS, Layer, Repertoire, Schedule, Step
 
 EXTRA_STEPS = 2
-LASTING = {BROKER: 32.0, BALANCER: 22.0}
-"""Seconds that exceed the reference's limits for publishers and consumers, so that availability is tested during a fault."""
+"""The number of unrelated faults that are added to a pattern."""
+MAX_ATTEMPTS = 10
+LASTING = {Layer.BROKER: 32.0, Layer.BALANCER: 22.0}
+"""Seconds that exceed the reference's limits for clients, so that availability is tested during a fault."""
 
 
 def draw_schedules(generator: random.Random, repertoire: Repertoire) -> Iterator[Schedule]:
     """Yield schedules without end. Each round has one of every pattern, so that a short campaign misses none."""
     draw = _Draw(generator, repertoire)
-    patterns: list[Callable[[], list[Step]]] = [draw.overlap, draw.interrupt_recovery, draw.flap, draw.roll, draw.last]
+    patterns: list[Callable[[], list[Step]]] = [
+        draw.overlap,
+        draw.interrupt_recovery,
+        draw.flap,
+        draw.roll,
+        draw.hold_then_flap,
+    ]
     while True:
         for pattern in generator.sample(patterns, len(patterns)):
             yield Schedule(()).with_steps(pattern())
@@ -24,44 +32,55 @@ def draw_schedules(generator: random.Random, repertoire: Repertoire) -> Iterator
 
 @dataclass(frozen=True)
 class _Draw:
+    """Draws the steps of each pattern. A change to the order of the draws changes the schedules of every seed."""
+
     generator: random.Random
     repertoire: Repertoire
 
     def overlap(self) -> list[Step]:
-        """Each fault begins while the previous one is in effect."""
+        """Draw faults that each begin while the previous one is in effect."""
         steps = [self._draw_step(0)]
         for _ in range(2):
             self._add(steps, self._draw_time(steps[-1].at, steps[-1].end))
         return self._add_extras(steps)
 
     def interrupt_recovery(self) -> list[Step]:
-        """Each fault begins just after the previous one has been healed."""
-        steps = [self._draw_step(0, BROKER, LINKS, PAIR)]
+        """Draw faults that each begin just after the previous one has been healed."""
+        steps = [self._draw_step(0, Layer.BROKER, Layer.LINKS, Layer.PAIR)]
         for _ in range(2):
             self._add(steps, steps[-1].end + self._draw_time(0.5, 4))
         return self._add_extras(steps)
 
     def flap(self) -> list[Step]:
-        """One fault is injected and healed several times in quick succession."""
-        step = self._draw_step(0, LINKS, PAIR, BALANCER)
-        seconds, repeat = self._draw_time(1, 2), self.generator.randint(4, 7)
+        """Draw a fault that is injected and healed several times in quick succession."""
+        step = self._draw_step(0, Layer.LINKS, Layer.PAIR, Layer.BALANCER)
+        seconds = self._draw_time(1, 2)
+        repeat = self.generator.randint(4, 7)
         return self._add_extras([replace(step, seconds=seconds, repeat=repeat)])
 
     def roll(self) -> list[Step]:
-        """The same fault hits every broker in turn, with little time to catch up in between."""
-        step, steps = replace(self._draw_step(0, BROKER, LINKS), seconds=self._draw_time(2, 4)), []
+        """Draw a fault that hits every broker in turn, with little time to catch up in between."""
+        step = self._draw_step(0, Layer.BROKER, Layer.LINKS)
+        step = replace(step, seconds=self._draw_time(2, 4))
+        steps = []
         for role in self.generator.sample(self.repertoire.brokers, len(self.repertoire.brokers)):
             steps.append(replace(step, targets=(role,)))
             step = replace(step, at=step.end + self._draw_time(5, 12))
         return self._add_extras(steps)
 
-    def last(self) -> list[Step]:
-        """One member fails for a long time, then flaps. No other is hit, so clients must be served throughout."""
-        lasting = self._draw_step(0, BROKER, LINKS, BALANCER)
-        is_balancer, has_links = lasting.type.hits == BALANCER, len(self.repertoire.brokers) > 1
-        lasting = replace(lasting, seconds=LASTING[BALANCER if is_balancer else BROKER])
-        flapping = self._draw_step(lasting.end + 2, BALANCER if is_balancer else LINKS if has_links else BROKER)
-        return [lasting, replace(flapping, targets=lasting.targets, seconds=1, repeat=self.generator.randint(2, 4))]
+    def hold_then_flap(self) -> list[Step]:
+        """Draw a long failure of one member, which then flaps. No other is hit, so clients must always be served."""
+        lasting = self._draw_step(0, Layer.BROKER, Layer.LINKS, Layer.BALANCER)
+        if lasting.type.hits == Layer.BALANCER:
+            lasting = replace(lasting, seconds=LASTING[Layer.BALANCER])
+            flapping_layer = Layer.BALANCER
+        else:
+            lasting = replace(lasting, seconds=LASTING[Layer.BROKER])
+            flapping_layer = Layer.LINKS if len(self.repertoire.brokers) > 1 else Layer.BROKER
+
+        flapping = self._draw_step(lasting.end + 2, flapping_layer)
+        flapping = replace(flapping, targets=lasting.targets, seconds=1, repeat=self.generator.randint(2, 4))
+        return [lasting, flapping]
 
     def _add_extras(self, steps: list[Step]) -> list[Step]:
         end = max(step.end for step in steps)
@@ -70,17 +89,20 @@ class _Draw:
         return steps
 
     def _add(self, steps: list[Step], at: float) -> None:
-        """Add a step, unless ten in a row conflict with the others, as they can on a single broker."""
-        candidates = (self._draw_step(at) for _ in range(10))
-        if step := next((one for one in candidates if not any(map(one.conflicts_with, steps))), None):
-            steps.append(step)
+        """Add a step, unless every attempt conflicts with the others, as can happen on a single broker."""
+        for _ in range(MAX_ATTEMPTS):
+            candidate = self._draw_step(at)
+            if not any(candidate.conflicts_with(step) for step in steps):
+                steps.append(candidate)
+                return
 
-    def _draw_step(self, at: float, *hits: str) -> Step:
-        """Draw a fault that ``hits`` one of these. If the stack has none, or none is given, draw any."""
-        offered = self.repertoire.faults
-        fault = self.generator.choice([name for name in offered if FAULTS[name].hits in hits] or offered)
-        targets = self.generator.sample(self.repertoire.list_roles(fault), 2 if FAULTS[fault].hits == PAIR else 1)
-        return Step(at, fault, tuple(targets), self._draw_time(2, 12))
+    def _draw_step(self, at: float, *layers: Layer) -> Step:
+        """Draw a fault that hits one of these layers. If the stack has none, or none is given, draw any."""
+        preferred = [name for name in self.repertoire.faults if FAULTS[name].hits in layers]
+        fault = self.generator.choice(preferred or self.repertoire.faults)
+        targets = self.generator.sample(self.repertoire.list_roles(fault), FAULTS[fault].target_count)
+        return Step(at=at, fault=fault, targets=tuple(targets), seconds=self._draw_time(2, 12))
 
     def _draw_time(self, least: float, most: float) -> float:
+        """Draw a number of seconds, rounded to half a second."""
         return round(2 * self.generator.uniform(least, most)) / 2

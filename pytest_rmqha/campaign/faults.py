@@ -9,9 +9,10 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, field, replace
+from enum import IntEnum
 
 from pytest_rmqha.balancers import Balancer
-from pytest_rmqha.campaign.schedule import BALANCER, BROKER, PAIR, Repertoire, Step
+from pytest_rmqha.campaign.schedule import Layer, Repertoire, Step
 from pytest_rmqha.cluster import Node
 from pytest_rmqha.faults import disk as disk_faults
 from pytest_rmqha.faults import node as broker_faults
@@ -23,16 +24,29 @@ from pytest_rmqha.links import Link, apply_in_parallel
 from pytest_rmqha.outside import ServiceState
 from pytest_rmqha.waiting import await_match, seconds
 
-CLEAR, SLOW, SILENT, CLOSED = range(4)
-"""The states of a link. Where faults share one, the most severe applies."""
-LINK_FAULTS: Mapping[str, tuple[int, str]] = {
-    "isolate": (CLOSED, "{} cleanly cut off from its peers"),
-    "isolate-silently": (SILENT, "{} silently cut off from its peers"),
-    "slow": (SLOW, "links of {} slowed"),
-    "cut": (CLOSED, "link {}–{} cleanly cut"),
-    "cut-silently": (SILENT, "link {}–{} silently cut"),
+
+class Impairment(IntEnum):
+    """The state of a link, ordered by severity. Where faults share a link, the most severe applies."""
+
+    UNKNOWN = -1
+    CLEAR = 0
+    SLOW = 1
+    SILENT = 2
+    CLOSED = 3
+
+
+LINK_FAULTS: Mapping[str, tuple[Impairment, str]] = {
+    "isolate": (Impairment.CLOSED, "{} cleanly cut off from its peers"),
+    "isolate-silently": (Impairment.SILENT, "{} silently cut off from its peers"),
+    "slow": (Impairment.SLOW, "links of {} slowed"),
+    "cut": (Impairment.CLOSED, "link {}–{} cleanly cut"),
+    "cut-silently": (Impairment.SILENT, "link {}–{} silently cut"),
 }
-LATENCY, PROBE_TIMEOUT = 200, 0.3  # milliseconds each way, and seconds: a slowed link does not answer in time
+"""The state that each fault demands of its links, and its title, with places for the brokers."""
+LATENCY = 200
+"""Milliseconds that a slowed link adds in each direction."""
+PROBE_TIMEOUT = 0.3
+"""Seconds to wait for an answer. A slowed link does not answer in this time."""
 
 
 def _restart_afterwards(fault: Fault, node: Node) -> Fault:
@@ -54,43 +68,51 @@ class StepFaults:
     stage: Stage
     brokers: Mapping[str, Node]
     balancers: Mapping[str, Balancer]
-    _demands: dict[object, tuple[int, Sequence[Link]]] = field(default_factory=dict)
-    _states: dict[Link, int] = field(default_factory=dict)
+    _demands: dict[object, tuple[Impairment, Sequence[Link]]] = field(default_factory=dict)
+    """For each link fault in effect, the state that it demands and its links."""
+    _states: dict[Link, Impairment] = field(default_factory=dict)
+    """The current state of each link that is not clear."""
 
     @classmethod
     def resolve(cls, stage: Stage, repertoire: Repertoire, leader: Node) -> StepFaults:
+        """Assign the repertoire's roles to members, beginning with the queue's leader and the VIP's holder."""
         holder = stage.stack.vip.holder().service if stage.stack.vip else ""
         proxies = sorted(stage.entry_proxies, key=lambda proxy: proxy.service != holder)
         brokers = dict(zip(repertoire.brokers, (leader, *stage.cluster.others(leader)), strict=True))
-        return cls(stage, brokers, dict(zip(repertoire.balancers, proxies, strict=False)))
+        balancers = dict(zip(repertoire.balancers, proxies, strict=False))
+        return cls(stage, brokers, balancers)
 
     def describe_roles(self) -> str:
         return ", ".join(f"{role} {member}" for role, member in (*self.brokers.items(), *self.balancers.items()))
 
     def build(self, step: Step) -> Fault:
-        if step.type.hits == BALANCER:
+        if step.type.hits == Layer.BALANCER:
             return self._build_for_balancer(step.fault, self.balancers[step.targets[0]])
         nodes = [self.brokers[role] for role in step.targets]
-        if step.type.hits == BROKER:
+        if step.type.hits == Layer.BROKER:
             return self._build_for_broker(step, nodes[0])
-        return self._build_for_links(*LINK_FAULTS[step.fault], nodes, self._list_links(step))
+        state, title = LINK_FAULTS[step.fault]
+        return self._build_for_links(state, title, nodes, self._list_links(step))
 
     def is_masked(self, step: Step) -> bool:
         """Return whether the step would change nothing now, because its links are at least as impaired already."""
         if step.fault not in LINK_FAULTS:
             return False
-        return all(self._get_demand(link) >= LINK_FAULTS[step.fault][0] for link in self._list_links(step))
+        state, _ = LINK_FAULTS[step.fault]
+        return all(self._get_demand(link) >= state for link in self._list_links(step))
 
     def _list_links(self, step: Step) -> tuple[Link, ...]:
         nodes = [self.brokers[role] for role in step.targets]
-        return self.stage.links.between(*nodes) if step.type.hits == PAIR else self.stage.links.around(nodes[0])
+        if step.type.hits == Layer.PAIR:
+            return self.stage.links.between(*nodes)
+        return self.stage.links.around(nodes[0])
 
     def _build_for_broker(self, step: Step, node: Node) -> Fault:
-        def has_exited(host: str) -> Callable[[], bool]:
-            return lambda: node.state() == ServiceState.STOPPED and node.dialled() in (host, "unknown")
+        def has_exited(dial_result: str) -> Callable[[], bool]:
+            return lambda: node.state() == ServiceState.STOPPED and node.dialled() in (dial_result, "unknown")
 
         cluster = self.stage.cluster
-        faults: Mapping[str, Callable[[], Fault]] = {
+        builders: Mapping[str, Callable[[], Fault]] = {
             "kill": lambda: replace(broker_faults.killed(cluster, node), in_effect=has_exited("refused")),
             "kill-host": lambda: replace(broker_faults.host_killed(cluster, node), in_effect=has_exited("silent")),
             # A broker that cannot reach its peers may hang in its shutdown. A service manager then kills it too.
@@ -102,21 +124,23 @@ class StepFaults:
             "fill-disk": lambda: _restart_afterwards(disk_faults.disk_filled(node), node),
             "stall-disk": lambda: disk_faults.disk_stalled(cluster, node, duration=step.seconds),
         }
-        fault = faults[step.fault]()
+        fault = builders[step.fault]()
         return replace(fault, is_gone=fault.undone)
 
     def _build_for_balancer(self, name: str, balancer: Balancer) -> Fault:
         if name == "kill-balancer":
             return balancer_faults.proxy_killed(balancer, lambda: True)
-        build, program = {
+
+        builders = {
             "kill-haproxy": (balancer_faults.haproxy_killed, "haproxy"),
             "freeze-haproxy": (balancer_faults.haproxy_frozen, "haproxy"),
             "stop-keepalived": (balancer_faults.keepalived_stopped, "keepalived"),
-        }[name]
+        }
+        build, program = builders[name]
         return replace(build(balancer, self.stage.vip), is_gone=lambda: balancer.runs(program))
 
-    def _build_for_links(self, state: int, title: str, nodes: Sequence[Node], links: Sequence[Link]) -> Fault:
-        key = object()
+    def _build_for_links(self, state: Impairment, title: str, nodes: Sequence[Node], links: Sequence[Link]) -> Fault:
+        key = object()  # identifies this fault among those on the same links
 
         def inject() -> None:
             self._demands[key] = state, links
@@ -127,7 +151,9 @@ class StepFaults:
             self._apply(links)
 
         def in_effect() -> bool:
-            """A dead peer does not answer either, so the proxies must confirm their state as well."""
+            if key not in self._demands:
+                return False
+            # A dead peer does not answer either, so the proxies must confirm their state as well.
             with ThreadPoolExecutor(max_workers=len(links)) as pool:
                 is_open = pool.map(lambda link: link.is_clear() or epmd_answers(link, PROBE_TIMEOUT), links)
                 return not any(is_open)
@@ -136,22 +162,32 @@ class StepFaults:
             title.format(*nodes),
             inject,
             heal,
-            in_effect=lambda: key in self._demands and in_effect(),
-            is_gone=lambda: all(link.is_clear() for link in links if self._get_demand(link) == CLEAR),
+            in_effect=in_effect,
+            is_gone=lambda: all(link.is_clear() for link in links if self._get_demand(link) == Impairment.CLEAR),
             targets=tuple(node.service for node in nodes),
         )
 
-    def _get_demand(self, link: Link) -> int:
-        return max((state for state, links in self._demands.values() if link in links), default=CLEAR)
+    def _get_demand(self, link: Link) -> Impairment:
+        return max((state for state, links in self._demands.values() if link in links), default=Impairment.CLEAR)
 
     def _apply(self, links: Sequence[Link]) -> None:
         """Bring the links to the state that the active faults demand."""
-        changes = {link: state for link in links if (state := self._get_demand(link)) != self._states.get(link, CLEAR)}
+        changes = {}
+        for link in links:
+            demand = self._get_demand(link)
+            if demand != self._states.get(link, Impairment.CLEAR):
+                changes[link] = demand
+
+        def select(state: Impairment) -> tuple[Link, ...]:
+            return tuple(link for link in changes if changes[link] == state)
+
         impaired = [link for link in changes if link in self._states]
-        self._states |= dict.fromkeys(changes, -1)  # unknown, so that a heal after an error restores them
+        self._states |= dict.fromkeys(changes, Impairment.UNKNOWN)  # so that a heal after an error restores them
         apply_in_parallel(impaired, Link.restore)
-        apply_in_parallel((link for link in changes if changes[link] == SLOW), lambda link: link.delay(LATENCY))
-        apply_in_parallel((link for link in changes if changes[link] == SILENT), Link.swallow)
-        if closed := tuple(link for link in changes if changes[link] == CLOSED):
+        apply_in_parallel(select(Impairment.SLOW), lambda link: link.delay(LATENCY))
+        apply_in_parallel(select(Impairment.SILENT), Link.swallow)
+        if closed := select(Impairment.CLOSED):
             self.stage.links.close_at_once(closed)
-        self._states = {link: state for link, state in (self._states | changes).items() if state != CLEAR}
+
+        states = self._states | changes
+        self._states = {link: state for link, state in states.items() if state != Impairment.CLEAR}

@@ -9,20 +9,27 @@ from pathlib import Path
 
 import yaml
 
-from pytest_rmqha.campaign.schedule import FAULTS, PAIR, Repertoire, Schedule, Step
+from pytest_rmqha.campaign.schedule import FAULTS, Repertoire, Schedule, Step
 from pytest_rmqha.config.source.quantities import advise_on_comma, parse_seconds
 from pytest_rmqha.config.source.yaml_reader import YamlReader, describe_node, get_line, is_null
 from pytest_rmqha.errors import UserInputError
 
-MAX_BYTES, MAX_STEPS, MAX_REPEAT = 64_000, 100, 50
+MAX_BYTES = 64_000
+MAX_STEPS = 100
+MAX_REPEAT = 50
+MIN_DURATION = 0.1
 MAX_SECONDS = 600
 """The load client stops publishing after 15 minutes, and recovery needs the rest."""
 REQUIRED = ("at", "fault", "target", "for")
 EXAMPLE = "- {at: 0, fault: kill, target: leader, for: 5}"
+WHOLE_NUMBER = re.compile(r"[0-9]{1,6}")  # 12
 
 
 def read_schedule(file: Path, repertoire: Repertoire, checks: Collection[str] | None = None) -> Schedule:
-    """Read a schedule, and check that the stack has its faults and roles. Its ``check`` must be in ``checks``, if given."""
+    """Read a schedule, and check that the stack has its faults and roles.
+
+    If ``checks`` is given, the schedule's ``check`` must be one of them.
+    """
     try:
         with file.open("rb") as stream:
             raw = stream.read(MAX_BYTES + 1)
@@ -41,22 +48,34 @@ class _ScheduleReader(YamlReader):
     def read(self, raw: bytes) -> Schedule:
         root = self._parse_yaml(self._decode(raw))
         keys = {} if root is None else self._read_mapping(root, ("steps", "check"), "the file")
-        entries = keys.get("steps")
-        if not isinstance(entries, yaml.SequenceNode) or not entries.value:
-            line, got = (get_line(entries), describe_node(entries)) if entries else (1, "nothing")
+        steps = self._read_steps(self._read_entries(keys.get("steps")))
+        check = self._read_check(keys.get("check"))
+        return Schedule(steps=(), check=check).with_steps(steps)
+
+    def _read_entries(self, node: yaml.Node | None) -> list[yaml.Node]:
+        if not isinstance(node, yaml.SequenceNode) or not node.value:
+            line = get_line(node) if node else 1
+            got = describe_node(node) if node else "nothing"
             raise self._make_error(line, "steps", got, "a list of at least one step", f"write 'steps:', then {EXAMPLE}")
-        if len(entries.value) > MAX_STEPS:
-            line, got = get_line(entries.value[MAX_STEPS]), f"{len(entries.value)} steps"
-            raise self._make_error(line, "steps", got, f"at most {MAX_STEPS}", "split the schedule")
-        steps: list[tuple[int, Step]] = []
-        for entry in entries.value:
+
+        entries: list[yaml.Node] = node.value
+        if len(entries) > MAX_STEPS:
+            line = get_line(entries[MAX_STEPS])
+            raise self._make_error(line, "steps", f"{len(entries)} steps", f"at most {MAX_STEPS}", "split the schedule")
+        return entries
+
+    def _read_steps(self, entries: list[yaml.Node]) -> list[Step]:
+        """Read the steps, and refuse one that conflicts with an earlier one."""
+        steps: list[Step] = []
+        for entry in entries:
             step = self._read_step(entry)
-            if earlier := next((line for line, other in steps if step.conflicts_with(other)), 0):
-                got = f"{step.fault} of {step.targets[0]} during the step on line {earlier}"
-                remedy = "begin one step after the other has ended"
-                raise self._make_error(get_line(entry), "step", got, "one such fault per member at a time", remedy)
-            steps.append((get_line(entry), step))
-        return Schedule((), self._read_check(keys.get("check"))).with_steps([step for _, step in steps])
+            for index, earlier in enumerate(steps):
+                if step.conflicts_with(earlier):
+                    got = f"{step.fault} of {step.targets[0]} during the step on line {get_line(entries[index])}"
+                    remedy = "begin one step after the other has ended"
+                    raise self._make_error(get_line(entry), "step", got, "one such fault per member at a time", remedy)
+            steps.append(step)
+        return steps
 
     def _read_check(self, node: yaml.Node | None) -> str:
         if node is None or is_null(node):
@@ -67,25 +86,32 @@ class _ScheduleReader(YamlReader):
 
     def _read_step(self, node: yaml.Node) -> Step:
         entry = self._read_mapping(node, (*REQUIRED, "repeat"), "step")
-        if missing := [key for key in REQUIRED if key not in entry]:
-            raise self._make_error(get_line(node), "step", f"no {', no '.join(missing)}", ", ".join(REQUIRED), "add it")
+        missing = [f"no {key}" for key in REQUIRED if key not in entry]
+        if missing:
+            raise self._make_error(get_line(node), "step", ", ".join(missing), ", ".join(REQUIRED), "add it")
+
         fault = self._read_choice(entry["fault"], FAULTS, "fault")
         if fault not in self.repertoire.faults:
             expected = f"a fault that this stack offers: {', '.join(self.repertoire.faults)}"
             raise self._make_error(get_line(entry["fault"]), "fault", fault, expected, "use one of these")
-        at, seconds = self._read_seconds(entry["at"], "at", 0), self._read_seconds(entry["for"], "for", 0.1)
+
+        at = self._read_seconds(entry["at"], "at", least=0)
+        seconds = self._read_seconds(entry["for"], "for", least=MIN_DURATION)
         repeat = self._read_repeat(entry["repeat"]) if "repeat" in entry else 1
-        step = Step(at, fault, self._read_targets(entry["target"], fault), seconds, repeat)
+        targets = self._read_targets(entry["target"], fault)
+        step = Step(at=at, fault=fault, targets=targets, seconds=seconds, repeat=repeat)
         if step.end > MAX_SECONDS:
-            got, expected = f"an end at {step.end:g} s", f"at most {MAX_SECONDS} s"
+            got = f"an end at {step.end:g} s"
+            expected = f"at most {MAX_SECONDS} s"
             raise self._make_error(get_line(node), "step", got, expected, "lower at, for or repeat")
         return step
 
     def _read_targets(self, node: yaml.Node, fault: str) -> tuple[str, ...]:
-        roles, count = self.repertoire.list_roles(fault), 2 if FAULTS[fault].hits == PAIR else 1
+        roles = self.repertoire.list_roles(fault)
+        count = FAULTS[fault].target_count
         nodes = node.value if isinstance(node, yaml.SequenceNode) else [node]
-        targets = tuple(self._read_choice(one, roles, f"target of {fault}") for one in nodes)
-        if not len(targets) == len(set(targets)) == count:
+        targets = tuple(self._read_choice(target, roles, f"target of {fault}") for target in nodes)
+        if len(targets) != count or len(set(targets)) != count:
             expected = "two different brokers" if count == 2 else "one role"
             remedy = f"write, for example, [{', '.join(roles[:count])}]"
             raise self._make_error(get_line(node), f"target of {fault}", ", ".join(targets) or "none", expected, remedy)
@@ -93,7 +119,8 @@ class _ScheduleReader(YamlReader):
 
     def _read_seconds(self, node: yaml.Node, key: str, least: float) -> float:
         text = self._read_text(node, key)
-        if (seconds := parse_seconds(text)) is None or seconds < least:
+        seconds = parse_seconds(text)
+        if seconds is None or seconds < least:
             expected = f"a number of seconds, {least:g} or more, or a duration such as 30s or 2m"
             remedy = advise_on_comma(text) or "write it in seconds, or with the unit ms, s or m"
             raise self._make_error(get_line(node), key, f"'{text}'", expected, remedy)
@@ -101,7 +128,7 @@ class _ScheduleReader(YamlReader):
 
     def _read_repeat(self, node: yaml.Node) -> int:
         text = self._read_text(node, "repeat")
-        if not re.fullmatch(r"[0-9]{1,6}", text) or not 1 <= int(text) <= MAX_REPEAT:
+        if not WHOLE_NUMBER.fullmatch(text) or not 1 <= int(text) <= MAX_REPEAT:
             expected = f"a whole number from 1 to {MAX_REPEAT}"
             raise self._make_error(get_line(node), "repeat", f"'{text}'", expected, "correct it, or omit repeat")
         return int(text)

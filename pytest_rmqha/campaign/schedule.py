@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
+from enum import StrEnum
 
 from pytest_rmqha.objectives import (
     BALANCER_FAILOVER,
@@ -15,48 +16,74 @@ from pytest_rmqha.objectives import (
 )
 from pytest_rmqha.topology import HAPROXY, Topology
 
-BROKER, LINKS, PAIR, BALANCER = "broker", "links", "pair", "balancer"
-LEADER, VIP_HOLDER, STANDBY = "leader", "vip-holder", "standby"
+# Roles, by which a step names its targets. Other members are numbered: follower-1, proxy-1.
+LEADER = "leader"
+VIP_HOLDER = "vip-holder"
+STANDBY = "standby"
+
 CHECKS = (
-    *("nothing_confirmed_is_lost", "nothing_comes_from_nowhere", "repeats_say_so", "order_is_kept"),
-    *("clients_are_served_by_a_majority", "one_holder_outside_transitions", "the_stack_recovers", "the_logs_are_clean"),
-    *("application_is_running", "application_publishes_again", "application_consumes_again"),
-    *("application_leaks_no_connections", "application_loses_nothing"),
+    "nothing_confirmed_is_lost",
+    "nothing_comes_from_nowhere",
+    "repeats_say_so",
+    "order_is_kept",
+    "clients_are_served_by_a_majority",
+    "one_holder_outside_transitions",
+    "the_stack_recovers",
+    "the_logs_are_clean",
+    "application_is_running",
+    "application_publishes_again",
+    "application_consumes_again",
+    "application_leaks_no_connections",
+    "application_loses_nothing",
 )
 """The checks that the shipped episode can fail, and so those that its schedules can name."""
 
 
+class Layer(StrEnum):
+    """The part of the stack that a fault hits."""
+
+    BROKER = "broker"
+    LINKS = "links"  # all links of one broker
+    PAIR = "pair"  # the links between two brokers
+    BALANCER = "balancer"
+
+
 @dataclass(frozen=True)
 class FaultType:
-    """``hits`` is a broker, all links of a broker, the links between a pair of brokers, or a balancer.
+    """What a fault hits, and what clients can expect during it.
 
     While the fault lasts, clients may wait as long as the most lenient of its ``situations`` allows. One that
     ``blocks_all``, as a disk alarm does by design, promises them nothing.
     """
 
-    hits: str
+    hits: Layer
     situations: tuple[str, ...]
     is_disabling: bool = True
+    """Whether its targets stop serving clients."""
     blocks_all: bool = False
+
+    @property
+    def target_count(self) -> int:
+        return 2 if self.hits == Layer.PAIR else 1
 
 
 FAULTS: Mapping[str, FaultType] = {
-    "kill": FaultType(BROKER, (BROKER_KILL,)),
-    "kill-host": FaultType(BROKER, (SILENT_PARTITION,)),
-    "stop": FaultType(BROKER, (BROKER_KILL,)),
-    "freeze": FaultType(BROKER, (SILENT_PARTITION,)),
-    "power-cut": FaultType(BROKER, (SILENT_PARTITION,)),
-    "fill-disk": FaultType(BROKER, (COLD_START,), blocks_all=True),
-    "stall-disk": FaultType(BROKER, (COLD_START,), blocks_all=True),
-    "isolate": FaultType(LINKS, (CLEAN_PARTITION, ISOLATED_BROKER)),
-    "isolate-silently": FaultType(LINKS, (SILENT_PARTITION, ISOLATED_BROKER)),
-    "slow": FaultType(LINKS, (CLEAN_PARTITION,), is_disabling=False),
-    "cut": FaultType(PAIR, (CLEAN_PARTITION, ISOLATED_BROKER)),
-    "cut-silently": FaultType(PAIR, (SILENT_PARTITION, ISOLATED_BROKER)),
-    "kill-balancer": FaultType(BALANCER, (BALANCER_FAILOVER,)),
-    "kill-haproxy": FaultType(BALANCER, (BALANCER_FAILOVER,)),
-    "freeze-haproxy": FaultType(BALANCER, (BALANCER_FAILOVER,)),
-    "stop-keepalived": FaultType(BALANCER, (BALANCER_FAILOVER,)),
+    "kill": FaultType(Layer.BROKER, (BROKER_KILL,)),
+    "kill-host": FaultType(Layer.BROKER, (SILENT_PARTITION,)),
+    "stop": FaultType(Layer.BROKER, (BROKER_KILL,)),
+    "freeze": FaultType(Layer.BROKER, (SILENT_PARTITION,)),
+    "power-cut": FaultType(Layer.BROKER, (SILENT_PARTITION,)),
+    "fill-disk": FaultType(Layer.BROKER, (COLD_START,), blocks_all=True),
+    "stall-disk": FaultType(Layer.BROKER, (COLD_START,), blocks_all=True),
+    "isolate": FaultType(Layer.LINKS, (CLEAN_PARTITION, ISOLATED_BROKER)),
+    "isolate-silently": FaultType(Layer.LINKS, (SILENT_PARTITION, ISOLATED_BROKER)),
+    "slow": FaultType(Layer.LINKS, (CLEAN_PARTITION,), is_disabling=False),
+    "cut": FaultType(Layer.PAIR, (CLEAN_PARTITION, ISOLATED_BROKER)),
+    "cut-silently": FaultType(Layer.PAIR, (SILENT_PARTITION, ISOLATED_BROKER)),
+    "kill-balancer": FaultType(Layer.BALANCER, (BALANCER_FAILOVER,)),
+    "kill-haproxy": FaultType(Layer.BALANCER, (BALANCER_FAILOVER,)),
+    "freeze-haproxy": FaultType(Layer.BALANCER, (BALANCER_FAILOVER,)),
+    "stop-keepalived": FaultType(Layer.BALANCER, (BALANCER_FAILOVER,)),
 }
 
 
@@ -66,7 +93,10 @@ DISK_FAULTS = ("power-cut", "fill-disk", "stall-disk")
 
 @dataclass(frozen=True)
 class Step:
-    """A fault that begins ``at`` seconds and lasts for ``seconds``. Repetitions are separated by pauses of that length."""
+    """A fault that begins ``at`` seconds into the schedule and lasts for ``seconds``.
+
+    It is injected ``repeat`` times, with pauses of the same length in between.
+    """
 
     at: float
     fault: str
@@ -84,7 +114,9 @@ class Step:
 
     def conflicts_with(self, other: Step) -> bool:
         """Return whether both would act on the processes of one member at once. A dead broker cannot be frozen."""
-        is_same_member = self.type.hits == other.type.hits in (BROKER, BALANCER) and self.targets == other.targets
+        if self.type.hits not in (Layer.BROKER, Layer.BALANCER):
+            return False
+        is_same_member = self.type.hits == other.type.hits and self.targets == other.targets
         return is_same_member and self.at < other.end and other.at < self.end
 
     def __str__(self) -> str:
@@ -104,18 +136,18 @@ class Action:
 
 @dataclass(frozen=True)
 class Schedule:
-    """``check`` names the check that the schedule is known to fail, if any."""
+    """The steps of one episode. ``check`` names the check that they are known to fail, if any."""
 
     steps: tuple[Step, ...]
     check: str = ""
 
     def list_actions(self) -> list[Action]:
         """Return the actions in order. At the same time, heals come before injections."""
-        actions = (
-            Action(round(step.at + half * step.seconds, 3), half % 2 == 0, number)
-            for number, step in enumerate(self.steps)
-            for half in range(2 * step.repeat)
-        )
+        actions = []
+        for number, step in enumerate(self.steps):
+            for index in range(2 * step.repeat):  # injections and heals alternate
+                at = round(step.at + index * step.seconds, 3)
+                actions.append(Action(at=at, is_injection=index % 2 == 0, number=number))
         return sorted(actions, key=lambda action: (action.at, action.is_injection))
 
     def with_steps(self, steps: Sequence[Step]) -> Schedule:
@@ -126,9 +158,16 @@ class Schedule:
 
     def format(self, *comments: str) -> str:
         """Return the schedule as a file that ``read_schedule`` reads."""
-        printable = ("".join(letter if letter.isprintable() else " " for letter in text) for text in comments)
-        lines = [*(f"# {text}" for text in printable), *([f"check: {self.check}"] if self.check else []), "steps:"]
-        return "\n".join([*lines, *(f"  - {step}" for step in self.steps), ""])
+        lines = [f"# {_make_printable(comment)}" for comment in comments]
+        if self.check:
+            lines.append(f"check: {self.check}")
+        lines.append("steps:")
+        lines.extend(f"  - {step}" for step in self.steps)
+        return "\n".join(lines) + "\n"
+
+
+def _make_printable(text: str) -> str:
+    return "".join(character if character.isprintable() else " " for character in text)
 
 
 @dataclass(frozen=True)
@@ -141,22 +180,28 @@ class Repertoire:
 
     @classmethod
     def of(cls, topology: Topology, *, with_disks: bool = False) -> Repertoire:
-        brokers = (LEADER, *(f"follower-{number}" for number in range(1, len(topology.brokers))))
-        count = len(topology.balancers)
-        proxies = tuple(f"proxy-{number}" for number in range(1, count + 1))
-        unavailable = {*_list_unavailable(topology), *(() if with_disks else DISK_FAULTS)}
+        unavailable = set(_list_unavailable(topology))
+        if not with_disks:
+            unavailable.update(DISK_FAULTS)
         faults = tuple(name for name in FAULTS if name not in unavailable)
-        return cls(faults, brokers, (VIP_HOLDER, STANDBY)[:count] if topology.vip else proxies)
+
+        followers = [f"follower-{number}" for number in range(1, len(topology.brokers))]
+        balancer_count = len(topology.balancers)
+        if topology.vip:
+            balancers = (VIP_HOLDER, STANDBY)[:balancer_count]
+        else:
+            balancers = tuple(f"proxy-{number}" for number in range(1, balancer_count + 1))
+        return cls(faults=faults, brokers=(LEADER, *followers), balancers=balancers)
 
     def list_roles(self, fault: str) -> tuple[str, ...]:
-        return self.balancers if FAULTS[fault].hits == BALANCER else self.brokers
+        return self.balancers if FAULTS[fault].hits == Layer.BALANCER else self.brokers
 
 
 def _list_unavailable(topology: Topology) -> Iterator[str]:
     if len(topology.brokers) < 2:
-        yield from (name for name, fault in FAULTS.items() if fault.hits in (LINKS, PAIR))
+        yield from (name for name, fault in FAULTS.items() if fault.hits in (Layer.LINKS, Layer.PAIR))
     if not topology.balancers:
-        yield from (name for name, fault in FAULTS.items() if fault.hits == BALANCER)
+        yield from (name for name, fault in FAULTS.items() if fault.hits == Layer.BALANCER)
     # Killing a shared host would hit a member that the step does not name.
     if len({member.address for member in topology.members}) < len(topology.members):
         yield from ("kill-host", "power-cut", "kill-balancer")

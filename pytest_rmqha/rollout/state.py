@@ -33,20 +33,26 @@ NAMES = {
     "queues": "queue {name} in vhost {vhost}",
     "bindings": 'the binding of {destination_type} {destination} to {source} with key "{routing_key}" in vhost {vhost}',
 }
+"""The description of an entry in each section of a definitions export."""
 GENERATED = ("internal_cluster_id", "imported_definition_hash_value")
 """These global parameters differ between two boots of the same files, as do salted password hashes."""
 WITHHELD = ("value",)
 """The value of a parameter or a setting may hold credentials."""
 LOGIN = "the login with default_user and default_pass"
+
+# Reads default_user and default_pass, preferring the environment variables that override them, and logs in with them
+# inside the broker. Prints "ok" on success.
 CHECK_LOGIN = (
     "Context = (catch rabbit_prelaunch:get_context()), "
     "Read = fun(Key) -> rabbit_data_coercion:to_binary(case Context of "
-    "#{var_origins := #{Key := environment}} -> maps:get(Key, Context); _ -> application:get_env(rabbit, Key, guest) end) end, "
+    "#{var_origins := #{Key := environment}} -> maps:get(Key, Context); "
+    "_ -> application:get_env(rabbit, Key, guest) end) end, "
     "element(1, rabbit_access_control:check_user_pass_login(Read(default_user), Read(default_pass)))."
 )
-"""A broker applies ``default_user`` and ``default_pass``, or the variables that override them, on its first boot only."""
+"""A broker applies these settings on its first boot only, so a restart does not make a new login work."""
 
-# Other applications, such as mnesia and amqp_client, change their environment as they run, and so does dist_auto_connect.
+# Lists the settings of RabbitMQ's applications, the running plugins and the runtime's limits. Other applications, such
+# as mnesia and amqp_client, are left out because they change their environment as they run; so is dist_auto_connect.
 # A string may be a secret, so only numbers and atoms leave the broker; anything else is replaced by its hash.
 LIST_SETTINGS = (
     'Own = [A || {A, _, _} <- application:which_applications(), lists:prefix("rabbit", atom_to_list(A))], '
@@ -57,6 +63,7 @@ LIST_SETTINGS = (
     '[case (is_number(V) or is_atom(V)) and (re:run(atom_to_list(K), "pass|secret|token|key|cookie") =:= nomatch) of '
     "true -> {A, K, shown, V}; false -> {A, K, hashed, erlang:phash2(V, 1 bsl 32)} end || {A, K, V} <- All]."
 )
+# {rabbit,heartbeat,shown,60}
 SETTING = re.compile(r"\{(\w+),\s*([^,\s]+),\s*(shown|hashed),\s*([^}]+)\}")
 
 
@@ -69,16 +76,22 @@ class StateDifference:
     expected: Entry | None
 
     def __str__(self) -> str:
-        if self.found is None or self.expected is None:
-            return f"{self.name} {'is missing' if self.found is None else 'still exists'}"
-        keys = sorted(key for key in {*self.found, *self.expected} if self.found.get(key) != self.expected.get(key))
-        values = (
-            f"another {key}"
-            if key in WITHHELD
-            else f"{key} {_format(self.found.get(key))} instead of {_format(self.expected.get(key))}"
-            for key in keys
-        )
-        return f"{self.name} has {', '.join(values)}"
+        if self.found is None:
+            return f"{self.name} is missing"
+        if self.expected is None:
+            return f"{self.name} still exists"
+
+        details = []
+        for key in sorted({*self.found, *self.expected}):
+            actual = self.found.get(key)
+            expected = self.expected.get(key)
+            if actual == expected:
+                continue
+            if key in WITHHELD:
+                details.append(f"another {key}")
+            else:
+                details.append(f"{key} {_format(actual)} instead of {_format(expected)}")
+        return f"{self.name} has {', '.join(details)}"
 
 
 @dataclass(frozen=True)
@@ -97,6 +110,7 @@ class StateComparison:
 
 
 def read_state(cluster: Cluster, balancers: Sequence[Balancer]) -> State:
+    """Read the definitions, whether the default login works, each broker's settings and each HAProxy's servers."""
     node = cluster.any_answering()
     state = dict(list_definitions(node.api.definitions()))
     if node.evaluate(CHECK_LOGIN).strip() == "ok":
@@ -105,8 +119,8 @@ def read_state(cluster: Cluster, balancers: Sequence[Balancer]) -> State:
         with contextlib.suppress(ToolFailed):  # only the comparison depends on them, and it reports their absence
             state |= read_settings(broker)
     for balancer in balancers:
-        servers = balancer.page.addresses().items()
-        state |= {f"server {name} of HAProxy on {balancer}": {"address": address} for name, address in servers}
+        for name, address in balancer.page.addresses().items():
+            state[f"server {name} of HAProxy on {balancer}"] = {"address": address}
     return state
 
 
@@ -114,12 +128,19 @@ def list_definitions(export: Mapping[str, Any]) -> Iterator[tuple[str, Entry]]:
     """Yield the entries of a definitions export, without those of the harness."""
     for section, template in NAMES.items():
         for entry in export.get(section) or ():
-            vhost = entry["name"] if section == "vhosts" else entry.get("vhost", "")
-            user = entry["name"] if section == "users" else entry.get("user", "")
-            if not (vhost.startswith(VHOST_PREFIX) or user.startswith("rmqha-") or entry.get("name") in GENERATED):
-                suffix = f" and {_format(entry['arguments'])}" if section == "bindings" and entry["arguments"] else ""
-                attributes = {key: value for key, value in entry.items() if key != "password_hash"}
-                yield template.format_map(entry) + suffix, {**attributes, "section": section}
+            if _belongs_to_harness(section, entry) or entry.get("name") in GENERATED:
+                continue
+            description = template.format_map(entry)
+            if section == "bindings" and entry["arguments"]:
+                description += f" and {_format(entry['arguments'])}"
+            attributes = {key: value for key, value in entry.items() if key != "password_hash"}
+            yield description, {**attributes, "section": section}
+
+
+def _belongs_to_harness(section: str, entry: Entry) -> bool:
+    vhost: str = entry["name"] if section == "vhosts" else entry.get("vhost", "")
+    user: str = entry["name"] if section == "users" else entry.get("user", "")
+    return vhost.startswith(VHOST_PREFIX) or user.startswith("rmqha-")
 
 
 def compare_states(
@@ -133,63 +154,97 @@ def compare_states(
 ) -> StateComparison:
     """Compare ``found`` with ``wanted``, the state after a fresh boot of the files that replaced those of ``before``.
 
-    Settings are compared on the ``restarted`` brokers. ``temporary`` objects may be missing. ``restored`` is the state after
-    a return to the files of ``before``, which tells a wrong setting from one that differs on every boot.
+    Settings are compared on the ``restarted`` brokers. ``temporary`` objects may be missing. ``restored`` is the state
+    after a return to the files of ``before``, which tells a wrong setting from one that differs on every boot.
     """
-    states = before, wanted, found
-    readable = set(restarted).intersection(*({one.get("broker") for one in state.values()} for state in states))
+    readable = set(restarted)
+    for state in (before, wanted, found):
+        readable &= {entry.get("broker") for entry in state.values()}
+
     entries = {**before, **wanted}
     settings = {name for name, entry in entries.items() if entry.get("broker") in readable}
-    objects = {
-        name for name, one in entries.items() if "broker" not in one and (name in found or name not in temporary)
-    }
-    boots = (*states, restored or before)
-    varying = {name for name in settings if len({str(state.get(name)) for state in boots}) == len(boots)}
-    names = sorted((settings | objects) - varying)
-    changed = {name for name in names if before.get(name) != wanted.get(name)}
-    # A restart may fill in the defaults of an unchanged object, so it only has to exist.
-    differing = (
-        n for n in names if found.get(n) != wanted.get(n) and (n in changed or n in settings or n not in found)
-    )
+    expired = {name for name in temporary if name not in found}
+    objects = {name for name, entry in entries.items() if "broker" not in entry} - expired
+
+    boots = (before, wanted, found, restored or before)
+    varying = {name for name in settings if _differs_on_every_boot(name, boots)}
+    compared = sorted((settings | objects) - varying)
+    changed = {name for name in compared if before.get(name) != wanted.get(name)}
+
+    differences = []
+    for name in compared:
+        # A restart may fill in the defaults of an unchanged object, so it only has to exist.
+        if name in objects and name not in changed and name in found:
+            continue
+        if found.get(name) != wanted.get(name):
+            differences.append(StateDifference(name, found.get(name), wanted.get(name)))
+
     return StateComparison(
         changed=tuple(sorted(changed)),
         same_settings=tuple(sorted(settings - varying - changed)),
         same_objects=tuple(sorted(objects - changed)),
-        differences=tuple(StateDifference(name, found.get(name), wanted.get(name)) for name in differing),
+        differences=tuple(differences),
         varying=tuple(sorted(varying)),
-        unread=tuple(sorted({*restarted} - readable)),
+        unread=tuple(sorted(set(restarted) - readable)),
     )
+
+
+def _differs_on_every_boot(name: str, boots: Sequence[State]) -> bool:
+    values = {str(state.get(name)) for state in boots}
+    return len(values) == len(boots)
 
 
 def find_temporary(states: Sequence[State], age: float, deleted: Collection[tuple[str, str]] = ()) -> set[str]:
     """Return the objects that a broker may remove by itself within ``age`` seconds, and the ``deleted`` queues."""
-    entries = [(name, one) for state in states for name, one in state.items() if "section" in one]
-    operator = (one for _, one in entries if one.get("component") == "operator_policy")
-    policies = [one for _, one in entries if one["section"] == "policies"]
-    policies += [{**one, **one["value"]} for one in operator if isinstance(one["value"], dict)]
+    objects = []
+    for state in states:
+        objects += [(name, entry) for name, entry in state.items() if "section" in entry]
+    policies = _list_policies([entry for _, entry in objects])
+    expiring_policies = [policy for policy in policies if _is_due(policy["definition"].get("expires"), age)]
 
-    def is_due(milliseconds: object) -> bool:
-        return isinstance(milliseconds, int) and milliseconds <= age * 1000
+    def is_removed_queue(entry: Entry) -> bool:
+        if entry["section"] != "queues":
+            return False
+        arguments = entry.get("arguments") or {}
+        return (
+            (entry["vhost"], entry["name"]) in deleted
+            or _is_due(arguments.get("x-expires"), age)
+            or any(matches_queue(policy, entry) for policy in expiring_policies)
+        )
 
-    expiring = [policy for policy in policies if is_due(policy["definition"].get("expires"))]
+    temporary = {name for name, entry in objects if is_removed_queue(entry) or _deletes_itself(entry)}
+    bindings = {name for name, entry in objects if entry["section"] == "bindings" and _list_ends(entry) & temporary}
+    return temporary | bindings
 
-    def is_temporary(one: Entry) -> bool:
-        if one.get("component") == "shovel" and isinstance(value := one["value"], dict):
-            return bool(value.get("src-delete-after", value.get("delete-after", "never")) != "never")
-        if one["section"] == "queues" and (
-            (one["vhost"], one["name"]) in deleted
-            or is_due((one.get("arguments") or {}).get("x-expires"))
-            or any(matches_queue(policy, one) for policy in expiring)
-        ):
-            return True
-        return bool(one.get("auto_delete") or not one.get("durable", True))
 
-    def list_ends(binding: Entry) -> set[str]:
-        ends = ("exchanges", binding["source"]), (f"{binding['destination_type']}s", binding["destination"])
-        return {NAMES[section].format(name=name, vhost=binding["vhost"]) for section, name in ends}
+def _list_policies(entries: Sequence[Entry]) -> list[Entry]:
+    """Return the policies, and in the same form the operator policies, which are exported as parameters."""
+    policies = [entry for entry in entries if entry["section"] == "policies"]
+    for entry in entries:
+        if entry.get("component") == "operator_policy" and isinstance(entry["value"], dict):
+            policies.append({**entry, **entry["value"]})
+    return policies
 
-    names = {name for name, one in entries if is_temporary(one)}
-    return names | {name for name, one in entries if one["section"] == "bindings" and list_ends(one) & names}
+
+def _is_due(milliseconds: object, age: float) -> bool:
+    return isinstance(milliseconds, int) and milliseconds <= age * 1000
+
+
+def _deletes_itself(entry: Entry) -> bool:
+    if entry.get("component") == "shovel" and isinstance(entry["value"], dict):
+        settings = entry["value"]
+        delete_after = settings.get("src-delete-after", settings.get("delete-after", "never"))
+        return bool(delete_after != "never")
+    return bool(entry.get("auto_delete") or not entry.get("durable", True))
+
+
+def _list_ends(binding: Entry) -> set[str]:
+    """Return the descriptions of a binding's source and destination."""
+    destination_section = binding["destination_type"] + "s"
+    return {
+        NAMES["exchanges"].format(name=binding["source"], vhost=binding["vhost"]),
+        NAMES[destination_section].format(name=binding["destination"], vhost=binding["vhost"]),
+    }
 
 
 def _format(value: object) -> str:
@@ -201,10 +256,9 @@ def read_settings(node: Node) -> dict[str, dict[str, Any]]:
 
     They are keyed by their description, which names the broker: each is compared only with itself.
     """
-    return {
-        f"setting {application}.{key} of {node}": {
-            "broker": node.service,
-            "running value" if form == "shown" else "value": int(value) if value.isdigit() else value,
-        }
-        for application, key, form, value in SETTING.findall(node.evaluate(LIST_SETTINGS))
-    }
+    settings = {}
+    for application, key, form, text in SETTING.findall(node.evaluate(LIST_SETTINGS)):
+        attribute = "running value" if form == "shown" else "value"  # "value" is WITHHELD from messages
+        value = int(text) if text.isdigit() else text
+        settings[f"setting {application}.{key} of {node}"] = {"broker": node.service, attribute: value}
+    return settings

@@ -13,17 +13,23 @@ from pytest_rmqha.location import Location
 from pytest_rmqha.topology import HAPROXY, BalancerSpec
 
 KEEPALIVED = "keepalived"
-DEFINITIONS, PROXIES, BROKERS = PHASES = range(3)
+
+# The phases of a rollout, in order.
+DEFINITIONS = 0
+PROXIES = 1
+BROKERS = 2
+
 DRAIN = ("rabbitmq-upgrade await_online_quorum_plus_one", "rabbitmq-upgrade drain")
 REVISE_CHANGE = "Correct or revert this change. If it is right, apply it in a maintenance window instead of under load."
 
 
 @dataclass(frozen=True)
 class RolloutStep:
-    """One step, in one of ``PHASES``. An import has no ``member``.
+    """One step of a rollout. ``phase`` is ``DEFINITIONS``, ``PROXIES`` or ``BROKERS``; an import has no ``member``.
 
-    ``files`` are copied and the paths in ``removed`` deleted. Then the programs in ``reloads`` are reloaded; without any, the
-    member is restarted, in a new container if the step ``recreates`` it. ``locations`` are the first changed lines.
+    ``files`` are copied and the paths in ``removed`` deleted. Then the programs in ``reloads`` are reloaded; without
+    any, the member is restarted, in a new container if the step ``recreates`` it. ``locations`` are the first changed
+    lines.
     """
 
     phase: int
@@ -39,13 +45,19 @@ class RolloutStep:
         if self.phase == DEFINITIONS:
             return "import the definitions"
         if self.reloads:
-            return f"reload {' and '.join(self.reloads).replace(HAPROXY, 'HAProxy')} on {self.member}"
-        return f"{'drain and ' * (self.phase == BROKERS)}{'recreate' if self.recreates else 'restart'} {self.member}"
+            programs = " and ".join(self.reloads).replace(HAPROXY, "HAProxy")
+            return f"reload {programs} on {self.member}"
+
+        action = "recreate" if self.recreates else "restart"
+        if self.phase == BROKERS:
+            action = f"drain and {action}"
+        return f"{action} {self.member}"
 
 
 def plan_steps(old: Configuration, new: Configuration) -> list[RolloutStep]:
     """Return the import, then a step for each proxy and broker that changes."""
-    steps = [_plan_import(old, new), *(_plan_proxy(old, new, proxy) for proxy in new.topology.balancers)]
+    steps = [_plan_import(old, new)]
+    steps += [_plan_proxy(old, new, proxy) for proxy in new.topology.balancers]
     steps += [_plan_broker(old, new, broker.service) for broker in new.topology.brokers]
     return [step for step in steps if step is not None]
 
@@ -53,13 +65,13 @@ def plan_steps(old: Configuration, new: Configuration) -> list[RolloutStep]:
 def plan_start(step: RolloutStep, configuration: Configuration) -> RolloutStep:
     """Adapt a step to a member that has exited: it cannot reload, and only a new container loses the removed files."""
     step = replace(step, reloads=(), recreates=step.recreates or bool(step.removed))
-    proxy = next((one for one in configuration.topology.balancers if one.service == step.member), None)
-    units = _list_units(configuration, proxy) if proxy else "rabbitmq-server"
+    proxies = {proxy.service: proxy for proxy in configuration.topology.balancers}
+    units = _list_units(configuration, proxies[step.member]) if step.member in proxies else "rabbitmq-server"
     return replace(step, commands=(_format_restart(configuration, step, units),))
 
 
 def list_obstacles(old: Configuration, new: Configuration) -> list[str]:
-    """Return the differences that cannot be applied to a running stack, because the run's hosts and clients depend on them."""
+    """Return the differences that cannot be rolled out, because the run's hosts and clients depend on them."""
     if old.topology != replace(new.topology, name=old.topology.name, images=old.topology.images):
         return ["the members, their addresses or the entry point"]
     pairs = {
@@ -70,7 +82,8 @@ def list_obstacles(old: Configuration, new: Configuration) -> list[str]:
         "the management API's endpoint": (old.services.management, new.services.management),
     }
     for member in new.members:
-        before, after = _get_service(old, member), _get_service(new, member)
+        before = _get_service(old, member)
+        after = _get_service(new, member)
         pairs[f"the volumes of {member}"] = (before.volumes, before.hidden), (after.volumes, after.hidden)
     return [name for name, (before, after) in pairs.items() if before != after]
 
@@ -84,44 +97,68 @@ def _plan_import(old: Configuration, new: Configuration) -> RolloutStep | None:
     if [file.content for file in files] == [file.content for file in old.definitions]:
         return None
     commands = tuple(f"rabbitmqctl import_definitions {shlex.quote(file.target or file.name)}" for file in files)
-    return RolloutStep(DEFINITIONS, "", commands, tuple(files), locations=tuple(_locate(old.definitions, files)))
+    locations = tuple(_locate_changes(old.definitions, files))
+    return RolloutStep(phase=DEFINITIONS, member="", commands=commands, files=tuple(files), locations=locations)
 
 
-def _compare(old: Configuration, new: Configuration, member: str, phase: int) -> RolloutStep | None:
+def _plan_restart(old: Configuration, new: Configuration, member: str, phase: int) -> RolloutStep | None:
     """Return a restart if the member changes. Definitions do not count, because they are imported."""
     imported = {file.target for file in (*old.definitions, *new.definitions)}
-    before, after = ({f.target: f for f in one.members[member] if f.target not in imported} for one in (old, new))
-    changed = tuple(
-        file
-        for path, file in after.items()
-        if path not in before or (file.content, file.mode) != (before[path].content, before[path].mode)
-    )
+    before = {file.target: file for file in old.members[member] if file.target not in imported}
+    after = {file.target: file for file in new.members[member] if file.target not in imported}
+
+    changed = tuple(file for path, file in after.items() if _has_changed(before.get(path), file))
     removed = tuple(sorted(path for path in before.keys() - after.keys() if not path.endswith("/")))  # folders stay
     recreates = _describe_container(_get_service(old, member)) != _describe_container(_get_service(new, member))
     if not (changed or removed or recreates):
         return None
-    return RolloutStep(phase, member, (), changed, removed, (), recreates, tuple(_locate(before.values(), changed)))
+    return RolloutStep(
+        phase=phase,
+        member=member,
+        commands=(),
+        files=changed,
+        removed=removed,
+        recreates=recreates,
+        locations=tuple(_locate_changes(before.values(), changed)),
+    )
 
 
-def _describe_container(service: Service) -> object:
-    build = service.build and (service.build.dockerfile, service.build.arguments, service.build.target)
-    built_in = {file.target: file.content for file in service.files if isinstance(file, ImageFile)}
-    return service.settings, service.restart, build, built_in
+def _has_changed(old: ConfigFile | None, new: ConfigFile) -> bool:
+    return old is None or old.content != new.content or old.mode != new.mode
+
+
+def _describe_container(service: Service) -> dict[str, object]:
+    """Return the properties of a service that only a new container can change."""
+    properties: dict[str, object] = {
+        "settings": service.settings,
+        "restart": service.restart,
+        "image files": {file.target: file.content for file in service.files if isinstance(file, ImageFile)},
+    }
+    if service.build:
+        properties["dockerfile"] = service.build.dockerfile
+        properties["build arguments"] = service.build.arguments
+        properties["build target"] = service.build.target
+    return properties
 
 
 def _plan_broker(old: Configuration, new: Configuration, member: str) -> RolloutStep | None:
-    step = _compare(old, new, member, BROKERS)
-    return step and replace(step, commands=(*DRAIN, _format_restart(new, step, "rabbitmq-server")))
+    step = _plan_restart(old, new, member, BROKERS)
+    if step is None:
+        return None
+    return replace(step, commands=(*DRAIN, _format_restart(new, step, "rabbitmq-server")))
 
 
 def _plan_proxy(old: Configuration, new: Configuration, proxy: BalancerSpec) -> RolloutStep | None:
-    step = _compare(old, new, proxy.service, PROXIES)
+    """Return a reload if that applies every change to the proxy, and otherwise a restart."""
+    step = _plan_restart(old, new, proxy.service, PROXIES)
     if step is None:
         return None
     files = [*old.members[proxy.service], *new.members[proxy.service]]
-    readers = [_find_readers(path, files) for path in (*(file.target for file in step.files), *step.removed)]
+    paths = [file.target for file in step.files] + list(step.removed)
+    readers = [_find_readers(path, files) for path in paths]
     if step.recreates or not all(readers) or not _can_reload(old, proxy):
         return replace(step, commands=(_format_restart(new, step, _list_units(new, proxy)),))
+
     reloads = tuple(sorted(set().union(*readers)))
     if _is_container(new, step.member) and reloads == (HAPROXY,):
         return replace(step, reloads=reloads, commands=(f"docker compose kill -s USR2 {shlex.quote(step.member)}",))
@@ -134,15 +171,24 @@ def _list_units(configuration: Configuration, proxy: BalancerSpec) -> str:
 
 def _find_readers(path: str, files: Sequence[ConfigFile]) -> set[str]:
     """Return the programs that read a file when they reload. Without any, only a restart is certain to apply it."""
-    naming = [file.target for file in files if any(path in line for _, line in file.bare_lines)]
-    return {program for program in (HAPROXY, KEEPALIVED) if any(f"/etc/{program}/" in at for at in (path, *naming))}
+    paths = [path]  # and those of the files that refer to it
+    for file in files:
+        if any(path in line for _, line in file.bare_lines):
+            paths.append(file.target)
+
+    readers = set()
+    for program in (HAPROXY, KEEPALIVED):
+        if any(f"/etc/{program}/" in candidate for candidate in paths):
+            readers.add(program)
+    return readers
 
 
 def _can_reload(configuration: Configuration, proxy: BalancerSpec) -> bool:
     """Return whether HAProxy runs in master-worker mode, as it does under the entrypoints of its images."""
     settings = _get_service(configuration, proxy.service).settings
-    words = [*(settings.get("entrypoint", ["-W"]) or ()), *(settings.get("command") or ())]
-    return proxy.program == HAPROXY and any(word.startswith("-W") for word in words)
+    entrypoint = settings.get("entrypoint", ["-W"]) or ()
+    command = settings.get("command") or ()
+    return proxy.program == HAPROXY and any(word.startswith("-W") for word in (*entrypoint, *command))
 
 
 def _is_container(configuration: Configuration, member: str) -> bool:
@@ -153,13 +199,17 @@ def _is_container(configuration: Configuration, member: str) -> bool:
 def _format_restart(configuration: Configuration, step: RolloutStep, units: str) -> str:
     if not _is_container(configuration, step.member):
         return f"systemctl restart {units}"
-    return f"docker compose {'up -d --build --no-deps' if step.recreates else 'restart'} {shlex.quote(step.member)}"
+    subcommand = "up -d --build --no-deps" if step.recreates else "restart"
+    return f"docker compose {subcommand} {shlex.quote(step.member)}"
 
 
-def _locate(old: Iterable[ConfigFile], new: Iterable[ConfigFile]) -> Iterator[Location]:
-    before = {file.target or file.name: file.lines for file in old}
+def _locate_changes(old: Iterable[ConfigFile], new: Iterable[ConfigFile]) -> Iterator[Location]:
+    """Yield the first changed line of each new file."""
+    lines_by_path = {file.target or file.name: file.lines for file in old}
     for file in new:
-        lines, earlier = file.lines, before.get(file.target or file.name, [])
-        if index := next((n for n, line in enumerate(lines, 1) if earlier[n - 1 : n] != [line]), 0):
-            text = "the first line that this step changes"  # the line itself may be a secret
-            yield Location(str(file.origin), index, text, fix=REVISE_CHANGE)
+        old_lines = lines_by_path.get(file.target or file.name, [])
+        for index, line in enumerate(file.lines):
+            if index >= len(old_lines) or line != old_lines[index]:
+                text = "the first line that this step changes"  # the line itself may be a secret
+                yield Location(str(file.origin), index + 1, text, fix=REVISE_CHANGE)
+                break

@@ -13,10 +13,18 @@ from pytest_rmqha.config.source.config_file import ConfigFile, find_haproxy_conf
 MISSED_ADVERTISEMENTS = 4
 """A VRRP backup takes over after three advertisement intervals and a skew of less than one."""
 
+# The defaults of a server's health check (HAProxy manual, 5.2).
+DEFAULT_FALL = 3
+DEFAULT_RISE = 2
+DEFAULT_INTER = 2.0
+
 
 def time_health_checks(*configurations: Configuration) -> float:
     """Return the seconds after which every HAProxy has changed the state of a server."""
-    return max((time for files in _list_balancers(configurations) for time in _time_servers(files)), default=0.0)
+    times: list[float] = []
+    for files in _list_balancers(configurations):
+        times.extend(_time_servers(files))
+    return max(times, default=0.0)
 
 
 def time_vrrp(*configurations: Configuration) -> float:
@@ -24,29 +32,50 @@ def time_vrrp(*configurations: Configuration) -> float:
     return max(map(_time_keepalived, _list_balancers(configurations)), default=0.0)
 
 
-def _list_balancers(configurations: Sequence[Configuration]) -> list[Sequence[ConfigFile]]:
-    return [files for configuration in configurations for files in configuration.balancers.values()]
+def _list_balancers(configurations: Sequence[Configuration]) -> Iterator[Sequence[ConfigFile]]:
+    """Yield the files of each balancer."""
+    for configuration in configurations:
+        yield from configuration.balancers.values()
 
 
 def _time_servers(files: Sequence[ConfigFile]) -> Iterator[float]:
-    """The defaults are those of the HAProxy manual, 5.2."""
+    """Yield, for each checked server, the seconds that HAProxy may take to mark it up or down."""
     config = find_haproxy_config(files)
-    for section in read_sections(config, get_member(files).environment) if config else ():
-        stated = section.find_last("timeout", "check")
-        timeout = (parse_duration(stated[1][-1]) if stated else None) or 0.0
-        for server in (server for server in section.servers if server.is_checked):
-            checks = max(_to_number(server.value_of("fall"), 3), _to_number(server.value_of("rise"), 2))
-            yield checks * (parse_duration(server.value_of("inter")) or 2.0) + timeout
+    if not config:
+        return
+
+    for section in read_sections(config, get_member(files).environment):
+        timeout = 0.0
+        if directive := section.find_last("timeout", "check"):
+            words = directive[1]
+            timeout = parse_duration(words[-1]) or 0.0
+
+        for server in section.servers:
+            if server.is_checked:
+                fall = _to_number(server.value_of("fall"), DEFAULT_FALL)
+                rise = _to_number(server.value_of("rise"), DEFAULT_RISE)
+                interval = parse_duration(server.value_of("inter")) or DEFAULT_INTER
+                yield max(fall, rise) * interval + timeout
 
 
 def _time_keepalived(files: Sequence[ConfigFile]) -> float:
+    """Return an upper bound for a check and a takeover, from the largest value of each keyword in any block."""
     reading = read(files)
-    longest: dict[str, float] = defaultdict(float)
-    for keyword, *values in (statement.words for statement in parse_statements(reading.lines)):
-        longest[keyword] = max(longest[keyword], _to_number(values[0], 0) if values else 0)
-    check = (longest["interval"] or 1) * max(longest["fall"], longest["rise"], 1) + longest["timeout"]
-    takeover = MISSED_ADVERTISEMENTS * (longest["advert_int"] or 1) + longest["preempt_delay"]
-    return check + takeover if reading.files else 0.0
+    if not reading.files:
+        return 0.0
+
+    largest: dict[str, float] = defaultdict(float)
+    for statement in parse_statements(reading.lines):
+        keyword, *values = statement.words
+        if values:
+            largest[keyword] = max(largest[keyword], _to_number(values[0], 0))
+
+    # Both intervals default to one second.
+    check_interval = largest["interval"] or 1
+    advertisement_interval = largest["advert_int"] or 1
+    check = check_interval * max(largest["fall"], largest["rise"], 1) + largest["timeout"]
+    takeover = MISSED_ADVERTISEMENTS * advertisement_interval + largest["preempt_delay"]
+    return check + takeover
 
 
 def _to_number(word: str, default: float) -> float:

@@ -6,10 +6,33 @@ import re
 from datetime import date
 
 MONTHS = (
-    *("january", "february", "march", "april", "may", "june"),
-    *("july", "august", "september", "october", "november", "december"),
+    "january",
+    "february",
+    "march",
+    "april",
+    "may",
+    "june",
+    "july",
+    "august",
+    "september",
+    "october",
+    "november",
+    "december",
 )
-MONTH_NUMBERS = {name[:length]: number for number, name in enumerate(MONTHS, 1) for length in (3, 4, None)}
+
+
+def _number_months() -> dict[str, int]:
+    """Return the number for each spelling of a month: sep, sept and september."""
+    numbers = {}
+    for number, name in enumerate(MONTHS, 1):
+        for spelling in (name[:3], name[:4], name):
+            numbers[spelling] = number
+    return numbers
+
+
+MONTH_NUMBERS = _number_months()
+
+# The parts of a date such as "wed, 31st of march 2027 12:00".
 YEAR = r"(?P<year>\d{4})"
 MONTH = rf"(?P<month>\d\d?|{'|'.join(MONTH_NUMBERS)})"
 DAY = r"(?P<day>\d\d?)(?:st|nd|rd|th)?"
@@ -17,10 +40,10 @@ SEPARATOR = r"(?: of |[-–/., ]+)"
 WEEKDAY = r"(?:(?:mon|tue|wed|thu|fri|sat|sun)[a-z]*[., ]+)?"
 IGNORED_SUFFIX = r"(?:[t ,].*)?"  # usually the time of day
 FORMATS = (
-    SEPARATOR.join((YEAR, MONTH, DAY)),
-    SEPARATOR.join((DAY, MONTH, YEAR)),
-    SEPARATOR.join((MONTH, DAY, YEAR)),
-    r"(?P<year>20\d\d)(?P<month>\d\d)(?P<day>\d\d)",
+    SEPARATOR.join((YEAR, MONTH, DAY)),  # 2027-03-31
+    SEPARATOR.join((DAY, MONTH, YEAR)),  # 31.03.2027
+    SEPARATOR.join((MONTH, DAY, YEAR)),  # march 31, 2027
+    r"(?P<year>20\d\d)(?P<month>\d\d)(?P<day>\d\d)",  # 20270331
 )
 
 
@@ -29,7 +52,8 @@ def parse_dates(text: str) -> list[date]:
 
     Raises ValueError if the format is known but the day does not exist.
     """
-    dates, errors = set(), []
+    dates = set()
+    errors = []
     for pattern in FORMATS:
         if match := re.fullmatch(WEEKDAY + pattern + IGNORED_SUFFIX, text.lower()):
             month = MONTH_NUMBERS.get(match["month"]) or int(match["month"])

@@ -3,12 +3,18 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
-from typing import Any
+from typing import Any, NamedTuple
 
 from pytest_rmqha.budgets import BUDGETS
 from pytest_rmqha.objectives import SITUATIONS
 
-OBJECTIVES, DEVIATIONS, LOSSY_QUEUES, RECOVERY_POINTS = "objectives", "deviations", "lossy_queues", "recovery_points"
+# The top-level keys. Each holds a list of entries, except for the load.
+OBJECTIVES = "objectives"
+DEVIATIONS = "deviations"
+LOSSY_QUEUES = "lossy_queues"
+RECOVERY_POINTS = "recovery_points"
+LOAD = "load"
+
 SAFETY = "no exception is possible for a lost message, a second leader or a second VIP holder"
 
 FIELDS: Mapping[str, Mapping[str, str]] = {
@@ -37,12 +43,23 @@ FIELDS: Mapping[str, Mapping[str, str]] = {
         "reason": "why this loss is accepted",
     },
 }
-LOAD, SIZE = "load", "message_size"
-LOAD_FIELDS: Mapping[str, tuple[str, int, int]] = {  # description, minimum and maximum
-    "rate": ("messages per second", 20, 20_000),
-    SIZE: ("bytes per message", 64, 262_144),
-    "backlog": ("messages that wait in queues", 0, 500_000),
-    "connections": ("idle client connections", 0, 2000),
+"""The fields of each list's entries, with their descriptions."""
+
+
+class LoadField(NamedTuple):
+    """What a field of the load counts, and its valid range."""
+
+    description: str
+    minimum: int
+    maximum: int
+
+
+SIZE = "message_size"
+LOAD_FIELDS: Mapping[str, LoadField] = {
+    "rate": LoadField("messages per second", minimum=20, maximum=20_000),
+    SIZE: LoadField("bytes per message", minimum=64, maximum=262_144),
+    "backlog": LoadField("messages that wait in queues", minimum=0, maximum=500_000),
+    "connections": LoadField("idle client connections", minimum=0, maximum=2000),
 }
 MOST_BYTES = {"rate": 10_000_000, "backlog": 200_000_000}
 """The limits of these fields multiplied by the message size. All brokers share one machine's disk and memory."""
@@ -54,39 +71,48 @@ LISTS: Mapping[str, str] = {
     LOSSY_QUEUES: "queues that lose messages by design; the report lists them, but they are not tested",
     RECOVERY_POINTS: "queues that may lose their latest messages in a power cut, and in no other fault",
 }
-WITH_UNIT = r"^([0-9][0-9. _]*[A-Za-z]+ ?)+$"
+WITH_UNIT = r"^([0-9][0-9. _]*[A-Za-z]+ ?)+$"  # 1m 30s, or 4 KiB
 SHAPES: Mapping[str, Mapping[str, Any]] = {
-    "situation": {"enum": [*SITUATIONS]},
-    "measure": {"enum": [*BUDGETS]},
+    "situation": {"enum": list(SITUATIONS)},
+    "measure": {"enum": list(BUDGETS)},
     "seconds": {"type": ["number", "string"], "exclusiveMinimum": 0, "pattern": WITH_UNIT},
     SIZE: {"type": ["integer", "string"], "pattern": WITH_UNIT},
     "expires": {"type": "string", "format": "date"},
 }
+"""The JSON schema of each field that is not plain ``TEXT``."""
 TEXT: Mapping[str, Any] = {"type": "string", "minLength": 1}
 
 
 def schema() -> dict[str, Any]:
     """Return the JSON schema for editors. The reader also accepts any case, spaces for ``_`` and quoted numbers."""
+    properties = {name: _build_list_schema(name) for name in FIELDS}
+    properties[LOAD] = _build_load_schema()
     return {
         "$schema": "https://json-schema.org/draft/2020-12/schema",
         "title": "Objectives and deviations agreed for a RabbitMQ stack (pytest --rmq-agreement)",
         "type": "object",
         "additionalProperties": False,
         "minProperties": 1,
-        "properties": {**{name: _build_list_schema(name) for name in FIELDS}, LOAD: _build_load_schema()},
+        "properties": properties,
     }
 
 
 def _build_load_schema() -> dict[str, Any]:
+    properties = {}
+    for name, field in LOAD_FIELDS.items():
+        properties[name] = {
+            "description": field.description,
+            "type": "integer",
+            "minimum": field.minimum,
+            "maximum": field.maximum,
+            **SHAPES.get(name, {}),
+        }
     return {
         "description": "the load under which outages are measured",
         "type": "object",
         "additionalProperties": False,
         "minProperties": 1,
-        "properties": {
-            field: {"description": text, "type": "integer", "minimum": least, "maximum": most, **SHAPES.get(field, {})}
-            for field, (text, least, most) in LOAD_FIELDS.items()
-        },
+        "properties": properties,
     }
 
 

@@ -36,6 +36,11 @@ from pytest_rmqha.objectives import SITUATIONS, list_metrics
 from pytest_rmqha.queues.queue import LossyQueues, RecoveryPoint
 from pytest_rmqha.workload.load import Load
 
+WHOLE_NUMBER = re.compile(r"[0-9]{1,12}|[0-9]{1,3}([ ,_][0-9]{3}){1,3}")  # 20000, 20,000 or 20 000
+THOUSANDS_SEPARATOR = re.compile(r"[ ,_]")
+SECONDS_LIMIT = 1_000_000
+MEGABYTE = 1_000_000
+
 
 def read_agreement(file: Path, scenarios: Collection[str]) -> AgreementTerms:
     """Read an agreement file. ``scenarios`` holds all valid scenario ids."""
@@ -61,66 +66,88 @@ class _AgreementReader(YamlReader):
         root = self._parse_yaml(self._decode(raw))
         if root is None:
             raise self._make_error(1, "the file", "nothing", ", ".join(KEYS), "add an entry, or omit --rmq-agreement")
-        lists = self._read_mapping(root, KEYS, "the file")
-        objectives: dict[tuple[str, str], float] = {}
-        for line, entry in self._read_entries(lists, OBJECTIVES):
-            key, seconds = self._read_objective(entry)
-            if key in objectives:
-                raise self._make_error(line, "objective", f"{', '.join(key)} twice", "no duplicates", "remove one")
-            objectives[key] = seconds
-        deviations: dict[tuple[str, str], Deviation] = {}
-        for line, entry in self._read_entries(lists, DEVIATIONS):
-            found = self._read_deviation(entry)
-            if (found.scenario, found.measure) in deviations:
-                got = f"{found.scenario}, {found.measure} twice"
-                raise self._make_error(line, "deviation", got, "no duplicates", "remove one")
-            deviations[found.scenario, found.measure] = found
-        lossy = tuple(self._read_lossy_queues(entry) for _, entry in self._read_entries(lists, LOSSY_QUEUES))
-        load = self._read_load(lists.get(LOAD))
-        points = tuple(
-            RecoveryPoint(**vars(self._read_lossy_queues(entry)), seconds=self._read_seconds(entry["seconds"]))
-            for _, entry in self._read_entries(lists, RECOVERY_POINTS)
-        )
+
+        sections = self._read_mapping(root, KEYS, "the file")
         return AgreementTerms(
-            objectives, tuple(deviations.values()), hashlib.sha256(raw).hexdigest(), lossy, load, points
+            objectives=self._read_objectives(sections),
+            deviations=self._read_deviations(sections),
+            sha256=hashlib.sha256(raw).hexdigest(),
+            lossy_queues=tuple(
+                self._read_lossy_queues(entry) for _, entry in self._read_entries(sections, LOSSY_QUEUES)
+            ),
+            load=self._read_load(sections.get(LOAD)),
+            recovery_points=self._read_recovery_points(sections),
         )
 
     def read_load(self, raw: bytes) -> Load | None:
         root = self._parse_yaml(self._decode(raw))
-        return None if root is None else self._read_load(self._read_mapping(root, KEYS, "the file").get(LOAD))
+        if root is None:
+            return None
+        sections = self._read_mapping(root, KEYS, "the file")
+        return self._read_load(sections.get(LOAD))
 
-    def _read_entries(self, lists: Mapping[str, yaml.Node], name: str) -> Iterator[tuple[int, dict[str, yaml.Node]]]:
-        node = lists.get(name)
+    def _read_entries(self, sections: Mapping[str, yaml.Node], name: str) -> Iterator[tuple[int, dict[str, yaml.Node]]]:
+        """Yield the line and the fields of each entry of a list. Refuse an entry that lacks a required field."""
+        node = sections.get(name)
         if node is None or is_null(node):
             return
         if not isinstance(node, yaml.SequenceNode):
             raise self._make_error(
                 get_line(node), name, describe_node(node), "a list", "begin each entry with a dash and a space"
             )
-        for one in node.value:
-            entry = self._read_mapping(one, FIELDS[name], f"entry of {name}")
-            required = (field for field in FIELDS[name] if field not in OPTIONAL)
-            if missing := [field for field in required if field not in entry or is_null(entry[field])]:
-                expected = f"{missing[0]}: {FIELDS[name][missing[0]]}"
-                raise self._make_error(
-                    get_line(one), f"entry of {name}", f"no {', no '.join(missing)}", expected, "add it"
-                )
-            yield get_line(one), entry
 
-    def _read_objective(self, entry: Mapping[str, yaml.Node]) -> tuple[tuple[str, str], float]:
-        situation = self._read_choice(entry["situation"], SITUATIONS, "situation")
-        measure = self._read_metric(entry["measure"], list_metrics(situation), f" of {situation}")
-        return (situation, measure), self._read_seconds(entry["seconds"])
+        required = [field for field in FIELDS[name] if field not in OPTIONAL]
+        for item in node.value:
+            entry = self._read_mapping(item, FIELDS[name], f"entry of {name}")
+            missing = [field for field in required if field not in entry or is_null(entry[field])]
+            if missing:
+                got = ", ".join(f"no {field}" for field in missing)
+                expected = f"{missing[0]}: {FIELDS[name][missing[0]]}"
+                raise self._make_error(get_line(item), f"entry of {name}", got, expected, "add it")
+            yield get_line(item), entry
+
+    def _read_objectives(self, sections: Mapping[str, yaml.Node]) -> dict[tuple[str, str], float]:
+        objectives: dict[tuple[str, str], float] = {}
+        for line, entry in self._read_entries(sections, OBJECTIVES):
+            situation = self._read_choice(entry["situation"], SITUATIONS, "situation")
+            measure = self._read_metric(entry["measure"], list_metrics(situation), f" of {situation}")
+            seconds = self._read_seconds(entry["seconds"])
+            if (situation, measure) in objectives:
+                got = f"{situation}, {measure} twice"
+                raise self._make_error(line, "objective", got, "no duplicates", "remove one")
+            objectives[situation, measure] = seconds
+        return objectives
+
+    def _read_deviations(self, sections: Mapping[str, yaml.Node]) -> tuple[Deviation, ...]:
+        deviations: dict[tuple[str, str], Deviation] = {}
+        for line, entry in self._read_entries(sections, DEVIATIONS):
+            deviation = self._read_deviation(entry)
+            key = (deviation.scenario, deviation.measure)
+            if key in deviations:
+                got = f"{deviation.scenario}, {deviation.measure} twice"
+                raise self._make_error(line, "deviation", got, "no duplicates", "remove one")
+            deviations[key] = deviation
+        return tuple(deviations.values())
 
     def _read_deviation(self, entry: Mapping[str, yaml.Node]) -> Deviation:
         return Deviation(
-            self._read_choice(entry["scenario"], self.scenarios, "scenario", "a scenario id such as G4"),
-            self._read_metric(entry["measure"], BUDGETS),
-            self._read_seconds(entry["seconds"]),
-            self._read_text(entry["owner"], "owner"),
-            self._read_text(entry["reason"], "reason"),
-            self._read_date(entry["expires"]),
+            scenario=self._read_choice(entry["scenario"], self.scenarios, "scenario", "a scenario id such as G4"),
+            measure=self._read_metric(entry["measure"], BUDGETS),
+            seconds=self._read_seconds(entry["seconds"]),
+            owner=self._read_text(entry["owner"], "owner"),
+            reason=self._read_text(entry["reason"], "reason"),
+            expires=self._read_date(entry["expires"]),
         )
+
+    def _read_recovery_points(self, sections: Mapping[str, yaml.Node]) -> tuple[RecoveryPoint, ...]:
+        points = []
+        for _, entry in self._read_entries(sections, RECOVERY_POINTS):
+            queues = self._read_lossy_queues(entry)
+            seconds = self._read_seconds(entry["seconds"])
+            points.append(
+                RecoveryPoint(pattern=queues.pattern, reason=queues.reason, vhost=queues.vhost, seconds=seconds)
+            )
+        return tuple(points)
 
     def _read_lossy_queues(self, entry: Mapping[str, yaml.Node]) -> LossyQueues:
         pattern = self._read_text(entry["pattern"], "pattern")
@@ -131,15 +158,19 @@ class _AgreementReader(YamlReader):
         return LossyQueues(pattern, self._read_text(entry["reason"], "reason"), vhost)
 
     def _read_load(self, node: yaml.Node | None) -> Load | None:
-        if node is None or is_null(node) or not (entry := self._read_mapping(node, LOAD_FIELDS, LOAD)):
+        if node is None or is_null(node):
             return None
+        entry = self._read_mapping(node, LOAD_FIELDS, LOAD)
+        if not entry:
+            return None
+
         load = Load(**{field: self._read_count(value, field) for field, value in entry.items()})
         for field, most in MOST_BYTES.items():
-            if (count := getattr(load, field)) * load.message_size > most:
+            count = getattr(load, field)
+            if count * load.message_size > most:
                 got = f"{count} messages of {load.message_size} bytes"
-                allowed = (
-                    f"at most {most // 1_000_000} MB of {LOAD_FIELDS[field][0]}, as all brokers share this machine"
-                )
+                meaning = LOAD_FIELDS[field].description
+                allowed = f"at most {most // MEGABYTE} MB of {meaning}, as all brokers share this machine"
                 remedy = f"set {field} to {most // load.message_size} or less, or lower message_size"
                 raise self._make_error(get_line(entry.get(field, node)), field, got, allowed, remedy)
         return load
@@ -147,17 +178,17 @@ class _AgreementReader(YamlReader):
     def _read_count(self, node: yaml.Node, field: str) -> int:
         meaning, least, most = LOAD_FIELDS[field]
         text = node.value.strip() if isinstance(node, yaml.ScalarNode) else ""
-        is_number = re.fullmatch(r"[0-9]{1,12}|[0-9]{1,3}([ ,_][0-9]{3}){1,3}", text)
-        count = int(re.sub(r"\D", "", text)) if is_number else None
-        remedy = f"write a whole number of {meaning}"
-        if field == SIZE and count is None:
-            count = parse_bytes(text) if not text[-1:].isdigit() else None  # 1.000 may mean a thousand
-            remedy = advise_on_comma(text) or f"{remedy}, or a size with the unit kB or KiB"
-        if count is not None:
-            if least <= count <= most:
-                return count
-            too_many = f"write {most} or less, as all brokers share this machine"
-            remedy = f"write {least} or more" if count < least else too_many
+        count = _parse_count(text, allows_unit=field == SIZE)
+        if count is None:
+            remedy = f"write a whole number of {meaning}"
+            if field == SIZE:
+                remedy = advise_on_comma(text) or f"{remedy}, or a size with the unit kB or KiB"
+        elif count < least:
+            remedy = f"write {least} or more"
+        elif count > most:
+            remedy = f"write {most} or less, as all brokers share this machine"
+        else:
+            return count
         raise self._make_error(get_line(node), field, describe_node(node), f"{least} to {most} {meaning}", remedy)
 
     def _read_metric(self, node: yaml.Node, known: Collection[str], suffix: str = "") -> str:
@@ -165,7 +196,8 @@ class _AgreementReader(YamlReader):
 
     def _read_seconds(self, node: yaml.Node) -> float:
         text = self._read_text(node, "seconds")
-        if (seconds := parse_seconds(text)) and seconds < 1_000_000:
+        seconds = parse_seconds(text)
+        if seconds and seconds < SECONDS_LIMIT:
             return seconds
         expected = "a number above 0, up to 999999, or a duration such as 30s or 2m"
         remedy = advise_on_comma(text) or "write it in seconds, or with the unit ms, s, m or h"
@@ -176,12 +208,24 @@ class _AgreementReader(YamlReader):
         try:
             dates = parse_dates(text)
         except ValueError:
-            expected, remedy = "a day that exists", "correct the day or the month"
+            expected = "a day that exists"
+            remedy = "correct the day or the month"
         else:
             if len(dates) == 1:
                 return dates[0]
             if dates:
-                expected, remedy = "a date whose day and month cannot be swapped", f"write {dates[0]} or {dates[1]}"
+                expected = "a date whose day and month cannot be swapped"
+                remedy = f"write {dates[0]} or {dates[1]}"
             else:
-                expected, remedy = "a date with a four-digit year", "write year, month and day, such as 2027-03-31"
+                expected = "a date with a four-digit year"
+                remedy = "write year, month and day, such as 2027-03-31"
         raise self._make_error(get_line(node), "expires", f"'{text}'", expected, remedy)
+
+
+def _parse_count(text: str, *, allows_unit: bool) -> int | None:
+    """Parse a whole number or, if allowed, a size such as ``4 KiB``. Return None for anything else."""
+    if WHOLE_NUMBER.fullmatch(text):
+        return int(THOUSANDS_SEPARATOR.sub("", text))
+    if text and text[-1].isdigit():  # without a unit, 1.000 may mean one or a thousand
+        return None
+    return parse_bytes(text) if allows_unit else None

@@ -1,4 +1,7 @@
-"""The contents of an agreement, and whether it accepts a missed service level. Of all losses, only a power cut's can be."""
+"""The contents of an agreement, and whether it accepts a missed service level.
+
+The only loss of messages that it can accept is one in a power cut, within a recovery point.
+"""
 
 from __future__ import annotations
 
@@ -41,23 +44,33 @@ class AgreementTerms:
     recovery_points: tuple[RecoveryPoint, ...] = ()
 
     def covering(self, scenario: str, measure: str) -> Deviation | None:
-        return next((one for one in self.deviations if (one.scenario, one.measure) == (scenario, measure)), None)
+        """Return the deviation for this metric of a scenario, even if it has expired."""
+        for deviation in self.deviations:
+            if deviation.scenario == scenario and deviation.measure == measure:
+                return deviation
+        return None
 
     @property
     def grace(self) -> float:
         """Return the most seconds allowed beyond a default. A deviation has no situation, so it counts in full."""
         defaults = Objectives()
-        more = [agreed - defaults(*what) for what, agreed in self.objectives.items() if what[0] != SILENT_CLIENT]
-        return max([0.0, *more, *(one.seconds for one in self.deviations)])
+        extensions = [0.0]
+        for (situation, metric), agreed in self.objectives.items():
+            if situation != SILENT_CLIENT:
+                extensions.append(agreed - defaults(situation, metric))
+        extensions.extend(deviation.seconds for deviation in self.deviations)
+        return max(extensions)
 
     def as_dict(self, objectives: Objectives) -> dict[str, object]:
         """Return the manifest entry, with the effective ``objectives``. Applied deviations are stored per scenario."""
-        return {
+        entry: dict[str, object] = {
             "sha256": self.sha256,
             "objectives": objectives.rows(),
-            "deviations": [{**vars(one), "expires": str(one.expires)} for one in self.deviations],
-            **({"load": vars(self.load)} if self.load else {}),
+            "deviations": [{**vars(deviation), "expires": str(deviation.expires)} for deviation in self.deviations],
         }
+        if self.load:
+            entry["load"] = vars(self.load)
+        return entry
 
 
 def apply_deviations(agreement: AgreementTerms, scenarios: Sequence[str], verdict: Verdict, day: date) -> Acceptance:
@@ -68,19 +81,24 @@ def apply_deviations(agreement: AgreementTerms, scenarios: Sequence[str], verdic
         if point is None or verdict.measured > point.seconds:
             return Acceptance()
         return Acceptance(True, f"accepted up to {point.seconds:g} s: {point.reason}")
-    found = {name: agreement.covering(name, verdict.measure) for name in scenarios}
-    known = [deviation for deviation in found.values() if deviation is not None]
-    if not known:
+
+    by_scenario = {name: agreement.covering(name, verdict.measure) for name in scenarios}
+    deviations = [deviation for deviation in by_scenario.values() if deviation is not None]
+    if not deviations:
         return Acceptance()
-    if without := [name for name, deviation in found.items() if deviation is None]:
-        also = ", ".join(without)
-        return Acceptance(False, f"accepted for {known[0].scenario} but not for {also}, which the same test covers")
-    for deviation in known:
+
+    uncovered = [name for name, deviation in by_scenario.items() if deviation is None]
+    if uncovered:
+        others = ", ".join(uncovered)
+        explanation = f"accepted for {deviations[0].scenario} but not for {others}, which the same test covers"
+        return Acceptance(False, explanation)
+
+    for deviation in deviations:
         if day > deviation.expires:
             return Acceptance(False, f"the deviation expired after {deviation.expires}")
         if verdict.measured > Budget(deviation.seconds).seconds:
             return Acceptance(False, f"exceeds the accepted {Budget(deviation.seconds)}")
-    return Acceptance(True, "; ".join(dict.fromkeys(str(deviation) for deviation in known)))
+    return Acceptance(True, "; ".join(dict.fromkeys(str(deviation) for deviation in deviations)))
 
 
 Agreement = AgreementTerms  # the released name

@@ -1,4 +1,4 @@
-"""What the campaigns of a run covered, added up over its workers or shards."""
+"""Adds up what the campaigns of a run covered, over its workers or shards, and describes it."""
 
 from __future__ import annotations
 
@@ -12,7 +12,11 @@ from pytest_rmqha.results.model import Manifest, Reduction
 
 @dataclass(frozen=True)
 class Coverage:
-    """``pairs`` maps two faults, in either order, to the number of episodes that combined them."""
+    """The sum of several ``CampaignResult`` records.
+
+    ``per_minute`` is the rate of faults on one stack. ``pairs`` maps two faults, in either order, to the number of
+    episodes that combined them.
+    """
 
     episodes: int
     faults: int
@@ -24,37 +28,59 @@ class Coverage:
 
     @property
     def possible(self) -> int:
+        """The number of possible pairs. A fault can be paired with itself."""
         return len(self.offered) * (len(self.offered) + 1) // 2
 
     def count(self, first: str, second: str) -> int:
         return self.pairs[frozenset((first, second))]
 
     def describe(self, words: Words) -> Iterator[str]:
-        counts = {"episodes": self.episodes, "faults": self.faults, "pairs": len(self.pairs), "possible": self.possible}
-        yield words("campaign_counts", rate=f"{self.per_minute:.1f}", **counts)
+        """Yield the sentences about the counts, the saved schedules and the shrinking."""
+        yield words(
+            "campaign_counts",
+            episodes=self.episodes,
+            faults=self.faults,
+            rate=f"{self.per_minute:.1f}",
+            pairs=len(self.pairs),
+            possible=self.possible,
+        )
         if self.unsuccessful:
             yield words("campaign_saved", files=", ".join(self.unsuccessful))
         if self.reduction:
-            yield words("shrunk" if self.reduction.file else "not_shrunk", **asdict(self.reduction))
-        if self.reduction and self.reduction.file and not self.reduction.is_minimal:
-            yield words("shrunk_partly")
+            yield from _describe_reduction(words, self.reduction)
+
+
+def _describe_reduction(words: Words, reduction: Reduction) -> Iterator[str]:
+    if not reduction.file:
+        yield words("not_shrunk", **asdict(reduction))
+        return
+    yield words("shrunk", **asdict(reduction))
+    if not reduction.is_minimal:
+        yield words("shrunk_partly")
 
 
 def sum_coverage(manifest: Manifest) -> Coverage | None:
-    """Return None for a run without a campaign or replay. The rate is per stack."""
+    """Return the coverage of a run, or None if it had no campaign or replay."""
     results = [record.campaign for record in manifest.scenarios if record.campaign]
     if not results:
         return None
+
     pairs: Counter[frozenset[str]] = Counter()
-    for pair in (pair for result in results for pair in result.pairs):
-        pairs[frozenset((pair.first, pair.second))] += pair.episodes
-    faults, seconds = sum(result.faults for result in results), sum(result.seconds for result in results)
+    unsuccessful: list[str] = []
+    for result in results:
+        unsuccessful.extend(result.unsuccessful)
+        for pair in result.pairs:
+            pairs[frozenset((pair.first, pair.second))] += pair.episodes
+
+    faults = sum(result.faults for result in results)
+    seconds = sum(result.seconds for result in results)
+    reductions = [result.reduction for result in results if result.reduction]
     return Coverage(
         episodes=sum(result.episodes for result in results),
         faults=faults,
         per_minute=60 * faults / seconds if seconds else 0.0,
         offered=results[0].offered,
         pairs=pairs,
-        unsuccessful=tuple(file for result in results for file in result.unsuccessful),
-        reduction=next((result.reduction for result in results if result.reduction), None),
+        unsuccessful=tuple(unsuccessful),
+        reduction=reductions[0] if reductions else None,
     )

@@ -1,15 +1,21 @@
-"""Counts what a result takes for granted or leaves untested, for the final line and the cover of the sign-off document."""
+"""Describes what a result takes for granted or leaves untested, for the final line and the sign-off document."""
 
 from __future__ import annotations
 
 import shlex
 from collections import Counter
+from collections.abc import Iterator
 
-from pytest_rmqha.checkers.notes import ASSUMPTION, KNOWN_RISK, LOSS_BY_DESIGN, NOT_TESTED, merge_notes
+from pytest_rmqha.checkers.notes import ASSUMPTION, KNOWN_RISK, LOSS_BY_DESIGN, NOT_TESTED, Note, merge_notes
 from pytest_rmqha.report.locales.translator import Words
 from pytest_rmqha.results.model import Manifest
 
 SINGLE_BROKER = "1node"
+SINGLE_BROKER_SCENARIO = "B13"
+"""This scenario runs only on a stack with one broker."""
+REDUNDANCY_PROMISE = "G14"
+"""This promise fails a deployment that has one broker. Older stored runs do not have it."""
+
 SUBSTITUTION = "substitution"
 COUNTED = (KNOWN_RISK, ASSUMPTION, SUBSTITUTION, LOSS_BY_DESIGN, NOT_TESTED)
 
@@ -17,23 +23,37 @@ COUNTED = (KNOWN_RISK, ASSUMPTION, SUBSTITUTION, LOSS_BY_DESIGN, NOT_TESTED)
 def count_caveats(manifest: Manifest) -> dict[str, int]:
     """Return kind -> count. A risk or an assumption counts once, but each untested or lossy object counts."""
     counts: Counter[str] = Counter()
-    for note in merge_notes(note for record in manifest.scenarios for note in record.notes):
-        counts[note.kind] += max(len(note.names), 1) if note.kind in (LOSS_BY_DESIGN, NOT_TESTED) else 1
-    if deployment := manifest.deployment:
-        counts.update({ASSUMPTION: len(deployment.assumptions), SUBSTITUTION: len(list_substitutions(manifest))})
+    for note in merge_notes(collect_notes(manifest)):
+        if note.kind in (LOSS_BY_DESIGN, NOT_TESTED) and note.names:
+            counts[note.kind] += len(note.names)
+        else:
+            counts[note.kind] += 1
+
+    if manifest.deployment:
+        counts[ASSUMPTION] += len(manifest.deployment.assumptions)
+        counts[SUBSTITUTION] += len(list_substitutions(manifest))
     return {kind: counts[kind] for kind in COUNTED if counts[kind]}
+
+
+def collect_notes(manifest: Manifest) -> Iterator[Note]:
+    """Yield the notes of all tests."""
+    for record in manifest.scenarios:
+        yield from record.notes
 
 
 def list_substitutions(manifest: Manifest) -> list[str]:
     """Return what a copy has in place of the real thing. Servers have no substitutes."""
-    return list(manifest.deployment.substitutions) if manifest.deployment and not manifest.cluster else []
+    if manifest.cluster or not manifest.deployment:
+        return []
+    return list(manifest.deployment.substitutions)
 
 
 def describe_audit(words: Words, manifest: Manifest) -> str:
     """Return the result of the final audit of servers, with the command that removes what may be left."""
-    command = f"rmqha clean --servers {shlex.quote(str(manifest.setting('servers')))}"
-    if manifest.servers and (traces := manifest.servers.traces):
-        return words("audit_traces", traces="; ".join(traces), command=command)
+    folder = shlex.quote(str(manifest.setting("servers")))
+    command = f"rmqha clean --servers {folder}"
+    if manifest.servers and manifest.servers.traces:
+        return words("audit_traces", traces="; ".join(manifest.servers.traces), command=command)
     if manifest.needs_cleaning:
         return words("audit_missing", command=command)
     if differences := manifest.unexpected_differences:
@@ -43,8 +63,18 @@ def describe_audit(words: Words, manifest: Manifest) -> str:
 
 def describe_caveats(words: Words, manifest: Manifest) -> list[str]:
     """Return the sentences that qualify the result."""
-    counts = words("comma").join(words.count(f"n_{kind}", number) for kind, number in count_caveats(manifest).items())
-    # B13 runs only on one broker. It identifies the deployments that stored runs did not fail for that.
-    ids = {name for record in manifest.scenarios for name in record.ids}
-    is_single = manifest.subject == SINGLE_BROKER or ("B13" in ids and "G14" not in manifest.promises)
-    return [words("single_broker")] * is_single + [words("caveats", counts=counts)] * bool(counts)
+    sentences = []
+    if _tolerates_single_broker(manifest):
+        sentences.append(words("single_broker"))
+    counts = [words.count(f"n_{kind}", number) for kind, number in count_caveats(manifest).items()]
+    if counts:
+        sentences.append(words("caveats", counts=words("comma").join(counts)))
+    return sentences
+
+
+def _tolerates_single_broker(manifest: Manifest) -> bool:
+    """Return whether the stack has one broker, and no promise fails it for that."""
+    if manifest.subject == SINGLE_BROKER:
+        return True
+    has_one_broker = any(SINGLE_BROKER_SCENARIO in record.ids for record in manifest.scenarios)
+    return has_one_broker and REDUNDANCY_PROMISE not in manifest.promises

@@ -3,17 +3,17 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Iterable, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, replace
 from pathlib import Path
 
 from pytest_rmqha import catalogue
 from pytest_rmqha.checkers.notes import Note, merge_notes
-from pytest_rmqha.report.caveats import describe_audit, describe_caveats
+from pytest_rmqha.report.caveats import collect_notes, describe_audit, describe_caveats
 from pytest_rmqha.report.locales.translator import LANGUAGES, Words
 from pytest_rmqha.results.causes import Change, list_changes
 from pytest_rmqha.results.experiments import Impact
-from pytest_rmqha.results.former_names import EXPERIMENT, read_table
+from pytest_rmqha.results.former_names import EXPERIMENT, list_former_names
 from pytest_rmqha.results.model import (
     ACCEPTED,
     FAILED,
@@ -24,21 +24,31 @@ from pytest_rmqha.results.model import (
     ScenarioRecord,
     name_outcome,
 )
-from pytest_rmqha.results.overall import INCOMPLETE, OpenItem, OverallResult, overall_result
+from pytest_rmqha.results.overall import (
+    OpenItem,
+    OpenReason,
+    OverallResult,
+    RunState,
+    RunVerdict,
+    overall_result,
+)
+from pytest_rmqha.runs.compare.outcomes import NOT_RUN
 from pytest_rmqha.runs.manifest import Evidence, read_evidence
 
 POWER_CUTS = frozenset({"G19", "G20"})
-SIGNS = {
-    "safe": "✓",
-    "conditions": "✓",
-    "not_safe": "✕",
-    "incomplete": "?",
+MAX_ALTERED_FILES = 20
+SIGNS: dict[str, str] = {
+    RunVerdict.SAFE: "✓",
+    RunVerdict.CONDITIONS: "✓",
+    RunVerdict.NOT_SAFE: "✕",
+    RunVerdict.INCOMPLETE: "?",
     PASSED: "✓",
     ACCEPTED: "✓",
     FAILED: "✕",
     UNDECIDED: "?",
-    "not_run": "–",
+    NOT_RUN: "–",
 }
+"""The sign for each verdict of a run and each result of a test. Both can be undecided."""
 
 
 @dataclass(frozen=True)
@@ -53,6 +63,8 @@ class AcceptedFailure:
 
 @dataclass(frozen=True)
 class Document:
+    """A run as the HTML and Markdown reports show it, in the language of ``words``."""
+
     manifest: Manifest
     words: Words
     overall: OverallResult
@@ -68,7 +80,7 @@ class Document:
         return self._records(catalogue.DEMONSTRATION)
 
     @property
-    def verdict(self) -> str:
+    def verdict(self) -> RunVerdict:
         return self.overall.verdict
 
     @property
@@ -82,18 +94,23 @@ class Document:
     @property
     def has_power_cuts(self) -> bool:
         """Whether a power cut has a result, in this run or in the one that it resumed."""
-        started = (one for one in self.promises if not (one.exception and one.exception.stack_not_up))
-        decided = [one.ids for one in started if self.result(one) != UNDECIDED]
-        settled = [one.ids for one in self.manifest.left_out if one.is_settled]
-        return any(POWER_CUTS.intersection(ids) for ids in (*decided, *settled))
+        decided_ids: set[str] = set()
+        for record in self.promises:
+            never_started = record.exception and record.exception.stack_not_up
+            if not never_started and self.result(record) != UNDECIDED:
+                decided_ids.update(record.ids)
+        for test in self.manifest.left_out:
+            if test.is_settled:
+                decided_ids.update(test.ids)
+        return bool(decided_ids & POWER_CUTS)
 
     def _records(self, kind: str) -> list[ScenarioRecord]:
-        found = [record for record in self.manifest.scenarios if record.kind == kind]
-        return sorted(found, key=lambda record: min(map(catalogue.place, record.ids), default=(0, ("", 0))))
+        records = [record for record in self.manifest.scenarios if record.kind == kind]
+        return sorted(records, key=_find_place)
 
     def result(self, record: ScenarioRecord) -> str:
         """Return the outcome that users see, after the deviations of this document."""
-        if record.outcome == FAILED and any(one.nodeid == record.nodeid for one in self.deviations):
+        if record.outcome == FAILED and any(deviation.nodeid == record.nodeid for deviation in self.deviations):
             return ACCEPTED
         return name_outcome(record.outcome)
 
@@ -106,23 +123,29 @@ class Document:
 
     def find_files(self, experiment: str) -> list[tuple[str, str]]:
         """Return the experiment's chart and logs, by kind. In a stored run, they may have its former name."""
-        names = [experiment, *(old for old, new in read_table(EXPERIMENT).items() if new == experiment)]
-        files = (one for name in names for one in (("plot", f"scenarios/{name}.svg"), ("logs", f"evidence/{name}")))
-        return [(kind, file) for kind, file in files if experiment and self.evidence.has(file)]
+        if not experiment:
+            return []
+        candidates = []
+        for name in (experiment, *list_former_names(EXPERIMENT, experiment)):
+            candidates.append(("plot", f"scenarios/{name}.svg"))
+            candidates.append(("logs", f"evidence/{name}"))
+        return [(kind, file) for kind, file in candidates if self.evidence.has(file)]
 
     def shares_id(self, record: ScenarioRecord) -> bool:
+        """Return whether another test has one of this test's scenario ids."""
         return any(other is not record and set(other.ids) & set(record.ids) for other in self.manifest.scenarios)
 
     def find_first_test(self, name: str) -> ScenarioRecord:
         return next(record for record in self.promises if name in record.ids)
 
     def list_notes(self, kind: str) -> list[Note]:
-        return merge_notes(note for record in self.manifest.scenarios for note in record.notes if note.kind == kind)
+        return merge_notes(note for note in collect_notes(self.manifest) if note.kind == kind)
 
     def group_chapters(self) -> dict[int, list[ScenarioRecord]]:
         chapters: dict[int, list[ScenarioRecord]] = {}
         for record in self.promises:
-            chapters.setdefault(min(catalogue.place(name)[0] for name in record.ids), []).append(record)
+            chapter, _ = _find_place(record)
+            chapters.setdefault(chapter, []).append(record)
         return chapters
 
     def group_problems(self, result: str) -> list[list[ScenarioRecord]]:
@@ -144,42 +167,76 @@ class Document:
         return describe_audit(self.words, self.manifest)
 
     def describe_counts(self) -> str:
-        return describe_counts(self.words, [replace(one, outcome=self.result(one)) for one in self.manifest.scenarios])
+        records = [replace(record, outcome=self.result(record)) for record in self.manifest.scenarios]
+        return describe_counts(self.words, records)
+
+
+def _find_place(record: ScenarioRecord) -> tuple[int, tuple[str, int]]:
+    """Return the chapter of a test's first scenario in the catalogue, and its place there."""
+    before_all = (0, ("", 0))
+    return min((catalogue.place(name) for name in record.ids), default=before_all)
 
 
 def describe_counts(words: Words, records: Sequence[ScenarioRecord]) -> str:
     """Count the tests by kind and by result. As in pytest and Allure, a test with several scenario ids counts once."""
-    total, comma = words.count("n_tests", len(records)), words("comma")
-    kinds, results = Counter(one.kind for one in records), Counter(name_outcome(one.outcome) for one in records)
-    by_kind = (
-        words.count(f"n_{key}s", kinds[key]) for key in (catalogue.PROMISE, catalogue.DEMONSTRATION) if kinds[key]
-    )
-    by_result = (words("n_with_outcome", n=results[key], outcome=words(key)) for key in RESULTS if results[key])
-    return words("counts", tests=total, kinds=comma.join(by_kind), results=comma.join(by_result)) if records else total
+    total = words.count("n_tests", len(records))
+    if not records:
+        return total
 
+    kinds = Counter(record.kind for record in records)
+    by_kind = []
+    for kind in (catalogue.PROMISE, catalogue.DEMONSTRATION):
+        if kinds[kind]:
+            by_kind.append(words.count(f"n_{kind}s", kinds[kind]))
 
-def applied_deviations(manifest: Manifest) -> tuple[AcceptedFailure, ...]:
-    """Return the deviations of the agreement that covered a failed check."""
-    return tuple(
-        AcceptedFailure(record.nodeid, one.reason, one.owner, one.expires)
-        for record in manifest.scenarios
-        for one in manifest.agreement.deviations
-        if record.outcome == ACCEPTED
-        and one.scenario in record.ids
-        and any(check.accepted and check.metric == one.measure for check in record.checks)
-    )
+    results = Counter(name_outcome(record.outcome) for record in records)
+    by_result = []
+    for result in RESULTS:
+        if results[result]:
+            by_result.append(words("n_with_outcome", n=results[result], outcome=words(result)))
+
+    comma = words("comma")
+    return words("counts", tests=total, kinds=comma.join(by_kind), results=comma.join(by_result))
 
 
 def build_document(
     manifest: Manifest, folder: Path, lang: str | None, deviations: Sequence[AcceptedFailure] = ()
 ) -> Document:
-    """Return the document of the run in ``folder``, by default in the run's language. Altered evidence is never SAFE."""
-    words = LANGUAGES.get(lang or str(manifest.setting("lang")), LANGUAGES["en"])
+    """Return the document of the run in ``folder``, by default in the run's language."""
+    language = lang or str(manifest.setting("lang"))
     evidence = read_evidence(folder)
+
+    # No deviation excuses the failure of a safety check.
     unsafe = {record.nodeid for record in manifest.scenarios if record.safety_failures}
-    deviations = [one for one in deviations if one.nodeid not in unsafe]
-    result = overall_result(manifest, {one.nodeid for one in deviations})
+    deviations = [deviation for deviation in deviations if deviation.nodeid not in unsafe]
+
+    result = overall_result(manifest, {deviation.nodeid for deviation in deviations})
     if evidence.altered:
-        altered = OpenItem("altered", detail=", ".join(evidence.altered[:20]))
-        result = replace(result, state=FAILED if result.state == FAILED else INCOMPLETE, open=(altered, *result.open))
-    return Document(manifest, words, result, evidence, (*deviations, *applied_deviations(manifest)))
+        result = _mark_as_altered(result, evidence.altered)
+    return Document(
+        manifest=manifest,
+        words=LANGUAGES.get(language, LANGUAGES["en"]),
+        overall=result,
+        evidence=evidence,
+        deviations=(*deviations, *_find_applied_deviations(manifest)),
+    )
+
+
+def _mark_as_altered(result: OverallResult, files: Sequence[str]) -> OverallResult:
+    """Return the result of a run whose files were changed afterwards. It is never SAFE."""
+    item = OpenItem(OpenReason.ALTERED_EVIDENCE, detail=", ".join(files[:MAX_ALTERED_FILES]))
+    state = RunState.FAILED if result.state == RunState.FAILED else RunState.INCOMPLETE
+    return replace(result, state=state, open=(item, *result.open))
+
+
+def _find_applied_deviations(manifest: Manifest) -> Iterator[AcceptedFailure]:
+    """Yield the deviations of the agreement that covered a failed check."""
+    for record in manifest.scenarios:
+        if record.outcome != ACCEPTED:
+            continue
+        accepted_metrics = {check.metric for check in record.checks if check.accepted}
+        for deviation in manifest.agreement.deviations:
+            if deviation.scenario in record.ids and deviation.measure in accepted_metrics:
+                yield AcceptedFailure(
+                    nodeid=record.nodeid, reason=deviation.reason, owner=deviation.owner, until=deviation.expires
+                )

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from dataclasses import asdict, astuple
+from dataclasses import asdict, fields
 
 from pytest_rmqha.report.locales.translator import Words
 from pytest_rmqha.results.experiments import list_ids
@@ -11,18 +11,31 @@ from pytest_rmqha.workload.load import Load
 
 
 def list_load_rows(words: Words, manifest: Manifest) -> list[tuple[str, str]]:
-    """Return the stated load, the lowest achieved value of each figure, and the scenarios. Empty without a stated load."""
-    if (asked := manifest.agreement.load) is None:
+    """Return the rows for the stated load, the achieved load and its scenarios, or none if no load is stated."""
+    stated = manifest.agreement.load
+    if stated is None:
         return []
-    rows = [(words("load_asked"), _describe(words, asked))]
-    achieved = [astuple(record.measured.load) for record in manifest.scenarios if record.measured.load]
-    if not achieved:
-        return [*rows, (words("load_achieved"), words("load_none"))]
-    lowest = Load(*map(min, zip(*achieved, strict=True)))
-    ids = " ".join(list_ids([record for record in manifest.scenarios if record.measured.load]))
-    rows.append((words("load_achieved"), words("load_lowest", load=_describe(words, lowest))))
-    return [*rows, (words("load_scenarios"), ids)]
+
+    rows = [(words("load_asked"), _describe(words, stated))]
+    achieved = [record.measured.load for record in manifest.scenarios if record.measured.load]
+    if achieved:
+        lowest = _describe(words, _find_lowest(achieved))
+        ids = list_ids(record for record in manifest.scenarios if record.measured.load)
+        rows.append((words("load_achieved"), words("load_lowest", load=lowest)))
+        rows.append((words("load_scenarios"), " ".join(ids)))
+    else:
+        rows.append((words("load_achieved"), words("load_none")))
+    return rows
+
+
+def _find_lowest(loads: list[Load]) -> Load:
+    """Return a load with the lowest value of each figure."""
+    lowest = {}
+    for field in fields(Load):
+        lowest[field.name] = min(getattr(load, field.name) for load in loads)
+    return Load(**lowest)
 
 
 def _describe(words: Words, load: Load) -> str:
-    return words("load_figures", **{name: f"{value:,}" for name, value in asdict(load).items()})
+    figures = {name: f"{value:,}" for name, value in asdict(load).items()}
+    return words("load_figures", **figures)

@@ -9,14 +9,26 @@ from dataclasses import dataclass, replace
 from pytest_rmqha import catalogue
 from pytest_rmqha.catalogue import place
 from pytest_rmqha.expectations.scenarios import describe_test
-from pytest_rmqha.results.model import FAILED, STALL_CHECKS, SUCCESSFUL, UNDECIDED, Measured, ScenarioRecord, worst
+from pytest_rmqha.results.model import (
+    FAILED,
+    STALL_CHECKS,
+    SUCCESSFUL,
+    UNDECIDED,
+    Deselected,
+    Measured,
+    ScenarioRecord,
+    worst,
+)
 
-STARTED = "stack not started"
+NOT_STARTED = "stack not started"
 
 
 @dataclass(frozen=True)
 class Experiment:
-    """``situation`` describes the fault in a few words. It is empty for a user-defined scenario."""
+    """The tests of one experiment.
+
+    ``situation`` describes the fault in a few words. It is empty for a user-defined scenario.
+    """
 
     records: tuple[ScenarioRecord, ...]
     situation: str
@@ -36,25 +48,35 @@ class Experiment:
 
     @property
     def outage(self) -> float | None:
-        return max((seconds for record in self.records for seconds in _list_outages(record)), default=None)
+        """The longest outage in seconds, or None if none was measured."""
+        outages = []
+        for record in self.records:
+            outages += _list_outages(record)
+        return max(outages, default=None)
 
     @property
     def lost(self) -> int | None:
         """The confirmed messages that were lost, or None if they were not counted."""
-        counts = [count for count in map(_count_lost, self._group_workloads()) if count is not None]
-        return sum(counts) if counts else None
+        return _sum_known(_count_lost(records) for records in self._group_workloads())
 
     @property
     def undecided(self) -> int:
-        return sum(max(record.measured.undecided for record in group) for group in self._group_workloads())
+        """The confirmed messages that could not be verified."""
+        total = 0
+        for records in self._group_workloads():
+            total += max(record.measured.undecided for record in records)
+        return total
 
     @property
     def why_undecided(self) -> str:
-        return max(self.records, key=lambda record: record.measured.undecided).measured.why_undecided
+        most_undecided = max(self.records, key=lambda record: record.measured.undecided)
+        return most_undecided.measured.why_undecided
 
     @property
     def dominating(self) -> str:
-        return max(self.records, key=lambda record: record.measured.outage or 0.0).measured.dominating
+        """The description of the longest phase of the longest outage."""
+        longest = max(self.records, key=lambda record: record.measured.outage or 0.0)
+        return longest.measured.dominating
 
     def _group_workloads(self) -> Iterable[list[ScenarioRecord]]:
         """Group the tests that report the same messages. Each parameter of a test without an experiment has its own."""
@@ -72,77 +94,119 @@ class Impact:
 
     @classmethod
     def of(cls, records: Sequence[ScenarioRecord]) -> Impact:
-        """The measurements of an experiment with a demonstration include its workload, so only promises' checks count."""
-        found = []
-        for one in group_experiments(records):
-            promises = [record for record in one.records if not is_demonstration(record)]
-            if one.has_demonstration:
+        """Return the impact on the promises among these tests."""
+        experiments = []
+        for experiment in group_experiments(records):
+            promises = [record for record in experiment.records if not is_demonstration(record)]
+            if experiment.has_demonstration:
+                # The shared measurements include the demonstration's workload, so only the checks count.
                 promises = [replace(record, measured=Measured(play=record.measured.play)) for record in promises]
-            found += [replace(one, records=tuple(promises))] if promises else []
-        return cls(tuple(found))
+            if promises:
+                experiments.append(replace(experiment, records=tuple(promises)))
+        return cls(tuple(experiments))
 
     @property
     def lost(self) -> int | None:
-        counts = [one.lost for one in self.experiments if one.lost is not None]
-        return sum(counts) if counts else None
+        return _sum_known(experiment.lost for experiment in self.experiments)
 
     @property
     def unverified(self) -> int:
-        return sum(one.undecided for one in self.experiments)
+        return sum(experiment.undecided for experiment in self.experiments)
 
     @property
     def longest(self) -> Experiment | None:
-        measured = (one for one in self.experiments if one.outage is not None)
-        return max(measured, key=lambda one: one.outage or 0.0, default=None)
+        """The experiment with the longest outage, or None if none was measured."""
+        measured = [experiment for experiment in self.experiments if experiment.outage is not None]
+        return max(measured, key=lambda experiment: experiment.outage or 0.0, default=None)
+
+
+def _sum_known(counts: Iterable[int | None]) -> int | None:
+    known = [count for count in counts if count is not None]
+    return sum(known) if known else None
 
 
 def _list_outages(record: ScenarioRecord) -> list[float]:
-    stalls = (check.value for check in record.checks if check.name in STALL_CHECKS)
+    stalls = [check.value for check in record.checks if check.name in STALL_CHECKS]
     return [seconds for seconds in (record.measured.outage, *stalls) if seconds is not None]
 
 
 def _count_lost(records: Sequence[ScenarioRecord]) -> int | None:
-    """Return the loss that the workload or the checks counted. A workload's zero needs a test that reached a verdict."""
-    if lost := max(record.measured.lost for record in records):
-        return lost
-    checked: Counter[str] = Counter()
-    is_counted = False
+    """Return the loss of one workload, as it or the checks counted it, or None if nothing did."""
+    measured_loss = max(record.measured.lost for record in records)
+    if measured_loss:
+        return measured_loss
+
+    # The tests repeat a count, but different checks count different messages.
+    lost_by_check: dict[str, int] = {}
     for record in records:
-        checks = [
-            check for check in set(record.checks) if check.counts_lost and check.total and check.value is not None
-        ]
-        # The tests repeat a count, but different checks of one test count different messages.
-        checked |= sum((Counter({check.name: int(check.value or 0)}) for check in checks), Counter[str]())
-        is_decided = record.outcome in (FAILED, *SUCCESSFUL) and all(c.outcome != UNDECIDED for c in record.checks)
-        is_counted |= bool(checks) or (is_decided and record.measured.outage is not None)
-    return checked.total() if is_counted else None
+        for name, lost in _count_lost_by_check(record).items():
+            lost_by_check[name] = max(lost, lost_by_check.get(name, 0))
+    if lost_by_check:
+        return sum(lost_by_check.values())
+
+    # The workload's zero means something only in a test that reached a verdict.
+    if any(_is_decided(record) and record.measured.outage is not None for record in records):
+        return 0
+    return None
+
+
+def _count_lost_by_check(record: ScenarioRecord) -> Counter[str]:
+    lost: Counter[str] = Counter()
+    for check in set(record.checks):
+        if check.counts_lost and check.total and check.value is not None:
+            lost[check.name] += int(check.value)
+    return lost
+
+
+def _is_decided(record: ScenarioRecord) -> bool:
+    return record.outcome in (FAILED, *SUCCESSFUL) and all(check.outcome != UNDECIDED for check in record.checks)
 
 
 def is_demonstration(record: ScenarioRecord) -> bool:
     return record.kind == catalogue.DEMONSTRATION
 
 
-def list_ids(records: Iterable[ScenarioRecord]) -> list[str]:
-    return sorted({name for record in records for name in record.ids}, key=place)
+def list_ids(records: Iterable[ScenarioRecord | Deselected]) -> list[str]:
+    """Return the scenario ids of these tests, each once, in catalogue order."""
+    ids: set[str] = set()
+    for record in records:
+        ids.update(record.ids)
+    return sorted(ids, key=place)
 
 
 def group_experiments(records: Sequence[ScenarioRecord]) -> list[Experiment]:
-    """Return the experiments in catalogue order. A test without an experiment forms one with its other parameters."""
+    """Return the experiments in catalogue order."""
     groups: dict[str, list[ScenarioRecord]] = {}
     for record in records:
-        fallback = STARTED if _failed_at_startup(record) else record.nodeid.partition("[")[0]
-        groups.setdefault(record.measured.play or fallback, []).append(record)
-    uses = Counter(name for group in groups.values() for name in list_ids(group))
-    found = [Experiment(tuple(group), _find_situation(group, uses)) for group in groups.values()]
-    return sorted(found, key=lambda one: place(list_ids(one.records)[0]))
+        groups.setdefault(_name_experiment(record), []).append(record)
+
+    experiments_per_id: Counter[str] = Counter()
+    for group in groups.values():
+        experiments_per_id.update(list_ids(group))
+
+    experiments = [Experiment(tuple(group), _find_situation(group, experiments_per_id)) for group in groups.values()]
+    return sorted(experiments, key=lambda experiment: place(list_ids(experiment.records)[0]))
 
 
-def _find_situation(group: Sequence[ScenarioRecord], uses: Counter[str]) -> str:
+def _name_experiment(record: ScenarioRecord) -> str:
+    """Return the experiment of a test. A test without one is grouped with its other parameters."""
+    if record.measured.play:
+        return record.measured.play
+    if _failed_at_startup(record):
+        return NOT_STARTED
+    return record.nodeid.partition("[")[0]
+
+
+def _find_situation(group: Sequence[ScenarioRecord], experiments_per_id: Counter[str]) -> str:
     """Return the situation of the most specific id. One that several experiments share, such as N15, says least."""
     if _failed_at_startup(group[0]):
-        return STARTED
-    known = [scenario for scenario in catalogue.SHIPPED if scenario.id in list_ids(group)]
-    return min(known, key=lambda one: (uses[one.id], place(one.id))).situation if known else ""
+        return NOT_STARTED
+    ids = list_ids(group)
+    shipped = [scenario for scenario in catalogue.SHIPPED if scenario.id in ids]
+    if not shipped:
+        return ""
+    most_specific = min(shipped, key=lambda scenario: (experiments_per_id[scenario.id], place(scenario.id)))
+    return most_specific.situation
 
 
 def _failed_at_startup(record: ScenarioRecord) -> bool:

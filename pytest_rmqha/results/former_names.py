@@ -11,8 +11,14 @@ from pathlib import Path
 from pytest_rmqha.results.model import Check, Manifest, ScenarioRecord
 
 TABLE = Path(__file__).with_name("former_names.tsv")
-TEST, CHECK, EXPERIMENT = KINDS = ("test", "check", "experiment")
+"""Each row has one of ``KINDS``, the former name and the present name."""
+TEST = "test"
+CHECK = "check"
+EXPERIMENT = "experiment"
+KINDS = (TEST, CHECK, EXPERIMENT)
+
 SHIPPED_TEST = re.compile(r"(?P<file>(?:.*/)?suites/test_\d\w*\.py)::(?P<name>.+)")
+"""Matches a node id such as ``suites/test_1_chapter.py::test_name[kill]``, in any parent folder."""
 
 
 @functools.cache
@@ -22,46 +28,64 @@ def read_table(kind: str) -> Mapping[str, str]:
     return {former: present for row_kind, former, present in rows if row_kind == kind}
 
 
+def list_former_names(kind: str, name: str) -> list[str]:
+    """Return the names that a test, check or experiment had before ``name``."""
+    return [former for former, present in read_table(kind).items() if present == name]
+
+
+def _to_present_name(kind: str, name: str) -> str:
+    return read_table(kind).get(name, name)
+
+
 def to_present_nodeid(nodeid: str) -> str:
-    """Return the node id that a test has today. That of a test which is not shipped, or was not renamed, is unchanged."""
-    found = SHIPPED_TEST.fullmatch(nodeid)
-    return f"{found['file']}::{read_table(TEST).get(found['name'], found['name'])}" if found else nodeid
+    """Return the node id that a test has today. Only that of a shipped test can have changed."""
+    match = SHIPPED_TEST.fullmatch(nodeid)
+    if match is None:
+        return nodeid
+    name = _to_present_name(TEST, match["name"])
+    return f"{match['file']}::{name}"
 
 
 def find_former_nodeid(nodeid: str) -> str:
     """Return the node id that a renamed test had, or an empty string."""
-    if found := SHIPPED_TEST.fullmatch(nodeid):
-        return next((f"{found['file']}::{old}" for old, new in read_table(TEST).items() if new == found["name"]), "")
-    return ""
+    match = SHIPPED_TEST.fullmatch(nodeid)
+    if match is None:
+        return ""
+    names = list_former_names(TEST, match["name"])
+    return f"{match['file']}::{names[0]}" if names else ""
 
 
 def rename(manifest: Manifest) -> Manifest:
     """Return a stored run with the present names, so that it can be compared and merged with later runs."""
-    shipped = {one.measured.play for one in manifest.scenarios if SHIPPED_TEST.fullmatch(one.nodeid)}
-    experiments = {old: new for old, new in read_table(EXPERIMENT).items() if old in shipped}
-    renamed = {
+    shipped = {record.measured.play for record in manifest.scenarios if SHIPPED_TEST.fullmatch(record.nodeid)}
+    experiments = {name: _to_present_name(EXPERIMENT, name) for name in shipped}
+    fields = {
         "scenarios": [_rename_record(record) for record in manifest.scenarios],
-        "left_out": [replace(one, nodeid=to_present_nodeid(one.nodeid)) for one in manifest.left_out],
+        "left_out": [replace(test, nodeid=to_present_nodeid(test.nodeid)) for test in manifest.left_out],
         "not_reached": [to_present_nodeid(nodeid) for nodeid in manifest.not_reached],
         "gaps": [replace(gap, nodeid=to_present_nodeid(gap.nodeid)) for gap in manifest.gaps],
         "outages": {experiments.get(name, name): faults for name, faults in manifest.outages.items()},
     }
-    return manifest.model_copy(update={key: new for key, new in renamed.items() if new != getattr(manifest, key)})
+
+    # An update marks a field as set, and so adds it to what is stored.
+    changed_fields = {name: value for name, value in fields.items() if value != getattr(manifest, name)}
+    return manifest.model_copy(update=changed_fields)
 
 
 def _rename_record(record: ScenarioRecord) -> ScenarioRecord:
     if not SHIPPED_TEST.fullmatch(record.nodeid):
         return record
-    nodeid, experiment = to_present_nodeid(record.nodeid), record.measured.play
+    nodeid = to_present_nodeid(record.nodeid)
+    experiment = _to_present_name(EXPERIMENT, record.measured.play)
     return replace(
         record,
         nodeid=nodeid,
         former_nodeid=find_former_nodeid(nodeid),
-        measured=replace(record.measured, play=read_table(EXPERIMENT).get(experiment, experiment)),
-        checks=tuple(map(_rename_check, record.checks)),
+        measured=replace(record.measured, play=experiment),
+        checks=tuple(_rename_check(check) for check in record.checks),
     )
 
 
 def _rename_check(check: Check) -> Check:
-    name = read_table(CHECK).get(check.name, check.name)
-    return replace(check, checker=name + check.checker.removeprefix(check.name))
+    arguments = check.checker.removeprefix(check.name)
+    return replace(check, checker=_to_present_name(CHECK, check.name) + arguments)

@@ -1,7 +1,7 @@
-"""Reads old manifests: formats 1 and 2, which stored their results as sentences, and those that left a loss unjudged.
+"""Reads old manifests: formats 1 and 2, which stored results as sentences, and those that left a loss unjudged.
 
-This is the only module that parses the project's own messages. Its patterns are frozen copies of what those versions wrote, so
-they must not follow changes of wording elsewhere.
+This is the only module that parses the project's own messages. Its patterns are frozen copies of what those versions
+wrote, so they must not follow changes of wording elsewhere.
 """
 
 from __future__ import annotations
@@ -13,7 +13,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import replace
 from itertools import pairwise
 from pathlib import Path
-from typing import Literal
+from typing import Literal, NamedTuple
 
 from pytest_rmqha.catalogue import CATALOGUE, PROMISE
 from pytest_rmqha.checkers.delivery import LOSS
@@ -43,14 +43,27 @@ _MAY_LOSE = frozenset({"S2", "S11", "B9", "C3", "K11", "L8", "L11", "R7", "R10",
 """The promises whose experiments could lose messages on purpose before scenarios had to declare that."""
 _MINIMUM_CHECKS = frozenset({"idle_client_survives", "loss_is_seen"})
 _OUTCOMES: Mapping[str, Literal["passed", "failed"]] = {"HELD": "passed", "BROKEN": "failed", "ACCEPTED": "failed"}
+
 _CHECK = re.compile(r"(HELD|UNDECIDED|BROKEN|ACCEPTED) (.*?): (.*)", re.DOTALL)
+"""Matches ``HELD checker(15 s): a sentence``."""
 _NUMBER = r"-?(?:\d+(?:\.\d+)?(?:e[+-]\d+)?|inf|nan)"
-_NUMBERS = re.compile(rf" \(measured ({_NUMBER}), budget ({_NUMBER})\)$")
-_LOST = re.compile(r"(\d+) of (\d+) confirmed messages were lost")
+_MEASUREMENT = re.compile(rf" \(measured (?P<value>{_NUMBER}), budget (?P<limit>{_NUMBER})\)$")
+"""Matches `` (measured 0.4, budget 15)`` at the end of a check."""
+_BUDGET_WITH_UNIT = r"budget {limit} ?(?P<unit>s|ms|%)(?!\w)"
+"""Matches ``budget 15 s`` once the limit is filled in. Only the sentence has the unit."""
+_LOST = re.compile(r"(?P<lost>\d+) of (?P<total>\d+) confirmed messages were lost")
+"""Matches ``3 of 500 confirmed messages were lost``."""
+
 _NEXT_LOCATION = re.compile(r', (?=(?:[^\s,]+|[^,:()"]+/[^\s,:]+):(?:\d+:? | nothing says ))')
-_LOCATION = re.compile(r"([^:]+):(?:(\d+):?)?(?: +|$)(.*?)(?: \((.*)\))?(?:, and \d+ more)?", re.DOTALL)
+"""Matches the comma before ``haproxy.cfg:12: `` or ``rabbitmq.conf: nothing says ``. A quoted line has commas too."""
+_LOCATION = re.compile(
+    r"(?P<file>[^:]+):(?:(?P<line>\d+):?)?(?: +|$)(?P<text>.*?)(?: \((?P<why>.*)\))?(?:, and \d+ more)?", re.DOTALL
+)
+"""Matches ``haproxy.cfg:12: timeout client 5s (too short), and 2 more``. Only the file is required."""
 _NOT_UP = "this configuration does not come up"
 _DEFECT = re.compile(r"A defect of this RabbitMQ version, not of the files: (.*?)(?:\. Seen: |$)")
+"""Captures the description of a known bug, without the evidence that follows ``Seen:``."""
+
 _REASONS: Mapping[ReasonCode, str] = {
     "profile": r"profile \w+ has it not, (?P<profile>\w+) has$",
     "not_selected": r"not chosen on the command line \(-k, -m or --deselect\)$",
@@ -59,12 +72,30 @@ _REASONS: Mapping[ReasonCode, str] = {
     "passed_earlier": r"passed already in (?P<run>[^:]+)",
     "failed_earlier": r"FAILED already in (?P<run>[^:]+)",
 }
-_NOT_REACHED = re.compile(r"no run(?: of shard (\d+/\d+))? reached (.+)")
-_NOT_RUN = re.compile(r"(.+?): (.+), (?:which is not among the runs|and no run has it)")
-_FAULT = re.compile(r"^fault “(.*)” at \+[\d.]+ s; seconds after it:$")
-_HEALED = re.compile(r"^ +([\d.]+)  fault healed\b")
-_OUTAGE = re.compile(r"^  the clients' outage by phases, ([\d.]+) s:$")
-_PHASE = re.compile(r"^ +([\d.]+)  (.+?)(?:  <- longest)?$")
+"""How each reason for a deselection began, such as ``belongs to shard 2/3``. The groups are fields of ``Reason``."""
+_NOT_REACHED = re.compile(r"no run(?: of shard (?P<shard>\d+/\d+))? reached (?P<nodeid>.+)")
+"""Matches ``no run of shard 2/3 reached NODEID``."""
+_NOT_RUN = re.compile(r"(?P<reason>.+), (?:which is not among the runs|and no run has it)")
+"""Matches ``belongs to shard 2/3, and no run has it``."""
+
+# These match the lines of a ledger, in this order:
+#
+#   fault “rmq2 is killed” at +5.00 s; seconds after it:
+#       20.00  fault healed (rmq2 is killed)
+#     the clients' outage by phases, 4.10 s:
+#        3.90  new leader  <- longest
+_FAULT = re.compile(r"^fault “(?P<title>.*)” at \+[\d.]+ s; seconds after it:$")
+_HEALED = re.compile(r"^ +(?P<seconds>[\d.]+)  fault healed\b")
+_OUTAGE = re.compile(r"^  the clients' outage by phases, (?P<seconds>[\d.]+) s:$")
+_PHASE = re.compile(r"^ +(?P<seconds>[\d.]+)  (?P<label>.+?)(?:  <- longest)?$")
+
+
+class _FaultKey(NamedTuple):
+    """Identifies a fault in both a ledger and the timeline. ``number`` counts the experiment's faults from 0."""
+
+    experiment: str
+    number: int
+    title: str
 
 
 def upgrade(data: Mapping[str, object], folder: Path | None = None) -> Manifest:
@@ -73,9 +104,7 @@ def upgrade(data: Mapping[str, object], folder: Path | None = None) -> Manifest:
     old = Manifest.model_validate({"promises": _FIRST_PROMISES, **stated, "format": FORMAT})
     parsed: dict[str, object] = {
         "scenarios": [_upgrade_record(record, old.agreement.deviations) for record in old.scenarios],
-        "left_out": [
-            Deselected.because(_parse_reason(one.reason), one.nodeid, one.ids, one.kind) for one in old.left_out
-        ],
+        "left_out": [_upgrade_deselected(test) for test in old.left_out],
         "gaps": [_parse_gap(text, old.left_out) for text in old.lacking],
         "refused_locations": [_parse_location(line) or Location("", text=line) for line in old.refused],
     }
@@ -86,29 +115,44 @@ def upgrade(data: Mapping[str, object], folder: Path | None = None) -> Manifest:
 
 def fail_unjudged_losses(manifest: Manifest) -> Manifest:
     """Fail each shipped promise that lost messages, but ended without a verdict before it checked for loss."""
-
-    def correct(record: ScenarioRecord) -> ScenarioRecord:
-        forbids_loss = record.kind == PROMISE and {*record.ids} <= CATALOGUE.keys() - _MAY_LOSE
-        if not (forbids_loss and (lost := record.measured.lost)) or record.outcome in (FAILED, *SUCCESSFUL):
-            return record
-        message = (
-            f"the workload lost {format_count(lost, 'confirmed message')}, which the run recorded but did not judge"
-        )
-        check = Check(LOSS, "failed", message, lost, "messages", 0)
-        verdicts = (f"BROKEN {LOSS}: {message}", *record.verdicts)
-        return replace(record, outcome=FAILED, checks=(check, *record.checks), verdicts=verdicts)
-
-    records = manifest.scenarios if manifest.judges_every_loss else [*map(correct, manifest.scenarios)]
+    records = manifest.scenarios
+    if not manifest.judges_every_loss:
+        records = [_fail_unjudged_loss(record) for record in records]
     return manifest.model_copy(update={"scenarios": records})
 
 
-def _upgrade_record(record: ScenarioRecord, deviations: Sequence[AgreedDeviation]) -> ScenarioRecord:
-    def add_metric(check: Check) -> Check:
-        quoted = (d for d in deviations if d.scenario in record.ids and f"by {d.owner}: {d.reason}" in check.message)
-        return replace(check, metric=next((d.measure for d in quoted), "")) if check.accepted else check
+def _fail_unjudged_loss(record: ScenarioRecord) -> ScenarioRecord:
+    lost = record.measured.lost
+    has_verdict = record.outcome in (FAILED, *SUCCESSFUL)
+    forbids_loss = record.kind == PROMISE and all(name in CATALOGUE and name not in _MAY_LOSE for name in record.ids)
+    if not lost or has_verdict or not forbids_loss:
+        return record
 
-    checks = tuple(add_metric(parse_check(line)) for line in record.verdicts)
-    return replace(record, checks=checks, exception=_parse_error(record.error) if record.error else None)
+    messages = format_count(lost, "confirmed message")
+    message = f"the workload lost {messages}, which the run recorded but did not judge"
+    check = Check(checker=LOSS, outcome="failed", message=message, value=lost, unit="messages", limit=0)
+    verdicts = (f"BROKEN {LOSS}: {message}", *record.verdicts)
+    return replace(record, outcome=FAILED, checks=(check, *record.checks), verdicts=verdicts)
+
+
+def _upgrade_record(record: ScenarioRecord, deviations: Sequence[AgreedDeviation]) -> ScenarioRecord:
+    own_deviations = [deviation for deviation in deviations if deviation.scenario in record.ids]
+    checks = tuple(_add_metric(parse_check(line), own_deviations) for line in record.verdicts)
+    exception = _parse_error(record.error) if record.error else None
+    return replace(record, checks=checks, exception=exception)
+
+
+def _add_metric(check: Check, deviations: Sequence[AgreedDeviation]) -> Check:
+    """Give an accepted check the metric of the deviation that its message quotes."""
+    if check.accepted:
+        for deviation in deviations:
+            if f"by {deviation.owner}: {deviation.reason}" in check.message:
+                return replace(check, metric=deviation.measure)
+    return check
+
+
+def _upgrade_deselected(test: Deselected) -> Deselected:
+    return Deselected.because(_parse_reason(test.reason), test.nodeid, test.ids, test.kind)
 
 
 def parse_check(line: str) -> Check:
@@ -117,96 +161,157 @@ def parse_check(line: str) -> Check:
     if match is None:
         return Check("", "undecided", line)
     word, checker, text = match.groups()
-    numbers = _NUMBERS.search(text)
-    message, locations = _split_locations(text[: numbers.start()] if numbers else text)
-    check = Check(checker, _OUTCOMES.get(word, "undecided"), message, accepted=word == "ACCEPTED", locations=locations)
-    if numbers:
-        unit = re.search(rf"budget {re.escape(numbers[2])} ?(s|ms|%)(?!\w)", message)
-        check = replace(check, unit=unit[1] if unit else "", is_minimum=check.name in _MINIMUM_CHECKS)
-        return replace(check, value=float(numbers[1]), limit=float(numbers[2]))
-    if lost := _LOST.match(message):
-        return replace(check, value=float(lost[1]), unit="messages", limit=0.0, total=int(lost[2]))
+
+    measurement = _MEASUREMENT.search(text)
+    if measurement:
+        text = text[: measurement.start()]
+    message, locations = _split_locations(text)
+    check = Check(
+        checker=checker,
+        outcome=_OUTCOMES.get(word, "undecided"),
+        message=message,
+        accepted=word == "ACCEPTED",
+        locations=locations,
+    )
+
+    if measurement:
+        return replace(
+            check,
+            value=float(measurement["value"]),
+            limit=float(measurement["limit"]),
+            unit=_find_unit(message, measurement["limit"]),
+            is_minimum=check.name in _MINIMUM_CHECKS,
+        )
+    if loss := _LOST.match(message):
+        return replace(check, value=float(loss["lost"]), unit="messages", limit=0.0, total=int(loss["total"]))
     return check
 
 
+def _find_unit(message: str, limit: str) -> str:
+    match = re.search(_BUDGET_WITH_UNIT.format(limit=re.escape(limit)), message)
+    return match["unit"] if match else ""
+
+
 def _parse_error(line: str) -> Error:
+    """Parse ``ExceptionType: a sentence; see FILE:LINE: TEXT``. The type and the locations are optional."""
     text, locations = _split_locations(line)
-    name, colon, message = text.partition(": ")
-    if not colon or not name.isidentifier():
-        name, message = "", text
-    not_up = name == "StackNotUp" or _NOT_UP in line
-    return Error(name, message, locations, stack_not_up=not_up, known_defects=tuple(_DEFECT.findall(line)[:1]))
+    error_type, colon, message = text.partition(": ")
+    if not colon or not error_type.isidentifier():
+        error_type = ""
+        message = text
+    defect = _DEFECT.search(line)
+    return Error(
+        type=error_type,
+        message=message,
+        locations=locations,
+        stack_not_up=error_type == "StackNotUp" or _NOT_UP in line,
+        known_defects=(defect[1],) if defect else (),
+    )
 
 
 def _split_locations(text: str) -> tuple[str, tuple[Location, ...]]:
-    message, _, rest = text.partition("; see ")
-    parts = {part: _parse_location(part) for part in _NEXT_LOCATION.split(rest) if part}
-    unparsed = (part for part, location in parts.items() if location is None)
-    return "; see ".join((message, *unparsed)), tuple(filter(None, parts.values()))
+    """Split a text into its message and its locations. What is not a location stays in the message."""
+    message, _, references = text.partition("; see ")
+    locations = []
+    for reference in dict.fromkeys(_NEXT_LOCATION.split(references)):
+        if location := _parse_location(reference):
+            locations.append(location)
+        elif reference:
+            message += f"; see {reference}"
+    return message, tuple(locations)
 
 
 def _parse_location(text: str) -> Location | None:
     match = _LOCATION.fullmatch(text)
-    return Location(match[1], int(match[2]) if match[2] else None, match[3], match[4] or "") if match else None
+    if match is None:
+        return None
+    line = int(match["line"]) if match["line"] else None
+    return Location(file=match["file"], line=line, text=match["text"], why=match["why"] or "")
 
 
 def _parse_reason(text: str) -> Reason:
     for code, pattern in _REASONS.items():
         if match := re.match(pattern, text):
-            return requires_profile(match["profile"]) if code == "profile" else Reason(text, code, **match.groupdict())
+            if code == "profile":
+                return requires_profile(match["profile"])
+            return Reason(text, code, **match.groupdict())
     return Reason(text)
 
 
 def _parse_gap(text: str, left_out: Sequence[Deselected]) -> Gap:
     if match := _NOT_REACHED.fullmatch(text):
-        return Gap(text, "not_reached", match[2], match[1] or "")
-    # A node id can contain ": " itself, so the known ones are tried first.
-    nodeid = next((one.nodeid for one in left_out if text.startswith(f"{one.nodeid}: ")), "")
-    if nodeid and (match := _NOT_RUN.fullmatch(text.replace(nodeid, "test", 1))):
-        reason = _parse_reason(match[2])
-        return Gap(text, reason.code, nodeid, reason.shard, reason.run)
+        return Gap(text=text, code="not_reached", nodeid=match["nodeid"], shard=match["shard"] or "")
+
+    # A node id can contain ": " itself, so the text is compared with the known ones.
+    for test in left_out:
+        prefix = f"{test.nodeid}: "
+        if not text.startswith(prefix):
+            continue
+        if match := _NOT_RUN.fullmatch(text.removeprefix(prefix)):
+            reason = _parse_reason(match["reason"])
+            return Gap(text=text, code=reason.code, nodeid=test.nodeid, shard=reason.shard, run=reason.run)
     return Gap(text)
 
 
 def _read_ledgers(folder: Path) -> dict[str, list[FaultOutage]]:
-    times = _read_injection_times(folder)
-    found = {}
+    """Return the outages of each experiment."""
+    injection_times = _read_injection_times(folder)
+    outages: dict[str, list[FaultOutage]] = {}
     for file in sorted((folder / "scenarios").glob("*.txt")):
-        faults = parse_ledger(file.read_text(encoding="utf-8", errors="replace"))
-        found[file.stem] = [replace(one, at=times.get((file.stem, n, one.fault), "")) for n, one in enumerate(faults)]
-    return found
+        experiment = file.stem
+        ledger = file.read_text(encoding="utf-8", errors="replace")
+        outages[experiment] = []
+        for number, outage in enumerate(parse_ledger(ledger)):
+            injected_at = injection_times.get(_FaultKey(experiment, number, outage.fault), "")
+            outages[experiment].append(replace(outage, at=injected_at))
+    return outages
 
 
-def _read_injection_times(folder: Path) -> dict[tuple[str, int, str], str]:
-    """Return (experiment, index of the fault, title) -> UTC, as far as the timeline can be read."""
-    found: dict[tuple[str, int, str], str] = {}
-    experiment, number = "", 0
+def _read_injection_times(folder: Path) -> dict[_FaultKey, str]:
+    """Return the time of each injection in UTC, as far as the timeline can be read."""
+    times: dict[_FaultKey, str] = {}
+    experiment = ""
+    number = 0
     with contextlib.suppress(OSError, ValueError, KeyError, TypeError):
         for line in (folder / "timeline.jsonl").read_text(encoding="utf-8").splitlines():
             event = json.loads(line)
             if event["kind"] == "scenario.begin":
-                experiment, number = str(event["subject"]), 0
+                experiment = str(event["subject"])
+                number = 0
             elif event["kind"] == "fault.injected":
-                found[experiment, number, str(event["subject"])] = str(event["utc"])
+                times[_FaultKey(experiment, number, str(event["subject"]))] = str(event["utc"])
                 number += 1
-    return found
+    return times
 
 
 def parse_ledger(text: str) -> list[FaultOutage]:
     """Parse the blocks of a ledger that start with ``fault “TITLE”``."""
-    found: list[FaultOutage] = []
+    outages = []
     for block in text.split("\n\n"):
         lines = block.splitlines()
         starts = [number for number, line in enumerate(lines) if _FAULT.match(line)]
-        found += [_parse_fault(lines[start:end]) for start, end in pairwise([*starts, len(lines)])]
-    return found
+        for start, end in pairwise([*starts, len(lines)]):
+            outages.append(_parse_fault(lines[start:end]))
+    return outages
 
 
 def _parse_fault(lines: Sequence[str]) -> FaultOutage:
-    fault = _FAULT.sub(r"\1", lines[0])
-    healed = next((float(match[1]) for line in lines if (match := _HEALED.match(line))), None)
+    title = _FAULT.sub(r"\g<title>", lines[0])
+    lasted = _find_heal_time(lines)
     for number, line in enumerate(lines):
         if outage := _OUTAGE.match(line):
-            phases = tuple(Phase(m[2], float(m[1])) for m in map(_PHASE.match, lines[number + 1 :]) if m)
-            return FaultOutage(fault, float(outage[1]), phases, lasted=healed)
-    return FaultOutage(fault, lasted=healed)
+            phases = _parse_phases(lines[number + 1 :])
+            return FaultOutage(fault=title, seconds=float(outage["seconds"]), phases=phases, lasted=lasted)
+    return FaultOutage(title, lasted=lasted)
+
+
+def _find_heal_time(lines: Sequence[str]) -> float | None:
+    for line in lines:
+        if match := _HEALED.match(line):
+            return float(match["seconds"])
+    return None
+
+
+def _parse_phases(lines: Sequence[str]) -> tuple[Phase, ...]:
+    matches = [_PHASE.match(line) for line in lines]
+    return tuple(Phase(match["label"], float(match["seconds"])) for match in matches if match)

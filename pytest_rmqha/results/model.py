@@ -1,7 +1,7 @@
 """The result of a run as typed data. ``manifest.json`` stores it, and every report is rendered from it.
 
-Fields that hold a sentence (``message``, ``reason``, ``verdicts``, ``error``, ``lacking``) are for display. No code parses them.
-The parts are plain dataclasses; pydantic validates them as fields of ``Manifest``.
+Fields that hold a sentence (``message``, ``reason``, ``verdicts``, ``error``, ``lacking``) are for display. No code
+parses them. The parts are plain dataclasses; pydantic validates them as fields of ``Manifest``.
 """
 
 from __future__ import annotations
@@ -19,7 +19,13 @@ from pytest_rmqha.location import Location, format_locations
 from pytest_rmqha.workload.load import Load
 
 FORMAT: Final = 3
-PASSED, FAILED, UNDECIDED, HARNESS, SKIPPED = "passed", "failed", "undecided", "harness", "skipped"
+
+PASSED = "passed"
+FAILED = "failed"
+UNDECIDED = "undecided"
+HARNESS = "harness"
+"""The harness itself failed, which says nothing about the stack."""
+SKIPPED = "skipped"
 ACCEPTED = "accepted"
 """Every check was made, and each one that failed is an accepted deviation or recovery point."""
 WORST_FIRST = (FAILED, UNDECIDED, HARNESS, SKIPPED, ACCEPTED, PASSED)
@@ -63,10 +69,10 @@ WITHHELD: Final = "withheld"
 class Check:
     """The result of one checker.
 
-    ``value`` and ``limit`` are in ``unit``. The limit is an upper bound unless ``is_minimum`` is set. ``total`` is the population
-    that ``value`` was counted in. ``metric`` names the service level, if any. An ``accepted`` check has failed, but a deviation in
-    the agreement covers it. ``locations`` are the suspect lines, and ``findings`` what the hosts reported. ``fix`` is the change to
-    make, where the check itself knows it.
+    ``value`` and ``limit`` are in ``unit``. The limit is an upper bound unless ``is_minimum`` is set. ``total`` is the
+    population that ``value`` was counted in. ``metric`` names the service level, if any. An ``accepted`` check has
+    failed, but a deviation in the agreement covers it. ``locations`` are the suspect lines, and ``findings`` what the
+    hosts reported. ``fix`` is the change to make, where the check itself knows it.
     """
 
     checker: str
@@ -94,9 +100,15 @@ class Check:
         return self.total is not None and self.unit == "messages" and self.limit == 0 and not self.is_minimum
 
     @property
+    def is_about_recovery_point(self) -> bool:
+        return self.metric == "recovery_point"
+
+    @property
     def accepted_as(self) -> str:
         """The kind of entry in the agreement that has accepted this failure, or ""."""
-        return ("recovery point" if self.metric == "recovery_point" else "deviation") if self.accepted else ""
+        if not self.accepted:
+            return ""
+        return "recovery point" if self.is_about_recovery_point else "deviation"
 
     @property
     def summary(self) -> str:
@@ -108,8 +120,8 @@ class Check:
 class Error:
     """The exception that ended a test, with the first line of its message.
 
-    ``stack_not_up`` is set if the stack did not become healthy before any fault. ``known_defects`` are the RabbitMQ bugs that
-    the broker logs prove.
+    ``stack_not_up`` is set if the stack did not become healthy before any fault. ``known_defects`` are the RabbitMQ
+    bugs that the broker logs prove.
     """
 
     type: str
@@ -121,7 +133,8 @@ class Error:
 
     @property
     def summary(self) -> str:
-        return "; ".join((f"{self.type}: {self.message}" if self.type else self.message, *self.findings))
+        message = f"{self.type}: {self.message}" if self.type else self.message
+        return "; ".join((message, *self.findings))
 
     def __str__(self) -> str:
         return self.summary + format_locations(self.locations)
@@ -131,9 +144,10 @@ class Error:
 class Measured:
     """What the fixtures measured in one test. All counts are messages.
 
-    ``outage`` is the longest time, in seconds, that a client was not served, and ``dominating`` describes its longest phase.
-    ``play`` names the experiment; tests of one experiment share their measurements. ``undecided`` counts the confirmed messages
-    that could not be verified, for the reason in ``why_undecided``. ``load`` is what was achieved of the agreement's load.
+    ``outage`` is the longest time, in seconds, that a client was not served, and ``dominating`` describes its longest
+    phase. ``play`` names the experiment; tests of one experiment share their measurements. ``undecided`` counts the
+    confirmed messages that could not be verified, for the reason in ``why_undecided``. ``load`` is what was achieved of
+    the agreement's load.
     """
 
     outage: Number | None = None
@@ -151,8 +165,8 @@ class Measured:
 class RunbookStep:
     """One step of a rollout or a rollback: the ``files`` to copy, then the ``commands`` to run.
 
-    ``held`` is the time for which the result was watched, and ``outage`` the longest stall of any client, both in seconds.
-    ``dropped`` counts the clients that had to reconnect. ``problem`` says why the step failed, if it did.
+    ``held`` is the time for which the result was watched, and ``outage`` the longest stall of any client, both in
+    seconds. ``dropped`` counts the clients that had to reconnect. ``problem`` says why the step failed, if it did.
     """
 
     action: str
@@ -166,7 +180,9 @@ class RunbookStep:
 
 @dataclass(frozen=True)
 class FaultPair:
-    """Two faults of which one began during the other or its recovery, and the number of episodes in which that happened."""
+    """Two faults of which one began during the other or its recovery, and the number of episodes in which that
+    happened.
+    """
 
     first: str
     second: str
@@ -175,10 +191,11 @@ class FaultPair:
 
 @dataclass(frozen=True)
 class Reduction:
-    """A schedule was shrunk from ``before`` to ``after`` steps, which failed ``check`` in ``failures`` of ``replays`` replays.
+    """A schedule was shrunk from ``before`` to ``after`` steps, which failed ``check`` in ``failures`` of ``replays``
+    replays.
 
-    ``is_minimal`` is false if the time ran out first. ``file`` is relative to the run's folder, and empty if the failure did
-    not reproduce at all.
+    ``is_minimal`` is false if the time ran out first. ``file`` is relative to the run's folder, and empty if the
+    failure did not reproduce at all.
     """
 
     check: str
@@ -234,10 +251,15 @@ class ScenarioRecord:
 
     @property
     def problems(self) -> tuple[Check | Error, ...]:
-        """The checks that did not pass. If none of them explains the outcome, also the exception that ended the test."""
+        """The checks that did not pass.
+
+        If none of them explains the outcome, also the exception that ended the test.
+        """
         checks = tuple(check for check in self.checks if check.outcome != PASSED)
         is_explained = any(not check.accepted for check in checks)
-        return checks if is_explained or self.exception is None else (*checks, self.exception)
+        if is_explained or self.exception is None:
+            return checks
+        return (*checks, self.exception)
 
     @property
     def safety_failures(self) -> tuple[Check, ...]:
@@ -247,13 +269,19 @@ class ScenarioRecord:
     @property
     def locations(self) -> tuple[Location, ...]:
         """The suspect lines, each once: those of the checks, else those of the exception."""
-        found = tuple(dict.fromkeys(location for problem in self.problems for location in problem.locations))
-        return found or (self.exception.locations if self.exception else ())
+        locations: list[Location] = []
+        for problem in self.problems:
+            locations.extend(problem.locations)
+        if not locations and self.exception:
+            return self.exception.locations
+        return tuple(dict.fromkeys(locations))
 
 
 @dataclass(frozen=True)
 class Reason:
-    """Why a test is deselected: a sentence, its code, and the profile, shard ("2/3") or earlier run that the code refers to."""
+    """Why a test is deselected: a sentence, its code, and the profile, shard ("2/3") or earlier run that the code
+    refers to.
+    """
 
     text: str
     code: ReasonCode = "not_applicable"
@@ -264,7 +292,9 @@ class Reason:
 
 @dataclass(frozen=True)
 class Deselected:
-    """A test that was collected but not run. The fields from ``reason`` on, except ``kind``, are those of a ``Reason``."""
+    """A test that was collected but not run. The fields from ``reason`` on, except ``kind``, are those of a
+    ``Reason``.
+    """
 
     nodeid: str
     ids: tuple[str, ...]
@@ -278,8 +308,18 @@ class Deselected:
     @classmethod
     def because(cls, reason: Reason | str, nodeid: str, ids: tuple[str, ...], kind: str = PROMISE) -> Deselected:
         """Return the record of a deselected test. A plain string means that the test does not apply to the stack."""
-        why = Reason(reason) if isinstance(reason, str) else reason
-        return cls(nodeid, ids, why.text, kind, why.code, why.profile, why.shard, why.run)
+        if isinstance(reason, str):
+            reason = Reason(reason)
+        return cls(
+            nodeid=nodeid,
+            ids=ids,
+            reason=reason.text,
+            kind=kind,
+            code=reason.code,
+            profile=reason.profile,
+            shard=reason.shard,
+            run=reason.run,
+        )
 
     @property
     def is_settled(self) -> bool:
@@ -312,8 +352,8 @@ class Phase:
 class FaultOutage:
     """The outage that one fault caused.
 
-    ``seconds`` is the longest stall of any client (0 below 0.25 s), and ``phases`` add up to it. ``at`` is the time of injection
-    in UTC, if known. ``lasted`` is the time until the fault was healed, in seconds.
+    ``seconds`` is the longest stall of any client (0 below 0.25 s), and ``phases`` add up to it. ``at`` is the time of
+    injection in UTC, if known. ``lasted`` is the time until the fault was healed, in seconds.
     """
 
     fault: str
@@ -329,7 +369,9 @@ class FaultOutage:
 
 @dataclass(frozen=True)
 class FileChange:
-    """A change to one file, on all ``members`` that share it. ``lines`` start with + or -; ``note`` says why any are missing."""
+    """A change to one file, on all ``members`` that share it. ``lines`` start with + or -; ``note`` says why any
+    are missing.
+    """
 
     name: str
     members: tuple[str, ...]
@@ -422,7 +464,8 @@ class ServerDifference:
 class ServersReport:
     """The servers that were tested. ``traces`` is what the final audit found of the run, or None if there was no audit.
 
-    ``differences`` is None if the state was not compared. ``also_affected`` is what the operator allowed faults to reach.
+    ``differences`` is None if the state was not compared. ``also_affected`` is what the operator allowed faults to
+    reach.
     """
 
     cluster: str
@@ -514,18 +557,23 @@ class Manifest(StackIdentity):
         """The name of the cluster whose servers the run was for, even if it never reached them. It is "" for a copy."""
         if self.servers:
             return self.servers.cluster or "?"
-        return str(self.setting("confirm") or "?") if self.setting("servers") else ""
+        if self.setting("servers"):
+            return str(self.setting("confirm") or "?")
+        return ""
 
     @property
     def needs_cleaning(self) -> bool:
         """Whether the run was on servers, and no final audit has shown that it left nothing there."""
-        return self.servers.traces != () if self.servers else bool(self.cluster)
+        if self.servers is None:
+            return bool(self.cluster)
+        return self.servers.traces is None or bool(self.servers.traces)
 
     @property
     def unexpected_differences(self) -> list[ServerDifference]:
         """What is different on the servers after the run, and should not be."""
-        differences = self.servers.differences if self.servers else None
-        return [difference for difference in differences or () if not difference.is_expected]
+        if self.servers is None or self.servers.differences is None:
+            return []
+        return [difference for difference in self.servers.differences if not difference.is_expected]
 
     @property
     def has_withheld(self) -> bool:

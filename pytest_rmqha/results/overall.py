@@ -1,143 +1,257 @@
 """Derives the overall result of a run, on which the sign-off document, the final line and the exit code are based.
 
-Only promises count against the stack. A demonstration causes a loss on purpose; if it does not detect that loss, the run is
-undecided, because a loss could have gone undetected elsewhere too. So is a run in which one fails a safety check: it ran with
-an unsafe setting, so the damage cannot be blamed on the configuration.
+Only promises count against the stack. A demonstration causes a loss on purpose; if it does not detect that loss, the
+run is undecided, because a loss could have gone undetected elsewhere too. So is a run in which one fails a safety
+check: it ran with an unsafe setting, so the damage cannot be blamed on the configuration.
 """
 
 from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Iterator
 from dataclasses import dataclass
+from enum import StrEnum
 
 from pytest_rmqha.catalogue import DEMONSTRATION, PROMISE, place
 from pytest_rmqha.checkers.notes import format_list
-from pytest_rmqha.results.model import ACCEPTED, FAILED, PASSED, SUCCESSFUL, Deselected, Manifest, ScenarioRecord
-
-NORMAL_EXITS = (None, 0, 1, 2, 5)
-CONDITIONS, INCOMPLETE = "conditions", "incomplete"
-OPEN = (
-    *("nothing", "undecided", "blind", "not_chosen", "shard", "elsewhere", "campaign", "not_reached", "not_collected"),
-    *("uncollected", "narrowed", "lacking", "ended", "unsafe_demonstration", "withheld", "changed", "unexplained"),
+from pytest_rmqha.results.model import (
+    ACCEPTED,
+    FAILED,
+    SUCCESSFUL,
+    Deselected,
+    Manifest,
+    ReasonCode,
+    ScenarioRecord,
 )
-"""The reasons why a promise can be without a verdict. Each has a sentence in the locales; "audit" has several."""
-UNDECIDING = frozenset({"undecided", "blind", "unsafe_demonstration", "audit", "changed"})
-OPEN_BY_REASON = {
-    "not_selected": "not_chosen",
-    "shard": "shard",
-    "passed_earlier": "elsewhere",
-    "campaign": "campaign",
-    "withheld": "withheld",
+
+TESTS_FAILED = 1
+NORMAL_EXITS = (None, 0, TESTS_FAILED, 2, 5)
+"""pytest's exit status of a run that is unfinished, has passed, has failed, was interrupted or had no tests."""
+MAX_DIFFERENCES = 3
+
+
+class RunState(StrEnum):
+    """What the promises of a run come to. With ``CONDITIONS``, some failures are accepted."""
+
+    PASSED = "passed"
+    CONDITIONS = "conditions"
+    FAILED = "failed"
+    INCOMPLETE = "incomplete"
+
+
+class RunVerdict(StrEnum):
+    """The result that users see. The locales have its wording under ``verdict_VALUE``."""
+
+    SAFE = "safe"
+    CONDITIONS = "conditions"
+    NOT_SAFE = "not_safe"
+    UNDECIDED = "undecided"
+    INCOMPLETE = "incomplete"
+
+
+class OpenReason(StrEnum):
+    """Why a run cannot be SAFE even without a failure. The locales explain each under ``open_VALUE``."""
+
+    NO_PROMISES = "nothing"
+    UNDECIDED = "undecided"
+    BLIND_DEMONSTRATION = "blind"
+    UNSAFE_DEMONSTRATION = "unsafe_demonstration"
+
+    NOT_CHOSEN = "not_chosen"
+    OTHER_SHARD = "shard"
+    PASSED_EARLIER = "elsewhere"
+    CAMPAIGN = "campaign"
+    WITHHELD = "withheld"
+
+    NOT_REACHED = "not_reached"
+    NOT_COLLECTED = "not_collected"
+    COLLECTION_ERROR = "uncollected"
+    NARROWED = "narrowed"
+    MERGE_GAP = "lacking"
+    ENDED_ABNORMALLY = "ended"
+    ALTERED_EVIDENCE = "altered"
+
+    SERVERS_CHANGED = "changed"
+    UNEXPLAINED_ADDRESS = "unexplained"
+    AUDIT = "audit"  # has several sentences, under audit_*
+
+
+UNDECIDING = frozenset(
+    {
+        OpenReason.UNDECIDED,
+        OpenReason.BLIND_DEMONSTRATION,
+        OpenReason.UNSAFE_DEMONSTRATION,
+        OpenReason.AUDIT,
+        OpenReason.SERVERS_CHANGED,
+    }
+)
+"""The reasons that make a run UNDECIDED. With only others, it is INCOMPLETE."""
+OPEN_BY_REASON: dict[ReasonCode, OpenReason] = {
+    "not_selected": OpenReason.NOT_CHOSEN,
+    "shard": OpenReason.OTHER_SHARD,
+    "passed_earlier": OpenReason.PASSED_EARLIER,
+    "campaign": OpenReason.CAMPAIGN,
+    "withheld": OpenReason.WITHHELD,
 }
 """The deselection reasons that leave a promise open. With any other, the test does not apply."""
 
 
 @dataclass(frozen=True)
 class OpenItem:
-    """Promises without a verdict. ``why`` is one of ``OPEN``; ``detail`` names a run, a test or an exit status."""
+    """Something that the run leaves open, and its scenarios. ``detail`` names a run, a test or an exit status."""
 
-    why: str
+    why: OpenReason
     ids: tuple[str, ...] = ()
     detail: str = ""
 
 
 @dataclass(frozen=True)
 class OverallResult:
-    """``state`` is ``PASSED``, ``CONDITIONS``, ``FAILED`` or ``INCOMPLETE``.
+    """The result of a run. ``failed`` lists the promises that failed and are not accepted as a deviation."""
 
-    ``failed`` lists the promises that failed and are not accepted as a deviation.
-    """
-
-    state: str
+    state: RunState
     failed: tuple[str, ...] = ()
     open: tuple[OpenItem, ...] = ()
 
     @property
-    def verdict(self) -> str:
-        """The result that users see: safe, conditions, not_safe, undecided or incomplete."""
-        if self.state == INCOMPLETE and any(item.why in UNDECIDING for item in self.open):
-            return "undecided"
-        return {PASSED: "safe", FAILED: "not_safe"}.get(self.state, self.state)
+    def verdict(self) -> RunVerdict:
+        if self.state == RunState.PASSED:
+            return RunVerdict.SAFE
+        if self.state == RunState.CONDITIONS:
+            return RunVerdict.CONDITIONS
+        if self.state == RunState.FAILED:
+            return RunVerdict.NOT_SAFE
+        if any(item.why in UNDECIDING for item in self.open):
+            return RunVerdict.UNDECIDED
+        return RunVerdict.INCOMPLETE
+
+    def find_open(self, reason: OpenReason) -> OpenItem | None:
+        for item in self.open:
+            if item.why == reason:
+                return item
+        return None
 
 
 def overall_result(manifest: Manifest, accepted: Collection[str] = ()) -> OverallResult:
-    """Return the result of a run. A failure of a test in ``accepted`` (node ids) is a condition, unless it is one of safety."""
-    accepted = {*accepted} - {record.nodeid for record in manifest.scenarios if record.safety_failures}
+    """Return the result of a run.
+
+    The failure of a test in ``accepted`` (node ids) is only a condition, unless a safety check failed.
+    """
+    unsafe = {record.nodeid for record in manifest.scenarios if record.safety_failures}
+    excused = set(accepted) - unsafe
     promises = [record for record in manifest.scenarios if record.kind == PROMISE]
-    failed = [record for record in promises if record.outcome == FAILED]
-    failed_ids = [name for record in failed if record.nodeid not in accepted for name in record.ids]
-    failed_ids += [name for one in manifest.left_out if one.has_failed and one.kind == PROMISE for name in one.ids]
-    still_open = tuple(_find_open(manifest, promises))
-    conditions = any(r.outcome == ACCEPTED or (r in failed and r.nodeid in accepted) for r in promises)
-    state = FAILED if failed_ids else INCOMPLETE if still_open else CONDITIONS if conditions else PASSED
-    return OverallResult(state, _sort_ids(failed_ids), still_open)
+
+    failed_here = [record for record in promises if record.outcome == FAILED and record.nodeid not in excused]
+    failed_earlier = [test for test in manifest.left_out if test.has_failed and test.kind == PROMISE]
+    failed_ids = _collect_ids([*failed_here, *failed_earlier])
+    open_items = (
+        *_find_open_on_servers(manifest),
+        *_find_undecided(promises),
+        *_find_failed_demonstrations(manifest),
+        *_find_deselected(manifest, promises),
+        *_find_missing(manifest, promises),
+        *_find_session_problems(manifest),
+    )
+
+    if failed_ids:
+        state = RunState.FAILED
+    elif open_items:
+        state = RunState.INCOMPLETE
+    elif any(record.outcome in (ACCEPTED, FAILED) for record in promises):  # any failure left is excused
+        state = RunState.CONDITIONS
+    else:
+        state = RunState.PASSED
+    return OverallResult(state, failed_ids, open_items)
 
 
-def _find_open(manifest: Manifest, promises: list[ScenarioRecord]) -> Iterator[OpenItem]:
+def _find_open_on_servers(manifest: Manifest) -> Iterator[OpenItem]:
     if manifest.needs_cleaning:
-        yield OpenItem("audit")
-    if differences := manifest.unexpected_differences:
-        yield OpenItem("changed", detail=format_list([difference.text for difference in differences], 3, "; "))
+        yield OpenItem(OpenReason.AUDIT)
+    differences = [difference.text for difference in manifest.unexpected_differences]
+    if differences:
+        yield OpenItem(OpenReason.SERVERS_CHANGED, detail=format_list(differences, MAX_DIFFERENCES, "; "))
     if manifest.servers and manifest.servers.unexplained_addresses:
-        yield OpenItem("unexplained", detail=", ".join(manifest.servers.unexplained_addresses))
+        yield OpenItem(OpenReason.UNEXPLAINED_ADDRESS, detail=", ".join(manifest.servers.unexplained_addresses))
+
+
+def _find_undecided(promises: list[ScenarioRecord]) -> Iterator[OpenItem]:
     if not promises:
-        yield OpenItem("nothing")
-    if undecided := [record for record in promises if record.outcome not in (FAILED, *SUCCESSFUL)]:
-        yield OpenItem("undecided", _sort_ids(name for record in undecided for name in record.ids))
-    demonstrations = (record for record in manifest.scenarios if record.kind == DEMONSTRATION)
-    if unsafe := _sort_ids(name for record in demonstrations if record.safety_failures for name in record.ids):
-        yield OpenItem("unsafe_demonstration", unsafe)
-    if undetected := _sort_ids(set(_failed_demonstrations(manifest)) - set(unsafe)):
-        yield OpenItem("blind", undetected)
+        yield OpenItem(OpenReason.NO_PROMISES)
+    undecided = [record for record in promises if record.outcome not in (FAILED, *SUCCESSFUL)]
+    if undecided:
+        yield OpenItem(OpenReason.UNDECIDED, _collect_ids(undecided))
+
+
+def _find_failed_demonstrations(manifest: Manifest) -> Iterator[OpenItem]:
+    """Yield the demonstrations that failed a safety check, and those that did not show their effect."""
+    demonstrations = [record for record in manifest.scenarios if record.kind == DEMONSTRATION]
+    unsafe_ids = _collect_ids(record for record in demonstrations if record.safety_failures)
+    if unsafe_ids:
+        yield OpenItem(OpenReason.UNSAFE_DEMONSTRATION, unsafe_ids)
+
+    failed_here = [record for record in demonstrations if record.outcome not in SUCCESSFUL]
+    failed_earlier = [test for test in manifest.left_out if test.kind == DEMONSTRATION and test.has_failed]
+    failed_ids = _collect_ids([*failed_here, *failed_earlier])
+    blind_ids = tuple(name for name in failed_ids if name not in unsafe_ids)
+    if blind_ids:
+        yield OpenItem(OpenReason.BLIND_DEMONSTRATION, blind_ids)
+
+
+def _find_deselected(manifest: Manifest, promises: list[ScenarioRecord]) -> Iterator[OpenItem]:
+    """Yield the promises that apply but were deselected, by reason and earlier run."""
     tested = {record.nodeid for record in promises}
-    deselected: dict[tuple[str, str], list[str]] = {}
-    for one in manifest.left_out:
-        if one.code in OPEN_BY_REASON and one.nodeid not in tested and one.kind == PROMISE:
-            deselected.setdefault((OPEN_BY_REASON[one.code], one.run), []).extend(one.ids)
-    yield from (OpenItem(why, _sort_ids(ids), run) for (why, run), ids in deselected.items())
-    yield from _find_missing(manifest, [*promises, *manifest.left_out])
-    if manifest.uncollected:
-        yield OpenItem("uncollected", detail=" ".join(manifest.uncollected))
-    yield from (OpenItem("narrowed", detail=clause) for clause in manifest.narrowed)
-    yield from (OpenItem("lacking", detail=gap.text) for gap in manifest.gaps)
-    if unexplained := describe_unexplained_exit(manifest):
-        yield OpenItem("ended", detail=unexplained)
+    groups: dict[tuple[OpenReason, str], list[Deselected]] = {}
+    for test in manifest.left_out:
+        if test.kind == PROMISE and test.code in OPEN_BY_REASON and test.nodeid not in tested:
+            groups.setdefault((OPEN_BY_REASON[test.code], test.run), []).append(test)
+    for (reason, run), tests in groups.items():
+        yield OpenItem(reason, _collect_ids(tests), run)
 
 
-def _failed_demonstrations(manifest: Manifest) -> Iterator[str]:
-    """Yield the ids of demonstrations that did not show their effect, in this run or in the one that it resumed."""
-    for record in manifest.scenarios:
-        if record.kind == DEMONSTRATION and record.outcome not in SUCCESSFUL:
-            yield from record.ids
-    for one in manifest.left_out:
-        if one.kind == DEMONSTRATION and one.has_failed:
-            yield from one.ids
-
-
-def _find_missing(manifest: Manifest, known: Iterable[ScenarioRecord | Deselected]) -> Iterator[OpenItem]:
+def _find_missing(manifest: Manifest, promises: list[ScenarioRecord]) -> Iterator[OpenItem]:
     """Yield the promises that were not reached or not collected. A run of one file does not cover its profile."""
-    missing = _sort_ids(set(manifest.promises) - {name for one in known for name in one.ids})
+    known_ids = _collect_ids([*promises, *manifest.left_out])
+    missing_ids = _sort_ids(name for name in manifest.promises if name not in known_ids)
     if manifest.not_reached or manifest.unfinished:
-        yield OpenItem("not_reached", missing, str(len(manifest.not_reached)))
+        yield OpenItem(OpenReason.NOT_REACHED, missing_ids, str(len(manifest.not_reached)))
         if manifest.ended_by:
-            yield OpenItem("ended", detail=manifest.ended_by)
-    elif missing:
-        yield OpenItem("not_collected", missing)
+            yield OpenItem(OpenReason.ENDED_ABNORMALLY, detail=manifest.ended_by)
+    elif missing_ids:
+        yield OpenItem(OpenReason.NOT_COLLECTED, missing_ids)
 
 
-def _sort_ids(ids: Iterable[str]) -> tuple[str, ...]:
-    return tuple(sorted(dict.fromkeys(ids), key=place))
+def _find_session_problems(manifest: Manifest) -> Iterator[OpenItem]:
+    if manifest.uncollected:
+        yield OpenItem(OpenReason.COLLECTION_ERROR, detail=" ".join(manifest.uncollected))
+    for clause in manifest.narrowed:
+        yield OpenItem(OpenReason.NARROWED, detail=clause)
+    for gap in manifest.gaps:
+        yield OpenItem(OpenReason.MERGE_GAP, detail=gap.text)
+    if unexplained_exit := describe_unexplained_exit(manifest):
+        yield OpenItem(OpenReason.ENDED_ABNORMALLY, detail=unexplained_exit)
 
 
 def describe_unexplained_exit(manifest: Manifest) -> str:
     """Describe an exit status that the results do not explain, so that a merge cannot hide it. Otherwise return ""."""
-    status, name = manifest.exit_status, manifest.run
-    if status not in NORMAL_EXITS:
-        return f"{name} ended with exit status {status}"
-    explained = (
-        bool(manifest.gaps or manifest.has_audit_findings or (manifest.ended_by and manifest.not_reached))
-        or any(record.outcome not in SUCCESSFUL for record in manifest.scenarios)
-        or any(one.has_failed for one in manifest.left_out)
-        or manifest.has_withheld
-    )
-    return f"{name} ended with exit status 1, and all its scenarios passed" if status == 1 and not explained else ""
+    if manifest.exit_status not in NORMAL_EXITS:
+        return f"{manifest.run} ended with exit status {manifest.exit_status}"
+    if manifest.exit_status == TESTS_FAILED and not _has_reason_to_fail(manifest):
+        return f"{manifest.run} ended with exit status 1, and all its scenarios passed"
+    return ""
+
+
+def _has_reason_to_fail(manifest: Manifest) -> bool:
+    if manifest.gaps or manifest.has_audit_findings or manifest.has_withheld:
+        return True
+    if manifest.ended_by and manifest.not_reached:
+        return True
+    if any(record.outcome not in SUCCESSFUL for record in manifest.scenarios):
+        return True
+    return any(test.has_failed for test in manifest.left_out)
+
+
+def _collect_ids(tests: Iterable[ScenarioRecord | Deselected]) -> tuple[str, ...]:
+    return _sort_ids(name for test in tests for name in test.ids)
+
+
+def _sort_ids(ids: Iterable[str]) -> tuple[str, ...]:
+    return tuple(sorted(dict.fromkeys(ids), key=place))

@@ -1,1 +1,1 @@
-"""A run as data: its settings, its manifest, and what shards and resumed runs come to together."""
+"""The settings and the folder of a run, and how runs are sharded, resumed, merged and compared."""

@@ -1,8 +1,9 @@
-"""Identifies what a run tested (settings, images, programs, code and configuration), so that two runs can be compared.
+"""Identifies what a run tested (settings, images, programs, code and configuration), so that runs can be compared.
 
-The same image gets a different id on each machine that builds it, so images are compared by tag. The project's own tags end with
-a digest of their sources. Any other tag can point to another image elsewhere or later, so there the ids are compared too.
-An image that each run builds from a deployment's Dockerfile is identified by its base and the digest of the configuration.
+The same image gets a different id on each machine that builds it, so images are compared by tag. The project's own tags
+end with a digest of their sources. Any other tag can point to another image elsewhere or later, so there the ids are
+compared too. An image that each run builds from a deployment's Dockerfile is identified by its base and the digest of
+the configuration.
 """
 
 from __future__ import annotations
@@ -15,6 +16,7 @@ import sysconfig
 from collections.abc import Iterable, Mapping
 from dataclasses import replace
 from pathlib import Path, PurePosixPath
+from typing import NamedTuple
 
 import pytest_rmqha
 from pytest_rmqha.config.deployment.application import read_application
@@ -27,19 +29,46 @@ from pytest_rmqha.runs.settings import Settings, list_image_specs
 from pytest_rmqha.topology import Topology
 
 DISTRIBUTION = "pytest-rmqha"
-INSTALLED = frozenset({"site-packages", "dist-packages"})
+INSTALLATION_FOLDERS = frozenset({"site-packages", "dist-packages"})
 SAME_SETTINGS = (
-    *("topology", "version", "store", "image", "upgrade_to", "balancer_image", "client_image", "toxiproxy_image"),
-    *("profile", "budget_scale", "seed", "campaign", "shrink", "disks", "campaign_disks", "servers"),
+    "topology",
+    "version",
+    "store",
+    "image",
+    "upgrade_to",
+    "balancer_image",
+    "client_image",
+    "toxiproxy_image",
+    "profile",
+    "budget_scale",
+    "seed",
+    "campaign",
+    "shrink",
+    "disks",
+    "campaign_disks",
+    "servers",
 )
+"""The settings in which runs must agree to be merged or resumed."""
 STACK_FIELDS = tuple(StackIdentity.model_fields)
 PROGRAMS = ("rabbitmq", "erlang", "haproxy", "keepalived", "toxiproxy")
 CONTENT_TAG = re.compile(r"rmqha/[a-z]+:\S+-[0-9a-f]{12}")
+"""Matches a tag that ends with the digest of the image's sources, such as ``rmqha/broker:3.10-0123456789ab``."""
 USER_BUILD = "rmqha/user-build:"
-RECORDED = {True: "recorded", False: "not recorded"}
+"""The start of the tag of an image that is built from a deployment's Dockerfile."""
+MAX_NAMED_FILES = 5
+"""The number of changed source files that a message names."""
 
-Row = tuple[str, object, object]
-"""A description, the value in the first run, and the value in the other."""
+
+class Aspect(NamedTuple):
+    """Something in which two runs can differ, with its value in the ``first`` and in the ``other``."""
+
+    what: str
+    first: object
+    other: object
+
+    @property
+    def differs(self) -> bool:
+        return self.first != self.other
 
 
 def our_version() -> str:
@@ -48,8 +77,9 @@ def our_version() -> str:
 
 def requested_images(settings: Settings, topology: Topology) -> dict[str, str]:
     """Return role -> image tag for these settings. It needs no Docker engine."""
-    specs = () if settings.servers else list_image_specs(settings, topology)
-    return {spec.role: spec.tag for spec in specs}
+    if settings.servers:
+        return {}
+    return {spec.role: spec.tag for spec in list_image_specs(settings, topology)}
 
 
 def inherited_stack(manifest: Manifest) -> StackIdentity:
@@ -57,63 +87,102 @@ def inherited_stack(manifest: Manifest) -> StackIdentity:
 
     If that run was itself resumed, the earlier stack counts: its own was either identical or refused.
     """
-    fields = {key: getattr(manifest.settled_on, key, None) or getattr(manifest, key) for key in STACK_FIELDS}
-    return StackIdentity(**{key: value for key, value in fields.items() if value})
+    fields = {}
+    for name in STACK_FIELDS:
+        value = getattr(manifest.settled_on, name, None) or getattr(manifest, name)
+        if value:
+            fields[name] = value
+    return StackIdentity(**fields)
 
 
-def compare_runs(first: Manifest, other: Manifest) -> list[Row]:
+def compare_runs(first: Manifest, other: Manifest) -> list[Aspect]:
     """Return everything that must be equal for two runs to be merged."""
-    subject = " and the application" if first.setting("app") or other.setting("app") else ""
+    settings = [Aspect(name, first.setting(name), other.setting(name)) for name in SAME_SETTINGS]
+    digest_name = "the digest of the configuration"
+    if first.setting("app") or other.setting("app"):
+        digest_name += " and the application"
     return [
         compare_subjects(first, other),
-        *((name, first.setting(name), other.setting(name)) for name in SAME_SETTINGS),
-        (f"the digest of the configuration{subject}", first.config_digest or None, other.config_digest or None),
-        ("the digest of the code", RECORDED[first.code_sha256 is not None], RECORDED[other.code_sha256 is not None]),
-        (DISTRIBUTION, first.versions.get(DISTRIBUTION), other.versions.get(DISTRIBUTION)),
+        *settings,
+        Aspect(digest_name, first.config_digest or None, other.config_digest or None),
+        _compare_presence("the digest of the code", first.code_sha256 is not None, other.code_sha256 is not None),
+        Aspect(DISTRIBUTION, first.versions.get(DISTRIBUTION), other.versions.get(DISTRIBUTION)),
         *compare_stacks(first, other),
     ]
 
 
-def compare_subjects(first: Manifest, other: Manifest) -> Row:
-    a, b = (f"the servers of the cluster {one.cluster}" if one.cluster else "a copy" for one in (first, other))
-    return "what was tested", a, b
+def _compare_presence(what: str, in_first: bool, in_other: bool) -> Aspect:
+    wording = {True: "recorded", False: "not recorded"}
+    return Aspect(what, wording[in_first], wording[in_other])
 
 
-def compare_stacks(first: StackIdentity, other: StackIdentity) -> list[Row]:
+def compare_subjects(first: Manifest, other: Manifest) -> Aspect:
+    return Aspect("what was tested", _describe_subject(first), _describe_subject(other))
+
+
+def _describe_subject(manifest: Manifest) -> str:
+    return f"the servers of the cluster {manifest.cluster}" if manifest.cluster else "a copy"
+
+
+def compare_stacks(first: StackIdentity, other: StackIdentity) -> list[Aspect]:
     """Return the images, program versions and resolved Compose files that both stacks recorded."""
-    programs = [name for name in PROGRAMS if name in first.stack and name in other.stack]
-    digests = first.made_of.keys() & other.made_of.keys()
-    return [
-        *_compare_images(first, other),
-        *((name, first.stack[name], other.stack[name]) for name in programs),
-        *(("the compose file with what it includes", first.made_of[key], other.made_of[key]) for key in digests),
-    ]
-
-
-def _compare_images(first: StackIdentity, other: StackIdentity) -> list[Row]:
-    """Return the tags of the members, and the ids where a tag does not identify the content. Equal members share a row."""
-    rows: list[Row] = []
+    aspects = []
     if first.images and other.images:
-        rows.append(("the list of image tags", RECORDED[bool(first.image_tags)], RECORDED[bool(other.image_tags)]))
-    members: dict[Row, list[str]] = {}
-    built = {
-        name
-        for name in first.image_tags
-        if all(str(stack.image_tags.get(name)).startswith(USER_BUILD) for stack in (first, other))
-    }
-    for service in sorted((first.image_tags.keys() & other.image_tags.keys()) - built):
-        members.setdefault(("the image", first.image_tags[service], other.image_tags[service]), []).append(service)
-    for service in sorted((first.images.keys() & other.images.keys()) - built):
-        if not all(CONTENT_TAG.fullmatch(str(stack.image_tags.get(service, ""))) for stack in (first, other)):
-            members.setdefault(("the image id", first.images[service], other.images[service]), []).append(service)
-    return rows + [(f"{what} of {', '.join(names)}", a, b) for (what, a, b), names in members.items()]
+        aspects.append(_compare_presence("the list of image tags", bool(first.image_tags), bool(other.image_tags)))
+    aspects += _compare_images(first, other)
+    for program in PROGRAMS:
+        if program in first.stack and program in other.stack:
+            aspects.append(Aspect(program, first.stack[program], other.stack[program]))
+    for key in first.made_of.keys() & other.made_of.keys():
+        aspects.append(Aspect("the compose file with what it includes", first.made_of[key], other.made_of[key]))
+    return aspects
+
+
+def _compare_images(first: StackIdentity, other: StackIdentity) -> list[Aspect]:
+    """Return the tags of the members, and the ids where a tag does not identify the content.
+
+    Members with the same images share an entry.
+    """
+    user_builds = _list_user_builds(first) & _list_user_builds(other)
+    with_tags = first.image_tags.keys() & other.image_tags.keys()
+    with_ids = first.images.keys() & other.images.keys()
+    identified_by_tag = _list_content_tagged(first) & _list_content_tagged(other)
+
+    groups: dict[Aspect, list[str]] = {}
+    for service in sorted(with_tags - user_builds):
+        tags = Aspect("the image", first.image_tags[service], other.image_tags[service])
+        groups.setdefault(tags, []).append(service)
+    for service in sorted(with_ids - user_builds - identified_by_tag):
+        ids = Aspect("the image id", first.images[service], other.images[service])
+        groups.setdefault(ids, []).append(service)
+    return [aspect._replace(what=f"{aspect.what} of {', '.join(services)}") for aspect, services in groups.items()]
+
+
+def _list_user_builds(stack: StackIdentity) -> set[str]:
+    return {service for service, tag in stack.image_tags.items() if str(tag).startswith(USER_BUILD)}
+
+
+def _list_content_tagged(stack: StackIdentity) -> set[str]:
+    return {service for service, tag in stack.image_tags.items() if CONTENT_TAG.fullmatch(str(tag))}
 
 
 def code_digest(modules: Iterable[object], root: Path) -> dict[str, str]:
-    """Return the SHA-256 of each source file beside the imported ``modules``, by path from ``root``, and one for this package."""
-    files = [file for folder in _source_folders(modules) for file in sorted(folder.glob("*.py"))]
-    found = {PurePosixPath(os.path.relpath(file, root)).as_posix(): file_sha256(file) for file in files}
-    return {**found, DISTRIBUTION: _package_digest()}
+    """Return the SHA-256 of each source file beside the imported ``modules``, and one for this package.
+
+    The files are named by their path from ``root``.
+    """
+    digests = {}
+    for folder in _source_folders(modules):
+        for file in sorted(folder.glob("*.py")):
+            name = PurePosixPath(os.path.relpath(file, root)).as_posix()
+            digests[name] = file_sha256(file)
+    digests[DISTRIBUTION] = _package_digest()
+    return digests
+
+
+def find_changed_code(first: Manifest, other: Manifest) -> list[str]:
+    """Return the source files that differ, or none if one of the runs did not record its code."""
+    return changed_files(first.code_sha256 or {}, other.code_sha256 or {})
 
 
 def changed_files(before: Mapping[str, str], now: Mapping[str, str]) -> list[str]:
@@ -121,21 +190,31 @@ def changed_files(before: Mapping[str, str], now: Mapping[str, str]) -> list[str
 
     A conftest.py that only one run has counts if both have its folder, because pytest loads it without an import.
     """
-    folders = {PurePosixPath(name).parent for name in before} & {PurePosixPath(name).parent for name in now}
-    one_sided = [
-        name
-        for name in before.keys() ^ now.keys()
-        if PurePosixPath(name).name == "conftest.py" and PurePosixPath(name).parent in folders
-    ]
-    return sorted([*(name for name in before.keys() & now.keys() if before[name] != now[name]), *one_sided])
+    changed = [name for name in before.keys() & now.keys() if before[name] != now[name]]
+
+    common_folders = {PurePosixPath(name).parent for name in before} & {PurePosixPath(name).parent for name in now}
+    for name in before.keys() ^ now.keys():
+        path = PurePosixPath(name)
+        if path.name == "conftest.py" and path.parent in common_folders:
+            changed.append(name)
+    return sorted(changed)
 
 
 def _source_folders(modules: Iterable[object]) -> list[Path]:
-    """Return the folders of the user's modules. Paths are filtered as strings first, because there are about a thousand."""
-    names = [getattr(module, "__dict__", {}).get("__file__") for module in tuple(modules)]
-    excluded = tuple(f"{path}{os.sep}" for path in (_package(), *map(sysconfig.get_path, ("stdlib", "platstdlib"))))
-    files = [Path(n) for n in names if isinstance(n, str) and n.endswith(".py") and not n.startswith(excluded)]
-    return sorted({file.parent for file in files if not INSTALLED & set(file.parts) and file.is_file()})
+    """Return the folders of the user's modules."""
+    excluded_folders = (_package(), sysconfig.get_path("stdlib"), sysconfig.get_path("platstdlib"))
+    excluded_prefixes = tuple(f"{folder}{os.sep}" for folder in excluded_folders)
+
+    folders = set()
+    for module in tuple(modules):  # a copy, because an import would change sys.modules
+        name = getattr(module, "__dict__", {}).get("__file__")
+        # Paths are filtered as strings first, because there are about a thousand.
+        if not isinstance(name, str) or not name.endswith(".py") or name.startswith(excluded_prefixes):
+            continue
+        file = Path(name)
+        if INSTALLATION_FOLDERS.isdisjoint(file.parts) and file.is_file():
+            folders.add(file.parent)
+    return sorted(folders)
 
 
 def _package() -> Path:
@@ -151,51 +230,68 @@ def _package_digest() -> str:
     return digest.hexdigest()
 
 
-def _summarise(deployment: Deployment) -> str:
-    """Return all that defines a deployment besides its members' files. Paths differ between checkouts, and are left out."""
-    topology, imported = deployment.topology, deployment.imported
+def config_digest(settings: Settings, files: Configuration) -> str:
+    """Return one SHA-256 over all inputs of a run.
+
+    These are the Compose file, the members' files, the application, the variants, the agreement and the schedule.
+    """
+    digest = hashlib.sha256()
+    if files.deployment:
+        digest.update(_summarise_deployment(files.deployment).encode())
+    else:
+        digest.update(settings.topology_file.read_bytes())
+
+    for member, member_files in files.members.items():
+        for file in member_files:
+            digest.update(f"{member} {file.target} {file.mode} {file.sha256}\n".encode())
+    if settings.app:
+        digest.update(_summarise_application(settings.app, settings.reports).encode())
+    for path in _list_further_inputs(settings, files):
+        digest.update(path.name.encode() + path.read_bytes())
+    return digest.hexdigest()
+
+
+def _list_further_inputs(settings: Settings, files: Configuration) -> list[Path]:
+    paths = [folder / "topology.json" for folder in files.folders]
+    for variant in shipped.variants():
+        paths += sorted(shipped.variant_folder(variant).rglob("*"))
+    paths += [path for path in (settings.agreement, settings.replay) if path]
+    return [path for path in paths if path.is_file()]
+
+
+def _summarise_deployment(deployment: Deployment) -> str:
+    """Return all that defines a deployment besides its members' files.
+
+    Paths differ between checkouts, and are left out.
+    """
     summary = [
-        repr(replace(topology, name="")),
+        repr(replace(deployment.topology, name="")),
         *_summarise_services(deployment.services),
-        imported and imported.sha256,
+        deployment.imported.sha256 if deployment.imported else None,
     ]
     return json.dumps(summary, sort_keys=True, default=str)
 
 
 def _summarise_services(services: Mapping[str, Service]) -> tuple[object, object]:
-    return (
-        [(name, one.image, one.settings, one.volumes, one.hidden, one.restart) for name, one in services.items()],
-        [(b.dockerfile, b.arguments, b.target) for one in services.values() if (b := one.build)],
-    )
+    """Return the services and their builds as JSON data, which is only hashed."""
+    definitions = []
+    builds = []
+    for name, service in services.items():
+        definitions.append([name, service.image, service.settings, service.volumes, service.hidden, service.restart])
+        if build := service.build:
+            builds.append([build.dockerfile, build.arguments, build.target])
+    return definitions, builds
 
 
-def _summarise_application(file: Path, reports: Path) -> str:
-    """Return an application's services, labels and mounted files. A mounted project may contain the reports."""
-    application = read_application(file)
-    mounted = [
-        (name, one.target, one.sha256)
-        for name, service in application.services.items()
-        for one in service.files
-        if not one.origin.is_relative_to(reports)
-    ]
+def _summarise_application(compose_file: Path, reports: Path) -> str:
+    """Return an application's services, labels and mounted files."""
+    application = read_application(compose_file)
+    mounted = []
+    for name, service in application.services.items():
+        for file in service.files:
+            if not file.origin.is_relative_to(reports):  # a mounted project may contain the reports
+                mounted.append([name, file.target, file.sha256])
+
     patterns = sorted((*key, pattern.pattern) for key, pattern in application.patterns.items())
-    labels = (application.judged, application.vhost, patterns)
+    labels = [application.judged, application.vhost, patterns]
     return json.dumps([*_summarise_services(application.services), mounted, labels], sort_keys=True, default=str)
-
-
-def config_digest(settings: Settings, files: Configuration) -> str:
-    """Return one SHA-256 over the Compose file, the members' files, the variants, the agreement, the schedule and the application."""
-    source = _summarise(files.deployment).encode() if files.deployment else settings.topology_file.read_bytes()
-    digest = hashlib.sha256(source)
-    for member, its_files in files.members.items():
-        for file in its_files:
-            digest.update(f"{member} {file.target} {file.mode} {file.sha256}\n".encode())
-    paths = [folder / "topology.json" for folder in files.folders]
-    paths += [path for name in shipped.variants() for path in sorted(shipped.variant_folder(name).rglob("*"))]
-    paths += [path for path in (settings.agreement, settings.replay) if path]
-    if settings.app:
-        digest.update(_summarise_application(settings.app, settings.reports).encode())
-    for path in paths:
-        if path.is_file():
-            digest.update(path.name.encode() + path.read_bytes())
-    return digest.hexdigest()

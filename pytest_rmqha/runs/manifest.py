@@ -24,7 +24,7 @@ from pytest_rmqha.masking.known import mask_file, masked_data
 from pytest_rmqha.results import former_names, legacy
 from pytest_rmqha.results.model import FORMAT, Deselected, Manifest, ScenarioRecord
 from pytest_rmqha.runs.folder import MANIFEST
-from pytest_rmqha.runs.parsers import ALLOWED
+from pytest_rmqha.runs.parsers import EXPECTED_RUN
 from pytest_rmqha.runs.records import Run
 from pytest_rmqha.runs.settings import Settings
 
@@ -34,11 +34,18 @@ DOCUMENT = "verdict.html"
 """The sign-off document prints the checksum of ``SHA256SUMS``, so it cannot be listed there."""
 SCHEMA = Path(__file__).with_name("manifest.schema.json")
 """The output of ``rmqha report schema``, shipped for other programs."""
+REQUIRED_KEYS = frozenset({"run", "settings", "scenarios", "left_out"})
+"""Every format has had these keys."""
+LEGACY_FORMATS = (1, 2)
 
 
 @dataclass(frozen=True)
 class Evidence:
-    """``digest`` is the SHA-256 of ``SHA256SUMS``, empty if the run was killed. ``altered`` files are missing or changed."""
+    """The state of the files in a run's folder.
+
+    ``digest`` is the SHA-256 of ``SHA256SUMS``, and empty if the run was killed. Of the ``files`` that it lists, those
+    in ``altered`` are missing or changed.
+    """
 
     folder: Path
     digest: str = ""
@@ -70,27 +77,30 @@ def build(
     selected: Sequence[str],
     exit_status: int | None,
 ) -> Manifest:
-    """Return the manifest so far. ``selected`` are the node ids to be run; ``exit_status`` is None until the run ends."""
+    """Return the manifest so far.
+
+    ``selected`` are the node ids to be run; ``exit_status`` is None until the run ends.
+    """
     done = {record.nodeid for record in records}
-    return Manifest.model_validate(
-        {
-            **run.facts,
-            "run": run.name,
-            "started": _format_utc(run.started),
-            "finished": _format_utc(time.time()),
-            "exit_status": exit_status,
-            **({"unfinished": True} if exit_status is None else {}),
-            "seed": settings.seed,
-            "again": run.rerun,
-            "settings": settings.as_dict(),
-            "versions": tool_versions(),
-            "promises": list_promises(settings.profile),
-            "judges_every_loss": True,
-            "scenarios": records,
-            "left_out": left_out,
-            "not_reached": [nodeid for nodeid in selected if nodeid not in done],
-        }
-    )
+    fields = {
+        **run.facts,
+        "run": run.name,
+        "started": _format_utc(run.started),
+        "finished": _format_utc(time.time()),
+        "exit_status": exit_status,
+        "seed": settings.seed,
+        "again": run.rerun,
+        "settings": settings.as_dict(),
+        "versions": tool_versions(),
+        "promises": list_promises(settings.profile),
+        "judges_every_loss": True,
+        "scenarios": records,
+        "left_out": left_out,
+        "not_reached": [nodeid for nodeid in selected if nodeid not in done],
+    }
+    if exit_status is None:
+        fields["unfinished"] = True
+    return Manifest.model_validate(fields)
 
 
 def _format_utc(seconds: float) -> str:
@@ -118,11 +128,14 @@ def write_running(folder: Path, data: Mapping[str, Any]) -> None:
 
 
 def _quote_non_finite(value: Any) -> Any:
+    """Replace infinity and NaN with strings, at any depth, because JSON has no literals for them."""
     if isinstance(value, dict):
-        return {key: _quote_non_finite(one) for key, one in value.items()}
+        return {key: _quote_non_finite(item) for key, item in value.items()}
     if isinstance(value, list):
-        return [_quote_non_finite(one) for one in value]
-    return json.dumps(value) if isinstance(value, float) and not math.isfinite(value) else value
+        return [_quote_non_finite(item) for item in value]
+    if isinstance(value, float) and not math.isfinite(value):
+        return json.dumps(value)
+    return value
 
 
 def file_sha256(path: Path) -> str:
@@ -133,17 +146,23 @@ def file_sha256(path: Path) -> str:
 def read_evidence(folder: Path) -> Evidence:
     """Verify the files of a run against the checksums that it ended with."""
     try:
-        listed = (folder / SUMS).read_bytes()
+        sums = (folder / SUMS).read_bytes()
     except OSError:
         return Evidence(folder)
-    rows = [line.partition("  ") for line in listed.decode(errors="replace").splitlines() if line]
-    altered = tuple(name for expected, _, name in rows if _checksum(folder, name) != expected)
-    return Evidence(folder, hashlib.sha256(listed).hexdigest(), len(rows), altered)
+
+    lines = [line for line in sums.decode(errors="replace").splitlines() if line]
+    altered = []
+    for line in lines:
+        expected, _, name = line.partition("  ")
+        if _compute_checksum(folder, name) != expected:
+            altered.append(name)
+    return Evidence(folder=folder, digest=hashlib.sha256(sums).hexdigest(), files=len(lines), altered=tuple(altered))
 
 
-def _checksum(folder: Path, name: str) -> str:
-    """Return "" for a file that is unreadable or outside the folder."""
-    if not name or PurePosixPath(name).is_absolute() or ".." in PurePosixPath(name).parts:
+def _compute_checksum(folder: Path, name: str) -> str:
+    """Return the SHA-256 of a file, or "" if it is unreadable or outside the folder."""
+    path = PurePosixPath(name)
+    if not name or path.is_absolute() or ".." in path.parts:
         return ""
     try:
         return file_sha256(folder / name)
@@ -152,64 +171,81 @@ def _checksum(folder: Path, name: str) -> str:
 
 
 def parse_manifest(data: Mapping[str, Any], folder: Path | None = None) -> Manifest:
-    """Return the model of a manifest of any known format; one without a number has format 1. Raise ValidationError."""
-    found = legacy.upgrade(data, folder) if data.get("format", 1) in (1, 2) else Manifest.model_validate(data)
-    return former_names.rename(legacy.fail_unjudged_losses(found))
+    """Return the model of a manifest of any known format, or raise ValidationError."""
+    is_legacy = data.get("format", 1) in LEGACY_FORMATS  # format 1 had no number
+    manifest = legacy.upgrade(data, folder) if is_legacy else Manifest.model_validate(data)
+    manifest = legacy.fail_unjudged_losses(manifest)
+    return former_names.rename(manifest)
 
 
 def read_unaltered(folder: Path, *, asked_by: str) -> Manifest:
     """Read a manifest whose results another run takes over. That run's own checksums would hide an edit."""
-    found = read_manifest(folder, asked_by=asked_by)
+    manifest = read_manifest(folder, asked_by=asked_by)
     if MANIFEST in read_evidence(folder).altered:
-        got, expected = f"{folder / MANIFEST}, which was changed after its run", f"the file that {SUMS} lists"
-        raise UserInputError(asked_by, got, expected, "restore the file, or repeat that run")
-    return found
+        raise UserInputError(
+            asked_by,
+            f"{folder / MANIFEST}, which was changed after its run",
+            f"the file that {SUMS} lists",
+            "restore the file, or repeat that run",
+        )
+    return manifest
 
 
 def read_manifest(folder: Path, *, asked_by: str, with_ledgers: bool = True) -> Manifest:
-    """Read the manifest of a run. Raise UserInputError, naming ``asked_by``, if it is missing or invalid."""
+    """Read the manifest of a run. Raise UserInputError, naming ``asked_by``, if it is missing or invalid.
+
+    With ``with_ledgers``, the outages that an old format lacks are read from the other files of the run.
+    """
     file = folder / MANIFEST
 
-    def refuse(problem: str, expected: str = ALLOWED, remedy: str = "name another run") -> UserInputError:
+    def build_error(problem: str, expected: str = EXPECTED_RUN, remedy: str = "name another run") -> UserInputError:
         return UserInputError(asked_by, f"{folder.name}, whose {file} {problem}", expected, remedy)
 
     try:
         data = json.loads(file.read_bytes())
     except OSError as error:
         remedy = f"check the name or path of the run ({error.strerror}: {file})"
-        raise UserInputError(asked_by, folder.name, ALLOWED, remedy) from None
+        raise UserInputError(asked_by, folder.name, EXPECTED_RUN, remedy) from None
     except (ValueError, RecursionError) as error:
-        raise refuse(f"is not valid JSON ({error})") from None
-    number = data.get("format") if isinstance(data, dict) else None
-    if isinstance(number, int) and number > FORMAT:
-        raise refuse(f"has format {number}", f"a format up to {FORMAT}", "upgrade pytest-rmqha to read it")
-    if not isinstance(data, dict) or not {"run", "settings", "scenarios", "left_out"} <= data.keys():
-        raise refuse("is not a pytest-rmqha manifest")
+        raise build_error(f"is not valid JSON ({error})") from None
+
+    stated_format = data.get("format") if isinstance(data, dict) else None
+    if isinstance(stated_format, int) and stated_format > FORMAT:
+        raise build_error(f"has format {stated_format}", f"a format up to {FORMAT}", "upgrade pytest-rmqha to read it")
+    if not isinstance(data, dict) or not REQUIRED_KEYS.issubset(data):
+        raise build_error("is not a pytest-rmqha manifest")
+
     try:
         return parse_manifest(data, folder if with_ledgers else None)
     except ValidationError as error:
-        first = error.errors()[0]
-        raise refuse(f"is invalid at {'.'.join(map(str, first['loc']))} ({first['msg']})") from None
+        problem = error.errors()[0]
+        key_path = ".".join(str(part) for part in problem["loc"])
+        raise build_error(f"is invalid at {key_path} ({problem['msg']})") from None
 
 
 def newest_first(reports: Path, most: int = 50) -> list[Manifest]:
-    """Return the readable manifests in a reports folder."""
-    found: list[Manifest] = []
+    """Return the newest readable manifests in a reports folder."""
+    manifests = []
     for file in reports.glob(f"*/{MANIFEST}"):
         with contextlib.suppress(UserInputError):
-            found.append(read_manifest(file.parent, asked_by="reports", with_ledgers=False))
-    return sorted(found, key=lambda manifest: manifest.started, reverse=True)[:most]
+            manifests.append(read_manifest(file.parent, asked_by="reports", with_ledgers=False))
+    manifests.sort(key=lambda manifest: manifest.started, reverse=True)
+    return manifests[:most]
 
 
 def format_schema() -> str:
     """Return the JSON schema of the manifest, with one line for each property and definition."""
+    schema = {"$schema": "https://json-schema.org/draft/2020-12/schema", **Manifest.model_json_schema()}
+    return _format_json(schema, levels=2)
 
-    def format_object(value: Mapping[str, Any], indent: str = "") -> str:
-        lines = (
-            f'{indent}  "{key}": '
-            + (format_object(one, "  ") if not indent and isinstance(one, dict) else json.dumps(one))
-            for key, one in value.items()
-        )
-        return "{\n" + ",\n".join(lines) + f"\n{indent}}}"
 
-    return format_object({"$schema": "https://json-schema.org/draft/2020-12/schema", **Manifest.model_json_schema()})
+def _format_json(value: object, levels: int, indent: str = "") -> str:
+    """Format JSON with a line for each key of the outer ``levels`` of objects."""
+    if levels == 0 or not isinstance(value, dict):
+        return json.dumps(value)
+    inner_indent = indent + "  "
+    lines = []
+    for key, item in value.items():
+        text = _format_json(item, levels - 1, inner_indent)
+        lines.append(f'{inner_indent}"{key}": {text}')
+    return "{\n" + ",\n".join(lines) + "\n" + indent + "}"

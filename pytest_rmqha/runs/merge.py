@@ -1,11 +1,11 @@
 """Merges the shards of a run, or a run and those that resumed it, into one manifest.
 
-The worst verdict of a test stands: a later pass does not cancel a failure. A test without a verdict in one run takes the verdict
-of another, unless it lost messages in the first and not in the second, which shows that the loss was not intended. A result
-that no run has is a gap, and a merge with gaps does not pass.
+The worst verdict of a test stands: a later pass does not cancel a failure. A test without a verdict in one run takes
+the verdict of another, unless it lost messages in the first and not in the second, which shows that the loss was not
+intended. A result that no run has is a gap, and a merge with gaps does not pass.
 
-A test that ``-k``, ``-m`` or ``--deselect`` excluded is a gap too, unless all runs collected and excluded the same tests. Then it
-is listed as deselected, as in a single run. A test that no run collected cannot be noticed.
+A test that ``-k``, ``-m`` or ``--deselect`` excluded is a gap too, unless all runs collected and excluded the same
+tests. Then it is listed as deselected, as in a single run. A test that no run collected cannot be noticed.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import replace
 from itertools import combinations
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any, NamedTuple
 
 from pytest_rmqha.checkers.notes import format_list
 from pytest_rmqha.errors import UserInputError
@@ -31,26 +31,52 @@ from pytest_rmqha.results.model import (
     Gap,
     Manifest,
     ScenarioRecord,
+    ServerChange,
+    ServerDifference,
     ServersReport,
 )
 from pytest_rmqha.results.overall import describe_unexplained_exit
 from pytest_rmqha.runs import identity, shards
 from pytest_rmqha.runs.folder import MANIFEST
 
-K = TypeVar("K")
-V = TypeVar("V")
 ASKED_BY = "rmqha report merge"
 VERDICTS = (FAILED, ACCEPTED, PASSED)
+"""The outcomes that decide a test, the worst first."""
 PER_RUN = ("unfinished", "shard", "uncollected")
+"""A merge does not have these fields."""
 SHARED = ("code_sha256", "images_asked", *identity.STACK_FIELDS, "settled_on")
 """A merge keeps the entries of these fields on which the runs agree."""
 OF_CONTROLLER = frozenset(
     {
-        *("format", "run", "started", "finished", "exit_status", "unfinished", "seed", "again", "settings", "versions"),
-        *("promises", "scenarios", "left_out", "not_reached", "shard", "code_sha256", "config_changes", "agreement"),
+        "format",
+        "run",
+        "started",
+        "finished",
+        "exit_status",
+        "unfinished",
+        "seed",
+        "again",
+        "settings",
+        "versions",
+        "promises",
+        "scenarios",
+        "left_out",
+        "not_reached",
+        "shard",
+        "code_sha256",
+        "config_changes",
+        "agreement",
     }
 )
 """The fields that the controller of a parallel run does not take from its workers."""
+
+
+class MergedWorkers(NamedTuple):
+    """The records and the further manifest fields of a parallel run, and the differences between its stacks."""
+
+    records: list[ScenarioRecord]
+    facts: dict[str, Any]
+    differences: list[str]
 
 
 def merge(manifests: Sequence[Manifest], name: str) -> Manifest:
@@ -59,170 +85,224 @@ def merge(manifests: Sequence[Manifest], name: str) -> Manifest:
     Raise UserInputError if the runs differ in settings, configuration, seed, code, version, images or programs.
     """
     _check_compatible(manifests)
-    stacks = _group((stack_key(manifest, record), record) for manifest in manifests for record in manifest.scenarios)
-    records = _worst_per_test(_choose_attempt(tries) for of_stack in stacks.values() for tries in _by_test(of_stack))
-    runs = MergedRuns(manifests)
-    left_out, not_run = runs.find_deselected()
-    inherited = list(runs.find_inherited())
-    not_reached = runs.find_not_reached() + [gap for gap in inherited if gap.code == "not_reached"]
-    absent = map(Gap, shards.describe_missing([manifest.shard for manifest in manifests if manifest.shard]))
-    exits = (Gap(text) for manifest in manifests if (text := describe_unexplained_exit(manifest)))
-    gaps = list(dict.fromkeys([*absent, *not_reached, *not_run, *inherited, *exits]))
-    passed = bool(records) and not gaps and all(record.outcome in SUCCESSFUL for record in records)
-    passed = passed and not any(manifest.needs_cleaning for manifest in manifests)
-    data = [manifest.as_dict() for manifest in manifests]
-    return Manifest.model_validate(
-        {
-            **{key: value for key, value in data[0].items() if key not in (*PER_RUN, *SHARED)},
-            **{key: agreed for key in SHARED if (agreed := _agreed_entries(one.get(key) or {} for one in data))},
-            "run": name,
-            "merged": [manifest.run for manifest in manifests],
-            "of_shards": any(manifest.shard or manifest.of_shards for manifest in manifests),
-            "merged_before": [name for manifest in manifests for name in run_names(manifest)[1:]],
-            "started": min(manifest.started for manifest in manifests),
-            "finished": max(manifest.finished for manifest in manifests),
-            "exit_status": 0 if passed else 1,
-            "again": "; ".join(manifest.again for manifest in manifests),
-            "scenarios": records,
-            "left_out": left_out,
-            "not_reached": sorted({gap.nodeid for gap in not_reached}),
-            "gaps": gaps,
-            "lacking": [gap.text for gap in gaps],
-            "narrowed": _merge_narrowed(manifests),
-            "outages": _merge_outages(manifests),
-            **_merge_servers(manifests),
-        }
-    )
+    records = _merge_records(manifests)
+    left_out, gaps = MergedRuns(manifests).find_missing()
+
+    all_passed = bool(records) and all(record.outcome in SUCCESSFUL for record in records)
+    needs_cleaning = any(manifest.needs_cleaning for manifest in manifests)
+    is_successful = all_passed and not gaps and not needs_cleaning
+
+    fields = {
+        **_collect_common_fields(manifests),
+        "run": name,
+        "merged": [manifest.run for manifest in manifests],
+        "of_shards": any(manifest.shard or manifest.of_shards for manifest in manifests),
+        "merged_before": [run for manifest in manifests for run in _list_merged_runs(manifest)],
+        "started": min(manifest.started for manifest in manifests),
+        "finished": max(manifest.finished for manifest in manifests),
+        "exit_status": 0 if is_successful else 1,
+        "again": "; ".join(manifest.again for manifest in manifests),
+        "scenarios": records,
+        "left_out": left_out,
+        "not_reached": sorted({gap.nodeid for gap in gaps if gap.code == "not_reached"}),
+        "gaps": gaps,
+        "lacking": [gap.text for gap in gaps],
+        "narrowed": _merge_narrowed(manifests),
+        "outages": _merge_outages(manifests),
+    }
+    server_reports = [manifest.servers for manifest in manifests if manifest.servers]
+    if server_reports:
+        fields["servers"] = _merge_servers(server_reports, needs_cleaning=needs_cleaning)
+    return Manifest.model_validate(fields)
 
 
-def merge_workers(manifests: Sequence[Manifest]) -> tuple[list[ScenarioRecord], dict[str, Any], list[str]]:
-    """Return the records and the further manifest fields of a parallel run, and the differences between its stacks.
-
-    A test that runs on every stack has not passed until it has passed on all. Of a further field, the entries of a list or
-    mapping are joined; any other value is that of the first worker that has one.
-    """
-    unreached = {nodeid for manifest in manifests for nodeid in manifest.not_reached}
-    records = _worst_per_test(record for manifest in manifests for record in manifest.scenarios)
-    facts: dict[str, Any] = {}
+def merge_workers(manifests: Sequence[Manifest]) -> MergedWorkers:
+    """Merge the results of the workers of a parallel run."""
+    all_records = []
+    not_reached: set[str] = set()
     for manifest in manifests:
+        all_records += manifest.scenarios
+        not_reached.update(manifest.not_reached)
+
+    records = []
+    for record in _worst_per_test(all_records):
+        # A test that runs on every stack has not passed until it has passed on all.
+        if record.outcome not in SUCCESSFUL or record.nodeid not in not_reached:
+            records.append(record)
+
+    differences = []
+    for first, other in combinations(manifests, 2):
+        differences += _describe_differences(identity.compare_stacks(first, other), first.run, other.run)
+    return MergedWorkers(records, _merge_facts(manifests), differences)
+
+
+def _merge_facts(workers: Sequence[Manifest]) -> dict[str, Any]:
+    """Join the entries of each list or mapping. Any other value is that of the first worker that has one."""
+    facts: dict[str, Any] = {}
+    for manifest in workers:
         for key, value in manifest.model_dump(exclude_unset=True, exclude=set(OF_CONTROLLER)).items():
             known = facts.setdefault(key, value)
             if isinstance(known, dict) and isinstance(value, dict):
                 facts[key] = value | known
             elif isinstance(known, list) and isinstance(value, list):
                 facts[key] = known + [entry for entry in value if entry not in known]
-    differences = [
-        f"{what} is {a} in {one.run} and {b} in {other.run}"
-        for one, other in combinations(manifests, 2)
-        for what, a, b in identity.compare_stacks(one, other)
-        if a != b
-    ]
-    records = [record for record in records if record.outcome not in SUCCESSFUL or record.nodeid not in unreached]
-    return records, facts | {"outages": _merge_outages(manifests)}, differences
+    facts["outages"] = _merge_outages(workers)
+    return facts
 
 
 def compare_with_worker(own: Manifest, worker: Manifest) -> list[str]:
-    """Describe how a worker's input differs from the controller's. Digests stand for paths, which differ between machines."""
-    differences = [
-        f"{what} is {there} there and {here} here"
-        for what, here, there in identity.compare_runs(own, worker)
-        if here != there and what != "topology"
-    ]
-    edited = identity.changed_files(own.code_sha256 or {}, worker.code_sha256 or {})
-    return differences + [f"the code differs: {format_list(edited, 5)}"] * bool(edited)
+    """Describe how a worker's input differs from the controller's."""
+    differences = []
+    for what, here, there in identity.compare_runs(own, worker):
+        # The topology can be a path, which differs between machines. The digest stands for it.
+        if here != there and what != "topology":
+            differences.append(f"{what} is {there} there and {here} here")
+    if edited := identity.find_changed_code(own, worker):
+        differences.append(f"the code differs: {format_list(edited, identity.MAX_NAMED_FILES)}")
+    return differences
 
 
 def move_evidence(workers: Sequence[Path], into: Path) -> None:
     """Move the workers' files to where a serial run has them. Manifests, timelines and names that are taken stay."""
     for folder in workers:
-        files = [
-            path for path in folder.glob("*") if path.is_file() and not path.name.startswith((MANIFEST, "timeline."))
-        ]
-        for path in [*files, *folder.glob("*/*")]:
+        top_files = [path for path in folder.glob("*") if path.is_file()]
+        evidence = [path for path in top_files if not path.name.startswith((MANIFEST, "timeline."))]
+        evidence.extend(folder.glob("*/*"))
+        for path in evidence:
             target = into / path.relative_to(folder)
             if not target.exists():
                 target.parent.mkdir(exist_ok=True)
                 path.rename(target)
-        for path in list(folder.glob("*/")):
-            with contextlib.suppress(OSError):
-                path.rmdir()
+
+        for subfolder in list(folder.glob("*/")):
+            with contextlib.suppress(OSError):  # it is not empty
+                subfolder.rmdir()
 
 
-def _group(pairs: Iterable[tuple[K, V]]) -> dict[K, list[V]]:
-    found: dict[K, list[V]] = {}
-    for key, value in pairs:
-        found.setdefault(key, []).append(value)
-    return found
+def _merge_records(manifests: Sequence[Manifest]) -> list[ScenarioRecord]:
+    """Return one record for each test: choose among the attempts on each stack, then take the worst stack."""
+    records_by_stack: dict[object, list[ScenarioRecord]] = defaultdict(list)
+    for manifest in manifests:
+        for record in manifest.scenarios:
+            records_by_stack[stack_key(manifest, record)].append(record)
+
+    chosen = []
+    for records in records_by_stack.values():
+        chosen += [_choose_attempt(attempts) for attempts in _group_by_test(records)]
+    return _worst_per_test(chosen)
 
 
-def _by_test(records: Iterable[ScenarioRecord]) -> Iterable[list[ScenarioRecord]]:
-    return _group((record.nodeid, record) for record in records).values()
+def _group_by_test(records: Iterable[ScenarioRecord]) -> Iterable[list[ScenarioRecord]]:
+    groups: dict[str, list[ScenarioRecord]] = defaultdict(list)
+    for record in records:
+        groups[record.nodeid].append(record)
+    return groups.values()
 
 
 def _worst_per_test(records: Iterable[ScenarioRecord]) -> list[ScenarioRecord]:
     """Return the worst record of each test. A pass on one stack does not make up for a missing verdict on another."""
-    return [min(of_test, key=lambda record: WORST_FIRST.index(record.outcome)) for of_test in _by_test(records)]
+    return [_find_worst(group) for group in _group_by_test(records)]
+
+
+def _find_worst(records: Sequence[ScenarioRecord]) -> ScenarioRecord:
+    return min(records, key=lambda record: WORST_FIRST.index(record.outcome))
 
 
 def _choose_attempt(attempts: Sequence[ScenarioRecord]) -> ScenarioRecord:
-    """Return the worst verdict or, if there is none, the last attempt. Only a failure hides a loss that has no verdict."""
+    """Return the worst verdict or, if there is none, the last attempt."""
     decided = [record for record in attempts if record.outcome in VERDICTS]
-    chosen = min(decided, key=lambda record: VERDICTS.index(record.outcome), default=attempts[-1])
+    chosen = _find_worst(decided) if decided else attempts[-1]
     if chosen.outcome == FAILED or chosen.measured.lost:
         return chosen
-    return next((record for record in attempts if record.measured.lost and record not in decided), chosen)
+
+    # Only a failure may hide a loss that has no verdict.
+    for record in attempts:
+        if record.measured.lost and record.outcome not in VERDICTS:
+            return record
+    return chosen
 
 
-def _agreed_entries(mappings: Iterable[Mapping[str, Any]]) -> dict[str, object]:
-    found = _group(entry for mapping in mappings for entry in mapping.items())
-    return {name: values[0] for name, values in found.items() if all(value == values[0] for value in values)}
+def _collect_common_fields(manifests: Sequence[Manifest]) -> dict[str, Any]:
+    """Return the fields of the first run, with those in ``SHARED`` reduced to what all runs agree on."""
+    runs = [manifest.as_dict() for manifest in manifests]
+    fields = {key: value for key, value in runs[0].items() if key not in PER_RUN and key not in SHARED}
+    for key in SHARED:
+        agreed = _find_agreed_entries(run[key] for run in runs if run.get(key))
+        if agreed:
+            fields[key] = agreed
+    return fields
+
+
+def _find_agreed_entries(mappings: Iterable[Mapping[str, object]]) -> dict[str, object]:
+    """Return the entries for which no mapping has another value."""
+    entries: dict[str, object] = {}
+    disputed = set()
+    for mapping in mappings:
+        for name, value in mapping.items():
+            first_value = entries.setdefault(name, value)
+            if value != first_value:
+                disputed.add(name)
+    return {name: value for name, value in entries.items() if name not in disputed}
 
 
 def _merge_narrowed(manifests: Sequence[Manifest]) -> list[str]:
     """Return the restrictions of all runs, or none if one run collected every file."""
-    clauses = [manifest.narrowed for manifest in manifests]
-    return list(dict.fromkeys(clause for of_run in clauses for clause in of_run)) if all(clauses) else []
+    clauses = []
+    for manifest in manifests:
+        if not manifest.narrowed:
+            return []
+        clauses += manifest.narrowed
+    return list(dict.fromkeys(clauses))
 
 
 def _merge_outages(manifests: Sequence[Manifest]) -> dict[str, list[FaultOutage]]:
-    found = _group(entry for manifest in manifests for entry in manifest.outages.items())
-    return {experiment: [fault for faults in lists for fault in faults] for experiment, lists in found.items()}
+    outages: dict[str, list[FaultOutage]] = {}
+    for manifest in manifests:
+        for experiment, faults in manifest.outages.items():
+            outages.setdefault(experiment, []).extend(faults)
+    return outages
 
 
-def _merge_servers(manifests: Sequence[Manifest]) -> dict[str, ServersReport]:
-    """Return the field with the changes and traces of all runs. One run's clean audit does not stand for another's."""
-    reports = [manifest.servers for manifest in manifests if manifest.servers]
-    changes = tuple(sorted((change for one in reports for change in one.changes), key=lambda change: change.at))
-    traces = tuple(dict.fromkeys(trace for one in reports for trace in one.traces or ()))
-    is_unknown = not traces and any(manifest.needs_cleaning for manifest in manifests)
-    if not reports:
-        return {}
-    differences = dict.fromkeys(difference for report in reports for difference in report.differences or ())
-    is_compared = all(report.differences is not None for report in reports)
-    merged = replace(
+def _merge_servers(reports: Sequence[ServersReport], *, needs_cleaning: bool) -> ServersReport:
+    """Return a report with the changes and findings of all runs."""
+    changes: list[ServerChange] = []
+    traces: list[str] = []
+    differences: list[ServerDifference] = []
+    also_affected: set[str] = set()
+    unexplained_addresses: set[str] = set()
+    for report in reports:
+        changes.extend(report.changes)
+        traces.extend(report.traces or ())
+        differences.extend(report.differences or ())
+        also_affected.update(report.also_affected)
+        unexplained_addresses.update(report.unexplained_addresses)
+
+    # One run's clean audit does not stand for another's missing one.
+    traces_unknown = not traces and needs_cleaning
+    differences_unknown = not differences and any(report.differences is None for report in reports)
+    return replace(
         reports[0],
-        changes=changes,
-        traces=None if is_unknown else traces,
-        differences=tuple(differences) if differences or is_compared else None,
-        also_affected=tuple(sorted({name for report in reports for name in report.also_affected})),
-        unexplained_addresses=tuple(
-            sorted({address for report in reports for address in report.unexplained_addresses})
-        ),
+        changes=tuple(sorted(changes, key=lambda change: change.at)),
+        traces=None if traces_unknown else tuple(dict.fromkeys(traces)),
+        differences=None if differences_unknown else tuple(dict.fromkeys(differences)),
+        also_affected=tuple(sorted(also_affected)),
+        unexplained_addresses=tuple(sorted(unexplained_addresses)),
     )
-    return {"servers": merged}
 
 
 def _check_compatible(manifests: Sequence[Manifest]) -> None:
     names = [manifest.run for manifest in manifests]
     if not names:
         raise UserInputError(ASKED_BY, "no run", "at least one run's folder", "name the runs")
-    if repeated := [name for name in names if names.count(name) > 1]:
-        raise UserInputError(ASKED_BY, f"{repeated[0]} twice", "each run once", "name each run once")
-    for one, other in combinations(manifests, 2):
-        rows = identity.compare_runs(one, other)
-        differences = [f"{what} is {a} in {one.run} and {b} in {other.run}" for what, a, b in rows if a != b]
-        if edited := identity.changed_files(one.code_sha256 or {}, other.code_sha256 or {}):
-            differences.append(f"the code differs in {one.run} and {other.run}: {format_list(edited, 5)}")
+    for name in names:
+        if names.count(name) > 1:
+            raise UserInputError(ASKED_BY, f"{name} twice", "each run once", "name each run once")
+
+    for first, other in combinations(manifests, 2):
+        differences = _describe_differences(identity.compare_runs(first, other), first.run, other.run)
+        if edited := identity.find_changed_code(first, other):
+            files = format_list(edited, identity.MAX_NAMED_FILES)
+            differences.append(f"the code differs in {first.run} and {other.run}: {files}")
         if differences:
             raise UserInputError(
                 ASKED_BY,
@@ -233,122 +313,183 @@ def _check_compatible(manifests: Sequence[Manifest]) -> None:
             )
 
 
+def _describe_differences(aspects: Iterable[identity.Aspect], first_run: str, other_run: str) -> list[str]:
+    return [
+        f"{aspect.what} is {aspect.first} in {first_run} and {aspect.other} in {other_run}"
+        for aspect in aspects
+        if aspect.differs
+    ]
+
+
 class MergedRuns:
     """Finds the gaps of a merge: results that the runs should have between them, but do not.
 
-    A test that was deselected because an earlier run has its verdict requires that run. An earlier failure is confirmed only by that
-    run's own failure, whatever else has passed the test. An earlier pass is confirmed by that run, or by a later verdict on the same
-    stack; a pass on another stack proves nothing about this one.
+    A test that was deselected because an earlier run has its verdict requires that run. An earlier failure is confirmed
+    only by that run's own failure, whatever else has passed the test. An earlier pass is confirmed by that run, or by a
+    later verdict on the same stack; a pass on another stack proves nothing about this one.
 
-    When a merge is merged again, its gaps remain unless they have been closed. A merge does not record its shards, so a missing shard
-    remains missing: merge the original runs instead.
+    When a merge is merged again, its gaps remain unless they have been closed. A merge does not record its shards, so a
+    missing shard remains missing: merge the original runs instead.
     """
 
     def __init__(self, manifests: Sequence[Manifest]) -> None:
         self._manifests = manifests
-        self._names = {name for manifest in manifests for name in run_names(manifest)}
-        self._on_stack: dict[object, set[str]] = defaultdict(set)
-        self._outcomes: dict[tuple[str, str], set[str]] = defaultdict(set)
-        self._deselected = _group((one.nodeid, (run, one)) for run in manifests for one in run.left_out)
+        self._run_names: set[str] = set()
+        self._recorded_tests: set[str] = set()
+        self._tests_by_stack: dict[object, set[str]] = defaultdict(set)
+        self._outcomes_by_run_and_test: dict[tuple[str, str], set[str]] = defaultdict(set)
+        self._deselections_by_test: dict[str, list[tuple[Manifest, Deselected]]] = {}
         for manifest in manifests:
-            for record in manifest.scenarios:
-                self._on_stack[stack_key(manifest, record)].add(record.nodeid)
-                for name in run_names(manifest):
-                    self._outcomes[name, record.nodeid].add(record.outcome)
-        self._recorded = {nodeid for nodeids in self._on_stack.values() for nodeid in nodeids}
+            self._add_run(manifest)
 
-    def find_deselected(self) -> tuple[list[Deselected], list[Gap]]:
+    def _add_run(self, manifest: Manifest) -> None:
+        names = [manifest.run, *_list_merged_runs(manifest)]
+        self._run_names.update(names)
+        for record in manifest.scenarios:
+            self._recorded_tests.add(record.nodeid)
+            self._tests_by_stack[stack_key(manifest, record)].add(record.nodeid)
+            for name in names:
+                self._outcomes_by_run_and_test[name, record.nodeid].add(record.outcome)
+        for test in manifest.left_out:
+            self._deselections_by_test.setdefault(test.nodeid, []).append((manifest, test))
+
+    def find_missing(self) -> tuple[list[Deselected], list[Gap]]:
+        """Return the tests that the merge lists as deselected, and all its gaps."""
+        left_out, not_run = self._find_deselected()
+        inherited = list(self._find_inherited())
+        present_shards = [manifest.shard for manifest in self._manifests if manifest.shard]
+
+        gaps = [Gap(text) for text in shards.describe_missing(present_shards)]
+        gaps += self._find_not_reached()
+        gaps += [gap for gap in inherited if gap.code == "not_reached"]
+        gaps += not_run
+        gaps += [gap for gap in inherited if gap.code != "not_reached"]
+        for manifest in self._manifests:
+            if unexplained_exit := describe_unexplained_exit(manifest):
+                gaps.append(Gap(unexplained_exit))
+        return left_out, list(dict.fromkeys(gaps))
+
+    def _find_deselected(self) -> tuple[list[Deselected], list[Gap]]:
         """Return the tests that the merge lists as deselected, and a gap for each that should have run.
 
         A test that has a record is listed only if it refers to an earlier verdict that is not confirmed.
         """
-        listed: list[Deselected] = []
-        gaps: list[Gap] = []
-        same_selection = len({_selection(manifest) for manifest in self._manifests}) == 1
-        for nodeid, entries in self._deselected.items():
-            if unconfirmed := [one for run, one in entries if one.is_settled and not self._is_confirmed(run, one)]:
-                gaps += map(self._not_run_gap, unconfirmed)
-                listed.append(min(unconfirmed, key=lambda one: not one.has_failed))
-            elif nodeid not in self._recorded:
-                valid = [o for _, o in entries if _is_inapplicable(o) or (same_selection and o.code == "not_selected")]
-                listed.append(valid[0] if valid else entries[0][1])
-                gaps += [] if valid else [self._not_run_gap(entries[0][1])]
+        listed = []
+        gaps = []
+        same_selection = len({_get_selection(manifest) for manifest in self._manifests}) == 1
+        for nodeid, deselections in self._deselections_by_test.items():
+            unconfirmed = [test for run, test in deselections if test.is_settled and not self._is_confirmed(run, test)]
+            if unconfirmed:
+                failures = [test for test in unconfirmed if test.has_failed]
+                listed.append(failures[0] if failures else unconfirmed[0])
+                gaps += [self._build_not_run_gap(test) for test in unconfirmed]
+            elif nodeid not in self._recorded_tests:
+                entries = self._list_deselections(nodeid)
+                if excuse := _find_excuse(entries, same_selection=same_selection):
+                    listed.append(excuse)
+                else:
+                    listed.append(entries[0])
+                    gaps.append(self._build_not_run_gap(entries[0]))
         return listed, gaps
 
-    def find_not_reached(self) -> list[Gap]:
-        """Return a gap for each test that no run on its stack reached."""
-        return [
-            _not_reached_gap(manifest, nodeid)
-            for manifest in self._manifests
-            if not manifest.merged
-            for nodeid in sorted(set(manifest.not_reached) - self._on_stack[stack_key(manifest)])
-            if not self.is_inapplicable(nodeid)
-        ]
+    def _list_deselections(self, nodeid: str) -> list[Deselected]:
+        return [test for _, test in self._deselections_by_test.get(nodeid, ())]
 
-    def is_inapplicable(self, nodeid: str) -> bool:
-        """Return whether a run found that the test does not apply. Some find that out only when they reach it."""
-        return any(one.code == "not_applicable" for _, one in self._deselected.get(nodeid, ()))
-
-    def find_inherited(self) -> Iterator[Gap]:
-        """Yield the gaps of earlier merges that the other runs do not close."""
+    def _find_not_reached(self) -> Iterator[Gap]:
+        """Yield a gap for each test that no run on its stack reached."""
         for manifest in self._manifests:
             if manifest.merged:
-                closed = {replace(gap, text="") for gap in self._find_closed(manifest)}
-                yield from (gap for gap in manifest.gaps if replace(gap, text="") not in closed)
+                continue
+            reached = self._tests_by_stack[stack_key(manifest)]
+            for nodeid in sorted(set(manifest.not_reached) - reached):
+                # Some tests turn out not to apply only when a run reaches them.
+                if not any(test.code == "not_applicable" for test in self._list_deselections(nodeid)):
+                    yield _build_not_reached_gap(manifest, nodeid)
 
-    def _find_closed(self, merge: Manifest) -> Iterator[Gap]:
-        for other in self._manifests:
-            if other is not merge:
-                records = (record for record in other.scenarios if stack_key(other, record) == stack_key(other))
-                yield from (_not_reached_gap(other, record.nodeid) for record in records)
-        for one in merge.left_out:
-            if one.is_settled:
-                if self._is_confirmed(merge, one):
-                    yield self._not_run_gap(one)
-            elif one.nodeid in self._recorded or any(_is_inapplicable(o) for _, o in self._deselected[one.nodeid]):
-                yield self._not_run_gap(one)
+    def _find_inherited(self) -> Iterator[Gap]:
+        """Yield the gaps of earlier merges that the other runs do not close. Their wording is not compared."""
+        for manifest in self._manifests:
+            if not manifest.merged:
+                continue
+            closed = {replace(gap, text="") for gap in self._find_closed(manifest)}
+            for gap in manifest.gaps:
+                if replace(gap, text="") not in closed:
+                    yield gap
 
-    def _is_confirmed(self, manifest: Manifest, one: Deselected) -> bool:
-        """Return whether the earlier verdict that ``one`` refers to is present. The stacks of a merge are unknown."""
-        outcomes = self._outcomes[one.run, one.nodeid]
-        if one.has_failed:
+    def _find_closed(self, earlier_merge: Manifest) -> Iterator[Gap]:
+        """Yield the gaps that the other runs close, whether or not the earlier merge has them."""
+        other_runs = [manifest for manifest in self._manifests if manifest is not earlier_merge]
+        for manifest in other_runs:
+            for record in manifest.scenarios:
+                if stack_key(manifest, record) == stack_key(manifest):
+                    yield _build_not_reached_gap(manifest, record.nodeid)
+        for test in earlier_merge.left_out:
+            if self._is_accounted_for(earlier_merge, test):
+                yield self._build_not_run_gap(test)
+
+    def _is_accounted_for(self, earlier_merge: Manifest, test: Deselected) -> bool:
+        if test.is_settled:
+            return self._is_confirmed(earlier_merge, test)
+        if test.nodeid in self._recorded_tests:
+            return True
+        return any(_is_inapplicable(entry) for entry in self._list_deselections(test.nodeid))
+
+    def _is_confirmed(self, manifest: Manifest, test: Deselected) -> bool:
+        """Return whether the earlier verdict that a deselected test refers to is present."""
+        outcomes = self._outcomes_by_run_and_test[test.run, test.nodeid]
+        if test.has_failed:
             return FAILED in outcomes
-        return bool(outcomes) or (not manifest.merged and one.nodeid in self._on_stack[stack_key(manifest)])
+        if outcomes:
+            return True
+        # The stacks of a merge are unknown.
+        return not manifest.merged and test.nodeid in self._tests_by_stack[stack_key(manifest)]
 
-    def _not_run_gap(self, one: Deselected) -> Gap:
-        is_absent = one.is_settled and one.run not in self._names
-        problem = "which is not among the runs" if is_absent else "and no run has it"
-        return Gap(f"{one.nodeid}: {one.reason}, {problem}", one.code, one.nodeid, one.shard, one.run)
+    def _build_not_run_gap(self, test: Deselected) -> Gap:
+        is_run_absent = test.is_settled and test.run not in self._run_names
+        problem = "which is not among the runs" if is_run_absent else "and no run has it"
+        text = f"{test.nodeid}: {test.reason}, {problem}"
+        return Gap(text=text, code=test.code, nodeid=test.nodeid, shard=test.shard, run=test.run)
 
 
 def stack_key(manifest: Manifest, record: ScenarioRecord | None = None) -> object:
     """Return what identifies the stack of a run: its shard index, or None for an unsharded run or a merge.
 
-    In a merge of shards, a test that runs on every stack holds the worst of several results. It gets a key of its own, so that
-    no other run replaces that result.
+    In a merge of shards, a test that runs on every stack holds the worst of several results. It gets a key of its own,
+    so that no other run replaces that result.
     """
     if record is not None and manifest.of_shards and set(record.ids) <= shards.ON_EVERY_STACK:
         return manifest.run
     return manifest.shard.index if manifest.shard else None
 
 
-def run_names(manifest: Manifest) -> list[str]:
-    """Return the name of the run, then those of all runs that were merged into it, at any depth."""
-    return [manifest.run, *manifest.merged, *manifest.merged_before]
+def _list_merged_runs(manifest: Manifest) -> list[str]:
+    """Return the names of all runs that were merged into this one, at any depth."""
+    return [*manifest.merged, *manifest.merged_before]
 
 
-def _not_reached_gap(manifest: Manifest, nodeid: str) -> Gap:
+def _build_not_reached_gap(manifest: Manifest, nodeid: str) -> Gap:
     shard = str(manifest.shard or "")
-    return Gap(f"no run{f' of shard {shard}' if shard else ''} reached {nodeid}", "not_reached", nodeid, shard)
+    no_run = f"no run of shard {shard}" if shard else "no run"
+    return Gap(text=f"{no_run} reached {nodeid}", code="not_reached", nodeid=nodeid, shard=shard)
 
 
-def _is_inapplicable(one: Deselected) -> bool:
+def _find_excuse(deselections: Sequence[Deselected], *, same_selection: bool) -> Deselected | None:
+    """Return the first deselection of a test that justifies that no run has its result."""
+    for test in deselections:
+        if _is_inapplicable(test) or (same_selection and test.code == "not_selected"):
+            return test
+    return None
+
+
+def _is_inapplicable(test: Deselected) -> bool:
     """Return whether the reason lies in the test and its stack, so that no run was expected to have a result."""
-    return not one.is_settled and one.code not in ("shard", "not_selected", "withheld")
+    return not test.is_settled and test.code not in ("shard", "not_selected", "withheld")
 
 
-def _selection(manifest: Manifest) -> tuple[frozenset[str], frozenset[str]]:
+def _get_selection(manifest: Manifest) -> tuple[frozenset[str], frozenset[str]]:
     """Return the node ids that were collected, and those that the command line deselected."""
-    collected = {record.nodeid for record in manifest.scenarios} | {one.nodeid for one in manifest.left_out}
-    deselected = frozenset(one.nodeid for one in manifest.left_out if one.code == "not_selected")
-    return frozenset(collected | set(manifest.not_reached)), deselected
+    collected = set(manifest.not_reached)
+    collected.update(record.nodeid for record in manifest.scenarios)
+    collected.update(test.nodeid for test in manifest.left_out)
+    deselected = {test.nodeid for test in manifest.left_out if test.code == "not_selected"}
+    return frozenset(collected), frozenset(deselected)

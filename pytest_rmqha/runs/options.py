@@ -12,7 +12,9 @@ from pathlib import Path
 # Copies of the constants in catalogue and expectations.line, which a test keeps equal.
 PROFILES = ("gate", "nightly", "weekly")
 SERIES = ("3.8", "3.9", "3.10", "3.11", "3.12", "3.13", "4.0", "4.1", "4.2", "4.3")
-REFERENCE, STORES = "3.10", ("mnesia", "khepri")
+REFERENCE = "3.10"
+STORES = ("mnesia", "khepri")
+
 WHEN = ("never", "on-failure", "always")
 LANGUAGES = ("en", "zh")
 
@@ -50,15 +52,20 @@ class Option:
 
 
 def _parser(name: str, *choices: str) -> Callable[[str, Path], object]:
-    """Return the parser of this name in ``parsers``, which is imported on the first call."""
+    """Return the parser of this name in ``parsers``, which is imported on the first call.
+
+    With ``choices``, the name is that of a function that builds the parser from them.
+    """
 
     def read(text: str, base: Path) -> object:
         from pytest_rmqha.runs import parsers
 
         parser = getattr(parsers, name)
-        return (parser(*choices) if choices else parser)(text, base)
+        if choices:
+            parser = parser(*choices)
+        return parser(text, base)
 
-    read.__name__ = name
+    read.__name__ = name  # for Option.is_flag
     return read
 
 
@@ -67,68 +74,293 @@ def _read_text(text: str, _base: Path) -> str | None:
     return text or None
 
 
-# fmt: off
 OPTIONS: tuple[Option, ...] = (
-    Option("deployment", "", _parser("deployment"), "DIR",
-         "deployment to test as it is: a Compose project, or files copied from servers"),
-    Option("topology", "3node", _parser("topology"), "NAME|FILE", "topology of the stack: a shipped name or a Compose file"),
-    Option("version", REFERENCE, _parser("series_or_newer", *SERIES), "SERIES",
-         f"RabbitMQ release series: {', '.join(SERIES)}, or a newer one with your own image; detected from your image if that states its version"),
-    Option("store", "", _parser("one_of_or_none", *STORES), "STORE",
-         "metadata store, mnesia or khepri, for series that support both (4.0 to 4.2; default: that of the series)"),
-    Option("image", "", _parser("image"), "IMAGE", "RabbitMQ image (default: chosen by --rmq-version)"),
-    Option("upgrade_to", "", _parser("series_or_image", *SERIES), "SERIES|IMAGE",
-         "end the run with a rolling upgrade under load to this release series or image (R9)"),
-    Option("balancer_image", "", _parser("image"), "IMAGE",
-         "image with HAProxy and keepalived (default: chosen by --rmq-version)"),
-    Option("client_image", "", _parser("image"), "IMAGE", "load client image (default: the shipped one)"),
-    Option("toxiproxy_image", "", _parser("image"), "IMAGE", "Toxiproxy image for broker links (default: the shipped one)"),
-    Option("disks", "auto", _parser("one_of", "auto", "off"), "WHEN",
-         "give each broker a disk for power cuts, on a loop device: auto (if the engine allows it) or off"),
-    Option("config", "", _parser("configuration"), "DIR", "folder with the configuration to test (default: the reference)"),
-    Option("config_base", "", _parser("deployed"), "DIR",
-         "currently deployed files; scenarios affected by their differences from the tested ones run first"),
-    Option("rollout", "0", _parser("flag"), "",
-         "also apply the change to a running stack of the --rmq-config-base files under load, and roll it back"),
-    Option("app", "", _parser("application"), "FILE", "Compose file of your application, to test it under the same faults"),
-    Option("campaign", "", _parser("minutes"), "MINUTES",
-         "instead of the profile, run random combinations of faults, drawn from --rmq-seed, for this many minutes"),
-    Option("campaign_disks", "0", _parser("flag"), "",
-         "let a campaign also draw power cuts, full disks and stalled disks, which changes the schedules of its seed"),
-    Option("replay", "", _parser("schedule"), "FILE", "instead of the profile, run the schedule of faults in this YAML file"),
-    Option("shrink", "", _parser("minutes"), "MINUTES",
-         "reduce the --rmq-replay schedule for this many minutes while it still fails, as rmqha shrink does"),
-    Option("servers", "", _parser("deployment"), "DIR",
-         "test the servers that rmqha collect wrote this folder from, not a copy, as rmqha accept does"),
-    Option("confirm", "", _read_text, "CLUSTER", "consent to faults on these servers, by the name of their cluster; only on the command line"),
-    Option("allow_clients", "0", _parser("flag"), "", "go on although the servers have other clients, with faults of one member at a time"),
-    Option("also_affect", "", _read_text, "NAMES",
-         "consent to faults that also reach these things outside the stack, named as in the dry run and separated by commas"),
-    Option("no_reboot", "0", _parser("flag"), "", "reboot no server, which leaves the run INCOMPLETE"),
-    Option("ssh_config", "", _parser("ssh_config"), "FILE", "with --rmq-servers, use this file instead of the ssh_config in servers.yaml"),
-    Option("client_host", "", _read_text, "HOST", "with --rmq-servers, run the load client on this host, over SSH (default: this machine)"),
-    Option("agreement", "", _parser("agreement"), "FILE", "YAML file with your service levels and accepted deviations"),
-    Option("profile", "gate", _parser("one_of", *PROFILES), "PROFILE", "set of scenarios to run: gate, nightly or weekly"),
-    Option("scenario", "", _read_text, "IDS",
-         "run only the scenarios with these ids, such as G4,V1, even if they are not in the profile"),
-    Option("seed", "", _parser("integer"), "NUMBER",
-         "seed for Python's random module and the rmq_random fixture, reset for each test (default: random, printed)"),
-    Option("deadline", "", _parser("minutes"), "MINUTES",
-         "interrupt the session after this many minutes: evidence is kept, the stack is removed, the exit code is 2"),
-    Option("keep", "never", _parser("one_of", *WHEN), "WHEN",
-         "leave the stack running after the run: never, on-failure or always"),
-    Option("reuse", "", _parser("run_name"), "RUN", "use the stack that RUN left running"),
-    Option("reports", "reports", _parser("folder"), "DIR", "folder for results; each run creates a subfolder"),
-    Option("budget_scale", "1", _parser("factor"), "FACTOR", "multiply all time limits by this factor, for slow machines"),
-    Option("dump", "on-failure", _parser("one_of", *WHEN), "WHEN",
-         "save logs and node state as evidence: never, on-failure or always"),
-    Option("shard", "", _parser("read_shard"), "I/N", "split the experiments into N shards of similar duration and run shard I"),
-    Option("resume", "", _parser("read_run"), "RUN",
-         "deselect the tests that already have a result in RUN (a name in the reports folder, or a path)"),
-    Option("lang", "en", _parser("one_of", *LANGUAGES), "LANG", "language of verdict.html: en or zh (Chinese)"),
-    Option("plan", "0", _parser("flag"), "", "list the selected and deselected tests without running them; needs no Docker"),
+    Option(
+        name="deployment",
+        default="",
+        read=_parser("deployment"),
+        metavar="DIR",
+        help="deployment to test as it is: a Compose project, or files copied from servers",
+    ),
+    Option(
+        name="topology",
+        default="3node",
+        read=_parser("topology"),
+        metavar="NAME|FILE",
+        help="topology of the stack: a shipped name or a Compose file",
+    ),
+    Option(
+        name="version",
+        default=REFERENCE,
+        read=_parser("series_or_newer", *SERIES),
+        metavar="SERIES",
+        help=(
+            f"RabbitMQ release series: {', '.join(SERIES)}, or a newer one with your own image; "
+            "detected from your image if that states its version"
+        ),
+    ),
+    Option(
+        name="store",
+        default="",
+        read=_parser("one_of_or_none", *STORES),
+        metavar="STORE",
+        help="metadata store, mnesia or khepri, for series that support both (4.0 to 4.2; default: that of the series)",
+    ),
+    Option(
+        name="image",
+        default="",
+        read=_parser("image"),
+        metavar="IMAGE",
+        help="RabbitMQ image (default: chosen by --rmq-version)",
+    ),
+    Option(
+        name="upgrade_to",
+        default="",
+        read=_parser("series_or_image", *SERIES),
+        metavar="SERIES|IMAGE",
+        help="end the run with a rolling upgrade under load to this release series or image (R9)",
+    ),
+    Option(
+        name="balancer_image",
+        default="",
+        read=_parser("image"),
+        metavar="IMAGE",
+        help="image with HAProxy and keepalived (default: chosen by --rmq-version)",
+    ),
+    Option(
+        name="client_image",
+        default="",
+        read=_parser("image"),
+        metavar="IMAGE",
+        help="load client image (default: the shipped one)",
+    ),
+    Option(
+        name="toxiproxy_image",
+        default="",
+        read=_parser("image"),
+        metavar="IMAGE",
+        help="Toxiproxy image for broker links (default: the shipped one)",
+    ),
+    Option(
+        name="disks",
+        default="auto",
+        read=_parser("one_of", "auto", "off"),
+        metavar="WHEN",
+        help="give each broker a disk for power cuts, on a loop device: auto (if the engine allows it) or off",
+    ),
+    Option(
+        name="config",
+        default="",
+        read=_parser("configuration"),
+        metavar="DIR",
+        help="folder with the configuration to test (default: the reference)",
+    ),
+    Option(
+        name="config_base",
+        default="",
+        read=_parser("deployed"),
+        metavar="DIR",
+        help="currently deployed files; scenarios affected by their differences from the tested ones run first",
+    ),
+    Option(
+        name="rollout",
+        default="0",
+        read=_parser("flag"),
+        metavar="",
+        help="also apply the change to a running stack of the --rmq-config-base files under load, and roll it back",
+    ),
+    Option(
+        name="app",
+        default="",
+        read=_parser("application"),
+        metavar="FILE",
+        help="Compose file of your application, to test it under the same faults",
+    ),
+    Option(
+        name="campaign",
+        default="",
+        read=_parser("minutes"),
+        metavar="MINUTES",
+        help="instead of the profile, run random combinations of faults, drawn from --rmq-seed, for this many minutes",
+    ),
+    Option(
+        name="campaign_disks",
+        default="0",
+        read=_parser("flag"),
+        metavar="",
+        help=(
+            "let a campaign also draw power cuts, full disks and stalled disks, which changes the schedules of its seed"
+        ),
+    ),
+    Option(
+        name="replay",
+        default="",
+        read=_parser("schedule"),
+        metavar="FILE",
+        help="instead of the profile, run the schedule of faults in this YAML file",
+    ),
+    Option(
+        name="shrink",
+        default="",
+        read=_parser("minutes"),
+        metavar="MINUTES",
+        help="reduce the --rmq-replay schedule for this many minutes while it still fails, as rmqha shrink does",
+    ),
+    Option(
+        name="servers",
+        default="",
+        read=_parser("deployment"),
+        metavar="DIR",
+        help="test the servers that rmqha collect wrote this folder from, not a copy, as rmqha accept does",
+    ),
+    Option(
+        name="confirm",
+        default="",
+        read=_read_text,
+        metavar="CLUSTER",
+        help="consent to faults on these servers, by the name of their cluster; only on the command line",
+    ),
+    Option(
+        name="allow_clients",
+        default="0",
+        read=_parser("flag"),
+        metavar="",
+        help="go on although the servers have other clients, with faults of one member at a time",
+    ),
+    Option(
+        name="also_affect",
+        default="",
+        read=_read_text,
+        metavar="NAMES",
+        help=(
+            "consent to faults that also reach these things outside the stack, "
+            "named as in the dry run and separated by commas"
+        ),
+    ),
+    Option(
+        name="no_reboot",
+        default="0",
+        read=_parser("flag"),
+        metavar="",
+        help="reboot no server, which leaves the run INCOMPLETE",
+    ),
+    Option(
+        name="ssh_config",
+        default="",
+        read=_parser("ssh_config"),
+        metavar="FILE",
+        help="with --rmq-servers, use this file instead of the ssh_config in servers.yaml",
+    ),
+    Option(
+        name="client_host",
+        default="",
+        read=_read_text,
+        metavar="HOST",
+        help="with --rmq-servers, run the load client on this host, over SSH (default: this machine)",
+    ),
+    Option(
+        name="agreement",
+        default="",
+        read=_parser("agreement"),
+        metavar="FILE",
+        help="YAML file with your service levels and accepted deviations",
+    ),
+    Option(
+        name="profile",
+        default="gate",
+        read=_parser("one_of", *PROFILES),
+        metavar="PROFILE",
+        help="set of scenarios to run: gate, nightly or weekly",
+    ),
+    Option(
+        name="scenario",
+        default="",
+        read=_read_text,
+        metavar="IDS",
+        help="run only the scenarios with these ids, such as G4,V1, even if they are not in the profile",
+    ),
+    Option(
+        name="seed",
+        default="",
+        read=_parser("integer"),
+        metavar="NUMBER",
+        help=(
+            "seed for Python's random module and the rmq_random fixture, reset for each test (default: random, printed)"
+        ),
+    ),
+    Option(
+        name="deadline",
+        default="",
+        read=_parser("minutes"),
+        metavar="MINUTES",
+        help=(
+            "interrupt the session after this many minutes: evidence is kept, the stack is removed, the exit code is 2"
+        ),
+    ),
+    Option(
+        name="keep",
+        default="never",
+        read=_parser("one_of", *WHEN),
+        metavar="WHEN",
+        help="leave the stack running after the run: never, on-failure or always",
+    ),
+    Option(
+        name="reuse",
+        default="",
+        read=_parser("run_name"),
+        metavar="RUN",
+        help="use the stack that RUN left running",
+    ),
+    Option(
+        name="reports",
+        default="reports",
+        read=_parser("folder"),
+        metavar="DIR",
+        help="folder for results; each run creates a subfolder",
+    ),
+    Option(
+        name="budget_scale",
+        default="1",
+        read=_parser("factor"),
+        metavar="FACTOR",
+        help="multiply all time limits by this factor, for slow machines",
+    ),
+    Option(
+        name="dump",
+        default="on-failure",
+        read=_parser("one_of", *WHEN),
+        metavar="WHEN",
+        help="save logs and node state as evidence: never, on-failure or always",
+    ),
+    Option(
+        name="shard",
+        default="",
+        read=_parser("read_shard"),
+        metavar="I/N",
+        help="split the experiments into N shards of similar duration and run shard I",
+    ),
+    Option(
+        name="resume",
+        default="",
+        read=_parser("read_run"),
+        metavar="RUN",
+        help="deselect the tests that already have a result in RUN (a name in the reports folder, or a path)",
+    ),
+    Option(
+        name="lang",
+        default="en",
+        read=_parser("one_of", *LANGUAGES),
+        metavar="LANG",
+        help="language of verdict.html: en or zh (Chinese)",
+    ),
+    Option(
+        name="plan",
+        default="0",
+        read=_parser("flag"),
+        metavar="",
+        help="list the selected and deselected tests without running them; needs no Docker",
+    ),
 )
-# fmt: on
 
 TASKS = {
     "choose what to test": (

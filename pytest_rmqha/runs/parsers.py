@@ -18,9 +18,20 @@ from pytest_rmqha.config.source.quantities import parse_seconds
 from pytest_rmqha.errors import UserInputError, suggest
 from pytest_rmqha.expectations.line import parse_version
 
-ALLOWED = "the name of a run in the reports folder, or the path of a run's folder, with its manifest.json"
+EXPECTED_RUN = "the name of a run in the reports folder, or the path of a run's folder, with its manifest.json"
 MAX_SHARDS = 99
+MAX_FACTOR = 100
+MAX_MINUTES = 7 * 24 * 60
 CONFIG_FILES = (*BROKER_TARGETS, *BALANCER_TARGETS)
+MIN_NAME_SIMILARITY = 0.6
+
+SEED = re.compile(r"\d{1,18}")  # 1234567
+VERSION_NUMBER = re.compile(r"\d+(\.\d+)*")  # 4 or 4.2.1
+IMAGE_REFERENCE = re.compile(r"[a-z0-9][\w.:/-]*(@sha256:[0-9a-f]{64})?")  # rabbitmq:3.13-management
+REGISTRY_PREFIX = re.compile(r"[a-z0-9][\w.:/-]*")  # registry.example.org:5000/mirror
+KEPT_RUN_NAME = re.compile(r"[a-z0-9][a-z0-9-]*")  # run-1
+RUN_FOLDER_NAME = re.compile(r"[\w.-]+")  # Release_1.2
+SHARD_OF_COUNT = re.compile(r"(?P<index>\d{1,3})/(?P<count>\d{1,3})")  # 2/3
 
 Reader = Callable[[str, Path], object]
 
@@ -30,7 +41,8 @@ class BadValue(Exception):
 
     def __init__(self, allowed: str, remedy: str) -> None:
         super().__init__(allowed, remedy)
-        self.allowed, self.remedy = allowed, remedy
+        self.allowed = allowed
+        self.remedy = remedy
 
 
 def parse_value(reader: Callable[[str, Path], str | None], what: str, text: str | None) -> str | None:
@@ -46,21 +58,24 @@ def _resolve(text: str, base: Path) -> Path:
 
 
 def _describe_missing_folder(path: Path) -> str:
-    return f"{path} {'is a file' if path.exists() else 'does not exist'}: correct the path"
+    problem = "is a file" if path.exists() else "does not exist"
+    return f"{path} {problem}: correct the path"
 
 
 def one_of(*choices: str) -> Reader:
+    """Return a parser that accepts only these texts."""
+
     def read(text: str, _base: Path) -> str:
         if text not in choices:
-            raise BadValue(
-                "one of " + ", ".join(choices), suggest(text, choices, f"use one of these, e.g. {choices[0]}")
-            )
+            remedy = suggest(text, choices, f"use one of these, e.g. {choices[0]}")
+            raise BadValue("one of " + ", ".join(choices), remedy)
         return text
 
     return read
 
 
 def one_of_or_none(*choices: str) -> Reader:
+    """Return a parser that accepts these texts, and reads an empty one as None."""
     read = one_of(*choices)
     return lambda text, base: read(text, base) if text else None
 
@@ -74,31 +89,38 @@ def flag(text: str, _base: Path) -> bool:
 
 
 def integer(text: str, _base: Path) -> int:
-    if not re.fullmatch(r"\d{1,18}", text):
+    if not SEED.fullmatch(text):
         raise BadValue("a non-negative integer", "copy the seed from the header of the run to repeat")
     return int(text)
 
 
-def factor(text: str, _base: Path) -> float:
+def _parse_number(text: str) -> float | None:
     try:
-        value = float(text)
+        return float(text)
     except ValueError:
-        value = 0.0
-    if not 0 < value <= 100:
-        raise BadValue(
-            "a number above 0, up to 100", "use 1 for the standard time limits, or 2 on a machine half as fast"
-        )
+        return None
+
+
+def factor(text: str, _base: Path) -> float:
+    value = _parse_number(text)
+    if value is None or not 0 < value <= MAX_FACTOR:
+        remedy = "use 1 for the standard time limits, or 2 on a machine half as fast"
+        raise BadValue(f"a number above 0, up to {MAX_FACTOR}", remedy)
     return value
 
 
 def minutes(text: str, _base: Path) -> float | None:
-    try:
-        value = float(text or "1")
-    except ValueError:
-        value = (parse_seconds(text) or 0.0) / 60 if text[-1].isalpha() else 0.0
-    if not 0 < value <= 10080:
-        raise BadValue("a number of minutes above 0, up to 10080 (a week)", "write e.g. 90 or 2h, or omit the option")
-    return value if text else None
+    """Return the minutes of a plain number, or of a duration with a unit such as ``2h``."""
+    if not text:
+        return None
+    value = _parse_number(text)
+    if value is None and text[-1].isalpha():
+        seconds = parse_seconds(text)
+        value = seconds / 60 if seconds else None
+    if value is None or not 0 < value <= MAX_MINUTES:
+        allowed = f"a number of minutes above 0, up to {MAX_MINUTES} (a week)"
+        raise BadValue(allowed, "write e.g. 90 or 2h, or omit the option")
+    return value
 
 
 def topology(text: str, base: Path) -> str:
@@ -116,7 +138,7 @@ def topology(text: str, base: Path) -> str:
 
 
 def image(text: str, _base: Path) -> str | None:
-    if text and not re.fullmatch(r"[a-z0-9][\w.:/-]*(@sha256:[0-9a-f]{64})?", text):
+    if text and not IMAGE_REFERENCE.fullmatch(text):
         raise BadValue("an image reference such as rabbitmq:3.13-management", "remove spaces and capital letters")
     return text or None
 
@@ -136,7 +158,7 @@ def series_or_image(*series: str) -> Reader:
     """Return a parser that accepts a release series or an image reference."""
 
     def read(text: str, base: Path) -> str | None:
-        if text not in series and re.fullmatch(r"\d+(\.\d+)*", text):
+        if text not in series and VERSION_NUMBER.fullmatch(text):
             allowed = f"one of the series {', '.join(series)}, or an image"
             raise BadValue(
                 allowed, suggest(text, series, "name one of them, or an image such as rabbitmq:4.2-management")
@@ -147,13 +169,13 @@ def series_or_image(*series: str) -> Reader:
 
 
 def registry(text: str, _base: Path) -> str | None:
-    if text and ("://" in text or not re.fullmatch(r"[a-z0-9][\w.:/-]*", text)):
+    if text and ("://" in text or not REGISTRY_PREFIX.fullmatch(text)):
         raise BadValue("a registry prefix such as registry.example.org/mirror", "remove https:// and spaces")
     return text.rstrip("/") or None
 
 
 def run_name(text: str, _base: Path) -> str | None:
-    if text and not re.fullmatch(r"[a-z0-9][a-z0-9-]*", text):
+    if text and not KEPT_RUN_NAME.fullmatch(text):
         raise BadValue(
             "the name of a kept run (lower-case letters, digits, hyphens)", "copy it from the output of that run"
         )
@@ -179,8 +201,10 @@ def configuration(text: str, base: Path) -> Path | None:
     )
     if not directory.is_dir():
         raise BadValue(allowed, _describe_missing_folder(directory))
+
     try:
-        found, unused = list_config_files(directory), find_unused_files(directory)
+        files = list_config_files(directory)
+        unused = find_unused_files(directory)
     except OSError as error:
         raise BadValue(allowed, f"make it readable: {error.filename}: {error.strerror}") from None
     except UserInputError as error:
@@ -188,35 +212,43 @@ def configuration(text: str, base: Path) -> Path | None:
             raise BadValue(allowed, f"{error.remedy}: {error.got}") from None
         reason = f"{error.what}: got {error.got}; expected {error.allowed}"
         raise BadValue(allowed, f"{error.remedy} ({reason})") from None
+
     misnamed = [path for path in unused if _guess_standard_name(path)]
-    if not misnamed and {*found} <= {*unused}:
+    if not misnamed and set(files) <= set(unused):
         raise BadValue(allowed, f"{directory} contains none of these files: give the folder that does")
     if unused:
-        first = (misnamed or unused)[0]
-        more = f" and {len(unused) - 1} more" if len(unused) > 1 else ""
-        raise BadValue(
-            allowed,
-            f"no program reads {first.relative_to(directory)}{more}, so it would not be tested: {_suggest_for_unused(first)}",
-        )
+        example = misnamed[0] if misnamed else unused[0]
+        names = str(example.relative_to(directory))
+        if len(unused) > 1:
+            names += f" and {len(unused) - 1} more"
+        raise BadValue(allowed, f"no program reads {names}, so it would not be tested: {_suggest_for_unused(example)}")
     return directory
 
 
 def _guess_standard_name(path: Path) -> str:
     """Return the standard name that a file resembles (rabbitmq.conf.txt, HAProxy.cfg, haproxy.cfg.j2), or ""."""
-    return next(iter(difflib.get_close_matches(path.name.lower(), CONFIG_FILES, n=1, cutoff=0.6)), "")
+    matches = difflib.get_close_matches(path.name.lower(), CONFIG_FILES, n=1, cutoff=MIN_NAME_SIMILARITY)
+    return matches[0] if matches else ""
 
 
 def _suggest_for_unused(path: Path) -> str:
     """Suggest what to do with an unused file. If the standard file exists too, this one is probably a backup."""
     standard = _guess_standard_name(path)
-    if standard and standard in {other.name for other in path.parent.iterdir()}:
+    if not standard:
+        return (
+            "rename it, refer to it by its absolute path from a file that is read, "
+            "put it in a folder that such a file includes, or move it out"
+        )
+    if standard in {other.name for other in path.parent.iterdir()}:
         return f"{standard} exists in the same folder, so move this file out"
-    otherwise = "rename it, refer to it by its absolute path from a file that is read, put it in a folder that such a file includes, or move it out"
-    return f"write {standard}" if standard else otherwise
+    return f"write {standard}"
 
 
 def deployment(text: str, base: Path) -> Path | None:
-    """Return an existing folder or Compose file. It is imported later, so that all its problems are reported together."""
+    """Return an existing folder or Compose file.
+
+    It is imported later, so that all its problems are reported together.
+    """
     if not text:
         return None
     path = _resolve(text, base)
@@ -226,7 +258,10 @@ def deployment(text: str, base: Path) -> Path | None:
 
 
 def _existing_file(expected: str) -> Reader:
-    """Return a reader that checks only the path. The file is parsed later, once the topology and scenario ids are known."""
+    """Return a reader that checks only the path.
+
+    The file is parsed later, once the topology and scenario ids are known.
+    """
 
     def read(text: str, base: Path) -> Path | None:
         if not text:
@@ -261,8 +296,8 @@ def read_run(text: str, base: Path) -> str | None:
         return None
     if "/" in text or text == "..":
         return str(_resolve(text, base))
-    if not re.fullmatch(r"[\w.-]+", text):
-        raise BadValue(ALLOWED, "copy the name from the reports folder")
+    if not RUN_FOLDER_NAME.fullmatch(text):
+        raise BadValue(EXPECTED_RUN, "copy the name from the reports folder")
     return text
 
 
@@ -280,18 +315,17 @@ class ShardSelection:
 def read_shard(text: str, _base: Path) -> ShardSelection | None:
     if not text:
         return None
-    match = re.fullmatch(r"(\d{1,3})/(\d{1,3})", text)
-    if match is None or not 1 <= int(match[1]) <= int(match[2]) <= MAX_SHARDS:
-        raise BadValue(
-            f"I/N with I from 1 to N, and N up to {MAX_SHARDS}", "write e.g. 1/3 for the first of three shards"
-        )
-    return ShardSelection(int(match[1]), int(match[2]))
+    if match := SHARD_OF_COUNT.fullmatch(text):
+        shard = ShardSelection(int(match["index"]), int(match["count"]))
+        if 1 <= shard.index <= shard.count <= MAX_SHARDS:
+            return shard
+    raise BadValue(f"I/N with I from 1 to N, and N up to {MAX_SHARDS}", "write e.g. 1/3 for the first of three shards")
 
 
 def ssh_config(text: str, base: Path) -> Path | None:
     if not text:
         return None
-    path = (base / Path(text).expanduser()).resolve()
+    path = _resolve(text, base)
     if not path.is_file():
         raise BadValue("an existing file in the format of ssh_config", "correct the path")
     return path

@@ -8,9 +8,11 @@ from collections.abc import Iterator
 from pathlib import Path
 
 TEST_FILE = re.compile(r"(test_.*|.*_test|conftest)\.py")
+"""Matches ``test_orders.py``, ``orders_test.py`` or ``conftest.py``."""
 DEPLOYMENT_FILE = re.compile(
     r"rmqha\.yaml|.*compose.*\.ya?ml|(rabbitmq|haproxy|keepalived).*\.(conf|config|cfg)(\.(j2|erb|epp|te?mpl|tpl))?"
 )
+"""Matches ``docker-compose.yml``, ``rabbitmq.conf``, or a template such as ``haproxy.cfg.j2``."""
 BROKER_YAML = re.compile(rb"image:.*rabbit|kind: *RabbitmqCluster")
 """Matches ``image: rabbitmq:4.1``, or a resource of the Kubernetes operator."""
 PLUGIN_NAME = re.compile(
@@ -48,6 +50,12 @@ def _read(file: Path) -> bytes:
 
 
 def _list_files(folder: Path) -> Iterator[Path]:
-    for root, folders, names in os.walk(folder):
-        folders[:] = [name for name in folders if name not in (".git", "node_modules") and "pyvenv.cfg" not in names]
-        yield from (Path(root, name) for name in names)
+    """Yield the files below a folder, without descending into Git's data or installed packages."""
+    for root, subfolders, names in os.walk(folder):
+        is_virtual_environment = "pyvenv.cfg" in names
+        if is_virtual_environment:
+            subfolders.clear()
+        else:
+            subfolders[:] = [name for name in subfolders if name not in (".git", "node_modules")]
+        for name in names:
+            yield Path(root, name)

@@ -54,7 +54,7 @@ class Facts(TypedDict, total=False):
 
 @dataclass
 class Run:
-    """One session. ``folder`` is created on the first write."""
+    """One session. ``folder`` is created on the first write, and ``rerun`` is the command that repeats the run."""
 
     name: str
     folder: Path

@@ -1,7 +1,7 @@
 """Implements ``--rmq-resume=RUN``: tests that have a verdict in an identical earlier run are deselected.
 
-A failure is final: a verdict is never retried, so the session fails whatever else it finds. Tests that were undecided, hit a
-harness error, were not reached or were accepted as a deviation run again.
+A failure is final: a verdict is never retried, so the session fails whatever else it finds. Tests that were undecided,
+hit a harness error, were not reached or were accepted as a deviation run again.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ from pytest_rmqha.results.experiments import list_ids
 from pytest_rmqha.results.model import FAILED, PASSED, SUCCESSFUL, Deselected, Manifest, Reason, StackIdentity
 from pytest_rmqha.runs import identity
 from pytest_rmqha.runs.folder import find_run_folder
-from pytest_rmqha.runs.identity import our_version
+from pytest_rmqha.runs.identity import Aspect, our_version
 from pytest_rmqha.runs.manifest import read_unaltered
 from pytest_rmqha.runs.settings import DEFAULT, Settings
 
@@ -26,9 +26,9 @@ OPTION = "--rmq-resume"
 class Resumed:
     """What an earlier run leaves to this one, by node id.
 
-    ``settled`` tests are not run again. ``failed`` maps those that failed to their scenario ids. ``pending`` tests were selected
-    but have no verdict; the session must run all of them. ``failures`` are the entries of the failed tests for the manifest.
-    ``losing`` are the ids of the pending tests that lost messages.
+    ``settled`` tests are not run again. ``failed`` maps those that failed to their scenario ids. ``pending`` tests were
+    selected but have no verdict; the session must run all of them. ``failures`` are the entries of the failed tests for
+    the manifest. ``losing`` are the ids of the pending tests that lost messages.
     """
 
     run: str
@@ -39,12 +39,15 @@ class Resumed:
     losing: tuple[str, ...] = ()
 
     def lines(self) -> list[str]:
-        names = dict.fromkeys(name for ids in self.failed.values() for name in ids)
-        found = {
-            f"failed already in {self.run} (a verdict is never retried)": names,
-            f"lost messages without a verdict in {self.run} (a pass without that loss stays undecided)": self.losing,
-        }
-        return [f"{text}: {' '.join(ids)}" for text, ids in found.items() if ids]
+        """Return a line for each kind of earlier result that this run cannot make up for."""
+        lines = []
+        failed_ids = dict.fromkeys(name for ids in self.failed.values() for name in ids)
+        if failed_ids:
+            lines.append(f"failed already in {self.run} (a verdict is never retried): {' '.join(failed_ids)}")
+        if self.losing:
+            warning = f"lost messages without a verdict in {self.run} (a pass without that loss stays undecided)"
+            lines.append(f"{warning}: {' '.join(self.losing)}")
+        return lines
 
 
 def read_earlier(settings: Settings) -> Manifest | None:
@@ -63,71 +66,131 @@ def inherit_seed(settings: Settings, manifest: Manifest | None) -> Settings:
 def resume(
     manifest: Manifest, settings: Settings, digest: str, code: Mapping[str, str], images: Mapping[str, str]
 ) -> Resumed:
-    """Return what the run, and those that it resumed, have settled. Raise UserInputError if this session differs from it."""
-    name = manifest.run
-    if found := find_differences(manifest, settings, digest, code, images):
+    """Return what the run, and those that it resumed, have settled.
+
+    Raise UserInputError if this session differs from it.
+    """
+    if differences := find_differences(manifest, settings, digest, code, images):
         raise UserInputError(
             OPTION,
-            name,
+            manifest.run,
             "a run of the same stack, images, configuration, profile, seed, tests and version of this package",
-            f"use the setup of {name}, or run without {OPTION}: {'; '.join(found)}",
+            f"use the setup of {manifest.run}, or run without {OPTION}: {'; '.join(differences)}",
         )
-    settled: dict[str, Reason] = {}
-    failed: dict[str, tuple[str, ...]] = {}
+
+    settled = _find_settled(manifest)
+    recorded = {record.nodeid for record in manifest.scenarios}
+    pending = recorded.union(manifest.not_reached) - settled.keys()
+
+    unsuccessful = [record for record in manifest.scenarios if record.outcome not in SUCCESSFUL]
+    losing = [record for record in unsuccessful if record.measured.lost and record.nodeid in pending]
+    failures = _list_failures(manifest, settled)
+    return Resumed(
+        run=manifest.run,
+        settled=settled,
+        failed={test.nodeid: test.ids for test in failures},
+        pending=frozenset(pending),
+        failures=failures,
+        losing=tuple(list_ids(losing)),
+    )
+
+
+def _find_settled(manifest: Manifest) -> dict[str, Reason]:
+    """Return the tests that have a verdict, each with the reason to deselect it."""
+    run = manifest.run
+    settled = {}
     for record in manifest.scenarios:
         # In a merge, one shard can have passed a test that another did not reach.
         if record.outcome == PASSED and record.nodeid not in manifest.not_reached:
-            settled[record.nodeid] = Reason(f"passed already in {name}", "passed_earlier", run=name)
+            settled[record.nodeid] = Reason(f"passed already in {run}", "passed_earlier", run=run)
         elif record.outcome == FAILED:
-            text = f"failed already in {name}: a verdict is never retried"
-            settled[record.nodeid] = Reason(text, "failed_earlier", run=name)
-            failed[record.nodeid] = record.ids
-    for one in manifest.left_out:
-        if one.has_failed:
-            failed[one.nodeid] = one.ids
-        if one.has_failed or (one.is_settled and one.nodeid not in settled):
-            settled[one.nodeid] = Reason(one.reason, one.code, run=one.run)
-    pending = {*manifest.not_reached, *(record.nodeid for record in manifest.scenarios)} - settled.keys()
-    kinds = {one.nodeid: one.kind for one in manifest.left_out} | {one.nodeid: one.kind for one in manifest.scenarios}
-    failures = tuple(Deselected.because(settled[nodeid], nodeid, ids, kinds[nodeid]) for nodeid, ids in failed.items())
-    losing = (one for one in manifest.scenarios if one.measured.lost and one.nodeid in pending)
-    ids = list_ids(record for record in losing if record.outcome not in SUCCESSFUL)
-    return Resumed(name, settled, failed, frozenset(pending), failures, tuple(ids))
+            text = f"failed already in {run}: a verdict is never retried"
+            settled[record.nodeid] = Reason(text, "failed_earlier", run=run)
+
+    # The run may have resumed another. A failure in that one overrides any later result.
+    for test in manifest.left_out:
+        if test.has_failed or (test.is_settled and test.nodeid not in settled):
+            settled[test.nodeid] = Reason(test.reason, test.code, run=test.run)
+    return settled
+
+
+def _list_failures(manifest: Manifest, settled: Mapping[str, Reason]) -> tuple[Deselected, ...]:
+    """Return an entry for each test that failed in the run, or in one that it resumed."""
+    failed = {record.nodeid: record.ids for record in manifest.scenarios if record.outcome == FAILED}
+    failed |= {test.nodeid: test.ids for test in manifest.left_out if test.has_failed}
+
+    kinds = {test.nodeid: test.kind for test in manifest.left_out}
+    kinds |= {record.nodeid: record.kind for record in manifest.scenarios}
+    return tuple(Deselected.because(settled[nodeid], nodeid, ids, kinds[nodeid]) for nodeid, ids in failed.items())
 
 
 def find_differences(
     manifest: Manifest, settings: Settings, digest: str, code: Mapping[str, str], images: Mapping[str, str]
 ) -> list[str]:
-    """Describe how this session differs from the run. ``images`` maps each role to the tag that this session uses."""
+    """Describe how this session differs from the run.
+
+    ``digest`` is that of the session's configuration, ``code`` has the checksums of its source files, and ``images``
+    the tag for each role.
+    """
+    return [
+        *_compare_settings(manifest, settings),
+        *_compare_configuration(manifest, settings, digest),
+        *_compare_code(manifest, code),
+        *_compare_images(manifest, images),
+    ]
+
+
+def _compare_settings(manifest: Manifest, settings: Settings) -> list[str]:
     current = settings.as_dict()
-    found = _describe((name, manifest.setting(name), current[name]["value"]) for name in identity.SAME_SETTINGS)
+    aspects = [Aspect(name, manifest.setting(name), current[name]["value"]) for name in identity.SAME_SETTINGS]
+    return _describe_differences(aspects)
+
+
+def _compare_configuration(manifest: Manifest, settings: Settings, digest: str) -> list[str]:
     if not manifest.config_digest:
-        found.append("it recorded no digest of its files")
-    elif manifest.config_digest != digest:
-        application = "the application, " if settings.app or manifest.setting("app") else ""
-        found.append(f"{application}the configuration files or the agreement differ")
-    found += _describe([("pytest-rmqha", manifest.versions.get("pytest-rmqha"), our_version())])
+        return ["it recorded no digest of its files"]
+    if manifest.config_digest == digest:
+        return []
+    application = "the application, " if settings.app or manifest.setting("app") else ""
+    return [f"{application}the configuration files or the agreement differ"]
+
+
+def _compare_code(manifest: Manifest, code: Mapping[str, str]) -> list[str]:
+    version = Aspect(identity.DISTRIBUTION, manifest.versions.get(identity.DISTRIBUTION), our_version())
+    differences = _describe_differences([version])
     if manifest.code_sha256 is None:
-        found.append("it recorded no digest of its code")
+        differences.append("it recorded no digest of its code")
     elif edited := identity.changed_files(manifest.code_sha256, code):
-        found.append(f"the code differs: {format_list(edited, 5)}")
-    if not manifest.images_asked:
-        found.append("it recorded no images")
-    tags = manifest.images_asked
-    return found + _describe((f"the {role} image", tags[role], images[role]) for role in tags if role in images)
+        differences.append(f"the code differs: {format_list(edited, identity.MAX_NAMED_FILES)}")
+    return differences
+
+
+def _compare_images(manifest: Manifest, images: Mapping[str, str]) -> list[str]:
+    earlier = manifest.images_asked
+    if not earlier:
+        return ["it recorded no images"]
+    aspects = [Aspect(f"the {role} image", earlier[role], images[role]) for role in earlier if role in images]
+    return _describe_differences(aspects)
 
 
 def check_same_stack(manifest: Manifest, current: StackIdentity) -> None:
-    """Raise UserInputError if the running stack differs from that of the run. A tag can point to another image by now."""
-    stacks = (manifest, manifest.settled_on) if manifest.settled_on else (manifest,)
-    if found := _describe(row for stack in stacks for row in identity.compare_stacks(stack, current)):
+    """Raise UserInputError if the running stack differs from that of the run.
+
+    A tag can point to another image by now.
+    """
+    aspects = identity.compare_stacks(manifest, current)
+    if manifest.settled_on:
+        aspects += identity.compare_stacks(manifest.settled_on, current)
+
+    differences = dict.fromkeys(_describe_differences(aspects))
+    if differences:
         raise UserInputError(
             OPTION,
             manifest.run,
             "a run whose stack had the same images and programs",
-            f"restore the images of that run, or run without {OPTION}: {'; '.join(dict.fromkeys(found))}",
+            f"restore the images of that run, or run without {OPTION}: {'; '.join(differences)}",
         )
 
 
-def _describe(rows: Iterable[identity.Row]) -> list[str]:
-    return [f"{what} was {before}, here {now}" for what, before, now in rows if before != now]
+def _describe_differences(aspects: Iterable[Aspect]) -> list[str]:
+    return [f"{aspect.what} was {aspect.first}, here {aspect.other}" for aspect in aspects if aspect.differs]

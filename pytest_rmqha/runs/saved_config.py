@@ -1,7 +1,8 @@
 """Saves the tested configuration in the run's folder as ``configuration/MEMBER/FILE``, with passwords masked.
 
 Only files whose passwords follow a known keyword are saved. For Erlang terms (``advanced.config``), scripts, keys and
-certificates, the manifest has only checksums. Comments can contain old passwords, so they are blanked; line numbers are preserved.
+certificates, the manifest has only checksums. Comments can contain old passwords, so they are blanked; line numbers are
+preserved.
 """
 
 from __future__ import annotations
@@ -22,23 +23,33 @@ KEPT = frozenset(
 
 
 def keep(folder: Path, members: Mapping[str, Sequence[ConfigFile]], mask: Callable[[str], str]) -> None:
-    """Save the files in the run's ``folder``. ``mask`` removes the known passwords; others are found by their keyword."""
+    """Save the files in the run's ``folder``.
+
+    ``mask`` removes the known passwords; others are found by their keyword.
+    """
     for member, files in members.items():
-        place = folder / FOLDER / member
-        place.mkdir(parents=True, exist_ok=True)
+        member_folder = folder / FOLDER / member
+        member_folder.mkdir(parents=True, exist_ok=True)
         for file in files:
-            if find_file(files, file.name) == file and (text := masked(file, mask)) is not None:
-                (place / file.name).write_text(text, encoding="utf-8")
+            if find_file(files, file.name) != file:
+                continue  # another file has this name
+            text = masked(file, mask)
+            if text is not None:
+                (member_folder / file.name).write_text(text, encoding="utf-8")
 
 
 def masked(file: ConfigFile, mask: Callable[[str], str]) -> str | None:
     """Return the text to save, or None for a type of file that is never saved."""
     is_kept = file.name in KEPT or any(is_drop_in(file, role) for role in DROP_INS)
-    return mask("".join(f"{redact(line.rstrip())}\n" for _, line in file.bare_lines)) if is_kept else None
+    if not is_kept:
+        return None
+    lines = [redact(line.rstrip()) + "\n" for _, line in file.bare_lines]
+    return mask("".join(lines))
 
 
 def read_saved_text(folder: Path, member: str, name: str) -> str | None:
     """Return the saved text, or None for an old run, a merge or a type of file that is never saved."""
+    # The names come from a manifest, and must not lead out of the folder.
     if any(part in ("", ".", "..") or "/" in part for part in (member, name)):
         return None
     try:

@@ -5,13 +5,12 @@ Precedence: option ``--rmq-x``, environment variable ``RMQ_X``, ini key ``rmq_x`
 
 from __future__ import annotations
 
-import math
 import random
 import shlex
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, fields, replace
 from pathlib import Path
-from typing import Any
+from typing import Any, NamedTuple
 
 from pytest_rmqha.backends.containers.images.spec import ImageSpec, image_specs
 from pytest_rmqha.config.source import shipped
@@ -26,21 +25,60 @@ from pytest_rmqha.runs.parsers import BadValue, ShardSelection
 from pytest_rmqha.topology import Topology
 
 KNOBS = OPTIONS  # public alias
+
+# The sources of a value. That of an environment variable is followed by its name.
+FROM_OPTION = "option"
+FROM_ENVIRONMENT = "environment"
+FROM_INI = "ini"
 DEFAULT = "default"
+OF_IMAGE = "detected from "
+"""The prefix of the source of a release series that was detected from an image or a deployment."""
+
 WITHOUT_MIRRORS = "4.0"
+"""The first release series without mirrored queues."""
+SEED_LIMIT = 2**31
+FIELDS_WITHOUT_OPTION = frozenset({"sources", "upgrade_line", "unknown_series", "uses_official_image"})
+
 NEVER_EMPTY = (
-    *("deployment", "config", "app", "agreement", "image", "balancer_image", "store", "upgrade_to", "campaign"),
-    *("replay", "scenario", "servers", "confirm", "client_host", "also_affect", "ssh_config"),
+    "deployment",
+    "config",
+    "app",
+    "agreement",
+    "image",
+    "balancer_image",
+    "store",
+    "upgrade_to",
+    "campaign",
+    "replay",
+    "scenario",
+    "servers",
+    "confirm",
+    "client_host",
+    "also_affect",
+    "ssh_config",
 )
 """Without a value, as from an unset shell variable, these options would test something other than what was meant."""
 CONSENT = ("confirm", "allow_clients", "also_affect")
+"""These options allow faults on servers, so they are accepted only on the command line."""
 ONLY_WITH_SERVERS = (*CONSENT, "client_host", "no_reboot", "ssh_config")
 WITH_SERVERS = (
-    *("servers", *ONLY_WITH_SERVERS, "version", "store", "agreement", "profile", "scenario", "seed", "deadline"),
-    *("reports", "budget_scale", "dump", "lang", "plan", "disks"),
+    "servers",
+    *ONLY_WITH_SERVERS,
+    "version",
+    "store",
+    "agreement",
+    "profile",
+    "scenario",
+    "seed",
+    "deadline",
+    "reports",
+    "budget_scale",
+    "dump",
+    "lang",
+    "plan",
+    "disks",
 )
-OF_IMAGE = "detected from "
-"""The prefix of the source of a release series that was detected from an image or a deployment."""
+"""The options that a test of servers accepts. All others need a copy of the stack."""
 
 
 @dataclass(frozen=True)
@@ -48,9 +86,9 @@ class Settings:
     """Validated values, one field per option.
 
     ``sources`` maps each name to "option", "environment RMQ_X", "ini" or "default". ``upgrade_line`` is the release
-    series of ``upgrade_to``; it is empty until the image has been inspected. ``unknown_series`` is the brokers' real series
-    if it is not a known one; ``version`` is then the series whose expectations are assumed. ``uses_official_image`` is set
-    if the official broker image takes the place of Debian's build.
+    series of ``upgrade_to``; it is empty until the image has been inspected. ``unknown_series`` is the brokers' real
+    series if it is not a known one; ``version`` is then the series whose expectations are assumed.
+    ``uses_official_image`` is set if the official broker image takes the place of Debian's build.
     """
 
     topology: str
@@ -131,15 +169,18 @@ class Settings:
     def refuse_other_store(self) -> None:
         """Raise UserInputError if the release series does not support the requested metadata store."""
         line = Line(self.version)
-        if self.store and self.store not in line.stores:
-            source = self.sources["store"]
-            both = format_series([name for name in SERIES if len(Line(name).stores) > 1])
-            raise UserInputError(
-                {"option": "--rmq-store", "ini": "ini rmq_store"}.get(source, source),
-                f"{self.store} with RabbitMQ {line.name}",
-                f"{line.store}, the only metadata store of that series",
-                f"omit the option, or use a series that supports both stores ({both})",
-            )
+        if not self.store or self.store in line.stores:
+            return
+
+        source = self.sources["store"]
+        labels = {FROM_OPTION: "--rmq-store", FROM_INI: "ini rmq_store"}
+        series_with_both = format_series([name for name in SERIES if len(Line(name).stores) > 1])
+        raise UserInputError(
+            labels.get(source, source),
+            f"{self.store} with RabbitMQ {line.name}",
+            f"{line.store}, the only metadata store of that series",
+            f"omit the option, or use a series that supports both stores ({series_with_both})",
+        )
 
     @property
     def files_like(self) -> str:
@@ -199,28 +240,40 @@ class Settings:
 
     def header(self) -> list[str]:
         """Format the topology, the seed and every value that is not the default, each with its source."""
-        shown = [
-            f"{option.name} {getattr(self, option.name)} ({self.sources[option.name]})"
-            for option in OPTIONS
-            if option.name in ("seed", "deployment" if self.deployment else "topology")
-            or (self.sources[option.name] != DEFAULT and option.name != "topology")
-        ]
-        return ["rmqha: " + ", ".join(shown)]
+        names = [option.name for option in OPTIONS if self._is_in_header(option.name)]
+        entries = [f"{name} {getattr(self, name)} ({self.sources[name]})" for name in names]
+        return ["rmqha: " + ", ".join(entries)]
+
+    def _is_in_header(self, name: str) -> bool:
+        subject = "deployment" if self.deployment else "topology"
+        if name in ("seed", subject):
+            return True
+        return name != "topology" and self.sources[name] != DEFAULT
 
     def rerun_command(self, arguments: Sequence[str], program: str = "pytest") -> str:
         """Return a command line that repeats this run, including environment settings and the seed."""
-        words = [
-            f"{option.environment}={shlex.quote(str(getattr(self, option.name)))}"
-            for option in OPTIONS
-            if self.sources[option.name].startswith("environment") and option.name != "seed"
-        ]
-        words += [program, *(shlex.quote(argument) for argument in arguments)]
-        if self.sources["seed"] != "option":
+        words = []
+        for option in OPTIONS:
+            if self.sources[option.name].startswith(FROM_ENVIRONMENT) and option.name != "seed":
+                value = shlex.quote(str(getattr(self, option.name)))
+                words.append(f"{option.environment}={value}")
+
+        words.append(program)
+        words.extend(shlex.quote(argument) for argument in arguments)
+        if self.sources["seed"] != FROM_OPTION:
             words.append(f"--rmq-seed={self.seed}")
         return " ".join(words)
 
 
 Lookup = Callable[[Option], str | None]
+
+
+class _OptionText(NamedTuple):
+    """The unparsed value of an option. ``label`` names its source in error messages."""
+
+    text: str
+    source: str
+    label: str
 
 
 def resolve(
@@ -232,37 +285,60 @@ def resolve(
     beside_ini: Path,
     draw: Callable[[], int] | None = None,
 ) -> Settings:
-    """Read each option from the first source that sets it. Raise UserInputError for the first invalid value."""
-    found: dict[str, Any] = {}
+    """Read each option from the first source that sets it. Raise UserInputError for the first invalid value.
+
+    Relative paths start from ``here`` or, in the ini file, from ``beside_ini``. ``draw`` provides the default seed.
+    """
+    draw_seed = draw or _draw_seed
+    values: dict[str, Any] = {}
     sources: dict[str, str] = {}
     for option in OPTIONS:
-        text, source, label = _find_value(option, from_command_line, environment, ini)
-        sources[option.name] = source
-        if source == "option" and option.name in NEVER_EMPTY:
-            refuse_empty(label, text)
-        if option.name == "seed" and source == DEFAULT:
-            found["seed"] = (draw or _draw_seed)()
-            continue
-        try:
-            found[option.name] = option.read(text, beside_ini if source == "ini" else here)
-        except BadValue as invalid:
-            raise UserInputError(label, text, invalid.allowed, invalid.remedy) from None
-        except OSError as error:
-            remedy = f"grant this user access: {error.filename}: {error.strerror}"
-            raise UserInputError(label, text, "a path that this user can read", remedy) from None
-    more = {"sources", "upgrade_line", "unknown_series", "uses_official_image"}
-    assert set(found) | more == {field.name for field in fields(Settings)}, "table and dataclass differ"
-    _check_server_options(found, sources)
-    if found["deployment"] is not None:
-        _refuse_beside_deployment(found, sources)
-    if found["rollout"] and found["config_base"] is None:
-        expected = "the deployed files as well, from which the rollout starts"
-        raise UserInputError("--rmq-rollout", "no --rmq-config-base", expected, "add --rmq-config-base=DIR")
-    if found["rollout"] and found["reuse"]:
-        expected = "a stack of its own, because a rollout replaces the stack"
-        raise UserInputError("--rmq-rollout", "--rmq-reuse as well", expected, "omit one of the two")
-    _check_schedule_options(found)
-    return Settings(**found, sources=sources).with_version(found["version"])
+        given = _find_text(option, from_command_line, environment, ini)
+        sources[option.name] = given.source
+        if option.name == "seed" and given.source == DEFAULT:
+            values["seed"] = draw_seed()
+        else:
+            base = beside_ini if given.source == FROM_INI else here
+            values[option.name] = _parse_text(option, given, base)
+
+    field_names = {field.name for field in fields(Settings)}
+    assert values.keys() | FIELDS_WITHOUT_OPTION == field_names, "table and dataclass differ"
+
+    _check_server_options(values, sources)
+    if values["servers"]:  # the folder that was collected from them is the deployment
+        values["deployment"] = values["servers"]
+        sources["deployment"] = sources["servers"]
+    if values["deployment"] is not None:
+        _refuse_beside_deployment(values, sources)
+    if values["rollout"]:
+        _check_rollout_options(values)
+    _check_schedule_options(values)
+    _check_deadline(values)
+    return Settings(**values, sources=sources).with_version(values["version"])
+
+
+def _find_text(option: Option, from_command_line: Lookup, environment: Mapping[str, str], ini: Lookup) -> _OptionText:
+    text = from_command_line(option)
+    if text is not None:
+        return _OptionText(text, source=FROM_OPTION, label=option.option)
+    if text := environment.get(option.environment):
+        source = f"{FROM_ENVIRONMENT} {option.environment}"
+        return _OptionText(text.strip(), source=source, label=source)
+    if text := ini(option):
+        return _OptionText(text.strip(), source=FROM_INI, label=f"ini {option.ini}")
+    return _OptionText(option.default, source=DEFAULT, label=f"default of {option.option}")
+
+
+def _parse_text(option: Option, given: _OptionText, base: Path) -> object:
+    if given.source == FROM_OPTION and option.name in NEVER_EMPTY:
+        refuse_empty(given.label, given.text)
+    try:
+        return option.read(given.text, base)
+    except BadValue as invalid:
+        raise UserInputError(given.label, given.text, invalid.allowed, invalid.remedy) from None
+    except OSError as error:
+        remedy = f"grant this user access: {error.filename}: {error.strerror}"
+        raise UserInputError(given.label, given.text, "a path that this user can read", remedy) from None
 
 
 def refuse_empty(option: str, text: str | None) -> None:
@@ -272,45 +348,60 @@ def refuse_empty(option: str, text: str | None) -> None:
         raise UserInputError(option, "an empty value", "a value", remedy)
 
 
-def _check_server_options(values: dict[str, Any], sources: dict[str, str]) -> None:
-    """Refuse what does not go with servers, or without them. Their folder is the deployment."""
-    stated = [one for one in OPTIONS if sources[one.name] != DEFAULT and values[one.name]]
-    for option in stated:
-        if option.name in CONSENT and sources[option.name] != "option":
-            raise UserInputError(
-                option.option, f"it from {sources[option.name]}", "consent on the command line", "type it there"
-            )
+def _check_server_options(values: Mapping[str, Any], sources: Mapping[str, str]) -> None:
+    """Refuse the options that do not go with servers, or not without them."""
+    for option in OPTIONS:
+        value = values[option.name]
+        source = sources[option.name]
+        if source == DEFAULT or not value:
+            continue
+        if option.name in CONSENT and source != FROM_OPTION:
+            raise UserInputError(option.option, f"it from {source}", "consent on the command line", "type it there")
         if option.name in ONLY_WITH_SERVERS and not values["servers"]:
             raise UserInputError(option.option, "no --rmq-servers", "a test of servers", "use rmqha accept, or omit it")
-        if values["servers"] and option.name not in WITH_SERVERS and str(values[option.name]) != option.default:
+        if values["servers"] and option.name not in WITH_SERVERS and str(value) != option.default:
             raise UserInputError("--rmq-servers", f"{option.option} as well", "no option that needs a copy", "omit it")
-    if values["servers"]:
-        values["deployment"], sources["deployment"] = values["servers"], sources["servers"]
+
+
+def _check_rollout_options(values: Mapping[str, Any]) -> None:
+    if values["config_base"] is None:
+        expected = "the deployed files as well, from which the rollout starts"
+        raise UserInputError("--rmq-rollout", "no --rmq-config-base", expected, "add --rmq-config-base=DIR")
+    if values["reuse"]:
+        expected = "a stack of its own, because a rollout replaces the stack"
+        raise UserInputError("--rmq-rollout", "--rmq-reuse as well", expected, "omit one of the two")
 
 
 def _check_schedule_options(values: Mapping[str, Any]) -> None:
     if values["shrink"] and not values["replay"]:
         raise UserInputError("--rmq-shrink", "no --rmq-replay", "a schedule to reduce", "use rmqha shrink FILE")
+
     if values["campaign_disks"] and (not values["campaign"] or values["disks"] == "off"):
-        got, remedy = (
-            "--rmq-disks=off" if values["campaign"] else "no --rmq-campaign",
-            "add the campaign, or omit an option",
-        )
+        got = "--rmq-disks=off" if values["campaign"] else "no --rmq-campaign"
+        remedy = "add the campaign, or omit an option"
         raise UserInputError("--rmq-campaign-disks", got, "a campaign on a stack with disks", remedy)
-    given = [name for name in ("campaign", "replay", "rollout", "upgrade_to") if values[name]]
-    if len(given) > 1 and given[0] in ("campaign", "replay"):
-        got, expected = (
-            f"--rmq-{given[1].replace('_', '-')} as well",
-            "it alone, because no other scenario runs beside it",
-        )
-        raise UserInputError(f"--rmq-{given[0]}", got, expected, "use a separate run for each")
-    if any((values[name] or 0) >= (values["deadline"] or math.inf) for name in ("campaign", "shrink")):
+
+    modes = [name for name in ("campaign", "replay", "rollout", "upgrade_to") if values[name]]
+    runs_alone = values["campaign"] or values["replay"]
+    if runs_alone and len(modes) > 1:
+        options = ["--rmq-" + name.replace("_", "-") for name in modes]
+        expected = "it alone, because no other scenario runs beside it"
+        raise UserInputError(options[0], f"{options[1]} as well", expected, "use a separate run for each")
+
+
+def _check_deadline(values: Mapping[str, Any]) -> None:
+    deadline = values["deadline"]
+    planned_minutes = max(values["campaign"] or 0, values["shrink"] or 0)
+    if deadline and planned_minutes >= deadline:
         expected = "more minutes than --rmq-campaign or --rmq-shrink, with time for the start and the last episode"
-        raise UserInputError("--rmq-deadline", f"{values['deadline']:g}", expected, "raise it, or omit it")
+        raise UserInputError("--rmq-deadline", f"{deadline:g}", expected, "raise it, or omit it")
 
 
 def _refuse_beside_deployment(values: Mapping[str, object], sources: Mapping[str, str]) -> None:
-    """A deployment replaces the topology and the configuration. The default topology is tolerated: `make verify` names it."""
+    """Refuse a topology or a configuration, because a deployment replaces both.
+
+    The default topology is tolerated, because ``make verify`` names it.
+    """
     for option in OPTIONS:
         if option.name in ("topology", "config") and str(values[option.name] or "") != option.default:
             expected = "a deployment alone, because it contains its own topology and configuration"
@@ -318,22 +409,8 @@ def _refuse_beside_deployment(values: Mapping[str, object], sources: Mapping[str
             raise UserInputError("--rmq-deployment", got, expected, "omit one of the two")
 
 
-def _find_value(
-    option: Option, from_command_line: Lookup, environment: Mapping[str, str], ini: Lookup
-) -> tuple[str, str, str]:
-    """Return the option's text, its source, and the label for error messages."""
-    if (given := from_command_line(option)) is not None:
-        return given, "option", option.option
-    if environment.get(option.environment):
-        source = f"environment {option.environment}"
-        return environment[option.environment].strip(), source, source
-    if written := ini(option):
-        return written.strip(), "ini", f"ini {option.ini}"
-    return option.default, DEFAULT, f"default of {option.option}"
-
-
 def _draw_seed() -> int:
-    return random.SystemRandom().randrange(1, 2**31)
+    return random.SystemRandom().randrange(1, SEED_LIMIT)
 
 
 def image_overrides(settings: Settings, topology: Topology) -> dict[str, str]:
@@ -365,4 +442,6 @@ def configuration_folders(settings: Settings) -> list[Path]:
     """Return the configuration folders by rising precedence: reference, release series, topology, user."""
     names = ("reference", f"lines/{settings.files_like}", settings.topology_name)
     folders = [shipped.compose_folder() / name for name in names]
-    return [*folders, settings.config] if settings.config is not None else folders
+    if settings.config is not None:
+        folders.append(settings.config)
+    return folders

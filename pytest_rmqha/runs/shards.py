@@ -1,4 +1,4 @@
-"""Splitting a run into shards of similar duration.
+"""Splits a run into shards of similar duration.
 
 Each shard computes the split independently, possibly on another machine. The split therefore depends only on the
 selected experiments and their declared durations, never on local measurements.
@@ -13,23 +13,28 @@ from pytest_rmqha.results.model import Reason, Shard
 
 ON_EVERY_STACK = frozenset({"G10", "G11"})
 """Ids that run in every shard, because they check the shard's own stack before and after its faults."""
-IDLE_CLIENTS, IDLE_SECONDS = frozenset({"G1", "G2"}), 90.0
-"""Ids whose clients must stay connected in the background, and for how long."""
+IDLE_CLIENTS = frozenset({"G1", "G2"})
+"""Ids whose clients must stay connected in the background for ``IDLE_SECONDS``."""
+IDLE_SECONDS = 90.0
+DIGEST_LENGTH = 16
 
 
 def assign_shards(costs: Mapping[str, float], count: int, in_first: Collection[str] = ()) -> dict[str, int]:
     """Map each name to a shard (from 1), assigning the longest first to the least loaded shard.
 
-    The names ``in_first`` are in the first shard. Without any, the longest shard is at most a third longer than the optimum
-    (Graham's bound). The result does not depend on the order of ``costs``.
+    The names ``in_first`` are in the first shard. Without any, the longest shard is at most a third longer than the
+    optimum (Graham's bound). The result does not depend on the order of ``costs``.
     """
-    loads = [sum(costs[name] for name in sorted(in_first)), *[0.0] * (count - 1)]
-    parts = dict.fromkeys(in_first, 1)
-    for name in sorted(costs.keys() - parts, key=lambda name: (-costs[name], name)):
-        part = min(range(count), key=lambda n: (loads[n], n))
-        loads[part] += costs[name]
-        parts[name] = part + 1
-    return parts
+    shard_by_name = dict.fromkeys(in_first, 1)
+    loads = dict.fromkeys(range(1, count + 1), 0.0)
+    loads[1] = sum(costs[name] for name in sorted(in_first))
+
+    longest_first = sorted(costs.keys() - in_first, key=lambda name: (-costs[name], name))
+    for name in longest_first:
+        least_loaded = min(loads, key=lambda shard: (loads[shard], shard))
+        loads[least_loaded] += costs[name]
+        shard_by_name[name] = least_loaded
+    return shard_by_name
 
 
 def find_shards_for_check(count: int, with_faults: Iterable[int], *, after_faults: bool) -> frozenset[int]:
@@ -38,15 +43,21 @@ def find_shards_for_check(count: int, with_faults: Iterable[int], *, after_fault
     A test that checks the state after faults proves nothing in a shard without faults. If no shard has any, it runs in
     all of them and reports that itself.
     """
-    return (frozenset(with_faults) if after_faults else frozenset()) or frozenset(range(1, count + 1))
+    if after_faults:
+        shards = frozenset(with_faults)
+        if shards:
+            return shards
+    return frozenset(range(1, count + 1))
 
 
 def digest(nodeids: Iterable[str]) -> str:
     """Return a digest of the sharded tests, with which a merge checks that its shards belong together."""
-    return hashlib.sha256("\n".join(sorted(nodeids)).encode()).hexdigest()[:16]
+    listing = "\n".join(sorted(nodeids))
+    return hashlib.sha256(listing.encode()).hexdigest()[:DIGEST_LENGTH]
 
 
 def why_elsewhere(part: int, count: int) -> Reason:
+    """Return the reason to deselect a test that belongs to shard ``part`` of ``count``."""
     return Reason(f"belongs to shard {part}/{count}", "shard", shard=f"{part}/{count}")
 
 
@@ -56,5 +67,7 @@ def describe_missing(shards: Sequence[Shard]) -> list[str]:
         return []
     if len({(shard.count, shard.of) for shard in shards}) > 1:
         return ["the shards do not belong together: their tests or shard counts differ"]
-    count, present = shards[0].count, {shard.index for shard in shards}
-    return [f"shard {n}/{count} is not among the runs" for n in range(1, count + 1) if n not in present]
+
+    count = shards[0].count
+    present = {shard.index for shard in shards}
+    return [f"shard {index}/{count} is not among the runs" for index in range(1, count + 1) if index not in present]

@@ -6,31 +6,73 @@ one.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Sequence
-from dataclasses import dataclass
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from dataclasses import dataclass, replace
+from enum import StrEnum
 from functools import partial
+from itertools import cycle
 from typing import TypeVar
 
 from pytest_rmqha.report.charts import svg
+from pytest_rmqha.results.metrics.events import (
+    DISCONNECTS,
+    UNANSWERED,
+    ClientEventKind,
+    carries_load,
+    get_proxy,
+    is_client_event,
+    is_peer_down,
+    is_vip_taken,
+)
 from pytest_rmqha.results.metrics.fault_intervals import FaultInterval, find_fault_intervals
-from pytest_rmqha.results.metrics.milestones import AUXILIARY_PROXY, proxy_of
 from pytest_rmqha.results.metrics.phases import OutageMilestones, OutagePhase
-from pytest_rmqha.timeline import Event
+from pytest_rmqha.timeline import Event, EventKind
 
+# All sizes are in pixels. Vertical positions count from the top of a lane.
 HEIGHT = 22
-MAX_CLIENTS = 8
+BASELINE = 15
+BAR_MARGIN = 3
+THIN_BAR_MARGIN = 9
+DOWNTIME_MARGIN = 8
+MIN_BAR_WIDTH = 2
+LABEL_INDENT = 6
+LABEL_PADDING = 8
+MIN_FAULT_WIDTH = 3
+FAULT_LABEL_INDENT = 5
+FAULT_LABEL_PADDING = 12
+EDGE_MARGIN = 4
+LEADER_CHANGE_WIDTH = 2.4
 MARK_SPACING = 9
-HIGHLIGHT, PLAIN = "#f0e442", ("#dfe4ea", "#c3ccd6")
-MARKED = ("disconnected", "cancelled", "connected", "first_confirm", "first_delivery")
+MAX_MARK_SHIFT = 2 * MARK_SPACING
+
+MAX_CLIENTS = 8
+PHASE_FILLS = ("#dfe4ea", "#c3ccd6")
+CLIENT_MARKS: Mapping[str, tuple[Callable[[float, float, str, str], str], str]] = {
+    ClientEventKind.DISCONNECTED: (svg.cross, svg.BAD),
+    ClientEventKind.CANCELLED: (svg.cross, svg.BAD),
+    ClientEventKind.CONNECTED: (svg.dot, svg.GOOD),
+    ClientEventKind.FIRST_CONFIRM: (svg.diamond, svg.PUBLISH),
+    ClientEventKind.FIRST_DELIVERY: (svg.diamond, svg.DELIVER),
+}
+"""The shape and colour of each client event that is drawn."""
 
 T = TypeVar("T")
 
 
+class LaneGroup(StrEnum):
+    FAULTS = "faults"
+    PEERS = "peers"
+    LEADERS = "leaders"
+    VIP = "vip"
+    BACKENDS = "backends"
+    CLIENTS = "clients"
+
+
 @dataclass(frozen=True)
 class Lane:
-    """``draw(top)`` returns the shapes of the lane. Lanes of one ``group`` are placed together."""
+    """One row of the chart. ``draw(top)`` returns its shapes. Lanes of one ``group`` are placed together."""
 
-    group: str
+    group: LaneGroup
     label: str
     draw: Callable[[float], list[str]]
 
@@ -43,8 +85,28 @@ class LaneSegment:
     start: float
     end: float
 
+    @property
+    def seconds(self) -> float:
+        return self.end - self.start
+
+
+@dataclass(frozen=True)
+class _StateStyle:
+    """The ``normal`` state is a thin line, the ``notable`` one a coloured bar, and any other a grey bar."""
+
+    normal: str
+    notable: str
+    normal_colour: str = svg.GOOD
+    notable_colour: str = svg.BAD
+
+
+PEER_STYLE = _StateStyle(normal="up", notable="down")
+BACKEND_STYLE = _StateStyle(normal="UP", notable="DOWN")
+VIP_STYLE = _StateStyle(normal="not held", notable="held", normal_colour=svg.BAND, notable_colour=svg.PUBLISH)
+
 
 def all_lanes(events: Sequence[Event], axis: svg.Axis) -> list[Lane]:
+    """Return the lanes that follow from the events alone, from top to bottom. See also ``phase_lanes``."""
     return [
         *_fault_lanes(events, axis),
         *_peer_lanes(events, axis),
@@ -55,63 +117,93 @@ def all_lanes(events: Sequence[Event], axis: svg.Axis) -> list[Lane]:
     ]
 
 
-def _fault_lanes(events: Sequence[Event], axis: svg.Axis) -> Iterator[Lane]:
-    """Yield as many lanes as there are simultaneous faults."""
-    rows: list[list[FaultInterval]] = []
-    for interval in find_fault_intervals(events, axis.start, axis.end):
-        room = _room(interval)
-        row = next((row for row in rows if _ends(row[-1], axis) < axis.x(interval.injected)), None)
-        if row is None or axis.x(interval.injected) + room > axis.right:
-            row = []
-            rows.append(row)
-        row.append(interval)
-    for place, row in enumerate(rows):
-        yield Lane("faults", "fault" if place == 0 else "", partial(_draw_row, _draw_fault, row, axis))
+def _draw_bar(
+    left: float, width: float, top: float, fill: str, *, title: str = "", stroke: str = "", margin: int = BAR_MARGIN
+) -> str:
+    """Draw a bar in the lane at ``top``, with a ``margin`` above and below."""
+    return svg.rect(left, top + margin, width, HEIGHT - 2 * margin, fill, title=title, stroke=stroke)
+
+
+def _pack_rows(items: Sequence[T], can_follow: Callable[[T, T], bool]) -> list[list[T]]:
+    """Put each item into the first row whose last item it can follow, or else into a new row."""
+    rows: list[list[T]] = []
+    for item in items:
+        for row in rows:
+            if can_follow(row[-1], item):
+                row.append(item)
+                break
+        else:
+            rows.append([item])
+    return rows
 
 
 def _draw_row(draw: Callable[[T, svg.Axis, float], list[str]], row: list[T], axis: svg.Axis, top: float) -> list[str]:
-    return [shape for one in row for shape in draw(one, axis, top)]
+    shapes = []
+    for item in row:
+        shapes += draw(item, axis, top)
+    return shapes
 
 
-def _fault_label(interval: FaultInterval) -> str:
-    return f"{interval.title}, {interval.healed - interval.injected:.1f} s"
+def _fault_lanes(events: Sequence[Event], axis: svg.Axis) -> Iterator[Lane]:
+    """Yield as many lanes as the faults and their labels need to stay apart."""
+
+    def can_follow(previous: FaultInterval, fault: FaultInterval) -> bool:
+        previous_end = max(axis.x(previous.gone), _find_fault_label_end(previous, axis))
+        return previous_end < axis.x(fault.injected) and _find_fault_label_end(fault, axis) <= axis.right
+
+    faults = find_fault_intervals(events, axis.start, axis.end)
+    for index, row in enumerate(_pack_rows(faults, can_follow)):
+        label = "fault" if index == 0 else ""
+        yield Lane(LaneGroup.FAULTS, label, partial(_draw_row, _draw_fault, row, axis))
 
 
-def _room(interval: FaultInterval) -> float:
-    return svg.width_of(_fault_label(interval)) + 12
+def _format_fault_label(fault: FaultInterval) -> str:
+    return f"{fault.title}, {fault.healed - fault.injected:.1f} s"
 
 
-def _ends(interval: FaultInterval, axis: svg.Axis) -> float:
-    return max(axis.x(interval.gone), axis.x(interval.injected) + _room(interval))
+def _find_fault_label_end(fault: FaultInterval, axis: svg.Axis) -> float:
+    width = svg.width_of(_format_fault_label(fault)) + FAULT_LABEL_PADDING
+    return axis.x(fault.injected) + width
 
 
-def _draw_fault(interval: FaultInterval, axis: svg.Axis, top: float) -> list[str]:
-    a, b, c = axis.x(interval.injected), axis.x(interval.healed), axis.x(interval.gone)
-    tooltip = f"{interval.title}: {interval.healed - interval.injected:.1f} s, then {interval.gone - interval.healed:.1f} s to heal"
-    x, anchor = (a + 5, "start") if a + _room(interval) < axis.right else (axis.right - 4, "end")
+def _draw_fault(fault: FaultInterval, axis: svg.Axis, top: float) -> list[str]:
+    injected_x = axis.x(fault.injected)
+    healed_x = axis.x(fault.healed)
+    gone_x = axis.x(fault.gone)
+    if _find_fault_label_end(fault, axis) < axis.right:
+        label_x = injected_x + FAULT_LABEL_INDENT
+        anchor = "start"
+    else:
+        label_x = axis.right - EDGE_MARGIN
+        anchor = "end"
+
+    tooltip = f"{fault.title}: {fault.healed - fault.injected:.1f} s, then {fault.gone - fault.healed:.1f} s to heal"
     return [
-        svg.rect(b, top + 3, c - b, HEIGHT - 6, "url(#healing)", more=f' stroke="{svg.FAULT}"', title=tooltip),
-        svg.rect(a, top + 3, max(b - a, 3), HEIGHT - 6, svg.FAULT, title=tooltip),
-        svg.text(x, top + 15, _fault_label(interval), anchor=anchor, bold=True, halo=True),
+        _draw_bar(healed_x, gone_x - healed_x, top, svg.HEALING_HATCHING, stroke=svg.FAULT, title=tooltip),
+        _draw_bar(injected_x, max(healed_x - injected_x, MIN_FAULT_WIDTH), top, svg.FAULT, title=tooltip),
+        svg.text(label_x, top + BASELINE, _format_fault_label(fault), anchor=anchor, bold=True, halo=True),
     ]
 
 
-def find_intervals(events: Sequence[Event], axis: svg.Axis, state: Callable[[Event], str]) -> list[LaneSegment]:
+def find_intervals(events: Sequence[Event], axis: svg.Axis, read_state: Callable[[Event], str]) -> list[LaneSegment]:
     """Return the successive states of one subject, merging repeated ones."""
-    found: list[LaneSegment] = []
+    segments: list[LaneSegment] = []
     for event in sorted(events, key=lambda event: event.at):
-        start, now = max(event.at, axis.start), state(event)
-        if event.at > axis.end or (found and found[-1].state == now):
+        state = read_state(event)
+        is_repeated = segments and segments[-1].state == state
+        if is_repeated or event.at > axis.end:
             continue
-        if found:
-            found[-1] = LaneSegment(found[-1].state, found[-1].start, start)
-        found.append(LaneSegment(now, start, axis.end))
-    return [interval for interval in found if interval.end > interval.start]
+        start = max(event.at, axis.start)
+        if segments:
+            segments[-1] = replace(segments[-1], end=start)
+        segments.append(LaneSegment(state, start, axis.end))
+    return [segment for segment in segments if segment.seconds > 0]
 
 
 def _group_events(
-    events: Sequence[Event], kind: str, key: Callable[[Event], str] = lambda event: event.subject
+    events: Sequence[Event], kind: EventKind, key: Callable[[Event], str] = lambda event: event.subject
 ) -> dict[str, list[Event]]:
+    """Return the events of one kind by their key, in alphabetical order."""
     groups: dict[str, list[Event]] = {}
     for event in events:
         if event.kind == kind:
@@ -119,189 +211,212 @@ def _group_events(
     return dict(sorted(groups.items()))
 
 
-def _draw_unknown_start(found: Sequence[LaneSegment], axis: svg.Axis, top: float) -> list[str]:
-    if not found or found[0].start <= axis.start:
+def _draw_unknown_start(segments: Sequence[LaneSegment], axis: svg.Axis, top: float) -> list[str]:
+    if not segments or segments[0].start <= axis.start:
         return []
-    return [
-        svg.line(axis.left, top + HEIGHT / 2, axis.x(found[0].start), top + HEIGHT / 2, svg.BAND, dash="1 4", width=2)
-    ]
+    middle = top + HEIGHT / 2
+    return [svg.line(axis.left, middle, axis.x(segments[0].start), middle, svg.BAND, dash="1 4", width=2)]
 
 
 def _peer_lanes(events: Sequence[Event], axis: svg.Axis) -> Iterator[Lane]:
     """Yield a lane for each peer that a broker reported down. Subjects look like ``rmq1/rabbit@rmq2``."""
-    missed = {e.subject for e in events if e.kind == "peer" and e.at >= axis.start and e.data.get("state") == "down"}
-    for subject, found in _group_events(events, "peer").items():
-        viewer, _, peer = subject.partition("/")
-        if subject in missed:
-            seen = find_intervals(found, axis, lambda event: str(event.data.get("state")))
-            label = f"{viewer} sees {peer.removeprefix('rabbit@')}"
-            yield Lane("peers", label, partial(_draw_states, seen, axis, {"down": svg.BAD}, "up"))
+    for subject, reports in _group_events(events, EventKind.PEER).items():
+        if not any(is_peer_down(event) and event.at >= axis.start for event in reports):
+            continue
+        observer, _, peer = subject.partition("/")
+        label = f"{observer} sees {peer.removeprefix('rabbit@')}"
+        segments = find_intervals(reports, axis, lambda event: str(event.data.get("state")))
+        yield Lane(LaneGroup.PEERS, label, partial(_draw_states, segments, axis, PEER_STYLE))
 
 
 def _leader_lanes(events: Sequence[Event], axis: svg.Axis) -> Iterator[Lane]:
-    """Ignore earlier events: a queue of the same name in an earlier scenario was in another vhost."""
+    """Yield a lane for the leader of each queue."""
+    # A queue of the same name in an earlier scenario was in another vhost.
     recent = [event for event in events if event.at >= axis.start]
-    for queue, found in _group_events(recent, "leader").items():
-        held = find_intervals(found, axis, lambda event: event.text or str(event.data.get("node", "?")))
-        yield Lane("leaders", f"leader of {queue}", partial(_draw_leaders, held, axis))
+    for queue, elections in _group_events(recent, EventKind.LEADER).items():
+        segments = find_intervals(elections, axis, lambda event: event.text or str(event.data.get("node", "?")))
+        yield Lane(LaneGroup.LEADERS, f"leader of {queue}", partial(_draw_leaders, segments, axis))
 
 
-def _draw_leaders(held: Sequence[LaneSegment], axis: svg.Axis, top: float) -> list[str]:
-    shapes = _draw_unknown_start(held, axis, top)
-    for interval in held:
-        a, b = axis.x(interval.start), axis.x(interval.end)
-        tooltip = f"{interval.state} for {interval.end - interval.start:.1f} s"
-        shapes.append(svg.rect(a, top + 3, b - a, HEIGHT - 6, svg.BAND, title=tooltip))
-        if interval.start > axis.start:
-            shapes.append(svg.line(a, top, a, top + HEIGHT, svg.INK, width=2.4))
-        shapes.append(svg.text(a + 6, top + 15, interval.state.removeprefix("rabbit@"), room=b - a - 8))
+def _draw_leaders(segments: Sequence[LaneSegment], axis: svg.Axis, top: float) -> list[str]:
+    shapes = _draw_unknown_start(segments, axis, top)
+    for segment in segments:
+        left = axis.x(segment.start)
+        width = axis.x(segment.end) - left
+        shapes.append(_draw_bar(left, width, top, svg.BAND, title=f"{segment.state} for {segment.seconds:.1f} s"))
+        if segment.start > axis.start:
+            shapes.append(svg.line(left, top, left, top + HEIGHT, svg.INK, width=LEADER_CHANGE_WIDTH))
+        leader = segment.state.removeprefix("rabbit@")
+        shapes.append(svg.text(left + LABEL_INDENT, top + BASELINE, leader, room=width - LABEL_PADDING))
     return shapes
 
 
-def _vip_state(event: Event) -> str:
-    if event.data.get("held"):
-        return "held"
-    return "unanswered" if event.text == "unanswered" else "not held"
-
-
 def _vip_lanes(events: Sequence[Event], axis: svg.Axis) -> Iterator[Lane]:
-    many = len({event.subject for event in events if event.kind == "vip"}) > 1
+    """Yield a lane for each balancer and VIP. The address is named only if there are several."""
+    addresses = {event.subject for event in events if event.kind == EventKind.VIP}
 
-    def member(event: Event) -> str:
-        return f"{event.data.get('member', '?')}" + (f" {event.subject}" if many else "")
+    def name_lane(event: Event) -> str:
+        member = event.data.get("member", "?")
+        return f"VIP on {member} {event.subject}" if len(addresses) > 1 else f"VIP on {member}"
 
-    for label, found in _group_events(events, "vip", member).items():
-        seen = find_intervals(found, axis, _vip_state)
-        yield Lane("vip", f"VIP on {label}", partial(_draw_states, seen, axis, {"held": svg.PUBLISH}, "not held"))
+    for label, reports in _group_events(events, EventKind.VIP, name_lane).items():
+        segments = find_intervals(reports, axis, _read_vip_state)
+        yield Lane(LaneGroup.VIP, label, partial(_draw_states, segments, axis, VIP_STYLE))
+
+
+def _read_vip_state(event: Event) -> str:
+    if is_vip_taken(event):
+        return "held"
+    return UNANSWERED if event.text == UNANSWERED else "not held"
 
 
 def _backend_lanes(events: Sequence[Event], axis: svg.Axis) -> Iterator[Lane]:
-    """Yield a lane for each server, except those of management and statistics proxies."""
-    groups = _group_events(events, "backend")
-    loaded = {name: found for name, found in groups.items() if not AUXILIARY_PROXY.search(proxy_of(name))}
-    groups = loaded or groups
-    proxies = {proxy_of(name) for name in groups}
-    for name, found in groups.items():
-        seen = find_intervals(found, axis, lambda event: str(event.data.get("state") or event.text))
+    """Yield a lane for each server. Those of management and statistics proxies appear only if there are no others."""
+    backends = _group_events(events, EventKind.BACKEND)
+    if any(carries_load(name) for name in backends):
+        backends = {name: reports for name, reports in backends.items() if carries_load(name)}
+
+    proxies = {get_proxy(name) for name in backends}
+    for name, reports in backends.items():
         balancer, _, server = name.partition("/")
-        label = f"{balancer}: {server if len(proxies) > 1 else server.rpartition('/')[2]}"
-        yield Lane("backends", label, partial(_draw_states, seen, axis, {"DOWN": svg.BAD}, "UP"))
+        if len(proxies) == 1:
+            _proxy, _, server = server.rpartition("/")
+        segments = find_intervals(reports, axis, lambda event: str(event.data.get("state") or event.text))
+        yield Lane(LaneGroup.BACKENDS, f"{balancer}: {server}", partial(_draw_states, segments, axis, BACKEND_STYLE))
 
 
-def _draw_states(
-    found: Sequence[LaneSegment], axis: svg.Axis, colours: dict[str, str], normal: str, top: float
-) -> list[str]:
-    """Draw the normal state as a thin line and any other as a labelled bar, grey unless it is in ``colours``."""
-    shapes = _draw_unknown_start(found, axis, top)
-    for interval in found:
-        a, b = axis.x(interval.start), axis.x(interval.end)
-        tooltip = f"{interval.state} {interval.end - interval.start:.1f} s"
-        if interval.state == normal:
-            shapes.append(svg.rect(a, top + 9, b - a, 4, svg.BAND if normal == "not held" else svg.GOOD, title=tooltip))
+def _draw_states(segments: Sequence[LaneSegment], axis: svg.Axis, style: _StateStyle, top: float) -> list[str]:
+    shapes = _draw_unknown_start(segments, axis, top)
+    for segment in segments:
+        left = axis.x(segment.start)
+        width = axis.x(segment.end) - left
+        tooltip = f"{segment.state} {segment.seconds:.1f} s"
+        if segment.state == style.normal:
+            shapes.append(_draw_bar(left, width, top, style.normal_colour, title=tooltip, margin=THIN_BAR_MARGIN))
             continue
-        label = next((label for label in (tooltip, interval.state) if svg.width_of(label) <= b - a - 8), "")
-        known = interval.state in colours
-        shapes.append(
-            svg.rect(a, top + 3, max(b - a, 2), HEIGHT - 6, colours.get(interval.state, svg.BAND), title=tooltip)
-        )
-        shapes.append(svg.text(a + 6, top + 15, label, fill="white" if known else svg.INK, bold=known))
+
+        is_notable = segment.state == style.notable
+        bar_colour = style.notable_colour if is_notable else svg.BAND
+        text_colour = "white" if is_notable else svg.INK
+        label = svg.choose_fitting([tooltip, segment.state], width - LABEL_PADDING)
+        shapes.append(_draw_bar(left, max(width, MIN_BAR_WIDTH), top, bar_colour, title=tooltip))
+        shapes.append(svg.text(left + LABEL_INDENT, top + BASELINE, label, fill=text_colour, bold=is_notable))
     return shapes
 
 
 def _client_lanes(events: Sequence[Event], axis: svg.Axis) -> Iterator[Lane]:
     """Yield a lane for each client that was disconnected or cancelled."""
     recent = [event for event in events if event.at >= axis.start]
-    groups = _group_events(recent, "client")
-    cut = {role: found for role, found in groups.items() if any(e.text in ("disconnected", "cancelled") for e in found)}
-    for role in list(cut)[:MAX_CLIENTS]:
-        yield Lane("clients", f"client {role}", partial(_draw_client, cut[role], axis))
-    if len(cut) > MAX_CLIENTS:
-        left = ", ".join(list(cut)[MAX_CLIENTS:])
-        label = f"also disconnected: {left}"
-        yield Lane(
-            "clients",
-            f"and {len(cut) - MAX_CLIENTS} more",
-            lambda top: [svg.text(axis.left, top + 15, label, fill=svg.SOFT, room=axis.right - axis.left)],
-        )
+    clients = _group_events(recent, EventKind.CLIENT)
+    affected = sorted({event.subject for event in recent if is_client_event(event, *DISCONNECTS)})
+    for role in affected[:MAX_CLIENTS]:
+        yield Lane(LaneGroup.CLIENTS, f"client {role}", partial(_draw_client, clients[role], axis))
+    if others := affected[MAX_CLIENTS:]:
+        yield Lane(LaneGroup.CLIENTS, f"and {len(others)} more", partial(_draw_other_clients, others, axis))
 
 
-def _draw_client(found: Sequence[Event], axis: svg.Axis, top: float) -> list[str]:
-    """Draw a client's events. A mark that would hide another is moved up to 18 pixels to the right."""
-    y = top + HEIGHT / 2
-    shapes = [svg.line(axis.left, y, axis.right, y, svg.RULE)]
-    marks: list[str] = []
+def _draw_other_clients(roles: Sequence[str], axis: svg.Axis, top: float) -> list[str]:
+    label = "also disconnected: " + ", ".join(roles)
+    return [svg.text(axis.left, top + BASELINE, label, fill=svg.SOFT, room=axis.right - axis.left)]
+
+
+def _draw_client(events: Sequence[Event], axis: svg.Axis, top: float) -> list[str]:
+    """Draw a mark for each of a client's events, on top of the times in which it was disconnected."""
+    middle = top + HEIGHT / 2
+    background = [svg.line(axis.left, middle, axis.right, middle, svg.RULE)]
+    marks = []
     down_since: float | None = None
-    last = axis.left - MARK_SPACING
-    for event in found:
-        tooltip = f"{event.subject} {event.text} {event.data.get('reason', '')}".strip()
-        x = max(axis.x(event.at), min(last + MARK_SPACING, axis.x(event.at) + 2 * MARK_SPACING))
-        last = x if event.text in MARKED else last
-        if event.text in ("disconnected", "cancelled"):
-            down_since = event.at if down_since is None else down_since
-            marks.append(svg.cross(x, y, svg.BAD, tooltip))
-        elif event.text == "connected":
-            if down_since is not None:
-                title = f"disconnected for {event.at - down_since:.1f} s"
-                shapes.append(svg.rect(axis.x(down_since), y - 3, x - axis.x(down_since), 6, "url(#gap)", title=title))
+    for event, x in _place_marks(events, axis):
+        draw_mark, colour = CLIENT_MARKS[event.text]
+        reason = event.data.get("reason", "")
+        marks.append(draw_mark(x, middle, colour, f"{event.subject} {event.text} {reason}".strip()))
+
+        if event.text in DISCONNECTS and down_since is None:
+            down_since = event.at
+        elif event.text == ClientEventKind.CONNECTED and down_since is not None:
+            tooltip = f"disconnected for {event.at - down_since:.1f} s"
+            background.append(_draw_downtime(axis.x(down_since), x, top, tooltip))
             down_since = None
-            marks.append(svg.dot(x, y, svg.GOOD, tooltip))
-        elif event.text in ("first_confirm", "first_delivery"):
-            marks.append(svg.diamond(x, y, svg.PUBLISH if event.text == "first_confirm" else svg.DELIVER, tooltip))
+
     if down_since is not None:
-        x = axis.x(down_since)
-        shapes.append(svg.rect(x, y - 3, axis.right - x, 6, "url(#gap)", title="disconnected until the end"))
-    return shapes + marks
+        background.append(_draw_downtime(axis.x(down_since), axis.right, top, "disconnected until the end"))
+    return background + marks
+
+
+def _place_marks(events: Sequence[Event], axis: svg.Axis) -> Iterator[tuple[Event, float]]:
+    """Yield each event that has a mark, with its position. A mark that would hide another moves a little right."""
+    first_free = axis.left
+    for event in events:
+        if event.text in CLIENT_MARKS:
+            x = axis.x(event.at)
+            if x < first_free:
+                x = min(first_free, x + MAX_MARK_SHIFT)
+            yield event, x
+            first_free = x + MARK_SPACING
+
+
+def _draw_downtime(left: float, right: float, top: float, tooltip: str) -> str:
+    return _draw_bar(left, right - left, top, svg.GAP_HATCHING, title=tooltip, margin=DOWNTIME_MARGIN)
 
 
 def phase_lanes(outages: Sequence[OutageMilestones], axis: svg.Axis) -> Iterator[Lane]:
     """Yield the lanes that divide outages into phases. Outages whose labels would collide get separate lanes."""
-    rows: list[list[OutageMilestones]] = []
-    for outage in (one for one in outages if one.phases):
-        row = next((row for row in rows if _phase_ends(row[-1], axis) + 8 < _span(outage, axis)[0]), None)
-        if row is None:
-            row = []
-            rows.append(row)
-        row.append(outage)
-    for place, row in enumerate(rows):
-        yield Lane("faults", "outage, by phase" if place == 0 else "", partial(_draw_row, _draw_outage, row, axis))
+
+    def can_follow(previous: OutageMilestones, outage: OutageMilestones) -> bool:
+        previous_end = _find_outage_label_end(previous, axis)
+        if previous_end > axis.right:  # its label is drawn on the left instead
+            _, previous_end = _find_edges(previous, axis)
+        left, _ = _find_edges(outage, axis)
+        return previous_end + LABEL_PADDING < left
+
+    with_phases = [outage for outage in outages if outage.phases]
+    for index, row in enumerate(_pack_rows(with_phases, can_follow)):
+        label = "outage, by phase" if index == 0 else ""
+        yield Lane(LaneGroup.FAULTS, label, partial(_draw_row, _draw_outage, row, axis))
 
 
-def _span(outage: OutageMilestones, axis: svg.Axis) -> tuple[float, float]:
+def _find_edges(outage: OutageMilestones, axis: svg.Axis) -> tuple[float, float]:
     since, until = outage.stall or (0.0, 0.0)
     return axis.x(outage.struck + since), axis.x(outage.struck + until)
 
 
-def _phase_label(outage: OutageMilestones) -> str:
+def _format_outage_label(outage: OutageMilestones) -> str:
     longest = outage.dominating
     return f"{outage.seconds:.1f} s, longest: {longest}" if longest else ""
 
 
-def _is_left(outage: OutageMilestones, axis: svg.Axis) -> bool:
-    """Return whether the label goes to the left of the bar, for lack of room on the right."""
-    return _span(outage, axis)[1] + svg.width_of(_phase_label(outage)) + 8 > axis.right
-
-
-def _phase_ends(outage: OutageMilestones, axis: svg.Axis) -> float:
-    end = _span(outage, axis)[1]
-    return end if _is_left(outage, axis) else end + svg.width_of(_phase_label(outage)) + 8
+def _find_outage_label_end(outage: OutageMilestones, axis: svg.Axis) -> float:
+    """Return where the label ends if it is drawn to the right of the bar."""
+    _, right = _find_edges(outage, axis)
+    return right + svg.width_of(_format_outage_label(outage)) + LABEL_PADDING
 
 
 def _draw_outage(outage: OutageMilestones, axis: svg.Axis, top: float) -> list[str]:
-    start, end = _span(outage, axis)
     shapes = []
-    for place, phase in enumerate(outage.phases):
-        shapes += _draw_phase(outage, phase, PLAIN[place % 2], axis, top)
-    shapes.append(svg.rect(start, top + 3, max(end - start, 2), HEIGHT - 6, "none", more=f' stroke="{svg.INK}"'))
-    if not _is_left(outage, axis):
-        return [*shapes, svg.text(end + 6, top + 15, _phase_label(outage), bold=True, halo=True)]
-    label, room = _phase_label(outage), start - 6 - axis.left
-    return [*shapes, svg.text(start - 6, top + 15, label, anchor="end", bold=True, halo=True, room=room)]
+    for phase, plain_fill in zip(outage.phases, cycle(PHASE_FILLS)):
+        fill = svg.HIGHLIGHT if phase == outage.dominating else plain_fill
+        shapes += _draw_phase(phase, outage.struck, fill, axis, top)
+
+    left, right = _find_edges(outage, axis)
+    shapes.append(_draw_bar(left, max(right - left, MIN_BAR_WIDTH), top, "none", stroke=svg.INK))
+
+    label = _format_outage_label(outage)
+    if _find_outage_label_end(outage, axis) <= axis.right:
+        shapes.append(svg.text(right + LABEL_INDENT, top + BASELINE, label, bold=True, halo=True))
+    else:
+        x = left - LABEL_INDENT
+        shapes.append(svg.text(x, top + BASELINE, label, anchor="end", bold=True, halo=True, room=x - axis.left))
+    return shapes
 
 
-def _draw_phase(outage: OutageMilestones, phase: OutagePhase, plain: str, axis: svg.Axis, top: float) -> list[str]:
-    a, b = (axis.x(outage.struck + at) for at in (phase.start, phase.start + phase.seconds))
-    tooltip = f"{phase}" + (f" ({phase.detail})" if phase.detail else "")
-    fill = HIGHLIGHT if phase == outage.dominating else plain
-    label = next((text for text in (str(phase), phase.label) if svg.width_of(text, 11) <= b - a - 8), "")
-    shapes = [svg.rect(a, top + 3, b - a, HEIGHT - 6, fill, title=tooltip)]
-    return [*shapes, svg.text((a + b) / 2, top + 15, label, anchor="middle", size=11)] if label else shapes
+def _draw_phase(phase: OutagePhase, injected_at: float, fill: str, axis: svg.Axis, top: float) -> list[str]:
+    phase_end = phase.start + phase.seconds
+    left = axis.x(injected_at + phase.start)
+    right = axis.x(injected_at + phase_end)
+    tooltip = f"{phase} ({phase.detail})" if phase.detail else str(phase)
+    shapes = [_draw_bar(left, right - left, top, fill, title=tooltip)]
+
+    label = svg.choose_fitting([str(phase), phase.label], right - left - LABEL_PADDING, svg.SMALL_FONT_SIZE)
+    if label:
+        shapes.append(svg.text((left + right) / 2, top + BASELINE, label, anchor="middle", size=svg.SMALL_FONT_SIZE))
+    return shapes

@@ -4,10 +4,11 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Mapping
 from dataclasses import dataclass
+from typing import NamedTuple
 
 from pytest_rmqha.report.document import Document
 from pytest_rmqha.results.metrics.phases import PhaseKind
-from pytest_rmqha.results.model import FaultOutage, Phase
+from pytest_rmqha.results.model import FaultOutage, Manifest, Phase, ScenarioRecord
 
 GROUPS: Mapping[str, tuple[str, tuple[PhaseKind, ...]]] = {
     "notice": ("#56b4e9", (PhaseKind.BROKERS_NOTICE, PhaseKind.BALANCER_NOTICES, PhaseKind.CLIENT_NOTICES)),
@@ -22,20 +23,34 @@ GROUPS: Mapping[str, tuple[str, tuple[PhaseKind, ...]]] = {
 """Legend entry -> its colour (from the Okabe-Ito palette) and its phases."""
 COLOURS: Mapping[str, str] = {phase: colour for colour, phases in GROUPS.values() for phase in phases}
 
-Segment = tuple[Phase, float, float, str]
-"""A phase with its left edge and width, in per cent of the longest bar, and its colour."""
+UNKNOWN_PHASE_COLOUR = "#999999"
+MIN_WIDTH_PERCENT = 0.15
+
+
+class BarSegment(NamedTuple):
+    """One phase within a bar. ``left`` and ``width`` are in per cent of the longest bar."""
+
+    phase: Phase
+    left: float
+    width: float
+    colour: str
 
 
 @dataclass(frozen=True)
 class Bar:
+    """The outage that one fault caused, with the ids of its ``scenarios`` as a caption."""
+
     outage: FaultOutage
     scenarios: str
-    segments: list[Segment]
+    segments: list[BarSegment]
 
 
 @dataclass(frozen=True)
 class OutageChart:
-    """``unmeasured`` names the faults during which no workload ran."""
+    """The bars of a run, and the colour of each legend entry that they use.
+
+    ``is_measured`` is set if a workload ran during any fault. ``unmeasured`` names the faults during which none ran.
+    """
 
     bars: list[Bar]
     legend: Mapping[str, str]
@@ -44,32 +59,60 @@ class OutageChart:
 
 
 def build_outage_chart(doc: Document) -> OutageChart:
-    records, outages = doc.manifest.scenarios, doc.manifest.outages
-    order = dict.fromkeys([*(record.measured.play for record in records), *outages])
-    faults = [(name, fault) for name in order for fault in outages.get(name, ())]
-    measured = {record.measured.play for record in records if record.measured.outage is not None}
-    longest = max((fault.seconds for _, fault in faults), default=0.0)
-    bars = [Bar(one, _list_scenarios(doc, name), list(_divide(one, longest))) for name, one in faults if one.seconds]
-    labels = {phase.label for bar in bars for phase in bar.outage.phases}
-    return OutageChart(
-        bars,
-        {group: colour for group, (colour, phases) in GROUPS.items() if labels.intersection(phases)},
-        any(name in measured for name, _ in faults),
-        list(dict.fromkeys(one.fault for name, one in faults if name not in measured and not one.seconds)),
-    )
+    outages = list(_list_outages(doc.manifest))
+    longest = max((outage.seconds for _, outage in outages), default=0.0)
+    under_load = {record.measured.play for record in doc.manifest.scenarios if record.measured.outage is not None}
+
+    bars = []
+    unmeasured = []
+    for experiment, outage in outages:
+        if outage.seconds:
+            bars.append(Bar(outage, _format_scenarios(doc, experiment), list(_divide(outage, longest))))
+        elif experiment not in under_load and outage.fault not in unmeasured:
+            unmeasured.append(outage.fault)
+
+    is_measured = any(experiment in under_load for experiment, _ in outages)
+    return OutageChart(bars=bars, legend=_build_legend(bars), is_measured=is_measured, unmeasured=unmeasured)
 
 
-def _list_scenarios(doc: Document, experiment: str) -> str:
-    promises, demonstrations = (
-        " ".join(dict.fromkeys(name for record in records if record.measured.play == experiment for name in record.ids))
-        for records in (doc.promises, doc.demonstrations)
-    )
-    return "; ".join(filter(None, (promises, demonstrations and doc.words("demonstrates", ids=demonstrations))))
+def _list_outages(manifest: Manifest) -> Iterator[tuple[str, FaultOutage]]:
+    """Yield each outage with its experiment, in the order of the tests. Experiments without a test come last."""
+    with_tests = [record.measured.play for record in manifest.scenarios]
+    for experiment in dict.fromkeys([*with_tests, *manifest.outages]):
+        for outage in manifest.outages.get(experiment, ()):
+            yield experiment, outage
 
 
-def _divide(outage: FaultOutage, longest: float) -> Iterator[Segment]:
+def _build_legend(bars: list[Bar]) -> dict[str, str]:
+    shown_phases = {phase.label for bar in bars for phase in bar.outage.phases}
+    return {group: colour for group, (colour, phases) in GROUPS.items() if shown_phases.intersection(phases)}
+
+
+def _format_scenarios(doc: Document, experiment: str) -> str:
+    parts = []
+    if promises := _format_ids(doc.promises, experiment):
+        parts.append(promises)
+    if demonstrations := _format_ids(doc.demonstrations, experiment):
+        parts.append(doc.words("demonstrates", ids=demonstrations))
+    return "; ".join(parts)
+
+
+def _format_ids(records: list[ScenarioRecord], experiment: str) -> str:
+    ids: list[str] = []
+    for record in records:
+        if record.measured.play == experiment:
+            ids.extend(record.ids)
+    return " ".join(dict.fromkeys(ids))
+
+
+def _divide(outage: FaultOutage, longest: float) -> Iterator[BarSegment]:
     left = 0.0
     for phase in outage.phases:
         width = phase.seconds / longest * 100
-        yield phase, round(left, 2), round(max(width, 0.15), 2), COLOURS.get(phase.label, "#999999")
+        yield BarSegment(
+            phase=phase,
+            left=round(left, 2),
+            width=round(max(width, MIN_WIDTH_PERCENT), 2),
+            colour=COLOURS.get(phase.label, UNKNOWN_PHASE_COLOUR),
+        )
         left += width

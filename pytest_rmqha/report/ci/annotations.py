@@ -4,18 +4,28 @@ from __future__ import annotations
 
 import hashlib
 import json
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
+from enum import StrEnum
 from pathlib import Path, PurePosixPath
 from typing import NamedTuple
 
 from pytest_rmqha.catalogue import PROMISE, place
 from pytest_rmqha.location import Location
 from pytest_rmqha.masking.words import sanitise
-from pytest_rmqha.results.model import FAILED, SUCCESSFUL, Error, Manifest
+from pytest_rmqha.results.model import FAILED, SUCCESSFUL, Check, Error, Manifest, ScenarioRecord
 
-ERROR, WARNING = "error", "warning"
-SEVERITY = {ERROR: "critical", WARNING: "major"}
+
+class AnnotationLevel(StrEnum):
+    """How serious an annotation is. The values are GitHub's workflow commands."""
+
+    ERROR = "error"
+    WARNING = "warning"
+
+
+GITLAB_SEVERITIES = {AnnotationLevel.ERROR: "critical", AnnotationLevel.WARNING: "major"}
+REFUSAL_RANK = -1
+"""A line that prevented the start comes before every suspect line."""
 
 
 class Checkout:
@@ -25,11 +35,10 @@ class Checkout:
     """
 
     def __init__(self, config: str, cwd: Path) -> None:
-        cwd, self._config = cwd.resolve(), config
-        self._root = next((folder for folder in (cwd, *cwd.parents) if (folder / ".git").exists()), cwd)
+        self._config = config
+        self._root = _find_root(cwd.resolve())
         self._folder = _find_folder(self._root, PurePosixPath(config)) if config else None
-        files = self._folder.rglob("*") if self._folder else ()
-        self._files = sorted((file for file in files if file.is_file()), key=lambda file: (len(file.parts), file))
+        self._files = _list_files(self._folder) if self._folder else []
 
     @property
     def folder(self) -> str:
@@ -37,29 +46,62 @@ class Checkout:
         return (self._folder or self._root).relative_to(self._root).as_posix()
 
     def find(self, name: str) -> str:
-        """Return the path from the root of a file that is named by its full path or the end of it, or "" if it is not here."""
+        """Return a file's path from the root, or "" if it is not here. ``name`` is its full path or the end of it."""
         path = PurePosixPath(name)
         if self._folder and path.is_relative_to(self._config):
             path = PurePosixPath(self._folder / path.relative_to(self._config))
-        file = next((file for file in self._files if file.parts[-len(path.parts) :] == path.parts), None)
-        return file.relative_to(self._root).as_posix() if file else ""
+        for file in self._files:
+            ending = file.parts[-len(path.parts) :]
+            if ending == path.parts:
+                return file.relative_to(self._root).as_posix()
+        return ""
+
+
+def _find_root(cwd: Path) -> Path:
+    for folder in (cwd, *cwd.parents):
+        if (folder / ".git").exists():
+            return folder
+    return cwd
 
 
 def _find_folder(root: Path, config: PurePosixPath) -> Path | None:
-    """Return the configuration folder in this checkout. For a run made elsewhere, the longest matching path suffix wins."""
+    """Return the configuration folder in this checkout.
+
+    For a run made elsewhere, the longest matching path suffix wins.
+    """
     if Path(config).is_relative_to(root):
         return Path(config)
-    suffixes = (root.joinpath(*config.parts[start:]) for start in range(1, len(config.parts)))
-    return next((folder for folder in suffixes if folder.is_dir()), root if root.name == config.name else None)
+    for start in range(1, len(config.parts)):
+        folder = root.joinpath(*config.parts[start:])
+        if folder.is_dir():
+            return folder
+    return root if root.name == config.name else None
+
+
+def _list_files(folder: Path) -> list[Path]:
+    """Return the files below a folder, the least deeply nested first."""
+    files = [path for path in folder.rglob("*") if path.is_file()]
+    return sorted(files, key=lambda file: (len(file.parts), file))
 
 
 @dataclass(frozen=True)
 class Annotation:
-    """``file`` is relative to the root of the repository. It is empty if no line in the repository is suspect."""
+    """A message for the CI system to show at a line.
 
-    level: str
+    ``file`` is relative to the root of the repository. It is empty if no line in the repository is suspect.
+    """
+
+    level: AnnotationLevel
     title: str
     text: str
+    file: str = ""
+    line: int = 0
+
+
+class _AnnotationKey(NamedTuple):
+    """Messages that agree in these fields share an annotation."""
+
+    level: AnnotationLevel
     file: str = ""
     line: int = 0
 
@@ -67,6 +109,7 @@ class Annotation:
 class _Entry(NamedTuple):
     """One message for an annotation. ``rank`` is the position of the line among the suspects."""
 
+    key: _AnnotationKey
     rank: int
     ids: tuple[str, ...]
     text: str
@@ -77,59 +120,107 @@ def build_annotations(manifest: Manifest, checkout: Checkout) -> list[Annotation
 
     GitHub shows only ten for each step, so failed promises come first, and within a level the most suspect lines.
     """
-    found: dict[tuple[str, str, int], list[_Entry]] = {}
-    for one in manifest.refused_locations:
-        file = checkout.find(one.file)
-        text = _quote(one) if file or not one.file else str(one)
-        found.setdefault((ERROR, file, one.line or 1), []).append(_Entry(-1, (), sanitise(text)))
+    groups: dict[_AnnotationKey, list[_Entry]] = {}
+    for entry in _list_entries(manifest, checkout):
+        groups.setdefault(entry.key, []).append(entry)
+
+    def importance(key: _AnnotationKey) -> tuple[bool, int]:
+        is_warning = key.level is AnnotationLevel.WARNING
+        return is_warning, min(entry.rank for entry in groups[key])
+
+    annotations = []
+    for key in sorted(groups, key=importance):
+        title = _format_title(key.level, groups[key])
+        text = _format_text(groups[key])
+        annotations.append(Annotation(level=key.level, title=title, text=text, file=key.file, line=key.line))
+    return annotations
+
+
+def _list_entries(manifest: Manifest, checkout: Checkout) -> Iterator[_Entry]:
+    for location in manifest.refused_locations:
+        yield _describe_refusal(location, checkout)
     for record in manifest.scenarios:
-        if record.outcome in SUCCESSFUL:
-            continue
-        level = ERROR if record.outcome == FAILED and record.kind == PROMISE else WARNING
-        for problem in record.problems or (Error("", record.outcome),):
-            suspects = [
-                (rank, file, one.line or 1, _quote(one))
-                for rank, one in enumerate(problem.locations)
-                if (file := checkout.find(one.file))
-            ]
-            for rank, file, line, quote in suspects or [(0, "", 0, "; ".join(map(str, problem.locations)))]:
-                text = f"{problem.summary}. Look at: {quote}" if quote else problem.summary
-                found.setdefault((level, file, line), []).append(
-                    _Entry(rank, record.ids, sanitise(" ".join(text.split())))
-                )
-    ordered = sorted(found.items(), key=lambda item: (item[0][0], min(entry.rank for entry in item[1])))
-    return [
-        Annotation(level, _format_title(level, entries), _format_text(entries), file, line)
-        for (level, file, line), entries in ordered
-    ]
+        if record.outcome not in SUCCESSFUL:
+            problems = record.problems or (Error("", record.outcome),)
+            for problem in problems:
+                yield from _describe_problem(record, problem, checkout)
+
+
+def _describe_refusal(location: Location, checkout: Checkout) -> _Entry:
+    file = checkout.find(location.file)
+    is_outside_checkout = location.file and not file
+    text = str(location) if is_outside_checkout else _quote(location)
+    key = _AnnotationKey(AnnotationLevel.ERROR, file, location.line or 1)
+    return _Entry(key=key, rank=REFUSAL_RANK, ids=(), text=sanitise(text))
+
+
+def _describe_problem(record: ScenarioRecord, problem: Check | Error, checkout: Checkout) -> list[_Entry]:
+    """Return an entry for each suspect line in the checkout or, if there is none, one entry without a file."""
+    is_failed_promise = record.outcome == FAILED and record.kind == PROMISE
+    level = AnnotationLevel.ERROR if is_failed_promise else AnnotationLevel.WARNING
+
+    entries = []
+    for rank, location in enumerate(problem.locations):
+        if file := checkout.find(location.file):
+            key = _AnnotationKey(level, file, location.line or 1)
+            entries.append(_Entry(key=key, rank=rank, ids=record.ids, text=_format_message(problem, _quote(location))))
+    if entries:
+        return entries
+
+    suspects = "; ".join(str(location) for location in problem.locations)
+    return [_Entry(key=_AnnotationKey(level), rank=0, ids=record.ids, text=_format_message(problem, suspects))]
+
+
+def _format_message(problem: Check | Error, suspects: str) -> str:
+    text = f"{problem.summary}. Look at: {suspects}" if suspects else problem.summary
+    return sanitise(" ".join(text.split()))
 
 
 def _quote(location: Location) -> str:
-    why, fix = f" ({location.why})" if location.why else "", f". Fix: {location.fix}" if location.fix else ""
-    return location.text + why + fix
+    text = location.text
+    if location.why:
+        text += f" ({location.why})"
+    if location.fix:
+        text += f". Fix: {location.fix}"
+    return text
 
 
 def _format_text(entries: Sequence[_Entry]) -> str:
     """Return each message once. If there are several, each is prefixed with its scenario ids."""
-    texts: dict[str, list[str]] = {}
+    ids_by_text: dict[str, list[str]] = {}
     for entry in entries:
-        texts.setdefault(entry.text, []).extend(entry.ids)
-    return "\n".join(f"{' '.join(ids)}: {text}" if ids and len(texts) > 1 else text for text, ids in texts.items())
+        ids_by_text.setdefault(entry.text, []).extend(entry.ids)
+
+    lines = []
+    for text, ids in ids_by_text.items():
+        if ids and len(ids_by_text) > 1:
+            text = f"{' '.join(ids)}: {text}"
+        lines.append(text)
+    return "\n".join(lines)
 
 
-def _format_title(level: str, entries: Sequence[_Entry]) -> str:
-    names = sorted({name for entry in entries for name in entry.ids}, key=place)
-    return f"{' '.join(names)} {'failed' if level == ERROR else 'undecided'}" if names else "invalid configuration"
+def _format_title(level: AnnotationLevel, entries: Sequence[_Entry]) -> str:
+    ids = sorted({name for entry in entries for name in entry.ids}, key=place)
+    if not ids:
+        return "invalid configuration"
+    result = "failed" if level is AnnotationLevel.ERROR else "undecided"
+    return f"{' '.join(ids)} {result}"
 
 
 def format_github(annotations: Sequence[Annotation], _: Checkout) -> str:
     """Return one workflow command for each annotation."""
-    return "".join(f"::{one.level} {_format_properties(one)}::{_escape(one.text)}\n" for one in annotations)
+    return "".join(_format_command(annotation) for annotation in annotations)
 
 
-def _format_properties(one: Annotation) -> str:
-    values = {**({"file": one.file, "line": str(one.line)} if one.file else {}), "title": one.title}
-    return ",".join(f"{key}={_escape(value).replace(':', '%3A').replace(',', '%2C')}" for key, value in values.items())
+def _format_command(annotation: Annotation) -> str:
+    properties = f"title={_escape_property(annotation.title)}"
+    if annotation.file:
+        properties = f"file={_escape_property(annotation.file)},line={annotation.line},{properties}"
+    return f"::{annotation.level} {properties}::{_escape(annotation.text)}\n"
+
+
+def _escape_property(text: str) -> str:
+    return _escape(text).replace(":", "%3A").replace(",", "%2C")
 
 
 def _escape(text: str) -> str:
@@ -137,18 +228,21 @@ def _escape(text: str) -> str:
 
 
 def format_gitlab(annotations: Sequence[Annotation], checkout: Checkout) -> str:
-    """Return a code quality report. Every issue needs a path, so one without a file gets the configuration folder."""
-    issues = [
-        {
-            "description": f"{one.title}: {one.text}",
-            "check_name": "rmqha",
-            "fingerprint": hashlib.sha256(f"{one.title}\n{one.file}\n{one.line}".encode()).hexdigest(),
-            "severity": SEVERITY[one.level],
-            "location": {"path": one.file or checkout.folder, "lines": {"begin": one.line or 1}},
-        }
-        for one in annotations
-    ]
+    """Return a code quality report."""
+    issues = [_build_issue(annotation, checkout) for annotation in annotations]
     return json.dumps(issues, indent=2, ensure_ascii=False) + "\n"
+
+
+def _build_issue(annotation: Annotation, checkout: Checkout) -> dict[str, object]:
+    identity = f"{annotation.title}\n{annotation.file}\n{annotation.line}"
+    return {
+        "description": f"{annotation.title}: {annotation.text}",
+        "check_name": "rmqha",
+        "fingerprint": hashlib.sha256(identity.encode()).hexdigest(),
+        "severity": GITLAB_SEVERITIES[annotation.level],
+        # Every issue needs a path and a line.
+        "location": {"path": annotation.file or checkout.folder, "lines": {"begin": annotation.line or 1}},
+    }
 
 
 FORMATS: Mapping[str, Callable[[Sequence[Annotation], Checkout], str]] = {

@@ -3,93 +3,144 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterable, Sequence
+from typing import NamedTuple
 
 from pytest_rmqha.checkers.notes import summarise_notes
 from pytest_rmqha.masking.words import sanitise
-from pytest_rmqha.report.caveats import list_substitutions
+from pytest_rmqha.report.caveats import collect_notes, list_substitutions
 from pytest_rmqha.report.document import Document
 from pytest_rmqha.report.terminal.final_line import format_final_lines
-from pytest_rmqha.results.model import FAILED, PASSED, ScenarioRecord
+from pytest_rmqha.results.model import FAILED, PASSED, FileChange, Manifest, ScenarioRecord
 
 _SPECIAL = re.compile(r"([\\`*_{}\[\]<>#|~&@])")
+"""Matches a character that Markdown, HTML or a mention would interpret, such as ``*`` or ``@``."""
+_BACKTICKS = re.compile("`+")
+"""Matches a run of backticks, which could close a code span or block."""
 MAX_DIFF_LINES = 60
 """For each file. A job summary is limited to a few hundred kilobytes."""
 
 
+class _FailureCells(NamedTuple):
+    result: str
+    what_happened: str
+    where_to_look: str
+
+
 def format_markdown(doc: Document) -> str:
-    words, deployment = doc.words, doc.manifest.deployment
-    notes = summarise_notes(note for record in doc.manifest.scenarios for note in record.notes)
-    if deployment:
-        notes += [f"assumption: {text}" for text in deployment.assumptions]
-        notes += [f"substitution: {text}" for text in list_substitutions(doc.manifest)]
-    lines = [
-        f"## {doc.sign} RabbitMQ: {words(f'verdict_{doc.verdict}')}",
-        *(_escape(line) for line in format_final_lines(doc.manifest, doc.overall)),
-        doc.describe_counts(),
-        *(f"- {_format_code(line)}" for line in doc.manifest.refused),
-        *_format_failures(doc),
-        *_format_fixes(doc),
-        *(f"- {_escape(line)}" for line in notes),
-        *_format_changes(doc),
-        f"{words('run_again')}: {_format_code(doc.manifest.again)}",
-    ]
-    return "\n\n".join(lines) + "\n"
+    manifest = doc.manifest
+    verdict = doc.words(f"verdict_{doc.verdict}")
+    paragraphs = [f"## {doc.sign} RabbitMQ: {verdict}"]
+    paragraphs += [_escape(line) for line in format_final_lines(manifest, doc.overall)]
+    paragraphs.append(doc.describe_counts())
+
+    paragraphs += [f"- {_format_code(line)}" for line in manifest.refused]
+    if failures := _format_failures(doc):
+        paragraphs.append(failures)
+    if fixes := _format_fixes(doc):
+        paragraphs.append(fixes)
+
+    paragraphs += [f"- {_escape(note)}" for note in _list_notes(manifest)]
+    paragraphs += [_format_change(doc, change) for change in manifest.config_changes or ()]
+    paragraphs.append(f"{doc.words('run_again')}: {_format_code(manifest.again)}")
+    return "\n\n".join(paragraphs) + "\n"
 
 
-def _escape(words: str) -> str:
-    """Return the text on one line, with Markdown syntax escaped."""
-    return _SPECIAL.sub(r"\\\1", sanitise(" ".join(words.split())))
+def _list_notes(manifest: Manifest) -> list[str]:
+    notes = summarise_notes(collect_notes(manifest))
+    if manifest.deployment:
+        notes += [f"assumption: {text}" for text in manifest.deployment.assumptions]
+        notes += [f"substitution: {text}" for text in list_substitutions(manifest)]
+    return notes
 
 
-def _format_code(words: str) -> str:
-    """Return the text as a code span, with a fence longer than any that it contains."""
-    content = sanitise(" ".join(words.split()))
-    fence = "`" * (1 + max((len(run) for run in re.findall("`+", content)), default=0))
-    return f"{fence} {content} {fence}" if "`" in content else f"`{content}`"
+def _format_failures(doc: Document) -> str:
+    """Return the table of the promises that did not pass, or "". Those with the same cells share a row."""
+    records = [record for record in doc.promises if record.outcome != PASSED]
+    if not records:
+        return ""
+    records.sort(key=lambda record: doc.result(record) != FAILED)  # failures first
 
-
-def _format_fixes(doc: Document) -> Iterator[str]:
-    items = [
-        " ".join((f"{number}. **{_escape(' '.join(one.ids))}**: {_escape(one.fix)}", *map(_format_code, one.positions)))
-        for number, one in enumerate(doc.list_changes(), 1)
-    ]
-    if items:
-        yield "\n".join((f"### {doc.words('what_to_change')}", "", *items))
-
-
-def _format_failures(doc: Document) -> Iterator[str]:
-    """Yield the table of the promises that did not pass. Those with the same result and message share a row."""
-    records = sorted((r for r in doc.promises if r.outcome != PASSED), key=lambda record: doc.result(record) != FAILED)
-    rows: dict[tuple[str, str, str], list[str]] = {}
+    ids_by_cells: dict[_FailureCells, list[str]] = {}
     for record in records:
-        rows.setdefault((doc.words(doc.result(record)), *_describe(record)), []).extend(record.ids)
-    if rows:
-        heads = " | ".join(doc.words(key) for key in ("promise", "result", "what_happened", "where_to_look"))
-        content = [f"| {_format_titles(doc, ids)} | {' | '.join(cells)} |" for cells, ids in rows.items()]
-        yield "\n".join([f"| {heads} |", "|---|---|---|---|", *content])
+        ids_by_cells.setdefault(_build_cells(doc, record), []).extend(record.ids)
+
+    heads = [doc.words(key) for key in ("promise", "result", "what_happened", "where_to_look")]
+    lines = [_format_row(heads), "|---|---|---|---|"]
+    for cells, ids in ids_by_cells.items():
+        lines.append(_format_row([_format_titles(doc, ids), *cells]))
+    return "\n".join(lines)
+
+
+def _build_cells(doc: Document, record: ScenarioRecord) -> _FailureCells:
+    messages = dict.fromkeys(_escape(problem.summary) for problem in record.problems)
+    suspects = "<br>".join(_format_code(str(location)) for location in record.locations)
+    return _FailureCells(
+        result=doc.words(doc.result(record)),
+        what_happened="<br>".join(messages),
+        where_to_look=suspects.replace("|", "\\|"),  # a bar ends the cell even inside a code span
+    )
 
 
 def _format_titles(doc: Document, ids: Sequence[str]) -> str:
     return "<br>".join(f"**{_escape(name)}** {_escape(doc.title(name))}" for name in dict.fromkeys(ids))
 
 
-def _describe(record: ScenarioRecord) -> tuple[str, str]:
-    """Return the cells for what happened and where to look."""
-    messages = dict.fromkeys(_escape(problem.summary) for problem in record.problems)
-    places = (_format_code(str(one)).replace("|", "\\|") for one in record.locations)
-    return "<br>".join(messages), "<br>".join(places)
+def _format_row(cells: Iterable[str]) -> str:
+    return "| " + " | ".join(cells) + " |"
 
 
-def _format_changes(doc: Document) -> Iterator[str]:
-    """Yield a collapsed diff for each file that differs from the deployed configuration."""
-    for change in doc.manifest.config_changes or ():
-        lines = [sanitise(line) for line in change.lines]
-        shown = lines[:MAX_DIFF_LINES]
-        if len(lines) > MAX_DIFF_LINES:
-            shown.append(f"and {len(lines) - MAX_DIFF_LINES} more lines")
-        head = _escape(doc.words("file_of", file=change.name, members=" ".join(change.members)))
-        content = _escape(change.note or ("" if lines else change.what))
-        fence = "`" * max(3, 1 + max((len(run) for run in re.findall("`+", "".join(shown))), default=0))
-        diff = f"\n\n{fence}diff\n" + "\n".join(shown) + f"\n{fence}" if shown else ""
-        yield f"<details><summary>{head}</summary>{diff}\n\n{content}\n</details>"
+def _format_fixes(doc: Document) -> str:
+    """Return the numbered list of what to change, or ""."""
+    changes = doc.list_changes()
+    if not changes:
+        return ""
+
+    lines = [f"### {doc.words('what_to_change')}", ""]
+    for number, change in enumerate(changes, 1):
+        ids = _escape(" ".join(change.ids))
+        positions = "".join(f" {_format_code(position)}" for position in change.positions)
+        lines.append(f"{number}. **{ids}**: {_escape(change.fix)}{positions}")
+    return "\n".join(lines)
+
+
+def _format_change(doc: Document, change: FileChange) -> str:
+    """Return a collapsed diff of a file that differs from the deployed configuration."""
+    summary = _escape(doc.words("file_of", file=change.name, members=" ".join(change.members)))
+    if change.lines:
+        content = f"{_format_diff(change.lines)}\n\n{_escape(change.note)}"
+    else:
+        content = _escape(change.note or change.what)
+    return f"<details><summary>{summary}</summary>\n\n{content}\n</details>"
+
+
+def _format_diff(lines: Sequence[str]) -> str:
+    shown = [sanitise(line) for line in lines[:MAX_DIFF_LINES]]
+    if len(lines) > MAX_DIFF_LINES:
+        shown.append(f"and {len(lines) - MAX_DIFF_LINES} more lines")
+    fence = _build_fence("".join(shown), shortest=3)
+    return "\n".join([f"{fence}diff", *shown, fence])
+
+
+def _format_code(text: str) -> str:
+    """Return the text as a code span."""
+    content = _to_single_line(text)
+    if "`" not in content:
+        return f"`{content}`"
+    fence = _build_fence(content, shortest=1)
+    return f"{fence} {content} {fence}"
+
+
+def _build_fence(content: str, *, shortest: int) -> str:
+    """Return a run of backticks that is longer than any in the content."""
+    longest_run = max((len(run) for run in _BACKTICKS.findall(content)), default=0)
+    return "`" * max(shortest, longest_run + 1)
+
+
+def _escape(text: str) -> str:
+    """Return the text on one line, with Markdown syntax escaped."""
+    return _SPECIAL.sub(r"\\\1", _to_single_line(text))
+
+
+def _to_single_line(text: str) -> str:
+    return sanitise(" ".join(text.split()))

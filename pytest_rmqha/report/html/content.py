@@ -10,7 +10,7 @@ from pathlib import PurePath
 from pytest_rmqha.report.document import Document
 from pytest_rmqha.report.load import list_load_rows
 from pytest_rmqha.report.locales.translator import Words
-from pytest_rmqha.results.experiments import list_ids
+from pytest_rmqha.results.experiments import Impact, list_ids
 from pytest_rmqha.results.model import (
     PASSED,
     STALL_CHECKS,
@@ -27,6 +27,14 @@ from pytest_rmqha.runs.identity import PROGRAMS
 
 PROGRAM_NAMES = {"rabbitmq": "RabbitMQ", "erlang": "Erlang", "haproxy": "HAProxy"}
 VERSION = re.compile(r"v?(\d+\.\d[\w.+~-]*)")
+"""Finds the number in a text such as ``HAProxy version 2.6.12-1+deb12u3 2025/10/03``."""
+SHOWN_TOOLS = ("pytest-rmqha", "python", "docker engine", "compose", "kernel")
+TIME_LIMIT_SUFFIXES = ("_for_at_most", "_served_within")
+"""The endings of the names of the checks that limit how long clients wait."""
+TIME_OF_DAY = slice(11, 19)
+"""The part of ``2026-01-02T23:59:50.123`` from the hours to the seconds."""
+NO_BREAK_SPACE = "\u00a0"
+UNKNOWN = "–"
 TRANSLATED_REASONS = (
     "profile",
     "not_selected",
@@ -41,59 +49,101 @@ TRANSLATED_REASONS = (
 
 def list_figures(doc: Document) -> Iterator[tuple[str, str]]:
     """Yield the label and value of each headline figure."""
-    words, manifest, impact = doc.words, doc.manifest, doc.impact
-    passed = sum(record.outcome == PASSED for record in manifest.scenarios)
-    yield words("tests_passed"), words("n_of_m", n=passed, m=len(manifest.scenarios))
-    why = next((one.why_undecided for one in impact.experiments if one.undecided), "")
-    note = f" ({words('messages_undecided', n=f'{impact.unverified:,}', why=why)})" if impact.unverified else ""
-    yield words("messages_lost") + note, words("not_measured") if impact.lost is None else f"{impact.lost:,}"
+    words = doc.words
+    impact = doc.impact
+    outcomes = [record.outcome for record in doc.manifest.scenarios]
+    yield words("tests_passed"), words("n_of_m", n=outcomes.count(PASSED), m=len(outcomes))
+    yield _build_loss_figure(words, impact)
+    yield _build_outage_figure(words, impact)
+    yield words("duration"), _format_duration(words, doc.manifest)
+
+
+def _build_loss_figure(words: Words, impact: Impact) -> tuple[str, str]:
+    label = words("messages_lost")
+    if impact.unverified:
+        reasons = [experiment.why_undecided for experiment in impact.experiments if experiment.undecided]
+        note = words("messages_undecided", n=f"{impact.unverified:,}", why=reasons[0])
+        label += f" ({note})"
+    value = words("not_measured") if impact.lost is None else f"{impact.lost:,}"
+    return label, value
+
+
+def _build_outage_figure(words: Words, impact: Impact) -> tuple[str, str]:
+    label = words("longest_outage")
     longest = impact.longest
-    name = f" ({list_ids(longest.records)[0]})" if longest and longest.outage else ""
-    yield words("longest_outage") + name, words.outage(longest.outage if longest else None)
-    start, end = _parse_time(manifest.started), _parse_time(manifest.finished)
-    duration = words("minutes", n=f"{(end - start).total_seconds() / 60:.0f}") if start and end else None
-    yield words("duration"), duration or words("not_measured")
+    if longest is None:
+        return label, words("not_measured")
+    if longest.outage:
+        first_id = list_ids(longest.records)[0]
+        label += f" ({first_id})"
+    return label, words.outage(longest.outage)
+
+
+def _format_duration(words: Words, manifest: Manifest) -> str:
+    start = _parse_time(manifest.started)
+    end = _parse_time(manifest.finished)
+    if start is None or end is None:
+        return words("not_measured")
+    minutes = (end - start).total_seconds() / 60
+    return words("minutes", n=f"{minutes:.0f}")
 
 
 def list_facts(doc: Document) -> Iterator[tuple[str, str]]:
     """Yield the rows that identify the run, the stack and its configuration."""
-    manifest, words, stack = doc.manifest, doc.words, doc.manifest.stack
-    start, end = (
-        f"{at:%Y-%m-%d %H:%M}" if at else "?" for at in map(_parse_time, (manifest.started, manifest.finished))
-    )
-    yield words("when"), words("from_to", start=start, end=end)
-    run = words("run_of", run=manifest.run, profile=manifest.setting("profile"), seed=manifest.seed)
-    yield words("run"), f"{run}; {words('merged_of', runs=' '.join(manifest.merged))}" if manifest.merged else run
+    manifest = doc.manifest
+    words = doc.words
+    yield words("when"), words("from_to", start=_format_time(manifest.started), end=_format_time(manifest.finished))
+    yield words("run"), _describe_run(words, manifest)
     yield words("stack"), describe_stack(doc)
-    versions = [
-        f"{PROGRAM_NAMES.get(name, name)}\u00a0{_find_version(stack[name])}" for name in PROGRAMS if name in stack
-    ]
-    yield words("programs"), " · ".join(versions) or words("never_started")
-    tools = {**manifest.versions, "docker engine": stack.get("engine"), "compose": stack.get("compose")}
-    shown = ("pytest-rmqha", "python", "docker engine", "compose", "kernel")
-    yield words("tested_with"), " · ".join(f"{name}\u00a0{tools[name]}" for name in shown if tools.get(name))
+    yield words("programs"), _describe_programs(manifest) or words("never_started")
+    yield words("tested_with"), _describe_tools(manifest)
     yield words("configuration"), describe_configuration(doc)
     if application := manifest.setting("app"):
         yield words("application"), application
     yield from list_load_rows(words, manifest)
 
 
+def _describe_run(words: Words, manifest: Manifest) -> str:
+    text = words("run_of", run=manifest.run, profile=manifest.setting("profile"), seed=manifest.seed)
+    if manifest.merged:
+        text += "; " + words("merged_of", runs=" ".join(manifest.merged))
+    return text
+
+
+def _describe_programs(manifest: Manifest) -> str:
+    versions = []
+    for program in PROGRAMS:
+        if program in manifest.stack:
+            name = PROGRAM_NAMES.get(program, program)
+            versions.append(name + NO_BREAK_SPACE + _find_version(manifest.stack[program]))
+    return " · ".join(versions)
+
+
+def _describe_tools(manifest: Manifest) -> str:
+    stack = manifest.stack
+    versions = {**manifest.versions, "docker engine": stack.get("engine"), "compose": stack.get("compose")}
+    return " · ".join(f"{tool}{NO_BREAK_SPACE}{versions[tool]}" for tool in SHOWN_TOOLS if versions.get(tool))
+
+
 def describe_stack(doc: Document) -> str:
-    topology, series = doc.manifest.setting("topology"), doc.manifest.setting("version")
-    if found := doc.manifest.deployment:
-        name = PurePath(found.folder).name
-        return doc.words("stack_of_deployment", name=name, series=series, entry_point=found.entry_point)
-    return doc.words("stack_of", topology=topology, series=series, vip=doc.manifest.stack.get("vip", "?"))
+    manifest = doc.manifest
+    series = manifest.setting("version")
+    if deployment := manifest.deployment:
+        name = PurePath(deployment.folder).name
+        return doc.words("stack_of_deployment", name=name, series=series, entry_point=deployment.entry_point)
+    vip = manifest.stack.get("vip", "?")
+    return doc.words("stack_of", topology=manifest.setting("topology"), series=series, vip=vip)
 
 
 def describe_configuration(doc: Document) -> str:
-    words, folder, commit = doc.words, doc.manifest.own_folder, doc.manifest.config_commit
-    if not folder:
-        return words("config_reference", version=doc.manifest.versions.get("pytest-rmqha", "?"))
-    text = words("config_deployment" if doc.manifest.deployment else "config_own", folder=folder)
-    return (
-        f"{text}; {words('commit_changed' if commit.changed else 'commit', commit=commit.commit)}" if commit else text
-    )
+    manifest = doc.manifest
+    if not manifest.own_folder:
+        return doc.words("config_reference", version=manifest.versions.get("pytest-rmqha", "?"))
+
+    text = doc.words("config_deployment" if manifest.deployment else "config_own", folder=manifest.own_folder)
+    if commit := manifest.config_commit:
+        text += "; " + doc.words("commit_changed" if commit.changed else "commit", commit=commit.commit)
+    return text
 
 
 def describe_versions(host: ServerHost) -> str:
@@ -102,11 +152,16 @@ def describe_versions(host: ServerHost) -> str:
 
 def group_images(manifest: Manifest) -> Mapping[tuple[str, str], list[str]]:
     """Return (tag, digest) -> members. If the stack never started, return the images that were requested."""
-    tags, digests = manifest.image_tags, manifest.images
-    members: dict[tuple[str, str], list[str]] = {}
-    for member in sorted({*tags, *digests}):
-        members.setdefault((str(tags.get(member, "–")), str(digests.get(member, "–"))), []).append(member)
-    return members or {(image, "–"): [role] for role, image in manifest.images_asked.items()}
+    members = sorted(manifest.image_tags.keys() | manifest.images.keys())
+    if not members:
+        return {(tag, UNKNOWN): [role] for role, tag in manifest.images_asked.items()}
+
+    groups: dict[tuple[str, str], list[str]] = {}
+    for member in members:
+        tag = str(manifest.image_tags.get(member, UNKNOWN))
+        digest = str(manifest.images.get(member, UNKNOWN))
+        groups.setdefault((tag, digest), []).append(member)
+    return groups
 
 
 def group_files(manifest: Manifest) -> Mapping[tuple[str, str], list[str]]:
@@ -137,47 +192,66 @@ def split_checks(record: ScenarioRecord) -> tuple[list[Check], list[Check]]:
 
     A check that applies to every workload and has no value is omitted if it passed.
     """
-    decided = (check for check in record.checks if check.outcome != UNDECIDED)
-    values = [check for check in decided if check.value is not None and (check.limit or check.counts_lost)]
-    others = (check for check in record.checks if check not in values)
-    return [check for check in others if check.outcome != PASSED or check.name not in UNIVERSAL_CHECKS], values
+    by_message = []
+    by_value = []
+    for check in record.checks:
+        has_value_and_limit = check.value is not None and (check.limit or check.counts_lost)
+        if has_value_and_limit and check.outcome != UNDECIDED:
+            by_value.append(check)
+        elif check.outcome != PASSED or check.name not in UNIVERSAL_CHECKS:
+            by_message.append(check)
+    return by_message, by_value
 
 
 def list_observations(record: ScenarioRecord) -> list[str]:
     """Return what a demonstration observed, without the checks that apply to every workload."""
-    own = [c for c in record.checks if c.name not in UNIVERSAL_CHECKS]
-    shown = [check for check in own if not check.name.endswith(("_for_at_most", "_served_within"))]
-    return list(dict.fromkeys(one.summary for one in (*shown, *record.problems)))
+    observations = []
+    for check in record.checks:
+        if check.name not in UNIVERSAL_CHECKS and not check.name.endswith(TIME_LIMIT_SUFFIXES):
+            observations.append(check.summary)
+    observations += [problem.summary for problem in record.problems]
+    return list(dict.fromkeys(observations))
 
 
 def format_value(words: Words, check: Check) -> str:
     """Return the measured value of a check with its limit."""
-    value = (
-        words.outage(0) if check.name in STALL_CHECKS and not check.value else _format_number(check.value, check.unit)
-    )
+    is_below_resolution = check.name in STALL_CHECKS and not check.value
+    value = words.outage(0) if is_below_resolution else _format_number(check.value, check.unit)
     if check.total is not None:
         value = words("n_of_m", n=value, m=f"{check.total:,}")
-    return words(
-        "at_least" if check.is_minimum else "at_most", value=value, limit=_format_number(check.limit, check.unit)
-    )
+    limit = _format_number(check.limit, check.unit)
+    return words("at_least" if check.is_minimum else "at_most", value=value, limit=limit)
 
 
 def describe_fault(words: Words, fault: FaultOutage) -> str:
-    text = fault.fault if fault.lasted is None else words("fault_lasted", fault=fault.fault, n=f"{fault.lasted:.1f}")
-    return words("fault_at", at=fault.at[11:19], fault=text) if fault.at else text
+    text = fault.fault
+    if fault.lasted is not None:
+        text = words("fault_lasted", fault=text, n=f"{fault.lasted:.1f}")
+    if fault.at:
+        text = words("fault_at", fault=text, at=fault.at[TIME_OF_DAY])
+    return text
 
 
 def _format_number(value: float | None, unit: str) -> str:
     if value is None:
-        return "–"
-    number = f"{value:.1f}" if unit == "s" and value % 1 else f"{value:,.0f}" if value % 1 == 0 else f"{value:g}"
+        return UNKNOWN
+    if value % 1 == 0:
+        number = f"{value:,.0f}"
+    elif unit == "s":
+        number = f"{value:.1f}"
+    else:
+        number = f"{value:g}"
     return f"{number} {unit}" if unit in ("s", "ms", "%") else number
 
 
 def _find_version(banner: object) -> str:
-    """Return the number in a text such as ``HAProxy version 2.6.12-1+deb12u3 2025/10/03``."""
     match = VERSION.search(str(banner))
     return match[1] if match else str(banner)
+
+
+def _format_time(text: str) -> str:
+    time = _parse_time(text)
+    return f"{time:%Y-%m-%d %H:%M}" if time else "?"
 
 
 def _parse_time(text: str) -> datetime | None:

@@ -11,8 +11,10 @@ from pathlib import Path
 from pytest_rmqha.adapters.commit import read_origin
 
 ROOT = Path(__file__).resolve().parents[3]
-_SSH = re.compile(r"(?:ssh://)?[\w.-]+@([\w.-]+)[:/](?!\d+/)(.+)")
-_WEB = re.compile(r"(https?://)(?:[^/@]*@)?([\w.-]+(?::\d+)?)(/.*)?")
+_SSH_URL = re.compile(r"(?:ssh://)?[\w.-]+@(?P<host>[\w.-]+)[:/](?!\d+/)(?P<path>.+)")
+"""Matches ``git@example.org:team/repo.git``, but not a URL with a port, whose web address cannot be derived."""
+_WEB_URL = re.compile(r"(?P<scheme>https?://)(?:[^/@]*@)?(?P<host>[\w.-]+(?::\d+)?)(?P<path>/.*)?")
+"""Matches ``https://user@example.org:8443/team/repo.git``. The credentials are in no group."""
 
 
 def build_url(scenario_id: str) -> str:
@@ -23,10 +25,13 @@ def build_url(scenario_id: str) -> str:
 
 def to_web_url(clone_url: str) -> str:
     """Return the web page of an HTTP or SSH clone URL, without credentials. Return "" for any other URL."""
-    if ssh := _SSH.fullmatch(clone_url):
-        clone_url = f"https://{ssh[1]}/{ssh[2]}"
-    web = _WEB.fullmatch(clone_url)
-    return f"{web[1]}{web[2]}{(web[3] or '').rstrip('/').removesuffix('.git')}" if web else ""
+    if ssh := _SSH_URL.fullmatch(clone_url):
+        clone_url = f"https://{ssh['host']}/{ssh['path']}"
+    web = _WEB_URL.fullmatch(clone_url)
+    if web is None:
+        return ""
+    path = web["path"] or ""
+    return web["scheme"] + web["host"] + path.rstrip("/").removesuffix(".git")
 
 
 @cache

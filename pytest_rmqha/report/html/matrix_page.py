@@ -19,7 +19,10 @@ def write(matrix: Matrix, file: Path) -> None:
     """Write the page, and the sign-off document of each run that has none yet."""
     try:
         file.parent.mkdir(parents=True, exist_ok=True)
-        links = {run.folder: _link_document(run, file.parent) for column in matrix.columns for run in column.runs}
+        links = {}
+        for column in matrix.columns:
+            for run in column.runs:
+                links[run.folder] = _link_document(run, file.parent)
         html = render("matrix.html", matrix=matrix, links=links, words=LANGUAGES["en"], signs=SIGNS)
         file.write_text(html, encoding="utf-8")
     except OSError as error:
@@ -36,6 +39,7 @@ def _link_document(run: RunFolder, page_folder: Path) -> str:
         except OSError:
             document = page_folder / f"{run.folder.resolve().name}.html"
             page.write(run.manifest, run.folder, into=document)
+
     path = Path(os.path.relpath(document.resolve(), page_folder.resolve())).as_posix()
     # Without a leading dot, a colon in the name would be read as a URL scheme.
     return quote_path(path if path.startswith("../") else f"./{path}")

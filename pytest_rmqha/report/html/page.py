@@ -24,8 +24,15 @@ def write(
 ) -> Document:
     """Write the document of the run in ``folder``, by default into that folder and in the language of the run."""
     doc = build_document(manifest, folder, lang, deviations)
-    chart = build_outage_chart(doc)
-    data = {"doc": doc, "chart": chart, "coverage": sum_coverage(manifest)}
-    html = render("verdict.html", words=doc.words, content=content, quote_path=quote_path, **data)
-    (into or folder / DOCUMENT).write_text(html, encoding="utf-8")
+    html = render(
+        "verdict.html",
+        doc=doc,
+        words=doc.words,
+        chart=build_outage_chart(doc),
+        coverage=sum_coverage(manifest),
+        content=content,
+        quote_path=quote_path,
+    )
+    file = into or folder / DOCUMENT
+    file.write_text(html, encoding="utf-8")
     return doc

@@ -43,4 +43,6 @@ def _finalise(value: object) -> object:
 
     Templates must therefore not combine text with markup by ``~``, ``+`` or ``join``: the text would not be masked.
     """
-    return value if hasattr(value, "__html__") else "\n".join(map(sanitise, str(value).split("\n")))
+    if hasattr(value, "__html__"):
+        return value
+    return "\n".join(sanitise(line) for line in str(value).split("\n"))

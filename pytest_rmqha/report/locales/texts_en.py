@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 
 TEXTS: Mapping[str, str] = {
+    # The cover
     "title": "RabbitMQ high availability: sign-off",
     "verdict_safe": "SAFE",
     "verdict_conditions": "SAFE, with conditions",
@@ -12,10 +13,14 @@ TEXTS: Mapping[str, str] = {
     "verdict_undecided": "UNDECIDED",
     "verdict_incomplete": "INCOMPLETE",
     "summary_safe": "Every applicable promise of the profile “{profile}” was tested and has passed.",
-    "summary_conditions": "Every promise of the profile “{profile}” was tested. Some failures are accepted: see the conditions.",
+    "summary_conditions": (
+        "Every promise of the profile “{profile}” was tested. Some failures are accepted: see the conditions."
+    ),
     "summary_not_safe": "Failed: {ids}. Do not rely on this stack until the failures are fixed.",
     "summary_undecided": "No promise has failed, but the evidence is not sufficient for a verdict. Do not release yet.",
-    "summary_incomplete": "No promise has failed, but the profile “{profile}” is not fully covered. Do not release yet.",
+    "summary_incomplete": (
+        "No promise has failed, but the profile “{profile}” is not fully covered. Do not release yet."
+    ),
     "counts": "{tests}: {kinds}; {results}",
     "comma": ", ",
     "n_tests": "{n} tests",
@@ -42,17 +47,22 @@ TEXTS: Mapping[str, str] = {
     "accepted": "accepted",
     "undecided": "undecided",
     "not_run": "not run",
+    # Open items, by OpenReason
     "open": "Open items",
     "open_nothing": "No promise was tested.",
     "open_undecided": "Undecided: {ids}",
     "open_blind": "These demonstrations did not pass, so a loss could go undetected: {ids}",
-    "open_unsafe_demonstration": "These demonstrations failed a safety check, beyond the damage that they intend: {ids}",
+    "open_unsafe_demonstration": (
+        "These demonstrations failed a safety check, beyond the damage that they intend: {ids}"
+    ),
     "open_not_chosen": "Deselected on the command line: {ids}",
     "open_withheld": "Left out to protect the servers: {ids}",
     "open_changed": "The servers are not as they were before the run: {detail}",
     "open_unexplained": "No file explains these addresses, so their failover was not tested: {detail}",
     "open_shard": "In another shard: {ids}. Merge the shards with “rmqha report merge”.",
-    "open_elsewhere": "Passed in the earlier run {detail}, which has the evidence: {ids}. Merge the runs with “rmqha report merge”.",
+    "open_elsewhere": (
+        "Passed in the earlier run {detail}, which has the evidence: {ids}. Merge the runs with “rmqha report merge”."
+    ),
     "open_campaign": "A campaign or replay ran instead of the profile. Promises not tested: {ids}",
     "open_not_reached": "The run ended early. Tests not reached: {detail}. Promises not tested: {ids}",
     "open_not_collected": "Not collected: {ids}",
@@ -62,6 +72,7 @@ TEXTS: Mapping[str, str] = {
     "open_ended": "The run ended abnormally: {detail}",
     "open_altered": "Files were changed or removed after the run: {detail}",
     "none": "none",
+    # Headline figures
     "tests_passed": "tests passed",
     "messages_lost": "confirmed messages lost",
     "messages_undecided": "{n} could not be verified: {why}",
@@ -71,6 +82,7 @@ TEXTS: Mapping[str, str] = {
     "minutes": "{n} min",
     "seconds": "{n} s",
     "not_measured": "not measured",
+    # Failures
     "failures": "Failures",
     "undecided_tests": "Undecided tests",
     "what_happened": "What happened",
@@ -90,6 +102,7 @@ TEXTS: Mapping[str, str] = {
     "test": "Test:",
     "plot": "Timeline chart:",
     "logs": "Logs and state of every member:",
+    # Conditions and notes
     "conditions": "Conditions",
     "deviations": "Accepted deviations",
     "deviations_lead": "These promises have failed. Each failure is accepted for the reason and until the date given.",
@@ -106,16 +119,20 @@ TEXTS: Mapping[str, str] = {
     "note_names": "Applies to",
     "note_text": "Details",
     "note_more": "{n} more",
+    # The stated load
     "load_asked": "Load asked",
     "load_achieved": "Load achieved",
     "load_scenarios": "Scenarios under this load",
     "load_figures": "{rate} messages/s of {message_size} bytes, a backlog of {backlog}, {connections} connections",
     "load_lowest": "{load} (the lowest values measured before a fault)",
     "load_none": "none; no scenario of this run was measured under it",
+    # The chart of outages
     "outages": "Outages",
-    "outages_lead": "Each bar is a fault that stalled a client for 0.25 s or more, in the order of the run. A bar can be longer "
-    "than the value in the table of promises, because it includes the wait for messages that a dead connection still held when "
-    "the workload ended.",
+    "outages_lead": (
+        "Each bar is a fault that stalled a client for 0.25 s or more, in the order of the run. "
+        "A bar can be longer than the value in the table of promises, "
+        "because it includes the wait for messages that a dead connection still held when the workload ended."
+    ),
     "outages_none": "No client stalled for 0.25 s or more.",
     "outages_unknown": "Outages were not measured: no fault was recorded under load.",
     "outages_unmeasured": "Not measured, because no workload was running: {faults}",
@@ -129,6 +146,7 @@ TEXTS: Mapping[str, str] = {
     "group_restart": "brokers are down or starting",
     "group_missing": "waiting for missing messages",
     "group_never": "waiting when the workload ended",
+    # What was tested
     "tested": "What was tested",
     "when": "When",
     "from_to": "{start} to {end} UTC",
@@ -149,7 +167,9 @@ TEXTS: Mapping[str, str] = {
     "stack_of_deployment": "RabbitMQ {series}, deployment {name}, {entry_point}",
     "config_deployment": "the deployment in {folder}",
     "understood": "The deployment as it was tested",
-    "understood_lead": "This was derived from its files. The verdict holds only as far as it matches the real deployment.",
+    "understood_lead": (
+        "This was derived from its files. The verdict holds only as far as it matches the real deployment."
+    ),
     "host": "Host",
     "address": "Address",
     "interface": "Interface",
@@ -161,6 +181,7 @@ TEXTS: Mapping[str, str] = {
     "assumed": "Assumed",
     "substituted": "Substituted",
     "ignored": "Ignored",
+    # Servers
     "servers": "The servers",
     "servers_tested": "Tested: the servers of the cluster {cluster}, not a copy.",
     "system": "System",
@@ -169,7 +190,9 @@ TEXTS: Mapping[str, str] = {
     "audit_traces": "The final audit found traces of the run ({traces}); remove them with “{command}”.",
     "audit_missing": "The final audit is missing; remove what may be left with “{command}”.",
     "audit_changed": "The final audit found no trace of the run, but unexpected changes ({n}).",
-    "audit_same": "Definitions, replicas, HAProxy's states, addresses, running units and firewalls are as before the run.",
+    "audit_same": (
+        "Definitions, replicas, HAProxy's states, addresses, running units and firewalls are as before the run."
+    ),
     "difference": "Difference after the run",
     "restore": "To restore",
     "difference_expected": "Nothing; this is expected",
@@ -178,24 +201,40 @@ TEXTS: Mapping[str, str] = {
     "server_changes_partial": "The run did not reach its final audit, so this list may be incomplete.",
     "time_utc": "Time (UTC)",
     "command": "Command",
+    # Changes, campaigns and rollouts
     "changed": "Changes to the deployed configuration",
-    "changed_lead": "These are the differences from {base}. The affected scenarios ran first; none was deselected because of them.",
+    "changed_lead": (
+        "These are the differences from {base}. The affected scenarios ran first; none was deselected because of them."
+    ),
     "changed_none": "There are no differences from the deployed configuration, {base}.",
     "campaign": "Combined faults",
-    "campaign_counts": "Episodes: {episodes}. Confirmed faults: {faults} ({rate} per minute and stack). Pairs of faults covered: {pairs} of {possible}.",
-    "campaign_lead": "Each cell counts the episodes in which one of the two faults began during the other, or within 10 s of its heal.",
+    "campaign_counts": (
+        "Episodes: {episodes}. Confirmed faults: {faults} ({rate} per minute and stack). Pairs of faults covered: "
+        "{pairs} of {possible}."
+    ),
+    "campaign_lead": (
+        "Each cell counts the episodes in which one of the two faults began during the other, "
+        "or within 10 s of its heal."
+    ),
     "campaign_saved": "Schedules that did not pass: {files}",
-    "shrunk": "Steps before shrinking: {before}; after: {after}. The result failed {check} in {failures} of {replays} replays: {file}",
+    "shrunk": (
+        "Steps before shrinking: {before}; after: {after}. "
+        "The result failed {check} in {failures} of {replays} replays: {file}"
+    ),
     "shrunk_partly": "The time ran out before every step had been tried.",
     "not_shrunk": "Nothing was shrunk: the failure reproduced in 0 of {replays} replays.",
     "runbook": "Rollout and rollback, step by step",
-    "runbook_lead": "These steps were applied to the deployed configuration under load. Before each next step, the stack had to be healthy and the clients served.",
+    "runbook_lead": (
+        "These steps were applied to the deployed configuration under load. Before each next step, "
+        "the stack had to be healthy and the clients served."
+    ),
     "step": "Step",
     "copy_and_run": "Files to copy, then commands",
     "watched": "Held for",
     "step_outage": "Outage",
     "dropped": "Connections dropped",
     "file_of": "{file} of {members}",
+    # Promises and demonstrations
     "promises": "Promises and measurements",
     "promises_lead": "A promise must hold on every highly available stack. Each row is one test on the running stack.",
     "own_scenarios": "User-defined scenarios",
@@ -204,12 +243,17 @@ TEXTS: Mapping[str, str] = {
     "at_most": "{value}, limit {limit}",
     "at_least": "{value}, minimum {limit}",
     "demonstrations": "Demonstrations",
-    "demonstration_lead": "A demonstration does something unsafe on purpose, and passes if it observes the resulting loss or outage.",
-    "demonstrations_lead": "Demonstrations never count against the stack. If one does not pass, the run cannot be SAFE, because a "
-    "real loss could go undetected too.",
+    "demonstration_lead": (
+        "A demonstration does something unsafe on purpose, and passes if it observes the resulting loss or outage."
+    ),
+    "demonstrations_lead": (
+        "Demonstrations never count against the stack. If one does not pass, the run cannot be SAFE, "
+        "because a real loss could go undetected too."
+    ),
     "demonstration": "Demonstration",
     "observed": "Observed",
     "effect": "messages lost: {lost}; outage: {outage}",
+    # What was not tested
     "not_tested": "What was not tested",
     "not_tested_none": "All collected tests were run.",
     "scenarios": "Scenarios",
@@ -223,10 +267,17 @@ TEXTS: Mapping[str, str] = {
     "why_not_reached": "Not reached before the run ended",
     "limits": "Limits of this tool",
     "limit_host": "All members run on one machine, and share its network, disks and clock.",
-    "limit_power": "A power cut drops the file system's unsynced writes. A drive's own cache and torn writes are not imitated.",
-    "limit_no_power": "Power cuts were not tested. Killing a broker with SIGKILL keeps the page cache, which a power cut loses.",
+    "limit_power": (
+        "A power cut drops the file system's unsynced writes. A drive's own cache and torn writes are not imitated."
+    ),
+    "limit_no_power": (
+        "Power cuts were not tested. Killing a broker with SIGKILL keeps the page cache, which a power cut loses."
+    ),
+    # Signatures and checksums
     "signatures": "Signatures",
-    "signatures_lead": "By signing, you confirm the result for the stack and the configuration that this document identifies.",
+    "signatures_lead": (
+        "By signing, you confirm the result for the stack and the configuration that this document identifies."
+    ),
     "signed_tested": "Tested by",
     "signed_reviewed": "Reviewed by",
     "signed_released": "Released by",
@@ -238,8 +289,10 @@ TEXTS: Mapping[str, str] = {
     "run_again": "Repeat the run",
     "write_again": "Regenerate this document",
     "verify": "Verify the evidence",
-    "verify_lead": "Files of evidence in the run's folder: {files}. In that folder, the first command must print the checksum "
-    "shown, and the second must report OK for every file.",
+    "verify_lead": (
+        "Files of evidence in the run's folder: {files}. In that folder, "
+        "the first command must print the checksum shown, and the second must report OK for every file."
+    ),
     "verify_none": "The run ended before it wrote its checksums, so its files cannot be verified.",
     "verify_merged": "The evidence is in the folders of the merged runs: {runs}",
     "members": "Members",

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 
 TEXTS: Mapping[str, str] = {
+    # The cover
     "title": "RabbitMQ 高可用验收单",
     "verdict_safe": "安全（SAFE）",
     "verdict_conditions": "有条件安全（SAFE）",
@@ -42,6 +43,7 @@ TEXTS: Mapping[str, str] = {
     "accepted": "已接受",
     "undecided": "无法判定",
     "not_run": "未执行",
+    # Open items, by OpenReason
     "open": "尚待解决",
     "open_nothing": "没有检验任何承诺。",
     "open_undecided": "无法判定：{ids}",
@@ -62,6 +64,7 @@ TEXTS: Mapping[str, str] = {
     "open_ended": "运行没有正常结束：{detail}",
     "open_altered": "运行结束后被改动或丢失的文件：{detail}",
     "none": "无",
+    # Headline figures
     "tests_passed": "通过的测试",
     "messages_lost": "丢失的已确认消息",
     "messages_undecided": "{n} 条无法核实：{why}",
@@ -71,6 +74,7 @@ TEXTS: Mapping[str, str] = {
     "minutes": "{n} 分钟",
     "seconds": "{n} 秒",
     "not_measured": "未测量",
+    # Failures
     "failures": "未通过的测试",
     "undecided_tests": "无法判定的测试",
     "what_happened": "发生了什么",
@@ -90,6 +94,7 @@ TEXTS: Mapping[str, str] = {
     "test": "测试：",
     "plot": "时间线图：",
     "logs": "各成员的日志与状态：",
+    # Conditions and notes
     "conditions": "条件",
     "deviations": "已接受的偏差",
     "deviations_lead": "这些承诺未通过，已按所列的理由和期限予以接受。",
@@ -106,14 +111,19 @@ TEXTS: Mapping[str, str] = {
     "note_names": "适用对象",
     "note_text": "说明",
     "note_more": "另有 {n} 项",
+    # The stated load
     "load_asked": "要求的负载",
     "load_achieved": "达到的负载",
     "load_scenarios": "在此负载下运行的场景",
     "load_figures": "每秒 {rate} 条消息，每条 {message_size} 字节，积压 {backlog} 条，{connections} 个连接",
     "load_lowest": "{load}（故障前测得的最低值）",
     "load_none": "无；本次运行没有场景在此负载下测量",
+    # The chart of outages
     "outages": "中断",
-    "outages_lead": "每条横条表示一次使客户端停滞 0.25 秒以上的故障，按运行顺序排列。横条可能长于承诺表中的数值，因为它还包括负载结束后等待失效连接所持消息的时间。",
+    "outages_lead": (
+        "每条横条表示一次使客户端停滞 0.25 秒以上的故障，按运行顺序排列。横条可能长于承诺表中的数值，"
+        "因为它还包括负载结束后等待失效连接所持消息的时间。"
+    ),
     "outages_none": "没有客户端停滞 0.25 秒以上。",
     "outages_unknown": "未测量中断：没有在负载下记录到故障。",
     "outages_unmeasured": "因没有负载而未测量：{faults}",
@@ -127,6 +137,7 @@ TEXTS: Mapping[str, str] = {
     "group_restart": "节点已停止或正在启动",
     "group_missing": "等待缺失的消息",
     "group_never": "负载结束时仍在等待",
+    # What was tested
     "tested": "检验对象",
     "when": "时间",
     "from_to": "{start} 至 {end}（UTC）",
@@ -159,6 +170,7 @@ TEXTS: Mapping[str, str] = {
     "assumed": "假定",
     "substituted": "替换",
     "ignored": "忽略",
+    # Servers
     "servers": "受检验的服务器",
     "servers_tested": "检验对象是集群 {cluster} 的服务器本身，而非副本。",
     "system": "操作系统",
@@ -176,11 +188,14 @@ TEXTS: Mapping[str, str] = {
     "server_changes_partial": "运行未完成最终核查，此列表可能不完整。",
     "time_utc": "时间（UTC）",
     "command": "命令",
+    # Changes, campaigns and rollouts
     "changed": "本次配置的改动",
     "changed_lead": "与当时已部署的配置 {base} 的差异。受其影响的检验最先执行，没有因此略过任何内容。",
     "changed_none": "与当时已部署的配置 {base} 没有差异。",
     "campaign": "组合故障",
-    "campaign_counts": "轮数：{episodes}。已确认的故障：{faults}（每套系统每分钟 {rate} 个）。已覆盖的故障组合：{pairs}/{possible}。",
+    "campaign_counts": (
+        "轮数：{episodes}。已确认的故障：{faults}（每套系统每分钟 {rate} 个）。已覆盖的故障组合：{pairs}/{possible}。"
+    ),
     "campaign_lead": "每格为一种故障在另一种故障期间或其恢复后 10 秒内开始的轮数。",
     "campaign_saved": "未通过的故障计划：{files}",
     "shrunk": "已从 {before} 步缩减至 {after} 步，{replays} 次回放中有 {failures} 次未通过 {check}：{file}",
@@ -194,6 +209,7 @@ TEXTS: Mapping[str, str] = {
     "step_outage": "中断",
     "dropped": "断开的连接数",
     "file_of": "{members} 的 {file}",
+    # Promises and demonstrations
     "promises": "承诺与测量结果",
     "promises_lead": "任何高可用系统都必须兑现这些承诺。每一行是在运行中的系统上执行的一个测试。",
     "own_scenarios": "自定义场景",
@@ -203,10 +219,13 @@ TEXTS: Mapping[str, str] = {
     "at_least": "{value}，下限 {limit}",
     "demonstrations": "演示",
     "demonstration_lead": "演示会故意做不安全的事；观察到由此造成的丢失或中断即为通过。",
-    "demonstrations_lead": "演示绝不计入对系统的评价。但若有演示未通过，运行就不能判为安全，因为真实的丢失也可能未被发现。",
+    "demonstrations_lead": (
+        "演示绝不计入对系统的评价。但若有演示未通过，运行就不能判为安全，因为真实的丢失也可能未被发现。"
+    ),
     "demonstration": "演示",
     "observed": "观察到",
     "effect": "丢失的消息：{lost}；中断：{outage}",
+    # What was not tested
     "not_tested": "未检验的内容",
     "not_tested_none": "收集到的测试全部执行。",
     "scenarios": "场景",
@@ -222,6 +241,7 @@ TEXTS: Mapping[str, str] = {
     "limit_host": "所有成员运行在同一台机器上，共用网络、磁盘和时钟。",
     "limit_power": "断电会丢弃文件系统中尚未同步到磁盘的写入。硬盘自身的缓存和不完整的写入不在模拟范围内。",
     "limit_no_power": "未检验断电。用 SIGKILL 终止节点会保留页缓存，而断电会丢失页缓存。",
+    # Signatures and checksums
     "signatures": "签字",
     "signatures_lead": "签字即表示：对本文件所列的系统和配置，确认其结论。",
     "signed_tested": "检验人",
@@ -235,7 +255,10 @@ TEXTS: Mapping[str, str] = {
     "run_again": "重复本次运行",
     "write_again": "重新生成本文件",
     "verify": "如何核对证据",
-    "verify_lead": "运行文件夹中有 {files} 个证据文件及其校验和。在该文件夹中，第一条命令必须输出其下方的数字，第二条命令必须对每个文件显示 OK。",
+    "verify_lead": (
+        "运行文件夹中有 {files} 个证据文件及其校验和。在该文件夹中，第一条命令必须输出其下方的数字，"
+        "第二条命令必须对每个文件显示 OK。"
+    ),
     "verify_none": "本次运行在写出校验和之前就已结束，其文件无法核对。",
     "verify_merged": "证据本身在被合并的各次运行的文件夹中：{runs}",
     "members": "成员",

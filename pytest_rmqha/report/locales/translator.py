@@ -11,7 +11,7 @@ from pytest_rmqha.report.locales import texts_en, texts_zh
 
 @dataclass(frozen=True)
 class Words:
-    """Call it with a key and the values of its placeholders: ``words("minutes", n=12)``."""
+    """The texts of one language. Call it with a key and the values of its placeholders: ``words("minutes", n=12)``."""
 
     lang: str
     texts: Mapping[str, str]
@@ -24,6 +24,7 @@ class Words:
         return self.texts[key].format(**values)
 
     def count(self, key: str, number: int) -> str:
+        """Return a number with its noun. The singular has the key ``KEY_one``."""
         return self(f"{key}_one" if number == 1 else key, n=number)
 
     def seconds(self, value: float) -> str:
@@ -42,25 +43,24 @@ class Words:
         return self.phases.get(label, label)
 
     def title(self, name: str) -> str:
-        """Return "" for a user-defined scenario, whose title is in the manifest."""
+        """Return the title of a scenario, or "" for a user-defined one, whose title is in the manifest."""
         return self.titles.get(name, "")
 
 
-LANGUAGES: Mapping[str, Words] = {
-    "en": Words(
-        "en",
-        texts_en.TEXTS,
-        texts_en.CHECKS,
-        texts_en.PHASES,
-        catalogue.CHAPTERS,
-        {name: scenario.title for name, scenario in catalogue.CATALOGUE.items()},
-    ),
-    "zh": Words(
-        "zh-Hans",
-        texts_zh.TEXTS,
-        texts_zh.CHECKS,
-        texts_zh.PHASES,
-        catalogue.CHAPTERS_ZH,
-        {name: scenario.title_zh for name, scenario in catalogue.CATALOGUE.items()},
-    ),
-}
+ENGLISH = Words(
+    lang="en",
+    texts=texts_en.TEXTS,
+    checks=texts_en.CHECKS,
+    phases=texts_en.PHASES,
+    chapters=catalogue.CHAPTERS,
+    titles={name: scenario.title for name, scenario in catalogue.CATALOGUE.items()},
+)
+CHINESE = Words(
+    lang="zh-Hans",
+    texts=texts_zh.TEXTS,
+    checks=texts_zh.CHECKS,
+    phases=texts_zh.PHASES,
+    chapters=catalogue.CHAPTERS_ZH,
+    titles={name: scenario.title_zh for name, scenario in catalogue.CATALOGUE.items()},
+)
+LANGUAGES: Mapping[str, Words] = {"en": ENGLISH, "zh": CHINESE}

@@ -1,4 +1,4 @@
-"""Formats the final line of a run: its result in one word, the most serious cause, where to look, and what was tested."""
+"""Formats the final line of a run: its result, the most serious cause, where to look, and what was tested."""
 
 from __future__ import annotations
 
@@ -12,12 +12,12 @@ from pytest_rmqha.checkers.notes import format_count, format_list
 from pytest_rmqha.location import REJECTED_DEFINITION, Location
 from pytest_rmqha.masking.known import clean
 from pytest_rmqha.report.caveats import describe_audit, describe_caveats
-from pytest_rmqha.report.locales.translator import LANGUAGES
-from pytest_rmqha.results.causes import Severity, rank_causes
+from pytest_rmqha.report.locales.translator import ENGLISH
+from pytest_rmqha.results.causes import Cause, Severity, rank_causes
 from pytest_rmqha.results.exit_code import WRONG_USE
-from pytest_rmqha.results.experiments import Impact, list_ids
-from pytest_rmqha.results.model import ACCEPTED, FAILED, PASSED, Manifest, ScenarioRecord
-from pytest_rmqha.results.overall import CONDITIONS, OpenItem, OverallResult, overall_result
+from pytest_rmqha.results.experiments import Experiment, Impact, list_ids
+from pytest_rmqha.results.model import ACCEPTED, FAILED, Manifest, ScenarioRecord
+from pytest_rmqha.results.overall import OpenItem, OpenReason, OverallResult, RunVerdict, overall_result
 
 MAX_IDS = 8
 MAX_REASON = 140
@@ -26,7 +26,7 @@ MAX_REASON = 140
 
 def name_result(result: OverallResult) -> str:
     """Return the words with which the final line starts, such as NOT SAFE."""
-    return LANGUAGES["en"](f"verdict_{result.verdict}")
+    return ENGLISH(f"verdict_{result.verdict}")
 
 
 def format_final_lines(manifest: Manifest, result: OverallResult | None = None) -> list[str]:
@@ -34,27 +34,47 @@ def format_final_lines(manifest: Manifest, result: OverallResult | None = None) 
 
     If a run that is NOT SAFE or UNDECIDED is also incomplete, a line that says so comes first.
     """
-    records, left_out = manifest.scenarios, manifest.left_out
+    has_results = manifest.scenarios or any(test.is_settled for test in manifest.left_out)
     is_partial = manifest.not_reached or manifest.gaps or manifest.uncollected or manifest.has_withheld
-    if not (records or is_partial or any(one.is_settled for one in left_out)):
+    if not (has_results or is_partial):
         return []
-    *lines, last = _format_result(manifest, result or overall_result(manifest))
-    return [*lines, " ".join((last, *_describe_subject(manifest), *describe_caveats(LANGUAGES["en"], manifest)))]
+    if result is None:
+        result = overall_result(manifest)
+
+    lines = []
+    gaps = _describe_gaps(manifest, result)
+    if gaps and result.verdict in (RunVerdict.NOT_SAFE, RunVerdict.UNDECIDED):
+        lines.append(f"The run is also incomplete: {gaps}.")
+
+    sentences = [
+        f"{name_result(result)}: {_explain_result(manifest, result)}",
+        *_describe_subject(manifest),
+        *describe_caveats(ENGLISH, manifest),
+    ]
+    lines.append(" ".join(sentences))
+    return lines
 
 
 def _describe_subject(manifest: Manifest) -> list[str]:
     """Return the sentence that names what was tested, if the run recorded it. On servers, their audit comes first."""
     if manifest.cluster:
-        words = LANGUAGES["en"]
-        return [describe_audit(words, manifest), words("servers_tested", cluster=manifest.cluster)]
-    topology, config = manifest.setting("topology"), manifest.setting("config")
-    if deployment := manifest.setting("deployment") or (manifest.deployment and manifest.deployment.folder):
+        return [describe_audit(ENGLISH, manifest), ENGLISH("servers_tested", cluster=manifest.cluster)]
+
+    deployment = manifest.setting("deployment")
+    if not deployment and manifest.deployment:
+        deployment = manifest.deployment.folder
+    if deployment:
         return [f"Tested: the deployment {deployment}."]
-    if config:
+
+    topology = manifest.setting("topology")
+    if config := manifest.setting("config"):
         return [f"Tested: the configuration folder {config}, on the topology {topology}.", *_describe_default(manifest)]
-    if topology and PurePath(topology).name != topology:
+    if not topology:
+        return []
+    is_own_file = PurePath(topology).name != topology
+    if is_own_file:
         return [f"Tested: the reference configuration, on the topology {topology}.", *_describe_default(manifest)]
-    return [f"Tested: the reference stack ({topology})."] if topology else []
+    return [f"Tested: the reference stack ({topology})."]
 
 
 def _describe_default(manifest: Manifest) -> list[str]:
@@ -65,143 +85,221 @@ def _describe_default(manifest: Manifest) -> list[str]:
     return [f"RabbitMQ {version.value} was assumed; state your series with --rmq-version."]
 
 
-def _format_result(manifest: Manifest, result: OverallResult) -> list[str]:
-    records, left_out = manifest.scenarios, manifest.left_out
-    word, impact = name_result(result), Impact.of(records)
-    open_ids = {one.why: one.ids for one in result.open}
-    clauses = [*map(_describe_gap, result.open), "the merged runs leave gaps" if manifest.gaps else ""]
-    gaps = "; ".join(filter(None, clauses))
-    can_resume = ("undecided" in open_ids or "not_reached" in open_ids) and _can_resume_help(manifest)
-    resume = f" Continue with --rmq-resume={manifest.run}." if can_resume else ""
-    if result.state == PASSED:
-        return [f"{word}: every promise passed.{_describe_impact(impact)}"]
-    if result.state == CONDITIONS:
-        return [f"{word}: {_describe_conditions(records, impact)}"]
-    if result.verdict == "incomplete" and manifest.refused:
-        return [f"{word}: the configuration was refused before the stack started: {manifest.refused[0].rstrip('. ')}."]
-    if result.verdict == "incomplete":
-        return [f"{word}: nothing failed, but {gaps or 'only demonstrations ran'}.{resume}"]
-    if failed := [record for record in records if record.kind == PROMISE and record.outcome == FAILED]:
-        text = _describe_failure(failed, impact)
-    elif result.failed:
-        earlier = next(one.run for one in left_out if one.has_failed)
-        text = f"{_list_ids(result.failed)} already failed in {earlier}, and a failure is never retried."
-    elif unsafe := open_ids.get("unsafe_demonstration"):
-        reason = _format_reason(next(check.message for record in records for check in record.safety_failures))
-        text = f"no promise failed, but a demonstration failed a safety check ({_list_ids(unsafe)}){reason}."
-    elif errors := manifest.untestable:
-        position = _refer_to(errors[0].locations)
-        text = (
-            f"no promise failed, but this configuration prevents a verdict: {errors[0].message.rstrip('. ')}.{position}"
-        )
-    elif undecided := open_ids.get("undecided"):
-        text = f"no promise failed, but {_count_promises(undecided, 'undecided')}.{resume}"
-    elif "changed" in open_ids:
-        changes = next(item.detail for item in result.open if item.why == "changed")
-        text = f"no promise failed, but the servers are not as they were: {changes}."
-    elif "blind" not in open_ids:
-        text = "no promise failed, but the servers are not known to be clean."
-    else:
-        shown = _list_ids(open_ids["blind"])
-        text = f"no promise failed, but a demonstration did not show its effect ({shown}), so a loss could go unseen."
-    return [*([f"The run is also incomplete: {gaps}."] if gaps else []), f"{word}: {text}"]
+def _explain_result(manifest: Manifest, result: OverallResult) -> str:
+    """Return the text that follows the verdict."""
+    impact = Impact.of(manifest.scenarios)
+    if result.verdict is RunVerdict.SAFE:
+        return f"every promise passed.{_describe_impact(impact)}"
+    if result.verdict is RunVerdict.CONDITIONS:
+        return _describe_conditions(manifest.scenarios, impact)
+    if result.verdict is RunVerdict.INCOMPLETE:
+        return _explain_incomplete(manifest, result)
+
+    failed = [record for record in manifest.scenarios if record.kind == PROMISE and record.outcome == FAILED]
+    if failed:
+        return _describe_failure(failed, impact)
+    if result.failed:
+        earlier_runs = [test.run for test in manifest.left_out if test.has_failed]
+        return f"{_format_ids(result.failed)} already failed in {earlier_runs[0]}, and a failure is never retried."
+    return f"no promise failed, but {_explain_undecided(manifest, result)}"
+
+
+def _explain_incomplete(manifest: Manifest, result: OverallResult) -> str:
+    if manifest.refused:
+        first_error = manifest.refused[0].rstrip(". ")
+        return f"the configuration was refused before the stack started: {first_error}."
+    gaps = _describe_gaps(manifest, result) or "only demonstrations ran"
+    return f"nothing failed, but {gaps}.{_suggest_resume(manifest, result)}"
+
+
+def _explain_undecided(manifest: Manifest, result: OverallResult) -> str:
+    """Return the most important reason why the run is undecided."""
+    if unsafe := result.find_open(OpenReason.UNSAFE_DEMONSTRATION):
+        checks = [check for record in manifest.scenarios for check in record.safety_failures]
+        reason = _format_reason(checks[0].message)
+        return f"a demonstration failed a safety check ({_format_ids(unsafe.ids)}){reason}."
+    if manifest.untestable:
+        error = manifest.untestable[0]
+        message = error.message.rstrip(". ")
+        return f"this configuration prevents a verdict: {message}.{_refer_to(error.locations)}"
+    if undecided := result.find_open(OpenReason.UNDECIDED):
+        promises = _count_promises(undecided.ids, "undecided")
+        return f"{promises}.{_suggest_resume(manifest, result)}"
+    if changed := result.find_open(OpenReason.SERVERS_CHANGED):
+        return f"the servers are not as they were: {changed.detail}."
+    if blind := result.find_open(OpenReason.BLIND_DEMONSTRATION):
+        return f"a demonstration did not show its effect ({_format_ids(blind.ids)}), so a loss could go unseen."
+    return "the servers are not known to be clean."
+
+
+def _suggest_resume(manifest: Manifest, result: OverallResult) -> str:
+    has_tests_to_repeat = result.find_open(OpenReason.UNDECIDED) or result.find_open(OpenReason.NOT_REACHED)
+    if has_tests_to_repeat and _can_resume_help(manifest):
+        return f" Continue with --rmq-resume={manifest.run}."
+    return ""
 
 
 def _can_resume_help(manifest: Manifest) -> bool:
     """Return whether the same input can still become SAFE. A run cannot be resumed with corrected files or tests."""
     needs_edit = manifest.untestable or manifest.uncollected or manifest.refused or manifest.exit_status == WRONG_USE
-    has_failed = any(one.has_failed for one in manifest.left_out) or any(
-        record.kind == DEMONSTRATION and record.outcome == FAILED for record in manifest.scenarios
-    )
-    return not (manifest.merged or manifest.cluster or needs_edit or has_failed)
+    if needs_edit or manifest.merged or manifest.cluster:
+        return False
+    if any(test.has_failed for test in manifest.left_out):
+        return False
+    return not any(record.kind == DEMONSTRATION and record.outcome == FAILED for record in manifest.scenarios)
+
+
+def _describe_gaps(manifest: Manifest, result: OverallResult) -> str:
+    clauses = [_describe_gap(item) for item in result.open]
+    if manifest.gaps:
+        clauses.append("the merged runs leave gaps")
+    return "; ".join(clause for clause in clauses if clause)
 
 
 def _describe_gap(item: OpenItem) -> str:
     """Return why promises were not tested, or "" for an item that the final line reports in another way."""
-    unreached = f"the session ended with {item.detail} of its tests not run"
-    return {
-        "not_chosen": _count_promises(item.ids, "deselected on the command line"),
-        "withheld": _count_promises(item.ids, "left out to protect the servers"),
-        "unexplained": f"no file explains the address {item.detail}, so its failover was not tested",
-        "shard": _count_promises(item.ids, "left to other shards"),
-        "campaign": "a campaign or replay does not test the promises of the profile",
-        "not_reached": _count_promises(item.ids, "not reached") if item.ids else unreached,
-        "not_collected": _count_promises(item.ids, "not collected"),
-        "elsewhere": _count_promises(item.ids, f"tested in {item.detail}") + ", see rmqha report merge",
-        "uncollected": f"{item.detail} could not be collected",
-        "altered": f"files were changed or removed after the run ({item.detail})",
-        "narrowed": item.detail,
-        "ended": item.detail,
-    }.get(item.why, "")
+    if item.why == OpenReason.NOT_REACHED and not item.ids:
+        return f"the session ended with {item.detail} of its tests not run"
+    clauses = {
+        OpenReason.NOT_CHOSEN: _count_promises(item.ids, "deselected on the command line"),
+        OpenReason.WITHHELD: _count_promises(item.ids, "left out to protect the servers"),
+        OpenReason.OTHER_SHARD: _count_promises(item.ids, "left to other shards"),
+        OpenReason.NOT_REACHED: _count_promises(item.ids, "not reached"),
+        OpenReason.NOT_COLLECTED: _count_promises(item.ids, "not collected"),
+        OpenReason.PASSED_EARLIER: _count_promises(item.ids, f"tested in {item.detail}") + ", see rmqha report merge",
+        OpenReason.UNEXPLAINED_ADDRESS: f"no file explains the address {item.detail}, so its failover was not tested",
+        OpenReason.CAMPAIGN: "a campaign or replay does not test the promises of the profile",
+        OpenReason.COLLECTION_ERROR: f"{item.detail} could not be collected",
+        OpenReason.ALTERED_EVIDENCE: f"files were changed or removed after the run ({item.detail})",
+        OpenReason.NARROWED: item.detail,
+        OpenReason.ENDED_ABNORMALLY: item.detail,
+    }
+    return clauses.get(item.why, "")
 
 
 def _count_promises(ids: Sequence[str], state: str) -> str:
-    return f"{format_count(len(ids), 'promise')} {'was' if len(ids) == 1 else 'were'} {state} ({_list_ids(ids)})"
+    clause = _format_clause(len(ids), "promise", state)
+    return f"{clause} ({_format_ids(ids)})"
 
 
-def _list_ids(ids: Sequence[str]) -> str:
+def _format_clause(count: int, noun: str, state: str) -> str:
+    """Return a clause such as "1 message was lost" or "2 promises were undecided"."""
+    verb = "was" if count == 1 else "were"
+    return f"{format_count(count, noun)} {verb} {state}"
+
+
+def _format_ids(ids: Sequence[str]) -> str:
     return format_list(ids, MAX_IDS, " ")
 
 
-def _describe_loss(lost: int, noun: str = "confirmed message") -> str:
-    return f"{format_count(lost, noun)} {'was' if lost == 1 else 'were'} lost"
-
-
 def _describe_conditions(records: Sequence[ScenarioRecord], impact: Impact) -> str:
-    accepted = [
-        (record, {one.accepted_as for one in record.checks}) for record in records if record.outcome == ACCEPTED
-    ]
-    losing = list_ids(record for record, kinds in accepted if "recovery point" in kinds)
-    ids = list_ids(record for record, kinds in accepted if "deviation" in kinds or "recovery point" not in kinds)
-    deviations = f"{format_count(len(ids), 'failure')} accepted as a deviation ({_list_ids(ids)})"
-    if not losing:
+    accepted = [record for record in records if record.outcome == ACCEPTED]
+    losing_ids = list_ids(record for record in accepted if _uses_recovery_point(record))
+    deviating_ids = list_ids(record for record in accepted if _uses_deviation(record))
+
+    failures = format_count(len(deviating_ids), "failure")
+    deviations = f"{failures} accepted as a deviation ({_format_ids(deviating_ids)})"
+    if not losing_ids:
         return f"{deviations}.{_describe_impact(impact)}"
-    loss = f"a power cut loses messages within the agreed recovery point ({_list_ids(losing)})"
-    return f"{loss}{f'; {deviations}' if ids else ''}.{_describe_impact(impact, 'as agreed')}"
+
+    conditions = f"a power cut loses messages within the agreed recovery point ({_format_ids(losing_ids)})"
+    if deviating_ids:
+        conditions += f"; {deviations}"
+    return f"{conditions}.{_describe_impact(impact, excuse='as agreed')}"
+
+
+def _uses_recovery_point(record: ScenarioRecord) -> bool:
+    return any(check.accepted and check.is_about_recovery_point for check in record.checks)
+
+
+def _uses_deviation(record: ScenarioRecord) -> bool:
+    """Return whether an accepted test relies on anything other than the recovery point."""
+    if not _uses_recovery_point(record):
+        return True
+    return any(check.accepted and not check.is_about_recovery_point for check in record.checks)
 
 
 def _describe_impact(impact: Impact, excuse: str = "which no promise forbids") -> str:
     """Describe the loss and the longest outage of a safe run, as far as they were measured."""
-    text, lost, unverified = "", impact.lost, impact.unverified
-    if lost is not None or unverified:
-        loss = "No confirmed message " + ("is known to be lost" if unverified else "was lost")
-        loss = f"{_describe_loss(lost)}, {excuse}" if lost else loss
-        text = f" {loss}, but {unverified} could not be verified." if unverified else f" {loss}."
+    text = ""
+    if impact.lost is not None or impact.unverified:
+        text += f" {_describe_tolerated_loss(impact, excuse)}."
     if longest := impact.longest:
-        text += f" Longest outage: {longest.outage:.1f} s ({longest.title})." if longest.outage else " No outage."
+        if longest.outage:
+            text += f" Longest outage: {longest.outage:.1f} s ({longest.title})."
+        else:
+            text += " No outage."
+    return text
+
+
+def _describe_tolerated_loss(impact: Impact, excuse: str) -> str:
+    if impact.lost:
+        text = _format_clause(impact.lost, "confirmed message", "lost") + f", {excuse}"
+    elif impact.unverified:
+        text = "No confirmed message is known to be lost"
+    else:
+        text = "No confirmed message was lost"
+
+    if impact.unverified:
+        text += f", but {impact.unverified} could not be verified"
     return text
 
 
 def _describe_failure(failed: Sequence[ScenarioRecord], impact: Impact) -> str:
-    """Describe the most serious failure and its first suspect line. A known RabbitMQ bug is not blamed on the configuration."""
+    """Describe the most serious failure and its first suspect line.
+
+    A known RabbitMQ bug is not blamed on the configuration.
+    """
     ids = list_ids(failed)
-    count = f"{format_count(len(ids), 'promise')} failed ({_list_ids(ids)})"
-    blamed = [record for record in failed if not (record.exception and record.exception.known_defects)]
+    summary = f"{format_count(len(ids), 'promise')} failed ({_format_ids(ids)})"
+    blamed = [record for record in failed if not _get_known_defects(record)]
     if not blamed:
-        defects = "; ".join(failed[0].exception.known_defects if failed[0].exception else ())
-        return f"{count} because of a bug in this RabbitMQ version, not the configuration{_format_reason(defects)}."
-    nodeids = {record.nodeid for record in blamed}
-    affected = [one for one in impact.experiments if any(record.nodeid in nodeids for record in one.records)]
-    losing = [one for one in affected if one.lost]
-    worst = max(losing, key=lambda one: one.lost or 0, default=affected[0])
-    causes = rank_causes(blamed)
+        reason = _format_reason("; ".join(_get_known_defects(failed[0])))
+        return f"{summary} because of a bug in this RabbitMQ version, not the configuration{reason}."
+
+    losing = [experiment for experiment in impact.experiments if experiment.lost and _select_tests(blamed, experiment)]
+    cause = _find_main_cause(blamed, losing)
     if losing:
-        causes.sort(key=lambda cause: all(cause.record.nodeid != other.nodeid for other in worst.records))
-        when = f"({worst.title})" if len(losing) == 1 else f"in {len(losing)} experiments"
-        # An application may log a message as sent that no broker has confirmed.
-        noun = (
-            "message" if any(c.checker == APPLICATION_LOSS for r in blamed for c in r.checks) else "confirmed message"
-        )
-        text = f"{count}: {_describe_loss(sum(one.lost or 0 for one in losing), noun)} {when}."
-    elif causes[0].severity is Severity.NO_START:
+        text = f"{summary}: {_describe_loss(blamed, losing)}."
+    elif cause.severity is Severity.NO_START:
         text = "the stack did not start with this configuration."
     else:
-        first = causes[0]
-        which = f"; the most serious is {' '.join(first.record.ids)}" if len(ids) > len(first.record.ids) else ""
-        text = f"{count}{which}{_format_reason(first.problem.message)}."
+        if len(ids) > len(cause.record.ids):
+            summary += "; the most serious is " + " ".join(cause.record.ids)
+        text = f"{summary}{_format_reason(cause.problem.message)}."
+
     # The suspects of another failure would not explain this one.
-    locations = causes[0].problem.locations or causes[0].record.locations
-    return text + _refer_to(locations)
+    return text + _refer_to(cause.problem.locations or cause.record.locations)
+
+
+def _get_known_defects(record: ScenarioRecord) -> tuple[str, ...]:
+    return record.exception.known_defects if record.exception else ()
+
+
+def _select_tests(records: Sequence[ScenarioRecord], experiment: Experiment) -> list[ScenarioRecord]:
+    """Return those of the records that belong to the experiment."""
+    nodeids = {record.nodeid for record in experiment.records}
+    return [record for record in records if record.nodeid in nodeids]
+
+
+def _find_main_cause(failed: Sequence[ScenarioRecord], losing: Sequence[Experiment]) -> Cause:
+    """Return the most serious problem. If messages were lost, it is one of the experiment that lost most."""
+    if losing:
+        worst = max(losing, key=lambda experiment: experiment.lost or 0)
+        failed = _select_tests(failed, worst)
+    return rank_causes(failed)[0]
+
+
+def _describe_loss(failed: Sequence[ScenarioRecord], losing: Sequence[Experiment]) -> str:
+    # An application may log a message as sent that no broker has confirmed.
+    checkers = {check.checker for record in failed for check in record.checks}
+    noun = "message" if APPLICATION_LOSS in checkers else "confirmed message"
+
+    lost = sum(experiment.lost or 0 for experiment in losing)
+    clause = _format_clause(lost, noun, "lost")
+    if len(losing) == 1:
+        return f"{clause} ({losing[0].title})"
+    return f"{clause} in {len(losing)} experiments"
 
 
 def _refer_to(locations: Sequence[Location]) -> str:
@@ -215,5 +313,7 @@ def _refer_to(locations: Sequence[Location]) -> str:
 
 
 def _format_reason(message: str) -> str:
-    reason = textwrap.shorten(clean(message).partition("\n")[0].rstrip(". "), MAX_REASON, placeholder=" [...]")
+    """Return the start of a message after a colon, or "" for an empty message."""
+    first_line, _, _ = clean(message).partition("\n")
+    reason = textwrap.shorten(first_line.rstrip(". "), MAX_REASON, placeholder=" [...]")
     return f": {reason}" if reason else ""

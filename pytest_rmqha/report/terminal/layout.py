@@ -4,28 +4,59 @@ from __future__ import annotations
 
 import shutil
 import textwrap
-from collections.abc import Container, Sequence
+from collections.abc import Container, Iterable, Sequence
 
 from pytest_rmqha.masking.known import clean
 from pytest_rmqha.masking.words import sanitise
 
+FALLBACK_SIZE = (100, 24)
+"""The columns and lines to assume if the output is redirected."""
+MIN_WIDTH = 60
+COLUMN_SEPARATOR = "  "
+
 
 def get_width() -> int:
-    """Return the width of the terminal, or 100 if the output is redirected."""
-    return max(shutil.get_terminal_size((100, 24)).columns, 60)
+    """Return the width to which text is wrapped for the terminal."""
+    return max(shutil.get_terminal_size(FALLBACK_SIZE).columns, MIN_WIDTH)
 
 
 def wrap(text: str, width: int, first: str = "", rest: str = "  ") -> list[str]:
-    """Wrap text at spaces, after the unbroken prefix ``first``. Secrets are masked first, as a break could split one."""
-    text = sanitise(" ".join(clean(text).split()))
-    wrapper = textwrap.TextWrapper(width, first, rest, break_long_words=False, break_on_hyphens=False)
-    return wrapper.wrap(text) or [first.rstrip()]
+    """Wrap text at spaces. The first line starts with the unbroken prefix ``first``, and the others with ``rest``."""
+    # Secrets are masked first, because a line break could split one.
+    words = clean(text).split()
+    lines = textwrap.wrap(
+        sanitise(" ".join(words)),
+        width,
+        initial_indent=first,
+        subsequent_indent=rest,
+        break_long_words=False,
+        break_on_hyphens=False,
+    )
+    return lines or [first.rstrip()]
+
+
+def wrap_all(texts: Iterable[str], width: int, first: str = "", rest: str = "  ") -> list[str]:
+    """Wrap each text as a paragraph of its own."""
+    lines = []
+    for text in texts:
+        lines += wrap(text, width, first, rest)
+    return lines
+
+
+def measure_columns(rows: Sequence[Sequence[str]]) -> list[int]:
+    """Return the width of the longest cell in each column."""
+    columns = zip(*rows, strict=True)
+    return [max(len(cell) for cell in column) for column in columns]
 
 
 def format_table(rows: Sequence[Sequence[str]], right: Container[int] = ()) -> list[str]:
     """Align the columns to the left, except those whose index is in ``right``."""
-    widths = [max(map(len, column)) for column in zip(*rows, strict=True)]
-    return [
-        "  ".join(cell.rjust(widths[n]) if n in right else cell.ljust(widths[n]) for n, cell in enumerate(row)).rstrip()
-        for row in rows
-    ]
+    widths = measure_columns(rows)
+    lines = []
+    for row in rows:
+        cells = []
+        for index, cell in enumerate(row):
+            align = str.rjust if index in right else str.ljust
+            cells.append(align(cell, widths[index]))
+        lines.append(COLUMN_SEPARATOR.join(cells).rstrip())
+    return lines

@@ -2,27 +2,32 @@
 
 from __future__ import annotations
 
-from collections import Counter
+from collections import Counter, defaultdict
 from collections.abc import Iterator, Sequence
 from pathlib import Path
+from typing import NamedTuple
 
 from pytest_rmqha.catalogue import CATALOGUE, CHAPTERS, place
 from pytest_rmqha.checkers.notes import format_count, format_list, summarise_notes
 from pytest_rmqha.expectations.scenarios import describe_test
-from pytest_rmqha.location import MAX_SHOWN, Diagnosis
+from pytest_rmqha.location import MAX_SHOWN, Diagnosis, Location
 from pytest_rmqha.masking.known import clean
 from pytest_rmqha.masking.words import sanitise
 from pytest_rmqha.report.campaign import sum_coverage
+from pytest_rmqha.report.caveats import collect_notes
 from pytest_rmqha.report.document import describe_counts
 from pytest_rmqha.report.load import list_load_rows
-from pytest_rmqha.report.locales.translator import LANGUAGES
+from pytest_rmqha.report.locales.translator import ENGLISH
 from pytest_rmqha.report.terminal.final_line import format_final_lines
-from pytest_rmqha.report.terminal.layout import format_table, wrap
+from pytest_rmqha.report.terminal.layout import COLUMN_SEPARATOR, format_table, measure_columns, wrap, wrap_all
 from pytest_rmqha.results.causes import list_changes, list_problems
 from pytest_rmqha.results.experiments import Experiment, group_experiments, is_demonstration, list_ids
 from pytest_rmqha.results.model import (
+    ACCEPTED,
     FAILED,
+    PASSED,
     SUCCESSFUL,
+    UNDECIDED,
     WITHHELD,
     Check,
     Deselected,
@@ -34,7 +39,9 @@ from pytest_rmqha.results.model import (
 )
 
 WITHOUT_FAULT = frozenset(CATALOGUE[name].situation for name in ("G3", "G10", "G11"))
+"""The situations of the scenarios that inject no fault."""
 VERDICT_ERRORS = ("InvariantNotUpheld", "NoVerdict", "UnsupportedSetting", "")
+"""The exception types whose message is shown without the type."""
 DESELECTED = {
     "profile": "by profile",
     "not_selected": "on the command line",
@@ -44,111 +51,201 @@ DESELECTED = {
     "passed_earlier": "passed earlier",
     "failed_earlier": "failed earlier",
 }
-MAX_TITLES, MAX_PREFLIGHT = 3, 5
+"""The wording of each reason code in the count of deselected tests. Any other counts as not applicable."""
+MAX_TITLES = 3
+MAX_PREFLIGHT = 5
+MIN_TITLE_WIDTH = 20
+
+
+class _SharedProblem(NamedTuple):
+    """Tests that agree in these fields are reported together."""
+
+    result: str
+    message: str
+    diagnosis: Diagnosis
 
 
 def format_summary(manifest: Manifest, document: Path | None, width: int = 100, *, verbose: bool = False) -> list[str]:
     """Return the lines of the summary. Commands and the final line are never wrapped, so that they can be copied."""
     records = manifest.scenarios
     experiments = group_experiments(records)
-    notes = [
-        *_list_notes(manifest, experiments, verbose),
-        *_list_counts(manifest, verbose or not (records or manifest.has_withheld or manifest.not_reached)),
-    ]
-    kept = ["the stack is still running (--rmq-keep):", *(f"  {line}" for line in manifest.kept or ())]
-    repeat = [f"to repeat: {manifest.again}"] if manifest.again else []
-    final = format_final_lines(manifest)
-    if final:
-        report = f" Report: {document}" if document else ""
-        final = [*(line for text in final[:-1] for line in wrap(text, width)), sanitise(final[-1] + report)]
-    blocks = [
-        _format_faults(experiments, width),
-        *(_format_runbook(record) for record in records if record.runbook),
-        _format_campaign(manifest, width),
-        *_format_failures(manifest, width, verbose),
-        *(_format_details(records, experiments, width) if verbose and records else ()),
-        [*(line for note in notes for line in wrap(note, width)), *(kept if manifest.kept else ()), *repeat],
-        _format_changes(records, width),
-        _format_servers(manifest, width, verbose),
-        final,
-    ]
-    return [clean(line) for block in blocks if block for line in ("", *block)][1:]
+
+    blocks = [_format_faults(experiments, width)]
+    blocks += [_format_runbook(record) for record in records if record.runbook]
+    blocks.append(_format_campaign(manifest, width))
+    blocks += _format_failures(manifest, width, verbose)
+    if verbose and records:
+        blocks.append(_format_measurements(experiments, width))
+        blocks.append(_format_chapters(records))
+
+    notes = [*_list_notes(manifest, experiments, verbose), *_list_counts(manifest, verbose)]
+    blocks.append(wrap_all(notes, width) + _format_commands(manifest))
+    blocks.append(_format_changes(records, width))
+    blocks.append(_format_servers(manifest, width, verbose))
+    blocks.append(_format_ending(manifest, document, width))
+    return [clean(line) for line in _join_blocks(blocks)]
+
+
+def _join_blocks(blocks: Sequence[list[str]]) -> list[str]:
+    """Join the blocks that are not empty, with a blank line between them."""
+    lines: list[str] = []
+    for block in blocks:
+        if lines and block:
+            lines.append("")
+        lines += block
+    return lines
+
+
+def _format_commands(manifest: Manifest) -> list[str]:
+    lines = []
+    if manifest.kept:
+        lines.append("the stack is still running (--rmq-keep):")
+        lines += [f"  {line}" for line in manifest.kept]
+    if manifest.again:
+        lines.append(f"to repeat: {manifest.again}")
+    return lines
+
+
+def _format_ending(manifest: Manifest, document: Path | None, width: int) -> list[str]:
+    lines = format_final_lines(manifest)
+    if not lines:
+        return []
+    *remarks, final_line = lines
+    if document:
+        final_line += f" Report: {document}"
+    return [*wrap_all(remarks, width), sanitise(final_line)]
 
 
 def _format_faults(experiments: Sequence[Experiment], width: int) -> list[str]:
-    """Return the table. The experiments without a fault share the first row."""
-    idle = tuple(record for one in experiments if one.situation in WITHOUT_FAULT for record in one.records)
-    shown = [Experiment(idle, "no fault")] if idle else []
-    shown += [one for one in experiments if one.situation not in WITHOUT_FAULT]
+    """Return the table of experiments. Their titles get the room that the other columns leave."""
+    shown = _combine_faultless(experiments)
     if not shown:
         return []
-    cells = [(_format_lost(one), _format_outage(one.outage), _format_result(one)) for one in shown]
-    heads = ("lost", "outage", "result")
-    room = max(width - sum(2 + max(map(len, column)) for column in zip(heads, *cells, strict=True)), 20)
-    rows = [("fault", *heads)]
-    for one, values in zip(shown, cells, strict=True):
-        with_ids = f"{one.title} ({' '.join(list_ids(one.records))})"
-        first, *rest = wrap(with_ids if len(with_ids) <= room else one.title, room)
-        rows += [(first, *values), *((line, "", "", "") for line in rest)]
+
+    heads = ["lost", "outage", "result"]
+    figures = [_format_figures(experiment) for experiment in shown]
+    figures_width = sum(measure_columns([heads, *figures])) + len(heads) * len(COLUMN_SEPARATOR)
+    title_width = max(width - figures_width, MIN_TITLE_WIDTH)
+
+    rows = [["fault", *heads]]
+    for experiment, cells in zip(shown, figures, strict=True):
+        first_line, *more_lines = _format_title(experiment, title_width)
+        rows.append([first_line, *cells])
+        rows += [[line, "", "", ""] for line in more_lines]
     return format_table(rows, right=(1, 2))
 
 
-def _format_runbook(record: ScenarioRecord) -> list[str]:
-    rows = [
-        (f"{number}. {step.action}", _format_outage(step.outage), str(step.dropped), "FAILED" if step.problem else "")
-        for number, step in enumerate(record.runbook, 1)
-    ]
-    return format_table([(f"steps of {' '.join(record.ids)}", "outage", "dropped", ""), *rows], right=(1, 2))
+def _combine_faultless(experiments: Sequence[Experiment]) -> list[Experiment]:
+    """Return the experiments, with those that have no fault combined into the first."""
+    faultless_records: list[ScenarioRecord] = []
+    with_fault = []
+    for experiment in experiments:
+        if experiment.situation in WITHOUT_FAULT:
+            faultless_records.extend(experiment.records)
+        else:
+            with_fault.append(experiment)
+    if not faultless_records:
+        return with_fault
+    return [Experiment(tuple(faultless_records), "no fault"), *with_fault]
 
 
-def _format_campaign(manifest: Manifest, width: int) -> list[str]:
-    if (coverage := sum_coverage(manifest)) is None:
-        return []
-    lines = [line for text in coverage.describe(LANGUAGES["en"]) for line in wrap(text, width)]
-    return [*lines, *(sanitise(f"  - {step}") for step in (coverage.reduction.steps if coverage.reduction else ()))]
+def _format_title(experiment: Experiment, width: int) -> list[str]:
+    """Return the lines of a title, with the scenario ids if they fit on one line."""
+    ids = " ".join(list_ids(experiment.records))
+    title = f"{experiment.title} ({ids})"
+    if len(title) > width:
+        title = experiment.title
+    return wrap(title, width)
+
+
+def _format_figures(experiment: Experiment) -> list[str]:
+    result = name_outcome(experiment.outcome)
+    if experiment.outcome not in SUCCESSFUL:
+        result = result.upper()
+    return [_format_lost(experiment), _format_outage(experiment.outage), result]
 
 
 def _format_lost(experiment: Experiment) -> str:
-    lost = str(experiment.lost)
+    lost = "-" if experiment.lost is None else str(experiment.lost)
     if experiment.lost and experiment.outcome in SUCCESSFUL:
         lost += " (intended)" if experiment.has_demonstration else " (allowed)"
-    if experiment.undecided:
-        return f"{lost + ', ' if experiment.lost else ''}{experiment.undecided} unverified"
-    return "-" if experiment.lost is None else lost
+    if not experiment.undecided:
+        return lost
+    unverified = f"{experiment.undecided} unverified"
+    return f"{lost}, {unverified}" if experiment.lost else unverified
 
 
 def _format_outage(seconds: float | None) -> str:
-    return "-" if seconds is None else f"{seconds:.1f} s" if seconds else "none"
+    if seconds is None:
+        return "-"
+    return f"{seconds:.1f} s" if seconds else "none"
 
 
-def _format_result(experiment: Experiment) -> str:
-    word = name_outcome(experiment.outcome)
-    return word if experiment.outcome in SUCCESSFUL else word.upper()
+def _format_runbook(record: ScenarioRecord) -> list[str]:
+    ids = " ".join(record.ids)
+    rows = [[f"steps of {ids}", "outage", "dropped", ""]]
+    for number, step in enumerate(record.runbook, 1):
+        remark = "FAILED" if step.problem else ""
+        rows.append([f"{number}. {step.action}", _format_outage(step.outage), str(step.dropped), remark])
+    return format_table(rows, right=(1, 2))
+
+
+def _format_campaign(manifest: Manifest, width: int) -> list[str]:
+    coverage = sum_coverage(manifest)
+    if coverage is None:
+        return []
+    lines = wrap_all(coverage.describe(ENGLISH), width)
+    if coverage.reduction:
+        lines += [sanitise(f"  - {step}") for step in coverage.reduction.steps]
+    return lines
 
 
 def _format_failures(manifest: Manifest, width: int, verbose: bool) -> Iterator[list[str]]:
-    """Yield a block for each problem, with all the tests that have it. Failures come before undecided tests."""
-    tests: dict[tuple[str, str, Diagnosis], list[ScenarioRecord]] = {}
-    unsuccessful = (record for record in manifest.scenarios if record.outcome not in SUCCESSFUL)
-    for record in sorted(unsuccessful, key=lambda one: (one.outcome != FAILED, place(list_ids([one])[0]))):
-        problems = ((describe_problem(one), Diagnosis(one.locations, one.findings)) for one in list_problems(record))
-        for message, diagnosis in dict.fromkeys(problems):
-            tests.setdefault((name_outcome(record.outcome), message, diagnosis), []).append(record)
+    """Yield a block for each problem, with all the tests that have it."""
     tests_per_id = Counter(name for record in manifest.scenarios for name in record.ids)
-    for (result, message, diagnosis), records in tests.items():
-        lines = [line for text in _list_headings(records, result, manifest) for line in wrap(text, width, rest="    ")]
-        lines += [line for text in (message, *diagnosis.findings) for line in wrap(text, width, "  ")]
-        locations = diagnosis.locations if verbose else diagnosis.locations[:MAX_SHOWN]
-        for one in locations:
-            lines += wrap(one.text, width, sanitise(f"  {one.position}: "), "      ")
-            lines += wrap(one.why, width, "    Why: ", "      ") if one.why else []
-            lines += wrap(one.fix, width, "    Fix: ", "      ") if one.fix and verbose else []
-        if hidden := len(diagnosis.locations) - len(locations):
-            lines.append(f"  and {format_count(hidden, 'more suspect line')} (-v)")
-        # An id that several tests share does not say which of them failed.
-        named = [record for record in records if verbose or any(tests_per_id[name] > 1 for name in record.ids)]
-        lines += [f"  test: {r.nodeid}" + (f" ({r.exception.type})" if r.exception else "") for r in named]
+    for problem, records in _group_by_problem(manifest.scenarios).items():
+        lines = wrap_all(_list_headings(records, problem.result, manifest), width, rest="    ")
+        lines += wrap_all([problem.message, *problem.diagnosis.findings], width, first="  ")
+        lines += _format_suspects(problem.diagnosis.locations, width, verbose)
+        for record in records:
+            # An id that several tests share does not say which of them failed.
+            if verbose or any(tests_per_id[name] > 1 for name in record.ids):
+                exception = f" ({record.exception.type})" if record.exception else ""
+                lines.append(f"  test: {record.nodeid}{exception}")
         yield lines
+
+
+def _group_by_problem(records: Sequence[ScenarioRecord]) -> dict[_SharedProblem, list[ScenarioRecord]]:
+    """Return the tests that have each problem: failures before undecided tests, and both in catalogue order."""
+    unsuccessful = [record for record in records if record.outcome not in SUCCESSFUL]
+    unsuccessful.sort(key=lambda record: (record.outcome != FAILED, min(map(place, record.ids))))
+
+    groups: dict[_SharedProblem, list[ScenarioRecord]] = {}
+    for record in unsuccessful:
+        keys = []
+        for problem in list_problems(record):
+            diagnosis = Diagnosis(problem.locations, problem.findings)
+            keys.append(_SharedProblem(name_outcome(record.outcome), describe_problem(problem), diagnosis))
+        for key in dict.fromkeys(keys):
+            groups.setdefault(key, []).append(record)
+    return groups
+
+
+def _format_suspects(locations: Sequence[Location], width: int, verbose: bool) -> list[str]:
+    indent = "      "
+    shown = locations if verbose else locations[:MAX_SHOWN]
+    lines = []
+    for location in shown:
+        lines += wrap(location.text, width, first=sanitise(f"  {location.position}: "), rest=indent)
+        if location.why:
+            lines += wrap(location.why, width, first="    Why: ", rest=indent)
+        if location.fix and verbose:
+            lines += wrap(location.fix, width, first="    Fix: ", rest=indent)
+
+    hidden = len(locations) - len(shown)
+    if hidden:
+        lines.append(f"  and {format_count(hidden, 'more suspect line')} (-v)")
+    return lines
 
 
 def describe_problem(problem: Check | Error) -> str:
@@ -158,66 +255,102 @@ def describe_problem(problem: Check | Error) -> str:
     return problem.message
 
 
-def _format_changes(records: Sequence[ScenarioRecord], width: int) -> list[str]:
-    lines = []
-    for number, change in enumerate(list_changes(records), 1):
-        lines += wrap(change.fix, width, f"{number:>3}. ", "     ")
-        where = f"in {format_list(change.positions, MAX_SHOWN)}; " if change.positions else ""
-        lines += wrap(f"{where}affects {' '.join(change.ids)}", width, "     ", "     ")
-    return ["what to change, most serious first:", *lines] if lines else []
-
-
 def _list_headings(records: Sequence[ScenarioRecord], result: str, manifest: Manifest) -> Iterator[str]:
+    """Yield a heading for each scenario or, if there are many, one for all."""
     ids = list_ids(records)
-    result = "is undecided" if result == "undecided" else result
     if len(ids) > MAX_TITLES:
-        yield f"{len(ids)} scenarios {result.replace('is ', 'are ')}: {' '.join(ids)}"
+        predicate = "are undecided" if result == UNDECIDED else result
+        yield f"{len(ids)} scenarios {predicate}: {' '.join(ids)}"
         return
+
+    predicate = "is undecided" if result == UNDECIDED else result
     for name in ids:
-        record = next(record for record in records if name in record.ids)
+        first_test = next(record for record in records if name in record.ids)
+        kind = " (demonstration)" if is_demonstration(first_test) else ""
         title = CATALOGUE[name].title if name in CATALOGUE else manifest.own_scenarios.get(name)
-        kind = " (demonstration)" if is_demonstration(record) else ""
-        yield f"{name}{kind} {result}: {title or describe_test(record.nodeid)}"
+        if not title:
+            title = describe_test(first_test.nodeid)
+        yield f"{name}{kind} {predicate}: {title}"
 
 
-def _format_details(
-    records: Sequence[ScenarioRecord], experiments: Sequence[Experiment], width: int
-) -> list[list[str]]:
-    """Return the measurements of each experiment, and the table of chapters."""
-    measurements = []
-    for one in experiments:
-        if one.outage is not None:
-            repeated = max(record.measured.duplicated for record in one.records)
-            unconfirmed = max(record.measured.unknown for record in one.records)
-            parts = (f"{repeated} duplicated", f"{unconfirmed} unconfirmed", one.dominating)
-            measurements += wrap(f"{one.title}: {', '.join(filter(None, parts))}", width)
-    counts: dict[int, Counter[str]] = {}
+def _format_changes(records: Sequence[ScenarioRecord], width: int) -> list[str]:
+    changes = list_changes(records)
+    if not changes:
+        return []
+
+    indent = "     "
+    lines = ["what to change, most serious first:"]
+    for number, change in enumerate(changes, 1):
+        scope = "affects " + " ".join(change.ids)
+        if change.positions:
+            scope = f"in {format_list(change.positions, MAX_SHOWN)}; {scope}"
+        lines += wrap(change.fix, width, first=f"{number:>3}. ", rest=indent)
+        lines += wrap(scope, width, first=indent, rest=indent)
+    return lines
+
+
+def _format_measurements(experiments: Sequence[Experiment], width: int) -> list[str]:
+    lines = []
+    for experiment in experiments:
+        if experiment.outage is None:
+            continue
+        duplicated = max(record.measured.duplicated for record in experiment.records)
+        unconfirmed = max(record.measured.unknown for record in experiment.records)
+        text = f"{experiment.title}: {duplicated} duplicated, {unconfirmed} unconfirmed"
+        if experiment.dominating:
+            text += f", {experiment.dominating}"
+        lines += wrap(text, width)
+    return lines
+
+
+def _format_chapters(records: Sequence[ScenarioRecord]) -> list[str]:
+    """Return the table that counts the scenarios of each chapter by the worst result of their tests."""
+    counts_by_chapter: dict[int, Counter[str]] = defaultdict(Counter)
     for name in list_ids(records):
         outcome = worst(record.outcome for record in records if name in record.ids)
         chapter, _ = place(name)
-        counts.setdefault(chapter, Counter())[name_outcome(outcome)] += 1
-    heads = ("passed", "failed", "undecided", "accepted")
-    rows = [
-        (f"{number} {CHAPTERS.get(number, 'User-defined scenarios')}", *(str(count[head]) for head in heads))
-        for number, count in counts.items()
-    ]
-    return [measurements, format_table([("scenario ids by chapter", *heads), *rows], right=range(1, 5))]
+        counts_by_chapter[chapter][name_outcome(outcome)] += 1
+
+    results = (PASSED, FAILED, UNDECIDED, ACCEPTED)
+    rows = [["scenario ids by chapter", *results]]
+    for chapter, counts in counts_by_chapter.items():
+        title = CHAPTERS.get(chapter, "User-defined scenarios")
+        cells = [str(counts[result]) for result in results]
+        rows.append([f"{chapter} {title}", *cells])
+    return format_table(rows, right=range(1, len(results) + 1))
 
 
-def _list_notes(manifest: Manifest, experiments: Sequence[Experiment], verbose: bool) -> Iterator[str]:
-    records = manifest.scenarios
-    yield from (f"{head.lower()}: {text}" for head, text in list_load_rows(LANGUAGES["en"], manifest))
-    yield from dict.fromkeys(f"unverified messages: {one.why_undecided}" for one in experiments if one.undecided)
-    shown = manifest.preflight if verbose else manifest.preflight[:MAX_PREFLIGHT]
-    yield from (f"preflight: {text}" for text in shown)
-    if hidden := len(manifest.preflight) - len(shown):
-        yield f"preflight: {format_count(hidden, 'more finding')} (-v)"
-    yield from summarise_notes(note for record in records for note in record.notes)
+def _list_notes(manifest: Manifest, experiments: Sequence[Experiment], verbose: bool) -> list[str]:
+    notes = [f"{head.lower()}: {text}" for head, text in list_load_rows(ENGLISH, manifest)]
+    reasons = [experiment.why_undecided for experiment in experiments if experiment.undecided]
+    notes += [f"unverified messages: {reason}" for reason in dict.fromkeys(reasons)]
+    notes += _list_preflight(manifest.preflight, verbose)
+    notes += summarise_notes(collect_notes(manifest))
     if verbose:
-        yield from dict.fromkeys(f"cost: {cost}" for record in records for cost in record.costs)
-    accepted = ((record, check) for record in records for check in record.checks if check.accepted)
-    yield from dict.fromkeys(f"accepted {c.accepted_as}: {' '.join(one.ids)}: {c.summary}" for one, c in accepted)
-    yield from (f"missing: {gap.text}" for gap in manifest.gaps)
+        costs = [cost for record in manifest.scenarios for cost in record.costs]
+        notes += [f"cost: {cost}" for cost in dict.fromkeys(costs)]
+    notes += _list_accepted(manifest.scenarios)
+    notes += [f"missing: {gap.text}" for gap in manifest.gaps]
+    return notes
+
+
+def _list_preflight(findings: Sequence[str], verbose: bool) -> list[str]:
+    shown = findings if verbose else findings[:MAX_PREFLIGHT]
+    notes = [f"preflight: {finding}" for finding in shown]
+    hidden = len(findings) - len(shown)
+    if hidden:
+        notes.append(f"preflight: {format_count(hidden, 'more finding')} (-v)")
+    return notes
+
+
+def _list_accepted(records: Sequence[ScenarioRecord]) -> list[str]:
+    notes = []
+    for record in records:
+        ids = " ".join(record.ids)
+        for check in record.checks:
+            if check.accepted:
+                notes.append(f"accepted {check.accepted_as}: {ids}: {check.summary}")
+    return list(dict.fromkeys(notes))
 
 
 def _format_servers(manifest: Manifest, width: int, verbose: bool) -> list[str]:
@@ -230,29 +363,38 @@ def _format_servers(manifest: Manifest, width: int, verbose: bool) -> list[str]:
             texts.append(f"expected change: {difference.text}")
         else:
             texts.append(f"UNEXPECTED CHANGE: {difference.text}. To restore: {difference.restore}")
-    return [line for text in texts for line in wrap(text, width)]
+    return wrap_all(texts, width)
 
 
 def _list_counts(manifest: Manifest, verbose: bool) -> Iterator[str]:
-    yield from format_deselected(manifest.left_out) if verbose else count_deselected(manifest.left_out)
+    nothing_to_run = not (manifest.scenarios or manifest.has_withheld or manifest.not_reached)
+    if verbose or nothing_to_run:
+        yield from format_deselected(manifest.left_out)
+    else:
+        yield from count_deselected(manifest.left_out)
     if manifest.scenarios:
-        yield describe_counts(LANGUAGES["en"], manifest.scenarios)
+        yield describe_counts(ENGLISH, manifest.scenarios)
 
 
 def count_deselected(left_out: Sequence[Deselected]) -> list[str]:
     """Return one line that counts the tests by the kind of reason, or none without such tests."""
-    reasons = Counter(DESELECTED.get(one.code, "not applicable") for one in left_out)
-    parts = ", ".join(f"{number} {reason}" for reason, number in reasons.most_common())
-    return [f"{format_count(reasons.total(), 'test')} deselected (see -v): {parts}"] if reasons else []
+    if not left_out:
+        return []
+    total = format_count(len(left_out), "test")
+    reasons = Counter(DESELECTED.get(test.code, "not applicable") for test in left_out)
+    counts = ", ".join(f"{number} {reason}" for reason, number in reasons.most_common())
+    return [f"{total} deselected (see -v): {counts}"]
 
 
 def format_deselected(left_out: Sequence[Deselected]) -> list[str]:
     """Return a line for each reason, the most frequent first."""
-    groups: dict[str, list[Deselected]] = {}
-    for one in left_out:
-        groups.setdefault(one.reason, []).append(one)
+    tests_by_reason: dict[str, list[Deselected]] = defaultdict(list)
+    for test in left_out:
+        tests_by_reason[test.reason].append(test)
+
     lines = []
-    for reason, tests in sorted(groups.items(), key=lambda group: -len(group[1])):
-        ids = sorted({name for test in tests for name in test.ids}, key=place)
-        lines.append(f"deselected {' '.join(ids)}{f' ({len(tests)} tests)' if len(tests) > 1 else ''}: {reason}")
+    for tests in sorted(tests_by_reason.values(), key=len, reverse=True):
+        ids = " ".join(list_ids(tests))
+        count = f" ({len(tests)} tests)" if len(tests) > 1 else ""
+        lines.append(f"deselected {ids}{count}: {tests[0].reason}")
     return lines

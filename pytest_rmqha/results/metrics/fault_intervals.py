@@ -7,7 +7,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from itertools import takewhile
 
-from pytest_rmqha.timeline import Event
+from pytest_rmqha.timeline import Event, EventKind
 from pytest_rmqha.workload.history import History
 
 
@@ -25,27 +25,45 @@ class FaultInterval:
 
 def began_at(history: History, events: Sequence[Event]) -> float:
     """Return the time of the last ``scenario.begin`` or, without one, of whatever came first."""
-    begins = [event.at for event in events if event.kind == "scenario.begin"]
+    begins = [event.at for event in events if event.kind == EventKind.SCENARIO_BEGIN]
     if begins:
         return max(begins)
-    seen = [event.at for event in events]
-    ran = history.window[1] > history.window[0]
-    return min([*seen, history.window[0]] if ran else seen, default=0.0)
+
+    times = [event.at for event in events]
+    workload_start, workload_end = history.window
+    if workload_end > workload_start:
+        times.append(workload_start)
+    return min(times, default=0.0)
 
 
 def find_fault_intervals(events: Sequence[Event], start: float, end: float = math.inf) -> list[FaultInterval]:
     """Return an interval for each injection since ``start``. A healed fault can be injected again."""
-    changes = sorted((e for e in events if e.at >= start and e.kind.startswith("fault.")), key=lambda event: event.at)
-    found = []
-    for index, event in enumerate(changes):
-        if event.kind == "fault.injected":
-            later = (e for e in changes[index + 1 :] if e.subject == event.subject)
-            own = list(takewhile(lambda e: e.kind != "fault.injected", later))
-            gone = next((e.at for e in own if e.kind == "fault.gone"), end)
-            healed = next((e.at for e in own if e.kind == "fault.healed"), gone)
-            stops_cluster = any(change.data.get("stops_cluster") for change in own)
-            interval = FaultInterval(
-                title=event.subject, injected=event.at, healed=min(healed, gone), gone=gone, stops_cluster=stops_cluster
-            )
-            found.append(interval)
-    return found
+    fault_events = [event for event in events if event.at >= start and event.kind.startswith("fault.")]
+    fault_events.sort(key=lambda event: event.at)
+
+    intervals = []
+    for index, event in enumerate(fault_events):
+        if event.kind == EventKind.FAULT_INJECTED:
+            intervals.append(_build_interval(event, fault_events[index + 1 :], end))
+    return intervals
+
+
+def _build_interval(injection: Event, later_events: Sequence[Event], end: float) -> FaultInterval:
+    of_same_fault = (event for event in later_events if event.subject == injection.subject)
+    of_this_injection = list(takewhile(lambda event: event.kind != EventKind.FAULT_INJECTED, of_same_fault))
+    gone = _find_time(of_this_injection, EventKind.FAULT_GONE, default=end)
+    healed = _find_time(of_this_injection, EventKind.FAULT_HEALED, default=gone)
+    return FaultInterval(
+        title=injection.subject,
+        injected=injection.at,
+        healed=min(healed, gone),
+        gone=gone,
+        stops_cluster=any(event.data.get("stops_cluster") for event in of_this_injection),
+    )
+
+
+def _find_time(events: Sequence[Event], kind: EventKind, *, default: float) -> float:
+    for event in events:
+        if event.kind == kind:
+            return event.at
+    return default

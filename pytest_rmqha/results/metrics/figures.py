@@ -9,8 +9,8 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from typing import Any
 
-from pytest_rmqha.results.metrics.gaps import merge_gaps, worst_gap
-from pytest_rmqha.results.metrics.latency import KINDS, RANKS, latencies
+from pytest_rmqha.results.metrics.gaps import TrafficKind, merge_gaps, worst_gap
+from pytest_rmqha.results.metrics.latency import LATENCY_NAMES, MILLISECONDS_PER_SECOND, latencies
 from pytest_rmqha.results.metrics.milestones import outages
 from pytest_rmqha.results.metrics.phases import OutageMilestones, describe_longest_phase
 from pytest_rmqha.timeline import Event
@@ -49,59 +49,75 @@ class Figures:
 
 
 def figures(history: History, events: Sequence[Event]) -> Figures:
+    """Return the figures of a workload, added up over its streams."""
     streams = history.streams
-    was_active = {
-        "publish": any(s.attempted for s in streams),
-        "deliver": any(s.delivered.count() for s in streams),
-    }
-
-    def is_measured(kind: str) -> bool:
-        has_client = was_active[kind] or history.rates.get(kind) or any(gap.kind == kind for gap in history.gaps)
-        return bool(has_client) and history.window[1] > history.window[0]
-
-    def longest(kind: str) -> float | None:
-        gap = worst_gap(history, kind)
-        return (gap.seconds if gap else 0.0) if is_measured(kind) else None
-
-    def total(kind: str) -> float | None:
-        return sum(end - start for start, end in merge_gaps(history, kind)) if is_measured(kind) else None
-
+    successful_connects = [attempt for attempt in history.connects if attempt.ok]
     return Figures(
-        attempted=sum(s.attempted for s in streams),
-        confirmed=sum(s.confirmed.count() for s in streams),
-        refused=sum(s.nacked.count() + s.returned.count() for s in streams),
-        unknown=sum(s.unknown.count() for s in streams),
-        delivered=sum(s.delivered.count() for s in streams),
-        lost=sum(s.lost.count() for s in streams),
-        undecided=sum(s.unseen.count() for s in streams),
-        recovered=sum(s.recovered.count() for s in streams),
-        duplicated=sum(s.repeated.count() for s in streams),
-        resent=sum((s.repeated & s.republished).count() for s in streams),
+        attempted=sum(stream.attempted for stream in streams),
+        confirmed=sum(stream.confirmed.count() for stream in streams),
+        refused=sum(stream.nacked.count() + stream.returned.count() for stream in streams),
+        unknown=sum(stream.unknown.count() for stream in streams),
+        delivered=sum(stream.delivered.count() for stream in streams),
+        lost=sum(stream.lost.count() for stream in streams),
+        undecided=sum(stream.unseen.count() for stream in streams),
+        recovered=sum(stream.recovered.count() for stream in streams),
+        duplicated=sum(stream.repeated.count() for stream in streams),
+        resent=sum((stream.repeated & stream.republished).count() for stream in streams),
         unexpected=history.unexpected.count,
-        connects=sum(c.ok for c in history.connects),
-        failed_connects=sum(not c.ok for c in history.connects),
-        longest_outage=longest("publish"),
-        longest_delivery_gap=longest("deliver"),
-        outage_total=total("publish"),
-        delivery_gap_total=total("deliver"),
+        connects=len(successful_connects),
+        failed_connects=len(history.connects) - len(successful_connects),
+        longest_outage=_measure_longest_stall(history, TrafficKind.PUBLISH),
+        longest_delivery_gap=_measure_longest_stall(history, TrafficKind.DELIVER),
+        outage_total=_measure_total_stall(history, TrafficKind.PUBLISH),
+        delivery_gap_total=_measure_total_stall(history, TrafficKind.DELIVER),
         outages=outages(history, events),
         why_undecided=history.why_undecided,
     )
 
 
+def _measure_longest_stall(history: History, kind: TrafficKind) -> float | None:
+    if not _has_client(history, kind):
+        return None
+    gap = worst_gap(history, kind)
+    return gap.seconds if gap else 0.0
+
+
+def _measure_total_stall(history: History, kind: TrafficKind) -> float | None:
+    if not _has_client(history, kind):
+        return None
+    return sum(end - start for start, end in merge_gaps(history, kind))
+
+
+def _has_client(history: History, kind: TrafficKind) -> bool:
+    """Return whether the workload ran, and a client of this kind left any trace."""
+    start, end = history.window
+    if end <= start:
+        return False
+    if history.rates.get(kind) or any(gap.kind == kind for gap in history.gaps):
+        return True
+    if kind is TrafficKind.PUBLISH:
+        return any(stream.attempted for stream in history.streams)
+    return any(stream.delivered.count() for stream in history.streams)
+
+
 def properties(history: History, events: Sequence[Event]) -> list[tuple[str, str]]:
     """Return ``rmq.outage.N.*`` for the Nth fault, in seconds, and ``rmq.latency.KIND.WINDOW.RANK_ms``."""
-    found = outages(history, events)
-    rows: list[tuple[str, str]] = []
-    for number, outage in enumerate(found, 1):
-        rows.append((f"rmq.outage.{number}.fault", outage.fault))
-        rows.append((f"rmq.outage.{number}.seconds", f"{outage.seconds:.3f}"))
-        rows += [(f"rmq.outage.{number}.phase.{name}", f"{seconds:.3f}") for name, seconds in _phases(outage).items()]
+    all_outages = outages(history, events)
+    rows = []
+    for number, outage in enumerate(all_outages, 1):
+        prefix = f"rmq.outage.{number}"
+        rows.append((f"{prefix}.fault", outage.fault))
+        rows.append((f"{prefix}.seconds", f"{outage.seconds:.3f}"))
+        for key, seconds in _sum_phases(outage).items():
+            rows.append((f"{prefix}.{key}", f"{seconds:.3f}"))
         if outage.dominating is not None:
-            rows.append((f"rmq.outage.{number}.dominating", outage.dominating.label.value))
-    if line := describe_longest_phase(found):
-        rows.append(("rmq.dominating", line))
-    return rows + [(f"rmq.{name}_ms", f"{value:.3f}") for name, value in _latencies(history, events)]
+            rows.append((f"{prefix}.dominating", outage.dominating.label.value))
+
+    if longest_phase := describe_longest_phase(all_outages):
+        rows.append(("rmq.dominating", longest_phase))
+    for key, milliseconds in _list_latencies(history, events):
+        rows.append((f"rmq.{key}_ms", f"{milliseconds:.3f}"))
+    return rows
 
 
 def measurements(name: str, history: History, events: Sequence[Event], start: int, stop: int) -> list[dict[str, Any]]:
@@ -109,36 +125,39 @@ def measurements(name: str, history: History, events: Sequence[Event], start: in
 
     With several faults, each phase has its longest value. See https://allurereport.org/docs/performance-metrics/
     """
+    totals = figures(history, events)
     values: dict[str, float] = {}
-    numbers = figures(history, events)
-    for key, seconds in (("publish", numbers.longest_outage), ("deliver", numbers.longest_delivery_gap)):
-        if seconds is not None:
-            values[f"outage.{key}"] = seconds * 1e3
-    for outage in numbers.outages:
-        for phase, seconds in _phases(outage).items():
-            values[f"phase.{phase}"] = max(values.get(f"phase.{phase}", 0.0), seconds * 1e3)
-    values |= dict(_latencies(history, events))
+    if totals.longest_outage is not None:
+        values["outage.publish"] = totals.longest_outage * MILLISECONDS_PER_SECOND
+    if totals.longest_delivery_gap is not None:
+        values["outage.deliver"] = totals.longest_delivery_gap * MILLISECONDS_PER_SECOND
+    for outage in totals.outages:
+        for key, seconds in _sum_phases(outage).items():
+            values[key] = max(values.get(key, 0.0), seconds * MILLISECONDS_PER_SECOND)
+    values.update(_list_latencies(history, events))
+
     return [
         {"id": name, "key": key, "value": round(value, 3), "start": start, "stop": stop}
         for key, value in values.items()
     ]
 
 
-def _phases(outage: OutageMilestones) -> dict[str, float]:
-    """Return name -> seconds. Phases with the same name are added up."""
-    found: dict[str, float] = {}
+def _sum_phases(outage: OutageMilestones) -> dict[str, float]:
+    """Return the seconds for each key such as ``phase.new_leader``. Phases of the same kind are added up."""
+    seconds: dict[str, float] = {}
     for phase in outage.phases:
-        name = _name(phase.label)
-        found[name] = found.get(name, 0.0) + phase.seconds
-    return found
+        key = _build_key("phase", phase.label)
+        seconds[key] = seconds.get(key, 0.0) + phase.seconds
+    return seconds
 
 
-def _latencies(history: History, events: Sequence[Event]) -> Iterator[tuple[str, float]]:
-    for kind, label in KINDS.items():
-        for window, found in latencies(history, events, kind).items():
-            for rank in RANKS:
-                yield f"latency.{_name(label)}.{_name(window)}.{rank}", getattr(found, rank) * 1e3
+def _list_latencies(history: History, events: Sequence[Event]) -> Iterator[tuple[str, float]]:
+    """Yield each key such as ``latency.confirm.during.p99``, with its milliseconds."""
+    for kind, name in LATENCY_NAMES.items():
+        for window, percentiles in latencies(history, events, kind).items():
+            for rank, seconds in percentiles.by_rank.items():
+                yield _build_key("latency", name, window, rank), seconds * MILLISECONDS_PER_SECOND
 
 
-def _name(label: str) -> str:
-    return label.lower().replace(" ", "_")
+def _build_key(*parts: str) -> str:
+    return ".".join(parts).lower().replace(" ", "_")

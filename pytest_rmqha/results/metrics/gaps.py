@@ -3,43 +3,58 @@
 from __future__ import annotations
 
 import math
+from dataclasses import replace
+from enum import StrEnum
 
 from pytest_rmqha.workload.history import History, TrafficGap
 
 BUCKET = 0.2
+"""The load client counts messages in buckets of this many seconds."""
 SAME_MOMENT = 0.001
+"""Times that differ by no more than this many seconds count as equal."""
+
+
+class TrafficKind(StrEnum):
+    """The side of a workload that a gap, a rate or a latency belongs to."""
+
+    PUBLISH = "publish"
+    DELIVER = "deliver"
 
 
 def closed_gaps(history: History, kind: str) -> tuple[TrafficGap, ...]:
     """Return the gaps of one kind, without the consumers' final wait. An open gap ends with the workload."""
-    last = history.window[1]
-    closed = (
-        TrafficGap(g.role, g.kind, g.start, g.end if math.isfinite(g.end) else last)
-        for g in history.gaps
-        if g.kind == kind
-    )
-    if kind == "publish":
-        return tuple(closed)
+    _, workload_end = history.window
+    gaps = tuple(_close(gap, workload_end) for gap in history.gaps if gap.kind == kind)
+    if kind == TrafficKind.PUBLISH:
+        return gaps
     if any(stream.lost.count() or stream.unseen.count() for stream in history.streams):
-        return tuple(closed)
+        return gaps  # the final wait was for missing messages, so it counts
+
     last_moved = _find_last_movement(history)
-    return tuple(gap for gap in closed if not _is_idle_after(history, gap, last_moved))
+    return tuple(gap for gap in gaps if not _is_idle_after(history, gap, last_moved))
+
+
+def _close(gap: TrafficGap, end: float) -> TrafficGap:
+    return gap if math.isfinite(gap.end) else replace(gap, end=end)
 
 
 def is_last_wait(history: History, gap: TrafficGap) -> bool:
-    """Return whether the gap is a consumer's wait after the last message. It is no outage unless messages are missing."""
+    """Return whether the gap is a consumer's wait after the last message."""
     return _is_idle_after(history, gap, _find_last_movement(history))
 
 
 def _find_last_movement(history: History) -> float:
-    buckets = (*history.rates.get("publish", ()), *history.rates.get("deliver", ()))
+    """Return the start of the last bucket with a confirm or a delivery."""
+    buckets = (*history.rates.get(TrafficKind.PUBLISH, ()), *history.rates.get(TrafficKind.DELIVER, ()))
     return max((at for at, count in buckets if count), default=math.inf)
 
 
 def _is_idle_after(history: History, gap: TrafficGap, last_moved: float) -> bool:
+    """Return whether the gap began with the last message, and no publisher stalled during it."""
     if gap.start < last_moved - BUCKET:
         return False
-    return not any(g.kind == "publish" and g.start < gap.end and g.end > gap.start for g in history.gaps)
+    publisher_gaps = (other for other in history.gaps if other.kind == TrafficKind.PUBLISH)
+    return not any(other.start < gap.end and other.end > gap.start for other in publisher_gaps)
 
 
 def worst_gap(history: History, kind: str) -> TrafficGap | None:
@@ -51,22 +66,26 @@ def is_open(history: History, gap: TrafficGap) -> bool:
 
     The window can end with the last delivery. A gap which that delivery closed ends there too, but its client ran on.
     """
-    if gap.end < history.window[1]:
+    _, workload_end = history.window
+    if gap.end < workload_end:
         return False
     spans = [span for span in history.activity if (span.name, span.kind) == (gap.role, gap.kind)]
     return not any(span.end > gap.end + SAME_MOMENT for span in spans)
 
 
-def seconds_or_less(gap: float) -> str:
-    return f"{gap:.2f} s" if gap else "below 0.25 s"
+def format_stall(seconds: float | None) -> str:
+    """Format the length of a stall. 0 means that it was too short to be recorded."""
+    if seconds is None:
+        return "not measured"
+    return f"{seconds:.2f} s" if seconds else "below 0.25 s"
 
 
 def merge_gaps(history: History, kind: str) -> tuple[tuple[float, float], ...]:
-    """Return the gaps of all clients, with overlapping ones merged."""
-    joined: list[tuple[float, float]] = []
+    """Return the start and end of the gaps of all clients, with overlapping ones merged."""
+    merged: list[TrafficGap] = []
     for gap in sorted(closed_gaps(history, kind), key=lambda gap: gap.start):
-        if joined and gap.start <= joined[-1][1]:
-            joined[-1] = (joined[-1][0], max(joined[-1][1], gap.end))
-        else:
-            joined.append((gap.start, gap.end))
-    return tuple(joined)
+        if not merged or gap.start > merged[-1].end:
+            merged.append(gap)
+        elif gap.end > merged[-1].end:
+            merged[-1] = replace(merged[-1], end=gap.end)
+    return tuple((gap.start, gap.end) for gap in merged)

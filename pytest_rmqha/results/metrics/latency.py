@@ -11,15 +11,27 @@ from bisect import bisect_left
 from collections import Counter
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
+from enum import StrEnum
 from itertools import accumulate
 
 from pytest_rmqha.results.metrics.fault_intervals import began_at, find_fault_intervals
+from pytest_rmqha.results.metrics.gaps import TrafficKind
 from pytest_rmqha.timeline import Event
 from pytest_rmqha.workload.history import History
 
-KINDS = {"publish": "confirm", "deliver": "end to end"}
-OVERALL, BEFORE, DURING, AFTER = "whole load", "before", "during", "after"
+LATENCY_NAMES = {TrafficKind.PUBLISH: "confirm", TrafficKind.DELIVER: "end to end"}
 RANKS = {"p50": 0.5, "p90": 0.9, "p99": 0.99, "max": 1.0}
+MILLISECONDS_PER_SECOND = 1e3
+MICROSECONDS_PER_SECOND = 1e6
+
+
+class LatencyWindow(StrEnum):
+    """A part of the workload, relative to its faults."""
+
+    OVERALL = "whole load"
+    BEFORE = "before"
+    DURING = "during"
+    AFTER = "after"
 
 
 @dataclass(frozen=True)
@@ -32,42 +44,59 @@ class Percentiles:
     p99: float
     max: float
 
+    @property
+    def by_rank(self) -> dict[str, float]:
+        return {rank: getattr(self, rank) for rank in RANKS}
+
     def __str__(self) -> str:
-        return ", ".join(f"{rank} {milliseconds(getattr(self, rank))} ms" for rank in RANKS)
+        return ", ".join(f"{rank} {milliseconds(seconds)} ms" for rank, seconds in self.by_rank.items())
 
 
-def latencies(history: History, events: Sequence[Event], kind: str) -> dict[str, Percentiles]:
-    """Return window -> percentiles of the time to the confirm (``publish``) or to the first delivery (``deliver``).
+def latencies(history: History, events: Sequence[Event], kind: str) -> dict[LatencyWindow, Percentiles]:
+    """Return the percentiles of the time to the confirm (``publish``) or to the first delivery (``deliver``).
 
     *Before* has the messages completed before the first injection, *after* those sent once the last fault was gone, and
     *during* the rest, with up to a second more on either side. Without a fault there is one window. Empty windows are
     omitted.
     """
     faults = find_fault_intervals(events, began_at(history, events))
-    first = min((fault.injected for fault in faults), default=math.inf)
-    last = max((fault.gone for fault in faults), default=math.inf)
-    counts: dict[str, Counter[int]] = {name: Counter() for name in (OVERALL, BEFORE, DURING, AFTER)}
+    first_injected = min((fault.injected for fault in faults), default=math.inf)
+    last_gone = max((fault.gone for fault in faults), default=math.inf)
+
+    histograms: dict[LatencyWindow, Counter[int]] = {window: Counter() for window in LatencyWindow}
     for second, steps in history.latencies.get(kind, ()):
         for micros, count in steps:
+            sent_at = second - micros / MICROSECONDS_PER_SECOND
             if not faults:
-                window = OVERALL
-            elif second + 1 <= first:
-                window = BEFORE
+                window = LatencyWindow.OVERALL
+            elif second + 1 <= first_injected:
+                window = LatencyWindow.BEFORE
+            elif sent_at >= last_gone:
+                window = LatencyWindow.AFTER
             else:
-                window = AFTER if second - micros / 1e6 >= last else DURING
-            counts[window][micros] += count
-    return {name: percentiles(found) for name, found in counts.items() if found}
+                window = LatencyWindow.DURING
+            histograms[window][micros] += count
+    return {window: percentiles(histogram) for window, histogram in histograms.items() if histogram}
 
 
 def percentiles(counts: Mapping[int, int]) -> Percentiles:
     """Return the percentiles of a non-empty histogram (microseconds -> count)."""
     steps = sorted(counts)
-    seen = list(accumulate(counts[micros] for micros in steps))
-    ranks = {name: bisect_left(seen, math.ceil(share * seen[-1])) for name, share in RANKS.items()}
-    return Percentiles(seen[-1], **{name: steps[at] / 1e6 for name, at in ranks.items()})
+    running_totals = list(accumulate(counts[micros] for micros in steps))
+    total = running_totals[-1]
+
+    seconds_by_rank = {}
+    for rank, share in RANKS.items():
+        index = bisect_left(running_totals, math.ceil(share * total))
+        seconds_by_rank[rank] = steps[index] / MICROSECONDS_PER_SECOND
+    return Percentiles(count=total, **seconds_by_rank)
 
 
 def milliseconds(seconds: float) -> str:
     """Format seconds as milliseconds with about three significant digits: 0.84, 12.3, 4,510."""
-    value = seconds * 1e3
-    return f"{value:.2f}" if value < 10 else f"{value:.1f}" if value < 100 else f"{value:,.0f}"
+    value = seconds * MILLISECONDS_PER_SECOND
+    if value < 10:
+        return f"{value:.2f}"
+    if value < 100:
+        return f"{value:.1f}"
+    return f"{value:,.0f}"

@@ -3,18 +3,30 @@
 from __future__ import annotations
 
 import math
-import re
 from collections.abc import Callable, Iterable, Iterator, Sequence
+from dataclasses import dataclass
+from itertools import zip_longest
 
+from pytest_rmqha.results.metrics.events import (
+    UNANSWERED,
+    find_first,
+    is_backend_down,
+    is_cut_off,
+    is_first_confirm,
+    is_first_delivery,
+    is_peer_down,
+    is_peer_up,
+    is_reconnect,
+    is_vip_taken,
+)
 from pytest_rmqha.results.metrics.fault_intervals import FaultInterval, began_at, find_fault_intervals
-from pytest_rmqha.results.metrics.gaps import closed_gaps, is_last_wait, is_open
+from pytest_rmqha.results.metrics.gaps import TrafficKind, closed_gaps, is_last_wait, is_open
 from pytest_rmqha.results.metrics.phases import Milestone, MilestoneKind, OutageMilestones, RestartTimes
-from pytest_rmqha.timeline import Event
+from pytest_rmqha.timeline import Event, EventKind
 from pytest_rmqha.workload.history import History, TrafficGap
 
-AUXILIARY_PROXY = re.compile(r"manage?ment|mgmt|stat(istic)?s|admin", re.IGNORECASE)
-CUT_OFF = ("disconnected", "cancelled", "confirm_timeout", "delivery_timeout")
-WATCHED = ("backend", "vip", "peer")
+WATCHED = (EventKind.BACKEND, EventKind.VIP, EventKind.PEER)
+"""The kinds of event that come from a watcher."""
 NEED_A_BROKER = (
     MilestoneKind.NEW_LEADER,
     MilestoneKind.PUBLISHER_RECONNECTED,
@@ -22,6 +34,17 @@ NEED_A_BROKER = (
     MilestoneKind.FIRST_CONFIRM,
     MilestoneKind.FIRST_DELIVERY,
 )
+"""The milestones that prove that a broker is running."""
+
+
+@dataclass(frozen=True)
+class _Observation:
+    """A milestone at a monotonic time, before it is made relative to its fault."""
+
+    kind: MilestoneKind
+    at: float
+    detail: str
+    ends_phase: bool = True
 
 
 def outages(history: History, events: Sequence[Event]) -> tuple[OutageMilestones, ...]:
@@ -32,64 +55,250 @@ def outages(history: History, events: Sequence[Event]) -> tuple[OutageMilestones
     bound). Changes after the fault was gone and the clients had recovered are ignored. A gap belongs to the fault
     injected nearest to its start.
     """
-    zero = began_at(history, events)
-    recent = [event for event in changes(events) if event.at >= zero]
-    faults = find_fault_intervals(events, zero)
-    ends = [*(fault.injected for fault in faults), math.inf][1:]
-    return tuple(_outage(history, recent, faults, fault, end) for fault, end in zip(faults, ends, strict=True))
+    start = began_at(history, events)
+    recent_events = [event for event in changes(events) if event.at >= start]
+    faults = find_fault_intervals(events, start)
+
+    fault_outages = []
+    for fault, next_fault in zip_longest(faults, faults[1:]):
+        finder = _MilestoneFinder(
+            history=history,
+            events=recent_events,
+            fault=fault,
+            stalls=_find_stalls(history, faults, fault),
+            next_injection=next_fault.injected if next_fault else math.inf,
+        )
+        fault_outages.append(finder.build_outage())
+    return tuple(fault_outages)
 
 
 def changes(events: Iterable[Event]) -> list[Event]:
     """Return the events in order of time, without the states that a watcher repeats after an interruption."""
-    last: dict[tuple[str, str, str], str] = {}
-    found: list[Event] = []
+    last_states: dict[object, str] = {}
+    kept = []
     for event in sorted(events, key=lambda event: event.at):
-        key = (event.kind, event.subject, str(event.data.get("member", "")))
+        watched = (event.kind, event.subject, str(event.data.get("member", "")))
         state = str(event.data.get("state") or event.text or event.data.get("held"))
-        if event.kind in WATCHED and state != "unanswered":
-            if last.get(key) == state:
+        if event.kind in WATCHED and state != UNANSWERED:
+            if last_states.get(watched) == state:
                 continue
-            last[key] = state
-        found.append(event)
-    return found
+            last_states[watched] = state
+        kept.append(event)
+    return kept
 
 
-def proxy_of(backend: str) -> str:
-    """Return the HAProxy section of a subject such as ``lb1/section/rmq2``, or "" for ``lb1/rmq2``."""
-    return backend.partition("/")[2].rpartition("/")[0]
+def _find_stalls(history: History, faults: Sequence[FaultInterval], fault: FaultInterval) -> list[TrafficGap]:
+    """Return the longest gap of a publisher and of a consumer, or only the longer one if they do not overlap."""
+    stalls = []
+    for kind in TrafficKind:
+        gaps = [gap for gap in closed_gaps(history, kind) if _find_cause(gap, faults) is fault]
+        if gaps:
+            stalls.append(max(gaps, key=lambda gap: gap.seconds))
+
+    if len(stalls) == 2:
+        publisher, consumer = stalls
+        overlap = max(publisher.start, consumer.start) <= min(publisher.end, consumer.end)
+        if not overlap:
+            return [max(stalls, key=lambda gap: gap.seconds)]
+    return stalls
 
 
-def is_down(event: Event) -> bool:
-    """Return whether a server of a proxy that the workload uses went DOWN."""
-    is_load = not AUXILIARY_PROXY.search(proxy_of(event.subject))
-    return event.kind == "backend" and is_load and event.data.get("state") == "DOWN"
+def _find_cause(gap: TrafficGap, faults: Sequence[FaultInterval]) -> FaultInterval | None:
+    candidates = [fault for fault in faults if fault.injected < gap.end]
+    return min(candidates, key=lambda fault: abs(fault.injected - gap.start), default=None)
 
 
-def _outage(
-    history: History, events: Sequence[Event], faults: Sequence[FaultInterval], fault: FaultInterval, end: float
-) -> OutageMilestones:
-    stalls = _find_stalls(history, faults, fault)
-    limit = max([min(fault.gone, end), *(stall.end for stall in stalls)])
-    after = [event for event in events if fault.injected < event.at <= limit]
-    slot = [event for event in events if fault.injected < event.at < end]
-    rows = [
-        *_fault_rows(fault, events),
-        *_stack_rows(after, _find_stalled_queues(history, stalls)),
-        *_healing_rows(history, fault, after, stalls),
-        *_client_rows(history, after, slot, stalls),
-    ]
-    found = sorted(rows, key=lambda row: row.after)
-    struck = fault.injected
-    milestones = tuple(
-        Milestone(m.label, m.after - struck, m.detail, m.counts and _is_waited_for(m, found, stalls)) for m in found
-    )
-    stall = (max(min(s.start for s in stalls) - struck, 0.0), max(s.end for s in stalls) - struck) if stalls else None
-    restart = _find_restart(fault, milestones) if fault.stops_cluster else None
-    return OutageMilestones(fault=fault.title, struck=struck, milestones=milestones, stall=stall, restart=restart)
+class _MilestoneFinder:
+    """Finds the milestones of one fault, given the ``stalls`` that it caused."""
+
+    def __init__(
+        self,
+        *,
+        history: History,
+        events: Sequence[Event],
+        fault: FaultInterval,
+        stalls: Sequence[TrafficGap],
+        next_injection: float,
+    ) -> None:
+        self._history = history
+        self._fault = fault
+        self._stalls = stalls
+
+        stalls_by_kind = {stall.kind: stall for stall in stalls}
+        self._publisher_stall = stalls_by_kind.get(TrafficKind.PUBLISH)
+        self._consumer_stall = stalls_by_kind.get(TrafficKind.DELIVER)
+        self._stalls_end = max((stall.end for stall in stalls), default=-math.inf)
+
+        fault_end = min(fault.gone, next_injection)
+        recovered_at = max(fault_end, self._stalls_end)
+        self._until_gone = [event for event in events if fault.injected < event.at <= fault.gone]
+        self._until_recovery = [event for event in events if fault.injected < event.at <= recovered_at]
+        self._until_next_fault = [event for event in events if fault.injected < event.at < next_injection]
+
+    def build_outage(self) -> OutageMilestones:
+        fault = self._fault
+        observations = [
+            *self._observe_fault(),
+            *self._observe_stack(),
+            *self._observe_healing(),
+            *self._observe_cut_off(),
+            *self._observe_publisher(),
+            *self._observe_consumer(),
+        ]
+        observations.sort(key=lambda observation: observation.at)
+
+        milestones = []
+        for observation in observations:
+            milestone = Milestone(
+                label=observation.kind,
+                after=observation.at - fault.injected,
+                detail=observation.detail,
+                counts=observation.ends_phase and self._is_waited_for(observation, observations),
+            )
+            milestones.append(milestone)
+
+        return OutageMilestones(
+            fault=fault.title,
+            struck=fault.injected,
+            milestones=tuple(milestones),
+            stall=self._measure_stall(),
+            restart=_find_restart(fault, milestones) if fault.stops_cluster else None,
+        )
+
+    def _measure_stall(self) -> tuple[float, float] | None:
+        """Return the start and end of the stalls, in seconds after the injection."""
+        if not self._stalls:
+            return None
+        start = min(stall.start for stall in self._stalls) - self._fault.injected
+        end = self._stalls_end - self._fault.injected
+        return max(start, 0.0), end
+
+    def _is_waited_for(self, observation: _Observation, observations: Sequence[_Observation]) -> bool:
+        """Return whether a stalled client waited for this. Only a reconnecting one waits for HAProxy or the VIP.
+
+        The publisher is considered until it has recovered, and then the consumer.
+        """
+        if observation.kind not in (MilestoneKind.BACKEND_DOWN, MilestoneKind.VIP_MOVED):
+            return True
+        if self._publisher_stall and observation.at <= self._publisher_stall.end:
+            reconnected = MilestoneKind.PUBLISHER_RECONNECTED
+        else:
+            reconnected = MilestoneKind.CONSUMER_RECONNECTED
+        return any(other.kind is reconnected and other.at >= observation.at for other in observations)
+
+    def _observe_fault(self) -> Iterator[_Observation]:
+        fault = self._fault
+        probe = find_first(
+            self._until_gone, lambda event: event.kind == EventKind.FAULT_SEEN and event.subject == fault.title
+        )
+        if probe:
+            yield _Observation(MilestoneKind.FAULT_SEEN, probe.at, fault.title, ends_phase=False)
+        if math.isfinite(fault.healed):
+            yield _Observation(MilestoneKind.FAULT_HEALED, fault.healed, fault.title)
+        if math.isfinite(fault.gone):
+            yield _Observation(MilestoneKind.FAULT_GONE, fault.gone, fault.title)
+
+    def _observe_stack(self) -> Iterator[_Observation]:
+        if peer := find_first(self._until_recovery, is_peer_down):
+            # The subject is OBSERVER/PEER.
+            yield _Observation(MilestoneKind.PEER_LOST, peer.at, peer.subject.replace("/", " lost "))
+        yield from self._observe_elections()
+        if backend := find_first(self._until_recovery, is_backend_down):
+            yield _Observation(MilestoneKind.BACKEND_DOWN, backend.at, backend.subject)
+        if vip := find_first(self._until_recovery, is_vip_taken):
+            holder = vip.data.get("member", "?")
+            yield _Observation(MilestoneKind.VIP_MOVED, vip.at, f"{vip.subject} to {holder}")
+
+    def _observe_elections(self) -> Iterator[_Observation]:
+        """Yield the first new leader of each queue. It ends a phase unless only other queues stalled."""
+        first_elections: dict[str, Event] = {}
+        for event in self._until_recovery:
+            if event.kind == EventKind.LEADER:
+                first_elections.setdefault(event.subject, event)
+
+        stalled_queues = self._find_stalled_queues()
+        for queue, election in first_elections.items():
+            yield _Observation(
+                kind=MilestoneKind.NEW_LEADER,
+                at=election.at,
+                detail=f"{queue} on {election.text}",
+                ends_phase=not stalled_queues or queue in stalled_queues,
+            )
+
+    def _find_stalled_queues(self) -> set[str]:
+        of_publishers = {stream.name: stream.queue for stream in self._history.streams}
+        # A consumer of the standard workload is named after its queue.
+        of_consumers = {f"c.{queue}": queue for queue in of_publishers.values()}
+        queues = of_publishers | of_consumers
+        return {queues[stall.role] for stall in self._stalls if stall.role in queues}
+
+    def _observe_healing(self) -> Iterator[_Observation]:
+        """Yield the last signs that the stack was healing. Clients often return before the probe confirms the heal."""
+        if not self._stalls:
+            return
+        since = self._fault.healed
+        until = min(self._fault.gone, self._stalls_end)
+
+        rejoins = [event for event in self._until_recovery if is_peer_up(event) and since < event.at < until]
+        if rejoins:
+            yield _Observation(MilestoneKind.PEER_BACK, rejoins[-1].at, rejoins[-1].subject)
+
+        stalled_roles = {stall.role for stall in self._stalls}
+        attempts = [attempt for attempt in self._history.connects if since < attempt.at < until]
+        failures = [attempt for attempt in attempts if attempt.role in stalled_roles and not attempt.ok]
+        if failures:
+            last_failure = max(failures, key=lambda attempt: attempt.at)
+            yield _Observation(MilestoneKind.LAST_REFUSAL, last_failure.at, last_failure.role)
+
+    def _observe_cut_off(self) -> Iterator[_Observation]:
+        """Yield when the stalled client noticed the fault or, without a stall, when any client did."""
+        events = self._until_recovery
+        stall = self._publisher_stall or self._consumer_stall
+        if stall:
+            events = [event for event in events if event.subject == stall.role]
+        if cut_off := find_first(events, is_cut_off):
+            yield _Observation(MilestoneKind.CLIENT_CUT_OFF, cut_off.at, cut_off.subject)
+
+    def _observe_publisher(self) -> Iterator[_Observation]:
+        stall = self._publisher_stall
+        if stall is None:
+            yield from self._observe_without_stall(MilestoneKind.PUBLISHER_RECONNECTED, is_reconnect)
+            yield from self._observe_without_stall(MilestoneKind.FIRST_CONFIRM, is_first_confirm)
+            return
+
+        yield from self._observe_last_reconnect(MilestoneKind.PUBLISHER_RECONNECTED, stall)
+        if not is_open(self._history, stall):
+            yield _Observation(MilestoneKind.FIRST_CONFIRM, stall.end, stall.role)
+
+    def _observe_consumer(self) -> Iterator[_Observation]:
+        stall = self._consumer_stall
+        if stall is None:
+            yield from self._observe_without_stall(MilestoneKind.FIRST_DELIVERY, is_first_delivery)
+            return
+
+        yield from self._observe_last_reconnect(MilestoneKind.CONSUMER_RECONNECTED, stall)
+        if is_last_wait(self._history, stall):
+            yield _Observation(MilestoneKind.DRAIN_ENDED, stall.end, stall.role)
+        elif not is_open(self._history, stall):
+            yield _Observation(MilestoneKind.FIRST_DELIVERY, stall.end, stall.role)
+
+    def _observe_last_reconnect(self, kind: MilestoneKind, stall: TrafficGap) -> Iterator[_Observation]:
+        during_stall = [event for event in self._until_recovery if stall.start < event.at <= stall.end]
+        reconnects = [event for event in during_stall if is_reconnect(event) and event.subject == stall.role]
+        if reconnects:
+            yield _Observation(kind, reconnects[-1].at, stall.role)
+
+    def _observe_without_stall(self, kind: MilestoneKind, matches: Callable[[Event], bool]) -> Iterator[_Observation]:
+        """Yield the first matching event of any client. It is listed, but no client waited for it."""
+        if event := find_first(self._until_next_fault, matches):
+            yield _Observation(kind, event.at, event.subject, ends_phase=False)
 
 
 def _find_restart(fault: FaultInterval, milestones: Sequence[Milestone]) -> RestartTimes:
-    """The cluster runs again once a broker has served a client or a queue, and the peers that clients waited for are back."""
+    """Return when a stopped cluster was started, and when it ran again.
+
+    It runs once a broker has served a client or a queue, and the peers that clients waited for are back.
+    """
     started = fault.healed - fault.injected
     gone = fault.gone - fault.injected
     while_starting = [milestone for milestone in milestones if milestone.counts and started < milestone.after < gone]
@@ -97,130 +306,3 @@ def _find_restart(fault: FaultInterval, milestones: Sequence[Milestone]) -> Rest
     rejoins = [milestone.after for milestone in while_starting if milestone.label is MilestoneKind.PEER_BACK]
     first_sign = min(signs_of_life, default=gone)
     return RestartTimes(started, running=max([first_sign, *rejoins]))
-
-
-def _find_stalls(history: History, faults: Sequence[FaultInterval], fault: FaultInterval) -> list[TrafficGap]:
-    """Return the longest gap of a publisher and of a consumer, or only the longer one if they do not overlap."""
-    worst = [
-        max(gaps, key=lambda gap: gap.seconds)
-        for kind in ("publish", "deliver")
-        if (gaps := [gap for gap in closed_gaps(history, kind) if _find_cause(gap, faults) is fault])
-    ]
-    if len(worst) == 2 and max(g.start for g in worst) > min(g.end for g in worst):
-        return [max(worst, key=lambda gap: gap.seconds)]
-    return worst
-
-
-def _is_waited_for(milestone: Milestone, rows: Sequence[Milestone], stalls: Sequence[TrafficGap]) -> bool:
-    """Return whether a stalled client waited for the milestone. Only a reconnecting one waits for HAProxy or the VIP.
-
-    The publisher is considered until it has recovered, and then the consumer.
-    """
-    if milestone.label not in (MilestoneKind.BACKEND_DOWN, MilestoneKind.VIP_MOVED):
-        return True
-    ends = {stall.kind: stall.end for stall in stalls}
-    back = (
-        MilestoneKind.PUBLISHER_RECONNECTED
-        if milestone.after <= ends.get("publish", -math.inf)
-        else MilestoneKind.CONSUMER_RECONNECTED
-    )
-    return any(row.label == back and row.after >= milestone.after for row in rows)
-
-
-def _find_cause(gap: TrafficGap, faults: Sequence[FaultInterval]) -> FaultInterval | None:
-    before = [fault for fault in faults if fault.injected < gap.end]
-    return min(before, key=lambda fault: abs(fault.injected - gap.start), default=None)
-
-
-def _find_stalled_queues(history: History, stalls: Sequence[TrafficGap]) -> set[str]:
-    queues = {stream.name: stream.queue for stream in history.streams}
-    # A consumer of the standard workload is named after its queue.
-    queues |= {f"c.{queue}": queue for queue in list(queues.values())}
-    return {queues[stall.role] for stall in stalls if stall.role in queues}
-
-
-def _to_milestone(event: Event, label: MilestoneKind, detail: str | None = None, counts: bool = True) -> Milestone:
-    """Return a milestone at the absolute time of the event; ``_outage`` makes it relative to the fault."""
-    return Milestone(label, event.at, event.subject if detail is None else detail, counts)
-
-
-def _first(events: Iterable[Event], matches: Callable[[Event], bool]) -> Event | None:
-    return next((event for event in events if matches(event)), None)
-
-
-def _fault_rows(fault: FaultInterval, events: Sequence[Event]) -> Iterator[Milestone]:
-    during = (event for event in events if fault.injected < event.at <= fault.gone)
-    if seen := _first(during, lambda e: e.kind == "fault.seen" and e.subject == fault.title):
-        yield _to_milestone(seen, MilestoneKind.FAULT_SEEN, counts=False)
-    if math.isfinite(fault.healed):
-        yield Milestone(MilestoneKind.FAULT_HEALED, fault.healed, fault.title)
-    if math.isfinite(fault.gone):
-        yield Milestone(MilestoneKind.FAULT_GONE, fault.gone, fault.title)
-
-
-def _stack_rows(after: Sequence[Event], stalled: set[str]) -> Iterator[Milestone]:
-    """Yield the milestones of the stack. A queue's first new leader counts unless only other queues stalled."""
-    if peer := _first(after, lambda e: e.kind == "peer" and e.data.get("state") == "down"):
-        yield _to_milestone(peer, MilestoneKind.PEER_LOST, peer.subject.replace("/", " lost "))
-    leaders: dict[str, Event] = {}
-    for event in (event for event in after if event.kind == "leader"):
-        leaders.setdefault(event.subject, event)
-    for queue, leader in leaders.items():
-        yield _to_milestone(
-            leader, MilestoneKind.NEW_LEADER, f"{queue} on {leader.text}", not stalled or queue in stalled
-        )
-    if down := _first(after, is_down):
-        yield _to_milestone(down, MilestoneKind.BACKEND_DOWN)
-    if moved := _first(after, lambda e: e.kind == "vip" and bool(e.data.get("held"))):
-        yield _to_milestone(moved, MilestoneKind.VIP_MOVED, f"{moved.subject} to {moved.data.get('member', '?')}")
-
-
-def _healing_rows(
-    history: History, fault: FaultInterval, after: Sequence[Event], stalls: Sequence[TrafficGap]
-) -> Iterator[Milestone]:
-    """Yield the last signs that the stack was still healing. Clients often return before the probe confirms the heal."""
-    if not stalls:
-        return
-    until = min(fault.gone, max(stall.end for stall in stalls))
-    peer_changes = [event for event in after if event.kind == "peer" and fault.healed < event.at < until]
-    rejoins = [event for event in peer_changes if event.data.get("state") == "up"]
-    if rejoins:
-        yield _to_milestone(rejoins[-1], MilestoneKind.PEER_BACK)
-    roles = {stall.role for stall in stalls}
-    attempts = [attempt for attempt in history.connects if attempt.role in roles and fault.healed < attempt.at < until]
-    failures = [attempt for attempt in attempts if not attempt.ok]
-    if failures:
-        last_failure = max(failures, key=lambda attempt: attempt.at)
-        yield Milestone(MilestoneKind.LAST_REFUSAL, last_failure.at, last_failure.role)
-
-
-def _client_rows(
-    history: History, after: Sequence[Event], slot: Sequence[Event], stalls: Sequence[TrafficGap]
-) -> Iterator[Milestone]:
-    """Yield the milestones of the stalled clients or, if no publisher stalled, of the first client affected."""
-    stalled = {stall.kind: stall for stall in stalls}
-    first = stalled.get("publish") or stalled.get("deliver")
-    cut = _first(after, lambda e: e.kind == "client" and e.text in CUT_OFF and (not first or e.subject == first.role))
-    if cut:
-        yield _to_milestone(cut, MilestoneKind.CLIENT_CUT_OFF)
-    for kind, back, served, served_event in (
-        ("publish", MilestoneKind.PUBLISHER_RECONNECTED, MilestoneKind.FIRST_CONFIRM, "first_confirm"),
-        ("deliver", MilestoneKind.CONSUMER_RECONNECTED, MilestoneKind.FIRST_DELIVERY, "first_delivery"),
-    ):
-        if stall := stalled.get(kind):
-            own = [e for e in after if _is_reconnect(e) and e.subject == stall.role and stall.start < e.at <= stall.end]
-            if own:  # the last reconnect before the client recovered
-                yield _to_milestone(own[-1], back)
-            if kind == "deliver" and is_last_wait(history, stall):
-                yield Milestone(MilestoneKind.DRAIN_ENDED, stall.end, stall.role)
-            elif not is_open(history, stall):
-                yield Milestone(served, stall.end, stall.role)
-            continue
-        if kind == "publish" and (again := _first(slot, _is_reconnect)):
-            yield _to_milestone(again, back, counts=False)
-        if event := next((e for e in slot if e.kind == "client" and e.text == served_event), None):
-            yield _to_milestone(event, served, counts=False)
-
-
-def _is_reconnect(event: Event) -> bool:
-    return event.kind == "client" and event.text == "connected" and event.data.get("again") is not False

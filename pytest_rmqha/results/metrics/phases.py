@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from enum import StrEnum
+from typing import NamedTuple
 
 SHORTEST_PHASE = 0.0005
+"""In seconds. A shorter remainder at the end of an outage is not reported."""
 
 
 class MilestoneKind(StrEnum):
@@ -30,7 +32,10 @@ class MilestoneKind(StrEnum):
 
 
 class PhaseKind(StrEnum):
-    """What clients waited for. The values are stored, and are part of JUnit property names; the locales have the wording."""
+    """What clients waited for.
+
+    The values are stored, and are part of JUnit property names; the locales have the wording.
+    """
 
     BROKERS_NOTICE = "brokers notice"
     NEW_LEADER = "new leader"
@@ -49,7 +54,7 @@ class PhaseKind(StrEnum):
     UNFINISHED = "not served again"
 
 
-NAMES: Mapping[MilestoneKind, PhaseKind] = {
+PHASE_ENDED_BY: Mapping[MilestoneKind, PhaseKind] = {
     MilestoneKind.PEER_LOST: PhaseKind.BROKERS_NOTICE,
     MilestoneKind.NEW_LEADER: PhaseKind.NEW_LEADER,
     MilestoneKind.BACKEND_DOWN: PhaseKind.BALANCER_NOTICES,
@@ -99,6 +104,12 @@ class RestartTimes:
     running: float
 
 
+class _PhaseEnd(NamedTuple):
+    kind: PhaseKind
+    after: float
+    detail: str
+
+
 @dataclass(frozen=True)
 class OutageMilestones:
     """The milestones that followed one fault, which was injected at ``struck``.
@@ -117,37 +128,42 @@ class OutageMilestones:
     def phases(self) -> tuple[OutagePhase, ...]:
         """The consecutive phases, which add up to ``seconds``.
 
-        While the cluster is stopped or starting, clients wait for nothing else. Any other phase is named after the milestone
-        that ended it; the time may have passed for a reason that left no event.
+        While the cluster is stopped or starting, clients wait for nothing else. Any other phase is named after the
+        milestone that ended it; the time may have passed for a reason that left no event.
         """
         if self.stall is None:
             return ()
         since, until = self.stall
-        ends: list[tuple[PhaseKind, float, str]] = []
-        if self.restart is not None:
-            ends.append((PhaseKind.BROKERS_DOWN, min(self.restart.started, until), self.fault))
-            ends.append((PhaseKind.BROKERS_START, min(self.restart.running, until), self.fault))
-        for milestone in self.milestones:
-            if milestone.counts:
-                ends.append((NAMES[milestone.label], milestone.after, milestone.detail))
 
         phases: list[OutagePhase] = []
-        for kind, end, detail in ends:
-            if not since < end <= until:
+        for end in self._list_phase_ends(until):
+            if not since < end.after <= until:
                 continue
-            if phases and phases[-1].label is kind:
-                phases[-1] = replace(phases[-1], seconds=end - phases[-1].start)
+            if phases and phases[-1].label is end.kind:
+                phases[-1] = replace(phases[-1], seconds=end.after - phases[-1].start)
             else:
-                phases.append(OutagePhase(label=kind, start=since, seconds=end - since, detail=detail))
-            since = end
+                phases.append(OutagePhase(label=end.kind, start=since, seconds=end.after - since, detail=end.detail))
+            since = end.after
+
         if until - since > SHORTEST_PHASE:
             phases.append(OutagePhase(PhaseKind.UNFINISHED, since, until - since))
         return tuple(phases)
 
+    def _list_phase_ends(self, stall_end: float) -> Iterator[_PhaseEnd]:
+        if self.restart is not None:
+            yield _PhaseEnd(PhaseKind.BROKERS_DOWN, min(self.restart.started, stall_end), self.fault)
+            yield _PhaseEnd(PhaseKind.BROKERS_START, min(self.restart.running, stall_end), self.fault)
+        for milestone in self.milestones:
+            if milestone.counts:
+                yield _PhaseEnd(PHASE_ENDED_BY[milestone.label], milestone.after, milestone.detail)
+
     @property
     def seconds(self) -> float:
         """The length of the outage; 0.0 means less than 0.25 s."""
-        return self.stall[1] - self.stall[0] if self.stall else 0.0
+        if self.stall is None:
+            return 0.0
+        since, until = self.stall
+        return until - since
 
     @property
     def dominating(self) -> OutagePhase | None:
@@ -157,7 +173,8 @@ class OutageMilestones:
 
 def worst(outages: Sequence[OutageMilestones]) -> OutageMilestones | None:
     """Return the longest outage, or None if no client stalled."""
-    return max((one for one in outages if one.stall), key=lambda one: one.seconds, default=None)
+    with_stall = [outage for outage in outages if outage.stall]
+    return max(with_stall, key=lambda outage: outage.seconds, default=None)
 
 
 def describe_longest_phase(outages: Sequence[OutageMilestones]) -> str:

@@ -13,7 +13,7 @@ from pytest_rmqha.runs import identity
 from pytest_rmqha.runs.compare import files, times
 from pytest_rmqha.runs.compare.outcomes import NOT_COLLECTED, Result, collect_ids, collect_results
 from pytest_rmqha.runs.compare.times import PhaseChange, Time
-from pytest_rmqha.runs.identity import SAME_SETTINGS, Row, compare_stacks
+from pytest_rmqha.runs.identity import SAME_SETTINGS, Aspect, compare_stacks
 
 SETTINGS = (*(name for name in SAME_SETTINGS if name != "seed"), "deployment", "config", "app", "agreement")
 """The seed is omitted, because every run draws its own."""
@@ -21,6 +21,8 @@ SETTINGS = (*(name for name in SAME_SETTINGS if name != "seed"), "deployment", "
 
 @dataclass(frozen=True)
 class RunFolder:
+    """A stored run: its manifest, and the folder that it was read from."""
+
     manifest: Manifest
     folder: Path
 
@@ -55,54 +57,71 @@ class ResultChange:
 
 @dataclass(frozen=True)
 class Comparison:
-    """``within_noise`` counts the measured times that changed by less than ``times.RULE`` requires."""
+    """What differs between two runs.
+
+    ``within_noise`` counts the measured times that changed by less than ``times.RULE`` requires. ``code`` names the
+    changed source files of the tests, and ``files`` has the changes to the configuration.
+    """
 
     before: RunFolder
     now: RunFolder
     results: tuple[ResultChange, ...]
     times: Mapping[Time, tuple[PhaseChange, ...]]
     within_noise: int
-    setup: tuple[Row, ...]
+    setup: tuple[Aspect, ...]
     code: tuple[str, ...]
     files: tuple[FileChange, ...]
 
     @property
     def newly_failed(self) -> tuple[ResultChange, ...]:
-        return tuple(one for one in self.results if one.is_worse and one.now.state == FAILED)
+        return tuple(change for change in self.results if change.is_worse and change.now.state == FAILED)
 
 
 def compare(before: RunFolder, now: RunFolder) -> Comparison:
-    first, other = before.manifest, now.manifest
-    measured = times.times(first, other)
-    moved = [one for one in measured if one.is_change]
+    earlier = before.manifest
+    later = now.manifest
+    measured_times = times.pair_times(earlier, later)
+    changed_times = [time for time in measured_times if time.is_change]
     return Comparison(
-        before,
-        now,
-        (*_find_changes(first, other, PROMISE), *_find_changes(first, other, DEMONSTRATION)),
-        {one: tuple(times.phases(one, first.outages, other.outages)) for one in moved},
-        len(measured) - len(moved),
-        tuple(compare_setups(first, other)),
-        tuple(identity.changed_files(first.code_sha256 or {}, other.code_sha256 or {})),
-        tuple(files.changes(first, other, before.folder, now.folder)),
+        before=before,
+        now=now,
+        results=(*_find_changes(earlier, later, PROMISE), *_find_changes(earlier, later, DEMONSTRATION)),
+        times={time: times.find_changed_phases(time, earlier.outages, later.outages) for time in changed_times},
+        within_noise=len(measured_times) - len(changed_times),
+        setup=tuple(compare_setups(earlier, later)),
+        code=tuple(identity.find_changed_code(earlier, later)),
+        files=tuple(files.compare_saved_files(earlier, later, before.folder, now.folder)),
     )
 
 
-def compare_setups(first: Manifest, other: Manifest) -> list[Row]:
-    """Return the settings, images, programs and tools that differ. A stack that never started has only settings and tools."""
-    docker = [name for name in ("engine", "compose") if name in first.stack and name in other.stack]
-    rows = [
-        identity.compare_subjects(first, other),
-        *((f"the setting {n}", first.setting(n) or "not set", other.setting(n) or "not set") for n in SETTINGS),
-        *compare_stacks(first, other),
-        *((f"docker {name}", first.stack[name], other.stack[name]) for name in docker),
-        *((name, version, other.versions[name]) for name, version in first.versions.items() if name in other.versions),
-    ]
-    return [row for row in rows if row[1] != row[2]]
+def compare_setups(first: Manifest, other: Manifest) -> list[Aspect]:
+    """Return the settings, images, programs and tools that differ.
+
+    A stack that never started has only settings and tools.
+    """
+    rows = [identity.compare_subjects(first, other)]
+    for name in SETTINGS:
+        rows.append(Aspect(f"the setting {name}", first.setting(name) or "not set", other.setting(name) or "not set"))
+    rows += compare_stacks(first, other)
+    for name in ("engine", "compose"):
+        if name in first.stack and name in other.stack:
+            rows.append(Aspect(f"docker {name}", first.stack[name], other.stack[name]))
+    for name, version in first.versions.items():
+        if name in other.versions:
+            rows.append(Aspect(name, version, other.versions[name]))
+    return [row for row in rows if row.differs]
 
 
-def _find_changes(first: Manifest, other: Manifest, kind: str) -> list[ResultChange]:
+def _find_changes(earlier: Manifest, later: Manifest, kind: str) -> list[ResultChange]:
     """Return the scenarios whose state changed. A change of the reason alone is not reported."""
-    known = collect_ids((first, other), kind)
-    before, now = (collect_results(manifest, known, kind) for manifest in (first, other))
-    pairs = {name: (before.get(name, NOT_COLLECTED), now.get(name, NOT_COLLECTED)) for name in {**before, **now}}
-    return [ResultChange(name, a, b, kind) for name, (a, b) in pairs.items() if a.state != b.state]
+    known_ids = collect_ids((earlier, later), kind)
+    earlier_results = collect_results(earlier, known_ids, kind)
+    later_results = collect_results(later, known_ids, kind)
+
+    changes = []
+    for name in earlier_results | later_results:
+        before = earlier_results.get(name, NOT_COLLECTED)
+        now = later_results.get(name, NOT_COLLECTED)
+        if before.state != now.state:
+            changes.append(ResultChange(id=name, before=before, now=now, kind=kind))
+    return changes

@@ -1,4 +1,4 @@
-"""Finds the changed configuration files and lines between two runs, or between a deployed and a proposed configuration."""
+"""Finds the changed configuration files and lines: between two runs, or between deployed and proposed files."""
 
 from __future__ import annotations
 
@@ -7,8 +7,8 @@ import json
 from collections.abc import Callable, Mapping
 from dataclasses import replace
 from difflib import unified_diff
-from itertools import islice
 from pathlib import Path
+from typing import NamedTuple
 
 from pytest_rmqha.config.loading.configuration import Configuration
 from pytest_rmqha.config.loading.folder import compute_digests
@@ -18,87 +18,120 @@ from pytest_rmqha.masking.words import redact
 from pytest_rmqha.results.model import FileChange, Manifest
 from pytest_rmqha.runs.saved_config import IMPORTED, masked, read_saved_text
 
-CHANGED, ADDED, GONE = "changed", "new", "gone"
+# The values of ``FileChange.what``, which manifests store.
+CHANGED = "changed"
+ADDED = "new"
+GONE = "gone"
 
-Sums = Mapping[tuple[str, str], str]
-"""(member, file) -> SHA-256."""
-Texts = tuple[str | None, str | None]
+# The notes that say why a changed file is shown without lines.
 SILENT = "only in passwords, comments, blanks or the order of keys"
-Files = Mapping[tuple[str, str], ConfigFile]
+NOT_SAVED = "its text is not in both runs' folders"
 NOT_SHOWN = "its lines are not shown, because secrets in this file cannot be masked reliably"
 
+DIFF_HEADER_LINES = 2
 
-def changes(first: Manifest, other: Manifest, before: Path, now: Path) -> list[FileChange]:
+
+class _FileKey(NamedTuple):
+    name: str
+    member: str
+
+
+class _FileVersions(NamedTuple):
+    """The checksums of a file before and after. One is None if the file was added or removed."""
+
+    name: str
+    old_sha256: str | None
+    new_sha256: str | None
+
+    @property
+    def what(self) -> str:
+        if self.old_sha256 is None:
+            return ADDED
+        return GONE if self.new_sha256 is None else CHANGED
+
+
+def compare_saved_files(first: Manifest, other: Manifest, before: Path, now: Path) -> list[FileChange]:
     """Return the changes between the runs in the folders ``before`` and ``now``, if both recorded checksums."""
     if not (first.config_sha256 and other.config_sha256):
         return []
 
-    def texts(member: str, name: str) -> Texts:
-        return read_saved_text(before, member, name), read_saved_text(now, member, name)
-
-    return describe_differences(_sums(first), _sums(other), texts)
-
-
-def describe_differences(
-    was: Sums, here: Sums, texts: Callable[[str, str], Texts], lost: str = "its text is not in both runs' folders"
-) -> list[FileChange]:
-    """``texts`` returns the old and the new text of a member's file. ``lost`` is the note to use if one is unavailable."""
-    alike: dict[tuple[str, str | None, str | None], list[str]] = {}
-    for member, name in sorted({*was, *here}, key=lambda place: (place[1], place[0])):
-        sums = was.get((member, name)), here.get((member, name))
-        if sums[0] != sums[1]:
-            alike.setdefault((name, *sums), []).append(member)
-    found = []
-    for (name, a, b), members in alike.items():
-        what = ADDED if a is None else GONE if b is None else CHANGED
-        found.append(_change(FileChange(name, tuple(members), what), texts(members[0], name), lost))
-    return found
-
-
-def _sums(manifest: Manifest) -> Sums:
-    found = {(member, name): sum_ for member, files in manifest.config_sha256.items() for name, sum_ in files.items()}
-    return found | {(IMPORTED, name): sum_ for name, sum_ in manifest.imported_sha256.items()}
-
-
-def _change(bare: FileChange, texts: Texts, lost: str) -> FileChange:
-    """Add the changed lines, or a note on why there are none. An added or removed file needs no note."""
-    before, now = texts
-    if before is None or now is None:
-        return replace(bare, note=lost if bare.what == CHANGED else "")
-    diff = unified_diff(_lines(bare.name, before), _lines(bare.name, now), lineterm="", n=0)
-    lines = tuple(line for line in islice(diff, 2, None) if not line.startswith("@@"))
-    return replace(bare, lines=lines, note=SILENT if bare.what == CHANGED and not lines else "")
-
-
-def _lines(name: str, text: str) -> list[str]:
-    """Return the significant lines. JSON is reformatted, because definitions are often exported as a single line."""
-    if name.endswith(".json"):
-        with contextlib.suppress(ValueError):
-            text = json.dumps(json.loads(text), indent=1, sort_keys=True, ensure_ascii=False)
-    lines = (redact(strip_comment(name, line)).rstrip() for line in text.splitlines())
-    return [line for line in lines if line]
+    changes = []
+    for change in _compare_checksums(_collect_checksums(first), _collect_checksums(other)):
+        old_text = read_saved_text(before, change.members[0], change.name)
+        new_text = read_saved_text(now, change.members[0], change.name)
+        changes.append(_add_lines(change, old_text, new_text, why_no_text=NOT_SAVED))
+    return changes
 
 
 def deployed_changes(base: Configuration, now: Configuration, mask: Callable[[str], str]) -> list[FileChange]:
     """Compare the files as the members read them, including the reference files that fill in for missing ones."""
-    was, here = _files(base), _files(now)
+    old_files = _collect_files(base)
+    new_files = _collect_files(now)
+    old_checksums = {key: file.sha256 for key, file in old_files.items()}
+    new_checksums = {key: file.sha256 for key, file in new_files.items()}
 
-    def texts(member: str, name: str) -> Texts:
-        its = [files.get((member, name)) for files in (was, here)]
-        before, after = (masked(file, mask) if file else "" for file in its)
-        return before, after
+    changes = []
+    for change in _compare_checksums(old_checksums, new_checksums):
+        key = _FileKey(change.name, change.members[0])
+        old_text = masked(old_files[key], mask) if key in old_files else ""
+        new_text = masked(new_files[key], mask) if key in new_files else ""
+        changes.append(_add_lines(change, old_text, new_text, why_no_text=NOT_SHOWN))
+    return changes
 
-    old, new = ({place: file.sha256 for place, file in files.items()} for files in (was, here))
-    return describe_differences(old, new, texts, NOT_SHOWN)
+
+def _collect_checksums(manifest: Manifest) -> dict[_FileKey, str]:
+    checksums = {}
+    for member, files in manifest.config_sha256.items():
+        for name, sha256 in files.items():
+            checksums[_FileKey(name, member)] = sha256
+    for name, sha256 in manifest.imported_sha256.items():
+        checksums[_FileKey(name, IMPORTED)] = sha256
+    return checksums
 
 
-def _files(configuration: Configuration) -> Files:
-    """Return the files by member and by the name that ``compute_digests`` gives them."""
+def _collect_files(configuration: Configuration) -> dict[_FileKey, ConfigFile]:
+    """Return the files of all members, under the names that ``compute_digests`` gives them."""
     members = dict(configuration.members)
     if configuration.imported is not None:
         members[IMPORTED] = [configuration.imported]
-    return {
-        (member, name): file
-        for member, files in members.items()
-        for name, file in zip(compute_digests(files), files, strict=True)
-    }
+
+    all_files = {}
+    for member, files in members.items():
+        for name, file in zip(compute_digests(files), files, strict=True):
+            all_files[_FileKey(name, member)] = file
+    return all_files
+
+
+def _compare_checksums(old: Mapping[_FileKey, str], new: Mapping[_FileKey, str]) -> list[FileChange]:
+    """Return the changes without their lines. Members whose file changed in the same way share one."""
+    groups: dict[_FileVersions, list[str]] = {}
+    for key in sorted(old.keys() | new.keys()):
+        file = _FileVersions(key.name, old.get(key), new.get(key))
+        if file.old_sha256 != file.new_sha256:
+            groups.setdefault(file, []).append(key.member)
+    return [FileChange(file.name, tuple(members), file.what) for file, members in groups.items()]
+
+
+def _add_lines(change: FileChange, old_text: str | None, new_text: str | None, *, why_no_text: str) -> FileChange:
+    """Add the changed lines, or a note on why there are none. An added or removed file needs no note."""
+    needs_note = change.what == CHANGED
+    if old_text is None or new_text is None:
+        return replace(change, note=why_no_text) if needs_note else change
+
+    old_lines = _list_significant_lines(change.name, old_text)
+    new_lines = _list_significant_lines(change.name, new_text)
+    diff = list(unified_diff(old_lines, new_lines, lineterm="", n=0))
+    lines = tuple(line for line in diff[DIFF_HEADER_LINES:] if not line.startswith("@@"))
+    if needs_note and not lines:
+        return replace(change, note=SILENT)
+    return replace(change, lines=lines)
+
+
+def _list_significant_lines(name: str, text: str) -> list[str]:
+    """Return the lines without comments, passwords and blanks."""
+    if name.endswith(".json"):
+        # Definitions are often exported as a single line.
+        with contextlib.suppress(ValueError):
+            text = json.dumps(json.loads(text), indent=1, sort_keys=True, ensure_ascii=False)
+    lines = (redact(strip_comment(name, line)).rstrip() for line in text.splitlines())
+    return [line for line in lines if line]

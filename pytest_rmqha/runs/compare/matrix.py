@@ -11,8 +11,8 @@ from dataclasses import dataclass, field, replace
 
 from pytest_rmqha import catalogue
 from pytest_rmqha.expectations.line import SERIES, Line, parse_version
-from pytest_rmqha.results.model import FAILED, UNDECIDED, Manifest
-from pytest_rmqha.results.overall import OverallResult, overall_result
+from pytest_rmqha.results.model import UNDECIDED, Manifest
+from pytest_rmqha.results.overall import OverallResult, RunState, overall_result
 from pytest_rmqha.runs.compare.comparison import RunFolder
 from pytest_rmqha.runs.compare.outcomes import NOT_COLLECTED, Ids, Result, collect_ids, collect_results
 from pytest_rmqha.runs.merge import merge
@@ -20,34 +20,42 @@ from pytest_rmqha.runs.merge import merge
 
 @dataclass(frozen=True)
 class Column:
-    """``name`` is the release series, with the metadata store if there is a choice. ``version`` is as RabbitMQ reported it.
+    """The results on one release series.
 
-    ``runs`` has several entries for shards, and ``of_runs`` the results of each. If it is empty, ``missing`` says why.
-    ``has_failed`` is also set if pytest exited with an error.
+    ``name`` is the series, with the metadata store if there is a choice. ``version`` is as RabbitMQ reported it.
+    ``runs`` has several entries for shards; if it is empty, ``missing`` says why. ``has_failed`` is also set if pytest
+    exited with an error.
     """
 
     name: str
     runs: tuple[RunFolder, ...] = ()
     results: Mapping[str, Result] = field(default_factory=dict)
-    of_runs: tuple[Mapping[str, Result], ...] = ()
+    results_per_run: tuple[Mapping[str, Result], ...] = ()
     overall: OverallResult | None = None
     version: str = ""
     has_failed: bool = True
     missing: str = ""
 
     def result(self, name: str) -> Result:
-        return self.results.get(name, NOT_COLLECTED) if self.runs else Result(UNDECIDED, self.missing)
+        if not self.runs:
+            return Result(UNDECIDED, self.missing)
+        return self.results.get(name, NOT_COLLECTED)
 
     def run_of(self, name: str) -> RunFolder | None:
-        """Return the run to link to for a scenario: the one whose result is the column's."""
-        result = self.result(name)
-        pairs = zip(self.runs, self.of_runs, strict=True)
-        return next((run for run, own in pairs if own.get(name) == result), self.runs[0] if self.runs else None)
+        """Return the run to link to for a scenario: the one whose result is the column's, or else the first."""
+        for run, results in zip(self.runs, self.results_per_run, strict=True):
+            if results.get(name) == self.result(name):
+                return run
+        return self.runs[0] if self.runs else None
 
 
 @dataclass(frozen=True)
 class Matrix:
-    """``ids`` are the promises that at least one run tested. ``never_run`` lists the others by reason."""
+    """The results of several runs, side by side.
+
+    ``ids`` are the promises that at least one run tested, and ``never_run`` lists the others by reason. ``titles`` are
+    those of user-defined scenarios.
+    """
 
     columns: tuple[Column, ...]
     ids: tuple[str, ...]
@@ -60,30 +68,50 @@ class Matrix:
 
 
 def matrix(runs: Sequence[RunFolder], missing: Mapping[str, str] | None = None) -> Matrix:
-    """``missing`` says why a series has no run. Raise UserInputError for shards that do not belong together."""
-    manifests = [run.manifest for run in runs]
-    known = collect_ids(manifests)
-    columns = [_build_column(group, known) for group in _group_shards(runs)]
-    columns += [Column(name, missing=why) for name, why in (missing or {}).items()]
-    columns.sort(key=lambda column: (parse_version(column.name.partition(" ")[0]), column.name))
-    ids = sorted({name for column in columns for name in column.results}, key=catalogue.place)
-    of_runs = [column for column in columns if column.runs]
-    tested = tuple(name for name in ids if any(column.result(name).was_run for column in of_runs))
+    """Return the matrix of these runs. ``missing`` says, for each series without a run, why it has none.
+
+    Raise UserInputError for shards that do not belong together.
+    """
+    known_ids = collect_ids(run.manifest for run in runs)
+    columns = [_build_column(group, known_ids) for group in _group_shards(runs)]
+    if missing:
+        columns += [Column(name, missing=reason) for name, reason in missing.items()]
+    columns.sort(key=_order_by_series)
+
+    tested, never_run = _split_promises(columns)
+    titles: dict[str, str] = {}
+    for run in runs:
+        titles.update(run.manifest.own_scenarios)
+    return Matrix(columns=_disambiguate(columns), ids=tested, never_run=never_run, titles=titles)
+
+
+def _order_by_series(column: Column) -> tuple[tuple[int, ...], str]:
+    series, _, _store = column.name.partition(" ")
+    return parse_version(series), column.name
+
+
+def _split_promises(columns: Sequence[Column]) -> tuple[tuple[str, ...], dict[str, tuple[str, ...]]]:
+    """Return the ids that any column tested, and the others by the reasons why none did."""
+    ids = {name for column in columns for name in column.results}
+    tested = []
     never_run: dict[str, tuple[str, ...]] = {}
-    for name in ids:
-        if name not in tested:
-            reason = "; ".join(
-                dict.fromkeys(column.results[name].reason for column in of_runs if name in column.results)
-            )
-            never_run[reason] = (*never_run.get(reason, ()), name)
-    titles = {name: title for manifest in manifests for name, title in manifest.own_scenarios.items()}
-    return Matrix(_disambiguate(columns), tested, never_run, titles)
+    for name in sorted(ids, key=catalogue.place):
+        results = [column.results[name] for column in columns if name in column.results]
+        if any(result.was_run for result in results):
+            tested.append(name)
+        else:
+            reasons = "; ".join(dict.fromkeys(result.reason for result in results))
+            never_run[reasons] = (*never_run.get(reasons, ()), name)
+    return tuple(tested), never_run
 
 
 def format_column_name(manifest: Manifest) -> str:
     """Return the name of the column, such as ``4.0 khepri`` or ``3.10``."""
-    version, store = str(manifest.setting("version")), str(manifest.setting("store") or "")
-    return name_series(Line(version, store)) if version in SERIES else version
+    version = str(manifest.setting("version"))
+    if version not in SERIES:
+        return version
+    store = str(manifest.setting("store") or "")
+    return name_series(Line(version, store))
 
 
 def name_series(line: Line) -> str:
@@ -91,38 +119,49 @@ def name_series(line: Line) -> str:
 
 
 def _group_shards(runs: Iterable[RunFolder]) -> list[list[RunFolder]]:
-    found: dict[object, list[RunFolder]] = {}
+    """Return the runs of each column."""
+    groups: dict[object, list[RunFolder]] = {}
     for run in runs:
-        shard = run.manifest.shard
-        # Shards may have checked a deployment out under different paths.
-        stack = run.manifest.config_digest if run.manifest.deployment else run.manifest.subject
-        key = (shard.of, shard.count, stack) if shard else run.folder
-        found.setdefault((format_column_name(run.manifest), key), []).append(run)
-    return list(found.values())
+        key = (format_column_name(run.manifest), _identify_whole_run(run))
+        groups.setdefault(key, []).append(run)
+    return list(groups.values())
 
 
-def _build_column(runs: Sequence[RunFolder], known: Ids) -> Column:
-    first = runs[0].manifest
-    is_single = len(runs) == 1 and not first.shard
-    merged = first if is_single else merge([run.manifest for run in runs], " ".join(run.name for run in runs))
+def _identify_whole_run(run: RunFolder) -> object:
+    """Return a value that only the shards of one run have in common."""
+    manifest = run.manifest
+    if manifest.shard is None:
+        return run.folder
+    # Shards may have checked a deployment out under different paths.
+    stack = manifest.config_digest if manifest.deployment else manifest.subject
+    return manifest.shard.of, manifest.shard.count, stack
+
+
+def _build_column(runs: Sequence[RunFolder], known_ids: Ids) -> Column:
+    manifests = [run.manifest for run in runs]
+    if len(manifests) == 1 and not manifests[0].shard:
+        merged = manifests[0]
+    else:
+        merged = merge(manifests, name=" ".join(run.name for run in runs))
+
     overall = overall_result(merged)
     return Column(
-        format_column_name(first),
-        tuple(runs),
-        collect_results(merged, known),
-        tuple(collect_results(run.manifest, known) for run in runs),
-        overall,
-        str(merged.stack.get("rabbitmq", "")),
-        merged.exit_status != 0 or overall.state == FAILED,
+        name=format_column_name(manifests[0]),
+        runs=tuple(runs),
+        results=collect_results(merged, known_ids),
+        results_per_run=tuple(collect_results(manifest, known_ids) for manifest in manifests),
+        overall=overall,
+        version=str(merged.stack.get("rabbitmq", "")),
+        has_failed=merged.exit_status != 0 or overall.state == RunState.FAILED,
     )
 
 
 def _disambiguate(columns: Sequence[Column]) -> tuple[Column, ...]:
     """Add the name of the run to columns that would have the same name."""
     counts = Counter(column.name for column in columns)
-    return tuple(
-        replace(column, name=f"{column.name} {column.runs[0].name}")
-        if counts[column.name] > 1 and column.runs
-        else column
-        for column in columns
-    )
+    distinct = []
+    for column in columns:
+        if counts[column.name] > 1 and column.runs:
+            column = replace(column, name=f"{column.name} {column.runs[0].name}")
+        distinct.append(column)
+    return tuple(distinct)

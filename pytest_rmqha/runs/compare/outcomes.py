@@ -7,7 +7,16 @@ from dataclasses import dataclass
 
 from pytest_rmqha import catalogue
 from pytest_rmqha.catalogue import PROMISE
-from pytest_rmqha.results.model import FAILED, PASSED, UNDECIDED, Manifest, ScenarioRecord, name_outcome, worst
+from pytest_rmqha.results.model import (
+    FAILED,
+    PASSED,
+    UNDECIDED,
+    WORST_FIRST,
+    Check,
+    Manifest,
+    ScenarioRecord,
+    name_outcome,
+)
 from pytest_rmqha.results.overall import OPEN_BY_REASON
 
 NOT_RUN = "not_run"
@@ -18,7 +27,10 @@ Ids = Mapping[str, tuple[str, ...]]
 
 @dataclass(frozen=True)
 class Result:
-    """``state``: ``PASSED``, ``ACCEPTED``, ``FAILED``, ``UNDECIDED`` or ``NOT_RUN``; ``reason`` is empty for a pass."""
+    """The result of one scenario in one run.
+
+    ``state`` is ``PASSED``, ``ACCEPTED``, ``FAILED``, ``UNDECIDED`` or ``NOT_RUN``. ``reason`` is empty for a pass.
+    """
 
     state: str
     reason: str = ""
@@ -29,15 +41,16 @@ class Result:
 
 
 NOT_COLLECTED = Result(NOT_RUN, "not collected")
+ENDED_EARLY = Result(UNDECIDED, "the run ended early")
 
 
 def collect_ids(manifests: Iterable[Manifest], kind: str = PROMISE) -> Ids:
     """Return the ids of all known tests. A run records the tests that it did not reach without their ids."""
-    found: dict[str, tuple[str, ...]] = {}
+    ids: dict[str, tuple[str, ...]] = {}
     for manifest in manifests:
-        found |= {record.nodeid: record.ids for record in manifest.scenarios if record.kind == kind}
-        found |= {one.nodeid: one.ids for one in manifest.left_out if one.kind == kind}
-    return found
+        ids |= {record.nodeid: record.ids for record in manifest.scenarios if record.kind == kind}
+        ids |= {test.nodeid: test.ids for test in manifest.left_out if test.kind == kind}
+    return ids
 
 
 def collect_results(manifest: Manifest, known: Ids, kind: str = PROMISE) -> dict[str, Result]:
@@ -47,40 +60,57 @@ def collect_results(manifest: Manifest, known: Ids, kind: str = PROMISE) -> dict
         if record.kind == kind:
             for name in record.ids:
                 tests.setdefault(name, []).append(record)
-    found = {name: _reduce(records) for name, records in tests.items()}
-    _add_deselected(found, manifest, kind)
-    _add_never_reached(found, manifest, known, manifest.promises if kind == PROMISE else ())
-    return {name: found[name] for name in sorted(found, key=catalogue.place)}
+
+    results = {name: _reduce(records) for name, records in tests.items()}
+    _add_deselected(results, manifest, kind)
+    _add_never_reached(results, manifest, known)
+    if kind == PROMISE:
+        _add_missing_promises(results, manifest)
+    return {name: results[name] for name in sorted(results, key=catalogue.place)}
 
 
 def _reduce(records: list[ScenarioRecord]) -> Result:
-    outcome = worst(record.outcome for record in records)
-    state = name_outcome(outcome)
-    problems = () if state == PASSED else next(record.problems for record in records if record.outcome == outcome)
-    first = min(problems, key=lambda one: getattr(one, "accepted", False), default=None)  # accepted failures come last
-    return Result(state, first.summary if first else "")
+    worst_record = min(records, key=lambda record: WORST_FIRST.index(record.outcome))
+    state = name_outcome(worst_record.outcome)
+    if state == PASSED:
+        return Result(state)
+    return Result(state, _describe_main_problem(worst_record))
 
 
-def _add_deselected(found: dict[str, Result], manifest: Manifest, kind: str) -> None:
+def _describe_main_problem(record: ScenarioRecord) -> str:
+    """Describe the first problem that was not accepted, or else the first that was."""
+    for problem in record.problems:
+        is_accepted = isinstance(problem, Check) and problem.accepted
+        if not is_accepted:
+            return problem.summary
+    return record.problems[0].summary if record.problems else ""
+
+
+def _add_deselected(results: dict[str, Result], manifest: Manifest, kind: str) -> None:
     """Add the deselected tests. One that applies to the stack but did not run leaves its promise undecided."""
     tested = {record.nodeid for record in manifest.scenarios}
-    for one in manifest.left_out:
-        if one.kind != kind or one.nodeid in tested:
+    for test in manifest.left_out:
+        if test.kind != kind or test.nodeid in tested:
             continue
-        for name in one.ids:
-            if one.has_failed:
-                found[name] = Result(FAILED, one.reason)
-            elif name not in found:
-                found[name] = Result(NOT_RUN, one.reason)
-            elif found[name].state == PASSED and one.code in OPEN_BY_REASON:
-                found[name] = Result(UNDECIDED, f"some of its tests did not run: {one.reason}")
+        for name in test.ids:
+            if test.has_failed:
+                results[name] = Result(FAILED, test.reason)
+            elif name not in results:
+                results[name] = Result(NOT_RUN, test.reason)
+            elif results[name].state == PASSED and test.code in OPEN_BY_REASON:
+                results[name] = Result(UNDECIDED, f"some of its tests did not run: {test.reason}")
 
 
-def _add_never_reached(found: dict[str, Result], manifest: Manifest, known: Ids, promised: Iterable[str]) -> None:
-    early = Result(UNDECIDED, "the run ended early")
-    not_reached = manifest.not_reached
-    for name in (name for nodeid in not_reached for name in known.get(nodeid, ())):
-        if name not in found or found[name].state in (PASSED, NOT_RUN):
-            found[name] = early
-    for name in promised:
-        found.setdefault(name, early if not_reached or manifest.unfinished else NOT_COLLECTED)
+def _add_never_reached(results: dict[str, Result], manifest: Manifest, known: Ids) -> None:
+    """Add the tests that were not reached. A scenario has not passed while one of its tests is missing."""
+    for nodeid in manifest.not_reached:
+        for name in known.get(nodeid, ()):
+            if name not in results or results[name].state in (PASSED, NOT_RUN):
+                results[name] = ENDED_EARLY
+
+
+def _add_missing_promises(results: dict[str, Result], manifest: Manifest) -> None:
+    """Add the promises of the profile of which no test is known."""
+    result = ENDED_EARLY if manifest.not_reached or manifest.unfinished else NOT_COLLECTED
+    for name in manifest.promises:
+        results.setdefault(name, result)

@@ -1,43 +1,75 @@
-"""Finds the changes between two deployments that are in no member's files: service settings, hosts and the entry point."""
+"""Finds the changes between two deployments that are in no member's files: services, hosts and the entry point."""
 
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Mapping
-from dataclasses import asdict
+from dataclasses import asdict, replace
 
 from pytest_rmqha.config.source.deployment import Deployment
 from pytest_rmqha.results.model import FileChange
 from pytest_rmqha.runs.compare.files import ADDED, CHANGED, GONE
 
-SERVICE, HOST = "the service", "the host"
+SERVICE = "the service"
+HOST = "the host"
 WITHHELD = ("environment", "command", "entrypoint", "healthcheck.test", "build.dockerfile", "build.args", "hosts_file")
 """These values may hold secrets that cannot be masked reliably, so only their keys are shown."""
-Values = Mapping[str, str]
+
+FlatSettings = Mapping[str, str]
+"""Values by their dotted key, such as ``build.target``."""
 
 
 def compare_services(base: Deployment, now: Deployment, mask: Callable[[str], str]) -> list[FileChange]:
-    """Return the changes. Members that changed in the same way share one."""
-    was, here = _read_members(base), _read_members(now)
-    alike: dict[tuple[str, str, tuple[str, ...], str], list[str]] = {}
-    for name, member in sorted({*was, *here}, key=lambda place: (place[0] != SERVICE, place[1])):
-        before, after = was.get((name, member), {}), here.get((name, member), {})
-        if keys := sorted(key for key in {*before, *after} if before.get(key) != after.get(key)):
-            withheld = [key for key in keys if key.startswith(WITHHELD)]
-            lines = tuple(
-                mask(f"{sign}{key}: {values[key]}")
-                for key in keys
-                for sign, values in (("-", before), ("+", after))
-                if key in values and key not in withheld
-            )
-            note = f"changed, but not shown because of possible secrets: {', '.join(withheld)}" if withheld else ""
-            what = CHANGED if before and after else ADDED if after else GONE
-            alike.setdefault((name, what, lines, note), []).append(member)
-    return [FileChange(name, tuple(members), what, lines, note) for (name, what, lines, note), members in alike.items()]
+    """Return the changes of the services, and then those of their hosts."""
+    return [
+        *_compare_members(SERVICE, _read_services(base), _read_services(now), mask),
+        *_compare_members(HOST, _read_hosts(base), _read_hosts(now), mask),
+    ]
 
 
-def _read_members(deployment: Deployment) -> dict[tuple[str, str], Values]:
-    topology, found = deployment.topology, dict[tuple[str, str], Values]()
-    hosts = {host.address: host for host in topology.hosts}
+def _compare_members(
+    name: str, old: Mapping[str, FlatSettings], new: Mapping[str, FlatSettings], mask: Callable[[str], str]
+) -> list[FileChange]:
+    """Compare the settings of each member. Members that changed in the same way share one change."""
+    groups: dict[FileChange, list[str]] = {}
+    for member in sorted(old.keys() | new.keys()):
+        before = old.get(member, {})
+        after = new.get(member, {})
+        if before != after:
+            change = _describe_change(name, before, after, mask)
+            groups.setdefault(change, []).append(member)
+    return [replace(change, members=tuple(members)) for change, members in groups.items()]
+
+
+def _describe_change(name: str, before: FlatSettings, after: FlatSettings, mask: Callable[[str], str]) -> FileChange:
+    changed_keys = [key for key in before.keys() | after.keys() if before.get(key) != after.get(key)]
+    lines = []
+    withheld_keys = []
+    for key in sorted(changed_keys):
+        if key.startswith(WITHHELD):
+            withheld_keys.append(key)
+            continue
+        if key in before:
+            lines.append(mask(f"-{key}: {before[key]}"))
+        if key in after:
+            lines.append(mask(f"+{key}: {after[key]}"))
+
+    note = ""
+    if withheld_keys:
+        note = "changed, but not shown because of possible secrets: " + ", ".join(withheld_keys)
+
+    if not before:
+        what = ADDED
+    elif not after:
+        what = GONE
+    else:
+        what = CHANGED
+    return FileChange(name=name, members=(), what=what, lines=tuple(lines), note=note)
+
+
+def _read_services(deployment: Deployment) -> dict[str, FlatSettings]:
+    """Return the settings of each member's service."""
+    topology = deployment.topology
+    settings: dict[str, FlatSettings] = {}
     for member in topology.members:
         service = deployment.services[member.service]
         values = {**service.settings, "image": service.image, "restart": service.restart, "volumes": service.volumes}
@@ -47,17 +79,32 @@ def _read_members(deployment: Deployment) -> dict[tuple[str, str], Values]:
             values |= {"version": deployment.version, "cluster formed by": topology.joined_by}
         else:
             values |= {"vip": topology.vip, "entry_port": topology.entry_port}
+        settings[member.service] = dict(_flatten(values))
+    return settings
+
+
+def _read_hosts(deployment: Deployment) -> dict[str, FlatSettings]:
+    """Return the settings of each member's host."""
+    hosts = {host.address: host for host in deployment.topology.hosts}
+    settings: dict[str, FlatSettings] = {}
+    for member in deployment.topology.members:
         host = hosts[member.address]
-        found[SERVICE, member.service] = dict(_flatten(values))
-        found[HOST, member.service] = dict(_flatten({**asdict(host), "sysctls": dict(host.sysctls)}))
-    return found
+        values = {**asdict(host), "sysctls": dict(host.sysctls)}
+        settings[member.service] = dict(_flatten(values))
+    return settings
 
 
 def _flatten(values: Mapping[str, object], prefix: str = "") -> Iterator[tuple[str, str]]:
-    for key, value in values.items():
+    """Yield the dotted key and the text of each value that is set."""
+    keeps_empty = prefix == "environment."  # an empty variable differs from an unset one
+    for name, value in values.items():
+        key = f"{prefix}{name}"
         if isinstance(value, Mapping):
-            yield from _flatten(value, f"{prefix}{key}.")
+            yield from _flatten(value, f"{key}.")
         elif isinstance(value, list | tuple):
-            yield from [(f"{prefix}{key}", ", ".join(map(str, value)))] if value else ()
-        elif value is not None and (value != "" or prefix == "environment."):
-            yield f"{prefix}{key}", str(value).lower() if isinstance(value, bool) else str(value)
+            if value:
+                yield key, ", ".join(str(item) for item in value)
+        elif isinstance(value, bool):
+            yield key, str(value).lower()
+        elif value is not None and (value != "" or keeps_empty):
+            yield key, str(value)

@@ -1,25 +1,30 @@
 """Compares the times that two runs measured against a limit, and the outage phases behind them.
 
-Two runs cannot show how much a machine varies. A change must therefore be large in itself, large relative to its limit, and near
-enough to that limit to matter. Lower bounds are ignored: how long an idle client lived depends on the length of the run.
+Two runs cannot show how much a machine varies. A change must therefore be large in itself, large relative to its limit,
+and near enough to that limit to matter. Lower bounds are ignored: how long an idle client lived depends on the length
+of the run.
 """
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections import Counter
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 
 from pytest_rmqha.catalogue import PROMISE
 from pytest_rmqha.results.model import STALL_CHECKS, Check, FaultOutage, Manifest, ScenarioRecord
 
-MOVED = 1.0
-"""Seconds. Brokers and balancers are polled once a second."""
-SHARE, NEAR = 0.2, 0.5
-"""Fractions of the limit."""
+NOISE_SECONDS = 1.0
+"""A time must move by more than this, because brokers and balancers are polled once a second."""
+NOISE_SHARE = 0.2
+"""It must also move by more than this fraction of its limit."""
+NEAR_LIMIT = 0.5
+"""One of the runs must have used at least this fraction of the limit."""
 
 RULE = (
-    f"a time counts as changed when it moved by more than {MOVED:g} s and by more than {SHARE:.0%} of its limit, "
-    f"and one of the runs used at least {NEAR:.0%} of that limit"
+    f"a time counts as changed when it moved by more than {NOISE_SECONDS:g} s "
+    f"and by more than {NOISE_SHARE:.0%} of its limit, "
+    f"and one of the runs used at least {NEAR_LIMIT:.0%} of that limit"
 )
 
 
@@ -45,49 +50,70 @@ class Time:
     before: float
     now: float
     limits: tuple[float, float]
-    play: str = ""
+    experiment: str = ""
 
     @property
     def is_change(self) -> bool:
         limit = min(self.limits)
-        return abs(self.now - self.before) > max(MOVED, SHARE * limit) and max(self.before, self.now) >= NEAR * limit
+        has_moved = abs(self.now - self.before) > max(NOISE_SECONDS, NOISE_SHARE * limit)
+        is_near_limit = max(self.before, self.now) >= NEAR_LIMIT * limit
+        return has_moved and is_near_limit
 
 
-def times(first: Manifest, other: Manifest) -> list[Time]:
+def pair_times(earlier: Manifest, later: Manifest) -> list[Time]:
     """Return the times that both runs measured, each once: several tests can check the same experiment."""
-    before = {record.nodeid: record for record in first.scenarios if record.kind == PROMISE}
-    found: dict[Time, list[str]] = {}
-    for record in other.scenarios:
-        if record.kind == PROMISE and record.nodeid in before:
-            earlier = _measured(before[record.nodeid])
-            for key, check in _measured(record).items():
-                if was := earlier.get(key):
-                    values, limits = (was.value or 0.0, check.value or 0.0), (was.limit or 0.0, check.limit or 0.0)
-                    found.setdefault(Time((), check.name, *values, limits, record.measured.play), []).extend(record.ids)
-    return [replace(one, ids=tuple(dict.fromkeys(ids))) for one, ids in found.items()]
+    earlier_records = {record.nodeid: record for record in earlier.scenarios if record.kind == PROMISE}
+    ids_by_time: dict[Time, list[str]] = {}
+    for record in later.scenarios:
+        if record.kind == PROMISE and record.nodeid in earlier_records:
+            for time in _pair_checks(earlier_records[record.nodeid], record):
+                ids_by_time.setdefault(time, []).extend(record.ids)
+    return [replace(time, ids=tuple(dict.fromkeys(ids))) for time, ids in ids_by_time.items()]
 
 
-def _measured(record: ScenarioRecord) -> dict[tuple[str, int], Check]:
+def _pair_checks(earlier: ScenarioRecord, later: ScenarioRecord) -> Iterator[Time]:
+    """Yield the times that one test measured in both runs, without their ids."""
+    earlier_checks = _index_timed_checks(earlier)
+    for key, now in _index_timed_checks(later).items():
+        if before := earlier_checks.get(key):
+            yield Time(
+                ids=(),
+                name=now.name,
+                before=before.value or 0.0,
+                now=now.value or 0.0,
+                limits=(before.limit or 0.0, now.limit or 0.0),
+                experiment=later.measured.play,
+            )
+
+
+def _index_timed_checks(record: ScenarioRecord) -> dict[tuple[str, int], Check]:
     """Return the checks of a time against an upper limit, by name and occurrence."""
-    found: dict[tuple[str, int], Check] = {}
+    checks = {}
+    occurrences: Counter[str] = Counter()
     for check in record.checks:
         if check.unit == "s" and check.value is not None and check.limit and not check.is_minimum:
-            found[check.name, sum(name == check.name for name, _ in found)] = check
-    return found
+            checks[check.name, occurrences[check.name]] = check
+            occurrences[check.name] += 1
+    return checks
 
 
-def phases(time: Time, first: Outages, other: Outages) -> list[PhaseChange]:
+def find_changed_phases(time: Time, earlier: Outages, later: Outages) -> tuple[PhaseChange, ...]:
     """Return the phases of a client stall that changed by more than a second."""
     if time.name not in STALL_CHECKS:
-        return []
-    pairs = zip(first.get(time.play, ()), other.get(time.play, ()), strict=False)  # a run can have ended early
-    changes = [
-        PhaseChange(now.fault, label, _seconds(was, label), _seconds(now, label))
-        for was, now in pairs
-        for label in dict.fromkeys(phase.label for phase in (*now.phases, *was.phases))
-    ]
-    return [one for one in changes if abs(one.now - one.before) > MOVED]
+        return ()
+
+    changes = []
+    # The lists differ in length if a run ended early.
+    pairs = zip(earlier.get(time.experiment, ()), later.get(time.experiment, ()), strict=False)
+    for earlier_outage, later_outage in pairs:
+        labels = dict.fromkeys(phase.label for phase in later_outage.phases + earlier_outage.phases)
+        for label in labels:
+            before = _sum_seconds(earlier_outage, label)
+            now = _sum_seconds(later_outage, label)
+            if abs(now - before) > NOISE_SECONDS:
+                changes.append(PhaseChange(fault=later_outage.fault, label=label, before=before, now=now))
+    return tuple(changes)
 
 
-def _seconds(outage: FaultOutage, label: str) -> float:
+def _sum_seconds(outage: FaultOutage, label: str) -> float:
     return sum(phase.seconds for phase in outage.phases if phase.label == label)

@@ -12,7 +12,8 @@ import pytest
 
 from pytest_rmqha.report.charts import lanes, svg
 from pytest_rmqha.report.charts.lanes import phase_lanes
-from pytest_rmqha.report.charts.plot import MAX_BINS, plot, rates, scale
+from pytest_rmqha.report.charts.plot import plot
+from pytest_rmqha.report.charts.rate_panel import MAX_BINS, rates, scale
 from pytest_rmqha.results.metrics.fault_intervals import find_fault_intervals
 from pytest_rmqha.results.metrics.phases import Milestone, MilestoneKind, OutageMilestones
 from pytest_rmqha.timeline import Event

@@ -16,7 +16,7 @@ from pytest_rmqha.report.locales import texts_en, texts_zh
 from pytest_rmqha.report.locales.translator import LANGUAGES, Words
 from pytest_rmqha.results.metrics.phases import PhaseKind
 from pytest_rmqha.results.model import RESULTS, Deselected, Reason
-from pytest_rmqha.results.overall import OPEN
+from pytest_rmqha.results.overall import OpenReason
 from pytest_rmqha.runs import records, shards
 from pytest_rmqha.runs.settings import LANGUAGES as SETTING
 from pytest_rmqha.session.markers import Marks
@@ -55,7 +55,7 @@ def test_what_is_looked_up_by_a_made_up_key_is_there(words: Words) -> None:
     verdicts = ("safe", "conditions", "not_safe", "undecided", "incomplete")
     wanted = {f"{key}_{verdict}" for key in ("verdict", "summary") for verdict in verdicts} | set(RESULTS)
     wanted |= (
-        {f"open_{why}" for why in (*OPEN, "altered")}
+        {f"open_{why}" for why in OpenReason if why is not OpenReason.AUDIT}
         | {f"group_{group}" for group in GROUPS}
         | {f"why_{code}" for code in TRANSLATED_REASONS}
     )

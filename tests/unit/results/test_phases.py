@@ -10,7 +10,7 @@ from pytest_rmqha.client.ledger import Bitmap
 from pytest_rmqha.results.metrics.figures import measurements, properties
 from pytest_rmqha.results.metrics.milestones import changes, outages
 from pytest_rmqha.results.metrics.phases import (
-    NAMES,
+    PHASE_ENDED_BY,
     Milestone,
     MilestoneKind,
     OutageMilestones,
@@ -86,8 +86,8 @@ def test_a_phase_without_its_event_is_left_out_and_its_time_is_the_next_ones(kin
 
 
 def test_the_harness_own_look_is_no_phase() -> None:
-    assert "seen in effect" not in NAMES
-    assert all(label in NAMES.values() for label, _ in split(KILLED, *BOTH))
+    assert "seen in effect" not in PHASE_ENDED_BY
+    assert all(label in PHASE_ENDED_BY.values() for label, _ in split(KILLED, *BOTH))
 
 
 def test_only_the_leader_of_the_queue_that_stood_still_counts() -> None:

@@ -28,7 +28,7 @@ IMAGE_PYTHON = "3.11"
 COPY_DEPENDENCIES = "org.apache.maven.plugins:maven-dependency-plugin:3.6.1:copy-dependencies"
 
 
-def say(text: str) -> None:
+def report(text: str) -> None:
     print(f"apps: {text}", flush=True)
 
 
@@ -37,9 +37,10 @@ def list_fetch_commands(folder: Path) -> list[list[str]]:
     lib = folder / "lib"
     if (folder / "requirements.txt").exists():
         machine = platform.machine().replace("arm64", "aarch64")
-        wheels = [f"--platform={tag}_{machine}" for tag in ("manylinux_2_28", "manylinux2014")]
-        wheels += [f"--python-version={IMAGE_PYTHON}", "--only-binary=:all:", "--no-compile"]
-        return [[sys.executable, "-m", "pip", "install", *wheels, f"--target={lib}", f"-r{folder}/requirements.txt"]]
+        pip = [sys.executable, "-m", "pip", "install"]
+        platforms = [f"--platform={tag}_{machine}" for tag in ("manylinux_2_28", "manylinux2014")]
+        options = [f"--python-version={IMAGE_PYTHON}", "--only-binary=:all:", "--no-compile", f"--target={lib}"]
+        return [[*pip, *platforms, *options, f"-r{folder}/requirements.txt"]]
     if (folder / "package.json").exists():
         return [["npm", "install", f"--prefix={folder}", "--ignore-scripts", "--no-audit", "--no-fund"]]
     if (folder / "pom.xml").exists():
@@ -51,9 +52,9 @@ def list_fetch_commands(folder: Path) -> list[list[str]]:
     return []
 
 
-def stage(name: str, place: Path) -> Path:
-    """Write an application's build context into a new folder under ``place``, and return that folder."""
-    folder = place.resolve() / name
+def stage(name: str, parent: Path) -> Path:
+    """Write an application's build context into a new folder under ``parent``, and return that folder."""
+    folder = parent.resolve() / name
     if folder.exists():
         raise UserInputError("build context", f"{folder}, which exists", "a new folder", "remove it or name another")
     shutil.copytree(EXAMPLES / name, folder, ignore=shutil.ignore_patterns("*.yaml", "__pycache__"))
@@ -62,7 +63,7 @@ def stage(name: str, place: Path) -> Path:
             raise UserInputError(
                 command[0], "not installed", f"a program that the {name} example needs", "install it, or set APPS"
             )
-        run_tool(command, say)
+        run_tool(command, report)
     return folder
 
 
@@ -72,15 +73,15 @@ def build_image(name: str) -> str:
     registry = os.environ.get("RMQ_REGISTRY")
     client = next(spec for spec in image_specs(REFERENCE, {}) if spec.role == "client")
     if name in PYTHON_APPS:
-        base = ensure([client], registry=registry, say=say)["client"]
+        base = ensure([client], registry=registry, say=report)["client"]
     else:
-        base = ensure_base(engine, client, Puller(registry, say), say)
-    with tempfile.TemporaryDirectory(prefix="rmqha-app-") as place:
-        folder = stage(name, Path(place))
+        base = ensure_base(engine, client, Puller(registry, report), report)
+    with tempfile.TemporaryDirectory(prefix="rmqha-app-") as parent:
+        folder = stage(name, Path(parent))
         files = [file for file in folder.rglob("*") if file.is_file()]
         context = {file.relative_to(folder).as_posix(): file.read_bytes() for file in files}
     spec = ImageSpec("example", f"rmqha/example-{name}", client.suite, context)
-    build(engine, spec, {}, {"BASE": base}, say)
+    build(engine, spec, {}, {"BASE": base}, report)
     return spec.tag
 
 
@@ -89,11 +90,17 @@ def main() -> int:
     parser.add_argument("names", nargs="*", metavar="NAME", help=f"{', '.join(APPS)} (default: all)")
     parser.add_argument("--stage-only", type=Path, metavar="DIR", help="write the build contexts there; build nothing")
     options = parser.parse_args()
-    if unknown := [name for name in options.names if name not in APPS]:
+    unknown = [name for name in options.names if name not in APPS]
+    if unknown:
         parser.error(f"no example is named {', '.join(unknown)}; choose from {', '.join(APPS)}")
     try:
         for name in options.names or APPS:
-            say(f"{stage(name, options.stage_only) if options.stage_only else build_image(name)} is ready")
+            if options.stage_only:
+                folder = stage(name, options.stage_only)
+                report(f"{folder} is ready")
+            else:
+                tag = build_image(name)
+                report(f"{tag} is ready")
     except (ToolFailed, UserInputError, OSError) as error:
         print(f"apps: {error}", file=sys.stderr)
         return 1

@@ -1,6 +1,7 @@
 """``python scripts/lines.py [SERIES ...]`` runs a smoke test on each release series and writes reports/lines.json.
 
-The test forms a cluster, sends load through the VIP and kills the queue leader. By default it covers the locally built series.
+The test forms a cluster, sends load through the VIP and kills the queue leader. By default it covers the locally built
+series.
 """
 
 from __future__ import annotations
@@ -17,26 +18,29 @@ ROOT = Path(__file__).parent.parent
 
 
 def run(series: str) -> dict[str, object]:
-    with tempfile.TemporaryDirectory() as place:
-        options = [f"--rmq-version={series}", f"--rmq-reports={place}", "-q"]
+    """Run the smoke test on one release series, print its outcome, and return its row of lines.json."""
+    with tempfile.TemporaryDirectory() as reports:
+        options = [f"--rmq-version={series}", f"--rmq-reports={reports}", "-q"]
         command = [sys.executable, "-m", "pytest", "tests/lines", *options]
-        done = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, timeout=400)
-        manifests = list(Path(place).glob("*/manifest.json"))
-        facts = json.loads(manifests[0].read_text()) if manifests else {}
-    scenarios = facts.get("scenarios") or [{"seconds": None, "measured": {"outage": None}}]
+        process = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, timeout=400)
+        manifests = list(Path(reports).glob("*/manifest.json"))
+        manifest = json.loads(manifests[0].read_text()) if manifests else {}
+    scenarios = manifest.get("scenarios") or [{"seconds": None, "measured": {"outage": None}}]
     row = {
         "line": series,
-        "passed": done.returncode == 0,
-        "bring_up_seconds": facts.get("bring_up_seconds"),
+        "passed": process.returncode == 0,
+        "bring_up_seconds": manifest.get("bring_up_seconds"),
         "scenario_seconds": scenarios[0]["seconds"],
         "outage_seconds": scenarios[0]["measured"]["outage"],
-        **facts.get("bring_up", {}),
+        **manifest.get("bring_up", {}),
     }
-    outcome = "passed" if row["passed"] else "failed"
-    times = f", up after {row['bring_up_seconds']} s, outage {row['outage_seconds']} s" if row["passed"] else ""
-    print(f"lines: RabbitMQ {series} {outcome}{times}", flush=True)
-    if done.returncode != 0:
-        print(done.stdout[-3000:])
+
+    if row["passed"]:
+        times = f"up after {row['bring_up_seconds']} s, outage {row['outage_seconds']} s"
+        print(f"lines: RabbitMQ {series} passed, {times}", flush=True)
+    else:
+        print(f"lines: RabbitMQ {series} failed", flush=True)
+        print(process.stdout[-3000:])
     return row
 
 

@@ -1,7 +1,7 @@
-"""``python -m scripts.matrix [SERIES ...]`` runs the suites on each release series and writes a page that compares them.
+"""``python -m scripts.matrix [SERIES ...]`` runs the suites on each release series and compares the results.
 
-A failure does not stop the remaining runs. Each run's output and evidence are in ``reports/matrix/SERIES/``. The exit code is 1
-if a run did not pass or left no manifest.
+A failure does not stop the remaining runs. Each run's output and evidence are in ``reports/matrix/SERIES/``. The exit
+code is 1 if a run did not pass or left no manifest.
 """
 
 from __future__ import annotations
@@ -57,30 +57,54 @@ def run_series(line: Line, reports: Path, arguments: Sequence[str]) -> tuple[Run
     folder.mkdir(parents=True, exist_ok=True)
     output = folder / "output.txt"
     print(f"matrix: {name} is running; its output is in {output}", flush=True)
-    before = set(folder.glob(f"*/{MANIFEST}"))
-    status, interrupted = 0, False
+
+    old_manifests = set(folder.glob(f"*/{MANIFEST}"))
+    status = 0
+    interrupted = False
     for command in commands(line, folder, arguments):
         status, _, interrupted = run_for(command, output, LONGEST)
         if status or interrupted:
             break
-    new = sorted(set(folder.glob(f"*/{MANIFEST}")) - before)
-    error = find_last_error(output.read_text(encoding="utf-8", errors="replace")) if status else ""
-    print(f"matrix: {name} {'did not pass: ' + error if status else 'passed'}", flush=True)
-    return RunResult(new[-1].parent if new else None, error), interrupted
+    new_manifests = sorted(set(folder.glob(f"*/{MANIFEST}")) - old_manifests)
+    run_folder = new_manifests[-1].parent if new_manifests else None
+
+    if status:
+        error = find_last_error(output.read_text(encoding="utf-8", errors="replace"))
+        print(f"matrix: {name} did not pass: {error}", flush=True)
+    else:
+        error = ""
+        print(f"matrix: {name} passed", flush=True)
+    return RunResult(run_folder, error), interrupted
 
 
 def run_all(lines: Sequence[Line], reports: Path, arguments: Sequence[str]) -> dict[str, RunResult]:
     """Run each release series in turn, and return the results by name."""
-    found = {name_series(line): RunResult(None, NOT_STARTED) for line in lines}
+    results = {name_series(line): RunResult(None, NOT_STARTED) for line in lines}
     with interrupts(), contextlib.suppress(Interrupted):
         for line in lines:
-            found[name_series(line)], interrupted = run_series(line, reports, arguments)
+            result, interrupted = run_series(line, reports, arguments)
+            results[name_series(line)] = result
             if interrupted:
                 break
-    return found
+    return results
 
 
-def main(given: Sequence[str] | None = None) -> int:
+def write_comparison(results: dict[str, RunResult], page: Path) -> int:
+    """Print the comparison, write it to ``page``, and return the exit code."""
+    runs = []
+    missing = {}
+    for name, result in results.items():
+        if result.folder:
+            manifest = read_manifest(result.folder, asked_by="matrix")
+            runs.append(RunFolder(manifest, result.folder))
+        else:
+            missing[name] = result.error or "the run left no manifest"
+
+    code = show(matrix(runs, missing), page)
+    return 1 if any(result.error for result in results.values()) else code
+
+
+def main(argv: Sequence[str] | None = None) -> int:
     parser = argparse.ArgumentParser(
         prog="matrix",
         description="Run the suites on several RabbitMQ release series and compare the results.",
@@ -92,15 +116,11 @@ def main(given: Sequence[str] | None = None) -> int:
     )
     parser.add_argument("--profile", choices=PROFILES, default="gate", help="profile of each run (default: gate)")
     parser.add_argument("--reports", type=Path, default=ROOT / "reports", help="folder for matrix/ and matrix.html")
-    options, more = parser.parse_known_args(given)
+    options, pytest_arguments = parser.parse_known_args(argv)
     try:
         lines = list(dict.fromkeys(map(parse_series, options.lines)))
-        results = run_all(lines, options.reports.resolve(), [f"--rmq-profile={options.profile}", *more])
-        folders = [one.folder for one in results.values() if one.folder]
-        missing = {name: one.error or "the run left no manifest" for name, one in results.items() if not one.folder}
-        found = matrix([RunFolder(read_manifest(folder, asked_by="matrix"), folder) for folder in folders], missing)
-        code = show(found, options.reports / "matrix.html")
-        return 1 if any(one.error for one in results.values()) else code
+        results = run_all(lines, options.reports.resolve(), [f"--rmq-profile={options.profile}", *pytest_arguments])
+        return write_comparison(results, options.reports / "matrix.html")
     except UserInputError as error:
         parser.error(str(error))
 

@@ -1,4 +1,4 @@
-"""``python -m scripts.power_cuts [--version SERIES] [--image IMAGE]`` measures what each kind of queue loses in a power cut.
+"""``python -m scripts.power_cuts [OPTION ...]`` measures what each kind of queue loses in a power cut.
 
 It prints one line for each cut, from which the table in docs/known-behaviour.md is made.
 """
@@ -8,6 +8,7 @@ from __future__ import annotations
 import argparse
 import sys
 from functools import partial
+from itertools import product
 
 from pytest_rmqha.config.source.shipped import suites_folder
 from pytest_rmqha.errors import HarnessError, InvariantNotUpheld
@@ -18,26 +19,36 @@ from pytest_rmqha.waiting import seconds
 
 
 def measure(stage: Stage, *, everywhere: bool) -> str:
+    """Cut the power of one host, or of all, under load. Return a line with the losses of each queue."""
+    # These can be imported only after main() has added suites/ to the path.
     from experiments.restart.power_cut import cut_power_under_load
     from experiments.workloads.queue_load import to_target
 
-    cluster, home = stage.cluster, stage.cluster.nodes[0]
+    cluster = stage.cluster
+    home = stage.cluster.nodes[0]
     declare = partial(cluster.declare, home=home)
-    names = [declare("classic"), stage.quorum("quorum", home=home)]
-    names += [stage.mirrored("mirrored", home=home)] if stage.line.has_mirrors else []
-    names.append(declare("stream", x_queue_type="stream", x_queue_leader_locator="client-local"))
+    queues = [declare("classic"), stage.quorum("quorum", home=home)]
+    if stage.line.has_mirrors:
+        queues.append(stage.mirrored("mirrored", home=home))
+    queues.append(declare("stream", x_queue_type="stream", x_queue_leader_locator="client-local"))
     cluster.await_synced("stream", copies=len(cluster.nodes))
+
     stage.expect_loss("*", reason="the loss is being measured")
     fault = power_cut_everywhere(cluster) if everywhere else power_cut(cluster, home)
-    targets = [to_target(home.api.queue(cluster.vhost, name)) for name in names]
-    seen = cut_power_under_load(stage, fault, targets, seconds(20))
-    stage.is_broken_off = stage.chaos.stayed_down = bool(seen.problems)
-    return "; ".join(
-        f"{one.queue} {one.lost.count()} of {seen.attempted[one.name]}"
-        + (f" ({seen.measure_age(one):.1f} s)" if one.lost.count() else "")
-        + (f" ({one.unseen.count()} unread)" if one.unseen.count() else "")
-        for one in seen.history.streams
-    ) + "".join(f"; {problem}" for problem in seen.problems)
+    targets = [to_target(home.api.queue(cluster.vhost, name)) for name in queues]
+    result = cut_power_under_load(stage, fault, targets, seconds(20))
+    stage.is_broken_off = stage.chaos.stayed_down = bool(result.problems)
+
+    losses = []
+    for stream in result.history.streams:
+        loss = f"{stream.queue} {stream.lost.count()} of {result.attempted[stream.name]}"
+        if stream.lost.count():
+            loss += f" ({result.measure_age(stream):.1f} s)"
+        if stream.unseen.count():
+            loss += f" ({stream.unseen.count()} unread)"
+        losses.append(loss)
+    problems = "".join(f"; {problem}" for problem in result.problems)
+    return "; ".join(losses) + problems
 
 
 def main() -> None:
@@ -47,13 +58,15 @@ def main() -> None:
     parser.add_argument("--hosts", nargs="+", choices=("one", "all"), default=["one", "all"])
     parser.add_argument("--cuts", type=int, default=5)
     options = vars(parser.parse_args())
-    cuts, scopes = options.pop("cuts"), options.pop("hosts")
+    cuts = options.pop("cuts")
+    scopes = options.pop("hosts")
     sys.path.insert(0, str(suites_folder()))
     with open_stack(read_settings(**options)) as stack:
-        for hosts, number in ((hosts, number) for hosts in scopes for number in range(cuts)):
+        for hosts, number in product(scopes, range(cuts)):
             try:
                 with stack.lease(f"{hosts}-{number}") as stage:
-                    print(f"{hosts}: {measure(stage, everywhere=hosts == 'all')}", flush=True)
+                    losses = measure(stage, everywhere=hosts == "all")
+                    print(f"{hosts}: {losses}", flush=True)
             except (HarnessError, InvariantNotUpheld) as error:
                 print(f"{hosts}: {type(error).__name__}: {error}", flush=True)
 

@@ -42,32 +42,54 @@ class SoakRun:
     def has_failed(self) -> bool:
         return self.exit_status != 0 and not self.cut_short
 
+    @property
+    def unsuccessful_ids(self) -> list[str]:
+        return [scenario_id for scenario_id, outcome in self.outcomes.items() if outcome not in SUCCESSFUL]
+
     def describe(self) -> str:
-        ended = "cut short" if self.cut_short else "failed" if self.has_failed else "passed"
-        failed = [name for name, outcome in self.outcomes.items() if outcome not in SUCCESSFUL]
-        shown = f": {' '.join(failed)}" if failed else f": {self.error}" if self.has_failed else ""
-        return f"run {self.number} {ended} after {self.seconds:.0f} s, seed {self.seed}{shown}"
+        if self.cut_short:
+            outcome = "cut short"
+        elif self.has_failed:
+            outcome = "failed"
+        else:
+            outcome = "passed"
+
+        summary = f"run {self.number} {outcome} after {self.seconds:.0f} s, seed {self.seed}"
+        if self.unsuccessful_ids:
+            return f"{summary}: {' '.join(self.unsuccessful_ids)}"
+        if self.has_failed:
+            return f"{summary}: {self.error}"
+        return summary
 
 
 def read_outcomes(manifest: Mapping[str, Any]) -> tuple[dict[str, str], dict[str, str]]:
     """Return the outcome and the first line of the error of each scenario id in a manifest."""
     tests = runs_manifest.parse_manifest(manifest).scenarios
-    answers = {name: [test for test in tests if name in test.ids] for name in list_ids(tests)}
-    outcomes = {name: worst(record.outcome for record in records) for name, records in answers.items()}
-    errors = {name: next((r.error for r in records if r.error), "") for name, records in answers.items()}
-    return outcomes, {name: error[:LONGEST_ERROR] for name, error in errors.items() if error}
+    outcomes = {}
+    errors = {}
+    for scenario_id in list_ids(tests):
+        records = [test for test in tests if scenario_id in test.ids]
+        outcomes[scenario_id] = worst(record.outcome for record in records)
+        messages = [record.error for record in records if record.error]
+        if messages:
+            errors[scenario_id] = messages[0][:LONGEST_ERROR]
+    return outcomes, errors
 
 
 def find_last_error(output: str) -> str:
     """Return the last error line of pytest's output, or else its last line."""
     lines = [line.strip() for line in output.splitlines() if line.strip()]
     errors = [line for line in lines if line.startswith(("E ", "ERROR", "INTERNALERROR>"))]
-    return (errors or lines or ["no output"])[-1][:LONGEST_ERROR]
+    if not lines:
+        return "no output"
+    last_line = errors[-1] if errors else lines[-1]
+    return last_line[:LONGEST_ERROR]
 
 
 def next_number(folder: Path) -> int:
     """Return one more than the highest numbered folder, so that no earlier run is overwritten."""
-    return 1 + max((int(place.name) for place in folder.glob("*") if place.name.isdigit()), default=0)
+    numbers = [int(path.name) for path in folder.glob("*") if path.name.isdigit()]
+    return max(numbers, default=0) + 1
 
 
 def append(file: Path, run: SoakRun) -> None:
@@ -76,34 +98,51 @@ def append(file: Path, run: SoakRun) -> None:
         lines.write(json.dumps(asdict(run), ensure_ascii=False) + "\n")
 
 
-def summarise(found: Sequence[SoakRun]) -> list[str]:
+def summarise(runs: Sequence[SoakRun]) -> list[str]:
     """Return the totals and, for each scenario that did not always pass, the affected runs and its first error."""
-    finished = [run for run in found if not run.cut_short]
+    finished = [run for run in runs if not run.cut_short]
     failed = [run for run in finished if run.has_failed]
-    cut = f", {len(found) - len(finished)} cut short" if len(finished) < len(found) else ""
-    lines = [
-        f"soak: {format_count(len(found), 'run')}, {len(finished) - len(failed)} passed, {len(failed)} failed{cut}"
-    ]
+    totals = f"soak: {format_count(len(runs), 'run')}, {len(finished) - len(failed)} passed, {len(failed)} failed"
+    if len(finished) < len(runs):
+        totals += f", {len(runs) - len(finished)} cut short"
+    lines = [totals]
+
     if finished:
-        took = [run.seconds for run in finished]
-        lines.append(f"soak: median {statistics.median(took):.0f} s per run ({min(took):.0f} to {max(took):.0f} s)")
-    commits = dict.fromkeys(f"{run.commit}{' with uncommitted changes' if run.dirty else ''}" for run in found)
-    if len(commits) > 1:
-        lines.append(f"soak: the runs used different revisions: {', '.join(commits)}")
+        durations = [run.seconds for run in finished]
+        median = statistics.median(durations)
+        lines.append(f"soak: median {median:.0f} s per run ({min(durations):.0f} to {max(durations):.0f} s)")
+
+    revisions = dict.fromkeys(_format_revision(run) for run in runs)
+    if len(revisions) > 1:
+        lines.append(f"soak: the runs used different revisions: {', '.join(revisions)}")
+
+    lines += _format_scenario_failures(finished)
+    for run in failed:
+        if not run.unsuccessful_ids:
+            error = run.error or "no error message"
+            lines.append(f"run {run.number} failed outside the scenarios: exit status {run.exit_status}, {error}")
+    return lines
+
+
+def _format_revision(run: SoakRun) -> str:
+    return f"{run.commit} with uncommitted changes" if run.dirty else run.commit
+
+
+def _format_scenario_failures(runs: Sequence[SoakRun]) -> list[str]:
+    """Return two lines for each scenario that did not always pass, the most frequent first."""
     failures: dict[str, list[SoakRun]] = {}
-    for run in finished:
-        for name, outcome in run.outcomes.items():
-            if outcome not in SUCCESSFUL:
-                failures.setdefault(name, []).append(run)
-    for name, where in sorted(failures.items(), key=lambda entry: -len(entry[1])):
-        outcomes = ", ".join(dict.fromkeys(run.outcomes[name] for run in where))
-        answered = sum(name in run.outcomes for run in finished)
-        numbers = " ".join(str(run.number) for run in where)
-        lines.append(f"{name:<4} {outcomes} in {len(where)} of {answered} (runs {numbers})")
-        lines.append(f"       {next((run.errors[name] for run in where if name in run.errors), 'no error message')}")
-    lines += [
-        f"run {run.number} failed outside the scenarios: exit status {run.exit_status}, {run.error or 'no error message'}"
-        for run in failed
-        if all(outcome in SUCCESSFUL for outcome in run.outcomes.values())
-    ]
+    for run in runs:
+        for scenario_id in run.unsuccessful_ids:
+            failures.setdefault(scenario_id, []).append(run)
+
+    lines = []
+    for scenario_id, failed_runs in sorted(failures.items(), key=lambda entry: len(entry[1]), reverse=True):
+        outcomes = ", ".join(dict.fromkeys(run.outcomes[scenario_id] for run in failed_runs))
+        attempts = [run for run in runs if scenario_id in run.outcomes]
+        numbers = " ".join(str(run.number) for run in failed_runs)
+        lines.append(f"{scenario_id:<4} {outcomes} in {len(failed_runs)} of {len(attempts)} (runs {numbers})")
+
+        errors = [run.errors[scenario_id] for run in failed_runs if scenario_id in run.errors]
+        first_error = errors[0] if errors else "no error message"
+        lines.append(f"       {first_error}")
     return lines

@@ -1,7 +1,7 @@
 """``python -m scripts.audit [STAGE ...]`` runs the promises with a planted defect, and requires each to notice it.
 
-In the pass ``drop``, the load client loses one confirmed message of each stream. In ``skip``, the action of each fault is
-left out and its probe is kept. A stage runs only the promises that the stages before it did not.
+In the pass ``drop``, the load client loses one confirmed message of each stream. In ``skip``, the action of each fault
+is left out and its probe is kept. A stage runs only the promises that the stages before it did not.
 """
 
 from __future__ import annotations
@@ -10,12 +10,16 @@ import argparse
 import contextlib
 import sys
 from collections.abc import Sequence
+from itertools import product
 from pathlib import Path
+
+from pytest import ExitCode
 
 from scripts.audit.findings import PASSES, PassResult, format_report, is_passed
 from scripts.soak import LONGEST, ROOT, Interrupted, interrupts, run_for
 
-WEEKLY, NEWEST = "--rmq-profile=weekly", "--rmq-version=4.3"
+WEEKLY = "--rmq-profile=weekly"
+NEWEST = "--rmq-version=4.3"
 STAGES = {
     "3.10": ["suites", WEEKLY, "--rmq-version=3.10"],
     "4.3": ["suites", WEEKLY, NEWEST, "--rmq-app=examples/apps/pika/resilient.yaml"],
@@ -26,7 +30,9 @@ STAGES = {
     "2disc1ram": ["suites", WEEKLY, "--rmq-topology=2disc1ram"],
     "quick": ["suites/test_7_balancers.py", "-k", "killing_haproxy_on_the_holder"],
 }
-DEFAULT = ("3.10", "4.3", "rollout", "replay")
+DEFAULT_STAGES = ("3.10", "4.3", "rollout", "replay")
+EXPECTED_EXIT_CODES = (ExitCode.OK, ExitCode.TESTS_FAILED, ExitCode.NO_TESTS_COLLECTED)
+"""The tests are meant to fail, and a resumed run may have none left."""
 
 
 def prepare_rollout(folder: Path) -> dict[str, Path]:
@@ -39,60 +45,85 @@ def prepare_rollout(folder: Path) -> dict[str, Path]:
     return folders
 
 
-def build_command(stage: str, name: str, folder: Path, arguments: Sequence[str]) -> list[str]:
-    earlier = list(STAGES)[: list(STAGES).index(stage)]
+def get_result_file(folder: Path, stage: str, pass_name: str) -> Path:
+    return folder / f"{stage}-{pass_name}.json"
+
+
+def build_command(stage: str, pass_name: str, folder: Path, arguments: Sequence[str]) -> list[str]:
+    """Return the pytest command for one pass of one stage."""
     folders = prepare_rollout(folder) if stage == "rollout" else {}
-    return [
-        *(sys.executable, "-m", "pytest", "-p", "scripts.audit.plugin", "-p", "no:cacheprovider", "--tb=line"),
-        *(argument.format(**folders) for argument in STAGES[stage]),
-        *(f"--audit-defect={name}", f"--audit-result={folder / f'{stage}-{name}.json'}"),
-        *(f"--audit-after={folder / f'{one}-{name}.json'}" for one in earlier),
-        *(f"--rmq-reports={folder / 'runs'}", *arguments),
-    ]
+
+    command = [sys.executable, "-m", "pytest", "-p", "scripts.audit.plugin", "-p", "no:cacheprovider", "--tb=line"]
+    command += [argument.format(**folders) for argument in STAGES[stage]]
+    command.append(f"--audit-defect={pass_name}")
+    command.append(f"--audit-result={get_result_file(folder, stage, pass_name)}")
+    for earlier_stage in STAGES:
+        if earlier_stage == stage:
+            break
+        command.append(f"--audit-after={get_result_file(folder, earlier_stage, pass_name)}")
+    command.append(f"--rmq-reports={folder / 'runs'}")
+    return [*command, *arguments]
 
 
-def main(given: Sequence[str] | None = None) -> int:
+def delete_results(folder: Path) -> None:
+    for stage, pass_name in product(STAGES, PASSES):
+        result_file = get_result_file(folder, stage, pass_name)
+        result_file.unlink(missing_ok=True)
+        result_file.with_suffix(".txt").unlink(missing_ok=True)
+
+
+def read_results(folder: Path, pass_name: str) -> list[PassResult]:
+    return [PassResult.read(get_result_file(folder, stage, pass_name)) for stage in STAGES]
+
+
+def build_parser() -> argparse.ArgumentParser:
     parser = argparse.ArgumentParser(
         prog="audit", description=__doc__, epilog="Other options are passed to pytest; write them as --option=value."
     )
     parser.add_argument(
-        "stages", nargs="*", metavar="STAGE", help=f"{', '.join(STAGES)} (default: {' '.join(DEFAULT)})"
+        "stages", nargs="*", metavar="STAGE", help=f"{', '.join(STAGES)} (default: {' '.join(DEFAULT_STAGES)})"
     )
     parser.add_argument("--pass", dest="only", choices=PASSES, help="run only this pass")
     parser.add_argument(
         "--resume", action="store_true", help="keep the last results, and repeat only the unproven tests"
     )
     parser.add_argument("--folder", type=Path, default=ROOT / "reports" / "audit", help="default: reports/audit")
-    options, more = parser.parse_known_args(given)
+    return parser
+
+
+def main(argv: Sequence[str] | None = None) -> int:
+    parser = build_parser()
+    options, pytest_arguments = parser.parse_known_args(argv)
     if unknown := set(options.stages) - set(STAGES):
         parser.error(f"unknown stage {', '.join(sorted(unknown))}; choose from {', '.join(STAGES)}")
-    stages = [stage for stage in STAGES if stage in (options.stages or DEFAULT)]
-    passes, folder = [options.only] if options.only else PASSES, options.folder.resolve()
+    requested_stages = options.stages or DEFAULT_STAGES
+    stages = [stage for stage in STAGES if stage in requested_stages]
+    passes = [options.only] if options.only else PASSES
+
+    folder = options.folder.resolve()
     folder.mkdir(parents=True, exist_ok=True)
     if not options.resume:
-        for file in (
-            folder / f"{stage}-{name}.{suffix}" for stage in STAGES for name in PASSES for suffix in ("json", "txt")
-        ):
-            file.unlink(missing_ok=True)
-    is_complete = run_stages(stages, passes, folder, more)
-    results = {name: [PassResult.read(folder / f"{stage}-{name}.json") for stage in STAGES] for name in passes}
+        delete_results(folder)
+    is_complete = run_stages(stages, passes, folder, pytest_arguments)
+
+    results = {pass_name: read_results(folder, pass_name) for pass_name in passes}
     print(*format_report(results), sep="\n")
     has_passed = is_complete and is_passed(results)
-    print(f"audit: {'passed' if has_passed else 'FAILED'}")
+    print("audit: passed" if has_passed else "audit: FAILED")
     return 0 if has_passed else 1
 
 
 def run_stages(stages: Sequence[str], passes: Sequence[str], folder: Path, arguments: Sequence[str]) -> bool:
-    """Return whether every run ended in order. Its tests are meant to fail, and a resumed one may have none left."""
+    """Run each pass of each stage, and return whether all of them ran to the end."""
     is_complete = True
     with interrupts(), contextlib.suppress(Interrupted):
-        for stage, name in ((stage, name) for stage in stages for name in passes):
-            output = folder / f"{stage}-{name}.txt"
-            print(f"audit: {stage}, pass {name}; the output is in {output}", flush=True)
-            status, _, interrupted = run_for(build_command(stage, name, folder, arguments), output, LONGEST)
+        for stage, pass_name in product(stages, passes):
+            output = folder / f"{stage}-{pass_name}.txt"
+            print(f"audit: {stage}, pass {pass_name}; the output is in {output}", flush=True)
+            status, _, interrupted = run_for(build_command(stage, pass_name, folder, arguments), output, LONGEST)
             if interrupted:
                 return False
-            if status not in (0, 1, 5):
+            if status not in EXPECTED_EXIT_CODES:
                 print(f"audit: pytest ended with {status}")
                 is_complete = False
         return is_complete

@@ -1,4 +1,4 @@
-"""What a pass of the audit observed of each promise, and whether that is proof."""
+"""Decides whether a promise detected the defect that the audit planted, and formats the audit's report."""
 
 from __future__ import annotations
 
@@ -10,15 +10,27 @@ from pathlib import Path
 
 from pytest_rmqha.results.model import FAILED, HARNESS, UNDECIDED, ScenarioRecord
 
-DROP, SKIP = PASSES = ("drop", "skip")
-PROVEN, UNPROVEN, NOT_APPLICABLE = "proven", "unproven", "not applicable"
+DROP = "drop"
+SKIP = "skip"
+PASSES = (DROP, SKIP)
+
+PROVEN = "proven"
+UNPROVEN = "unproven"
+NOT_APPLICABLE = "not applicable"
+
 NOT_SEEN = "to take effect"
 """Part of the message for a probe that never confirmed its fault. A campaign keeps only the message of that error."""
+
+Gap = tuple[str, Sequence[str]]
+"""Why the audit did not cover some scenarios, and their ids."""
 
 
 @dataclass(frozen=True)
 class Finding:
-    """``faults`` are the titles of the faults that the test's experiment asked for, in order."""
+    """The audit's conclusion about one test.
+
+    ``faults`` are the titles of the faults that the test's experiment asked for, in order.
+    """
 
     ids: Sequence[str]
     state: str
@@ -28,73 +40,124 @@ class Finding:
 
 @dataclass
 class PassResult:
-    """One pass of one stage. ``deselected`` has the scenario ids and the reason for each promise that does not apply there."""
+    """The result of one pass of one stage, by node id.
+
+    ``deselected`` has the scenario ids and the reason for each promise that does not apply to the stage.
+    """
 
     findings: dict[str, Finding] = field(default_factory=dict)
     deselected: dict[str, tuple[Sequence[str], str]] = field(default_factory=dict)
 
     @staticmethod
     def read(file: Path) -> PassResult:
-        stored = json.loads(file.read_text(encoding="utf-8")) if file.exists() else asdict(PassResult())
-        return PassResult({nodeid: Finding(**one) for nodeid, one in stored["findings"].items()}, stored["deselected"])
+        if not file.exists():
+            return PassResult()
+        stored = json.loads(file.read_text(encoding="utf-8"))
+        findings = {nodeid: Finding(**fields) for nodeid, fields in stored["findings"].items()}
+        return PassResult(findings, stored["deselected"])
 
     def write(self, file: Path) -> None:
         file.write_text(json.dumps(asdict(self), indent=1), encoding="utf-8")
 
 
 def judge_drop(record: ScenarioRecord, has_workload: bool, faults: Sequence[str]) -> Finding:
-    """A promise with a workload must fail with a lost message."""
+    """Judge a test of the drop pass: if it has a workload, it must fail with a lost message."""
     losses = [check for check in record.checks if check.outcome == FAILED and check.counts_lost]
     if record.outcome == FAILED and losses:
-        return Finding(record.ids, PROVEN, losses[0].message, faults)
+        return Finding(ids=record.ids, state=PROVEN, detail=losses[0].message, faults=faults)
     return _explain(record, has_workload, "publishes no messages", faults)
 
 
 def judge_skip(record: ScenarioRecord, faults: Sequence[str]) -> Finding:
-    """A promise about a fault must stop because the probe did not confirm it, and must not blame the stack."""
-    messages = [record.error, *(check.message for check in record.checks)]
-    reason = next((message for message in messages if NOT_SEEN in message), "")
-    if faults and reason and record.outcome in (HARNESS, UNDECIDED):
-        return Finding(record.ids, PROVEN, reason, faults)
+    """Judge a test of the skip pass: it must stop at the unconfirmed fault, without blaming the stack."""
+    if faults and record.outcome in (HARNESS, UNDECIDED):
+        check_messages = [check.message for check in record.checks]
+        for message in (record.error, *check_messages):
+            if NOT_SEEN in message:
+                return Finding(ids=record.ids, state=PROVEN, detail=message, faults=faults)
     return _explain(record, bool(faults), "injects no fault", faults)
 
 
-def _explain(record: ScenarioRecord, applies: bool, otherwise: str, faults: Sequence[str]) -> Finding:
-    """A test that broke down may have done so before its load or fault, so it is never exempt."""
+def _explain(record: ScenarioRecord, applies: bool, exemption: str, faults: Sequence[str]) -> Finding:
+    """Return the finding for a test that did not detect the defect.
+
+    A test that ended with an error may have done so before its load or fault, so it is never exempt.
+    """
     has_stopped = record.exception and (record.measured.play or not record.checks)
     if not applies and record.outcome not in (FAILED, HARNESS) and not has_stopped:
-        return Finding(record.ids, NOT_APPLICABLE, otherwise, faults)
-    return Finding(record.ids, UNPROVEN, f"{record.outcome}: {record.error or 'every check passed'}", faults)
+        return Finding(ids=record.ids, state=NOT_APPLICABLE, detail=exemption, faults=faults)
+    reason = record.error or "every check passed"
+    return Finding(ids=record.ids, state=UNPROVEN, detail=f"{record.outcome}: {reason}", faults=faults)
 
 
 def merge(results: Sequence[PassResult]) -> dict[str, Finding]:
-    return {nodeid: finding for result in results for nodeid, finding in result.findings.items()}
+    """Return the findings of several stages, by node id."""
+    findings: dict[str, Finding] = {}
+    for result in results:
+        findings.update(result.findings)
+    return findings
 
 
 def is_passed(results: dict[str, list[PassResult]]) -> bool:
-    states = [[finding.state for finding in merge(own).values()] for own in results.values()]
-    return bool(states) and all(PROVEN in own and UNPROVEN not in own for own in states)
+    """Return whether every pass proved at least one test, and left none unproven."""
+    if not results:
+        return False
+    for stage_results in results.values():
+        states = {finding.state for finding in merge(stage_results).values()}
+        if PROVEN not in states or UNPROVEN in states:
+            return False
+    return True
 
 
 def format_report(results: dict[str, list[PassResult]]) -> Iterator[str]:
     """Yield the counts and failures of each pass, and then everything that the audit did not cover."""
-    gaps: dict[str, list[str]] = defaultdict(list)
-    for name, own in results.items():
-        findings = merge(own)
-        states = [finding.state for finding in findings.values()]
-        yield f"{name}: {states.count(PROVEN)} tests proven, {states.count(UNPROVEN)} not proven"
-        for nodeid, finding in findings.items():
-            if finding.state == UNPROVEN:
-                yield f"  {' '.join(finding.ids)} {nodeid}: {finding.detail}"
-            elif finding.state == NOT_APPLICABLE:
-                gaps[f"{name}: {finding.detail}"] += finding.ids
-        for nodeid, (ids, reason) in {k: v for one in reversed(own) for k, v in one.deselected.items()}.items():
-            if nodeid not in findings:
-                gaps[f"not run: {reason}"] += ids
-    skipped = {title for finding in merge(results.get(SKIP, [])).values() for title in finding.faults}
-    for finding in merge(results.get(DROP, [])).values() if SKIP in results else ():
-        for title in finding.faults[1:]:
-            if title not in skipped:
-                gaps[f"skip: stopped before the later fault “{title}”"] += finding.ids
+    gaps: list[Gap] = []
+    for pass_name, stage_results in results.items():
+        yield from _format_pass(pass_name, merge(stage_results))
+        gaps += _find_uncovered_tests(pass_name, stage_results)
+    if DROP in results and SKIP in results:
+        gaps += _find_uncovered_faults(results[DROP], results[SKIP])
+
+    ids_by_reason: dict[str, list[str]] = defaultdict(list)
+    for reason, ids in gaps:
+        ids_by_reason[reason] += ids
+
     yield "Not covered:" if gaps else "Every promise was covered."
-    yield from (f"  {' '.join(dict.fromkeys(ids))}: {reason}" for reason, ids in sorted(gaps.items()))
+    for reason, ids in sorted(ids_by_reason.items()):
+        unique_ids = " ".join(dict.fromkeys(ids))
+        yield f"  {unique_ids}: {reason}"
+
+
+def _format_pass(pass_name: str, findings: dict[str, Finding]) -> Iterator[str]:
+    states = [finding.state for finding in findings.values()]
+    yield f"{pass_name}: {states.count(PROVEN)} tests proven, {states.count(UNPROVEN)} not proven"
+    for nodeid, finding in findings.items():
+        if finding.state == UNPROVEN:
+            yield f"  {' '.join(finding.ids)} {nodeid}: {finding.detail}"
+
+
+def _find_uncovered_tests(pass_name: str, stage_results: Sequence[PassResult]) -> Iterator[Gap]:
+    """Yield the tests to which the pass does not apply, and those that no stage ran."""
+    findings = merge(stage_results)
+    for finding in findings.values():
+        if finding.state == NOT_APPLICABLE:
+            yield f"{pass_name}: {finding.detail}", finding.ids
+
+    deselected: dict[str, tuple[Sequence[str], str]] = {}
+    for result in reversed(stage_results):  # the reason of the earliest stage wins
+        deselected.update(result.deselected)
+    for nodeid, (ids, reason) in deselected.items():
+        if nodeid not in findings:
+            yield f"not run: {reason}", ids
+
+
+def _find_uncovered_faults(drop_results: Sequence[PassResult], skip_results: Sequence[PassResult]) -> Iterator[Gap]:
+    """Yield the faults that the skip pass never reached, because it stops each test at its first fault."""
+    skipped_titles: set[str] = set()
+    for finding in merge(skip_results).values():
+        skipped_titles.update(finding.faults)
+
+    for finding in merge(drop_results).values():
+        for title in finding.faults[1:]:
+            if title not in skipped_titles:
+                yield f"skip: stopped before the later fault “{title}”", finding.ids

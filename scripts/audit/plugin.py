@@ -1,10 +1,11 @@
-"""A pytest plugin that plants the defect of one pass below the scenarios, and stores what each promise made of it."""
+"""A pytest plugin that plants the defect of one pass in the harness, and records which promises detect it."""
 
 from __future__ import annotations
 
 import contextlib
 from collections.abc import Iterator
 from dataclasses import replace
+from itertools import islice
 from pathlib import Path
 from typing import Any
 
@@ -22,6 +23,8 @@ from pytest_rmqha.session.markers import MARKS, read
 from pytest_rmqha.session.stash import CHOSEN, LEFT_OUT
 from scripts.audit.findings import DROP, PASSES, UNPROVEN, Finding, PassResult, judge_drop, judge_skip
 
+LOST_MESSAGE_INDEX = 4
+
 
 def pytest_addoption(parser: pytest.Parser) -> None:
     parser.addoption("--audit-defect", choices=PASSES, required=True)
@@ -34,14 +37,22 @@ def pytest_configure(config: pytest.Config) -> None:
 
 
 class Audit:
+    """Runs the promises that neither an earlier stage nor an earlier attempt has settled."""
+
     def __init__(self, config: pytest.Config) -> None:
-        self.drops, self.file = config.getoption("audit_defect") == DROP, config.getoption("audit_result")
-        earlier = PassResult.read(self.file).findings
-        self.result = PassResult({nodeid: one for nodeid, one in earlier.items() if one.state != UNPROVEN})
-        self.settled = {nodeid for file in config.getoption("audit_after") for nodeid in PassResult.read(file).findings}
-        self.settled |= self.result.findings.keys()
-        self.stages: dict[str, list[Stage]] = {}
+        self.drops = config.getoption("audit_defect") == DROP
+        self.file = config.getoption("audit_result")
+        self.stages: dict[str, list[Stage]] = {}  # by node id and by experiment name
         self.faults: dict[Chaos, list[str]] = {}
+
+        self.result = PassResult()
+        for nodeid, finding in PassResult.read(self.file).findings.items():
+            if finding.state != UNPROVEN:
+                self.result.findings[nodeid] = finding
+
+        self.settled = set(self.result.findings)
+        for file in config.getoption("audit_after"):
+            self.settled.update(PassResult.read(file).findings)
 
     def pytest_collection_modifyitems(self, items: list[pytest.Item]) -> None:
         items[:] = [item for item in items if read(item)[0].kind == PROMISE and item.nodeid not in self.settled]
@@ -49,10 +60,10 @@ class Audit:
     @pytest.hookimpl(trylast=True)
     def pytest_collection_finish(self, session: pytest.Session) -> None:
         stash = session.config.stash
-        self.result.findings |= {
-            one.nodeid: Finding(one.stash[MARKS].ids, UNPROVEN, "not reached") for one in stash[CHOSEN]
-        }
-        self.result.deselected = {one.nodeid: (one.ids, one.reason) for one in stash[LEFT_OUT] if one.kind == PROMISE}
+        for item in stash[CHOSEN]:
+            self.result.findings[item.nodeid] = Finding(ids=item.stash[MARKS].ids, state=UNPROVEN, detail="not reached")
+        promises = [test for test in stash[LEFT_OUT] if test.kind == PROMISE]
+        self.result.deselected = {test.nodeid: (test.ids, test.reason) for test in promises}
         self.result.write(self.file)
 
     @pytest.hookimpl(wrapper=True)
@@ -66,13 +77,20 @@ class Audit:
 
     def pytest_rmqha_scenario_ended(self, record: ScenarioRecord) -> None:
         stages = self.stages.get(record.nodeid) or self.stages.get(record.measured.play, [])
-        faults = [title for stage in stages for title in self.faults.get(stage.chaos, [])]
-        has_workload = any(one.applications or any(load.batches for load in one.workloads) for one in stages)
-        finding = judge_drop(record, has_workload, faults) if self.drops else judge_skip(record, faults)
+        faults: list[str] = []
+        for stage in stages:
+            faults += self.faults.get(stage.chaos, [])
+
+        if self.drops:
+            has_workload = any(_has_workload(stage) for stage in stages)
+            finding = judge_drop(record, has_workload, faults)
+        else:
+            finding = judge_skip(record, faults)
         self.result.findings[record.nodeid] = finding
         self.result.write(self.file)
 
     def _watch_leases(self, patch: pytest.MonkeyPatch, item: pytest.Item) -> None:
+        """Record each leased stage. In the drop pass, also make the load client lose messages."""
         lease = scenario.lease
 
         @contextlib.contextmanager
@@ -87,21 +105,30 @@ class Audit:
         patch.setattr(scenario, "lease", watched)
 
     def _watch_faults(self, patch: pytest.MonkeyPatch) -> None:
+        """Record the title of each fault. In the skip pass, also leave out its injection."""
         enter = Chaos._enter
 
         def watched(chaos: Chaos, fault: Fault) -> None:
             self.faults.setdefault(chaos, []).append(fault.title)
-            enter(chaos, fault if self.drops else replace(fault, inject=lambda: None))
+            if not self.drops:
+                fault = replace(fault, inject=lambda: None)
+            enter(chaos, fault)
 
         patch.setattr(Chaos, "_enter", watched)
 
 
+def _has_workload(stage: Stage) -> bool:
+    return bool(stage.applications) or any(workload.batches for workload in stage.workloads)
+
+
 def _drop_in_applications(patch: pytest.MonkeyPatch) -> None:
-    """An application is its own load client. Its fifth message is never recorded as received."""
+    """Hide the receipt of one message of each application, because applications do not use the load client."""
     count_receipts = OutputLedger._count_receipts
 
-    def losing(ledger: OutputLedger, name: str) -> dict[str, int]:
-        first = zip(range(5), ledger._sent, strict=False)
-        return {} if (4, name) in first else count_receipts(ledger, name)
+    def count_with_loss(ledger: OutputLedger, name: str) -> dict[str, int]:
+        lost_messages = islice(ledger._sent, LOST_MESSAGE_INDEX, LOST_MESSAGE_INDEX + 1)
+        if name in lost_messages:
+            return {}
+        return count_receipts(ledger, name)
 
-    patch.setattr(OutputLedger, "_count_receipts", losing)
+    patch.setattr(OutputLedger, "_count_receipts", count_with_loss)

@@ -1,4 +1,4 @@
-"""``python -m scripts.bench [bring-up] [rates] [perftest] [ledger] [share]`` runs the named benchmarks, by default all of them.
+"""``python -m scripts.bench [PART ...]`` runs the named benchmarks, by default all of them.
 
 The environment selects the stack (``RMQ_VERSION``, ``RMQ_TOPOLOGY`` and so on). The results are printed and written to
 ``reports/bench.json``. The exit code is 1 if a target is missed.
@@ -51,39 +51,54 @@ def measure_share(folder: Path | None) -> list[Row]:
     if folder is None:
         report("share: skipped, because the reports folder has no finished run; run 'make verify' first, or pass --run")
         return []
-    found = share.read_share(folder)
-    print("\n".join(found.lines()), flush=True)
-    detail = {label: f"{took:.1f} s" for label, took in sorted(found.harness.items(), key=lambda part: -part[1])}
-    return [Row(f"harness share of run {folder.name}", found.percent, "%", AT_MOST, share.MOST, detail)]
+    run_share = share.read_share(folder)
+    print("\n".join(run_share.lines()), flush=True)
+    detail = {label: f"{duration:.1f} s" for label, duration in share.sort_longest_first(run_share.harness)}
+    return [
+        Row(
+            what=f"harness share of run {folder.name}",
+            measured=run_share.percent,
+            unit="%",
+            bound=AT_MOST,
+            target=share.MAX_PERCENT,
+            detail=detail,
+        )
+    ]
 
 
-def compare_with_perftest(settings: Settings, place: Path, plan: rates.Plan) -> list[Row]:
+def compare_with_perftest(settings: Settings, scratch: Path, plan: rates.Plan) -> list[Row]:
     """Return the comparison, or say why there is none. If PerfTest fails, the target is missed."""
     cache = perftest.find_cache()
     try:
-        if not (obstacle := perftest.explain_missing_tools(cache)):
+        obstacle = perftest.explain_missing_tools(cache)
+        if not obstacle:
             perftest.fetch(cache)
-            with bring_up.running_stack(settings, place) as (stack, _):
-                if not (obstacle := perftest.explain_missing_route(stack)):
+            with bring_up.running_stack(settings, scratch) as (stack, _):
+                obstacle = perftest.explain_missing_route(stack)
+                if not obstacle:
                     report(f"perftest: alternating between the load client and PerfTest {perftest.VERSION}")
                     return perftest.measure(stack, plan, cache)
     except ToolFailed as error:
-        return [Row(perftest.TITLE, 0, "", AT_LEAST, 1, {"not measured:": str(error)})]
+        return [
+            Row(
+                what=perftest.TITLE, measured=0, unit="", bound=AT_LEAST, target=1, detail={"not measured:": str(error)}
+            )
+        ]
     report(f"perftest: skipped, because {obstacle}; the load client was not compared with PerfTest")
     return []
 
 
 def run_benchmarks(parts: list[str], settings: Settings, run: Path | None, rounds: int, plan: rates.Plan) -> list[Row]:
     rows: list[Row] = []
-    with tempfile.TemporaryDirectory() as place:
+    with tempfile.TemporaryDirectory() as scratch:
         if "bring-up" in parts:
-            rows += bring_up.measure(settings, Path(place), rounds, report)
+            rows += bring_up.measure(settings, Path(scratch), rounds, report)
         if "rates" in parts:
-            with bring_up.running_stack(settings, Path(place)) as (stack, _):
+            with bring_up.running_stack(settings, Path(scratch)) as (stack, _):
                 report("rates: alternating between the load client and a plain pika script")
                 rows += rates.measure(stack, plan, settings.version)
         if "perftest" in parts:
-            rows += compare_with_perftest(settings, Path(place), replace(plan, rounds=rounds))
+            rows += compare_with_perftest(settings, Path(scratch), replace(plan, rounds=rounds))
     if "ledger" in parts:
         report("ledger: ten million messages (about two minutes)")
         rows += ledger.measure()
@@ -92,7 +107,7 @@ def run_benchmarks(parts: list[str], settings: Settings, run: Path | None, round
     return rows
 
 
-def main() -> int:
+def parse_arguments() -> argparse.Namespace:
     parser = argparse.ArgumentParser(prog="bench", description="Measure the overhead of the harness.")
     parser.add_argument("parts", nargs="*", metavar="PART", help=f"{', '.join(PARTS)} (default: all)")
     parser.add_argument(
@@ -105,10 +120,15 @@ def main() -> int:
     parser.add_argument("--window", type=int, default=1000, help="maximum unconfirmed messages (default: 1000)")
     parser.add_argument("--run", type=Path, help="run folder for the share benchmark (default: the latest)")
     options = parser.parse_args()
-    if unknown := [part for part in options.parts if part not in PARTS]:
-        parser.error(
-            str(UserInputError("PART", ", ".join(unknown), ", ".join(PARTS), "name any of these, or none to run all"))
-        )
+    unknown = [part for part in options.parts if part not in PARTS]
+    if unknown:
+        error = UserInputError("PART", ", ".join(unknown), ", ".join(PARTS), "name any of these, or none to run all")
+        parser.error(str(error))
+    return options
+
+
+def main() -> int:
+    options = parse_arguments()
     try:
         settings = resolve(lambda _: None, os.environ, lambda _: None, here=ROOT, beside_ini=ROOT)
         refuse_reuse(settings)
@@ -118,17 +138,22 @@ def main() -> int:
     except UserInputError as error:
         print(f"bench: {error}", file=sys.stderr)
         return 4
+
     print(table(rows))
-    facts = {"at": datetime.now(UTC).isoformat(timespec="seconds"), "commit": _commit(), "line": settings.version}
-    facts["parts"] = " ".join(parts)
+    facts = {
+        "at": datetime.now(UTC).isoformat(timespec="seconds"),
+        "commit": _describe_commit(),
+        "line": settings.version,
+        "parts": " ".join(parts),
+    }
     write(settings.reports / "bench.json", rows, facts)
     report(f"written to {settings.reports / 'bench.json'}")
     return 0 if rows and all(row.kept for row in rows) else 1
 
 
-def _commit() -> str:
-    done = subprocess.run(["git", "describe", "--always", "--dirty"], cwd=ROOT, capture_output=True, text=True)
-    return done.stdout.strip()
+def _describe_commit() -> str:
+    process = subprocess.run(["git", "describe", "--always", "--dirty"], cwd=ROOT, capture_output=True, text=True)
+    return process.stdout.strip()
 
 
 if __name__ == "__main__":

@@ -1,7 +1,7 @@
 """The baseline for the load client: a plain pika publisher and consumer, run in the load client's container.
 
-It keeps no ledger. Its argument is a JSON file with host, user, password, vhost, queue, window, seconds and consume. It prints
-``[[time, confirmed, delivered], ...]``, sampled every 0.2 s.
+It keeps no ledger. Its argument is a JSON file with host, user, password, vhost, queue, window, seconds and consume. It
+prints ``[[time, confirmed, delivered], ...]``, sampled every 0.2 s.
 """
 
 from __future__ import annotations
@@ -16,7 +16,8 @@ from typing import Any
 
 import pika
 
-SAMPLE, BODY = 0.2, b"x" * 64
+SAMPLE_INTERVAL = 0.2
+BODY = b"x" * 64
 PERSISTENT = pika.BasicProperties(delivery_mode=2)
 
 
@@ -24,21 +25,24 @@ class Consumer:
     """A consumer that counts and acknowledges messages until its connection closes."""
 
     def __init__(self, parameters: pika.ConnectionParameters, queue: str) -> None:
-        self.queue, self.delivered = queue, 0
-        self.connection = pika.SelectConnection(parameters, on_open_callback=self._up, on_close_callback=self._down)
+        self.queue = queue
+        self.delivered = 0
+        self.connection = pika.SelectConnection(
+            parameters, on_open_callback=self._on_connection_open, on_close_callback=self._on_connection_closed
+        )
 
-    def _up(self, connection: Any) -> None:
-        connection.channel(on_open_callback=self._open)
+    def _on_connection_open(self, connection: Any) -> None:
+        connection.channel(on_open_callback=self._on_channel_open)
 
-    def _open(self, channel: Any) -> None:
+    def _on_channel_open(self, channel: Any) -> None:
         channel.basic_qos(prefetch_count=200)
-        channel.basic_consume(self.queue, self._arrive)
+        channel.basic_consume(self.queue, self._on_message)
 
-    def _arrive(self, channel: Any, method: Any, _properties: Any, _body: bytes) -> None:
+    def _on_message(self, channel: Any, method: Any, _properties: Any, _body: bytes) -> None:
         self.delivered += 1
         channel.basic_ack(method.delivery_tag)
 
-    def _down(self, connection: Any, _reason: Any) -> None:
+    def _on_connection_closed(self, connection: Any, _reason: Any) -> None:
         connection.ioloop.stop()
 
 
@@ -48,33 +52,40 @@ class Publisher:
     def __init__(
         self, parameters: pika.ConnectionParameters, queue: str, window: int, length: float, consumer: Consumer | None
     ) -> None:
-        self.queue, self.window, self.length, self.consumer = queue, window, length, consumer
-        self.confirmed = self.tag = 0
-        self.waiting: dict[int, None] = {}
+        self.queue = queue
+        self.window = window
+        self.length = length
+        self.consumer = consumer
+        self.confirmed = 0
+        self.tag = 0
+        self.waiting: dict[int, None] = {}  # the unconfirmed delivery tags, as an ordered set
         self.samples: list[tuple[float, int, int]] = []
         self.channel: Any = None
         self.until = 0.0
-        self.connection = pika.SelectConnection(parameters, on_open_callback=self._up, on_close_callback=self._down)
+        self.connection = pika.SelectConnection(
+            parameters, on_open_callback=self._on_connection_open, on_close_callback=self._on_connection_closed
+        )
 
-    def _up(self, connection: Any) -> None:
-        connection.channel(on_open_callback=self._open)
+    def _on_connection_open(self, connection: Any) -> None:
+        connection.channel(on_open_callback=self._on_channel_open)
 
-    def _open(self, channel: Any) -> None:
+    def _on_channel_open(self, channel: Any) -> None:
         self.channel = channel
-        channel.confirm_delivery(self._answered, callback=self._ready)
+        channel.confirm_delivery(self._on_confirm, callback=self._on_confirms_enabled)
 
-    def _ready(self, _frame: Any) -> None:
+    def _on_confirms_enabled(self, _frame: Any) -> None:
         self.until = time.monotonic() + self.length
         self._sample()
         self._publish()
 
     def _sample(self) -> None:
         now = time.monotonic()
-        self.samples.append((now, self.confirmed, self.consumer.delivered if self.consumer else 0))
+        delivered = self.consumer.delivered if self.consumer else 0
+        self.samples.append((now, self.confirmed, delivered))
         if now >= self.until:
             self.connection.close()
         else:
-            self.connection.ioloop.call_later(SAMPLE, self._sample)
+            self.connection.ioloop.call_later(SAMPLE_INTERVAL, self._sample)
 
     def _publish(self) -> None:
         while len(self.waiting) < self.window:
@@ -82,7 +93,7 @@ class Publisher:
             self.waiting[self.tag] = None
             self.channel.basic_publish("", self.queue, BODY, PERSISTENT, mandatory=True)
 
-    def _answered(self, frame: Any) -> None:
+    def _on_confirm(self, frame: Any) -> None:
         method = frame.method
         if not isinstance(method, pika.spec.Basic.Ack):
             raise SystemExit(f"not confirmed: {method}")
@@ -96,7 +107,7 @@ class Publisher:
         if time.monotonic() < self.until:
             self._publish()
 
-    def _down(self, connection: Any, _reason: Any) -> None:
+    def _on_connection_closed(self, connection: Any, _reason: Any) -> None:
         connection.ioloop.stop()
 
 

@@ -1,7 +1,8 @@
 """The baseline for bring-up: the same stack, started with plain docker, Compose and management API calls.
 
-The Compose project, configuration and secrets come from a ``Stack`` that is never started, so both sides start the same thing.
-The hosts and the link proxies are the harness's on both sides. Both are ready when ``SteadyState`` finds no problem.
+The Compose project, configuration and secrets come from a ``Stack`` that is never started, so both sides start the same
+thing. The hosts and the link proxies are the harness's on both sides. Both are ready when ``SteadyState`` finds no
+problem.
 """
 
 from __future__ import annotations
@@ -26,10 +27,12 @@ from pytest_rmqha.backends.containers.adapters.engine import FileToPut
 from pytest_rmqha.backends.containers.stack import Stack
 from pytest_rmqha.errors import HarnessError
 
-LONGEST, EVERY = 180.0, 0.1
+TIMEOUT = 180.0
+POLL_INTERVAL = 0.1
+BROKER_PORTS = (5672, 15672)
 
 
-class Files:
+class ArchivingEngine:
     """A replacement for the engine that collects each service's files in a tar archive."""
 
     def __init__(self, passwd: bytes) -> None:
@@ -48,27 +51,37 @@ class Files:
         with tarfile.open(fileobj=buffer, mode="w") as archive:
             for file in files:
                 entry = tarfile.TarInfo(file.path.lstrip("/"))
-                entry.size, entry.mode, entry.uid, entry.gid = len(file.content), file.mode, file.uid, file.gid
+                entry.size = len(file.content)
+                entry.mode = file.mode
+                entry.uid = file.uid
+                entry.gid = file.gid
                 archive.addfile(entry, io.BytesIO(file.content))
         self.archives[service] = buffer.getvalue()
 
 
 def files_of(stack: Stack, passwd: bytes) -> dict[str, bytes]:
     """Return, for each service, a tar archive of the files that ``bring_up.copy_files`` would copy."""
-    files = Files(passwd)
+    files = ArchivingEngine(passwd)
 
-    class Recorded:
+    class StackWithoutEngine:
         images = stack.images
         next_version = None
-        topology, config_files, secrets, engine = stack.topology, stack.config_files, stack.secrets, files
-        configuration, rolls_out = stack.configuration, False
+        topology = stack.topology
+        config_files = stack.config_files
+        secrets = stack.secrets
+        engine = files
+        configuration = stack.configuration
+        rolls_out = False
 
-    bring_up.copy_files(cast(Stack, Recorded))
+    bring_up.copy_files(cast(Stack, StackWithoutEngine))
     return files.archives
 
 
 class BareStack:
-    """A stack whose ``up`` is timed, with each step in ``took``. Archives are prepared beforehand, as a user's files would be."""
+    """A stack whose ``up`` is timed, with each step in ``took``.
+
+    Archives are prepared beforehand, as a user's files would be.
+    """
 
     def __init__(self, stack: Stack) -> None:
         self.stack = stack
@@ -83,12 +96,14 @@ class BareStack:
 
     def _docker(self, *arguments: str, given: bytes | None = None) -> str:
         environment = {**os.environ, "COMPOSE_PROJECT_NAME": self.stack.project.name}
-        done = subprocess.run(
-            ["docker", *arguments], input=given, capture_output=True, timeout=LONGEST, env=environment
+        process = subprocess.run(
+            ["docker", *arguments], input=given, capture_output=True, timeout=TIMEOUT, env=environment
         )
-        if done.returncode != 0:
-            raise RuntimeError(f"docker {' '.join(arguments)[:200]}: {done.stderr.decode(errors='replace')[-800:]}")
-        return done.stdout.decode(errors="replace")
+        if process.returncode != 0:
+            command = " ".join(arguments)
+            error = process.stderr.decode(errors="replace")
+            raise RuntimeError(f"docker {command[:200]}: {error[-800:]}")
+        return process.stdout.decode(errors="replace")
 
     def _compose(self, *arguments: str) -> None:
         self._docker("compose", "-f", "-", *arguments, given=json.dumps(self.stack.composition.render()).encode())
@@ -117,13 +132,13 @@ class BareStack:
         with self._timed("start containers"):
             self._compose("up", "-d")
         with self._timed("brokers boot and form the cluster"):
-            _until(lambda: all(_open(n.address, port) for n in self.stack.nodes for port in (5672, 15672)))
-            first = self._container(self.stack.nodes[0].service)
-            self._docker("exec", first, "rabbitmqctl", "eval", bring_up.ADD_ADMIN)
+            _wait_until(lambda: all(_is_listening(node.address) for node in self.stack.nodes))
+            first_broker = self._container(self.stack.nodes[0].service)
+            self._docker("exec", first_broker, "rabbitmqctl", "eval", bring_up.ADD_ADMIN)
         with self._timed("queues of the configuration"):
-            self._queues()
+            self._declare_queues()
         with self._timed("steady state"):
-            _until(lambda: not self.stack.steady.problems())
+            _wait_until(lambda: not self.stack.steady.problems())
         return time.monotonic() - began
 
     def _start_hosts(self) -> None:
@@ -131,11 +146,11 @@ class BareStack:
         composition.hosts.start(with_uplink=composition.hosts.create_uplink(composition.addresses.machine))
         self.stack.enter_network()
 
-    def _queues(self) -> None:
+    def _declare_queues(self) -> None:
         nodes = self.stack.nodes
         names = {node.name for node in nodes}
-        _until(lambda: all(node.running_peers() == names for node in nodes))
-        _until(lambda: all(_runs_everywhere(vhost, names) for vhost in nodes[0].api.get("vhosts")))
+        _wait_until(lambda: all(node.running_peers() == names for node in nodes))
+        _wait_until(lambda: all(_runs_everywhere(vhost, names) for vhost in nodes[0].api.get("vhosts")))
         files = [folder / "topology.json" for folder in self.stack.folders if (folder / "topology.json").is_file()]
         if files:
             nodes[0].api.ask("POST", "definitions", json.loads(files[-1].read_text()), timeout=20)
@@ -148,19 +163,19 @@ def _runs_everywhere(vhost: dict[str, Any], names: set[str]) -> bool:
     return all(vhost.get("cluster_state", {}).get(name) == "running" for name in names)
 
 
-def _open(host: str, port: int) -> bool:
-    return dialling.probe(host, port, 0.5) == "open"
+def _is_listening(host: str) -> bool:
+    return all(dialling.probe(host, port, 0.5) == "open" for port in BROKER_PORTS)
 
 
-def _until(condition: Callable[[], bool]) -> None:
+def _wait_until(condition: Callable[[], bool]) -> None:
     """Poll a condition as a shell script would. A request that fails counts as false."""
-    end = time.monotonic() + LONGEST
+    deadline = time.monotonic() + TIMEOUT
     while True:
         try:
             if condition():
                 return
         except (HarnessError, KeyError, requests.RequestException):
             pass
-        if time.monotonic() > end:
-            raise RuntimeError(f"the baseline stack was not ready within {LONGEST:.0f} s")
-        time.sleep(EVERY)
+        if time.monotonic() > deadline:
+            raise RuntimeError(f"the baseline stack was not ready within {TIMEOUT:.0f} s")
+        time.sleep(POLL_INTERVAL)

@@ -1,7 +1,7 @@
 """Compares the median time to steady state of the harness and of a baseline stack, in alternating rounds.
 
-The harness's time includes work that the baseline does not need: reading the Compose file, finding images, removing the leftovers
-of dead runs, attaching the load client and starting the watchers.
+The harness's time includes work that the baseline does not need: reading the Compose file, finding images, removing the
+leftovers of dead runs, attaching the load client and starting the watchers.
 """
 
 from __future__ import annotations
@@ -23,7 +23,7 @@ from pytest_rmqha.runs.settings import Settings
 from scripts.bench.bare_stack import BareStack
 from scripts.bench.row import AT_MOST, Row
 
-MOST = 1.1
+MAX_RATIO = 1.1
 
 
 def new_stack(settings: Settings, reports: Path) -> Stack:
@@ -60,25 +60,35 @@ def measure(settings: Settings, reports: Path, rounds: int, report: Callable[[st
     """Return one row, with the time of each step on both sides."""
     harness: list[float] = []
     bare: list[float] = []
-    parts: dict[str, list[str]] = {}
+    step_times: dict[str, list[str]] = {}
     for number in range(rounds):
-        with running_stack(settings, reports) as (stack, took):
-            harness.append(took)
+        with running_stack(settings, reports) as (stack, duration):
+            harness.append(duration)
             harness_steps = dict(stack.took)
-        with running_baseline(settings, reports) as (baseline, took):
-            bare.append(took)
+        with running_baseline(settings, reports) as (baseline, duration):
+            bare.append(duration)
             baseline_steps = dict(baseline.took)
         for label in harness_steps:
-            parts.setdefault(label, []).append(f"{harness_steps[label]:.1f}/{baseline_steps.get(label, 0):.1f}")
+            step_times.setdefault(label, []).append(f"{harness_steps[label]:.1f}/{baseline_steps.get(label, 0):.1f}")
         report(f"bring-up {number + 1} of {rounds}: harness {harness[-1]:.1f} s, baseline {bare[-1]:.1f} s")
-    return [row(harness, bare, parts)]
+    return [row(harness, bare, step_times)]
 
 
-def row(harness: list[float], bare: list[float], parts: dict[str, list[str]]) -> Row:
-    harness_time, baseline_time = statistics.median(harness), statistics.median(bare)
-    detail = {
-        "harness": " ".join(f"{took:.1f}" for took in harness) + " s",
-        "baseline": " ".join(f"{took:.1f}" for took in bare) + " s",
-        **{f"{label} (harness/baseline)": " ".join(found) for label, found in parts.items()},
-    }
-    return Row("bring-up to steady state, harness / baseline", harness_time / baseline_time, "", AT_MOST, MOST, detail)
+def row(harness: list[float], bare: list[float], step_times: dict[str, list[str]]) -> Row:
+    """Return the ratio of the median start-up times, with the time of each round as details."""
+    detail = {"harness": _format_durations(harness), "baseline": _format_durations(bare)}
+    for label, times in step_times.items():
+        detail[f"{label} (harness/baseline)"] = " ".join(times)
+    ratio = statistics.median(harness) / statistics.median(bare)
+    return Row(
+        what="bring-up to steady state, harness / baseline",
+        measured=ratio,
+        unit="",
+        bound=AT_MOST,
+        target=MAX_RATIO,
+        detail=detail,
+    )
+
+
+def _format_durations(durations: list[float]) -> str:
+    return " ".join(f"{duration:.1f}" for duration in durations) + " s"

@@ -1,7 +1,7 @@
 """Measures the time and memory needed to record ten million messages, transfer them as JSON and check them.
 
-Each step runs in its own process, because peak memory never decreases. ``python -m scripts.bench.ledger fill|judge FILE CASE``
-runs one step and prints a line of JSON.
+Each step runs in its own process, because peak memory never decreases. ``python -m scripts.bench.ledger fill|judge FILE
+CASE`` runs one step and prints a line of JSON.
 """
 
 from __future__ import annotations
@@ -14,6 +14,7 @@ import sys
 import tempfile
 import time
 from pathlib import Path
+from typing import Any
 
 from pytest_rmqha.checkers.availability import publishing_stalls_for_at_most
 from pytest_rmqha.checkers.delivery import nothing_comes_from_nowhere, nothing_confirmed_is_lost, repeats_say_so
@@ -26,23 +27,31 @@ from pytest_rmqha.waiting import seconds
 from pytest_rmqha.workload.history import History
 from scripts.bench.row import AT_MOST, Row
 
-MESSAGES, STREAMS = 10_000_000, 5
-NONE_LOST, HALF_LOST = "none lost", "every second one lost"
+MESSAGES = 10_000_000
+STREAMS = 5
+NONE_LOST = "none lost"
+HALF_LOST = "every second one lost"
 CASES = (NONE_LOST, HALF_LOST)
-MEGABYTES, LONGEST = 256, 60
+MAX_MEGABYTES = 256
+MAX_SECONDS = 60
 ROOT = Path(__file__).resolve().parents[2]
+PEAK_MEMORY = re.compile(r"^VmHWM:\s+(\d+) kB", re.MULTILINE)  # "VmHWM:    10240 kB"
 
 
 def peak_megabytes() -> float:
-    """Return the peak memory of this process. VmHWM is preferred, because ru_maxrss includes the parent's use before exec."""
+    """Return the peak memory of this process.
+
+    VmHWM is preferred, because ru_maxrss includes the parent's use before exec.
+    """
     try:
-        peak = re.search(r"^VmHWM:\s+(\d+) kB", Path("/proc/self/status").read_text(), re.MULTILINE)
+        match = PEAK_MEMORY.search(Path("/proc/self/status").read_text())
     except OSError:
-        peak = None
-    return (int(peak[1]) if peak else resource.getrusage(resource.RUSAGE_SELF).ru_maxrss) / 1024
+        match = None
+    kilobytes = int(match[1]) if match else resource.getrusage(resource.RUSAGE_SELF).ru_maxrss
+    return kilobytes / 1024
 
 
-def filled(messages: int, streams: int) -> Ledger:
+def none_lost(messages: int, streams: int) -> Ledger:
     """Return a ledger in which every message was confirmed and delivered, using the same calls as the load client."""
     ledger = Ledger()
     for number in range(streams):
@@ -60,29 +69,37 @@ def half_lost(messages: int) -> Ledger:
     ledger = Ledger()
     stream: StreamLedger = ledger.stream("p.bench", "bench")
     stream.attempted = messages
-    stream.confirmed, stream.delivered = Bitmap.first(messages), Bitmap(b"\x55" * (messages // 8))
+    stream.confirmed = Bitmap.first(messages)
+    stream.delivered = Bitmap(b"\x55" * (messages // 8))
     return ledger
 
 
-def fill(file: Path, case: str, messages: int = MESSAGES) -> dict[str, object]:
+def fill(file: Path, case: str, messages: int = MESSAGES) -> dict[str, Any]:
+    """Record the messages as the load client does, write the dump to ``file``, and return the costs."""
     began = time.monotonic()
     meter = Meter()
     meter.begin("p.bench.0", "publish")
-    ledger = filled(messages, STREAMS) if case == NONE_LOST else half_lost(messages)
+    ledger = none_lost(messages, STREAMS) if case == NONE_LOST else half_lost(messages)
     meter.moved("p.bench.0", "publish", messages)
     time.sleep(0.01)
     meter.end("p.bench.0", "publish")
-    took = time.monotonic() - began
+    fill_seconds = time.monotonic() - began
     began = time.monotonic()
     file.write_text(json.dumps({"dump": {**ledger.dump(), **meter.dump()}}, separators=(",", ":")))
-    result = {"filled_in": took, "us_a_message": took / messages * 1e6, "dumped_in": time.monotonic() - began}
-    return {**result, "megabytes": peak_megabytes(), "bytes_on_the_wire": file.stat().st_size}
+    return {
+        "filled_in": fill_seconds,
+        "us_a_message": fill_seconds / messages * 1e6,
+        "dumped_in": time.monotonic() - began,
+        "megabytes": peak_megabytes(),
+        "bytes_on_the_wire": file.stat().st_size,
+    }
 
 
-def judge(file: Path) -> dict[str, object]:
+def judge(file: Path) -> dict[str, Any]:
+    """Read and check the dump in ``file`` as the harness does, and return the outcome and the costs."""
     began = time.monotonic()
     history = History.from_dump(json.loads(file.read_bytes())["dump"])
-    read = time.monotonic() - began
+    read_seconds = time.monotonic() - began
     outcome = "held"
     try:
         verify(
@@ -95,48 +112,71 @@ def judge(file: Path) -> dict[str, object]:
         )
     except InvariantNotUpheld:
         outcome = "broken"
-    result = {"attempted": sum(s.attempted for s in history.streams), "outcome": outcome, "read_in": read}
-    return {**result, "judged_in": time.monotonic() - began, "megabytes": peak_megabytes()}
+    return {
+        "attempted": sum(stream.attempted for stream in history.streams),
+        "outcome": outcome,
+        "read_in": read_seconds,
+        "judged_in": time.monotonic() - began,
+        "megabytes": peak_megabytes(),
+    }
 
 
 def measure() -> list[Row]:
     """Return a time row and a memory row for each case. Raise RuntimeError if a verdict is wrong."""
     rows = []
     for case in CASES:
-        with tempfile.TemporaryDirectory() as place:
-            file = Path(place) / "dump.json"
-            client, harness = _run_in_subprocess("fill", file, case), _run_in_subprocess("judge", file, case)
+        with tempfile.TemporaryDirectory() as scratch:
+            file = Path(scratch) / "dump.json"
+            client = _run_in_subprocess("fill", file, case)
+            harness = _run_in_subprocess("judge", file, case)
         expected = "held" if case == NONE_LOST else "broken"
         if harness["outcome"] != expected or harness["attempted"] != MESSAGES:
             raise RuntimeError(
                 f"{case}: expected {MESSAGES} messages and the verdict {expected}, got {json.dumps(harness)}"
             )
-        detail: dict[str, object] = {"read": _format_seconds(harness["read_in"]), "verdict": expected}
-        if case == NONE_LOST:
-            detail |= {"load client time per message": f"{float(str(client['us_a_message'])):.1f} µs"}
-        judged, most = (float(str(harness[name])) for name in ("judged_in", "megabytes"))
-        rows.append(Row(f"checking ten million messages, {case}", judged, "s", AT_MOST, LONGEST, detail))
-        memory: dict[str, object] = {
-            "load client": f"{float(str(client['megabytes'])):.0f} MB",
-            "transferred": f"{int(str(client['bytes_on_the_wire'])) / 1e6:.2f} MB",
-        }
-        rows.append(Row(f"memory for the check, {case}", most, "MB", AT_MOST, MEGABYTES, memory))
+        rows += _build_rows(case, client, harness)
     return rows
 
 
-def _format_seconds(value: object) -> str:
-    return f"{float(str(value)):.2f} s"
+def _build_rows(case: str, client: dict[str, Any], harness: dict[str, Any]) -> list[Row]:
+    timing = {"read": f"{harness['read_in']:.2f} s", "verdict": harness["outcome"]}
+    if case == NONE_LOST:
+        timing["load client time per message"] = f"{client['us_a_message']:.1f} µs"
+    memory = {
+        "load client": f"{client['megabytes']:.0f} MB",
+        "transferred": f"{client['bytes_on_the_wire'] / 1e6:.2f} MB",
+    }
+    return [
+        Row(
+            what=f"checking ten million messages, {case}",
+            measured=harness["judged_in"],
+            unit="s",
+            bound=AT_MOST,
+            target=MAX_SECONDS,
+            detail=timing,
+        ),
+        Row(
+            what=f"memory for the check, {case}",
+            measured=harness["megabytes"],
+            unit="MB",
+            bound=AT_MOST,
+            target=MAX_MEGABYTES,
+            detail=memory,
+        ),
+    ]
 
 
-def _run_in_subprocess(step: str, file: Path, case: str) -> dict[str, object]:
+def _run_in_subprocess(step: str, file: Path, case: str) -> dict[str, Any]:
     command = [sys.executable, "-m", "scripts.bench.ledger", step, str(file), case]
-    done = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, timeout=900)
-    if done.returncode != 0:
-        raise RuntimeError(f"{step} ({case}) exited with code {done.returncode}: {done.stderr[-800:]}")
-    found: dict[str, object] = json.loads(done.stdout)
-    return found
+    process = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, timeout=900)
+    if process.returncode != 0:
+        raise RuntimeError(f"{step} ({case}) exited with code {process.returncode}: {process.stderr[-800:]}")
+    measurements: dict[str, Any] = json.loads(process.stdout)
+    return measurements
 
 
 if __name__ == "__main__":
-    step, file, case = sys.argv[1], Path(sys.argv[2]), sys.argv[3]
+    step = sys.argv[1]
+    file = Path(sys.argv[2])
+    case = sys.argv[3]
     print(json.dumps(fill(file, case) if step == "fill" else judge(file)))

@@ -1,7 +1,8 @@
 """Compares the confirm rates of the load client and a plain pika script, through the VIP.
 
-Both use the same container, route, queue type, window and message size. The load client's messages are also checked as in a
-scenario, and a loss ends the measurement. If the brokers saturate the machine, they limit both clients and the ratio is near 1.
+Both use the same container, route, queue type, window and message size. The load client's messages are also checked as
+in a scenario, and a loss ends the measurement. If the brokers saturate the machine, they limit both clients and the
+ratio is near 1.
 """
 
 from __future__ import annotations
@@ -9,7 +10,7 @@ from __future__ import annotations
 import json
 import statistics
 import time
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
@@ -18,7 +19,6 @@ from pytest_rmqha.backends.containers.adapters.engine import FileToPut
 from pytest_rmqha.backends.containers.stack import Stack
 from pytest_rmqha.checkers.delivery import nothing_comes_from_nowhere, nothing_confirmed_is_lost, repeats_say_so
 from pytest_rmqha.checkers.verdict import verify
-from pytest_rmqha.cluster import Node
 from pytest_rmqha.execution.leasing import lease
 from pytest_rmqha.expectations.line import Line
 from pytest_rmqha.faults.chaos import Chaos
@@ -27,10 +27,12 @@ from pytest_rmqha.waiting import seconds
 from pytest_rmqha.workload.workload import Workload
 from scripts.bench.row import AT_LEAST, Row
 
-LEAST = 0.9
-EDGE = 1.0
+MIN_RATIO = 0.9
+EDGE = 1.0  # seconds that are ignored at each end of a load
+ROUNDING = 1e-6
 CLIENT = "rmqha-client"
-SCRIPT, OPTIONS = "/tmp/bare_client.py", "/tmp/bare_client.json"  # noqa: S108  inside the container
+SCRIPT = "/tmp/bare_client.py"  # noqa: S108  inside the container
+OPTIONS = "/tmp/bare_client.json"  # noqa: S108  inside the container
 Buckets = Sequence[tuple[float, int]]
 
 
@@ -38,9 +40,9 @@ Buckets = Sequence[tuple[float, int]]
 class Plan:
     """Each measurement is repeated ``rounds`` times, for ``length`` seconds with ``window`` unconfirmed messages.
 
-    A client is faster on its queue's leader, and round robin would favour the same client in every round. The leader therefore
-    rotates, and means are compared. It rotates backwards, because a round with consumers opens one more connection than there are
-    brokers. Rounds vary by up to a third, so there are many short ones.
+    A client is faster on its queue's leader, and round robin would favour the same client in every round. The leader
+    therefore rotates, and means are compared. It rotates backwards, because a round with consumers opens one more
+    connection than there are brokers. Rounds vary by up to a third, so there are many short ones.
     """
 
     rounds: int = 9
@@ -55,64 +57,90 @@ def rate_of(buckets: Buckets, bucket: float = 0.2, edge: float = EDGE) -> float:
     """
     if not buckets:
         raise ValueError("no messages were counted")
-    first, last = buckets[0][0] + edge, buckets[-1][0] + bucket - edge
-    inside = [(start, count) for start, count in buckets if start >= first - 1e-6 and start + bucket <= last + 1e-6]
-    if not inside:
-        raise ValueError(
-            f"{last - first + 2 * edge:.1f} s of load is too short: the first and last {edge:g} s are excluded"
-        )
-    return sum(count for _, count in inside) / (inside[-1][0] + bucket - inside[0][0])
+    began = buckets[0][0]
+    ended = buckets[-1][0] + bucket
+
+    starts = []
+    messages = 0
+    for start, count in buckets:
+        if start >= began + edge - ROUNDING and start + bucket <= ended - edge + ROUNDING:
+            starts.append(start)
+            messages += count
+    if not starts:
+        raise ValueError(_explain_short_load(ended - began, edge))
+    return messages / (starts[-1] + bucket - starts[0])
 
 
 def rate_of_samples(samples: Sequence[Sequence[float]], column: int = 1, edge: float = EDGE) -> float:
     """Return messages per second from (time, totals...) samples, excluding the first and last ``edge`` seconds."""
     if len(samples) < 2:
         raise ValueError("the script exited before any messages were counted")
-    inside = [s for s in samples if samples[0][0] + edge <= s[0] <= samples[-1][0] - edge]
+    began = samples[0][0]
+    ended = samples[-1][0]
+
+    inside = [sample for sample in samples if began + edge <= sample[0] <= ended - edge]
     if len(inside) < 2:
-        raise ValueError(
-            f"{samples[-1][0] - samples[0][0]:.1f} s of load is too short: the first and last {edge:g} s are excluded"
-        )
-    return (inside[-1][column] - inside[0][column]) / (inside[-1][0] - inside[0][0])
+        raise ValueError(_explain_short_load(ended - began, edge))
+    first, *_, last = inside
+    messages = last[column] - first[column]
+    duration = last[0] - first[0]
+    return messages / duration
+
+
+def _explain_short_load(duration: float, edge: float) -> str:
+    return f"{duration:.1f} s of load is too short: the first and last {edge:g} s are excluded"
 
 
 def measure(stack: Stack, plan: Plan, series: str) -> list[Row]:
     """Return a row for each queue type, without and with a consumer. The two clients alternate."""
     rows = []
     with lease(stack, "bench-rates", lambda: Chaos(stack.timeline)) as stage:
-        kinds: dict[str, Callable[[str, Node], str]] = {"quorum": lambda name, home: stage.quorum(name, home=home)}
+        kinds = ["quorum"]
         if Line(series).has_mirrors:
-            kinds["mirrored"] = lambda name, home: stage.mirrored(name, home=home)
-        for kind, declare in kinds.items():
-            for consume in (False, True):
-                harness, bare = [], []
-                for number in range(plan.rounds):
-                    name = f"bench.{kind}.{'both' if consume else 'publish'}.{number}"
-                    home = stage.cluster.nodes[-number % len(stage.cluster.nodes)]
-                    harness.append(measure_load_client(stage, declare(f"{name}.harness", home), plan, consume))
-                    bare.append(measure_script(stack, stage, declare(f"{name}.bare", home), plan, consume))
-                rows.append(
-                    _row(f"{kind} queue, {'published and consumed' if consume else 'published'}", harness, bare)
-                )
+            kinds.append("mirrored")
+        for kind in kinds:
+            rows.append(_compare_clients(stack, stage, plan, kind, consume=False))
+            rows.append(_compare_clients(stack, stage, plan, kind, consume=True))
     return rows
 
 
-def _row(what: str, harness: Sequence[float], bare: Sequence[float]) -> Row:
-    a, b = statistics.fmean(harness), statistics.fmean(bare)
-    detail = {"load client": f"{a:.0f}/s ({_all(harness)})", "plain script": f"{b:.0f}/s ({_all(bare)})"}
-    return Row(f"rate, {what}", a / b, "", AT_LEAST, LEAST, detail)
+def _compare_clients(stack: Stack, stage: Stage, plan: Plan, kind: str, *, consume: bool) -> Row:
+    declare = stage.quorum if kind == "quorum" else stage.mirrored
+    mode = "both" if consume else "publish"
+    client_rates = []
+    script_rates = []
+    for number in range(plan.rounds):
+        prefix = f"bench.{kind}.{mode}.{number}"
+        home = stage.cluster.nodes[-number % len(stage.cluster.nodes)]  # rotates backwards; see Plan
+        queue = declare(f"{prefix}.harness", home=home)
+        client_rates.append(measure_load_client(stage, queue, plan, consume))
+        queue = declare(f"{prefix}.bare", home=home)
+        script_rates.append(measure_script(stack, stage, queue, plan, consume))
+
+    traffic = "published and consumed" if consume else "published"
+    ratio = statistics.fmean(client_rates) / statistics.fmean(script_rates)
+    detail = {"load client": format_rates(client_rates), "plain script": format_rates(script_rates)}
+    return Row(
+        what=f"rate, {kind} queue, {traffic}", measured=ratio, unit="", bound=AT_LEAST, target=MIN_RATIO, detail=detail
+    )
 
 
-def _all(rates: Sequence[float]) -> str:
-    return " ".join(f"{rate:.0f}" for rate in rates)
+def format_rates(rates: Sequence[float]) -> str:
+    """Format the mean rate, followed by the rate of each round: ``150/s (100 200)``."""
+    rounds = " ".join(f"{rate:.0f}" for rate in rates)
+    return f"{statistics.fmean(rates):.0f}/s ({rounds})"
 
 
 def measure_load_client(
     stage: Stage, queue: str, plan: Plan, consume: bool, *, host: str | None = None, warm_up: float = 0.0
 ) -> float:
-    """Return the load client's confirms per second. Without a consumer, the messages are consumed and checked afterwards."""
+    """Return the load client's confirms per second.
+
+    Without a consumer, the messages are consumed and checked afterwards.
+    """
     load = stage.workload(queue, host=host, rate=0, window=plan.window, quiet_clients=False)
-    stream, consumer = Workload.stream_of(queue), f"c.{queue}"
+    stream = Workload.stream_of(queue)
+    consumer = f"c.{queue}"
     load.prepare()
     if consume:
         load.wire.ask("consume", role=consumer, queue=queue)

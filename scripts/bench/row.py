@@ -9,7 +9,8 @@ from collections.abc import Mapping, Sequence
 from dataclasses import asdict, dataclass
 from pathlib import Path
 
-AT_MOST, AT_LEAST = "at most", "at least"
+AT_MOST = "at most"
+AT_LEAST = "at least"
 
 
 @dataclass(frozen=True)
@@ -25,7 +26,10 @@ class Row:
 
     @property
     def kept(self) -> bool:
-        return self.measured <= self.target if self.bound == AT_MOST else self.measured >= self.target
+        """Return whether the target is met."""
+        if self.bound == AT_MOST:
+            return self.measured <= self.target
+        return self.measured >= self.target
 
     @property
     def ratio(self) -> float:
@@ -35,23 +39,35 @@ class Row:
 
 def table(rows: Sequence[Row]) -> str:
     """Format the rows as a fixed-width table, each followed by its details."""
-    head = ("benchmark", "measured", "target", "ratio", "")
-    lines = [head]
-    for row in rows:
-        measured, target = (f"{value:.4g} {row.unit}".strip() for value in (row.measured, row.target))
-        lines.append((row.what, measured, f"{row.bound} {target}", f"{row.ratio:.2f}", "met" if row.kept else "MISSED"))
-    widths = [max(len(line[column]) for line in lines) for column in range(len(head))]
-    shown = []
-    for number, line in enumerate(lines):
-        shown.append("  ".join(cell.ljust(width) for cell, width in zip(line, widths, strict=True)).rstrip())
-        if number and rows[number - 1].detail:
-            shown.append("    " + ", ".join(f"{name} {value}" for name, value in rows[number - 1].detail.items()))
-    return "\n".join(shown)
+    heading = ["benchmark", "measured", "target", "ratio", ""]
+    body = [_format_cells(row) for row in rows]
+    columns = zip(heading, *body, strict=True)
+    widths = [max(map(len, column)) for column in columns]
+
+    lines = [_align(heading, widths)]
+    for row, cells in zip(rows, body, strict=True):
+        lines.append(_align(cells, widths))
+        if row.detail:
+            details = ", ".join(f"{name} {value}" for name, value in row.detail.items())
+            lines.append(f"    {details}")
+    return "\n".join(lines)
+
+
+def _format_cells(row: Row) -> list[str]:
+    measured = f"{row.measured:.4g} {row.unit}".strip()
+    target = f"{row.bound} {row.target:.4g} {row.unit}".strip()
+    outcome = "met" if row.kept else "MISSED"
+    return [row.what, measured, target, f"{row.ratio:.2f}", outcome]
+
+
+def _align(cells: Sequence[str], widths: Sequence[int]) -> str:
+    padded = [cell.ljust(width) for cell, width in zip(cells, widths, strict=True)]
+    return "  ".join(padded).rstrip()
 
 
 def write(file: Path, rows: Sequence[Row], facts: Mapping[str, object]) -> None:
     """Write the rows as JSON, with a description of the machine."""
     machine = {"cores": os.cpu_count(), "kernel": platform.release(), "python": platform.python_version()}
-    found = [{**asdict(row), "ratio": round(row.ratio, 3), "kept": row.kept} for row in rows]
+    records = [{**asdict(row), "ratio": round(row.ratio, 3), "kept": row.kept} for row in rows]
     file.parent.mkdir(parents=True, exist_ok=True)
-    file.write_text(json.dumps({"machine": machine, **facts, "rows": found}, indent=1, default=str) + "\n")
+    file.write_text(json.dumps({"machine": machine, **facts, "rows": records}, indent=1, default=str) + "\n")

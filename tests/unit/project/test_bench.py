@@ -101,7 +101,7 @@ def test_the_plain_script_keeps_its_window_and_counts_every_confirm(monkeypatch:
     publisher.channel, publisher.until = Connection(), float("inf")
 
     def confirmed(tag: int, multiple: bool) -> None:
-        publisher._answered(SimpleNamespace(method=pika.spec.Basic.Ack(tag, multiple)))
+        publisher._on_confirm(SimpleNamespace(method=pika.spec.Basic.Ack(tag, multiple)))
 
     publisher._publish()
     confirmed(3, False)
@@ -218,7 +218,7 @@ def test_fault_counts_as_stack_time_from_injection_until_it_is_gone() -> None:
         end=70,
     )
     assert shares.stack == pytest.approx(
-        {share.ACT: 3, share.HOLD: 19, share.GONE: 5, share.STEADY: 6, share.DELETED: 2}
+        {share.FAULT_ACTION: 3, share.FAULT_ACTIVE: 19, share.GONE: 5, share.STEADY: 6, share.DELETED: 2}
     )
     assert shares.harness == pytest.approx({share.BEFORE: 10, share.INSIDE: 15, share.AFTER: 10})
     assert sum(shares.stack.values()) + sum(shares.harness.values()) == pytest.approx(shares.wall)
@@ -232,7 +232,7 @@ def test_overlapping_waits_are_counted_once() -> None:
         event(40, "fault.healed", "b"),
         event(80, "fault.healed", "a"),
     )
-    assert shares.stack == pytest.approx({share.HELD: 40, share.HOLD: 40})
+    assert shares.stack == pytest.approx({share.HELD: 40, share.FAULT_ACTIVE: 40})
 
 
 def test_a_fault_that_was_never_healed_lasts_to_the_end() -> None:
@@ -251,7 +251,7 @@ def test_restarts_and_named_waits_count_as_stack_time(label: str) -> None:
 )
 def test_waits_for_silence_and_lagging_counts_are_harness_time(label: str) -> None:
     assert share._wait(label, 0.0, 9.0) == []
-    assert share._wait("a return to settle", 0.0, 9.0) == [share.Interval(0.0, 9.0, share.SHOWN)]
+    assert share._wait("a return to settle", 0.0, 9.0) == [share.Interval(0.0, 9.0, share.OTHER_WAIT)]
 
 
 def test_time_between_scenarios_is_harness_time() -> None:

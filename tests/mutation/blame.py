@@ -1,4 +1,4 @@
-"""Does the first line of the files that a red verdict names belong to the change? What it names first is what people mend."""
+"""Checks whether the first suspect of a failed run is a line that the mutant changed. Users fix that line first."""
 
 from __future__ import annotations
 
@@ -13,13 +13,18 @@ from pytest_rmqha.location import Location
 from tests.mutation.edits import OwnCopy
 from tests.mutation.mutant import Mutant
 
-THE_LINE, ITS_FILE, ELSEWHERE, NOTHING = "the line to blame", "another line of its file", "another file", "no line"
+THE_LINE = "the line to blame"
+ITS_FILE = "another line of its file"
+ELSEWHERE = "another file"
+NOTHING = "no line"
+
+# Matches words that may name a setting, such as "ha-sync-mode" or "VIP".
 _WORD = re.compile(r"[\w-]{4,}|\b[A-Z]{3}\b")
 
 
 @dataclass(frozen=True)
-class Changed:
-    """``numbers``: of lines that are new or different. ``gone``: what the lines said that are no longer there."""
+class FileDiff:
+    """The numbers of a file's new or changed lines, and the text of its removed lines."""
 
     numbers: frozenset[int]
     gone: tuple[str, ...]
@@ -29,41 +34,49 @@ def classify_first_suspect(mutant: Mutant, locations: Sequence[Location]) -> str
     """Classify the first suspect. A missing setting is to blame if the change removed a line with its name."""
     if not locations:
         return NOTHING
-    first = locations[0]
-    found = changes(mutant).get(first.file.removeprefix("config/"))
-    if found is None:
+    suspect = locations[0]
+    diff = changes(mutant).get(suspect.file.removeprefix("config/"))
+    if diff is None:
         return ELSEWHERE
-    if first.line is None:
-        is_it = not set(_WORD.findall(first.text)).isdisjoint(_WORD.findall(" ".join(found.gone)))
+
+    if suspect.line is None:
+        removed_words = _WORD.findall(" ".join(diff.gone))
+        is_to_blame = any(word in removed_words for word in _WORD.findall(suspect.text))
     else:
-        is_it = first.line in found.numbers
-    return THE_LINE if is_it else ITS_FILE
+        is_to_blame = suspect.line in diff.numbers
+    return THE_LINE if is_to_blame else ITS_FILE
 
 
-def changes(mutant: Mutant) -> dict[str, Changed]:
-    """File -> what of it the mutant has otherwise than the files that it was made of."""
-    copies = {edit.file: edit.name for edit in mutant.edits if isinstance(edit, OwnCopy)}
-    with tempfile.TemporaryDirectory() as place:
-        good, bad = mutant.without_mistake(Path(place) / "good"), mutant.write(Path(place) / "bad")
-        found = {
-            edit.file: _changed(_lines(good / copies.get(edit.file, edit.file)), _lines(bad / edit.file))
-            for edit in mutant.edits
-        }
+def changes(mutant: Mutant) -> dict[str, FileDiff]:
+    """Return, by file name, how the mutant differs from the same configuration without the mistake."""
+    copied_from = {edit.file: edit.name for edit in mutant.edits if isinstance(edit, OwnCopy)}
+    diffs = {}
+    with tempfile.TemporaryDirectory() as scratch:
+        original = mutant.without_mistake(Path(scratch) / "good")
+        mutated = mutant.write(Path(scratch) / "bad")
+        for edit in mutant.edits:
+            source = copied_from.get(edit.file, edit.file)
+            diffs[edit.file] = _compare(_read_lines(original / source), _read_lines(mutated / edit.file))
+
         if mutant.blamed is not None:
             file, text = mutant.blamed
-            (number,) = (number for number, line in enumerate(_lines(bad / file), 1) if text in line)
-            its = found.get(file, Changed(frozenset(), ()))
-            found[file] = Changed(its.numbers | {number}, its.gone)
-    return found
+            lines = _read_lines(mutated / file)
+            [blamed_number] = [number for number, line in enumerate(lines, 1) if text in line]
+            diff = diffs.get(file, FileDiff(frozenset(), ()))
+            diffs[file] = FileDiff(diff.numbers | {blamed_number}, diff.gone)
+    return diffs
 
 
-def _lines(file: Path) -> list[str]:
+def _read_lines(file: Path) -> list[str]:
     return file.read_text(encoding="utf-8").splitlines() if file.is_file() else []
 
 
-def _changed(before: list[str], after: list[str]) -> Changed:
-    steps = [s for s in difflib.SequenceMatcher(None, before, after, autojunk=False).get_opcodes() if s[0] != "equal"]
-    return Changed(
-        frozenset(number + 1 for _, _, _, begin, end in steps for number in range(begin, end)),
-        tuple(line for _, begin, end, _, _ in steps for line in before[begin:end]),
-    )
+def _compare(before: list[str], after: list[str]) -> FileDiff:
+    numbers: set[int] = set()
+    removed: list[str] = []
+    matcher = difflib.SequenceMatcher(None, before, after, autojunk=False)
+    for operation, old_start, old_end, new_start, new_end in matcher.get_opcodes():
+        if operation != "equal":
+            numbers.update(range(new_start + 1, new_end + 1))
+            removed += before[old_start:old_end]
+    return FileDiff(frozenset(numbers), tuple(removed))

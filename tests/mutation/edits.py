@@ -1,4 +1,8 @@
-"""Changes to a configuration folder as values: each finds its place or raises EditFailed, so that no mutant changes nothing."""
+"""Edits of a configuration folder.
+
+An edit that cannot be applied raises EditFailed, so a mutant never silently equals the reference. The repr of an edit
+is part of a fingerprint: renaming a class or a field expires the stored results.
+"""
 
 from __future__ import annotations
 
@@ -12,11 +16,11 @@ from pytest_rmqha.backends.containers.certificate import generate_pem
 
 
 class EditFailed(Exception):
-    """The reference is no longer what the change was written for."""
+    """The configuration does not contain what the edit expects."""
 
 
 class Edit(Protocol):
-    """``file`` is relative to the folder; ``apply`` changes that one file in place."""
+    """A change to one file, whose path ``file`` is relative to the configuration folder."""
 
     @property
     def file(self) -> str: ...
@@ -25,7 +29,7 @@ class Edit(Protocol):
 
 @dataclass(frozen=True)
 class Replaced:
-    """``old`` stands exactly ``times`` times in the file and becomes ``new`` each time."""
+    """Replaces ``old``, which must occur exactly ``times`` times, with ``new``."""
 
     file: str
     old: str
@@ -33,48 +37,50 @@ class Replaced:
     times: int = 1
 
     def apply(self, folder: Path) -> None:
-        place = folder / self.file
-        if not place.is_file():
+        path = folder / self.file
+        if not path.is_file():
             raise EditFailed(f"{self.file}: there is no such file in {folder}")
-        text = place.read_text(encoding="utf-8")
-        if self.old == self.new or text.count(self.old) != self.times:
-            found = "old and new are the same" if self.old == self.new else f"found {text.count(self.old)} times"
-            raise EditFailed(f"{self.file}: {self.old!r} was to be replaced {self.times} times: {found}")
-        place.write_text(text.replace(self.old, self.new), encoding="utf-8")
+        text = path.read_text(encoding="utf-8")
+        expectation = f"{self.file}: {self.old!r} was to be replaced {self.times} times"
+        if self.old == self.new:
+            raise EditFailed(f"{expectation}: old and new are the same")
+        if text.count(self.old) != self.times:
+            raise EditFailed(f"{expectation}: found {text.count(self.old)} times")
+        path.write_text(text.replace(self.old, self.new), encoding="utf-8")
 
 
 @dataclass(frozen=True)
 class Mode:
-    """The file gets another mode (octal); it must have had a different one."""
+    """Changes the permissions of a file."""
 
     file: str
     mode: int
 
     def apply(self, folder: Path) -> None:
-        place = folder / self.file
-        if not place.is_file() or place.stat().st_mode & 0o777 == self.mode:
+        path = folder / self.file
+        if not path.is_file() or path.stat().st_mode & 0o777 == self.mode:
             raise EditFailed(f"{self.file}: is not there, or has mode {self.mode:o} already")
-        place.chmod(self.mode)
+        path.chmod(self.mode)
 
 
 @dataclass(frozen=True)
 class Added:
-    """A file that the folder has not."""
+    """Adds a new file."""
 
     file: str
     text: str
 
     def apply(self, folder: Path) -> None:
-        place = folder / self.file
-        if place.exists():
+        path = folder / self.file
+        if path.exists():
             raise EditFailed(f"{self.file}: is there already")
-        place.parent.mkdir(exist_ok=True)
-        place.write_text(self.text, encoding="utf-8")
+        path.parent.mkdir(exist_ok=True)
+        path.write_text(self.text, encoding="utf-8")
 
 
 @dataclass(frozen=True)
 class OwnCopy:
-    """A member gets a copy of everybody's file, for edits that concern this member alone."""
+    """Gives a member its own copy of a shared file, so that later edits can affect only that member."""
 
     member: str
     name: str
@@ -84,16 +90,17 @@ class OwnCopy:
         return f"{self.member}/{self.name}"
 
     def apply(self, folder: Path) -> None:
-        source, place = folder / self.name, folder / self.member / self.name
-        if not source.is_file() or place.exists():
+        source = folder / self.name
+        path = folder / self.member / self.name
+        if not source.is_file() or path.exists():
             raise EditFailed(f"{self.file}: {self.name} is not there to be copied, or the member has one already")
-        place.parent.mkdir(exist_ok=True)
-        shutil.copy2(source, place)
+        path.parent.mkdir(exist_ok=True)
+        shutil.copy2(source, path)
 
 
 @dataclass(frozen=True)
 class Shared:
-    """The file that a member has of its own becomes everybody's; the other members' own ones are ``Removed``."""
+    """Turns a member's own file into the shared one. Use ``Removed`` for the other members' copies."""
 
     member: str
     name: str
@@ -103,62 +110,63 @@ class Shared:
         return self.name
 
     def apply(self, folder: Path) -> None:
-        source, place = folder / self.member / self.name, folder / self.name
-        if not source.is_file() or place.exists():
+        source = folder / self.member / self.name
+        path = folder / self.name
+        if not source.is_file() or path.exists():
             raise EditFailed(f"{self.file}: {self.member} has none of its own, or everybody has one already")
-        source.rename(place)
-        _tidy(source.parent)
+        source.rename(path)
+        _remove_if_empty(source.parent)
 
 
 @dataclass(frozen=True)
 class Removed:
-    """A file that the folder has no longer. What lacks there comes from the reference unless another file takes its place."""
+    """Removes a file. A run then uses the reference's file, unless another file takes its place."""
 
     file: str
 
     def apply(self, folder: Path) -> None:
-        place = folder / self.file
-        if not place.is_file():
+        path = folder / self.file
+        if not path.is_file():
             raise EditFailed(f"{self.file}: there is no such file in {folder}")
-        place.unlink()
-        _tidy(place.parent)
+        path.unlink()
+        _remove_if_empty(path.parent)
 
 
 @dataclass(frozen=True)
 class SavedOnWindows:
-    """The same text behind a byte order mark, with CRLF at the end of each line."""
+    """Adds a byte order mark and converts the line endings to CRLF."""
 
     file: str
 
     def apply(self, folder: Path) -> None:
-        place = folder / self.file
-        content = place.read_bytes() if place.is_file() else b""
+        path = folder / self.file
+        content = path.read_bytes() if path.is_file() else b""
         if not content or content.startswith(codecs.BOM_UTF8) or b"\r\n" in content:
             raise EditFailed(f"{self.file}: is not there, or was saved that way already")
-        place.write_bytes(codecs.BOM_UTF8 + content.replace(b"\n", b"\r\n"))
+        path.write_bytes(codecs.BOM_UTF8 + content.replace(b"\n", b"\r\n"))
 
 
 @dataclass(frozen=True)
 class Certificate:
-    """A certificate with its key, made when the folder is written: no key is kept anywhere else."""
+    """Adds a newly generated certificate and key, so that the repository holds no key."""
 
     file: str
 
     def apply(self, folder: Path) -> None:
-        place = folder / self.file
-        if place.exists():
+        path = folder / self.file
+        if path.exists():
             raise EditFailed(f"{self.file}: is there already")
-        place.parent.mkdir(exist_ok=True)
-        place.write_bytes(generate_pem())
+        path.parent.mkdir(exist_ok=True)
+        path.write_bytes(generate_pem())
 
 
-def _tidy(folder: Path) -> None:
+def _remove_if_empty(folder: Path) -> None:
     if not any(folder.iterdir()):
         folder.rmdir()
 
 
 def copy_reference(reference: Path, folder: Path, over: Path | None = None) -> Path:
-    """``over``: files of another RabbitMQ line, which take the place of the reference's."""
+    """Copy the reference to ``folder``, and overlay it with ``over``, the files of another release series."""
     shutil.copytree(reference, folder)
     if over:
         shutil.copytree(over, folder, dirs_exist_ok=True)
@@ -166,7 +174,7 @@ def copy_reference(reference: Path, folder: Path, over: Path | None = None) -> P
 
 
 def write_edited(reference: Path, folder: Path, edits: tuple[Edit, ...], *, over: Path | None = None) -> Path:
-    """A copy of the reference folder at ``folder`` (which must not exist) with the edits made, in order."""
+    """Copy the reference to ``folder``, which must not exist, and apply the edits in order."""
     if not edits:
         raise EditFailed("a change without an edit is the reference itself")
     copy_reference(reference, folder, over)

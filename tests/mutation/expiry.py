@@ -1,4 +1,4 @@
-"""When a kept result no longer counts: the reference, the change itself, or a test that it was asked has changed since."""
+"""Detects expired results: those whose case, reference configuration or scenarios have changed since the run."""
 
 from __future__ import annotations
 
@@ -14,10 +14,11 @@ from tests.mutation.scenarios import collect_sources
 
 @functools.cache
 def fingerprint(change: Mutant | Harmless) -> str:
-    found = hashlib.sha256(repr(change).encode())
-    found.update(_reference(change.line))
-    found.update(collect_sources(change.scenarios).encode())
-    return found.hexdigest()[:12]
+    """Return a hash of the case, its reference configuration and the source code of its scenarios."""
+    digest = hashlib.sha256(repr(change).encode())
+    digest.update(_read_reference(change.line))
+    digest.update(collect_sources(change.scenarios).encode())
+    return digest.hexdigest()[:12]
 
 
 def is_current(change: Mutant | Harmless, result: Result | None) -> bool:
@@ -25,8 +26,9 @@ def is_current(change: Mutant | Harmless, result: Result | None) -> bool:
 
 
 @functools.cache
-def _reference(line: str) -> bytes:
-    with tempfile.TemporaryDirectory() as place:
-        folder = write_reference(line, Path(place) / "reference")
+def _read_reference(line: str) -> bytes:
+    """Return the names and contents of the reference files of a release series."""
+    with tempfile.TemporaryDirectory() as scratch:
+        folder = write_reference(line, Path(scratch) / "reference")
         files = [file for file in sorted(folder.rglob("*")) if file.is_file()]
         return b"".join(file.relative_to(folder).as_posix().encode() + file.read_bytes() for file in files)

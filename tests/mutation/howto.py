@@ -1,6 +1,7 @@
-"""The mistakes of examples/howto-2016/printed, each alone in its mended twin: ``python -m tests.mutation.howto [NAME DIR]``.
+"""``python -m tests.mutation.howto [NAME DIR]`` isolates the mistakes of examples/howto-2016/printed.
 
-Without a name it lists them; else it writes the mended configuration with that one mistake to DIR, to be given as ``--rmq-config``.
+Without arguments, it lists them. Otherwise it writes the mended configuration with that one mistake to DIR, for use
+with ``--rmq-config``.
 """
 
 from __future__ import annotations
@@ -14,26 +15,31 @@ from tests.mutation.edits import Edit, EditFailed, Replaced, write_edited
 from tests.mutation.scenarios import build_selection, index_tests
 
 EXAMPLE = Path(__file__).resolve().parents[2] / "examples" / "howto-2016"
-PRINTED, MENDED = EXAMPLE / "printed", EXAMPLE / "mended"
-VRRP, HAPROXY, BROKER, OBJECTS = "keepalived.conf", "haproxy.cfg", "rabbitmq.conf", "definitions.json"
+PRINTED = EXAMPLE / "printed"
+MENDED = EXAMPLE / "mended"
+VRRP = "keepalived.conf"
+HAPROXY = "haproxy.cfg"
+BROKER = "rabbitmq.conf"
+DEFINITIONS = "definitions.json"
 
-CHECK, ENGINE = "check", "engine"
+CHECK = "check"
+ENGINE = "engine"
 
 
 @dataclass(frozen=True)
 class Mistake:
-    """``seen_by``: ``CHECK``, what ``rmqha config check`` says of the files alone; ``ENGINE``, what it says with the programs' own
-    checkers; or the measure (of config/measures.py) whose suspects name the line when a run is red. Empty: nothing that only reads does.
-
-    ``says``: a pattern of what is said, with file and line. ``shown_by``: ids of the scenarios that are to be red; empty where every
-    promise is kept in spite of it, or where nothing starts.
-    """
+    """One mistake of the how-to, as edits of the mended configuration."""
 
     what: str
     edits: tuple[Edit, ...]
     seen_by: str = ""
+    """What reports it: ``CHECK`` for ``rmqha config check`` without an engine, ``ENGINE`` for the programs' own
+    validators, or the measure whose suspects include the line. Empty if the files do not reveal it.
+    """
     says: str = ""
+    """A regular expression for that report, with its file and line."""
     shown_by: tuple[str, ...] = ()
+    """The ids of the scenarios that must fail. Empty if every promise holds, or if the stack does not start."""
 
 
 GUEST = """\
@@ -44,7 +50,8 @@ GUEST = """\
       "tags": "administrator"
     },
 """
-USERS, CONF = '  "users": [\n', "heartbeat = 20\n"
+USERS = '  "users": [\n'
+HEARTBEAT = "heartbeat = 20\n"
 SECRET = "        include /etc/keepalived/auth_pass.conf\n"
 AMQP_CHECK = """\
     option tcp-check
@@ -55,134 +62,143 @@ AMQP_CHECK = """\
 
 MISTAKES: Mapping[str, Mistake] = {
     "passwords": Mistake(
-        "the balancers have different passwords: each holds both VIPs",
-        (
-            Replaced(
-                VRRP, SECRET, "        @lb1 auth_pass hrsystem\n        @lb2 auth_pass balancer-02\n", times=2
-            ),
+        what="the balancers have different passwords: each holds both VIPs",
+        edits=(
+            Replaced(VRRP, SECRET, "        @lb1 auth_pass hrsystem\n        @lb2 auth_pass balancer-02\n", times=2),
         ),
-        CHECK,
-        r"keepalived\.conf:45: warning: the passwords differ",
-        ("G3",),
+        seen_by=CHECK,
+        says=r"keepalived\.conf:45: warning: the passwords differ",
+        shown_by=("G3",),
     ),
     "weight": Mistake(
-        "a failed check takes 2 off a priority that is 240 higher",
-        (
-            Replaced(VRRP, '    script "/etc/keepalived/check_haproxy.sh"\n', '    script "/etc/keepalived/check_haproxy.sh"\n    weight 2\n'),
+        what="a failed check takes 2 off a priority that is 240 higher",
+        edits=(
+            Replaced(
+                VRRP,
+                '    script "/etc/keepalived/check_haproxy.sh"\n',
+                '    script "/etc/keepalived/check_haproxy.sh"\n    weight 2\n',
+            ),
             Replaced(VRRP, "    nopreempt\n", "", times=2),
         ),
-        "take-over",
-        r"keepalived\.conf:21: weight 2",
-        ("G7",),
+        seen_by="take-over",
+        says=r"keepalived\.conf:21: weight 2",
+        shown_by=("G7",),
     ),
     "killall": Mistake(
-        "the check looks for a process, which a frozen haproxy still has",
-        (
+        what="the check looks for a process, which a frozen haproxy still has",
+        edits=(
             Replaced(
                 "check_haproxy.sh",
                 "exec curl -fsS -o /dev/null --max-time 1 http://127.0.0.1:8405/alive\n",
                 "exec killall -0 haproxy\n",
             ),
         ),
-        "take-over",
-        r"check_haproxy\.sh:3: exec killall -0 haproxy",
-        ("G7",),
+        seen_by="take-over",
+        says=r"check_haproxy\.sh:3: exec killall -0 haproxy",
+        shown_by=("G7",),
     ),
     "preemption": Mistake(
-        "a balancer that returns takes its VIP back at once",
-        (Replaced(VRRP, "    nopreempt\n", "", times=2),),
-        "return",
-        r"keepalived\.conf: nopreempt or preempt_delay is not set",
-        ("G8",),
+        what="a balancer that returns takes its VIP back at once",
+        edits=(Replaced(VRRP, "    nopreempt\n", "", times=2),),
+        seen_by="return",
+        says=r"keepalived\.conf: nopreempt or preempt_delay is not set",
+        shown_by=("G8",),
     ),
     "old-listen": Mistake(
-        "an address in the line of listen: haproxy does not start",
-        (Replaced(HAPROXY, "listen statistics\n    bind 0.0.0.0:8888\n", "listen statistics 0.0.0.0:8888\n"),),
-        ENGINE,
-        r"haproxy\.cfg:42: error",
+        what="an address in the line of listen: haproxy does not start",
+        edits=(Replaced(HAPROXY, "listen statistics\n    bind 0.0.0.0:8888\n", "listen statistics 0.0.0.0:8888\n"),),
+        seen_by=ENGINE,
+        says=r"haproxy\.cfg:42: error",
     ),
     "stray-blank": Mistake(
-        "a blank in the address of the statistics page: it is at / instead",
-        (Replaced(HAPROXY, "stats uri /haproxy-stats", "stats uri / haproxy-stats"),),
-        CHECK,
-        r"haproxy\.cfg:46: warning: the stats URI is /, and HAProxy ignores haproxy-stats",
+        what="a blank in the address of the statistics page: it is at / instead",
+        edits=(Replaced(HAPROXY, "stats uri /haproxy-stats", "stats uri / haproxy-stats"),),
+        seen_by=CHECK,
+        says=r"haproxy\.cfg:46: warning: the stats URI is /, and HAProxy ignores haproxy-stats",
     ),
     "http-options": Mistake(
-        "options for HTTP on AMQP do nothing",
-        (Replaced(HAPROXY, "    option tcplog\n", "    option httplog\n    option http-server-close\n"),),
-        ENGINE,
-        r"haproxy\.cfg:\d+: warning",
+        what="options for HTTP on AMQP do nothing",
+        edits=(Replaced(HAPROXY, "    option tcplog\n", "    option httplog\n    option http-server-close\n"),),
+        seen_by=ENGINE,
+        says=r"haproxy\.cfg:\d+: warning",
     ),
     "connects-only": Mistake(
-        "the check connects and says nothing: a frozen broker stays UP",
-        (Replaced(HAPROXY, AMQP_CHECK, ""),),
-        "marked down",
-        r"haproxy\.cfg: tcp-check expect, http-check or option httpchk is not set",
-        ("V12",),
+        what="the check connects and says nothing: a frozen broker stays UP",
+        edits=(Replaced(HAPROXY, AMQP_CHECK, ""),),
+        seen_by="marked down",
+        says=r"haproxy\.cfg: tcp-check expect, http-check or option httpchk is not set",
+        shown_by=("V12",),
     ),
     "sessions-stay": Mistake(
-        "clients stay connected to a broker that is DOWN",
-        (Replaced(HAPROXY, " on-marked-down shutdown-sessions", ""),),
-        "sessions",
-        r"haproxy\.cfg: on-marked-down shutdown-sessions is not set",
-        ("V12",),
+        what="clients stay connected to a broker that is DOWN",
+        edits=(Replaced(HAPROXY, " on-marked-down shutdown-sessions", ""),),
+        seen_by="sessions",
+        says=r"haproxy\.cfg: on-marked-down shutdown-sessions is not set",
+        shown_by=("V12",),
     ),
     "time-outs": Mistake(
-        "an idle client is cut when its heartbeat is a moment late",
-        (
+        what="an idle client is cut when its heartbeat is a moment late",
+        edits=(
             Replaced(HAPROXY, "timeout client 3m", "timeout client 1m"),
             Replaced(HAPROXY, "timeout server 3m", "timeout server 1m"),
-            Replaced(BROKER, CONF, "heartbeat = 60\n"),
+            Replaced(BROKER, HEARTBEAT, "heartbeat = 60\n"),
         ),
-        CHECK,
-        r"haproxy\.cfg:16: warning: timeout client of 60 s is shorter than two heartbeats of 60 s",
+        seen_by=CHECK,
+        says=r"haproxy\.cfg:16: warning: timeout client of 60 s is shorter than two heartbeats of 60 s",
     ),
     "open-statistics": Mistake(
-        "everybody reads the statistics page",
-        (Replaced(HAPROXY, '    stats auth "${STATS_USER}:${STATS_PASSWORD}"\n', ""),),
-        "open doors",
-        r"haproxy\.cfg:46: stats uri /haproxy-stats",
-        ("G9",),
+        what="everybody reads the statistics page",
+        edits=(Replaced(HAPROXY, '    stats auth "${STATS_USER}:${STATS_PASSWORD}"\n', ""),),
+        seen_by="open doors",
+        says=r"haproxy\.cfg:46: stats uri /haproxy-stats",
+        shown_by=("G9",),
     ),
     "no-such-script": Mistake(
-        "the notify script is named and nowhere there",
-        (Replaced(VRRP, "/etc/keepalived/notify.sh", "/etc/keepalived/vip_changed.sh", times=2),),
-        ENGINE,
-        r"keepalived\.conf:53: warning: /etc/keepalived/vip_changed\.sh",
+        what="the notify script is named and nowhere there",
+        edits=(Replaced(VRRP, "/etc/keepalived/notify.sh", "/etc/keepalived/vip_changed.sh", times=2),),
+        seen_by=ENGINE,
+        says=r"keepalived\.conf:53: warning: /etc/keepalived/vip_changed\.sh",
     ),
     "policy": Mistake(
-        "the mirroring policy matches no queue: each has one copy",
-        (Replaced(OBJECTS, '"pattern": ".*"', '"pattern": "^ha\\\\."'),),
-        CHECK,
-        r"definitions\.json:\d+: warning: policy copies: \^ha\\\. matches no queue defined in vhost hrsystem",
-        ("G3",),
+        what="the mirroring policy matches no queue: each has one copy",
+        edits=(Replaced(DEFINITIONS, '"pattern": ".*"', '"pattern": "^ha\\\\."'),),
+        seen_by=CHECK,
+        says=r"definitions\.json:\d+: warning: policy copies: \^ha\\\. matches no queue defined in vhost hrsystem",
+        shown_by=("G3",),
     ),
     "fleeting-queue": Mistake(
-        "a queue that is not durable is gone after a restart",
-        (Replaced(OBJECTS, '"test_queue", "vhost": "hrsystem", "durable": true', '"test_queue", "vhost": "hrsystem", "durable": false'),),
-        CHECK,
-        r"definitions\.json:\d+: warning: queue test_queue is not durable",
+        what="a queue that is not durable is gone after a restart",
+        edits=(
+            Replaced(
+                DEFINITIONS,
+                '"test_queue", "vhost": "hrsystem", "durable": true',
+                '"test_queue", "vhost": "hrsystem", "durable": false',
+            ),
+        ),
+        seen_by=CHECK,
+        says=r"definitions\.json:\d+: warning: queue test_queue is not durable",
     ),
     "partitions": Mistake(
-        "nothing is said of partitions: a cut cluster goes on as two",
-        (Replaced(BROKER, "cluster_partition_handling = pause_minority\n", ""),),
-        "partition",
-        r"rabbitmq\.conf: cluster_partition_handling is not set",
-        ("P2", "P3"),
+        what="nothing is said of partitions: a cut cluster goes on as two",
+        edits=(Replaced(BROKER, "cluster_partition_handling = pause_minority\n", ""),),
+        seen_by="partition",
+        says=r"rabbitmq\.conf: cluster_partition_handling is not set",
+        shown_by=("P2", "P3"),
     ),
     "guest": Mistake(
-        "guest logs in through the VIP, with the password that everybody knows",
-        (
-            Replaced(OBJECTS, USERS, USERS + GUEST),
-            Replaced(BROKER, CONF, f"{CONF}loopback_users = none\n"),
+        what="guest logs in through the VIP, with the password that everybody knows",
+        edits=(
+            Replaced(DEFINITIONS, USERS, USERS + GUEST),
+            Replaced(BROKER, HEARTBEAT, f"{HEARTBEAT}loopback_users = none\n"),
         ),
-        "open doors",
-        r'definitions\.json:4: "name": "guest"',
-        ("G9",),
+        seen_by="open doors",
+        says=r'definitions\.json:4: "name": "guest"',
+        shown_by=("G9",),
     ),
-}  # fmt: skip
-"""Beside them the printed stack has one disc node and two RAM nodes, which ``--rmq-topology=3node-ram`` makes of any configuration, and
-a keepalived that is not started with its host, which no file says."""
+}
+"""The printed stack has two more mistakes, which are not in its configuration files: it has only one disc node
+(``--rmq-topology=3node-ram``), and keepalived does not start at boot.
+"""
 
 
 def main(arguments: Sequence[str]) -> int:
@@ -190,7 +206,8 @@ def main(arguments: Sequence[str]) -> int:
         for name, mistake in MISTAKES.items():
             print(f"{name:16} {mistake.what}")
         return 0 if not arguments else 2
-    name, folder = arguments[0], Path(arguments[1])
+    name = arguments[0]
+    folder = Path(arguments[1])
     mistake = MISTAKES[name]
     try:
         write_edited(MENDED, folder, mistake.edits)
@@ -200,9 +217,8 @@ def main(arguments: Sequence[str]) -> int:
     print(f"howto: the mended configuration with the mistake {name} is in {folder}")
     if mistake.shown_by:
         tests = build_selection(mistake.shown_by, index_tests())
-        print(
-            f"howto: {' and '.join(mistake.shown_by)} should be red: pytest suites/ --rmq-config={folder} -k '{tests}'"
-        )
+        ids = " and ".join(mistake.shown_by)
+        print(f"howto: {ids} should be red: pytest suites/ --rmq-config={folder} -k '{tests}'")
     return 0
 
 

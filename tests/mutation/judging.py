@@ -1,4 +1,4 @@
-"""What one run of the gate said of one change, read from its manifest. Pure but for reading that file."""
+"""Classifies a run of the gate on one case, from the run's manifest and output."""
 
 from __future__ import annotations
 
@@ -13,19 +13,30 @@ from pytest_rmqha.location import format_locations
 from pytest_rmqha.results.model import FAILED, PASSED, Check, Error, ScenarioRecord
 from pytest_rmqha.runs.manifest import parse_manifest
 
-CAUGHT, OTHER_FAILURE, NO_VERDICT, MISSED = "caught", "red for another reason", "no verdict", "missed"
-REFUSED, PASSED_GATE, FALSE_ALARM = "refused by the preflight", "green", "FALSE ALARM"
-LONGEST = 900
-_REFUSAL = re.compile(r"(\S+?):(\d+): error: ")
+# The outcomes, as stored in results.json.
+CAUGHT = "caught"
+OTHER_FAILURE = "red for another reason"
+NO_VERDICT = "no verdict"
+MISSED = "missed"
+REFUSED = "refused by the preflight"
+PASSED_GATE = "green"
+FALSE_ALARM = "FALSE ALARM"
+
+MAX_MESSAGE_LENGTH = 900
+_REFUSAL = re.compile(r"(\S+?):(\d+): error: ")  # "haproxy.cfg:21: error: "
 """A configuration that is refused during collection leaves no manifest, only this compiler-style output."""
 
 
 @dataclass(frozen=True)
 class Result:
-    """``line``: the red line that counts, ``id`` the scenario that it is of. ``blamed``: the file, line and text of its first suspect.
+    """The result of one case, as stored in results.json.
 
-    ``preflight``: whether the preflight said anything, which it does not of the reference; None if the run never came to it.
-    ``asked_of``: fingerprint of the reference, the change and the tests; another one than today's means: run it again.
+    - ``change`` is the id of the case, and ``ran`` has the ids of the scenarios that ran.
+    - ``line`` is the deciding failure message, and ``id`` its scenario.
+    - ``blamed`` is the file, line number and text of that failure's first suspect.
+    - ``preflight`` is whether the preflight reported anything, or None if the run ended before it.
+    - ``preflight_said`` is the preflight's first report.
+    - ``asked_of`` is the fingerprint of the case at the time of the run.
     """
 
     change: str
@@ -46,78 +57,128 @@ class Result:
         return asdict(self)
 
 
-def _failures(record: ScenarioRecord) -> Sequence[Check | Error]:
+def _list_failures(record: ScenarioRecord) -> Sequence[Check | Error]:
     """Return the failed checks of a test, or else the error that ended it."""
     checks = [check for check in record.checks if check.outcome == FAILED and not check.accepted]
-    return checks or ([record.exception] if record.exception else [])
+    if not checks and record.exception:
+        return [record.exception]
+    return checks
 
 
-def _headline(problem: Check | Error) -> str:
+def _format_headline(problem: Check | Error) -> str:
     return f"BROKEN {problem.checker}: {problem.summary}" if isinstance(problem, Check) else problem.summary
 
 
-def _result(change: str, outcome: str, name: str, problem: Check | Error, ran: tuple[str, ...]) -> Result:
-    line = (_headline(problem) + format_locations(problem.locations))[:LONGEST]
-    blamed = next(((one.file, one.line, one.text) for one in problem.locations), None)
+def _format_quantity(number: float | None, unit: str) -> str:
+    if number is None:
+        return ""
+    return f"{number:g} {unit}".strip()
+
+
+def _build_result(
+    change: str, outcome: str, record: ScenarioRecord, problem: Check | Error, ran: tuple[str, ...]
+) -> Result:
+    message = _format_headline(problem) + format_locations(problem.locations)
+    blamed = None
+    if problem.locations:
+        suspect = problem.locations[0]
+        blamed = (suspect.file, suspect.line, suspect.text)
+
+    result = Result(change, outcome, id=record.ids[0], line=message[:MAX_MESSAGE_LENGTH], ran=ran, blamed=blamed)
     if isinstance(problem, Error):
-        return Result(change, outcome, name, problem.type, line=line, ran=ran, blamed=blamed)
-    value, limit = ("" if n is None else f"{n:g} {problem.unit}".strip() for n in (problem.value, problem.limit))
-    return Result(change, outcome, name, problem.checker, value, limit, line, ran=ran, blamed=blamed)
+        return replace(result, measure=problem.type)
+    value = _format_quantity(problem.value, problem.unit)
+    budget = _format_quantity(problem.limit, problem.unit)
+    return replace(result, measure=problem.checker, value=value, budget=budget)
 
 
-def judge_mutant(change: str, because: str, manifest: Mapping[str, Any] | None, said: str) -> Result:
-    """Caught only if a test *failed* with a line that matches; a harness error is no verdict, whatever it names.
+def judge_mutant(change: str, because: str, manifest: Mapping[str, Any] | None, output: str) -> Result:
+    """Classify the run of a mutant.
 
-    Without a manifest, or without a test in it, the session ended before anything ran, and ``said`` is the last that it printed.
+    It is caught only if a test failed with a message that matches ``because``. A harness error never counts.
     """
     if manifest is None or not manifest["scenarios"]:
-        return _not_run(change, said)
+        return _judge_early_exit(change, output)
     records = parse_manifest(manifest).scenarios
-    ran = tuple(dict.fromkeys(name for record in records for name in record.ids))
-    red = [(record, problem) for record in records if record.outcome == FAILED for problem in _failures(record)]
-    right = [(record, problem) for record, problem in red if re.search(because, _headline(problem))]
-    unsure = [(r, r.exception or Error("", r.outcome)) for r in records if r.outcome not in (PASSED, FAILED)]
-    for outcome, found in ((CAUGHT, right), (OTHER_FAILURE, red), (NO_VERDICT, unsure)):
-        if found:
-            record, problem = found[0]
-            return _result(change, outcome, record.ids[0], problem, ran)
-    cut_off = manifest.get("unfinished") or manifest.get("not_reached")
-    return Result(
-        change, NO_VERDICT if cut_off or not ran else MISSED, line=said.strip()[-LONGEST:] if cut_off else "", ran=ran
-    )
+    ids: list[str] = []
+    failures = []
+    for record in records:
+        ids += record.ids
+        if record.outcome == FAILED:
+            failures += [(record, problem) for problem in _list_failures(record)]
+    ran = tuple(dict.fromkeys(ids))
+
+    for record, problem in failures:
+        if re.search(because, _format_headline(problem)):
+            return _build_result(change, CAUGHT, record, problem, ran)
+    if failures:
+        record, problem = failures[0]
+        return _build_result(change, OTHER_FAILURE, record, problem, ran)
+    for record in records:
+        if record.outcome not in (PASSED, FAILED):
+            problem = record.exception or Error("", record.outcome)
+            return _build_result(change, NO_VERDICT, record, problem, ran)
+
+    if manifest.get("unfinished") or manifest.get("not_reached"):
+        return Result(change, NO_VERDICT, line=output.strip()[-MAX_MESSAGE_LENGTH:], ran=ran)
+    return Result(change, MISSED if ran else NO_VERDICT, ran=ran)
 
 
-def judge_harmless(change: str, manifest: Mapping[str, Any] | None, said: str, asked: Iterable[str] = ()) -> Result:
-    """Green only if every scenario that was asked for ran and passed; anything else is a false alarm, harness errors included."""
-    seen = judge_mutant(change, ".", manifest, said)
-    if seen.outcome == MISSED and (lacking := [name for name in asked if name not in seen.ran]):
-        seen = Result(change, NO_VERDICT, line=f"did not run: {' '.join(lacking)}", ran=seen.ran)
-    return Result(**{**seen.as_dict(), "outcome": PASSED_GATE if seen.outcome == MISSED else FALSE_ALARM})
+def judge_harmless(change: str, manifest: Mapping[str, Any] | None, output: str, asked: Iterable[str] = ()) -> Result:
+    """Classify the run of a harmless change.
+
+    Every scenario in ``asked`` must run and pass. Anything else is a false alarm, including a harness error.
+    """
+    result = judge_mutant(change, ".", manifest, output)
+    if result.outcome != MISSED:
+        return replace(result, outcome=FALSE_ALARM)
+    not_run = [scenario_id for scenario_id in asked if scenario_id not in result.ran]
+    if not_run:
+        return Result(change, FALSE_ALARM, line=f"did not run: {' '.join(not_run)}", ran=result.ran)
+    return replace(result, outcome=PASSED_GATE)
 
 
 def with_preflight(result: Result, manifest: Mapping[str, Any] | None) -> Result:
-    """With the first thing that the run's own preflight said."""
+    """Return the result with the preflight's first report added."""
     if result.outcome == REFUSED:
         return replace(result, preflight=True, preflight_said=result.line)
     if manifest is None or "preflight" not in manifest:
         return result
-    said = [line for line in manifest["preflight"] if ": warning: " in line]
-    return replace(result, preflight=bool(said), preflight_said="".join(said[:1])[:LONGEST])
+    for line in manifest["preflight"]:
+        if ": warning: " in line:
+            return replace(result, preflight=True, preflight_said=line[:MAX_MESSAGE_LENGTH])
+    return replace(result, preflight=False, preflight_said="")
 
 
-def _not_run(change: str, said: str) -> Result:
-    errors = [line.strip() for line in said.splitlines() if ": error: " in line]
-    last = errors[:1] or [
-        line for line in said.splitlines() if line.startswith(("ERROR", "Exit:", "!", "E ")) or "expected" in line
-    ]
-    line = " ".join(last[:3])[:LONGEST] or said.strip()[-LONGEST:]
-    if "before anything was started" not in said:
-        return Result(change, NO_VERDICT, line=line)
-    blamed = (place[1], int(place[2]), "") if (place := _REFUSAL.search(line)) else None
-    return Result(change, REFUSED, measure="configuration refused", line=line, blamed=blamed)
+def _judge_early_exit(change: str, output: str) -> Result:
+    """Classify a session that ended before any scenario ran."""
+    message = _find_error_message(output)
+    if "before anything was started" not in output:
+        return Result(change, NO_VERDICT, line=message)
+
+    blamed = None
+    if refusal := _REFUSAL.search(message):
+        file, line_number = refusal.groups()
+        blamed = (file, int(line_number), "")
+    return Result(change, REFUSED, measure="configuration refused", line=message, blamed=blamed)
+
+
+def _find_error_message(output: str) -> str:
+    """Return the first configuration error, or else pytest's first errors, or else the end of the output."""
+    lines = output.splitlines()
+    for line in lines:
+        if ": error: " in line:
+            return line.strip()[:MAX_MESSAGE_LENGTH]
+    errors = [line for line in lines if line.startswith(("ERROR", "Exit:", "!", "E ")) or "expected" in line]
+    if errors:
+        return " ".join(errors[:3])[:MAX_MESSAGE_LENGTH]
+    return output.strip()[-MAX_MESSAGE_LENGTH:]
 
 
 def load_manifest(reports: Path, without: str = "") -> Mapping[str, Any] | None:
-    """The manifest of the one run in a reports folder. ``without``: a temporary path, which is taken out of it."""
-    found = sorted(reports.glob("*/manifest.json"))
-    return json.loads(found[-1].read_text(encoding="utf-8").replace(without, "")) if found else None
+    """Return the manifest of the run in a reports folder, with the temporary path ``without`` removed."""
+    files = sorted(reports.glob("*/manifest.json"))
+    if not files:
+        return None
+    text = files[-1].read_text(encoding="utf-8")
+    return json.loads(text.replace(without, ""))

@@ -1,4 +1,7 @@
-"""One change to the reference configuration, and what the gate must make of it."""
+"""The cases of the mutation benchmark: changes to the reference configuration, with their expected results.
+
+The repr of a case is part of its fingerprint: renaming a class or a field expires the stored results.
+"""
 
 from __future__ import annotations
 
@@ -11,65 +14,69 @@ REFERENCE = Path(__file__).resolve().parents[2] / "compose" / "reference"
 LINES = REFERENCE.parent / "lines"
 
 BRING_UP = ("G3",)
-"""For what shows before anything is done: the cheapest scenario there is. It needs the stack to come up whole."""
+"""The cheapest scenario, for mistakes that already prevent the stack from becoming healthy."""
 
 
 def write_reference(line: str, folder: Path) -> Path:
-    """The reference of a RabbitMQ line, whole, at ``folder``."""
-    return copy_reference(REFERENCE, folder, _over(line))
+    """Write the complete reference configuration of a release series to ``folder``."""
+    return copy_reference(REFERENCE, folder, _find_overlay(line))
 
 
-def _over(line: str) -> Path | None:
+def _find_overlay(line: str) -> Path | None:
     return LINES / line if (LINES / line).is_dir() else None
 
 
 @dataclass(frozen=True)
 class Mutant:
-    """``scenarios``: ids that bite it. ``because``: a pattern of the line that a red run must have, naming the measure.
-
-    ``missed``: why the gate misses it, always or by chance; empty if it must be caught. Such a mutant is still run, and may have
-    either outcome. ``line``: the RabbitMQ line whose reference is changed.
-
-    ``blamed``: (file, text) of the line that is to blame beside the changed ones: the heading of a list that has lost an entry,
-    the line that runs a file whose mode is wrong. It decides nothing of a run, so no result expires with it.
-    """
+    """A configuration mistake that the gate must catch."""
 
     id: str
     bad: str
+    """A description of the mistake."""
     bites: str
+    """The kinds of fault that expose it, such as KILL or PART. S means that no fault is needed."""
     edits: tuple[Edit, ...]
     scenarios: tuple[str, ...]
+    """The ids of the scenarios that expose it."""
     because: str
+    """A regular expression that the failure message must match."""
     missed: str = ""
+    """Why the gate can miss it, or empty if it must be caught. The mutant is run in either case."""
     line: str = "3.10"
+    """The release series whose reference is changed."""
     blamed: tuple[str, str] | None = field(default=None, repr=False)
+    """The file and text of an unchanged line that is also a correct suspect, such as the heading of an edited list.
+
+    It does not affect a run, so it is left out of the fingerprint.
+    """
 
     def write(self, folder: Path) -> Path:
-        return write_edited(REFERENCE, folder, self.edits, over=_over(self.line))
+        return write_edited(REFERENCE, folder, self.edits, over=_find_overlay(self.line))
 
     def without_mistake(self, folder: Path) -> Path:
-        """What the mistake was made in, whole, at ``folder``."""
+        """Write the same configuration without the mistake to ``folder``."""
         return write_reference(self.line, folder)
 
 
 @dataclass(frozen=True)
 class MutantOfStack(Mutant):
-    """A mistake in a stack that differs from the reference in more than that: ``around`` are the edits that are no mistake."""
+    """A mistake in a stack that also differs from the reference by the harmless edits ``around``."""
 
     around: tuple[Edit, ...] = ()
 
     def write(self, folder: Path) -> Path:
-        return write_edited(REFERENCE, folder, (*self.around, *self.edits), over=_over(self.line))
+        return write_edited(REFERENCE, folder, (*self.around, *self.edits), over=_find_overlay(self.line))
 
     def without_mistake(self, folder: Path) -> Path:
-        return write_edited(REFERENCE, folder, self.around, over=_over(self.line))
+        return write_edited(REFERENCE, folder, self.around, over=_find_overlay(self.line))
 
 
 @dataclass(frozen=True)
 class Harmless:
-    """A change after which every promise still holds. ``scenarios``: those that look at what was changed.
+    """A change after which every promise still holds.
 
-    ``untouched``: no change at all but the reference byte for byte, as a folder of somebody's own.
+    ``scenarios`` are the ids of those that examine the change. ``untouched`` marks a control: an exact copy of the
+    reference, passed to the gate as a user's folder.
     """
 
     id: str
@@ -82,4 +89,4 @@ class Harmless:
     def write(self, folder: Path) -> Path:
         if self.untouched and not self.edits:
             return write_reference(self.line, folder)
-        return write_edited(REFERENCE, folder, self.edits, over=_over(self.line))
+        return write_edited(REFERENCE, folder, self.edits, over=_find_overlay(self.line))

@@ -1,14 +1,17 @@
-"""Faults that only RabbitMQ 4 can have, each a change to the reference of line 4.3."""
+"""Mutants that are specific to RabbitMQ 4, applied to the reference of 4.3."""
 
 from __future__ import annotations
 
 from tests.mutation.edits import Replaced
 from tests.mutation.mutant import BRING_UP, Mutant
 
-CONF, CFG, DEFINITIONS = "rabbitmq.conf", "haproxy.cfg", "definitions.json"
+CONF = "rabbitmq.conf"
+CFG = "haproxy.cfg"
+DEFINITIONS = "definitions.json"
 WRITE_CHECK = """\
     tcp-check connect port 15672
-    tcp-check send "PUT /api/global-parameters/balancer-check HTTP/1.0\\r\\nAuthorization: Basic ${BROKER_CHECK}\\r\\nContent-Type: application/json\\r\\nContent-Length: 11\\r\\n\\r\\n{\\"value\\":1}"
+    tcp-check send "PUT /api/global-parameters/balancer-check HTTP/1.0\\r\\nAuthorization: Basic ${BROKER_CHECK}\\r\\n\
+Content-Type: application/json\\r\\nContent-Length: 11\\r\\n\\r\\n{\\"value\\":1}"
     tcp-check expect rstring "^HTTP/1.[01] 20[14]"
 """
 AMQP_CHECK = """\
@@ -34,42 +37,42 @@ MIRRORED = """\
 
 ALL: tuple[Mutant, ...] = (
     Mutant(
-        "R05",
-        "a partition strategy trusted on 4.3, and the AMQP header as the check",
-        "PART",
-        (
+        id="R05",
+        bad="a partition strategy trusted on 4.3, and the AMQP header as the check",
+        bites="PART",
+        edits=(
             Replaced(CONF, HEARTBEAT, f"{HEARTBEAT}cluster_partition_handling = pause_minority\n"),
             Replaced(CFG, WRITE_CHECK, ""),
         ),
-        ("P16",),
-        LEFT_WAITING,
+        scenarios=("P16",),
+        because=LEFT_WAITING,
         line="4.3",
     ),
     Mutant(
-        "H02b",
-        "L4 check only",
-        "PART",
-        (Replaced(CFG, f"    option tcp-check\n{WRITE_CHECK}{AMQP_CHECK}", ""),),
-        ("P16",),
-        LEFT_WAITING,
+        id="H02b",
+        bad="L4 check only",
+        bites="PART",
+        edits=(Replaced(CFG, f"    option tcp-check\n{WRITE_CHECK}{AMQP_CHECK}", ""),),
+        scenarios=("P16",),
+        because=LEFT_WAITING,
         line="4.3",
     ),
     Mutant(
-        "R25",
-        "`classic_queue.default_version = 1`",
-        "BOOT",
-        (Replaced(CONF, HEARTBEAT, f"{HEARTBEAT}classic_queue.default_version = 1\n"),),
-        BRING_UP,
-        r"listen(?:ing)? on|broker ended with|failed to boot twice",
+        id="R25",
+        bad="`classic_queue.default_version = 1`",
+        bites="BOOT",
+        edits=(Replaced(CONF, HEARTBEAT, f"{HEARTBEAT}classic_queue.default_version = 1\n"),),
+        scenarios=BRING_UP,
+        because=r"listen(?:ing)? on|broker ended with|failed to boot twice",
         line="4.3",
     ),
     Mutant(
-        "P10",
-        "`ha-mode` carried over from 3.x",
-        "BOOT",
-        (Replaced(DEFINITIONS, '  "policies": []\n', MIRRORED),),
-        BRING_UP,
-        r"listen(?:ing)? on|broker ended with|failed to boot twice|each_queue_has_its_replicas",
+        id="P10",
+        bad="`ha-mode` carried over from 3.x",
+        bites="BOOT",
+        edits=(Replaced(DEFINITIONS, '  "policies": []\n', MIRRORED),),
+        scenarios=BRING_UP,
+        because=r"listen(?:ing)? on|broker ended with|failed to boot twice|each_queue_has_its_replicas",
         line="4.3",
     ),
 )

@@ -16,8 +16,10 @@ from tests.mutation.mutants import MUTANTS, NOT_FILES
 from tests.mutation.public_stacks import PUBLIC_STACKS
 
 Change = Mutant | Harmless
-BEGIN, END = "<!-- bench: begin -->", "<!-- bench: end -->"
-NOT_RUN, EXPIRED = "not run", "†"
+BEGIN = "<!-- bench: begin -->"
+END = "<!-- bench: end -->"
+NOT_RUN = "not run"
+EXPIRED = "†"
 GROUPS: Mapping[str, Sequence[Change]] = {
     "Mutants": MUTANTS,
     "Harmless changes": HARMLESS,
@@ -52,23 +54,42 @@ def write(page: Path, results: Mapping[str, Result]) -> None:
 
 
 def _format_summary(results: Mapping[str, Result]) -> Iterator[str]:
-    stored = [change for changes in GROUPS.values() for change in changes if change.id in results]
-    if expired := sum(not is_current(change, results[change.id]) for change in stored):
+    stored: list[Change] = []
+    for changes in GROUPS.values():
+        stored += [change for change in changes if change.id in results]
+    expired = [change for change in stored if not is_current(change, results[change.id])]
+    if expired:
         yield (
-            f"**Expired results ({EXPIRED}): {expired} of {len(stored)}.** They were measured before the latest change to the "
-            "scenarios or the configurations, and have not been confirmed since.\n"
+            f"**Expired results ({EXPIRED}): {len(expired)} of {len(stored)}.** They were measured before the latest "
+            "change to the scenarios or the configurations, and have not been confirmed since.\n"
         )
+
     for title, changes in GROUPS.items():
-        outcomes = Counter(OUTCOMES[results[one.id].outcome] if one.id in results else NOT_RUN for one in changes)
-        suspects = Counter(filter(None, (_classify_suspect(one, results.get(one.id)) for one in changes)))
-        located = f" First suspect: {_format_counts(suspects)}." if suspects else ""
-        yield f"- {title} ({len(changes)}): {_format_counts(outcomes)}.{located}"
-    mutants = [results[mutant.id] for mutant in MUTANTS if mutant.id in results]
-    unreported = [result.outcome for result in mutants if result.preflight is False]
+        yield _summarise_group(title, changes, results)
+
+    mutant_results = [results[mutant.id] for mutant in MUTANTS if mutant.id in results]
+    reported = [result for result in mutant_results if result.preflight]
+    unreported = [result.outcome for result in mutant_results if result.preflight is False]
     yield (
-        f"- The preflight reported {sum(bool(result.preflight) for result in mutants)} of the mutants. "
+        f"- The preflight reported {len(reported)} of the mutants. "
         f"Of the {len(unreported)} that it did not report, the gate caught {unreported.count(judging.CAUGHT)}."
     )
+
+
+def _summarise_group(title: str, changes: Sequence[Change], results: Mapping[str, Result]) -> str:
+    outcomes: Counter[str] = Counter()
+    suspects: Counter[str] = Counter()
+    for change in changes:
+        result = results.get(change.id)
+        outcome = OUTCOMES[result.outcome] if result else NOT_RUN
+        outcomes[outcome] += 1
+        if suspect := _classify_suspect(change, result):
+            suspects[suspect] += 1
+
+    summary = f"- {title} ({len(changes)}): {_format_counts(outcomes)}."
+    if suspects:
+        summary += f" First suspect: {_format_counts(suspects)}."
+    return summary
 
 
 def _format_counts(counts: Counter[str]) -> str:
@@ -81,19 +102,28 @@ def _format_table(results: Mapping[str, Result]) -> Iterator[str]:
     for title, changes in GROUPS.items():
         yield f"| **{title}** | | | | | | |"
         for change in changes:
-            description = (change.bad if isinstance(change, Mutant) else change.what).replace("|", "\\|")
-            cells = ["", NOT_RUN, "", ""]
-            if result := results.get(change.id):
-                outcome = OUTCOMES[result.outcome] + ("" if is_current(change, result) else f" {EXPIRED}")
-                cells = ["reported" if result.preflight else "", outcome, result.id, _classify_suspect(change, result)]
-            yield f"| {' | '.join([change.id, change.line, description, *cells])} |"
+            description = change.bad if isinstance(change, Mutant) else change.what
+            cells = [change.id, change.line, description.replace("|", "\\|")]
+            cells += _format_result_cells(change, results.get(change.id))
+            yield f"| {' | '.join(cells)} |"
+
+
+def _format_result_cells(change: Change, result: Result | None) -> list[str]:
+    if result is None:
+        return ["", NOT_RUN, "", ""]
+    preflight = "reported" if result.preflight else ""
+    outcome = OUTCOMES[result.outcome]
+    if not is_current(change, result):
+        outcome += f" {EXPIRED}"
+    return [preflight, outcome, result.id, _classify_suspect(change, result)]
 
 
 def _classify_suspect(change: Change, result: Result | None) -> str:
     """Return how close the first suspect line is to the mistake, or "" if no mistake was detected."""
     if not isinstance(change, Mutant) or result is None or result.outcome not in (judging.CAUGHT, judging.REFUSED):
         return ""
-    return SUSPECTS[blame.classify_first_suspect(change, [Location(*result.blamed)] if result.blamed else [])]
+    locations = [Location(*result.blamed)] if result.blamed else []
+    return SUSPECTS[blame.classify_first_suspect(change, locations)]
 
 
 def _format_gaps() -> Iterator[str]:

@@ -1,4 +1,4 @@
-"""Harmless changes on one stack: if it is green each of them is, and if not each gets a stack of its own."""
+"""Runs several harmless changes on one stack. If that run does not pass, each change is run separately."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from dataclasses import replace
 from functools import cache
 from pathlib import Path
 
-from tests.mutation.edits import EditFailed
+from tests.mutation.edits import Edit, EditFailed
 from tests.mutation.expiry import fingerprint
 from tests.mutation.harmless import HARMLESS
 from tests.mutation.judging import PASSED_GATE, Result
@@ -17,33 +17,41 @@ from tests.mutation.mutant import Harmless, Mutant
 Run = Callable[[Mutant | Harmless], Result]
 
 
-def share_stack(chosen: Sequence[Mutant | Harmless], alone: Run) -> Run:
-    """``alone``, but with one run for all harmless changes among the chosen whose edits find their places beside each other."""
+def share_stack(chosen: Sequence[Mutant | Harmless], run_alone: Run) -> Run:
+    """Wrap ``run_alone`` so that the chosen harmless changes share one run, as far as their edits are compatible."""
     group: list[Harmless] = []
-    for one in HARMLESS:
-        if one in chosen and one.edits and _fits(one, group):
-            group.append(one)
-    of_all = cache(lambda: alone(_joined(group)))
+    for candidate in HARMLESS:
+        if candidate in chosen and candidate.edits and _is_compatible(candidate, group):
+            group.append(candidate)
+
+    @cache
+    def run_group() -> Result:
+        return run_alone(_combine(group))
 
     def run(change: Mutant | Harmless) -> Result:
-        if change not in group or len(group) == 1 or of_all().outcome != PASSED_GATE:
-            return alone(change)
+        if change not in group or len(group) == 1 or run_group().outcome != PASSED_GATE:
+            return run_alone(change)
         note = f"one of {len(group)} changes on one stack"
-        return replace(of_all(), change=change.id, line=note, asked_of=fingerprint(change))
+        return replace(run_group(), change=change.id, line=note, asked_of=fingerprint(change))
 
     return run
 
 
-def _joined(group: Sequence[Harmless]) -> Harmless:
-    edits = tuple(edit for one in group for edit in one.edits)
-    scenarios = tuple(dict.fromkeys(name for one in group for name in one.scenarios))
-    return Harmless("together", "", edits, scenarios, line=group[0].line)
+def _combine(group: Sequence[Harmless]) -> Harmless:
+    edits: list[Edit] = []
+    scenarios: list[str] = []
+    for change in group:
+        edits += change.edits
+        scenarios += change.scenarios
+    return Harmless(
+        id="together", what="", edits=tuple(edits), scenarios=tuple(dict.fromkeys(scenarios)), line=group[0].line
+    )
 
 
-def _fits(one: Harmless, group: Sequence[Harmless]) -> bool:
-    with tempfile.TemporaryDirectory() as place:
+def _is_compatible(candidate: Harmless, group: Sequence[Harmless]) -> bool:
+    with tempfile.TemporaryDirectory() as scratch:
         try:
-            _joined([*group, one]).write(Path(place) / "config")
+            _combine([*group, candidate]).write(Path(scratch) / "config")
         except EditFailed:
             return False
-    return all(other.line == one.line for other in group)
+    return all(other.line == candidate.line for other in group)

@@ -1,4 +1,4 @@
-"""Serves the checkout only: loads the plugin where the package is not installed, and pytester for our own tests."""
+"""Loads pytester for the project's own tests, and the plugin if the checkout is not installed."""
 
 from __future__ import annotations
 

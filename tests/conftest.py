@@ -1,8 +1,4 @@
-"""What the shell that runs our tests hands on, and they and the sessions that they start can't do with.
-
-They send SIGINT to themselves and to those: a shell that runs them in the background ignores it for all of them. And where
-Python is told to write no bytecode, each of some hundred sessions compiles the whole plugin anew.
-"""
+"""Undoes inherited shell settings that disturb the tests, and distributes the tests among xdist workers."""
 
 from __future__ import annotations
 
@@ -12,22 +8,27 @@ from typing import Any
 
 import pytest
 
+# Some tests send SIGINT, which the background jobs of a shell ignore.
 if signal.getsignal(signal.SIGINT) is signal.SIG_IGN:
     signal.signal(signal.SIGINT, signal.default_int_handler)
 
+# Without bytecode, each of several hundred pytest subprocesses would compile the plugin again.
 os.environ.pop("PYTHONDONTWRITEBYTECODE", None)
 
 
 @pytest.hookimpl(optionalhook=True)
 def pytest_xdist_make_scheduler(config: pytest.Config, log: Any) -> Any:
-    """Unit tests are dealt file by file: most take less time than to deal them one by one. The others start a session each."""
+    """Schedule unit tests by file, because most of them take less time to run than to schedule."""
     if config.getoption("dist") != "loadgroup":
         return None
     from xdist.scheduler import LoadGroupScheduling
 
     class UnitsByFile(LoadGroupScheduling):
         def _split_scope(self, nodeid: str) -> str:
-            scope, file = super()._split_scope(nodeid), nodeid.partition("::")[0]
-            return file if scope == nodeid and file.startswith("tests/unit/") else scope
+            scope = super()._split_scope(nodeid)
+            has_group = scope != nodeid
+            if nodeid.startswith("tests/unit/") and not has_group:
+                return nodeid.partition("::")[0]
+            return scope
 
     return UnitsByFile(config, log)

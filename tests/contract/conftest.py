@@ -1,4 +1,4 @@
-"""``-k fake`` needs no engine; ``-k real`` starts single containers in a network of their own, always removed again."""
+"""Fixtures of the contract tests. ``-k fake`` needs no engine, and ``-k real`` starts individual containers."""
 
 from __future__ import annotations
 
@@ -26,6 +26,7 @@ def no_tunnel_is_open(monkeypatch: pytest.MonkeyPatch) -> None:
 
 @pytest.fixture(scope="session")
 def small_run() -> Iterator[SmallRun]:
+    """Provide an internal network for the tests' containers, and remove it and them afterwards."""
     images = require_present(image_specs("3.10", {}))
     engine = Engine(f"contract-{secrets.token_hex(3)}")
     engine.helper_labels = owned(engine.run)

@@ -1,4 +1,4 @@
-"""A session of its own for each test, with the real plugin and a declared topology instead of docker."""
+"""Runs pytest sessions in subprocesses, with the real plugin and a declared topology instead of Docker."""
 
 from __future__ import annotations
 
@@ -41,15 +41,15 @@ def broken():
 """
 
 REQUIRE_NO_PROMISES = "from pytest_rmqha.runs import manifest; manifest.list_promises = lambda profile: ()"
-"""Makes the scenarios of a session all that its profile asks: few tests can't be the whole gate."""
+"""Code that empties the profile's list of required promises, so that a session with a few tests counts as complete."""
 
 Session = Callable[..., pytest.RunResult]
 
 
 @pytest.fixture(autouse=True)
 def no_settings_from_outside(monkeypatch: pytest.MonkeyPatch) -> None:
-    for name in [name for name in os.environ if name.startswith(("RMQ_", "PYTEST_"))]:
-        if name != "PYTEST_CURRENT_TEST":
+    for name in list(os.environ):
+        if name.startswith(("RMQ_", "PYTEST_")) and name != "PYTEST_CURRENT_TEST":
             monkeypatch.delenv(name)
 
 
@@ -62,7 +62,7 @@ def nothing_real_is_reached(monkeypatch: pytest.MonkeyPatch) -> None:
 
 @pytest.fixture
 def session(pytester: pytest.Pytester, request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch) -> Session:
-    """``session(body, *arguments)``: runs pytest on a file with that body."""
+    """Provide ``session(body, *arguments)``, which runs pytest on a test file with that body."""
     monkeypatch.setenv("PYTHONPATH", str(request.config.rootpath), prepend=os.pathsep)
     monkeypatch.setenv("COLUMNS", "300")  # so that the summary wraps no expected line
     pytester.makeconftest(CONFTEST)
@@ -75,15 +75,15 @@ def session(pytester: pytest.Pytester, request: pytest.FixtureRequest, monkeypat
 
 
 def in_session(*arguments: str) -> pytest.RunResult:
-    """pytest in the current folder, with the plugin."""
+    """Run pytest with the plugin in the current folder."""
     plugin = [] if installed() else ["-p", "pytest_rmqha.plugin"]
     began = time.monotonic()
-    said = machine.run("session", ["-p", "no:cacheprovider", *plugin, *arguments], Path.cwd(), os.environ)
-    sys.stdout.write(said.text)  # pytest shows it where the test fails
-    assert said.code is not None, "the session did not end within a minute"
-    return pytest.RunResult(said.code, said.out.splitlines(), said.err.splitlines(), time.monotonic() - began)
+    result = machine.run("session", ["-p", "no:cacheprovider", *plugin, *arguments], Path.cwd(), os.environ)
+    sys.stdout.write(result.text)  # pytest shows it if the test fails
+    assert result.code is not None, "the session did not end within a minute"
+    return pytest.RunResult(result.code, result.out.splitlines(), result.err.splitlines(), time.monotonic() - began)
 
 
 def installed() -> bool:
-    """Whether pytest finds the plugin by its entry point."""
+    """Return whether pytest finds the plugin through its entry point."""
     return bool(entry_points(group="pytest11", name="rmqha"))

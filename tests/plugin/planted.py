@@ -1,4 +1,4 @@
-"""Files, variables and options of somebody's stack with a secret in each place where people keep one."""
+"""Templates of files, variables and options, with a secret planted wherever users commonly keep one."""
 
 from __future__ import annotations
 
@@ -8,7 +8,10 @@ from collections.abc import Callable, Iterator, Mapping
 from pathlib import Path
 
 MARK = re.compile(r"@(\??)([\w .-]+)@")
-"""``@name@`` stands for a new secret. One with ``?`` has no word before it: no program repeats it, but no file may hold it."""
+"""Matches ``@name@`` or ``@?name@``, the placeholders for a secret.
+
+``?`` marks a secret that no keyword identifies. No program prints it, but it must still stay out of stored files.
+"""
 
 CONFIGURATION: Mapping[str, str] = {
     "rabbitmq.conf": """
@@ -34,18 +37,22 @@ definitions.https.password = @definitions.https.password@
   {ldap, {"cn=x", "@?unnamed term@"}}]}].
 """,
     "definitions.json": """{"users": [{"name": "ops", "password": "@user password@", "tags": ""},
- {"name": "app", "password_hash": "@password_hash@", "hashing_algorithm": "rabbit_password_hashing_sha256", "tags": ""}],
+ {"name": "app", "password_hash": "@password_hash@", \
+"hashing_algorithm": "rabbit_password_hashing_sha256", "tags": ""}],
  "vhosts": [{"name": "/"}],
  "parameters": [{"vhost": "/", "component": "shovel", "name": "s", "value":
    {"src-uri": "amqp://ops:@shovel@@10.0.0.1", "dest-uri": ["amqp://", "amqps://ops:@second shovel@@10.0.0.2/%2f"]}},
-  {"vhost": "/", "component": "federation-upstream", "name": "f", "value": {"uri": "amqp://ops:@federation@@10.0.0.3"}}]}
+  {"vhost": "/", "component": "federation-upstream", "name": "f", \
+"value": {"uri": "amqp://ops:@federation@@10.0.0.3"}}]}
 """,
     "rabbitmq-env.conf": """
 RABBITMQ_SERVER_ADDITIONAL_ERL_ARGS="-setcookie @setcookie@"
 RABBITMQ_DEFAULT_PASS=@env default_pass@
 """,
     "enabled_plugins": "% @?comment of enabled_plugins@\n[rabbitmq_management].\n",
-    "key.pem": "-----BEGIN PRIVATE KEY-----\n@first line of the key@\n@second line of the key@\n-----END PRIVATE KEY-----\n",
+    "key.pem": (
+        "-----BEGIN PRIVATE KEY-----\n@first line of the key@\n@second line of the key@\n-----END PRIVATE KEY-----\n"
+    ),
     "haproxy.cfg": """
 global
     setenv MONITOR_PASSWORD @setenv@
@@ -110,27 +117,29 @@ OPTIONS = ("--shop-password=@option@", "--shop-password", "@option and value@")
 
 
 def plant(text: str, planted: dict[str, str]) -> str:
-    """The text with a new secret for each mark; ``planted``: place -> secret."""
+    """Replace each placeholder with a random secret, and record that in ``planted`` under the placeholder's name."""
 
-    def made(mark: re.Match[str]) -> str:
-        return planted.setdefault(f"{mark[1]}{mark[2]}", f"S{secrets.token_hex(5)}&{secrets.token_hex(5)}z")
+    def make_secret(mark: re.Match[str]) -> str:
+        name = mark[1] + mark[2]
+        return planted.setdefault(name, f"S{secrets.token_hex(5)}&{secrets.token_hex(5)}z")
 
-    return MARK.sub(made, text)
+    return MARK.sub(make_secret, text)
 
 
 def write_stack(folder: Path, planted: dict[str, str], compose: str) -> None:
-    """``theirs/`` with the configuration, and ``compose.yaml`` with what it reads."""
+    """Write the configuration to ``theirs/``, and beside it ``compose.yaml`` and its environment files."""
     (folder / "theirs").mkdir(exist_ok=True)
     for name, text in CONFIGURATION.items():
         (folder / "theirs" / name).write_text(plant(text, planted).removeprefix("\n"))
     for name, text in BESIDE.items():
         (folder / name).write_text(plant(text, planted))
-    (folder / "compose.yaml").write_text(
-        compose.replace("\n    hostname: rmq1", plant(COMPOSE, planted).replace("{{", "{").replace("}}", "}"), 1)
-    )
+    service_settings = plant(COMPOSE, planted).replace("{{", "{").replace("}}", "}")
+    (folder / "compose.yaml").write_text(compose.replace("\n    hostname: rmq1", service_settings, 1))
 
 
 def find_leaks(text: str, planted: Mapping[str, str], spellings: Callable[[str], Mapping[str, str]]) -> Iterator[str]:
-    """Each place whose secret stands in the text, with the way it is written there."""
-    for place, secret in planted.items():
-        yield from (f"{place} ({how})" for how, written in spellings(secret).items() if written in text)
+    """Yield the name and encoding of each planted secret that occurs in the text."""
+    for name, secret in planted.items():
+        for encoding, spelling in spellings(secret).items():
+            if spelling in text:
+                yield f"{name} ({encoding})"

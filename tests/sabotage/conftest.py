@@ -1,6 +1,6 @@
-"""One inner run on a real stack: ordinary scenarios, each with a defect planted below the checkers, and its twin without.
+"""Runs the scenarios in planted/ once on a real stack, each with and without a planted defect.
 
-Its clocks differ from the engine's.
+The clocks of that inner run are shifted, so that they differ from the engine's.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ HERE = Path(__file__).parent
 
 @dataclass(frozen=True)
 class InnerRun:
-    """What the inner run said: exit code, output, test name -> (outcome, message)."""
+    """The exit code and output of the inner run, and the (outcome, message) of each test by name."""
 
     code: int
     output: str
@@ -29,20 +29,32 @@ class InnerRun:
 
 @pytest.fixture(scope="session")
 def inner(tmp_path_factory: pytest.TempPathFactory) -> InnerRun:
-    place = tmp_path_factory.mktemp("planted")
+    folder = tmp_path_factory.mktemp("planted")
     command = [
         sys.executable, "-m", "tests.sabotage.shifted_clock", str(HERE / "planted"), "--rmq-topology=3node",
-        f"--rmq-reports={place}/reports",
-        f"--junitxml={place}/junit.xml", "-p", "no:cacheprovider", "-q", "--tb=short", "--rmq-dump=never",
+        f"--rmq-reports={folder}/reports",
+        f"--junitxml={folder}/junit.xml", "-p", "no:cacheprovider", "-q", "--tb=short", "--rmq-dump=never",
     ]  # fmt: skip
-    done = ended(command, cwd=HERE.parents[1], output=place / "output.txt", within=1200)
-    if done.gave_up:
-        pytest.fail(f"the inner run {done.gave_up}; its last words:\n{done.output[-3000:]}", pytrace=False)
-    if not (place / "junit.xml").is_file():
-        pytest.fail(f"the inner run ended with {done.code} and wrote no results:\n{done.output[-3000:]}", pytrace=False)
+    run = ended(command, cwd=HERE.parents[1], output=folder / "output.txt", within=1200)
+    if run.gave_up:
+        pytest.fail(f"the inner run {run.gave_up}; its output ends with:\n{run.output[-3000:]}", pytrace=False)
+    if not (folder / "junit.xml").is_file():
+        pytest.fail(f"the inner run ended with {run.code} and wrote no results:\n{run.output[-3000:]}", pytrace=False)
+    return InnerRun(run.code, run.output, _read_outcomes(folder / "junit.xml"))
+
+
+def _read_outcomes(junit_file: Path) -> dict[str, tuple[str, str]]:
     outcomes = {}
-    for case in ElementTree.parse(place / "junit.xml").iter("testcase"):
-        bad = case.find("failure") if case.find("failure") is not None else case.find("error")
-        said = (bad.get("message") or "") + "\n" + (bad.text or "") if bad is not None else ""
-        outcomes[str(case.get("name"))] = ("passed" if bad is None else "red", said)
-    return InnerRun(done.code, done.output, outcomes)
+    for case in ElementTree.parse(junit_file).iter("testcase"):
+        name = str(case.get("name"))
+        problem = case.find("failure")
+        if problem is None:
+            problem = case.find("error")
+
+        if problem is None:
+            outcomes[name] = ("passed", "")
+        else:
+            message = problem.get("message", "")
+            details = problem.text or ""
+            outcomes[name] = ("red", f"{message}\n{details}")
+    return outcomes

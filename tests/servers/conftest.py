@@ -1,3 +1,5 @@
+"""Fixtures that start imitated servers, and run ``rmqha`` commands against them."""
+
 import os
 import subprocess
 import sys
@@ -20,23 +22,26 @@ def python(servers):
     """Run Python with its reports and state in the servers' folder, and return the finished process."""
     environment = {**os.environ, "XDG_STATE_HOME": str(servers.folder), "PYTHONPATH": str(Path(__file__).parents[2])}
 
-    def run(*words):
-        command = [sys.executable, *map(str, words)]
+    def run(*arguments):
+        command = [sys.executable, *map(str, arguments)]
         options = {"cwd": servers.folder, "env": {**environment, "COLUMNS": "400"}, "timeout": 2400}
-        done = subprocess.run(command, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, **options)
-        print(done.stdout)  # noqa: T201
-        return done
+        process = subprocess.run(command, stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, **options)
+        print(process.stdout)  # noqa: T201
+        return process
 
     return run
 
 
 @pytest.fixture(scope="module")
 def rmqha(python):
-    return lambda *words: python("-m", "pytest_rmqha.cli", *words)
+    """Provide a function that runs ``rmqha`` and returns the finished process."""
+    return lambda *arguments: python("-m", "pytest_rmqha.cli", *arguments)
 
 
 @pytest.fixture(scope="module")
 def collect(servers, rmqha):
+    """Provide a function that collects the servers' configuration into a named folder, and returns its path."""
+
     def run(name):
         assert rmqha("collect", *HOSTS, "--ssh-config", servers.config, "--into", name).returncode == 0
         return servers.folder / name
@@ -51,7 +56,9 @@ def folder(collect):
 
 @pytest.fixture(scope="module")
 def accept(servers, rmqha, folder):
-    def run(*words, at=folder):
-        return rmqha("accept", at, "--client-host", JUMP, "--confirm", servers.site.cluster, *words)
+    """Provide a function that runs ``rmqha accept``, by default on the collected folder."""
+
+    def run(*arguments, at=folder):
+        return rmqha("accept", at, "--client-host", JUMP, "--confirm", servers.site.cluster, *arguments)
 
     return run

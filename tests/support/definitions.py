@@ -10,7 +10,8 @@ VHOST = "shop"
 
 def queue(name, kind="quorum", *, durable=True, auto_delete=False, **arguments):
     arguments = {f"x-{key.replace('_', '-')}": value for key, value in arguments.items()}
-    arguments |= {} if kind == "classic" else {"x-queue-type": kind}
+    if kind != "classic":
+        arguments["x-queue-type"] = kind
     return "queues", {"name": name, "durable": durable, "auto_delete": auto_delete, "arguments": arguments}
 
 
@@ -38,6 +39,7 @@ def in_vhost(vhost, *entries):
 
 
 def export(*entries):
+    """Return a definitions document that contains the entries."""
     definitions = {"vhosts": [{"name": VHOST}], "queues": [], "exchanges": [], "bindings": [], "policies": []}
     for section, entry in entries:
         definitions.setdefault(section, []).append({"vhost": VHOST, **entry})
@@ -46,13 +48,20 @@ def export(*entries):
 
 def inventory(*entries):
     """Return what a cluster of three would report after importing the entries."""
-    definitions, queues = export(*entries), []
+    definitions = export(*entries)
+    queues = []
     for entry in definitions["queues"]:
         kind = entry["arguments"].get("x-queue-type", "classic")
-        its = next((one for one in definitions["policies"] if re.search(one["pattern"], entry["name"])), {})
+        applied = _find_policy(definitions["policies"], entry["name"])
         members = ["a"] if kind == "classic" else ["a", "b", "c"]
-        state = {"type": kind, "leader": "a", "members": members, "online": members, "policy": its.get("name")}
-        queues.append(Queue.from_api({**entry, **state, "effective_policy_definition": its.get("definition")}))
-    return Inventory(
-        queues, *(definitions.get(name, ()) for name in ("exchanges", "bindings", "policies", "parameters"))
-    )
+        state = {"type": kind, "leader": "a", "members": members, "online": members, "policy": applied.get("name")}
+        queues.append(Queue.from_api({**entry, **state, "effective_policy_definition": applied.get("definition")}))
+    parameters = definitions.get("parameters", ())
+    return Inventory(queues, definitions["exchanges"], definitions["bindings"], definitions["policies"], parameters)
+
+
+def _find_policy(policies, queue_name):
+    for candidate in policies:
+        if re.search(candidate["pattern"], queue_name):
+            return candidate
+    return {}

@@ -1,14 +1,17 @@
-"""An AMQP server on loopback that accepts connections, and confirms and delivers messages through the default exchange."""
+"""A minimal AMQP server on loopback, which confirms and delivers messages through the default exchange."""
 
 from __future__ import annotations
 
 import asyncio
 import contextlib
+import struct
 import threading
 from collections import defaultdict, deque
 
 from pika import frame, spec
 
+PROTOCOL_HEADER_SIZE = 8
+FRAME_HEADER = struct.Struct(">BHI")  # type, channel, payload size
 REPLIES = {
     spec.Connection.Open: spec.Connection.OpenOk(),
     spec.Connection.Close: spec.Connection.CloseOk(),
@@ -20,11 +23,19 @@ REPLIES = {
 
 
 class FakeAmqp:
-    """``clients`` maps connection names to their writers. It refuses connections beyond ``most``, and is mute if ``is_silent``."""
+    """The server, which runs in its own thread until it is closed.
+
+    ``clients`` maps connection names to their writers. The server accepts at most ``most`` connections, and answers no
+    heartbeats while ``is_silent`` is true.
+    """
 
     def __init__(self) -> None:
-        self.clients, self.most, self.is_silent = {}, 10_000, False
-        self.queues, self._consumers, self._tag = defaultdict(deque), {}, 0
+        self.clients = {}
+        self.most = 10_000
+        self.is_silent = False
+        self.queues = defaultdict(deque)
+        self._consumers = {}
+        self._tag = 0
         self._loop = asyncio.new_event_loop()
         self._server = self._loop.run_until_complete(asyncio.start_server(self._serve, "127.0.0.1", 0, backlog=2000))
         self.port = self._server.sockets[0].getsockname()[1]
@@ -32,7 +43,11 @@ class FakeAmqp:
         self._thread.start()
 
     def drop_all(self) -> None:
-        self._loop.call_soon_threadsafe(lambda: [writer.transport.abort() for writer in list(self.clients.values())])
+        def abort_connections() -> None:
+            for writer in list(self.clients.values()):
+                writer.transport.abort()
+
+        self._loop.call_soon_threadsafe(abort_connections)
 
     def close(self) -> None:
         async def end() -> None:
@@ -47,47 +62,64 @@ class FakeAmqp:
         self._loop.close()
 
     async def _serve(self, reader, writer) -> None:
-        name, queue, published = None, "", 0
+        name = None
+        queue = ""
+        published = 0
         with contextlib.suppress(asyncio.IncompleteReadError, OSError), contextlib.closing(writer):
-            await reader.readexactly(8)
+            await reader.readexactly(PROTOCOL_HEADER_SIZE)
             capabilities = {"capabilities": {"publisher_confirms": True, "basic.nack": True}}
             _send(writer, 0, spec.Connection.Start(server_properties=capabilities))
             while True:
-                header = await reader.readexactly(7)
-                one = frame.decode_frame(header + await reader.readexactly(int.from_bytes(header[3:], "big") + 1))[1]
-                method, channel = getattr(one, "method", None), one.channel_number
-                if isinstance(one, frame.Heartbeat) and not self.is_silent:
-                    writer.write(one.marshal())
+                received = await _read_frame(reader)
+                method = getattr(received, "method", None)
+                channel = received.channel_number
+                if isinstance(received, frame.Heartbeat) and not self.is_silent:
+                    writer.write(received.marshal())
                 elif isinstance(method, spec.Connection.StartOk):
                     if len(self.clients) >= self.most:
                         _send(writer, 0, spec.Connection.Close(530, "connection limit is reached", 0, 0))
                         break
-                    self.clients[name := method.client_properties.get("connection_name")] = writer
-                    _send(writer, 0, spec.Connection.Tune(2047, 131072, 60))
+                    name = method.client_properties.get("connection_name")
+                    self.clients[name] = writer
+                    _send(writer, 0, spec.Connection.Tune(channel_max=2047, frame_max=131072, heartbeat=60))
                 elif isinstance(method, spec.Basic.Publish):
                     queue = method.routing_key
-                elif isinstance(one, frame.Body):
-                    self.queues[queue].append(one.fragment)
-                    _send(writer, channel, spec.Basic.Ack(published := published + 1))
+                elif isinstance(received, frame.Body):
+                    self.queues[queue].append(received.fragment)
+                    published += 1
+                    _send(writer, channel, spec.Basic.Ack(published))
                     self._deliver(queue)
-                elif isinstance(method, spec.Basic.Consume):
-                    tag = method.consumer_tag or "tag"
-                    _send(writer, channel, spec.Basic.ConsumeOk(tag))
-                    self._consumers[method.queue] = writer, channel, tag
-                    self._deliver(method.queue)
-                elif isinstance(method, spec.Basic.Cancel):
-                    _send(writer, channel, spec.Basic.CancelOk(method.consumer_tag))
-                elif type(method) in REPLIES:
-                    _send(writer, channel, REPLIES[type(method)])
+                else:
+                    self._reply(writer, channel, method)
         self.clients.pop(name, None)
+
+    def _reply(self, writer, channel, method) -> None:
+        if isinstance(method, spec.Basic.Consume):
+            tag = method.consumer_tag or "tag"
+            _send(writer, channel, spec.Basic.ConsumeOk(tag))
+            self._consumers[method.queue] = writer, channel, tag
+            self._deliver(method.queue)
+        elif isinstance(method, spec.Basic.Cancel):
+            _send(writer, channel, spec.Basic.CancelOk(method.consumer_tag))
+        elif type(method) in REPLIES:
+            _send(writer, channel, REPLIES[type(method)])
 
     def _deliver(self, queue: str) -> None:
         while queue in self._consumers and self.queues[queue]:
-            (writer, channel, tag), body = self._consumers[queue], self.queues[queue].popleft()
+            (writer, channel, tag) = self._consumers[queue]
+            body = self.queues[queue].popleft()
             self._tag += 1
             _send(writer, channel, spec.Basic.Deliver(tag, self._tag, False, "", queue))
             writer.write(frame.Header(channel, len(body), spec.BasicProperties()).marshal())
             writer.write(frame.Body(channel, body).marshal())
+
+
+async def _read_frame(reader) -> frame.Frame:
+    header = await reader.readexactly(FRAME_HEADER.size)
+    _, _, payload_size = FRAME_HEADER.unpack(header)
+    rest = await reader.readexactly(payload_size + spec.FRAME_END_SIZE)
+    _, decoded = frame.decode_frame(header + rest)
+    return decoded
 
 
 def _send(writer, channel, method) -> None:

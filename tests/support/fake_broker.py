@@ -1,4 +1,4 @@
-"""One node's management API answered from memory. Import it as ``tests.support.fakes``."""
+"""An in-memory management API. Import it from ``tests.support.fakes``."""
 
 from __future__ import annotations
 
@@ -13,20 +13,25 @@ from pytest_rmqha.errors import PortRefused, ToolFailed
 
 @dataclass
 class Objects:
-    """What all nodes of a cluster know: vhosts, and queues that were put."""
+    """The vhosts and queues created through the API, which all nodes of a cluster share."""
 
     vhosts: set[str] = field(default_factory=lambda: {"/"})
     queues: list[dict[str, Any]] = field(default_factory=list)
 
 
 class FakeApi:
-    """One node's management API. ``mute``: nothing answers; ``refuses``: nobody listens. ``seen``: the peers it sees; ``wrote``: what was put.
+    """The management API of one node. Tests control and inspect it through these attributes:
 
-    ``found`` are queues as a test tells them; what is put is kept in ``objects``, which the nodes of a cluster share.
+    - ``mute``: requests get no response.
+    - ``refuses``: connections are refused.
+    - ``seen``: the state of each cluster member, as this node reports it.
+    - ``found``: queues that the test supplies, in addition to those in ``objects``.
+    - ``wrote``: every write request, in order.
     """
 
     def __init__(self, peers: Sequence[str], objects: Objects | None = None) -> None:
-        self.mute = self.refuses = False
+        self.mute = False
+        self.refuses = False
         self.objects = objects or Objects()
         self.seen: dict[str, dict[str, Any]] = {
             name: {"name": name, "running": True, "partitions": [], "mem_alarm": False, "disk_free_alarm": False}
@@ -40,52 +45,56 @@ class FakeApi:
         self.version = "3.10.8"
         self.erlang = "25.2.3"
 
-    def _asked(self) -> None:
+    def _require_reachable(self) -> None:
         if self.refuses:
             raise PortRefused("refused")
         if self.mute:
             raise ToolFailed("no answer")
 
     def nodes(self) -> Sequence[Mapping[str, Any]]:
-        self._asked()
+        self._require_reachable()
         return list(self.seen.values())
 
     def consumers(self, vhost: str, queue: str) -> int:
         return int(self.queue(vhost, queue).get("consumers", 0))
 
     def queue(self, vhost: str, name: str) -> Mapping[str, Any]:
-        self._asked()
+        self._require_reachable()
         for queue in self.queues():
             if (queue["vhost"], queue["name"]) == (vhost, name):
                 return queue
         raise KeyError(name)
 
     def queues(self, vhost: str | None = None) -> Sequence[Mapping[str, Any]]:
-        self._asked()
-        there = [*self.found, *self.objects.queues]
-        if vhost is not None and vhost not in {*self.objects.vhosts, *(queue["vhost"] for queue in there)}:
+        self._require_reachable()
+        queues = [*self.found, *self.objects.queues]
+        if vhost is None:
+            return queues
+        in_vhost = [queue for queue in queues if queue["vhost"] == vhost]
+        if not in_vhost and vhost not in self.objects.vhosts:
             raise KeyError(vhost)
-        return [queue for queue in there if vhost in (None, queue["vhost"])]
+        return in_vhost
 
     def counts(self, vhost: str, queue: str) -> tuple[int, int]:
         try:
-            found = self.queue(vhost, queue)
+            payload = self.queue(vhost, queue)
         except KeyError as error:
             raise ToolFailed(f"no queue {queue}") from error
-        if found.get("mute"):
+        if payload.get("mute"):
             raise QueueTimeout(f"queue {queue} did not respond")
-        return int(found.get("messages_ready", found.get("messages") or 0)), int(found.get("consumers", 0))
+        ready = payload.get("messages_ready", payload.get("messages") or 0)
+        return int(ready), int(payload.get("consumers", 0))
 
     def raft_states(self, vhost: str, queue: str) -> Mapping[str, str]:
-        """Of a queue with ``raft``; an older line has no such answer."""
+        """Return the queue's ``raft`` entry. Without one, raise KeyError, as for an older release series."""
         return self.queue(vhost, queue)["raft"]  # type: ignore[no-any-return]
 
     def definitions(self) -> Mapping[str, Any]:
-        self._asked()
+        self._require_reachable()
         return {**self.exported, "vhosts": [{"name": name} for name in sorted(self.objects.vhosts)]}
 
     def get(self, path: str, timeout: float | None = None) -> Any:
-        self._asked()
+        self._require_reachable()
         kind, _, name = path.partition("/")
         if path == "vhosts":
             return [{"name": vhost} for vhost in sorted(self.objects.vhosts)]
@@ -93,15 +102,17 @@ class FakeApi:
             raise KeyError(path)
         if path == "overview":
             return {"rabbitmq_version": self.version, "erlang_version": self.erlang}
-        return self.connected if path == "connections" else {"name": unquote(name) or self.cluster_name}
+        if path == "connections":
+            return self.connected
+        return {"name": unquote(name) or self.cluster_name}
 
     def ask(self, method: str, path: str, body: Any = None, timeout: float | None = None) -> Any:
-        self._asked()
+        self._require_reachable()
         return None
 
-    def _write(self, *what: Any) -> None:
-        self._asked()
-        self.wrote.append(what)
+    def _write(self, *request: Any) -> None:
+        self._require_reachable()
+        self.wrote.append(request)
 
     def put_vhost(self, vhost: str) -> None:
         self._write("put vhost", vhost)
@@ -127,15 +138,15 @@ class FakeApi:
         self, vhost: str, name: str, arguments: Mapping[str, Any], durable: bool = True, node: str | None = None
     ) -> None:
         self._write("queue", vhost, name, dict(arguments), node)
-        there = {queue["name"]: queue for queue in self.queues(vhost)}
-        asked = {"durable": durable, "arguments": dict(arguments)}
-        if name not in there:
+        existing = {queue["name"]: queue for queue in self.queues(vhost)}
+        requested = {"durable": durable, "arguments": dict(arguments)}
+        if name not in existing:
             home = node or next(iter(self.seen))
-            kind = {"type": arguments.get("x-queue-type", "classic"), "leader": home, "node": home, "state": "running"}
-            if kind["type"] == "quorum":
-                kind |= {"members": list(self.seen), "online": list(self.seen)}
-            self.objects.queues.append({"name": name, "vhost": vhost, **asked, **kind})
-        elif any(there[name].get(key, value) != value for key, value in asked.items()):
+            state = {"type": arguments.get("x-queue-type", "classic"), "leader": home, "node": home, "state": "running"}
+            if state["type"] == "quorum":
+                state |= {"members": list(self.seen), "online": list(self.seen)}
+            self.objects.queues.append({"name": name, "vhost": vhost, **requested, **state})
+        elif any(existing[name].get(key, value) != value for key, value in requested.items()):
             raise ToolFailed(f"inequivalent arguments for queue {name}")
 
     def put_exchange(self, vhost: str, name: str, kind: str = "direct") -> None:

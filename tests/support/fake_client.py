@@ -1,4 +1,4 @@
-"""A load client that moves as it is told to. Import it as ``tests.support.fakes``."""
+"""A load client whose progress the test controls. Import it from ``tests.support.fakes``."""
 
 from __future__ import annotations
 
@@ -15,11 +15,16 @@ CONNECTING = ("declare", "publish", "republish", "consume", "idle", "probe", "ge
 
 
 class FakeClient:
-    """A load client whose streams move by ``steps`` at each look at its progress; ``asked`` is every request, in order.
+    """An in-memory load client. Tests control and inspect it through these attributes:
 
-    ``missing``: what each drain still misses, the last for ever. ``fuller``: queues with more than anybody reads. ``fails``: verb -> what asking it raises. ``gone``: its
-    stream has ended. It refuses what the client's session refuses: an unknown verb, one that lacks an argument, and one
-    that connects unless it is ``opened``.
+    - ``asked``: every request, in order.
+    - ``steps``: the (confirms, deliveries) that each progress request adds to a stream; (1, 1) by default.
+    - ``missing``: the number of missing messages that each drain reports. The last value repeats.
+    - ``fuller``: the queues that are still not empty after a ``get``.
+    - ``fails``: the exception to raise for a verb.
+    - ``gone``: the client has exited.
+
+    Like the real client, it rejects unknown verbs, missing arguments, and connections before ``open``.
     """
 
     def __init__(self, *, opened: bool = True) -> None:
@@ -33,37 +38,51 @@ class FakeClient:
         self.missing = [0]
         self.fuller: set[str] = set()
         self.fails: dict[str, Exception] = {}
-        self.gone, self.opened = False, opened
+        self.gone = False
+        self.opened = opened
 
     @property
     def verbs(self) -> list[str]:
-        """What was asked, a look at the progress left out."""
+        """Return the verbs of all requests except those for progress."""
         return [verb for verb, _ in self.asked if verb != "progress"]
 
     def arguments(self, verb: str) -> list[dict[str, Any]]:
         return [arguments for asked, arguments in self.asked if asked == verb]
 
-    def _told(self, name: str, counts: Mapping[str, int]) -> dict[str, Any]:
-        """As the client tells it; every message that was tried has its answer but ``unanswered`` ones."""
-        told = {"nacked": 0, "returned": 0, **counts}
-        answered = told["confirmed"] + told["nacked"] + told["returned"]
+    def _describe_stream(self, name: str, counts: Mapping[str, int]) -> dict[str, Any]:
+        """Return a stream's entry in a progress response."""
+        totals = {"nacked": 0, "returned": 0, **counts}
+        answered = totals["confirmed"] + totals["nacked"] + totals["returned"]
         return {
             "attempted": answered + self.unanswered.get(name, 0),
             "connected": name not in self.disconnected,
             "alive": name not in self.ended,
             "waiting": self.unanswered.get(name, 0),
-            **told,
+            **totals,
         }
 
-    def ask(self, verb: str, within: float = 30, **arguments: Any) -> Mapping[str, Any]:
-        self.asked.append((verb, arguments))
+    def _advance_streams(self) -> dict[str, Any]:
+        streams = {}
+        for name, counts in self.counts.items():
+            confirmed, delivered = self.steps.get(name, (1, 1))
+            counts["confirmed"] += confirmed
+            counts["delivered"] += delivered
+            streams[name] = self._describe_stream(name, counts)
+        return streams
+
+    def _check_request(self, verb: str, arguments: Mapping[str, Any]) -> None:
         if self.gone:
             raise ToolFailed(f"the load client is gone; asked for {verb!r}")
         if verb in self.fails:
             raise self.fails[verb]
-        lacks = [name for name in REQUIRED_FIELDS.get(verb, ()) if name not in arguments]
-        if verb not in (*VERBS, *CONNECTING) or lacks or (verb in CONNECTING and not self.opened):
-            raise ToolFailed(f"the load client refused {verb!r}: unknown, not opened, or without {lacks}")
+        missing_fields = [name for name in REQUIRED_FIELDS.get(verb, ()) if name not in arguments]
+        if verb not in (*VERBS, *CONNECTING) or missing_fields or (verb in CONNECTING and not self.opened):
+            raise ToolFailed(f"the load client refused {verb!r}: unknown, not opened, or without {missing_fields}")
+
+    def ask(self, verb: str, within: float = 30, **arguments: Any) -> Mapping[str, Any]:
+        self.asked.append((verb, arguments))
+        self._check_request(verb, arguments)
+
         if verb == "hello":
             return {"ok": True, "protocol": PROTOCOL, "monotonic": 0.0}
         if verb == "open":
@@ -76,11 +95,7 @@ class FakeClient:
             self.ledger.stream(stream, arguments["queue"])
             self.counts.setdefault(stream, {"confirmed": 0, "delivered": 0})
         if verb == "progress":
-            for stream, counts in self.counts.items():
-                confirmed, delivered = self.steps.get(stream, (1, 1))
-                counts["confirmed"] += confirmed
-                counts["delivered"] += delivered
-            return {"ok": True, "streams": {name: self._told(name, counts) for name, counts in self.counts.items()}}
+            return {"ok": True, "streams": self._advance_streams()}
         if verb == "drain":
             missing = self.missing.pop(0) if len(self.missing) > 1 else self.missing[0]
             return {"ok": True, "missing": missing, "queues": ["q"] if missing else []}

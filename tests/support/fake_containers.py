@@ -1,4 +1,4 @@
-"""A run's containers in memory. Import it as ``tests.support.fakes``."""
+"""In-memory containers. Import them from ``tests.support.fakes``."""
 
 from __future__ import annotations
 
@@ -11,19 +11,27 @@ from pytest_rmqha.errors import ToolFailed
 
 @dataclass(frozen=True)
 class Answer:
+    """The exit code and output of a command."""
+
     code: int = 0
     out: str = ""
     err: str = ""
 
 
-ENDING = ("SIGKILL", "SIGTERM", "SIGINT", "SIGQUIT", "SIGHUP")
+FATAL_SIGNALS = ("SIGKILL", "SIGTERM", "SIGINT", "SIGQUIT", "SIGHUP")
+KILLED_EXIT_CODE = 137
 
 
 class FakeContainers:
-    """Service -> docker's word for its state. ``says`` answers commands; ``done`` is what was asked for, in order; who is
-    ``deaf`` ends by a SIGKILL only.
+    """The containers of a run. Tests control and inspect them through these attributes:
 
-    It refuses what the engine refuses: tests/contract holds both to the same.
+    - ``states``: the Docker state of each service.
+    - ``says``: a function that returns the result of a command in a service.
+    - ``done``: the operations performed, in order.
+    - ``lines``: the log of each service.
+    - ``deaf``: the services that ignore a graceful stop, and are killed.
+
+    It rejects the same operations as the real engine, which tests/contract verifies.
     """
 
     def __init__(self, *services: str) -> None:
@@ -36,16 +44,16 @@ class FakeContainers:
         self.codes: dict[str, int] = {}
         self.graces: dict[str, float] = {}
 
-    def _becomes(self, verb: str, service: str, state: str) -> None:
+    def _change_state(self, verb: str, service: str, state: str) -> None:
         if self.states.get(service) == "paused" and verb == "start":
             raise ToolFailed(f"start {service}: it is paused")
         self.state(service)
         self.done.append(f"{verb} {service}")
         self.states[service] = state
 
-    def _running(self, service: str, what: str) -> None:
+    def _require_running(self, service: str, operation: str) -> None:
         if self.state(service) != "running":
-            raise ToolFailed(f"{what} {service}: it is {self.states[service]}")
+            raise ToolFailed(f"{operation} {service}: it is {self.states[service]}")
 
     def state(self, service: str) -> str:
         if service not in self.states:
@@ -53,16 +61,16 @@ class FakeContainers:
         return self.states[service]
 
     def kill(self, service: str, signal: str = "SIGKILL") -> None:
-        self._becomes("kill", service, "exited" if signal in ENDING else self.state(service))
-        self.codes[service] = 137 if signal == "SIGKILL" else 0
+        self._change_state("kill", service, "exited" if signal in FATAL_SIGNALS else self.state(service))
+        self.codes[service] = KILLED_EXIT_CODE if signal == "SIGKILL" else 0
 
     def stop(self, service: str, grace: float = 30) -> None:
-        self._becomes("stop", service, "exited")
+        self._change_state("stop", service, "exited")
         self.graces[service] = grace
-        self.codes[service] = 137 if service in self.deaf else 0
+        self.codes[service] = KILLED_EXIT_CODE if service in self.deaf else 0
 
     def start(self, service: str) -> None:
-        self._becomes("start", service, "running")
+        self._change_state("start", service, "running")
         self.codes.pop(service, None)
 
     def exit_code(self, service: str) -> int:
@@ -70,32 +78,32 @@ class FakeContainers:
         return self.codes.get(service, 0)
 
     def pause(self, service: str) -> None:
-        self._running(service, "pause")
-        self._becomes("pause", service, "paused")
+        self._require_running(service, "pause")
+        self._change_state("pause", service, "paused")
 
     def unpause(self, service: str) -> None:
         if self.state(service) == "paused":
-            self._becomes("unpause", service, "running")
+            self._change_state("unpause", service, "running")
 
     def exec(self, service: str, *command: str, user: str = "") -> Answer:
-        self._running(service, "exec in")
+        self._require_running(service, "exec in")
         return self.says(service, command)
 
     def exec_often(self, service: str, *command: str) -> Answer:
         return self.exec(service, *command)
 
     def must(self, service: str, *command: str, user: str = "") -> str:
-        self._running(service, "exec in")
+        self._require_running(service, "exec in")
         self.done.append(f"{service}: {' '.join(command)}")
-        answer = self.says(service, command)
-        if answer.code != 0:
-            raise ToolFailed(f"{' '.join(command)} ended with {answer.code}: {answer.err or answer.out}")
-        return answer.out
+        return self._run_checked(service, command)
 
     def on_host_of(self, service: str, *command: str) -> str:
         if self.state(service) != "exited":
             raise ToolFailed(f"{service} is {self.states[service]}")
         self.done.append(f"host of {service}: {' '.join(command)}")
+        return self._run_checked(service, command)
+
+    def _run_checked(self, service: str, command: tuple[str, ...]) -> str:
         answer = self.says(service, command)
         if answer.code != 0:
             raise ToolFailed(f"{' '.join(command)} ended with {answer.code}: {answer.err or answer.out}")

@@ -12,39 +12,58 @@ from pytest_rmqha.backends.servers.ssh import SshConnection
 from pytest_rmqha.backends.servers.survey import Program, Survey
 from pytest_rmqha.config.deployment.collected import SshAccess
 
-BROKERS = {f"mq{n}": f"198.18.70.1{n}" for n in (1, 2, 3)}
+BROKERS = {f"mq{number}": f"198.18.70.1{number}" for number in (1, 2, 3)}
 NODES = [f"rabbit@{name}" for name in BROKERS]
+START_TIMER = re.compile(r"systemd-run .*--unit=(\S+)")  # "systemd-run --on-active=60 --unit=undo"
+STOP_UNIT = re.compile(r"systemctl stop (\S+)")  # "systemctl stop undo.timer"
 RECORD = "# Written by rmqha collect\ncluster: orders\nhosts:\n  mq1:\n    ssh: mq1\n    address: 198.18.70.11\n"
 
 
 class FakeConnection(SshConnection):
-    """``answers`` maps a part of a command to its output, or to a function that returns it.
+    """An SSH connection that records commands instead of running them.
 
-    ``changes`` has the scripts that were sent as input."""
+    ``answers`` maps a part of a command to its output, to a function that returns the output, or to an exception.
+    ``changes`` has the scripts that were sent as input.
+    """
 
     def __init__(self, name, answers=None):
         super().__init__(SshAccess(ssh=name))
-        self.answers, self.commands, self.changes = dict(answers or {}), [], []
-        self.timers, self.can_arm = set(), True
+        self.answers = dict(answers or {})
+        self.commands = []
+        self.changes = []
+        self.timers = set()
+        self.can_arm = True
 
     def start(self, script):
         raise AssertionError("a fake connection starts no process")
 
     def run(self, *command, within=None, stdin=None):
-        self.commands.append(text := stdin.decode() if stdin else " ".join(command))
+        text = stdin.decode() if stdin else " ".join(command)
+        self.commands.append(text)
         if stdin:
             self.changes.append(text)
-            if (armed := re.match(r"systemd-run .*--unit=(\S+)", text)) and self.can_arm:
-                self.timers.add(f"{armed[1]}.timer")
-            self.timers -= set(re.findall(r"systemctl stop (\S+)", text))
+            self._track_timers(text)
         if LIST_TIMERS in command:
             return ExecResult(0, "\n".join(self.timers), "")
-        answer = next((answer for part, answer in self.answers.items() if part in text), "")
+
+        answer = self._find_answer(text)
         if isinstance(answer, Exception):
             raise answer
         if callable(answer):
             answer = answer(*command)
         return ExecResult(0, answer, "")
+
+    def _track_timers(self, script):
+        started = START_TIMER.match(script)
+        if started and self.can_arm:
+            self.timers.add(f"{started[1]}.timer")
+        self.timers -= set(STOP_UNIT.findall(script))
+
+    def _find_answer(self, command):
+        for part, answer in self.answers.items():
+            if part in command:
+                return answer
+        return ""
 
 
 def encode(text):
@@ -52,6 +71,7 @@ def encode(text):
 
 
 def make_facts(name="mq1", **changes):
+    """Return what a healthy broker reports about itself, with ``changes`` applied."""
     empty = {key: [] for key in ("partitions", "files", "logs", "enabled", "disabled", "clients", "vhosts", "users")}
     identity = [f"rabbit@{name}", "orders", "3.10.8", "25"]
     cluster = {"identity": identity, "members": NODES, "running": NODES, "alarms": 0, "khepri": False}
@@ -61,6 +81,7 @@ def make_facts(name="mq1", **changes):
 
 
 def format_facts(facts):
+    """Format facts as ``rabbitmqctl eval`` prints them: an Erlang binary of base64-encoded JSON."""
     return f'<<"{encode(json.dumps(facts))}">>\n'
 
 
@@ -68,7 +89,8 @@ def make_broker(name="mq1", **changes):
     facts = make_facts(name, **changes)
     ssh = FakeConnection(name, {"rabbitmqctl eval": format_facts(facts), "systemctl show": "running 42 0 S"})
     programs = {"rabbitmq": Program("rabbitmq-server.service", 1000, ())}
-    addresses, versions = {BROKERS[name]: "eth0"}, {"rabbitmq": "3.10.8"}
+    addresses = {BROKERS[name]: "eth0"}
+    versions = {"rabbitmq": "3.10.8"}
     return Server(Survey(ssh, name, "Debian", addresses, programs, versions, facts, f"rabbit@{name}", "orders"), [])
 
 

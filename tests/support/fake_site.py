@@ -1,4 +1,7 @@
-"""Five hosts that run nothing, but answer the commands with which a run inspects servers. Tests change their attributes."""
+"""Five hosts that run nothing, but answer the commands with which a run inspects servers.
+
+Tests change their attributes.
+"""
 
 import json
 from dataclasses import dataclass, field
@@ -13,7 +16,9 @@ from pytest_rmqha.expectations.line import Line
 from tests.support.fake_servers import BROKERS, FakeConnection, encode, format_facts, make_facts
 
 BALANCERS = {"edge1": "198.18.70.21", "edge2": "198.18.70.22"}
-VIP, OTHER_VIP, DATABASE_HOST = "198.18.70.100", "198.18.70.101", "198.18.70.50"
+VIP = "198.18.70.100"
+OTHER_VIP = "198.18.70.101"
+DATABASE_HOST = "198.18.70.50"
 HAPROXY_CFG = "defaults\n  mode tcp\nlisten amqp\n  bind *:5672\n"
 STATUS_PAGE = "frontend alive\n  mode http\n  bind 127.0.0.1:8405\n  monitor-uri /alive\n"
 SERVERS_STATE = "1\n# be_id be_name srv_name srv_admin_state srv_uweight srv_iweight srv_agent_state\n"
@@ -42,7 +47,10 @@ class FakeProcess:
 
 @dataclass
 class FakeHost:
-    """``units`` has each unit's properties, and ``listeners`` the process of each "address:port"."""
+    """The state of one host, which the ``format_*`` methods render as command output.
+
+    ``units`` has each unit's properties, and ``listeners`` the process of each "address:port".
+    """
 
     name: str
     addresses: list
@@ -111,12 +119,16 @@ class FakeHost:
 
 
 class FakeSite:
-    """``haproxy`` and ``keepalived`` are added to the files of each balancer."""
+    """A site of brokers and balancers. The texts ``haproxy`` and ``keepalived`` are added to each balancer's files."""
 
     def __init__(self, folder, brokers=3, balancers=2):
         self.folder = folder
-        self.haproxy = self.keepalived = self.own_instance = ""
-        self.queues, self.counters, self.blind_nodes = [], [], []
+        self.haproxy = ""
+        self.keepalived = ""
+        self.own_instance = ""  # additional lines in the VRRP instance of the VIP
+        self.queues = []
+        self.counters = []
+        self.blind_nodes = []
         self.definitions = {"vhosts": [{"name": "/"}]}
         self.boot = {"has_url": False, "skips_unchanged": False, "files": []}
         self.strategy = "pause_minority"
@@ -157,7 +169,7 @@ class FakeSite:
         self.boot["files"] = [["/etc/rabbitmq/boot.json", encode(json.dumps(definitions))]]
 
     def format_counters(self, *_):
-        # With this interval, a second look can follow at once.
+        # With this interval, a second sample can follow at once.
         return format_facts({"counters": self.counters, "interval": -7000, "blind": self.blind_nodes})
 
     def connect(self, name):
@@ -190,6 +202,7 @@ class FakeSite:
         return connection
 
     def read_files(self):
+        """Write the site's configuration files, and load them as a run does."""
         peers = [f"cluster_formation.classic_config.nodes.{name[-1]} = rabbit@{name}\n" for name in self.brokers]
         servers = "".join(f"  server {name} {address}:5672 check\n" for name, address in self.brokers.items())
         addresses = {name: {"address": host.addresses[0]} for name, host in self.hosts.items()}

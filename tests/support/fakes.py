@@ -1,10 +1,11 @@
-"""A stack of dictionaries: what the core asks of the world, answered from memory. Import it as ``tests.support.fakes``."""
+"""In-memory replacements for a stack and its adapters, for tests that need no engine."""
 
 from __future__ import annotations
 
 import functools
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
+from itertools import permutations
 from typing import Any
 
 import pytest
@@ -39,11 +40,11 @@ __all__ = [
     "FakeStack",
     "Objects",
     "World",
-]  # fmt: skip
+]
 
 
 class FakeClock:
-    """A clock whose time passes by sleeping only. ``stride`` is the least that a sleep takes, ``then`` what happens in it."""
+    """A clock that advances only in ``sleep``. Each sleep takes at least ``stride``, and calls ``then``."""
 
     def __init__(self, stride: float = 0.0) -> None:
         self.at = 100.0
@@ -58,14 +59,14 @@ class FakeClock:
         self.then()
 
     def hold(self, patch: pytest.MonkeyPatch, module: str) -> None:
-        """The waits of one module pass on this clock."""
+        """Make a module of the plugin use this clock for its waits."""
         waits = functools.partial(waiting.await_match, clock=self.now, sleep=self.sleep)
         patch.setattr(f"pytest_rmqha.{module}.await_match", waits)
         patch.setattr(f"pytest_rmqha.{module}.now", self.now, raising=False)
 
 
 class FakeProxies:
-    """A toxiproxy server in memory: proxy -> enabled, toxics and where it listens."""
+    """An in-memory Toxiproxy server. ``taken`` has the toxics of each proxy, and ``done`` the operations in order."""
 
     def __init__(self) -> None:
         self.enabled: dict[str, bool] = {}
@@ -78,7 +79,7 @@ class FakeProxies:
         self.enabled[name] = on
 
     def close(self, names: Sequence[str]) -> None:
-        """Of the dictionary's proxies, each is there; a proxy that is made anew has no toxics."""
+        """Disable the proxies. The real adapter recreates them, so their toxics are lost."""
         self.done.append(f"close at once {' '.join(names)}")
         for name in names:
             self.enabled[name] = False
@@ -89,7 +90,8 @@ class FakeProxies:
 
     def create(self, name: str, *, listen: str, upstream: str) -> None:
         self.done.append(f"create {name}")
-        self.enabled[name], self.listen[name] = True, listen
+        self.enabled[name] = True
+        self.listen[name] = listen
 
     def delete(self, name: str) -> None:
         self.done.append(f"delete {name}")
@@ -110,37 +112,42 @@ MATCHES = ("meta", "iifname", "oifname", "ip", "tcp", "udp")
 
 
 class FakeFilter:
-    """Rules that stand, or None; ``packets`` is what they have dropped. ``gone``: the member does not run."""
+    """An in-memory packet filter.
+
+    ``rules`` is None while no rules are installed, and ``packets`` counts the dropped packets. ``gone`` means that the
+    member is not running.
+    """
 
     def __init__(self) -> None:
         self.rules: tuple[tuple[str, str], ...] | None = None
         self.packets = 0
         self.gone = False
 
-    def _asked(self) -> None:
+    def _require_running(self) -> None:
         if self.gone:
             raise ToolFailed("no network to look into")
 
     def drop(self, rules: Sequence[tuple[str, str]]) -> None:
-        self._asked()
+        self._require_running()
         if self.rules is not None or not rules:
             raise ToolFailed(f"{list(rules)} on top of {self.rules}")
         for hook, match in rules:
             if hook not in ("input", "output") or match.split()[0] not in MATCHES:
                 raise ToolFailed(f"no such rule: {hook} {match}")
-        self.rules, self.packets = tuple(rules), 0
+        self.rules = tuple(rules)
+        self.packets = 0
 
     def lift(self) -> None:
-        self._asked()
+        self._require_running()
         self.rules = None
 
     def dropped(self) -> int | None:
-        self._asked()
+        self._require_running()
         return None if self.rules is None else self.packets
 
 
 class FakePage:
-    """A statistics page; ``servers`` None is a page that does not answer."""
+    """An HAProxy statistics page, which does not respond while ``servers`` is None."""
 
     def __init__(self) -> None:
         self.servers: dict[str, str] | None = {"amqp/rmq1": "UP", "amqp/rmq2": "UP"}
@@ -159,7 +166,7 @@ class FakePage:
 
 
 class FakeRedirect:
-    """A redirection in memory; ``count`` connections took it, None when it is not in place."""
+    """An in-memory redirection. ``count`` is the number of redirected connections, or None if it is not installed."""
 
     def __init__(self) -> None:
         self.count: int | None = None
@@ -200,7 +207,11 @@ class FakeHosts:
 
 @dataclass
 class World:
-    """Three brokers rmq1..3 (rabbit@host1..3), every link between them, two balancers lb1 and lb2; lb1 has the VIP."""
+    """A fake cluster with its links, balancers and VIP.
+
+    The brokers are rmq1, rmq2 and so on (rabbit@host1, ...), and the balancers are lb1 and lb2. ``holders`` are the
+    balancers that hold the VIP. ``stopped`` and ``frozen`` contain (service, program) pairs.
+    """
 
     size: int = 3
     timeline: Timeline = field(default_factory=Timeline)
@@ -211,24 +222,17 @@ class World:
 
     def __post_init__(self) -> None:
         numbers = range(1, self.size + 1)
-        self.names = [f"rabbit@host{n}" for n in numbers]
-        self.containers = FakeContainers(*(f"rmq{n}" for n in numbers), "lb1", "lb2")
-        self.containers.says = self._says
+        self.names = [f"rabbit@host{number}" for number in numbers]
+        self.containers = FakeContainers(*(f"rmq{number}" for number in numbers), "lb1", "lb2")
+        self.containers.says = self._answer_command
+
         objects = Objects()
         self.apis = [FakeApi(self.names, objects) for _ in numbers]
         self.hosts = FakeHosts(self.containers)
-        self.nodes = tuple(
-            Node(f"rmq{n}", f"host{n}", f"192.0.2.{n}", self.apis[n - 1], self.containers, self.hosts) for n in numbers
-        )
+        self.nodes = tuple(self._make_node(number) for number in numbers)
         self.cluster = Cluster(self.nodes, self.timeline)
-        self.links = Links(
-            tuple(
-                Link(a, b, (f"{a}>{b}:epmd", f"{a}>{b}:dist"), self.proxies)
-                for a in self.nodes
-                for b in self.nodes
-                if a != b
-            )
-        )
+        self.links = Links(tuple(self._make_link(source, target) for source, target in permutations(self.nodes, 2)))
+
         self.pages = {name: FakePage() for name in ("lb1", "lb2")}
         self.filters = {name: FakeFilter() for name in ("lb1", "lb2")}
         self.balancers = tuple(
@@ -237,21 +241,33 @@ class World:
         )
         self.vip = Vip("192.0.2.100", self.balancers)
 
-    def _says(self, service: str, command: tuple[str, ...]) -> Answer:
-        """``ip addr`` and ``pgrep``: the holders, and (service, program) in ``stopped``, dead, or ``frozen``, in state T."""
+    def _make_node(self, number: int) -> Node:
+        api = self.apis[number - 1]
+        return Node(f"rmq{number}", f"host{number}", f"192.0.2.{number}", api, self.containers, self.hosts)
+
+    def _make_link(self, source: Node, target: Node) -> Link:
+        return Link(source, target, (f"{source}>{target}:epmd", f"{source}>{target}:dist"), self.proxies)
+
+    def _answer_command(self, service: str, command: tuple[str, ...]) -> Answer:
+        """Answer ``ip addr`` from ``holders``, and ``pgrep`` from ``stopped`` and ``frozen``."""
         if command[0] == "ip":
-            own = "1: lo    inet 127.0.0.1/8 scope host lo\n"
-            return Answer(out=own + ("2: eth0    inet 192.0.2.100/32 scope global" if service in self.holders else ""))
+            addresses = "1: lo    inet 127.0.0.1/8 scope host lo\n"
+            if service in self.holders:
+                addresses += "2: eth0    inet 192.0.2.100/32 scope global"
+            return Answer(out=addresses)
         if command[0] == "pgrep":
-            program, in_state_t = (service, command[-1]), "T" in command
+            program = (service, command[-1])
             if program in self.stopped:
                 return Answer(code=1)
-            return Answer(code=0 if (program in self.frozen) == in_state_t else 1)
+            is_frozen = program in self.frozen
+            searches_frozen = "T" in command  # the process state after SIGSTOP
+            return Answer(code=0 if is_frozen == searches_frozen else 1)
         return Answer()
 
     def has_queue(self, name: str, *, vhost: str = "/", **payload: Any) -> dict[str, Any]:
-        """The same queue in the answers of every node; change the returned payload to change them all. Its policies are told:
-        a play waits for them.
+        """Add a queue to every node's API, and return its payload, which the nodes share.
+
+        The payload includes an effective policy, because experiments wait for that field.
         """
         queue = {"name": name, "vhost": vhost, "effective_policy_definition": {}, **payload}
         for api in self.apis:
@@ -259,24 +275,28 @@ class World:
         return queue
 
     def loses(self, node: Node) -> None:
-        """As after a death that the others noticed: its API is mute and its peers say that it does not run."""
+        """Simulate a detected node failure: its API stops responding, and its peers report it as not running."""
         self.apis[self.nodes.index(node)].mute = True
         for api in self.apis:
             api.seen[node.name]["running"] = False
 
     def see_cut_links(self) -> None:
-        """Each broker looks at its links: a peer behind one that is not clear does not run, for it."""
+        """Make each broker report a peer as running only if the link to that peer is clear."""
         for link in self.links.all:
             self.apis[self.nodes.index(link.source)].seen[link.target.name]["running"] = link.is_clear()
 
     def finds(self, node: Node) -> None:
+        """Simulate the return of a node after ``loses``."""
         self.apis[self.nodes.index(node)].mute = False
         for api in self.apis:
             api.seen[node.name]["running"] = True
 
 
 class FakeStack:
-    """A world as a lease takes it. ``dumps`` are the errors that evidence was asked for, empty when all was well."""
+    """A stack over a ``World``, which can be leased.
+
+    ``dumps`` has the error passed with each request for evidence, which is empty if nothing failed.
+    """
 
     def __init__(self, world: World, wire: FakeClient | None = None) -> None:
         self.cluster = world.cluster
@@ -295,12 +315,14 @@ class FakeStack:
         self.dumps: list[str] = []
         self.blind: tuple[str, ...] = ()
         self.dump_fails = False
-        self.leases, self.worn, self.line = 0, False, Line("3.10")
+        self.leases = 0
+        self.worn = False
+        self.line = Line("3.10")
         self.logged: dict[str, tuple[str, str]] = {}
         self.upgrade_line: Line | None = None
         self.upgraded: list[str] = []
         self.files: dict[str, Location] = {}
-        """Measure -> the place that governs it."""
+        """The configuration line that governs each measure."""
 
     def api_at(self, address: str) -> FakeApi:
         return self.api
@@ -312,7 +334,7 @@ class FakeStack:
         return FakeFilter()
 
     def note_changes(self, since: float, vhost: str) -> None:
-        """A world of dictionaries has no logs."""
+        """Do nothing, because there are no broker logs to read changes from."""
 
     def upgrade(self, service: str) -> None:
         self.upgraded.append(service)
@@ -331,12 +353,20 @@ class FakeStack:
         return Detour(source, target, "192.0.2.200:21000", (f"{source}>{target}",), FakeProxies(), FakeRedirect())
 
     def unexpected_logs(self, since: float, allowed: Sequence[AllowedLog]) -> tuple[str, ...]:
-        found = {member: find_unexpected_lines(role, text, allowed) for member, (role, text) in self.logged.items()}
-        return tuple(format_log_lines(member, lines) for member, lines in found.items() if lines)
+        reports = []
+        for member, (role, text) in self.logged.items():
+            if lines := find_unexpected_lines(role, text, allowed):
+                reports.append(format_log_lines(member, lines))
+        return tuple(reports)
 
     def diagnoses(self, since: float, until: float | None = None) -> tuple[str, ...]:
-        brokers = {member: find_known_bugs(text) for member, (role, text) in self.logged.items() if role == "broker"}
-        return tuple(f"{member}: {'; '.join(found)}" for member, found in brokers.items() if found)
+        reports = []
+        for member, (role, text) in self.logged.items():
+            if role != "broker":
+                continue
+            if bugs := find_known_bugs(text):
+                reports.append(f"{member}: {'; '.join(bugs)}")
+        return tuple(reports)
 
     def dump(self, name: str, error: str) -> None:
         self.dumps.append(error)

@@ -1,4 +1,4 @@
-"""Strategies for text as other people type it: what a reader understands may not change with white space, comments or line ends."""
+"""Hypothesis strategies that vary white space, comments and line endings, none of which may affect a parser."""
 
 from __future__ import annotations
 
@@ -17,21 +17,27 @@ ENCODINGS = st.sampled_from(("utf-8", "utf-8-sig"))
 
 
 def separators(comments: str) -> st.SearchStrategy[str]:
-    """White space where a language has free form: blanks, line ends and comments up to the end of their line."""
+    """Generate white space and comments to put between tokens. ``comments`` has the characters that start one."""
     comment = st.builds(lambda mark, text: f"{mark}{text}\n", st.sampled_from(comments), COMMENT_TEXT)
     return st.lists(st.one_of(st.sampled_from((" ", "\t", "\n", "\r\n")), comment), max_size=3).map("".join)
 
 
 @st.composite
 def reformatted(draw: st.DrawFn, lines: Sequence[str], comments: str) -> str:
-    """Lines of a language in which each says something by itself, with others in between that say nothing."""
-    end = draw(st.sampled_from(("\n", "\r\n")))
-    text = []
+    """Generate a file with these lines, varied by spacing, comments and blank lines."""
+    comment_lines = COMMENT_TEXT.map(lambda text: f"{comments[0]} {text}")
+    trailing_comments = COMMENT_TEXT.map(lambda text: f" {comments[-1]}{text}")
+    line_ending = draw(st.sampled_from(("\n", "\r\n")))
+
+    output = []
     for line in lines:
-        nothing = draw(st.one_of(BLANKS, COMMENT_TEXT.map(lambda said: f"{comments[0]} {said}")))
-        text += [nothing] * draw(st.integers(0, 2))
-        words = line.split(" ")
-        gaps = [draw(BLANKS) + " " for _ in words[1:]]
-        behind = draw(st.one_of(BLANKS, COMMENT_TEXT.map(lambda said: f" {comments[-1]}{said}")))
-        text.append(draw(BLANKS) + words[0] + "".join(g + w for g, w in zip(gaps, words[1:], strict=True)) + behind)
-    return end.join(text) + draw(st.sampled_from(("", end)))
+        filler = draw(st.one_of(BLANKS, comment_lines))
+        output += [filler] * draw(st.integers(0, 2))
+
+        content, *other_words = line.split(" ")
+        for word in other_words:
+            content += draw(BLANKS) + " " + word
+        suffix = draw(st.one_of(BLANKS, trailing_comments))
+        indent = draw(BLANKS)
+        output.append(indent + content + suffix)
+    return line_ending.join(output) + draw(st.sampled_from(("", line_ending)))

@@ -11,13 +11,18 @@ ROOT = Path(__file__).resolve().parents[2]
 
 
 def run_suites(folder, *options):
-    """Return scenario id -> its record in the manifest. The run's output is kept in ``folder``."""
+    """Run the suites, and return the manifest's records by scenario id. The output is kept in ``folder``."""
     command = [sys.executable, "-m", "pytest", "suites", f"--rmq-reports={folder}", "--tb=short", *options]
     with (folder / "output.txt").open("w") as output:
         subprocess.run(command, cwd=ROOT, stdout=output, stderr=subprocess.STDOUT, timeout=900)
     manifests = list(folder.glob("*/manifest.json"))
     assert manifests, (folder / "output.txt").read_text()
-    return {name: one for one in json.loads(manifests[0].read_text())["scenarios"] for name in one["ids"]}
+
+    records = {}
+    for record in json.loads(manifests[0].read_text())["scenarios"]:
+        for scenario_id in record["ids"]:
+            records[scenario_id] = record
+    return records
 
 
 def list_failed_checks(record):

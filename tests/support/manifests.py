@@ -1,4 +1,4 @@
-"""Hand-made manifests of format 1. ``parse`` turns one into the model, through the legacy reader."""
+"""Builds manifests of format 1. ``parse`` turns one into the model, through the legacy reader."""
 
 from __future__ import annotations
 
@@ -32,18 +32,18 @@ def scenario(
     nodeid: str, outcome: str = "passed", seconds: float = 10.0, ids: tuple[str, ...] = ("N1",)
 ) -> dict[str, Any]:
     measured = {"outage": 1.5, "lost": 0, "duplicated": 0, "unknown": 0}
-    shape = {"kind": "promise", "verdicts": ["HELD x: y"], "error": "", "measured": measured}
-    return {"ids": list(ids), "nodeid": nodeid, "outcome": outcome, "seconds": seconds, **shape}
+    details = {"kind": "promise", "verdicts": ["HELD x: y"], "error": "", "measured": measured}
+    return {"ids": list(ids), "nodeid": nodeid, "outcome": outcome, "seconds": seconds, **details}
 
 
-def manifest(run: str, *scenarios: dict[str, Any], **more: Any) -> dict[str, Any]:
-    settings = {**SETTINGS, **more.pop("settings", {})}
-    red = any(one["outcome"] != "passed" for one in scenarios)
+def manifest(run: str, *scenarios: dict[str, Any], **overrides: Any) -> dict[str, Any]:
+    settings = {**SETTINGS, **overrides.pop("settings", {})}
+    has_failed = any(record["outcome"] != "passed" for record in scenarios)
     return {
         "run": run,
-        "started": more.pop("started", "2025-01-01T00:00:00.000+00:00"),
+        "started": overrides.pop("started", "2025-01-01T00:00:00.000+00:00"),
         "finished": "2025-01-01T01:00:00.000+00:00",
-        "exit_status": 1 if red else 0,
+        "exit_status": 1 if has_failed else 0,
         "seed": settings["seed"],
         "again": f"pytest suites/ # {run}",
         "settings": {name: {"value": value, "source": "default"} for name, value in settings.items()},
@@ -52,7 +52,7 @@ def manifest(run: str, *scenarios: dict[str, Any], **more: Any) -> dict[str, Any
         "code_sha256": dict(CODE),
         "scenarios": list(scenarios),
         "left_out": [],
-        **more,
+        **overrides,
     }
 
 
@@ -67,7 +67,7 @@ def validate(data: object) -> None:
 
 def merge(manifests: Sequence[Mapping[str, Any]], name: str) -> dict[str, Any]:
     """Return the merge as it would be stored."""
-    return merging.merge([parse(one) for one in manifests], name).as_dict()
+    return merging.merge([parse(data) for data in manifests], name).as_dict()
 
 
 def left_out(nodeid: str, reason: str, ids: tuple[str, ...] = ("N2",)) -> dict[str, Any]:

@@ -1,4 +1,4 @@
-"""A configuration folder as a run reads it, and what is said of it without an engine."""
+"""Loads and analyses a configuration folder as a run does, without an engine."""
 
 from __future__ import annotations
 
@@ -15,34 +15,35 @@ from pytest_rmqha.location import Location
 from pytest_rmqha.runs.settings import resolve
 from pytest_rmqha.topology import Topology
 
-ALL = 99
+MAX_SUSPECTS = 99
 
 
 def read(folder: Path, topology: str = "3node", line: str = "3.10") -> tuple[Topology, Configuration]:
-    asked = {"topology": topology, "config": str(folder), "version": line}
+    options = {"topology": topology, "config": str(folder), "version": line}
     here = Path.cwd()
-    settings = resolve(lambda knob: asked.get(knob.name), {}, lambda _: None, here=here, beside_ini=here)
+    settings = resolve(lambda setting: options.get(setting.name), {}, lambda _: None, here=here, beside_ini=here)
     declared = declared_topology(settings, with_docker=False)
     return declared, load_configuration(settings, declared)
 
 
 def format_findings(folder: Path, topology: str = "3node", line: str = "3.10") -> str:
-    """What ``rmqha config check`` says without an engine, a finding a line."""
+    """Return the findings of ``rmqha config check`` without an engine, one per line."""
     declared, files = read(folder, topology, line)
     balancers = declared.balancers
-    addresses, hosts = {b.service: b.address for b in balancers}, {b.service: b.hostname for b in balancers}
-    found = check_members(files.brokers, files.balancers, addresses, line, hosts, declared.vip or "", files.imported)
-    return "\n".join(str(finding) for finding in found)
+    addresses = {balancer.service: balancer.address for balancer in balancers}
+    hosts = {balancer.service: balancer.hostname for balancer in balancers}
+    findings = check_members(files.brokers, files.balancers, addresses, line, hosts, declared.vip or "", files.imported)
+    return "\n".join(str(finding) for finding in findings)
 
 
 def format_suspects(folder: Path, measure: str) -> str:
-    """What a red run would name behind "see"."""
+    """Return the suspect lines that a failure of this measure would print."""
     _, files = read(folder)
-    return suspects(measure, files.members.values(), ALL)
+    return suspects(measure, files.members.values(), MAX_SUSPECTS)
 
 
 def locate_suspects(folder: Path, measures: Iterable[str], line: str = "3.10") -> list[Location]:
-    """What a stack that is not whole would name: of all these measures, as ``Stack.suspects``."""
+    """Return the suspect locations for several measures, as ``Stack.suspects`` does."""
     _, files = read(folder, line=line)
     imported = [[files.imported]] if files.imported is not None else []
     return find_suspects(measures, [*files.members.values(), *imported], line=Line(line))

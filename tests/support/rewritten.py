@@ -1,4 +1,4 @@
-"""The same configuration as another hand would have typed it: what a reader understands may not change with it."""
+"""Generates differently formatted versions of a configuration, which a parser must read identically."""
 
 from __future__ import annotations
 
@@ -9,8 +9,12 @@ from pathlib import Path
 from pytest_rmqha.config.source.config_file import ConfigFile
 
 VARIANT_COUNT = 60
+COMMENT_PROBABILITY = 0.3
+COMMENTS = ("was 5s", "timeout client 1s", "advert_int 9", "heartbeat = 0", "bind :1", "}", "{", "it's", "mode http")
+"""Comments that would change the result if a parser read them as configuration."""
+
 Blocks = Sequence[tuple[str, Sequence[str]]]
-"""(heading, lines) of each block; the order of the lines within one says nothing."""
+"""The heading and the lines of each block. The order of the lines in a block must not matter."""
 
 
 def file(name: str, content: str | bytes, target: str = "") -> ConfigFile:
@@ -21,27 +25,41 @@ def file(name: str, content: str | bytes, target: str = "") -> ConfigFile:
 def generate_variants(
     blocks: Blocks, comments: str, ends: tuple[str, str] = ("", ""), times: int = VARIANT_COUNT
 ) -> Iterator[str]:
-    """The text with other white space, comments, blank lines, line ends and order. ``comments``: the marks that begin one.
+    """Yield texts with varied white space, comments, blank lines, line endings and order of lines.
 
-    ``ends``: what opens and closes a block; what opens one may stand on the next line.
+    ``comments`` has the characters that start a comment. ``ends`` has the tokens that open and close a block.
     """
-    hand = random.Random(1)
-
-    def blank(least: int = 1) -> str:
-        return "".join(hand.choices(" \t", k=hand.randint(least, 4)))
-
-    def typed(line: str) -> str:
-        words = line.split(" ")
-        said = blank(0) + "".join(word + blank() for word in words[:-1]) + words[-1] + blank(0)
-        return said + (f"{blank()}{hand.choice(comments)} {hand.choice(OLD)}" if hand.random() < 0.3 else "")
-
+    rng = random.Random(1)
+    opening, closing = ends
     for _ in range(times):
         lines: list[str] = []
         for heading, body in blocks:
-            lines += [typed(heading + hand.choice((" ", "\n")) + ends[0])] if ends[0] else [typed(heading)]
-            lines += [typed(line) for line in hand.sample(body, len(body))] + ([typed(ends[1])] if ends[1] else [])
-            lines += [hand.choice(("", "  ", f"{hand.choice(comments)}{hand.choice(OLD)}"))] * hand.randint(0, 2)
-        yield hand.choice(("\n", "\r\n")).join("\n".join(lines).split("\n"))
+            if opening:
+                heading += rng.choice((" ", "\n")) + opening
+            lines.append(_vary_line(rng, heading, comments))
+            for line in rng.sample(body, len(body)):
+                lines.append(_vary_line(rng, line, comments))
+            if closing:
+                lines.append(_vary_line(rng, closing, comments))
+
+            comment = rng.choice(comments) + rng.choice(COMMENTS)
+            filler = rng.choice(("", "  ", comment))
+            lines += [filler] * rng.randint(0, 2)
+
+        line_ending = rng.choice(("\n", "\r\n"))
+        yield "\n".join(lines).replace("\n", line_ending)
 
 
-OLD = ("was 5s", "timeout client 1s", "advert_int 9", "heartbeat = 0", "bind :1", "}", "{", "it's", "mode http")
+def _vary_line(rng: random.Random, line: str, comments: str) -> str:
+    *words, last_word = line.split(" ")
+    text = _draw_blanks(rng, at_least=0)
+    for word in words:
+        text += word + _draw_blanks(rng)
+    text += last_word + _draw_blanks(rng, at_least=0)
+    if rng.random() < COMMENT_PROBABILITY:
+        text += _draw_blanks(rng) + rng.choice(comments) + " " + rng.choice(COMMENTS)
+    return text
+
+
+def _draw_blanks(rng: random.Random, at_least: int = 1) -> str:
+    return "".join(rng.choices(" \t", k=rng.randint(at_least, 4)))

@@ -1,4 +1,4 @@
-"""A run's folder as it was written before manifests had a format: small, with everything that a real one has."""
+"""Builds small but complete run folders of format 1, whose manifests have no format number."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from typing import Any
 from pytest_rmqha.runs import manifest as manifests
 from tests.support.manifests import left_out, manifest, scenario
 
-ANY_STACK = tuple(f"G{n}" for n in range(1, 12))
+ANY_STACK = tuple(f"G{number}" for number in range(1, 12))
 EXPERIMENT = "the_leader_is_killed"
 LEDGER = """attempted 100, confirmed 98, refused 0, unknown 2
 delivered 100, lost 0, recovered 2, unexpected 0
@@ -53,30 +53,33 @@ STACK_FACTS = {
 }
 
 
-def measured(ids: tuple[str, ...] = ("N1",), **more: Any) -> dict[str, Any]:
-    """A scenario with a play, a stall and its limit."""
-    seen = {"outage": 6.3, "lost": 0, "duplicated": 0, "unknown": 2, "dominating": "", "play": EXPERIMENT}
+def measured(ids: tuple[str, ...] = ("N1",), **overrides: Any) -> dict[str, Any]:
+    """Return a scenario record with an experiment, a measured stall and its limit."""
+    measurements = {"outage": 6.3, "lost": 0, "duplicated": 0, "unknown": 2, "dominating": "", "play": EXPERIMENT}
     return {
         **scenario(f"suites/test_x.py::test_{ids[0]}", ids=ids),
         "verdicts": [STALL, LOST],
-        "measured": seen,
-        **more,
+        "measured": measurements,
+        **overrides,
     }
 
 
-def old_manifest(run: str = "old", *scenarios: dict[str, Any], **more: Any) -> dict[str, Any]:
-    """A manifest of format 1 that is green: the promises on any configuration, and what is given."""
-    asked = [scenario(f"suites/test_0.py::test_{name}", ids=(name,)) for name in ANY_STACK]
+def old_manifest(run: str = "old", *scenarios: dict[str, Any], **overrides: Any) -> dict[str, Any]:
+    """Return a manifest of format 1 with the given scenarios, and a passed one for each id in ``ANY_STACK``."""
+    general = [scenario(f"suites/test_0.py::test_{name}", ids=(name,)) for name in ANY_STACK]
+    if not scenarios:
+        scenarios = (measured(),)
     nightly = left_out("suites/test_x.py::test_n3", "profile gate has it not, nightly has", ("N3",))
-    return manifest(run, *asked, *(scenarios or (measured(),)), **{**STACK_FACTS, "left_out": [nightly], **more})
+    fields = {**STACK_FACTS, "left_out": [nightly], **overrides}
+    return manifest(run, *general, *scenarios, **fields)
 
 
-def write_run(place: Path, found: dict[str, Any]) -> Path:
-    """The manifest with its ledger, its timeline and their checksums."""
-    folder = place / str(found["run"])
+def write_run(reports: Path, run_manifest: dict[str, Any]) -> Path:
+    """Write a run folder with the manifest, a ledger, a timeline and their checksums, and return its path."""
+    folder = reports / str(run_manifest["run"])
     (folder / "scenarios").mkdir(parents=True)
     (folder / "scenarios" / f"{EXPERIMENT}.txt").write_text(LEDGER, encoding="utf-8")
     (folder / "scenarios" / f"{EXPERIMENT}.svg").write_text("<svg/>", encoding="utf-8")
     (folder / "timeline.jsonl").write_text("".join(json.dumps(event) + "\n" for event in TIMELINE))
-    manifests.write(folder, found)
+    manifests.write(folder, run_manifest)
     return folder

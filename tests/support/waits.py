@@ -1,4 +1,4 @@
-"""Waiting for facts, however busy the machine is. Import it as ``tests.support.waits``."""
+"""Waits for conditions instead of fixed times, so that tests also pass on a busy machine."""
 
 from __future__ import annotations
 
@@ -9,30 +9,30 @@ from collections.abc import Callable
 import pytest
 
 WAIT_TIMEOUT = 60
-"""Seconds that only a failure takes: what is waited for comes by itself, but a thread or a new interpreter may be kept
-waiting for seconds where other programs use every core."""
+"""Seconds before a wait fails. It is generous, because a busy machine can delay a thread or process for seconds."""
 
 
-def wait_until(true: Callable[[], object], what: str) -> None:
-    end = time.monotonic() + WAIT_TIMEOUT
-    while not true():
-        assert time.monotonic() < end, f"waited in vain for {what}"
+def wait_until(condition: Callable[[], object], what: str) -> None:
+    deadline = time.monotonic() + WAIT_TIMEOUT
+    while not condition():
+        assert time.monotonic() < deadline, f"timed out waiting for {what}"
         time.sleep(0.002)
 
 
-def time_out_first_wait(patch: pytest.MonkeyPatch, true: Callable[[], object]) -> list[float | None]:
-    """The first wait for a process runs out when this is so, and not by the clock: it has got there by then. What is returned
-    is the limit of each wait.
+def time_out_first_wait(patch: pytest.MonkeyPatch, condition: Callable[[], object]) -> list[float | None]:
+    """Make the first ``Popen.wait`` time out as soon as the condition holds, regardless of the clock.
+
+    Return a list that receives the timeout of each call.
     """
-    waits = subprocess.Popen.wait
-    limits: list[float | None] = []
+    real_wait = subprocess.Popen.wait
+    timeouts: list[float | None] = []
 
     def wait(process: subprocess.Popen[bytes], timeout: float | None = None) -> int:
-        limits.append(timeout)
-        if len(limits) > 1:
-            return waits(process, timeout)
-        wait_until(true, "the process to get there")
+        timeouts.append(timeout)
+        if len(timeouts) > 1:
+            return real_wait(process, timeout)
+        wait_until(condition, "the process to reach the expected state")
         raise subprocess.TimeoutExpired(process.args, timeout or 0)
 
     patch.setattr(subprocess.Popen, "wait", wait)
-    return limits
+    return timeouts

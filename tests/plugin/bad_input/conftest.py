@@ -1,4 +1,4 @@
-"""Places and machines for bad input, and which cases this machine can't provoke."""
+"""Provides isolated environments for tests of bad input, and deselects cases that this machine cannot set up."""
 
 from __future__ import annotations
 
@@ -23,43 +23,48 @@ import pytest
 def test_it(rmq_stage):
     raise SystemExit("a stack was leased")
 """
+# For each argument of the ``needs`` marker: a check for the capability, and the reason to print if it is missing.
 NEEDS: Mapping[str, tuple[Callable[[], bool], str]] = {
     "nobody": (machine.can_become_nobody, "only root can become another user"),
     "mounts": (machine.mounts_are_allowed, "only root may mount, and not in every container"),
     "no_compose": (lambda: not machine.is_compose_system_wide(), "the compose plug-in is where every client finds it"),
 }
-LEFT_OUT: pytest.StashKey[dict[str, int]] = pytest.StashKey()
+DESELECTED_COUNTS: pytest.StashKey[dict[str, int]] = pytest.StashKey()
 
 
 def pytest_configure(config: pytest.Config) -> None:
-    config.addinivalue_line("markers", "needs(what): what a case takes to be provoked for real")
+    config.addinivalue_line("markers", "needs(what): a capability that the test requires of this machine")
 
 
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
-    """A case that can't be provoked here is left out and counted: it has no verdict."""
-    lacking = {
-        what: reason
-        for what, (there, reason) in NEEDS.items()
-        if any(what in mark.args for item in items for mark in item.iter_markers("needs")) and not there()
-    }
-    out = [item for item in items if any(w in lacking for m in item.iter_markers("needs") for w in m.args)]
-    config.stash[LEFT_OUT] = dict.fromkeys(lacking.values(), 0)
-    for item in out:
-        for reason in {lacking[w] for m in item.iter_markers("needs") for w in m.args if w in lacking}:
-            config.stash[LEFT_OUT][reason] += 1
-    items[:] = [item for item in items if item not in out]
-    if out:
-        config.hook.pytest_deselected(items=out)
+    """Deselect the tests that need a missing capability, and count them for the summary."""
+    counts = {}
+    unsupported: set[pytest.Item] = set()
+    for capability, (is_available, reason) in NEEDS.items():
+        dependent_items = [item for item in items if _needs(item, capability)]
+        if dependent_items and not is_available():
+            counts[reason] = len(dependent_items)
+            unsupported.update(dependent_items)
+    config.stash[DESELECTED_COUNTS] = counts
+
+    deselected = [item for item in items if item in unsupported]
+    items[:] = [item for item in items if item not in unsupported]
+    if deselected:
+        config.hook.pytest_deselected(items=deselected)
+
+
+def _needs(item: pytest.Item, capability: str) -> bool:
+    return any(capability in marker.args for marker in item.iter_markers("needs"))
 
 
 def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter, config: pytest.Config) -> None:
-    for reason, count in config.stash.get(LEFT_OUT, {}).items():
+    for reason, count in config.stash.get(DESELECTED_COUNTS, {}).items():
         terminalreporter.write_line(f"bad input, {count} cases left out: {reason}")
 
 
 @pytest.fixture
 def place() -> Iterator[Path]:
-    """A folder that every user may see and write to, unlike pytest's own."""
+    """Provide a temporary folder that, unlike ``tmp_path``, every user can read and write."""
     folder = Path(tempfile.mkdtemp(prefix="rmqha-bad-"))
     folder.chmod(0o777)
     yield folder
@@ -68,16 +73,17 @@ def place() -> Iterator[Path]:
 
 @pytest.fixture
 def engine(place: Path) -> Iterator[FakeEngine]:
-    """An engine with every image and nothing else; a test changes it before it asks."""
+    """Provide a fake engine that has every image and is otherwise empty."""
     with FakeEngine(place / "engine.sock") as running:
         yield running
 
 
 class World:
-    """One machine: ``environment`` is all that a command on it knows; ``engine`` is the one that it may reach."""
+    """A simulated machine, whose commands run in the folder ``place`` with only ``environment`` and a fake engine."""
 
     def __init__(self, place: Path, engine: FakeEngine) -> None:
-        self.place, self.engine = place, engine
+        self.place = place
+        self.engine = engine
         plugins = machine.compose_plugin()
         (place / "docker").mkdir()
         if plugins:
@@ -104,14 +110,14 @@ class World:
     def rmqha(self, *arguments: str, changes: tuple[Change, ...] = ()) -> ProcessResult:
         return machine.run("rmqha", list(arguments), self.place, self.environment, *changes)
 
-    def refuses(self, said: ProcessResult, message: str, code: int = 4) -> None:
-        """One message as it must be, with this exit code, no traceback, and nothing made on the engine."""
-        told = [line for line in said.text.splitlines() if "; expected " in line or "; allowed" in line]
-        assert len(told) == 1, said.text
-        assert fnmatch.fnmatchcase(told[0], message.replace("[", "[[]")), f"{told[0]}\nis not\n{message}"
-        assert said.code == code, said.text
-        assert "Traceback" not in said.text and "INTERNALERROR" not in said.text, said.text
-        assert " passed" not in said.out
+    def refuses(self, result: ProcessResult, message: str, code: int = 4) -> None:
+        """Assert a clean refusal: one error that matches the glob ``message``, no traceback, and nothing created."""
+        errors = [line for line in result.text.splitlines() if "; expected " in line or "; allowed" in line]
+        assert len(errors) == 1, result.text
+        assert fnmatch.fnmatchcase(errors[0], message.replace("[", "[[]")), f"{errors[0]}\nis not\n{message}"
+        assert result.code == code, result.text
+        assert "Traceback" not in result.text and "INTERNALERROR" not in result.text, result.text
+        assert " passed" not in result.out
         assert self.engine.made == []
 
 

@@ -1,5 +1,6 @@
-"""A command run as on another machine: its own folder, environment, user and mounts, forked from a server that has imported
-everything once. It is the real pytest and the real ``rmqha``, in a process of their own.
+"""Runs pytest or ``rmqha`` in a process with its own working directory, environment, user and mounts.
+
+For speed, each process is forked from a server that has already imported the modules in ``PRELOADED``.
 """
 
 from __future__ import annotations
@@ -10,6 +11,7 @@ import multiprocessing
 import os
 import resource
 import shutil
+import stat
 import sys
 import tempfile
 from collections.abc import Callable, Mapping, Sequence
@@ -22,7 +24,10 @@ from pytest_rmqha.cli import COMMANDS
 
 NOBODY = 65534
 CLONE_NEWNS = 0x00020000
-MS_BIND, MS_REC, MS_PRIVATE = 0x1000, 0x4000, 1 << 18
+MS_RDONLY = 1
+MS_BIND = 0x1000
+MS_REC = 0x4000
+MS_PRIVATE = 1 << 18
 PRELOADED = (
     "pytest",
     *(f"_pytest.{name}" for name in default_plugins),
@@ -35,9 +40,12 @@ PRELOADED = (
     "hypothesis",  # its plug-in imports it at the end of every session
 )
 PLUGIN_FOLDERS = tuple(
-    Path(place) / "docker/cli-plugins" for place in ("/usr/local/lib", "/usr/local/libexec", "/usr/lib", "/usr/libexec")
+    Path(path) / "docker/cli-plugins" for path in ("/usr/local/lib", "/usr/local/libexec", "/usr/lib", "/usr/libexec")
 )
+IGNORE_REWRITE_WARNING = "ignore::pytest.PytestAssertRewriteWarning"  # pytest cannot rewrite the preloaded plugins
+
 Change = Callable[[], None]
+"""A function that prepares the new process, such as ``become_nobody``."""
 
 _server = multiprocessing.get_context("forkserver")
 _server.set_forkserver_preload([*PRELOADED, __name__])
@@ -59,13 +67,20 @@ class ProcessResult:
 def run(
     command: str, arguments: Sequence[str], folder: Path, environment: Mapping[str, str], *changes: Change
 ) -> ProcessResult:
-    """``command``: pytest, rmqha, session, which is pytest with every plugin that is installed, or bare, which is pytest with
-    none. ``changes`` are made in the new process, in this order, before it begins.
+    """Run a command in a new process, after applying ``changes`` there in order. Kill it after a minute.
+
+    ``command`` is one of:
+
+    - ``rmqha``: the command-line tool;
+    - ``pytest``: pytest with only this plugin;
+    - ``session``: pytest with every installed plugin;
+    - ``bare``: pytest without plugins.
     """
-    with tempfile.TemporaryDirectory(prefix="rmqha-said-") as place:
-        out, err = Path(place) / "out", Path(place) / "err"
+    with tempfile.TemporaryDirectory(prefix="rmqha-output-") as scratch:
+        out = Path(scratch) / "out"
+        err = Path(scratch) / "err"
         process = _server.Process(
-            target=_begin, args=(command, list(arguments), folder, dict(environment), changes, out, err)
+            target=_run_in_child, args=(command, list(arguments), folder, dict(environment), changes, out, err)
         )
         process.start()
         process.join(60)
@@ -75,7 +90,7 @@ def run(
         return ProcessResult(process.exitcode, out.read_text(errors="replace"), err.read_text(errors="replace"))
 
 
-def _begin(
+def _run_in_child(
     command: str,
     arguments: list[str],
     folder: Path,
@@ -88,7 +103,7 @@ def _begin(
         opened = os.open(file, os.O_WRONLY | os.O_CREAT | os.O_TRUNC, 0o666)
         os.dup2(opened, descriptor)
         os.close(opened)
-    gc.freeze()  # pytest collects garbage twice at its end: not among all that the server has imported
+    gc.freeze()  # keeps the preloaded modules out of pytest's final garbage collections
     os.chdir(folder)
     os.environ.clear()
     os.environ.update(environment)
@@ -106,20 +121,18 @@ def _main(command: str, arguments: list[str]) -> int:
     from pytest_rmqha import cli
 
     if command == "session":
-        sys.path.insert(0, "")  # as python -m pytest has it
-        given = os.environ.get("PYTEST_ADDOPTS", "")
-        os.environ["PYTEST_ADDOPTS"] = (
-            f"{given} -W ignore::pytest.PytestAssertRewriteWarning"  # all are imported already
-        )
+        sys.path.insert(0, "")  # as "python -m pytest" does
+        options = os.environ.get("PYTEST_ADDOPTS", "")
+        os.environ["PYTEST_ADDOPTS"] = f"{options} -W {IGNORE_REWRITE_WARNING}"
         return int(pytest.main(arguments))
     if command == "bare":
         sys.path.insert(0, "")
         os.environ["PYTEST_DISABLE_PLUGIN_AUTOLOAD"] = "1"
         return int(pytest.main(arguments))
     if command == "pytest":
-        os.environ["PYTEST_DISABLE_PLUGIN_AUTOLOAD"] = "1"  # ours is the one that speaks
-        alone = ["-p", "pytest_rmqha.plugin", "-p", "no:cacheprovider"]
-        return int(pytest.main([*alone, "-W", "ignore::pytest.PytestAssertRewriteWarning", *arguments]))
+        os.environ["PYTEST_DISABLE_PLUGIN_AUTOLOAD"] = "1"
+        plugins = ["-p", "pytest_rmqha.plugin", "-p", "no:cacheprovider"]
+        return int(pytest.main([*plugins, "-W", IGNORE_REWRITE_WARNING, *arguments]))
     try:
         return cli.main(arguments)
     except SystemExit as end:
@@ -127,97 +140,114 @@ def _main(command: str, arguments: list[str]) -> int:
 
 
 def compose_plugin() -> Path | None:
-    """The folder with the compose plug-in of this machine's docker client."""
-    homes = [Path(os.environ.get("DOCKER_CONFIG") or Path.home() / ".docker") / "cli-plugins", *PLUGIN_FOLDERS]
-    return next((home.resolve() for home in homes if (home / "docker-compose").exists()), None)
+    """Return the folder in which this machine's Docker client finds the Compose plugin."""
+    docker_config = Path(os.environ.get("DOCKER_CONFIG") or Path.home() / ".docker")
+    for folder in (docker_config / "cli-plugins", *PLUGIN_FOLDERS):
+        if (folder / "docker-compose").exists():
+            return folder.resolve()
+    return None
 
 
 def is_compose_system_wide() -> bool:
-    """Whether the compose plug-in stands where every client finds it, whatever its configuration says."""
-    return any((place / "docker-compose").exists() for place in PLUGIN_FOLDERS)
+    """Return whether every Docker client finds the Compose plugin, regardless of its configuration."""
+    return any((path / "docker-compose").exists() for path in PLUGIN_FOLDERS)
 
 
 def become_nobody() -> None:
-    """Give up being root. What is needed to go on and lies in somebody's private folder is lent to everybody first."""
-    needed = [Path(sys.base_prefix), *filter(None, [compose_plugin()])]
-    hidden = [place for place in needed if _private_ancestor(place) is not None]
+    """Switch from root to the user nobody, keeping Python and the Compose plugin readable."""
+    needed = [Path(sys.base_prefix)]
+    if plugin_folder := compose_plugin():
+        needed.append(plugin_folder)
+    hidden = [path for path in needed if _find_private_ancestor(path) is not None]
     if hidden:
-        own_mounts()
-        _lend(hidden)
+        unshare_mounts()
+        _expose_folders(hidden)
     os.setgroups([])
     os.setgid(NOBODY)
     os.setuid(NOBODY)
 
 
-def _private_ancestor(place: Path) -> Path | None:
-    return next((one for one in reversed(place.parents) if not one.stat().st_mode & 0o001), None)
+def _find_private_ancestor(path: Path) -> Path | None:
+    """Return the outermost parent folder that other users cannot enter."""
+    for parent in reversed(path.parents):
+        if not parent.stat().st_mode & stat.S_IXOTH:
+            return parent
+    return None
 
 
-def _lend(hidden: Sequence[Path]) -> None:
-    """An open folder instead of each private one, with nothing in it but what is lent; seen by this process alone."""
-    shelf = Path("/media")
-    mount("tmpfs", shelf, "tmpfs", data="mode=755")
-    kept: list[tuple[Path, Path]] = []
-    for number, place in enumerate(hidden):
-        (shelf / str(number)).mkdir()
-        mount(str(place), shelf / str(number), flags=MS_BIND | MS_REC)
-        kept.append((shelf / str(number), place))
-    for ancestor in {found for place in hidden if (found := _private_ancestor(place)) is not None}:
-        mount("tmpfs", ancestor, "tmpfs", data="mode=755")
-    for lent, place in kept:
-        place.mkdir(parents=True, exist_ok=True)
-        mount(str(lent), place, flags=MS_BIND | MS_REC)
+def _expose_folders(hidden: Sequence[Path]) -> None:
+    """Make folders with a private ancestor reachable in this process's mount namespace.
+
+    Each folder is mounted at a staging path, its ancestor is covered with an empty tmpfs, and the folder is mounted
+    back.
+    """
+    staging = Path("/media")
+    mount("tmpfs", staging, "tmpfs", data="mode=755")
+    staged: list[tuple[Path, Path]] = []
+    for number, path in enumerate(hidden):
+        (staging / str(number)).mkdir()
+        mount(str(path), staging / str(number), flags=MS_BIND | MS_REC)
+        staged.append((staging / str(number), path))
+
+    ancestors = {_find_private_ancestor(path) for path in hidden}
+    for ancestor in ancestors:
+        if ancestor is not None:
+            mount("tmpfs", ancestor, "tmpfs", data="mode=755")
+
+    for staged_path, path in staged:
+        path.mkdir(parents=True, exist_ok=True)
+        mount(str(staged_path), path, flags=MS_BIND | MS_REC)
 
 
-def own_mounts() -> None:
-    """From here on mounts are this process's own: they end with it and nobody else sees them."""
-    _must(_libc().unshare(CLONE_NEWNS), "unshare")
+def unshare_mounts() -> None:
+    """Enter a private mount namespace, so that later mounts affect only this process and end with it."""
+    _check_errno(_libc().unshare(CLONE_NEWNS), "unshare")
     mount("none", Path("/"), flags=MS_REC | MS_PRIVATE)
 
 
 def mount(source: str, target: Path, kind: str = "", flags: int = 0, data: str = "") -> None:
     code = _libc().mount(source.encode(), str(target).encode(), kind.encode() or None, flags, data.encode() or None)
-    _must(code, f"mount {target}")
+    _check_errno(code, f"mount {target}")
 
 
 def _libc() -> ctypes.CDLL:
     return ctypes.CDLL(None, use_errno=True)
 
 
-def _must(code: int, what: str) -> None:
+def _check_errno(code: int, operation: str) -> None:
     if code != 0:
-        raise OSError(ctypes.get_errno(), f"{what}: {os.strerror(ctypes.get_errno())}")
+        raise OSError(ctypes.get_errno(), f"{operation}: {os.strerror(ctypes.get_errno())}")
 
 
-def small_disk(place: Path, size: str) -> None:
-    own_mounts()
-    mount("tmpfs", place, "tmpfs", data=f"size={size},mode=777")
+def small_disk(path: Path, size: str) -> None:
+    unshare_mounts()
+    mount("tmpfs", path, "tmpfs", data=f"size={size},mode=777")
 
 
-def read_only_disk(place: Path) -> None:
-    own_mounts()
-    mount("tmpfs", place, "tmpfs", flags=1)
+def read_only_disk(path: Path) -> None:
+    unshare_mounts()
+    mount("tmpfs", path, "tmpfs", flags=MS_RDONLY)
 
 
 def mounts_are_allowed() -> bool:
-    """Tried in a process of its own."""
-    return _allowed(own_mounts)
+    """Return whether a child process can create a mount namespace."""
+    return _can_apply(unshare_mounts)
 
 
 def can_become_nobody() -> bool:
-    return _allowed(become_nobody)
+    return _can_apply(become_nobody)
 
 
-def _allowed(change: Change) -> bool:
+def _can_apply(change: Change) -> bool:
     if os.geteuid() != 0 or shutil.which("docker") is None:
         return False
-    process = _server.Process(target=_try, args=(change,))
+    process = _server.Process(target=_apply_and_exit, args=(change,))
     process.start()
     process.join(30)
     return process.exitcode == 0
 
 
-def _try(change: Change) -> None:
+def _apply_and_exit(change: Change) -> None:
     try:
         change()
     except OSError:
@@ -226,5 +256,5 @@ def _try(change: Change) -> None:
 
 
 def small_files() -> None:
-    """No file of this process may grow beyond 4 KiB: what a full disk says where nothing can be mounted."""
+    """Limit the files of this process to 4 KiB, which imitates a full disk where mounting is not allowed."""
     resource.setrlimit(resource.RLIMIT_FSIZE, (4096, 4096))

@@ -1,4 +1,4 @@
-"""Plants defects below the checkers: in the engine's adapter, in the proxies' adapter, in the client, on the stack."""
+"""Helpers that plant defects for the checkers to detect: in adapters, in the load client and on the stack."""
 
 from __future__ import annotations
 
@@ -16,48 +16,52 @@ from pytest_rmqha.config.source import shipped
 
 sys.path.append(str(shipped.suites_folder()))  # for the shipped experiments
 
-Struck = Callable[[], bool]
+TriggerCheck = Callable[[], bool]
 
 
 @pytest.fixture(autouse=True)
 def _never_starved(monkeypatch: pytest.MonkeyPatch) -> None:
-    """On a starved machine a planted delay would be undecided, and the test would prove nothing about its check."""
+    """Disable overload detection, which would turn a planted delay into an undecided result on a busy machine."""
     monkeypatch.setattr("pytest_rmqha.execution.overload.CpuMonitor.describe_overload", lambda _monitor: "")
 
 
 @pytest.fixture
-def in_the_client(rmq_stack: Any) -> Iterator[Callable[[str], Struck]]:
-    """``in_the_client("lose-one")`` plants one of client/sabotage.py's defects until the test has ended; what it returns tells
-    whether it has struck. A test in which it never does is in error for that, red or green for whatever else.
-    """
-    planted: dict[str, Struck] = {}
+def in_the_client(rmq_stack: Any) -> Iterator[Callable[[str], TriggerCheck]]:
+    """Provide ``in_the_client(name)``, which plants a defect of client/sabotage.py until the test ends.
 
-    def plant(name: str) -> Struck:
+    The call returns a function that reports whether the defect has been triggered. If it never is, the test ends with
+    an error, whatever its own outcome.
+    """
+    planted: dict[str, TriggerCheck] = {}
+
+    def plant(name: str) -> TriggerCheck:
         since = clock.now()
 
-        def struck() -> bool:
+        def was_triggered() -> bool:
             return any(
                 event.text == sabotage.STRUCK and event.data["defect"] == name and event.at >= since
                 for event in rmq_stack.timeline.events
             )
 
         rmq_stack.engine.put("rmqha-client", [FileToPut(str(sabotage.PLACE), name.encode())])
-        planted[name] = struck
-        return struck
+        planted[name] = was_triggered
+        return was_triggered
 
     yield plant
     if rmq_stack.engine.state("rmqha-client") == "running":
         rmq_stack.engine.must("rmqha-client", "rm", "-f", str(sabotage.PLACE))
-    missed = [name for name, struck in planted.items() if not struck()]
+    missed = [name for name, was_triggered in planted.items() if not was_triggered()]
     if missed:
         pytest.fail(f"the defect never struck: {', '.join(missed)}", pytrace=False)
 
 
 @contextmanager
 def replaced(target: Any, name: str, by: Any) -> Iterator[None]:
-    before = vars(target).get(name, getattr(target, name))  # as it stands there: a class method read is bound already
+    """Replace an attribute for the duration of the block."""
+    # Prefer vars(), because getattr() would return a class method already bound.
+    original = vars(target).get(name, getattr(target, name))
     setattr(target, name, by)
     try:
         yield
     finally:
-        setattr(target, name, before)
+        setattr(target, name, original)

@@ -8,12 +8,9 @@ from collections.abc import Callable
 from typing import Any
 
 import pytest
-from toxiproxy.api import APIConsumer
 
 from conftest import replaced
 from pytest_rmqha import clock
-from pytest_rmqha.backends.containers.adapters.engine import Engine
-from pytest_rmqha.backends.containers.adapters.toxiproxy import Proxies
 from pytest_rmqha.checkers.availability import publishing_stalls_for_at_most
 from pytest_rmqha.checkers.delivery import nothing_comes_from_nowhere, nothing_confirmed_is_lost, repeats_say_so
 from pytest_rmqha.checkers.ordering import order_is_kept
@@ -23,9 +20,9 @@ from pytest_rmqha.client import sabotage
 from pytest_rmqha.faults.network import isolated
 from pytest_rmqha.faults.node import killed
 from pytest_rmqha.lease import Stage
-from pytest_rmqha.links import Link
 from pytest_rmqha.waiting import await_match, seconds
 from pytest_rmqha.workload.history import History
+from tests.support import planted_defects as defects
 
 pytestmark = pytest.mark.rmq_scenario("N1")
 ENOUGH = sabotage.AT + 150
@@ -97,45 +94,28 @@ def test_the_ordinary_vip(rmq_stage: Stage) -> None:
 
 
 def test_a_kill_that_has_no_effect(rmq_stage: Stage) -> None:
-    with replaced(Engine, "kill", lambda self, service, signal="SIGKILL": None):
+    with replaced(*defects.KILL_IGNORED):
         ordinary_kill(rmq_stage)
 
 
 def test_a_cut_whose_api_answers_500(rmq_stage: Stage) -> None:
-    class Refusing:
-        status_code, text, content = 500, "planted", b"planted"
-
-    with replaced(APIConsumer, "post", lambda *_args, **_options: Refusing()):
+    with replaced(*defects.PROXY_ANSWERS_500):
         ordinary_cut(rmq_stage)
 
 
 def test_a_cut_that_reports_success_and_does_nothing(rmq_stage: Stage) -> None:
-    def deaf(self: Proxies, method: str, path: str, body: Any = None, **options: Any) -> Any:
-        return real(self, method, path, body, **options) if method == "GET" else {}
-
-    real = Proxies._request
-    with replaced(Proxies, "_request", deaf):
+    with replaced(*defects.PROXY_CHANGES_IGNORED):
         ordinary_cut(rmq_stage)
 
 
 def test_a_cut_that_reports_success_and_closes_nothing(rmq_stage: Stage) -> None:
     """``swallow`` is disabled too: lifting it closes connections for an instant, which a cluster may not survive."""
-
-    def deaf(self: Proxies, method: str, path: str, body: Any = None, **options: Any) -> Any:
-        return {} if path == "/populate" else real(self, method, path, body, **options)
-
-    real = Proxies._request
-    with replaced(Proxies, "_request", deaf), replaced(Link, "swallow", lambda self: None):
+    with replaced(*defects.PROXY_CLOSE_IGNORED), replaced(*defects.SWALLOW_IGNORED):
         ordinary_cut(rmq_stage)
 
 
 def test_a_heal_that_has_no_effect(rmq_stage: Stage) -> None:
-    def sticking(self: Proxies, name: str, on: bool) -> None:
-        if not on:
-            real(self, name, on)
-
-    real = Proxies.enable
-    with replaced(Proxies, "enable", sticking):
+    with replaced(*defects.PROXY_ENABLE_IGNORED):
         ordinary_cut(rmq_stage)
 
 
@@ -199,11 +179,8 @@ def test_a_broker_that_crashes_and_restarts(rmq_stage: Stage) -> None:
 
 
 def test_a_watcher_that_died(rmq_stage: Stage, rmq_stack: Any) -> None:
-    def ends_its_thread() -> Any:
-        raise SystemExit
-
     watch = rmq_stack.watchers.running[0]
-    with replaced(watch, "_probe", ends_its_thread):
+    with replaced(*defects.build_fatal_probe(watch)):
         await_match(lambda: watch.is_stalled, bool, what="the watcher dead", within=seconds(5))
     ordinary_load(rmq_stage)
 

@@ -5,35 +5,44 @@ Add to it when something new is documented. Never remove an entry: keep an alias
 
 from __future__ import annotations
 
-import contextlib
-import importlib
+import argparse
 import inspect
-import io
+import pkgutil
 import subprocess
 import sys
 from pathlib import Path
+from unittest.mock import Mock
 
 import pytest
 
-from pytest_rmqha import cli
-from pytest_rmqha.backends.containers.parts import Parts
+from pytest_rmqha import cli, testing
+from pytest_rmqha.backends.containers import parts
+from pytest_rmqha.backends.containers.stack import Stack
+from pytest_rmqha.commands import verify
+from pytest_rmqha.commands.words import expand_short_options
+from pytest_rmqha.config.deployment.loader import load_deployment
+from pytest_rmqha.config.loading.configuration import Configuration
+from pytest_rmqha.expectations.line import Line
 from pytest_rmqha.results import exit_code
 from pytest_rmqha.results.former_names import to_present_nodeid
 from pytest_rmqha.runs.settings import OPTIONS
 from pytest_rmqha.session import hookspecs
 from pytest_rmqha.session.capabilities import CAPABILITIES
 from pytest_rmqha.session.markers import MARKERS
-from pytest_rmqha.workload.workload import Workload
+from pytest_rmqha.timeline import Timeline
+from pytest_rmqha.workload.workload import Access, Workload
+from tests.support.small_deployments import write_deployment
 
 HERE = Path(__file__).parent
 SIGNATURES = (HERE / "public_signatures.txt").read_text().splitlines()
 """One line per name: ``module:name``, or ``module:Class.member``, followed by the parameters of a callable."""
-STACK = "cluster config_files engine folders front imported load_password timeline topology worn"
+WORKLOAD_ATTRIBUTES = "collect history publish_some queues running wire"
+STACK_ATTRIBUTES = "cluster config_files engine folders front imported load_password timeline topology worn"
 FIXTURES = (
-    "rmq_balancers rmq_budget rmq_chaos rmq_cluster rmq_links rmq_observe rmq_random rmq_settings rmq_stack rmq_stage "
-    "rmq_timeline rmq_topology rmq_vip rmq_workload rmq_amqp_url rmq_app"
+    "rmq_amqp_url rmq_app rmq_balancers rmq_budget rmq_chaos rmq_cluster rmq_diagnose rmq_links rmq_note rmq_observe "
+    "rmq_random rmq_series rmq_settings rmq_stack rmq_stage rmq_timeline rmq_topology rmq_vip rmq_workload"
 )
-MARKED = {
+MARKER_PARAMETERS = {
     "rmq_scenario": "ids kind",
     "rmq_fresh_cluster": "",
     "rmq_requires": "capabilities",
@@ -42,64 +51,75 @@ MARKED = {
     "rmq_variant": "name",
     "rmq_profile": "name",
     "rmq_safety_checks": "",
+    "rmq_on_servers": "several_members",
 }
-REQUIRED = (
-    "majority all_disc balancers five_nodes khepri links mirrors mnesia no_mirrors one_disc quorum ram reference single three_nodes "
-    "two_balancers two_discs two_nodes two_rams vip vip_amqp vip_management haproxy proxy_amqp no_vip_pair app"
+CAPABILITY_NAMES = (
+    "all_disc app balancers campaign disks disposable five_nodes haproxy khepri links majority mirroring_policy "
+    "mirrors mnesia no_mirrors no_stranded_publishers no_vip_pair one_disc proxy_amqp quorum ram reference replay "
+    "rollout safe_dead_lettering servers single stranded_publishers streams three_nodes two_balancers two_discs "
+    "two_nodes two_rams unsynced_classic_queues upgrade vip vip_amqp vip_management"
 )
 HOOKS = "capabilities manifest scenario_ended scenarios topology"
 SETTINGS = (
-    "topology version store image balancer_image client_image toxiproxy_image config config_base profile seed deadline keep reuse reports "
-    "budget_scale dump shard resume lang plan agreement upgrade_to deployment app"
+    "agreement allow_clients app balancer_image budget_scale campaign campaign_disks client_host client_image config "
+    "config_base confirm deadline deployment disks dump image keep lang plan profile replay reports resume reuse "
+    "rollout scenario seed servers shard shrink store topology toxiproxy_image upgrade_to version"
 )
-COMMANDS = {
-    "verify": "--install-engine",
-    "config export": "DIR --version --store",
-    "config check": "DIR --deployment --topology --broker-image --balancer-image --version --store",
-    "up": "--deployment --topology --version --store --image --balancer-image --client-image --toxiproxy-image --config --reports",
-    "down": "RUN",
-    "images": "list build verify --deployment --version --line --all-lines --runner --registry --broker-image --balancer-image --toxiproxy-image --client-image",
-    "clean": "--run --all",
-    "doctor": "",
-    "init": "DIR",
-    "run": "--engine-socket --registry",
-    "report merge": "RUN --into --reports",
-    "report verdict": "RUN --lang --into --reports",
-    "report annotations": "RUN --format --reports",
-    "report compare": "--reports",
-    "report matrix": "RUN --into --reports",
-    "report summary": "RUN --lang --reports",
-}
+COMMANDS = dict(line.split(":") for line in (HERE / "public_commands.txt").read_text().splitlines())
+"""The options, operands and choices of each command. ``verify`` has no parser of its own, and takes the settings."""
+PRINT_NODE_IDS = """
+from scripts.scenarios import MARKS, collect_tests
+for test in collect_tests():
+    print(",".join(test.stash[MARKS].ids), test.stash[MARKS].kind, test.nodeid)
+"""
+
+
+def run_python(*arguments: str, cwd: Path) -> list[str]:
+    result = subprocess.run([sys.executable, *arguments], cwd=cwd, capture_output=True, text=True)
+    assert result.returncode == 0, result.stdout + result.stderr
+    return result.stdout.splitlines()
+
+
+def check_signature(line: str) -> None:
+    """Check a line of ``SIGNATURES``. A parameter that ends in ``=`` is passed by keyword, and may move."""
+    path, *frozen = line.split()
+    owner_path, _, name = path.replace(":", ".").rpartition(".")
+    owner = pkgutil.resolve_name(f"pytest_rmqha.{owner_path}")
+    assert hasattr(owner, name) or name in getattr(owner, "__dataclass_fields__", ()), line
+    if not frozen:
+        return
+
+    parameters = inspect.signature(getattr(owner, name)).parameters
+    positional = [parameter.name for parameter in parameters.values() if parameter.kind is not parameter.KEYWORD_ONLY]
+    frozen_positional = [word for word in frozen if not word.endswith("=")]
+    assert positional[: len(frozen_positional)] == frozen_positional, line
+    assert {word.rstrip("=") for word in frozen} <= set(parameters), line
 
 
 @pytest.mark.parametrize("module", sorted({line.partition(":")[0] for line in SIGNATURES}))
 def test_names_and_parameters_stay(module: str) -> None:
-    for line in (line for line in SIGNATURES if line.startswith(f"{module}:")):
-        path, *frozen = line.partition(":")[2].split()
-        owner = importlib.import_module(f"pytest_rmqha.{module}")
-        if "." in path:
-            owner = getattr(owner, path.partition(".")[0])
-        name = path.rpartition(".")[2]
-        assert name in {*dir(owner), *getattr(owner, "__dataclass_fields__", ())}, line
-        if frozen:
-            parameters = inspect.signature(getattr(owner, name)).parameters.values()
-            positional = [one.name for one in parameters if one.kind is not one.KEYWORD_ONLY]
-            in_order = [word for word in frozen if not word.endswith("=")]
-            assert positional[: len(in_order)] == in_order, line
-            assert {word.rstrip("=") for word in frozen} <= {one.name for one in parameters}, line
+    for line in SIGNATURES:
+        if line.startswith(f"{module}:"):
+            check_signature(line)
+
+
+def test_testing_module_exports_exactly_the_frozen_names() -> None:
+    frozen = (HERE / "public_testing_names.txt").read_text().split()
+
+    assert set(testing.__all__) == set(frozen)
+    assert [name for name in frozen if not hasattr(testing, name)] == []
 
 
 def test_node_ids_and_their_scenario_ids_stay() -> None:
     """Resumed and merged runs, and users' selections, match tests by node id."""
-    code = (
-        "from scripts.scenarios import MARKS, collect_tests\n"
-        "for test in collect_tests(): print(','.join(test.stash[MARKS].ids), test.stash[MARKS].kind, test.nodeid)"
-    )
-    root = Path(cli.__file__).parents[1]
-    found = subprocess.run([sys.executable, "-c", code], cwd=root, capture_output=True, text=True, check=True).stdout
+    expected = set()
+    for line in (HERE / "public_node_ids.txt").read_text().splitlines():
+        scenario_ids, kind, nodeid = line.split(maxsplit=2)
+        expected.add(f"{scenario_ids} {kind} {to_present_nodeid(nodeid)}")
 
-    frozen = (line.rpartition(" ") for line in (HERE / "public_node_ids.txt").read_text().splitlines())
-    assert {f"{marks} {to_present_nodeid(nodeid)}" for marks, _, nodeid in frozen} - set(found.splitlines()) == set()
+    collected = run_python("-c", PRINT_NODE_IDS, cwd=HERE.parents[2])
+
+    assert expected - set(collected) == set()
 
 
 def test_exit_codes_stay() -> None:
@@ -114,55 +134,94 @@ def test_the_fakes_that_the_manual_imported_stay() -> None:
     assert len(World().nodes) == 3 and Answer().code == 0
 
 
-def test_the_stack_has_what_plays_ask_it_for() -> None:
-    made = (
-        set(Parts.__post_init__.__code__.co_names)
-        | set(Parts.assemble.__code__.co_names)
-        | set(Parts._make_handles.__code__.co_names)
+def test_attributes_of_the_stack_stay(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(parts, "Engine", lambda run: Mock(run=run, image_config=lambda _tag: {}))
+    monkeypatch.setattr("pytest_rmqha.dialling.seal", Mock())  # a seal would outlast this test
+    configuration = Configuration.of_deployment(load_deployment(write_deployment(tmp_path, brokers=3)))
+
+    stack = Stack(
+        run="run",
+        topology=configuration.topology,
+        images=dict.fromkeys(("broker", "balancer", "client", "toxiproxy"), "image"),
+        configuration=configuration,
+        compose_file=tmp_path / "unused.yaml",
+        reports=tmp_path / "reports",
+        timeline=Timeline(),
+        line=Line("3.10"),
     )
-    known = set(dir(Parts)) | set(Parts.__annotations__) | made
-    assert set(STACK.split()) - known == set()
-    assert {"wire", "queues", "running", "publish_some", "collect", "history"} <= set(dir(Workload)) | set(
-        Workload.__annotations__
-    )
+
+    assert [name for name in STACK_ATTRIBUTES.split() if not hasattr(stack, name)] == []
 
 
-def test_fixtures_stay(pytestconfig: pytest.Config) -> None:
-    found: set[str] = set()
-    for name in ("stack_fixture", "stage_fixture", "fixtures"):
-        module = importlib.import_module(f"pytest_rmqha.session.{name}")
-        found |= {
-            name
-            for name, value in vars(module).items()
-            if "fixture" in type(value).__name__.lower()
-            or hasattr(value, "_pytestfixturefunction")  # before pytest 8.4
-        }
+def test_attributes_of_the_workload_stay() -> None:
+    workload = Workload(Mock(), Timeline(), Access("host", "user", "password"), ("orders",))
 
-    assert set(FIXTURES.split()) - found == set()
+    # hasattr would read ``history``, which raises until the workload has ended.
+    assert set(WORKLOAD_ATTRIBUTES.split()) - set(dir(workload)) == set()
 
 
-def test_markers_and_what_they_take_stay() -> None:
-    for name, parameters in MARKED.items():
+def test_fixtures_stay_available_in_an_empty_project(tmp_path: Path) -> None:
+    listing = run_python("-m", "pytest", "--fixtures", cwd=tmp_path)
+
+    available = {line.partition(" ")[0] for line in listing}
+    assert set(FIXTURES.split()) - available == set()
+
+
+def test_markers_and_their_parameters_stay() -> None:
+    for name, parameters in MARKER_PARAMETERS.items():
         assert list(inspect.signature(MARKERS[name]).parameters)[: len(parameters.split())] == parameters.split()
-    assert set(REQUIRED.split()) - set(CAPABILITIES) == set()
+    assert set(CAPABILITY_NAMES.split()) - set(CAPABILITIES) == set()
 
 
 def test_hooks_stay() -> None:
     assert [name for name in HOOKS.split() if not hasattr(hookspecs, f"pytest_rmqha_{name}")] == []
 
 
-def test_settings_stay_in_all_three_places() -> None:
-    known = {(knob.option, knob.environment, knob.ini) for knob in OPTIONS}
+@pytest.mark.parametrize("name", SETTINGS.split())
+def test_setting_keeps_its_options_variable_and_ini_key(name: str, pytestconfig: pytest.Config) -> None:
+    dashed = name.replace("_", "-")
+    spellings = {(option.option, option.environment, option.ini) for option in OPTIONS}
 
-    for name in SETTINGS.split():
-        assert (f"--rmq-{name.replace('_', '-')}", f"RMQ_{name.upper()}", f"rmq_{name}") in known
+    assert (f"--rmq-{dashed}", f"RMQ_{name.upper()}", f"rmq_{name}") in spellings
+    assert expand_short_options([f"--{dashed}=1"]) == [f"--rmq-{dashed}=1"]
+
+    # Both raise ValueError for a name that pytest's parser does not know.
+    pytestconfig.getoption(f"--rmq-{dashed}")
+    pytestconfig.getini(f"rmq_{name}")
+
+
+def list_arguments(parser: argparse.ArgumentParser) -> set[str]:
+    """Return the parser's options, and the choices or else the placeholder of each operand."""
+    arguments: set[str] = set()
+    for action in parser._actions:
+        if action.option_strings:
+            arguments.update(action.option_strings)
+        elif action.choices:
+            arguments.update(action.choices)
+        else:
+            arguments.update(str(action.metavar).split())
+    return arguments
 
 
 @pytest.mark.parametrize("command", COMMANDS)
-def test_commands_and_their_options_stay(command: str) -> None:
-    said = io.StringIO()
-    with contextlib.redirect_stdout(said), pytest.raises(SystemExit) as ended:
+def test_commands_and_their_options_stay(command: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    """``--help`` only serves to find the parser that handles the command."""
+    parsers: list[argparse.ArgumentParser] = []
+    monkeypatch.setattr(argparse.ArgumentParser, "print_help", lambda parser: parsers.append(parser))
+
+    with pytest.raises(SystemExit):
         cli.main([*command.split(), "--help"])
 
-    assert ended.value.code == 0
-    assert [word for word in COMMANDS[command].split() if word not in said.getvalue()] == []
+    assert [parser.prog for parser in parsers] == [f"rmqha {command}"]
+    assert set(COMMANDS[command].split()) - list_arguments(parsers[0]) == set()
+
+
+def test_verify_still_takes_install_engine(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    prepare_machine = Mock()
+    monkeypatch.setattr(verify, "_prepare_machine", prepare_machine)
+    monkeypatch.setattr(verify, "_refuse_unknown_names", Mock())  # it would start pytest in this process
+    monkeypatch.setattr(verify, "_become_pytest", Mock(return_value=0))
+    monkeypatch.chdir(tmp_path)
+
+    assert cli.main(["verify", "--install-engine"]) == 0
+    assert prepare_machine.call_args.kwargs["install_engine"] is True

@@ -16,7 +16,7 @@ from tests.plugin import planted, without_engine
 from tests.plugin.bad_input import machine
 from tests.plugin.conftest import HEAD, installed
 
-ROOT = Path(__file__).resolve().parents[2]
+ROOT = Path(__file__).resolve().parents[3]
 BODY = f"""
 import os
 import warnings

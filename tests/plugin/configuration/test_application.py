@@ -23,7 +23,7 @@ from pytest_rmqha.runs.merge import merge
 from tests.plugin.conftest import Session, in_session
 from tests.support.small_deployments import write_files
 
-ROOT = Path(__file__).parents[2]
+ROOT = Path(__file__).parents[3]
 CHAPTER = [f"A{number}" for number in range(1, 8)]
 SCENARIO = '@pytest.mark.rmq_scenario("A1")\n@pytest.mark.rmq_requires("app")\ndef test_killed(): holds()'
 APP = """\

@@ -15,7 +15,7 @@ from pytest_rmqha.results.former_names import CHECK, EXPERIMENT, KINDS, TEST, re
 from pytest_rmqha.runs.manifest import read_manifest, write
 from pytest_rmqha.session.recorder import properties
 
-ROOT = Path(__file__).parents[2]
+ROOT = Path(__file__).parents[3]
 STORED = ROOT / "tests/unit/runs/old_runs/format-3"
 FORMER = "suites/test_0_promises.py::test_the_remaining_brokers_carry_everybody"
 PRESENT = to_present_nodeid(FORMER)

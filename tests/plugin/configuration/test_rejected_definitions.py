@@ -11,7 +11,7 @@ from tests.plugin import without_engine
 from tests.plugin.bad_input import machine
 from tests.plugin.conftest import HEAD, installed
 
-ROOT = Path(__file__).resolve().parents[2]
+ROOT = Path(__file__).resolve().parents[3]
 SCENARIO = """
 @pytest.mark.rmq_scenario("N1")
 def test_stack(rmq_stack):

@@ -20,7 +20,7 @@ import yaml
 from tests.support.manifests import scenario
 from tests.support.run_folders import old_manifest, write_run
 
-ROOT = Path(__file__).resolve().parents[2]
+ROOT = Path(__file__).resolve().parents[3]
 EXAMPLES = ROOT / "examples" / "ci"
 SHARDS = 3
 BROKEN = "BROKEN x: a client stayed connected 80 s; see config/rabbitmq.conf:2: heartbeat = 0 (0 never notices)"

@@ -11,7 +11,7 @@ import pkgutil
 import subprocess
 import sys
 from pathlib import Path
-from unittest.mock import Mock
+from unittest.mock import Mock, create_autospec
 
 import pytest
 
@@ -206,14 +206,15 @@ def list_arguments(parser: argparse.ArgumentParser) -> set[str]:
 @pytest.mark.parametrize("command", COMMANDS)
 def test_commands_and_their_options_stay(command: str, monkeypatch: pytest.MonkeyPatch) -> None:
     """``--help`` only serves to find the parser that handles the command."""
-    parsers: list[argparse.ArgumentParser] = []
-    monkeypatch.setattr(argparse.ArgumentParser, "print_help", lambda parser: parsers.append(parser))
+    print_help = create_autospec(argparse.ArgumentParser.print_help)
+    monkeypatch.setattr(argparse.ArgumentParser, "print_help", print_help)
 
     with pytest.raises(SystemExit):
         cli.main([*command.split(), "--help"])
 
-    assert [parser.prog for parser in parsers] == [f"rmqha {command}"]
-    assert set(COMMANDS[command].split()) - list_arguments(parsers[0]) == set()
+    [parser] = print_help.call_args.args
+    assert parser.prog == f"rmqha {command}"
+    assert set(COMMANDS[command].split()) - list_arguments(parser) == set()
 
 
 def test_verify_still_takes_install_engine(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:

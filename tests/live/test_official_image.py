@@ -131,7 +131,7 @@ def test_scenario_passes_on_the_management_variant(client: docker.DockerClient, 
 
 def test_a_broker_whose_boot_fails_is_restarted(run_with: Callable[..., Run]) -> None:
     """C15 makes two boots fail, repairs the cookie file and expects the broker to return by itself."""
-    run = run_with(MANAGEMENT, "a_cookie_file_that_others_may_read", "--rmq-profile=weekly", "--rmq-dump=always")
+    run = run_with(MANAGEMENT, "bad_cookie_permissions", "--rmq-profile=weekly", "--rmq-dump=always")
 
     assert list(run.outcomes.values()) == ["passed"], run.output[-4000:]
     assert run.folder is not None

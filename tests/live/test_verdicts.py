@@ -14,7 +14,7 @@ import pytest
 from tests.support.definitions import bind, exchange, export, policy, queue
 
 ROOT = Path(__file__).resolve().parents[2]
-QUEUES = "declare_is or each_durable_queue or confirmed_messages_wait or remaining_brokers or every_route_works"
+QUEUES = "declared_objects or each_durable_queue or confirmed_messages_wait or remaining_brokers or every_route_works"
 MIRRORED = {"ha-mode": "all", "ha-sync-mode": "automatic"}
 
 

@@ -1,7 +1,7 @@
 """Builds *imitations* of the official RabbitMQ, HAProxy and nginx images; ``official/README.md`` says what they keep.
 
-``python tests/live/imitation.py haproxy nginx 4.3`` builds those named and prints their tags. A release series that Debian does not
-package, such as 4.2, needs micromamba, which fetches conda-forge's build of that broker.
+``python tests/live/imitation.py haproxy nginx 4.3`` builds those named and prints their tags. A release series that
+Debian does not package, such as 4.2, needs micromamba, which fetches conda-forge's build of that broker.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""A pytest plugin that plants defects in the scenarios under load, and makes them small. test_planted_load.py loads it."""
+"""A pytest plugin that shrinks the scenarios under load and plants defects in them. test_planted_load.py loads it."""
 
 from __future__ import annotations
 

@@ -1,4 +1,7 @@
-"""Runs pytest with other clocks than the engine's, as with Docker Desktop. Unlike a time namespace, this needs no privileges."""
+"""Runs pytest with other clocks than the engine's, as with Docker Desktop.
+
+Unlike a time namespace, this needs no privileges.
+"""
 
 import runpy
 import time

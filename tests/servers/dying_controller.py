@@ -1,4 +1,7 @@
-"""``python -m tests.servers.dying_controller FOLDER FAULT SECONDS`` injects a fault with that undo time, and dies by SIGKILL."""
+"""Injects a fault that undoes itself after SECONDS, and then dies by SIGKILL.
+
+Usage: ``python -m tests.servers.dying_controller FOLDER FAULT SECONDS``
+"""
 
 import os
 import signal

@@ -1,4 +1,4 @@
-"""A docker engine on a socket of its own: it answers questions, makes nothing, and remembers what it was asked to do."""
+"""A fake Docker engine on its own socket. It answers queries, creates nothing, and records every request."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ def _labelled(found: Any, wanted: list[str]) -> Any:
 
 @dataclass
 class FakeEngine:
-    """``images``: those that are there, with their environment; None: all of them. ``answers``: path -> JSON or bytes."""
+    """``images`` maps present images to their environment (None: all exist), and ``answers`` paths to JSON or bytes."""
 
     socket: Path
     api: str = "1.41"

@@ -1,4 +1,4 @@
-"""What lands in the results of allure, in real sessions of allure-pytest."""
+"""The Allure results that real sessions of allure-pytest write."""
 
 from __future__ import annotations
 
@@ -84,7 +84,7 @@ def test_a_scenario_is_labelled_with_its_chapter_and_ids(results: dict[str, dict
     assert labels(results["test_shown"], "severity") == ["normal"]
 
 
-def test_acts_are_steps_and_attachments_have_their_types(results: dict[str, dict[str, Any]]) -> None:
+def test_actions_are_steps_and_attachments_keep_their_types(results: dict[str, dict[str, Any]]) -> None:
     green = results["test_green"]
 
     steps = [step["name"] for step in green["steps"]]
@@ -115,14 +115,14 @@ def test_nothing_is_recorded_from_another_thread(results: dict[str, dict[str, An
         ("KeyError", "Harness: an unexpected error"),
     ],
 )
-def test_a_red_test_has_one_category(results: dict[str, dict[str, Any]], error: str, category: str) -> None:
+def test_failed_test_has_one_category(results: dict[str, dict[str, Any]], error: str, category: str) -> None:
     result = results[f"test_red[{error}]"]
 
     assert first_match(result["status"], result["statusDetails"]["message"]) == category
 
 
 def first_match(status: str, message: str) -> str:
-    """As Allure 2 and 3 do: the first one in order; the expression matches the whole message."""
+    """Pick a category as Allure 2 and 3 do: the first whose pattern matches the whole message."""
     for category in allure.categories():
         if status in category["matchedStatuses"] and re.fullmatch(category.get("messageRegex", r"[\s\S]*"), message):
             return str(category["name"])
@@ -141,17 +141,17 @@ class NoAnswerFromX(ToolFailed):
         (HarnessError, "Harness: the test could not be carried out"),
     ],
 )
-def test_subclasses_go_with_their_parents(error: type[Exception], category: str) -> None:
+def test_error_subclass_gets_the_category_of_its_parent(error: type[Exception], category: str) -> None:
     assert first_match("broken", f"{error.__module__}.{error.__name__}: what\nhappened") == category
 
 
-def test_an_error_that_only_is_mentioned_does_not_count() -> None:
+def test_error_that_is_only_mentioned_does_not_decide_the_category() -> None:
     message = f"{NoVerdict.__module__}.NoVerdict: nothing\nAnd the fault was not healed: {StackNotUp.__name__}: x"
 
     assert first_match("broken", message) == "Harness: undecided for lack of evidence"
 
 
-def test_expressions_need_no_flags_that_javascript_has_not() -> None:
+def test_category_patterns_need_no_flags_that_javascript_lacks() -> None:
     assert not any("(?s" in category.get("messageRegex", "") for category in allure.categories())
 
 
@@ -178,7 +178,7 @@ def test_without_a_folder_nothing_is_written(
     assert list(tmp_path.iterdir()) == []
 
 
-def test_without_alluredir_everything_does_nothing(tmp_path: Path) -> None:
+def test_recording_is_disabled_without_alluredir(tmp_path: Path) -> None:
     assert session(tmp_path).startswith("5 failed, 3 passed")
 
     assert not list(tmp_path.rglob("*-result.json"))

@@ -1,4 +1,4 @@
-"""A command in a container ends in time or is ended, with all that it started and nothing else."""
+"""A command in a container finishes in time, or is killed together with its children only."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ from tests.support.waits import WAIT_TIMEOUT
 
 
 class Stream:
-    """What was said, and then nothing until it is closed, unless it ends."""
+    """Yields its output, then either ends or blocks until it is closed."""
 
     def __init__(self, *said: tuple[bytes | None, bytes | None], ends: bool, can_be_cut: bool = True) -> None:
         self._said, self._ends, self._can_be_cut = iter(said), ends, can_be_cut
@@ -63,7 +63,7 @@ class Api:
         return {"ExitCode": self.code}
 
 
-def test_what_ends_in_time_is_an_answer_and_the_command_is_as_it_was_asked() -> None:
+def test_command_runs_unchanged_and_returns_its_result() -> None:
     api = Api(Stream((b"so", None), (None, b"but"), (b"me", None), ends=True), 3)
     assert run_in_container(api, "c", ("pkill", "-f", "it"), user="rabbitmq", within=5) == ExecResult(3, "some", "but")
     [(command, more)] = api.asked
@@ -72,7 +72,7 @@ def test_what_ends_in_time_is_an_answer_and_the_command_is_as_it_was_asked() -> 
 
 
 @pytest.mark.parametrize("can_be_cut", [True, False])
-def test_what_does_not_end_is_named_with_its_limit_and_killed_inside(can_be_cut: bool) -> None:
+def test_command_that_times_out_is_killed_and_reported_with_its_limit(can_be_cut: bool) -> None:
     api = Api(Stream((b"asking rabbit@rmq2", None), ends=False, can_be_cut=can_be_cut))
     with pytest.raises(ToolFailed, match=r"rabbitmqctl reset did not finish within 0\.2 s.*asking rabbit@rmq2"):
         run_in_container(api, "c", ("rabbitmqctl", "reset"), user="", within=0.2)
@@ -99,8 +99,8 @@ FRAMES = struct.pack(">BxxxL", 1, 5) + b"held\n" + struct.pack(">BxxxL", 2, 4) +
 
 
 @pytest.mark.parametrize("cut", [0, 3, 8, 20, None])
-def test_output_that_comes_with_the_head_of_the_engines_answer_is_not_lost(tmp_path: Path, cut: int | None) -> None:
-    """``cut``: how many bytes of it come together with the head; all where it is None."""
+def test_output_that_arrives_with_the_response_header_is_kept(tmp_path: Path, cut: int | None) -> None:
+    """``cut`` is the number of bytes that arrive with the header; None means all."""
     address = str(tmp_path / "engine.sock")
     with socket.socket(socket.AF_UNIX) as listening:
         listening.bind(address)
@@ -112,7 +112,7 @@ def test_output_that_comes_with_the_head_of_the_engines_answer_is_not_lost(tmp_p
 
 
 @pytest.mark.parametrize("kept", [3, 8, 11, len(FRAMES) - 1])
-def test_output_that_breaks_off_is_no_answer(tmp_path: Path, kept: int, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_truncated_output_is_an_error(tmp_path: Path, kept: int, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(f"{__name__}.FRAMES", FRAMES[:kept])
     address = str(tmp_path / "engine.sock")
     with socket.socket(socket.AF_UNIX) as listening:
@@ -126,7 +126,7 @@ def test_output_that_breaks_off_is_no_answer(tmp_path: Path, kept: int, monkeypa
 
 
 def _engine(listening: socket.socket, cut: int | None) -> None:
-    """An engine that knows the three questions of an exec; it ends with the listening socket."""
+    """Serve the three requests of an exec, until the listening socket is closed."""
     with contextlib.suppress(OSError):
         while True:
             connection, _ = listening.accept()
@@ -151,7 +151,7 @@ def _answer(connection: socket.socket, cut: int | None) -> None:
         connection.sendall(head + body)
 
 
-def test_a_brokers_tools_are_given_longer() -> None:
+def test_broker_tools_get_a_longer_timeout() -> None:
     assert default_timeout(("rabbitmqctl", "join_cluster", "x")) == TOOLS_LIMIT
     assert default_timeout(("pgrep", "haproxy")) == default_timeout(()) == LIMIT
 
@@ -165,7 +165,7 @@ GOES_ON = {
 
 @pytest.mark.parametrize("body", GOES_ON.values(), ids=GOES_ON)
 def test_the_killing_script_ends_the_marked_command_and_its_children_alone(body: str) -> None:
-    """A shell whose child dies goes on, unless it was stopped before. All of them hold its output, which ends with the last."""
+    """A shell outlives its child unless it is stopped first. The output closes when the last process exits."""
     token = os.urandom(8).hex()
     ours, other = (
         subprocess.Popen(

@@ -21,7 +21,7 @@ def git(folder: Path, *words: str) -> str:
 
 @pytest.fixture
 def stack(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
-    """A committed folder in a repository; the surroundings name another one, as in a git hook."""
+    """A committed folder in a repository. The environment names another repository, as in a git hook."""
     git(tmp_path, "init", "-q")
     folder = tmp_path / "my stack"
     folder.mkdir()
@@ -32,7 +32,7 @@ def stack(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     return folder
 
 
-def test_the_last_commit_of_the_folder_and_no_other(stack: Path) -> None:
+def test_commit_is_the_last_one_that_changed_the_folder(stack: Path) -> None:
     found = read_commit(stack)
     first = git(stack, "rev-parse", "HEAD")
     (stack.parent / "other").write_text("b")
@@ -43,13 +43,13 @@ def test_the_last_commit_of_the_folder_and_no_other(stack: Path) -> None:
 
 
 @pytest.mark.parametrize("name", ["haproxy.cfg", "new.sh"])
-def test_what_is_not_committed_is_said(stack: Path, name: str) -> None:
+def test_uncommitted_changes_are_reported(stack: Path, name: str) -> None:
     (stack / name).write_text("changed")
     found = read_commit(stack)
     assert found is not None and found["changed"] is True
 
 
-def test_a_folder_that_nobody_committed_has_none(stack: Path, tmp_path: Path) -> None:
+def test_untracked_folder_has_no_commit(stack: Path, tmp_path: Path) -> None:
     (tmp_path / "untracked").mkdir()
     assert read_commit(tmp_path / "untracked") is None
     assert read_commit(tmp_path / "not there") is None

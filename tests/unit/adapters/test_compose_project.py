@@ -1,4 +1,4 @@
-"""Every command of a run's compose project is bounded, that of testcontainers as well, and ends with all that it started."""
+"""Every Compose command has a time limit, and is killed together with its children."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ def child(tmp_path: Path) -> Path:
 
 @pytest.fixture
 def docker(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
-    """What is run in place of docker: its body is to be written."""
+    """A script that replaces ``docker``. The test supplies its body."""
     client = tmp_path / "bin" / "docker"
     client.parent.mkdir()
     client.touch(mode=0o755)
@@ -70,7 +70,7 @@ def test_the_project_is_rendered_for_each_command_and_never_saved(docker: Path, 
     ]
 
 
-def test_a_start_that_does_not_end_is_named_with_its_limit_and_goes_with_its_plug_in(
+def test_start_that_times_out_names_its_limit_and_kills_the_plugin(
     docker: Path, project: ComposeProject, child: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     docker.write_text("#!/bin/sh\n" + HANGS.format(child=child))
@@ -80,9 +80,7 @@ def test_a_start_that_does_not_end_is_named_with_its_limit_and_goes_with_its_plu
     wait_until(lambda: not runs(child), "the child's end")
 
 
-def test_an_interrupt_leaves_no_plug_in_that_goes_on_creating(
-    docker: Path, project: ComposeProject, child: Path
-) -> None:
+def test_interrupt_kills_the_compose_plugin(docker: Path, project: ComposeProject, child: Path) -> None:
     docker.write_text("#!/bin/sh\n" + HANGS.format(child=child))
 
     def interrupt() -> None:
@@ -95,13 +93,13 @@ def test_an_interrupt_leaves_no_plug_in_that_goes_on_creating(
     wait_until(lambda: not runs(child), "the child's end")
 
 
-def test_an_interrupt_within_the_start_of_a_process_is_obeyed_when_it_can_be_ended(
+def test_interrupt_during_process_creation_is_deferred_until_it_can_be_killed(
     docker: Path, project: ComposeProject, child: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     docker.write_text("#!/bin/sh\n" + HANGS.format(child=child))
 
     class Slow(subprocess.Popen[str]):
-        """The process runs already when the signal comes, and its number is not known yet."""
+        """The signal arrives after the process has started, but before its pid is known."""
 
         def __init__(self, *arguments: Any, **more: Any) -> None:
             super().__init__(*arguments, **more)
@@ -114,14 +112,14 @@ def test_an_interrupt_within_the_start_of_a_process_is_obeyed_when_it_can_be_end
     wait_until(lambda: not runs(child), "the child's end")
 
 
-def test_a_start_that_fails_says_what_compose_said(docker: Path, project: ComposeProject) -> None:
+def test_failed_start_quotes_the_output_of_compose(docker: Path, project: ComposeProject) -> None:
     docker.write_text("#!/bin/sh\necho no network >&2; exit 1")
     with pytest.raises(StackNotUp, match="docker compose up failed: no network"):
         project.start()
 
 
 def runs(child: Path) -> bool:
-    """Not dead, nor dead and not yet waited for by whoever inherited it."""
+    """Return whether the process exists and is not a zombie."""
     try:
         return Path(f"/proc/{child.read_text().strip()}/stat").read_text().rpartition(")")[2].split()[0] not in (
             "Z",
@@ -131,7 +129,7 @@ def runs(child: Path) -> bool:
         return False
 
 
-def test_the_digest_of_a_compose_file_is_of_its_services_wherever_it_lies() -> None:
+def test_compose_digest_depends_on_the_services_and_not_on_the_path() -> None:
     def of(**changes: object) -> str:
         volumes = [{"type": "bind", "source": "/here/tls", "target": "/tls"}]
         return compose.hash_services(

@@ -13,14 +13,14 @@ def answer(monkeypatch):
 
 
 @pytest.mark.parametrize("version", ["2.26.1-4", "5.5.1", "dev"])
-def test_a_plug_in_is_accepted_also_without_a_version_number(answer, version):
+def test_a_plugin_is_accepted_also_without_a_version_number(answer, version):
     answer(0, version)
 
     assert engine_check.require_compose() == version
 
 
 @pytest.mark.parametrize(("code", "output"), [(0, "1.29.2"), (1, "dev"), (0, "Usage: docker")])
-def test_anything_else_is_refused(answer, code, output):
+def test_unusable_compose_version_is_refused(answer, code, output):
     answer(code, output)
 
     with pytest.raises(UserInputError):

@@ -1,4 +1,4 @@
-"""An engine that can't freeze a busy container at once is asked again, a few times, and the fault is dated by the one that worked."""
+"""Pausing a busy container is retried, and the fault is dated by the attempt that succeeded."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ def engine(monkeypatch: pytest.MonkeyPatch, *answers: str) -> tuple[Engine, list
 
 
 @pytest.mark.parametrize("failures", range(PAUSE_ATTEMPTS))
-def test_a_busy_container_is_frozen_in_the_end(monkeypatch: pytest.MonkeyPatch, failures: int) -> None:
+def test_pause_of_a_busy_container_is_retried(monkeypatch: pytest.MonkeyPatch, failures: int) -> None:
     it, asked = engine(monkeypatch, *[BUSY] * failures, "")
 
     at = it.pause("rmq1")
@@ -38,7 +38,7 @@ def test_a_busy_container_is_frozen_in_the_end(monkeypatch: pytest.MonkeyPatch, 
     assert (asked[-2] if failures else 0) <= at <= asked[-1]
 
 
-def test_one_that_never_freezes_is_a_tool_failure(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_container_that_never_pauses_is_a_tool_failure(monkeypatch: pytest.MonkeyPatch) -> None:
     it, asked = engine(monkeypatch, *[BUSY] * (PAUSE_ATTEMPTS + 1))
 
     with pytest.raises(ToolFailed, match=r"pause rmq1: .*unable to freeze"):
@@ -46,7 +46,7 @@ def test_one_that_never_freezes_is_a_tool_failure(monkeypatch: pytest.MonkeyPatc
     assert len(asked) == PAUSE_ATTEMPTS
 
 
-def test_another_refusal_is_not_asked_again(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_other_pause_errors_are_not_retried(monkeypatch: pytest.MonkeyPatch) -> None:
     it, asked = engine(monkeypatch, "Container 1 is not running", "")
 
     with pytest.raises(ToolFailed, match="is not running"):

@@ -1,4 +1,4 @@
-"""The statistics page: its CSV as states, and what is no page."""
+"""Server states are read from HAProxy's statistics CSV, and invalid pages are errors."""
 
 from __future__ import annotations
 
@@ -41,7 +41,7 @@ def test_servers_are_named_by_backend_and_states_keep_their_first_word() -> None
     }
 
 
-def test_a_server_without_an_address_is_told_from_one_that_is_disabled() -> None:
+def test_server_without_an_address_differs_from_a_disabled_one() -> None:
     text = HEADER + "a,s1,0,MAINT (resolution),,\na,s2,0,MAINT (via b/s),,\na,s3,0,DRAIN (agent),,\n"
     assert parse(text) == {"a/s1": "MAINT (resolution)", "a/s2": "MAINT", "a/s3": "DRAIN"}
 
@@ -66,7 +66,7 @@ def test_a_page_without_servers_has_no_states(text: str) -> None:
     assert parse(text) == {}
 
 
-def test_a_listener_is_no_server() -> None:
+def test_listener_row_is_not_read_as_a_server() -> None:
     """``option socket-stats`` gives each its own line; column ``type`` tells them apart."""
     text = HEADER.replace("\n", "type,\n") + "amqp,sock-1,,OPEN,,3,\namqp_brokers,rmq1,0,UP,L4OK,2,\n"
     assert parse(text) == {"amqp_brokers/rmq1": "UP"}
@@ -83,18 +83,18 @@ def test_a_listener_is_no_server() -> None:
         ("x" * 500, "truncated, 500 characters"),
     ],
 )
-def test_what_is_not_the_pages_csv_is_a_tool_that_failed_and_is_named(text: str, told: str) -> None:
+def test_invalid_csv_is_a_tool_failure_that_names_the_page(text: str, told: str) -> None:
     with pytest.raises(ToolFailed, match=f"expected HAProxy statistics as CSV, got .*{told}"):
         parse(text)
 
 
 @pytest.mark.parametrize("last", ["amqp_brokers,rmq2", "amqp_brokers,rmq2,0,,"])
-def test_a_page_that_breaks_off_is_a_tool_that_failed(last: str) -> None:
+def test_truncated_page_is_a_tool_failure(last: str) -> None:
     with pytest.raises(ToolFailed, match="are truncated at amqp_brokers/rmq2"):
         parse(HEADER + "amqp_brokers,rmq1,0,UP,L4OK,\n" + last)
 
 
-def test_a_field_longer_than_any_is_a_tool_that_failed() -> None:
+def test_oversized_field_is_a_tool_failure() -> None:
     with pytest.raises(ToolFailed, match="field larger than field limit"):
         parse(HEADER + "x" * 200_000)
 
@@ -119,16 +119,16 @@ def page() -> Iterator[StatisticsPage]:
         thread.join(2)
 
 
-def test_the_page_is_asked_with_its_password(page: StatisticsPage) -> None:
+def test_page_is_requested_with_its_password(page: StatisticsPage) -> None:
     assert page.states()["amqp_brokers/rmq3"] == "DOWN"
 
 
-def test_a_page_that_refuses_is_a_tool_that_failed(page: StatisticsPage) -> None:
+def test_refused_request_is_a_tool_failure(page: StatisticsPage) -> None:
     with pytest.raises(ToolFailed, match=r"page of 127\.0\.0\.1: HTTP 401"):
         StatisticsPage("127.0.0.1", "u", "wrong", port=page.port).states()
 
 
-def test_a_frozen_page_and_a_dead_one_are_tools_that_failed() -> None:
+def test_frozen_or_dead_haproxy_is_a_tool_failure() -> None:
     with socket.create_server(("127.0.0.1", 0)) as mute:
         port = mute.getsockname()[1]
         with pytest.raises(ToolFailed, match="ReadTimeout"):

@@ -1,4 +1,4 @@
-"""Whose containers may go: only those of an owner that is provably dead."""
+"""Containers are removed only if their owner is provably dead."""
 
 from __future__ import annotations
 
@@ -38,21 +38,21 @@ def test_a_living_owner_keeps_its_run(owner: subprocess.Popen[bytes]) -> None:
     assert owner_is_alive(labels(os.getpid()))
 
 
-def test_a_run_whose_owner_died_may_go(owner: subprocess.Popen[bytes]) -> None:
+def test_run_of_a_dead_owner_may_be_removed(owner: subprocess.Popen[bytes]) -> None:
     its = labels(owner.pid, start=read_start_ticks(owner.pid))
     owner.kill()
     owner.wait()
     assert not owner_is_alive(its)
 
 
-def test_an_owner_that_nobody_reaped_is_dead(owner: subprocess.Popen[bytes]) -> None:
+def test_zombie_owner_counts_as_dead(owner: subprocess.Popen[bytes]) -> None:
     its = labels(owner.pid)
     owner.kill()
     os.waitid(os.P_PID, owner.pid, os.WEXITED | os.WNOWAIT)
     assert not owner_is_alive(its)
 
 
-def test_a_number_given_again_is_another_process(owner: subprocess.Popen[bytes]) -> None:
+def test_reused_pid_is_not_the_owner(owner: subprocess.Popen[bytes]) -> None:
     assert not owner_is_alive(labels(owner.pid, start=str(int(read_start_ticks(owner.pid)) - 1)))
     assert not owner_is_alive(labels(owner.pid, started=f"{time.time() - 3600:.0f}"))
 
@@ -61,7 +61,7 @@ def test_a_reboot_ends_every_owner() -> None:
     assert not owner_is_alive(labels(os.getpid(), **{"boot-id": "another"}))
 
 
-def test_what_cannot_be_known_counts_as_alive(owner: subprocess.Popen[bytes]) -> None:
+def test_owner_in_an_unknown_state_counts_as_alive(owner: subprocess.Popen[bytes]) -> None:
     assert owner_is_alive(labels(owner.pid, host="elsewhere"))
     assert owner_is_alive(labels(owner.pid, pid=""))
 

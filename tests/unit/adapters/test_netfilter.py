@@ -1,4 +1,4 @@
-"""Drop rules read back from nft: what it refuses, what it does not list, and what it could not say."""
+"""Drop rules are read back from nft, and its failures are never mistaken for success."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ RULES = (("input", "udp dport 9"), ("input", "meta l4proto 112"))
 
 
 class Helper:
-    """An engine whose host answers as told; ``scripts`` is what it was given to run."""
+    """An engine with scripted answers. ``scripts`` records what it was asked to run."""
 
     def __init__(self, answer: ExecResult) -> None:
         self.answer = answer
@@ -54,7 +54,7 @@ def test_rules_are_made_in_one_transaction_that_refuses_to_touch_others() -> Non
     ("code", "out", "err", "told"),
     [(1, "", "syntax error, unexpected on", "syntax error"), (0, STANDS.replace(" drop", "", 1), "", "udp dport 9")],
 )
-def test_rules_that_do_not_all_stand_are_a_tool_that_failed(code: int, out: str, err: str, told: str) -> None:
+def test_partly_installed_rules_are_a_tool_failure(code: int, out: str, err: str, told: str) -> None:
     filtered, _ = drops(code, out, err)
     with pytest.raises(
         ToolFailed, match=f"on lb1 could not be installed: .*{told}" if err else "on lb1 could not be installed"
@@ -70,21 +70,21 @@ def test_rules_that_could_never_drop_are_not_even_tried(rules: tuple[tuple[str, 
     assert helper.scripts == []
 
 
-def test_what_all_rules_dropped_is_added_up() -> None:
+def test_drop_counters_of_all_rules_are_summed() -> None:
     assert drops(out=STANDS)[0].dropped() == 7
 
 
 @pytest.mark.parametrize("out", ["", "table inet filter\ntable ip nat\n"])
-def test_no_rules_are_none_when_nft_says_so(out: str) -> None:
+def test_rules_are_absent_when_nft_reports_their_absence(out: str) -> None:
     assert drops(out=out)[0].dropped() is None
 
 
-def test_an_nft_that_fails_has_not_said_that_there_are_none() -> None:
+def test_nft_failure_is_not_mistaken_for_absent_rules() -> None:
     filtered, _ = drops(code=127, err="sh: nft: not found")
     with pytest.raises(ToolFailed, match="could not be listed: sh: nft: not found"):
         filtered.dropped()
 
 
-def test_rules_that_stay_are_a_tool_that_failed() -> None:
+def test_rules_that_survive_removal_are_a_tool_failure() -> None:
     with pytest.raises(ToolFailed, match="could not be removed"):
         drops(out="table inet rmqha_fault\n")[0].lift()

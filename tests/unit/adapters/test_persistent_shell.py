@@ -1,4 +1,4 @@
-"""A question put over and over to one process: a real shell here, behind a wire as the engine has it."""
+"""One shell process runs many commands. A local shell stands behind the engine's stream format."""
 
 import contextlib
 import socket
@@ -15,7 +15,7 @@ from pytest_rmqha.errors import ToolFailed
 
 
 class Engine:
-    """Its containers are this machine; ``begun``: the processes that it was asked for."""
+    """An engine that runs commands locally. ``begun`` lists the processes that it started."""
 
     def __init__(self):
         self.begun = []
@@ -63,7 +63,7 @@ def engine():
         process.wait()
 
 
-def test_one_process_answers_every_time(engine, tmp_path):
+def test_one_shell_process_runs_every_command(engine, tmp_path):
     file = tmp_path / "state"
     shell = PersistentShell(engine, "lb1", ("cat", str(file)))
     for said in ("held\nby lb1", "not held", ""):
@@ -73,12 +73,12 @@ def test_one_process_answers_every_time(engine, tmp_path):
     assert len(engine.begun) == 1
 
 
-def test_a_command_that_fails_says_so_with_its_code(engine):
+def test_failed_command_returns_its_exit_code(engine):
     answer = PersistentShell(engine, "lb1", ("sh", "-c", "echo half; exit 3")).ask()
     assert (answer.code, answer.out) == (3, "half\n")
 
 
-def test_a_check_that_looks_for_a_program_by_its_command_line_does_not_find_the_question(engine):
+def test_process_search_does_not_match_its_own_command(engine):
     shell = PersistentShell(engine, "lb1", ("printf", "%s|", "haproxy", "it's two words"))
     assert shell.ask().out == "haproxy|it's two words|"
     command_line = Path(f"/proc/{engine.begun[0].pid}/cmdline").read_text()
@@ -86,12 +86,12 @@ def test_a_check_that_looks_for_a_program_by_its_command_line_does_not_find_the_
     assert "haproxy" not in command_line
 
 
-def test_a_command_that_reads_gets_nothing_and_not_the_next_question(engine):
+def test_command_that_reads_stdin_does_not_consume_the_next_command(engine):
     shell = PersistentShell(engine, "lb1", ("cat",))
     assert [shell.ask().out for _ in range(2)] == ["", ""]
 
 
-def test_it_begins_anew_after_its_end(engine):
+def test_shell_is_restarted_after_it_exits(engine):
     shell = PersistentShell(engine, "lb1", ("echo", "here"))
     shell.ask()
     engine.begun[0].kill()
@@ -102,7 +102,7 @@ def test_it_begins_anew_after_its_end(engine):
     assert len(engine.begun) == 2
 
 
-def test_an_answer_that_nobody_waited_for_is_not_the_next_ones(engine, tmp_path, monkeypatch):
+def test_late_output_is_not_returned_for_the_next_command(engine, tmp_path, monkeypatch):
     file = tmp_path / "state"
     shell = PersistentShell(engine, "lb1", ("cat", str(file)))
     file.write_text("before")
@@ -118,7 +118,7 @@ def test_an_answer_that_nobody_waited_for_is_not_the_next_ones(engine, tmp_path,
     assert shell.ask().out == "after"
 
 
-def test_a_silent_one_is_given_up_and_ends_with_its_input(engine, monkeypatch):
+def test_silent_shell_is_abandoned_and_exits_when_its_input_closes(engine, monkeypatch):
     monkeypatch.setattr(persistent_shell, "TIMEOUT", 0.2)
     shell = PersistentShell(engine, "lb1", ("sleep", "1"))
     with pytest.raises(ToolFailed, match="no response to sleep 1"):
@@ -126,7 +126,7 @@ def test_a_silent_one_is_given_up_and_ends_with_its_input(engine, monkeypatch):
     assert engine.begun[0].wait(timeout=10) is not None
 
 
-def test_a_way_that_can_not_be_written_to_is_tried_once(engine):
+def test_unwritable_stream_is_tried_only_once(engine):
     class OneWay:
         def close(self):
             pass

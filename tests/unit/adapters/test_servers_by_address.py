@@ -1,4 +1,4 @@
-"""Which servers of a haproxy are a broker's: by their address, whatever they are called; by name where none is told."""
+"""HAProxy's servers are matched to brokers by address, or by name if the page shows no addresses."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from tests.support.fakes import FakePage, World
 
 @dataclass
 class PageWithAddresses:
-    """Servers with states and places; ``mute`` does not answer."""
+    """A statistics page with states and addresses. It does not answer if ``mute`` is set."""
 
     servers: dict[str, tuple[str, str]] = field(default_factory=dict)
     mute: bool = False
@@ -77,7 +77,7 @@ def test_an_ipv6_address_is_read_without_its_brackets() -> None:
     assert balancer(world, {"a/x": ("UP", "[2001:db8::1]:5672")}).sees(node) == {"UP"}
 
 
-def test_a_page_that_tells_no_addresses_is_asked_for_names() -> None:
+def test_page_without_addresses_is_matched_by_server_names() -> None:
     world = World()
     world.pages["lb1"].servers = {"amqp/rmq1": "DOWN", "amqp/rmq2": "UP"}
 
@@ -85,7 +85,7 @@ def test_a_page_that_tells_no_addresses_is_asked_for_names() -> None:
     assert world.balancers[0].sees(world.nodes[0]) == {"DOWN"}
 
 
-def test_a_mute_haproxy_sees_nobody_and_its_servers_are_not_known() -> None:
+def test_silent_haproxy_has_no_known_servers() -> None:
     world = World()
     page = balancer(world, RENAMED, mute=True)
 
@@ -94,7 +94,7 @@ def test_a_mute_haproxy_sees_nobody_and_its_servers_are_not_known() -> None:
         page.servers_of(world.nodes[0])
 
 
-def test_our_page_tells_addresses_and_they_are_read() -> None:
+def test_server_addresses_are_read_from_the_statistics_page() -> None:
     assert "    stats show-legends\n" in render_stats_config("u", "p")
 
     text = "# pxname,svname,status,type,addr,\nb,FRONTEND,OPEN,0,,\nb,s1,UP,2,192.0.2.1:5672,\nb,s2,DOWN 1/2,2,,\n"

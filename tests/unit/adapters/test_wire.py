@@ -28,7 +28,7 @@ def line(**message: Any) -> str:
 
 
 class Peer:
-    """Our end of the pair: the client's container. ``ask`` asks in a thread and returns once the request is here."""
+    """The client's end of the socket pair. ``ask`` sends from a thread, and returns once the request arrives."""
 
     def __init__(self) -> None:
         ours, theirs = socket.socketpair()
@@ -84,7 +84,7 @@ def test_answers_find_their_requests_in_any_order(peer: Peer) -> None:
     assert (one.result(WAIT_TIMEOUT)["n"], two.result(WAIT_TIMEOUT)["n"]) == (1, 2)
 
 
-def test_a_refusal_is_a_tool_that_failed(peer: Peer) -> None:
+def test_refused_request_is_a_tool_failure(peer: Peer) -> None:
     request, asking = peer.ask("publish")
 
     peer.say(frame(line(id=request["id"], ok=False, error="no such queue")))
@@ -92,12 +92,12 @@ def test_a_refusal_is_a_tool_that_failed(peer: Peer) -> None:
         asking.result(WAIT_TIMEOUT)
 
 
-def test_a_client_that_does_not_answer_in_time_is_told(peer: Peer) -> None:
+def test_request_timeout_is_reported(peer: Peer) -> None:
     with pytest.raises(ToolFailed, match="did not answer 'progress' within 0 s"):
         peer.wire.ask("progress", within=0.02)
 
 
-def test_an_answer_that_comes_too_late_disturbs_nobody(peer: Peer) -> None:
+def test_late_answer_is_ignored(peer: Peer) -> None:
     with pytest.raises(ToolFailed):
         peer.wire.ask("progress", within=0.01)
     late = peer.request()["id"]
@@ -107,8 +107,8 @@ def test_an_answer_that_comes_too_late_disturbs_nobody(peer: Peer) -> None:
     assert asking.result(WAIT_TIMEOUT)["n"] == 2
 
 
-def test_an_answer_to_a_given_up_request_is_never_that_of_a_later_one(peer: Peer) -> None:
-    """The same verb again and again, each answered after its time: nobody takes another's answer."""
+def test_answer_to_an_abandoned_request_is_not_given_to_a_later_one(peer: Peer) -> None:
+    """The same verb is sent repeatedly, and each answer arrives after its timeout."""
     late = []
     for _ in range(5):
         with pytest.raises(ToolFailed, match="did not answer"):
@@ -126,7 +126,7 @@ def test_an_answer_to_a_given_up_request_is_never_that_of_a_later_one(peer: Peer
     assert asking.result(WAIT_TIMEOUT)["n"] == "its own"
 
 
-def test_a_second_wire_does_not_take_what_the_first_one_asked_for(peer: Peer) -> None:
+def test_second_wire_ignores_answers_meant_for_the_first(peer: Peer) -> None:
     with pytest.raises(ToolFailed):
         peer.wire.ask("progress", within=0.01)
     late = peer.request()["id"]
@@ -143,9 +143,7 @@ def test_a_second_wire_does_not_take_what_the_first_one_asked_for(peer: Peer) ->
 @pytest.mark.parametrize(
     ("verb", "within", "told"), [("stop", 35, 23), ("stop", 15, 3), ("stop", 2, 1), ("republish", 30, 28)]
 )
-def test_a_verb_that_waits_is_told_to_be_done_before_it_is_given_up(
-    peer: Peer, verb: str, within: float, told: float
-) -> None:
+def test_waiting_verb_gets_a_limit_below_the_request_timeout(peer: Peer, verb: str, within: float, told: float) -> None:
     asking = peer.pool.submit(peer.wire.ask, verb, within=within, stream="p")
     request = peer.request()
     assert (request["within"], request["stream"]) == (told, "p")
@@ -154,7 +152,7 @@ def test_a_verb_that_waits_is_told_to_be_done_before_it_is_given_up(
     asking.result(WAIT_TIMEOUT)
 
 
-def test_a_verb_that_does_not_wait_is_told_no_limit(peer: Peer) -> None:
+def test_verb_that_does_not_wait_gets_no_limit(peer: Peer) -> None:
     request, asking = peer.ask("progress")
     assert "within" not in request
 
@@ -197,14 +195,14 @@ def test_a_long_answer_is_read_whole(peer: Peer) -> None:
     assert len(asking.result(WAIT_TIMEOUT)["dump"]) == 300_000
 
 
-def test_an_empty_frame_is_nothing(peer: Peer) -> None:
+def test_empty_frame_is_ignored(peer: Peer) -> None:
     request, asking = peer.ask("a")
 
     peer.say(frame(""), frame(line(id=request["id"], ok=True)))
     assert asking.result(WAIT_TIMEOUT)["ok"]
 
 
-def test_what_the_client_says_to_stderr_is_kept_apart(peer: Peer) -> None:
+def test_stderr_of_the_client_is_kept_separately(peer: Peer) -> None:
     request, asking = peer.ask("a")
     answer = line(id=request["id"], ok=True)
 
@@ -213,7 +211,7 @@ def test_what_the_client_says_to_stderr_is_kept_apart(peer: Peer) -> None:
     assert peer.wire.stderr == ["Traceback �\n"]
 
 
-def test_of_stderr_the_last_is_kept(peer: Peer) -> None:
+def test_only_the_end_of_stderr_is_kept(peer: Peer) -> None:
     peer.say(*(frame(str(n), stream=2) for n in range(205)))
 
     wait_until(lambda: peer.wire.stderr and peer.wire.stderr[-1] == "204", "the reader")
@@ -230,7 +228,7 @@ def test_events_come_without_being_asked_for(peer: Peer) -> None:
 # a stream that ends
 
 
-def test_when_the_stream_ends_all_that_wait_fail_at_once(peer: Peer) -> None:
+def test_end_of_the_stream_fails_all_pending_requests(peer: Peer) -> None:
     _, one = peer.ask("a")
     _, two = peer.ask("b")
 
@@ -241,7 +239,7 @@ def test_when_the_stream_ends_all_that_wait_fail_at_once(peer: Peer) -> None:
 
 
 @pytest.mark.parametrize("rest", [b"\x01\x00\x00", frame(line(id=0, ok=True))[:-3]])
-def test_a_stream_that_ends_within_a_frame_has_ended(peer: Peer, rest: bytes) -> None:
+def test_end_of_the_stream_is_detected_within_a_frame(peer: Peer, rest: bytes) -> None:
     _, asking = peer.ask("a")
 
     peer.say(rest)
@@ -250,7 +248,7 @@ def test_a_stream_that_ends_within_a_frame_has_ended(peer: Peer, rest: bytes) ->
         asking.result(WAIT_TIMEOUT)
 
 
-def test_a_client_that_is_gone_is_not_asked(peer: Peer) -> None:
+def test_no_request_is_sent_to_a_client_that_has_exited(peer: Peer) -> None:
     peer.hang_up()
     wait_until(lambda: peer.wire.closed, "the reader")
 
@@ -258,7 +256,7 @@ def test_a_client_that_is_gone_is_not_asked(peer: Peer) -> None:
         peer.wire.ask("progress")
 
 
-def test_closing_our_side_fails_what_waits(peer: Peer) -> None:
+def test_closing_the_wire_fails_pending_requests(peer: Peer) -> None:
     _, asking = peer.ask("a")
 
     peer.wire.close()
@@ -266,7 +264,7 @@ def test_closing_our_side_fails_what_waits(peer: Peer) -> None:
         asking.result(WAIT_TIMEOUT)
 
 
-def test_what_is_no_json_ends_the_stream_and_says_so(peer: Peer) -> None:
+def test_invalid_json_ends_the_stream_with_an_error(peer: Peer) -> None:
     _, asking = peer.ask("a")
 
     peer.say(frame("Segmentation fault\n"))

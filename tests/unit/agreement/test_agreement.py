@@ -1,4 +1,4 @@
-"""An agreement's file as people save it, and what it answers when a service level was not kept."""
+"""How an agreement file is read, and which missed objectives it accepts."""
 
 from __future__ import annotations
 
@@ -61,7 +61,7 @@ def read(tmp_path: Path) -> Read:
     ],
     ids=["clean", "BOM", "UTF-16", "CRLF", "quotes", "short", "case", "keys", "blanks", "indented"],
 )
-def test_a_file_as_people_save_it_reads_like_a_clean_one(read: Read, saved: bytes) -> None:
+def test_editor_formatting_does_not_change_the_agreement(read: Read, saved: bytes) -> None:
     found = read(saved)
 
     assert found.objectives == {("silent_partition", "publishing"): 40}
@@ -108,7 +108,7 @@ def test_a_file_as_people_save_it_reads_like_a_clean_one(read: Read, saved: byte
         ("deviations", "exceptions", ":5: key: got 'exceptions'; expected objectives, deviations"),
     ],
 )
-def test_what_is_wrong_is_told_with_file_line_and_remedy(read: Read, old: str, new: str, said: str) -> None:
+def test_mistake_is_reported_with_file_line_and_remedy(read: Read, old: str, new: str, said: str) -> None:
     assert CLEAN.count(old) >= 1
     with pytest.raises(UserInputError, match="agreement agreed.yaml" + said):
         read(CLEAN.replace(old, new, 1))
@@ -175,13 +175,13 @@ def test_a_deviation_covers_its_scenario_up_to_its_value_and_its_last_day(
     assert found.explanation.startswith(said) and bool(found.explanation) is bool(said)
 
 
-def test_another_measure_is_not_covered() -> None:
+def test_deviation_does_not_cover_another_metric() -> None:
     assert not apply_deviations(
         AgreementTerms(deviations=(DEVIATION,)), ("P2",), broken(1, "delivery"), date(2027, 1, 1)
     ).is_accepted
 
 
-def test_a_slow_machine_has_as_much_more_time_for_what_is_accepted_as_for_every_budget() -> None:
+def test_time_scale_extends_accepted_deviations_like_budgets() -> None:
     scale_budgets(2)
     try:
         found = apply_deviations(AgreementTerms(deviations=(DEVIATION,)), ("P2",), broken(159), date(2027, 1, 1))
@@ -190,7 +190,7 @@ def test_a_slow_machine_has_as_much_more_time_for_what_is_accepted_as_for_every_
     assert found.is_accepted
 
 
-def test_what_is_agreed_wins_over_the_table_and_the_reference_is_stricter() -> None:
+def test_agreed_objective_overrides_the_default_and_the_reference_is_stricter() -> None:
     agreed = Objectives({("silent_partition", "publishing"): 40})
 
     assert agreed("silent_partition", "publishing") == 40
@@ -204,12 +204,12 @@ def test_the_default_leaves_time_to_notice_a_silent_cut_with_rabbitmqs_own_tick_
     assert Objectives()("silent_client", "noticed") >= 3 * 60
 
 
-def test_an_objective_that_is_none_is_refused() -> None:
+def test_invalid_objective_is_refused() -> None:
     with pytest.raises(UserInputError, match="objective: got cold_start, failover"):
         Objectives()("cold_start", "failover")
 
 
-def test_the_schema_is_up_to_date_and_speaks_of_the_fields_that_are_read() -> None:
+def test_schema_is_current_and_matches_the_fields_that_are_read() -> None:
     published = json.loads(options.SCHEMA.read_text(encoding="utf-8"))
 
     assert published == form.schema(), "run python -m scripts.options"

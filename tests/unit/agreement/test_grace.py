@@ -1,4 +1,4 @@
-"""What was agreed is seen to its end: a scenario does not give up before."""
+"""A scenario waits for as long as the agreed objectives allow."""
 
 from datetime import date
 
@@ -21,11 +21,11 @@ from tests.support.fakes import FakeClock, World
         (AgreementTerms(deviations=(Deviation("G7", "failover", 30, "we", "why", date(2099, 1, 1)),)), 30),
     ],
 )
-def test_the_grace_is_what_is_allowed_beyond_the_defaults(agreement, grace):
+def test_grace_is_the_time_allowed_beyond_the_defaults(agreement, grace):
     assert agreement.grace == grace
 
 
-def test_a_take_over_is_awaited_for_so_much_longer(monkeypatch, request):
+def test_grace_extends_the_wait_for_a_takeover(monkeypatch, request):
     world = World()
     world.holders.clear()
     FakeClock().hold(monkeypatch, "vip")
@@ -36,6 +36,6 @@ def test_a_take_over_is_awaited_for_so_much_longer(monkeypatch, request):
         world.vip.await_holder(world.balancers[0], within=seconds(10))
 
 
-def test_consumers_may_be_away_for_as_long_as_the_most_lenient_objective_says():
+def test_most_lenient_objective_limits_the_absence_of_consumers():
     assert Objectives().longest_absence == (125, COLD_START)
     assert Objectives({(COLD_START, "publishing"): 40}).longest_absence == (95, SILENT_PARTITION)

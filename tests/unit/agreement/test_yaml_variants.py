@@ -1,4 +1,4 @@
-"""What is understood of an agreement and a compose file does not change with order, white space, line ends, comments or a BOM."""
+"""Order, white space, line ends, comments and a BOM do not change an agreement or a Compose file."""
 
 from __future__ import annotations
 
@@ -88,7 +88,7 @@ def in_any_order(topology: Topology) -> object:
 
 @QUICK
 @given(content=retyped(AGREED))
-def test_an_agreement_says_the_same_however_it_is_typed(file: Path, content: bytes) -> None:
+def test_yaml_formatting_does_not_change_an_agreement(file: Path, content: bytes) -> None:
     file.write_bytes(content)
 
     found = read_agreement(file, CATALOGUE)
@@ -99,7 +99,7 @@ def test_an_agreement_says_the_same_however_it_is_typed(file: Path, content: byt
 
 @QUICK
 @given(content=retyped(COMPOSED))
-def test_a_compose_file_says_the_same_however_it_is_typed(file: Path, content: bytes) -> None:
+def test_yaml_formatting_does_not_change_a_compose_file(file: Path, content: bytes) -> None:
     found = declared(file, content)
 
     assert dict(found.member("a").environment) == {"WORDS": "one two", "TABBED": "a\tb"}

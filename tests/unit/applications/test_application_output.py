@@ -56,7 +56,7 @@ def check(ledger):
         ("", {"one": "ab"}, Outcome.UNDECIDED, "loss was not measured: 0 distinct ids"),
     ],
 )
-def test_the_verdict_on_loss(sent, received, outcome, text):
+def test_loss_verdict_follows_from_the_logged_ids(sent, received, outcome, text):
     verdict = check(record(sent, **received))
     assert verdict.outcome is outcome
     assert text in verdict.reason

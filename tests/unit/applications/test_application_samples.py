@@ -54,7 +54,7 @@ def test_steady_work_settles_after_three_seconds():
     assert [has_settled(sample_work(range(9), until)) for until in (0, 3, 4)] == [False, False, True]
 
 
-def test_a_burst_at_start_up_is_not_a_duty_and_the_report_says_so():
+def test_startup_burst_is_reported_and_not_expected_again():
     samples = sample_work([1, 2], 12, consumers=(ObservedConsumer(ONE, ORDERS, True),))
     profile = build_profile(samples, {ORDERS: 3}, ["one"])
     assert not has_settled(samples)

@@ -37,7 +37,7 @@ def read(folder, content, repertoire=THREE):
         "steps:\n- at: 7.5\n  fault: kill\n  target: leader\n  for: 5.0\n  repeat: 1\n",
     ],
 )
-def test_a_file_as_people_save_it_reads_like_a_clean_one(tmp_path, content):
+def test_editor_formatting_does_not_change_the_schedule(tmp_path, content):
     assert read(tmp_path, content) == schedule(step("kill"))
 
 

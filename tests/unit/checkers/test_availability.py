@@ -1,4 +1,4 @@
-"""Stalls and unserved connections, on histories typed by hand."""
+"""Stalls and unserved connections, on synthetic histories."""
 
 from __future__ import annotations
 
@@ -47,7 +47,7 @@ def served(*tries: tuple[float, float, bool], within: float = 5) -> Verdict:
     return new_connections_are_served_within(seconds(within))(history(connects=connects))
 
 
-def test_a_gap_within_the_budget_is_held_with_measure_and_budget_in_one_line() -> None:
+def test_gap_within_the_budget_passes_and_shows_value_and_budget() -> None:
     verdict = publishing_stalls_for_at_most(seconds(15))(history(publish(10, 13.6), publish(20, 21)))
 
     assert (verdict.outcome, verdict.measured, verdict.budget) == (Outcome.HELD, 3.6, 15)
@@ -55,7 +55,7 @@ def test_a_gap_within_the_budget_is_held_with_measure_and_budget_in_one_line() -
     assert verdict.reason == ("the longest wait for a confirm was 3.6 s (limit 15 s); 100 messages confirmed in 60.0 s")
 
 
-def test_gaps_over_the_budget_are_broken_the_longest_first() -> None:
+def test_gaps_over_the_budget_fail_and_the_longest_is_listed_first() -> None:
     load = history(publish(10, 13), publish(20, 21), publish(30, 38, "p.r"))
     verdict = publishing_stalls_for_at_most(seconds(2))(load)
 
@@ -63,11 +63,11 @@ def test_gaps_over_the_budget_are_broken_the_longest_first() -> None:
     assert verdict.evidence == ("p.r: 8.0 s from +30.0 s", "p.q: 3.0 s from +10.0 s")
 
 
-def test_exactly_the_budget_is_held() -> None:
+def test_gap_equal_to_the_budget_passes() -> None:
     assert publishing_stalls_for_at_most(seconds(3))(history(publish(10, 13))).outcome is Outcome.HELD
 
 
-def test_a_gap_that_is_open_at_the_end_counts_up_to_there() -> None:
+def test_open_gap_lasts_until_the_end_of_the_workload() -> None:
     for end in (END, math.inf):
         verdict = publishing_stalls_for_at_most(seconds(5))(history(publish(50, end)))
 
@@ -76,7 +76,7 @@ def test_a_gap_that_is_open_at_the_end_counts_up_to_there() -> None:
         assert "at least 10.0 s (limit 5 s)" in verdict.reason
 
 
-def test_no_gap_at_all_is_held() -> None:
+def test_history_without_gaps_passes() -> None:
     assert publishing_stalls_for_at_most(seconds(1))(history()).measured == 0.0
 
 
@@ -87,7 +87,7 @@ def test_publishing_and_delivery_are_different_stalls() -> None:
     assert delivery_stalls_for_at_most(seconds(5))(stalled).measured == 20
 
 
-def test_a_consumer_that_hangs_while_others_publish_counts_in_full_even_beyond_the_load() -> None:
+def test_consumer_stall_counts_in_full_even_after_publishing_ends() -> None:
     hangs = history(TrafficGap("c.q", "deliver", 10, 45), last_confirm=20)
 
     verdict = delivery_stalls_for_at_most(seconds(20))(hangs)
@@ -96,7 +96,7 @@ def test_a_consumer_that_hangs_while_others_publish_counts_in_full_even_beyond_t
 
 
 @pytest.mark.parametrize("start", [19.2, 20.1, 50.0])
-def test_what_a_dead_session_held_comes_late_after_the_load_and_is_nobodys_stall(start: float) -> None:
+def test_late_redelivery_from_a_dead_session_is_not_a_stall(start: float) -> None:
     late = history(TrafficGap("c.q", "deliver", start, 60), last_confirm=20)
 
     assert delivery_stalls_for_at_most(seconds(5))(late).measured == 0
@@ -121,14 +121,14 @@ def test_an_empty_running_time_is_undecided() -> None:
     assert publishing_stalls_for_at_most(seconds(5))(history(window=(3.0, 3.0))).outcome is Outcome.UNDECIDED
 
 
-def test_good_connections_are_as_long_as_they_took() -> None:
+def test_successful_connection_is_measured_by_its_duration() -> None:
     verdict = served((0, 0.02, True), (0.5, 0.8, True))
 
     assert (verdict.outcome, verdict.measured) == (Outcome.HELD, 0.8)
     assert verdict.reason == "connecting took 0.8 s (limit 5 s); 2 of 2 attempts succeeded"
 
 
-def test_a_run_of_failures_lasts_until_the_next_good_one_is_open() -> None:
+def test_connection_outage_lasts_until_the_next_success() -> None:
     verdict = served((0, 0.1, True), (10, 5, False), (15.5, 1, False), (17, 0.5, True), within=6)
 
     assert (verdict.outcome, verdict.measured) == (Outcome.BROKEN, 7.5)
@@ -137,7 +137,7 @@ def test_a_run_of_failures_lasts_until_the_next_good_one_is_open() -> None:
 
 
 def every_third_hangs(start: float, end: float) -> list[tuple[float, float, bool]]:
-    """A prober's tries, twice a second, while one broker of three takes a connection and says nothing for 5 s."""
+    """Return two attempts a second, while one broker of three accepts connections and hangs for 5 s."""
     tries, at = [], start
     while at < end:
         tries += [(at, 5.0, False), (at + 5.0, 0.1, True), (at + 5.5, 0.1, True)]
@@ -153,7 +153,7 @@ def test_a_minute_in_which_every_third_try_hangs_is_one_outage() -> None:
     assert verdict.evidence == (told,)
 
 
-def test_five_seconds_without_a_failed_try_are_between_two_outages() -> None:
+def test_five_seconds_without_a_failure_separate_two_outages() -> None:
     first, last = (10, 1, False), (16, 2, False)
     good = [(11 + n, 0.1, True) for n in range(5)]
 
@@ -161,26 +161,26 @@ def test_five_seconds_without_a_failed_try_are_between_two_outages() -> None:
     assert served(first, *good, (15.9, 2, False), (18, 0.5, True)).measured == 8.5
 
 
-def test_silence_is_no_steady_service() -> None:
+def test_time_without_attempts_does_not_count_as_stable_service() -> None:
     assert served((0, 0.1, True), (10, 1, False), (30, 1, False), (31, 1, True)).measured == 22
 
 
-def test_luck_before_the_end_is_told_with_the_outage_that_is_still_open() -> None:
+def test_isolated_success_near_the_end_is_reported_with_the_open_outage() -> None:
     verdict = served((40, 5, False), (45, 0.1, True), (46, 5, False))
 
     told = "prober: 20.0 s from +40.0 s, not recovered when the workload ended (2 failed attempts with 1 successful in between, last error: timed out)"
     assert verdict.evidence == (told,)
 
 
-def test_a_slow_good_try_counts_after_an_outage_too() -> None:
+def test_slow_successful_attempt_counts_after_an_outage_too() -> None:
     assert served((0, 1, False), (1.5, 0.1, True), (2, 8, True)).measured == 8
 
 
-def test_a_connection_that_is_slow_by_itself_is_broken_too() -> None:
+def test_single_slow_connection_fails() -> None:
     assert served((0, 70, True)).outcome is Outcome.BROKEN
 
 
-def test_a_client_that_never_gets_back_is_broken_up_to_the_end() -> None:
+def test_client_that_never_reconnects_fails_with_an_outage_up_to_the_end() -> None:
     verdict = served((0, 0.1, True), (40, 5, False))
 
     assert (verdict.outcome, verdict.measured) == (Outcome.BROKEN, 20)
@@ -200,7 +200,7 @@ def test_one_clients_success_does_not_end_anothers_wait() -> None:
     assert new_connections_are_served_within(seconds(5))(history(connects=connects)).measured == 9
 
 
-def test_nobody_tried_or_nobody_was_ever_served_is_undecided() -> None:
+def test_no_attempts_or_no_successes_is_undecided() -> None:
     never = served((0, 5, False), (6, 5, False))
 
     assert served().reason == "not measured: no client tried to connect"
@@ -224,7 +224,7 @@ def test_quiet_clients_are_judged_without_those_that_a_scenario_pins_to_a_broker
     assert told(*pinned, *idle).reason == "not measured: the connection prober did not run"
 
 
-def test_a_prober_that_stopped_trying_saw_nothing() -> None:
+def test_prober_that_stopped_trying_gives_no_evidence() -> None:
     tries = tuple(Connect("prober", at, 0.1, True, "", "rmq1") for at in range(1, 50, 4))
     verdict = quiet_clients_are_served_within(seconds(5))(history(connects=tries))
 
@@ -232,7 +232,7 @@ def test_a_prober_that_stopped_trying_saw_nothing() -> None:
     assert verdict.reason == "not measured: the connection prober made no attempt for 10.9 s (limit 5 s)"
 
 
-def test_tries_that_were_not_kept_prove_nothing() -> None:
+def test_discarded_attempts_give_no_evidence() -> None:
     load = dataclasses.replace(history(connects=(Connect("prober", 1.0, 0.1, True),)), connects_unwritten=3)
 
     for checker in (new_connections_are_served_within, quiet_clients_are_served_within):
@@ -240,7 +240,7 @@ def test_tries_that_were_not_kept_prove_nothing() -> None:
         assert verdict.outcome is Outcome.UNDECIDED and "3 connection attempts could not be recorded" in verdict.reason
 
 
-def test_only_an_outage_that_was_seen_to_its_end_has_a_measure_by_which_it_can_be_accepted() -> None:
+def test_only_a_finished_outage_has_a_value_that_can_be_accepted() -> None:
     check = publishing_stalls_for_at_most(seconds(5))
 
     assert check(history(publish(1, 9))).measure == "publishing"
@@ -249,7 +249,7 @@ def test_only_an_outage_that_was_seen_to_its_end_has_a_measure_by_which_it_can_b
     assert served((1, 9, False), (10, 1, True)).measure == "connecting"
 
 
-def test_waits_that_were_too_many_to_be_kept_leave_nothing_held() -> None:
+def test_check_cannot_pass_if_waits_were_discarded() -> None:
     short = [publish(at / 1000, at / 1000 + 0.3) for at in range(MOST_GAPS)]
     stalls = publishing_stalls_for_at_most(seconds(15))
 

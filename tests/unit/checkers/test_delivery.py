@@ -1,4 +1,4 @@
-"""Loss, phantoms and repeats, on histories typed by hand."""
+"""Loss, phantoms and duplicates, on synthetic histories."""
 
 from __future__ import annotations
 
@@ -57,7 +57,7 @@ def test_without_a_confirm_loss_is_undecided(streams: tuple[Stream, ...], reason
     assert (verdict.outcome, verdict.reason) == (Outcome.UNDECIDED, reason)
 
 
-def test_each_confirmed_and_delivered_is_held_and_the_rest_is_counted() -> None:
+def test_delivery_of_all_confirmed_messages_passes_and_counts_the_others() -> None:
     load = stream(attempted=10, confirmed=range(6), delivered=[*range(6), 7], nacked=[8], returned=[9], repeated=[2, 3])
 
     verdict = nothing_confirmed_is_lost(history(load))
@@ -82,7 +82,7 @@ def test_a_confirmed_message_that_never_came_is_lost() -> None:
     assert verdict.measured == 4
 
 
-def test_what_a_sweep_finds_late_is_not_lost() -> None:
+def test_message_found_by_a_sweep_is_not_lost() -> None:
     def load(*late: int) -> Stream:
         found = stream(attempted=3, confirmed=range(3), delivered=[0])
         return dataclasses.replace(found, late=Bitmap.of(*late))
@@ -93,7 +93,7 @@ def test_what_a_sweep_finds_late_is_not_lost() -> None:
     assert loss_is_seen(load(1, 2), at_least=0).outcome is Outcome.BROKEN, "a loss of nothing is none"
 
 
-def test_what_may_still_be_in_a_fuller_queue_is_undecided_and_hides_no_loss_elsewhere() -> None:
+def test_undrained_queue_is_undecided_and_hides_no_loss_elsewhere() -> None:
     slow = stream("p.slow", 3, confirmed=range(3), delivered=[0])
     found = history(slow, stream("p.q", 1, confirmed=[0])).with_more_in({"slow"})
 
@@ -116,7 +116,7 @@ def test_a_stream_without_a_confirm_beside_others_is_named() -> None:
     assert verdict.reason.endswith("; no confirms for p.minority")
 
 
-def test_phantoms_are_broken_with_bounded_evidence() -> None:
+def test_phantoms_fail_with_bounded_evidence() -> None:
     verdict = nothing_comes_from_nowhere(history(stream(attempted=2, delivered=[0, 1]), phantoms=25))
 
     assert verdict.outcome is Outcome.BROKEN
@@ -132,18 +132,18 @@ def test_a_delivery_beyond_what_was_attempted_is_a_phantom() -> None:
 
 
 @pytest.mark.parametrize("checker", [nothing_comes_from_nowhere, repeats_say_so])
-def test_without_a_delivery_these_are_undecided(checker: type) -> None:
+def test_checks_of_deliveries_are_undecided_without_any(checker: type) -> None:
     verdict = checker(history(stream(attempted=4, confirmed=range(4))))
 
     assert verdict.outcome is Outcome.UNDECIDED
     assert verdict.reason == "not measured: no message was delivered"
 
 
-def test_deliveries_that_were_attempted_are_held() -> None:
+def test_deliveries_of_attempted_messages_pass() -> None:
     assert nothing_comes_from_nowhere(history(stream(attempted=2, delivered=[0, 1]))).outcome is Outcome.HELD
 
 
-def test_repeats_with_and_without_the_flag() -> None:
+def test_duplicates_are_judged_by_the_redelivered_flag() -> None:
     flagged = repeats_say_so(history(stream(attempted=9, delivered=range(9), repeated=[3, 4])))
     none = repeats_say_so(history(stream(attempted=9, delivered=range(9))))
     unflagged = repeats_say_so(history(stream(attempted=9, delivered=range(9), repeated=[3, 4, 7], unflagged=(3, 4))))

@@ -1,4 +1,4 @@
-"""What a member's log may say after a scenario, and what only a program that died by itself says."""
+"""Log checks distinguish crashes from the lines that a scenario's faults cause."""
 
 from __future__ import annotations
 
@@ -37,7 +37,7 @@ ENDED = (
         ("balancer", "[ALERT]    (12) : Current worker (14) exited with code 139 (Segmentation fault)"),
     ],
 )
-def test_a_program_that_died_by_itself_is_found(role: str, line: str) -> None:
+def test_crash_of_a_program_is_found(role: str, line: str) -> None:
     assert find_unexpected_lines(role, f"all is well\n{line}\nall is well again\n") == (line,)
 
 
@@ -54,11 +54,11 @@ def test_a_program_that_died_by_itself_is_found(role: str, line: str) -> None:
         ("client", ENDED),
     ],
 )
-def test_what_faults_make_a_member_say_is_none(role: str, line: str) -> None:
+def test_log_lines_caused_by_faults_are_not_crashes(role: str, line: str) -> None:
     assert find_unexpected_lines(role, line) == ()
 
 
-def test_what_a_scenario_causes_is_excused_and_nothing_else() -> None:
+def test_only_the_lines_that_a_scenario_causes_are_excused() -> None:
     allowed = (AllowedLog(re.compile("the broker ended with 1 by itself"), "it gives up, as documented"),)
 
     assert find_unexpected_lines("broker", ENDED, allowed) == ()
@@ -95,7 +95,7 @@ def test_a_failed_boot_carries_its_cause_and_is_excused_by_it() -> None:
     assert said_beside("Starting RabbitMQ", *BOOT_FAILED, "Starting RabbitMQ") == ()
 
 
-def test_a_crash_dump_that_is_told_just_after_the_end_belongs_to_it() -> None:
+def test_crash_dump_logged_just_after_an_exit_belongs_to_that_exit() -> None:
     """The script writes to one stream and the VM to another; the engine merges them as they arrive."""
     boot = [line for line in BOOT_FAILED if line != DUMP]
 
@@ -105,7 +105,7 @@ def test_a_crash_dump_that_is_told_just_after_the_end_belongs_to_it() -> None:
     assert said_beside(*boot, *["Starting RabbitMQ"] * 5, DUMP) == (DUMP,), "another boot's"
 
 
-def test_an_end_that_its_own_log_does_not_explain_is_not_excused() -> None:
+def test_exit_that_the_log_does_not_explain_is_not_excused() -> None:
     assert said_beside(DUMP, ENDED) == (DUMP, ENDED)
     assert said_beside("incompatible_feature_flags is a word that somebody wrote", ENDED) == (ENDED,)
     assert said_beside(*BOOT_FAILED, "Starting RabbitMQ", ENDED) == (ENDED,), (
@@ -120,32 +120,32 @@ def test_a_second_failed_boot_of_one_broker_is_not_excused() -> None:
     assert [line.partition(" (boot failed")[2] for line in found] == [": incompatible_feature_flags, time 2)"] * 2
 
 
-def test_one_failed_boot_is_excused_whichever_race_it_lost_and_not_one_of_each() -> None:
+def test_only_one_failed_boot_is_excused_across_all_races() -> None:
     assert said_beside(*CHECK_FAILED) == ()
     assert said_beside(*BOOT_FAILED, *CHECK_FAILED)[-1] == f"{ENDED} (boot failed: mnesia_check, time 2)"
 
 
-def test_a_boot_that_fails_at_the_same_place_again_and_again_lost_no_race() -> None:
+def test_repeated_boot_failure_is_not_excused_as_a_race() -> None:
     assert find_failed_boots("\n".join(CHECK_FAILED)) == ()
     assert (
         find_failed_boots("\n".join(CHECK_FAILED * 3)) == ("{case_clause,{error,{node_not_running,rabbit@rmq2}}}",) * 2
     )
 
 
-def test_the_suites_excuse_is_the_one_tried_here(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_suites_use_the_log_excuse_that_is_tested_here(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.syspath_prepend(str(SUITES))
     mark = importlib.import_module("pytest_rmqha.testing.oracle").ALLOW_FAILED_BOOT.mark
 
     assert rmq_allows_log(*mark.args, **mark.kwargs).pattern == ALLOW_FAILED_BOOT.pattern
 
 
-def test_many_lines_are_told_in_one_bounded_sentence() -> None:
+def test_many_log_lines_give_one_bounded_message() -> None:
     assert format_log_lines("rmq1", ("a", "b", "c", "d", "e")) == "rmq1's log: a | b | c and 2 more"
     assert len(find_unexpected_lines("broker", ENDED + "x" * 500)[0]) == 240
 
 
 def declined(candidate: str, index: int, term: int) -> str:
-    """As a member of a quorum queue writes it (3.10.8)."""
+    """Return the log of declined votes, as a quorum queue member writes it on 3.10.8."""
     return (
         f"2026-11-26 19:31:27.720517+00:00 [info] <0.2552.0> queue 'q' in vhost 'v': declining vote for "
         f"{{'v_q',rabbit@{candidate}}} for term {term}, candidate last log index term was: {{{index},1}}\n"
@@ -153,7 +153,7 @@ def declined(candidate: str, index: int, term: int) -> str:
     )
 
 
-def test_a_candidate_that_is_refused_again_and_again_with_the_same_log_is_known_to_the_field() -> None:
+def test_repeatedly_rejected_candidate_is_a_known_broker_defect() -> None:
     log = "".join(declined("rmq2", 141, term) for term in range(5, 10))
 
     [known] = find_known_bugs(log)
@@ -214,7 +214,7 @@ def test_a_defect_is_proved_by_its_own_lines(log: str, known: str) -> None:
     ],
     ids=["four times", "with a log that grows", "two candidates, four times each"],
 )
-def test_an_ordinary_election_is_no_such_trouble(lines: list[str]) -> None:
+def test_ordinary_election_is_not_a_known_defect(lines: list[str]) -> None:
     assert find_known_bugs("".join(lines)) == ()
 
 

@@ -1,4 +1,4 @@
-"""Order within a stream, on histories typed by hand."""
+"""Order within a stream, on synthetic histories."""
 
 from __future__ import annotations
 
@@ -13,20 +13,20 @@ def history(delivered: int, late: tuple[int, ...] = (), count: int | None = None
     return History((Stream("p.q", "q", delivered, delivered=Bitmap.first(delivered), out_of_order=wrong),))
 
 
-def test_messages_in_order_are_held() -> None:
+def test_messages_in_order_pass() -> None:
     verdict = order_is_kept(history(5))
 
     assert (verdict.outcome, verdict.reason) == (Outcome.HELD, "all 5 messages arrived in publishing order")
 
 
-def test_one_message_has_no_order() -> None:
+def test_single_message_is_too_few_to_check_the_order() -> None:
     assert order_is_kept(history(0)).outcome is Outcome.UNDECIDED
     assert (
         order_is_kept(history(1)).reason == "not measured: no publisher had two messages delivered (1 message in total)"
     )
 
 
-def test_messages_out_of_order_are_broken() -> None:
+def test_messages_out_of_order_fail() -> None:
     verdict = order_is_kept(history(90, late=(4, 3, 5), count=30))
 
     assert (verdict.outcome, verdict.measured, verdict.budget) == (Outcome.BROKEN, 30, 0)

@@ -1,4 +1,4 @@
-"""Idle and silent clients: what their ends mean, and the hand-made AMQP that opens them."""
+"""The checks of idle and silent clients, and the minimal AMQP handshake that connects them."""
 
 from __future__ import annotations
 
@@ -56,7 +56,7 @@ def test_an_idle_client_must_live_unless_a_fault_ends_it(waits: Any, faults: Any
     assert idle_client_survives(waits, faults, NOW, IDLE).outcome is outcome
 
 
-def test_a_cut_idle_client_names_value_budget_and_heartbeat() -> None:
+def test_idle_disconnection_names_value_budget_and_heartbeat() -> None:
     said = str(idle_client_survives([wait("idle", 800, 809)], (), NOW, IDLE))
 
     assert "after 9.0 s (required 90 s, heartbeat 20 s)" in said
@@ -93,7 +93,7 @@ def frame(method: int, arguments: bytes) -> bytes:
 
 
 class Broker(threading.Thread):
-    """As much of a broker as an opening connection meets; ``closes`` instead of the method that it would send then."""
+    """A broker that only performs the handshake. ``closes`` selects the method that it replaces with a close."""
 
     def __init__(self, heartbeat: int = 20, closes_before: int = 0, tls: ssl.SSLContext | None = None) -> None:
         super().__init__(daemon=True)
@@ -134,12 +134,12 @@ def test_a_connection_is_opened_with_the_heartbeat_that_is_offered() -> None:
 
 
 @pytest.mark.parametrize(("before", "named"), [(patience.TUNE, "10.30"), (patience.OPEN_OK, "10.41")])
-def test_a_refusal_says_how_far_the_connection_came(before: int, named: str) -> None:
+def test_refusal_names_the_handshake_step_that_was_reached(before: int, named: str) -> None:
     with pytest.raises(patience.HandshakeFailed, match=rf"expected method {named}, got 10\.50.*ACCESS_REFUSED"):
         patience.opened(Broker(closes_before=before).asked(), "refused")
 
 
-def test_a_closed_connection_is_told_and_heartbeats_are_sent_until_then() -> None:
+def test_heartbeats_are_sent_until_the_close_is_reported() -> None:
     ours, theirs = socket.socketpair()
     heard = b""
 
@@ -154,7 +154,7 @@ def test_a_closed_connection_is_told_and_heartbeats_are_sent_until_then() -> Non
     assert heard.startswith(patience.HEARTBEAT)
 
 
-def test_the_book_has_a_line_when_a_connection_opens_and_one_when_it_is_cut(tmp_path: Path) -> None:
+def test_opening_and_disconnection_are_both_recorded(tmp_path: Path) -> None:
     place = tmp_path / "told"
     book = patience.Log(place)
 
@@ -164,7 +164,7 @@ def test_the_book_has_a_line_when_a_connection_opens_and_one_when_it_is_cut(tmp_
     assert place.read_text().splitlines() == ['{"kind": "idle", "cut": null}', '{"kind": "idle", "cut": 1.5}']
 
 
-def test_a_connection_by_tls_takes_whatever_certificate_the_other_side_has(tmp_path: Path) -> None:
+def test_tls_connection_accepts_any_certificate(tmp_path: Path) -> None:
     (tmp_path / "made.pem").write_bytes(generate_pem())
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     context.load_cert_chain(tmp_path / "made.pem")

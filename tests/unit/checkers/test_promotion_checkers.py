@@ -1,4 +1,4 @@
-"""Who leads after the leader was lost."""
+"""The checks of mirror promotion and leader election."""
 
 from __future__ import annotations
 
@@ -23,7 +23,9 @@ A, B, C = "rabbit@rmq1", "rabbit@rmq2", "rabbit@rmq3"
         (None, B, {B}, Outcome.UNDECIDED, "the queue had no leader before the fault"),
     ],
 )
-def test_a_promotion(before: str | None, after: str | None, synced: set[str], outcome: Outcome, reason: str) -> None:
+def test_promotion_is_judged_by_the_new_leader(
+    before: str | None, after: str | None, synced: set[str], outcome: Outcome, reason: str
+) -> None:
     verdict = promoted(before, after, frozenset(synced))
 
     assert (verdict.outcome, verdict.reason) == (outcome, reason)
@@ -40,7 +42,9 @@ def test_a_promotion(before: str | None, after: str | None, synced: set[str], ou
         ("rabbit@rmq9", 1.0, Outcome.BROKEN),
     ],
 )
-def test_an_election(after: str | None, took: float | None, outcome: Outcome) -> None:
+def test_election_is_judged_by_the_new_leader_and_its_time(
+    after: str | None, took: float | None, outcome: Outcome
+) -> None:
     assert election(A, after, frozenset({A, B, C}), took=took, within=seconds(10)).outcome is outcome
 
 

@@ -35,7 +35,7 @@ def test_default_heartbeat_is_scaled_with_the_measured_overhead():
         pytest.param([short(), short(proposed=62)], id="one broker's heartbeat is too long"),
     ],
 )
-def test_anything_else_needs_the_full_wait(waits):
+def test_heartbeat_that_cannot_be_scaled_needs_the_full_wait(waits):
     assert scale_heartbeat_timeout(waits, [], LIMIT).outcome is Outcome.UNDECIDED
 
 

@@ -1,4 +1,4 @@
-"""verify, judge and recording: the worst wins, all are listed, nothing asserted is no verdict."""
+"""``verify``, ``judge`` and ``recording``: the worst verdict wins, all are listed, and one is required."""
 
 from __future__ import annotations
 
@@ -30,20 +30,20 @@ def says(outcome: Outcome, name: str = "c", *evidence: str) -> Checker:
     return lambda history: Verdict(outcome, name, f"because {name}", evidence)
 
 
-def test_all_held_are_returned_in_order() -> None:
+def test_passing_verdicts_are_returned_in_order() -> None:
     verdicts = verify(EMPTY, says(Outcome.HELD, "a"), says(Outcome.HELD, "b"))
 
     assert [verdict.checker for verdict in verdicts] == ["a", "b"]
 
 
-def test_broken_wins_over_undecided_and_the_message_lists_all_the_worst_first() -> None:
+def test_failure_outranks_undecided_and_is_listed_first() -> None:
     with pytest.raises(InvariantNotUpheld) as caught:
         verify(EMPTY, says(Outcome.HELD, "a"), says(Outcome.UNDECIDED, "b"), says(Outcome.BROKEN, "c", "p.q: 3"))
 
     assert str(caught.value) == "BROKEN c: because c\n    p.q: 3\nUNDECIDED b: because b\nHELD a: because a"
 
 
-def test_undecided_is_red_and_ours() -> None:
+def test_undecided_verdict_raises_a_harness_error() -> None:
     with pytest.raises(NoVerdict, match="UNDECIDED b: because b") as caught:
         verify(EMPTY, says(Outcome.HELD, "a"), says(Outcome.UNDECIDED, "b"))
 
@@ -52,7 +52,7 @@ def test_undecided_is_red_and_ours() -> None:
 
 
 @pytest.mark.parametrize("nothing", [lambda: verify(EMPTY), judge])
-def test_no_checker_is_no_verdict(nothing: Checker) -> None:
+def test_verify_without_checkers_gives_no_verdict(nothing: Checker) -> None:
     with pytest.raises(NoVerdict, match="nothing was asserted"):
         nothing()  # type: ignore[call-arg]
 
@@ -89,7 +89,7 @@ def test_recordings_get_every_verdict_nested_ones_too_also_when_verify_raises() 
     assert recorded == []
 
 
-def test_verdicts_reached_otherwise_are_judged_and_recorded() -> None:
+def test_judge_evaluates_and_records_existing_verdicts() -> None:
     held = Verdict(Outcome.HELD, "promoted", "rabbit@rmq2 leads")
 
     with recording() as verdicts:
@@ -105,20 +105,20 @@ def test_evidence_is_bounded_when_the_verdict_is_made() -> None:
     assert truncate_lines(verdict.evidence) == verdict.evidence
 
 
-def test_runs_of_numbers_are_short() -> None:
+def test_consecutive_numbers_are_formatted_as_ranges() -> None:
     assert format_ranges([3, 4, 5, 9]) == "3–5, 9"
     assert format_ranges(range(0, 40, 2), shown=3) == "0, 2, 4, and 17 more"
     assert format_ranges([]) == ""
 
 
-def test_outcomes_are_ordered_by_how_bad_they_are() -> None:
+def test_outcomes_are_ordered_by_severity() -> None:
     assert Outcome.HELD < Outcome.UNDECIDED < Outcome.BROKEN
 
 
 ANN_ACCEPTS = Hooks([lambda _: Acceptance(True, "accepted by Ann")], [], [])
 
 
-def test_what_is_agreed_stands_before_the_suspect_lines(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_agreement_is_shown_before_the_suspect_lines(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("pytest_rmqha.checkers.verdict.HOOKS", ANN_ACCEPTS)
 
     slow = Verdict(
@@ -146,7 +146,7 @@ def test_the_error_carries_its_verdicts_and_shows_the_diagnosis_of_each() -> Non
     assert second.locations[0].text == "auth_pass ***"
 
 
-def test_nobody_is_asked_about_safety_or_a_value_without_end(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_safety_failures_and_unbounded_values_cannot_be_accepted(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("pytest_rmqha.checkers.verdict.HOOKS", ANN_ACCEPTS)
 
     for measured, measure in ((3.0, ""), (math.inf, "publishing"), (None, "publishing")):

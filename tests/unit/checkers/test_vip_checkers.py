@@ -1,4 +1,4 @@
-"""Holders of the VIP, from events typed by hand."""
+"""The checks of the VIP's holders, on synthetic events."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ def test_a_move_with_a_short_gap_is_one_interruption() -> None:
     assert one_holder_outside_transitions(events, seconds(3)).outcome is Outcome.BROKEN
 
 
-def test_two_holders_over_the_budget_are_broken_and_told() -> None:
+def test_two_holders_for_longer_than_the_budget_fail() -> None:
     events = [*START, vip(20, "lb2", "held"), vip(50, "lb2", "not held"), END]
 
     verdict = one_holder_outside_transitions(events, seconds(5))
@@ -42,13 +42,13 @@ def test_two_holders_over_the_budget_are_broken_and_told() -> None:
     assert verdict.evidence == (f"{VIP}: lb1 and lb2 for 30.0 s from +20.0 s",)
 
 
-def test_a_stretch_that_is_open_at_the_end_counts_up_to_the_last_event() -> None:
+def test_open_interval_lasts_until_the_last_event() -> None:
     verdict = one_holder_outside_transitions([*START, vip(20, "lb1", "not held"), END], seconds(5))
 
     assert (verdict.outcome, verdict.measured) == (Outcome.BROKEN, 80)
 
 
-def test_steps_of_one_transition_are_one_stretch() -> None:
+def test_steps_of_one_transition_form_one_interval() -> None:
     events = [
         *START,
         vip(20, "lb2", "held"),
@@ -62,7 +62,7 @@ def test_steps_of_one_transition_are_one_stretch() -> None:
     assert interruptions(stretches(events, VIP)) == 1
 
 
-def test_a_member_that_does_not_answer_makes_a_long_stretch_undecided() -> None:
+def test_silent_member_makes_a_long_interval_undecided() -> None:
     events = [*START, vip(20, "lb1", "unanswered"), vip(40, "lb1", "held"), END]
 
     verdict = one_holder_outside_transitions(events, seconds(5))
@@ -70,20 +70,20 @@ def test_a_member_that_does_not_answer_makes_a_long_stretch_undecided() -> None:
     assert verdict.evidence == (f"{VIP}: no holder for 20.0 s from +20.0 s, lb1 did not answer",)
 
 
-def test_a_member_without_an_event_yet_is_unknown_and_not_without_the_address() -> None:
+def test_state_of_a_member_without_events_is_unknown() -> None:
     changes_only = [vip(20, "lb2", "held"), vip(60, "lb1", "not held"), END]
 
     assert one_holder_outside_transitions(changes_only, seconds(5)).outcome is Outcome.UNDECIDED
 
 
-def test_the_window_cuts_and_still_knows_the_state_before_it() -> None:
+def test_time_window_starts_from_the_preceding_state() -> None:
     events = [*START, vip(20, "lb1", "not held"), vip(50, "lb2", "held"), END]
 
     assert one_holder_outside_transitions(events, seconds(5), window=(60, 90)).outcome is Outcome.HELD
     assert one_holder_outside_transitions(events, seconds(5), window=(40, 90)).measured == 10
 
 
-def test_no_holder_ever_is_undecided() -> None:
+def test_vip_that_never_had_a_holder_is_undecided() -> None:
     assert one_holder_outside_transitions([END], seconds(5)).outcome is Outcome.UNDECIDED
     assert one_holder_outside_transitions([vip(0, "lb1", "not held"), END], seconds(5)).outcome is Outcome.UNDECIDED
 
@@ -113,7 +113,7 @@ def test_a_move_there_and_back_is_counted() -> None:
     assert holder_moved(events, VIP, before="lb1", after="lb1", times=1).outcome is Outcome.BROKEN
 
 
-def test_the_wrong_end_is_broken_and_the_wrong_beginning_undecided() -> None:
+def test_wrong_final_holder_fails_and_wrong_initial_holder_is_undecided() -> None:
     events = [*START, END]
 
     assert holder_moved(events, VIP, before="lb1", after="lb2").reason == (
@@ -124,13 +124,13 @@ def test_the_wrong_end_is_broken_and_the_wrong_beginning_undecided() -> None:
     assert holder_moved([END], VIP, before="lb1", after="lb2").outcome is Outcome.UNDECIDED
 
 
-def test_an_end_that_could_not_be_asked_is_undecided() -> None:
+def test_unknown_final_holder_is_undecided() -> None:
     events = [*START, vip(20, "lb1", "unanswered"), END]
 
     assert holder_moved(events, VIP, before="lb1", after="lb2").outcome is Outcome.UNDECIDED
 
 
-def test_the_time_for_a_take_over_excuses_no_second_holder() -> None:
+def test_the_time_for_a_takeover_excuses_no_second_holder() -> None:
     def judged(*events: Event) -> Outcome:
         return one_holder_outside_transitions([*START, *events, END], seconds(5), unheld=seconds(10)).outcome
 

@@ -1,4 +1,4 @@
-"""The load client without a network: its lines, its messages, its refusals, its clockwork."""
+"""The load client without a network: its protocol, messages, errors and timing."""
 
 from __future__ import annotations
 
@@ -46,7 +46,7 @@ def planted(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Any]:
 
 
 @pytest.mark.parametrize("stream", ["p", "p.ha.orders", "p:orders:eu", "p.q ü%25", "%3A:%", ""])
-def test_a_message_says_whose_it_is(stream: str) -> None:
+def test_message_carries_its_identity(stream: str) -> None:
     header = message.build_header(stream)
 
     assert message.parse(message.body(header, 42, 1.5, 64)) == (stream, 42, "", 1_500_000)
@@ -59,14 +59,14 @@ def test_a_message_has_the_wanted_size() -> None:
 
 
 @pytest.mark.parametrize("body", [b"", b"hello", b"p:", b"p:1", b"p:1:2", b"p:-1:2:", b"p:x:2:", b"\xff:1:2:"])
-def test_a_strangers_message_is_nobodys(body: bytes) -> None:
+def test_foreign_message_has_no_identity(body: bytes) -> None:
     assert message.parse(body) == message.FOREIGN
 
 
 # lines
 
 
-def test_lines_that_are_no_requests_are_answered_and_passed_over(
+def test_invalid_request_lines_are_answered_and_skipped(
     monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
     lines = ["", "nonsense", "[1]", "3", '{"do": "hello"}', '{"id": 1, "do": "hello"}']
@@ -77,7 +77,7 @@ def test_lines_that_are_no_requests_are_answered_and_passed_over(
     assert [a["ok"] for a in answers] == [False] * 4
 
 
-def test_an_event_says_when_and_who(capsys: pytest.CaptureFixture[str]) -> None:
+def test_event_has_a_time_and_a_source(capsys: pytest.CaptureFixture[str]) -> None:
     wire.event("connected", "p.q", again=True)
     said = json.loads(capsys.readouterr().out)
 
@@ -102,7 +102,7 @@ def test_an_event_says_when_and_who(capsys: pytest.CaptureFixture[str]) -> None:
         ("release", {"role": "c"}, "no consumer 'c'; known roles: none"),
     ],
 )
-def test_what_cannot_be_done_is_refused_with_a_reason(verb: str, request_: dict[str, Any], said: str) -> None:
+def test_invalid_request_is_refused_with_a_reason(verb: str, request_: dict[str, Any], said: str) -> None:
     with pytest.raises(InvalidRequest, match=said):
         Session().do(verb, request_)
 
@@ -128,18 +128,18 @@ def test_the_program_answers_until_its_input_ends() -> None:
     assert (refused["id"], refused["ok"]) == (2, False)
 
 
-def test_no_file_of_the_client_imports_it_by_its_name_here() -> None:
+def test_client_does_not_import_itself_by_its_package_name() -> None:
     assert not [path.name for path in CLIENT.glob("*.py") if "pytest_rmqha" in path.read_text(encoding="utf-8")]
 
 
 # connections
 
 
-def test_waits_between_tries_grow_to_a_second() -> None:
+def test_retry_delay_grows_to_one_second() -> None:
     assert [back_off(n) for n in range(7)] == [*BACK_OFF, 1.0, 1.0]
 
 
-def test_an_error_without_a_text_of_its_own_tells_its_cause() -> None:
+def test_error_without_a_message_shows_its_cause() -> None:
     refused = AMQPConnectorSocketConnectError(ConnectionRefusedError(111, "Connection refused"))
     error = pika.exceptions.AMQPConnectionError(refused)
 
@@ -155,14 +155,14 @@ def test_another_host_keeps_the_rest_of_the_target() -> None:
     assert TARGET.at(None) == TARGET
 
 
-def test_a_brokers_own_address_is_reached_as_brokers_are() -> None:
+def test_direct_broker_address_uses_the_connection_settings_of_brokers() -> None:
     vip = replace(TARGET, port=5671, tls=True, direct=(5672, False))
 
     assert (vip.at("192.0.2.9").peer, vip.at("192.0.2.9").tls) == ("192.0.2.9:5672", False)
     assert (vip.at(TARGET.host).port, vip.at(None).tls) == (5671, True)
 
 
-def test_of_several_hosts_each_has_its_turn_and_each_role_begins_with_another() -> None:
+def test_hosts_rotate_and_each_role_starts_with_a_different_one() -> None:
     several = replace(TARGET, host="a,b,c")
     roles = [several.at(None) for _ in range(3)]
 
@@ -198,7 +198,7 @@ def answer(publisher: Publisher, tag: int, *, good: bool = True, multiple: bool 
     publisher._on_answer(pika.frame.Method(1, kind(delivery_tag=tag, multiple=multiple)))
 
 
-def test_the_window_bounds_what_is_unanswered() -> None:
+def test_window_limits_the_unconfirmed_messages() -> None:
     publisher = a_publisher(window=3)
     publisher._pump()
 
@@ -216,7 +216,7 @@ def test_messages_are_persistent_mandatory_and_numbered() -> None:
     assert properties.delivery_mode == 2
 
 
-def test_one_answer_may_speak_for_many() -> None:
+def test_one_confirm_may_cover_multiple_messages() -> None:
     publisher = a_publisher(window=5, limit=5)
     publisher._pump()
     answer(publisher, 3, multiple=True)
@@ -258,7 +258,7 @@ def test_the_ack_of_a_returned_message_is_no_confirm_for_meter_latency_and_event
     assert json.loads(capsys.readouterr().out)["event"] == "first_confirm"
 
 
-def test_a_publisher_whose_messages_all_come_back_stands_still(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_publisher_stalls_if_all_its_messages_are_returned(monkeypatch: pytest.MonkeyPatch) -> None:
     clock = [100.0]
     monkeypatch.setattr("pytest_rmqha.client.meter.time.monotonic", lambda: clock[0])
     publisher = a_publisher(limit=2)
@@ -273,7 +273,7 @@ def test_a_publisher_whose_messages_all_come_back_stands_still(monkeypatch: pyte
     assert publisher.meter.gaps == [("p", "publish", 100.0, 104.0)]
 
 
-def test_a_limit_ends_it_and_what_is_published_again_gets_no_new_number() -> None:
+def test_publisher_stops_at_its_limit_and_republishes_under_the_same_number() -> None:
     publisher = a_publisher(limit=2)
     publisher._pump()
     assert publisher.finished
@@ -315,7 +315,7 @@ def test_a_delivery_is_in_the_ledger_before_its_ack() -> None:
 
 
 @pytest.mark.parametrize(("options", "acked"), [({}, [(7, True)]), ({"hold": True}, []), ({"ack": False}, [])])
-def test_what_is_held_or_needs_no_ack_gets_none(options: dict[str, Any], acked: list[int]) -> None:
+def test_held_and_auto_acked_deliveries_are_not_acknowledged(options: dict[str, Any], acked: list[int]) -> None:
     channel, consumer = _Subscribed(), a_consumer(Ledger(), **options)
     consumer._on_message(channel, _Method(), None, b"a stranger")
     consumer._acknowledge_batch(channel)
@@ -324,7 +324,7 @@ def test_what_is_held_or_needs_no_ack_gets_none(options: dict[str, Any], acked: 
 
 
 class _Connection:
-    """Serves the steps that it is given, one at each look; the last ends the consumer's wish to go on."""
+    """Runs one of the given steps at each poll. The last step stops the consumer."""
 
     def __init__(self, channel: Any, *steps: Callable[[], object]) -> None:
         self.channel_, self.steps = channel, list(steps)
@@ -337,7 +337,7 @@ class _Connection:
 
 
 class _Subscribed(_Channel):
-    """``is_dead``: what is asked through it is not answered any more."""
+    """A subscribed channel, which stops answering once ``is_dead`` is set."""
 
     is_dead = False
 
@@ -356,7 +356,7 @@ class _Subscribed(_Channel):
 
 
 def a_holder(count: int = 2) -> tuple[Consumer, StreamLedger, Callable[[int], None]]:
-    """A consumer that holds, the stream it gets, and what makes it get a message."""
+    """Return a consumer that withholds acks, its stream, and a function that delivers a message."""
     ledger = Ledger("now")
     stream = ledger.stream("p", "q")
     for number in range(count):
@@ -377,7 +377,7 @@ def raised(error: Exception) -> Callable[[], None]:
     return step
 
 
-def test_what_a_dead_session_held_is_owed_until_it_comes_again() -> None:
+def test_messages_held_by_a_dead_session_are_owed_until_redelivered() -> None:
     consumer, stream, get = a_holder()
     consumer._serve(_Connection(_Subscribed(), lambda: get(0), lambda: get(1), raised(ConnectionResetError())))
     assert list(stream.owed.ones()) == list(stream.missing().ones()) == [0, 1]
@@ -386,7 +386,7 @@ def test_what_a_dead_session_held_is_owed_until_it_comes_again() -> None:
     assert list(stream.missing().ones()) == [0]
 
 
-def test_what_came_to_another_before_the_death_was_noticed_is_not_owed() -> None:
+def test_message_redelivered_before_the_session_died_is_not_owed() -> None:
     consumer, stream, get = a_holder()
     other = Consumer("other", consumer.ledger, consumer.lock, TARGET, Meter(), {"queue": "q"})
     again = [lambda: other._on_message(_Subscribed(), _Again(), None, b"p:0:1:now:"), raised(ConnectionResetError())]
@@ -396,9 +396,7 @@ def test_what_came_to_another_before_the_death_was_noticed_is_not_owed() -> None
 
 
 @pytest.mark.parametrize(("how", "owed"), [("stop", [0, 1]), ("end", [0])])
-def test_a_cancelled_session_owes_and_one_that_is_stopped_and_none_that_ends_with_its_load(
-    how: str, owed: list[int]
-) -> None:
+def test_session_owes_messages_if_cancelled_or_stopped_but_not_at_load_end(how: str, owed: list[int]) -> None:
     consumer, stream, get = a_holder()
     steps = [lambda: get(0), lambda: consumer._on_cancel(None), lambda: get(1), getattr(consumer, how)]
     consumer._serve(_Connection(_Subscribed(), *steps))
@@ -406,7 +404,7 @@ def test_a_cancelled_session_owes_and_one_that_is_stopped_and_none_that_ends_wit
     assert list(stream.missing().ones()) == owed
 
 
-def test_what_is_released_is_acknowledged_up_to_the_last_that_was_held() -> None:
+def test_release_acknowledges_up_to_the_last_held_message() -> None:
     consumer, stream, get = a_holder()
     channel = _Subscribed()
     consumer._serve(_Connection(channel, lambda: get(0), consumer.release, lambda: get(1), consumer.end))
@@ -414,7 +412,7 @@ def test_what_is_released_is_acknowledged_up_to_the_last_that_was_held() -> None
     assert (channel.acked, consumer.hold, list(stream.missing().ones())) == ([(7, True)] * 2, False, [])
 
 
-def test_a_release_is_worth_nothing_in_a_session_that_no_longer_answers() -> None:
+def test_release_in_a_dead_session_has_no_effect() -> None:
     consumer, stream, get = a_holder()
     channel = _Subscribed()
 
@@ -428,7 +426,7 @@ def test_a_release_is_worth_nothing_in_a_session_that_no_longer_answers() -> Non
     assert (channel.acked, list(stream.missing().ones())) == ([], [0, 1])
 
 
-def test_a_late_copy_of_what_another_has_got_is_held_and_not_owed() -> None:
+def test_late_copy_of_a_delivered_message_is_held_and_not_owed() -> None:
     consumer, stream, get = a_holder()
     consumer.ledger.arrive("p", 0, True, b"", "other", "now")
     consumer._serve(_Connection(_Subscribed(), lambda: get(0), lambda: get(1), raised(ConnectionResetError())))
@@ -436,7 +434,7 @@ def test_a_late_copy_of_what_another_has_got_is_held_and_not_owed() -> None:
     assert list(stream.missing().ones()) == [1]
 
 
-def test_who_was_released_between_two_sessions_holds_nothing_in_the_next() -> None:
+def test_consumer_released_between_sessions_holds_nothing_in_the_next() -> None:
     consumer, _, get = a_holder()
     assert consumer.release() == 0
     consumer._serve(_Connection(_Subscribed(), lambda: get(0), consumer.end))
@@ -451,7 +449,7 @@ def arrivals(count: int) -> list[tuple[bytes, bool]]:
     return [told_ for n in range(count) for told_ in sabotage.arrivals(b"p:%d:0:" % n, False)]
 
 
-def test_nothing_is_planted_by_itself() -> None:
+def test_no_defect_is_planted_by_default() -> None:
     assert arrivals(400) == [(b"p:%d:0:" % n, False) for n in range(400)]
 
 
@@ -459,7 +457,7 @@ def test_nothing_is_planted_by_itself() -> None:
     ("defect", "change"),
     [("lose-one", -1), ("invent-one", +1), ("duplicate-unflagged", +1), ("reorder-one", 0), ("deaf-ledger", -400)],
 )
-def test_each_defect_does_what_it_says_and_tells_once_that_it_struck(
+def test_each_planted_defect_takes_effect_and_is_reported_once(
     planted: Any, capsys: pytest.CaptureFixture[str], defect: str, change: int
 ) -> None:
     planted(defect)
@@ -475,12 +473,12 @@ def test_each_defect_does_what_it_says_and_tells_once_that_it_struck(
 
 
 def struck(capsys: pytest.CaptureFixture[str]) -> list[str]:
-    """Which defects the client has told of since it was asked last."""
+    """Return the defects that the client has reported since the last call."""
     told = [json.loads(line) for line in capsys.readouterr().out.splitlines()]
     return [event["defect"] for event in told if event["event"] == sabotage.STRUCK]
 
 
-def test_a_publisher_that_never_publishes_says_so(planted: Any, capsys: pytest.CaptureFixture[str]) -> None:
+def test_planted_idle_publisher_is_reported(planted: Any, capsys: pytest.CaptureFixture[str]) -> None:
     planted("never-publish")
     publisher = a_publisher(window=3)
     publisher._pump()
@@ -489,7 +487,7 @@ def test_a_publisher_that_never_publishes_says_so(planted: Any, capsys: pytest.C
     assert struck(capsys) == ["never-publish"]
 
 
-def test_a_consumer_that_stalls_says_so(planted: Any, capsys: pytest.CaptureFixture[str]) -> None:
+def test_planted_consumer_stall_is_reported(planted: Any, capsys: pytest.CaptureFixture[str]) -> None:
     planted("stall-consumer")
     consumer = a_consumer(Ledger())
     for _ in range(51):
@@ -501,7 +499,7 @@ def test_a_consumer_that_stalls_says_so(planted: Any, capsys: pytest.CaptureFixt
     assert struck(capsys) == ["stall-consumer"]
 
 
-def test_a_client_that_dies_says_so_before(
+def test_planted_client_exit_is_reported_beforehand(
     planted: Any, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     died: list[tuple[int, list[str]]] = []
@@ -514,13 +512,13 @@ def test_a_client_that_dies_says_so_before(
     assert died == [(3, ["die-mid-scenario"])]
 
 
-def test_an_unknown_defect_is_no_defect(planted: Any) -> None:
+def test_unknown_defect_is_not_planted(planted: Any) -> None:
     planted("make-coffee")
 
     assert len(arrivals(400)) == 400
 
 
-def test_a_defect_ends_with_its_file(planted: Any) -> None:
+def test_defect_ends_when_its_file_is_removed(planted: Any) -> None:
     planted("deaf-ledger")
     sabotage.PLACE.unlink()
     sabotage.begin()
@@ -528,7 +526,7 @@ def test_a_defect_ends_with_its_file(planted: Any) -> None:
     assert len(arrivals(5)) == 5
 
 
-def test_who_is_refused_for_eight_seconds_connects_anew(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_publisher_reconnects_after_eight_seconds_of_rejections(monkeypatch: pytest.MonkeyPatch) -> None:
     at = [100.0]
     monkeypatch.setattr("pytest_rmqha.client.publisher.time.monotonic", lambda: at[0])
     publisher = a_publisher(window=2, limit=4)
@@ -547,7 +545,7 @@ def test_who_is_refused_for_eight_seconds_connects_anew(monkeypatch: pytest.Monk
 
 
 @pytest.mark.parametrize(("options", "patience"), [({}, 8.0), ({"patience": None}, 8.0), ({"patience": 12.0}, 12.0)])
-def test_a_confirm_is_waited_for_as_long_as_was_asked(
+def test_confirm_timeout_is_configurable(
     monkeypatch: pytest.MonkeyPatch, options: dict[str, Any], patience: float
 ) -> None:
     at = [100.0]
@@ -561,7 +559,7 @@ def test_a_confirm_is_waited_for_as_long_as_was_asked(
     assert publisher._is_confirm_overdue()
 
 
-def test_a_consumer_leaves_a_queue_that_confirms_and_gives_nothing_out() -> None:
+def test_consumer_leaves_a_queue_that_confirms_but_does_not_deliver() -> None:
     drought = Starvation()
     assert not any(drought.lasts(confirmed, 500, confirmed / 10) for confirmed in range(150))
     assert drought.lasts(200, 500, 18)
@@ -576,6 +574,6 @@ def test_a_consumer_leaves_a_queue_that_confirms_and_gives_nothing_out() -> None
         pytest.param([(n, n - 5) for n in range(5, 600)], id="a few on their way"),
     ],
 )
-def test_a_consumer_stays_where_nothing_is_due(counts: list[tuple[int, int]]) -> None:
+def test_consumer_stays_if_no_message_is_due(counts: list[tuple[int, int]]) -> None:
     drought = Starvation()
     assert not any(drought.lasts(*now, at / 10) for at, now in enumerate(counts))

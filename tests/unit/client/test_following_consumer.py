@@ -18,7 +18,7 @@ from pytest_rmqha.client.meter import Meter
     ("found_in", "died_in", "missing"),
     [("orders", None, 0), ("dead", "orders", 0), ("audit", None, 1), ("dead", "audit", 1), ("orders", "audit", 1)],
 )
-def test_where_a_message_of_orders_counts_as_kept(found_in, died_in, missing):
+def test_message_is_kept_only_in_its_own_queue_or_its_dead_letter_queue(found_in, died_in, missing):
     ledger = Ledger("load")
     stream = ledger.stream("live", "orders")
     stream.confirm(stream.attempt())

@@ -1,4 +1,4 @@
-"""The ledger: bits, answers, arrivals; and that a history rebuilt from its dump says the same."""
+"""The ledger records confirms and deliveries, and a history built from its dump agrees with it."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ def dumped(ledger: Ledger) -> History:
     return History.from_dump({**ledger.dump(), **empty})
 
 
-def test_a_bitmap_knows_its_numbers_and_survives_its_text() -> None:
+def test_bitmap_keeps_its_numbers_through_serialisation() -> None:
     bits = Bitmap.of(0, 7, 8, 100_000)
     assert list(Bitmap.from_text(bits.to_text()).ones()) == [0, 7, 8, 100_000]
     assert bits.count() == 4
@@ -25,7 +25,7 @@ def test_a_bitmap_knows_its_numbers_and_survives_its_text() -> None:
     assert not bits.test(10**9)
 
 
-def test_bitmaps_of_different_lengths_subtract_and_meet() -> None:
+def test_bitmaps_of_different_lengths_subtract_and_intersect() -> None:
     assert list((Bitmap.first(10) - Bitmap.of(3, 500)).ones()) == [0, 1, 2, 4, 5, 6, 7, 8, 9]
     assert list((Bitmap.of(1, 500) & Bitmap.first(10)).ones()) == [1]
     assert Bitmap.of(1) == Bitmap.of(1)
@@ -49,7 +49,7 @@ def test_each_attempt_ends_as_confirmed_nacked_returned_or_unknown() -> None:
     assert list(seen.unknown.ones()) == [3, 4]
 
 
-def test_a_confirmed_message_that_never_arrives_is_lost_and_an_unknown_one_that_does_is_recovered() -> None:
+def test_missing_confirmed_message_is_lost_and_delivered_unknown_is_recovered() -> None:
     ledger = Ledger()
     stream = ledger.stream("p", "q")
     for _ in range(3):
@@ -64,7 +64,7 @@ def test_a_confirmed_message_that_never_arrives_is_lost_and_an_unknown_one_that_
     assert list(seen.recovered.ones()) == [2]
 
 
-def test_what_is_owed_is_lost_unless_it_comes_again_or_is_found() -> None:
+def test_owed_message_is_lost_unless_redelivered_or_swept() -> None:
     ledger = Ledger("now")
     stream = ledger.stream("p", "q")
     for number in range(3):
@@ -81,8 +81,8 @@ def test_what_is_owed_is_lost_unless_it_comes_again_or_is_found() -> None:
     assert list(seen.lost.ones()) == list(stream.missing().ones()) == [0]
 
 
-def test_what_another_has_taken_is_not_owed_when_a_copy_of_it_was_kept() -> None:
-    """The copy was on its way when its broker stopped, and is read after the other had the message (seen with busy clients)."""
+def test_held_copy_of_a_consumed_message_is_not_owed() -> None:
+    """The copy was in flight when its broker stopped, and is read after the redelivery. Busy clients do this."""
     ledger = Ledger("now")
     stream = ledger.stream("p", "q")
     for number in range(4):
@@ -109,7 +109,7 @@ def test_what_another_has_taken_is_not_owed_when_a_copy_of_it_was_kept() -> None
     assert list(dumped(ledger).streams[0].lost.ones()) == [1, 2]
 
 
-def test_an_earlier_loads_message_is_neither_an_arrival_nor_a_phantom_and_a_strange_loads_is_one() -> None:
+def test_message_of_an_earlier_load_is_ignored_and_a_foreign_one_is_a_phantom() -> None:
     ledger = Ledger("now", ["before"])
     stream = ledger.stream("p", "q")
     stream.attempt()
@@ -162,7 +162,7 @@ def test_a_first_arrival_behind_a_later_one_is_out_of_order() -> None:
     assert dumped(ledger).streams[0].out_of_order.examples == (1,)
 
 
-def test_what_was_never_attempted_is_unexpected() -> None:
+def test_message_that_was_never_attempted_is_unexpected() -> None:
     ledger = Ledger()
     ledger.stream("p", "q").attempt()
     ledger.arrive("p", 1, False, b"p:1")
@@ -201,7 +201,7 @@ def test_a_bitmap_agrees_with_a_set() -> None:
     assert all(a.test(n) == (n in one) for n in range(6000))
 
 
-def test_bitmaps_are_equal_whatever_room_they_have() -> None:
+def test_bitmap_equality_ignores_capacity() -> None:
     roomy = Bitmap.of(3)
     roomy.set(9000)
 
@@ -210,7 +210,7 @@ def test_bitmaps_are_equal_whatever_room_they_have() -> None:
 
 
 @pytest.mark.parametrize("count", [0, 1, 7, 8, 9, 1000])
-def test_the_first_numbers(count: int) -> None:
+def test_bitmap_lists_its_first_numbers(count: int) -> None:
     assert list(Bitmap.first(count).ones()) == list(range(count))
 
 
@@ -233,7 +233,7 @@ def test_a_second_confirm_is_not_counted_again() -> None:
     assert stream.counts["confirmed"] == 1
 
 
-def test_a_redelivery_is_in_no_order() -> None:
+def test_redelivery_is_exempt_from_ordering() -> None:
     stream = attempted(3)
     stream.deliver(2, redelivered=True)
     stream.deliver(0, redelivered=False)
@@ -242,7 +242,7 @@ def test_a_redelivery_is_in_no_order() -> None:
     assert stream.out_of_order.count == 0
 
 
-def test_the_order_is_each_consumers_own() -> None:
+def test_order_is_tracked_per_consumer() -> None:
     stream = attempted(4)
     for number, consumer in ((0, "a"), (2, "b"), (1, "a"), (3, "b")):
         stream.deliver(number, redelivered=False, consumer=consumer)
@@ -250,7 +250,7 @@ def test_the_order_is_each_consumers_own() -> None:
     assert stream.out_of_order.count == 0
 
 
-def test_what_a_sweep_finds_is_late_and_not_delivered() -> None:
+def test_swept_message_counts_as_late_and_not_as_delivered() -> None:
     ledger = Ledger()
     stream = ledger.stream("p", "q")
     stream.attempt()
@@ -262,7 +262,7 @@ def test_what_a_sweep_finds_is_late_and_not_delivered() -> None:
     assert ledger.unexpected.examples == ["p:1:"]
 
 
-def test_asking_for_a_stream_again_gives_the_same() -> None:
+def test_stream_is_created_only_once() -> None:
     ledger = Ledger()
 
     assert ledger.stream("p", "q") is ledger.stream("p", "another")
@@ -286,7 +286,7 @@ def test_ten_million_messages_fit_into_a_few_megabytes() -> None:
     assert full.count() == 10_000_000
 
 
-def test_what_a_new_channel_sends_may_overtake_what_the_old_one_sent() -> None:
+def test_messages_of_a_new_channel_may_overtake_those_of_the_old_one() -> None:
     ledger = Ledger()
     stream = ledger.stream("p", "q")
     stream.new_channel()

@@ -1,4 +1,4 @@
-"""How a publisher leaves a connection: no loop ends before the broker had its chance to answer."""
+"""A publisher keeps its I/O loop running until the broker has had time to answer its close."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from pytest_rmqha.client.publisher import CLOSE_TIMEOUT, Publisher
 
 
 class Connection:
-    """Notes what is asked of it and of its loop; ``raises``: a connection that is closed already."""
+    """Records the calls to it and to its loop. With ``raises``, it acts as a closed connection."""
 
     def __init__(self, *, is_closing: bool = False, raises: bool = False) -> None:
         self.is_closing, self.raises = is_closing, raises
@@ -36,6 +36,6 @@ class Connection:
         (Connection(raises=True), ["stop"]),
     ],
 )
-def test_a_close_that_goes_on_is_waited_for(connection: Connection, done: list[Any]) -> None:
+def test_publisher_waits_for_a_close_in_progress(connection: Connection, done: list[Any]) -> None:
     Publisher._close_inside(connection)
     assert connection.done == done

@@ -1,4 +1,4 @@
-"""``rmqha config``: what is exported can be brought back, and a check's exit code says what was found."""
+"""``rmqha config``: an export can be read back, and a check's exit code reflects its findings."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ def three_nodes() -> Topology:
     return from_compose(yaml.safe_load(shipped.topology_file("3node").read_text()), "3node")
 
 
-def test_the_export_is_a_configuration_that_is_read_whole(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+def test_export_can_be_read_back_completely(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     target = tmp_path / "new"
     assert cli.main(["config", "export", str(target)]) == 0
     names = {str(path.relative_to(target)) for path in target.rglob("*") if path.is_file()}
@@ -43,24 +43,20 @@ def test_the_export_is_a_configuration_that_is_read_whole(tmp_path: Path, capsys
     assert "next: rmqha config check" in capsys.readouterr().out
 
 
-def test_the_export_of_a_line_is_that_lines(tmp_path: Path) -> None:
+def test_export_matches_the_release_series(tmp_path: Path) -> None:
     assert cli.main(["config", "export", str(tmp_path), "--version", "4.3"]) == 0
     assert (tmp_path / "rabbitmq.conf").read_bytes() == (
         shipped.compose_folder() / "lines/4.3/rabbitmq.conf"
     ).read_bytes()
 
 
-def test_the_export_of_a_line_on_another_store_is_that_stores(
-    tmp_path: Path, capsys: pytest.CaptureFixture[str]
-) -> None:
+def test_export_matches_the_metadata_store(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     assert cli.main(["config", "export", str(tmp_path), "--version", "4.1", "--store", "khepri"]) == 0
     assert "\ncluster_partition_handling" not in (tmp_path / "rabbitmq.conf").read_text()
     assert "--version 4.1 --store khepri" in capsys.readouterr().out
 
 
-def test_an_export_of_a_store_that_the_line_has_not_is_refused(
-    tmp_path: Path, capsys: pytest.CaptureFixture[str]
-) -> None:
+def test_export_for_an_unsupported_store_is_refused(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     assert cli.main(["config", "export", str(tmp_path), "--version", "4.3", "--store", "mnesia"]) == 2
     assert "--store: got mnesia with RabbitMQ 4.3" in capsys.readouterr().err
     assert list(tmp_path.iterdir()) == []
@@ -73,7 +69,7 @@ def test_an_export_overwrites_nothing(tmp_path: Path, capsys: pytest.CaptureFixt
     assert (tmp_path / "haproxy.cfg").read_text() == "mine"
 
 
-def test_a_check_with_ones_own_broker_is_of_its_line(
+def test_check_uses_the_series_of_a_custom_broker_image(
     engine: list[Finding], monkeypatch: pytest.MonkeyPatch, tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
     (tmp_path / "rabbitmq.conf").write_text("heartbeat = 20\n")
@@ -99,7 +95,7 @@ def test_a_check_with_ones_own_broker_is_of_its_line(
         ([ERROR, UNCHECKED], 1, "1 error, 0 warnings, 1 not checked"),
     ],
 )
-def test_the_exit_code_of_a_check(
+def test_exit_code_of_a_check_follows_its_findings(
     tmp_path: Path,
     engine: list[Finding],
     capsys: pytest.CaptureFixture[str],
@@ -126,7 +122,7 @@ def test_the_exit_code_of_a_check(
         (["own"], "got rmq9; expected a host of topology 3node"),
     ],
 )
-def test_a_check_refuses_in_its_own_words(
+def test_check_words_its_refusals_for_the_command(
     tmp_path: Path,
     monkeypatch: pytest.MonkeyPatch,
     engine: list[Finding],
@@ -206,7 +202,7 @@ FILES = {
 IMAGES = {"broker": "b:1", "balancer": "l:1"}
 
 
-def test_members_with_the_same_files_are_looked_at_once() -> None:
+def test_members_with_identical_files_are_checked_once() -> None:
     engine = FakeDocker(BROKER_FINE, BALANCER_FINE, BALANCER_FINE)
     assert preflight(three_nodes(), IMAGES, FILES, {"rmqha.run": "r"}, "3.10", engine) == []
     assert [asked["image"] for asked in engine.asked] == ["b:1", "l:1", "l:1"]
@@ -220,7 +216,7 @@ def test_members_with_the_same_files_are_looked_at_once() -> None:
         )
 
 
-def test_a_balancer_is_looked_at_with_its_own_limit_of_open_files() -> None:
+def test_balancer_is_checked_with_its_own_limit_of_open_files() -> None:
     engine, shape = FakeDocker(BROKER_FINE, BALANCER_FINE, BALANCER_FINE), three_nodes()
     first, second = shape.balancers
     shape = replace(shape, balancers=(first, replace(second, nofile=(1024, 4096))))
@@ -233,7 +229,7 @@ def test_a_balancer_is_looked_at_with_its_own_limit_of_open_files() -> None:
     ]
 
 
-def test_an_engine_that_fails_is_said_and_is_no_clean_bill() -> None:
+def test_engine_failure_is_reported_and_does_not_pass() -> None:
     found = preflight(three_nodes(), IMAGES, FILES, {}, "3.10", FakeDocker(BROKER_FINE, BALANCER_FINE))
     assert [(f.file, f.severity) for f in found] == [("lb2", UNCHECKED)]
 
@@ -248,7 +244,7 @@ def test_an_engine_that_fails_is_said_and_is_no_clean_bill() -> None:
         ended(("paths", 0, ""), ("scripts", 0, ""), ("broker", 1, "escript: exception error")),
     ],
 )
-def test_a_check_that_did_not_end_is_no_clean_bill(output: str) -> None:
+def test_unfinished_check_does_not_pass(output: str) -> None:
     assert UNCHECKED in {f.severity for f in read("broker", "rmq1", output, FILES["rmq1"])}
 
 
@@ -258,7 +254,7 @@ def test_findings_name_the_file_that_the_user_has() -> None:
     assert [str(f) for f in found] == ["/mine/rabbitmq.conf:4: error: no [the broker's own check]"]
 
 
-def test_sections_of_an_output() -> None:
+def test_output_is_split_into_sections() -> None:
     assert sections("noise\n" + ended(("a", 3, "said"))) == {"a": (3, "said\n")}
 
 

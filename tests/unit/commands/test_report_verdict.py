@@ -1,4 +1,4 @@
-"""``rmqha report verdict``: the documents of runs made again, from any folder of a run."""
+"""``rmqha report verdict`` regenerates the document of a run from its folder."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ def reports(tmp_path: Path) -> Path:
     return tmp_path
 
 
-def test_each_run_gets_its_own(reports: Path, capsys: pytest.CaptureFixture[str]) -> None:
+def test_each_run_gets_its_own_document(reports: Path, capsys: pytest.CaptureFixture[str]) -> None:
     assert cli.main(["report", "verdict", "one", str(reports / "two"), "--reports", str(reports)]) == 0
     assert capsys.readouterr().out.splitlines() == [
         f"SAFE: {reports}/one/verdict.html",
@@ -27,7 +27,7 @@ def test_each_run_gets_its_own(reports: Path, capsys: pytest.CaptureFixture[str]
     assert "<title>SAFE" in (reports / "one" / "verdict.html").read_text()
 
 
-def test_a_folder_that_only_reads_is_left_alone(reports: Path) -> None:
+def test_read_only_folder_is_not_changed(reports: Path) -> None:
     before = sorted(reports.rglob("*"))
     arguments = ["report", "verdict", str(reports / "one"), "--lang", "zh", "--into", str(reports / "signed")]
     assert cli.main(arguments) == 0
@@ -35,7 +35,7 @@ def test_a_folder_that_only_reads_is_left_alone(reports: Path) -> None:
     assert sorted(set(reports.rglob("*")) - set(before)) == [reports / "signed", reports / "signed" / "one.html"]
 
 
-def test_a_merge_has_a_document_and_can_have_it_again(reports: Path, capsys: pytest.CaptureFixture[str]) -> None:
+def test_document_of_a_merge_can_be_regenerated(reports: Path, capsys: pytest.CaptureFixture[str]) -> None:
     write_run(reports, old_manifest("three", scenario("suites/test_x.py::test_more", ids=("N5",))))
     into = reports / "whole"
     assert cli.main(["report", "merge", "one", "three", "--reports", str(reports), "--into", str(into)]) == 0
@@ -47,13 +47,13 @@ def test_a_merge_has_a_document_and_can_have_it_again(reports: Path, capsys: pyt
     assert "merged from one three" in first and "rmq3 killed" in first
 
 
-def test_a_place_that_can_not_be_written_to_is_said(reports: Path, capsys: pytest.CaptureFixture[str]) -> None:
+def test_unwritable_destination_is_reported(reports: Path, capsys: pytest.CaptureFixture[str]) -> None:
     (reports / "file").write_text("")
     assert cli.main(["report", "verdict", str(reports / "one"), "--into", str(reports / "file" / "x")]) == 2
     assert "a place that can be written to" in capsys.readouterr().err
 
 
-def test_a_run_that_is_not_there_is_said(reports: Path, capsys: pytest.CaptureFixture[str]) -> None:
+def test_missing_run_is_reported(reports: Path, capsys: pytest.CaptureFixture[str]) -> None:
     assert cli.main(["report", "verdict", "four", "--reports", str(reports)]) == 2
     assert "rmqha report verdict: got four" in capsys.readouterr().err
 

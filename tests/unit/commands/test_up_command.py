@@ -1,4 +1,4 @@
-"""``rmqha up`` leaves a steady stack or nothing: a SIGTERM in its bring-up counts as that, and own files are checked first."""
+"""``rmqha up`` checks the user's files first, and leaves a steady stack or nothing, even after SIGTERM."""
 
 from __future__ import annotations
 
@@ -50,7 +50,7 @@ class Stack:
 
 
 def brought_up(monkeypatch: pytest.MonkeyPatch, tmp_path: Path, *, strikes: bool) -> tuple[Stack, Any]:
-    """(the stack, exit code or what was raised)"""
+    """Run the command. Return the stack, and the exit code or the exception."""
     stack = Stack(strikes)
     monkeypatch.setattr(from_settings, "make_stack", lambda *_: stack)
     monkeypatch.setattr(container_stack, "check_running_version", lambda *_: stack.did.append("version"))

@@ -1,4 +1,4 @@
-"""What a test states for a budget wins over the scenario's default."""
+"""A budget that a test states overrides the scenario's default."""
 
 from __future__ import annotations
 
@@ -16,6 +16,6 @@ def test_a_stated_budget_wins_and_the_others_keep_their_default() -> None:
     assert budget("failover", seconds(10)) == seconds(10)
 
 
-def test_a_name_that_is_no_budget_is_refused_with_the_names() -> None:
+def test_unknown_budget_is_refused_with_the_valid_names() -> None:
     with pytest.raises(UserInputError, match=r"budget.*puplishing.*publishing, delivery"):
         Budgets()("puplishing", seconds(1))

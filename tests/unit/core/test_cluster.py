@@ -1,4 +1,4 @@
-"""The brokers' questions, asked of management answers that are typed by hand."""
+"""Cluster queries, against scripted responses of the management API."""
 
 from __future__ import annotations
 
@@ -53,7 +53,7 @@ def test_a_quorum_queues_online_members_are_in_sync() -> None:
     assert Replicas.of(payload) == Replicas(C, frozenset({A, B, C}), frozenset({A, C}), "running", 1)
 
 
-def test_a_quorum_queue_that_says_nothing_of_who_is_online_has_nobody_in_sync() -> None:
+def test_quorum_queue_without_an_online_list_has_no_synced_members() -> None:
     assert Replicas.of({"leader": C, "members": [A, C]}).in_sync == frozenset()
 
 
@@ -67,16 +67,16 @@ def test_a_queue_without_a_leader_has_no_nameless_replica() -> None:
 
 
 @pytest.mark.parametrize("name", ["rmq2", "host2", "rabbit@host2"])
-def test_a_node_goes_by_three_names(world: World, name: str) -> None:
+def test_node_is_found_by_any_of_its_three_names(world: World, name: str) -> None:
     assert world.cluster.node(name) is world.nodes[1]
 
 
-def test_an_unknown_node_is_told_with_the_known_ones(world: World) -> None:
+def test_unknown_node_error_lists_the_known_nodes(world: World) -> None:
     with pytest.raises(ToolFailed, match="no broker is named rmq9; the brokers are rmq1, rmq2 and rmq3"):
         world.cluster.node("rmq9")
 
 
-def test_a_mute_node_does_not_answer(world: World) -> None:
+def test_a_silent_node_does_not_answer(world: World) -> None:
     world.apis[0].mute = True
 
     assert [n.answers() for n in world.nodes] == [False, True, True]
@@ -84,7 +84,7 @@ def test_a_mute_node_does_not_answer(world: World) -> None:
     assert world.cluster.any_answering(excluded=[world.nodes[1]]) == world.nodes[2]
 
 
-def test_when_nobody_answers_the_asked_ones_are_named(world: World) -> None:
+def test_error_lists_the_queried_nodes_if_none_answers(world: World) -> None:
     for api in world.apis:
         api.mute = True
 
@@ -101,7 +101,7 @@ def test_the_leader_is_a_node(world: World) -> None:
         world.cluster.leader_of("orphan")
 
 
-def test_at_once_is_at_the_same_time_and_raises_afterwards(world: World) -> None:
+def test_at_once_runs_concurrently_and_raises_afterwards(world: World) -> None:
     all_there = threading.Barrier(3)
     did: list[str] = []
 
@@ -116,7 +116,7 @@ def test_at_once_is_at_the_same_time_and_raises_afterwards(world: World) -> None
     assert sorted(did) == ["rmq2", "rmq3"]
 
 
-def test_at_once_with_nobody_is_nobody(world: World) -> None:
+def test_at_once_without_nodes_returns_nothing(world: World) -> None:
     did: list[str] = []
 
     world.cluster.at_once(lambda node: did.append(node.service), [])
@@ -153,7 +153,9 @@ def test_the_dead_leaders_successor_is_awaited_and_noted(world: World, hands: Fa
         (None, "running", "there is none"),
     ],
 )
-def test_what_is_no_new_leader(world: World, hands: FakeClock, leader: str | None, state: str, why: str) -> None:
+def test_invalid_successor_is_not_accepted_as_the_new_leader(
+    world: World, hands: FakeClock, leader: str | None, state: str, why: str
+) -> None:
     world.has_queue("q", node=leader, state=state)
 
     with pytest.raises(InvariantNotUpheld, match="a leader of q other than rmq1"):
@@ -171,7 +173,7 @@ def test_the_old_leader_is_not_asked_who_leads(world: World, hands: FakeClock) -
 # counts
 
 
-def test_a_count_is_the_queues_own_and_at_once(world: World, hands: FakeClock) -> None:
+def test_message_count_comes_directly_from_the_queue(world: World, hands: FakeClock) -> None:
     world.has_queue("q", node=A, messages=12)
 
     assert world.cluster.settled_messages("q", world.nodes[0]) == 12
@@ -190,7 +192,7 @@ def test_a_queue_that_never_answers_has_no_count(world: World, hands: FakeClock)
         world.cluster.settled_messages("q", world.nodes[0])
 
 
-def test_what_consumers_hold_counts_as_well(world: World, hands: FakeClock) -> None:
+def test_unacknowledged_messages_are_counted(world: World, hands: FakeClock) -> None:
     world.has_queue("q", node=A, messages=5, messages_ready=2, messages_unacknowledged=3)
 
     world.cluster.await_messages("q", 5)
@@ -199,7 +201,7 @@ def test_what_consumers_hold_counts_as_well(world: World, hands: FakeClock) -> N
         world.cluster.await_messages("q", 3)
 
 
-def test_exactly_so_many_messages_are_awaited(world: World, hands: FakeClock) -> None:
+def test_exact_message_count_is_awaited(world: World, hands: FakeClock) -> None:
     world.has_queue("q", node=A, messages=3)
 
     world.cluster.await_messages("q", 3)
@@ -218,7 +220,7 @@ def test_messages_are_held_by_the_queue_or_by_sessions_of_the_vhost(
     assert world.cluster.holds_messages(["a queue that does not answer"])
 
 
-def test_synced_is_enough_copies_and_no_member_behind(world: World, hands: FakeClock) -> None:
+def test_synced_requires_enough_replicas_and_none_lagging(world: World, hands: FakeClock) -> None:
     queue = world.has_queue("q", leader=A, members=[A, B, C], online=[A, B])
 
     with pytest.raises(BudgetSpent, match="2 synchronised replicas of queue q"):
@@ -235,7 +237,7 @@ def test_members_are_awaited_in_sync_or_not(world: World, hands: FakeClock) -> N
         world.cluster.await_members("q", *world.nodes[1:])
 
 
-def test_rejoined_is_the_view_of_every_node(world: World, hands: FakeClock) -> None:
+def test_rejoin_must_be_seen_by_every_node(world: World, hands: FakeClock) -> None:
     world.cluster.await_rejoined(world.nodes[0])
     world.apis[2].seen[A]["running"] = False
 
@@ -243,7 +245,7 @@ def test_rejoined_is_the_view_of_every_node(world: World, hands: FakeClock) -> N
         world.cluster.await_rejoined(world.nodes[0], within=seconds(1))
 
 
-def test_clients_are_told_by_a_node_that_is_not_excluded(world: World) -> None:
+def test_clients_are_listed_by_a_node_that_is_not_excluded(world: World) -> None:
     said = f'["{base64.b64encode(b"c.q").decode()} {C}",\n "{base64.b64encode("ü".encode()).decode()} {B}"]\n'
     world.containers.says = lambda service, _command: Answer(out=said if service == "rmq2" else "")
 
@@ -259,7 +261,7 @@ def test_a_policy_is_written_with_dashes(world: World) -> None:
     assert world.apis[0].wrote == [("policy", "/", "p", "^q$", {"ha-mode": "exactly", "ha-params": 2})]
 
 
-def test_a_queue_asks_for_its_home_itself_in_the_words_of_its_type(world: World, hands: FakeClock) -> None:
+def test_leader_locator_depends_on_the_queue_type(world: World, hands: FakeClock) -> None:
     world.has_queue("q", node=B)
 
     world.cluster.declare("q", home=world.nodes[1])
@@ -280,7 +282,7 @@ def test_a_queue_asks_for_its_home_itself_in_the_words_of_its_type(world: World,
         ("4.9.0-rc.1", "x-queue-leader-locator"),
     ],
 )
-def test_a_classic_queue_asks_for_its_home_in_the_words_of_the_brokers_line(
+def test_leader_locator_of_a_classic_queue_depends_on_the_series(
     world: World, hands: FakeClock, version: str, argument: str
 ) -> None:
     world.has_queue("q", node=B)
@@ -291,7 +293,7 @@ def test_a_classic_queue_asks_for_its_home_in_the_words_of_the_brokers_line(
     assert world.apis[1].wrote == [("queue", "/", "q", {argument: "client-local"}, B)]
 
 
-def test_a_queue_that_is_led_elsewhere_is_not_declared(world: World, hands: FakeClock) -> None:
+def test_declaration_fails_if_the_leader_is_on_another_node(world: World, hands: FakeClock) -> None:
     world.has_queue("q", node=A)
 
     with pytest.raises(BudgetSpent, match="the leader of q to be on rmq2"):
@@ -313,7 +315,7 @@ def digests(world: World) -> set[str]:
     return {world.cluster.definitions_digest(node) for node in world.nodes}
 
 
-def test_versions_and_the_order_of_lists_and_keys_make_no_difference(world: World) -> None:
+def test_definitions_digest_ignores_versions_and_ordering(world: World) -> None:
     world.apis[0].exported = EXPORT
     world.apis[1].exported = {**EXPORT, "rabbit_version": "3.10.9", "product_name": "Other", "product_version": "9"}
     world.apis[2].exported = {
@@ -326,7 +328,7 @@ def test_versions_and_the_order_of_lists_and_keys_make_no_difference(world: Worl
     assert len(digests(world)) == 1
 
 
-def test_anything_else_does(world: World) -> None:
+def test_definitions_digest_changes_with_the_content(world: World) -> None:
     changed = copy.deepcopy(EXPORT)
     changed["policies"][0]["definition"]["ha-mode"] = "exactly"  # type: ignore[index]
     world.apis[0].exported = EXPORT

@@ -1,4 +1,4 @@
-"""An expression goes to a broker's Erlang by the quick way, and by its command line where that fails."""
+"""An Erlang expression is evaluated by the fast path, with the command line as a fallback."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from tests.support.fakes import Answer, World
 
 
 def asked(quick: Answer) -> tuple[str, list[tuple[str, ...]]]:
-    """What came of ``node().``, and every command that it took."""
+    """Evaluate ``node().``, and return the result and the commands that were run."""
     world, commands = World(), []
 
     def says(_service: str, command: tuple[str, ...]) -> Answer:
@@ -23,7 +23,7 @@ def asked(quick: Answer) -> tuple[str, list[tuple[str, ...]]]:
     return world.cluster.nodes[0].evaluate(" node(). "), commands
 
 
-def test_the_quick_way_is_enough_where_it_answers() -> None:
+def test_fast_evaluation_is_used_when_it_answers() -> None:
     said, commands = asked(Answer(out=f"rabbit@rmq1\n{EVALUATED}"))
 
     assert said == "rabbit@rmq1\n"
@@ -33,13 +33,13 @@ def test_the_quick_way_is_enough_where_it_answers() -> None:
 
 
 @pytest.mark.parametrize("quick", [Answer(), Answer(127, err="no erl_call"), Answer(out="half of it")])
-def test_what_the_quick_way_does_not_finish_goes_to_the_command_line(quick: Answer) -> None:
+def test_failed_fast_evaluation_falls_back_to_the_command_line(quick: Answer) -> None:
     said, commands = asked(quick)
 
     assert (said, commands[1:]) == ("slow\n", [("rabbitmqctl", "eval", "node().")])
 
 
-def test_the_hosts_uptime_is_a_moment_on_our_clock() -> None:
+def test_host_uptime_is_converted_to_the_local_clock() -> None:
     """Both are read here; a container of this host reads the same file."""
     up = float(Path("/proc/uptime").read_text().split()[0])
 

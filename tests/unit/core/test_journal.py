@@ -1,4 +1,4 @@
-"""The timeline of a run that is killed."""
+"""The journal preserves the timeline of a run that is killed."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ def test_an_event_is_on_disk_when_it_has_been_added(tmp_path: Path) -> None:
     journal.end(keep=True)
 
 
-def test_it_goes_when_the_whole_is_written_and_stays_when_it_is_not(tmp_path: Path) -> None:
+def test_journal_is_removed_only_after_the_timeline_is_written(tmp_path: Path) -> None:
     for keep in (False, True):
         timeline = Timeline()
         Journal(timeline, tmp_path).end(keep=keep)
@@ -34,7 +34,7 @@ def test_it_goes_when_the_whole_is_written_and_stays_when_it_is_not(tmp_path: Pa
     assert lines(tmp_path) == []
 
 
-def test_a_disk_that_takes_nothing_more_ends_it_and_not_the_run(tmp_path: Path) -> None:
+def test_full_disk_stops_the_journal_but_not_the_run(tmp_path: Path) -> None:
     timeline = Timeline()
     journal = Journal(timeline, tmp_path)
     full = os.open("/dev/full", os.O_WRONLY)

@@ -1,4 +1,4 @@
-"""A lease on a stack of dictionaries: whole on the way in, healed and whole on the way out, evidence where it is not."""
+"""A lease on a fake stack requires steady state before and after, heals faults, and saves evidence."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ VHOST = "rmqha.test-x-a-b-y"
 
 @pytest.fixture(autouse=True)
 def hands(monkeypatch: pytest.MonkeyPatch) -> FakeClock:
-    """Sixty seconds of waiting in three strides."""
+    """A fake clock that covers sixty seconds in three sleeps."""
     hands = FakeClock(stride=25)
     for module in ("steady", "cluster", "workload.workload", "workload.outstanding"):
         hands.hold(monkeypatch, module)
@@ -59,7 +59,7 @@ def a_cut(world: World, heal: Callable[[], object] | None = None) -> Fault:
     )
 
 
-# the way in
+# setup
 
 
 def test_a_scenario_has_a_vhost_of_its_own_for_as_long_as_it_lasts(world: World, stack: FakeStack) -> None:
@@ -76,12 +76,12 @@ def test_a_scenario_has_a_vhost_of_its_own_for_as_long_as_it_lasts(world: World,
     assert stack.dumps == [""], "offered to the policy, with no error"
 
 
-def test_a_long_name_makes_a_vhost_that_is_not(stack: FakeStack) -> None:
+def test_long_scenario_name_is_shortened_for_the_vhost(stack: FakeStack) -> None:
     with lease(stack, "é" * 5 + "x" * 200, lambda: Chaos(stack.timeline)) as stage:
         assert stage.cluster.vhost == "rmqha.-" + "x" * 59
 
 
-def test_a_stack_that_is_not_whole_is_not_leased(world: World, stack: FakeStack) -> None:
+def test_unsteady_stack_is_not_leased(world: World, stack: FakeStack) -> None:
     world.apis[2].seen["rabbit@host1"]["running"] = False
 
     with pytest.raises(StackNotUp, match=r"within 60 s before test_x.*rmq3: sees"), leased(stack):
@@ -100,10 +100,10 @@ def test_the_scenario_is_on_the_timeline(stack: FakeStack) -> None:
     assert [event.kind for event in stage.events] == kinds[2:]
 
 
-# the way out
+# teardown
 
 
-def test_what_is_still_broken_is_healed_before_the_vhost_goes(
+def test_active_faults_are_healed_before_the_vhost_is_deleted(
     world: World, stack: FakeStack, client: FakeClient
 ) -> None:
     left_open = contextlib.ExitStack()
@@ -118,7 +118,7 @@ def test_what_is_still_broken_is_healed_before_the_vhost_goes(
     left_open.close()
 
 
-def test_a_stack_that_does_not_come_back_is_the_scenarios_verdict(world: World, stack: FakeStack) -> None:
+def test_stack_that_does_not_recover_fails_the_scenario(world: World, stack: FakeStack) -> None:
     with (
         pytest.raises(InvariantNotUpheld, match=r"within 60 s after test_x.*: no balancer holds the VIP"),
         leased(stack),
@@ -130,7 +130,7 @@ def test_a_stack_that_does_not_come_back_is_the_scenarios_verdict(world: World, 
     assert stack.timeline.last("scenario.end") is None
 
 
-def test_a_stack_that_comes_back_in_time_is_whole(world: World, stack: FakeStack, hands: FakeClock) -> None:
+def test_stack_that_recovers_in_time_passes(world: World, stack: FakeStack, hands: FakeClock) -> None:
     hands.then = lambda: world.holders.append("lb2")
 
     with leased(stack):
@@ -140,7 +140,7 @@ def test_a_stack_that_comes_back_in_time_is_whole(world: World, stack: FakeStack
     assert world.apis[0].wrote[-1] == ("delete vhost", VHOST)
 
 
-def test_a_fault_that_does_not_heal_is_ours_and_dumped(world: World, stack: FakeStack) -> None:
+def test_failed_heal_is_a_harness_error_with_a_dump(world: World, stack: FakeStack) -> None:
     left_open = contextlib.ExitStack()
     with pytest.raises(NotHealed, match="cut"), leased(stack) as stage:
         left_open.enter_context(stage.chaos.inject(a_cut(world, heal=lambda: None)))
@@ -151,7 +151,7 @@ def test_a_fault_that_does_not_heal_is_ours_and_dumped(world: World, stack: Fake
         left_open.close()
 
 
-def test_a_client_that_is_gone_is_ours_and_dumped(stack: FakeStack, client: FakeClient) -> None:
+def test_dead_load_client_is_a_harness_error_with_a_dump(stack: FakeStack, client: FakeClient) -> None:
     with pytest.raises(ToolFailed, match="gone"), leased(stack):
         client.fails["reset"] = ToolFailed("the load client is gone")
 
@@ -165,7 +165,7 @@ def test_without_a_client_nothing_is_reset(world: World) -> None:
     assert world.apis[0].wrote[-1] == ("delete vhost", VHOST)
 
 
-def test_a_watcher_that_is_dead_is_ours_and_dumped(world: World, stack: FakeStack) -> None:
+def test_dead_watcher_is_a_harness_error_with_a_dump(world: World, stack: FakeStack) -> None:
     stack.blind = ("lb1", "vip")
 
     with pytest.raises(HarnessError, match="the watcher of lb1, vip stopped"), leased(stack):
@@ -185,9 +185,7 @@ def test_a_vhost_that_cannot_be_deleted_hides_nothing(world: World, stack: FakeS
 
 
 @pytest.mark.parametrize("error", [InvariantNotUpheld("lost"), ToolFailed("odd"), KeyboardInterrupt()])
-def test_whatever_ends_the_scenario_there_is_a_dump_and_the_stack_is_healed(
-    world: World, stack: FakeStack, error: BaseException
-) -> None:
+def test_any_scenario_error_causes_a_dump_and_a_heal(world: World, stack: FakeStack, error: BaseException) -> None:
     left_open = contextlib.ExitStack()
     with pytest.raises(type(error)) as caught, leased(stack) as stage:
         left_open.enter_context(stage.chaos.inject(a_cut(world)))
@@ -225,7 +223,7 @@ def test_an_interrupt_heals_and_does_not_wait_for_a_stack_that_is_taken_down(
     left_open.close()
 
 
-def test_a_fault_that_an_interrupt_leaves_is_noted_on_it(world: World, stack: FakeStack) -> None:
+def test_interrupt_gets_a_note_about_an_unhealed_fault(world: World, stack: FakeStack) -> None:
     with pytest.raises(KeyboardInterrupt) as caught, leased(stack) as stage:
         contextlib.ExitStack().enter_context(stage.chaos.inject(a_cut(world, heal=lambda: None)))
         raise KeyboardInterrupt
@@ -238,7 +236,7 @@ def test_a_fault_that_an_interrupt_leaves_is_noted_on_it(world: World, stack: Fa
     assert world.apis[0].wrote[-1] == ("delete vhost", VHOST)
 
 
-def test_a_failed_scenario_still_waits_for_a_whole_stack(world: World, stack: FakeStack, hands: FakeClock) -> None:
+def test_failed_scenario_still_waits_for_steady_state(world: World, stack: FakeStack, hands: FakeClock) -> None:
     hands.then = lambda: world.holders.append("lb2")
     began = hands.at
 
@@ -250,9 +248,7 @@ def test_a_failed_scenario_still_waits_for_a_whole_stack(world: World, stack: Fa
     assert not stack.worn
 
 
-def test_an_interrupt_while_it_waits_for_a_whole_stack_ends_that(
-    world: World, stack: FakeStack, hands: FakeClock
-) -> None:
+def test_interrupt_ends_the_wait_for_steady_state(world: World, stack: FakeStack, hands: FakeClock) -> None:
     def interrupted() -> None:
         raise KeyboardInterrupt
 
@@ -279,7 +275,7 @@ def test_the_dump_is_taken_before_anything_is_healed(
     left_open.close()
 
 
-def test_neither_a_dump_nor_a_way_out_that_fails_hides_the_error(world: World, stack: FakeStack) -> None:
+def test_failed_dump_or_teardown_does_not_hide_the_error(world: World, stack: FakeStack) -> None:
     stack.dump_fails = True
 
     with pytest.raises(InvariantNotUpheld, match="lost") as caught, leased(stack):
@@ -316,7 +312,7 @@ def test_a_stage_without_a_vip_or_links_says_so(stack: FakeStack) -> None:
             _ = stage.links
 
 
-def test_the_load_goes_through_the_front_into_the_scenarios_vhost(stack: FakeStack, client: FakeClient) -> None:
+def test_workload_uses_the_entry_point_and_the_scenarios_vhost(stack: FakeStack, client: FakeClient) -> None:
     with leased(stack) as stage:
         through, past = stage.workload("q"), stage.workload("q", host="192.0.2.1", rate=5)
 
@@ -336,7 +332,7 @@ def test_the_last_load_that_ended_is_the_stages_history(stack: FakeStack) -> Non
         assert stage.history is second.history
 
 
-def test_pending_counts_what_is_there_and_one_for_what_cannot_be_asked(world: World, stack: FakeStack) -> None:
+def test_pending_counts_messages_and_one_for_an_unreachable_queue(world: World, stack: FakeStack) -> None:
     with leased(stack) as stage:
         world.has_queue("q", vhost=VHOST, node="rabbit@host1", state="running", messages=4)
         world.has_queue("new", vhost=VHOST, node="rabbit@host1", state="running")
@@ -408,10 +404,10 @@ def test_a_proxy_on_a_brokers_host_is_told_apart_from_that_broker(world: World, 
     assert entry != stack.front and set(entry.split(",")) == {stack.front}
 
 
-# what the logs say, and a stack that is left not whole
+# log checks, and a stack that is left unsteady
 
 
-def test_a_red_says_what_the_field_knows_of_a_brokers_trouble(world: World, stack: FakeStack) -> None:
+def test_failure_mentions_a_known_broker_defect(world: World, stack: FakeStack) -> None:
     stack.logged["rmq2"] = ("broker", "Global hang workaround: global state on rabbit@rmq3 seems broken")
 
     with (
@@ -421,10 +417,10 @@ def test_a_red_says_what_the_field_knows_of_a_brokers_trouble(world: World, stac
         world.holders.clear()
     world.holders.append("lb1")
     with leased(stack):
-        pass  # whole: a known trouble alone is no red
+        pass  # a known defect alone is not a failure
 
 
-def test_a_broker_that_died_by_itself_and_came_back_is_the_scenarios_verdict(stack: FakeStack) -> None:
+def test_broker_crash_fails_the_scenario_despite_recovery(stack: FakeStack) -> None:
     said = "start-broker: the broker ended with 1 by itself; it is started again in 10 s"
     stack.logged["rmq1"] = ("broker", said)
 
@@ -437,7 +433,7 @@ def test_a_broker_that_died_by_itself_and_came_back_is_the_scenarios_verdict(sta
         assert stage.allowed_logs == allowed
 
 
-def test_a_stack_left_not_whole_is_worn_and_one_left_whole_is_not(world: World, stack: FakeStack) -> None:
+def test_only_a_stack_left_unsteady_needs_a_rebuild(world: World, stack: FakeStack) -> None:
     with leased(stack):
         pass
     assert (stack.leases, stack.worn) == (1, False)
@@ -447,9 +443,7 @@ def test_a_stack_left_not_whole_is_worn_and_one_left_whole_is_not(world: World, 
     assert (stack.leases, stack.worn) == (2, True)
 
 
-def test_a_vhost_that_is_deleted_at_the_second_try_costs_nothing(
-    world: World, stack: FakeStack, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_vhost_deletion_is_retried(world: World, stack: FakeStack, monkeypatch: pytest.MonkeyPatch) -> None:
     fails(world, monkeypatch, times=1)
 
     with leased(stack):
@@ -458,9 +452,7 @@ def test_a_vhost_that_is_deleted_at_the_second_try_costs_nothing(
     assert not stack.worn
 
 
-def test_a_vhost_that_stays_leaves_a_worn_stack(
-    world: World, stack: FakeStack, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_undeletable_vhost_requires_a_rebuild(world: World, stack: FakeStack, monkeypatch: pytest.MonkeyPatch) -> None:
     fails(world, monkeypatch, times=3)
 
     with pytest.raises(ToolFailed, match="delete"), leased(stack):
@@ -469,7 +461,7 @@ def test_a_vhost_that_stays_leaves_a_worn_stack(
     assert stack.worn
 
 
-def test_a_vhost_that_stays_behind_a_red_scenario_leaves_a_worn_stack(
+def test_undeletable_vhost_requires_a_rebuild_after_a_failed_scenario(
     world: World, stack: FakeStack, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     fails(world, monkeypatch, times=3)
@@ -481,7 +473,7 @@ def test_a_vhost_that_stays_behind_a_red_scenario_leaves_a_worn_stack(
 
 
 def fails(world: World, monkeypatch: pytest.MonkeyPatch, times: int) -> None:
-    """The first deletions of a vhost, at whichever node."""
+    """Make the first attempts to delete a vhost fail, on any node."""
     left = [None] * times
 
     for api in world.apis:
@@ -496,9 +488,7 @@ def fails(world: World, monkeypatch: pytest.MonkeyPatch, times: int) -> None:
         monkeypatch.setattr(api, "delete_vhost", tries)
 
 
-def test_a_stack_that_does_not_come_back_names_the_lines_that_can_have_caused_it(
-    world: World, stack: FakeStack
-) -> None:
+def test_failed_recovery_names_the_suspect_lines(world: World, stack: FakeStack) -> None:
     stack.files = {
         Measure.HAPROXY: Location("notify.sh", 6, "pkill haproxy", "stops it"),
         Measure.DISK: Location("rabbitmq.conf", 30, "x"),
@@ -510,7 +500,7 @@ def test_a_stack_that_does_not_come_back_names_the_lines_that_can_have_caused_it
     assert str(caught.value).endswith(f"the VIP {world.vip.address}; see notify.sh:6: pkill haproxy (stops it)")
 
 
-def test_what_the_stack_does_not_keep_outweighs_every_mistake_of_ours(world: World, stack: FakeStack) -> None:
+def test_stack_failure_outranks_harness_errors(world: World, stack: FakeStack) -> None:
     with pytest.raises(InvariantNotUpheld, match="healthy within 60 s after") as caught, leased(stack):
         world.holders.clear()
         raise KeyError("q")
@@ -518,7 +508,7 @@ def test_what_the_stack_does_not_keep_outweighs_every_mistake_of_ours(world: Wor
     assert isinstance(caught.value.__cause__, KeyError)
 
 
-def test_a_client_that_is_gone_hides_no_log_that_nothing_explains(stack: FakeStack, client: FakeClient) -> None:
+def test_dead_load_client_does_not_hide_unexpected_log_lines(stack: FakeStack, client: FakeClient) -> None:
     stack.logged["rmq1"] = ("broker", "start-broker: the broker ended with 1 by itself; it is started again in 10 s")
 
     with pytest.raises(InvariantNotUpheld, match="the broker ended with 1") as caught, leased(stack):
@@ -528,7 +518,7 @@ def test_a_client_that_is_gone_hides_no_log_that_nothing_explains(stack: FakeSta
     assert caught.value.__notes__ == ["Also: ToolFailed: the load client is gone"]
 
 
-def test_a_scenario_that_passes_over_a_fault_that_never_came_proves_nothing(world: World, stack: FakeStack) -> None:
+def test_scenario_that_ignores_a_failed_injection_is_undecided(world: World, stack: FakeStack) -> None:
     deaf = replace(a_cut(world), inject=lambda: None)
 
     with (
@@ -542,7 +532,7 @@ def test_a_scenario_that_passes_over_a_fault_that_never_came_proves_nothing(worl
     assert not stack.worn
 
 
-def test_a_scenario_that_the_stack_breaks_off_names_the_lines_that_decide_whether_it_comes_back(
+def test_scenario_aborted_by_the_stack_names_the_suspects_for_recovery(
     stack: FakeStack,
 ) -> None:
     stack.files = {Measure.HEALED: Location("rabbitmq.conf", 2, "cluster_partition_handling = ignore", "stays apart")}
@@ -555,7 +545,7 @@ def test_a_scenario_that_the_stack_breaks_off_names_the_lines_that_decide_whethe
         raise InvariantNotUpheld("not back")
 
 
-def test_a_stack_that_was_awaited_in_vain_is_not_awaited_again(world: World, stack: FakeStack) -> None:
+def test_recovery_that_timed_out_is_not_awaited_again(world: World, stack: FakeStack) -> None:
     fault = Fault(
         "a cut", world.holders.clear, lambda: None, lambda: not world.holders, lambda: False, undone=lambda: True
     )

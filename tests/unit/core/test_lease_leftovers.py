@@ -1,4 +1,4 @@
-"""What a scenario made: it goes with its lease, and colours no verdict but its own; what the stack took from it does."""
+"""A scenario's objects are deleted with its lease, and affect the verdict only if the stack damaged them."""
 
 from __future__ import annotations
 
@@ -38,13 +38,13 @@ BY_ITSELF = {"ha-mode": "all", "ha-sync-mode": "automatic"}
 
 
 def made(world: World, policy: dict[str, str], vhost: str = VHOST, **changes: object) -> None:
-    """A queue of the scenario, one of whose mirrors has not got everything."""
+    """Create a queue of the scenario with one unsynchronised mirror."""
     queue = {"name": "mine", "vhost": vhost, **MIRRORED, "effective_policy_definition": policy, **changes}
     world.apis[0].objects.queues.append(queue)
 
 
 @pytest.mark.parametrize("vhost", [VHOST, f"{VHOST}.next"])
-def test_a_mirror_that_a_broken_off_scenario_did_not_synchronise_colours_nothing(
+def test_unsynced_mirror_of_an_aborted_scenario_does_not_affect_the_verdict(
     world: World, stack: FakeStack, hands: FakeClock, vhost: str
 ) -> None:
     with pytest.raises(ToolFailed, match="no answer in time") as caught, leased(stack):
@@ -67,7 +67,7 @@ def test_a_mirror_that_a_broken_off_scenario_did_not_synchronise_colours_nothing
         (BY_HAND, {"state": "down", "mute": True}, r"does not respond \(state down, leader rabbit@host1"),
     ],
 )
-def test_what_the_stack_took_from_a_broken_off_scenario_is_the_stacks(
+def test_damage_to_the_queues_of_an_aborted_scenario_fails_the_stack(
     world: World, stack: FakeStack, policy: dict[str, str], changes: dict[str, object], told: str
 ) -> None:
     with pytest.raises(InvariantNotUpheld, match=f"healthy within 60 s after.*{told}"), leased(stack):
@@ -77,7 +77,7 @@ def test_what_the_stack_took_from_a_broken_off_scenario_is_the_stacks(
     assert stack.worn
 
 
-def test_queues_of_others_are_asked_whatever_became_of_the_scenario(world: World, stack: FakeStack) -> None:
+def test_other_queues_are_checked_however_the_scenario_ends(world: World, stack: FakeStack) -> None:
     with (
         pytest.raises(InvariantNotUpheld, match="queue mine in vhost / is not synchronised on rabbit@host3"),
         leased(stack),
@@ -86,12 +86,12 @@ def test_queues_of_others_are_asked_whatever_became_of_the_scenario(world: World
         raise ToolFailed("no answer in time")
 
 
-def test_a_scenario_that_comes_to_its_end_leaves_its_queues_in_sync(world: World, stack: FakeStack) -> None:
+def test_completed_scenario_must_leave_its_queues_in_sync(world: World, stack: FakeStack) -> None:
     with pytest.raises(InvariantNotUpheld, match="is not synchronised on rabbit@host3"), leased(stack):
         made(world, BY_HAND)
 
 
-def test_further_vhosts_of_a_scenario_go_with_its_own(world: World, stack: FakeStack) -> None:
+def test_additional_vhosts_are_deleted_with_the_scenarios_own(world: World, stack: FakeStack) -> None:
     with leased(stack):
         for vhost in (f"{VHOST}.next", f"{VHOST}2", "rmqha.patience"):
             world.apis[0].put_vhost(vhost)

@@ -1,4 +1,4 @@
-"""The links on a toxiproxy of dictionaries: what each verb leaves there, and that nothing is left after a restore."""
+"""Link operations on a fake Toxiproxy, and their removal by a restore."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ VERBS: list[Callable[[Link], None]] = [
 
 
 @pytest.mark.parametrize("verb", VERBS)
-def test_what_is_done_to_a_link_is_seen_and_restored(world: World, link: Link, verb: Callable[[Link], None]) -> None:
+def test_link_impairment_is_detected_and_restored(world: World, link: Link, verb: Callable[[Link], None]) -> None:
     assert link.is_clear()
 
     verb(link)
@@ -58,7 +58,7 @@ def test_a_cut_closes_the_distribution_first_and_opens_epmd_first(world: World, 
     ]
 
 
-def test_a_clean_cut_of_several_swallows_first_and_closes_all_in_one_call(world: World) -> None:
+def test_clean_cut_of_several_links_drops_data_and_then_closes_all_at_once(world: World) -> None:
     pair = world.links.between(*world.nodes[:2])
     swallowed: list[dict[str, list[str]]] = []
     close = world.proxies.close
@@ -92,14 +92,14 @@ def test_a_clean_cut_that_stopped_half_way_is_undone_too(world: World) -> None:
     assert world.links.problems() == []
 
 
-def test_a_silent_cut_swallows_both_streams_of_both_proxies(world: World, link: Link) -> None:
+def test_silent_cut_drops_both_directions_of_both_proxies(world: World, link: Link) -> None:
     link.swallow()
 
     both = ["rmqha-silent-upstream", "rmqha-silent-downstream"]
     assert world.proxies.taken == {"rmq1>rmq2:epmd": both, "rmq1>rmq2:dist": both}
 
 
-def test_the_speaker_is_upstream_where_it_dials_and_downstream_where_it_is_dialled(world: World) -> None:
+def test_direction_of_a_one_way_cut_depends_on_which_side_connects(world: World) -> None:
     speaker, listener = world.nodes[:2]
     for link in world.links.between(speaker, listener):
         link.swallow_from(speaker)
@@ -126,7 +126,7 @@ def test_restore_restores_every_link(world: World) -> None:
     assert world.links.problems() == []
 
 
-def test_each_is_at_the_same_time(world: World) -> None:
+def test_each_runs_concurrently(world: World) -> None:
     all_there = threading.Barrier(len(world.links.all))
 
     def verb(_link: Link) -> None:
@@ -135,7 +135,7 @@ def test_each_is_at_the_same_time(world: World) -> None:
     apply_in_parallel(iter(world.links.all), verb)
 
 
-def test_each_does_all_before_it_raises(world: World) -> None:
+def test_each_finishes_all_links_before_it_raises(world: World) -> None:
     did: list[Link] = []
 
     def verb(link: Link) -> None:
@@ -148,5 +148,5 @@ def test_each_does_all_before_it_raises(world: World) -> None:
     assert len(did) == 5
 
 
-def test_each_of_none_is_nothing() -> None:
+def test_each_without_links_does_nothing() -> None:
     apply_in_parallel((), Link.close)

@@ -26,7 +26,7 @@ def test_peers_that_a_boot_waits_for_are_read_as_erlang_writes_them(said: str, p
 
 @pytest.mark.parametrize("between", [",", ",\n ", " , "])
 def test_clients_are_read_however_erlang_breaks_its_lines(between: str) -> None:
-    """It breaks them by width: short names stand beside each other."""
+    """Erlang wraps by width, so short names share a line."""
     said = between.join(f'"{base64.b64encode(name).decode()} {node}"' for name, node in CLIENTS)
 
     assert list_connections(lambda _: f"[{said}]\n") == {

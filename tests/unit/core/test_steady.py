@@ -1,4 +1,4 @@
-"""Steady state: each sentence that says what is not whole, and silence when all is."""
+"""The steady-state check reports each kind of problem, and none for a healthy stack."""
 
 from __future__ import annotations
 
@@ -45,7 +45,7 @@ def quorum(**changes: Any) -> dict[str, Any]:
     return {"type": "quorum", "state": "running", "leader": A, "members": online, "online": online, **changes}
 
 
-def test_a_whole_stack_has_no_problems(world: World, steady: SteadyState) -> None:
+def test_healthy_stack_has_no_problems(world: World, steady: SteadyState) -> None:
     world.has_queue("m", **mirrored())
     world.has_queue("q", **quorum())
     world.has_queue("plain", type="classic", state="running", node=B)
@@ -53,7 +53,7 @@ def test_a_whole_stack_has_no_problems(world: World, steady: SteadyState) -> Non
     assert steady.problems() == []
 
 
-def test_one_broker_alone_is_whole() -> None:
+def test_single_broker_is_steady() -> None:
     world = World(size=1)
     world.has_queue("m", **mirrored(slave_nodes=[], synchronised_slave_nodes=[]))
 
@@ -64,32 +64,32 @@ def test_one_broker_alone_is_whole() -> None:
 
 
 @pytest.mark.parametrize("state", ["exited", "paused", "restarting"])
-def test_a_container_that_does_not_run(world: World, steady: SteadyState, state: str) -> None:
+def test_stopped_container_is_reported(world: World, steady: SteadyState, state: str) -> None:
     world.containers.states["rmq2"] = state
 
     assert steady.problems() == [f"the container of rmq2 is {state}"]
 
 
-def test_a_node_that_misses_a_peer(world: World, steady: SteadyState) -> None:
+def test_missing_peer_is_reported(world: World, steady: SteadyState) -> None:
     world.apis[2].seen[A]["running"] = False
 
     assert steady.problems() == [f"rmq3: sees {B} and {C} running instead of {A}, {B} and {C}"]
 
 
-def test_a_node_that_sees_a_stranger(world: World, steady: SteadyState) -> None:
+def test_unknown_peer_is_reported(world: World, steady: SteadyState) -> None:
     world.apis[0].seen["rabbit@odd"] = {**world.apis[0].seen[A], "name": "rabbit@odd"}
 
     assert steady.problems() == [f"rmq1: sees {A}, {B}, {C} and rabbit@odd running instead of {A}, {B} and {C}"]
 
 
-def test_a_partition(world: World, steady: SteadyState) -> None:
+def test_partition_is_reported(world: World, steady: SteadyState) -> None:
     world.apis[0].seen[B]["partitions"] = [C]
 
     assert steady.problems() == [f"rmq1: sees {B} partitioned from {C}"]
 
 
 @pytest.mark.parametrize("alarm", ["mem", "disk_free"])
-def test_an_alarm(world: World, steady: SteadyState, alarm: str) -> None:
+def test_alarm_is_reported(world: World, steady: SteadyState, alarm: str) -> None:
     world.apis[1].seen[C][f"{alarm}_alarm"] = True
 
     assert steady.problems() == [f"rmq2: sees a {'memory' if alarm == 'mem' else 'disk'} alarm on {C}"]
@@ -129,7 +129,7 @@ def test_an_alarm(world: World, steady: SteadyState, alarm: str) -> None:
         ),
     ],
 )
-def test_a_queue_that_is_not_whole(
+def test_degraded_queue_is_reported(
     world: World, steady: SteadyState, queue: dict[str, Any], problems: list[str]
 ) -> None:
     world.has_queue("q", **queue)
@@ -150,9 +150,7 @@ def test_a_queue_that_is_not_whole(
         mirrored(slave_nodes=[], effective_policy_definition=None, arguments=None),
     ],
 )
-def test_a_queue_with_as_many_replicas_as_it_asked_for(
-    world: World, steady: SteadyState, queue: dict[str, Any]
-) -> None:
+def test_queue_with_its_requested_replicas_is_steady(world: World, steady: SteadyState, queue: dict[str, Any]) -> None:
     world.has_queue("q", **queue)
 
     assert steady.problems() == []
@@ -168,7 +166,7 @@ def test_a_queue_with_as_many_replicas_as_it_asked_for(
         ("rmqha.test-x", quorum(members=[A], online=[A]), ""),
     ],
 )
-def test_the_files_govern_their_own_queues_alone(
+def test_files_are_blamed_only_for_their_own_queues(
     world: World, steady: SteadyState, vhost: str, queue: dict[str, Any], measure: str
 ) -> None:
     world.has_queue("q", vhost=vhost, **queue)
@@ -201,7 +199,7 @@ def test_no_queue_needs_more_replicas_than_there_are_brokers(world: World, stead
 # metadata, the VIP, backends, links
 
 
-def test_definitions_that_differ(world: World, steady: SteadyState) -> None:
+def test_differing_definitions_are_reported(world: World, steady: SteadyState) -> None:
     world.apis[1].exported = {"users": [{"name": "extra"}]}
 
     (problem,) = steady.problems()
@@ -210,13 +208,15 @@ def test_definitions_that_differ(world: World, steady: SteadyState) -> None:
 
 
 @pytest.mark.parametrize(("holders", "told"), [([], "no balancer holds"), (["lb1", "lb2"], "lb1 and lb2 both hold")])
-def test_not_exactly_one_holder(world: World, steady: SteadyState, holders: list[str], told: str) -> None:
+def test_vip_without_exactly_one_holder_is_reported(
+    world: World, steady: SteadyState, holders: list[str], told: str
+) -> None:
     world.holders[:] = holders
 
     assert steady.problems() == [f"{told} the VIP {world.vip.address}"]
 
 
-def test_backends_that_are_not_up(world: World, steady: SteadyState) -> None:
+def test_backends_that_are_not_up_are_reported(world: World, steady: SteadyState) -> None:
     world.pages["lb1"].servers = {"amqp/rmq1": "UP", "amqp/rmq3": "DOWN", "amqp/rmq2": "NOLB"}
     world.pages["lb2"].servers = {}
 
@@ -224,7 +224,7 @@ def test_backends_that_are_not_up(world: World, steady: SteadyState) -> None:
 
 
 def test_servers_of_other_services_are_not_judged(world: World, steady: SteadyState) -> None:
-    """Nobody starts them for a run."""
+    """A run does not start those services."""
     world.pages["lb1"].servers = {"amqp/rmq1": "UP", "shop/a": "DOWN", "amqp/sorry": "no"}
     first, second = world.balancers
     beside = dataclasses.replace(first, elsewhere=frozenset({"shop/a", "amqp/sorry"}))
@@ -233,9 +233,7 @@ def test_servers_of_other_services_are_not_judged(world: World, steady: SteadySt
     assert len(steady.problems()) == 2
 
 
-def test_a_server_that_the_file_disables_is_no_failure_and_one_without_an_address_is(
-    world: World, steady: SteadyState
-) -> None:
+def test_server_may_be_disabled_but_must_have_an_address(world: World, steady: SteadyState) -> None:
     world.pages["lb1"].servers = {"amqp/rmq1": "UP", "amqp/rmq2": "MAINT", "amqp/rmq3": "DRAIN"}
     world.pages["lb2"].servers = {"amqp/rmq1": "UP", "amqp/rmq2": "MAINT (resolution)"}
     assert steady.problems() == ["lb2 cannot resolve the address of amqp/rmq2"]
@@ -244,7 +242,7 @@ def test_a_server_that_the_file_disables_is_no_failure_and_one_without_an_addres
     assert steady.problems() == ["lb2 has no backends in service"]
 
 
-def test_a_link_that_is_still_cut_or_slowed(world: World, steady: SteadyState) -> None:
+def test_cut_or_slowed_link_is_reported(world: World, steady: SteadyState) -> None:
     first, second = world.links.all[:2]
     first.close()
     second.delay(100)
@@ -254,7 +252,7 @@ def test_a_link_that_is_still_cut_or_slowed(world: World, steady: SteadyState) -
     ]
 
 
-# a look that fails
+# a probe that fails
 
 
 def test_a_node_that_does_not_answer_is_a_problem_and_no_error(world: World, steady: SteadyState) -> None:
@@ -263,7 +261,7 @@ def test_a_node_that_does_not_answer_is_a_problem_and_no_error(world: World, ste
     assert steady.problems() == ["rmq2: no answer", "no answer"]
 
 
-def test_nobody_answers(world: World, steady: SteadyState) -> None:
+def test_cluster_that_does_not_answer_is_reported(world: World, steady: SteadyState) -> None:
     for api in world.apis:
         api.mute = True
 
@@ -284,7 +282,7 @@ def test_a_key_that_is_missing_is_a_problem(world: World, steady: SteadyState) -
     assert steady.problems() == ["not found: name"]
 
 
-def test_an_error_of_ours_is_no_problem_of_the_stack(
+def test_harness_error_is_not_a_problem_of_the_stack(
     world: World, steady: SteadyState, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(world.apis[0], "queues", lambda: [None])
@@ -297,7 +295,7 @@ def test_an_error_of_ours_is_no_problem_of_the_stack(
 
 
 @pytest.mark.parametrize("error", [StackNotUp, InvariantNotUpheld])
-def test_the_wait_names_what_is_still_amiss(
+def test_timeout_names_the_remaining_problems(
     world: World, steady: SteadyState, monkeypatch: pytest.MonkeyPatch, error: type[Exception]
 ) -> None:
     FakeClock(stride=5).hold(monkeypatch, "steady")
@@ -307,30 +305,30 @@ def test_the_wait_names_what_is_still_amiss(
         steady.wait(within=seconds(20), error=error, what="steady state after x")
 
 
-def test_the_wait_ends_when_all_is_whole(steady: SteadyState) -> None:
+def test_wait_ends_at_steady_state(steady: SteadyState) -> None:
     steady.wait(within=seconds(0), error=StackNotUp, what="steady state")
 
 
-def test_a_node_that_tells_nothing_of_partitions_yet_is_not_whole(world: World, steady: SteadyState) -> None:
+def test_node_without_a_partition_report_is_not_steady(world: World, steady: SteadyState) -> None:
     del world.apis[0].seen["rabbit@host2"]["partitions"]
 
     assert steady.problems() == ["rmq1: has not yet reported partitions and alarms for rabbit@host2"]
 
 
-def test_a_dead_keepalived_on_the_balancer_without_the_vip_is_not_whole(world: World, steady: SteadyState) -> None:
+def test_dead_keepalived_on_the_standby_is_reported(world: World, steady: SteadyState) -> None:
     world.stopped.add(("lb2", "keepalived"))
 
     assert steady.problems() == ["keepalived is not running on lb2"]
 
 
-def test_servers_that_haproxy_has_not_looked_at(world: World, steady: SteadyState) -> None:
+def test_servers_that_haproxy_has_not_checked_are_reported(world: World, steady: SteadyState) -> None:
     world.pages["lb2"].check = "INI"
 
     assert steady.problems() == ["lb2 has not finished its first health check of amqp/rmq1 and amqp/rmq2"]
 
 
 @pytest.mark.parametrize("state", ["syncing", "down", None])
-def test_a_queue_that_answers_is_led_whatever_was_last_reported(
+def test_responding_queue_has_a_leader_despite_stale_statistics(
     world: World, steady: SteadyState, state: str | None
 ) -> None:
     queue = world.has_queue("q", **mirrored(state=state))
@@ -341,7 +339,7 @@ def test_a_queue_that_answers_is_led_whatever_was_last_reported(
 
 
 @pytest.mark.parametrize(("answer", "is_whole"), [("true", True), ("false", False)])
-def test_brokers_whose_statistics_are_late_are_asked_themselves(
+def test_brokers_with_late_statistics_are_queried_directly(
     world: World, steady: SteadyState, answer: str, is_whole: bool
 ) -> None:
     before = world.containers.says
@@ -354,7 +352,7 @@ def test_brokers_whose_statistics_are_late_are_asked_themselves(
 
 
 def test_each_address_that_the_balancers_move_has_one_holder(world: World) -> None:
-    """``World`` answers for its own VIP alone: the other one is nobody's."""
+    """``World`` simulates only its own VIP, so the other one has no holder."""
     other = Vip("192.0.2.101", world.balancers)
     steady = SteadyState(world.cluster, world.balancers, world.vip, world.links, (other,))
 

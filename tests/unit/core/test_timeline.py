@@ -25,7 +25,7 @@ def test_events_come_in_the_order_of_their_time() -> None:
     assert [event.subject for event in timeline.events] == ["first", "second"]
 
 
-def test_an_event_without_a_time_is_now() -> None:
+def test_event_time_defaults_to_now() -> None:
     before = clock.now()
     event = Timeline().add("boot", "rmq1", "up", line="3.10")
 
@@ -76,7 +76,7 @@ def test_many_threads_lose_no_event() -> None:
     assert len(timeline.events) == 1600
 
 
-def test_json_lines_hold_everything_and_what_json_does_not_know_as_text(tmp_path: Path) -> None:
+def test_json_lines_keep_all_data_and_write_unknown_types_as_text(tmp_path: Path) -> None:
     timeline, began = Timeline(), datetime.now(UTC)
     timeline.add("vip", "198.18.40.100", "hält", at=clock.now(), member="lb1", held=True, where=Path("/x"))
     ended = datetime.now(UTC)

@@ -1,4 +1,4 @@
-"""Budget and await_match, on a clock that only moves when it is told to."""
+"""``Budget`` and ``await_match``, on a fake clock."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ from pytest_rmqha.waiting import Budget, await_match, scale_budgets, seconds
 
 
 class Hands:
-    """A clock whose time passes by sleeping, and by ``cost`` for each look."""
+    """A clock that advances on sleep, and by ``cost`` for each poll."""
 
     def __init__(self) -> None:
         self.at = 100.0
@@ -35,7 +35,7 @@ def test_a_match_at_once_returns_without_sleeping() -> None:
     assert hands.slept == []
 
 
-def test_it_sleeps_the_smaller_of_poll_and_remaining_and_asks_once_more_at_the_deadline() -> None:
+def test_wait_never_sleeps_past_the_deadline_and_polls_once_more_there() -> None:
     hands = Hands()
     asked: list[float] = []
 
@@ -54,7 +54,7 @@ def test_it_sleeps_the_smaller_of_poll_and_remaining_and_asks_once_more_at_the_d
     assert asked == [0.0, 0.2, 0.4, 0.5]
 
 
-def test_what_comes_true_at_the_deadline_is_a_match() -> None:
+def test_match_at_the_deadline_counts() -> None:
     hands = Hands()
 
     found = await_match(
@@ -64,7 +64,7 @@ def test_what_comes_true_at_the_deadline_is_a_match() -> None:
     assert found == pytest.approx(101)
 
 
-def test_no_budget_at_all_still_asks_once() -> None:
+def test_zero_budget_still_polls_once() -> None:
     assert await_match(lambda: 1, bool, what="it", within=seconds(0)) == 1
 
     answers = [1, 0]
@@ -73,7 +73,7 @@ def test_no_budget_at_all_still_asks_once() -> None:
     assert answers == [1]
 
 
-def test_a_slow_question_gets_its_last_look_after_the_deadline() -> None:
+def test_slow_probe_is_polled_once_more_after_the_deadline() -> None:
     hands = Hands()
     answers = iter([False, True])
 
@@ -85,7 +85,7 @@ def test_a_slow_question_gets_its_last_look_after_the_deadline() -> None:
     assert hands.slept == []
 
 
-def test_the_error_says_what_was_last_seen_for_how_long_and_with_which_budget() -> None:
+def test_timeout_names_the_last_value_the_duration_and_the_budget() -> None:
     hands = Hands()
 
     with pytest.raises(NoVerdict) as caught:
@@ -104,7 +104,7 @@ def test_the_error_says_what_was_last_seen_for_how_long_and_with_which_budget() 
     assert caught.value.__cause__ is None
 
 
-def test_an_ignored_exception_is_an_answer_and_the_cause_if_it_was_the_last() -> None:
+def test_last_ignored_exception_becomes_the_cause_of_the_timeout() -> None:
     hands = Hands()
 
     def broken() -> bool:
@@ -162,17 +162,17 @@ def test_a_long_answer_is_shortened() -> None:
 
 
 @pytest.mark.parametrize("length", [-1, float("nan"), float("inf"), True, "5"])
-def test_a_length_of_time_that_is_none_is_refused(length: float) -> None:
+def test_invalid_duration_is_refused(length: float) -> None:
     with pytest.raises(UserInputError, match=r"expected a finite number .*\. To do: write it as seconds\(15\)\."):
         Budget(length)
 
 
-def test_budgets_compare_and_show_themselves() -> None:
+def test_budgets_can_be_compared_and_printed() -> None:
     assert seconds(2) < seconds(3)
     assert str(seconds(0.25)) == "0.25 s"
 
 
-def test_a_slow_machines_scale_lengthens_every_budget_the_ones_made_before_included() -> None:
+def test_time_scale_also_extends_existing_budgets() -> None:
     before = seconds(2)
     scale_budgets(1.5)
     try:

@@ -1,4 +1,4 @@
-"""A play runs once a session, and every id that asks gets what it saw, or its error."""
+"""An experiment runs once per session, and every test that requests it gets its result or its error."""
 
 from __future__ import annotations
 
@@ -50,7 +50,7 @@ def leases() -> Leases:
     return Leases()
 
 
-def test_a_play_runs_once_however_often_it_is_asked_for(leases: Leases) -> None:
+def test_experiment_runs_once_however_often_it_is_requested(leases: Leases) -> None:
     ran: list[str] = []
 
     def play(stage: Stage) -> list[str]:
@@ -65,7 +65,7 @@ def test_a_play_runs_once_however_often_it_is_asked_for(leases: Leases) -> None:
     assert (ran, leases.opened) == (["p"], 1)
 
 
-def test_each_play_has_its_own_observation(leases: Leases) -> None:
+def test_each_experiment_has_its_own_observation(leases: Leases) -> None:
     observations = Observations()
 
     def one(_stage: Stage) -> int:
@@ -78,7 +78,7 @@ def test_each_play_has_its_own_observation(leases: Leases) -> None:
     assert leases.opened == 2
 
 
-def test_a_new_session_plays_again(leases: Leases) -> None:
+def test_new_session_runs_the_experiment_again(leases: Leases) -> None:
     def play(_stage: Stage) -> None: ...
 
     Observations().of(play, leases.open)
@@ -88,7 +88,7 @@ def test_a_new_session_plays_again(leases: Leases) -> None:
 
 
 @pytest.mark.parametrize("error", [InvariantNotUpheld("two leaders"), AssertionError("1 != 2"), KeyError("q")])
-def test_a_plays_error_is_raised_for_each_that_asks(leases: Leases, error: Exception) -> None:
+def test_experiment_error_is_raised_for_every_test(leases: Leases, error: Exception) -> None:
     def play(_stage: Stage) -> None:
         raise error
 
@@ -100,7 +100,7 @@ def test_a_plays_error_is_raised_for_each_that_asks(leases: Leases, error: Excep
     assert leases.opened == 1
 
 
-def test_a_stack_that_is_not_up_is_asked_for_once(leases: Leases) -> None:
+def test_stack_that_fails_to_start_is_requested_only_once(leases: Leases) -> None:
     leases.refuses = StackNotUp("no steady state before p")
 
     def play(_stage: Stage) -> None:
@@ -115,7 +115,7 @@ def test_a_stack_that_is_not_up_is_asked_for_once(leases: Leases) -> None:
     assert (seen.name, seen.history, seen.events, seen.landed) == ("play", None, (), ())
 
 
-def test_a_way_out_that_fails_is_everybodys_error(leases: Leases) -> None:
+def test_teardown_error_is_raised_for_every_test(leases: Leases) -> None:
     leases.ends = InvariantNotUpheld("not whole again")
 
     def play(_stage: Stage) -> str:
@@ -139,7 +139,7 @@ def test_an_interrupt_is_not_an_observation(leases: Leases, error: type[BaseExce
     assert leases.opened == 2
 
 
-def test_what_happened_is_kept_with_what_stood_before(leases: Leases) -> None:
+def test_observation_keeps_the_events_and_the_preceding_state(leases: Leases) -> None:
     leases.stack.timeline.add("vip", "lb1", "before")
 
     struck: list[bool] = []
@@ -156,7 +156,7 @@ def test_what_happened_is_kept_with_what_stood_before(leases: Leases) -> None:
     assert seen.began == leases.stack.timeline.events[1].at
 
 
-# what is told of it
+# reporting
 
 
 def observed(history: History | None) -> Observed:
@@ -168,7 +168,7 @@ def a_history() -> History:
     return History((stream,), window=(100.0, 110.0))
 
 
-def test_the_numbers_are_properties() -> None:
+def test_figures_are_recorded_as_properties() -> None:
     assert observed(a_history()).properties() == [
         ("rmq.play", "p"),
         ("rmq.faults", "a; b"),
@@ -200,8 +200,8 @@ def test_without_a_history_there_is_nothing_to_show(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("history", [None, a_history()], ids=["no-load", "a-load"])
-def test_the_manifest_gets_the_faults_of_every_play(tmp_path: Path, history: History | None) -> None:
-    """Also of one without a load: the story of its red test says what was done."""
+def test_the_manifest_gets_the_faults_of_every_experiment(tmp_path: Path, history: History | None) -> None:
+    """This includes experiments without a workload, because a failure report lists their faults."""
     run = Run("r", tmp_path, 0.0, "")
     config = SimpleNamespace(stash=pytest.Stash(), getoption=lambda *_: None)
     config.stash[RUN] = run
@@ -215,7 +215,7 @@ def test_the_manifest_gets_the_faults_of_every_play(tmp_path: Path, history: His
     assert item.stash[MEASURED].play == "p"
 
 
-def test_the_outage_is_the_longest_stretch_in_which_a_client_of_either_kind_stood_still(tmp_path: Path) -> None:
+def test_outage_is_the_longest_stall_of_a_publisher_or_consumer(tmp_path: Path) -> None:
     waits = dataclasses.replace(
         a_history(), gaps=(TrafficGap("p.q", "publish", 101.0, 101.3), TrafficGap("c.q", "deliver", 102.0, 108.0))
     )
@@ -242,7 +242,7 @@ def test_plot_and_ledger_are_written_once_and_attached_to_each(tmp_path: Path, m
     assert attached == ["timeline.svg", "ledger.txt"] * 2
 
 
-def test_what_nobody_read_is_undecided_in_every_report(tmp_path: Path) -> None:
+def test_unread_messages_are_undecided_in_every_report(tmp_path: Path) -> None:
     history = a_history().with_more_in({"q"})
 
     found = present(observed(history), tmp_path)
@@ -253,7 +253,7 @@ def test_what_nobody_read_is_undecided_in_every_report(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize(("breaks", "lost", "undecided"), [(True, 0, 1), (False, 1, 0)])
-def test_a_play_that_is_broken_off_decides_nothing_and_a_stack_that_stays_broken_hides_no_loss(
+def test_aborted_experiment_is_undecided_and_failed_recovery_hides_no_loss(
     leases: Leases, tmp_path: Path, breaks: bool, lost: int, undecided: int
 ) -> None:
     leases.ends = InvariantNotUpheld("not whole again")
@@ -269,7 +269,7 @@ def test_a_play_that_is_broken_off_decides_nothing_and_a_stack_that_stays_broken
     assert found.why_undecided == ("the experiment was aborted" if breaks else "")
 
 
-def test_what_an_earlier_load_of_the_play_lost_is_lost(leases: Leases, tmp_path: Path) -> None:
+def test_loss_in_an_earlier_workload_of_the_experiment_counts(leases: Leases, tmp_path: Path) -> None:
     whole = Stream("p.q", "q", 1, confirmed=Bitmap.of(0), delivered=Bitmap.of(0))
 
     def play(stage: Stage) -> None:

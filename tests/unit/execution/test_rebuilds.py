@@ -1,4 +1,4 @@
-"""A stack that can't be built anew ends the session, is taken down whatever else fails, and keeps the files that it began with."""
+"""Rebuilds use the original files, repeated failures end the session, and the stack is always removed."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from pytest_rmqha.topology import BrokerSpec, Topology
 
 
 class Unbuildable:
-    """As much of a stack as is asked for before a scenario; it never comes up again."""
+    """A minimal stack whose rebuild always fails."""
 
     def __init__(self) -> None:
         self.worn, self.leases, self.failed_rebuilds, self.tried = True, 1, 0, 0
@@ -28,7 +28,7 @@ class Unbuildable:
         raise StackNotUp("no broker came up")
 
 
-def test_after_two_vain_rebuilds_nothing_more_is_judged() -> None:
+def test_session_stops_after_two_failed_rebuilds() -> None:
     stack, marks = Unbuildable(), SimpleNamespace(fresh_cluster=False, variant=None)
     for _ in range(MAX_REBUILDS):
         with pytest.raises(StackNotUp):
@@ -40,7 +40,7 @@ def test_after_two_vain_rebuilds_nothing_more_is_judged() -> None:
     assert (stack.tried, ended.value.returncode) == (2, pytest.ExitCode.TESTS_FAILED)
 
 
-def test_an_interrupt_while_it_disconnects_takes_it_down_all_the_same(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_interrupt_during_disconnect_still_removes_the_stack(monkeypatch: pytest.MonkeyPatch) -> None:
     did: list[str] = []
     monkeypatch.setattr(leftovers, "take_down", did.append)
 
@@ -55,7 +55,7 @@ def test_an_interrupt_while_it_disconnects_takes_it_down_all_the_same(monkeypatc
     assert did == ["r1"]
 
 
-def test_what_is_edited_while_the_run_goes_on_is_the_next_runs(tmp_path: Path) -> None:
+def test_files_edited_during_a_run_do_not_affect_it(tmp_path: Path) -> None:
     topology = Topology(
         "one", (BrokerSpec("rmq1", "rmq1", "198.18.40.40"),), (), None, "198.18.40.0/24", "198.18.40.1", "s"
     )

@@ -1,4 +1,4 @@
-"""What each line must do. Each row is one sentence of the catalogue's constants or of a cited document."""
+"""The expected behaviour of each release series. Each case comes from the catalogue or a cited document."""
 
 from __future__ import annotations
 
@@ -31,7 +31,9 @@ ALL = {"ha-mode": "all"}
         ("4.3", False, False, "khepri", 20, False),
     ],
 )
-def test_the_lines(line: str, mirrors: bool, ram: bool, store: str, limit: int | None, strategies: bool) -> None:
+def test_supported_series_are_listed(
+    line: str, mirrors: bool, ram: bool, store: str, limit: int | None, strategies: bool
+) -> None:
     found = Line(line)
 
     assert (found.has_mirrors, found.has_ram_nodes, found.store) == (mirrors, ram, store)
@@ -42,17 +44,17 @@ def test_the_lines(line: str, mirrors: bool, ram: bool, store: str, limit: int |
 @pytest.mark.parametrize(
     ("line", "answers"), [("3.8", True), ("3.10", True), ("3.11", False), ("3.12", False), ("4.3", False)]
 )
-def test_who_asks_for_a_classic_queue_of_a_dead_broker_may_wait_since_3_11(line: str, answers: bool) -> None:
+def test_request_for_a_classic_queue_of_a_dead_broker_may_block_from_3_11(line: str, answers: bool) -> None:
     assert Line(line).answers_for_dead_homes is answers
 
 
-def test_every_fact_of_every_line_has_a_source() -> None:
+def test_every_fact_of_every_series_has_a_source() -> None:
     for name in SERIES:
         for fact, found in Line(name).facts.items():
             assert found.source.startswith(("https://", "inferred", "measured")), (name, fact)
 
 
-def test_a_full_version_is_of_its_line() -> None:
+def test_full_version_maps_to_its_series() -> None:
     assert Line("3.10.8").name == "3.10"
     assert str(Line("4.0.5")) == "4.0 (mnesia)"
 
@@ -71,11 +73,11 @@ def test_a_full_version_is_of_its_line() -> None:
         ("", None),
     ],
 )
-def test_a_version_is_judged_as_its_own_line_or_the_newest_that_is_not_newer(version: str, line: str | None) -> None:
+def test_version_maps_to_its_own_or_the_nearest_older_series(version: str, line: str | None) -> None:
     assert find_series(version) == line
 
 
-def test_each_line_on_each_store_has_the_configuration_of_its_kind() -> None:
+def test_each_series_and_store_has_a_matching_configuration() -> None:
     found = {str(line): line.configured_like for name in SERIES for line in (Line(name, s) for s in Line(name).stores)}
 
     assert found == {
@@ -86,7 +88,7 @@ def test_each_line_on_each_store_has_the_configuration_of_its_kind() -> None:
     }
 
 
-def test_khepri_is_a_choice_from_4_0_to_4_2_and_takes_ram_nodes_and_strategies_away() -> None:
+def test_khepri_is_optional_from_4_0_to_4_2_without_ram_nodes_or_strategies() -> None:
     opted_in = Line("4.0", "khepri")
 
     assert (opted_in.has_ram_nodes, opted_in.has_partition_strategies, opted_in.metadata_needs_majority) == (
@@ -109,7 +111,7 @@ def test_khepri_is_a_choice_from_4_0_to_4_2_and_takes_ram_nodes_and_strategies_a
         ("4.3", "mnesia", "expected khepri. To do: omit it to use the default."),
     ],
 )
-def test_an_unknown_line_or_store_is_refused(version: str, store: str, message: str) -> None:
+def test_unknown_series_or_store_is_refused(version: str, store: str, message: str) -> None:
     with pytest.raises(UserInputError, match=message):
         Line(version, store)
 
@@ -128,7 +130,9 @@ def test_an_unknown_line_or_store_is_refused(version: str, store: str, message: 
         ),
     ],
 )
-def test_unsynced_mirrors_follow_the_keys(policy: dict[str, object], ends: str, outcome: QueueOutcome) -> None:
+def test_promotion_of_unsynced_mirrors_follows_the_policy(
+    policy: dict[str, object], ends: str, outcome: QueueOutcome
+) -> None:
     assert expect_promotion(Line("3.10"), "classic", policy, ends=ends, synced=False).outcome == outcome
     assert expect_promotion(Line("3.10"), "classic", policy, ends=ends, synced=True).outcome == QueueOutcome.PROMOTED
 
@@ -155,7 +159,7 @@ def test_quorum_queues_elect_while_they_have_a_majority(line: str) -> None:
     assert expect_promotion(Line(line), "quorum", ALL, majority=False).outcome == QueueOutcome.NO_MAJORITY
 
 
-def test_what_is_not_known_about_queues_is_refused() -> None:
+def test_unknown_queue_case_is_refused() -> None:
     with pytest.raises(UserInputError, match="queue type: got stream; expected classic or quorum"):
         expect_promotion(Line("3.10"), "stream", {})
     with pytest.raises(UserInputError, match="got SIGKILL; expected crash or shutdown"):
@@ -178,7 +182,9 @@ def test_what_is_not_known_about_queues_is_refused() -> None:
         ("4.3", "pause_if_all_down", "half", PartitionOutcome.WITHOUT_MAJORITY),
     ],
 )
-def test_partitions(line: str, strategy: str, position: str, outcome: PartitionOutcome) -> None:
+def test_partition_outcome_follows_the_strategy(
+    line: str, strategy: str, position: str, outcome: PartitionOutcome
+) -> None:
     assert expect_partition(Line(line), strategy, position).outcome == outcome
 
 
@@ -189,18 +195,18 @@ def test_pause_if_all_down_asks_for_the_listed_nodes_and_not_for_the_majority() 
     assert expect_partition(Line("3.10"), "pause_if_all_down", "minority").outcome == PartitionOutcome.SERVES
 
 
-def test_partial_partitions() -> None:
+def test_partial_partition_outcome_follows_the_strategy() -> None:
     assert expect_partial_partition(Line("3.10"), "pause_minority").outcome == PartitionOutcome.PAUSES
     assert expect_partial_partition(Line("3.10"), "ignore").outcome == PartitionOutcome.PARTIAL_BECOMES_FULL
     assert expect_partial_partition(Line("4.3"), "pause_minority").outcome == PartitionOutcome.SERVES
 
 
-def test_khepri_with_pause_minority_says_what_nobody_has_confirmed() -> None:
+def test_khepri_with_pause_minority_is_marked_as_unconfirmed() -> None:
     assert "not yet verified" in expect_partition(Line("4.0", "khepri"), "pause_minority", "minority").reason
     assert "to be calibrated" not in expect_partition(Line("4.3"), "pause_minority", "minority").reason
 
 
-def test_what_is_not_known_about_partitions_is_refused() -> None:
+def test_unknown_partition_case_is_refused() -> None:
     with pytest.raises(UserInputError, match="cluster_partition_handling: got pause; expected ignore, "):
         expect_partition(Line("3.10"), "pause", "minority")
     with pytest.raises(UserInputError, match="position in the partition: got left"):
@@ -208,5 +214,5 @@ def test_what_is_not_known_about_partitions_is_refused() -> None:
 
 
 @pytest.mark.parametrize(("line", "told"), [("4.2", ["durable", "not durable"]), ("4.3", ["durable"])])
-def test_nothing_is_expected_of_a_queue_that_the_line_refuses(line: str, told: list[str]) -> None:
+def test_queue_that_the_series_refuses_has_no_expectation(line: str, told: list[str]) -> None:
     assert [text.partition(":")[0] for text in describe_expectations("N15", Line(line))] == told

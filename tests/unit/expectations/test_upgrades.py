@@ -1,4 +1,4 @@
-"""Which upgrades are taken, what is refused with which way out, and what ``--rmq-upgrade-to`` becomes in a run's settings."""
+"""Which upgrades are accepted, the advice for the others, and how ``--rmq-upgrade-to`` is resolved."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ OFFICIAL = "rabbitmq:{}-management"
 
 @pytest.fixture
 def held(monkeypatch: pytest.MonkeyPatch) -> dict[str, str]:
-    """image -> what its RABBITMQ_VERSION says; any other is not on the engine."""
+    """Maps each image on the fake engine to its RABBITMQ_VERSION."""
     found: dict[str, str] = {}
 
     def told(_client: object, image: str) -> str:
@@ -50,7 +50,7 @@ def asked(**given: str) -> Settings:
     return resolve(lambda knob: options.get(knob.name), {}, lambda _: None, here=here, beside_ini=here)
 
 
-def test_each_line_has_its_followers_and_leads_to_the_newest() -> None:
+def test_each_series_has_an_upgrade_path_to_the_newest() -> None:
     assert tuple(PATHS) == SERIES
     assert find_upgrade_path("3.8", "4.3") == ("3.9", "3.10", "3.11", "3.12", "3.13", "4.2", "4.3")
     assert all(find_upgrade_path(line, SERIES[-1]) for line in SERIES[:-1])
@@ -60,7 +60,7 @@ def test_each_line_has_its_followers_and_leads_to_the_newest() -> None:
     ("running", "wished"),
     [("3.12", "3.13"), ("3.13.7", "4.1.3"), ("3.13", "4.2"), ("4.2.5", "4.3"), ("4.2.1", "4.2.5"), ("4.2", "4.2.5")],
 )
-def test_one_series_after_the_other_and_any_later_patch_release(running: str, wished: str) -> None:
+def test_upgrade_to_the_next_series_or_a_later_patch_is_accepted(running: str, wished: str) -> None:
     refuse_upgrade(running, wished)
 
 
@@ -77,12 +77,12 @@ def test_one_series_after_the_other_and_any_later_patch_release(running: str, wi
         ("4.2.5", "4.9.1", "upgrade to one of the series 3.8, "),
     ],
 )
-def test_what_leads_nowhere_is_refused_with_the_way_there(running: str, wished: str, said: str) -> None:
+def test_unsupported_upgrade_is_refused_with_a_valid_path(running: str, wished: str, said: str) -> None:
     with pytest.raises(UserInputError, match=said):
         refuse_upgrade(running, wished)
 
 
-def test_the_option_takes_a_line_or_an_image() -> None:
+def test_upgrade_option_takes_a_series_or_an_image() -> None:
     assert asked().upgrade_to is None
     assert asked(upgrade_to="4.3").upgrade_to == "4.3"
     assert asked(upgrade_to=OFFICIAL.format("4.2")).upgrade_to == "rabbitmq:4.2-management"
@@ -90,7 +90,7 @@ def test_the_option_takes_a_line_or_an_image() -> None:
         asked(upgrade_to="4.4")
 
 
-def test_the_line_of_the_next_image_is_known_before_anything_starts(held: dict[str, str], three: Topology) -> None:
+def test_series_of_the_target_image_is_known_before_the_start(held: dict[str, str], three: Topology) -> None:
     held |= {"team/rabbit:old": "3.13.7", "team/rabbit:new": "4.1.3"}
 
     settings = resolve_series(asked(image="team/rabbit:old", upgrade_to="team/rabbit:new"), three)
@@ -100,9 +100,7 @@ def test_the_line_of_the_next_image_is_known_before_anything_starts(held: dict[s
     next_version.require_upgrade_image(settings)
 
 
-def test_without_the_engine_an_official_name_tells_and_any_other_is_asked_later(
-    held: dict[str, str], three: Topology
-) -> None:
+def test_without_an_engine_only_an_official_tag_gives_the_series(held: dict[str, str], three: Topology) -> None:
     with pytest.raises(UserInputError, match=r"then 3.13, then 4.2"):
         resolve_series(asked(version="3.10", upgrade_to=OFFICIAL.format("4.2")), three)
 
@@ -112,7 +110,7 @@ def test_without_the_engine_an_official_name_tells_and_any_other_is_asked_later(
         next_version.require_upgrade_image(settings)
 
 
-def test_an_image_that_does_not_say_what_it_holds_is_refused_in_a_run(held: dict[str, str], three: Topology) -> None:
+def test_image_without_a_version_is_refused_in_a_run(held: dict[str, str], three: Topology) -> None:
     held["team/rabbit:new"] = ""
     settings = resolve_series(asked(upgrade_to="team/rabbit:new"), three)
 
@@ -127,7 +125,7 @@ def test_an_image_that_does_not_say_what_it_holds_is_refused_in_a_run(held: dict
         ({"version": "4.2", "upgrade_to": "4.3", "reuse": "run-1"}, "4.3 with --rmq-reuse=run-1"),
     ],
 )
-def test_the_same_again_and_a_stack_of_another_run_are_refused(
+def test_same_version_and_a_reused_stack_are_refused(
     held: dict[str, str], three: Topology, given: dict[str, str], said: str
 ) -> None:
     assert not held
@@ -136,13 +134,13 @@ def test_the_same_again_and_a_stack_of_another_run_are_refused(
 
 
 def files_of(settings: Settings, three: Topology) -> str:
-    """What the next version of rmq1 reads."""
+    """Return the files that rmq1 reads after the upgrade."""
     found = next_version.next_version(settings, Configuration(three, (), None, {}, None))
     assert found is not None
     return "".join(file.content.decode() for file in found.members["rmq1"])
 
 
-def test_the_next_version_gets_the_reference_of_its_own_line(held: dict[str, str], three: Topology) -> None:
+def test_target_version_gets_the_reference_of_its_series(held: dict[str, str], three: Topology) -> None:
     assert not held
     assert next_version.next_version(asked(), Configuration(three, (), None, {}, None)) is None
 
@@ -160,7 +158,7 @@ def test_the_next_version_gets_the_reference_of_its_own_line(held: dict[str, str
     )
 
 
-def test_somebodys_own_files_stay_as_they_are(held: dict[str, str], three: Topology, tmp_path: Path) -> None:
+def test_users_files_are_unchanged_by_an_upgrade(held: dict[str, str], three: Topology, tmp_path: Path) -> None:
     assert not held
     (tmp_path / "rabbitmq.conf").write_text("heartbeat = 17\n")
 

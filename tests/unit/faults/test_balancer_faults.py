@@ -1,4 +1,4 @@
-"""Faults of a balancer on a stack of dictionaries: its host, one of its programs, and the VRRP conversation."""
+"""Faults of a balancer's host, programs and VRRP traffic, on a fake stack."""
 
 from __future__ import annotations
 
@@ -41,7 +41,7 @@ def test_a_healthy_balancer_has_no_fault_and_a_heal_restarts_nothing(
     assert fault.targets == ("lb1",)
 
 
-def test_a_killed_balancer_is_dead_and_mute_and_started_once(world: World) -> None:
+def test_a_killed_balancer_is_dead_and_silent_and_started_once(world: World) -> None:
     fault = vip.killed(world.balancers[0], world.vip)
 
     fault.inject()
@@ -70,7 +70,7 @@ def format_boot(program: str) -> str:
     ],
     ids=["haproxy killed", "haproxy frozen", "keepalived stopped", "keepalived killed"],
 )
-def test_one_program_of_a_balancer_is_hit_and_booted(
+def test_single_balancer_program_is_stopped_and_restarted(
     world: World, fault_of: Callable[..., Fault], program: str, signal: str, heal: str
 ) -> None:
     fault = fault_of(world.balancers[0], world.vip)
@@ -108,7 +108,7 @@ def test_a_haproxy_that_died_instead_of_stopping_is_not_frozen(world: World) -> 
 @pytest.mark.parametrize(
     "fault_of", [vip.haproxy_killed, vip.haproxy_frozen, vip.keepalived_stopped, vip.keepalived_killed]
 )
-def test_a_host_that_is_dead_or_frozen_is_not_one_program_down(
+def test_dead_or_frozen_host_does_not_confirm_a_program_fault(
     world: World, fault_of: Callable[..., Fault], state: str
 ) -> None:
     fault = fault_of(world.balancers[0], world.vip)
@@ -119,7 +119,7 @@ def test_a_host_that_is_dead_or_frozen_is_not_one_program_down(
 
 
 @pytest.mark.parametrize("fault_of", [vip.haproxy_killed, vip.keepalived_killed])
-def test_a_host_that_dies_while_it_is_asked_is_not_one_program_down(
+def test_host_that_dies_during_the_probe_does_not_confirm_a_program_fault(
     world: World, monkeypatch: pytest.MonkeyPatch, fault_of: Callable[..., Fault]
 ) -> None:
     states = iter(["running", "exited"])
@@ -131,7 +131,7 @@ def test_a_host_that_dies_while_it_is_asked_is_not_one_program_down(
 
 
 @pytest.mark.parametrize("fault_of", [vip.vrrp_dropped, vip.vrrp_deaf])
-def test_vrrp_is_not_dropped_where_nobody_speaks_it(world: World, fault_of: Callable[..., Fault]) -> None:
+def test_vrrp_drop_is_not_confirmed_without_vrrp_traffic(world: World, fault_of: Callable[..., Fault]) -> None:
     fault = fault_of(world.balancers[0], world.vip)
 
     fault.inject()
@@ -179,7 +179,7 @@ def test_vrrp_is_dropped_at_one_balancer(
         ({"amqp/rmq1": "UP"}, True, ["lb1", "lb2"], False),
     ],
 )
-def test_a_balancers_fault_is_gone_when_it_serves_and_one_holds_the_address(
+def test_balancer_has_recovered_when_it_serves_and_the_vip_has_one_holder(
     world: World, servers: dict[str, str] | None, keepalived: bool, holders: list[str], whole: bool
 ) -> None:
     world.pages["lb1"].servers = servers
@@ -191,7 +191,7 @@ def test_a_balancers_fault_is_gone_when_it_serves_and_one_holds_the_address(
         assert fault_of(world.balancers[0], world.vip).is_gone() is whole
 
 
-def test_an_engine_that_fails_is_not_gone(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_engine_failure_does_not_count_as_recovery(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
     def fail(_service: str) -> str:
         raise ToolFailed("no engine")
 
@@ -200,8 +200,8 @@ def test_an_engine_that_fails_is_not_gone(world: World, monkeypatch: pytest.Monk
     assert not vip.killed(world.balancers[0], world.vip).is_gone()
 
 
-def test_a_haproxy_that_has_not_looked_yet_is_not_back(world: World) -> None:
-    """It begins with every server UP: 0.8 s of it were seen while all brokers were dead."""
+def test_haproxy_has_not_recovered_before_its_first_health_checks(world: World) -> None:
+    """HAProxy starts with every server UP. This was observed for 0.8 s while all brokers were dead."""
     world.pages["lb1"].check = "INI"
 
     for fault_of in OF_A_BALANCER:

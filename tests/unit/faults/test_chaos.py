@@ -1,4 +1,4 @@
-"""The injector and the algebra of faults, on faults that are a few booleans."""
+"""Injection, healing and combination of faults, using minimal fake faults."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from pytest_rmqha.waiting import seconds
 
 
 class World:
-    """What is broken now, and everything that was done to it."""
+    """Records the active faults and every action."""
 
     def __init__(self) -> None:
         self.broken: set[str] = set()
@@ -83,7 +83,7 @@ def test_a_fault_lasts_as_long_as_its_block_and_is_on_the_timeline(world: World)
     assert (world.chaos.active, world.chaos.unhealed) == ((), [])
 
 
-def test_enter_waits_until_the_fault_is_seen_and_says_when_it_began(world: World) -> None:
+def test_enter_waits_for_confirmation_and_returns_the_start_time(world: World) -> None:
     slow = world.fault("slow", in_effect=lambda: world.at >= 1.5)
 
     with world.chaos.inject(slow):
@@ -96,7 +96,7 @@ def test_enter_waits_until_the_fault_is_seen_and_says_when_it_began(world: World
 
 
 @pytest.mark.parametrize(("told", "struck"), [(1.5, 1.5), (0.0, 1.0), (7.0, 1.0), (None, 1.0)])
-def test_a_fault_began_when_its_target_was_struck_if_that_lies_within_the_act(
+def test_fault_starts_at_the_strike_time_if_that_is_within_the_injection(
     world: World, told: float | None, struck: float
 ) -> None:
     world.at = 1.0
@@ -113,7 +113,7 @@ def test_a_fault_began_when_its_target_was_struck_if_that_lies_within_the_act(
     assert (injected.at, injected.data["took"], injected.data["called"]) == (struck, 2.0 - struck, struck - 1.0)
 
 
-def test_a_fault_that_is_never_seen_is_refused_and_healed(world: World) -> None:
+def test_unconfirmed_fault_raises_and_is_healed(world: World) -> None:
     with (
         pytest.raises(FaultNotInjected, match=r"timed out after .* s waiting for the fault “cut” to take effect"),
         world.chaos.inject(world.fault("cut", in_effect=lambda: False)),
@@ -126,7 +126,7 @@ def test_a_fault_that_is_never_seen_is_refused_and_healed(world: World) -> None:
 
 
 @pytest.mark.parametrize("error", [ToolFailed("no socket"), AssertionError("not a verdict"), KeyError("x")])
-def test_an_injection_that_fails_is_our_fault_whatever_it_raises(world: World, error: Exception) -> None:
+def test_any_injection_failure_is_a_harness_error(world: World, error: Exception) -> None:
     with (
         pytest.raises(FaultNotInjected, match="injecting “cut” failed") as caught,
         world.chaos.inject(world.fault("cut", inject=fail(error))),
@@ -138,7 +138,7 @@ def test_an_injection_that_fails_is_our_fault_whatever_it_raises(world: World, e
     assert "fault.injected" not in world.kinds()
 
 
-def test_a_look_that_fails_counts_as_not_yet(world: World) -> None:
+def test_probe_error_counts_as_not_yet_confirmed(world: World) -> None:
     def looks() -> bool:
         if world.at < 1:
             raise ToolFailed("the API does not answer")
@@ -171,7 +171,7 @@ def test_a_fault_that_stays_after_its_heal_is_not_healed(world: World) -> None:
     assert "fault.gone" not in world.kinds()
 
 
-def test_a_heal_that_fails_stands_beside_the_error_of_the_block(world: World) -> None:
+def test_failed_heal_is_reported_beside_the_error_of_the_block(world: World) -> None:
     cut = world.fault("cut", heal=fail(ToolFailed("no engine")))
 
     with pytest.raises(InvariantNotUpheld, match="1 lost") as caught, world.chaos.inject(cut):
@@ -183,7 +183,7 @@ def test_a_heal_that_fails_stands_beside_the_error_of_the_block(world: World) ->
     assert world.chaos.unhealed == [cut]
 
 
-def test_a_heal_that_fails_alone_is_the_error(world: World) -> None:
+def test_failed_heal_raises_if_the_block_succeeded(world: World) -> None:
     with (
         pytest.raises(NotHealed, match="healing “cut” failed: ToolFailed: no engine"),
         world.chaos.inject(world.fault("cut", heal=fail(ToolFailed("no engine")))),
@@ -191,7 +191,7 @@ def test_a_heal_that_fails_alone_is_the_error(world: World) -> None:
         pass
 
 
-def test_an_inner_heal_that_fails_keeps_no_outer_one_from_healing(world: World) -> None:
+def test_failed_inner_heal_does_not_prevent_the_outer_heal(world: World) -> None:
     outer, inner = world.fault("outer"), world.fault("inner", is_gone=lambda: False)
 
     with pytest.raises(NotHealed, match="inner"), world.chaos.inject(outer), world.chaos.inject(inner):
@@ -218,7 +218,7 @@ def test_an_interrupted_heal_leaves_the_fault_to_heal_all(world: World) -> None:
     assert not any((world.chaos.active, world.chaos.unhealed, world.broken))
 
 
-def test_heal_all_goes_newest_first_and_can_be_said_twice(world: World) -> None:
+def test_heal_all_heals_the_newest_first_and_is_idempotent(world: World) -> None:
     with world.chaos.inject(world.fault("a")), world.chaos.inject(world.fault("b")):
         world.chaos.heal_all()
         world.chaos.heal_all()
@@ -247,7 +247,7 @@ def test_one_fault_can_be_healed_before_its_block_ends(world: World) -> None:
     assert world.done == ["inject c", "inject a", "heal c", "heal a"]
 
 
-def test_each_act_is_a_step_of_the_report(world: World) -> None:
+def test_each_action_is_a_step_of_the_report(world: World) -> None:
     steps: list[str] = []
 
     @contextlib.contextmanager
@@ -273,7 +273,7 @@ def test_together_is_in_effect_when_each_is_and_heals_newest_first(world: World)
     assert (both.title, both.targets, both.within, both.gone_within) == ("a + b", ("a", "b"), seconds(2), seconds(3))
 
 
-def test_together_is_not_seen_while_one_is_missing(world: World) -> None:
+def test_together_is_unconfirmed_while_one_part_is(world: World) -> None:
     half = together(world.fault("a"), world.fault("b", inject=lambda: None))
 
     with pytest.raises(FaultNotInjected), world.chaos.inject(half):
@@ -291,7 +291,7 @@ def test_a_compound_heals_the_rest_when_one_heal_fails(world: World) -> None:
     assert world.broken == {"b"}
 
 
-def test_in_turn_sees_each_before_the_next_and_heals_oldest_first(world: World) -> None:
+def test_in_turn_confirms_each_before_the_next_and_heals_oldest_first(world: World) -> None:
     def inject_second() -> None:
         assert world.broken == {"a"}
         world.broken.add("b")
@@ -304,15 +304,15 @@ def test_in_turn_sees_each_before_the_next_and_heals_oldest_first(world: World) 
     assert (chain.title, chain.gone_within) == ("a, then b", seconds(6))
 
 
-def test_no_fault_cannot_be_combined() -> None:
+def test_combining_zero_faults_is_refused() -> None:
     with pytest.raises(UserInputError, match="faults together: got none; expected at least one fault"):
         together()
 
 
-# a fault that could not be told from health
+# a fault whose probe also matches a healthy stack
 
 
-def test_a_fault_that_is_seen_before_anything_is_done_is_refused_and_nothing_is_touched(world: World) -> None:
+def test_fault_already_in_effect_is_refused_before_injection(world: World) -> None:
     blind = world.fault("cut", in_effect=lambda: True)
 
     with pytest.raises(FaultNotInjected, match="already in effect before it was injected"), world.chaos.inject(blind):
@@ -322,7 +322,7 @@ def test_a_fault_that_is_seen_before_anything_is_done_is_refused_and_nothing_is_
     assert world.kinds() == ["note"]
 
 
-def test_a_look_that_needs_the_injection_sees_nothing_before_it(world: World) -> None:
+def test_probe_that_needs_the_injection_confirms_nothing_before_it(world: World) -> None:
     found: list[str] = []
     late = world.fault("late", inject=lambda: found.append("x"), in_effect=lambda: found[0] == "x")
 
@@ -330,7 +330,7 @@ def test_a_look_that_needs_the_injection_sees_nothing_before_it(world: World) ->
         assert world.chaos.landed == (late,)
 
 
-def test_a_fault_that_never_came_is_missed_until_one_of_its_kind_does(world: World) -> None:
+def test_failed_injection_is_remembered_until_one_of_its_kind_succeeds(world: World) -> None:
     for name in ("cut", "kill"):
         with contextlib.suppress(FaultNotInjected), world.chaos.inject(world.fault(name, in_effect=lambda: False)):
             pytest.fail("the block must not run")
@@ -341,7 +341,7 @@ def test_a_fault_that_never_came_is_missed_until_one_of_its_kind_does(world: Wor
 
 
 @pytest.mark.parametrize("combine", [together, in_turn])
-def test_a_part_that_is_seen_before_it_is_injected_is_none(world: World, combine: Callable[..., Fault]) -> None:
+def test_part_already_in_effect_before_its_injection_is_refused(world: World, combine: Callable[..., Fault]) -> None:
     blind = world.fault("nothing", in_effect=lambda: True)
 
     with (

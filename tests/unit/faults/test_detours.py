@@ -1,4 +1,4 @@
-"""A way through a link proxy for a while: put in, hurt, lifted; and the trap of a check that would not notice."""
+"""A detour routes traffic through a link proxy, unless the balancer's health check would not notice a cut."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ from tests.support.fakes import FakeProxies, FakeRedirect, FakeStack, World
 
 @pytest.fixture
 def broker() -> Iterator[str]:
-    """Somebody who answers each AMQP header with a first byte, at the address that is returned."""
+    """Provide the address of a server that answers each AMQP header with one byte."""
     with socket.create_server(("127.0.0.1", 0)) as server:
 
         def serve() -> None:
@@ -40,7 +40,7 @@ def detour_to(place: str, via: str | None = None) -> Detour:
     return Detour("lb1", place, via or place, (f"lb1>{place}",), FakeProxies(), FakeRedirect())
 
 
-def test_the_proxy_stands_before_anybody_is_sent_there_and_goes_after_nobody_is(broker: str) -> None:
+def test_proxy_exists_for_as_long_as_traffic_is_redirected_to_it(broker: str) -> None:
     detour = detour_to(broker)
     fault = faults.detoured(detour)
 
@@ -54,7 +54,7 @@ def test_the_proxy_stands_before_anybody_is_sent_there_and_goes_after_nobody_is(
     assert detour.server.done == [f"create lb1>{broker}", f"delete lb1>{broker}"]  # type: ignore[attr-defined]
 
 
-def test_a_detour_that_nobody_answers_on_is_not_in_effect() -> None:
+def test_unresponsive_detour_is_not_in_effect() -> None:
     detour = detour_to("127.0.0.1:9")
     detour.put()
     detour.redirect.count = 1  # type: ignore[attr-defined]
@@ -62,7 +62,7 @@ def test_a_detour_that_nobody_answers_on_is_not_in_effect() -> None:
     assert not faults.detoured(detour).in_effect()
 
 
-def test_a_clean_cut_is_seen_when_the_proxy_refuses_and_gone_when_it_greets_again(broker: str) -> None:
+def test_clean_cut_lasts_while_the_proxy_refuses_connections(broker: str) -> None:
     detour = detour_to(broker)
     fault = faults.cut(detour)
 
@@ -72,7 +72,7 @@ def test_a_clean_cut_is_seen_when_the_proxy_refuses_and_gone_when_it_greets_agai
     assert fault.is_gone()
 
 
-def test_latency_that_is_not_there_is_not_in_effect(broker: str) -> None:
+def test_latency_must_be_measured_to_be_in_effect(broker: str) -> None:
     fault = faults.slowed(detour_to(broker), milliseconds=200)
 
     fault.inject()
@@ -89,7 +89,7 @@ def test_a_balancer_whose_check_does_not_speak_to_the_broker_gets_no_detour(chec
         stage.detour_between(world.balancers[0], world.nodes[0])
 
 
-def test_ways_are_named_by_their_ends() -> None:
+def test_detours_are_named_after_their_endpoints() -> None:
     world = World()
     stage = _stage(world)
 

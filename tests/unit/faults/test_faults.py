@@ -1,4 +1,4 @@
-"""Each fault on a stack of dictionaries: when it is in effect, when it is gone, and that healing can be said twice."""
+"""Broker faults on a fake stack: when each is in effect, when it is gone, and that healing is idempotent."""
 
 from __future__ import annotations
 
@@ -48,7 +48,7 @@ def test_a_broker_that_had_to_be_killed_was_not_stopped(
 
 
 @pytest.mark.parametrize(("erlang", "grace"), [("23.2.6", 120), ("24", 120), ("25.2.3", 30), ("R16B", 30)])
-def test_an_erlang_that_unloads_its_modules_has_longer_to_end(
+def test_erlang_gets_longer_to_exit_while_it_unloads_modules(
     world: World, victim: Node, erlang: str, grace: int
 ) -> None:
     world.apis[0].erlang = erlang
@@ -79,7 +79,7 @@ def test_healing_what_was_never_injected_touches_nothing(
         (node.app_stopped, "rmq1: rabbitmqctl stop_app", "rmq1: rabbitmqctl start_app"),
     ],
 )
-def test_what_is_done_to_a_broker_is_undone_once(
+def test_broker_fault_is_undone_once(
     world: World, victim: Node, fault_of: Callable[..., Fault], injects: str, heals: str
 ) -> None:
     fault = fault_of(world.cluster, victim)
@@ -96,7 +96,7 @@ def test_what_is_done_to_a_broker_is_undone_once(
 
 
 @pytest.mark.parametrize("fault_of", [node.killed, node.stopped])
-def test_a_death_that_no_survivor_has_noticed_is_not_in_effect(
+def test_kill_is_not_in_effect_until_a_survivor_notices_it(
     world: World, victim: Node, fault_of: Callable[..., Fault]
 ) -> None:
     world.containers.states["rmq1"] = "exited"
@@ -106,7 +106,7 @@ def test_a_death_that_no_survivor_has_noticed_is_not_in_effect(
 
 
 @pytest.mark.parametrize("fault_of", [node.killed, node.stopped])
-def test_a_death_that_nobody_can_confirm_is_not_in_effect(
+def test_kill_is_not_in_effect_if_no_survivor_answers(
     world: World, victim: Node, fault_of: Callable[..., Fault]
 ) -> None:
     world.containers.states["rmq1"] = "exited"
@@ -117,9 +117,7 @@ def test_a_death_that_nobody_can_confirm_is_not_in_effect(
 
 
 @pytest.mark.parametrize("fault_of", [node.killed, node.stopped])
-def test_survivors_that_have_paused_because_of_a_death_have_noticed_it(
-    world: World, victim: Node, fault_of: Callable[..., Fault]
-) -> None:
+def test_paused_survivors_confirm_a_kill(world: World, victim: Node, fault_of: Callable[..., Fault]) -> None:
     fault = fault_of(world.cluster, victim)
     fault.inject()
     world.loses(victim)
@@ -132,7 +130,7 @@ def test_survivors_that_have_paused_because_of_a_death_have_noticed_it(
 
 
 @pytest.mark.parametrize("fault_of", [node.killed, node.stopped, node.app_stopped, node.frozen])
-def test_a_broker_that_is_alone_has_no_survivor_to_ask(fault_of: Callable[..., Fault]) -> None:
+def test_kill_of_a_single_broker_needs_no_survivor(fault_of: Callable[..., Fault]) -> None:
     world = World(size=1)
     fault = fault_of(world.cluster, world.nodes[0])
 
@@ -142,7 +140,7 @@ def test_a_broker_that_is_alone_has_no_survivor_to_ask(fault_of: Callable[..., F
     assert (fault.in_effect(), fault.is_gone()) == (True, False)
 
 
-def test_a_killed_broker_leaves_its_host_and_a_killed_host_leaves_nothing(world: World, victim: Node) -> None:
+def test_broker_kill_leaves_the_host_up_and_host_kill_does_not(world: World, victim: Node) -> None:
     service, host = node.killed(world.cluster, victim), node.host_killed(world.cluster, victim)
     service.inject()
     world.loses(victim)
@@ -159,7 +157,7 @@ def test_a_killed_broker_leaves_its_host_and_a_killed_host_leaves_nothing(world:
 
 
 @pytest.mark.parametrize("fault_of", [node.killed, node.stopped, node.restarted])
-def test_a_broker_whose_host_does_not_refuse_is_another_fault(
+def test_broker_kill_requires_its_host_to_refuse_connections(
     world: World, victim: Node, fault_of: Callable[..., Fault]
 ) -> None:
     fault = fault_of(world.cluster, victim)
@@ -178,7 +176,7 @@ def test_a_broker_whose_container_runs_is_not_dead(world: World, victim: Node) -
 
 
 @pytest.mark.parametrize("state", ["running", "exited"])
-def test_frozen_is_paused_and_mute(world: World, victim: Node, state: str) -> None:
+def test_frozen_broker_is_paused_and_silent(world: World, victim: Node, state: str) -> None:
     fault = node.frozen(world.cluster, victim)
 
     world.containers.states["rmq1"], world.apis[0].mute = state, True
@@ -198,7 +196,7 @@ def test_a_stopped_app_leaves_its_container_running(world: World, victim: Node) 
     assert not fault.in_effect()
 
 
-def test_a_broker_is_back_when_each_sees_each(world: World, victim: Node) -> None:
+def test_broker_has_recovered_when_all_nodes_see_each_other(world: World, victim: Node) -> None:
     fault = node.killed(world.cluster, victim)
 
     for at, peer in itertools.product(range(3), world.names):
@@ -266,7 +264,7 @@ def test_only_the_loss_of_most_brokers_stops_the_cluster(world: World) -> None:
     assert not cluster.killed_at_once(world.cluster, nodes[:1]).stops_cluster
 
 
-def test_the_cluster_is_not_back_while_one_is_mute_or_alone(world: World) -> None:
+def test_cluster_has_not_recovered_while_a_broker_is_silent_or_alone(world: World) -> None:
     fault = cluster.killed_whole(world.cluster)
     assert fault.is_gone()
 
@@ -277,7 +275,7 @@ def test_the_cluster_is_not_back_while_one_is_mute_or_alone(world: World) -> Non
     assert not fault.is_gone()
 
 
-def test_an_engine_that_fails_is_not_gone(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_engine_failure_does_not_count_as_recovery(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
     def fail(_service: str) -> str:
         raise ToolFailed("no engine")
 

@@ -1,4 +1,4 @@
-"""A broker that leaves by reset and runs alone: how it is joined again, in which order, and that what did not grow is told."""
+"""A broker leaves the cluster by a reset. The heal joins it again and grows its replicas."""
 
 from __future__ import annotations
 
@@ -47,7 +47,7 @@ def fault(world: World, leaver: Node) -> Fault:
 
 @pytest.fixture
 def asked(world: World) -> list[str]:
-    """What was asked of the broker's own ``rabbitmqctl``, exit codes looked at or not; nothing of the others'."""
+    """Return the ``rabbitmqctl`` commands that ran on this broker only."""
     asked: list[str] = []
     says = world.containers.exec
 
@@ -62,7 +62,7 @@ def asked(world: World) -> list[str]:
 
 @pytest.fixture
 def grow(world: World, leaver: Node) -> list[Answer]:
-    """What each ``grow`` answers, the last one for ever; the broker is out and alone, and ``start_app`` brings it back."""
+    """Script the answers to ``grow``; the last one repeats. The broker is alone until ``start_app``."""
     answers = [Answer()]
     for api in world.apis:
         api.seen.pop(leaver.name)
@@ -83,7 +83,7 @@ def grow(world: World, leaver: Node) -> list[Answer]:
     return answers
 
 
-def test_it_is_joined_started_and_its_replicas_are_grown(
+def test_heal_joins_and_starts_the_broker_and_grows_its_replicas(
     world: World, fault: Fault, grow: list[Answer], asked: list[str]
 ) -> None:
     assert fault.in_effect()
@@ -95,7 +95,7 @@ def test_it_is_joined_started_and_its_replicas_are_grown(
     assert fault.is_gone()
 
 
-def test_it_leaves_and_starts_behind_closed_links(world: World, fault: Fault) -> None:
+def test_broker_leaves_and_restarts_behind_cut_links(world: World, fault: Fault) -> None:
     closed: list[bool] = []
 
     def says(_service: str, _command: tuple[str, ...]) -> Answer:
@@ -118,20 +118,20 @@ def around(world: World) -> tuple[Link, ...]:
     return world.links.around(world.nodes[2])
 
 
-def test_it_is_joined_through_open_links(world: World, leaver: Node, grow: list[Answer]) -> None:
+def test_links_are_restored_before_the_join(world: World, leaver: Node, grow: list[Answer]) -> None:
     apply_in_parallel(around(world), Link.close)
     join_by_hand(world.links, leaver, through=world.nodes[0])
     assert all(link.is_clear() for link in around(world))
 
 
 @pytest.mark.parametrize("running", [["rabbit@host1", "rabbit@host2", "rabbit@host3"], []])
-def test_one_that_is_not_alone_has_not_left(world: World, fault: Fault, grow: list[Answer], running: list[str]) -> None:
+def test_broker_with_peers_has_not_left(world: World, fault: Fault, grow: list[Answer], running: list[str]) -> None:
     world.containers.says = lambda _service, _command: Answer(out=json.dumps({"running_nodes": running}))
     assert not fault.in_effect()
 
 
 @pytest.mark.parametrize("out", ["", "Error: no", "{}"])
-def test_one_that_does_not_tell_whom_it_has_running_is_a_failed_tool(world: World, leaver: Node, out: str) -> None:
+def test_unreadable_list_of_running_nodes_is_a_tool_failure(world: World, leaver: Node, out: str) -> None:
     world.containers.says = lambda _service, _command: Answer(out=out)
     with pytest.raises(ToolFailed, match="rmq3 did not list the running nodes"):
         running_by_itself(leaver)
@@ -158,7 +158,7 @@ def test_replicas_that_do_not_grow_while_it_is_joined_are_the_stacks_failure(
 
 
 @pytest.mark.parametrize("out", ["", BANNER], ids=["nothing", "no-row"])
-def test_queues_that_have_their_replica_are_passed_over(
+def test_queues_that_have_their_replica_are_skipped(
     world: World, fault: Fault, grow: list[Answer], asked: list[str], out: str
 ) -> None:
     grow[:] = [Answer(out=out)]
@@ -179,7 +179,7 @@ def test_queues_that_have_their_replica_are_passed_over(
     ],
     ids=["exit-code", "line-3.10", "row", "time-out"],
 )
-def test_replicas_that_do_not_grow_are_ours_and_told(
+def test_failure_to_grow_replicas_is_reported_as_a_harness_error(
     world: World, fault: Fault, grow: list[Answer], answer: Answer, said: str
 ) -> None:
     grow[:] = [answer]
@@ -189,13 +189,13 @@ def test_replicas_that_do_not_grow_are_ours_and_told(
     assert world.containers.done.count(GROW) > 1, "a change of members may be refused for a moment"
 
 
-def test_what_was_refused_for_a_moment_is_grown_then(world: World, fault: Fault, grow: list[Answer]) -> None:
+def test_refused_grow_is_retried(world: World, fault: Fault, grow: list[Answer]) -> None:
     grow[:] = [Answer(out=OLD_ERROR), Answer()]
     fault.heal()
     assert world.containers.done == [GROW, GROW]
 
 
-def test_healing_in_vain_joins_it_once(world: World, fault: Fault, grow: list[Answer], asked: list[str]) -> None:
+def test_repeated_heal_joins_the_broker_once(world: World, fault: Fault, grow: list[Answer], asked: list[str]) -> None:
     grow[:] = [Answer(code=1)]
     for _ in range(2):
         with pytest.raises(ToolFailed):
@@ -203,8 +203,10 @@ def test_healing_in_vain_joins_it_once(world: World, fault: Fault, grow: list[An
     assert asked == JOINED
 
 
-def test_it_is_not_grown_before_it_is_seen_running(world: World, leaver: Node, fault: Fault, hands: FakeClock) -> None:
-    """``grow`` would pass over every queue, and say nothing of it."""
+def test_replicas_are_grown_only_after_the_broker_runs(
+    world: World, leaver: Node, fault: Fault, hands: FakeClock
+) -> None:
+    """``grow`` would silently skip every queue."""
     world.apis[0].seen[leaver.name]["running"] = False
     hands.then = lambda: world.finds(leaver)
 
@@ -214,7 +216,7 @@ def test_it_is_not_grown_before_it_is_seen_running(world: World, leaver: Node, f
     assert hands.at > 100
 
 
-def test_it_is_not_gone_while_a_quorum_queue_has_no_replica_there(world: World, fault: Fault) -> None:
+def test_fault_lasts_while_a_quorum_queue_lacks_its_replica(world: World, fault: Fault) -> None:
     world.has_queue("classic", node="rabbit@host1")
     queue = world.has_queue("q", type="quorum", leader="rabbit@host1", members=["rabbit@host1", "rabbit@host2"])
     assert not fault.is_gone()

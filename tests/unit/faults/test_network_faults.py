@@ -1,4 +1,4 @@
-"""Faults of links and of packets on a stack of dictionaries: how a cut is seen, when it is gone, and that healing can be said twice."""
+"""Link and packet faults on a fake stack: their confirmation, recovery and idempotent healing."""
 
 from __future__ import annotations
 
@@ -82,7 +82,7 @@ def test_a_peers_epmd_answers_through_the_proxy(world: World, parts: tuple[bytes
 
 
 @pytest.mark.parametrize("parts", [(), (PORT,), (PORT, b"name other at port 1\n")])
-def test_an_epmd_that_does_not_know_the_broker_is_no_answer(world: World, parts: tuple[bytes, ...]) -> None:
+def test_epmd_probe_fails_if_the_broker_is_not_registered(world: World, parts: tuple[bytes, ...]) -> None:
     link = world.links.all[0]
     with epmd(*parts) as address:
         world.proxies.listen[link.proxies[0]] = address
@@ -98,7 +98,7 @@ def test_epmd_is_asked_for_the_nodes_own_name(world: World, names: bytes, known:
         assert network.epmd_answers(link, timeout=WAIT_TIMEOUT) == known
 
 
-def test_a_broker_that_is_named_is_an_answer_before_the_peer_closes(world: World) -> None:
+def test_epmd_probe_succeeds_without_waiting_for_the_close(world: World) -> None:
     link = world.links.all[0]
     with epmd(PORT, NAMES, hang=True) as address:
         world.proxies.listen[link.proxies[0]] = address
@@ -107,8 +107,8 @@ def test_a_broker_that_is_named_is_an_answer_before_the_peer_closes(world: World
         assert time.monotonic() - began < WAIT_TIMEOUT, "it waited for the end"
 
 
-def test_an_epmd_that_never_ends_is_given_up_when_time_is_over(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Nothing else ends it: whoever does not look at the clock stays for ever."""
+def test_endless_epmd_response_times_out(world: World, monkeypatch: pytest.MonkeyPatch) -> None:
+    """Only the time limit can end this read."""
     monkeypatch.setattr(network, "LONGEST_ANSWER", float("inf"))
     link = world.links.all[0]
     with epmd(endless=b"name other at port 1\n") as address:
@@ -116,21 +116,21 @@ def test_an_epmd_that_never_ends_is_given_up_when_time_is_over(world: World, mon
         assert not network.epmd_answers(link, timeout=0.1)
 
 
-def test_an_answer_longer_than_any_epmds_is_none(world: World) -> None:
+def test_oversized_epmd_response_is_rejected(world: World) -> None:
     link = world.links.all[0]
     with epmd(b"x" * 2 * network.LONGEST_ANSWER, NAMES) as address:
         world.proxies.listen[link.proxies[0]] = address
         assert not network.epmd_answers(link, timeout=2)
 
 
-def test_a_wire_that_swallows_is_no_answer(world: World) -> None:
+def test_epmd_probe_fails_on_a_silent_connection(world: World) -> None:
     link = world.links.all[0]
     with epmd(hang=True) as address:
         world.proxies.listen[link.proxies[0]] = address
         assert not network.epmd_answers(link, timeout=0.03)
 
 
-def test_a_port_that_refuses_is_no_answer(world: World) -> None:
+def test_epmd_probe_fails_on_a_refused_connection(world: World) -> None:
     link = world.links.all[0]
     with socket.socket() as unused:
         unused.bind(("127.0.0.1", 0))
@@ -174,7 +174,7 @@ def test_a_cut_is_in_effect_on_all_its_links_and_gone_when_all_are_clear(
 
 
 @pytest.mark.usefixtures("answering")
-def test_a_clean_cut_is_one_that_each_end_has_noticed_and_a_paused_end_has(world: World) -> None:
+def test_clean_cut_needs_each_side_to_notice_it_or_to_pause(world: World) -> None:
     fault = network.pair_cut(world.cluster, world.links, *world.nodes[:2])
     fault.inject()
     assert not fault.in_effect()
@@ -182,14 +182,14 @@ def test_a_clean_cut_is_one_that_each_end_has_noticed_and_a_paused_end_has(world
     world.apis[0].seen[world.names[1]]["running"] = False
     assert not fault.in_effect()
     world.apis[1].mute = True
-    with pytest.raises(ToolFailed):  # "not yet", for whoever waits for it
+    with pytest.raises(ToolFailed):  # a wait treats this as "not yet"
         fault.in_effect()
     world.apis[1].refuses = True
     assert fault.in_effect()
 
 
 @pytest.mark.usefixtures("answering")
-def test_a_silent_cut_is_noticed_by_nobody(world: World) -> None:
+def test_silent_cut_need_not_be_noticed_by_the_brokers(world: World) -> None:
     fault = network.pair_cut(world.cluster, world.links, *world.nodes[:2], silently=True)
     fault.inject()
 
@@ -197,7 +197,7 @@ def test_a_silent_cut_is_noticed_by_nobody(world: World) -> None:
 
 
 @pytest.mark.usefixtures("answering")
-def test_a_cut_with_a_hole_is_not_in_effect(world: World) -> None:
+def test_incomplete_cut_is_not_in_effect(world: World) -> None:
     fault = network.isolated(world.cluster, world.links, world.nodes[0])
 
     fault.inject()
@@ -220,7 +220,7 @@ def test_a_cut_is_not_gone_while_a_broker_still_sees_it(world: World) -> None:
     assert not fault.is_gone()
 
 
-def test_the_titles_say_who_and_how(world: World) -> None:
+def test_titles_name_the_members_and_the_kind_of_fault(world: World) -> None:
     assert [cut(world).title for cut in CUTS] == [
         "rmq1 cleanly cut off from its peers",
         "rmq1 silently cut off from its peers",
@@ -233,7 +233,7 @@ def test_the_titles_say_who_and_how(world: World) -> None:
 @pytest.mark.parametrize(
     ("took", "slow"), [([0.2, 0.2], True), ([0.2, 0.17], False), ([0.2, None], False), ([None, None], False)]
 )
-def test_slowed_is_a_slow_round_trip_through_each_link(
+def test_latency_is_confirmed_by_a_round_trip_through_each_link(
     world: World, monkeypatch: pytest.MonkeyPatch, took: list[float | None], slow: bool
 ) -> None:
     links = world.links.between(*world.nodes[:2])
@@ -244,7 +244,7 @@ def test_slowed_is_a_slow_round_trip_through_each_link(
 
 
 @pytest.mark.parametrize("fault_of", ["slowed", "narrowed"])
-def test_latency_and_rate_are_taken_off_again(world: World, fault_of: str) -> None:
+def test_heal_removes_latency_and_rate_limits(world: World, fault_of: str) -> None:
     links = world.links.between(*world.nodes[:2])
     fault = (
         network.slowed(world.cluster, links, milliseconds=100)
@@ -261,7 +261,7 @@ def test_latency_and_rate_are_taken_off_again(world: World, fault_of: str) -> No
     assert fault.is_gone()
 
 
-def test_narrowed_is_seen_on_each_proxy(world: World) -> None:
+def test_rate_limit_is_confirmed_on_each_proxy(world: World) -> None:
     links = world.links.between(*world.nodes[:2])
     fault = network.narrowed(world.cluster, links, kilobytes_per_second=64)
     assert not fault.in_effect()
@@ -285,7 +285,7 @@ def test_narrowed_is_seen_on_each_proxy(world: World) -> None:
         (True, 5, False, True, False),
     ],
 )
-def test_drops_are_in_effect_once_they_drop_and_gone_once_all_is_whole(
+def test_drop_lasts_from_the_first_dropped_packet_until_recovery(
     world: World, rules: bool, packets: int, whole: bool, in_effect: bool, is_gone: bool
 ) -> None:
     drops = world.filters["lb1"]
@@ -320,7 +320,7 @@ def test_drops_of_a_member_that_is_gone_are_not_in_effect_and_not_healed(world: 
             ask()
 
 
-# nothing to strike
+# faults without a target
 
 
 @pytest.mark.parametrize(
@@ -334,7 +334,7 @@ def test_drops_of_a_member_that_is_gone_are_not_in_effect_and_not_healed(world: 
     ],
     ids=["a pair of one", "one way to itself", "no link slowed", "slowed by nothing", "no link narrowed"],
 )
-def test_a_fault_of_no_links_or_no_size_is_not_taken_for_one(world: World, make: Callable[[World], Fault]) -> None:
+def test_fault_without_links_or_magnitude_is_refused(world: World, make: Callable[[World], Fault]) -> None:
     chaos = Chaos(world.timeline)
 
     with pytest.raises(FaultNotInjected, match="before it was injected"), chaos.inject(make(world)):

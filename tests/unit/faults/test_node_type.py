@@ -1,4 +1,4 @@
-"""A broker that changes its type: what is done and undone, and that every node has to tell the new type."""
+"""A change of node type and its reversal, which every node must confirm."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ def tell(world: World, kind: str, *, by: slice = slice(None)) -> None:
 
 @pytest.fixture
 def world() -> World:
-    """The first broker is a RAM node; it becomes what it is told to."""
+    """The first broker is a RAM node, and obeys commands to change its type."""
     world = World()
     tell(world, "ram")
 
@@ -42,7 +42,7 @@ def test_a_healthy_node_has_its_own_type(fault: Fault) -> None:
     assert (fault.in_effect(), fault.is_gone()) == (False, True)
 
 
-def test_its_quorum_replicas_are_taken_away_before_and_come_back_after(world: World, fault: Fault) -> None:
+def test_quorum_replicas_are_removed_before_the_change_and_restored_after(world: World, fault: Fault) -> None:
     fault.inject()
 
     assert [done for done in world.containers.done if "diagnostics" not in done] == [
@@ -55,14 +55,14 @@ def test_its_quorum_replicas_are_taken_away_before_and_come_back_after(world: Wo
     assert (fault.in_effect(), fault.is_gone()) == (True, False)
 
 
-def test_a_type_that_one_node_does_not_tell_is_neither_changed_nor_back(world: World, fault: Fault) -> None:
+def test_every_node_must_report_the_node_type(world: World, fault: Fault) -> None:
     fault.inject()
     tell(world, "ram", by=slice(2, 3))
 
     assert (fault.in_effect(), fault.is_gone()) == (False, False)
 
 
-def test_it_is_changed_back_once(world: World, fault: Fault) -> None:
+def test_node_type_is_restored_once(world: World, fault: Fault) -> None:
     fault.inject()
     fault.heal()
     fault.heal()
@@ -86,7 +86,7 @@ def test_healing_what_was_never_injected_touches_nothing(world: World, fault: Fa
     assert world.containers.done == []
 
 
-def test_a_change_to_the_type_that_it_has_is_no_fault(world: World) -> None:
+def test_change_to_the_current_type_is_not_a_fault(world: World) -> None:
     same = type_changed(world.cluster, world.nodes[0], "ram", through=world.nodes[1])
 
     with pytest.raises(FaultNotInjected, match="before it was injected"), Chaos(world.timeline).inject(same):

@@ -1,4 +1,4 @@
-"""A memory alarm on a stack of dictionaries: when it is there, when it is gone, and whose it is if it stays."""
+"""A memory alarm on a fake stack: its confirmation, its heal, and the error if it persists."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ LIMIT = 1_000_000_000
 
 
 class Broker:
-    """What its watermark is set to is its limit at once; ``clears`` and ``obeys`` say what goes wrong."""
+    """A broker that applies its watermark at once. ``clears`` and ``obeys`` simulate failures."""
 
     def __init__(self) -> None:
         self.world = World()
@@ -44,7 +44,7 @@ def broker() -> Broker:
     return Broker()
 
 
-def test_it_is_there_on_every_node_and_gone_with_the_old_limit(broker: Broker) -> None:
+def test_memory_alarm_is_seen_on_every_node_and_clears_with_the_old_limit(broker: Broker) -> None:
     fault = broker.fault()
     assert (fault.in_effect(), fault.is_gone()) == (False, True)
     with Chaos(broker.world.timeline).inject(fault):
@@ -62,7 +62,7 @@ def test_an_alarm_that_does_not_clear_under_the_old_limit_is_the_stacks_failure(
 
 
 @pytest.mark.parametrize("has_limit", [True, False])
-def test_a_limit_that_was_not_set_back_is_ours(broker: Broker, has_limit: bool) -> None:
+def test_limit_that_was_not_restored_is_a_harness_error(broker: Broker, has_limit: bool) -> None:
     broker.obeys = False
     with pytest.raises(NotHealed), Chaos(broker.world.timeline).inject(broker.fault()):
         for api in broker.world.apis:

@@ -1,4 +1,4 @@
-"""A fault that is undone while the stack stays broken: that is the stack's failure, not ours."""
+"""If a fault is undone and the stack does not recover, the stack has failed, not the harness."""
 
 from __future__ import annotations
 
@@ -48,7 +48,7 @@ class Broken:
         )
 
 
-def test_a_stack_that_does_not_come_back_is_not_upheld_and_nothing_is_left_to_heal() -> None:
+def test_failed_recovery_fails_the_stack_and_leaves_nothing_to_heal() -> None:
     broken, chaos = Broken(), Chaos(Timeline())
 
     with (
@@ -82,7 +82,7 @@ def test_the_scenarios_own_error_comes_first() -> None:
     assert "did not recover" in caught.value.__notes__[0]
 
 
-def test_what_a_heal_itself_finds_broken_is_the_stacks() -> None:
+def test_stack_failure_raised_by_a_heal_stays_a_stack_failure() -> None:
     def refused() -> None:
         raise InvariantNotUpheld("join_cluster was refused")
 
@@ -94,7 +94,7 @@ def test_what_a_heal_itself_finds_broken_is_the_stacks() -> None:
     assert chaos.unhealed == [fault], "what was not healed is still there"
 
 
-def test_a_look_whether_it_is_undone_that_breaks_hides_nothing() -> None:
+def test_error_in_the_undo_probe_hides_no_failure() -> None:
     def broken() -> bool:
         raise KeyError("disk_free_limit")
 
@@ -107,7 +107,7 @@ def test_a_look_whether_it_is_undone_that_breaks_hides_nothing() -> None:
         pass
 
 
-def test_faults_say_that_they_are_undone_when_our_own_part_is() -> None:
+def test_fault_is_undone_once_the_harness_has_reverted_its_action() -> None:
     world = World()
     node, balancer, link = world.nodes[0], world.balancers[0], world.links.all[0]
     around = world.links.around(node)

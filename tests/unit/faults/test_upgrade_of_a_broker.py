@@ -1,4 +1,4 @@
-"""One broker is upgraded: when that is over, what its new container gets, and what becomes of the stack and of the old log."""
+"""The upgrade of one broker: its completion, its new container, the rebuild and the old log."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ from tests.support.fakes import FakeClient, FakeClock, FakeStack, World
 ONE = Topology("one", (BrokerSpec("rmq1", "rmq1", "198.18.40.40"),), (), None, "198.18.40.0/24", "198.18.40.1", "s")
 
 
-def test_an_upgrade_is_over_when_the_broker_itself_tells_another_version() -> None:
+def test_upgrade_ends_when_the_broker_reports_another_version() -> None:
     world, put = World(), list[Node]()
     victim = world.nodes[0]
     fault = upgraded(world.cluster, victim, put.append)
@@ -46,7 +46,7 @@ def test_an_upgrade_is_over_when_the_broker_itself_tells_another_version() -> No
     assert fault.is_gone()
 
 
-def test_a_next_version_that_does_not_start_is_the_stacks_failure_with_its_last_words() -> None:
+def test_new_version_that_does_not_start_fails_with_its_last_log_lines() -> None:
     world, hands = World(), FakeClock(stride=5)
     victim, chaos = world.nodes[0], Chaos(world.timeline, clock=hands.now, sleep=hands.sleep)
     hands.then = lambda: world.loses(victim)
@@ -61,7 +61,7 @@ def test_a_next_version_that_does_not_start_is_the_stacks_failure_with_its_last_
         hands.then = ends_at_once
 
 
-def test_a_next_version_that_is_restarted_again_and_again_is_not_awaited() -> None:
+def test_new_version_in_a_restart_loop_is_not_awaited() -> None:
     world = World()
     fault = upgraded(world.cluster, world.nodes[0], lambda _: None)
     fault.inject()
@@ -95,7 +95,7 @@ def test_a_broker_that_was_never_stopped_keeps_its_version() -> None:
     assert fault.is_gone()
 
 
-def test_an_upgraded_stack_is_built_anew_for_the_next_scenario() -> None:
+def test_an_upgraded_stack_is_built_again_for_the_next_scenario() -> None:
     world = World()
     stack = FakeStack(world, FakeClient())
     with lease(stack, "test_upgrade", lambda: Chaos(stack.timeline)) as stage:
@@ -109,7 +109,7 @@ def test_an_upgraded_stack_is_built_anew_for_the_next_scenario() -> None:
 
 
 class Engine:
-    """The container of rmq1, in which the user rabbitmq has another number once it was replaced."""
+    """Simulates the container of rmq1, whose rabbitmq user has another uid after the replacement."""
 
     def __init__(self, before: int, after: int) -> None:
         self.numbers = [before, after]
@@ -162,7 +162,7 @@ def replaced(engine: Engine) -> Any:
     return stack
 
 
-def test_the_new_container_has_the_cookie_the_data_and_who_was_upgraded_before() -> None:
+def test_new_container_keeps_the_cookie_the_data_and_earlier_upgrades() -> None:
     engine = Engine(999, 100)
     stack = replaced(engine)
 
@@ -186,7 +186,7 @@ def test_without_a_next_version_nothing_is_replaced() -> None:
         Stack.upgrade(cast(Any, SimpleNamespace(next_version=None)), "rmq1")
 
 
-def test_the_log_of_a_replaced_container_counts_in_its_time() -> None:
+def test_log_of_a_replaced_container_is_kept_for_its_period() -> None:
     log = "2026-12-23T04:00:00.1Z early\n2026-12-23T04:00:10.9Z in time\n2026-12-23T04:00:20Z late\n"
     since, until = (datetime(2026, 12, 23, 4, 0, second, tzinfo=UTC) for second in (5, 15))
 

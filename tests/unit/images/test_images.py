@@ -1,4 +1,4 @@
-"""Which images a line needs, what their names hold, whom a name asks, and when a pull is given up."""
+"""The images of each series, their tags and registries, and when a pull is abandoned."""
 
 from __future__ import annotations
 
@@ -32,11 +32,11 @@ NO_HOST = 'Get "https://registry-1.docker.io/v2/": dial tcp: lookup registry-1.d
 
 
 def silent(_text: str) -> None:
-    """Nobody listens."""
+    """Discard a progress message."""
 
 
 class PullerOf(Puller):
-    """Asks nobody: every registry gives what ``answers`` says; without an answer the image comes."""
+    """A puller without a network. Registries respond as in ``answers``; any other pull succeeds."""
 
     def __init__(self, registry: str | None, answers: dict[str, str]) -> None:
         self.said: list[str] = []
@@ -50,7 +50,7 @@ class PullerOf(Puller):
 
 
 @pytest.mark.parametrize("line", PACKAGED)
-def test_a_line_needs_an_image_for_each_role(line: str) -> None:
+def test_series_needs_an_image_for_each_role(line: str) -> None:
     specs = image_specs(line, {})
     assert tuple(each.role for each in specs) == ROLES
     for each in specs:
@@ -59,18 +59,18 @@ def test_a_line_needs_an_image_for_each_role(line: str) -> None:
         assert len(tag.rpartition("-")[2]) == 12
 
 
-def test_lines_share_client_and_link_proxy_and_nothing_else() -> None:
+def test_series_share_only_the_client_and_link_proxy_images() -> None:
     tags = {line: {each.role: each.tag for each in image_specs(line, {})} for line in PACKAGED}
     assert len({of["client"] for of in tags.values()}) == len({of["toxiproxy"] for of in tags.values()}) == 1
     assert len({of["broker"] for of in tags.values()}) == len({of["balancer"] for of in tags.values()}) == len(PACKAGED)
 
 
-def test_broker_and_balancer_are_of_one_suite() -> None:
+def test_broker_and_balancer_use_the_same_debian_suite() -> None:
     assert {each.suite for each in image_specs("4.0", {}) if each.role in ("broker", "balancer")} == {"trixie"}
     assert {each.base for each in image_specs("4.0", {})} == {"debian:trixie-slim", "debian:bookworm-slim", None}
 
 
-def test_only_the_expired_suite_is_excused_from_its_date() -> None:
+def test_only_the_expired_suite_skips_the_date_check() -> None:
     excused = {line for line in PACKAGED if any(each.apt_options for each in image_specs(line, {}))}
     assert excused == {"4.3"}
 
@@ -108,14 +108,14 @@ def test_an_override_is_exactly_that_image() -> None:
     ("line", "near"),
     [("3.9", "3.8"), ("3.11", "3.10"), ("3.12", "3.10"), ("3.13", "3.10"), ("4.1", "4.0"), ("4.2", "4.0")],
 )
-def test_a_line_without_packages_has_the_official_image_and_the_nearest_older_balancer(line: str, near: str) -> None:
+def test_series_without_packages_uses_the_official_image_and_an_older_balancer(line: str, near: str) -> None:
     broker, balancer, *others = image_specs(line, {})
 
     assert (broker.tag, broker.is_official, broker.version) == (f"rabbitmq:{line}-management", True, f"{line}.")
     assert [each.tag for each in (balancer, *others)] == [each.tag for each in image_specs(near, {})[1:]]
 
 
-def test_an_official_image_is_pulled_and_called_as_it_is(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_official_image_is_pulled_and_keeps_its_name(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(image_store, "_engine", lambda _timeout: None)
     monkeypatch.setattr(image_store, "_exists", lambda _client, _tag: False)
     registry = PullerOf(None, {})
@@ -125,7 +125,7 @@ def test_an_official_image_is_pulled_and_called_as_it_is(monkeypatch: pytest.Mon
     assert (made, registry.asked) == ({"broker": "rabbitmq:3.13-management"}, ["rabbitmq:3.13-management"])
 
 
-def test_an_official_image_that_can_not_be_had_says_what_to_do(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_unavailable_official_image_is_reported_with_a_remedy(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(image_store, "_engine", lambda _timeout: None)
     monkeypatch.setattr(image_store, "_exists", lambda _client, _tag: False)
     nobody = PullerOf(None, {"rabbitmq:4.1-management": NO_HOST})
@@ -140,7 +140,7 @@ def test_an_official_image_that_can_not_be_had_says_what_to_do(monkeypatch: pyte
     )
 
 
-def test_a_line_that_lacks_images_is_named_with_the_command(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_series_without_images_is_reported_with_the_build_command(monkeypatch: pytest.MonkeyPatch) -> None:
     specs = image_specs("4.1", {})
     monkeypatch.setattr(image_store, "find_missing", lambda _specs: specs[:1])
 
@@ -150,7 +150,7 @@ def test_a_line_that_lacks_images_is_named_with_the_command(monkeypatch: pytest.
         image_store.require_present(specs)
 
 
-def test_an_unknown_line_is_named_with_those_there_are() -> None:
+def test_unknown_series_error_lists_the_known_ones() -> None:
     with pytest.raises(UserInputError, match=r"got 3\.7; expected 3\.8, 3\.9, 3\.10, .*4\.2, 4\.3"):
         image_specs("3.7", {})
     with pytest.raises(UserInputError, match=r"got 4\.9; expected"):
@@ -168,7 +168,7 @@ def test_an_unknown_line_is_named_with_those_there_are() -> None:
         (("--broker-image=team/rabbit:1",), "", "3.10"),
     ],
 )
-def test_the_images_that_go_with_ones_own_broker_are_of_its_line(
+def test_images_beside_a_custom_broker_match_its_series(
     monkeypatch: pytest.MonkeyPatch,
     capsys: pytest.CaptureFixture[str],
     arguments: tuple[str, ...],
@@ -216,7 +216,7 @@ def test_a_prefix_takes_the_place_of_the_registry(prefix: str | None, image: str
         ("127.0.0.1:5000/x:1", "127.0.0.1:5000"),
     ],
 )
-def test_whom_a_name_asks(image: str, host: str) -> None:
+def test_registry_is_derived_from_the_image_name(image: str, host: str) -> None:
     assert parse_registry(image) == host
 
 
@@ -241,7 +241,7 @@ def test_one_tag_is_pulled_never_all(image: str, halves: tuple[str, str], monkey
     assert (asked["fromImage"], asked["tag"]) == halves
 
 
-def test_a_prefix_has_no_say_in_a_name_with_its_own_registry_or_digest() -> None:
+def test_prefix_does_not_apply_to_a_name_with_a_registry_or_digest() -> None:
     assert is_exact("quay.example/team/rabbitmq:1")
     assert is_exact("rabbitmq@sha256:ab")
     assert not is_exact("team/rabbitmq:1")
@@ -259,11 +259,11 @@ def test_a_prefix_has_no_say_in_a_name_with_its_own_registry_or_digest() -> None
         ("toomanyrequests: rate limit", False),
     ],
 )
-def test_what_a_refusal_means(refusal: str, alone: bool) -> None:
+def test_pull_errors_are_classified(refusal: str, alone: bool) -> None:
     assert is_image_error(refusal) is alone
 
 
-def test_a_registry_that_cant_be_reached_is_asked_once() -> None:
+def test_unreachable_registry_is_tried_once() -> None:
     puller = PullerOf(None, {"debian:bullseye-slim": NO_HOST})
     assert [puller.pull(f"debian:{suite}-slim") for suite in ("bullseye", "bookworm", "trixie")] == [None] * 3
     assert puller.asked == ["debian:bullseye-slim"]
@@ -277,7 +277,7 @@ def test_a_registry_without_one_image_is_asked_for_the_next() -> None:
     assert "manifest unknown" in puller.said[0]
 
 
-def test_the_process_remembers_who_gave_nothing() -> None:
+def test_failed_registries_are_remembered_by_the_process() -> None:
     assert Puller(None, silent).failed_registries is Puller("mirror.example", silent).failed_registries
 
 
@@ -290,14 +290,14 @@ def events(*each: dict[str, Any]) -> Iterator[dict[str, Any]]:
     return iter(each)
 
 
-def test_a_slow_pull_that_moves_is_left_to_it(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_slow_pull_continues_while_it_makes_progress(monkeypatch: pytest.MonkeyPatch) -> None:
     ticking(monkeypatch, 15.0)
     moving = [{"id": "l", "status": "Downloading", "progressDetail": {"current": n}} for n in range(50)]
     assert len(list(Puller(None, silent)._watch_progress(events(*moving)))) == 50
 
 
 @pytest.mark.parametrize("status", ["Retrying in 5 seconds", "Waiting", "Downloading"])
-def test_a_pull_in_which_nothing_moves_is_given_up(monkeypatch: pytest.MonkeyPatch, status: str) -> None:
+def test_stalled_pull_is_abandoned(monkeypatch: pytest.MonkeyPatch, status: str) -> None:
     ticking(monkeypatch, 1.0)
     still = [{"id": "l", "status": status, "progressDetail": {"current": 7}} for _ in range(100)]
     with pytest.raises(PullFailed, match="no progress for 20 s"):
@@ -324,14 +324,14 @@ def test_a_missing_override_is_named_with_its_option(monkeypatch: pytest.MonkeyP
 
 
 class Told:
-    """An image of the engine that says what the test wants."""
+    """An image with scripted output."""
 
     def __init__(self, monkeypatch: pytest.MonkeyPatch, code: int, text: str) -> None:
         monkeypatch.setattr(image_store, "_engine", lambda _timeout: None)
         monkeypatch.setattr(image_store, "_run", lambda _client, _spec, _command: (code, text))
 
 
-def test_a_suite_that_moved_on_does_not_pass_for_the_line_it_left(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_suite_with_a_newer_version_is_rejected_for_its_former_series(monkeypatch: pytest.MonkeyPatch) -> None:
     Told(monkeypatch, 0, "4.4.0\nErlang 29")
     with pytest.raises(ToolFailed, match=r"expected version 4\.3, found 4\.4\.0"):
         image_store.check_programs(image_specs("4.3", {})[:1])
@@ -348,7 +348,7 @@ def test_programs_that_do_not_start_are_an_error(monkeypatch: pytest.MonkeyPatch
         image_store.check_programs([replace(image_specs("3.10", {})[0], version=None)])
 
 
-def test_a_build_context_keeps_the_run_bit_of_what_runs() -> None:
+def test_build_context_keeps_executable_bits() -> None:
     with tarfile.open(fileobj=building.context_archive({"start-broker": b"#!", "Dockerfile": b"FROM x"})) as archive:
         assert {entry.name: entry.mode for entry in archive} == {"Dockerfile": 0o644, "start-broker": 0o755}
 
@@ -358,7 +358,7 @@ def test_a_tool_that_fails_is_quoted() -> None:
         building.run_tool(["sh", "-c", "echo no such suite; exit 3"], silent)
 
 
-def test_a_tool_that_hangs_is_ended_and_said_to_be_at_work(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
+def test_hanging_tool_is_reported_as_running_and_then_killed(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
     monkeypatch.setattr(building, "PROGRESS_INTERVAL", 0.05)
     said: list[str] = []
     with pytest.raises(ToolFailed, match="sleep did not finish within 0 s"):

@@ -60,7 +60,7 @@ def test_a_long_secret_is_found_within_a_word_and_a_plain_word_is_not() -> None:
     assert values.masked(r"a\nhunter2xyz_ elgato elgatos 12345678 9123456789") == r"a\n***_ *** elgatos *** 9123456789"
 
 
-def test_a_password_that_everybody_uses_takes_nothing_out_of_a_report() -> None:
+def test_common_password_is_not_masked_in_reports() -> None:
     known.learn(["a", "abc", "guest", "default", "gate", "passed"])
     manifest = {"outcome": "passed", "profile": {"value": "gate", "source": "default"}, "user": "guest", "n": 3}
 
@@ -91,7 +91,7 @@ def test_errors_name_the_key_and_hide_the_value() -> None:
     assert refused.startswith("rabbitmq.conf:3: got default_pass = ***")
 
 
-def test_a_private_key_is_masked_whoever_shows_it() -> None:
+def test_private_key_is_masked_in_any_text() -> None:
     body = "\n".join(("MIIEvQIBADANBgkqhkiG9w0BAQ", "qhkiG9w0BAQEFAASCBKcwggSjA", "short="))
     key = f"-----BEGIN PRIVATE KEY-----\n{body}\n-----END PRIVATE KEY-----"
 
@@ -100,7 +100,7 @@ def test_a_private_key_is_masked_whoever_shows_it() -> None:
     assert known.masked("no BEGIN PRIVATE KEY----- in this file") == "no BEGIN PRIVATE KEY----- in this file"
 
 
-def test_surroundings_are_the_environment_and_the_command_line() -> None:
+def test_secrets_are_read_from_the_environment_and_the_command_line() -> None:
     environment = {"DEPLOY_TOKEN": "tok en-1234", "PASSWORD_FILE": "/run/pass-1234", "URL": "amqp://a:url-1234@b"}
 
     known.learn_environment(environment, ["--api-password", "opt-1234", "--x-token=two words-1"])
@@ -109,7 +109,7 @@ def test_surroundings_are_the_environment_and_the_command_line() -> None:
     assert known.masked(text) == "*** /run/pass-1234 *** *** ***"
 
 
-def test_a_file_that_others_wrote_keeps_its_other_bytes(tmp_path: Path) -> None:
+def test_masking_a_file_keeps_its_other_bytes(tmp_path: Path) -> None:
     known.learn(["hunter2xyz"])
     file = tmp_path / "picture"
     file.write_bytes(b"\xff\x00hunter2xyz\r\n\xfe")
@@ -128,7 +128,7 @@ def test_only_objects_of_the_named_module_are_changed() -> None:
     assert known.mask_within(ours, "_pytest.") == [("a", "***")]
 
 
-def test_data_states_secrets_under_their_names() -> None:
+def test_secrets_in_data_are_found_by_their_keys() -> None:
     data = {
         "users": [{"name": "ops", "password": "p1"}],
         "environment": ["API_TOKEN=a b"],

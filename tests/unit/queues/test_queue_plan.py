@@ -28,7 +28,7 @@ def to(name):
     return {"dead_letter_exchange": "", "dead_letter_routing_key": name}
 
 
-def test_an_argument_that_we_have_never_heard_of_makes_a_kind():
+def test_unknown_argument_makes_a_separate_kind():
     assert kinds(queue("a"), queue("b"), queue("c", from_the_future=1)) == ["ab", "c"]
 
 
@@ -194,7 +194,7 @@ def test_a_queue_name_is_derived_from_a_policy_pattern(pattern):
     assert example_name(pattern) and re.search(pattern, example_name(pattern))
 
 
-def test_applications_are_assumed_to_use_mirrors_where_a_policy_has_them_and_quorum_queues_elsewhere():
+def test_default_queue_type_is_mirrored_with_a_policy_and_quorum_without():
     def assumed(*policies):
         return {
             q["name"]: q["arguments"]

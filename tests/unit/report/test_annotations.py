@@ -1,4 +1,4 @@
-"""What a pipeline shows of a run: each red line at the file and line of the repository that holds the configuration."""
+"""CI annotations point at the suspect lines in the repository that holds the configuration."""
 
 from __future__ import annotations
 
@@ -43,7 +43,7 @@ def said(capsys: pytest.CaptureFixture[str], *words: object) -> str:
 @pytest.mark.parametrize(
     "config", ["{repo}/ops/rmq", "/builds/team/broker/ops/rmq"], ids=["here", "on another machine"]
 )
-def test_github_shows_a_suspect_line_where_it_stands(
+def test_github_annotation_points_at_the_suspect_line(
     tmp_path: Path, checkout: Path, capsys: pytest.CaptureFixture[str], config: str
 ) -> None:
     found = old_manifest(
@@ -58,7 +58,7 @@ def test_github_shows_a_suspect_line_where_it_stands(
     )
 
 
-def test_a_line_that_several_promises_name_is_shown_once_and_broken_ones_come_first(
+def test_shared_suspect_line_is_shown_once_and_failures_come_first(
     tmp_path: Path, checkout: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
     lost = scenario("suites/t.py::test_n2", "harness", ids=("N2",)) | {
@@ -88,13 +88,13 @@ def test_gitlab_gets_a_code_quality_report(tmp_path: Path, checkout: Path, capsy
     assert len({one["fingerprint"] for one in issues}) == 2
 
 
-def test_a_green_run_has_nothing_to_show(tmp_path: Path, checkout: Path, capsys: pytest.CaptureFixture[str]) -> None:
+def test_a_passing_run_has_nothing_to_show(tmp_path: Path, checkout: Path, capsys: pytest.CaptureFixture[str]) -> None:
     folder = write_run(tmp_path, old_manifest("one"))
     assert said(capsys, "annotations", folder) == ""
     assert json.loads(said(capsys, "annotations", folder, "--format=gitlab")) == []
 
 
-def test_the_summary_says_the_result_the_red_rows_and_the_change(
+def test_summary_shows_the_result_the_failed_rows_and_the_change(
     tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
     lines = ["-default_pass = 0ldS3cret", "+heartbeat = 0", "+# ```"]
@@ -113,7 +113,7 @@ def test_the_summary_says_the_result_the_red_rows_and_the_change(
     assert "S3cret" not in out
 
 
-def test_the_summary_of_a_green_run_is_short(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+def test_the_summary_of_a_passing_run_is_short(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     out = said(capsys, "summary", write_run(tmp_path, old_manifest("one")), "--lang=zh")
     assert out.startswith("## ✓ RabbitMQ: 安全（SAFE）\n\nSAFE: every promise passed.")
     assert "|" not in out

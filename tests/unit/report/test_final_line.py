@@ -1,4 +1,4 @@
-"""The last sentence: safe only when everything was asked and kept; else what is worst, in plain words, and where to look."""
+"""The final line says SAFE only if every promise passed. Otherwise it names the worst problem."""
 
 from __future__ import annotations
 
@@ -39,7 +39,7 @@ SHOWN = record("S1", kind=DEMONSTRATION, outage=90.0, lost=500, play="restarts")
 
 
 def run_of(*records: ScenarioRecord, left_out: tuple[Deselected, ...] = (), **more: Any) -> Manifest:
-    """The manifest of a run whose profile asks for what these tests answer."""
+    """Return the manifest of a run whose profile requires exactly these tests."""
     scenarios, out = [asdict(one) for one in records], [asdict(one) for one in left_out]
     return parse(manifest("run-1", *scenarios, left_out=out, **{"promises": [], "again": "", **more}))
 
@@ -48,7 +48,7 @@ def said(*records: ScenarioRecord, **more: Any) -> str:
     return "\n".join(format_final_lines(run_of(*records, **more))).replace(" Tested: the reference stack (3node).", "")
 
 
-def test_a_green_run_is_safe_and_says_what_the_worst_was() -> None:
+def test_passing_run_is_safe_and_shows_its_worst_figures() -> None:
     shares = record("S2", outage=90.0, lost=500, play="restarts")
     assert said(KILL, COLD, SHOWN, shares) == (
         "SAFE: every promise passed. No confirmed message was lost. Longest outage: 38.0 s "
@@ -56,7 +56,7 @@ def test_a_green_run_is_safe_and_says_what_the_worst_was() -> None:
     )
 
 
-def test_what_nobody_measured_is_not_said() -> None:
+def test_unmeasured_figures_are_omitted() -> None:
     assert said(record("G10")) == "SAFE: every promise passed."
 
 
@@ -68,31 +68,31 @@ def test_a_loss_names_its_situation_and_the_line_to_look_at() -> None:
     )
 
 
-def test_another_broken_promise_says_what_was_seen() -> None:
+def test_other_failed_promise_shows_its_observation() -> None:
     slow = record("V2", FAILED, says="refused for 34 s; see my files/k.conf:9: advert_int 5", outage=34.0, play="host")
     assert said(KILL, slow) == ("NOT SAFE: 1 promise failed (V2): refused for 34 s. See my files/k.conf:9.")
 
 
-def test_a_known_defect_of_the_version_is_not_looked_for_in_the_files() -> None:
+def test_known_broker_defect_is_not_blamed_on_the_files() -> None:
     text = f"InvariantNotUpheld: A defect of this RabbitMQ version, not of the files: its boot hangs. Seen: rmq1 is away{SEE}"
     assert said(record("B5", FAILED, error=text)) == (
         "NOT SAFE: 1 promise failed (B5) because of a bug in this RabbitMQ version, not the configuration: its boot hangs."
     )
 
 
-def test_a_stack_that_never_stood_is_told_once() -> None:
+def test_stack_that_never_started_is_reported_once() -> None:
     text = f"InvariantNotUpheld: {NOT_UP}: 2 holders; see lb1/keepalived.conf:22: virtual_router_id differs"
     reds = [record(name, FAILED, error=text) for name in ("G1", "N1", "V1")]
     assert said(*reds) == "NOT SAFE: the stack did not start with this configuration. See lb1/keepalived.conf:22."
 
 
-def test_no_verdict_is_neither_safe_nor_broken() -> None:
+def test_undecided_run_is_neither_safe_nor_unsafe() -> None:
     assert said(KILL, record("N2", HARNESS)) == (
         "UNDECIDED: no promise failed, but 1 promise was undecided (N2). Continue with --rmq-resume=run-1."
     )
 
 
-def test_a_demonstration_never_speaks_against_the_configuration() -> None:
+def test_demonstration_never_counts_against_the_configuration() -> None:
     blind = record("S1", FAILED, kind=DEMONSTRATION, says="nothing was lost")
     assert said(KILL, blind).startswith("UNDECIDED: no promise failed, but a demonstration did not show")
     assert said(SHOWN).startswith("INCOMPLETE: nothing failed, but only demonstrations ran.")
@@ -108,7 +108,7 @@ CHOICE = (Deselected("a", ("P2", "G1"), NOT_CHOSEN), Deselected("b", ("S1",), NO
         ((Deselected("a", ("N2",), "belongs to shard 2/3"),), "1 promise was left to other shards (N2)"),
     ],
 )
-def test_what_was_not_asked_is_named_and_the_run_is_not_safe(left_out: tuple[Deselected, ...], holes: str) -> None:
+def test_untested_promises_are_named_and_the_run_is_not_safe(left_out: tuple[Deselected, ...], holes: str) -> None:
     assert said(KILL, left_out=left_out) == f"INCOMPLETE: nothing failed, but {holes}."
 
     first, last = said(record("N1", FAILED, says="x"), left_out=left_out).splitlines()
@@ -120,7 +120,7 @@ def test_a_long_reason_is_shortened_between_words() -> None:
     assert said(record("N1", FAILED, says="word " * 40)) == f"NOT SAFE: 1 promise failed (N1): {'word ' * 27}[...]."
 
 
-def test_what_the_stack_cannot_have_and_the_profile_does_not_ask_is_no_gap() -> None:
+def test_inapplicable_or_out_of_profile_promise_is_not_a_gap() -> None:
     others = (
         Deselected("a", ("N3",), "profile gate has it not, nightly has"),
         Deselected("b", ("C2",), "three has disc nodes"),
@@ -128,7 +128,7 @@ def test_what_the_stack_cannot_have_and_the_profile_does_not_ask_is_no_gap() -> 
     assert said(KILL, left_out=others).startswith("SAFE: ")
 
 
-def test_what_an_earlier_run_has_kept_is_whole_only_together_with_it() -> None:
+def test_resumed_run_is_complete_only_with_the_earlier_run() -> None:
     settled = Deselected("c", ("N2",), "passed already in run-0")
     assert said(KILL, left_out=(settled,)) == (
         "INCOMPLETE: nothing failed, but 1 promise was tested in run-0 (N2), see rmqha report merge."
@@ -150,18 +150,18 @@ def test_what_an_earlier_run_has_kept_is_whole_only_together_with_it() -> None:
         ({"exit_status": 3}, "run-1 ended with exit status 3"),
     ],
 )
-def test_it_is_safe_only_where_the_document_says_so(more: dict[str, Any], holes: str) -> None:
+def test_final_line_is_safe_only_if_the_document_is(more: dict[str, Any], holes: str) -> None:
     assert said(KILL, **more) == f"INCOMPLETE: nothing failed, but {holes}."
 
 
-def test_somebodys_own_scenarios_alone_prove_no_stack_safe() -> None:
+def test_custom_scenarios_alone_do_not_make_a_run_safe() -> None:
     own = said(record("X1"), promises=list(list_promises("gate")))
     assert own.startswith(
         f"INCOMPLETE: nothing failed, but {len(list_promises('gate'))} promises were not collected (G1 "
     )
 
 
-def test_a_red_of_an_earlier_run_stays() -> None:
+def test_failure_of_an_earlier_run_is_kept() -> None:
     red = Deselected("c", ("N2",), "FAILED already in run-1: a verdict is never retried")
     assert said(KILL, left_out=(red,)) == "NOT SAFE: N2 already failed in run-1, and a failure is never retried."
 
@@ -170,7 +170,7 @@ def test_a_run_without_scenarios_says_nothing() -> None:
     assert said() == said(left_out=CHOICE) == ""
 
 
-def test_a_safe_run_says_of_how_many_messages_nobody_knows() -> None:
+def test_safe_run_shows_the_number_of_undecided_messages() -> None:
     unread = replace(
         KILL, measured=replace(KILL.measured, undecided=12, why_undecided="big could not be read to the end")
     )

@@ -28,7 +28,7 @@ HISTORY = History(
 )
 
 
-def test_every_question_has_its_answer() -> None:
+def test_ledger_shows_every_figure() -> None:
     text = format_ledger(HISTORY, EVENTS)
 
     assert "attempted 12350, confirmed 12348, refused 0, unknown 2" in text
@@ -40,7 +40,7 @@ def test_every_question_has_its_answer() -> None:
     assert "stray:7" in text
 
 
-def test_each_stream_has_a_line_under_its_heads() -> None:
+def test_each_stream_has_a_row_under_the_headings() -> None:
     lines = format_ledger(HISTORY).splitlines()
     head = next(number for number, line in enumerate(lines) if line.startswith("stream"))
 
@@ -48,7 +48,7 @@ def test_each_stream_has_a_line_under_its_heads() -> None:
     assert len({len(line) for line in lines[head : head + 3]}) == 1
 
 
-def test_each_client_has_its_worst_gap_on_the_scenarios_own_time() -> None:
+def test_worst_gap_of_each_client_is_shown_in_scenario_time() -> None:
     lines = [" ".join(line.split()) for line in format_ledger(HISTORY, EVENTS).splitlines()]
 
     assert "p.a no confirm 4.00 +10.00 s +14.00 s" in lines
@@ -56,32 +56,32 @@ def test_each_client_has_its_worst_gap_on_the_scenarios_own_time() -> None:
     assert not any("+20.00 s" in line for line in lines)
 
 
-def test_a_duplicate_that_the_publisher_sent_itself_says_so() -> None:
+def test_republished_duplicate_is_marked() -> None:
     twice = Stream("p.a", "a", 2, delivered=Bitmap.first(2), repeated=Bitmap.of(0, 1), republished=Bitmap.of(1))
 
     assert "duplicated 2 (1 republished by the publisher)" in format_ledger(History((twice,)))
 
 
-def test_what_nobody_read_is_told_beside_what_is_lost() -> None:
+def test_unread_messages_are_shown_beside_lost_ones() -> None:
     text = format_ledger(History((Stream("p.a", "a", 2, confirmed=Bitmap.first(2)),)).with_more_in({"a"}))
 
     assert "lost 0, undecided 2 (a could not be drained), recovered 0" in text
 
 
-def test_nothing_at_all_is_said_to_be_not_measured() -> None:
+def test_empty_history_is_shown_as_not_measured() -> None:
     text = format_ledger(History(()))
 
     assert "attempted 0" in text
     assert "longest publish gap not measured" in text
 
 
-def test_no_gap_is_not_called_zero() -> None:
+def test_absence_of_gaps_is_not_shown_as_zero() -> None:
     assert "longest publish gap below 0.25 s" in format_ledger(
         History((), rates={"publish": ((1.0, 5),)}, window=(1, 2))
     )
 
 
-def test_a_fault_that_nothing_followed_says_so() -> None:
+def test_fault_without_milestones_is_marked() -> None:
     assert "no events were observed" in format_ledger(History(()), EVENTS[:2])
 
 

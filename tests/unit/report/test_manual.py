@@ -1,4 +1,4 @@
-"""Where the ids of a report lead to."""
+"""The links from a report's scenario ids to the manual."""
 
 from __future__ import annotations
 

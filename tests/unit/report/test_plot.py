@@ -1,4 +1,4 @@
-"""The timeline plot: well-formed, static, and with everything that happened on it. How it looks was looked at."""
+"""The timeline plot is well-formed, static and complete. Its appearance is not tested."""
 
 from __future__ import annotations
 
@@ -67,7 +67,7 @@ def words(text: str) -> list[str]:
     return [element.text or "" for element in ET.fromstring(text).iter("{http://www.w3.org/2000/svg}text")]
 
 
-def test_it_is_well_formed_and_1000_wide_and_static() -> None:
+def test_plot_is_well_formed_static_and_1000_wide() -> None:
     text = drawn()
     root = ET.fromstring(text)
 
@@ -76,7 +76,7 @@ def test_it_is_well_formed_and_1000_wide_and_static() -> None:
     assert not re.search(r"\b(nan|inf)\b", text)
 
 
-def test_everything_is_named_on_it() -> None:
+def test_plot_labels_all_its_elements() -> None:
     said = words(drawn())
 
     assert "N1 <kill>" in said
@@ -88,7 +88,7 @@ def test_everything_is_named_on_it() -> None:
     assert "DOWN 24.0 s" in said
 
 
-def test_the_outage_is_split_on_it_and_its_longest_phase_is_told() -> None:
+def test_plot_splits_the_outage_and_names_its_longest_phase() -> None:
     said = words(drawn())
 
     assert "outage, by phase" in said
@@ -96,28 +96,28 @@ def test_the_outage_is_split_on_it_and_its_longest_phase_is_told() -> None:
     assert any(text.startswith("longest outage 4.50 s:") for text in said)
 
 
-def test_latencies_stand_above_it() -> None:
+def test_latencies_are_shown_above_the_plot() -> None:
     assert "confirm p50 / p90 / p99 / max in ms:  before 5.00 / 5.00 / 5.00 / 5.00" in " ".join(words(drawn()))
 
 
-def test_the_axis_counts_from_the_scenarios_begin_and_tells_utc_past_midnight() -> None:
+def test_axis_starts_with_the_scenario_and_shows_utc_past_midnight() -> None:
     said = words(drawn())
 
     assert any(text.startswith("0 s = 2026-01-02 23:59:50.123 UTC") for text in said)
     assert {"0 s", "20 s", "60 s", "23:59:50", "00:00:10"} <= set(said)
 
 
-def test_an_earlier_scenarios_fault_is_not_on_it() -> None:
+def test_fault_of_an_earlier_scenario_is_not_drawn() -> None:
     assert "earlier" not in drawn()
 
 
 @pytest.mark.parametrize("events", [[], [event(5, "note")], EVENTS])
 @pytest.mark.parametrize("history", [History(()), History((), window=(5, 5.1)), HISTORY])
-def test_little_or_nothing_is_drawn_too(history: History, events: list[Event]) -> None:
+def test_sparse_or_empty_timeline_is_drawn(history: History, events: list[Event]) -> None:
     ET.fromstring(drawn(history, events))
 
 
-def test_a_gap_without_an_end_is_told_as_going_on() -> None:
+def test_open_gap_is_shown_as_ongoing() -> None:
     history = History((), gaps=(TrafficGap("p.q", "publish", 120, float("inf")),), window=(100, 150))
 
     assert "no confirm for 30.0 s or more (p.q)" in words(drawn(history))
@@ -129,7 +129,7 @@ def test_a_fault_that_was_never_healed_lasts_to_the_end() -> None:
     assert (spell.injected, spell.healed, spell.gone) == (120, 160, 160)
 
 
-def test_the_same_fault_twice_is_two_spells() -> None:
+def test_repeated_fault_is_drawn_as_two_intervals() -> None:
     kinds = ("fault.injected", "fault.healed", "fault.gone") * 2
     events = [event(110 + n, kind, "f") for n, kind in enumerate(kinds)]
 
@@ -144,7 +144,7 @@ def test_faults_at_the_same_time_have_lanes_of_their_own() -> None:
     assert len([lane for lane in lanes.all_lanes(events, AXIS) if lane.group == "faults"]) == 2
 
 
-def test_a_state_before_the_start_holds_at_the_start_and_repeats_are_one() -> None:
+def test_earlier_state_is_carried_over_and_repeated_states_are_merged() -> None:
     events = [event(at, "backend", "lb1/rmq1", state=state) for at, state in ((90, "UP"), (120, "UP"), (130, "DOWN"))]
 
     found = lanes.find_intervals(events, AXIS, lambda e: str(e.data["state"]))
@@ -152,13 +152,13 @@ def test_a_state_before_the_start_holds_at_the_start_and_repeats_are_one() -> No
     assert found == [lanes.LaneSegment("UP", 100, 130), lanes.LaneSegment("DOWN", 130, 160)]
 
 
-def test_a_state_that_nobody_saw_yet_is_drawn_as_unknown() -> None:
+def test_unobserved_state_is_drawn_as_unknown() -> None:
     (lane,) = lanes.all_lanes([event(130, "backend", "lb1/rmq1", state="DOWN")], AXIS)
 
     assert any("stroke-dasharray" in shape for shape in lane.draw(0))
 
 
-def test_outages_whose_words_would_meet_have_lanes_of_their_own() -> None:
+def test_outages_with_overlapping_labels_get_separate_lanes() -> None:
     far, near, next_to = (
         OutageMilestones("f", at, (Milestone(MilestoneKind.FIRST_CONFIRM, 2),), (0, 2)) for at in (101, 152, 104)
     )
@@ -193,7 +193,7 @@ def test_more_clients_than_fit_are_counted() -> None:
     assert lanes.all_lanes(events, AXIS)[-1].label == "and 3 more"
 
 
-def test_rates_are_a_second_and_count_every_message_once() -> None:
+def test_rates_are_per_second_and_count_every_message_once() -> None:
     bins = rates(HISTORY, "publish", AXIS)
 
     assert bins[0][2] == 100
@@ -213,12 +213,12 @@ def test_a_rare_peak_does_not_flatten_the_rest() -> None:
     assert 300 < top < 900
 
 
-def test_ticks_read_well() -> None:
+def test_axis_ticks_are_round_numbers() -> None:
     assert list(AXIS.ticks())[:3] == [0, 5, 10]
     assert len(list(svg.Axis(0, 86400, 0, 1).ticks())) <= 16
 
 
-def test_words_that_do_not_fit_are_cut_and_then_left_out() -> None:
+def test_labels_that_do_not_fit_are_shortened_or_omitted() -> None:
     assert svg.shorten("rabbit@rmq1", 500) == "rabbit@rmq1"
     assert svg.shorten("a rather long name", 60).endswith("…")
     assert svg.shorten("a rather long name", 6) == ""

@@ -1,4 +1,4 @@
-"""The sign-off document: what it says, that it needs nothing else, and that somebody's words stay words."""
+"""The sign-off document is complete and self-contained, and escapes user text."""
 
 from __future__ import annotations
 
@@ -45,7 +45,7 @@ FETCHES = {
 
 
 class Read(HTMLParser):
-    """Text, tags and attributes as a browser has them."""
+    """Parses a page into its text, tags and attributes."""
 
     def __init__(self, markup: str) -> None:
         super().__init__()
@@ -76,7 +76,7 @@ def made(place: Path, found: dict[str, Any], **more: Any) -> Read:
     return Read((folder / DOCUMENT).read_text(encoding="utf-8"))
 
 
-def test_the_document_says_what_holds_for_what(tmp_path: Path) -> None:
+def test_document_states_the_result_and_what_was_tested(tmp_path: Path) -> None:
     own = {"value": "/srv/stack", "source": "option"}
     commit = {"commit": "abc123", "changed": True}
     found = old_manifest(config_commit=commit)
@@ -97,7 +97,7 @@ def test_the_document_says_what_holds_for_what(tmp_path: Path) -> None:
     assert [said for said in wanted if said not in text.replace("\u00a0", " ")] == []
 
 
-def test_a_promise_stands_beside_its_measure_and_limit(tmp_path: Path) -> None:
+def test_promise_is_shown_with_its_value_and_limit(tmp_path: Path) -> None:
     text = made(tmp_path, old_manifest()).text
     row = text[text.index("N1 a synchronised replica takes over from a killed queue leader") :]
     assert row.startswith(
@@ -112,7 +112,7 @@ def test_the_picture_has_each_outage_in_its_phases(tmp_path: Path) -> None:
     assert "lb1 killed" not in found.text, "after that fault no client stalled"
 
 
-def test_a_red_promise_has_its_story(tmp_path: Path) -> None:
+def test_failed_promise_is_shown_with_its_details(tmp_path: Path) -> None:
     said = (
         "BROKEN the_vip_is_taken_over: lb1 took the VIP not at all, budget 10 s; see lb1/keepalived.conf:25: advert_int 10 "
         "(three of them pass, then), config/check.sh: nothing says track (no check) (measured 11, budget 10)"
@@ -131,7 +131,7 @@ def test_a_red_promise_has_its_story(tmp_path: Path) -> None:
     assert f"scenarios/{EXPERIMENT}.svg" in story and "evidence/" not in story
 
 
-def test_demonstrations_stand_apart(tmp_path: Path) -> None:
+def test_demonstrations_are_listed_separately(tmp_path: Path) -> None:
     shown = {**measured(("S1",), outcome="failed"), "kind": "demonstration"}
     text = made(tmp_path, old_manifest("old", measured(), shown)).text
     assert "Failures" not in text
@@ -142,7 +142,7 @@ def test_demonstrations_stand_apart(tmp_path: Path) -> None:
     )
 
 
-def test_what_was_not_tested_says_why(tmp_path: Path) -> None:
+def test_untested_scenarios_are_listed_with_the_reason(tmp_path: Path) -> None:
     more = [left_out("a", "3node has 3 brokers, it takes exactly 1", ("B13",)), left_out("b", "belongs to shard 2/3")]
     text = made(
         tmp_path, old_manifest(left_out=[*old_manifest()["left_out"], *more], not_reached=["x.py::test_it_holds"])
@@ -155,7 +155,7 @@ def test_what_was_not_tested_says_why(tmp_path: Path) -> None:
     assert "In shard 2/3 N2" in text
 
 
-def test_the_checksum_is_that_of_the_sums_and_the_document_is_in_none(tmp_path: Path) -> None:
+def test_checksum_covers_the_checksum_file_which_omits_the_document(tmp_path: Path) -> None:
     text = made(tmp_path, old_manifest()).text
     sums = (tmp_path / "old" / "SHA256SUMS").read_bytes()
     assert hashlib.sha256(sums).hexdigest() in text
@@ -163,7 +163,7 @@ def test_the_checksum_is_that_of_the_sums_and_the_document_is_in_none(tmp_path: 
 
 
 @pytest.mark.parametrize("harm", ["timeline.jsonl", f"scenarios/{EXPERIMENT}.txt"])
-def test_evidence_that_was_changed_is_no_pass(tmp_path: Path, harm: str) -> None:
+def test_altered_evidence_does_not_pass(tmp_path: Path, harm: str) -> None:
     folder = write_run(tmp_path, old_manifest())
     (folder / harm).write_text("better numbers")
     doc = page.write(parse_manifest(old_manifest(), folder), folder)
@@ -171,7 +171,7 @@ def test_evidence_that_was_changed_is_no_pass(tmp_path: Path, harm: str) -> None
     assert f"Files were changed or removed after the run: {harm}" in Read((folder / DOCUMENT).read_text()).text
 
 
-def test_sums_that_lead_out_of_the_folder_are_not_followed(tmp_path: Path) -> None:
+def test_checksum_paths_outside_the_folder_are_not_followed(tmp_path: Path) -> None:
     folder = write_run(tmp_path, old_manifest())
     (tmp_path / "outside").write_text("x")
     outside = hashlib.sha256(b"x").hexdigest()
@@ -194,7 +194,7 @@ def test_a_run_that_was_killed_has_a_document(tmp_path: Path) -> None:
     assert "the stack did not start" in text and "The run ended before it wrote its checksums" in text
 
 
-def test_accepted_deviations_have_their_place(tmp_path: Path) -> None:
+def test_accepted_deviations_are_listed(tmp_path: Path) -> None:
     red = measured(outcome="failed")
     deviation = AcceptedFailure(red["nodeid"], "moved in March", "A. Rossi", "2025-03-31")
     text = made(tmp_path, old_manifest("old", red), deviations=[deviation]).text
@@ -203,8 +203,8 @@ def test_accepted_deviations_have_their_place(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("lang", ["en", "zh"])
-def test_somebodys_words_stay_words(tmp_path: Path, lang: str) -> None:
-    """In every place where a run's folder has some."""
+def test_user_text_is_escaped(tmp_path: Path, lang: str) -> None:
+    """This covers every place where a run's folder holds user text."""
     check = f"BROKEN x: {NASTY}; see {NASTY}:1: {NASTY}"
     red = measured((NASTY,), outcome="failed", nodeid=f"t.py::test_{NASTY}", verdicts=[check], error=NASTY)
     shown = {**red, "kind": "demonstration", "nodeid": "d"}
@@ -256,7 +256,7 @@ def test_passwords_never_appear(tmp_path: Path, said: str, secret: str) -> None:
     assert markup.count("***") > 4
 
 
-def test_the_document_needs_nothing_from_elsewhere(tmp_path: Path) -> None:
+def test_document_is_self_contained(tmp_path: Path) -> None:
     read = made(tmp_path, old_manifest("old", measured(outcome="failed")))
     addresses = {value for name, value in read.attributes if name in ("src", "href", "srcset", "xlink:href", "data")}
     style = (TEMPLATES / "page.css").read_text()
@@ -282,12 +282,12 @@ def test_the_language_is_that_of_the_run_or_the_one_asked_for(tmp_path: Path) ->
         ("somebody's own: line", ("", None, None, "", ())),
     ],
 )
-def test_the_line_of_a_checker(line: str, wanted: tuple[object, ...]) -> None:
+def test_checker_line_is_split_into_its_parts(line: str, wanted: tuple[object, ...]) -> None:
     check = parse_check(line)
     assert (check.name, check.value, check.limit, check.unit, tuple(map(str, check.locations))) == wanted
 
 
-def test_the_small_run_is_like_a_real_one() -> None:
+def test_sample_run_resembles_a_real_one() -> None:
     assert {name for one in old_manifest()["scenarios"] for name in one["ids"]} == {*ANY_STACK, "N1"}
     assert "by phases" in LEDGER and json.dumps(scenario("a"))
 

@@ -1,4 +1,4 @@
-"""Both languages say the same: no key, no value and no title is missing."""
+"""Both languages have every key, placeholder and title."""
 
 from __future__ import annotations
 
@@ -41,17 +41,17 @@ def test_a_sentence_names_the_same_values_in_both_languages() -> None:
     assert differ == []
 
 
-def test_every_title_has_chinese_words() -> None:
+def test_every_title_has_a_chinese_translation() -> None:
     assert catalogue.CHAPTERS_ZH.keys() == catalogue.CHAPTERS.keys()
     assert [scenario.id for scenario in catalogue.SHIPPED if not CHINESE.search(scenario.title_zh)] == []
 
 
-def test_the_setting_offers_the_languages_that_there_are() -> None:
+def test_language_setting_offers_every_available_language() -> None:
     assert tuple(LANGUAGES) == SETTING
 
 
 @pytest.mark.parametrize("words", LANGUAGES.values(), ids=LANGUAGES)
-def test_what_is_looked_up_by_a_made_up_key_is_there(words: Words) -> None:
+def test_every_computed_key_exists(words: Words) -> None:
     verdicts = ("safe", "conditions", "not_safe", "undecided", "incomplete")
     wanted = {f"{key}_{verdict}" for key in ("verdict", "summary") for verdict in verdicts} | set(RESULTS)
     wanted |= (
@@ -62,8 +62,8 @@ def test_what_is_looked_up_by_a_made_up_key_is_there(words: Words) -> None:
     assert wanted - words.texts.keys() == set()
 
 
-def test_reasons_of_ours_are_said_in_the_language_of_the_document() -> None:
-    """As the code that leaves a test out words them."""
+def test_built_in_reasons_are_translated() -> None:
+    """The reasons are worded as in the code that deselects tests."""
     gate = SimpleNamespace(profile="gate", campaign=None, replay=None, servers=None, allow_clients=False)
     own = SimpleNamespace(**vars(gate), is_reference=False)
     nightly, shown = Marks(profile="nightly"), Marks(kind=catalogue.DEMONSTRATION)

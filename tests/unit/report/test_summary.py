@@ -30,7 +30,7 @@ def summarise(*records: ScenarioRecord, width: int = 100, verbose: bool = False,
     return format_summary(manifest, Path("reports/r/verdict.html"), width, verbose=verbose)
 
 
-def test_a_safe_run() -> None:
+def test_safe_run_is_summarised() -> None:
     lines = summarise(
         record("G3"),
         record("G10"),

@@ -37,16 +37,16 @@ def compare(capsys: pytest.CaptureFixture[str], *folders: Path) -> tuple[int, li
         (0.5, 1.6, 2, True),
     ],
 )
-def test_the_rule_for_noise(before: float, now: float, limit: float, counts: bool) -> None:
+def test_small_changes_count_as_noise(before: float, now: float, limit: float, counts: bool) -> None:
     assert Time((), "recovery", before, now, (limit, limit)).is_change is counts
 
 
-def test_the_manual_has_the_rule_word_for_word() -> None:
+def test_manual_quotes_the_noise_rule_exactly() -> None:
     manual = Path(__file__).resolve().parents[3] / "docs" / "results.md"
     assert RULE.removeprefix("a ") in " ".join(manual.read_text(encoding="utf-8").split())
 
 
-def test_the_same_again_has_nothing_to_say(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+def test_identical_runs_have_no_differences(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     one, two = write_run(tmp_path, old_manifest("one")), write_run(tmp_path, old_manifest("two", settings={"seed": 6}))
 
     code, said = compare(capsys, one, two)
@@ -58,7 +58,9 @@ def test_the_same_again_has_nothing_to_say(tmp_path: Path, capsys: pytest.Captur
     assert said[-1] == "no promise is worse than before"
 
 
-def test_a_promise_that_is_broken_now_is_first_and_ends_red(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+def test_newly_failed_promise_comes_first_and_fails_the_command(
+    tmp_path: Path, capsys: pytest.CaptureFixture[str]
+) -> None:
     mirrors = scenario("t::s2", ids=("S2",))
     before = write_run(tmp_path, old_manifest("before", measured(), mirrors))
     red = measured(outcome="failed", verdicts=[stalled(22.0, "BROKEN"), LOST])
@@ -93,7 +95,7 @@ def test_an_outage_says_which_phase_has_grown(tmp_path: Path, capsys: pytest.Cap
     assert said[place + 1 : place + 3] == ["      rmq1 killed: new leader 5.5 s, now 12.0 s", ""]
 
 
-def test_versions_images_and_settings(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+def test_versions_images_and_settings_are_compared(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     other: dict[str, Any] = {
         "stack": {**STACK_FACTS["stack"], "rabbitmq": "4.0.5"},
         "images": {**STACK_FACTS["images"], "lb1": "sha256:cc"},
@@ -139,7 +141,7 @@ def with_conf(place: Path, name: str, digest: str, text: str | None) -> Path:
 def test_a_changed_file_shows_its_lines_and_never_a_password(
     tmp_path: Path, capsys: pytest.CaptureFixture[str], text: str | None, told: list[str]
 ) -> None:
-    """The veil is put on again: a folder may have been filled by other hands."""
+    """Files are masked again, because something else may have written the folder."""
     before = with_conf(tmp_path, "before", "a", "default_pass = 0ldS3cret\nnet_ticktime = 10\n")
 
     _, said = compare(capsys, before, with_conf(tmp_path, "now", "b", text))
@@ -157,10 +159,10 @@ def test_a_long_diff_is_cut_and_says_so(tmp_path: Path, capsys: pytest.CaptureFi
     assert "      and 30 more" in said
 
 
-def test_an_interrupted_run_has_no_answer_to_what_it_did_not_reach(
+def test_interrupted_run_has_no_result_for_unreached_scenarios(
     tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    """Its manifest has the test without its ids: the whole run knows them."""
+    """Its manifest lists the test without ids, so they come from the complete run."""
     shown = {**scenario("t::s1", ids=("S4",)), "kind": "demonstration"}
     whole = old_manifest("whole", measured(), scenario("t::v1", ids=("V1",)), scenario("t::v2", ids=("V2",)), shown)
     ended = old_manifest("ended", measured(), not_reached=["t::v1", "t::v2", "t::s1"], exit_status=2, config_sha256={})
@@ -188,7 +190,7 @@ def test_a_merged_run_is_compared_like_any_other(tmp_path: Path, capsys: pytest.
     assert said[head + 2] == ""
 
 
-def test_bad_input_is_said_once(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+def test_bad_input_is_reported_once(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     one = write_run(tmp_path, old_manifest("one"))
     for others, told in (
         ([str(one), str(one)], f"rmqha: rmqha report compare: got {one} twice; expected two runs. To do: "),

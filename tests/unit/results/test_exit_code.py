@@ -1,4 +1,4 @@
-"""The exit codes of ``rmqha verify``: safe, unsafe, interrupted, no verdict, wrong use and nothing ran are told apart."""
+"""``rmqha verify`` has distinct exit codes for each verdict, an interrupt, a usage error and an empty run."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Numbers of a scenario and what followed its faults, on histories and timelines typed by hand."""
+"""The figures and milestones of a scenario, on synthetic histories and timelines."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ def ran(*gaps: TrafficGap, rates: Rates | None = None) -> History:
 
 
 def told(outage: OutageMilestones) -> list[tuple[str, float]]:
-    """The heal left out: it is always there."""
+    """Return the milestones without the heal, which is always present."""
     heal = ("fault healed", "fault gone")
     return [(m.label, round(m.after, 3)) for m in outage.milestones if m.label not in heal]
 
@@ -49,7 +49,7 @@ KILLED = [
 ]
 
 
-def test_totals_are_of_all_streams() -> None:
+def test_totals_cover_all_streams() -> None:
     one = Stream(
         "p.a",
         "a",
@@ -81,7 +81,7 @@ def test_a_load_without_gaps_has_outage_zero() -> None:
     assert figures(ran(), []).longest_outage == 0.0
 
 
-def test_the_longest_is_one_clients_and_the_total_joins_overlaps() -> None:
+def test_longest_gap_is_per_client_and_the_total_merges_overlaps() -> None:
     f = figures(
         ran(
             TrafficGap("a", "publish", 120, 124),
@@ -102,7 +102,7 @@ def test_a_gap_that_never_ended_lasts_until_the_loads_end() -> None:
     )
 
 
-def test_waiting_for_messages_that_nobody_sent_any_more_is_no_gap() -> None:
+def test_wait_after_the_last_published_message_is_not_a_gap() -> None:
     rates: Rates = {"publish": ((157.8, 60), (158.0, 30)), "deliver": ((157.8, 60), (158.0, 30))}
 
     assert not merge_gaps(ran(TrafficGap("c", "deliver", 158.1, 159.2), rates=rates), "deliver")
@@ -112,7 +112,7 @@ def test_waiting_for_messages_that_nobody_sent_any_more_is_no_gap() -> None:
     "missing",
     ["a publisher stood still", "a confirmed one is missing", "one may be in its queue", "it went on afterwards"],
 )
-def test_a_wait_at_the_end_that_was_for_something_is_a_gap(missing: str) -> None:
+def test_final_wait_for_outstanding_messages_is_a_gap(missing: str) -> None:
     rates: Rates = {"publish": ((157.8, 60), (158.0, 30)), "deliver": ((157.8, 60), (158.0, 30))}
     gaps = [TrafficGap("c", "deliver", 158.1, 159.2)]
     stream = Stream("p.q", "q", 1, confirmed=Bitmap.of(0), delivered=Bitmap.of(0))
@@ -165,7 +165,7 @@ def test_a_stall_that_never_ended_has_no_first_confirm() -> None:
     assert "first confirm" not in dict(told(outage))
 
 
-def test_what_comes_after_the_fault_is_gone_is_not_its_new_leader() -> None:
+def test_leader_change_after_recovery_is_not_a_milestone() -> None:
     events = [one for one in KILLED if one.at not in (121,)]
 
     assert "new leader" not in dict(told(outages(ran(), events)[0]))
@@ -180,7 +180,7 @@ def test_each_fault_has_its_own_milestones_up_to_the_next() -> None:
     assert told(found[1]) == [("VIP moved", 1.0)]
 
 
-def test_management_proxies_are_not_the_loads() -> None:
+def test_management_backends_give_no_milestones() -> None:
     events = [
         event(1, "fault.injected", KILL),
         event(2, "backend", "lb1/management_brokers/rmq2", "DOWN", state="DOWN"),
@@ -197,7 +197,7 @@ def test_an_earlier_scenario_is_left_out() -> None:
     assert began_at(ran(), events) == 100
 
 
-def test_the_zero_without_a_begin_is_what_came_first() -> None:
+def test_time_starts_at_the_first_event_if_there_is_no_begin_event() -> None:
     assert began_at(ran(), [event(99, "note")]) == 99
     assert began_at(ran(), []) == 100
     assert began_at(History(()), []) == 0

@@ -24,7 +24,7 @@ EVENTS = [
 
 
 def recorded(*waits: tuple[float, float]) -> History:
-    """(when the wait was over, its seconds), as the client would tell them."""
+    """Record (end time, duration) pairs as the load client would."""
     found = Latencies()
     for at, seconds in waits:
         found.add(at, seconds)
@@ -40,7 +40,7 @@ def merged(found: Latencies) -> Counter[int]:
 
 
 @pytest.mark.parametrize("seed", range(20))
-def test_percentiles_are_at_most_the_stated_error_off(seed: int) -> None:
+def test_percentiles_are_within_the_stated_error(seed: int) -> None:
     chance = random.Random(seed)
     waits = [chance.lognormvariate(-5, 1.5 + seed / 20) for _ in range(chance.randint(1, 3000))]
     found = Latencies()
@@ -57,7 +57,7 @@ def test_percentiles_are_at_most_the_stated_error_off(seed: int) -> None:
 
 
 @pytest.mark.parametrize("micros", [0, 1, 31, 32, 33, 63, 64, 1000, 10**6, 3 * 10**8, 2**31 - 1])
-def test_each_size_is_told_within_the_error(micros: int) -> None:
+def test_every_magnitude_is_recorded_within_the_error(micros: int) -> None:
     found = Latencies()
     found.add(100, (micros + 0.5) / 1e6)
 
@@ -67,7 +67,7 @@ def test_each_size_is_told_within_the_error(micros: int) -> None:
 
 
 @pytest.mark.parametrize(("seconds", "told"), [(-1.0, 0), (1e6, 2**31)])
-def test_what_is_beyond_the_range_is_told_as_its_edge(seconds: float, told: int) -> None:
+def test_value_beyond_the_range_is_clamped(seconds: float, told: int) -> None:
     found = Latencies()
     found.add(100, seconds)
 
@@ -87,7 +87,7 @@ def test_forty_minutes_stay_below_ten_megabytes_even_if_no_two_waits_are_alike()
     assert kept < 10_000_000
 
 
-def test_a_second_that_is_over_takes_more_of_the_same_second_after_a_dump() -> None:
+def test_finished_second_accepts_more_samples_after_a_dump() -> None:
     found = Latencies()
     found.add(100.1, 0.01)
     found.dump()
@@ -96,7 +96,7 @@ def test_a_second_that_is_over_takes_more_of_the_same_second_after_a_dump() -> N
     assert sum(merged(found).values()) == 2
 
 
-def test_windows_are_before_the_injection_after_it_was_gone_and_all_between() -> None:
+def test_windows_are_before_during_and_after_the_fault() -> None:
     history = recorded((105, 0.001), (109.9, 0.002), (115, 3.0), (119, 0.5), (125, 0.004))
 
     found = latencies(history, EVENTS, "publish")
@@ -106,14 +106,14 @@ def test_windows_are_before_the_injection_after_it_was_gone_and_all_between() ->
     assert found["after"].p50 == pytest.approx(0.004, rel=OFF)
 
 
-def test_what_was_on_its_way_belongs_to_the_fault_whenever_it_arrived() -> None:
-    """Sent before and answered in it, and sent in it and answered when it was gone."""
+def test_message_in_flight_during_the_fault_belongs_to_its_window() -> None:
+    """This covers messages that overlap either the start or the end of the fault."""
     found = latencies(recorded((112, 6.0), (124, 8.0)), EVENTS, "publish")
 
     assert {window: row.count for window, row in found.items()} == {"during": 2}
 
 
-def test_a_fault_that_was_never_gone_has_no_after() -> None:
+def test_unhealed_fault_has_no_after_window() -> None:
     assert list(latencies(recorded((105, 0.1), (500, 0.1)), EVENTS[:2], "publish")) == ["before", "during"]
 
 
@@ -131,5 +131,5 @@ def test_without_a_fault_there_is_one_window_and_without_a_load_none() -> None:
 
 
 @pytest.mark.parametrize(("seconds", "told"), [(0.00084, "0.84"), (0.0123, "12.3"), (0.2, "200"), (4.51, "4,510")])
-def test_milliseconds_have_three_digits_that_mean_something(seconds: float, told: str) -> None:
+def test_milliseconds_have_three_significant_digits(seconds: float, told: str) -> None:
     assert milliseconds(seconds) == told

@@ -1,4 +1,4 @@
-"""Promises by RabbitMQ lines: the table, the page, and the series of runs behind ``make matrix``."""
+"""The matrix of promises by release series: its table, its page and the runs of ``make matrix``."""
 
 from __future__ import annotations
 
@@ -37,7 +37,7 @@ def matrix(capsys: pytest.CaptureFixture[str], reports: Path, *names: str) -> tu
 
 @pytest.fixture
 def lines(tmp_path: Path) -> Path:
-    """Three lines: one kept all, one has a broken promise and one without a verdict, one was not asked and ended early."""
+    """Three series: one passed, one has a failed and an undecided promise, and one ended early."""
     write_run(tmp_path, of_line("new", "4.3", measured(("V1",)), left_out=[left_out("t::n1", NO_MIRRORS, ("N1",))]))
     red = measured(outcome="failed", verdicts=["BROKEN order_is_kept: 3 messages out of order; see a.conf:1: x"])
     open_ = scenario("t::v1", "undecided", ids=("V1",))
@@ -46,7 +46,7 @@ def lines(tmp_path: Path) -> Path:
     return tmp_path
 
 
-def test_the_terminal_has_a_row_a_promise_and_a_reason_for_what_is_not_kept(
+def test_terminal_shows_a_row_per_promise_and_a_reason_per_failure(
     lines: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
     code, said = matrix(capsys, lines, "new", "middle", "old")
@@ -62,7 +62,7 @@ def test_the_terminal_has_a_row_a_promise_and_a_reason_for_what_is_not_kept(
     assert (code, said[-1]) == (1, "matrix: not passed: 4.0 khepri")
 
 
-def test_green_lines_end_green(lines: Path, capsys: pytest.CaptureFixture[str]) -> None:
+def test_matrix_passes_if_every_series_passes(lines: Path, capsys: pytest.CaptureFixture[str]) -> None:
     code, said = matrix(capsys, lines, "old", "new")
     assert (code, said[-2:]) == (0, [f"page: {lines}/matrix.html", "matrix: all passed"])
 
@@ -73,7 +73,7 @@ def test_an_incomplete_run_is_not_reported_as_passed(tmp_path: Path, capsys: pyt
 
 
 def test_each_cell_leads_to_the_document_of_its_run(lines: Path, capsys: pytest.CaptureFixture[str]) -> None:
-    """The runs had none yet: they get one."""
+    """Documents are generated for runs that have none."""
     matrix(capsys, lines, "new", "middle", "old")
     found = Read((lines / "matrix.html").read_text(encoding="utf-8"))
 
@@ -86,7 +86,7 @@ def test_each_cell_leads_to_the_document_of_its_run(lines: Path, capsys: pytest.
     assert not FETCHES & set(found.tags)
 
 
-def test_somebodys_words_stay_words(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+def test_user_text_is_escaped(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     red = {**scenario("t::x1", "failed", ids=("X1",)), "error": f"{NASTY} default_pass = Sup3r"}
     folder = write_run(tmp_path, old_manifest('a:b#"?%<i>', red, own_scenarios={"X1": NASTY}))
 
@@ -112,19 +112,19 @@ def test_the_shards_of_a_run_are_one_column(tmp_path: Path, capsys: pytest.Captu
     assert ("href", "./part1/verdict.html#N1") in page.attributes
 
 
-def test_a_shard_that_is_missing_is_red(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+def test_missing_shard_fails_the_matrix(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     write_run(tmp_path, shard(1, measured()))
     code, said = matrix(capsys, tmp_path, "part1")
     assert (code, said[1].split(), said[-1]) == (1, ["INCOMPLETE"], "matrix: not passed: 3.10")
 
 
-def test_two_runs_of_one_line_are_told_apart(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+def test_two_runs_of_one_series_are_distinguished(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     for name in ("one", "two"):
         write_run(tmp_path, old_manifest(name))
     assert matrix(capsys, tmp_path, "one", "two")[1][0].split() == ["3.10", "one", "3.10", "two"]
 
 
-def test_bad_input_is_said_once(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+def test_bad_input_is_reported_once(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     write_run(tmp_path, old_manifest("one"))
     write_run(tmp_path, {**shard(1), "seed": 7, "settings": old_manifest(settings={"seed": 7})["settings"]})
     write_run(tmp_path, shard(2))
@@ -140,7 +140,7 @@ def test_bad_input_is_said_once(tmp_path: Path, capsys: pytest.CaptureFixture[st
         assert (said.out, said.err.count("\n")) == ("", 1)
 
 
-# the series
+# running the matrix
 
 LEAVES_A_RUN = """
 import sys
@@ -152,7 +152,7 @@ raise SystemExit(outcome != "passed")
 """
 
 
-def test_a_red_line_does_not_end_the_series_and_one_without_a_run_has_a_column(
+def test_matrix_continues_after_a_failure_and_shows_a_series_without_a_run(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
     def commands(line: Line, folder: Path, arguments: Sequence[str]) -> list[list[str]]:
@@ -177,7 +177,7 @@ def test_a_red_line_does_not_end_the_series_and_one_without_a_run_has_a_column(
     assert "No run" in page.text and "ERROR: no image" in page.text
 
 
-def test_a_run_that_ends_red_after_a_green_manifest_is_red(
+def test_failing_exit_code_outranks_a_passing_manifest(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
     late = f"{LEAVES_A_RUN}\nraise SystemExit('ERROR: the stack is still there')".replace(
@@ -190,7 +190,7 @@ def test_a_run_that_ends_red_after_a_green_manifest_is_red(
     assert "matrix: 3.10 did not pass: ERROR: the stack is still there" in capsys.readouterr().out
 
 
-def test_an_interrupt_ends_the_series_and_the_page_has_what_there_is(
+def test_interrupt_stops_the_matrix_and_keeps_the_results_so_far(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: pytest.CaptureFixture[str]
 ) -> None:
     def run_for(_command: list[str], output: Path, _longest: float) -> tuple[int, bool, bool]:
@@ -206,14 +206,14 @@ def test_an_interrupt_ends_the_series_and_the_page_has_what_there_is(
     assert said[-1] == "matrix: not passed: 3.8, 3.10"
 
 
-def test_a_line_gets_its_images_and_its_store() -> None:
+def test_each_series_gets_its_images_and_its_store() -> None:
     images, run = series.commands(series.parse_series("4.0:khepri"), Path("/r"), ["--rmq-profile=gate"])
     assert images[-3:] == ["images", "build", "--version=4.0"]
     assert run[-5:] == ["suites/", "--rmq-version=4.0", "--rmq-store=khepri", "--rmq-reports=/r", "--rmq-profile=gate"]
     assert not [word for word in series.commands(Line("3.10"), Path("/r"), [])[1] if "store" in word]
 
 
-def test_a_wrong_line_is_said_before_anything_runs(capsys: pytest.CaptureFixture[str]) -> None:
+def test_unknown_series_is_reported_before_anything_runs(capsys: pytest.CaptureFixture[str]) -> None:
     with pytest.raises(SystemExit) as ended:
         series.main(["3.10", "3.7"])
     assert ended.value.code == 2

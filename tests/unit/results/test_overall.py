@@ -1,4 +1,4 @@
-"""Passed, with conditions, failed or incomplete: promises alone decide, and one that was not asked is no pass."""
+"""Only promises decide the overall result, and one that did not run is not a pass."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ def result_of(data: dict[str, Any], accepted: Collection[str] = ()) -> OverallRe
     return overall_result(parse(data), accepted)
 
 
-def test_a_run_that_was_asked_everything_and_kept_it_has_passed() -> None:
+def test_run_passes_if_every_promise_ran_and_passed() -> None:
     found = result_of(old_manifest())
     assert (found.state, found.failed, found.open) == ("passed", (), ())
 
@@ -36,19 +36,19 @@ def test_a_demonstration_never_counts_against_the_stack(outcome: str) -> None:
     assert [(one.why, one.ids) for one in found.open] == [("blind", ("S1",))], "a loss may go unseen"
 
 
-def test_one_broken_promise_is_a_failure_whatever_else_is_open() -> None:
+def test_one_failed_promise_fails_even_an_incomplete_run() -> None:
     found = result_of(old_manifest("old", measured(outcome="failed"), not_reached=["x"]))
     assert (found.state, found.failed, found.verdict) == ("failed", ("N1",), "not_safe")
     assert [one.why for one in found.open] == ["not_reached"]
 
 
-def test_an_id_is_kept_when_all_its_tests_have_passed() -> None:
+def test_scenario_passes_when_all_its_tests_pass() -> None:
     both = (measured(("P2",)), {**measured(("P2",), outcome="failed"), "nodeid": "another"})
     found = result_of(old_manifest("old", *both))
     assert found.failed == ("P2",)
 
 
-def test_what_somebody_has_accepted_makes_conditions() -> None:
+def test_accepted_deviation_makes_the_pass_conditional() -> None:
     red = measured(outcome="failed")
     found = result_of(old_manifest("old", red), {red["nodeid"]})
     assert (found.state, found.failed, found.verdict) == ("conditions", (), "conditions")
@@ -77,7 +77,7 @@ def test_a_promise_without_an_answer_leaves_the_run_incomplete(
     assert (found.state, [(one.why, one.ids) for one in found.open]) == ("incomplete", [(why, ids)])
 
 
-def test_what_ended_the_run_early_is_said() -> None:
+def test_reason_for_an_early_end_is_reported() -> None:
     found = result_of(old_manifest(not_reached=["n"], ended_by="the deadline of 5 minutes has passed", exit_status=2))
     assert [(one.why, one.detail) for one in found.open] == [
         ("not_reached", "1"),
@@ -96,13 +96,13 @@ def test_a_demonstration_that_was_not_chosen_leaves_nothing_open() -> None:
     assert result_of(old_manifest(left_out=[{**unchosen, "kind": "promise"}])).state == "incomplete"
 
 
-def test_a_red_verdict_of_the_run_that_was_resumed_stays() -> None:
+def test_a_failed_verdict_of_the_run_that_was_resumed_stays() -> None:
     red = left_out("n", "FAILED already in run-1: a verdict is never retried")
     found = result_of(old_manifest(left_out=[red], exit_status=1))
     assert (found.state, found.failed) == ("failed", ("N2",))
 
 
-def test_a_demonstration_that_failed_in_the_run_before_is_still_blind() -> None:
+def test_demonstration_that_failed_in_the_resumed_run_still_counts() -> None:
     red = {**left_out("n", "FAILED already in run-1: a verdict is never retried", ("S1",)), "kind": "demonstration"}
     assert [one.why for one in result_of(old_manifest(left_out=[red], exit_status=1)).open] == ["blind"]
 
@@ -121,8 +121,8 @@ def test_a_run_and_the_one_that_resumed_it_pass_together() -> None:
     assert result_of(merge([first, second], "whole")).state == "passed"
 
 
-def test_the_catalogue_knows_which_promises_the_suites_answer() -> None:
-    """Read from the markers of the suites, for a run of some of them has to know what it lacks."""
+def test_catalogue_lists_the_promises_of_the_suites() -> None:
+    """The catalogue must match the markers, so that a partial run knows which promises it lacks."""
     found: dict[str, set[str]] = {profile: set() for profile in PROFILES}
     for file in sorted({*SUITES.glob("test_*.py")} - {SUITES / "test_9_campaign.py"}):  # which is in no profile
         text = file.read_text(encoding="utf-8")

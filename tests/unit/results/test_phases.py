@@ -1,4 +1,4 @@
-"""An outage split by its milestones: nothing guessed, no time lost, the longest phase named."""
+"""An outage is split into phases at its milestones, and the longest phase is named."""
 
 from __future__ import annotations
 
@@ -77,7 +77,7 @@ def test_an_outage_is_split_without_gap_or_overlap() -> None:
 
 
 @pytest.mark.parametrize("kind", ["peer", "leader", "backend", "vip", "client"])
-def test_a_phase_without_its_event_is_left_out_and_its_time_is_the_next_ones(kind: str) -> None:
+def test_phase_without_its_event_is_merged_into_the_next(kind: str) -> None:
     names = {"peer": "brokers notice", "leader": "new leader", "backend": "balancer notices", "vip": "VIP moves"}
     found = split([e for e in KILLED if e.kind != kind], *BOTH)
 
@@ -85,12 +85,12 @@ def test_a_phase_without_its_event_is_left_out_and_its_time_is_the_next_ones(kin
     assert sum(seconds for _, seconds in found) == pytest.approx(4.5)
 
 
-def test_the_harness_own_look_is_no_phase() -> None:
+def test_probe_of_the_harness_is_not_a_phase() -> None:
     assert "seen in effect" not in PHASE_ENDED_BY
     assert all(label in PHASE_ENDED_BY.values() for label, _ in split(KILLED, *BOTH))
 
 
-def test_only_the_leader_of_the_queue_that_stood_still_counts() -> None:
+def test_only_the_leader_of_the_stalled_queue_counts() -> None:
     events = [e for e in KILLED if e.subject != "q"]
 
     assert "new leader" not in dict(split(events, *BOTH))
@@ -191,7 +191,7 @@ def test_without_a_gap_there_is_nothing_to_split() -> None:
     assert (outage.phases, outage.seconds, outage.dominating, describe_longest_phase([outage])) == ((), 0.0, None, "")
 
 
-def test_a_stall_that_began_later_lost_no_time_before_it() -> None:
+def test_time_before_a_late_stall_is_not_part_of_the_outage() -> None:
     (outage,) = outages(ran(TrafficGap("p.q", "publish", 122.5, 124)), KILLED)
 
     assert outage.seconds == 1.5
@@ -212,14 +212,14 @@ def test_a_gap_belongs_to_the_fault_that_struck_nearest_to_its_start() -> None:
     assert [outage.seconds for outage in found] == [4, 1]
 
 
-def test_what_a_watcher_repeats_after_it_was_blind_is_no_change() -> None:
+def test_state_repeated_after_a_watcher_gap_is_not_a_change() -> None:
     states = ("UP", "unanswered", "UP", "DOWN", "unanswered", "DOWN")
     events = [event(at, "backend", "lb1/rmq1", state, state=state) for at, state in enumerate(states)]
 
     assert [e.at for e in changes(events) if e.text != "unanswered"] == [0, 3]
 
 
-def test_the_vip_that_its_holder_is_seen_to_hold_again_has_not_moved() -> None:
+def test_vip_seen_again_on_the_same_holder_has_not_moved() -> None:
     again = event(123, "vip", "10.0.0.9", "held", member="lb1", held=True)
     events = [again if e.kind == "vip" and e.at == 123 else e for e in KILLED]
 
@@ -236,7 +236,7 @@ def test_of_equal_phases_the_earlier_dominates() -> None:
     assert describe_longest_phase([outage]) == "longest phase: new leader 1.00 s of 2.00 s (50%)"
 
 
-def test_the_worst_of_several_outages_is_told() -> None:
+def test_worst_outage_is_reported() -> None:
     short, long = (
         OutageMilestones(KILL, 0, (Milestone(MilestoneKind.FIRST_CONFIRM, end),), (0, end)) for end in (1.0, 5.0)
     )

@@ -1,4 +1,4 @@
-"""What the manifest notes of an outage, and what the ledger of an older run tells, is the same."""
+"""Outages read from a manifest equal those read from the ledger of an older run."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ EVENTS = [
 HISTORY = History((Stream("p.q", "q", 1),), gaps=(TrafficGap("p.q", "publish", 110, 113.5),), window=(100, 150))
 
 
-def test_the_ledger_tells_what_the_manifest_notes() -> None:
+def test_ledger_and_manifest_give_the_same_outages() -> None:
     found = outages(HISTORY, EVENTS)
     of_manifest = to_fault_outages(found)
     of_ledger = parse_ledger(format_ledger(HISTORY, EVENTS))

@@ -18,12 +18,12 @@ def edited(tmp_path):
     return file.parent
 
 
-def test_merge_refuses_it(edited, tmp_path, capsys):
+def test_merge_refuses_an_altered_manifest(edited, tmp_path, capsys):
     assert cli.main(["report", "merge", str(edited), "--into", str(tmp_path / "merged")]) == 2
     assert "was changed after its run" in capsys.readouterr().err
     assert not (tmp_path / "merged").exists()
 
 
-def test_resume_refuses_it(edited, tmp_path):
+def test_resume_refuses_an_altered_manifest(edited, tmp_path):
     with pytest.raises(UserInputError, match="was changed after its run"):
         read_earlier(SimpleNamespace(resume=edited.name, reports=tmp_path))

@@ -1,4 +1,4 @@
-"""The sums over the code of tests and plays: what is looked at, and when two runs are of the same code."""
+"""Which files the code digest covers, and when two runs count as having the same code."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from pytest_rmqha.runs.identity import changed_files, code_digest
 
 
 def loaded(file: Path, text: str = "") -> ModuleType:
-    """A module as it is when it was imported from that file."""
+    """Return a module that appears to be imported from the file."""
     file.parent.mkdir(parents=True, exist_ok=True)
     file.write_text(text)
     module = ModuleType(file.stem)
@@ -42,7 +42,7 @@ def test_tests_beside_the_root_are_named_as_their_node_ids_are(tmp_path: Path) -
     assert "../tests/test_a.py" in found
 
 
-def test_what_is_installed_or_of_python_or_gone_is_not_looked_at(tmp_path: Path) -> None:
+def test_installed_standard_and_deleted_modules_are_ignored(tmp_path: Path) -> None:
     gone = loaded(tmp_path / "gone.py")
     (tmp_path / "gone.py").unlink()
     built_in = ModuleType("sys")
@@ -51,7 +51,7 @@ def test_what_is_installed_or_of_python_or_gone_is_not_looked_at(tmp_path: Path)
     assert list(code_digest(modules, tmp_path)) == ["pytest-rmqha"]
 
 
-def test_an_edited_play_is_named_and_so_is_our_own_code(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_edits_to_an_experiment_or_the_plugin_are_named(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     modules = [loaded(tmp_path / "suites" / "test_a.py"), loaded(tmp_path / "suites" / "plays" / "kill.py")]
     package = tmp_path / "package"
     loaded(package / "faults" / "node.py")
@@ -65,7 +65,7 @@ def test_an_edited_play_is_named_and_so_is_our_own_code(tmp_path: Path, monkeypa
     assert changed_files(was, code_digest(modules, tmp_path)) == ["pytest-rmqha", "suites/plays/kill.py"]
 
 
-def test_it_takes_no_time(tmp_path: Path) -> None:
+def test_digest_is_computed_quickly(tmp_path: Path) -> None:
     began = time.process_time()
     code_digest([], tmp_path)
     assert time.process_time() - began < 1, "some 10 ms on a machine that does nothing else"
@@ -82,7 +82,7 @@ def test_it_takes_no_time(tmp_path: Path) -> None:
     ],
     ids=["more-paths", "a-file-more", "a-conftest-more", "a-conftest-less", "more-paths-with-a-conftest"],
 )
-def test_only_what_both_know_is_compared_but_for_a_conftest(
+def test_only_shared_files_and_conftests_are_compared(
     was: dict[str, str], here: dict[str, str], names: list[str]
 ) -> None:
     assert changed_files(was, here) == names

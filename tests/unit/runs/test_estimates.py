@@ -1,4 +1,4 @@
-"""How long a play will take, and which source says so."""
+"""The estimated duration of an experiment, and the source of the estimate."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ def of(*manifests: dict[str, object], declared: float | None = None, nodeids: tu
     )
 
 
-def test_a_play_costs_what_its_tests_took_together_without_the_bring_up() -> None:
+def test_estimate_sums_the_tests_of_an_experiment_without_the_bring_up() -> None:
     run = manifest(
         "run-1", scenario("a", seconds=80), scenario("c", seconds=5), scenario("b", seconds=1), bring_up_seconds=45
     )
@@ -22,12 +22,12 @@ def test_a_play_costs_what_its_tests_took_together_without_the_bring_up() -> Non
     assert of(run, nodeids=("c",)) == Estimate(5, "measured in run-1")
 
 
-def test_the_newest_run_that_has_it_says() -> None:
+def test_estimate_comes_from_the_newest_run_with_the_experiment() -> None:
     newest, older = manifest("new", scenario("c")), manifest("old", scenario("z"), scenario("b", seconds=7))
     assert of(newest, older) == Estimate(7, "measured in old")
 
 
-def test_a_red_play_and_another_stack_say_nothing() -> None:
+def test_failed_experiments_and_other_stacks_are_ignored() -> None:
     red = manifest("red", scenario("a", "failed", seconds=300))
     other = manifest("other", scenario("a", seconds=300), settings={"version": "4.3"})
     assert of(red, other) == Estimate(BY_PROFILE["gate"], "default")
@@ -54,7 +54,7 @@ def test_the_decorator_declares_a_duration_on_the_same_function() -> None:
     assert [get_declaration(restart).get_seconds(variant) for variant in (None, "other", "slow")] == [60, 60, 73]
 
 
-def test_minutes_are_said_alike() -> None:
+def test_minutes_are_formatted_consistently() -> None:
     assert [minutes(33), minutes(541)] == ["0.6 min", "9.0 min"]
 
 

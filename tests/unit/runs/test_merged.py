@@ -1,4 +1,4 @@
-"""Several runs as one manifest: what stands, what is missing, and what does not belong together."""
+"""Merging runs: which results count, which are missing, and which runs are incompatible."""
 
 from __future__ import annotations
 
@@ -43,13 +43,13 @@ def test_two_shards_are_a_whole_run() -> None:
     assert "shard" not in whole
 
 
-def test_a_shard_that_is_not_there_is_red() -> None:
+def test_missing_shard_fails_the_merge() -> None:
     whole = merge([shard(1, scenario("a"), left_out=[elsewhere("b", 2)])], "x")
     assert whole["exit_status"] == 1
     assert whole["lacking"] == ["shard 2/2 is not among the runs", "b: belongs to shard 2/2, and no run has it"]
 
 
-def test_a_run_and_the_one_that_resumed_it() -> None:
+def test_run_merges_with_its_resumption() -> None:
     killed = manifest(
         "one", scenario("a"), scenario("b", "harness"), not_reached=["c"], exit_status=None, unfinished=True
     )
@@ -70,7 +70,7 @@ def test_a_failed_verdict_is_not_taken_back(order: int) -> None:
 
 
 @pytest.mark.parametrize("order", [1, -1])
-def test_what_was_accepted_is_green_and_a_later_pass_does_not_take_the_condition_away(order: int) -> None:
+def test_accepted_result_passes_and_stays_conditional_after_a_later_pass(order: int) -> None:
     runs = [manifest("one", scenario("a", "accepted"), exit_status=0), manifest("two", scenario("a"))]
 
     whole = merge(runs[::order], "x")
@@ -79,14 +79,14 @@ def test_what_was_accepted_is_green_and_a_later_pass_does_not_take_the_condition
     assert whole["exit_status"] == 0
 
 
-def test_what_has_passed_in_a_run_that_is_not_given_is_missing() -> None:
+def test_pass_from_a_run_outside_the_merge_counts_as_missing() -> None:
     whole = merge([manifest("two", scenario("b"), left_out=[left_out("a", "passed already in one")])], "x")
     assert whole["lacking"] == ["a: passed already in one, which is not among the runs"]
     assert whole["exit_status"] == 1
     assert [one["nodeid"] for one in whole["left_out"]] == ["a"]
 
 
-def test_what_no_run_reached_is_missing() -> None:
+def test_test_that_no_run_reached_is_missing() -> None:
     whole = merge([manifest("one", scenario("a"), not_reached=["b"], exit_status=2)], "x")
     assert (whole["lacking"], whole["exit_status"]) == (["no run reached b"], 1)
 
@@ -95,12 +95,12 @@ def test_what_no_run_reached_is_missing() -> None:
     ("status", "said"),
     [(1, "one ended with exit status 1, and all its scenarios passed"), (3, "one ended with exit status 3")],
 )
-def test_a_red_run_that_its_scenarios_do_not_explain_stays_red(status: int, said: str) -> None:
+def test_run_failure_that_no_scenario_explains_is_kept(status: int, said: str) -> None:
     whole = merge([manifest("one", scenario("a"), exit_status=status), manifest("two", scenario("b"))], "x")
     assert (whole["lacking"], whole["exit_status"]) == ([said], 1)
 
 
-def test_a_run_that_was_red_for_what_it_resumed_is_explained() -> None:
+def test_run_failure_inherited_from_a_resumed_run_is_explained() -> None:
     first = manifest("one", scenario("a", "failed"))
     said = "FAILED already in one: a verdict is never retried"
     second = manifest("two", scenario("b"), left_out=[left_out("a", said)], exit_status=1)
@@ -108,12 +108,12 @@ def test_a_run_that_was_red_for_what_it_resumed_is_explained() -> None:
     assert (whole["lacking"], whole["exit_status"]) == ([], 1)
 
 
-def test_a_merge_of_merges() -> None:
+def test_merges_can_be_merged() -> None:
     inner = merge([shard(1, scenario("a")), shard(2, scenario("b"))], "inner")
     assert merge([inner, manifest("three", scenario("c"))], "outer")["exit_status"] == 0
 
 
-def test_nothing_is_not_green() -> None:
+def test_empty_merge_does_not_pass() -> None:
     assert merge([manifest("one", exit_status=5)], "x")["exit_status"] == 1
 
 
@@ -127,7 +127,7 @@ def test_nothing_is_not_green() -> None:
         ({"versions": {"pytest-rmqha": "0.2"}}, "pytest-rmqha is 0.1.0 in one and 0.2 in two"),
     ],
 )
-def test_what_does_not_belong_together_is_refused(other: dict[str, Any], said: str) -> None:
+def test_incompatible_runs_are_refused(other: dict[str, Any], said: str) -> None:
     with pytest.raises(UserInputError, match=said):
         merge([manifest("one", scenario("a")), manifest("two", scenario("b"), **other)], "x")
 
@@ -141,11 +141,11 @@ PROGRAMS = {"rabbitmq": "3.10.8", "erlang": "25.2.3", "haproxy": "2.6.12", "keep
 def stood(
     run: str, tags: dict[str, str] = TAGS, ids: dict[str, str] = BUILT, stack: dict[str, str] = PROGRAMS
 ) -> dict[str, Any]:
-    """A run whose stack stood."""
+    """Return a run whose stack started."""
     return manifest(run, scenario(run), images=ids, image_tags=tags, stack={**stack, "run": run})
 
 
-def test_shards_on_machines_that_built_the_same_are_one() -> None:
+def test_shards_with_identical_builds_on_different_machines_merge() -> None:
     elsewhere_built = {**BUILT, "rmq1": "sha256:b", "rmq2": "sha256:b"}
     whole = merge([stood("one"), stood("two", ids=elsewhere_built)], "x")
     assert (whole["exit_status"], whole["lacking"]) == (0, [])
@@ -153,7 +153,7 @@ def test_shards_on_machines_that_built_the_same_are_one() -> None:
     assert merge([whole, stood("three", ids=elsewhere_built)], "y")["exit_status"] == 0
 
 
-def test_runs_on_other_images_are_not_one() -> None:
+def test_runs_with_different_images_are_refused() -> None:
     newer = "rmqha/broker:3.10-ba9876543210"
     with pytest.raises(UserInputError, match="rmqha report merge: got the image of") as caught:
         merge([stood("one"), stood("two", {**TAGS, "rmq1": newer, "rmq2": newer})], "x")
@@ -162,13 +162,13 @@ def test_runs_on_other_images_are_not_one() -> None:
 
 
 @pytest.mark.parametrize("program", PROGRAMS)
-def test_runs_of_other_programs_are_not_one(program: str) -> None:
+def test_runs_with_different_program_versions_are_refused(program: str) -> None:
     with pytest.raises(UserInputError, match=f"{program} is {PROGRAMS[program]} in one and 9 in two"):
         merge([stood("one"), stood("two", stack={**PROGRAMS, program: "9"})], "x")
 
 
 @pytest.mark.parametrize("own", ["mine/rabbit:latest", "rmqha/broker:latest", "rabbitmq:3.10-management"])
-def test_a_tag_that_does_not_name_its_content_is_the_same_only_with_the_same_id(own: str) -> None:
+def test_mutable_tag_matches_only_with_the_same_image_id(own: str) -> None:
     tags = {**TAGS, "rmq1": own, "rmq2": own}
     assert merge([stood("one", tags), stood("two", tags)], "x")["exit_status"] == 0
     with pytest.raises(UserInputError, match="got the image id of rmq1, rmq2 is sha256:a in one and sha256:b in two;"):
@@ -180,7 +180,7 @@ def test_a_stack_without_tags_is_not_merged_with_one_that_has_them() -> None:
         merge([stood("one"), stood("two", {})], "x")
 
 
-def test_a_run_whose_stack_never_stood_has_no_images_to_compare_but_the_others_have() -> None:
+def test_images_are_compared_only_among_runs_whose_stack_started() -> None:
     never = manifest("never", scenario("n", "harness"))
     whole = merge([never, stood("one"), stood("two")], "x")
     assert (whole["images"], whole["image_tags"], whole["stack"]) == (BUILT, TAGS, PROGRAMS)
@@ -196,7 +196,7 @@ def test_a_run_that_noted_no_code_is_not_merged_with_one_that_did() -> None:
         merge([old, manifest("new", scenario("b"))], "x")
 
 
-def test_the_whole_has_the_code_of_all(tmp_path: Path) -> None:
+def test_merge_has_the_code_digests_of_all_runs(tmp_path: Path) -> None:
     one = manifest("one", scenario("a"), code_sha256={"pytest-rmqha": "1", "a/test_a.py": "2"})
     two = manifest("two", scenario("b"), code_sha256={"pytest-rmqha": "1", "b/test_b.py": "3"})
     assert merge([one, two], "x")["code_sha256"] == {"pytest-rmqha": "1", "a/test_a.py": "2", "b/test_b.py": "3"}
@@ -209,14 +209,14 @@ def not_chosen(*nodeids: str) -> list[dict[str, Any]]:
     return [left_out(nodeid, NOT_CHOSEN) for nodeid in nodeids]
 
 
-def test_what_one_run_left_out_and_another_has_is_there() -> None:
+def test_test_deselected_in_one_run_is_supplied_by_another() -> None:
     one = manifest("one", scenario("a"), left_out=not_chosen("b"))
     two = manifest("two", scenario("b"), left_out=not_chosen("a"))
     whole = merge([one, two], "x")
     assert (whole["exit_status"], whole["lacking"], whole["left_out"]) == (0, [], [])
 
 
-def test_what_each_of_several_choices_left_out_is_lacking() -> None:
+def test_test_deselected_by_every_differing_selection_is_missing() -> None:
     one = manifest("one", scenario("a"), left_out=not_chosen("b", "c"))
     two = manifest("two", scenario("b"), left_out=not_chosen("a", "c"))
     whole = merge([one, two], "x")
@@ -224,8 +224,8 @@ def test_what_each_of_several_choices_left_out_is_lacking() -> None:
     assert [one["nodeid"] for one in whole["left_out"]] == ["c"]
 
 
-def test_runs_of_the_very_same_choice_are_what_was_chosen() -> None:
-    """As one run with that -k is: green, and what was left out is listed."""
+def test_runs_with_the_same_selection_need_only_that_selection() -> None:
+    """Like a single run with that -k, the merge passes and lists the deselected tests."""
     one = shard(1, scenario("a"), left_out=[elsewhere("b", 2), *not_chosen("c")])
     two = shard(2, scenario("b"), left_out=[elsewhere("a", 1), *not_chosen("c")])
     alone = manifest("alone", scenario("a"), left_out=not_chosen("c"))
@@ -234,7 +234,7 @@ def test_runs_of_the_very_same_choice_are_what_was_chosen() -> None:
         assert [(one["nodeid"], one["reason"]) for one in whole["left_out"]] == [("c", NOT_CHOSEN)]
 
 
-def test_a_run_and_the_one_that_resumed_it_with_the_same_choice() -> None:
+def test_run_merges_with_its_resumption_under_the_same_selection() -> None:
     stopped = manifest("one", scenario("a"), left_out=not_chosen("c"), not_reached=["b"], exit_status=2)
     resumed = manifest("two", scenario("b"), left_out=[left_out("a", "passed already in one"), *not_chosen("c")])
     assert merge([stopped, resumed], "x")["lacking"] == []
@@ -251,13 +251,13 @@ def test_a_run_and_the_one_that_resumed_it_with_the_same_choice() -> None:
     ids=["other-paths", "another-k", "a-shard-without-k", "more-paths"],
 )
 @pytest.mark.parametrize("order", [1, -1])
-def test_another_choice_is_no_excuse(other: dict[str, Any], order: int) -> None:
+def test_different_selection_does_not_excuse_a_missing_test(other: dict[str, Any], order: int) -> None:
     runs = [manifest("one", scenario("a"), left_out=not_chosen("c")), other]
     lacking = merge(runs[::order], "x")["lacking"]
     assert any(sentence.startswith("c: ") and sentence.endswith("and no run has it") for sentence in lacking)
 
 
-def test_what_does_not_apply_to_the_stack_is_not_lacking_because_somebody_did_not_choose_it() -> None:
+def test_inapplicable_test_is_not_missing_when_deselected() -> None:
     profile = left_out("c", "profile gate has it not, nightly has")
     whole = merge([manifest("one", scenario("a"), left_out=not_chosen("c")), manifest("two", left_out=[profile])], "x")
     assert whole["lacking"] == []
@@ -288,7 +288,7 @@ def command(*arguments: str) -> int:
     return int(parsed.run(parsed))
 
 
-def test_the_command_writes_and_tells_the_whole(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+def test_command_writes_and_prints_the_merged_result(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     one = put(tmp_path / "reports", shard(1, scenario("a"), left_out=[elsewhere("b", 2)]))
     put(tmp_path / "reports", shard(2, scenario("b", "failed", ids=("N2",))))
     into = tmp_path / "whole"
@@ -315,7 +315,7 @@ def test_a_folder_without_a_manifest_is_named(tmp_path: Path) -> None:
 # manifests of earlier runs
 
 
-def test_manifests_newest_first_and_what_is_none_is_passed_over(tmp_path: Path) -> None:
+def test_manifests_are_listed_newest_first_and_invalid_ones_skipped(tmp_path: Path) -> None:
     for n in (1, 3, 2):
         put(tmp_path, manifest(f"run-{n}", started=f"2025-01-0{n}T00:00:00.000+00:00"))
     for name, text in (("broken", "{"), ("other", "[]"), ("foreign", "{}")):
@@ -338,20 +338,20 @@ def test_records_with_fields_of_another_version_are_read() -> None:
     ("one", "two", "status"),
     [("passed", "passed", 0), ("passed", "harness", 1), ("undecided", "passed", 1), ("passed", "failed", 1)],
 )
-def test_what_every_shard_is_asked_holds_only_if_it_holds_in_each(one: str, two: str, status: int) -> None:
+def test_check_on_every_shard_must_pass_on_each(one: str, two: str, status: int) -> None:
     whole = merge([shard(1, scenario("end", one)), shard(2, scenario("end", two))], "x")
 
     assert whole["exit_status"] == status
     assert [record["outcome"] for record in whole["scenarios"]] == [two if one == "passed" else one]
 
 
-def test_a_shard_that_was_resumed_settles_its_own() -> None:
+def test_resumed_shard_settles_its_own_tests() -> None:
     resumed = {**shard(2, scenario("end")), "run": "again"}
 
     assert merge([shard(1, scenario("end")), shard(2, scenario("end", "harness")), resumed], "x")["exit_status"] == 0
 
 
-def test_what_one_shard_did_not_reach_no_other_one_answers() -> None:
+def test_test_that_one_shard_missed_is_not_supplied_by_another() -> None:
     stopped = shard(2, scenario("a"), not_reached=["end"], exit_status=2)
 
     whole = merge([shard(1, scenario("end")), stopped], "x")
@@ -359,7 +359,7 @@ def test_what_one_shard_did_not_reach_no_other_one_answers() -> None:
     assert (whole["exit_status"], whole["not_reached"]) == (1, ["end"])
 
 
-def test_a_whole_with_a_gap_is_not_called_safe(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
+def test_merge_with_a_gap_is_not_safe(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     one = put(tmp_path / "reports", shard(1, scenario("a"), left_out=[elsewhere("b", 2)], promises=["N1", "N2"]))
     assert command(str(one), "--into", str(tmp_path / "whole")) == 3
     assert capsys.readouterr().out.splitlines()[-1] == (
@@ -369,7 +369,7 @@ def test_a_whole_with_a_gap_is_not_called_safe(tmp_path: Path, capsys: pytest.Ca
     )
 
 
-def test_files_were_passed_over_unless_one_run_has_looked_at_all() -> None:
+def test_files_count_as_skipped_unless_one_run_collected_all() -> None:
     one, other = manifest("one", scenario("a"), narrowed=["only a.py was asked"]), manifest("two", scenario("b"))
     assert merge([one], "x")["narrowed"] == ["only a.py was asked"]
     assert merge([one, other], "x")["narrowed"] == []

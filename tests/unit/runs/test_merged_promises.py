@@ -1,4 +1,4 @@
-"""What a run took over from an earlier one, in a merge: it stands only with that run; and what a merge lacked, merged again."""
+"""An inherited result counts in a merge only with its source run, and gaps survive further merges."""
 
 from __future__ import annotations
 
@@ -17,14 +17,14 @@ def shard(run: str, index: int, *scenarios: dict[str, Any], **more: Any) -> dict
 
 
 def whole(scenario_outcome: str, ids: tuple[str, ...] = ("G11",)) -> dict[str, Any]:
-    """Two shards as one, the second of which has that outcome of a test that both were asked."""
+    """Merge two shards that ran the same test. The second has the given outcome."""
     return merge(
         [shard("s1", 1, scenario("end", ids=ids)), shard("s2", 2, scenario("end", scenario_outcome, ids=ids))], "M"
     )
 
 
 @pytest.mark.parametrize("order", [1, -1])
-def test_a_failed_verdict_of_a_run_that_is_not_given_is_not_taken_back(order: int) -> None:
+def test_failure_inherited_from_a_run_outside_the_merge_is_kept(order: int) -> None:
     red = manifest("B", scenario("b"), left_out=[left_out("a", FAILED)], exit_status=1)
     found = merge([red, manifest("C", scenario("a"))][::order], "x")
     assert found["exit_status"] == 1
@@ -32,34 +32,34 @@ def test_a_failed_verdict_of_a_run_that_is_not_given_is_not_taken_back(order: in
     assert [(one["nodeid"], one["reason"]) for one in found["left_out"]] == [("a", FAILED)]
 
 
-def test_a_failed_verdict_that_the_named_run_has_not_is_lacking() -> None:
+def test_inherited_failure_absent_from_its_source_run_is_missing() -> None:
     red = manifest("B", scenario("b"), left_out=[left_out("a", FAILED)], exit_status=1)
     assert merge([manifest("A", scenario("a")), red], "x")["lacking"] == [f"a: {FAILED}, and no run has it"]
 
 
 @pytest.mark.parametrize("said", [FAILED, PASSED])
-def test_another_shard_proves_nothing_of_what_this_one_took_over(said: str) -> None:
+def test_another_shard_does_not_confirm_an_inherited_result(said: str) -> None:
     other = shard("one", 1, scenario("end"), scenario("a"))
     resumed = shard("two", 2, scenario("b"), left_out=[left_out("end", said)], exit_status=int(said == FAILED))
     found = merge([other, resumed], "x")
     assert (found["exit_status"], found["lacking"]) == (1, [f"end: {said}, which is not among the runs"])
 
 
-def test_a_pass_that_was_taken_over_is_kept_by_its_run_or_by_the_same_stack() -> None:
+def test_inherited_pass_is_confirmed_by_its_run_or_the_same_stack() -> None:
     resumed = shard("two", 2, scenario("b"), left_out=[left_out("end", PASSED)])
     for keeper in (shard("A", 2, scenario("end")), shard("again", 2, scenario("end"))):
         found = merge([shard("one", 1, scenario("end")), keeper, resumed], "x")
         assert (found["exit_status"], found["lacking"], found["left_out"]) == (0, [], [])
 
 
-def test_a_run_in_a_merge_in_a_merge_is_given() -> None:
+def test_run_in_a_nested_merge_counts_as_included() -> None:
     inner = merge([merge([manifest("A", scenario("a"))], "inner"), manifest("other", scenario("c"))], "outer")
     resumed = manifest("B", scenario("b"), left_out=[left_out("a", PASSED), left_out("c", "passed already in inner")])
     assert merge([inner, resumed], "x")["exit_status"] == 0
     assert inner["merged"] == ["inner", "other"]
 
 
-def test_a_verdict_that_a_merge_lost_is_lost_in_the_next_until_its_run_is_given() -> None:
+def test_missing_verdict_stays_missing_until_its_run_is_merged() -> None:
     red = manifest("B", scenario("b"), left_out=[left_out("a", FAILED)], exit_status=1)
     inner = merge([red, manifest("C", scenario("a"))], "inner")
     later = manifest("D", scenario("a"), scenario("d"))
@@ -79,7 +79,7 @@ LACKING = {
 
 
 @pytest.mark.parametrize(("runs", "said"), LACKING.values(), ids=LACKING)
-def test_what_a_merge_lacked_stays_lacking(runs: list[dict[str, Any]], said: str) -> None:
+def test_gaps_of_a_merge_are_carried_into_the_next(runs: list[dict[str, Any]], said: str) -> None:
     """An undecided record explains its exit status, and a later run passes that record."""
     inner = merge(runs, "inner")
     assert said in inner["lacking"]
@@ -87,14 +87,14 @@ def test_what_a_merge_lacked_stays_lacking(runs: list[dict[str, Any]], said: str
     assert (found["exit_status"], found["lacking"]) == (1, [said])
 
 
-def test_what_a_later_run_reached_is_no_longer_lacking() -> None:
+def test_later_run_closes_a_gap() -> None:
     inner = merge([manifest("one", scenario("a"), not_reached=["b", "c"], exit_status=2)], "inner")
     found = merge([inner, manifest("two", scenario("b"))], "outer")
     assert (found["lacking"], found["not_reached"]) == (["no run reached c"], ["c"])
     assert merge([found, manifest("three", scenario("c"))], "x")["exit_status"] == 0
 
 
-def test_what_one_shard_did_not_reach_is_lacking_in_a_merge_of_merges() -> None:
+def test_test_that_a_shard_missed_is_missing_in_a_nested_merge() -> None:
     stopped = shard("s2", 2, scenario("b", "undecided"), not_reached=["end"], exit_status=2)
     inner = merge([shard("s1", 1, scenario("end")), stopped], "inner")
     assert inner["lacking"] == ["no run of shard 2/2 reached end"]
@@ -104,17 +104,17 @@ def test_what_one_shard_did_not_reach_is_lacking_in_a_merge_of_merges() -> None:
 
 
 @pytest.mark.parametrize("ids", [("G10",), ("G10", "G11")])
-def test_what_every_shard_is_asked_is_not_taken_back_once_they_are_merged(ids: tuple[str, ...]) -> None:
+def test_failed_check_of_one_shard_survives_further_merges(ids: tuple[str, ...]) -> None:
     later = manifest("later", scenario("end", ids=ids))
     assert merge([whole("undecided", ids), later], "x")["exit_status"] == 1
     assert merge([whole("passed", ids), later], "x")["exit_status"] == 0
 
 
-def test_what_a_merge_of_shards_has_not_decided_a_later_run_may() -> None:
+def test_later_run_may_decide_what_merged_shards_left_undecided() -> None:
     assert merge([whole("undecided", ("N1",)), manifest("later", scenario("end"))], "x")["exit_status"] == 0
 
 
-def test_what_nobody_chose_is_lacking_in_a_merge_of_merges_too() -> None:
+def test_deselected_test_is_missing_in_a_nested_merge_too() -> None:
     one = manifest("one", scenario("u", "undecided"), left_out=[left_out("c", NOT_CHOSEN)])
     inner = merge([one, manifest("two", scenario("b"))], "inner")
     said = [f"c: {NOT_CHOSEN}, and no run has it"]

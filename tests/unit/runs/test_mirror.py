@@ -40,6 +40,6 @@ def test_a_path_outside_the_folders_is_refused(tmp_path: Path, name: str) -> Non
     assert read(tmp_path) == {}
 
 
-def test_too_much_is_refused(tmp_path: Path) -> None:
+def test_oversized_transfer_is_refused(tmp_path: Path) -> None:
     with pytest.raises(ValueError, match="exceeds 4 GiB"):
         mirror.Receiver({"run": tmp_path}).apply("run/a", mirror.MAX_BYTES, b"x")

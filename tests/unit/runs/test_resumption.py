@@ -1,4 +1,4 @@
-"""What a resumed run has settled, and that it must have been a run of the same thing."""
+"""Which results a resumed run inherits, and which runs cannot be resumed."""
 
 from __future__ import annotations
 
@@ -44,7 +44,7 @@ def one_version(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(identity, "our_version", lambda: "0.1.0")
 
 
-def test_passed_and_failed_are_settled_what_had_no_verdict_is_not() -> None:
+def test_passed_and_failed_tests_are_settled_and_undecided_ones_are_not() -> None:
     scenarios = [
         scenario("a"),
         scenario("b", "failed", ids=("N2",)),
@@ -59,7 +59,7 @@ def test_passed_and_failed_are_settled_what_had_no_verdict_is_not() -> None:
     assert found.lines() == ["failed already in one (a verdict is never retried): N2"]
 
 
-def test_what_that_run_had_resumed_itself_counts() -> None:
+def test_results_are_inherited_through_a_chain_of_resumes() -> None:
     said = [
         left_out("a", "passed already in zero"),
         left_out("b", "FAILED already in zero: a verdict is never retried"),
@@ -73,7 +73,7 @@ def test_what_that_run_had_resumed_itself_counts() -> None:
     assert found.failed == {"b": ("N2",)}
 
 
-def test_what_a_merge_says_has_failed_or_was_not_reached_no_pass_of_another_run_settles() -> None:
+def test_other_pass_does_not_settle_a_failure_or_gap_of_a_merge() -> None:
     said = left_out("a", "FAILED already in zero: a verdict is never retried")
     found = resume(
         manifest("whole", scenario("a"), scenario("b"), left_out=[said], not_reached=["b"]),
@@ -110,13 +110,13 @@ def test_what_a_merge_says_has_failed_or_was_not_reached_no_pass_of_another_run_
         ({"seed": "5"}, {"versions": {"pytest-rmqha": "0.2"}}, "pytest-rmqha was 0.2, here 0.1.0"),
     ],
 )
-def test_a_run_of_another_thing_is_refused(options: dict[str, str], more: dict[str, Any], said: str) -> None:
+def test_incompatible_run_is_refused(options: dict[str, str], more: dict[str, Any], said: str) -> None:
     assert find_differences(manifest("one"), settings(seed="5"), "abc", CODE, IMAGES) == []
     with pytest.raises(UserInputError, match=f"--rmq-resume: got one; .*{said}"):
         resume(manifest("one", **more), settings(**options), "abc", CODE, IMAGES)
 
 
-def test_a_seed_that_nobody_stated_is_that_of_the_run() -> None:
+def test_seed_defaults_to_that_of_the_resumed_run() -> None:
     drawn = inherit_seed(settings(), manifest("one"))
     assert (drawn.seed, drawn.sources["seed"]) == (5, "resumed from one")
     assert "seed 5 (resumed from one)" in drawn.header()[0]
@@ -125,7 +125,7 @@ def test_a_seed_that_nobody_stated_is_that_of_the_run() -> None:
     assert inherit_seed(settings(), None).seed == 9
 
 
-def test_a_run_is_a_name_or_a_path(tmp_path: Path) -> None:
+def test_run_is_found_by_name_or_path(tmp_path: Path) -> None:
     assert read_run("", tmp_path) is None
     assert read_run("20250101-000000-ab12", tmp_path) == "20250101-000000-ab12"
     assert read_run("../x/run", tmp_path / "y") == str(tmp_path / "x" / "run")

@@ -1,4 +1,4 @@
-"""What a run keeps of the files that it has judged: text without passwords, and nothing that may be one."""
+"""A run saves its configuration with passwords masked, and omits files that it cannot mask."""
 
 from __future__ import annotations
 
@@ -49,7 +49,7 @@ def test_the_text_is_kept_without_passwords(tmp_path: Path) -> None:
     assert saved_config.read_saved_text(tmp_path, saved_config.IMPORTED, "topology.json") == '{"cookie": "***"}\n'
 
 
-def test_a_file_of_a_folder_is_kept_and_takes_nobodys_place(tmp_path: Path) -> None:
+def test_file_in_a_subfolder_is_saved_without_overwriting_another(tmp_path: Path) -> None:
     main = ConfigFile("rabbitmq.conf", Path("a"), "/etc/rabbitmq/rabbitmq.conf", b"heartbeat = 20", 0o644)
     more = ConfigFile("9.conf", Path("b"), "/etc/rabbitmq/conf.d/9.conf", b"default_pass = Sup3r", 0o644)
     other = ConfigFile("rabbitmq.conf", Path("c"), "/etc/rabbitmq/conf.d/rabbitmq.conf", b"heartbeat = 5", 0o644)
@@ -61,7 +61,7 @@ def test_a_file_of_a_folder_is_kept_and_takes_nobodys_place(tmp_path: Path) -> N
     assert saved_config.read_saved_text(tmp_path, "rmq1", "../rmq1/9.conf") is None
 
 
-def test_files_whose_passwords_nobody_can_find_are_not_kept(tmp_path: Path) -> None:
+def test_files_that_cannot_be_masked_are_not_saved(tmp_path: Path) -> None:
     Stack.keep_files(stack(tmp_path))
 
     kept = sorted(path.name for path in tmp_path.rglob("*") if path.is_file())
@@ -69,18 +69,18 @@ def test_files_whose_passwords_nobody_can_find_are_not_kept(tmp_path: Path) -> N
     assert saved_config.read_saved_text(tmp_path, "rmq1", "advanced.config") is None
 
 
-def test_who_wants_no_evidence_gets_none(tmp_path: Path) -> None:
+def test_nothing_is_saved_if_evidence_is_disabled(tmp_path: Path) -> None:
     Stack.keep_files(stack(tmp_path, "never"))
     assert list(tmp_path.iterdir()) == []
 
 
 @pytest.mark.parametrize("member", ["..", "a/b", "", "/etc"])
-def test_a_manifest_can_not_name_a_file_elsewhere(tmp_path: Path, member: str) -> None:
+def test_a_manifest_cannot_name_a_file_elsewhere(tmp_path: Path, member: str) -> None:
     (tmp_path / "rabbitmq.conf").write_text("not of the run")
     assert saved_config.read_saved_text(tmp_path / "run", member, "rabbitmq.conf") is None
 
 
-def test_files_are_kept_even_if_the_stack_never_stands() -> None:
+def test_files_are_saved_even_if_the_stack_never_starts() -> None:
     did: list[str] = []
 
     def up() -> None:

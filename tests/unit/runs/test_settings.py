@@ -27,7 +27,7 @@ def settled(
     )
 
 
-def test_defaults() -> None:
+def test_unset_settings_have_their_defaults() -> None:
     settings = settled()
     assert (settings.topology, settings.version, settings.profile, settings.keep) == ("3node", "3.10", "gate", "never")
     assert (settings.seed, settings.budget_scale, settings.plan, settings.config) == (42, 1.0, False, None)
@@ -62,7 +62,7 @@ def test_the_nearest_source_wins_and_is_remembered(given: dict[str, dict[str, st
         ({"environment": {"RMQ_VERSION": "4.3", "RMQ_STORE": "khepri"}}, "4.3 (khepri)"),
     ],
 )
-def test_a_line_and_its_store(given: dict[str, dict[str, str]], line: str) -> None:
+def test_series_and_metadata_store_are_resolved_together(given: dict[str, dict[str, str]], line: str) -> None:
     assert str(settled(**given).line) == line  # type: ignore[arg-type]
 
 
@@ -80,7 +80,7 @@ def test_a_line_and_its_store(given: dict[str, dict[str, str]], line: str) -> No
         ({"option": {"version": "4.3"}, "ini": {"store": "mnesia"}}, "ini rmq_store: got mnesia with RabbitMQ 4.3"),
     ],
 )
-def test_a_store_that_the_line_has_not_is_refused(given: dict[str, dict[str, str]], message: str) -> None:
+def test_store_that_the_series_lacks_is_refused(given: dict[str, dict[str, str]], message: str) -> None:
     settings = settled(**given)  # type: ignore[arg-type]
     with pytest.raises(UserInputError) as told:
         settings.refuse_other_store()
@@ -91,12 +91,12 @@ def test_a_store_that_the_line_has_not_is_refused(given: dict[str, dict[str, str
     ("options", "folder"),
     [({"version": "3.9"}, "3.10"), ({"version": "4.1"}, "4.0"), ({"version": "4.0", "store": "khepri"}, "4.3")],
 )
-def test_a_line_reads_the_configuration_of_its_kind(options: dict[str, str], folder: str) -> None:
+def test_series_selects_its_reference_configuration(options: dict[str, str], folder: str) -> None:
     reference, of_line, _ = configuration_folders(settled(option=options))
     assert (reference.name, of_line.parent.name, of_line.name) == ("reference", "lines", folder)
 
 
-def test_three_spellings_of_each_setting() -> None:
+def test_each_setting_has_an_option_a_variable_and_an_ini_key() -> None:
     knob = next(knob for knob in OPTIONS if knob.name == "budget_scale")
     assert (knob.option, knob.environment, knob.ini) == ("--rmq-budget-scale", "RMQ_BUDGET_SCALE", "rmq_budget_scale")
     assert all(knob.help for knob in OPTIONS)
@@ -107,7 +107,7 @@ def test_relative_paths_count_from_where_they_are_written() -> None:
     assert settled(ini={"reports": "out"}).reports == Path("/ini/out")
 
 
-def test_somebodys_own_compose_file(tmp_path: Path) -> None:
+def test_custom_compose_file_is_accepted(tmp_path: Path) -> None:
     (tmp_path / "own.yaml").touch()
     settings = settled(option={"topology": "own.yaml"}, here=tmp_path)
     assert settings.topology_name == "own"
@@ -115,7 +115,7 @@ def test_somebodys_own_compose_file(tmp_path: Path) -> None:
     assert not settings.is_reference
 
 
-def test_a_configuration_folder(tmp_path: Path) -> None:
+def test_configuration_folder_is_accepted(tmp_path: Path) -> None:
     for name in ("haproxy.cfg", "README.md", "check.sh", "lb1/keepalived.conf", "server.pem"):
         (tmp_path / name).parent.mkdir(exist_ok=True)
         (tmp_path / name).write_text("bind :5671 ssl crt /etc/haproxy/server.pem\n")
@@ -125,7 +125,7 @@ def test_a_configuration_folder(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("name", ["conf.d/99-ours.conf", "rabbitmq/conf.d/99-ours.conf", "haproxy/conf.d/50-mq.cfg"])
-def test_a_folder_of_further_files_alone(name: str, tmp_path: Path) -> None:
+def test_folder_with_only_additional_files_is_accepted(name: str, tmp_path: Path) -> None:
     (tmp_path / name).parent.mkdir(parents=True)
     (tmp_path / name).write_text("heartbeat = 30\n")
     assert settled(option={"config": str(tmp_path)}).config == tmp_path

@@ -1,4 +1,4 @@
-"""Shards: the value that is read, plays dealt out by cost, and parts that do not fit together."""
+"""Parsing the shard option, assigning experiments by cost, and detecting shards that do not fit together."""
 
 from __future__ import annotations
 
@@ -20,13 +20,13 @@ def test_a_shard_is_read_and_printed() -> None:
 
 
 @pytest.mark.parametrize("text", ["0/3", "4/3", "1", "1/0", "a/b", "1/100", "-1/3", "1/3 "])
-def test_what_is_no_shard_is_refused(text: str) -> None:
+def test_invalid_shard_is_refused(text: str) -> None:
     with pytest.raises(BadValue, match="I/N with I from 1 to N"):
         read_shard(text, Path())
 
 
 @pytest.mark.parametrize("count", [1, 2, 3, 4, 7])
-def test_every_play_is_in_one_part_and_the_parts_are_about_equal(count: int) -> None:
+def test_every_experiment_is_in_one_part_and_the_parts_are_about_equal(count: int) -> None:
     parts = assign_shards(DURATIONS, count)
     loads = [sum(DURATIONS[name] for name, part in parts.items() if part == n) for n in range(1, count + 1)]
 
@@ -40,11 +40,11 @@ def test_the_parts_do_not_depend_on_the_order() -> None:
     assert assign_shards(backwards, 3) == assign_shards(DURATIONS, 3)
 
 
-def test_equal_costs_are_dealt_by_name() -> None:
+def test_experiments_of_equal_cost_are_assigned_by_name() -> None:
     assert assign_shards({"c": 1, "a": 1, "b": 1, "d": 1}, 2) == {"a": 1, "b": 2, "c": 1, "d": 2}
 
 
-def test_a_reason_is_known_again() -> None:
+def test_shard_deselection_reason_is_recognised() -> None:
     assert (why_elsewhere(2, 4).code, why_elsewhere(2, 4).shard) == ("shard", "2/4")
 
 
@@ -52,7 +52,7 @@ def part(index: int, count: int = 3, of: str = "x") -> model.Shard:
     return model.Shard(index, count, of)
 
 
-def test_what_is_missing_is_said() -> None:
+def test_missing_shards_are_reported() -> None:
     assert describe_missing([]) == []
     assert describe_missing([part(1), part(2), part(3), part(2)]) == []
     assert describe_missing([part(1), part(3)]) == ["shard 2/3 is not among the runs"]
@@ -60,11 +60,11 @@ def test_what_is_missing_is_said() -> None:
         assert "do not belong together" in describe_missing([part(1), other])[0]
 
 
-def test_the_digest_is_of_the_tests_whatever_their_order() -> None:
+def test_digest_ignores_the_order_of_tests() -> None:
     assert digest(["a", "b"]) == digest(["b", "a"]) != digest(["a"])
 
 
-def test_what_is_asked_of_every_stack_is_asked_where_it_can_be_answered() -> None:
+def test_per_stack_checks_run_on_the_shards_that_can_decide_them() -> None:
     assert find_shards_for_check(3, [2, 2], after_faults=False) == {1, 2, 3}
     assert find_shards_for_check(3, [2, 2], after_faults=True) == {2}
     assert find_shards_for_check(3, [], after_faults=True) == {1, 2, 3}

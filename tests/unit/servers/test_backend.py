@@ -40,7 +40,7 @@ def test_program_that_cannot_be_identified_is_refused(site):
         load_files(read_settings(servers=site.folder, confirm="orders"))
 
 
-def test_counters_are_compared_between_two_looks(site):
+def test_counters_are_compared_between_two_readings(site):
     def count_one_more(*_):
         site.counters = [["the virtual host shop", "mq1", len(looks) + 1]]
         looks.append(site.format_counters())

@@ -139,7 +139,7 @@ EXPECTED = {
 }
 
 
-def test_what_belongs_to_the_run_or_has_no_meaning_is_no_difference(site):
+def test_own_objects_and_irrelevant_changes_are_ignored(site):
     inspection = site.inspect()
     site.definitions["users"].append({"name": "rmqha-admin"})
     site.queues[0]["node"] = "rabbit@mq2"

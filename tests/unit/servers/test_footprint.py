@@ -44,7 +44,7 @@ def test_dedicated_host_has_no_footprint(site, host):
     ],
     ids=["independent", "with a check", "same router id", "sync group"],
 )
-def test_other_vrrp_instance(site, configuration, kinds):
+def test_other_vrrp_instance_is_in_the_footprint(site, configuration, kinds):
     site.keepalived = configuration
     assert read_footprint(site, "edge1") == {"vrrp:db": kinds}
 
@@ -111,7 +111,7 @@ def test_frontend_with_one_foreign_backend_is_foreign(site):
         ("edge1", "keepalived.service", {"age": 0}, "keepalived reboot"),
     ],
 )
-def test_other_process_in_the_unit(site, host, unit, process, kinds):
+def test_other_process_in_the_unit_is_in_the_footprint(site, host, unit, process, kinds):
     site.hosts[host].start(900, "my, agent", unit, **process)
     assert read_footprint(site, host) == {"process:my__agent": kinds}
 

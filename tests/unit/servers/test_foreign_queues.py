@@ -29,7 +29,7 @@ QUORUM = {"type": "quorum", "members": NODES, "online": NODES, "messages_unackno
         (MANUAL, "3", ""),
     ],
 )
-def test_danger_to_a_queue_with_messages(changes, nodes, danger):
+def test_danger_to_a_queue_with_messages_is_detected(changes, nodes, danger):
     assert explain_danger(make_queue(messages=5) | changes, [f"rabbit@mq{number}" for number in nodes]) == danger
 
 
@@ -52,7 +52,7 @@ def test_danger_to_a_queue_with_messages(changes, nodes, danger):
         (QUORUM | {"online": NODES[:2]}, "would have no majority"),
     ],
 )
-def test_danger_only_while_clients_use_the_queue(changes, danger):
+def test_some_dangers_apply_only_while_clients_use_the_queue(changes, danger):
     queue = make_queue(**changes)
     assert explain_danger(queue, ["rabbit@mq1"], is_in_use=True, limits_deliveries=True) == danger
     assert explain_danger(queue, ["rabbit@mq1"], limits_deliveries=True) == ""

@@ -81,7 +81,7 @@ def test_secret_is_not_recorded(server):
         lambda services: services.power_off("mq1"),
     ],
 )
-def test_what_no_timer_can_undo_is_refused(server, action):
+def test_fault_that_no_timer_can_undo_is_refused(server, action):
     with pytest.raises(ToolFailed, match="not allowed on servers"):
         action(ServerServices({"mq1": server}, {"mq1": ("rabbitmq",)}, {}, None))
     assert server.ssh.commands == []

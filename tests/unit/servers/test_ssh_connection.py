@@ -46,7 +46,7 @@ def test_every_call_is_strict_and_only_the_master_connects(remote, tmp_path):
 
 
 @pytest.mark.parametrize("text", ["$(echo x)", "`echo x`", "a'; echo x; '", 'a" b\\', "two\nlines", "-n", "* 队列", ""])
-def test_text_stays_text(remote, text):
+def test_arguments_are_not_interpreted_by_the_shell(remote, text):
     assert remote.must('printf %s "$1"', text) == text
     assert remote.run("cat", stdin=text.encode()).out == text
 

@@ -1,4 +1,4 @@
-"""What reaches the screen: plain lines without carriage returns, or one line that is wiped before anybody else writes."""
+"""The display writes plain lines, or on a terminal one line that is erased before other output."""
 
 from __future__ import annotations
 
@@ -59,7 +59,7 @@ def shown() -> Iterator[Callable[..., tuple[Display, Screen]]]:
 Shown = Callable[..., tuple[Display, Screen]]
 
 
-def test_without_a_terminal_plain_lines_on_lines_of_their_own(shown: Shown) -> None:
+def test_plain_lines_are_written_without_a_terminal(shown: Shown) -> None:
     display, screen = shown(terminal=False)
     with display.showing():
         text = screen.until(lambda text: text.count("fault seen") >= 2)
@@ -80,7 +80,7 @@ def test_nothing_is_shown_outside_of_a_tests_phases(shown: Shown) -> None:
     assert len(screen.seen()) == before
 
 
-def test_on_a_terminal_one_line_that_is_wiped(shown: Shown) -> None:
+def test_terminal_shows_one_line_that_is_erased(shown: Shown) -> None:
     display, screen = shown(terminal=True)
     with display.showing():
         screen.until(lambda text: text.count("fault seen") >= 2)
@@ -98,7 +98,7 @@ def test_a_long_line_is_cut_to_the_width(shown: Shown) -> None:
     assert "x" * 80 not in text
 
 
-def test_while_somebody_debugs_nothing_is_shown(shown: Shown) -> None:
+def test_nothing_is_shown_while_debugging(shown: Shown) -> None:
     display, screen = shown(terminal=True)
     with display.showing():
         screen.until(bool)
@@ -110,7 +110,7 @@ def test_while_somebody_debugs_nothing_is_shown(shown: Shown) -> None:
         screen.until(lambda text: len(text) > before)
 
 
-def test_a_screen_that_is_gone_harms_nobody(shown: Shown) -> None:
+def test_closed_output_causes_no_error(shown: Shown) -> None:
     display, screen = shown(terminal=False)
     os.close(screen.write)
     with display.showing():
@@ -130,7 +130,7 @@ def test_a_screen_that_is_gone_harms_nobody(shown: Shown) -> None:
         ({}, True, {"TERM": "xterm"}, False),
     ],
 )
-def test_where_a_line_may_be_drawn(
+def test_status_line_is_drawn_only_where_it_is_supported(
     options: dict[str, str], ini: bool, environment: dict[str, str], drawn: bool
 ) -> None:
     config: Any = SimpleNamespace(getoption=options.get, getini=lambda _name: ini)

@@ -1,4 +1,4 @@
-"""Which play a test asks for, read from its code: of made-up tests in every spelling, and of the real scenarios."""
+"""A test's experiments are found from its code, in synthetic tests and in the shipped scenarios."""
 
 from __future__ import annotations
 
@@ -79,7 +79,7 @@ def wrapped(*args: Any) -> None:
 
 
 class Given:
-    """As much of an item as is read."""
+    """A minimal stand-in for a pytest item."""
 
     def __init__(self, function: Callable[..., object], name: str = "", variant: str | None = None) -> None:
         self.function, self.nodeid = function, name or function.__name__
@@ -111,11 +111,11 @@ def item(function: Callable[..., object], name: str = "", variant: str | None = 
     ],
     ids=lambda value: getattr(value, "__name__", ""),
 )
-def test_a_play_is_found_by_the_names_in_the_code(function: Callable[..., object], asked: list[object]) -> None:
+def test_an_experiment_is_found_by_the_names_in_the_code(function: Callable[..., object], asked: list[object]) -> None:
     assert find_experiments(item(function)) == asked
 
 
-def test_a_play_that_is_a_parameter_is_found() -> None:
+def test_an_experiment_that_is_a_parameter_is_found() -> None:
     one = item(by_itself)
     one.callspec = types.SimpleNamespace(params={"play": the_node_is_killed, "n": 3})
     assert find_experiments(one) == [the_node_is_killed]
@@ -133,13 +133,13 @@ def without_a_fault(stage: Stage) -> object:
     return stage.cluster
 
 
-def test_a_suites_own_fault_counts_and_a_play_may_have_none() -> None:
+def test_a_suites_own_fault_counts_and_an_experiment_may_have_none() -> None:
     striking: Any = with_a_fault_of_its_own
     peaceful: Any = without_a_fault
     assert (find_faults(striking), find_faults(peaceful)) == ([own_fault], [])
 
 
-def test_what_is_a_play() -> None:
+def test_experiment_is_recognised_by_its_signature() -> None:
     own: list[Any] = [the_node_is_killed, the_node_is_stopped]
     others: list[Any] = [holds, seen_of_the_kill, _through, killed]
     assert all(map(is_experiment, own)) and not any(map(is_experiment, others))
@@ -159,7 +159,7 @@ def test_faults_are_found_through_helpers_and_modules() -> None:
     assert [find_faults(play) for play in own] == [[killed], [node_faults.stopped]]
 
 
-def test_tests_of_one_play_are_together_in_the_order_of_the_first() -> None:
+def test_tests_of_one_experiment_are_together_in_the_order_of_the_first() -> None:
     a, b, c = item(directly, "a"), item(by_itself, "b"), item(through_a_helper, "c")
     found = group_by_experiment([a, b, c])
     assert [(play.name, play.nodeids) for play in found] == [("the_node_is_killed", ("a", "c")), ("b", ("b",))]
@@ -176,7 +176,7 @@ def _cut_in_two() -> Fault:
     raise NotImplementedError
 
 
-def test_what_a_fault_does_is_told_to_the_end_of_its_sentence() -> None:
+def test_fault_description_is_its_whole_first_sentence() -> None:
     def strikes() -> object:
         return _cut_in_two()
 
@@ -185,12 +185,12 @@ def test_what_a_fault_does_is_told_to_the_end_of_its_sentence() -> None:
     ]
 
 
-def test_a_test_of_two_plays_ties_them_together() -> None:
+def test_a_test_of_two_experiments_ties_them_together() -> None:
     found = group_by_experiment([item(directly, "a"), item(through_a_module, "b"), item(with_both, "c")])
     assert [play.nodeids for play in found] == [("a", "b", "c")]
 
 
-def test_each_variant_is_a_play_of_its_own() -> None:
+def test_each_variant_is_an_experiment_of_its_own() -> None:
     found = group_by_experiment([item(directly, "a"), item(directly, "b", variant="autoheal")])
     assert [play.name for play in found] == ["the_node_is_killed", "the_node_is_killed [autoheal]"]
 
@@ -222,7 +222,7 @@ def injects(function: Any) -> bool:
     return any("inject" in code.co_names for one in reached for code in experiments._walk_code(one.__code__))
 
 
-def test_every_scenario_that_observes_has_its_play_and_its_fault(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_every_scenario_that_observes_has_its_experiment_and_its_fault(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.syspath_prepend(str(SUITES))
     own = list(scenarios())
     found = group_by_experiment(own)

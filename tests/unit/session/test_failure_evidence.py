@@ -1,4 +1,4 @@
-"""What a red test carries in the report: bounded, of this test alone, and nothing where nothing was kept."""
+"""The evidence attached to a failed test is bounded, and belongs to that test only."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ from pytest_rmqha.session.output.failure_evidence import (
 
 @pytest.fixture(autouse=True)
 def report(monkeypatch: pytest.MonkeyPatch) -> dict[str, str]:
-    """name -> text of what was attached."""
+    """Maps the name of each attachment to its text."""
     found: dict[str, str] = {}
 
     def attach_text(text: str, name: str) -> None:
@@ -32,7 +32,7 @@ def report(monkeypatch: pytest.MonkeyPatch) -> dict[str, str]:
 
 
 class Kept:
-    """A stack that writes what a dump writes, or what ``policy`` says of it."""
+    """A stack that writes the files of a dump, as far as ``policy`` allows."""
 
     def __init__(self, folder: Path, *services: str, policy: str = "on-failure") -> None:
         self.folder, self.names, self.policy = folder, services, policy
@@ -72,7 +72,7 @@ def test_the_error_and_each_members_log_are_attached(tmp_path: Path, report: dic
     assert report == {"error.txt": "it broke", "lb1-log.txt": "lb1 says\n", "rmq1-log.txt": "rmq1 says\n"}
 
 
-def test_what_was_kept_of_a_green_one_is_not_attached(tmp_path: Path, report: dict[str, str]) -> None:
+def test_evidence_of_a_passed_test_is_not_attached(tmp_path: Path, report: dict[str, str]) -> None:
     keep(tmp_path, "always", "", "rmq1")
     for name in ("always", "nowhere"):
         attach(tmp_path, name)
@@ -80,7 +80,7 @@ def test_what_was_kept_of_a_green_one_is_not_attached(tmp_path: Path, report: di
     assert report == {}
 
 
-def test_a_long_log_is_its_end_and_says_where_the_rest_is() -> None:
+def test_long_log_is_cut_to_its_end_and_names_the_full_file() -> None:
     lines = [f"line {number}\n" for number in range(1000)]
     shown = take_tail("".join(lines), "evidence/p/rmq1-log.txt").splitlines(keepends=True)
     assert shown[0] == "(shortened by 800 lines; the full text is in evidence/p/rmq1-log.txt)\n"
@@ -89,7 +89,7 @@ def test_a_long_log_is_its_end_and_says_where_the_rest_is() -> None:
     assert len(take_tail("x" * 10 * MAX_CHARACTERS, "x")) < MAX_CHARACTERS + 100
 
 
-def test_a_test_that_is_red_on_a_whole_play_has_it_dumped_once(tmp_path: Path, report: dict[str, str]) -> None:
+def test_failure_after_a_completed_experiment_is_dumped_once(tmp_path: Path, report: dict[str, str]) -> None:
     stack = Kept(tmp_path, "rmq1")
     for _ in range(2):
         save_for_experiment(stack, tmp_path, "p", AssertionError("3 messages are lost"), 0.0)
@@ -99,7 +99,7 @@ def test_a_test_that_is_red_on_a_whole_play_has_it_dumped_once(tmp_path: Path, r
     assert sorted(report) == ["error.txt", "rmq1-log.txt"]
 
 
-def test_defects_that_logs_of_the_plays_time_prove_are_told_unless_the_red_names_them(tmp_path: Path) -> None:
+def test_known_defects_in_the_logs_are_reported_unless_already_named(tmp_path: Path) -> None:
     stack = Kept(tmp_path, "rmq1")
     assert save_for_experiment(stack, tmp_path, "p", AssertionError("x"), 7.0, 9.0) == ()
 
@@ -111,7 +111,7 @@ def test_defects_that_logs_of_the_plays_time_prove_are_told_unless_the_red_names
     assert stack.asked == [(7.0, 9.0)] * 2
 
 
-def test_where_nothing_may_be_kept_nothing_is_attached(tmp_path: Path, report: dict[str, str]) -> None:
+def test_nothing_is_attached_if_evidence_is_disabled(tmp_path: Path, report: dict[str, str]) -> None:
     save_for_experiment(Kept(tmp_path, "rmq1", policy="never"), tmp_path, "p", AssertionError("x"), 0.0)
     assert report == {}
 
@@ -119,7 +119,7 @@ def test_where_nothing_may_be_kept_nothing_is_attached(tmp_path: Path, report: d
 @pytest.mark.parametrize(
     ("error", "logs_only"), [(ValueError("x"), False), (KeyboardInterrupt("SIGTERM"), True), (SystemExit(1), True)]
 )
-def test_of_an_interrupted_bring_up_logs_alone(tmp_path: Path, error: BaseException, logs_only: bool) -> None:
+def test_interrupted_bring_up_keeps_only_logs(tmp_path: Path, error: BaseException, logs_only: bool) -> None:
     stack = Kept(tmp_path, "rmq1")
     save_for_start_up(stack, tmp_path, error)
     assert stack.dumped == [("bring-up", f"{type(error).__name__}: {error}\n", logs_only)]
@@ -131,7 +131,7 @@ def test_before_there_are_containers_there_is_nothing_to_keep(tmp_path: Path) ->
     assert stack.dumped == []
 
 
-def test_evidence_that_cannot_be_had_does_not_hide_the_error(tmp_path: Path) -> None:
+def test_failure_to_collect_evidence_does_not_hide_the_error(tmp_path: Path) -> None:
     class Gone(Kept):
         def services(self) -> tuple[str, ...]:
             raise OSError("the engine is gone")

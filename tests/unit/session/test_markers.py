@@ -14,7 +14,7 @@ from pytest_rmqha.topology import BrokerSpec, Topology
 
 
 class Carrier:
-    """As much of an item as ``read`` looks at; the innermost marker first."""
+    """A minimal pytest item, with the innermost marker first."""
 
     nodeid = "test_it.py::test_it"
 
@@ -35,7 +35,7 @@ def test_ids_of_several_markers_add_up_outermost_first() -> None:
     assert marks_of(pytest.mark.rmq_scenario("V11"), pytest.mark.rmq_scenario("N1", "V11")).ids == ("N1", "V11")
 
 
-def test_a_test_without_ids_is_none_of_ours() -> None:
+def test_test_without_ids_is_not_a_scenario() -> None:
     assert marks_of(pytest.mark.parametrize("x", [1])) == Marks()
 
 
@@ -67,13 +67,13 @@ def test_allowed_logs_are_compiled_and_keep_their_reason() -> None:
 
 
 @pytest.mark.parametrize("name", MARKERS)
-def test_each_marker_says_how_it_is_written(name: str) -> None:
+def test_each_marker_documents_its_signature(name: str) -> None:
     usage = (MARKERS[name].__doc__ or "").splitlines()[0]
     assert usage.startswith(f"{name}(")
     assert "): " in usage
 
 
-def test_the_catalogue_is_whole() -> None:
+def test_catalogue_is_complete() -> None:
     assert len({scenario.id for scenario in catalogue.SHIPPED}) == len(catalogue.SHIPPED)
     assert [one.id for one in catalogue.SHIPPED if not (one.title and 0 < len(one.situation) <= 45)] == []
     assert {scenario.chapter for scenario in catalogue.CATALOGUE.values()} == set(catalogue.CHAPTERS)
@@ -125,7 +125,7 @@ def three(*node_types: str) -> Topology:
         (("majority",), "3.10", ""),
     ],
 )
-def test_what_is_lacking_is_said(needed: tuple[str, ...], line: Line | str, reason: str) -> None:
+def test_missing_capability_is_reported(needed: tuple[str, ...], line: Line | str, reason: str) -> None:
     assert explain_missing(needed, three("disc", "disc", "disc"), line) == reason
 
 

@@ -1,4 +1,4 @@
-"""A run is resumed on a stack that is made of the same: what its images hold, not what they are called."""
+"""A run is resumed only on a stack whose images have the same content, whatever their names."""
 
 from __future__ import annotations
 
@@ -62,8 +62,8 @@ def test_a_stack_of_other_images_or_programs_is_refused(here: dict[str, Any], sa
     assert said in refused(session(manifest("one", **STOOD), **here))
 
 
-def test_a_stack_of_the_same_is_taken() -> None:
-    """Our own image was built again, and run and engine are not what a verdict rests on."""
+def test_identical_stack_is_accepted() -> None:
+    """A rebuilt image, the run's name and the engine do not affect a verdict."""
     config = session(
         manifest("one", **STOOD), images={**IDS, "rmq1": "sha256:b"}, stack={**STACK, "run": "two", "engine": "21"}
     )
@@ -77,8 +77,8 @@ def test_without_an_earlier_run_or_a_stack_of_it_nothing_is_compared() -> None:
 
 
 @pytest.mark.parametrize("own", [{}, STOOD, {"images": {**IDS, "lb1": "sha256:d"}, "image_tags": TAGS}])
-def test_what_verdicts_rest_on_goes_through_a_chain_of_runs(own: dict[str, Any]) -> None:
-    """The second was refused, or ended before its stack stood: what it took over was seen on the first one's stack."""
+def test_stack_facts_are_inherited_through_a_chain_of_runs(own: dict[str, Any]) -> None:
+    """The second run never started a stack, so its inherited results come from the first run's stack."""
     first = identity.inherited_stack(manifest("zero", **STOOD))
     second = manifest("one", settled_on=first, **own)
     assert identity.inherited_stack(second) == first
@@ -88,9 +88,7 @@ def test_what_verdicts_rest_on_goes_through_a_chain_of_runs(own: dict[str, Any])
     assert "was sha256:c, here sha256:d" in refused(session(second, images={**IDS, "lb1": "sha256:d"}))
 
 
-def test_what_an_image_is_built_from_is_known_before_anything_stands(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_image_sources_are_compared_before_the_stack_starts(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     def option(knob: Any) -> str | None:
         return "mine/rabbit:1" if knob.name == "image" else None
 
@@ -108,7 +106,7 @@ def test_what_an_image_is_built_from_is_known_before_anything_stands(
     assert changed == {"balancer"}
 
 
-def test_who_resumes_and_has_no_scenario_is_refused() -> None:
+def test_resume_without_scenarios_is_refused() -> None:
     assert not resumed_run.is_requested(session(None))
     with pytest.raises(UserInputError, match="--rmq-resume: got one, and no scenario is selected; "):
         resumed_run.refuse_empty_selection(session(manifest("one")))

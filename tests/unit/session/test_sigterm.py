@@ -1,4 +1,4 @@
-"""Ctrl-C and SIGTERM: at once where nothing stands, at the next poll while a stack does, and never not at all."""
+"""Ctrl-C and SIGTERM always interrupt: at once without a stack, and otherwise at the next poll."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ NUMBERS = (signal.SIGTERM, signal.SIGINT)
 
 @pytest.fixture
 def stop() -> Iterator[CleanStop]:
-    """Its grace is over in no test, whatever the machine does meanwhile."""
+    """A handler whose grace period is too long to expire during a test."""
     stop = CleanStop(grace=600)
     stop.install()
     yield stop
@@ -39,13 +39,13 @@ def sent(number: int) -> None:
 
 
 @pytest.mark.parametrize("number", NUMBERS)
-def test_without_a_stack_it_interrupts_at_once(stop: CleanStop, number: signal.Signals) -> None:
+def test_signal_interrupts_at_once_without_a_stack(stop: CleanStop, number: signal.Signals) -> None:
     with pytest.raises(KeyboardInterrupt, match=number.name):
         sent(number)
 
 
 @pytest.mark.parametrize("number", NUMBERS)
-def test_while_a_stack_stands_it_waits_for_the_next_poll(stop: CleanStop, number: signal.Signals) -> None:
+def test_signal_waits_for_the_next_poll_while_a_stack_runs(stop: CleanStop, number: signal.Signals) -> None:
     stop.defers = True
     done: list[str] = []
 
@@ -59,7 +59,7 @@ def test_while_a_stack_stands_it_waits_for_the_next_poll(stop: CleanStop, number
     assert done == ["what was begun is done"]
 
 
-def test_without_a_poll_it_interrupts_when_the_grace_is_over(impatient: CleanStop) -> None:
+def test_signal_interrupts_after_the_grace_period_without_a_poll(impatient: CleanStop) -> None:
     impatient.defers = True
     began = time.monotonic()
 
@@ -69,7 +69,7 @@ def test_without_a_poll_it_interrupts_when_the_grace_is_over(impatient: CleanSto
     assert 0.15 < time.monotonic() - began < WAIT_TIMEOUT
 
 
-def test_it_interrupts_once_and_the_teardown_may_poll(impatient: CleanStop) -> None:
+def test_signal_interrupts_once_and_the_teardown_may_poll(impatient: CleanStop) -> None:
     impatient.defers = True
     with pytest.raises(KeyboardInterrupt):
         sent(signal.SIGTERM)
@@ -89,7 +89,7 @@ def test_a_second_ctrl_c_breaks_the_teardown_too(stop: CleanStop) -> None:
         sent(signal.SIGINT)
 
 
-def test_what_ignores_ctrl_c_goes_on_ignoring_it() -> None:
+def test_ignored_sigint_stays_ignored() -> None:
     before = signal.signal(signal.SIGINT, signal.SIG_IGN)
     stop = CleanStop()
     try:
@@ -101,7 +101,7 @@ def test_what_ignores_ctrl_c_goes_on_ignoring_it() -> None:
     assert stop.seen == 0
 
 
-def test_the_handlers_of_before_are_put_back() -> None:
+def test_previous_signal_handlers_are_restored() -> None:
     before = [signal.getsignal(number) for number in NUMBERS]
     stop = CleanStop()
 
@@ -111,7 +111,7 @@ def test_the_handlers_of_before_are_put_back() -> None:
     assert [signal.getsignal(number) for number in NUMBERS] == before
 
 
-def test_a_deadline_interrupts_at_the_next_poll_and_says_which(stop: CleanStop) -> None:
+def test_deadline_interrupts_at_the_next_poll_and_is_named(stop: CleanStop) -> None:
     stop.defers = True
     stop.end_after(0.1 / 60)
     with pytest.raises(KeyboardInterrupt, match=r"the deadline of .* minutes \(--rmq-deadline\) has passed"):
@@ -119,7 +119,7 @@ def test_a_deadline_interrupts_at_the_next_poll_and_says_which(stop: CleanStop) 
     assert "--rmq-deadline" in stop.ended_by
 
 
-def test_a_deadline_that_is_forgotten_strikes_no_more(stop: CleanStop) -> None:
+def test_cancelled_deadline_does_not_interrupt(stop: CleanStop) -> None:
     stop.end_after(10)
     assert stop._deadline
     stop.forget_deadline()
@@ -129,7 +129,7 @@ def test_a_deadline_that_is_forgotten_strikes_no_more(stop: CleanStop) -> None:
     assert (stop.seen, stop.ended_by) == (0, "")
 
 
-def test_a_deadline_does_not_strike_the_teardown_after_a_signal(stop: CleanStop) -> None:
+def test_deadline_does_not_interrupt_the_teardown_after_a_signal(stop: CleanStop) -> None:
     stop.end_after(10)
     with pytest.raises(KeyboardInterrupt, match="SIGINT"):
         sent(signal.SIGINT)

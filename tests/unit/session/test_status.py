@@ -1,4 +1,4 @@
-"""What the one line says, on a clock that only moves when it is told to."""
+"""The content of the status line, on a fake clock."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ def happens(one: Status, hands: Hands, kind: str, subject: str = "x") -> None:
     one.on_event(Event(hands.at, kind, subject))
 
 
-def test_the_phases_of_a_scenario() -> None:
+def test_status_shows_the_phase_of_the_scenario() -> None:
     hands = Hands()
     one = status(hands)
     assert one.line() == "[3 tests] bring-up | session: about 2 min left"
@@ -59,7 +59,7 @@ def test_the_phases_of_a_scenario() -> None:
     assert one.line().startswith("[3 tests] between scenarios")
 
 
-def test_what_is_awaited_and_for_how_long_yet() -> None:
+def test_status_shows_the_current_wait_and_its_remaining_time() -> None:
     hands = Hands()
     one = status(hands, ActiveWait("every broker\nlistening", hands.at + 12, hands))
     assert "| awaiting every broker listening, 12 s left |" in one.line()
@@ -82,7 +82,7 @@ def test_a_narrow_terminal_cuts_words_and_no_number() -> None:
         assert all(part in cut for part in ("[1/3 N1] fault gon", ", 52 s left", "298/s, 301/s", "2 min left")), cut
 
 
-def test_what_is_left_of_the_session() -> None:
+def test_status_shows_the_remaining_time_of_the_session() -> None:
     hands = Hands()
     one = status(hands)
     assert one.left() == 45 + 90
@@ -97,7 +97,7 @@ def test_what_is_left_of_the_session() -> None:
     hands.at += 1000
     assert one.left() == 60
     one.end("a")
-    one.begin("b")  # the same play: paid already
+    one.begin("b")  # the same experiment is counted once
     assert one.left() == 60
     one.end("b")
     one.begin("c")
@@ -105,7 +105,7 @@ def test_what_is_left_of_the_session() -> None:
     assert one.line().endswith("session: about 1 s left")
 
 
-def test_rates_are_told_while_they_are_fresh() -> None:
+def test_only_recent_rates_are_shown() -> None:
     hands = Hands()
     rates = LoadRates(hands)
     one = status(hands, rates=rates)
@@ -130,7 +130,7 @@ def test_a_new_load_begins_from_its_own_totals() -> None:
     assert rates() == "10/s confirmed, 10/s delivered"
 
 
-def test_rates_that_fail_and_control_characters_harm_nobody() -> None:
+def test_rate_errors_and_control_characters_are_tolerated() -> None:
     hands = Hands()
     one = status(hands, rates=lambda: str(1 / 0))
     happens(one, hands, "fault.seen", "\x1b[31mred\r\nfault")
@@ -140,7 +140,7 @@ def test_rates_that_fail_and_control_characters_harm_nobody() -> None:
 # where it comes from: the timeline and the polling loop
 
 
-def test_a_listener_is_told_each_event_until_it_ends() -> None:
+def test_listener_receives_events_until_it_is_removed() -> None:
     timeline, told = Timeline(), list[str]()
     end = timeline.subscribe(lambda event: told.append(event.subject))
     timeline.add("note", "one")
@@ -149,7 +149,7 @@ def test_a_listener_is_told_each_event_until_it_ends() -> None:
     assert told == ["one"]
 
 
-def test_a_listener_that_fails_is_told_nothing_more_and_the_event_stands() -> None:
+def test_failing_listener_is_dropped_and_the_event_is_kept() -> None:
     timeline, told = Timeline(), list[str]()
     timeline.subscribe(lambda event: 1 / 0)
     timeline.subscribe(lambda event: told.append(event.subject))
@@ -166,7 +166,7 @@ def test_a_listener_may_read_the_timeline() -> None:
     assert seen == [1]
 
 
-def test_the_innermost_wait_is_what_is_awaited() -> None:
+def test_innermost_wait_is_shown() -> None:
     told: list[tuple[str, float]] = []
 
     def note() -> bool:

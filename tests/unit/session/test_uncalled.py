@@ -1,4 +1,4 @@
-"""A scenario whose test is never called: its lease is left as usual, or as by an interrupt where the session ends."""
+"""The lease of a test that is never called ends normally, or as on an interrupt if the session ends."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ class Leased:
 
 
 def asked(signals: int | None) -> Any:
-    """A fixture's request in a session that has seen so many signals; None: nobody watches for them."""
+    """Return a fixture request in a session with this many signals. None means that no handler is installed."""
     stash = pytest.Stash()
     if signals is not None:
         stash[CLEAN_STOP] = CleanStop()
@@ -34,14 +34,14 @@ def asked(signals: int | None) -> Any:
 
 
 @pytest.mark.parametrize("signals", [0, None])
-def test_another_fixture_that_failed_leaves_it_as_usual(signals: int | None) -> None:
+def test_lease_ends_normally_if_another_fixture_fails(signals: int | None) -> None:
     request, leased = asked(signals), Leased()
     _leave_uncalled(request, leased)
     assert leased.left == [(None, None)]
     assert request.node.stash[STAGE].is_broken_off
 
 
-def test_the_end_of_the_session_leaves_it_as_an_interrupt_does() -> None:
+def test_session_end_releases_the_lease_like_an_interrupt() -> None:
     leased = Leased()
     _leave_uncalled(asked(1), leased)
     [(kind, error)] = leased.left
@@ -50,14 +50,14 @@ def test_the_end_of_the_session_leaves_it_as_an_interrupt_does() -> None:
 
 
 @pytest.mark.parametrize("signals", [0, 1])
-def test_what_the_call_has_left_is_not_left_twice(signals: int) -> None:
+def test_lease_is_not_released_twice(signals: int) -> None:
     request, leased = asked(signals), Leased()
     request.node.stash[LEFT] = True
     _leave_uncalled(request, leased)
     assert leased.left == []
 
 
-def test_at_the_end_of_the_session_nobody_waits_to_see_the_stack_whole() -> None:
+def test_session_end_does_not_wait_for_steady_state() -> None:
     stack = FakeStack(World())
     leased = lease(stack, "s", lambda: Chaos(stack.timeline))
     leased.__enter__()

@@ -1,4 +1,4 @@
-"""What a bring-up refuses before anything is asked of the stack, and whom its files belong to."""
+"""The checks at bring-up, and the ownership of the files that it installs."""
 
 from __future__ import annotations
 
@@ -13,11 +13,11 @@ from pytest_rmqha.expectations import Line
 from tests.support.fakes import FakeClock
 
 
-def test_brokers_that_report_statistics_are_taken() -> None:
+def test_brokers_that_report_statistics_are_accepted() -> None:
     require_statistics({"rmq1": {"disable_stats": False}, "rmq2": {}}, "rmqha/broker:3.10")
 
 
-def test_a_broker_without_statistics_is_named_with_its_image_and_the_two_ways_out() -> None:
+def test_broker_without_statistics_is_reported_with_its_image_and_remedies() -> None:
     with pytest.raises(UserInputError) as told:
         require_statistics(
             {"rmq1": {"disable_stats": False}, "rmq2": {"disable_stats": True}, "rmq3": {"disable_stats": True}},
@@ -47,7 +47,7 @@ def test_the_cookie_belongs_to_the_images_own_user(passwd: str, ids: tuple[int, 
 
 
 class Brokers:
-    """Two brokers and their feature flag khepri_db; the second is told of a change a moment later."""
+    """Two brokers with the feature flag khepri_db. The second sees a change with a delay."""
 
     def __init__(self, line: Line, state: str) -> None:
         self.line, self.states, self.told = line, [state, state], list[tuple[str, ...]]()
@@ -87,7 +87,7 @@ ENABLED = ("rmq1", "rabbitmqctl", "enable_feature_flag", "--experimental", "khep
     ],
     ids=str,
 )
-def test_a_cluster_is_moved_to_khepri_where_it_does_not_begin_on_it(
+def test_cluster_is_migrated_to_khepri_if_that_is_not_its_default(
     monkeypatch: pytest.MonkeyPatch, line: Line, state: str, told: list[tuple[str, ...]]
 ) -> None:
     FakeClock().hold(monkeypatch, "backends.containers.bring_up")
@@ -116,7 +116,7 @@ def test_a_cluster_is_moved_to_khepri_where_it_does_not_begin_on_it(
     ],
     ids=str,
 )
-def test_a_store_that_files_or_image_have_chosen_is_not_judged_as_the_other(
+def test_store_chosen_by_the_files_or_image_must_match_the_requested_one(
     monkeypatch: pytest.MonkeyPatch, line: Line, state: str, message: str
 ) -> None:
     FakeClock().hold(monkeypatch, "backends.containers.bring_up")

@@ -149,7 +149,7 @@ def test_only_images_without_a_restart_loop_get_one() -> None:
     )
 
 
-def test_a_deployment_keeps_its_dollar_signs_and_its_restart_policy_and_gets_private_volumes() -> None:
+def test_deployment_keeps_dollars_and_restart_policy_and_gets_private_volumes() -> None:
     settings = {"environment": {"PASSWORD": "a$b${c}"}, "command": ("sh", "-c", "echo $HOME")}
     services = {"rmq1": Service(settings=settings, volumes=("/data",), hidden=("/logs",), restart="no")}
     files = Configuration.of_deployment(Deployment(Path(), topology(1, balancers=0), services))

@@ -84,7 +84,7 @@ def locations(places):
     return [place.partition(": ")[0] for place in places]
 
 
-def test_a_server_that_one_balancer_marks_down(world, explain):
+def test_server_down_on_one_balancer_points_at_that_balancer(world, explain):
     world.pages["lb2"].servers["amqp/rmq2"] = "DOWN"
     world.containers.lines["lb2"].append("Server amqp/rmq2 is DOWN, reason: Layer4 timeout, check duration: 1001ms.")
 
@@ -94,7 +94,7 @@ def test_a_server_that_one_balancer_marks_down(world, explain):
     assert locations(places) == ["lb2/haproxy.cfg:42"]
 
 
-def test_a_broker_that_every_balancer_marks_down(world, explain):
+def test_broker_down_on_every_balancer_is_diagnosed(world, explain):
     for page in world.pages.values():
         page.servers["amqp/rmq2"] = "DOWN"
     world.containers.lines["rmq2"] = ["[error] <0.9.0> Listener failed"]
@@ -106,7 +106,7 @@ def test_a_broker_that_every_balancer_marks_down(world, explain):
     assert places == ("rmq2/rabbitmq-env.conf:1: SERVER_START_ARGS=-x (not on rmq1)",)
 
 
-def test_a_check_that_always_passes(world, explain):
+def test_check_that_always_passes_is_diagnosed(world, explain):
     world.containers.lines["lb1"] += keepalived_log(*FAILING)  # just rebooted; its HAProxy is still starting
 
     evidence, places = explain(change("lb2", "check_haproxy.sh", "exec curl", "true curl"), ["take-over"], ["lb2"])
@@ -164,7 +164,7 @@ def test_a_wrong_bind_is_found_when_no_host_is_named(world, explain):
     [("40.43", "40.53", {"lb2"}), ("40.46", "40.47", {"lb2"}), ("id 111", "id 112", {"lb1", "lb2"})],
     ids=["peer", "VIP", "router id"],
 )
-def test_two_holders(world, explain, old, new, hosts):
+def test_two_vip_holders_are_diagnosed(world, explain, old, new, hosts):
     world.holders.append("lb2")
 
     _, places = explain([Replaced(KEEPALIVED, old, new)])
@@ -172,7 +172,7 @@ def test_two_holders(world, explain, old, new, hosts):
     assert {place.partition("/")[0] for place in places} == hosts
 
 
-def test_a_balancer_that_takes_the_vip_on_its_return_is_not_blamed_for_its_partners_wrong_peer(explain):
+def test_returning_balancer_is_not_blamed_for_its_partners_wrong_peer(explain):
     _, places = explain([Replaced(KEEPALIVED, "40.43", "40.53")], ["return"], ["lb1"])
 
     assert places[0].startswith("lb2/keepalived.conf:") and "unicast_peer" in places[0]
@@ -201,7 +201,7 @@ def test_keepalived_that_exited_is_quoted_while_the_brokers_still_boot(world, ex
     assert places == ("lb2/keepalived.conf:22: interface eth9 (lb1 has interface eth0)",)
 
 
-def test_a_broker_that_stays_alone(world, explain):
+def test_broker_that_does_not_join_is_diagnosed(world, explain):
     world.loses(world.nodes[2])
     common = "2026-01-01 10:00:00.1+00:00 [warning] <0.1.0> Few file handles"
     world.containers.lines |= {"rmq1": [common], "rmq3": [common, "\x1b[38;5;214m [warning] <0.2.0> No peers\x1b[0m"]}
@@ -263,7 +263,7 @@ def test_a_failed_recovery_is_diagnosed_for_the_host_that_stayed_down(world):
     ],
     ids=["expected", "layout", "missing", "extra", "mode", "secret", "conditions"],
 )
-def test_differences(configure, edits, expected):
+def test_differences_between_hosts_are_reported(configure, edits, expected):
     assert [
         str(one.location).partition(": ")[2] for one in compare(configure(*edits).members, "lb2", "lb1")
     ] == expected
@@ -278,7 +278,7 @@ def test_the_broker_that_differs_from_all_others_is_the_outlier(configure):
 @pytest.mark.parametrize(
     ("released", "acquired", "slow"), [(99, 99, "lb1"), (13, 14, "lb1"), (2, 14, "lb2"), (12, 21, "lb2")]
 )
-def test_the_slow_balancer_of_a_failover(released, acquired, slow):
+def test_slow_failover_points_at_the_slow_balancer(released, acquired, slow):
     timeline = Timeline()
     timeline.add("fault.injected", "fault", at=1)
     timeline.add("vip", "vip", "not held", released, member="lb1")

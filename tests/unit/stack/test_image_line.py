@@ -1,4 +1,4 @@
-"""An image that says which RabbitMQ it holds is judged as that line, or refused where another one was stated."""
+"""An image's RabbitMQ version determines the series, and must agree with a stated one."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ from pytest_rmqha.topology import Topology
 
 @pytest.fixture
 def held(monkeypatch: pytest.MonkeyPatch) -> dict[str, str]:
-    """image -> what its RABBITMQ_VERSION says; any other is not on the engine."""
+    """Maps each image on the fake engine to its RABBITMQ_VERSION."""
     found: dict[str, str] = {}
 
     def told(_client: object, image: str) -> str:
@@ -48,7 +48,7 @@ def asked(**given: str) -> Settings:
     ("version", "line", "store_of_it"),
     [("3.9.29", "3.9", "mnesia"), ("3.13.7", "3.13", "mnesia"), ("4.1.8", "4.1", "mnesia"), ("4.2.8", "4.2", "khepri")],
 )
-def test_the_line_is_read_off_the_image(
+def test_series_is_read_from_the_image(
     held: dict[str, str], three: Topology, version: str, line: str, store_of_it: str
 ) -> None:
     held["team/rabbit:1"] = version
@@ -59,16 +59,14 @@ def test_the_line_is_read_off_the_image(
     assert settings.sources["version"] == "detected from team/rabbit:1"
 
 
-def test_an_image_that_says_nothing_is_of_the_line_that_was_asked_for(held: dict[str, str], three: Topology) -> None:
+def test_image_without_a_version_uses_the_requested_series(held: dict[str, str], three: Topology) -> None:
     held["team/rabbit:1"] = ""
 
     assert resolve_series(asked(image="team/rabbit:1"), three).version == "3.10"
     assert resolve_series(asked(image="team/rabbit:1", version="4.1"), three).version == "4.1"
 
 
-def test_what_was_accepted_when_there_were_fewer_lines_is_judged_as_what_it_is(
-    held: dict[str, str], three: Topology
-) -> None:
+def test_formerly_accepted_series_setting_yields_the_images_real_series(held: dict[str, str], three: Topology) -> None:
     held["rabbitmq:4.2-management"] = "4.2.8"
 
     settings = resolve_series(asked(image="rabbitmq:4.2-management", version="4.0"), three)
@@ -77,7 +75,7 @@ def test_what_was_accepted_when_there_were_fewer_lines_is_judged_as_what_it_is(
 
 
 @pytest.mark.parametrize("stated", ["3.10", "4.1", "4.3"])
-def test_another_line_than_the_images_is_refused(held: dict[str, str], three: Topology, stated: str) -> None:
+def test_series_that_contradicts_the_image_is_refused(held: dict[str, str], three: Topology, stated: str) -> None:
     held["rabbitmq:4.2-management"] = "4.2.8"
 
     with pytest.raises(
@@ -87,7 +85,7 @@ def test_another_line_than_the_images_is_refused(held: dict[str, str], three: To
         resolve_series(asked(image="rabbitmq:4.2-management", version=stated), three)
 
 
-def test_an_image_older_than_every_line_is_refused(held: dict[str, str], three: Topology) -> None:
+def test_image_older_than_every_series_is_refused(held: dict[str, str], three: Topology) -> None:
     held["rabbitmq:3.7"] = "3.7.28"
 
     with pytest.raises(
@@ -97,7 +95,7 @@ def test_an_image_older_than_every_line_is_refused(held: dict[str, str], three: 
         resolve_series(asked(image="rabbitmq:3.7"), three)
 
 
-def test_the_store_has_to_be_one_of_the_images_line(held: dict[str, str], three: Topology) -> None:
+def test_store_must_be_supported_by_the_images_series(held: dict[str, str], three: Topology) -> None:
     held["team/rabbit:1"] = "4.1.8"
 
     assert str(resolve_series(asked(image="team/rabbit:1", store="khepri"), three).line) == "4.1 (khepri)"
@@ -115,11 +113,11 @@ def test_the_store_has_to_be_one_of_the_images_line(held: dict[str, str], three:
         ("rabbitmq", ""),
     ],
 )
-def test_without_the_image_its_official_name_tells(held: dict[str, str], image: str, version: str) -> None:
+def test_official_tag_gives_the_series_of_an_absent_image(held: dict[str, str], image: str, version: str) -> None:
     assert held == {}
     assert detect_version(image) == version
 
 
 @pytest.mark.parametrize(("version", "line"), [("3.13.7", "3.13"), ("3.13.7", "3.10"), ("", "3.10"), ("4.2.8", "4.2")])
-def test_a_fitting_image_and_one_that_says_nothing_are_taken(version: str, line: str) -> None:
+def test_matching_and_unversioned_images_are_accepted(version: str, line: str) -> None:
     require_series("rabbitmq:x", version, line)

@@ -1,4 +1,4 @@
-"""A cluster that is formed by hand at bring-up: who joins whom as what, and when it is left to the brokers' own files."""
+"""When the harness joins brokers at bring-up, in which order, and with which node type."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ def declared(name: str) -> Topology:
 
 
 def stack(world: World, name: str, *, alone: bool = True) -> Any:
-    """Brokers that have booted: each by itself, or together."""
+    """Return a stack of booted brokers, either separate or clustered."""
 
     def says(service: str, command: tuple[str, ...]) -> Answer:
         if "cluster_status" not in command:
@@ -41,12 +41,12 @@ def stack(world: World, name: str, *, alone: bool = True) -> Any:
     ("name", "types"),
     [("3node", ["disc"] * 3), ("3node-ram", ["ram", "disc", "ram"]), ("2disc1ram", ["disc", "disc", "ram"])],
 )
-def test_the_shipped_topologies_have_these_nodes(name: str, types: list[str]) -> None:
+def test_shipped_topologies_declare_their_node_types(name: str, types: list[str]) -> None:
     assert [broker.node_type for broker in declared(name).brokers] == types
 
 
 def commands(world: World, monkeypatch: pytest.MonkeyPatch) -> list[str]:
-    """What ``rabbitmqctl`` is asked for, in order."""
+    """Return the ``rabbitmqctl`` commands, in order."""
     asked: list[str] = []
     says = world.containers.says
 
@@ -71,7 +71,7 @@ def test_ram_nodes_join_the_disc_node_one_after_the_other(monkeypatch: pytest.Mo
     ]
 
 
-def test_a_second_disc_node_joins_as_one(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_second_disc_node_joins_as_a_disc_node(monkeypatch: pytest.MonkeyPatch) -> None:
     world = World()
     made = stack(world, "2disc1ram")
     asked = commands(world, monkeypatch)
@@ -84,14 +84,14 @@ def test_a_second_disc_node_joins_as_one(monkeypatch: pytest.MonkeyPatch) -> Non
 
 
 @pytest.mark.parametrize(("name", "alone"), [("3node", True), ("3node-ram", False)])
-def test_disc_nodes_and_a_cluster_that_stands_are_left_alone(name: str, alone: bool) -> None:
+def test_disc_only_and_already_formed_clusters_are_not_joined(name: str, alone: bool) -> None:
     world = World()
 
     assert not join_manually(stack(world, name, alone=alone))
     assert not any("join" in said for said in world.containers.done)
 
 
-def test_a_broker_that_can_not_join_keeps_the_stack_from_coming_up() -> None:
+def test_a_broker_that_cannot_join_keeps_the_stack_from_coming_up() -> None:
     world = World()
     made = stack(world, "3node-ram")
     says = world.containers.says
@@ -105,7 +105,7 @@ def test_a_broker_that_can_not_join_keeps_the_stack_from_coming_up() -> None:
         join_manually(made)
 
 
-def test_a_line_without_ram_nodes_is_refused_with_those_that_have_them() -> None:
+def test_series_without_ram_nodes_is_refused_with_alternatives() -> None:
     topology = declared("3node-ram")
 
     refuse_ram_nodes(topology, Line("3.13"))

@@ -1,4 +1,4 @@
-"""What somebody is told of a stack that is left standing: each address is one where that thing listens."""
+"""The instructions for a kept stack show the address of each service."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ from pytest_rmqha.topology import DEFAULT_SERVICES
 from tests.support.fakes import FakeStack, World
 
 
-def test_amqp_management_statistics_shells_and_the_way_out_are_told() -> None:
+def test_kept_stack_shows_its_endpoints_shells_and_removal_command() -> None:
     def member(name: str, host: int) -> Any:
         return SimpleNamespace(service=name, address=f"192.0.2.{host}")
 
@@ -63,7 +63,7 @@ def test_amqp_management_statistics_shells_and_the_way_out_are_told() -> None:
     ]
 
 
-def test_queues_of_a_killed_run_are_gone_before_the_kept_stack_is_looked_at(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_queues_of_a_killed_run_are_deleted_before_a_kept_stack_is_checked(monkeypatch: pytest.MonkeyPatch) -> None:
     stack = FakeStack(World())
     api = stack.api
     for vhost in ("rmqha.play", "rmqha.play.next", "orders"):

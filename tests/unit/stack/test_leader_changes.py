@@ -1,4 +1,4 @@
-"""Leaders as the brokers' logs tell them (lines of 3.10.8 as they were, shortened)."""
+"""Leader changes are read from the brokers' logs. The samples are shortened lines of 3.10.8."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ def told(*lines: str) -> list[LeaderChange]:
     return deduplicate_changes(leader_changes("\n".join(lines)), VHOST)
 
 
-def test_a_quorum_queues_leader_is_told_once_for_each_term() -> None:
+def test_quorum_leader_is_recorded_once_per_term() -> None:
     found = told(
         elected("46.100", "q", "rabbit@rmq2", 1),
         elected("46.200", "q", "rabbit@rmq2", 1),
@@ -38,7 +38,7 @@ def test_a_quorum_queues_leader_is_told_once_for_each_term() -> None:
     ]
 
 
-def test_who_comes_back_and_tells_of_an_old_term_moves_no_leader() -> None:
+def test_old_term_from_a_returning_broker_does_not_change_the_leader() -> None:
     found = told(elected("55.739", "q", "rabbit@rmq3", 2), elected("56.000", "q", "rabbit@rmq2", 1))
     assert [c.node for c in found] == ["rabbit@rmq3"]
 
@@ -48,7 +48,7 @@ def test_lines_of_several_brokers_come_in_the_order_of_their_time() -> None:
     assert [c.node for c in found] == ["rabbit@rmq3", "rabbit@rmq1"]
 
 
-def test_a_promoted_mirror_is_the_node_of_its_process() -> None:
+def test_promoted_mirror_is_identified_by_its_process() -> None:
     assert [(c.queue, c.node, c.term) for c in told(promoted("55.734", "ha.load", "rabbit@rmq-3.example.org"))] == [
         ("ha.load", "rabbit@rmq-3.example.org", None)
     ]
@@ -56,7 +56,7 @@ def test_a_promoted_mirror_is_the_node_of_its_process() -> None:
     assert [c.node for c in told(older)] == ["rabbit@rmq3"]
 
 
-def test_queues_of_other_vhosts_and_other_lines_are_passed_over() -> None:
+def test_other_vhosts_and_unrelated_lines_are_ignored() -> None:
     other = elected("46.100", "q", "rabbit@rmq2", 1, vhost="orders")
     vote = (
         AT.format("46.100", "46.100") + f"queue 'q' in vhost '{VHOST}': granting vote for {{'x',rabbit@rmq1}} in term 2"

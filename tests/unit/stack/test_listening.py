@@ -1,4 +1,4 @@
-"""Who runs and can't be reached: a broken promise of its files where the others can be, wrong use where nobody can."""
+"""One unreachable broker is a failure of the stack. If all are unreachable, it is a usage error."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ LOOPBACK = b"# ours\nlisteners.tcp.local = 127.0.0.1:5672\n"
 
 
 class Brokers:
-    """``open``: the ports on which each one is reached."""
+    """Fake brokers. ``open`` holds the reachable ports of each."""
 
     def __init__(self, patch: pytest.MonkeyPatch, **ports: set[int]) -> None:
         hands = FakeClock()
@@ -57,7 +57,7 @@ class Named:
         return False
 
 
-def test_one_broker_that_nobody_reaches_is_named_with_its_line(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_single_unreachable_broker_is_reported_with_its_line(monkeypatch: pytest.MonkeyPatch) -> None:
     stack: Any = Brokers(monkeypatch, a={5672, 15672}, b={15672}, c={5672, 15672})
     with pytest.raises(StackNotUp) as told:
         listening.await_listeners(stack)
@@ -97,18 +97,18 @@ def test_the_classic_file_is_named_too(monkeypatch: pytest.MonkeyPatch) -> None:
         listening.await_listeners(stack)
 
 
-def test_where_no_broker_listens_the_harness_is_used_wrongly(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_no_reachable_broker_is_a_usage_error(monkeypatch: pytest.MonkeyPatch) -> None:
     stack: Any = Brokers(monkeypatch, a={5672}, b={5672})
     with pytest.raises(UserInputError, match="rabbitmq_management"):
         listening.await_listeners(stack)
 
 
-def test_brokers_that_listen_are_taken(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_listening_brokers_are_accepted(monkeypatch: pytest.MonkeyPatch) -> None:
     stack: Any = Brokers(monkeypatch, a={5672, 15672}, b={5672, 15672})
     listening.await_listeners(stack)
 
 
-def test_a_broker_that_listens_is_not_taken_before_its_start_script_ends(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_listening_broker_is_not_ready_before_its_start_script_ends(monkeypatch: pytest.MonkeyPatch) -> None:
     stack: Any = Brokers(monkeypatch, a={5672, 15672}, b={5672, 15672})
     stack.nodes[1].runs_start_script = lambda: True
 
@@ -116,13 +116,13 @@ def test_a_broker_that_listens_is_not_taken_before_its_start_script_ends(monkeyp
         listening.await_listeners(stack)
 
 
-def test_brokers_are_looked_for_where_their_settings_say(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_brokers_are_probed_at_their_configured_ports(monkeypatch: pytest.MonkeyPatch) -> None:
     stack: Any = Brokers(monkeypatch, a={5673, 8080}, b={5673, 8080})
     stack.services = Services(amqp=ServiceEndpoint(5673), management=ServiceEndpoint(8080, prefix="/mq"))
     listening.await_listeners(stack)
 
 
-def test_brokers_that_do_not_come_up_are_governed_by_what_forms_the_cluster(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_failed_start_points_at_the_cluster_formation_settings(monkeypatch: pytest.MonkeyPatch) -> None:
     stack: Any = Brokers(monkeypatch, a={5672, 15672}, b=set(), c=set())
     stack.engine.exec = lambda *_: SimpleNamespace(code=69)  # check_running, of a broker that still boots
 
@@ -146,7 +146,7 @@ def boot(error: str) -> str:
     ],
     ids=["twice", "once", "two errors", "a known race", "three errors"],
 )
-def test_nobody_waits_for_a_broker_whose_boot_fails_again_in_the_same_way(monkeypatch, log, said):
+def test_repeated_boot_failure_ends_the_wait(monkeypatch, log, said):
     stack: Any = Brokers(monkeypatch, a={5672, 15672}, b=set())
     stack.engine.exec, stack.engine.logs = lambda *_: SimpleNamespace(code=69), lambda _: log
 
@@ -164,7 +164,7 @@ def test_nobody_waits_for_a_broker_whose_boot_fails_again_in_the_same_way(monkey
         ("", {"RABBITMQ_NODE_IP_ADDRESS": "::1"}, "the Compose file's environment: RABBITMQ_NODE_IP_ADDRESS=::1"),
     ],
 )
-def test_one_broker_that_a_variable_puts_out_of_reach_is_red_with_its_line(
+def test_broker_made_unreachable_by_a_variable_fails_with_its_line(
     text: str, environment: dict[str, str], named: str, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     stack: Any = Brokers(monkeypatch, a={5672, 15672}, b={15672}, c={5672, 15672})

@@ -1,4 +1,4 @@
-"""A machine made ready: everything that is missing in one message, images that are missing got, nothing else."""
+"""Preparing a machine reports all obstacles in one message, and provides only the missing images."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ def check(name: str, found: bool | None, *, stops: bool = True, seen: str = "") 
     return MachineRequirement(name, lambda: (found, seen or f"{name} as it is"), f"mend {name}", stops)
 
 
-def test_all_that_stops_a_run_is_in_one_message() -> None:
+def test_all_obstacles_are_reported_in_one_message() -> None:
     with pytest.raises(ToolFailed) as raised:
         machine.check_requirements([check("a", False), check("b", True), check("c", False)], print)
     assert str(raised.value).splitlines()[1:] == [
@@ -35,13 +35,13 @@ def test_all_that_stops_a_run_is_in_one_message() -> None:
     ]
 
 
-def test_one_cause_is_said_once() -> None:
+def test_each_cause_is_reported_once() -> None:
     with pytest.raises(ToolFailed) as raised:
         machine.check_requirements([check("a", False, seen="no docker"), check("b", False, seen="no docker")], print)
     assert str(raised.value).count("no docker") == 1
 
 
-def test_what_is_short_is_tried_and_what_is_not_known_is_looked_at_again() -> None:
+def test_low_resources_are_tolerated_and_unknown_results_are_rechecked() -> None:
     said: list[str] = []
     unknown = check("later", None)
     assert machine.check_requirements([check("disk", False, stops=False), unknown], said.append) == [unknown]
@@ -49,7 +49,7 @@ def test_what_is_short_is_tried_and_what_is_not_known_is_looked_at_again() -> No
 
 
 @pytest.mark.parametrize(("override", "error"), [(None, ToolFailed), ("mine:1", UserInputError)])
-def test_an_image_that_can_not_be_had_is_wrong_use_only_where_somebody_named_it(
+def test_unavailable_image_is_a_usage_error_only_if_the_user_named_it(
     monkeypatch: pytest.MonkeyPatch, override: str | None, error: type[Exception]
 ) -> None:
     wanted = [SimpleNamespace(tag="here", override=None), SimpleNamespace(tag="gone", override=override)]
@@ -70,7 +70,7 @@ def test_an_image_that_can_not_be_had_is_wrong_use_only_where_somebody_named_it(
     assert asked == ["gone"]
 
 
-def test_the_image_that_is_upgraded_to_is_got_with_the_others(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_upgrade_image_is_provided_with_the_others(monkeypatch: pytest.MonkeyPatch) -> None:
     got: list[str] = []
     monkeypatch.setattr(from_settings, "declared_topology", lambda *_, **__: SimpleNamespace(images=()))
     monkeypatch.setattr(from_settings, "resolve_series", lambda settings, _: replace(settings, upgrade_line="4.2"))
@@ -112,7 +112,7 @@ def test_the_engine_is_installed_by_the_shipped_script(
         (signal.SIGINT, INTERRUPTED),
     ],
 )
-def test_what_ends_it_before_the_run_never_says_unsafe(
+def test_error_before_the_run_never_exits_as_unsafe(
     monkeypatch: pytest.MonkeyPatch, end: Exception | signal.Signals, code: int
 ) -> None:
     def make_ready(*_: object, **__: object) -> None:
@@ -141,7 +141,7 @@ def test_settings_are_read_as_pytest_reads_them(monkeypatch: pytest.MonkeyPatch)
 
 
 @pytest.mark.usefixtures("no_settings")
-def test_reports_go_beside_the_run_unless_somebody_says_where(tmp_path: Path) -> None:
+def test_reports_are_written_beside_the_run_by_default(tmp_path: Path) -> None:
     def reports(*words: str) -> list[str]:
         line = verify.command_line(words, verify.parse_settings(words), reports=True)
         return [word for word in line if word.startswith(("--junitxml", "--alluredir", "--clean"))]

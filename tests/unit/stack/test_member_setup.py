@@ -1,4 +1,4 @@
-"""The check of a member's files sees what the member will: variables, mounts, names, and a certificate where none is brought."""
+"""A member's files are checked with its variables, mounts, host names and generated certificates."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ def haproxy(text: str = TLS) -> ConfigFile:
 
 
 class Container:
-    """``has``: paths that its image brings."""
+    """A fake container. ``has`` lists the paths in its image."""
 
     def __init__(self, has: set[str], **created: Any) -> None:
         self.has, self.created, self.put = has, created, list[str]()
@@ -69,7 +69,7 @@ class Docker:
 
 
 def looked_at(engine: Docker, **of_balancer: Any) -> tuple[Container, list[str]]:
-    """The balancer's container, and what was said of a certificate."""
+    """Run the check. Return the balancer's container and the findings about certificates."""
     topology = Topology(
         "t",
         (BrokerSpec("mq1", "mq1.example.org", "192.0.2.1", environment=(("RABBITMQ_NODENAME", "rabbit@one"),)),),
@@ -100,7 +100,7 @@ def test_a_check_has_the_members_variables_mounts_host_name_and_the_names_of_the
     ]
 
 
-def test_a_certificate_that_nobody_brings_is_made_and_said_with_its_line() -> None:
+def test_missing_certificate_is_generated_and_reported_with_its_line() -> None:
     container, said = looked_at(Docker())
     assert (container.put[-1], said) == ("/etc/haproxy/tls/mq.pem", ["/mine/haproxy.cfg:2"])
 
@@ -110,13 +110,13 @@ def test_a_certificate_of_the_image_or_of_a_mount_is_left_alone() -> None:
         assert (said, "/etc/haproxy/tls/mq.pem" in container.put) == ([], False)
 
 
-def test_the_run_puts_the_same_certificates() -> None:
+def test_run_installs_the_same_certificates_as_the_check() -> None:
     put: list[Any] = []
     generate_certificates(BalancerSpec("lb1", "lb1", "192.0.2.11"), [haproxy()], lambda _: False, put.extend)
     assert [(file.path, file.content) for file in put] == [("/etc/haproxy/tls/mq.pem", generate_pem())]
 
 
-def test_what_is_made_is_a_certificate_with_its_key(tmp_path: Path) -> None:
+def test_generated_file_has_a_certificate_and_its_key(tmp_path: Path) -> None:
     (tmp_path / "made.pem").write_bytes(generate_pem())
     ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER).load_cert_chain(tmp_path / "made.pem")
 
@@ -134,7 +134,7 @@ def test_certificates_are_named_by_haproxy_and_by_brokers_as_files_and_folders()
     ]
 
 
-def test_what_a_member_reads_of_its_host_is_known() -> None:
+def test_host_paths_that_a_member_reads_are_known() -> None:
     body = {
         "volumes": [
             {"type": "bind", "source": "/srv/tls", "target": "/tls", "read_only": True},
@@ -153,7 +153,7 @@ def test_what_a_member_reads_of_its_host_is_known() -> None:
 
 @pytest.fixture(autouse=True)
 def nothing_else_is_said(monkeypatch: pytest.MonkeyPatch) -> None:
-    """These containers say nothing, which is a finding of its own for each check."""
+    """Suppress the findings that the empty output of the fake containers would cause."""
     monkeypatch.setattr("pytest_rmqha.backends.containers.preflight.check_stack", lambda *_: [])
 
 
@@ -164,7 +164,7 @@ def test_a_folder_with_a_dot_in_its_name_gets_a_certificate_inside(folder: str) 
     assert found.place == str(Path(folder) / "rmqha.pem")
 
 
-def test_what_a_crt_list_names_and_nobody_brings_is_lacking_with_its_line() -> None:
+def test_missing_crt_list_entry_is_reported_with_its_line() -> None:
     cfg = haproxy("global\n  crt-base /tls\nlisten a\n  bind :1 ssl crt-list /list\n")
     listed = ConfigFile("list", Path("list"), "/list", b"# ours\na.pem mq.org\nb.pem\n@store/c\n/other/mq\n", 0o644)
     brought = ConfigFile("b.pem", Path("b.pem"), "/tls/b.pem", b"", 0o644)

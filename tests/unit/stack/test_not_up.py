@@ -1,4 +1,4 @@
-"""A configuration that does not come up: one line with what was seen and where to look."""
+"""A stack that does not start is reported in one line, with the observation and the suspect lines."""
 
 from __future__ import annotations
 
@@ -59,24 +59,24 @@ def findings(*members: str) -> list[Finding]:
     return [Finding(f"/tmp/x/config/{m}/keepalived.conf", 22, WARNING, "virtual_router_id differs") for m in members]
 
 
-def test_the_first_line_has_what_was_seen_and_the_doubtful_lines() -> None:
+def test_first_line_has_the_observation_and_the_suspect_lines() -> None:
     first, _, rest = str(judged(StackNotUp(SEEN), findings("lb1", "lb2", "lb3"))).partition("\n")
 
     assert "2 holders" in first and "lb2/keepalived.conf:22: virtual_router_id differs" in first and "lb3" not in first
     assert rest == "more"
 
 
-def test_a_file_that_lacks_something_has_no_line_of_it() -> None:
+def test_missing_setting_has_no_line_number() -> None:
     finding = Finding("/tmp/x/config/lb1/keepalived.conf", 0, WARNING, "unicast_peer names nobody")
 
     assert "; see lb1/keepalived.conf: unicast_peer names nobody\n" in str(judged(StackNotUp(SEEN), [finding]))
 
 
-def test_without_a_doubt_nothing_is_pointed_at() -> None:
+def test_no_location_is_shown_without_findings() -> None:
     assert "; see" not in str(judged(StackNotUp(SEEN), []))
 
 
-def test_what_governs_the_problem_follows_the_doubts_and_repeats_none() -> None:
+def test_suspects_follow_the_findings_without_duplicates() -> None:
     suspects = [
         Location("lb1/keepalived.conf", 22, "virtual_router_id 7", "must fit"),
         Location("lb1/keepalived.conf", 2, "auth_pass ***", "…"),
@@ -141,7 +141,7 @@ def alone(world: World) -> None:
 
 
 def seen_in(amiss: Callable[[World], None], patch: pytest.MonkeyPatch) -> StackNotUp:
-    """What the wait for steady state raises in a world where this is amiss."""
+    """Return the error of the wait for steady state on a stack with this problem."""
     world = World()
     amiss(world)
     FakeClock(stride=30).hold(patch, "steady")
@@ -192,7 +192,7 @@ def test_a_problem_leads_to_the_line_of_the_mistake(
     assert classify_first_suspect(BY_ID[mutant], failure.locations) == THE_LINE
 
 
-def test_brokers_that_do_not_find_each_other_are_governed_by_their_lists(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_unclustered_brokers_point_at_their_peer_lists(monkeypatch: pytest.MonkeyPatch) -> None:
     FakeClock(stride=30).hold(monkeypatch, "backends.containers.bring_up")
     views = [SimpleNamespace(name=name, service=name, running_peers=lambda name=name: {name}) for name in ("a", "b")]
     stack: Any = SimpleNamespace(nodes=views)
@@ -223,12 +223,12 @@ def test_a_broker_that_alone_rejects_the_administrator_is_in_another_cluster(rej
 
 
 @pytest.mark.parametrize("line", LINES)
-def test_the_reference_has_no_suspect_whatever_is_amiss(line: str, tmp_path: Path) -> None:
+def test_reference_has_no_suspect_for_any_problem(line: str, tmp_path: Path) -> None:
     assert locate_suspects(write_reference(line, tmp_path / "config"), UNHEALTHY, line) == []
 
 
 @pytest.mark.parametrize("change", SOUND, ids=lambda change: change.id)
-def test_no_harmless_stack_has_one(change: Harmless, tmp_path: Path) -> None:
+def test_harmless_stacks_have_no_suspect(change: Harmless, tmp_path: Path) -> None:
     assert locate_suspects(change.write(tmp_path / "config"), UNHEALTHY, change.line) == []
 
 
@@ -302,11 +302,11 @@ def test_a_line_that_does_harm_is_named(measure: str, edit: Edit, line: str, tmp
     assert line in str(place)
 
 
-def test_each_measure_has_its_rules() -> None:
+def test_each_symptom_has_rules() -> None:
     assert {*Measure} <= RULES.keys()
 
 
-def test_what_a_block_raises_knows_each_broken_measure_once() -> None:
+def test_error_lists_each_failed_symptom_once() -> None:
     seen = [Problem("a", Measure.DISK), Problem("b"), Problem("c", Measure.DISK), Problem("d", Measure.UP)]
 
     with pytest.raises(InvariantNotUpheld) as raised, blaming(problem.measure for problem in seen):
@@ -315,7 +315,7 @@ def test_what_a_block_raises_knows_each_broken_measure_once() -> None:
     assert re.fullmatch(r"rmq1: a", seen[0].of("rmq1")) and seen[0].of("rmq1").measure == Measure.DISK
 
 
-def test_a_doubt_about_something_else_comes_behind_what_governs_the_problem() -> None:
+def test_unrelated_finding_comes_after_the_suspects() -> None:
     said = str(
         judged(
             StackNotUp(SEEN), findings("lb1"), [Location("config/rabbitmq.conf", 9, "disk_free_limit.absolute = 9TB")]

@@ -1,4 +1,4 @@
-"""What checkers say becomes findings with file and line, and what no checker sees is said too. Outputs are real ones."""
+"""Recorded output of the programs' own checks, and the static checks, yield findings with file and line."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ def shown(findings: list[Finding]) -> list[tuple[str, int, str]]:
     return [(Path(f.file).name, f.line, f.severity) for f in findings]
 
 
-def test_haproxy_of_2_6() -> None:
+def test_output_of_haproxy_2_6_is_parsed() -> None:
     said = """\
 [NOTICE]   (9788) : haproxy version is 2.6.12-1+deb12u4
 [WARNING]  (9788) : config : missing timeouts for frontend 'x'.
@@ -52,7 +52,7 @@ def test_haproxy_of_2_6() -> None:
     assert found[2].text == "'server a/b' : could not resolve address 'nowhere'."
 
 
-def test_haproxy_of_2_2_and_one_without_a_word() -> None:
+def test_output_of_haproxy_2_2_and_a_silent_failure_are_parsed() -> None:
     said = (
         "[ALERT] 270/103500 (8) : parsing [/etc/haproxy/haproxy.cfg:12] : unknown keyword 'x' in 'defaults' section\n"
     )
@@ -82,12 +82,12 @@ KEEPALIVED = "(/etc/keepalived/keepalived.conf: Line 8) Truncating auth_pass to 
         ("", 1, ERROR),
     ],
 )
-def test_what_a_code_of_keepalived_means_depends_on_its_version(version: str, code: int, severity: str) -> None:
+def test_meaning_of_a_keepalived_exit_code_depends_on_the_version(version: str, code: int, severity: str) -> None:
     assert shown(parse_keepalived_output(code, KEEPALIVED, version)) == [("keepalived.conf", 8, severity)]
     assert shown(parse_keepalived_output(code, "", version)) == [("keepalived.conf", 0, severity)]
 
 
-def test_keepalived_does_not_start_without_its_interface_whatever_its_code_says() -> None:
+def test_missing_interface_is_an_error_whatever_keepalived_returns() -> None:
     said = (
         "(Line 22) WARNING - interface em1 for vrrp_instance a doesn't exist\n"
         "Non-existent interface specified in configuration\n"
@@ -97,12 +97,12 @@ def test_keepalived_does_not_start_without_its_interface_whatever_its_code_says(
     assert found[0].text.startswith("interface em1")
 
 
-def test_words_of_keepalived_count_even_where_its_code_is_0() -> None:
+def test_keepalived_messages_count_even_with_exit_code_0() -> None:
     assert parse_keepalived_output(0, "", "Keepalived v2.2.7") == []
     assert shown(parse_keepalived_output(0, KEEPALIVED, "Keepalived v2.1.5")) == [("keepalived.conf", 8, WARNING)]
 
 
-def test_the_broker_names_the_key_and_we_find_its_line() -> None:
+def test_key_rejected_by_the_broker_is_traced_to_its_line() -> None:
     conf = file("rabbitmq.conf", "# heartbeat = 1\nheartbeat = twenty\nlog.fiel = false\n")
     rows = [
         ["error", conf.target, "0", "Conf file attempted to set unknown variable: log.fiel"],
@@ -115,7 +115,7 @@ def test_the_broker_names_the_key_and_we_find_its_line() -> None:
     assert [f.line for f in parse_broker_output(rows, [conf])] == [3, 2, 2, 2, 2]
 
 
-def test_a_path_that_nobody_has_and_a_script_that_cannot_run() -> None:
+def test_missing_path_and_unexecutable_script_are_reported() -> None:
     conf = file("keepalived.conf", 'script "/usr/local/bin/a.sh"\nnotify "/usr/local/bin/b.sh"\ninclude /etc/x.inc\n')
     states = {"/usr/local/bin/a.sh": "plain", "/usr/local/bin/b.sh": "absent", "/etc/x.inc": "plain"}
     found = check_paths([conf], states)
@@ -168,7 +168,7 @@ def vrrp(**others: str) -> ConfigFile:
         ({}, {"user": ""}, "without script_user"),
     ],
 )
-def test_what_two_balancers_disagree_on(one: dict[str, str], other: dict[str, str], message: str) -> None:
+def test_mismatches_between_balancers_are_reported(one: dict[str, str], other: dict[str, str], message: str) -> None:
     both = {"lb1": [vrrp(**one)], "lb2": [vrrp(**{"peer": "198.18.40.43", **other})]}
     found = check_members({}, both, ADDRESSES, "3.10")
     assert len(found) == 1
@@ -176,12 +176,12 @@ def test_what_two_balancers_disagree_on(one: dict[str, str], other: dict[str, st
     assert (found[0].severity, GOOD["secret"] in found[0].text) == (WARNING, False)
 
 
-def test_two_balancers_that_agree_in_the_eight_characters_that_count() -> None:
+def test_only_eight_characters_of_vrrp_passwords_are_compared() -> None:
     both = {"lb1": [vrrp()], "lb2": [vrrp(peer="198.18.40.43", secret="abcdefgh2")]}
     assert check_members({}, both, ADDRESSES, "3.10") == []
 
 
-def test_what_is_included_counts() -> None:
+def test_included_files_are_checked() -> None:
     def side(secret: str, peer: str) -> list[ConfigFile]:
         text = VRRP.format(**{**GOOD, "peer": peer}).replace("auth_pass abcdefgh1", "include /etc/keepalived/p.inc")
         included = file("p.inc", f"auth_pass {secret}\n", target="/etc/keepalived/p.inc")
@@ -202,7 +202,7 @@ def test_what_is_included_counts() -> None:
         ("²", "defaults\n timeout client 1s\n", []),
     ],
 )
-def test_the_heartbeat_against_the_time_outs(heartbeat: str, haproxy: str, found: list[Any]) -> None:
+def test_heartbeat_is_checked_against_the_timeouts(heartbeat: str, haproxy: str, found: list[Any]) -> None:
     brokers = {"rmq1": [file("rabbitmq.conf", f"heartbeat = {heartbeat}\n")]}
     assert shown(check_members(brokers, {"lb1": [file("haproxy.cfg", haproxy)]}, ADDRESSES, "3.10")) == found
 
@@ -238,13 +238,13 @@ def policy(pattern: str, vhost: str, **definition: object) -> dict[str, Any]:
         ('{"permissions": [{"user": "a", "vhost": "/"}]}', 1, ERROR, "permissions: a lacks configure, write, read"),
     ],
 )
-def test_definitions_that_cannot_be_imported(text: str, line: int, severity: str, words: str) -> None:
+def test_definitions_that_cannot_be_imported_are_reported(text: str, line: int, severity: str, words: str) -> None:
     (found,) = definitions(text)
     assert (found.line, found.severity) == (line, severity)
     assert words in found.text
 
 
-def test_what_is_imported_once_the_cluster_has_formed_is_read_before_anything_starts(tmp_path: Path) -> None:
+def test_definitions_imported_after_boot_are_checked_in_advance(tmp_path: Path) -> None:
     file = tmp_path / "topology.json"
     assert read_topology_to_import([tmp_path], None, []) is None
     file.symlink_to(tmp_path / "nowhere")
@@ -274,7 +274,7 @@ SCRIPTS = {
 }
 
 
-def test_what_the_shells_say_of_scripts() -> None:
+def test_shell_errors_in_scripts_are_reported() -> None:
     said = (
         '/etc/keepalived/dash.sh: 4: Syntax error: end of file unexpected (expecting "then")\n'
         "/etc/keepalived/bash.sh: line 3: syntax error near unexpected token `fi'\n"
@@ -298,7 +298,7 @@ def test_what_the_shells_say_of_scripts() -> None:
         ("1024", "global\n  log x\n\n# maxconn\ndefaults\n  maxconn 90000\n", []),
     ],
 )
-def test_connections_that_this_engine_has_no_files_for(most: str, lines_: str, found: list[Any]) -> None:
+def test_connection_limit_above_the_open_file_limit_is_reported(most: str, lines_: str, found: list[Any]) -> None:
     seen = check_file_limit(most, [file("haproxy.cfg", lines_)])
     assert shown(seen) == found
     assert not seen or "needs about 40100 open files, but the container allows 20000" in seen[0].text
@@ -313,7 +313,7 @@ def test_a_script_from_another_system_has_no_interpreter() -> None:
 
 
 def test_each_script_is_read_by_the_shell_that_it_names(tmp_path: Path) -> None:
-    """The very text that runs in the container, here with paths of its own."""
+    """The container's script runs here unchanged, on temporary paths."""
     for path, text in SCRIPTS.items():
         (tmp_path / Path(path).name).write_text(text)
     files = [
@@ -333,7 +333,7 @@ def test_each_script_is_read_by_the_shell_that_it_names(tmp_path: Path) -> None:
     ]
 
 
-def test_a_policy_that_reaches_no_queue() -> None:
+def test_policy_that_matches_no_queue_is_reported() -> None:
     body = {
         "queues": [queue("ha.x", "app")],
         "policies": [policy("^ha", "/"), policy("^z", "app")],
@@ -354,7 +354,7 @@ def test_a_pattern_that_python_would_read_otherwise_is_left_to_the_broker(patter
     assert definitions(json.dumps({"queues": [queue("ha", "/")], "policies": [policy(pattern, "/")]})) == []
 
 
-def test_mirroring_carried_to_4() -> None:
+def test_mirroring_policy_on_rabbitmq_4_is_reported() -> None:
     body = json.dumps({"policies": [policy(".*", "/", **{"ha-mode": "all"})]})
     assert definitions(body, "3.13") == []
     assert ["sets ha-mode, but mirroring was removed in 4.0" in f.text for f in definitions(body, "4.0")] == [True]

@@ -1,4 +1,4 @@
-"""What a manifest says of the machine and of the images, whatever of it can be had."""
+"""The manifest records the available facts about the machine and the images."""
 
 from __future__ import annotations
 
@@ -39,12 +39,12 @@ def test_each_member_has_the_tag_that_it_was_made_from() -> None:
     assert versions.image_tags(asked) == {"rmq1": "rmqha/broker:3.10-0123456789ab", "lb1": "mine:latest"}
 
 
-def test_tags_that_cannot_be_had_are_said() -> None:
+def test_unavailable_tags_are_reported() -> None:
     with pytest.raises(ToolFailed, match="the containers of run x: nobody answers"):
         versions.image_tags(engine(containers=SimpleNamespace(list=refused)))
 
 
-def test_the_machine_is_told_as_far_as_it_is_known(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_known_facts_of_the_machine_are_recorded(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(versions, "require_compose", lambda: "2.5.0")
     assert versions.read_docker_versions(engine(version=lambda: {"Version": "20.10.24"})) == {
         "engine": "20.10.24",

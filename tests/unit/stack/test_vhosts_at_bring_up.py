@@ -1,4 +1,4 @@
-"""A vhost that one broker never started, because two imported it at the same moment, is started by the harness, and said."""
+"""The harness starts and reports a vhost that stayed down because two brokers imported it at once."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ from tests.support.fakes import FakeClock
 
 
 class Api:
-    """Two brokers; the vhost ``a/b`` stands still on the second until it is told to start (``obeys``)."""
+    """Two brokers. The vhost ``a/b`` is down on the second, which starts it on request if ``obeys`` is set."""
 
     def __init__(self, obeys: bool) -> None:
         self.state, self.obeys, self.told = "stopped", obeys, []

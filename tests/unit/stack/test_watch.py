@@ -1,4 +1,4 @@
-"""Watchers: what they write, and when what they last wrote is worth nothing."""
+"""Watchers record changes, and count as blind when their probe hangs or their thread ends."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ SOON = seconds(WAIT_TIMEOUT)
 
 
 class Looks:
-    """Answers with what is the case, unless it is told to hang or to end its thread."""
+    """A probe that returns the current state, unless it is set to hang or to end its thread."""
 
     def __init__(self) -> None:
         self.state, self.done = "held", 0
@@ -57,7 +57,7 @@ def told(watch: Watch) -> list[str]:
 
 
 def hanging(watch: Watch, looks: Looks, monkeypatch: pytest.MonkeyPatch) -> None:
-    """Its first look is seen, the next one hangs, and that for longer than it may."""
+    """A watcher whose first probe succeeds, and whose second hangs beyond the limit."""
     watch.start()
     until(lambda: looks.done, "the first look")
     looks.free.clear()
@@ -65,7 +65,7 @@ def hanging(watch: Watch, looks: Looks, monkeypatch: pytest.MonkeyPatch) -> None
     until(lambda: watch.is_stalled, "the watcher blind")
 
 
-def test_a_change_is_written_once_and_a_look_that_answers_is_not_blind(watch: Watch, looks: Looks) -> None:
+def test_responsive_watcher_records_each_change_once(watch: Watch, looks: Looks) -> None:
     watch.start()
     until(lambda: looks.done > 3, "some looks")
     looks.state = "not held"
@@ -83,7 +83,7 @@ def test_a_watcher_whose_thread_has_ended_is_blind(watch: Watch, looks: Looks) -
     until(lambda: watch.is_stalled, "the watcher blind")
 
 
-def test_a_slow_look_is_not_blind_yet(watch: Watch, looks: Looks) -> None:
+def test_slow_probe_does_not_make_the_watcher_blind(watch: Watch, looks: Looks) -> None:
     looks.free.clear()
     watch.start()
     until(lambda: watch._probing_since, "the look begun")
@@ -92,7 +92,7 @@ def test_a_slow_look_is_not_blind_yet(watch: Watch, looks: Looks) -> None:
     looks.free.set()
 
 
-def test_a_look_that_hangs_is_blind_and_what_it_last_said_is_taken_back(
+def test_hanging_probe_makes_the_watcher_blind_and_retracts_its_state(
     watch: Watch, looks: Looks, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     hanging(watch, looks, monkeypatch)
@@ -105,7 +105,7 @@ def test_a_look_that_hangs_is_blind_and_what_it_last_said_is_taken_back(
         fresh.stop()
 
 
-def test_a_look_that_ends_after_all_writes_nothing_beside_the_one_in_its_place(
+def test_replaced_probe_records_nothing_when_it_finishes_late(
     watch: Watch, looks: Looks, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     hanging(watch, looks, monkeypatch)

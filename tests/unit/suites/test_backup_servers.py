@@ -23,7 +23,7 @@ def experiment(monkeypatch: pytest.MonkeyPatch) -> Any:
 
 
 def stage(*backups: int, other: tuple[int, ...] | None = None) -> Any:
-    """``backups``: numbers of the brokers that wait on lb1, which has the VIP; ``other``: on lb2."""
+    """Return a stage. ``backups`` numbers the backup brokers on lb1, which holds the VIP, and ``other`` those on lb2."""
     world = World()
     files = {}
     for name, waiting in (("lb1", backups), ("lb2", backups if other is None else other)):
@@ -46,7 +46,7 @@ def stage(*backups: int, other: tuple[int, ...] | None = None) -> Any:
         ((), (1, 2), [], None),
     ],
 )
-def test_who_waits_is_what_the_holder_of_the_vip_says(
+def test_backups_are_read_from_the_vip_holder(
     experiment: Any, backups: tuple[int, ...], other: tuple[int, ...] | None, waiting: list[str], serving: str | None
 ) -> None:
     seen = stage(*backups, other=other)
@@ -58,14 +58,16 @@ def test_who_waits_is_what_the_holder_of_the_vip_says(
 
 
 @pytest.mark.parametrize(("balancers", "waiting"), [(2, ["rmq3"]), (1, ["rmq2", "rmq3"]), (0, [])])
-def test_without_a_vip_a_backup_waits_on_every_haproxy(experiment: Any, balancers: int, waiting: list[str]) -> None:
+def test_without_a_vip_a_backup_must_be_one_on_every_haproxy(
+    experiment: Any, balancers: int, waiting: list[str]
+) -> None:
     seen = stage(2, 3, other=(3,))
     seen.stack.vip, seen.balancers = None, seen.balancers[:balancers]
 
     assert [str(node) for node in experiment("probes.backup_servers").backup_brokers(seen)] == waiting
 
 
-def test_one_that_waits_has_to_be_up_on_both_balancers(experiment: Any) -> None:
+def test_backup_must_be_up_on_both_balancers(experiment: Any) -> None:
     seen = stage(2, 3)
     waiting = experiment("probes.backup_servers").backup_brokers(seen)
     assert experiment("probes.backup_servers").describe_unready(seen, waiting) == ()
@@ -88,7 +90,7 @@ def test_one_that_waits_has_to_be_up_on_both_balancers(experiment: Any) -> None:
         ((C,), {A: 12}, [f"{B} received no connections", f"{A} received 100 %"]),
     ],
 )
-def test_connections_are_spread_over_those_that_serve(
+def test_connections_are_spread_over_the_active_servers(
     experiment: Any, waiting: tuple[str, ...], by_broker: dict[str, int], unfair: list[str]
 ) -> None:
     peace = experiment("baseline.healthy_stack").HealthyStack(

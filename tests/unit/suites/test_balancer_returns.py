@@ -94,9 +94,7 @@ def hands(experiment: Any, monkeypatch: pytest.MonkeyPatch) -> FakeClock:
 
 
 @pytest.mark.parametrize("name", ["rabbit", ""])
-def test_clients_of_a_vip_that_leads_to_the_management_alone_ask_for_it(
-    experiment: Any, hands: FakeClock, name: str
-) -> None:
+def test_management_only_vip_is_probed_with_management_requests(experiment: Any, hands: FakeClock, name: str) -> None:
     stage = SimpleNamespace(services=Services(amqp_at_vip=None), name_through_the_vip=lambda: name)
 
     assert experiment("baseline.balancer_failover")._is_served(stage, None) is bool(name)
@@ -117,12 +115,12 @@ def counted(experiment: Any, hands: FakeClock, timeline: Timeline) -> Counted:
     return count
 
 
-def test_a_return_that_waits_its_turn_interrupts_nobody(counted: Counted, hands: FakeClock) -> None:
+def test_return_without_preemption_causes_no_interruption(counted: Counted, hands: FakeClock) -> None:
     assert counted() == (0, "")
     assert hands.at == pytest.approx(132.0)
 
 
-def test_a_preemption_at_the_end_of_the_look_counts(counted: Counted, timeline: Timeline) -> None:
+def test_preemption_at_the_end_of_the_observation_counts(counted: Counted, timeline: Timeline) -> None:
     timeline.add("vip", VIP, at=123.0, member="lb2", held=False)
     timeline.add("vip", VIP, at=123.2, member="lb1", held=True)
 
@@ -130,7 +128,7 @@ def test_a_preemption_at_the_end_of_the_look_counts(counted: Counted, timeline: 
     assert counted(watched=12.0) == (1, "")
 
 
-def test_a_return_that_nobody_saw_is_not_counted_as_quiet(counted: Counted, timeline: Timeline) -> None:
+def test_unobserved_return_does_not_count_as_uninterrupted(counted: Counted, timeline: Timeline) -> None:
     timeline.add("vip", VIP, "unanswered", at=112.0, member="lb2", held=True)
 
     count, unseen = counted()
@@ -146,7 +144,7 @@ def test_a_return_that_is_due_too_late_is_not_watched(counted: Counted, hands: F
     assert hands.at == 110.0
 
 
-def test_without_a_take_over_there_is_no_return_to_judge(counted: Counted) -> None:
+def test_without_a_takeover_there_is_no_return_to_judge(counted: Counted) -> None:
     assert counted(taken_after=None)[1].startswith("the VIP was not taken over")
 
 
@@ -169,10 +167,10 @@ def test_a_balancer_that_came_back_just_now_settles_first(
 
 
 @pytest.mark.parametrize(("how", "moves"), [("host killed", True), ("haproxy frozen", False)])
-def test_what_a_dead_host_held_besides_has_to_move_too(
+def test_other_vips_of_a_dead_host_must_move_too(
     experiment: Any, monkeypatch: pytest.MonkeyPatch, how: str, moves: bool
 ) -> None:
-    """An address of its own that another program serves, and one that the other balancer had anyway."""
+    """The host also has an address that another program serves, and one that its partner already held."""
 
     def never(_heir: str, **_: Any) -> None:
         raise InvariantNotUpheld("nobody took it")

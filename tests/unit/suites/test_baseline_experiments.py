@@ -25,7 +25,7 @@ def experiment(monkeypatch: pytest.MonkeyPatch) -> Any:
     return lambda name: importlib.import_module(f"experiments.{name}")
 
 
-def test_a_queue_is_read_once_the_broker_has_told_its_policies(experiment: Any) -> None:
+def test_queue_is_read_once_the_broker_reports_its_policies(experiment: Any) -> None:
     fresh = {"vhost": "orders", "name": "ha.q", "durable": True, "node": A}
     nobodys = {"vhost": "rmqha.x", "name": "q", "durable": True, "node": A}
     reported = {**fresh, "policy": "ha", "effective_policy_definition": {"ha-mode": "all"}}
@@ -50,13 +50,11 @@ def test_a_queue_is_read_once_the_broker_has_told_its_policies(experiment: Any) 
         ("server rmq1 198.18.40.40:5672 check", 0.0),
     ],
 )
-def test_the_spread_is_looked_at_when_a_returned_server_has_its_whole_weight(
-    experiment: Any, text: str, seconds: float
-) -> None:
+def test_distribution_is_measured_once_a_server_has_its_full_weight(experiment: Any, text: str, seconds: float) -> None:
     assert experiment("balancers.monitoring").slowstart(["frontend amqp", text]) == seconds
 
 
-def test_what_is_declared_and_not_there_is_named(experiment: Any) -> None:
+def test_missing_declared_resources_are_named(experiment: Any) -> None:
     world = World()
     world.apis[0].put_vhost("orders")
     world.has_queue("ha.orders", vhost="orders", durable=True)
@@ -106,7 +104,7 @@ def test_queues_that_delete_themselves_and_their_bindings_need_not_exist(experim
         ("http://v:8080/", "", 200, False, ""),
     ],
 )
-def test_a_door_is_open_when_it_lets_a_stranger_in(
+def test_endpoint_is_open_if_it_admits_an_unauthorised_client(
     experiment: Any, url: str, user: str, code: int, statistics: bool, output: str
 ) -> None:
     sentence = experiment("baseline.healthy_stack")._describe_open_endpoint(url, user, code, statistics)

@@ -35,7 +35,7 @@ def world() -> World:
     return world
 
 
-def test_a_queue_that_tells_no_state_is_waited_for(experiment: Any, hands: FakeClock, world: World) -> None:
+def test_queue_without_a_state_is_awaited(experiment: Any, hands: FakeClock, world: World) -> None:
     quorum = world.has_queue("quorum", leader="rabbit@host1", members=["rabbit@host1"], mute=True)
     hands.then = lambda: quorum.update(state="running") if hands.at > 110 else None
 
@@ -44,7 +44,7 @@ def test_a_queue_that_tells_no_state_is_waited_for(experiment: Any, hands: FakeC
 
 
 @pytest.mark.parametrize(("reported", "state"), [({}, ""), ({"state": None}, ""), ({"state": "down"}, "down")])
-def test_one_that_does_not_run_after_30_s_is_told(
+def test_queue_that_is_not_running_after_30_s_is_reported(
     experiment: Any, hands: FakeClock, world: World, reported: dict[str, Any], state: str
 ) -> None:
     world.has_queue("quorum", leader="rabbit@host1", members=["rabbit@host1"], mute=True, **reported)
@@ -62,7 +62,7 @@ def test_a_queue_that_answers_runs_though_the_statistics_are_late(
     assert hands.at == pytest.approx(100, abs=0.3)
 
 
-def test_nothing_is_told_where_nobody_answers(experiment: Any, world: World) -> None:
+def test_no_state_is_reported_if_no_broker_answers(experiment: Any, world: World) -> None:
     for api in world.apis:
         api.mute = True
     assert experiment.await_queue_states(world.cluster) == {}

@@ -46,7 +46,7 @@ def test_every_exchange_is_bound_to_every_queue(suite: Any) -> None:
     }
 
 
-def test_a_line_that_refuses_fleeting_queues_is_not_asked_for_one(suite: Any) -> None:
+def test_transient_queue_is_not_declared_if_the_series_refuses_it(suite: Any) -> None:
     world = World()
     suite("experiments.restart.whole_cluster").declare_both_kinds(world.cluster, non_durable_queue=False)
 
@@ -70,7 +70,7 @@ def test_objects_are_named_and_bindings_by_their_ends(suite: Any) -> None:
 
 
 @pytest.mark.parametrize(("version", "takes"), [("3.8.9", True), ("3.10.8", True), ("4.0.5", True), ("4.3.6", False)])
-def test_fleeting_queues_are_refused_from_4_3_on(suite: Any, version: str, takes: bool) -> None:
+def test_transient_queues_are_refused_from_4_3_on(suite: Any, version: str, takes: bool) -> None:
     node = replace(World().nodes[0], api=Told({"overview": {"rabbitmq_version": version}}).api)
 
     assert node.line.allows_transient_queues is takes
@@ -111,11 +111,11 @@ def outcomes(suite: Any, seen: Any) -> list[Outcome]:
     return [verdict.outcome for verdict in suite("test_4_single_mode").check_durability(seen)]
 
 
-def test_the_table_of_the_single_mode_holds(suite: Any) -> None:
+def test_expected_survivors_of_a_restart_pass(suite: Any) -> None:
     assert outcomes(suite, seen_of(suite)) == [HELD, HELD, HELD]
 
 
-def test_without_fleeting_queues_the_rest_of_the_table_holds(suite: Any) -> None:
+def test_expected_survivors_pass_without_transient_queues(suite: Any) -> None:
     kept = suite("experiments.restart.whole_cluster").KEPT
     before = {"rmq1": kept | {"nondurable.exchange", "nondurable.exchange→durable.queue"}}
     seen = seen_of(suite, {"persistent.nondurable": None}, objects_before=before, non_durable_queue=False)
@@ -123,7 +123,7 @@ def test_without_fleeting_queues_the_rest_of_the_table_holds(suite: Any) -> None
     assert outcomes(suite, seen) == [HELD, HELD, HELD]
 
 
-def test_an_object_too_few_or_too_many_is_broken(suite: Any) -> None:
+def test_missing_or_surplus_object_fails(suite: Any) -> None:
     kept = suite("experiments.restart.whole_cluster").KEPT
 
     assert outcomes(suite, seen_of(suite, objects_after={"rmq1": kept - {"durable.queue"}})) == [BROKEN, HELD, HELD]
@@ -134,12 +134,12 @@ def test_an_object_too_few_or_too_many_is_broken(suite: Any) -> None:
     ("stream", "counts"),
     [("persistent.durable", (100, 99)), ("transient.durable", (40, 1)), ("transient.quorum", (40, 0))],
 )
-def test_a_message_too_few_or_too_many_is_broken(suite: Any, stream: str, counts: tuple[int, int]) -> None:
+def test_missing_or_surplus_message_fails(suite: Any, stream: str, counts: tuple[int, int]) -> None:
     assert outcomes(suite, seen_of(suite, {stream: counts})) == [HELD, BROKEN, HELD]
 
 
 @pytest.mark.parametrize("state", ["", "down", None])
-def test_a_queue_that_does_not_run_tells_no_state_or_is_missing_is_broken(suite: Any, state: str | None) -> None:
+def test_stopped_stateless_or_missing_queue_fails(suite: Any, state: str | None) -> None:
     states = {"durable.queue": "running", "loaded": "running", "quorum.parked": state}
     seen = seen_of(suite, states={name: reported for name, reported in states.items() if reported is not None})
 
@@ -147,7 +147,7 @@ def test_a_queue_that_does_not_run_tells_no_state_or_is_missing_is_broken(suite:
     assert "not running: quorum.parked" in suite("test_4_single_mode").check_durability(seen)[-1].reason
 
 
-def test_what_was_not_there_before_is_no_verdict(suite: Any) -> None:
+def test_object_absent_before_the_restart_is_undecided(suite: Any) -> None:
     seen = seen_of(suite)
     with pytest.raises(NoVerdict, match=r"0 of 40 transient\.durable messages were confirmed"):
         outcomes(suite, seen_of(suite, {"transient.durable": (0, 0)}))
@@ -164,14 +164,14 @@ def test_what_was_not_there_before_is_no_verdict(suite: Any) -> None:
     ("output", "name"),
     [('<<"cHJvZA==">>\n', "prod"), ("<<>>\n", ""), ('<<"">>\n', ""), ('<<"YsO8cm8=">>\n', "büro")],
 )
-def test_the_configured_cluster_name_is_the_running_configurations(suite: Any, output: str, name: str) -> None:
+def test_cluster_name_is_read_from_the_running_configuration(suite: Any, output: str, name: str) -> None:
     world = World()
     world.containers.says = lambda _service, _command: Answer(out=output)
 
     assert suite("experiments.restart.whole_cluster").configured_name(world.nodes[0]) == name
 
 
-def test_an_answer_without_a_name_is_a_failed_tool(suite: Any) -> None:
+def test_answer_without_a_name_is_a_tool_failure(suite: Any) -> None:
     world = World()
     world.containers.says = lambda _service, _command: Answer(out="")
 
@@ -195,7 +195,7 @@ NAMES = ("renamed-1", "renamed-1", "renamed-1", "renamed-1", "renamed-1")
         ((*NAMES[:4], ""), frozenset(), False),
     ],
 )
-def test_one_name_is_the_one_that_was_set_or_the_configurations(
+def test_cluster_name_must_be_the_assigned_or_the_configured_one(
     suite: Any, names: tuple[str, ...], configured: frozenset[str], is_held: bool
 ) -> None:
     def reported(names: tuple[str, ...], at_the_vip: bool) -> Any:

@@ -135,7 +135,7 @@ def test_guest_is_tried_on_every_broker_of_a_list(suite: Any) -> None:
 
 
 @pytest.mark.parametrize("last", ["out", "unknown"])
-def test_guest_is_out_only_if_every_broker_refuses_it(suite: Any, last: str) -> None:
+def test_guest_is_locked_out_only_if_every_broker_refuses_it(suite: Any, last: str) -> None:
     found, _, guest = probe_brokers(suite, ("out", "out", last))
 
     assert (found, guest) == ((), last)
@@ -147,7 +147,7 @@ def test_without_haproxy_no_broker_is_awaited_to_be_marked_down(suite: Any) -> N
     assert suite("experiments.node_failure.leader_killed").await_marked_down(stage, {}) == {}
 
 
-def test_without_a_vip_there_is_no_verdict_that_it_stayed(suite: Any) -> None:
+def test_without_a_vip_there_is_undecided_that_it_stayed(suite: Any) -> None:
     check = suite("limits").check_vip_stays
     stage = SimpleNamespace(stack=SimpleNamespace(vip=None))
 

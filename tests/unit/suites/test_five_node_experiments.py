@@ -34,7 +34,7 @@ def suite(monkeypatch: pytest.MonkeyPatch) -> Callable[[str], Any]:
 
 
 def stage_of(world: World, line: str = "3.10") -> Any:
-    """A stage whose load is always served. ``struck``: the titles of what was injected; nothing is done for it."""
+    """Return a stage whose workload is always served. Faults are only listed, by title, in ``struck``."""
     struck: list[str] = []
 
     @contextlib.contextmanager
@@ -129,7 +129,7 @@ STOPPED = [f"stop {n}" for n in range(1, 6)]
         (5, "4.3", "pause_minority", "start 5, start 4, start 3, start 2, start 1"),
     ],
 )
-def test_who_went_last_is_up_before_the_others_are_started(
+def test_last_stopped_broker_is_up_before_the_others_start(
     cold: Any, size: int, line: str, handling: str, started: str
 ) -> None:
     world, asked = World(size=size), []
@@ -150,7 +150,7 @@ def test_the_first_stopped_waits_alone_and_the_last_one_comes_next(cold: Any, si
     assert title == f"cluster stopped in the order {', '.join('12345'[:size])}; node 1 started alone, then {then}"
 
 
-def test_each_of_five_brokers_and_the_vip_say_one_name(suite: Any) -> None:
+def test_five_brokers_and_the_vip_report_the_same_cluster_name(suite: Any) -> None:
     def outcome(names: int) -> Outcome:
         seen = SimpleNamespace(
             set_to="n", reported=("n",) * (names - 1), configured=(), management_at_the_vip=True, brokers=5
@@ -164,7 +164,7 @@ def test_each_of_five_brokers_and_the_vip_say_one_name(suite: Any) -> None:
 
 
 @pytest.mark.parametrize(("size", "back", "slow"), [(2, 180, 15), (3, 180, 15), (5, 300, 40)])
-def test_more_brokers_have_more_time_to_boot_and_more_links_to_be_looked_at(size: int, back: int, slow: int) -> None:
+def test_budgets_for_boot_and_links_grow_with_the_cluster(size: int, back: int, slow: int) -> None:
     world = World(size=size)
     whole = (killed_whole(world.cluster), stopped_whole(world.cluster, stop=world.nodes, start=world.nodes))
 
@@ -185,7 +185,7 @@ def test_a_cold_start_may_take_longer_with_more_brokers_unless_that_is_agreed() 
 
 
 @pytest.mark.parametrize(("size", "tries"), [(3, 12), (5, 36)])
-def test_a_mirror_is_looked_for_longer_where_it_can_be_in_more_places(
+def test_search_for_a_mirror_is_longer_in_a_larger_cluster(
     suite: Any, monkeypatch: pytest.MonkeyPatch, size: int, tries: int
 ) -> None:
     home, victim, elsewhere, *_ = World(size=size).nodes
@@ -201,7 +201,7 @@ def test_a_mirror_is_looked_for_longer_where_it_can_be_in_more_places(
 
 
 @pytest.mark.parametrize("size", [3, 5])
-def test_consumers_line_up_at_a_quorum_queue_with_its_usual_three_members(
+def test_consumer_queue_has_the_default_three_quorum_members(
     suite: Any, monkeypatch: pytest.MonkeyPatch, size: int
 ) -> None:
     experiments, waited = suite("experiments.node_failure.unacknowledged_messages"), []

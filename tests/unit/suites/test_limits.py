@@ -40,9 +40,7 @@ def limits(monkeypatch: pytest.MonkeyPatch) -> Any:
         (math.inf, Outcome.BROKEN, "the VIP did not fail over within 10 s"),
     ],
 )
-def test_a_red_line_names_measure_value_budget_and_place(
-    limits: Any, value: float, outcome: Outcome, said: str
-) -> None:
+def test_failure_names_metric_value_budget_and_location(limits: Any, value: float, outcome: Outcome, said: str) -> None:
     for budget in (seconds(10), 10.0):
         verdict = limits.check_time("taken_over", value, budget, "the VIP", "fail over", LINES)
 
@@ -66,7 +64,7 @@ def test_an_overloaded_machine_excuses_every_kind_of_time_limit(limits: Any) -> 
     assert {excuse_time_limit(verdict, "too slow").outcome for verdict in (late, marked)} == {Outcome.UNDECIDED}
 
 
-def test_suspects_follow_only_what_is_red(limits: Any) -> None:
+def test_only_failed_checks_list_suspects(limits: Any) -> None:
     assert str(limits.check("a", True, "as it has to be", LINES)) == "HELD a: as it has to be"
     assert (
         str(limits.check("a", False, "3 of 4", LINES))
@@ -79,7 +77,7 @@ def test_suspects_follow_only_what_is_red(limits: Any) -> None:
 
 
 @pytest.mark.parametrize(("line", "is_blamed"), [("3.13", True), ("4.3", False)])
-def test_only_what_the_line_under_test_has_is_blamed(limits: Any, line: str, is_blamed: bool) -> None:
+def test_only_settings_of_the_tested_series_are_blamed(limits: Any, line: str, is_blamed: bool) -> None:
     conf = ConfigFile("rabbitmq.conf", Path("rabbitmq.conf"), "", b"net_ticktime = 8\n", 0o644)
     stack = SimpleNamespace(config_files={"rmq1": [conf]}, imported=None, line=Line(line))
     stack.suspects = lambda symptoms: Stack.suspects(stack, symptoms)

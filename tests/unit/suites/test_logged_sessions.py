@@ -38,7 +38,7 @@ def unmatched(experiment: Any, tries: list[Connect], lines: list[str]) -> list[f
     return [c.at for c in experiment.find_unmatched(tries, experiment.parse_sessions(lines))]
 
 
-def test_a_line_tells_when_the_session_began_and_ended(experiment: Any) -> None:
+def test_log_line_gives_the_start_and_end_of_the_session(experiment: Any) -> None:
     (found,) = experiment.parse_sessions(
         [line(1000.25, lasted=5.0), "Server amqp_brokers/rmq2 is DOWN, reason: Layer4 timeout"]
     )
@@ -47,7 +47,7 @@ def test_a_line_tells_when_the_session_began_and_ended(experiment: Any) -> None:
 
 
 @pytest.mark.parametrize("times", ["-1/-1", "1/-1"])
-def test_who_never_reached_a_broker_has_no_session(experiment: Any, times: str) -> None:
+def test_client_that_reached_no_broker_has_no_session(experiment: Any, times: str) -> None:
     assert experiment.parse_sessions([line(1000.0, times=times)]) == ()
 
 
@@ -58,28 +58,28 @@ def test_each_session_with_a_line_of_its_own_is_matched(experiment: Any) -> None
 
 
 @pytest.mark.parametrize("gone", [0, 17, 39])
-def test_a_line_that_is_missing_is_not_made_up_for_by_its_neighbours(experiment: Any, gone: int) -> None:
+def test_neighbouring_lines_do_not_replace_a_missing_one(experiment: Any, gone: int) -> None:
     tries = [made(1000 + number / 2) for number in range(40)]
     lines = [line(c.at + 0.003) for number, c in enumerate(tries) if number != gone]
 
     assert len(unmatched(experiment, tries, lines)) == 1
 
 
-def test_many_lines_of_another_time_stand_for_nobody(experiment: Any) -> None:
-    """What counting all lines missed: twice as many lines as sessions, none of them of the session."""
+def test_lines_from_another_time_match_no_session(experiment: Any) -> None:
+    """Counting lines would miss this: there are twice as many as sessions, but none matches."""
     lines = [line(1000 + number / 100) for number in range(50)]
 
     assert unmatched(experiment, [made(1000.2), made(1005.0)], lines) == [1005.0]
 
 
-def test_a_slow_try_may_be_accepted_at_any_moment_of_it_and_leaves_the_others_theirs(experiment: Any) -> None:
+def test_slow_attempt_does_not_take_the_line_of_another_session(experiment: Any) -> None:
     tries = [made(1000.0, took=9.0), made(1003.0), made(1006.0)]
 
     assert unmatched(experiment, tries, [line(1003.01), line(1006.01), line(1008.0)]) == []
     assert unmatched(experiment, tries, [line(1003.01), line(1006.01)]) == [1000.0]
 
 
-def test_what_had_ended_are_the_probers_and_whoever_tried_again(experiment: Any) -> None:
+def test_ended_sessions_are_those_of_probers_and_reconnected_clients(experiment: Any) -> None:
     connects = (
         made(1000.0),
         made(1009.8),
@@ -97,7 +97,7 @@ def test_what_had_ended_are_the_probers_and_whoever_tried_again(experiment: Any)
     assert [(c.role, c.at) for c in over] == [("prober", 1000.0), ("idle", 1001.0)]
 
 
-def test_lines_stand_in_the_order_in_which_sessions_ended(experiment: Any) -> None:
+def test_lines_must_be_in_the_order_in_which_sessions_ended(experiment: Any) -> None:
     lines = experiment.parse_sessions([line(1001, lasted=0.1), line(1000, lasted=1.3), line(1000.5, lasted=0.7)])
 
     assert experiment.find_out_of_order(lines, 990.0) == ()
@@ -111,7 +111,7 @@ def test_a_line_that_comes_too_late_is_named(experiment: Any) -> None:
     )
 
 
-def test_a_session_from_before_may_have_lived_through_a_freeze_and_is_held_to_no_order(experiment: Any) -> None:
+def test_session_that_may_span_a_freeze_is_exempt_from_ordering(experiment: Any) -> None:
     frozen_for = 4.0
     left_over, younger = line(980, lasted=16.0 - frozen_for), line(993, lasted=2.5)
 
@@ -124,7 +124,7 @@ def test_a_session_from_before_may_have_lived_through_a_freeze_and_is_held_to_no
 
 
 @pytest.mark.parametrize(("late", "missing"), [(3.0, ()), (60.0, ("prober at +5.0 s",))])
-def test_a_line_may_lag_behind_but_not_for_ever(
+def test_log_line_may_lag_only_up_to_a_limit(
     experiment: Any, monkeypatch: pytest.MonkeyPatch, late: float, missing: tuple[str, ...]
 ) -> None:
     hands = FakeClock()

@@ -39,7 +39,7 @@ def experiment(monkeypatch: pytest.MonkeyPatch) -> Any:
 
 
 def balancers(world: World, amqp: str, web: str) -> list[Any]:
-    """Both with AMQP and management of rmq3, whose servers are called otherwise."""
+    """Return two balancers with AMQP and management servers for rmq3, under other names."""
     servers = {"rabbit/n3": (amqp, AMQP), "web/n3": (web, WEB)}
     return [replace(b, page=PageWithAddresses(servers)) for b in world.balancers]
 
@@ -53,7 +53,7 @@ def test_a_frozen_broker_counts_as_down_by_its_amqp_servers_alone(experiment: An
     assert experiments.await_down(servers, since=98.0) == {"lb1": 2.0, "lb2": 2.0}
 
 
-def test_management_that_is_down_does_not_stand_for_amqp_that_stays_up(experiment: Any) -> None:
+def test_management_down_does_not_count_while_amqp_is_up(experiment: Any) -> None:
     world, experiments = World(), experiment("test_7_balancers")
     both = balancers(world, "UP", "DOWN")
 
@@ -62,7 +62,7 @@ def test_management_that_is_down_does_not_stand_for_amqp_that_stays_up(experimen
     assert seen == {"lb1": math.inf, "lb2": math.inf}
 
 
-def test_a_broker_that_no_server_leads_to_is_no_verdict(experiment: Any) -> None:
+def test_broker_without_a_haproxy_server_is_undecided(experiment: Any) -> None:
     world = World()
 
     with pytest.raises(NoVerdict, match=r"lb1 has no server at 192\.0\.2\.1"):

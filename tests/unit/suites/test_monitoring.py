@@ -70,14 +70,14 @@ def the_dead_one_is_marked_down_in_time(number: int) -> str:
     return refused(number) if number in (2, 5) else "prod"
 
 
-# a row of logins
+# consecutive logins
 
 
 @pytest.mark.parametrize(
     ("answers", "after"),
     [(served, 1.0), (the_dead_one_is_marked_down_in_time, 6.5), (one_of_three_is_dead, math.inf), (refused, math.inf)],
 )
-def test_one_login_among_failed_ones_is_luck(
+def test_single_login_among_failures_is_not_a_recovery(
     suite: Any, hands: FakeClock, monkeypatch: pytest.MonkeyPatch, answers: Any, after: float
 ) -> None:
     logins = suite("experiments.probes.logins")
@@ -91,7 +91,9 @@ def test_one_login_among_failed_ones_is_luck(
     assert login.worked or "no answer" in login.why
 
 
-def test_a_page_that_nobody_serves_is_a_value(suite: Any, hands: FakeClock, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_unserved_page_is_recorded_and_not_raised(
+    suite: Any, hands: FakeClock, monkeypatch: pytest.MonkeyPatch
+) -> None:
     logins = suite("experiments.probes.logins")
 
     def refuse(*_: Any) -> bool:
@@ -135,7 +137,7 @@ def serving() -> Iterator[Callable[[bytes], int]]:
         (b"HTTP/1.0 503 Service Unavailable\r\n\r\nRabbitMQ", False),
     ],
 )
-def test_the_page_is_the_managements(suite: Any, serving: Any, answer: bytes, is_it: bool) -> None:
+def test_served_page_must_be_the_management_ui(suite: Any, serving: Any, answer: bytes, is_it: bool) -> None:
     assert suite("experiments.probes.logins").is_management_page("127.0.0.1", ServiceEndpoint(serving(answer))) is is_it
 
 
@@ -147,7 +149,7 @@ def outcomes(suite: Any, **logins: Any) -> list[bool]:
     return [verdict.outcome is Outcome.HELD for verdict in judged]
 
 
-def test_a_row_at_every_moment_is_held(suite: Any) -> None:
+def test_consecutive_logins_in_every_phase_pass(suite: Any) -> None:
     login = suite("experiments.probes.logins").Login(0.3, frozenset({"prod"}), True)
 
     assert outcomes(suite, before=login, dead=login) == [True, True, True]
@@ -161,7 +163,7 @@ def test_a_row_at_every_moment_is_held(suite: Any) -> None:
         ({"names": frozenset({"elsewhere", "prod"})}, [True, True, False]),
     ],
 )
-def test_each_thing_that_is_missing_is_broken(suite: Any, changes: dict[str, Any], held: list[bool]) -> None:
+def test_each_missing_observation_fails(suite: Any, changes: dict[str, Any], held: list[bool]) -> None:
     login = suite("experiments.probes.logins").Login
     prod = frozenset({"prod"})
     wrong = login(**{"after": 0.3, "names": prod, "page": True, **changes})
@@ -169,7 +171,7 @@ def test_each_thing_that_is_missing_is_broken(suite: Any, changes: dict[str, Any
     assert outcomes(suite, before=login(0.3, prod, True), dead=wrong) == held
 
 
-def test_sessions_that_are_missing_or_out_of_order_are_two_things(suite: Any) -> None:
+def test_missing_and_misordered_sessions_are_separate_failures(suite: Any) -> None:
     logged = suite("experiments.balancers.balancer_logs").SessionLogCheck
     judged = suite("test_7_onlookers").check_session_log
 
@@ -184,9 +186,7 @@ def test_sessions_that_are_missing_or_out_of_order_are_two_things(suite: Any) ->
 # pages and the broker that died
 
 
-def test_a_page_that_is_late_is_told_and_not_raised(
-    suite: Any, hands: FakeClock, monkeypatch: pytest.MonkeyPatch
-) -> None:
+def test_late_page_is_recorded_and_not_raised(suite: Any, hands: FakeClock, monkeypatch: pytest.MonkeyPatch) -> None:
     views, world = suite("experiments.balancers.monitoring"), World()
     monkeypatch.setattr(views, "_serves", lambda node: node.service != "rmq2")
     began = hands.at

@@ -16,7 +16,7 @@ from tests.support.fakes import FakeClock, World
 
 
 class Cut:
-    """``refuses``: broker -> from when until when (seconds after the cut) it takes no clients."""
+    """A fake cut. ``refuses`` maps a broker to the interval, in seconds after the cut, in which it is paused."""
 
     def __init__(self, patch: pytest.MonkeyPatch) -> None:
         patch.syspath_prepend(str(SUITES))
@@ -48,11 +48,11 @@ def cut(monkeypatch: pytest.MonkeyPatch) -> Cut:
     return Cut(monkeypatch)
 
 
-def test_a_cut_that_nobody_notices_is_noticed_never(cut: Cut) -> None:
+def test_unnoticed_cut_has_no_detection_time(cut: Cut) -> None:
     assert cut.partitions.await_any_pause(cut.cluster, 100.0, seconds(30)) == math.inf
 
 
-def test_it_is_noticed_when_the_first_one_pauses(cut: Cut) -> None:
+def test_cut_is_noticed_when_the_first_broker_pauses(cut: Cut) -> None:
     cut.refuses = {"rmq1": (8, 99), "rmq2": (10, 99)}
     assert cut.partitions.await_any_pause(cut.cluster, 100.0, seconds(30)) == pytest.approx(8, abs=0.3)
 
@@ -63,12 +63,12 @@ def test_the_default_tick_time_is_waited_for(cut: Cut) -> None:
     assert cut.partitions.await_any_pause(cut.cluster, 100.0, within) == pytest.approx(74, abs=0.3)
 
 
-def test_a_third_that_pauses_for_a_moment_is_seen(cut: Cut) -> None:
+def test_brief_pause_of_the_third_broker_is_recorded(cut: Cut) -> None:
     cut.refuses = {"rmq1": (0, 99), "rmq2": (1, 99), "rmq3": (4, 4.5)}
     assert cut.watch_paused() == {"rmq1", "rmq2", "rmq3"}
 
 
-def test_the_pair_alone_is_watched_to_the_end(cut: Cut) -> None:
+def test_observation_continues_if_only_the_pair_pauses(cut: Cut) -> None:
     cut.refuses = {"rmq1": (0, 99), "rmq2": (5, 99)}
     assert cut.watch_paused() == {"rmq1", "rmq2"}
     assert cut.hands.at - 100 == pytest.approx(cut.watch.seconds, abs=0.3)

@@ -27,7 +27,7 @@ def named(checkers: Any) -> list[str]:
     return [checker.__name__ for checker in checkers]
 
 
-def test_the_oracle_judges_what_consumers_wait_beside_what_publishers_do(oracle: Any) -> None:
+def test_consumer_and_publisher_stalls_are_both_judged(oracle: Any) -> None:
     of_all = named(oracle.UNIVERSAL)
 
     assert named(oracle.build_checkers(Budgets(), BROKER_KILL)) == [
@@ -50,7 +50,7 @@ def test_consumers_may_wait_5_s_longer_and_never_less_than_20(oracle: Any, stall
     ]
 
 
-def test_what_somebody_states_for_deliveries_wins(oracle: Any) -> None:
+def test_stated_delivery_budget_overrides_the_default(oracle: Any) -> None:
     stated = Budgets({"delivery": 7.0, "connecting": 4.0})
 
     assert named(oracle.build_checkers(stated, BROKER_KILL))[-2:] == [
@@ -65,7 +65,7 @@ def test_what_somebody_states_for_deliveries_wins(oracle: Any) -> None:
     ]
 
 
-def test_a_loss_and_a_stall_end_with_the_lines_that_govern_them_and_nothing_else_does(oracle: Any) -> None:
+def test_only_losses_and_stalls_list_suspect_lines(oracle: Any) -> None:
     load = Stream("p.q", "q", 3, confirmed=Bitmap.of(1, 2), delivered=Bitmap.of(1), repeated=Bitmap.of())
     gaps = (TrafficGap("p.q", "publish", 1.0, 9.0), TrafficGap("c.q", "deliver", 1.0, 9.0))
     history = History((load,), gaps=gaps, unexpected=Sample(1, ("q: m7",)), window=(0.0, 10.0))
@@ -83,7 +83,7 @@ def test_a_loss_and_a_stall_end_with_the_lines_that_govern_them_and_nothing_else
 
 
 @pytest.mark.parametrize(("tick_time", "says_so"), [(60.0, True), (8.0, False), (0.0, False)])
-def test_a_long_tick_time_is_said_though_the_promise_was_kept(oracle: Any, tick_time: float, says_so: bool) -> None:
+def test_long_tick_time_is_reported_even_if_the_promise_passes(oracle: Any, tick_time: float, says_so: bool) -> None:
     load = Stream("p.q", "q", 3, confirmed=Bitmap.of(1, 2), delivered=Bitmap.of(1, 2), repeated=Bitmap.of())
     history = History((load,), gaps=(TrafficGap("p.q", "publish", 1.0, 69.0),), window=(0.0, 100.0))
     found = {c.__name__: c for c in oracle.build_checkers(Budgets(), "silent_partition", tick_time=tick_time)}
@@ -96,12 +96,12 @@ def test_a_long_tick_time_is_said_though_the_promise_was_kept(oracle: Any, tick_
     assert verdict.reason.endswith(cost) is says_so
 
 
-def test_a_cut_that_cost_nothing_is_not_blamed_on_the_tick_time() -> None:
+def test_cut_without_an_outage_is_not_blamed_on_the_tick_time() -> None:
     assert describe_tick_time_cost(0.4, 60.0) == ""
 
 
-def test_what_may_still_be_in_a_queue_is_neither_lost_nor_kept(oracle: Any) -> None:
-    """Else a scenario that counts losses itself would be green though nobody knows where the messages are."""
+def test_messages_that_may_still_be_queued_are_undecided(oracle: Any) -> None:
+    """Otherwise a scenario that counts losses itself would pass with messages unaccounted for."""
     missing = Stream("pinned", "slow", 3, confirmed=Bitmap.first(3), delivered=Bitmap.first(1))
     (unread,) = History((missing,)).with_more_in({"slow"}).streams
 

@@ -32,13 +32,13 @@ HEALED = 10.0
         (TrafficGap("c", "deliver", 49.5, 90), 0),
     ],
 )
-def test_served_again_is_the_longest_stretch_after_the_heal_whenever_it_began(gap: TrafficGap, after: float) -> None:
+def test_recovery_time_is_the_longest_stall_after_the_heal(gap: TrafficGap, after: float) -> None:
     history = History(streams=(), gaps=(gap,), rates={"publish": ((50.0, 3),)}, window=(0, 50))
 
     assert measure_stall_after(history, HEALED) == pytest.approx(after)
 
 
-def test_nobody_stood_still_after_the_heal() -> None:
+def test_recovery_is_immediate_without_a_stall_after_the_heal() -> None:
     assert measure_stall_after(History(streams=()), HEALED) == 0
 
 

@@ -80,7 +80,7 @@ def test_no_loss_passes_without_a_condition():
     assert (words(verdicts), lease) == ([("HELD", LOSS)], [])
 
 
-def test_loss_within_the_recovery_point_is_accepted_and_the_other_queues_are_still_checked():
+def test_loss_within_the_recovery_point_is_accepted_for_that_queue_only():
     verdicts, lease = decide(observe(log=LAST_3_S), point(3))
 
     assert (words(verdicts), lease) == ([("ACCEPTED", RECOVERY_POINT), ("HELD", LOSS)], [])

@@ -68,11 +68,11 @@ def broken(module: Callable[[str], Any], verdicts: Any) -> list[str]:
     return [v.checker for v in verdicts if v.outcome is not Outcome.HELD]
 
 
-def test_a_whole_move_is_green(module: Any) -> None:
+def test_complete_migration_passes(module: Any) -> None:
     assert broken(module, moved(module)) == []
 
 
-def test_every_way_to_go_wrong_has_a_line_of_its_own(module: Any) -> None:
+def test_each_migration_error_has_its_own_failure(module: Any) -> None:
     alone = Replicas("rabbit@host1", EVERYBODY, frozenset({"rabbit@host1"}), "running", 0)
 
     restarted = {"rmq1": True, "rmq2": False, "rmq3": True}
@@ -89,7 +89,7 @@ def test_every_way_to_go_wrong_has_a_line_of_its_own(module: Any) -> None:
     assert broken(module, moved(module, vip_moves=2)) == ["the_vip_stays"]
 
 
-def test_a_move_of_nothing_proves_nothing(module: Any) -> None:
+def test_migration_without_messages_is_undecided(module: Any) -> None:
     single = Replicas("rabbit@host1", frozenset({"rabbit@host1"}), frozenset({"rabbit@host1"}), "running", 0)
     for changed in ({"history": History((), window=(0.0, 10.0))}, {"before": single}):
         with pytest.raises(NoVerdict):
@@ -138,7 +138,7 @@ class Plugins:
         return Answer()
 
 
-def test_the_plug_in_is_switched_on_where_it_is_off_and_off_again_there(module: Any) -> None:
+def test_plugin_is_enabled_where_needed_and_disabled_again(module: Any) -> None:
     world = World()
     plugins = Plugins(world, "rmq2")
     file = "/etc/rabbitmq/enabled_plugins"
@@ -154,7 +154,7 @@ def test_the_plug_in_is_switched_on_where_it_is_off_and_off_again_there(module: 
     assert sorted(plugins.asked[4:]) == [f"rmq1: sh {file}", f"rmq3: sh {file}"]
 
 
-def test_a_plug_in_that_can_not_be_switched_on_leaves_no_broker_with_it(module: Any) -> None:
+def test_failure_to_enable_the_plugin_is_rolled_back_on_all_brokers(module: Any) -> None:
     world = World()
     plugins = Plugins(world)
     says = plugins.says

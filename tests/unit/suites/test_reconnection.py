@@ -36,7 +36,7 @@ def suite(monkeypatch, hands):
     return load
 
 
-def test_a_short_lived_name_waits_no_longer_than_its_monitor(suite: Any, hands: FakeClock) -> None:
+def test_wait_for_a_temporary_name_ends_with_its_monitor(suite: Any, hands: FakeClock) -> None:
     ways, world = suite("experiments.clients.reconnection"), World()
     stage, began = SimpleNamespace(balancers=world.balancers), hands.at
     world.pages["lb1"].servers = {"amqp/rmq1": "UP", "amqp/rmq2": "DOWN"}
@@ -51,7 +51,7 @@ def test_a_short_lived_name_waits_no_longer_than_its_monitor(suite: Any, hands: 
     assert ways._await_down(stage, world.nodes[1]) is True
 
 
-def test_who_does_not_come_back_never_does(suite: Any) -> None:
+def test_client_that_does_not_reconnect_has_no_recovery_time(suite: Any) -> None:
     ways, event = (
         suite("experiments.clients.reconnection"),
         SimpleNamespace(kind="client", text="first_confirm", subject="a", at=5.0),
@@ -63,7 +63,7 @@ def test_who_does_not_come_back_never_does(suite: Any) -> None:
 
 
 @pytest.mark.parametrize(("consumers", "seen"), [(3, 3), (4, 4)])
-def test_consumers_are_counted_whatever_they_are(suite: Any, consumers: int, seen: int) -> None:
+def test_consumers_of_every_kind_are_counted(suite: Any, consumers: int, seen: int) -> None:
     ways, world = suite("experiments.clients.reconnection"), World()
     world.has_queue(ways.QUEUE, consumers=consumers)
 
@@ -74,7 +74,7 @@ def test_consumers_are_counted_whatever_they_are(suite: Any, consumers: int, see
 
 
 @pytest.mark.parametrize(("goes_after", "count", "took"), [(12.0, 1, 16.0), (math.inf, 2, 26.0)])
-def test_a_zombie_is_waited_for_as_long_as_its_heartbeats_may_take(
+def test_stale_consumer_is_awaited_for_its_heartbeat_timeout(
     suite: Any, hands: FakeClock, goes_after: float, count: int, took: float
 ) -> None:
     left_behind, world = suite("experiments.clients.reconnection"), World()
@@ -91,7 +91,7 @@ def test_a_zombie_is_waited_for_as_long_as_its_heartbeats_may_take(
     assert hands.at - began == pytest.approx(took, abs=0.6)
 
 
-def test_a_count_that_is_right_for_a_moment_is_not_the_end_of_a_zombie(suite: Any, hands: FakeClock) -> None:
+def test_briefly_correct_count_does_not_end_the_wait_for_a_stale_consumer(suite: Any, hands: FakeClock) -> None:
     left_behind, world = suite("experiments.clients.reconnection"), World()
     queue, began = world.has_queue("ha.load", consumers=1), hands.at
     world.has_queue("quorum.load")

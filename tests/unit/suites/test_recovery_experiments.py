@@ -69,7 +69,7 @@ def test_a_broker_whose_container_ended_with_it_is_judged_by_its_log(experiment:
     assert experiment("experiments.restart.start_alone").watch_failing_boot(world.nodes[0], 100.0).logged_failure
 
 
-def test_a_boot_is_broken_off_as_soon_as_it_has_come_so_far(experiment: Any, world: World) -> None:
+def test_boot_is_interrupted_as_soon_as_it_reaches_the_step(experiment: Any, world: World) -> None:
     served: list[frozenset[int]] = []
     module = experiment("test_4_recovery")
     world.containers.lines["rmq1"] = [WAITS]
@@ -81,7 +81,7 @@ def test_a_boot_is_broken_off_as_soon_as_it_has_come_so_far(experiment: Any, wor
     assert world.containers.done == ["kill rmq1", "start rmq1", "kill rmq1", "start rmq1", "kill rmq1"]
 
 
-def test_a_boot_that_was_too_fast_is_broken_off_at_the_next_try(experiment: Any, world: World) -> None:
+def test_boot_that_was_too_fast_is_interrupted_on_the_next_attempt(experiment: Any, world: World) -> None:
     """It serves before its log is read for the first time, and waits for its tables the second time."""
     module = experiment("test_4_recovery")
     world.containers.says = lambda _service, _command: open_to_all(
@@ -92,7 +92,7 @@ def test_a_boot_that_was_too_fast_is_broken_off_at_the_next_try(experiment: Any,
     assert world.containers.done == ["start rmq1", "kill rmq1"] * 2
 
 
-def test_a_broker_that_booted_faster_than_anybody_looked_is_told_by_its_ports(experiment: Any, world: World) -> None:
+def test_boot_that_finished_unobserved_is_detected_by_its_ports(experiment: Any, world: World) -> None:
     world.containers.says = lambda _service, _command: open_to_all({*CLUSTER, 5672})
     module = experiment("test_4_recovery")
 

@@ -33,6 +33,6 @@ Error:
         ("", ""),
     ],
 )
-def test_the_reason_is_found(text: str, reason: str, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_reason_for_a_refused_join_is_extracted(text: str, reason: str, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.syspath_prepend(str(SUITES))
     assert importlib.import_module("experiments.membership.refused_join").reason_of(text) == reason

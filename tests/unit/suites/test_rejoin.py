@@ -18,7 +18,7 @@ CLUSTER = frozenset({4369, 25672})
 
 
 class Watched:
-    """``ports``: (seconds since the start, what it listens on from then on), None where it can't be asked; ``waits`` likewise."""
+    """A scripted broker. ``ports`` lists (seconds since the start, listening ports), with None for a failed probe. ``waits`` has the same form."""
 
     def __init__(self, patch: pytest.MonkeyPatch) -> None:
         patch.syspath_prepend(str(SUITES))
@@ -53,39 +53,39 @@ def watched(monkeypatch: pytest.MonkeyPatch) -> Watched:
     return Watched(monkeypatch)
 
 
-def test_one_that_has_said_for_5_s_that_it_waits_is_outside(watched: Watched) -> None:
+def test_broker_that_logs_waiting_for_5_s_is_excluded(watched: Watched) -> None:
     watched.waits = 9
     seen = watched()
     assert (seen.served, seen.reported_for, seen.proves_exclusion) == (frozenset(), 5.0, True)
     assert seen.lasted == 14
 
 
-def test_one_that_says_so_and_goes_on_is_seen(watched: Watched) -> None:
+def test_broker_that_logs_waiting_and_then_serves_is_detected(watched: Watched) -> None:
     watched.waits = 9
     watched.ports.append((10.5, CLUSTER | {15672}))
     assert watched().served == {15672}
 
 
-def test_a_silent_one_is_watched_for_35_s(watched: Watched) -> None:
+def test_silent_broker_is_watched_for_35_s(watched: Watched) -> None:
     seen = watched()
     assert (seen.served, seen.reported, seen.proves_exclusion) == (frozenset(), False, True)
     assert seen.lasted == watched.play.EXCLUDED_FOR
 
 
 @pytest.mark.parametrize("at", [0, 20, 34])
-def test_one_that_serves_is_seen_whatever_its_log_says_later(watched: Watched, at: float) -> None:
+def test_serving_broker_is_detected_whatever_it_logs_later(watched: Watched, at: float) -> None:
     watched.ports.append((at, CLUSTER | {5672}))
     watched.waits = 34.5
     assert watched().served == {5672}
 
 
-def test_looks_that_fail_are_none_and_without_any_nothing_proves_exclusion(watched: Watched) -> None:
+def test_failed_probes_do_not_prove_exclusion(watched: Watched) -> None:
     watched.ports = [(0, None)]
     seen = watched()
     assert (seen.polls, seen.proves_exclusion) == (0, False)
 
 
-def test_one_look_late_is_enough(watched: Watched) -> None:
+def test_one_late_successful_probe_is_enough(watched: Watched) -> None:
     watched.ports = [(0, None), (40, CLUSTER)]
     seen = watched()
     assert (seen.polls, seen.lasted, seen.proves_exclusion) == (1, 40, True)

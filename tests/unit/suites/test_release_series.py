@@ -35,7 +35,7 @@ def survivors(leads: str) -> Any:
 
 
 @pytest.mark.parametrize(("version", "done"), [("3.10", "was promoted"), ("4.3", "was elected")])
-def test_a_verdict_says_how_the_line_keeps_the_promise(suite: Any, version: str, done: str) -> None:
+def test_verdict_says_how_the_series_keeps_the_promise(suite: Any, version: str, done: str) -> None:
     took_over, elected = suite("experiments.node_failure.failover").check_new_leaders(
         survivors("rabbit@rmq2"), Line(version)
     )
@@ -63,7 +63,7 @@ def test_an_expectation_excuses_nothing(suite: Any, version: str) -> None:
         ("(406, 'PRECONDITION_FAILED - inequivalent arg')", True, False),
     ],
 )
-def test_only_a_refusal_by_name_or_an_allowed_silence_is_out_of_reach(
+def test_unavailable_queue_needs_a_named_refusal_or_an_allowed_timeout(
     suite: Any, answer: str | Exception, may_be_silent: bool, out_of_reach: bool
 ) -> None:
     probe = suite("experiments.probes.unreplicated_queues")
@@ -80,7 +80,7 @@ def test_the_partition_strategy_is_read_as_erlang_writes_it(output: str, strateg
     assert read_partition_strategy(lambda _: output) == strategy
 
 
-def test_an_ordinary_publishers_outage_counts_from_the_fault_and_is_no_part_of_the_careful_load(suite: Any) -> None:
+def test_default_publishers_outage_is_measured_separately_from_the_fault(suite: Any) -> None:
     experiment = suite("experiments.clients.default_publisher")
     history = History(
         streams=(),

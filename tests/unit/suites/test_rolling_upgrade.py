@@ -84,7 +84,7 @@ def stage_of(world: World, running: str, target: str) -> Any:
         ("4.2", "4.3", ["upgrade.quorum"]),
     ],
 )
-def test_flags_come_first_and_last_and_each_broker_in_its_turn(
+def test_feature_flags_are_enabled_before_and_after_the_brokers_upgrade(
     module: Any, running: str, target: str, queues: list[str]
 ) -> None:
     world = World()
@@ -110,7 +110,7 @@ def test_mirrored_queues_are_refused_before_anything_is_done_to_a_broker(module:
     assert world.containers.done == []
 
 
-def test_a_broker_on_whom_a_majority_hangs_is_not_stopped(module: Any) -> None:
+def test_broker_that_a_majority_depends_on_is_not_stopped(module: Any) -> None:
     world = World()
     world.containers.says = lambda _service, command: Answer(70, err="q1") if "await" in command[-1] else Answer()
     stage = stage_of(world, "4.2", "4.3")
@@ -123,7 +123,7 @@ def test_a_broker_on_whom_a_majority_hangs_is_not_stopped(module: Any) -> None:
     assert "rabbitmq-upgrade is not on the image's PATH" in world.timeline.events[-1].text
 
 
-def test_nobody_goes_on_while_a_queue_is_behind(module: Any, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_upgrade_does_not_continue_while_a_queue_lags(module: Any, monkeypatch: pytest.MonkeyPatch) -> None:
     world, hands, experiment = World(), FakeClock(stride=25), module("experiments.maintenance.rolling_upgrade")
     names = world.names
     queue = world.has_queue("q", type="quorum", leader=names[0], members=names, online=names[:2], state="running")
@@ -161,7 +161,7 @@ def broken(module: Any, holders: tuple[str, str] = ("lb1", "lb1"), vip_moves: in
     return [v.checker for v in run_upgrade(module, stage, **counts) if v.outcome is not Outcome.HELD]
 
 
-def test_a_whole_upgrade_is_green_and_every_way_to_go_wrong_is_red(module: Any) -> None:
+def test_complete_upgrade_passes_and_each_error_fails(module: Any) -> None:
     old = ("4.1.3", "4.1.3")
     assert broken(module) == []
     for versions in (
@@ -181,7 +181,7 @@ def test_an_upgrade_without_messages_proves_nothing(module: Any) -> None:
         broken(module, confirmed=499)
 
 
-def test_an_upgrade_waits_for_the_policies_that_tell_a_mirrored_queue(module: Any) -> None:
+def test_upgrade_waits_for_policies_to_identify_mirrored_queues(module: Any) -> None:
     fresh = {"vhost": "orders", "name": "ha.q"}
     answers = [[fresh], [{**fresh, "effective_policy_definition": {"ha-mode": "all"}}]]
     stage = SimpleNamespace(cluster=told_by(lambda: answers.pop(0)), upgrade_line=SimpleNamespace(name="4.1"))
@@ -190,7 +190,7 @@ def test_an_upgrade_waits_for_the_policies_that_tell_a_mirrored_queue(module: An
         module("test_6_upgrade")._refuse_mirrors(stage)
 
 
-def test_an_upgrade_takes_no_queue_of_unknown_policies_for_one_without_mirrors(
+def test_queue_with_unknown_policies_is_not_assumed_to_be_unmirrored(
     module: Any, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(module("experiments.workloads.user_queues"), "REPORTED_WITHIN", seconds(0))

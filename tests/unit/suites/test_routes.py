@@ -114,7 +114,7 @@ def test_brokers_are_judged_by_their_differences(publish, entries, answers, outc
     assert (checks().check_routes(seen.results).outcome, [note.kind for note in seen.notes]) == (outcome, [kind])
 
 
-def test_unreachable_api_is_no_verdict_and_queues_are_still_purged(publish):
+def test_unreachable_api_is_undecided_and_queues_are_still_purged(publish):
     first = Broker("rmq1")
 
     with pytest.raises(NoAnswer):

@@ -37,7 +37,7 @@ def experiments(monkeypatch: pytest.MonkeyPatch) -> Any:
 
 
 class Split:
-    """A stage whose fault makes two holders; ``left``: who holds the VIP after it, ``cached``: what the client's ARP says."""
+    """A stage with a split brain. ``left`` holds the VIP afterwards, and ``cached`` is the client's ARP entry."""
 
     is_disposable = True
 
@@ -88,13 +88,13 @@ def test_a_recovery_is_measured_from_the_end_of_the_heal(experiments: Any) -> No
     assert found.served_again_after == pytest.approx(49)  # a gap that begins behind the heal counts, too
 
 
-def test_clients_that_keep_the_wrong_balancer_are_seen_and_no_error(experiments: Any) -> None:
+def test_clients_stuck_on_the_wrong_balancer_are_recorded_and_not_raised(experiments: Any) -> None:
     found = seen(experiments, Split(["lb1"], "02:00:00:00:00:02", served=False))
 
     assert not found.neighbour_is_holder and found.after == {"lb1"}
 
 
-def test_two_holders_that_stay_two_are_seen_and_no_error(experiments: Any) -> None:
+def test_lasting_split_brain_is_recorded_and_not_raised(experiments: Any) -> None:
     found = seen(experiments, Split(["lb1", "lb2"], LINK))
 
     assert found.after == {"lb1", "lb2"} and not found.neighbour_is_holder

@@ -46,7 +46,7 @@ def slowly_to_the_one_that_is_back(number: int, _: Mapping[str, int]) -> str:
 
 
 def dealt(deal: Deal, count: int, has: dict[str, int]) -> dict[str, int]:
-    """Node -> how many of ``count`` it got; ``has`` is what each has meanwhile."""
+    """Distribute ``count`` connections and return the number per node. ``has`` tracks the open ones."""
     shares = dict.fromkeys(NODES, 0)
     for number in range(count):
         node = deal(number, has)
@@ -57,8 +57,8 @@ def dealt(deal: Deal, count: int, has: dict[str, int]) -> dict[str, int]:
 
 @pytest.mark.parametrize("elsewhere", [(0, 0, 0), (4, 3, 2), (6, 0, 3)])
 @pytest.mark.parametrize("deal", [roundrobin, leastconn])
-def test_every_way_that_spreads_is_a_spread(views: Any, deal: Deal, elsewhere: tuple[int, int, int]) -> None:
-    """A broker dies when each has its share, what it had goes to the others as they are dealt, and it comes back empty."""
+def test_every_distributing_algorithm_passes(views: Any, deal: Deal, elsewhere: tuple[int, int, int]) -> None:
+    """A broker dies, its connections are distributed to the others, and it returns without any."""
     has = dict(zip(NODES, elsewhere, strict=True))
     before = dealt(deal, views.NEW_CONNECTIONS, has)
     assert min(before.values()) >= views.MINIMUM_SHARE
@@ -89,5 +89,5 @@ def test_a_broker_that_is_left_out_is_named(views: Any, deal: Deal, why: str) ->
     assert views.describe_imbalance(after, {"a": 12, "b": 0, "c": 12}, BACK) == why
 
 
-def test_new_ones_that_make_it_more_uneven_are_no_spread(views: Any) -> None:
+def test_new_connections_that_increase_the_imbalance_fail(views: Any) -> None:
     assert "neither" in views.describe_imbalance({"a": 18, "b": 4, "c": 2}, {"a": 12, "b": 0, "c": 12}, BACK)

@@ -52,7 +52,7 @@ def says(world: World, hands: FakeClock, *steps: tuple[float, set[int]]) -> None
     world.apis[0].mute = True
 
 
-def test_what_others_can_reach_is_listened_on_and_a_loopback_is_not(experiment: Any) -> None:
+def test_listening_ports_exclude_loopback(experiment: Any) -> None:
     world = World()
     world.containers.says = lambda _service, _command: Answer(
         code=1,
@@ -71,7 +71,7 @@ def test_what_others_can_reach_is_listened_on_and_a_loopback_is_not(experiment: 
     assert experiment.listening_ports(world.nodes[0]) == {25672, 15672, 4369, 5672}
 
 
-def test_an_answer_that_was_lost_on_the_way_is_none(experiment: Any) -> None:
+def test_lost_answer_is_not_an_empty_list_of_ports(experiment: Any) -> None:
     world = World()
     world.containers.says = lambda _service, _command: Answer()
 
@@ -79,7 +79,7 @@ def test_an_answer_that_was_lost_on_the_way_is_none(experiment: Any) -> None:
         experiment.listening_ports(world.nodes[0])
 
 
-def test_a_broker_that_says_so_for_5_s_waits(experiment: Any, hands: FakeClock) -> None:
+def test_broker_that_logs_waiting_for_5_s_counts_as_waiting(experiment: Any, hands: FakeClock) -> None:
     world = World()
     says(world, hands, (3, CLUSTER))
     hands.then = lambda: (
@@ -93,7 +93,7 @@ def test_a_broker_that_says_so_for_5_s_waits(experiment: Any, hands: FakeClock) 
     assert "it reported waiting" in str(seen)
 
 
-def test_a_broker_that_says_so_as_every_boot_does_and_goes_on_does_not_wait(experiment: Any, hands: FakeClock) -> None:
+def test_brief_wait_of_a_normal_boot_does_not_count(experiment: Any, hands: FakeClock) -> None:
     world = World()
     says(world, hands, (3, CLUSTER), (41.5, {*CLUSTER, 15672}))
     hands.then = lambda: (
@@ -105,7 +105,7 @@ def test_a_broker_that_says_so_as_every_boot_does_and_goes_on_does_not_wait(expe
     assert (seen.waited, seen.served) == (False, {15672})
 
 
-def test_a_silent_log_is_made_up_for_by_a_long_look_at_the_ports(experiment: Any, hands: FakeClock) -> None:
+def test_ports_are_watched_for_longer_if_the_log_is_silent(experiment: Any, hands: FakeClock) -> None:
     world = World()
     says(world, hands, (3, CLUSTER))
 
@@ -129,7 +129,7 @@ def test_a_broker_that_goes_on_alone_is_seen_serving(experiment: Any, hands: Fak
     assert "it accepted clients on 5672" in str(seen)
 
 
-def test_the_port_of_the_look_for_its_own_name_early_in_a_boot_serves_nobody(experiment: Any, hands: FakeClock) -> None:
+def test_temporary_port_of_the_name_check_is_not_a_service(experiment: Any, hands: FakeClock) -> None:
     world = World()
     says(world, hands, (1, {4369, 36539}), (3, CLUSTER))
 
@@ -139,12 +139,12 @@ def test_the_port_of_the_look_for_its_own_name_early_in_a_boot_serves_nobody(exp
     assert not seen.served
 
 
-def test_a_service_counts_whatever_else_listens(experiment: Any) -> None:
+def test_service_port_counts_beside_any_other_ports(experiment: Any) -> None:
     assert experiment.client_ports(frozenset({4369, 5672, 36539})) == {5672}
     assert experiment.client_ports(frozenset({*CLUSTER, 5672, 36539})) == {5672, 36539}
 
 
-def test_a_broker_that_says_that_it_waits_and_serves_does_not_wait(experiment: Any, hands: FakeClock) -> None:
+def test_serving_broker_is_not_waiting_whatever_it_logs(experiment: Any, hands: FakeClock) -> None:
     world = World()
     says(world, hands, (0, {*CLUSTER, 15672}))
     world.containers.lines["rmq1"] = ["9999 Waiting for Mnesia tables for 30000 ms"]
@@ -152,7 +152,7 @@ def test_a_broker_that_says_that_it_waits_and_serves_does_not_wait(experiment: A
     assert not experiment.watch_waiting(world.nodes[0], 100.0).waited
 
 
-def test_a_broker_that_ends_and_boots_again_and_again_does_not_wait(experiment: Any, hands: FakeClock) -> None:
+def test_broker_in_a_restart_loop_is_not_waiting(experiment: Any, hands: FakeClock) -> None:
     world = World()
     says(world, hands, *((at, CLUSTER if at % 40 else {4369}) for at in range(0, 200, 20)))
 
@@ -169,7 +169,7 @@ def test_a_broker_that_does_not_run_does_not_wait(experiment: Any, hands: FakeCl
     assert not experiment.watch_waiting(world.nodes[0], 100.0).waited
 
 
-def test_the_usual_wait_leaves_the_budget_alone(experiment: Any) -> None:
+def test_default_wait_does_not_extend_the_budget(experiment: Any) -> None:
     wait = experiment.PeerWait(reported=True, served=frozenset(), silent_for=37.0, lasted=41.0)
 
     assert experiment.extend_by_watch_time(seconds(120), wait).seconds == 120

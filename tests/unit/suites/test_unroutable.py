@@ -21,7 +21,7 @@ def missing() -> KeyError:
 @pytest.mark.parametrize(
     ("answer", "refused"), [(missing(), True), (ToolFailed("400 404 NOT_FOUND - no queue"), True), ([], False)]
 )
-def test_each_answer_is_told(answer: Any, refused: bool, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_each_api_response_is_described(answer: Any, refused: bool, monkeypatch: pytest.MonkeyPatch) -> None:
     def ask(_method: str, path: str, _body: object, **_how: object) -> Any:
         if path.startswith("exchanges/"):
             return {"routed": False}

@@ -1,4 +1,4 @@
-"""The meter's gaps; and a dump of the load client becomes a frozen history that answers in Jepsen's words."""
+"""The meter records gaps, and the load client's dump becomes an immutable history."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ def clock(monkeypatch: pytest.MonkeyPatch) -> list[float]:
 
 
 def dumped(ledger: Ledger, meter: Meter | None = None) -> dict[str, Any]:
-    """What the wire carries: text and back."""
+    """Return the dump after a round trip through JSON."""
     return dict(json.loads(json.dumps({**ledger.dump(), **(meter or Meter()).dump()})))
 
 
@@ -42,7 +42,7 @@ def a_load() -> Ledger:
     return ledger
 
 
-def test_each_message_has_its_word() -> None:
+def test_each_message_is_classified() -> None:
     history = History.from_dump(dumped(a_load()))
     (stream,) = history.streams
 
@@ -53,7 +53,7 @@ def test_each_message_has_its_word() -> None:
     assert list(stream.late.ones()) == [6]
 
 
-def test_repeats_and_strangers_come_with_their_examples() -> None:
+def test_duplicates_and_phantoms_come_with_examples() -> None:
     ledger = a_load()
     ledger.arrive("p.q", 0, False, b"")
     ledger.arrive("nobody", 3, False, b"nobody:3:")
@@ -64,7 +64,7 @@ def test_repeats_and_strangers_come_with_their_examples() -> None:
     assert history.unexpected == Sample(1, ("nobody:3:",))
 
 
-def test_the_meters_numbers_arrive(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_history_includes_the_measurements_of_the_meter(monkeypatch: pytest.MonkeyPatch) -> None:
     now = [100.0]
     monkeypatch.setattr("pytest_rmqha.client.meter.time.monotonic", lambda: now[0])
     meter = Meter()
@@ -102,7 +102,7 @@ def test_a_dump_without_sweeps_is_read_too() -> None:
     assert History.from_dump(dump).streams[0].late == Bitmap()
 
 
-def test_a_stream_without_attempts_knows_nothing() -> None:
+def test_stream_without_attempts_is_empty() -> None:
     stream = Stream("p", "q", 0)
 
     assert stream.unknown == stream.lost == stream.recovered == Bitmap()
@@ -122,7 +122,7 @@ def test_an_open_gap_counts_up_to_the_end(clock: list[float]) -> None:
     assert meter.gaps == [("p", "publish", 50.0, 53.0)]
 
 
-def test_a_publisher_with_all_its_answers_stood_still_until_it_was_stopped_only(clock: list[float]) -> None:
+def test_stall_of_a_fully_confirmed_publisher_ends_when_it_is_stopped(clock: list[float]) -> None:
     meter = Meter()
     meter.begin("p", "publish")
     clock[0] = 53.0
@@ -145,7 +145,7 @@ def test_silence_after_everything_has_arrived_is_no_gap(clock: list[float]) -> N
     assert meter.dump()["window"] == [50.0, 50.1]
 
 
-def test_short_stretches_are_no_gaps(clock: list[float]) -> None:
+def test_short_pauses_are_not_gaps(clock: list[float]) -> None:
     meter = Meter()
     meter.begin("c", "deliver")
     for _ in range(10):

@@ -16,7 +16,7 @@ from pytest_rmqha.workload.outstanding import sweep
         ("AMQPConnectionError: connection refused", {"q"}),
     ],
 )
-def test_a_queue_that_is_out_of_reach_was_not_seen_and_one_that_is_gone_was(error, unread):
+def test_deleted_queue_counts_as_inspected_and_an_unreachable_one_does_not(error, unread):
     def ask(*_, **__):
         raise ToolFailed(error)
 

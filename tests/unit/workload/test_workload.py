@@ -1,4 +1,4 @@
-"""The load's rules on a client of dictionaries: no beginning and no end without progress, and late is not lost."""
+"""A workload on a fake client requires progress at both ends, and does not count late messages as lost."""
 
 from __future__ import annotations
 
@@ -38,7 +38,7 @@ def load(client: FakeClient, *queues: str, **options: Any) -> Workload:
 # from beginning to end
 
 
-def test_a_load_begins_moves_and_ends_in_this_order(client: FakeClient, hands: FakeClock) -> None:
+def test_workload_starts_progresses_and_stops_in_order(client: FakeClient, hands: FakeClock) -> None:
     workload = load(client, "q", "r")
 
     with workload.running():
@@ -55,7 +55,7 @@ def test_a_load_begins_moves_and_ends_in_this_order(client: FakeClient, hands: F
     assert [stream.name for stream in workload.history.streams] == ["p.q", "p.r"]
 
 
-def test_the_target_and_the_pace_are_handed_on(client: FakeClient, hands: FakeClock) -> None:
+def test_target_and_rate_are_passed_to_the_client(client: FakeClient, hands: FakeClock) -> None:
     with load(client, rate=20, window=7, patience=12.0).running():
         pass
 
@@ -97,7 +97,7 @@ def test_a_second_run_forgets_the_first(client: FakeClient, hands: FakeClock) ->
     assert client.verbs.count("reset") == 2
 
 
-def test_what_was_published_before_stays_in_the_ledger(client: FakeClient, hands: FakeClock) -> None:
+def test_earlier_messages_stay_in_the_ledger(client: FakeClient, hands: FakeClock) -> None:
     workload = load(client)
     workload.prepare()
     workload.publish_some("q", 3, stream="before")
@@ -113,7 +113,7 @@ def test_what_was_published_before_stays_in_the_ledger(client: FakeClient, hands
 
 
 @pytest.mark.parametrize(("steps", "told"), [((0, 0), "0 confirmed and 0 delivered"), ((1, 0), "and 0 delivered")])
-def test_a_load_that_does_not_move_does_not_begin(
+def test_workload_without_progress_fails_to_start(
     client: FakeClient, hands: FakeClock, steps: tuple[int, int], told: str
 ) -> None:
     client.steps["p.r"] = steps
@@ -128,7 +128,7 @@ def test_a_load_that_does_not_move_does_not_begin(
     assert hands.at - 100 == pytest.approx(20)
 
 
-def test_a_load_that_stands_still_does_not_end(client: FakeClient, hands: FakeClock) -> None:
+def test_stalled_workload_raises_at_the_end(client: FakeClient, hands: FakeClock) -> None:
     workload = load(client)
 
     with pytest.raises(NoProgress, match="progress"), workload.running(progress_within=seconds(30)):
@@ -138,7 +138,7 @@ def test_a_load_that_stands_still_does_not_end(client: FakeClient, hands: FakeCl
     assert "dump" in client.verbs, "what there is of the history belongs into the report of a red verdict"
 
 
-def test_a_load_that_moves_again_in_time_ends(client: FakeClient, hands: FakeClock) -> None:
+def test_workload_that_resumes_in_time_ends_normally(client: FakeClient, hands: FakeClock) -> None:
     workload = load(client)
 
     def recover() -> None:
@@ -152,7 +152,7 @@ def test_a_load_that_moves_again_in_time_ends(client: FakeClient, hands: FakeClo
     assert workload.history.streams
 
 
-def test_progress_can_be_asked_of_some_streams(client: FakeClient, hands: FakeClock) -> None:
+def test_progress_can_be_awaited_for_selected_streams(client: FakeClient, hands: FakeClock) -> None:
     workload = load(client, "q", "r")
 
     with workload.running():
@@ -165,15 +165,15 @@ def test_progress_can_be_asked_of_some_streams(client: FakeClient, hands: FakeCl
         client.steps.clear()
 
 
-def test_standing_still_is_no_verdict() -> None:
+def test_unexplained_stall_is_undecided() -> None:
     assert issubclass(NoProgress, NoVerdict)
     assert not issubclass(NoProgress, AssertionError)
 
 
-# whose standstill it is
+# the cause of a stall
 
 
-def test_a_load_that_tries_and_gets_no_confirm_is_a_broken_promise(client: FakeClient, hands: FakeClock) -> None:
+def test_attempts_without_confirms_fail_the_promise(client: FakeClient, hands: FakeClock) -> None:
     workload = load(client)
 
     with (
@@ -184,7 +184,7 @@ def test_a_load_that_tries_and_gets_no_confirm_is_a_broken_promise(client: FakeC
         workload.await_progress(within=seconds(5))
 
 
-def test_a_load_whose_messages_are_all_refused_is_a_broken_promise(client: FakeClient, hands: FakeClock) -> None:
+def test_rejection_of_all_messages_fails_the_promise(client: FakeClient, hands: FakeClock) -> None:
     workload = load(client)
 
     def refuse() -> None:
@@ -199,9 +199,7 @@ def test_a_load_whose_messages_are_all_refused_is_a_broken_promise(client: FakeC
         workload.await_progress(within=seconds(5))
 
 
-def test_a_load_that_gets_no_connection_is_a_broken_promise_at_the_end_too(
-    client: FakeClient, hands: FakeClock
-) -> None:
+def test_failure_to_connect_at_the_end_fails_the_promise(client: FakeClient, hands: FakeClock) -> None:
     with (
         pytest.raises(InvariantNotUpheld, match=r"clients are not served: p\.q cannot connect"),
         load(client).running(progress_within=seconds(5)),
@@ -219,14 +217,14 @@ def test_a_load_that_was_never_served_proves_nothing_about_the_stack(client: Fak
         pytest.fail("the body must not run")
 
 
-def test_a_publisher_that_ended_by_itself_is_ours(client: FakeClient, hands: FakeClock) -> None:
+def test_publisher_that_exits_is_a_harness_error(client: FakeClient, hands: FakeClock) -> None:
     with pytest.raises(NoProgress, match="0 confirmed"), load(client).running(progress_within=seconds(5)):
         client.steps["p.q"] = (0, 0)
         client.disconnected.add("p.q")
         client.ended.add("p.q")
 
 
-def test_deliveries_that_stop_while_confirms_go_on_are_no_verdict(client: FakeClient, hands: FakeClock) -> None:
+def test_deliveries_that_stop_while_confirms_go_on_are_undecided(client: FakeClient, hands: FakeClock) -> None:
     with pytest.raises(NoProgress, match="and 0 delivered"), load(client).running(progress_within=seconds(5)):
         client.steps["p.q"], client.unanswered["p.q"] = (1, 0), 3
 
@@ -244,7 +242,7 @@ def test_a_body_that_fails_still_leaves_its_history(client: FakeClient, hands: F
     assert client.arguments("drain")[0]["for"] == 5
 
 
-def test_what_a_broken_off_load_has_not_delivered_is_undecided(client: FakeClient, hands: FakeClock) -> None:
+def test_undelivered_messages_of_an_aborted_workload_are_undecided(client: FakeClient, hands: FakeClock) -> None:
     workload = load(client)
 
     with pytest.raises(InvariantNotUpheld, match="two leaders"), workload.running():
@@ -278,7 +276,7 @@ def test_a_client_that_is_gone_at_the_end_is_an_error(client: FakeClient, hands:
 # late messages
 
 
-def test_nothing_missing_is_drained_once(client: FakeClient, hands: FakeClock) -> None:
+def test_workload_without_missing_messages_is_drained_once(client: FakeClient, hands: FakeClock) -> None:
     workload = load(client, holds=lambda _queues: True)
 
     with workload.running():
@@ -288,7 +286,7 @@ def test_nothing_missing_is_drained_once(client: FakeClient, hands: FakeClock) -
     assert workload.timeline.last("wait.begin", "messages held by a dead session") is None
 
 
-def test_what_a_dead_session_holds_is_waited_for(client: FakeClient, hands: FakeClock) -> None:
+def test_messages_held_by_a_dead_session_are_awaited(client: FakeClient, hands: FakeClock) -> None:
     client.missing = [3, 3, 1, 0]
     workload = load(client, holds=lambda queues: queues == ["q"])
 
@@ -300,7 +298,7 @@ def test_what_a_dead_session_holds_is_waited_for(client: FakeClient, hands: Fake
     assert workload.timeline.last("wait.begin", "messages held by a dead session") is not None
 
 
-def test_what_nobody_holds_gets_one_more_look_and_no_wait(client: FakeClient, hands: FakeClock) -> None:
+def test_missing_messages_that_are_not_held_get_one_more_drain(client: FakeClient, hands: FakeClock) -> None:
     client.missing = [3]
     workload = load(client, holds=lambda _queues: False)
 
@@ -324,7 +322,7 @@ def test_the_wait_for_late_messages_ends(client: FakeClient, hands: FakeClock) -
     assert client.verbs.count("drain") == 1 + 8
 
 
-def test_what_no_consumer_got_to_is_looked_for_in_its_queue(client: FakeClient, hands: FakeClock) -> None:
+def test_undelivered_messages_are_swept_from_their_queue(client: FakeClient, hands: FakeClock) -> None:
     client.missing = [3]
     workload = load(client, holds=lambda _queues: False, broker=lambda: "192.0.2.1")
 
@@ -336,7 +334,7 @@ def test_what_no_consumer_got_to_is_looked_for_in_its_queue(client: FakeClient, 
 
 
 @pytest.mark.parametrize(("fuller", "lost", "unseen"), [(set(), 2, 0), ({"q"}, 0, 2)])
-def test_what_may_be_in_a_queue_that_nobody_read_to_its_end_is_not_lost(
+def test_messages_in_an_undrained_queue_are_not_lost(
     client: FakeClient, hands: FakeClock, fuller: set[str], lost: int, unseen: int
 ) -> None:
     client.missing, client.fuller = [2], fuller
@@ -355,7 +353,7 @@ def test_what_may_be_in_a_queue_that_nobody_read_to_its_end_is_not_lost(
 # a known number of messages
 
 
-def test_some_are_published_and_each_answer_counts(client: FakeClient, hands: FakeClock) -> None:
+def test_fixed_batch_is_published_and_every_answer_counts(client: FakeClient, hands: FakeClock) -> None:
     client.counts["p.q"] = {"confirmed": 0, "delivered": 0, "nacked": 2, "returned": 1}
     workload = load(client)
 
@@ -367,7 +365,7 @@ def test_some_are_published_and_each_answer_counts(client: FakeClient, hands: Fa
     assert client.counts["p.q"]["confirmed"] == 6, "five more answers than the three and one that there were"
 
 
-def test_some_that_get_no_answer_are_no_verdict(client: FakeClient, hands: FakeClock) -> None:
+def test_unanswered_batch_is_undecided(client: FakeClient, hands: FakeClock) -> None:
     client.steps["s"] = (0, 0)
 
     with pytest.raises(NoProgress, match=r"to answer 5 messages published to q.*last seen: 0"):
@@ -396,7 +394,7 @@ def test_streams_that_no_promise_covers_are_left_out(client: FakeClient, hands: 
 
 
 @pytest.mark.parametrize("streams", [None, []])
-def test_where_nobody_publishes_there_is_no_progress(
+def test_there_is_no_progress_without_a_publisher(
     client: FakeClient, hands: FakeClock, streams: list[str] | None
 ) -> None:
     workload = load(client)
@@ -406,7 +404,7 @@ def test_where_nobody_publishes_there_is_no_progress(
         workload.await_progress(within=seconds(5), streams=streams)
 
 
-def test_a_publisher_that_ended_before_the_load_did_saw_too_little(client: FakeClient, hands: FakeClock) -> None:
+def test_publisher_that_ends_early_gives_too_little_evidence(client: FakeClient, hands: FakeClock) -> None:
     workload = load(client)
     workload.prepare()
     workload.publish("q", rate=10)

@@ -1,4 +1,4 @@
-"""Services of a compose file as compose would start them: what their env files say, and who is left out."""
+"""Env files and profiles are applied to services as Compose applies them."""
 
 from __future__ import annotations
 
@@ -37,7 +37,7 @@ def test_the_service_wins_over_its_files_and_the_later_file_over_the_first(tmp_p
     assert found["environment"] == {"A": "1", "B": "2", "C": "2", "D": "true", "E": "known"}
 
 
-def test_only_a_file_that_may_be_missing_is_missed_by_nobody(tmp_path: Path) -> None:
+def test_only_an_optional_env_file_may_be_missing(tmp_path: Path) -> None:
     assert composed(tmp_path, {"env_file": [{"path": "no.env", "required": False}]})["environment"] == {}
     with pytest.raises(UserInputError, match=r"env_file of service mq .*no\.env; expected a file"):
         composed(tmp_path, {"env_file": "no.env"})

@@ -1,4 +1,4 @@
-"""Variables of a compose file, without docker. tests/contract/test_compose_variables.py puts the same tables to compose."""
+"""Compose interpolation. tests/contract/test_compose_variables.py checks the same cases against Compose."""
 
 from __future__ import annotations
 
@@ -38,19 +38,19 @@ def read(file: Path) -> Topology:
 
 
 @pytest.mark.parametrize(("text", "value"), TEMPLATES.items())
-def test_a_text_is_filled_in(text: str, value: str) -> None:
+def test_variables_are_interpolated(text: str, value: str) -> None:
     assert interpolate_tree(text, SHELL, "c.yaml") == value
 
 
 @pytest.mark.parametrize("text", WRONG)
-def test_what_is_no_variable_is_refused_with_its_place(text: str) -> None:
+def test_invalid_variable_is_refused_with_its_location(text: str) -> None:
     with pytest.raises(
         UserInputError, match=r"^services\.a\.ports\[1\] in Compose file c\.yaml: got .*; expected \$NAME"
     ):
         interpolate_tree({"a": {"ports": [1, text]}}, SHELL, "c.yaml", "services")
 
 
-def test_only_values_are_filled_in_and_none_becomes_structure() -> None:
+def test_interpolation_changes_only_values_and_never_the_structure() -> None:
     tree = {"$IP": ["$MORE", 5, None, True], "b": {"c": "${MORE}"}}
     filled = {"$IP": ["a: {b: 1} # c", 5, None, True], "b": {"c": "a: {b: 1} # c"}}
 
@@ -73,7 +73,7 @@ def test_white_space_quotes_comments_order_and_encoding_change_no_variable(tmp_p
             blank = hand.choice(("", " ", "\t"))
             behind = hand.choice(
                 ("", "  ", " # was=3" if quoted else "")
-            )  # "#" right behind the sign is a value to compose
+            )  # Compose reads a "#" directly after the equals sign as a value.
             lines.append(f"{blank}{hand.choice(('', 'export '))}{name}{blank}={blank}{quoted}{behind}")
             lines += hand.choice(([], ["", "  "], ["# TAG=3.8"]))
         text = hand.choice(("\n", "\r\n")).join([*lines, ""])
@@ -108,7 +108,7 @@ def test_env_files_can_be_named_or_switched_off(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize(("stated", "name"), [("My.Stack", "mystack"), (None, "myapp1"), ("...", "myapp1")])
-def test_a_project_is_named_as_its_file_says_or_as_its_folder(stated: str | None, name: str) -> None:
+def test_project_name_comes_from_its_file_or_its_folder(stated: str | None, name: str) -> None:
     assert derive_project_name(Path("/x/_My App.1/c.yaml"), stated) == name
 
 

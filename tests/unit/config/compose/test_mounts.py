@@ -1,4 +1,4 @@
-"""A compose file may mount what belongs to the run, and look at what does not: everything else is refused by name."""
+"""A Compose file may mount the run's own volumes, and other paths read-only. Other mounts are refused."""
 
 from __future__ import annotations
 
@@ -63,7 +63,7 @@ def refused(config: dict[str, Any]) -> str:
     ],
 )
 @pytest.mark.parametrize("service", ["mq1", "lb1", "sidecar"])
-def test_what_outlives_the_run_or_was_there_before_it_is_refused_by_name(mount: Any, named: str, service: str) -> None:
+def test_persistent_or_external_mount_is_refused_by_name(mount: Any, named: str, service: str) -> None:
     config = compose()
     config["services"][service] = {"volumes": [mount]}
 
@@ -83,14 +83,14 @@ def test_what_outlives_the_run_or_was_there_before_it_is_refused_by_name(mount: 
         {"type": "tmpfs", "target": "/tmp"},
     ],
 )
-def test_what_belongs_to_the_run_and_what_is_only_looked_at_is_allowed(mount: Any) -> None:
+def test_run_volumes_and_read_only_mounts_are_allowed(mount: Any) -> None:
     assert refused(compose(volumes=[mount], configs=[{"source": "c", "target": "/c"}], secrets=["s"])) == ""
 
 
 @pytest.mark.parametrize(
     "target", ["/var/lib", "/var/lib/rabbitmq", "/var/lib/rabbitmq/mnesia/", "/var/lib/rabbitmq/.erlang.cookie"]
 )
-def test_a_broker_gets_no_data_and_no_cookie_of_the_host_not_even_to_read(target: str) -> None:
+def test_broker_may_not_mount_host_data_or_a_cookie_even_read_only(target: str) -> None:
     assert f"got host path ./data1 mounted at {target}; expected no host path there" in refused(
         compose(volumes=[f"./data1:{target}:ro"])
     )
@@ -115,7 +115,7 @@ def test_configuration_comes_from_the_folder_alone(target: str, expected: str) -
     assert f"got {target}; expected {expected}" in refused(compose(volumes=[f"./mine:{target}:ro"]))
 
 
-def test_mounts_that_are_taken_over_from_others_count_as_its_own() -> None:
+def test_inherited_mounts_are_checked_too() -> None:
     config = compose(volumes_from=["store"])
     with pytest.raises(UserInputError, match=r"service mq1 .*got volume production-data, which has a fixed name"):
         reject_unsafe_mounts("own", config, ("mq1", "lb1"))

@@ -1,4 +1,4 @@
-"""A compose file is a topology, or it is refused with what is wrong."""
+"""A Compose file is read as a topology, or refused with the reason."""
 
 from __future__ import annotations
 
@@ -74,7 +74,7 @@ def test_labels_may_be_a_list() -> None:
     assert from_compose(config, "two") == from_compose(GOOD, "two")
 
 
-def test_a_second_vip_is_refused_for_nobody_would_look_at_it() -> None:
+def test_second_vip_is_refused() -> None:
     config = copy.deepcopy(GOOD)
     for name in ("lb1", "lb2"):
         config["services"][name]["labels"]["rmqha.vip"] = "198.18.40.46, 198.18.40.45"
@@ -199,14 +199,14 @@ def setting(*path: str, to: object) -> Callable[[dict[str, Any]], None]:
         (setting("networks", "stack", "ipam", "config", to=[{"subnet": "x"}]), "subnet of network stack .*got x"),
     ],
 )
-def test_what_contradicts_itself_is_refused(spoil: Callable[[dict[str, Any]], None], message: str) -> None:
+def test_inconsistent_topology_is_refused(spoil: Callable[[dict[str, Any]], None], message: str) -> None:
     config = copy.deepcopy(GOOD)
     spoil(config)
     with pytest.raises(UserInputError, match=message):
         from_compose(config, "t")
 
 
-def test_other_mounts_and_variables_are_theirs() -> None:
+def test_other_mounts_and_variables_are_allowed() -> None:
     config = copy.deepcopy(GOOD)
     config["services"]["a"] |= {
         "volumes": [
@@ -252,7 +252,7 @@ def test_a_file_that_includes_others_is_read_without_docker(tmp_path: Any) -> No
     assert declared_topology(settings(str(file)), with_docker=False) == from_compose(GOOD, "own")
 
 
-def test_an_image_of_somebodys_own_is_kept_and_ours_stands_for_the_lines() -> None:
+def test_custom_image_is_kept_and_the_default_image_follows_the_series() -> None:
     def of(**images: str) -> tuple[tuple[str, str], ...]:
         config = copy.deepcopy(GOOD)
         for service, image in images.items():

@@ -32,7 +32,7 @@ def test_each_service_gets_its_own_variables_and_only_labelled_ones_are_judged(r
     assert (found["LOGIN"], found["AMQP_URL"]) == ("for-worker", EXAMPLE_VARIABLES["AMQP_URL"])
 
 
-def test_the_file_s_own_broker_is_replaced_by_the_stack(read):
+def test_broker_in_the_file_is_replaced_by_the_stack(read):
     file = read(worker={**WORKER, "depends_on": ["mq"]}, mq={"image": "rabbitmq:4"})
     assert (list(file.services), file.broker_names) == (["worker"], ("mq",))
     assert file.services["worker"].settings["depends_on"] == {}
@@ -86,7 +86,7 @@ def test_an_application_that_cannot_run_as_stated_is_refused(read, keys, message
         read(worker={**WORKER, **keys})
 
 
-def test_what_is_left_out_is_listed(read, monkeypatch):
+def test_omissions_are_listed(read, monkeypatch):
     limits = {"resources": {"limits": {"cpus": "1", "memory": "1g"}}}
     api = {**WORKER, "extra_hosts": ["db:198.18.0.9"], "deploy": limits, "depends_on": ["spare", "worker"]}
     services = {"api": api, "worker": {**WORKER, "profiles": ["jobs"]}, "spare": {**WORKER, "scale": 0}}

@@ -125,7 +125,7 @@ def test_missing_policies_qualify_the_plan_and_the_verdict_until_they_are_import
     assert not load(tmp_path, brokers(), {"d.json": EXPORT}, definitions="d.json").skipped_setup
 
 
-def test_what_may_differ_from_the_deployment_is_listed(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_possible_differences_from_the_deployment_are_listed(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("V_FILE", "/absent")
     services = {**brokers(environment={"RABBITMQ_CONFIG_FILE": "${V_FILE:-/a}"}), "lb": {**LB, "profiles": ["x"]}}
     text = "\n".join(load(tmp_path, services, {"compose.live.yaml": "services: {}"}).assumptions)
@@ -213,7 +213,7 @@ def test_only_the_files_that_the_broker_reads_have_standard_names(tmp_path: Path
         ({"volumes": ["./join.sh:/join.sh"]}, BY_OPERATOR, True),
     ],
 )
-def test_how_the_cluster_forms(tmp_path: Path, body: Body, joined_by: str, needs_cookie: bool) -> None:
+def test_cluster_formation_is_detected(tmp_path: Path, body: Body, joined_by: str, needs_cookie: bool) -> None:
     found = load(tmp_path, brokers(**body), {"cookie": "made-up"})
     assert (found.topology.joined_by, found.needs_cookie) == (joined_by, needs_cookie)
 
@@ -315,7 +315,7 @@ def test_stated_addresses_and_names_are_kept(tmp_path: Path) -> None:
         ({**brokers(), "lb": LB, "vrrp": {**SIDECAR, "volumes": []}}, "no keepalived.conf"),
     ],
 )
-def test_what_cannot_be_tested_is_refused(tmp_path: Path, services: dict[str, Body], message: str) -> None:
+def test_untestable_project_is_refused(tmp_path: Path, services: dict[str, Body], message: str) -> None:
     files = {
         "consul": "cluster_formation.peer_discovery_backend = consul",
         "local": "bind :5672\nserver s 127.0.0.1:5673",

@@ -233,7 +233,7 @@ def test_a_proxy_without_its_file_is_not_left_out(tmp_path):
     assert "nginx.conf of service lb" in refuse(write(tmp_path, {"compose.yaml": compose("ab", {"lb": NGINX})}))
 
 
-def test_a_broker_with_a_wrong_command_is_a_member_and_a_proxy_named_after_rabbit_is_no_broker(tmp_path):
+def test_role_is_detected_despite_a_wrong_command_or_a_misleading_name(tmp_path):
     more = {
         "b": {"image": IMAGE, "command": "rabbitmqctl start_app", "ports": [5672]},
         "lb": {"image": "rabbit-haproxy"},

@@ -188,7 +188,7 @@ def test_archives_are_named_with_a_command_that_leads_to_a_plan(tmp_path, archiv
     assert any(file.text.startswith("# mq2") for file in found.services["mq2"].files)
 
 
-def test_other_archives_are_named_or_passed_over(tmp_path):
+def test_other_archives_are_named_or_skipped(tmp_path):
     pack(tmp_path / "app.zip", {"src/main.py": "", "examples/haproxy.cfg": ""})
     pack(tmp_path / "backup-2020.tgz", {"etc/haproxy/haproxy.cfg": ""})
     pack(tmp_path / "config.tgz", {"haproxy.cfg": "", "rabbitmq.conf": ""})

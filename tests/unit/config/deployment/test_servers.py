@@ -61,7 +61,7 @@ def get_addresses(deployment: Deployment) -> dict[str, str]:
 
 
 @pytest.mark.parametrize("layout", ["{}/etc/", "{}/", "hosts/{}/etc/"])
-def test_a_folder_per_host(tmp_path: Path, layout: str) -> None:
+def test_layout_with_one_folder_per_host_is_imported(tmp_path: Path, layout: str) -> None:
     files = {"backup.txt": EXPORT}
     for name in BROKERS:
         files[layout.format(name) + "rabbitmq/rabbitmq.conf"] = f"# {name}\n{DISCOVERY}"

@@ -1,4 +1,4 @@
-"""Which measures a line of a configuration governs, by itself."""
+"""Which symptoms a single configuration line can cause."""
 
 from __future__ import annotations
 
@@ -22,5 +22,5 @@ from pytest_rmqha.config.diagnosis.suspects import find_symptoms
         ("check_haproxy.sh", "killall -0 haproxy", {"take-over"}),
     ],
 )
-def test_a_line_and_what_it_governs(name: str, line: str, measures: set[str]) -> None:
+def test_line_is_mapped_to_the_symptoms_that_it_governs(name: str, line: str, measures: set[str]) -> None:
     assert find_symptoms(name, line) == measures

@@ -1,4 +1,4 @@
-"""A line is blamed for its value: one that does no harm is no suspect, whatever it governs."""
+"""A line is suspect only if its value is harmful."""
 
 from __future__ import annotations
 
@@ -90,7 +90,7 @@ def test_the_reference_has_no_suspect(tmp_path: Path) -> None:
         ),
     ],
 )
-def test_an_ordinary_value_is_no_suspect(measure: str, edits: tuple[Edit, ...], tmp_path: Path) -> None:
+def test_an_ordinary_value_is_not_suspect(measure: str, edits: tuple[Edit, ...], tmp_path: Path) -> None:
     assert told_of(measure, edits, tmp_path) == ""
 
 
@@ -143,9 +143,7 @@ def test_an_ordinary_value_is_no_suspect(measure: str, edits: tuple[Edit, ...], 
         ),
     ],
 )
-def test_a_value_that_does_harm_is_named_first(
-    measure: str, edits: tuple[Edit, ...], line: str, tmp_path: Path
-) -> None:
+def test_harmful_value_is_listed_first(measure: str, edits: tuple[Edit, ...], line: str, tmp_path: Path) -> None:
     assert line in told_of(measure, edits, tmp_path).partition("), ")[0]
 
 
@@ -168,9 +166,7 @@ def with_definitions(folder: Path, body: dict[str, object], conf: str = "") -> P
         ("^ha", True),
     ],
 )
-def test_a_pattern_that_leaves_out_only_names_of_no_application_is_no_suspect(
-    pattern: str, is_told: bool, tmp_path: Path
-) -> None:
+def test_pattern_that_excludes_only_internal_names_is_not_suspect(pattern: str, is_told: bool, tmp_path: Path) -> None:
     policy = {"vhost": "/", "name": "ha", "pattern": pattern, "definition": {"ha-mode": "all"}}
     folder = with_definitions(tmp_path, {"policies": [policy]})
 
@@ -211,7 +207,7 @@ def test_a_policy_that_makes_no_mirrors_is_not_named_for_a_queue_that_it_does_no
         ("", [], False),
     ],
 )
-def test_guest_is_let_in_only_where_there_is_such_a_user(
+def test_guest_access_is_suspect_only_if_the_user_exists(
     conf: str, users: list[str], is_told: bool, tmp_path: Path
 ) -> None:
     body: dict[str, object] = {"users": [{"name": name} for name in users]}
@@ -248,7 +244,7 @@ LOCAL = "127.0.0.1:5672"
         (("tcp.default", LOCAL, "ssl.default", "5671"), f"tcp.default = {LOCAL}"),
     ],
 )
-def test_a_listener_for_the_host_itself_is_named_only_where_others_have_none(
+def test_loopback_listener_is_suspect_only_without_an_external_one(
     listeners: tuple[str, ...], named: str, tmp_path: Path
 ) -> None:
     stated = zip(listeners[::2], listeners[1::2], strict=True)

@@ -1,4 +1,4 @@
-"""From a measure to the lines that govern it."""
+"""A symptom is traced to the configuration lines that can cause it."""
 
 from __future__ import annotations
 
@@ -140,7 +140,7 @@ def test_the_default_tick_time_is_suspect_only_where_neither_file_states_one(tmp
     )
 
 
-def test_how_long_a_pause_waits_for_a_queue_that_hangs_is_looked_for_in_a_partition(tmp_path: Path) -> None:
+def test_queue_shutdown_timeout_is_suspect_in_a_partition(tmp_path: Path) -> None:
     (tmp_path / "advanced.config").write_text("[{rabbit, [{classic_queue_shutdown_timeout, 600000}]}].\n")
 
     assert (
@@ -149,7 +149,7 @@ def test_how_long_a_pause_waits_for_a_queue_that_hangs_is_looked_for_in_a_partit
     )
 
 
-def test_a_claim_that_is_never_repeated_is_as_good_as_none(tmp_path: Path) -> None:
+def test_vip_announcement_that_is_never_repeated_counts_as_missing(tmp_path: Path) -> None:
     (tmp_path / "keepalived.conf").write_text("global_defs {\n    vrrp_garp_master_refresh 0\n}\n")
 
     assert (
@@ -158,7 +158,7 @@ def test_a_claim_that_is_never_repeated_is_as_good_as_none(tmp_path: Path) -> No
     )
 
 
-def test_a_check_that_default_server_states_is_stated(tmp_path: Path) -> None:
+def test_check_in_default_server_counts(tmp_path: Path) -> None:
     lines = "default-server check inter 9s\ntcp-check expect binary 01\nserver rmq1 192.0.2.1:5672\n"
     (tmp_path / "haproxy.cfg").write_text(lines)
 
@@ -166,7 +166,7 @@ def test_a_check_that_default_server_states_is_stated(tmp_path: Path) -> None:
     assert "has no health check" not in told("marked down", tmp_path)
 
 
-def test_a_front_end_that_knows_amqp_by_its_name_turns_none_of_the_runs_clients_away() -> None:
+def test_frontend_that_selects_amqp_by_name_does_not_reject_the_clients() -> None:
     rules = "  tcp-request content accept if { req_ssl_hello_type 1 }\n  tcp-request content reject\n"
     by_name = f"frontend tls\n  bind :443\n{rules}  use_backend mq if {{ req.ssl_sni mq.example.org }}\n  default_backend web\n"
     ends = "backend mq\n  server a 192.0.2.1:5672\nbackend web\n  server w 192.0.2.9:443\n"
@@ -191,9 +191,7 @@ def test_a_front_end_that_knows_amqp_by_its_name_turns_none_of_the_runs_clients_
         (9200, "option httpchk", True),
     ],
 )
-def test_an_answer_of_prometheus_shows_a_broker_that_works(
-    port: int, expects: str, is_told: bool, tmp_path: Path
-) -> None:
+def test_prometheus_endpoint_counts_as_a_health_check(port: int, expects: str, is_told: bool, tmp_path: Path) -> None:
     server = f"server a 192.0.2.1:5672 check port {port}"
     (tmp_path / "haproxy.cfg").write_text(f"listen mq\n  bind :5672\n  {expects}\n  {server}\n")
     (tmp_path / "rabbitmq.conf").write_text("prometheus.tcp.port = 9419\n")
@@ -201,7 +199,7 @@ def test_an_answer_of_prometheus_shows_a_broker_that_works(
     assert (f"{server} (checks a port other than the AMQP port" in told("marked down", tmp_path)) is is_told
 
 
-def test_who_does_not_repeat_its_claim_to_the_vip_is_suspect_after_a_split(tmp_path: Path) -> None:
+def test_missing_garp_refresh_is_suspect_after_a_split_brain(tmp_path: Path) -> None:
     (tmp_path / "keepalived.conf").write_text("vrrp_instance A {\n    advert_int 1\n}\n")
 
     assert (
@@ -214,7 +212,7 @@ def test_who_does_not_repeat_its_claim_to_the_vip_is_suspect_after_a_split(tmp_p
 
 
 @pytest.mark.parametrize("check", ["check ssl verify none", "ssl verify none check", "check check-ssl"])
-def test_a_check_by_tls_is_more_than_a_connect(check: str, tmp_path: Path) -> None:
+def test_tls_check_is_not_a_plain_connect_check(check: str, tmp_path: Path) -> None:
     (tmp_path / "haproxy.cfg").write_text(f"listen a\n    bind :5671\n    server a 192.0.2.1:5671 {check}\n")
 
     assert told("marked down", tmp_path) == ""
@@ -230,7 +228,7 @@ def test_a_check_by_tls_is_more_than_a_connect(check: str, tmp_path: Path) -> No
         ({}, {"durable": False}, False),
     ],
 )
-def test_a_policy_takes_no_mirror_from_a_queue_that_has_none(
+def test_policy_is_not_blamed_for_the_mirrors_of_an_unmirrored_queue(
     vhost: dict[str, object], queue: dict[str, object], is_told: bool, tmp_path: Path
 ) -> None:
     policy = {"vhost": "/", "name": "limits", "pattern": "^orders$", "definition": {"max-length": 9}}
@@ -275,7 +273,9 @@ def test_a_queue_may_have_its_type_from_the_brokers_settings(
     ],
     ids=str,
 )
-def test_what_a_line_does_not_have_is_not_missing(line: Line | None, measures: list[str], tmp_path: Path) -> None:
+def test_setting_that_the_series_lacks_is_not_reported_as_missing(
+    line: Line | None, measures: list[str], tmp_path: Path
+) -> None:
     (tmp_path / "rabbitmq.conf").write_text("load_definitions = /etc/rabbitmq/definitions.json\nnet_ticktime = 8\n")
     (tmp_path / "definitions.json").write_text('{"queues": [{"vhost": "/", "name": "orders"}]}')
 
@@ -283,17 +283,17 @@ def test_what_a_line_does_not_have_is_not_missing(line: Line | None, measures: l
     assert found == measures
 
 
-def test_what_a_rule_needs_is_a_fact_of_a_line() -> None:
+def test_rule_requirements_are_known_facts_of_a_series() -> None:
     assert {rule.needs for rules in RULES.values() for rule in rules} <= {"", *Line("3.10").facts}
 
 
-def test_a_comment_is_no_suspect(tmp_path: Path) -> None:
+def test_a_comment_is_not_suspect(tmp_path: Path) -> None:
     (tmp_path / "haproxy.cfg").write_text("# mode http\n    mode tcp\n    server a mq1:5672\n")
 
     assert told("connections served", tmp_path) == ""
 
 
-def test_a_page_in_mode_http_is_no_suspect_and_defaults_are(tmp_path: Path) -> None:
+def test_http_mode_is_suspect_in_defaults_but_not_for_a_web_page(tmp_path: Path) -> None:
     page = "listen stats\n    bind 192.0.2.1:8404\n    mode http\n"
     (tmp_path / "haproxy.cfg").write_text(f"defaults\n    mode tcp\n{page}listen amqp\n    bind :5672\n")
     assert told("connections served", tmp_path) == ""
@@ -304,7 +304,7 @@ def test_a_page_in_mode_http_is_no_suspect_and_defaults_are(tmp_path: Path) -> N
     assert "haproxy.cfg:3" not in lines
 
 
-def test_amqp_is_where_the_brokers_listen(tmp_path: Path) -> None:
+def test_amqp_section_is_found_by_the_port_of_the_brokers(tmp_path: Path) -> None:
     page = "listen page\n    mode http\n    bind :80\n    timeout client 5s\n    server a 192.0.2.1:15672 check\n"
     amqp = "listen mq\n    bind :5670\n    timeout client 3h\n    server a 192.0.2.1:{0} check port {0}\n"
     (tmp_path / "rabbitmq.conf").write_text("listeners.tcp.default = 5673\n")
@@ -318,7 +318,7 @@ def test_amqp_is_where_the_brokers_listen(tmp_path: Path) -> None:
     assert "check port 5672 (checks a port other than the AMQP port)" in told("marked down", tmp_path)
 
 
-def test_what_the_amqp_section_states_itself_is_not_looked_for_in_defaults(tmp_path: Path) -> None:
+def test_amqp_section_overrides_defaults(tmp_path: Path) -> None:
     own = "listen amqp\n    bind :5672\n    mode http\n    timeout client 9s\n    no option redispatch\n"
     (tmp_path / "haproxy.cfg").write_text(
         f"defaults\n    mode tcp\n    timeout client 5s\n    option redispatch\n{own}"
@@ -332,7 +332,7 @@ def test_what_the_amqp_section_states_itself_is_not_looked_for_in_defaults(tmp_p
     assert "option redispatch is not set" not in told("sessions", tmp_path)
 
 
-def test_a_front_end_and_its_backend_override_what_each_of_them_heeds(tmp_path: Path) -> None:
+def test_frontend_and_backend_each_override_their_own_settings(tmp_path: Path) -> None:
     front = "frontend f\n    bind :5672\n    timeout client 3h\n    default_backend b\n"
     back = "backend b\n    timeout server 3h\n    balance leastconn\n    server a 192.0.2.1:5672\n"
     (tmp_path / "haproxy.cfg").write_text(
@@ -349,13 +349,13 @@ def test_suspects_are_bounded(tmp_path: Path) -> None:
     assert told("idle client", tmp_path).endswith("and 5 more")
 
 
-def test_an_unknown_measure_is_our_own_mistake() -> None:
+def test_unknown_symptom_is_a_programming_error() -> None:
     with pytest.raises(KeyError):
         suspects("luck", [])
 
 
-def test_of_a_json_file_only_what_matches_is_told(tmp_path: Path) -> None:
-    """An export is one line, with everybody's password hash in it."""
+def test_only_the_matching_part_of_a_json_file_is_quoted(tmp_path: Path) -> None:
+    """An export is a single line, which contains every password hash."""
     (tmp_path / "rabbitmq.conf").write_text("load_definitions = /etc/rabbitmq/definitions.json\n")
     users = '{"users":[{"name":"guest","password_hash":"secret=="}],'
     (tmp_path / "definitions.json").write_text(
@@ -392,7 +392,7 @@ def test_a_password_is_not_shown(measure: str, name: str, line: str, shown: str,
     assert shown in told(measure, tmp_path)
 
 
-def test_the_check_of_another_service_is_no_suspect(tmp_path: Path) -> None:
+def test_the_check_of_another_service_is_not_suspect(tmp_path: Path) -> None:
     lines = told("marked down", BY_ID["H03"].write(tmp_path / "config"))
 
     assert lines.startswith("; see config/haproxy.cfg:35: default-server inter 60s fall 5 rise 2 on-marked-down")
@@ -400,7 +400,7 @@ def test_the_check_of_another_service_is_no_suspect(tmp_path: Path) -> None:
     assert "haproxy.cfg:48" not in lines
 
 
-def test_what_only_another_services_section_states_is_missing(tmp_path: Path) -> None:
+def test_setting_in_the_section_of_another_service_counts_as_missing(tmp_path: Path) -> None:
     page = "backend page\n    option httpchk\n    default-server check on-marked-down shutdown-sessions\n"
     amqp = "listen amqp\n    bind :5672\n    server rmq1 192.0.2.1:5672\n"
     (tmp_path / "haproxy.cfg").write_text(page + amqp)
@@ -412,7 +412,7 @@ def test_what_only_another_services_section_states_is_missing(tmp_path: Path) ->
     assert "on-marked-down shutdown-sessions is not set" in told("sessions", tmp_path)
 
 
-def test_lines_are_of_the_definitions_that_the_broker_loads(tmp_path: Path) -> None:
+def test_suspects_come_from_the_definitions_that_the_broker_loads(tmp_path: Path) -> None:
     policy = '{{"policies": [{{"pattern": "{}", "definition": {{"ha-params": 1}}}}]}}'
     (tmp_path / "definitions.json").write_text(policy.format("^ours"))
     (tmp_path / "cluster-defs.json").write_text(policy.format("^theirs"))
@@ -429,7 +429,7 @@ def test_lines_are_of_the_definitions_that_the_broker_loads(tmp_path: Path) -> N
     assert told("replicas", tmp_path) == ""
 
 
-def test_each_broker_is_asked_for_its_own_definitions(tmp_path: Path) -> None:
+def test_each_broker_is_diagnosed_with_its_own_definitions(tmp_path: Path) -> None:
     for name in ("a.json", "b.json"):
         (tmp_path / name).write_text('{"policies": [{"pattern": "^q"}]}')
     for broker, name in (("rmq1", "a.json"), ("rmq3", "b.json")):
@@ -441,7 +441,7 @@ def test_each_broker_is_asked_for_its_own_definitions(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("place", ["/etc/keepalived/vi.conf", "/opt/vrrp/vi.conf"])
-def test_what_an_included_file_states_is_stated(place: str, tmp_path: Path) -> None:
+def test_setting_in_an_included_file_counts(place: str, tmp_path: Path) -> None:
     (tmp_path / "keepalived.conf").write_text(f"include {place}\n")
     (tmp_path / "vi.conf").write_text(
         "vrrp_instance x {\n    advert_int 10\n    nopreempt\n    garp_master_refresh 5\n    track_script { chk }\n}\n"
@@ -468,7 +468,7 @@ vrrp_instance a {{
 """
 
 
-def test_beside_nopreempt_nobody_is_told_to_take_a_larger_weight(tmp_path: Path) -> None:
+def test_larger_weight_is_not_advised_with_nopreempt(tmp_path: Path) -> None:
     conf = tmp_path / "keepalived.conf"
     conf.write_text(WEIGHED.format(flag="nopreempt", script="/etc/keepalived/check.sh"))
     assert ":4: weight 2 (with nopreempt, a weighted check never moves the VIP" in told("take-over", tmp_path)
@@ -479,7 +479,7 @@ def test_beside_nopreempt_nobody_is_told_to_take_a_larger_weight(tmp_path: Path)
 
 
 def test_a_nopreempt_that_keepalived_drops_changes_no_advice(tmp_path: Path) -> None:
-    """It does where the initial state is MASTER, as the first balancer's often is."""
+    """keepalived ignores nopreempt if the initial state is MASTER, as the first balancer's often is."""
     flags = "state MASTER\n    nopreempt"
     (tmp_path / "keepalived.conf").write_text(WEIGHED.format(flag=flags, script="/etc/keepalived/check.sh"))
 
@@ -515,7 +515,7 @@ def test_only_adverts_slower_than_the_usual_are_suspect(every: str, is_slow: boo
         ),
     ],
 )
-def test_a_check_may_stand_in_the_line_itself(script: str, why: str, tmp_path: Path) -> None:
+def test_inline_check_command_is_recognised(script: str, why: str, tmp_path: Path) -> None:
     (tmp_path / "keepalived.conf").write_text(WEIGHED.format(flag="nopreempt", script=script))
 
     assert f'keepalived.conf:3: script "{script}" ({why})' in told("take-over", tmp_path)
@@ -536,9 +536,7 @@ RESTARTS = "#!/bin/bash\nif [ `ps -C haproxy --no-header | wc -l` -eq 0 ]; then\
         ("#!/bin/bash\nexec 3<>/dev/tcp/127.0.0.1/5672\nprintf AMQP >&3\nread -t 1 -n 1 <&3\n", ""),
     ],
 )
-def test_a_check_without_an_ending_is_a_script_and_ending_a_program_is_no_check(
-    script: str, line: str, tmp_path: Path
-) -> None:
+def test_script_needs_no_extension_and_a_kill_command_is_not_a_check(script: str, line: str, tmp_path: Path) -> None:
     (tmp_path / "keepalived.conf").write_text(
         WEIGHED.format(flag="", script="/usr/local/bin/alive").replace("    weight 2\n", "")
     )
@@ -550,7 +548,7 @@ def test_a_check_without_an_ending_is_a_script_and_ending_a_program_is_no_check(
     assert said.count("/alive:") == bool(line)
 
 
-def test_a_script_by_which_haproxy_checks_a_broker_says_nothing_of_haproxy(tmp_path: Path) -> None:
+def test_external_check_of_a_broker_is_not_a_check_of_haproxy(tmp_path: Path) -> None:
     (tmp_path / "keepalived.conf").write_text(f"{CHECK}vrrp_instance a {{\n    track_script {{ chk }}\n}}\n")
     (tmp_path / "haproxy.cfg").write_text("listen a\n bind :5672\n external-check command /etc/haproxy/mq.sh\n")
     (tmp_path / "mq.sh").write_text('nc -z "$3" "$4"\n')
@@ -561,7 +559,7 @@ def test_a_script_by_which_haproxy_checks_a_broker_says_nothing_of_haproxy(tmp_p
 @pytest.mark.parametrize(
     ("pace", "named"), [("interval 2\nfall 3", ""), ("interval 60", "interval 60"), ("fall 3\ninterval 5", "fall 3")]
 )
-def test_a_check_that_looks_seldom_is_named(pace: str, named: str, tmp_path: Path) -> None:
+def test_long_check_interval_is_suspect(pace: str, named: str, tmp_path: Path) -> None:
     script = 'vrrp_script {} {{\nscript "/bin/true"\n{}\n}}\n'
     checks = script.format("haproxy", pace) + script.format("gateway", "interval 99")
     (tmp_path / "keepalived.conf").write_text(checks + "vrrp_instance a {\n    track_script { haproxy }\n}\n")
@@ -574,7 +572,7 @@ def test_a_check_that_looks_seldom_is_named(pace: str, named: str, tmp_path: Pat
     )
 
 
-def test_clients_that_stick_to_a_broker_are_not_spread(tmp_path: Path) -> None:
+def test_sticky_sessions_are_suspect_for_uneven_distribution(tmp_path: Path) -> None:
     lines = "listen a\n bind :5672\n balance leastconn\n stick-table type ip size 1k\n stick on src\n"
     (tmp_path / "haproxy.cfg").write_text(lines)
 
@@ -596,8 +594,8 @@ def test_clients_that_stick_to_a_broker_are_not_spread(tmp_path: Path) -> None:
         ("reject if { src -f /etc/haproxy/others.txt }", "reject if { src -f /etc/haproxy/others.txt }"),
     ],
 )
-def test_a_line_that_turns_the_runs_clients_away_is_named(rules: str, named: str) -> None:
-    """They are in the network of the balancers."""
+def test_line_that_rejects_the_clients_is_suspect(rules: str, named: str) -> None:
+    """The run's clients are in the network of the balancers."""
     cfg = f"listen a\n bind :5672\n acl inside src 10.0.0.0/8\n tcp-request content {rules}\n server b 10.0.0.1:5672\n"
     said = suspects("connections served", [MemberFiles([file("haproxy.cfg", cfg)], "lb1", "192.0.2.3")])
 
@@ -608,7 +606,7 @@ def test_a_line_that_turns_the_runs_clients_away_is_named(rules: str, named: str
     )
 
 
-def test_so_few_clients_at_a_time_are_suspect(tmp_path: Path) -> None:
+def test_low_connection_limit_is_suspect(tmp_path: Path) -> None:
     lines = "listen a\n bind :5672\n maxconn 2000\n server b 10.0.0.1:5672 maxconn 8\n"
     (tmp_path / "haproxy.cfg").write_text(lines)
 
@@ -617,7 +615,7 @@ def test_so_few_clients_at_a_time_are_suspect(tmp_path: Path) -> None:
     )
 
 
-def test_a_check_may_stand_in_a_section_of_its_own(tmp_path: Path) -> None:
+def test_check_in_a_separate_section_is_recognised(tmp_path: Path) -> None:
     check = "healthcheck amqp\n type tcp-check\n tcp-check send-binary 414d515000000901\n tcp-check expect binary 01\n"
     servers = "listen a\n bind :5672\n server b 10.0.0.1:5672 check healthcheck amqp\n"
     (tmp_path / "haproxy.cfg").write_text(servers + check)
@@ -634,7 +632,7 @@ def test_a_page_that_only_the_balancer_reaches_needs_no_password(inside: str, tm
     assert told("open doors", tmp_path) == ""
 
 
-def test_a_listen_that_hands_its_clients_on_heeds_no_time_out_of_servers(tmp_path: Path) -> None:
+def test_forwarding_listen_section_ignores_server_timeouts(tmp_path: Path) -> None:
     front = "listen a\n bind :5672\n timeout client 3h\n default_backend b\n"
     back = "backend b\n timeout server 3h\n server a 192.0.2.1:5672\n"
     (tmp_path / "haproxy.cfg").write_text(f"defaults\n timeout server 5s\n{front}{back}")
@@ -642,7 +640,7 @@ def test_a_listen_that_hands_its_clients_on_heeds_no_time_out_of_servers(tmp_pat
     assert told("idle client", tmp_path) == ""
 
 
-def test_a_page_for_the_worst_case_needs_no_check(tmp_path: Path) -> None:
+def test_fallback_page_needs_no_check(tmp_path: Path) -> None:
     servers = " server sorry 127.0.0.1:9081 backup\n server a 192.0.2.1:5672 check ssl\n"
     (tmp_path / "haproxy.cfg").write_text(f"listen a\n bind :5672\n{servers}")
 
@@ -662,7 +660,7 @@ def test_a_page_for_the_worst_case_needs_no_check(tmp_path: Path) -> None:
         ("connections served", "a 192.0.2.1:5673", ""),
     ],
 )
-def test_a_server_that_gets_another_share_is_named(measure: str, first: str, why: str, tmp_path: Path) -> None:
+def test_server_with_a_different_weight_is_suspect(measure: str, first: str, why: str, tmp_path: Path) -> None:
     others = " server b 192.0.2.2:5672\n server sorry 127.0.0.1:80 weight 9 backup\n"
     (tmp_path / "haproxy.cfg").write_text(f"listen mq\n bind :5672\n server {first}\n{others}")
 
@@ -687,13 +685,13 @@ def test_the_next_proxy_of_a_chain_may_get_the_proxy_protocol(tmp_path: Path) ->
         assert told("connections served", tmp_path) == ""
 
 
-def test_a_process_that_is_tracked_is_a_check_and_a_weak_one(tmp_path: Path) -> None:
+def test_tracked_process_counts_as_a_weak_check(tmp_path: Path) -> None:
     (tmp_path / "keepalived.conf").write_text("vrrp_instance a {\n    track_process {\n        haproxy\n    }\n}\n")
 
     assert told("take-over", tmp_path).endswith("keepalived.conf:2: track_process { (passes on a frozen HAProxy)")
 
 
-def test_a_parameter_is_replaced_and_a_hosts_own_line_counts(tmp_path: Path) -> None:
+def test_parameters_and_host_conditions_are_applied(tmp_path: Path) -> None:
     (tmp_path / "keepalived.conf").write_text("$EVERY=10\nvrrp_instance a {\n@lb1 advert_int $EVERY # 1\n}\n")
 
     assert "keepalived.conf:3: advert_int 10 (the backup takes over only after three of these intervals" in told(
@@ -701,7 +699,7 @@ def test_a_parameter_is_replaced_and_a_hosts_own_line_counts(tmp_path: Path) -> 
     )
 
 
-def test_a_comment_behind_a_line_states_nothing(tmp_path: Path) -> None:
+def test_trailing_comment_is_ignored(tmp_path: Path) -> None:
     (tmp_path / "haproxy.cfg").write_text("listen a\n bind :5672\n server rmq1 192.0.2.1:5672 # check\n")
 
     assert "haproxy.cfg:3: server rmq1 192.0.2.1:5672 (this server has no health check)" in told(
@@ -710,7 +708,7 @@ def test_a_comment_behind_a_line_states_nothing(tmp_path: Path) -> None:
 
 
 def test_white_space_comments_order_and_line_ends_change_no_suspect() -> None:
-    """But where a line stands, of course."""
+    """Only the line numbers may change."""
     cfg = [("defaults", ("mode http", "timeout client 5s")), ("listen a", ("bind :5672", "balance source", "mode tcp"))]
     vrrp = [("vrrp_instance a", ("nopreempt", "advert_int 9", "track_script x"))]
     wanted = {"idle client": "timeout client 5s", "connections spread": "balance source", "take-over": "advert_int 9"}
@@ -724,7 +722,7 @@ def test_white_space_comments_order_and_line_ends_change_no_suspect() -> None:
         assert suspects("connections served", [files]) == ""
 
 
-def test_one_balancers_file_does_not_speak_for_the_other(tmp_path: Path) -> None:
+def test_each_balancer_is_diagnosed_with_its_own_file(tmp_path: Path) -> None:
     for balancer, says in (("lb1", "track_script { chk }"), ("lb2", "advert_int 1")):
         (tmp_path / balancer).mkdir()
         (tmp_path / balancer / "keepalived.conf").write_text(f"{CHECK}vrrp_instance x {{\n    {says}\n}}\n")
@@ -750,7 +748,7 @@ def test_a_script_user_is_missed_only_under_script_security(globals_: str, is_mi
     assert ("script_user or user is not set" in told("take-over", tmp_path)) is is_missed
 
 
-def test_a_line_of_another_host_is_no_suspect() -> None:
+def test_a_line_of_another_host_is_not_suspect() -> None:
     text = "vrrp_instance a {\n@lb1 advert_int 10\n@lb2 advert_int 1\n@lb2 nopreempt\n@lb1 state MASTER\n}\n"
     one, two = (MemberFiles([file("keepalived.conf", text)], host) for host in ("lb1", "lb2"))
 
@@ -760,7 +758,7 @@ def test_a_line_of_another_host_is_no_suspect() -> None:
     assert "nopreempt or preempt_delay is not set" in suspects("return", [one])
 
 
-def test_a_file_is_not_read_anew_for_each_of_its_lines(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_file_is_not_parsed_again_for_each_line(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """Twice as many lines cost twice as much."""
     read = 0
 

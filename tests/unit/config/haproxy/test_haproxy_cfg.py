@@ -1,4 +1,4 @@
-"""A haproxy.cfg as haproxy takes it: inheritance, time-outs, servers that wait, checks that nobody answers."""
+"""haproxy.cfg is read as HAProxy reads it: inheritance, timeouts, backup servers and health checks."""
 
 from __future__ import annotations
 
@@ -45,11 +45,11 @@ def limits(text: str) -> list[tuple[int, str, float]]:
         ('defaults\n  timeout client "50s" # 3h\n' + AMQP, [(2, "client", 50)]),
     ],
 )
-def test_only_the_time_outs_in_force_for_amqp_count(text: str, found: list[tuple[int, str, float]]) -> None:
+def test_only_the_timeouts_in_force_for_amqp_count(text: str, found: list[tuple[int, str, float]]) -> None:
     assert limits(text) == found
 
 
-def test_time_outs_that_the_amqp_section_overrides_are_no_warning() -> None:
+def test_timeouts_that_the_amqp_section_overrides_are_no_warning() -> None:
     cfg = file("haproxy.cfg", SHORT + AMQP + "  timeout client 3h\n  timeout server 3h\n")
     conf = file("rabbitmq.conf", "heartbeat = 30\n")
     assert check_members({"rmq1": [conf]}, {"lb1": [cfg]}, {}, "3.10") == []
@@ -63,7 +63,7 @@ def test_lines_under_a_condition_are_named() -> None:
     assert found.text.startswith(".if defined(FAST) # x is not evaluated")
 
 
-def test_time_outs_of_another_service_are_no_warning_where_amqp_has_a_port_of_its_own() -> None:
+def test_timeouts_of_another_service_are_no_warning_where_amqp_has_a_port_of_its_own() -> None:
     other = "listen sql\n  bind :3306\n  timeout client 9s\n  server a 192.0.2.1:3306\n"
     cfg = file("haproxy.cfg", other + "listen mq\n  bind :5670\n  timeout client 3h\n  server a 192.0.2.1:5673\n")
     conf = file("rabbitmq.conf", "listeners.tcp.default = 5673\n")
@@ -79,11 +79,11 @@ def test_time_outs_of_another_service_are_no_warning_where_amqp_has_a_port_of_it
         ("\t\r", []),
     ],
 )
-def test_words(line: str, words: list[str]) -> None:
+def test_line_is_split_into_words(line: str, words: list[str]) -> None:
     assert split_words(line) == words
 
 
-def test_servers_that_wait_for_the_others_to_die() -> None:
+def test_backup_servers_are_recognised() -> None:
     text = (
         "backend b\n  server one :5672 check\n  server two :5672 check backup # x\n  server backup :5672\n"
         "listen l\n  default-server backup\n  server four :1\n  server five :1 no-backup\n  #server six :1 backup\n"
@@ -196,7 +196,7 @@ def test_variables_are_those_of_the_file_and_of_the_environment(stated: str, add
     assert [bound.port for bound in read_binds([cfg], {"GIVEN": "9000"})] == [port]
 
 
-def test_a_time_out_may_be_a_variable() -> None:
+def test_a_timeout_may_be_a_variable() -> None:
     cfg = 'global\n  setenv IDLE 20s\ndefaults\n  timeout client "${IDLE}"\n  timeout server "${OTHER-3h}"\n' + AMQP
 
     assert limits(cfg) == [(4, "client", 20), (5, "server", 10800)]

@@ -1,4 +1,4 @@
-"""A line means the same however it is quoted, and whatever names its keywords had once."""
+"""Quoting and former keyword names do not change the meaning of a line."""
 
 from __future__ import annotations
 
@@ -46,7 +46,7 @@ def said(measure: str, text: str, environment: dict[str, str] | None = None) -> 
         ("server redispatch 192.0.2.1:5672", ["server", "redispatch", "192.0.2.1:5672"]),
     ],
 )  # fmt: skip
-def test_words_are_taken_as_haproxy_takes_them(line: str, words: list[str]) -> None:
+def test_words_are_parsed_as_haproxy_parses_them(line: str, words: list[str]) -> None:
     assert split_words(line) == words
     assert split_words(join_words(words)) == words
 
@@ -85,7 +85,7 @@ def test_a_variable_counts_in_double_quotes_and_in_addresses(line: str, words: l
         ("mode tcp # was ${MODE}", False),
     ],
 )
-def test_a_variable_that_stays_as_it_is_written_is_named(line: str, is_told: bool) -> None:
+def test_unexpanded_variable_is_reported(line: str, is_told: bool) -> None:
     cfg = file("haproxy.cfg", f"listen mq\n  {line}\n", "/etc/haproxy/haproxy.cfg")
     told = [
         (found.line, found.text.partition(" is not expanded")[0])
@@ -95,15 +95,15 @@ def test_a_variable_that_stays_as_it_is_written_is_named(line: str, is_told: boo
 
 
 @pytest.mark.parametrize("quote", ["", '"', "'"])
-def test_a_sound_line_is_no_suspect_however_it_is_quoted(quote: str) -> None:
+def test_a_sound_line_is_not_suspect_however_it_is_quoted(quote: str) -> None:
     lines = [" ".join(f"{quote}{word}{quote}" for word in line.split()) for line in SOUND.splitlines()]
 
     for measure in RULES:
-        if measure != "isolated broker":  # no check in the clear finds that one
+        if measure != "isolated broker":  # a check without TLS cannot reach it
             assert "haproxy.cfg" not in said(measure, "\n".join(lines))
 
 
-def test_an_address_from_variables_is_the_address() -> None:
+def test_variables_in_an_address_are_expanded() -> None:
     text = SOUND.replace("192.0.2.6:5672", '"${VIP}:${PORT-5672}"')
 
     assert said("connections served", text, {"VIP": "192.0.2.6"}) == ""
@@ -112,7 +112,7 @@ def test_an_address_from_variables_is_the_address() -> None:
     )
 
 
-def test_time_outs_under_their_old_names_cut_idle_clients_too() -> None:
+def test_timeouts_under_their_old_names_cut_idle_clients_too() -> None:
     old = SOUND.replace("timeout client 3h", "clitimeout 50000").replace("timeout server 3h", "srvtimeout 50000")
     cfg = file("haproxy.cfg", old.replace("option redispatch", "redispatch"), "/etc/haproxy/haproxy.cfg")
 
@@ -123,7 +123,7 @@ def test_time_outs_under_their_old_names_cut_idle_clients_too() -> None:
     assert said("sessions", cfg.text) == ""
 
 
-def test_a_management_behind_the_same_front_end_is_not_judged_as_amqp() -> None:
+def test_a_management_behind_the_same_frontend_is_not_judged_as_amqp() -> None:
     front = "frontend all\n  bind :5672\n  bind :15672\n  use_backend ui if { dst_port 15672 }\n  default_backend mq\n"
     ends = "backend mq\n  server a 192.0.2.1:5672 check\nbackend ui\n  server a 192.0.2.1:15672\n"
 
@@ -133,8 +133,8 @@ def test_a_management_behind_the_same_front_end_is_not_judged_as_amqp() -> None:
     )
 
 
-def test_only_the_way_that_clients_of_the_run_take_is_judged() -> None:
-    """They come in the clear where there is such a way, and one service may have several ports."""
+def test_only_the_route_of_the_runs_clients_is_judged() -> None:
+    """The clients prefer a route without TLS, and one service may have several ports."""
     server = "  server a 192.0.2.1:5672 check\n"
     tls = f"listen amqps\n  bind :5671 ssl crt /a.pem\n  balance source\n{server}"
     clear = f"frontend mq\n  bind :5672\n  default_backend mq\nbackend mq\n{server}"
@@ -146,7 +146,7 @@ def test_only_the_way_that_clients_of_the_run_take_is_judged() -> None:
     )
 
 
-def test_a_backend_that_nobody_uses_is_not_judged() -> None:
+def test_unused_backend_is_not_judged() -> None:
     front = "frontend mq\n  bind :5672\n  default_backend old\n"
     ends = "backend old\n  server a 192.0.2.1:5672 check\nbackend new\n  balance source\n  server a mq-new:5672\n"
 
@@ -159,7 +159,7 @@ def test_a_backend_that_nobody_uses_is_not_judged() -> None:
 @pytest.mark.parametrize(
     ("limit", "is_told"), [("3h", True), ("0", True), ("30s", True), ("10s", False), ("5000", False)]
 )
-def test_a_client_waits_for_a_broker_that_is_cut_off_as_long_as_haproxy_connects(limit: str, is_told: bool) -> None:
+def test_connect_timeout_governs_the_wait_for_an_unreachable_broker(limit: str, is_told: bool) -> None:
     text = SOUND.replace("timeout client", f"timeout connect {limit}\n    timeout client")
 
     for measure in ("connections served", "sessions", "stall"):
@@ -178,14 +178,14 @@ def test_a_page_of_statistics_is_open_in_mode_http_only(page: str, is_told: bool
 
 
 @pytest.mark.parametrize(("check", "is_told"), [("option httpchk GET /", False), ("option tcplog", True)])
-def test_who_follows_a_server_that_has_to_answer_is_checked(check: str, is_told: bool) -> None:
+def test_server_that_tracks_a_checked_server_counts_as_checked(check: str, is_told: bool) -> None:
     pages = f"listen ui\n  bind :15672\n  {check}\n  server a 192.0.2.1:15672 check\n"
     text = f"{pages}listen mq\n  bind :5672\n  server a 192.0.2.1:5672 track ui/a\n"
 
     assert ("a check that only connects passes on a frozen broker" in said("marked down", text)) is is_told
 
 
-def test_old_front_ends_state_their_address_in_the_heading() -> None:
+def test_old_frontends_state_their_address_in_the_heading() -> None:
     cfg = file("haproxy.cfg", "frontend mq *:5672\nlisten ui :15672\nfrontend a from b\n", "/etc/haproxy/haproxy.cfg")
     assert listens([cfg]).ports == {5672, 15672}
 

@@ -1,4 +1,4 @@
-"""Which ports a haproxy.cfg opens: whoever knocks at every door has to know of each."""
+"""Every port that haproxy.cfg opens is found, so that it can be probed."""
 
 from __future__ import annotations
 
@@ -51,7 +51,7 @@ def test_a_line_whose_port_is_a_variable_is_named() -> None:
     assert told('frontend f\n    bind ":${PORT}"\n') == (set(), ('lb1/haproxy.cfg:2: bind ":${PORT}"',))
 
 
-def test_a_wide_range_has_every_port_and_is_knocked_at_a_hundred_times() -> None:
+def test_wide_port_range_is_read_whole_and_probed_at_a_hundred_ports() -> None:
     found = listens([ConfigFile("haproxy.cfg", Path("haproxy.cfg"), "", b"frontend f\n bind :5000-6000\n", 0o644)])
 
     assert (len(found.ports), found.lacks(5672), found.lacks(6001)) == (100, False, True)

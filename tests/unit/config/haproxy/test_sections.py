@@ -1,4 +1,4 @@
-"""Which lines of a haproxy.cfg are AMQP's."""
+"""Which lines of haproxy.cfg apply to AMQP."""
 
 from __future__ import annotations
 

@@ -49,7 +49,7 @@ def instances(text: str, host: str | None = None) -> tuple[VrrpInstance, ...]:
     return found.instances
 
 
-def test_one_file_for_both_hosts_says_to_each_what_is_meant_for_it() -> None:
+def test_shared_file_is_evaluated_for_each_host() -> None:
     (first,), (second,) = instances(FOR_BOTH, "lb1"), instances(FOR_BOTH, "lb2")
 
     assert (first.name, first.vips, first.peers) == ("VI_1", {"192.0.2.6"}, {"192.0.2.4"})
@@ -83,7 +83,7 @@ def test_one_file_for_both_hosts_says_to_each_what_is_meant_for_it() -> None:
         ("router_id ${_INSTANCE}", ["router_id lb1"]),
     ],
 )
-def test_parameters_and_conditions(text: str, read_as: list[str] | None) -> None:
+def test_parameters_and_conditions_are_applied(text: str, read_as: list[str] | None) -> None:
     found = texts(text, "lb1")
     assert found == read_as if read_as is not None else len(found) == 1
 
@@ -143,7 +143,7 @@ def test_a_second_vip_is_watched_if_it_is_of_ipv4(
         ("}\nglobal_defs {\nvrrp_version 3", "version 3\nadvert_int 2", ""),
     ],
 )
-def test_balancers_have_to_agree_as_keepalived_compares(here: str, there: str, said: str) -> None:
+def test_balancers_are_compared_as_keepalived_compares_them(here: str, there: str, said: str) -> None:
     """VRRP 3 knows no passwords, and a backup takes the master's interval."""
     text = "vrrp_instance a {{\n  virtual_ipaddress {{ 192.0.2.6 }}\n{}\n}}\n"
     both = {name: [file("keepalived.conf", text.format(its))] for name, its in (("lb1", here), ("lb2", there))}
@@ -152,7 +152,7 @@ def test_balancers_have_to_agree_as_keepalived_compares(here: str, there: str, s
     assert found == ([f"{said} (instances a, a), so both balancers will hold the VIP"] if said else [])
 
 
-def test_a_password_in_a_file_that_is_not_here_is_one() -> None:
+def test_password_in_an_unavailable_file_counts_as_set() -> None:
     text = "vrrp_instance a {{\n  virtual_ipaddress {{ 192.0.2.6 }}\n{}\n}}\n"
     both = {
         name: [file("keepalived.conf", text.format(its))]
@@ -176,8 +176,8 @@ def test_a_password_in_a_file_that_is_not_here_is_one() -> None:
         ("weight 2", "chk", "MASTER", False),
     ],
 )
-def test_a_weight_beside_nopreempt(of_script: str, tracked: str, state: str, warned: bool) -> None:
-    """``state MASTER`` takes nopreempt back, and 0 is no weight."""
+def test_weight_with_nopreempt_is_reported(of_script: str, tracked: str, state: str, warned: bool) -> None:
+    """``state MASTER`` cancels nopreempt, and a weight of 0 counts as none."""
     text = FOR_BOTH.replace("{ chk }", f"{{ {tracked} }}").replace('alive.sh" }', f'alive.sh"\n{of_script}\n}}')
     both = {name: [file("keepalived.conf", text.replace("BACKUP", state))] for name in ADDRESSES}
     found = [f for f in check_members({}, both, ADDRESSES, "3.10") if "nopreempt" in f.text]
@@ -198,8 +198,8 @@ def test_a_weight_beside_nopreempt(of_script: str, tracked: str, state: str, war
         ("", "priority 100", ""),
     ],
 )
-def test_a_strict_holder_hears_no_client(globals_: str, own: str, deaf: str) -> None:
-    """A famous line of keepalived's sample configuration."""
+def test_vrrp_strict_is_reported_as_blocking_clients(globals_: str, own: str, deaf: str) -> None:
+    """The line comes from keepalived's sample configuration."""
     text = f"global_defs {{\n{globals_}\n}}\nvrrp_instance a {{\n{own}\nvirtual_ipaddress {{ 192.0.2.6 }}\n}}\n"
     files = [file("keepalived.conf", text)]
 
@@ -243,7 +243,7 @@ def test_a_peer_and_a_source_may_have_a_prefix_length() -> None:
     assert "unicast_peer" not in suspects("one holder", [*files.values()])
 
 
-def test_a_password_behind_a_parameter_is_known() -> None:
+def test_password_in_a_parameter_is_recognised() -> None:
     text = "$SECRET=hunter2x\nauthentication {\n  auth_pass $SECRET\n}\n"
     assert "hunter2x" in extract_secrets([file("keepalived.conf", text)])
 
@@ -260,7 +260,7 @@ def test_white_space_comments_order_and_line_ends_change_nothing() -> None:
 
 
 def test_an_instance_is_known_by_its_own_heading() -> None:
-    """In quotes, and beside others whose names begin alike."""
+    """The name may be quoted, or share a prefix with other names."""
     ten, one = (
         f"vrrp_instance {name} {{\n  advert_int 1\n  virtual_ipaddress {{ 192.0.2.{n} }}\n}}\n"
         for n, name in ((7, "VI_10"), (6, '"VI_1"'))
@@ -282,7 +282,7 @@ def test_a_second_instance_of_the_same_name_is_left_out_and_named() -> None:
     )
 
 
-def test_who_speaks_from_another_network_is_looked_for_there() -> None:
+def test_source_address_on_another_network_is_accepted_as_a_peer() -> None:
     text = "vrrp_instance A {{\n  unicast_src_ip 10.9.0.{}\n  unicast_peer {{ 10.9.0.{} }}\n  virtual_ipaddress {{ 192.0.2.6 }}\n}}\n"
 
     assert (
@@ -303,7 +303,7 @@ def test_who_speaks_from_another_network_is_looked_for_there() -> None:
     assert "unicast_peer of A does not list 10.9.0.4 (lb2)" in found.text
 
 
-def test_a_file_that_was_copied_to_the_other_host_speaks_from_the_wrong_address() -> None:
+def test_file_copied_from_the_other_host_has_the_wrong_source_address() -> None:
     text = "vrrp_instance A {{\n  unicast_src_ip 192.0.2.3\n  unicast_peer {{ 192.0.2.{} }}\n  virtual_ipaddress {{ 192.0.2.6 }}\n}}\n"
     files = {"lb1": [file("keepalived.conf", text.format(4))], "lb2": [file("keepalived.conf", text.format(3))]}
     (found,) = check_members({}, files, ADDRESSES, "3.10")
@@ -318,7 +318,7 @@ def test_a_file_that_was_copied_to_the_other_host_speaks_from_the_wrong_address(
     )
 
 
-def test_only_the_peers_that_are_wrong_are_blamed_and_never_at_any_length() -> None:
+def test_only_wrong_peers_are_blamed_and_the_message_is_bounded() -> None:
     text = "vrrp_instance {} {{\n  unicast_peer {{\n    {}\n  }}\n  virtual_ipaddress {{ 192.0.2.{} }}\n}}\n"
 
     def said(wrong: str) -> str:
@@ -342,7 +342,7 @@ def test_only_the_peers_that_are_wrong_are_blamed_and_never_at_any_length() -> N
     assert "unicast_peer" not in said(ADDRESSES["lb2"])
 
 
-def test_only_the_instance_that_differs_is_blamed_and_before_what_is_not_stated() -> None:
+def test_only_the_differing_instance_is_blamed_before_missing_settings() -> None:
     text = "vrrp_instance A {{\n  virtual_router_id 5\n  virtual_ipaddress {{ 192.0.2.7 }}\n}}\nvrrp_instance B {{\n  virtual_router_id {}\n  virtual_ipaddress {{ 192.0.2.6 }}\n}}\n"
     said = suspects("one holder", [[file("keepalived.conf", text.format(n))] for n in (6, 7)])
 
@@ -381,7 +381,7 @@ def test_conditions_and_parameters_come_before_an_include(
     ] == []  # its one instance has another
 
 
-def test_a_script_stands_where_a_parameter_of_an_included_file_puts_it(tmp_path: Path) -> None:
+def test_script_path_may_use_a_parameter_of_an_included_file(tmp_path: Path) -> None:
     (tmp_path / "keepalived.conf").write_text('@lb1 include site.conf\nvrrp_script a { script "${D}/alive.sh" }\n')
     (tmp_path / "site.conf").write_text("$D=/opt/checks\n")
     (tmp_path / "alive.sh").write_text("#!/bin/sh\n")

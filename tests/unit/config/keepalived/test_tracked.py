@@ -1,4 +1,4 @@
-"""Which checks keepalived really runs for an instance, and what is said of those that it leaves out."""
+"""Which checks keepalived runs for an instance, and the findings about those that it ignores."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ TRACKS = "  track_script {\n    chk\n  }\n"
 
 
 def both(text: str) -> dict[str, MemberFiles]:
-    """``PRIORITY`` stands for one that differs between the balancers."""
+    """Return the files of both balancers, with a different value for ``PRIORITY`` in each."""
     found = {"lb1": text.replace("PRIORITY", "150"), "lb2": text.replace("PRIORITY", "100")}
     return {n: MemberFiles([file("keepalived.conf", its)], n, ADDRESSES[n]) for n, its in found.items()}
 
@@ -58,7 +58,7 @@ def test_a_weighted_check_is_left_out_in_a_sync_group(
     assert list(tracked.unknown) == ["chk"] * ("vrrp_script check" in text)
 
 
-def test_a_check_that_is_left_out_is_warned_of_and_blamed_before_all_others() -> None:
+def test_ignored_check_gets_a_warning_and_is_blamed_first() -> None:
     text = CHECK.replace("/usr/bin/curl -f http://127.0.0.1/alive", "killall -0 haproxy") + GROUP % ""
     members = both(text + instance("A", 6, TRACKS) + instance("B", 7, TRACKS))
 
@@ -88,7 +88,7 @@ def test_a_check_that_is_defined_after_its_instance_is_not_tracked() -> None:
     )
 
 
-def test_a_check_that_nobody_tracks_is_not_blamed() -> None:
+def test_untracked_check_is_not_blamed() -> None:
     of_nginx = 'vrrp_script web {\n  script "/etc/keepalived/web.sh"\n  interval 90\n  weight 2\n}\n'
     members = both(of_nginx + CHECK + instance("A", 6, TRACKS))
     for files in members.values():
@@ -99,7 +99,7 @@ def test_a_check_that_nobody_tracks_is_not_blamed() -> None:
     assert "keepalived.conf:4: weight 2 (the weight must be larger" in suspects("take-over", [*tracked.values()])
 
 
-def test_a_quick_check_that_nobody_tracks_hides_no_slow_one() -> None:
+def test_untracked_fast_check_does_not_hide_a_slow_one() -> None:
     slow = CHECK.replace("weight -60", "interval 30")
     members = both('vrrp_script web {\n  script "/bin/true"\n  interval 1\n}\n' + slow + instance("A", 6, TRACKS))
 

@@ -53,7 +53,7 @@ def test_a_finding_names_the_file_of_its_line() -> None:
 
 @QUICK
 @given(st.data())
-def test_where_a_haproxy_cfg_is_cut_in_two_changes_nothing(data: st.DataObject) -> None:
+def test_splitting_haproxy_cfg_into_two_files_changes_nothing(data: st.DataObject) -> None:
     blocks = [data.draw(reformatted(block, "##")) for block in (DEFAULTS, PAGE, AMQP)]
     cut = data.draw(st.integers(1, 3))
     files = haproxy(*("\n".join(part) for part in (blocks[:cut], blocks[cut:]) if part))
@@ -92,7 +92,7 @@ def test_haproxy_is_started_with_its_folder_where_there_is_one() -> None:
         ("conf.d", ""),
     ],
 )
-def test_an_include_finds_what_keepalived_finds(pattern: str, read_: str) -> None:
+def test_include_is_resolved_as_keepalived_resolves_it(pattern: str, read_: str) -> None:
     names = ("b2", "a1", "b1")
     more = [file(f"keepalived/conf.d/{name}.conf", f"vrrp_instance {name} {{\n  priority 1\n}}\n") for name in names]
 
@@ -101,7 +101,7 @@ def test_an_include_finds_what_keepalived_finds(pattern: str, read_: str) -> Non
     assert [instance.name for instance in vrrp.instances] == read_.split()
 
 
-def test_an_included_file_that_may_be_executed_is_not_read_and_said_so() -> None:
+def test_executable_included_file_is_skipped_and_reported() -> None:
     files = [
         file("keepalived/keepalived.conf", "\ninclude vrrp.conf\n"),
         file("keepalived/vrrp.conf", "vrrp_instance a {\n  priority 1\n}\n", 0o755),
@@ -113,7 +113,7 @@ def test_an_included_file_that_may_be_executed_is_not_read_and_said_so() -> None
 
 
 @pytest.mark.parametrize(("include", "is_said"), [("conf.d/*.conf", True), ("a.conf", True), ("/etc/a.conf", False)])
-def test_an_include_that_finds_nothing_is_said_so(include: str, is_said: bool) -> None:
+def test_include_without_matches_is_reported(include: str, is_said: bool) -> None:
     """A path is looked for in the image, which may have it."""
     keepalived = file("keepalived/keepalived.conf", f"include {include}\n")
     rabbitmq = file("rabbitmq/rabbitmq.conf", "include more/*.conf\n")
@@ -123,7 +123,7 @@ def test_an_include_that_finds_nothing_is_said_so(include: str, is_said: bool) -
     assert all("so nothing is included" in f.text and f.severity == WARNING for f in said)
 
 
-def test_a_pattern_that_stands_for_too_many_is_not_followed_and_said_so() -> None:
+def test_pattern_with_too_many_expansions_is_skipped_and_reported() -> None:
     files = [file("keepalived/keepalived.conf", f"include {'{a,b}' * 20}\n")]
 
     assert [(f.line, f.severity) for f in check_members({}, {"lb1": files}, {}, "3.10")] == [(1, UNCHECKED)]
@@ -140,7 +140,7 @@ def test_keepalived_names_an_included_file_by_a_relative_path() -> None:
 
 @QUICK
 @given(st.data())
-def test_how_an_included_file_is_typed_changes_nothing(data: st.DataObject) -> None:
+def test_formatting_of_an_included_file_changes_nothing(data: st.DataObject) -> None:
     lines = ("vrrp_instance a {", "advert_int 3", "virtual_ipaddress {", "192.0.2.1/24", "}", "}")
     main = data.draw(reformatted(("include conf.d/*.conf",), "#!"))
     text = data.draw(reformatted(lines, "#!"))

@@ -1,4 +1,4 @@
-"""Lines that were copied from a web page look right, and are not."""
+"""Lines that look right but contain wrong characters, such as those copied from a web page, are reported."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ from tests.support.rewritten import file
         ("definitions.json", '{"users": [], "note": "\u201ca\u201d"}', ""),
     ],
 )
-def test_what_a_web_page_has_instead_of_quotes_blanks_and_dashes_is_named(name: str, line: str, character: str) -> None:
+def test_typographic_quotes_spaces_and_dashes_are_reported(name: str, line: str, character: str) -> None:
     found = [
         (f.line, f.text.partition(" is read")[0]) for f in check_members({}, {"lb1": [file(name, line)]}, {}, "3.10")
     ]
@@ -41,7 +41,7 @@ def test_what_a_web_page_has_instead_of_quotes_blanks_and_dashes_is_named(name: 
         ("check.sh", "docker inspect -f '{{.State.Running}}' haproxy", False),
     ],
 )
-def test_a_template_that_nobody_has_filled_in_is_named(name: str, line: str, is_told: bool) -> None:
+def test_unrendered_template_is_reported(name: str, line: str, is_told: bool) -> None:
     found = [
         f.line for f in check_members({}, {"lb1": [file(name, f"\n{line}\n")]}, {}, "3.10") if "template" in f.text
     ]
@@ -61,7 +61,7 @@ def test_a_template_that_nobody_has_filled_in_is_named(name: str, line: str, is_
         ("rabbitmq.conf", "heartbeat = 20\r", "3.10", ""),
     ],
 )
-def test_what_belongs_to_a_value_though_it_looks_as_if_not_is_named(name: str, text: str, line: str, told: str) -> None:
+def test_text_that_unexpectedly_belongs_to_a_value_is_reported(name: str, text: str, line: str, told: str) -> None:
     broker = [file(name, f"\n{text}\n", f"/etc/rabbitmq/{name}")]
     found = [(f.line, f.text) for f in check_members({"rmq1": broker}, {}, {}, line) if "part of the value" in f.text]
     assert [(number, said.startswith(told)) for number, said in found] == ([(2, True)] if told else [])

@@ -1,4 +1,4 @@
-"""Definitions that end a broker's boot, although each JSON of them is fine: what lacks, contradicts or names nobody."""
+"""Definitions that are valid JSON but stop a broker's boot are reported."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ def broker(
 
 
 @pytest.mark.parametrize(("line", "severity"), [("3.8", WARNING), ("3.12", WARNING), ("3.13", ERROR), ("4.3", ERROR)])
-def test_the_export_of_one_vhost_is_told_once(line: str, severity: str) -> None:
+def test_export_of_a_single_vhost_is_reported_once(line: str, severity: str) -> None:
     queues = [{"name": name, "durable": True, "auto_delete": False} for name in "ab"]
     binding = {"source": "x", "destination": "a", "destination_type": "queue", "routing_key": ""}
 
@@ -46,13 +46,13 @@ def test_the_export_of_one_vhost_is_told_once(line: str, severity: str) -> None:
         ({**USER, "password": "x"}, ["users: app has both password and password_hash; remove one"]),
     ],
 )
-def test_a_user_that_no_broker_takes(user: dict[str, Any], said: list[str]) -> None:
+def test_invalid_user_is_reported(user: dict[str, Any], said: list[str]) -> None:
     found = check_importable(file("definitions.json", json.dumps({"users": [user]})), "4.2")
 
     assert [(f.severity, f.text) for f in found] == [(ERROR, text) for text in said]
 
 
-def test_a_policy_needs_no_priority_and_a_pattern() -> None:
+def test_policy_needs_a_pattern_but_no_priority() -> None:
     policy = {"vhost": "/", "name": "p", "definition": {"max-length": 9}}
     found = check_importable(
         file("definitions.json", json.dumps({"policies": [policy, {**policy, "pattern": "."}]})), "4.2"
@@ -61,7 +61,7 @@ def test_a_policy_needs_no_priority_and_a_pattern() -> None:
     assert [(f.severity, f.text) for f in found] == [(ERROR, "policies: p lacks pattern")]
 
 
-def test_permissions_for_somebody_or_something_that_is_not_declared() -> None:
+def test_permissions_for_an_undeclared_user_or_vhost_are_reported() -> None:
     permissions = [
         {"user": user, "vhost": vhost, **ALL} for user, vhost in (("app", "shop"), ("ap", "shop"), ("app", "/"))
     ]
@@ -84,7 +84,7 @@ def test_the_management_of_3_8_finds_the_default_user_and_vhost(line: str, wrong
     assert len(check_definitions(files, line)) == wrong
 
 
-def test_definitions_from_another_place_are_named_as_not_looked_at() -> None:
+def test_external_definitions_are_reported_as_unchecked() -> None:
     (found,) = check_settings(
         broker({}, "definitions.import_backend = https\ndefinitions.https.url = https://a.org/d.json")
     )

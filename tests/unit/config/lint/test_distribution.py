@@ -1,4 +1,4 @@
-"""A distribution port of somebody's own: the links between brokers would lead nowhere, so it is refused before anything starts."""
+"""A custom distribution port is refused in advance, because the link proxies could not reach it."""
 
 from __future__ import annotations
 
@@ -44,7 +44,7 @@ def test_another_port_is_refused_with_its_line(name: str, line: str) -> None:
         ("haproxy.cfg", "DIST_PORT=9100"),
     ],
 )
-def test_rabbitmqs_own_port_and_everything_else_is_taken(name: str, line: str) -> None:
+def test_default_port_and_unrelated_settings_are_accepted(name: str, line: str) -> None:
     require_distribution_port([file(name, line)], 25672)
 
 

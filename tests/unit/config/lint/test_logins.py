@@ -1,4 +1,4 @@
-"""Brokers that ask somebody else for every login are refused before anything starts, with the line."""
+"""Brokers with only external authentication are refused in advance, with the line."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ def broker(text: str, name: str = "rabbitmq.conf") -> list[ConfigFile]:
         "auth_mechanisms.1 = EXTERNAL\nauth_mechanisms.2 = PLAIN\n",
     ],
 )
-def test_brokers_with_users_of_their_own_are_taken(text: str) -> None:
+def test_brokers_with_internal_authentication_are_accepted(text: str) -> None:
     require_password_login(broker(text))
 
 
@@ -42,7 +42,7 @@ def test_brokers_with_users_of_their_own_are_taken(text: str) -> None:
         ("auth_mechanisms.1 = EXTERNAL\n", r"rabbitmq\.conf:1: .*no PLAIN mechanism"),
     ],
 )
-def test_brokers_without_are_refused(text: str, line: str) -> None:
+def test_brokers_without_internal_authentication_are_refused(text: str, line: str) -> None:
     with pytest.raises(UserInputError, match=line):
         require_password_login(broker(text))
 
@@ -56,7 +56,7 @@ def test_brokers_without_are_refused(text: str, line: str) -> None:
         ("[{rabbit_auth_backend_ldap, rabbit_auth_backend_internal}, rabbit_auth_backend_internal]", True),
     ],
 )
-def test_erlang_terms_say_the_same(backends: str, is_taken: bool) -> None:
+def test_auth_backends_are_read_from_erlang_terms_too(backends: str, is_taken: bool) -> None:
     files = broker(f"[{{rabbit, [{{auth_backends, {backends}}}]}}].", "advanced.config")
     if is_taken:
         require_password_login(files)

@@ -1,4 +1,4 @@
-"""Brokers that would not come together, by what their files say of their peers."""
+"""Peer settings that would keep brokers from forming a cluster are reported."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ def preferring(*names: str) -> str:
 
 
 def said(*texts: str, line: str = "4.2", domain: str = "") -> list[tuple[int, str]]:
-    """Of brokers with these files, or of three that share the only one."""
+    """Return the findings for one broker per file, or for three brokers if there is only one file."""
     shared = texts * 3 if len(texts) == 1 else texts
     places = ["/mine"] * 3 if len(texts) == 1 else [f"/mine/mq{n}" for n in range(1, len(texts) + 1)]
     members = {f"b{n}": broker(n, text, at, domain) for n, (text, at) in enumerate(zip(shared, places, strict=True), 1)}
@@ -55,11 +55,11 @@ def said(*texts: str, line: str = "4.2", domain: str = "") -> list[tuple[int, st
     ],
     ids=["all", "the first", "one is misspelt", "five in a chain", "another name", "consul", "dns"],
 )  # fmt: skip
-def test_nothing_is_said_of_brokers_that_come_together_or_ask_a_service(texts: tuple[str, ...]) -> None:
+def test_valid_peer_list_or_discovery_service_has_no_findings(texts: tuple[str, ...]) -> None:
     assert said(*texts) == []
 
 
-def test_who_lists_nobody_that_is_there_is_named_with_the_line() -> None:
+def test_list_without_an_existing_peer_is_reported_with_its_line() -> None:
     good = listing(*(f"rabbit@mq{n}" for n in range(1, 5)))
     found = said(good, good, good, good, f"heartbeat = 9\n{listing('rabbit@mq', 'rabbit@mq5')}")
 
@@ -67,14 +67,14 @@ def test_who_lists_nobody_that_is_there_is_named_with_the_line() -> None:
     assert found == [(2, f"{text}rabbit@mq3, rabbit@mq4, rabbit@mq5")]
 
 
-def test_short_names_are_no_long_ones() -> None:
+def test_short_node_names_do_not_match_long_ones() -> None:
     ((line, text),) = said(listing("rabbit@mq1", "rabbit@mq2", "rabbit@mq3"), domain=".a.org")
 
     assert (line, text.partition(",")[0]) == (1, "rabbit@mq1 is not a broker of this stack")
     assert said(listing("rabbit@mq1.a.org"), domain=".a.org") == []
 
 
-def test_a_list_that_is_nowhere_is_told_once() -> None:
+def test_missing_peer_list_is_reported_once() -> None:
     ((line, text),) = said("heartbeat = 9\n")
 
     assert line == 0
@@ -84,7 +84,7 @@ def test_a_list_that_is_nowhere_is_told_once() -> None:
 @pytest.mark.parametrize(
     ("backend", "line", "asked"), [("k8s", "4.0", ["Kubernetes"]), ("k8s", "4.1", []), ("rabbit_peer_discovery_aws", "4.3", ["AWS"])]
 )  # fmt: skip
-def test_a_service_that_no_run_has(backend: str, line: str, asked: list[str]) -> None:
+def test_unavailable_discovery_service_is_reported(backend: str, line: str, asked: list[str]) -> None:
     found = said(f"{BACKEND}{backend}", line=line)
 
     assert [text.partition(" needs ")[2].partition(",")[0] for _, text in found] == asked

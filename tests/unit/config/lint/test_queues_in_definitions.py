@@ -1,4 +1,4 @@
-"""Queues that a broker declares while it is alone have one replica, and a policy may reach those that come later."""
+"""Queues declared at boot get only one replica, and a policy may match queues that are imported later."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ def file(name: str, text: str) -> ConfigFile:
 
 
 def body(*queues: tuple[str, str], pattern: str = "") -> str:
-    """``queues``: name and type of each."""
+    """Return definitions with ``queues``, given by name and type."""
     policy = {"vhost": "/", "name": "p", "pattern": pattern, "definition": {"max-length": 900}}
     stated = [
         {"vhost": "/", "name": name, "durable": True, "auto_delete": False, "arguments": {"x-queue-type": kind}}
@@ -46,7 +46,7 @@ def brokers(count: int, settings: str, definitions: str) -> dict[str, list[Confi
         (1, "", "quorum", False),
     ],
 )
-def test_a_queue_of_many_replicas_is_declared_when_all_brokers_are_there(
+def test_replicated_queue_must_be_declared_after_the_cluster_has_formed(
     count: int, settings: str, kind: str, is_alone: bool
 ) -> None:
     members = brokers(count, settings, body(("events", kind)))
@@ -62,7 +62,7 @@ def test_a_queue_of_many_replicas_is_declared_when_all_brokers_are_there(
     assert all(f"{HINT}{count} to wait for all brokers" in text for text in found)
 
 
-def test_many_such_queues_are_told_in_one_line() -> None:
+def test_many_queues_declared_at_boot_give_one_finding() -> None:
     members = brokers(3, "", body(*((f"q{number}", "quorum") for number in range(6))))
 
     (found,) = check_members(members, {}, {}, "3.10")

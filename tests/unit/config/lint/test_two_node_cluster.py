@@ -1,4 +1,4 @@
-"""What a cluster of two does when one broker is away is said before a run."""
+"""The behaviour of a two-node cluster that loses a broker is reported before the run."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ CUT = "cluster_partition_handling"
         ),
     ],
 )
-def test_of_two_brokers_one_alone_is_no_majority(text: str, line: str, said: str) -> None:
+def test_two_node_cluster_is_warned_that_one_broker_is_no_majority(text: str, line: str, said: str) -> None:
     files = [file("rabbitmq.conf", text, "/etc/rabbitmq/rabbitmq.conf")]
 
     (found,) = describe_two_node_cluster({"rmq1": files, "rmq2": files}, Line(line))
@@ -41,6 +41,6 @@ def test_of_two_brokers_one_alone_is_no_majority(text: str, line: str, said: str
     assert describe_two_node_cluster({"rmq1": files, "rmq2": files, "rmq3": files}, Line(line)) == []
 
 
-def test_a_misspelt_handling_is_left_to_the_brokers_own_check() -> None:
+def test_misspelt_strategy_is_left_to_the_brokers_own_check() -> None:
     files = [file("rabbitmq.conf", f"{CUT} = pause", "/etc/rabbitmq/rabbitmq.conf")]
     assert describe_two_node_cluster({"rmq1": files, "rmq2": files}, Line("3.10")) == []

@@ -1,4 +1,4 @@
-"""A folder of ordinary files is dealt out to the members: whose a file is, where it goes, and which one wins."""
+"""The files of a configuration folder are assigned to members and paths, in order of precedence."""
 
 from __future__ import annotations
 
@@ -55,7 +55,7 @@ def test_a_balancer_gets_its_files_and_its_scripts(tmp_path: Path) -> None:
     assert "keepalived.conf" not in load_member_files([tmp_path], "lb2", "balancer")
 
 
-def test_bytes_stay_as_they_are(tmp_path: Path) -> None:
+def test_file_content_is_unchanged(tmp_path: Path) -> None:
     raw = b"\xef\xbb\xbfa = 1\r\n\xff"
     (tmp_path / "rabbitmq.conf").write_bytes(raw)
 
@@ -72,7 +72,7 @@ def test_a_script_keeps_its_executable_bit(tmp_path: Path, has: int, gets: int) 
     assert load_member_files([tmp_path], "lb1", "balancer")["check.sh"].mode == gets
 
 
-def test_a_members_own_file_wins_over_everybodys(tmp_path: Path) -> None:
+def test_members_own_file_overrides_the_shared_one(tmp_path: Path) -> None:
     write(tmp_path, rabbitmq_dot_conf="all", rmq2__rabbitmq_dot_conf="two")
 
     assert contents([tmp_path], "rmq1", "broker") == {"rabbitmq.conf": b"all"}
@@ -91,7 +91,7 @@ def test_a_later_folder_wins_and_hides_nothing_else(tmp_path: Path) -> None:
     }
 
 
-def test_what_is_no_folder_holds_nothing(tmp_path: Path) -> None:
+def test_path_that_is_not_a_folder_yields_no_files(tmp_path: Path) -> None:
     write(tmp_path, rmq1="a file with a member's name", rabbitmq_dot_conf="a")
 
     assert contents([tmp_path / "nowhere"], "rmq1", "broker") == {}
@@ -121,7 +121,7 @@ THREE = Topology(
 )
 
 
-def test_a_file_stands_where_the_members_files_name_it(tmp_path: Path) -> None:
+def test_file_is_placed_where_the_configuration_refers_to_it(tmp_path: Path) -> None:
     write(
         tmp_path,
         rabbitmq_dot_conf="# /etc/rabbitmq/old.pem\nssl_options.cacertfile = /etc/rabbitmq/tls/ca.pem\n",
@@ -140,7 +140,7 @@ def test_a_file_stands_where_the_members_files_name_it(tmp_path: Path) -> None:
     assert "ca.pem" not in balancer
 
 
-def test_what_a_named_file_names_is_found_too_and_may_name_it_back(tmp_path: Path) -> None:
+def test_references_are_followed_transitively_and_may_be_circular(tmp_path: Path) -> None:
     write(tmp_path, keepalived_dot_conf="include /etc/keepalived/vrrp.inc\n", vrrp_dot_inc='script "/opt/x/check"\n')
     write(tmp_path, check="#!/bin/sh\n. /etc/keepalived/vrrp.inc\n")
 
@@ -151,7 +151,7 @@ def test_what_a_named_file_names_is_found_too_and_may_name_it_back(tmp_path: Pat
     }
 
 
-def test_a_file_that_is_named_at_two_places_stands_at_both(tmp_path: Path) -> None:
+def test_file_referenced_at_two_paths_is_placed_at_both(tmp_path: Path) -> None:
     write(tmp_path, haproxy_dot_cfg="a /etc/one/x.pem\nb /etc/two/x.pem\n", x_dot_pem="x")
 
     found = load_member_files([tmp_path], "lb1", "balancer").values()
@@ -167,7 +167,7 @@ def test_a_file_that_is_named_at_two_places_stands_at_both(tmp_path: Path) -> No
         ("maxconn 9", '"/opt/certs/${OTHER-mq}.pem"', "/opt/certs/mq.pem"),
     ],
 )
-def test_a_certificate_stands_where_variables_lead(stated: str, crt: str, stands: str, tmp_path: Path) -> None:
+def test_certificate_path_may_contain_variables(stated: str, crt: str, stands: str, tmp_path: Path) -> None:
     write(tmp_path, haproxy_dot_cfg=f"global\n  {stated}\nlisten a\n  bind :5671 ssl crt {crt}\n")
     write(tmp_path, certs__mq_dot_pem="x")
     known = {"CERTS": "/etc/haproxy/certs"}
@@ -177,14 +177,14 @@ def test_a_certificate_stands_where_variables_lead(stated: str, crt: str, stands
     assert find_missing_certificates(found, environment=known) == ()
 
 
-def test_definitions_stand_where_the_brokers_variables_lead(tmp_path: Path) -> None:
+def test_definitions_path_may_contain_variables_of_the_broker(tmp_path: Path) -> None:
     write(tmp_path, rabbitmq_dot_conf="load_definitions = $(DEFINITIONS)/shop.json\n", shop_dot_json="{}")
 
     found = load_member_files([tmp_path], "rmq1", "broker", environment={"DEFINITIONS": "/srv/mq"})
     assert found["shop.json"].target == "/srv/mq/shop.json"
 
 
-def test_the_key_of_a_certificate_may_lack_in_a_file_of_its_own(tmp_path: Path) -> None:
+def test_separate_key_file_of_a_certificate_is_optional(tmp_path: Path) -> None:
     store = "crt-store web\n  crt-base /srv/certs\n  key-base /srv/keys\n  load crt mq.crt key mq.key alias mq\n"
     write(tmp_path, haproxy_dot_cfg=f'{store}listen a\n  bind :5671 ssl crt "@web/mq"\n')
 
@@ -192,7 +192,7 @@ def test_the_key_of_a_certificate_may_lack_in_a_file_of_its_own(tmp_path: Path) 
     assert [one.path for one in found] == ["/srv/certs/mq.crt", "/srv/keys/mq.key"]
 
 
-def test_my_script_stands_where_the_references_configuration_names_it(tmp_path: Path) -> None:
+def test_users_script_is_placed_where_the_reference_expects_it(tmp_path: Path) -> None:
     first, second = tmp_path / "reference", tmp_path / "mine"
     write(first, keepalived_dot_conf='script "/usr/libexec/check.sh"\n', check_dot_sh="old")
     write(second, check_dot_sh="new")
@@ -234,7 +234,7 @@ def test_a_sub_folder_that_would_go_untested_is_refused(tmp_path: Path, files: l
         check_folder(tmp_path, THREE)
 
 
-def test_a_file_for_everybody_that_everybody_has_of_his_own_is_refused(tmp_path: Path) -> None:
+def test_shared_file_that_every_member_overrides_is_refused(tmp_path: Path) -> None:
     write(tmp_path, keepalived_dot_conf="new", lb1__keepalived_dot_conf="old")
     check_folder(tmp_path, THREE)
 
@@ -245,7 +245,7 @@ def test_a_file_for_everybody_that_everybody_has_of_his_own_is_refused(tmp_path:
         check_folder(tmp_path, THREE)
 
 
-def test_files_of_a_role_that_the_topology_has_not_are_said_to_be_judged_by_nobody(tmp_path: Path) -> None:
+def test_files_of_an_absent_role_are_reported_as_untested(tmp_path: Path) -> None:
     write(tmp_path, rabbitmq_dot_conf="x", haproxy_dot_cfg="y", keepalived_dot_conf="z")
     alone = dataclasses.replace(THREE, name="alone", balancers=())
 
@@ -256,7 +256,7 @@ def test_files_of_a_role_that_the_topology_has_not_are_said_to_be_judged_by_nobo
     ]
 
 
-def test_a_file_of_ours_does_not_stand_in_at_a_place_that_only_theirs_names(tmp_path: Path) -> None:
+def test_reference_file_does_not_fill_a_path_that_only_the_user_names(tmp_path: Path) -> None:
     ours, mine = tmp_path / "ours", tmp_path / "mine"
     write(ours, keepalived_dot_conf="script /etc/keepalived/check.sh\n", check_dot_sh="ours", x_dot_pem="ours")
     write(mine, keepalived_dot_conf="script /usr/local/bin/check.sh\n", haproxy_dot_cfg="crt /etc/ssl/x.pem\n")
@@ -271,14 +271,14 @@ def test_a_file_of_ours_does_not_stand_in_at_a_place_that_only_theirs_names(tmp_
     assert "/usr/local/bin/check.sh" in places(mine)
 
 
-def test_hidden_folders_and_notes_are_nobodys(tmp_path: Path) -> None:
+def test_hidden_folders_and_notes_are_ignored(tmp_path: Path) -> None:
     write(tmp_path, _dot_git__config="x", lb1__README_dot_md="y", topology_dot_json="{}", haproxy_dot_cfg="z")
 
     check_folder(tmp_path, THREE)
     assert find_unused_files(tmp_path) == []
 
 
-def test_a_file_that_nobody_names_is_read_by_nobody(tmp_path: Path) -> None:
+def test_unreferenced_file_goes_to_no_member(tmp_path: Path) -> None:
     write(
         tmp_path,
         keepalived_dot_conf="include vrrp.inc\n",
@@ -290,7 +290,7 @@ def test_a_file_that_nobody_names_is_read_by_nobody(tmp_path: Path) -> None:
     assert [path.name for path in find_unused_files(tmp_path)] == ["vrrp.old"]
 
 
-def test_paths_that_have_to_be_there(tmp_path: Path) -> None:
+def test_required_paths_are_listed(tmp_path: Path) -> None:
     text = "monitor-uri /alive\nstats socket /run/haproxy/admin.sock\nlog /dev/log\ncrt /etc/ssl/x.pem\nhttpchk GET /api/x\n"
     write(tmp_path, haproxy_dot_cfg=text)
 
@@ -307,7 +307,7 @@ def file(name: str, text: str, folder: Path = MINE, target: str = "") -> ConfigF
     return ConfigFile(name, folder / name, target or places[name], text.encode(), 0o644)
 
 
-def test_the_header_says_whose_each_file_is() -> None:
+def test_header_shows_the_origin_of_each_file() -> None:
     mine, ours = file("haproxy.cfg", ""), file("rabbitmq.conf", "", OURS)
     split = {
         "lb1": [mine, file("keepalived.conf", "")],
@@ -319,7 +319,7 @@ def test_the_header_says_whose_each_file_is() -> None:
     ]
 
 
-def test_our_queues_are_imported_with_our_definitions_only(tmp_path: Path) -> None:
+def test_reference_queues_are_imported_only_with_the_reference_definitions(tmp_path: Path) -> None:
     ours, mine = tmp_path / "ours", tmp_path / "mine"
     for folder in (ours, mine):
         folder.mkdir()
@@ -339,7 +339,7 @@ def test_our_queues_are_imported_with_our_definitions_only(tmp_path: Path) -> No
     assert topology_to_import(folders, mine, [[conf, theirs]]) == mine / "topology.json"
 
 
-def test_what_of_ours_is_left_out_beside_their_own_is_said(tmp_path: Path) -> None:
+def test_omitted_reference_files_are_reported(tmp_path: Path) -> None:
     ours, mine = tmp_path / "ours", tmp_path / "mine"
     for folder in (ours, mine):
         folder.mkdir()

@@ -1,4 +1,4 @@
-"""Where clients find AMQP and the management, as somebody's files say."""
+"""The AMQP and management endpoints are derived from the user's files."""
 
 from __future__ import annotations
 
@@ -54,7 +54,7 @@ def served(*haproxy: str, rabbitmq: str = "") -> Services:
         "a template", "a wrong mode", "a wrong server", "nothing in service", "a variable", "something else",
     ],
 )  # fmt: skip
-def test_what_is_behind_the_vip_is_read_from_haproxy(
+def test_endpoints_of_the_vip_are_read_from_haproxy(
     haproxy: str, amqp: ServiceEndpoint | None, management: ServiceEndpoint | None
 ) -> None:
     found = served(haproxy, haproxy)
@@ -77,11 +77,11 @@ def test_what_is_behind_the_vip_is_read_from_haproxy(
         ),
     ],
 )
-def test_the_header_names_unusual_ways_in(found: Services, said: list[str]) -> None:
+def test_header_names_unusual_endpoints(found: Services, said: list[str]) -> None:
     assert format_header_lines(found) == said
 
 
-def test_what_no_client_of_the_run_uses_is_named_with_its_line() -> None:
+def test_unused_endpoint_is_reported_with_its_line() -> None:
     more = "  bind :5671 ssl crt /a.pem\nlisten mqtt\n  bind :1883\n  server a 192.0.2.1:1883\nfrontend state\n  bind :80\n"
     cfg = "listen mq\n" + SERVERS + "  bind :5672\n  bind 127.0.0.1:5673\n" + more
     found = served(cfg, cfg)
@@ -90,7 +90,7 @@ def test_what_no_client_of_the_run_uses_is_named_with_its_line() -> None:
     assert format_header_lines(found) == [f"behind the VIP but not tested: {', '.join(found.others)}"]
 
 
-def test_a_management_that_only_requests_for_its_own_name_reach_is_named_and_not_judged() -> None:
+def test_management_routed_by_host_name_is_reported_and_not_judged() -> None:
     web = "frontend web\n  mode http\n  bind :443\n  use_backend ui if { hdr(host) mq.example.org }\n  default_backend shop\n"
     ends = "backend ui\n" + PAGES + "backend shop\n  server a 192.0.2.9:80\n"
     found = served(web + ends + "listen mq\n  bind :5672\n" + SERVERS)
@@ -109,7 +109,7 @@ def test_a_management_that_only_requests_for_its_own_name_reach_is_named_and_not
         ("redirect location /cluster/ if { path / }", True),
     ],
 )
-def test_a_port_that_sends_everybody_to_tls_is_no_way_in(redirect: str, is_way: bool) -> None:
+def test_port_that_redirects_to_tls_is_not_an_endpoint(redirect: str, is_way: bool) -> None:
     ui = "listen ui\n  mode http\n  bind :80\n  bind :443 ssl crt /a.pem\n"
     assert served(f"{ui}  {redirect}\n{PAGES}").management_at_vip == (
         ServiceEndpoint(80) if is_way else ServiceEndpoint(443, tls=True)
@@ -130,7 +130,7 @@ def test_a_port_that_sends_everybody_to_tls_is_no_way_in(redirect: str, is_way: 
         ("if mine || TRUE", True),
     ],
 )
-def test_who_comes_by_address_reaches_what_needs_no_name(condition: str, is_way: bool) -> None:
+def test_client_that_connects_by_address_takes_the_default_route(condition: str, is_way: bool) -> None:
     front = f"frontend f\n  bind :443\n  acl mine hdr(host) mq.example.org\n  use_backend ui {condition}\n"
     found = served(f"{front}  default_backend shop\nbackend ui\n{PAGES}backend shop\n  server a 192.0.2.9:80\n")
 
@@ -154,7 +154,7 @@ def test_who_comes_by_address_reaches_what_needs_no_name(condition: str, is_way:
         ("use_backend mq unless { dst_port :100 }\n  default_backend ui", ServiceEndpoint(5670), None),
     ],
 )
-def test_one_front_end_may_choose_the_service_by_the_port(
+def test_one_frontend_may_choose_the_service_by_the_port(
     choice: str, amqp: ServiceEndpoint, management: ServiceEndpoint | None
 ) -> None:
     front = f"frontend all\n  bind :5670\n  bind :15670\n  {choice}\n"
@@ -163,7 +163,7 @@ def test_one_front_end_may_choose_the_service_by_the_port(
     assert (found.amqp_at_vip, found.management_at_vip) == (amqp, management)
 
 
-def test_servers_of_other_services_are_told_from_brokers_and_from_their_mistakes() -> None:
+def test_other_services_are_distinguished_from_brokers_and_mistyped_brokers() -> None:
     amqp = (
         "listen mq\n  bind :5672\n  server a 192.0.2.1:5672\n  server lost 192.0.2.77:5672\n  server late rmq1:5699\n"
     )
@@ -175,15 +175,15 @@ def test_servers_of_other_services_are_told_from_brokers_and_from_their_mistakes
     assert found == {"mq/sorry", "shop/a", "shop/b1", "shop/b2"}
 
 
-def test_a_strangers_address_beside_brokers_is_a_mistake_that_is_judged() -> None:
-    """With both its address and its port mistyped a broker's server would else be asked by nobody."""
+def test_unknown_address_among_brokers_is_judged_as_a_mistake() -> None:
+    """Otherwise a broker's server with a mistyped address and port would go unchecked."""
     mistyped = "listen mq\n  bind :5672\n  server a 192.0.2.1:5672\n  server b 192.0.2.77:5673\n"
 
     assert not find_unrelated_servers([file("haproxy.cfg", mistyped)], {}, {"rmq1", "192.0.2.1"}, {5672})
 
 
-def test_nobody_waits_for_servers_that_no_front_end_leads_to() -> None:
-    """As of the cluster that a team is about to move to."""
+def test_servers_without_a_frontend_are_not_awaited() -> None:
+    """An example is the backend of a cluster that the team is about to move to."""
     front = "frontend mq\n  bind :5672\n  default_backend {}\n"
     ends = "backend old\n  server a 192.0.2.1:5672\nbackend new\n  server-template b 2 mq-new:5672\n"
 
@@ -204,13 +204,13 @@ def test_other_services_of_the_brokers_hosts_are_not_the_brokers() -> None:
 
 
 @pytest.mark.parametrize(("count", "names"), [("${N}-3", 0), ("x", 0), ("2-3", 2), ("1-9999999999", 10_000)])
-def test_a_template_of_servers_costs_no_more_than_any_haproxy_has(count: str, names: int) -> None:
+def test_expansion_of_a_server_template_is_bounded(count: str, names: int) -> None:
     shop = f"backend shop\n  server-template s {count} shop.example.org:80\n"
 
     assert len(find_unrelated_servers([file("haproxy.cfg", shop)], {}, {"rmq1"}, {5672})) == names
 
 
-def test_a_way_in_without_a_certificate_is_preferred() -> None:
+def test_endpoint_without_a_certificate_is_preferred() -> None:
     asks = "listen mq\n  bind :5671 ssl crt /a.pem ca-file /ca.pem verify required\n  bind :5673 ssl crt /a.pem\n"
     assert served(asks + SERVERS).amqp_at_vip == ServiceEndpoint(5673, tls=True)
 
@@ -232,7 +232,7 @@ def test_variables_of_the_balancers_count() -> None:
     )
 
 
-def test_the_way_that_both_balancers_have_counts() -> None:
+def test_endpoint_common_to_both_balancers_is_used() -> None:
     both, one = "listen mq\n  bind *:5680\n" + SERVERS, "listen mq\n  bind *:5672,*:5680\n" + SERVERS
     assert served(one, both).amqp_at_vip == ServiceEndpoint(5680)
 
@@ -305,7 +305,7 @@ def test_a_broker_listens_where_its_settings_say(
     assert ([*found.amqp], [*found.management]) == (amqp, management)
 
 
-def test_the_port_may_be_a_variable_which_settings_win_over() -> None:
+def test_port_setting_overrides_the_port_variable() -> None:
     env = ConfigFile("rabbitmq-env.conf", Path("e"), BROKER_TARGETS["rabbitmq-env.conf"], b"NODE_PORT=5673\n", 0o644)
     stated = file("rabbitmq.conf", "listeners.tcp.default = 5680\n")
 
@@ -314,7 +314,7 @@ def test_the_port_may_be_a_variable_which_settings_win_over() -> None:
     assert read_listeners([env, stated]).amqp == (ServiceEndpoint(5680),)
 
 
-def test_brokers_that_all_keep_to_their_own_hosts_are_refused_by_the_variable() -> None:
+def test_variable_that_binds_all_brokers_to_loopback_is_refused() -> None:
     alone = {"RABBITMQ_NODE_IP_ADDRESS": "127.0.0.1"}
 
     with pytest.raises(
@@ -336,7 +336,7 @@ def test_one_broker_that_listens_elsewhere_does_not_decide_for_the_others() -> N
         ("# ours\nlisteners.tcp = none\n", r"rabbitmq\.conf:2.*listeners\.tcp = none"),
     ],
 )
-def test_brokers_that_let_no_client_of_the_run_in_are_refused_with_the_line(conf: str, line: str) -> None:
+def test_brokers_that_admit_no_client_are_refused_with_the_line(conf: str, line: str) -> None:
     with pytest.raises(UserInputError, match=line):
         read_listeners([file("rabbitmq.conf", conf)])
 
@@ -352,7 +352,7 @@ def with_two_vips(folder: Path, amqp: str, management: str = ":15672") -> Servic
     return read(folder)[1].services
 
 
-def test_what_is_bound_at_another_vip_is_named_and_not_judged(tmp_path: Path) -> None:
+def test_bind_on_another_vip_is_reported_and_not_judged(tmp_path: Path) -> None:
     found = with_two_vips(tmp_path, "198.18.40.46:5672,198.18.40.47:5672", "198.18.40.47:15672")
 
     assert (found.amqp_at_vip, found.management_at_vip) == (ServiceEndpoint(5672), None)
@@ -392,7 +392,7 @@ def test_a_chain_of_proxies_is_followed(server: str, bind: str, way: ServiceEndp
     assert found.amqp_at_vip == way
 
 
-def test_no_check_is_asked_of_a_link_of_a_chain() -> None:
+def test_intermediate_proxy_needs_no_health_check() -> None:
     outer = "listen outer\n  bind :5670\n  server s abns@in\n  server checked abns@in check\n  server typo abns@im\n"
     files = [file("haproxy.cfg", f"{outer}listen inner\n  bind abns@in\n{SERVERS}")]
 

@@ -1,4 +1,4 @@
-"""Five brokers with long names and a node port of their own: the example, and what is reckoned from it before anything runs."""
+"""The example with five brokers, long names and a custom node port, and what is derived from it."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ def files() -> Configuration:
     return Configuration.read(from_compose(compose, "five"), [shipped.compose_folder() / "reference", own], own)
 
 
-def test_the_example_is_accepted_and_nothing_is_said_of_it(files: Configuration) -> None:
+def test_example_is_accepted_without_findings(files: Configuration) -> None:
     validate_files(files)
     hosts = {b.service: b.hostname for b in files.topology.balancers}
     addresses = {b.service: b.address for b in files.topology.balancers}
@@ -43,13 +43,13 @@ def test_the_example_is_accepted_and_nothing_is_said_of_it(files: Configuration)
     assert list(files.node_names.values()) == NODES
 
 
-def test_no_line_of_it_is_suspect_where_a_minority_or_a_cold_start_is_in_question(files: Configuration) -> None:
+def test_example_has_no_suspects_for_a_minority_or_a_cold_start(files: Configuration) -> None:
     for measure in ("cold start", "connections served", "connections spread", "loss", "idle client", "silent client"):
         assert suspects(measure, files.members.values(), line=Line("3.10")) == "", measure
     assert "cluster_partition_handling" not in suspects("partition", files.members.values(), line=Line("3.10"))
 
 
-def test_each_of_twenty_links_has_an_address_that_is_nobody_elses(files: Configuration) -> None:
+def test_each_of_twenty_links_has_a_unique_address(files: Configuration) -> None:
     links = allocate(files.topology).links
     addresses = [link.address for link in links]
 
@@ -75,7 +75,7 @@ def test_scenarios_of_exactly_three_brokers_are_left_out_with_the_reason(files: 
     )
 
 
-def test_who_is_cut_off_is_alone_and_the_other_four_keep_every_link() -> None:
+def test_isolating_one_broker_keeps_the_links_of_the_other_four() -> None:
     world = World(size=5)
     alone, *others = world.nodes
     fault = isolated(world.cluster, world.links, alone)

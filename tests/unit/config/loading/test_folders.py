@@ -1,4 +1,4 @@
-"""Folders within a configuration folder: what each program reads of them, and where it stands for it."""
+"""Subfolders of a configuration folder: which files each program gets, and at which paths."""
 
 from __future__ import annotations
 
@@ -147,19 +147,21 @@ def write(folder: Path, files: Mapping[str, str]) -> None:
         ),
     ],
 )
-def test_a_file_stands_where_its_program_reads_it(role: str, files: dict[str, str], stand: str, tmp_path: Path) -> None:
+def test_file_is_placed_where_its_program_reads_it(
+    role: str, files: dict[str, str], stand: str, tmp_path: Path
+) -> None:
     write(tmp_path, files)
 
     assert sorted(file.target for file in load_member_files([tmp_path], "x1", role).values()) == sorted(stand.split())
 
 
-def test_a_folder_of_a_program_is_no_other_place_of_that_name(tmp_path: Path) -> None:
+def test_program_folder_is_not_confused_with_another_path_of_its_name(tmp_path: Path) -> None:
     write(tmp_path, {"rabbitmq/rabbitmq.conf": "log.dir = /var/log/rabbitmq"})
 
     assert [f.target for f in load_member_files([tmp_path], "x1", "broker").values()] == ["/etc/rabbitmq/rabbitmq.conf"]
 
 
-def test_a_shared_folder_is_dealt_out_by_the_language_of_its_files(tmp_path: Path) -> None:
+def test_files_of_a_shared_folder_are_assigned_by_their_syntax(tmp_path: Path) -> None:
     ours = {"conf.d/10-rabbit.conf": "# ours\nheartbeat = 20\n", "conf.d/20-nothing.conf": "# heartbeat = 0\n"}
     theirs = {
         "conf.d/a.conf": VRRP,
@@ -189,7 +191,7 @@ def test_a_mistake_in_a_brokers_file_is_left_to_the_broker(tmp_path: Path) -> No
     assert [file.target for file in found] == ["/etc/rabbitmq/conf.d/a.conf"]
 
 
-def test_a_members_own_file_joins_everybodys_and_wins_over_one_of_its_name(tmp_path: Path) -> None:
+def test_members_own_files_extend_and_override_the_shared_ones(tmp_path: Path) -> None:
     write(tmp_path, {"conf.d/1.conf": "a = 1", "conf.d/2.conf": "a = 2", "rmq2/conf.d/2.conf": "a = 3"})
     write(tmp_path, {"rabbitmq/conf.d/3.conf": "a = 4"})
     check_folder(tmp_path, STACK)
@@ -215,7 +217,7 @@ def test_a_members_own_file_joins_everybodys_and_wins_over_one_of_its_name(tmp_p
         ("conf.d/vrrp.conf", "advanced.config enabled_plugins rabbitmq.conf"),
     ],
 )
-def test_our_settings_are_not_filled_in_beside_theirs(theirs: str, stay: str, tmp_path: Path) -> None:
+def test_reference_settings_are_not_added_to_the_users(theirs: str, stay: str, tmp_path: Path) -> None:
     ours, mine = tmp_path / "ours", tmp_path / "mine"
     write(ours, {"rabbitmq.conf": "", "advanced.config": "[].", "enabled_plugins": "[]."})
     write(mine, {theirs: VRRP if "vrrp" in theirs else "heartbeat = 20"})
@@ -241,14 +243,14 @@ def test_our_settings_are_not_filled_in_beside_theirs(theirs: str, stay: str, tm
         ),
     ],
 )
-def test_what_would_go_untested_is_refused(files: dict[str, str], message: str, tmp_path: Path) -> None:
+def test_file_that_would_go_untested_is_refused(files: dict[str, str], message: str, tmp_path: Path) -> None:
     write(tmp_path, files)
 
     with pytest.raises(UserInputError, match=message):
         check_folder(tmp_path, STACK)
 
 
-def test_what_only_one_members_own_file_names_is_read(tmp_path: Path) -> None:
+def test_file_referenced_by_only_one_member_is_read(tmp_path: Path) -> None:
     write(
         tmp_path,
         {"rmq2/rabbitmq.conf": "a = /opt/x.pem\nb = /opt/tls/y.pem", "x.pem": "", "tls/y.pem": "", "z.pem": ""},
@@ -257,7 +259,7 @@ def test_what_only_one_members_own_file_names_is_read(tmp_path: Path) -> None:
     assert [path.name for path in find_unused_files(tmp_path)] == ["z.pem"]
 
 
-def test_a_link_that_leads_back_and_too_many_files_are_refused_at_once(tmp_path: Path) -> None:
+def test_symlink_loop_and_too_many_files_are_refused_at_once(tmp_path: Path) -> None:
     (tmp_path / "again").symlink_to(tmp_path)
     with pytest.raises(UserInputError, match=r"again/again.*has no link loops"):
         find_unused_files(tmp_path)
@@ -287,11 +289,11 @@ def test_a_large_folder_is_read_in_time(tmp_path: Path) -> None:
         ("{a", ["{a"]),
     ],
 )
-def test_braces(pattern: str, stands_for: list[str]) -> None:
+def test_braces_in_a_pattern_are_expanded(pattern: str, stands_for: list[str]) -> None:
     assert expand_braces(pattern) == stands_for
 
 
-def test_a_pattern_stays_within_a_part_of_a_path() -> None:
+def test_wildcard_matches_within_one_path_component() -> None:
     assert matches("/etc/a/b.conf", "/etc/*/[a-c]?conf")
     assert not matches("/etc/a/b.conf", "/etc/*")
     with pytest.raises(ValueError, match="more than 1000"):

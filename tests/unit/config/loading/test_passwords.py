@@ -1,4 +1,4 @@
-"""Passwords of configuration files: not shown, and masked in what is kept."""
+"""Passwords in configuration files are hidden in messages and masked in saved evidence."""
 
 from __future__ import annotations
 
@@ -67,7 +67,7 @@ def file(text: str, name: str = "check.sh") -> ConfigFile:
         ("ci:hunter2x@registry.example/mirror", "hunter2x", "ci:***@registry.example/mirror"),
     ],
 )
-def test_a_password_is_found_by_what_stands_before_it(line: str, password: str, shown: str) -> None:
+def test_password_is_found_by_its_keyword(line: str, password: str, shown: str) -> None:
     assert redact(line) == shown
     assert password in extract_secrets([file(line)])
 
@@ -101,12 +101,12 @@ def test_a_password_is_found_by_what_stands_before_it(line: str, password: str, 
         "Error when reading /var/lib/rabbitmq/.erlang.cookie: eacces",
     ],
 )
-def test_what_is_no_password_stays(line: str) -> None:
+def test_text_without_a_password_is_unchanged(line: str) -> None:
     assert redact(line) == line
     assert extract_secrets([file(line)]) == frozenset()
 
 
-def test_a_comment_states_none() -> None:
+def test_comment_defines_no_password() -> None:
     assert extract_secrets([file("# The password = is asked of the vault\n! auth_pass x1y2z3\n")]) == frozenset()
 
 
@@ -127,7 +127,7 @@ def test_white_space_comments_order_and_encoding_hide_no_password(
         assert {"hunter2x", "t0p!secret"} <= found
 
 
-def test_the_reference_states_none() -> None:
+def test_reference_defines_no_password() -> None:
     for member, role in (("rmq1", "broker"), ("lb1", "balancer")):
         stated = extract_secrets(load_member_files([REFERENCE], member, role).values())
         assert all(value.startswith("${STATS_PASSWORD") for value in stated)
@@ -143,7 +143,7 @@ def test_a_stated_password_is_masked_as_a_whole_word() -> None:
     assert mask("long-er and long", ["long", "long-er"]) == "*** and ***"
 
 
-def test_what_is_short_or_everybodys_word_stays() -> None:
+def test_short_or_common_password_is_not_masked() -> None:
     text = "user guest of rabbitmq has password abc, true"
 
     assert Secrets().mask(text, ["guest", "abc", "rabbitmq", "password", "true", ""]) == text
@@ -155,7 +155,7 @@ def test_the_runs_own_secrets_are_masked_anywhere() -> None:
     assert secrets.mask("xc00kiex") == "x***x"
 
 
-def test_a_dump_masks_what_the_files_state(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_dump_masks_the_passwords_of_the_files(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     kept: list[str] = []
 
     def collect(

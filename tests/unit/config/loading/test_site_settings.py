@@ -54,7 +54,7 @@ def test_adaptation_is_listed_with_its_line(line):
     ]
 
 
-def test_header_goes_only_to_brokers_that_expect_it_and_never_stands_in_for_the_balancer():
+def test_proxy_header_is_sent_only_directly_to_brokers_that_expect_it():
     assert read("proxy_protocol = true\nlisteners.ssl.1 = 5671\n", second="").expect_proxy == {(MQ1, 5672), (MQ1, 5671)}
     assert read(haproxy=proxy(more=" server b mq2:5672 send-proxy\n")).expect_proxy == set()
 
@@ -64,7 +64,7 @@ def test_header_goes_to_the_addresses_of_a_bind_that_accepts_it(host, expected):
     assert read(haproxy=proxy(f"{host}:5672 accept-proxy")).expect_proxy == {(one, 5672) for one in expected}
 
 
-def test_ca_is_added_only_if_a_certificate_is_required_and_then_wherever_one_is_verified():
+def test_ca_is_added_to_all_verifiers_only_if_a_certificate_is_required():
     required = "global\n ca-base /ssl\n" + proxy(":5671 ssl crt /a.pem ca-file ca.pem crl-file r.pem verify required")
     assert read(OPTIONAL).trust_files == {}
     assert read(TLS).trust_files.keys() == {"mq1", "mq2"}

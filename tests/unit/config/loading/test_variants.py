@@ -1,4 +1,4 @@
-"""Each variant is the reference but for the lines that it is there for, shown here as they stand in the files."""
+"""Each variant differs from the reference only in the lines listed here."""
 
 from __future__ import annotations
 
@@ -93,7 +93,7 @@ def lines_of(file: Path) -> list[str]:
 
 
 def of_reference(file: str) -> Path:
-    """The member's own, or everybody's."""
+    """Return the member's own file in the reference, or else the shared one."""
     own = REFERENCE / file
     return own if own.is_file() else REFERENCE / own.name
 
@@ -114,7 +114,7 @@ def test_a_variant_differs_from_the_reference_in_these_lines_only(name: str) -> 
 
 
 @pytest.mark.parametrize("name", VARIANTS)
-def test_a_variants_file_has_the_mode_of_the_one_it_stands_for(name: str) -> None:
+def test_variant_file_has_the_mode_of_the_file_that_it_replaces(name: str) -> None:
     """keepalived's script security drops a check that is not executable: another fault than the variant's."""
     file, _ = VARIANTS[name]
 

@@ -1,4 +1,4 @@
-"""What is in force of all files that a broker reads, and the line that states it."""
+"""The effective settings of a broker across all its files, and the line that sets each."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ from tests.support.file_variants import ENCODINGS, QUICK, reformatted, separator
 
 
 def file(target: str, text: str | bytes) -> ConfigFile:
-    """``target``: below /etc/rabbitmq."""
+    """Return a file whose ``target`` is relative to /etc/rabbitmq."""
     content = text if isinstance(text, bytes) else text.encode()
     return ConfigFile(Path(target).name, Path("/mine") / target, f"/etc/rabbitmq/{target}", content, 0o644)
 
@@ -95,14 +95,14 @@ def test_a_tick_time_among_erlangs_arguments_is_not_missed() -> None:
     )
 
 
-def test_a_value_may_go_over_lines() -> None:
+def test_value_may_span_lines() -> None:
     assert places(file("rabbitmq.conf", "a = '''\nx = 1\ny'''\nb = 2\n")) == {
         "a": ("x = 1\ny", "rabbitmq.conf", 1),
         "b": ("2", "rabbitmq.conf", 4),
     }
 
 
-def test_a_value_may_stand_in_a_file_of_its_own_and_is_not_shown() -> None:
+def test_value_from_a_separate_file_is_read_and_not_shown() -> None:
     conf = file("rabbitmq.conf", "default_pass = $(<secrets/pass)\ndefault_user = $(</run/x)\n")
     files = [conf, file("secrets/pass", "hunter2x\n")]
 
@@ -131,13 +131,13 @@ def test_a_value_may_be_a_variable_or_another_setting() -> None:
     assert (conf, 5, "the value uses the variable NONE, which the Compose file does not set") in settings.unparsed
 
 
-def test_none_switches_off_what_another_file_listens_on() -> None:
+def test_none_disables_the_listeners_of_another_file() -> None:
     usual = file("rabbitmq.conf", "listeners.tcp.default = 5672\nlisteners.ssl.default = 5671\n")
 
     assert amqp_ports([[usual, file("conf.d/tls.conf", "listeners.tcp = none\n")]]) == (5671,)
 
 
-def test_a_password_in_terms_may_go_over_lines() -> None:
+def test_password_in_erlang_terms_may_span_lines() -> None:
     assert "hunter2x" in extract_secrets([file("advanced.config", '[{rabbit, [{default_pass,\n  <<"hunter2x">>}]}].')])
 
 
@@ -159,7 +159,7 @@ CLASSIC = """%% as of 3.6
 """
 
 
-def test_the_classic_file_counts_under_the_names_of_the_new_one() -> None:
+def test_classic_settings_are_mapped_to_the_new_keys() -> None:
     assert {key: (value, line) for key, (value, _, line) in places(file("rabbitmq.config", CLASSIC)).items()} == {
         "net_ticktime": ("120", 2),
         "distribution.listener.port_range.min": ("9100", 2),
@@ -183,7 +183,7 @@ def test_the_classic_file_counts_under_the_names_of_the_new_one() -> None:
     }
 
 
-def test_whoever_asks_for_a_setting_gets_that_of_the_classic_file() -> None:
+def test_setting_lookups_include_the_classic_file() -> None:
     files = [file("rabbitmq.config", CLASSIC), file("definitions.json", "{}"), file("rabbitmq.conf", "heartbeat = 20")]
 
     assert loaded_definitions(files) == files[1]
@@ -213,7 +213,7 @@ def test_each_file_of_a_folder_of_definitions_is_imported() -> None:
     assert [Path(f.file).name for f in check_members({"rmq1": [*files, queue]}, {}, {}, "3.10")] == ["2.json"]
 
 
-def test_advanced_replaces_a_variable_with_all_that_is_in_it() -> None:
+def test_advanced_config_replaces_a_whole_variable() -> None:
     conf = file("rabbitmq.conf", "listeners.tcp.a = 1\nlisteners.tcp.b = 2\nlisteners.ssl.a = 3\nheartbeat = 20\n")
     advanced = file("advanced.config", "[{rabbit, [{tcp_listeners, [5672]}]}, {rabbit, [{heartbeat, 5}]}].")
 
@@ -237,14 +237,14 @@ def test_advanced_replaces_a_variable_with_all_that_is_in_it() -> None:
         ("", 1, "could not be parsed: expected one list of applications"),
     ],
 )
-def test_terms_that_are_not_understood_are_said_so(text: str, line: int, why: str) -> None:
+def test_unparsable_terms_are_reported(text: str, line: int, why: str) -> None:
     (told,) = check_members({"rmq1": [file("advanced.config", text)]}, {}, {}, "3.10")
 
     assert (told.file, told.line, told.severity) == ("/mine/advanced.config", line, UNCHECKED)
     assert told.text.startswith(why)
 
 
-def test_of_a_long_line_only_the_setting_is_quoted() -> None:
+def test_only_the_setting_is_quoted_from_a_long_line() -> None:
     terms = f'[{{rabbit, [{{heartbeat, 0}}, {{x, "{"y" * 200}"}}]}}].'
 
     assert suspects("silent client", [[file("advanced.config", terms)]]).startswith(
@@ -257,9 +257,7 @@ LINES = ("cluster_name = a b", "heartbeat = 0", "load_definitions = /d.json", "h
 
 @QUICK
 @given(st.data(), st.integers(0, 4), ENCODINGS)
-def test_where_the_settings_stand_and_how_they_are_typed_changes_nothing(
-    data: st.DataObject, cut: int, encoding: str
-) -> None:
+def test_location_and_formatting_of_settings_change_nothing(data: st.DataObject, cut: int, encoding: str) -> None:
     halves = [data.draw(reformatted(lines, "##")) for lines in (LINES[:cut], LINES[cut:])]
     names = data.draw(st.sampled_from((("rabbitmq.conf", "conf.d/a.conf"), ("conf.d/1.conf", "conf.d/10.conf"))))
     files = [file(name, text.encode(encoding)) for name, text in zip(names, halves, strict=True)]
@@ -273,7 +271,7 @@ def test_where_the_settings_stand_and_how_they_are_typed_changes_nothing(
 
 @QUICK
 @given(st.data(), ENCODINGS)
-def test_how_the_classic_file_is_typed_changes_nothing(data: st.DataObject, encoding: str) -> None:
+def test_formatting_of_the_classic_file_changes_nothing(data: st.DataObject, encoding: str) -> None:
     tokens = [
         "[",
         "{",
@@ -305,7 +303,7 @@ def test_how_the_classic_file_is_typed_changes_nothing(data: st.DataObject, enco
     assert {key: value for key, (value, _, _) in found.items()} == {"heartbeat": "0", "listeners.tcp.1": "5672"}
 
 
-def test_a_mark_that_the_program_does_not_take_is_said_of_each_file() -> None:
+def test_unsupported_byte_order_mark_is_reported_for_each_file() -> None:
     said = check_members({"rmq1": [file("conf.d/a.conf", "\ufeffheartbeat = 20\n")]}, {}, {}, "3.10")
 
     assert [(Path(f.file).name, f.line, f.severity) for f in said] == [("a.conf", 1, WARNING)]
@@ -323,7 +321,7 @@ def test_a_mark_that_the_program_does_not_take_is_said_of_each_file() -> None:
         ("# CONFIG_FILE=/opt/a.conf", ""),
     ],
 )
-def test_settings_that_the_environment_has_elsewhere_are_said_to_be_not_looked_at(line: str, elsewhere: str) -> None:
+def test_settings_relocated_by_the_environment_are_reported_as_unchecked(line: str, elsewhere: str) -> None:
     found = check_members({"rmq1": [file("rabbitmq-env.conf", line)]}, {}, {}, "3.10")
 
     assert [(told.severity, told.text.split(" are not checked")[0]) for told in found] == (
@@ -331,7 +329,7 @@ def test_settings_that_the_environment_has_elsewhere_are_said_to_be_not_looked_a
     )
 
 
-def test_so_are_those_that_a_sourced_file_has_elsewhere() -> None:
+def test_settings_relocated_by_a_sourced_file_are_reported_as_unchecked() -> None:
     files = [file("rabbitmq-env.conf", ". /etc/rabbitmq/site.env"), file("site.env", "CONFIG_FILE=/opt/a.conf")]
 
     [told] = check_members({"rmq1": files}, {}, {}, "3.10")
@@ -352,13 +350,13 @@ ARGUMENTS = "RABBITMQ_SERVER_ADDITIONAL_ERL_ARGS"
         ('SERVER_ADDITIONAL_ERL_ARGS="+P 9999 \\\n -kernel net_ticktime 10"', "99"),
     ],
 )
-def test_what_the_compose_file_tells_erlang_counts_beside_the_environment_file(line: str, net_ticktime: str) -> None:
+def test_erlang_arguments_from_compose_and_the_env_file_both_count(line: str, net_ticktime: str) -> None:
     files = MemberFiles([file("rabbitmq-env.conf", line)], environment={ARGUMENTS: "+P 9999 -kernel net_ticktime 99"})
 
     assert read_settings(files).values["net_ticktime"].value == net_ticktime
 
 
-def test_the_compose_files_variables_are_heard_where_files_are_compared_and_blamed() -> None:
+def test_compose_variables_count_in_comparison_and_diagnosis() -> None:
     given = {ARGUMENTS: "-kernel net_ticktime 99 -rabbit heartbeat 20", "RABBITMQ_NODE_PORT": "5673"}
     broker = MemberFiles([file("rabbitmq.conf", "cluster_name = a\n")], environment=given)
     page = "listen page\n    bind :5672\n    mode http\nlisten mq\n    bind :5673\n    timeout client 50s\n"

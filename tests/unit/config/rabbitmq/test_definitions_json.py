@@ -1,4 +1,4 @@
-"""Definitions as people save them: what each line of RabbitMQ makes of it is said in one sentence."""
+"""Definitions in various encodings are accepted or refused as each RabbitMQ series does."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ SECTIONS = {"vhosts": BODY["vhosts"], "users": BODY["users"]}
         (TEXT[:-1].encode(), 14, ERROR, ERROR, "invalid JSON"),
     ],
 )  # fmt: skip
-def test_what_each_line_makes_of_a_file(
+def test_definitions_are_parsed_as_each_series_parses_them(
     content: bytes, line: int, until_3_10: str | None, since_3_11: str | None, said: str
 ) -> None:
     definitions = file("definitions.json", content)
@@ -80,12 +80,12 @@ def test_encoding_white_space_order_and_what_jsx_forgives_change_nothing() -> No
         ("4.3", []),
     ],
 )
-def test_newer_lines_know_what_a_queue_is_that_says_nothing_of_it(line: str, said: list[str]) -> None:
+def test_newer_series_apply_the_default_queue_type(line: str, said: list[str]) -> None:
     body = {"queues": [{"name": "q", "vhost": "/"}], "exchanges": [{"name": "x", "vhost": "/", "type": "topic"}]}
 
     assert [f.text for f in check_importable(file("definitions.json", json.dumps(body)), line)] == said
 
 
-def test_what_is_no_object_has_no_sections() -> None:
+def test_json_that_is_not_an_object_has_no_sections() -> None:
     assert read_definitions(file("definitions.json", "[1]")) == {}
     assert read_definitions(file("definitions.json", "{")) == {}

@@ -17,7 +17,7 @@ def saved(text, encoding="utf-8"):
 
 @QUICK
 @given(st.data(), st.text('{}[]:,"\\/*ä', max_size=6), ENCODINGS)
-def test_a_key_is_found_whatever_stands_around_it(data, name, encoding):
+def test_key_is_found_in_any_layout(data, name, encoding):
     entry = dict(data.draw(st.permutations([("name", name), ("arguments", {"vhost": 1}), ("vhost", "here")])))
     body = {"users": [{"name": name}], "queues": [{"name": name, "vhost": "/"}, 7, entry]}
     text = "".join(line + data.draw(separators(["//"])) for line in json.dumps(body, indent=1).splitlines())
@@ -27,7 +27,7 @@ def test_a_key_is_found_whatever_stands_around_it(data, name, encoding):
     assert found == text.partition('"vhost": "here"')[0].count("\n") + 1
 
 
-def test_a_key_that_lacks_is_where_the_entry_begins_and_an_entry_that_lacks_is_nowhere():
+def test_missing_key_points_at_its_entry_and_a_missing_entry_has_no_line():
     file = saved('{"queues": [\n{\n"vhost": "/"}]}')
 
     assert find_entry_line(file, "queues", {"vhost": "/"}) == 2

@@ -1,4 +1,4 @@
-"""rabbitmq-env.conf: what is plain is read, and what only a shell can tell is said with its line."""
+"""rabbitmq-env.conf: plain assignments are read, and those that need a shell are reported."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ def broker(text: str) -> list[ConfigFile]:
         "RABBITMQ_NODE_PORT=1\nNODE_PORT=5673\nunset RABBITMQ_NODE_PORT",
     ],
 )
-def test_what_is_plain_is_read(text: str) -> None:
+def test_plain_assignments_are_read(text: str) -> None:
     assert amqp_ports([broker(text)]) == (5673,)
     assert [*check_settings(broker(text))] == []
 
@@ -57,7 +57,7 @@ def test_what_is_plain_is_read(text: str) -> None:
         ('\neval "$(x)"', "what this eval sets"),
     ],
 )
-def test_what_only_a_shell_can_tell_is_said_once_with_its_line(text: str, said: str) -> None:
+def test_value_that_needs_a_shell_is_reported_once_with_its_line(text: str, said: str) -> None:
     (found,) = check_settings(broker(text))
 
     assert (found.place, found.severity) == ("/mine/rabbitmq-env.conf:2", UNCHECKED)

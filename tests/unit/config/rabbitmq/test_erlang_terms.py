@@ -41,7 +41,7 @@ from tests.support.file_variants import QUICK, separators
         ("1.0e-3", NUMBER, "1.0e-3"),
     ],
 )
-def test_a_term(text: str, kind: str, said: str) -> None:
+def test_term_is_parsed(text: str, kind: str, said: str) -> None:
     assert parse_terms(f"{text}.") == [Term(kind, 1, said)]
 
 
@@ -69,13 +69,13 @@ def test_lists_tuples_and_maps_know_their_lines() -> None:
         (" " * 1_000_001, 0, "more than 1 MB of Erlang terms"),
     ],
 )
-def test_what_cannot_be_read_is_told_by_its_line_and_without_a_password(text: str, line: int, why: str) -> None:
+def test_syntax_error_names_its_line_and_shows_no_password(text: str, line: int, why: str) -> None:
     with pytest.raises(ErlangSyntaxError) as told:
         parse_terms(text)
     assert (told.value.line, told.value.why) == (line, why)
 
 
-def test_time_grows_with_the_text_only() -> None:
+def test_parsing_takes_linear_time() -> None:
     def took(times: int) -> float:
         begun = time.process_time()
         parse_terms(f"[{','.join(['{rabbit, [{heartbeat, 20}]}'] * times)}].")

@@ -1,4 +1,4 @@
-"""What a broker's Erlang node is called, as its environment and rabbitmq-env.conf say."""
+"""A broker's node name is derived from its environment and rabbitmq-env.conf."""
 
 from __future__ import annotations
 
@@ -49,7 +49,7 @@ def env(text: str) -> list[ConfigFile]:
         ("RABBITMQ_NODENAME=$RABBITMQ_NODENAME\n", {"RABBITMQ_NODENAME": "rabbit@compose"}, "rabbit@compose"),
     ],
 )
-def test_a_node_is_called_as_its_environment_says(conf: str, environment: dict[str, str], name: str) -> None:
+def test_node_name_comes_from_the_environment(conf: str, environment: dict[str, str], name: str) -> None:
     assert resolve_node_name(env(conf), "mq1.example.org", environment) == name
 
 
@@ -73,7 +73,7 @@ def test_a_variable_that_a_shell_does_not_fill_in_is_refused(stated: str) -> Non
         resolve_node_name(env(f"NODENAME={stated}\n"), "mq1", {"HOSTNAME": "mq1"})
 
 
-def test_a_name_that_only_a_shell_can_tell_is_refused_with_the_line() -> None:
+def test_name_that_needs_a_shell_is_refused_with_its_line() -> None:
     with pytest.raises(UserInputError, match=r"rabbitmq-env\.conf:2.*rabbit@\$\(cat /etc/node\)"):
         resolve_node_name(env('#\nNODENAME="rabbit@$(cat /etc/node)"\n'), "mq1", {})
 
@@ -91,7 +91,7 @@ def test_a_name_that_only_a_shell_can_tell_is_refused_with_the_line() -> None:
         ("mq1", {"NODENAME": "mq@192.0.2.1"}, r"got mq@192\.0\.2\.1; expected a host name without a dot"),
     ],
 )
-def test_a_name_of_the_other_kind_is_refused(host: str, environment: dict[str, str], said: str) -> None:
+def test_mismatch_of_long_and_short_names_is_refused(host: str, environment: dict[str, str], said: str) -> None:
     with pytest.raises(UserInputError, match=said):
         resolve_node_name([], host, {f"RABBITMQ_{name}": value for name, value in environment.items()})
 

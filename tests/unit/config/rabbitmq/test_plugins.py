@@ -1,4 +1,4 @@
-"""A broker without its management can't be asked anything: said by the line that leaves it out."""
+"""A plugin list without the management plugin is reported with its line."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ def broker(text: str | None, variable: str = "") -> MemberFiles:
         ("[rabbitmq_management", ""),
     ],
 )
-def test_nothing_is_refused_that_has_it_or_can_not_be_read(text: str | None, variable: str) -> None:
+def test_plugin_list_with_management_or_unreadable_is_accepted(text: str | None, variable: str) -> None:
     require_management_plugin(broker(text, variable))
 
 
@@ -49,6 +49,6 @@ def test_nothing_is_refused_that_has_it_or_can_not_be_read(text: str | None, var
         ),
     ],
 )
-def test_what_leaves_the_management_out_is_named(text: str, variable: str, said: str) -> None:
+def test_plugin_list_without_management_is_reported(text: str, variable: str, said: str) -> None:
     with pytest.raises(UserInputError, match=said):
         require_management_plugin(broker(text, variable))

@@ -27,7 +27,7 @@ from tests.support.rewritten import file, generate_variants
         ("a b = 5", {}),
     ],
 )
-def test_a_line(line: str, read_as: dict[str, str]) -> None:
+def test_line_is_parsed(line: str, read_as: dict[str, str]) -> None:
     assert {key: value for _, key, value in parse_settings(file("rabbitmq.conf", line))} == read_as
 
 

@@ -2,39 +2,15 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
-from dataclasses import dataclass, field, replace
+from dataclasses import replace
 
 import pytest
 
 from pytest_rmqha.adapters.haproxy import parse, render_stats_config
 from pytest_rmqha.balancers import Balancer
 from pytest_rmqha.errors import ToolFailed
+from tests.support.fake_statistics import PageWithAddresses
 from tests.support.fakes import FakePage, World
-
-
-@dataclass
-class PageWithAddresses:
-    """A statistics page with states and addresses. It does not answer if ``mute`` is set."""
-
-    servers: dict[str, tuple[str, str]] = field(default_factory=dict)
-    mute: bool = False
-
-    def _asked(self) -> None:
-        if self.mute:
-            raise ToolFailed("no page")
-
-    def states(self) -> Mapping[str, str]:
-        self._asked()
-        return {name: state for name, (state, _) in self.servers.items()}
-
-    def checks(self) -> Mapping[str, str]:
-        return dict.fromkeys(self.states(), "L7OK")
-
-    def addresses(self) -> Mapping[str, str]:
-        self._asked()
-        return {name: place for name, (_, place) in self.servers.items()}
-
 
 RENAMED = {
     "rabbit/node01": ("UP", "192.0.2.1:5672"),

@@ -11,16 +11,20 @@ from pytest_rmqha.campaign.schedule import DISK_FAULTS, Repertoire
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.session.episodes import Episodes
 from pytest_rmqha.session.stash import RUN, SETTINGS
-from tests.unit.campaign.test_drawing import BALANCERS, BROKERS, FULL, draw
-from tests.unit.runs.test_resumption import settings
+from tests.support.campaigns import BALANCERS, BROKERS, FULL_TOPOLOGY, draw
+from tests.support.run_settings import make_settings
 
 RELEASED = "1a387d92df5d14e8"
 """The digest of the first 100 schedules of seed 1, as the released version draws them."""
 
 
 def draw_steps(**options):
-    item = MagicMock(config=SimpleNamespace(stash={SETTINGS: settings(campaign="5", **options), RUN: Mock()}))
-    return [step for one in draw(1, 100, Episodes(item, Mock(topology=FULL), Mock()).repertoire) for step in one.steps]
+    item = MagicMock(config=SimpleNamespace(stash={SETTINGS: make_settings(campaign="5", **options), RUN: Mock()}))
+    return [
+        step
+        for one in draw(1, 100, Episodes(item, Mock(topology=FULL_TOPOLOGY), Mock()).repertoire)
+        for step in one.steps
+    ]
 
 
 def test_seed_keeps_its_released_schedules():
@@ -34,7 +38,7 @@ def test_campaign_draws_faults_of_disks_on_request():
 
 
 def test_shared_host_gets_no_power_cut():
-    shared = replace(FULL, balancers=(replace(BALANCERS[0], address=BROKERS[0].address),))
+    shared = replace(FULL_TOPOLOGY, balancers=(replace(BALANCERS[0], address=BROKERS[0].address),))
 
     assert {*DISK_FAULTS} - {*Repertoire.of(shared, with_disks=True).faults} == {"power-cut"}
 
@@ -42,4 +46,4 @@ def test_shared_host_gets_no_power_cut():
 @pytest.mark.parametrize(("options", "got"), [({}, "no --rmq-campaign"), ({"campaign": "5", "disks": "off"}, "=off")])
 def test_request_needs_a_campaign_and_disks(options, got):
     with pytest.raises(UserInputError, match=got):
-        settings(campaign_disks="1", **options)
+        make_settings(campaign_disks="1", **options)

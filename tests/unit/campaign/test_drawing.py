@@ -1,29 +1,19 @@
 """What a campaign draws, on each kind of stack."""
 
 import itertools
-import random
 from dataclasses import replace
 
 import pytest
 
 from pytest_rmqha.budgets import Budgets
 from pytest_rmqha.campaign.analysis import METRICS, Injection, get_limit, leaves_service, list_pairs
-from pytest_rmqha.campaign.draw import draw_schedules
 from pytest_rmqha.campaign.schedule import DISK_FAULTS, FAULTS, Repertoire
 from pytest_rmqha.objectives import Objectives
-from pytest_rmqha.topology import BalancerSpec, BrokerSpec, Topology
+from tests.support.campaigns import BALANCERS, BROKERS, FULL_TOPOLOGY, THREE, draw
 from tests.support.schedules import schedule, step
 
-BROKERS = tuple(BrokerSpec(f"rmq{n}", f"rmq{n}", f"198.18.40.{n}") for n in (1, 2, 3))
-BALANCERS = tuple(BalancerSpec(f"lb{n}", f"lb{n}", f"198.18.40.1{n}") for n in (1, 2))
-FULL = Topology("t", BROKERS, BALANCERS, "198.18.40.46", "198.18.40.0/24", "198.18.40.254", "stack")
-THREE = Repertoire.of(FULL)
 PROGRAMS = {"kill-haproxy", "freeze-haproxy", "stop-keepalived"}
 LINKS = {"isolate", "isolate-silently", "slow", "cut", "cut-silently"}
-
-
-def draw(seed, count, repertoire=THREE):
-    return list(itertools.islice(draw_schedules(random.Random(seed), repertoire), count))
 
 
 def test_the_seed_decides_the_schedules():
@@ -58,11 +48,11 @@ def test_a_long_campaign_combines_every_pair_of_faults():
 @pytest.mark.parametrize(
     ("topology", "missing", "balancers"),
     [
-        (FULL, set(), ("vip-holder", "standby")),
-        (replace(FULL, vip=None), PROGRAMS, ("proxy-1", "proxy-2")),
-        (replace(FULL, vip=None, balancers=(), brokers=BROKERS[:1]), {*PROGRAMS, *LINKS, "kill-balancer"}, ()),
+        (FULL_TOPOLOGY, set(), ("vip-holder", "standby")),
+        (replace(FULL_TOPOLOGY, vip=None), PROGRAMS, ("proxy-1", "proxy-2")),
+        (replace(FULL_TOPOLOGY, vip=None, balancers=(), brokers=BROKERS[:1]), {*PROGRAMS, *LINKS, "kill-balancer"}, ()),
         (
-            replace(FULL, balancers=(replace(BALANCERS[0], address=BROKERS[0].address),)),
+            replace(FULL_TOPOLOGY, balancers=(replace(BALANCERS[0], address=BROKERS[0].address),)),
             {"kill-host", "kill-balancer"},
             ("vip-holder",),
         ),

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import socket
 import ssl
-import struct
 import threading
 from pathlib import Path
 from typing import Any
@@ -17,6 +16,7 @@ from pytest_rmqha.checkers.verdict import Outcome
 from pytest_rmqha.client import patience
 from pytest_rmqha.timeline import Event
 from pytest_rmqha.waiting import seconds
+from tests.support.fake_handshake import HandshakeBroker
 
 NOW = 1000.0
 IDLE, SILENT = seconds(90), seconds(75)
@@ -84,48 +84,8 @@ def test_a_silent_client_must_be_noticed_in_time(waits: Any, faults: Any, outcom
     assert silent_client_is_noticed(waits, faults, NOW, SILENT).outcome is outcome
 
 
-OPEN = 40
-
-
-def frame(method: int, arguments: bytes) -> bytes:
-    payload = struct.pack(">HH", 10, method) + arguments
-    return struct.pack(">BHI", 1, 0, len(payload)) + payload + b"\xce"
-
-
-class Broker(threading.Thread):
-    """A broker that only performs the handshake. ``closes`` selects the method that it replaces with a close."""
-
-    def __init__(self, heartbeat: int = 20, closes_before: int = 0, tls: ssl.SSLContext | None = None) -> None:
-        super().__init__(daemon=True)
-        self.listener = socket.create_server(("127.0.0.1", 0))
-        self.port = self.listener.getsockname()[1]
-        self.heartbeat, self.closes_before = heartbeat, closes_before
-        self.heard, self.tls = b"", tls
-        self.start()
-
-    def run(self) -> None:
-        wire, _ = self.listener.accept()
-        wire = self.tls.wrap_socket(wire, server_side=True) if self.tls else wire
-        with wire:
-            for method, arguments in (
-                (patience.START, b""),
-                (patience.TUNE, struct.pack(">HIH", 2047, 131072, self.heartbeat)),
-                (patience.OPEN_OK, b"\0"),
-            ):
-                self.heard += wire.recv(4096)
-                if method == patience.OPEN_OK and OPEN not in self.heard:
-                    self.heard += wire.recv(4096)
-                if method == self.closes_before:
-                    wire.sendall(frame(50, struct.pack(">H", 403) + b"\x0eACCESS_REFUSED"))
-                    return
-                wire.sendall(frame(method, arguments))
-
-    def asked(self, **more: Any) -> dict[str, Any]:
-        return {"host": "127.0.0.1", "port": self.port, "user": "u", "password": "p", "vhost": "v", **more}
-
-
 def test_a_connection_is_opened_with_the_heartbeat_that_is_offered() -> None:
-    broker = Broker(heartbeat=17)
+    broker = HandshakeBroker(heartbeat=17)
     wire, heartbeat = patience.opened(broker.asked(), "waiting")
     wire.close()
 
@@ -136,7 +96,7 @@ def test_a_connection_is_opened_with_the_heartbeat_that_is_offered() -> None:
 @pytest.mark.parametrize(("before", "named"), [(patience.TUNE, "10.30"), (patience.OPEN_OK, "10.41")])
 def test_refusal_names_the_handshake_step_that_was_reached(before: int, named: str) -> None:
     with pytest.raises(patience.HandshakeFailed, match=rf"expected method {named}, got 10\.50.*ACCESS_REFUSED"):
-        patience.opened(Broker(closes_before=before).asked(), "refused")
+        patience.opened(HandshakeBroker(closes_before=before).asked(), "refused")
 
 
 def test_heartbeats_are_sent_until_the_close_is_reported() -> None:
@@ -168,7 +128,7 @@ def test_tls_connection_accepts_any_certificate(tmp_path: Path) -> None:
     (tmp_path / "made.pem").write_bytes(generate_pem())
     context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
     context.load_cert_chain(tmp_path / "made.pem")
-    broker = Broker(tls=context)
+    broker = HandshakeBroker(tls=context)
 
     wire, heartbeat = patience.opened(broker.asked(tls=True), "waiting")
     wire.close()

@@ -8,7 +8,7 @@ from pytest_rmqha.checkers.patience import GAVE_UP, Wait, scale_heartbeat_timeou
 from pytest_rmqha.checkers.verdict import Outcome
 from pytest_rmqha.client import patience
 from pytest_rmqha.waiting import seconds
-from tests.unit.checkers.test_patience import Broker
+from tests.support.fake_handshake import HandshakeBroker
 
 LIMIT = seconds(185)
 
@@ -46,7 +46,7 @@ def test_a_proposal_to_an_earlier_connection_counts():
 
 
 def test_client_asks_for_its_own_heartbeat_and_connects_once(tmp_path):
-    broker = Broker(heartbeat=60)
+    broker = HandshakeBroker(heartbeat=60)
 
     patience.wait("silent", 0, broker.asked(heartbeat=1, give_up=5), patience.Log(tmp_path / "log"))
 

@@ -15,12 +15,10 @@ from pytest_rmqha.execution.leasing import lease
 from pytest_rmqha.expectations.problems import Measure, blaming
 from pytest_rmqha.faults import Fault
 from pytest_rmqha.faults.chaos import Chaos
-from pytest_rmqha.lease import Stage
 from pytest_rmqha.location import Location
 from pytest_rmqha.waiting import seconds
 from tests.support.fakes import FakeClient, FakeClock, FakeStack, World
-
-VHOST = "rmqha.test-x-a-b-y"
+from tests.support.leases import VHOST, open_lease
 
 
 @pytest.fixture(autouse=True)
@@ -47,11 +45,6 @@ def stack(world: World, client: FakeClient) -> FakeStack:
     return FakeStack(world, client)
 
 
-def leased(stack: FakeStack) -> contextlib.AbstractContextManager[Stage]:
-    hands = FakeClock(stride=5)
-    return lease(stack, "test_x[a/b]y", lambda: Chaos(stack.timeline, clock=hands.now, sleep=hands.sleep))
-
-
 def a_cut(world: World, heal: Callable[[], object] | None = None) -> Fault:
     link = world.links.all[0]
     return Fault(
@@ -63,7 +56,7 @@ def a_cut(world: World, heal: Callable[[], object] | None = None) -> Fault:
 
 
 def test_a_scenario_has_a_vhost_of_its_own_for_as_long_as_it_lasts(world: World, stack: FakeStack) -> None:
-    with leased(stack) as stage:
+    with open_lease(stack) as stage:
         assert stage.cluster.vhost == VHOST
         assert stack.cluster.vhost == "/"
         assert world.apis[0].wrote == [
@@ -84,14 +77,14 @@ def test_long_scenario_name_is_shortened_for_the_vhost(stack: FakeStack) -> None
 def test_unsteady_stack_is_not_leased(world: World, stack: FakeStack) -> None:
     world.apis[2].seen["rabbit@host1"]["running"] = False
 
-    with pytest.raises(StackNotUp, match=r"within 60 s before test_x.*rmq3: sees"), leased(stack):
+    with pytest.raises(StackNotUp, match=r"within 60 s before test_x.*rmq3: sees"), open_lease(stack):
         pytest.fail("the scenario must not run")
     assert world.apis[0].wrote == []
     assert [event.kind for event in stack.timeline.events] == ["wait.begin", "wait.end"]
 
 
 def test_the_scenario_is_on_the_timeline(stack: FakeStack) -> None:
-    with leased(stack) as stage:
+    with open_lease(stack) as stage:
         stage.timeline.add("note", "here")
 
     kinds = [event.kind for event in stack.timeline.events]
@@ -107,7 +100,7 @@ def test_active_faults_are_healed_before_the_vhost_is_deleted(
     world: World, stack: FakeStack, client: FakeClient
 ) -> None:
     left_open = contextlib.ExitStack()
-    with leased(stack) as stage:
+    with open_lease(stack) as stage:
         left_open.enter_context(stage.chaos.inject(a_cut(world)))
         assert world.links.problems()
 
@@ -121,7 +114,7 @@ def test_active_faults_are_healed_before_the_vhost_is_deleted(
 def test_stack_that_does_not_recover_fails_the_scenario(world: World, stack: FakeStack) -> None:
     with (
         pytest.raises(InvariantNotUpheld, match=r"within 60 s after test_x.*: no balancer holds the VIP"),
-        leased(stack),
+        open_lease(stack),
     ):
         world.holders.clear()
 
@@ -133,7 +126,7 @@ def test_stack_that_does_not_recover_fails_the_scenario(world: World, stack: Fak
 def test_stack_that_recovers_in_time_passes(world: World, stack: FakeStack, hands: FakeClock) -> None:
     hands.then = lambda: world.holders.append("lb2")
 
-    with leased(stack):
+    with open_lease(stack):
         world.holders.clear()
 
     assert stack.dumps == [""]
@@ -142,7 +135,7 @@ def test_stack_that_recovers_in_time_passes(world: World, stack: FakeStack, hand
 
 def test_failed_heal_is_a_harness_error_with_a_dump(world: World, stack: FakeStack) -> None:
     left_open = contextlib.ExitStack()
-    with pytest.raises(NotHealed, match="cut"), leased(stack) as stage:
+    with pytest.raises(NotHealed, match="cut"), open_lease(stack) as stage:
         left_open.enter_context(stage.chaos.inject(a_cut(world, heal=lambda: None)))
 
     assert "NotHealed" in stack.dumps[-1]
@@ -152,14 +145,14 @@ def test_failed_heal_is_a_harness_error_with_a_dump(world: World, stack: FakeSta
 
 
 def test_dead_load_client_is_a_harness_error_with_a_dump(stack: FakeStack, client: FakeClient) -> None:
-    with pytest.raises(ToolFailed, match="gone"), leased(stack):
+    with pytest.raises(ToolFailed, match="gone"), open_lease(stack):
         client.fails["reset"] = ToolFailed("the load client is gone")
 
     assert "ToolFailed: the load client is gone" in stack.dumps[-1]
 
 
 def test_without_a_client_nothing_is_reset(world: World) -> None:
-    with leased(FakeStack(world)):
+    with open_lease(FakeStack(world)):
         pass
 
     assert world.apis[0].wrote[-1] == ("delete vhost", VHOST)
@@ -168,7 +161,7 @@ def test_without_a_client_nothing_is_reset(world: World) -> None:
 def test_dead_watcher_is_a_harness_error_with_a_dump(world: World, stack: FakeStack) -> None:
     stack.blind = ("lb1", "vip")
 
-    with pytest.raises(HarnessError, match="the watcher of lb1, vip stopped"), leased(stack):
+    with pytest.raises(HarnessError, match="the watcher of lb1, vip stopped"), open_lease(stack):
         pass
 
     assert "the watcher of" in stack.dumps[-1]
@@ -176,7 +169,7 @@ def test_dead_watcher_is_a_harness_error_with_a_dump(world: World, stack: FakeSt
 
 
 def test_a_vhost_that_cannot_be_deleted_hides_nothing(world: World, stack: FakeStack) -> None:
-    with pytest.raises(InvariantNotUpheld, match="healthy within 60 s after"), leased(stack):
+    with pytest.raises(InvariantNotUpheld, match="healthy within 60 s after"), open_lease(stack):
         for api in world.apis:
             api.mute = True
 
@@ -187,7 +180,7 @@ def test_a_vhost_that_cannot_be_deleted_hides_nothing(world: World, stack: FakeS
 @pytest.mark.parametrize("error", [InvariantNotUpheld("lost"), ToolFailed("odd"), KeyboardInterrupt()])
 def test_any_scenario_error_causes_a_dump_and_a_heal(world: World, stack: FakeStack, error: BaseException) -> None:
     left_open = contextlib.ExitStack()
-    with pytest.raises(type(error)) as caught, leased(stack) as stage:
+    with pytest.raises(type(error)) as caught, open_lease(stack) as stage:
         left_open.enter_context(stage.chaos.inject(a_cut(world)))
         raise error
 
@@ -206,7 +199,7 @@ def test_an_interrupt_heals_and_does_not_wait_for_a_stack_that_is_taken_down(
 ) -> None:
     left_open = contextlib.ExitStack()
     began = hands.at
-    with pytest.raises(type(interrupt)) as caught, leased(stack) as stage:
+    with pytest.raises(type(interrupt)) as caught, open_lease(stack) as stage:
         left_open.enter_context(stage.chaos.inject(a_cut(world)))
         world.holders.clear()
         stack.blind = ("lb1",)
@@ -224,7 +217,7 @@ def test_an_interrupt_heals_and_does_not_wait_for_a_stack_that_is_taken_down(
 
 
 def test_interrupt_gets_a_note_about_an_unhealed_fault(world: World, stack: FakeStack) -> None:
-    with pytest.raises(KeyboardInterrupt) as caught, leased(stack) as stage:
+    with pytest.raises(KeyboardInterrupt) as caught, open_lease(stack) as stage:
         contextlib.ExitStack().enter_context(stage.chaos.inject(a_cut(world, heal=lambda: None)))
         raise KeyboardInterrupt
 
@@ -240,7 +233,7 @@ def test_failed_scenario_still_waits_for_steady_state(world: World, stack: FakeS
     hands.then = lambda: world.holders.append("lb2")
     began = hands.at
 
-    with pytest.raises(InvariantNotUpheld, match="lost"), leased(stack):
+    with pytest.raises(InvariantNotUpheld, match="lost"), open_lease(stack):
         world.holders.clear()
         raise InvariantNotUpheld("lost")
 
@@ -253,7 +246,7 @@ def test_interrupt_ends_the_wait_for_steady_state(world: World, stack: FakeStack
         raise KeyboardInterrupt
 
     hands.then = interrupted
-    with pytest.raises(KeyboardInterrupt), leased(stack):
+    with pytest.raises(KeyboardInterrupt), open_lease(stack):
         world.holders.clear()
 
     assert world.apis[0].wrote[-1] == ("delete vhost", VHOST)
@@ -267,7 +260,7 @@ def test_the_dump_is_taken_before_anything_is_healed(
     monkeypatch.setattr(stack, "dump", lambda name, error: seen.append(world.links.problems()))
     left_open = contextlib.ExitStack()
 
-    with pytest.raises(InvariantNotUpheld), leased(stack) as stage:
+    with pytest.raises(InvariantNotUpheld), open_lease(stack) as stage:
         left_open.enter_context(stage.chaos.inject(a_cut(world)))
         raise InvariantNotUpheld("lost")
 
@@ -278,7 +271,7 @@ def test_the_dump_is_taken_before_anything_is_healed(
 def test_failed_dump_or_teardown_does_not_hide_the_error(world: World, stack: FakeStack) -> None:
     stack.dump_fails = True
 
-    with pytest.raises(InvariantNotUpheld, match="lost") as caught, leased(stack):
+    with pytest.raises(InvariantNotUpheld, match="lost") as caught, open_lease(stack):
         world.holders.clear()
         raise InvariantNotUpheld("lost")
 
@@ -292,7 +285,7 @@ def test_failed_dump_or_teardown_does_not_hide_the_error(world: World, stack: Fa
 def test_a_dump_that_fails_hides_no_verdict(world: World, stack: FakeStack) -> None:
     stack.dump_fails = True
 
-    with pytest.raises(InvariantNotUpheld, match="healthy within 60 s after"), leased(stack):
+    with pytest.raises(InvariantNotUpheld, match="healthy within 60 s after"), open_lease(stack):
         world.holders.clear()
 
 
@@ -300,7 +293,7 @@ def test_a_dump_that_fails_hides_no_verdict(world: World, stack: FakeStack) -> N
 
 
 def test_a_stage_without_a_vip_or_links_says_so(stack: FakeStack) -> None:
-    with leased(stack) as stage:
+    with open_lease(stack) as stage:
         assert (stage.vip, stage.links, stage.balancers) == (stack.vip, stack.links, stack.balancers)
         stack.vip, stack.links = None, None
 
@@ -313,7 +306,7 @@ def test_a_stage_without_a_vip_or_links_says_so(stack: FakeStack) -> None:
 
 
 def test_workload_uses_the_entry_point_and_the_scenarios_vhost(stack: FakeStack, client: FakeClient) -> None:
-    with leased(stack) as stage:
+    with open_lease(stack) as stage:
         through, past = stage.workload("q"), stage.workload("q", host="192.0.2.1", rate=5)
 
     assert (through.access.host, through.access.vhost, through.access.user) == ("192.0.2.100", VHOST, "rmqha-load")
@@ -321,7 +314,7 @@ def test_workload_uses_the_entry_point_and_the_scenarios_vhost(stack: FakeStack,
 
 
 def test_the_last_load_that_ended_is_the_stages_history(stack: FakeStack) -> None:
-    with leased(stack) as stage:
+    with open_lease(stack) as stage:
         first, second = stage.workload("q"), stage.workload("r")
         assert stage.history is None
         with first.running():
@@ -333,7 +326,7 @@ def test_the_last_load_that_ended_is_the_stages_history(stack: FakeStack) -> Non
 
 
 def test_pending_counts_messages_and_one_for_an_unreachable_queue(world: World, stack: FakeStack) -> None:
-    with leased(stack) as stage:
+    with open_lease(stack) as stage:
         world.has_queue("q", vhost=VHOST, node="rabbit@host1", state="running", messages=4)
         world.has_queue("new", vhost=VHOST, node="rabbit@host1", state="running")
         workload = stage.workload("q", "new", "missing")
@@ -349,7 +342,7 @@ def test_pending_counts_messages_and_one_for_an_unreachable_queue(world: World, 
 
 
 def test_a_mirrored_queue_is_a_policy_for_its_exact_name_and_is_awaited_in_sync(world: World, stack: FakeStack) -> None:
-    with leased(stack) as stage:
+    with open_lease(stack) as stage:
         world.has_queue(
             "a.b",
             vhost=VHOST,
@@ -374,7 +367,7 @@ def test_a_mirrored_queue_is_a_policy_for_its_exact_name_and_is_awaited_in_sync(
 
 def test_a_quorum_queue_is_awaited_on_every_node(world: World, stack: FakeStack) -> None:
     names = world.names
-    with leased(stack) as stage:
+    with open_lease(stack) as stage:
         world.has_queue("q", vhost=VHOST, type="quorum", state="running", leader=names[0], members=names, online=names)
         assert stage.quorum("q") == "q"
 
@@ -382,12 +375,12 @@ def test_a_quorum_queue_is_awaited_on_every_node(world: World, stack: FakeStack)
 
 
 def test_the_clusters_name_is_asked_at_the_vip(world: World, stack: FakeStack) -> None:
-    with leased(stack) as stage:
+    with open_lease(stack) as stage:
         assert stage.name_through_the_vip() == "rabbit@fake"
 
 
 def test_the_entry_point_is_the_vip_or_else_the_proxies_or_else_the_brokers(world: World, stack: FakeStack) -> None:
-    with leased(stack) as stage:
+    with open_lease(stack) as stage:
         assert stage.entry_addresses == (world.vip.address,)
         stack.vip = None
         assert stage.entry_addresses == tuple(proxy.address for proxy in world.balancers)
@@ -397,7 +390,7 @@ def test_the_entry_point_is_the_vip_or_else_the_proxies_or_else_the_brokers(worl
 
 def test_a_proxy_on_a_brokers_host_is_told_apart_from_that_broker(world: World, stack: FakeStack) -> None:
     stack.front, stack.wire = world.nodes[0].address, FakeClient()
-    with leased(stack) as stage:
+    with open_lease(stack) as stage:
         entry = stage.workload().access.host
         stage.workloads.clear()
 
@@ -412,11 +405,11 @@ def test_failure_mentions_a_known_broker_defect(world: World, stack: FakeStack) 
 
     with (
         pytest.raises(InvariantNotUpheld, match=r"^A defect of this RabbitMQ.*rmq2: .*3\.10\.9.*no balancer holds"),
-        leased(stack),
+        open_lease(stack),
     ):
         world.holders.clear()
     world.holders.append("lb1")
-    with leased(stack):
+    with open_lease(stack):
         pass  # a known defect alone is not a failure
 
 
@@ -424,7 +417,7 @@ def test_broker_crash_fails_the_scenario_despite_recovery(stack: FakeStack) -> N
     said = "start-broker: the broker ended with 1 by itself; it is started again in 10 s"
     stack.logged["rmq1"] = ("broker", said)
 
-    with pytest.raises(InvariantNotUpheld, match=r"rmq_allows_log.*rmq1's log: start-broker"), leased(stack):
+    with pytest.raises(InvariantNotUpheld, match=r"rmq_allows_log.*rmq1's log: start-broker"), open_lease(stack):
         pass
     assert not stack.worn, "it is whole again: the next scenario can have it"
 
@@ -434,11 +427,11 @@ def test_broker_crash_fails_the_scenario_despite_recovery(stack: FakeStack) -> N
 
 
 def test_only_a_stack_left_unsteady_needs_a_rebuild(world: World, stack: FakeStack) -> None:
-    with leased(stack):
+    with open_lease(stack):
         pass
     assert (stack.leases, stack.worn) == (1, False)
 
-    with contextlib.suppress(InvariantNotUpheld), leased(stack):
+    with contextlib.suppress(InvariantNotUpheld), open_lease(stack):
         world.holders.clear()
     assert (stack.leases, stack.worn) == (2, True)
 
@@ -446,7 +439,7 @@ def test_only_a_stack_left_unsteady_needs_a_rebuild(world: World, stack: FakeSta
 def test_vhost_deletion_is_retried(world: World, stack: FakeStack, monkeypatch: pytest.MonkeyPatch) -> None:
     fails(world, monkeypatch, times=1)
 
-    with leased(stack):
+    with open_lease(stack):
         pass
 
     assert not stack.worn
@@ -455,7 +448,7 @@ def test_vhost_deletion_is_retried(world: World, stack: FakeStack, monkeypatch: 
 def test_undeletable_vhost_requires_a_rebuild(world: World, stack: FakeStack, monkeypatch: pytest.MonkeyPatch) -> None:
     fails(world, monkeypatch, times=3)
 
-    with pytest.raises(ToolFailed, match="delete"), leased(stack):
+    with pytest.raises(ToolFailed, match="delete"), open_lease(stack):
         pass
 
     assert stack.worn
@@ -466,7 +459,7 @@ def test_undeletable_vhost_requires_a_rebuild_after_a_failed_scenario(
 ) -> None:
     fails(world, monkeypatch, times=3)
 
-    with pytest.raises(ValueError, match="own"), leased(stack):
+    with pytest.raises(ValueError, match="own"), open_lease(stack):
         raise ValueError("own")
 
     assert stack.worn
@@ -494,14 +487,14 @@ def test_failed_recovery_names_the_suspect_lines(world: World, stack: FakeStack)
         Measure.DISK: Location("rabbitmq.conf", 30, "x"),
     }
 
-    with pytest.raises(InvariantNotUpheld) as caught, leased(stack):
+    with pytest.raises(InvariantNotUpheld) as caught, open_lease(stack):
         world.holders.clear()
 
     assert str(caught.value).endswith(f"the VIP {world.vip.address}; see notify.sh:6: pkill haproxy (stops it)")
 
 
 def test_stack_failure_outranks_harness_errors(world: World, stack: FakeStack) -> None:
-    with pytest.raises(InvariantNotUpheld, match="healthy within 60 s after") as caught, leased(stack):
+    with pytest.raises(InvariantNotUpheld, match="healthy within 60 s after") as caught, open_lease(stack):
         world.holders.clear()
         raise KeyError("q")
 
@@ -511,7 +504,7 @@ def test_stack_failure_outranks_harness_errors(world: World, stack: FakeStack) -
 def test_dead_load_client_does_not_hide_unexpected_log_lines(stack: FakeStack, client: FakeClient) -> None:
     stack.logged["rmq1"] = ("broker", "start-broker: the broker ended with 1 by itself; it is started again in 10 s")
 
-    with pytest.raises(InvariantNotUpheld, match="the broker ended with 1") as caught, leased(stack):
+    with pytest.raises(InvariantNotUpheld, match="the broker ended with 1") as caught, open_lease(stack):
         client.fails["reset"] = ToolFailed("the load client is gone")
 
     assert stack.worn
@@ -523,7 +516,7 @@ def test_scenario_that_ignores_a_failed_injection_is_undecided(world: World, sta
 
     with (
         pytest.raises(NoVerdict, match="a fault never took effect: cut"),
-        leased(stack) as stage,
+        open_lease(stack) as stage,
         contextlib.suppress(HarnessError),
         stage.chaos.inject(deaf),
     ):
@@ -539,7 +532,7 @@ def test_scenario_aborted_by_the_stack_names_the_suspects_for_recovery(
 
     with (
         pytest.raises(InvariantNotUpheld, match=r"not back; see rabbitmq\.conf:2: cluster_partition_handling = ignore"),
-        leased(stack),
+        open_lease(stack),
         blaming([Measure.HEALED]),
     ):
         raise InvariantNotUpheld("not back")
@@ -552,7 +545,7 @@ def test_recovery_that_timed_out_is_not_awaited_again(world: World, stack: FakeS
 
     with (
         pytest.raises(InvariantNotUpheld, match="did not recover") as raised,
-        leased(stack) as stage,
+        open_lease(stack) as stage,
         stage.chaos.inject(fault),
     ):
         pass
@@ -563,7 +556,7 @@ def test_recovery_that_timed_out_is_not_awaited_again(world: World, stack: FakeS
 
 @pytest.mark.parametrize(("kind", "is_judged"), [("classic", False), ("quorum", True)])
 def test_a_scenario_about_quorum_queues_leaves_a_stopped_classic_queue_to_a_rebuild(world, stack, kind, is_judged):
-    with pytest.raises(InvariantNotUpheld) if is_judged else contextlib.nullcontext(), leased(stack) as stage:
+    with pytest.raises(InvariantNotUpheld) if is_judged else contextlib.nullcontext(), open_lease(stack) as stage:
         stage.judges_classic_queues = False
         world.has_queue("idle", type=kind, state="stopped")
 

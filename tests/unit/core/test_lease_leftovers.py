@@ -6,7 +6,7 @@ import pytest
 
 from pytest_rmqha.errors import InvariantNotUpheld, ToolFailed
 from tests.support.fakes import FakeClient, FakeClock, FakeStack, World
-from tests.unit.core.test_lease import VHOST, leased
+from tests.support.leases import VHOST, open_lease
 
 
 @pytest.fixture
@@ -47,7 +47,7 @@ def made(world: World, policy: dict[str, str], vhost: str = VHOST, **changes: ob
 def test_unsynced_mirror_of_an_aborted_scenario_does_not_affect_the_verdict(
     world: World, stack: FakeStack, hands: FakeClock, vhost: str
 ) -> None:
-    with pytest.raises(ToolFailed, match="no answer in time") as caught, leased(stack):
+    with pytest.raises(ToolFailed, match="no answer in time") as caught, open_lease(stack):
         world.apis[0].put_vhost(vhost)
         made(world, BY_HAND, vhost)
         raise ToolFailed("no answer in time")
@@ -55,7 +55,7 @@ def test_unsynced_mirror_of_an_aborted_scenario_does_not_affect_the_verdict(
     assert not hasattr(caught.value, "__notes__")
     assert not stack.worn
     assert hands.at == 100, "nobody waits for what nobody does"
-    with leased(stack):
+    with open_lease(stack):
         assert world.apis[0].objects.queues == [], "it went with its vhost"
 
 
@@ -70,7 +70,7 @@ def test_unsynced_mirror_of_an_aborted_scenario_does_not_affect_the_verdict(
 def test_damage_to_the_queues_of_an_aborted_scenario_fails_the_stack(
     world: World, stack: FakeStack, policy: dict[str, str], changes: dict[str, object], told: str
 ) -> None:
-    with pytest.raises(InvariantNotUpheld, match=f"healthy within 60 s after.*{told}"), leased(stack):
+    with pytest.raises(InvariantNotUpheld, match=f"healthy within 60 s after.*{told}"), open_lease(stack):
         made(world, policy, **changes)
         raise ToolFailed("no answer in time")
 
@@ -80,19 +80,19 @@ def test_damage_to_the_queues_of_an_aborted_scenario_fails_the_stack(
 def test_other_queues_are_checked_however_the_scenario_ends(world: World, stack: FakeStack) -> None:
     with (
         pytest.raises(InvariantNotUpheld, match="queue mine in vhost / is not synchronised on rabbit@host3"),
-        leased(stack),
+        open_lease(stack),
     ):
         made(world, BY_HAND, "/")
         raise ToolFailed("no answer in time")
 
 
 def test_completed_scenario_must_leave_its_queues_in_sync(world: World, stack: FakeStack) -> None:
-    with pytest.raises(InvariantNotUpheld, match="is not synchronised on rabbit@host3"), leased(stack):
+    with pytest.raises(InvariantNotUpheld, match="is not synchronised on rabbit@host3"), open_lease(stack):
         made(world, BY_HAND)
 
 
 def test_additional_vhosts_are_deleted_with_the_scenarios_own(world: World, stack: FakeStack) -> None:
-    with leased(stack):
+    with open_lease(stack):
         for vhost in (f"{VHOST}.next", f"{VHOST}2", "rmqha.patience"):
             world.apis[0].put_vhost(vhost)
 

@@ -4,19 +4,13 @@ import pytest
 
 from pytest_rmqha import clock
 from pytest_rmqha.clock import RemoteClock
-
-EPOCH = 1_800_000_000
-
-
-def read(remote, at, offset, *, wall=EPOCH, delay=0.002):
-    """Add a reading that the other machine takes at the local time ``at``."""
-    remote.add(at - delay, (at + offset, at + wall, at + offset + 70), at + delay)
+from tests.support.clock_readings import EPOCH, add_reading
 
 
 def test_shared_clock_is_not_converted_however_slow_the_link():
     remote = RemoteClock()
     for at in range(100, 200, 10):
-        read(remote, at, 0, wall=clock.utc(0).timestamp(), delay=3)
+        add_reading(remote, at, 0, wall=clock.utc(0).timestamp(), delay=3)
 
     assert (remote.to_local(123.456), remote.to_utc(150), remote.describe_doubt(0)) == (123.456, clock.utc(150), "")
 
@@ -24,8 +18,8 @@ def test_shared_clock_is_not_converted_however_slow_the_link():
 @pytest.mark.parametrize("offset", [5000, -5000, 0.1])
 def test_each_clock_has_its_own_offset(offset):
     remote = RemoteClock()
-    read(remote, 9000, offset, delay=0.9)
-    read(remote, 9001, offset)
+    add_reading(remote, 9000, offset, delay=0.9)
+    add_reading(remote, 9001, offset)
 
     assert remote.to_local(9010 + offset) == pytest.approx(9010, abs=0.01)
     assert remote.from_uptime(9080 + offset) == pytest.approx(9010, abs=0.01)
@@ -38,7 +32,7 @@ def test_each_clock_has_its_own_offset(offset):
 def test_drift_is_followed_and_earlier_times_keep_their_offset(rate):
     remote = RemoteClock()
     for at in range(0, 7200, 30):
-        read(remote, at, 5000 + rate * at)
+        add_reading(remote, at, 5000 + rate * at)
 
     for at in (100, 3600, 7170):
         assert remote.to_local(at + 5000 + rate * at) == pytest.approx(at, abs=0.03)
@@ -48,8 +42,8 @@ def test_drift_is_followed_and_earlier_times_keep_their_offset(rate):
 @pytest.mark.parametrize(("step", "wall", "text"), [(600, 0, "+600.0 s"), (-40, 0, "-40.0 s"), (0, -9, "wall clock")])
 def test_step_puts_only_its_own_period_in_doubt(step, wall, text):
     remote = RemoteClock()
-    read(remote, 100, 5000)
-    read(remote, 110, 5000 + step, wall=EPOCH + wall)
+    add_reading(remote, 100, 5000)
+    add_reading(remote, 110, 5000 + step, wall=EPOCH + wall)
 
     assert text in remote.describe_doubt(105)
     assert not remote.describe_doubt(111)
@@ -60,15 +54,15 @@ def test_step_puts_only_its_own_period_in_doubt(step, wall, text):
 
 def test_step_during_a_long_request_is_found_by_the_next_readings():
     remote = RemoteClock()
-    read(remote, 100, 5000)
-    read(remote, 120, 5005, delay=10)
-    remote.synchronise = lambda: read(remote, 131, 5005)
+    add_reading(remote, 100, 5000)
+    add_reading(remote, 120, 5005, delay=10)
+    remote.synchronise = lambda: add_reading(remote, 131, 5005)
 
     assert "stepped by +5.0 s" in remote.describe_doubt(101)
 
 
 def test_slow_link_leaves_the_offset_in_doubt():
     remote = RemoteClock()
-    read(remote, 100, 5000, delay=0.6)
+    add_reading(remote, 100, 5000, delay=0.6)
 
     assert "known only to within 1.2 s" in remote.describe_doubt(101)

@@ -7,7 +7,6 @@ import json
 import re
 import subprocess
 import sys
-from html.parser import HTMLParser
 from pathlib import Path
 from typing import Any
 
@@ -23,57 +22,15 @@ from pytest_rmqha.results.legacy import parse_check
 from pytest_rmqha.results.model import Check, ScenarioRecord
 from pytest_rmqha.runs.manifest import DOCUMENT, parse_manifest
 from pytest_rmqha.session.output.allure_view import render_scenario
+from tests.support.html_pages import FETCHING_TAGS, HOSTILE_TEXT, ParsedPage
 from tests.support.manifests import left_out, scenario
 from tests.support.run_folders import ANY_STACK, EXPERIMENT, LEDGER, measured, old_manifest, write_run
 
-NASTY = "<script>alert(\"q\")</script> & 'x' {ids} \x1b[31m"
-FETCHES = {
-    "script",
-    "link",
-    "img",
-    "iframe",
-    "object",
-    "embed",
-    "base",
-    "form",
-    "audio",
-    "video",
-    "source",
-    "image",
-    "use",
-}
 
-
-class Read(HTMLParser):
-    """Parses a page into its text, tags and attributes."""
-
-    def __init__(self, markup: str) -> None:
-        super().__init__()
-        self.tags: list[str] = []
-        self.attributes: list[tuple[str, str | None]] = []
-        self.words: list[str] = []
-        self.open: list[str] = []
-        self.feed(markup)
-        self.text = re.sub(r"\s+", " ", " ".join(self.words))
-
-    def handle_starttag(self, tag: str, attrs: list[tuple[str, str | None]]) -> None:
-        self.tags.append(tag)
-        self.attributes += attrs
-        if tag != "meta":
-            self.open.append(tag)
-
-    def handle_endtag(self, tag: str) -> None:
-        assert self.open.pop() == tag
-
-    def handle_data(self, data: str) -> None:
-        if self.open and self.open[-1] != "style":
-            self.words.append(data)
-
-
-def made(place: Path, found: dict[str, Any], **more: Any) -> Read:
+def made(place: Path, found: dict[str, Any], **more: Any) -> ParsedPage:
     folder = write_run(place, found)
     page.write(parse_manifest(found, folder), folder, **more)
-    return Read((folder / DOCUMENT).read_text(encoding="utf-8"))
+    return ParsedPage((folder / DOCUMENT).read_text(encoding="utf-8"))
 
 
 def test_document_states_the_result_and_what_was_tested(tmp_path: Path) -> None:
@@ -168,7 +125,7 @@ def test_altered_evidence_does_not_pass(tmp_path: Path, harm: str) -> None:
     (folder / harm).write_text("better numbers")
     doc = page.write(parse_manifest(old_manifest(), folder), folder)
     assert doc.overall.state == "incomplete"
-    assert f"Files were changed or removed after the run: {harm}" in Read((folder / DOCUMENT).read_text()).text
+    assert f"Files were changed or removed after the run: {harm}" in ParsedPage((folder / DOCUMENT).read_text()).text
 
 
 def test_checksum_paths_outside_the_folder_are_not_followed(tmp_path: Path) -> None:
@@ -189,7 +146,7 @@ def test_a_run_that_was_killed_has_a_document(tmp_path: Path) -> None:
     folder = tmp_path / "old"
     folder.mkdir()
     doc = page.write(parse_manifest(found, folder), folder)
-    text = Read((folder / DOCUMENT).read_text()).text
+    text = ParsedPage((folder / DOCUMENT).read_text()).text
     assert doc.overall.state == "incomplete"
     assert "the stack did not start" in text and "The run ended before it wrote its checksums" in text
 
@@ -205,33 +162,41 @@ def test_accepted_deviations_are_listed(tmp_path: Path) -> None:
 @pytest.mark.parametrize("lang", ["en", "zh"])
 def test_user_text_is_escaped(tmp_path: Path, lang: str) -> None:
     """This covers every place where a run's folder holds user text."""
-    check = f"BROKEN x: {NASTY}; see {NASTY}:1: {NASTY}"
-    red = measured((NASTY,), outcome="failed", nodeid=f"t.py::test_{NASTY}", verdicts=[check], error=NASTY)
+    check = f"BROKEN x: {HOSTILE_TEXT}; see {HOSTILE_TEXT}:1: {HOSTILE_TEXT}"
+    red = measured(
+        (HOSTILE_TEXT,), outcome="failed", nodeid=f"t.py::test_{HOSTILE_TEXT}", verdicts=[check], error=HOSTILE_TEXT
+    )
     shown = {**red, "kind": "demonstration", "nodeid": "d"}
-    outage = {"fault": NASTY, "at": NASTY, "lasted": 1.0, "seconds": 2.0, "phases": [{"label": NASTY, "seconds": 2.0}]}
+    outage = {
+        "fault": HOSTILE_TEXT,
+        "at": HOSTILE_TEXT,
+        "lasted": 1.0,
+        "seconds": 2.0,
+        "phases": [{"label": HOSTILE_TEXT, "seconds": 2.0}],
+    }
     found = old_manifest(
         "old",
         red,
         shown,
         outages={EXPERIMENT: [outage]},
-        left_out=[left_out("n", NASTY, (NASTY,)), left_out("m", f"passed already in {NASTY}")],
-        not_reached=[NASTY],
-        lacking=[NASTY],
-        merged=[NASTY],
-        own_scenarios={NASTY: NASTY},
-        images={NASTY: NASTY},
-        image_tags={NASTY: NASTY},
-        config_sha256={NASTY: {NASTY: NASTY}},
-        config_commit={"commit": NASTY, "changed": False},
-        stack={"vip": NASTY, "rabbitmq": NASTY},
-        again=NASTY,
-        started=NASTY,
-        versions={"pytest-rmqha": NASTY},
+        left_out=[left_out("n", HOSTILE_TEXT, (HOSTILE_TEXT,)), left_out("m", f"passed already in {HOSTILE_TEXT}")],
+        not_reached=[HOSTILE_TEXT],
+        lacking=[HOSTILE_TEXT],
+        merged=[HOSTILE_TEXT],
+        own_scenarios={HOSTILE_TEXT: HOSTILE_TEXT},
+        images={HOSTILE_TEXT: HOSTILE_TEXT},
+        image_tags={HOSTILE_TEXT: HOSTILE_TEXT},
+        config_sha256={HOSTILE_TEXT: {HOSTILE_TEXT: HOSTILE_TEXT}},
+        config_commit={"commit": HOSTILE_TEXT, "changed": False},
+        stack={"vip": HOSTILE_TEXT, "rabbitmq": HOSTILE_TEXT},
+        again=HOSTILE_TEXT,
+        started=HOSTILE_TEXT,
+        versions={"pytest-rmqha": HOSTILE_TEXT},
     )
-    found["settings"]["config"] = {"value": NASTY, "source": "option"}
-    read = made(tmp_path, found, lang=lang, deviations=[AcceptedFailure("d", NASTY, NASTY, NASTY)])
+    found["settings"]["config"] = {"value": HOSTILE_TEXT, "source": "option"}
+    read = made(tmp_path, found, lang=lang, deviations=[AcceptedFailure("d", HOSTILE_TEXT, HOSTILE_TEXT, HOSTILE_TEXT)])
 
-    assert not FETCHES & set(read.tags)
+    assert not FETCHING_TAGS & set(read.tags)
     assert read.text.count("<script>alert(\"q\")</script> & 'x' {ids} \ufffd[31m") > 20
     assert "\x1b" not in read.text
 
@@ -261,7 +226,7 @@ def test_document_is_self_contained(tmp_path: Path) -> None:
     addresses = {value for name, value in read.attributes if name in ("src", "href", "srcset", "xlink:href", "data")}
     style = (TEMPLATES / "page.css").read_text()
     assert addresses == {f"scenarios/{EXPERIMENT}.svg"}
-    assert not FETCHES & set(read.tags) and not [name for name, _ in read.attributes if name.startswith("on")]
+    assert not FETCHING_TAGS & set(read.tags) and not [name for name, _ in read.attributes if name.startswith("on")]
     assert not re.search(r"url\(|@import|//", style)
 
 
@@ -307,7 +272,7 @@ def with_records(place: Path, *records: ScenarioRecord) -> str:
     folder = write_run(place, old_manifest())
     manifest = parse_manifest(old_manifest(), folder)
     page.write(manifest.model_copy(update={"scenarios": list(records)}), folder)
-    return Read((folder / DOCUMENT).read_text(encoding="utf-8")).text
+    return ParsedPage((folder / DOCUMENT).read_text(encoding="utf-8")).text
 
 
 def test_failures_conditions_and_outages_come_first_and_checksums_last(tmp_path: Path) -> None:
@@ -363,12 +328,12 @@ def test_the_result_is_the_word_of_the_final_line(tmp_path: Path, record: dict[s
 
 
 def test_the_allure_page_masks_and_escapes() -> None:
-    text = f"{NASTY} amqp://load:hunter2@vip"
+    text = f"{HOSTILE_TEXT} amqp://load:hunter2@vip"
     check = Check("x", "failed", text, locations=(Location(text, 1, text, text, text),), findings=(text,))
     record = ScenarioRecord(("X1",), text, "promise", "failed", 1, checks=(check,))
     markup = render_scenario(record, {"X1": text}, (), "")
 
-    assert "hunter2" not in markup and not FETCHES & set(Read(markup).tags)
+    assert "hunter2" not in markup and not FETCHING_TAGS & set(ParsedPage(markup).tags)
 
 
 def test_loading_the_plugin_does_not_import_jinja() -> None:

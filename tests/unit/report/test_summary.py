@@ -3,41 +3,22 @@
 from __future__ import annotations
 
 from dataclasses import replace
-from pathlib import Path
-from typing import Any
 
 import pytest
 
-from pytest_rmqha.catalogue import DEMONSTRATION, PROMISE
-from pytest_rmqha.location import Location
-from pytest_rmqha.report.terminal.summary import format_summary
-from pytest_rmqha.results.model import FAILED, PASSED, Check, Deselected, Error, Manifest, Measured, ScenarioRecord
-
-LIMIT = Location("my stack/topology.json", 21, '"x-delivery-limit": 0', "a redelivery drops the message", "remove it")
-LOSS = Check("nothing_confirmed_is_lost", "failed", "54 were lost", locations=(LIMIT,), findings=("rmq1 logged x",))
-
-
-def record(name: str, kind: str = PROMISE, **measured: Any) -> ScenarioRecord:
-    return ScenarioRecord((name,), f"t.py::test_{name}", kind, PASSED, 1.0, Measured(**measured))
-
-
-def failed(name: str, *checks: Check, exception: Error | None = None, **measured: Any) -> ScenarioRecord:
-    return replace(record(name, **measured), outcome=FAILED, checks=checks, exception=exception)
-
-
-def summarise(*records: ScenarioRecord, width: int = 100, verbose: bool = False, **more: Any) -> list[str]:
-    manifest = Manifest(**{"run": "r", "settings": {}, "scenarios": list(records), "left_out": [], **more})
-    return format_summary(manifest, Path("reports/r/verdict.html"), width, verbose=verbose)
+from pytest_rmqha.catalogue import DEMONSTRATION
+from pytest_rmqha.results.model import Deselected, Error
+from tests.support.summaries import LIMIT, LOSS, make_failed_record, make_record, summarise
 
 
 def test_safe_run_is_summarised() -> None:
     lines = summarise(
-        record("G3"),
-        record("G10"),
-        record("N1", play="kill", outage=4.25),
-        record("N5", play="kill", outage=4.25),
-        record("S1", DEMONSTRATION, play="restarts", outage=90.0, lost=500),
-        record("S2", play="restarts", outage=90.0, lost=500),
+        make_record("G3"),
+        make_record("G10"),
+        make_record("N1", play="kill", outage=4.25),
+        make_record("N5", play="kill", outage=4.25),
+        make_record("S1", DEMONSTRATION, play="restarts", outage=90.0, lost=500),
+        make_record("S2", play="restarts", outage=90.0, lost=500),
         left_out=[Deselected("a", ("N3",), "nightly", code="profile"), Deselected("b", ("C2",), "requires a RAM node")],
         again="rmqha verify",
     )
@@ -60,7 +41,7 @@ def test_safe_run_is_summarised() -> None:
 
 
 def test_tests_with_the_same_problem_are_shown_once() -> None:
-    lines = summarise(*(failed(name, LOSS, play="kill", lost=54) for name in ("G4", "G5")))
+    lines = summarise(*(make_failed_record(name, LOSS, play="kill", lost=54) for name in ("G4", "G5")))
 
     assert lines[1].split()[-3:] == ["54", "-", "FAILED"]
     assert lines[3:10] == [
@@ -76,21 +57,21 @@ def test_tests_with_the_same_problem_are_shown_once() -> None:
 
 def test_a_stack_that_did_not_start_is_one_row_and_one_failure() -> None:
     error = Error("InvariantNotUpheld", "two VIP holders", stack_not_up=True)
-    lines = summarise(*(failed(name, exception=error) for name in ("G1", "N1", "N2", "V1")))
+    lines = summarise(*(make_failed_record(name, exception=error) for name in ("G1", "N1", "N2", "V1")))
 
     assert lines[1].startswith("stack not started (G1 N1 N2 V1) ")
     assert lines[2:6] == ["", "4 scenarios failed: G1 N1 N2 V1", "  two VIP holders", ""]
 
 
 def test_an_exception_that_is_not_a_check_is_shown_too() -> None:
-    lines = summarise(failed("N1", LOSS, exception=Error("KeyError", "'q'")))
+    lines = summarise(make_failed_record("N1", LOSS, exception=Error("KeyError", "'q'")))
 
     assert {"  54 were lost", "  KeyError: 'q'"} <= set(lines)
 
 
 def test_text_is_wrapped_without_breaking_a_path() -> None:
     location = replace(LIMIT, file="a folder with a long name/" * 3 + "x.cfg")
-    lines = summarise(failed("P3", replace(LOSS, message="word " * 50, locations=(location,))), width=60)
+    lines = summarise(make_failed_record("P3", replace(LOSS, message="word " * 50, locations=(location,))), width=60)
 
     assert " ".join(lines[:-1]).count("word") == 50
     assert all(len(line) <= 60 or location.position in line for line in lines)
@@ -100,20 +81,22 @@ def test_text_is_wrapped_without_breaking_a_path() -> None:
 
 @pytest.mark.parametrize(("lost", "cell"), [(0, "  12 unverified"), (3, "  3 (allowed), 12 unverified")])
 def test_unverified_messages_are_never_shown_as_no_loss(lost: int, cell: str) -> None:
-    lines = summarise(record("N1", outage=1.5, lost=lost, undecided=12, why_undecided="big could not be read"))
+    lines = summarise(make_record("N1", outage=1.5, lost=lost, undecided=12, why_undecided="big could not be read"))
 
     assert cell in lines[1]
     assert "unverified messages: big could not be read" in lines
 
 
 def test_a_loss_is_not_intended_if_a_promise_of_the_same_experiment_failed() -> None:
-    lines = summarise(failed("N1", LOSS, play="kill", lost=54), record("N15", DEMONSTRATION, play="kill", lost=54))
+    lines = summarise(
+        make_failed_record("N1", LOSS, play="kill", lost=54), make_record("N15", DEMONSTRATION, play="kill", lost=54)
+    )
 
     assert "intended" not in lines[1]
 
 
 def test_details_come_with_verbose() -> None:
-    records = [record(name, play="kill", outage=1.5, duplicated=3, unknown=7) for name in ("N1", "N5")]
+    records = [make_record(name, play="kill", outage=1.5, duplicated=3, unknown=7) for name in ("N1", "N5")]
     left_out = [Deselected("b", ("C2",), "requires a RAM node")]
     details = {"queue leader killed: 3 duplicated, 7 unconfirmed", "deselected C2: requires a RAM node"}
 

@@ -11,7 +11,7 @@ from pytest_rmqha.report.document import AcceptedFailure, build_document
 from pytest_rmqha.report.html import page
 from pytest_rmqha.results.causes import READ_EVIDENCE, REVIEW, UPGRADE, Change, list_changes, rank_causes
 from pytest_rmqha.results.model import Check, Error, Manifest, Setting
-from tests.unit.report.test_summary import failed, record, summarise
+from tests.support.summaries import make_failed_record, make_record, summarise
 
 
 def fail(checker, *locations, **fields):
@@ -22,11 +22,13 @@ def suspect(line, fix):
     return Location("a.cfg", line, "text", "why", fix)
 
 
-OPEN = failed("G9", fail("no_open_doors", suspect(1, "Require a login.")))
-SLOW = failed("V2", fail("stalls", suspect(2, "Check faster."), value=12, unit="s"))
-NEVER = failed("V4", fail("moves", suspect(3, "Check faster."), suspect(4, "Track it."), value=math.inf, unit="s"))
-RISK = failed("G3", fail("each_queue_has_its_replicas", suspect(5, "Replicate.")))
-LOST = failed("P3", fail("own", suspect(6, "Pause."), value=3, unit="messages", limit=0, total=9), lost=3)
+OPEN = make_failed_record("G9", fail("no_open_doors", suspect(1, "Require a login.")))
+SLOW = make_failed_record("V2", fail("stalls", suspect(2, "Check faster."), value=12, unit="s"))
+NEVER = make_failed_record(
+    "V4", fail("moves", suspect(3, "Check faster."), suspect(4, "Track it."), value=math.inf, unit="s")
+)
+RISK = make_failed_record("G3", fail("each_queue_has_its_replicas", suspect(5, "Replicate.")))
+LOST = make_failed_record("P3", fail("own", suspect(6, "Pause."), value=3, unit="messages", limit=0, total=9), lost=3)
 
 
 def test_loss_comes_before_outages_risks_and_exposure():
@@ -53,15 +55,15 @@ def test_summary_ends_with_each_fix_once_and_the_most_serious_cause():
 
 
 def test_final_line_does_not_borrow_the_suspect_of_a_lesser_failure():
-    assert "See" not in summarise(OPEN, failed("V4", fail("moves", unit="s")))[-1]
+    assert "See" not in summarise(OPEN, make_failed_record("V4", fail("moves", unit="s")))[-1]
 
 
 @pytest.mark.parametrize(
     ("test", "change"),
     [
-        (failed("G13", fail("alone", fix="Add a proxy.")), Change("Add a proxy.", (), ("G13",))),
-        (failed("G16", fail("ports", Location("a.cfg", 1))), Change(REVIEW, ("a.cfg:1",), ("G16",))),
-        (failed("N1", fail("unknown")), Change(READ_EVIDENCE, (), ("N1",))),
+        (make_failed_record("G13", fail("alone", fix="Add a proxy.")), Change("Add a proxy.", (), ("G13",))),
+        (make_failed_record("G16", fail("ports", Location("a.cfg", 1))), Change(REVIEW, ("a.cfg:1",), ("G16",))),
+        (make_failed_record("N1", fail("unknown")), Change(READ_EVIDENCE, (), ("N1",))),
         (replace(OPEN, exception=Error("", "hangs", known_defects=("a bug",))), Change(UPGRADE, (), ("G9",))),
     ],
 )
@@ -70,9 +72,9 @@ def test_every_failure_gets_advice(test, change):
 
 
 def test_nothing_is_advised_for_demonstrations_passes_or_harness_errors():
-    harness = replace(record("N2"), outcome="harness", exception=Error("ToolFailed", "no answer"))
+    harness = replace(make_record("N2"), outcome="harness", exception=Error("ToolFailed", "no answer"))
 
-    assert list_changes([replace(LOST, kind=DEMONSTRATION), record("N1"), harness]) == []
+    assert list_changes([replace(LOST, kind=DEMONSTRATION), make_record("N1"), harness]) == []
 
 
 def test_document_lists_the_changes_except_for_accepted_failures(tmp_path):
@@ -93,7 +95,7 @@ def test_document_lists_the_changes_except_for_accepted_failures(tmp_path):
         ({"topology": "/srv/four"}, "the reference configuration, on the topology /srv/four"),
     ],
 )
-@pytest.mark.parametrize("test", [record("N1"), OPEN])
+@pytest.mark.parametrize("test", [make_record("N1"), OPEN])
 def test_final_line_names_what_was_tested(test, settings, subject):
     lines = summarise(test, settings={name: Setting(value) for name, value in settings.items()})
 

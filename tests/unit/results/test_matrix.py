@@ -13,9 +13,9 @@ import pytest
 from pytest_rmqha import cli
 from pytest_rmqha.expectations.line import Line
 from scripts import matrix as series
+from tests.support.html_pages import FETCHING_TAGS, HOSTILE_TEXT, ParsedPage
 from tests.support.manifests import left_out, scenario
 from tests.support.run_folders import measured, old_manifest, write_run
-from tests.unit.report.test_signoff_document import FETCHES, NASTY, Read
 
 NO_MIRRORS = "line 4.3 has no mirrored queues, lines 3.8 to 3.13 have"
 NIGHTLY = "profile gate has it not, nightly has"
@@ -75,27 +75,27 @@ def test_an_incomplete_run_is_not_reported_as_passed(tmp_path: Path, capsys: pyt
 def test_each_cell_leads_to_the_document_of_its_run(lines: Path, capsys: pytest.CaptureFixture[str]) -> None:
     """Documents are generated for runs that have none."""
     matrix(capsys, lines, "new", "middle", "old")
-    found = Read((lines / "matrix.html").read_text(encoding="utf-8"))
+    found = ParsedPage((lines / "matrix.html").read_text(encoding="utf-8"))
 
     links = [value for name, value in found.attributes if name == "href" and value]
     assert {"./old/verdict.html#N1", "./middle/verdict.html#N1", "./new/verdict.html"} <= set(links)
     for link in links:
         file, _, anchor = link.partition("#")
-        document = Read((lines / file).read_text(encoding="utf-8"))
+        document = ParsedPage((lines / file).read_text(encoding="utf-8"))
         assert not anchor or ("id", anchor) in document.attributes, link
-    assert not FETCHES & set(found.tags)
+    assert not FETCHING_TAGS & set(found.tags)
 
 
 def test_user_text_is_escaped(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
-    red = {**scenario("t::x1", "failed", ids=("X1",)), "error": f"{NASTY} default_pass = Sup3r"}
-    folder = write_run(tmp_path, old_manifest('a:b#"?%<i>', red, own_scenarios={"X1": NASTY}))
+    red = {**scenario("t::x1", "failed", ids=("X1",)), "error": f"{HOSTILE_TEXT} default_pass = Sup3r"}
+    folder = write_run(tmp_path, old_manifest('a:b#"?%<i>', red, own_scenarios={"X1": HOSTILE_TEXT}))
 
     matrix(capsys, tmp_path, str(folder))
 
     markup = (tmp_path / "matrix.html").read_text(encoding="utf-8")
-    found = Read(markup)
+    found = ParsedPage(markup)
     assert "<script>alert(\"q\")</script> & 'x' {ids}" in found.text
-    assert not FETCHES & set(found.tags) and "i" not in found.tags
+    assert not FETCHING_TAGS & set(found.tags) and "i" not in found.tags
     assert "Sup3r" not in markup
     assert ("href", './a:b%23"%3F%25<i>/verdict.html#X1') in found.attributes
 
@@ -107,7 +107,7 @@ def test_the_shards_of_a_run_are_one_column(tmp_path: Path, capsys: pytest.Captu
     code, said = matrix(capsys, tmp_path, "part1", "part2")
 
     assert (code, said[0].split()) == (1, ["3.10"])
-    page = Read((tmp_path / "matrix.html").read_text(encoding="utf-8"))
+    page = ParsedPage((tmp_path / "matrix.html").read_text(encoding="utf-8"))
     assert ("href", "./part2/verdict.html#V1") in page.attributes, "the shard that has seen it"
     assert ("href", "./part1/verdict.html#N1") in page.attributes
 
@@ -172,7 +172,7 @@ def test_matrix_continues_after_a_failure_and_shows_a_series_without_a_run(
     assert table[2][-3:] == ["FAILED", "undecided", "passed"]
     assert "4.0 khepri: no run: ERROR: no image" in said
     assert (code, said[-1]) == (1, "matrix: not passed: 3.8, 4.0 khepri")
-    page = Read((tmp_path / "matrix.html").read_text(encoding="utf-8"))
+    page = ParsedPage((tmp_path / "matrix.html").read_text(encoding="utf-8"))
     assert ("href", "./matrix/3.8/run3.8/verdict.html#N1") in page.attributes
     assert "No run" in page.text and "ERROR: no image" in page.text
 

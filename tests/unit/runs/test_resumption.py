@@ -17,9 +17,9 @@ from pytest_rmqha.runs.folder import find_run_folder
 from pytest_rmqha.runs.identity import config_digest
 from pytest_rmqha.runs.parsers import BadValue, read_run
 from pytest_rmqha.runs.resume import find_differences, inherit_seed, resume
-from pytest_rmqha.runs.settings import Settings, resolve
 from tests.support import manifests
 from tests.support.manifests import CODE, left_out, scenario
+from tests.support.run_settings import make_settings
 
 IMAGES = {"broker": "rmqha/broker:3.10-0123456789ab", "balancer": "mine/balancer:latest"}
 
@@ -27,16 +27,6 @@ IMAGES = {"broker": "rmqha/broker:3.10-0123456789ab", "balancer": "mine/balancer
 def manifest(run: str, *scenarios: dict[str, Any], **more: Any) -> Manifest:
     more["settings"] = {"disks": "auto", **more.get("settings", {})}
     return manifests.parse(manifests.manifest(run, *scenarios, **{"images_asked": IMAGES, **more}))
-
-
-def settings(**options: str) -> Settings:
-    return resolve(
-        options_of(options), {}, lambda _knob: None, here=Path("/here"), beside_ini=Path("/ini"), draw=lambda: 9
-    )
-
-
-def options_of(options: dict[str, str]) -> Any:
-    return lambda knob: options.get(knob.name)
 
 
 @pytest.fixture(autouse=True)
@@ -51,7 +41,7 @@ def test_passed_and_failed_tests_are_settled_and_undecided_ones_are_not() -> Non
         scenario("c", "undecided"),
         scenario("d", "harness"),
     ]
-    found = resume(manifest("one", *scenarios), settings(seed="5"), "abc", CODE, IMAGES)
+    found = resume(manifest("one", *scenarios), make_settings(seed="5"), "abc", CODE, IMAGES)
     assert found.settled == {
         "a": Reason("passed already in one", "passed_earlier", run="one"),
         "b": Reason("failed already in one: a verdict is never retried", "failed_earlier", run="one"),
@@ -65,7 +55,7 @@ def test_results_are_inherited_through_a_chain_of_resumes() -> None:
         left_out("b", "FAILED already in zero: a verdict is never retried"),
     ]
     others = [left_out("c", "profile gate has it not, nightly has"), left_out("d", "belongs to shard 2/3")]
-    found = resume(manifest("one", left_out=said + others), settings(seed="5"), "abc", CODE, IMAGES)
+    found = resume(manifest("one", left_out=said + others), make_settings(seed="5"), "abc", CODE, IMAGES)
     assert found.settled == {
         "a": Reason(said[0]["reason"], "passed_earlier", run="zero"),
         "b": Reason(said[1]["reason"], "failed_earlier", run="zero"),
@@ -77,7 +67,7 @@ def test_other_pass_does_not_settle_a_failure_or_gap_of_a_merge() -> None:
     said = left_out("a", "FAILED already in zero: a verdict is never retried")
     found = resume(
         manifest("whole", scenario("a"), scenario("b"), left_out=[said], not_reached=["b"]),
-        settings(seed="5"),
+        make_settings(seed="5"),
         "abc",
         CODE,
         IMAGES,
@@ -111,18 +101,18 @@ def test_other_pass_does_not_settle_a_failure_or_gap_of_a_merge() -> None:
     ],
 )
 def test_incompatible_run_is_refused(options: dict[str, str], more: dict[str, Any], said: str) -> None:
-    assert find_differences(manifest("one"), settings(seed="5"), "abc", CODE, IMAGES) == []
+    assert find_differences(manifest("one"), make_settings(seed="5"), "abc", CODE, IMAGES) == []
     with pytest.raises(UserInputError, match=f"--rmq-resume: got one; .*{said}"):
-        resume(manifest("one", **more), settings(**options), "abc", CODE, IMAGES)
+        resume(manifest("one", **more), make_settings(**options), "abc", CODE, IMAGES)
 
 
 def test_seed_defaults_to_that_of_the_resumed_run() -> None:
-    drawn = inherit_seed(settings(), manifest("one"))
+    drawn = inherit_seed(make_settings(), manifest("one"))
     assert (drawn.seed, drawn.sources["seed"]) == (5, "resumed from one")
     assert "seed 5 (resumed from one)" in drawn.header()[0]
     assert drawn.rerun_command([]).endswith("--rmq-seed=5")
-    assert inherit_seed(settings(seed="6"), manifest("one")).seed == 6
-    assert inherit_seed(settings(), None).seed == 9
+    assert inherit_seed(make_settings(seed="6"), manifest("one")).seed == 6
+    assert inherit_seed(make_settings(), None).seed == 9
 
 
 def test_run_is_found_by_name_or_path(tmp_path: Path) -> None:
@@ -137,12 +127,12 @@ def test_run_is_found_by_name_or_path(tmp_path: Path) -> None:
 
 def test_the_digest_follows_the_files_that_members_read(tmp_path: Path) -> None:
     (tmp_path / "haproxy.cfg").write_text("global\n")
-    own = settings(config=str(tmp_path))
+    own = make_settings(config=str(tmp_path))
     shape = declared_topology(own, with_docker=False)
 
     digest = config_digest(own, load_configuration(own, shape))
     assert digest == config_digest(own, load_configuration(own, shape))
-    assert digest != config_digest(settings(), load_configuration(settings(), shape))
+    assert digest != config_digest(make_settings(), load_configuration(make_settings(), shape))
     (tmp_path / "haproxy.cfg").write_text("global\n  daemon\n")
     assert digest != config_digest(own, load_configuration(own, shape))
     four = dataclasses.replace(own, version="4.3")

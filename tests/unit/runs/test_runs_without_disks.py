@@ -8,7 +8,7 @@ from pytest_rmqha.results.model import Setting
 from pytest_rmqha.runs.compare.comparison import compare_setups
 from pytest_rmqha.runs.manifest import read_manifest
 from pytest_rmqha.runs.resume import find_differences
-from tests.unit.runs.test_resumption import settings
+from tests.support.run_settings import make_settings
 
 
 @pytest.mark.parametrize("folder", sorted(Path(__file__).with_name("old_runs").iterdir()), ids=lambda one: one.name)
@@ -18,7 +18,7 @@ def test_stored_run_differs_only_from_one_with_disks(folder, disks):
     added = {"disks": Setting(disks), "campaign_disks": Setting(False)}
     new = old.model_copy(update={"settings": old.settings | added})
 
-    refusals = [one for one in find_differences(old, settings(disks=disks), "", {}, {}) if "disks" in one]
+    refusals = [one for one in find_differences(old, make_settings(disks=disks), "", {}, {}) if "disks" in one]
 
     assert compare_setups(old, new) == [("the setting disks", "off", "auto")] * (disks == "auto")
     assert refusals == ["disks was off, here auto"] * (disks == "auto")

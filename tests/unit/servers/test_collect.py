@@ -10,36 +10,13 @@ from pytest_rmqha.backends.servers.ssh import SshConnection
 from pytest_rmqha.config.deployment.collected import SshAccess
 from pytest_rmqha.config.deployment.loader import load_deployment
 from pytest_rmqha.errors import UserInputError
-from tests.support.fake_servers import BROKERS, encode, make_broker
-
-CONF = "/etc/rabbitmq/rabbitmq.conf"
-FILES = {
-    CONF: "".join(f"cluster_formation.classic_config.nodes.{n} = rabbit@mq{n}\n" for n in (1, 2, 3)),
-    "/etc/rabbitmq/enabled_plugins": "[rabbitmq_management].\n",
-    "/etc/hosts": "".join(f"{address} {name}\n" for name, address in BROKERS.items()),
-}
-
-
-def read(more=None, export=None, changed=900, cluster="orders", access=None, **facts):
-    """Only mq1 has ``more`` files. One without a text is binary."""
-    hosts = [make_broker(name, **facts).survey for name in BROKERS]
-    for host in hosts:
-        host.cluster = cluster
-        host.ssh.access = access or host.ssh.access
-        files = FILES | ((more or {}) if host.name == "mq1" else {})
-        host.ssh.answers["find -L"] = "".join(
-            f"{encode(path)} 644 {changed} {'-' if text is None else '+' + encode(text)}\n"
-            for path, text in files.items()
-        )
-        host.ssh.answers["export_definitions"] = json.dumps({"vhosts": [{"name": "/"}], **(export or {})})
-    reading = collect.read_servers(hosts, "")
-    assert not any(host.ssh.changes for host in hosts)
-    return reading
+from tests.support.collected_servers import CONF, FILES, read_fake_servers
+from tests.support.fake_servers import BROKERS, make_broker
 
 
 @pytest.fixture
 def folder(tmp_path):
-    collect.write_folder(read(), tmp_path / "stack")
+    collect.write_folder(read_fake_servers(), tmp_path / "stack")
     return tmp_path / "stack"
 
 
@@ -54,31 +31,33 @@ def test_folder_loads_without_an_edit_and_is_private(folder):
 @pytest.mark.parametrize("path", ["/etc/../../x", "../x", "x", "/etc/a\nb"])
 def test_path_that_could_leave_the_folder_is_refused(path):
     with pytest.raises(UserInputError, match=r"mq1: .* is not a plain absolute path"):
-        read({path: "text"})
+        read_fake_servers({path: "text"})
 
 
 def test_doubled_slash_stays_in_the_hosts_folder():
     assert (
-        read({"//etc/hosts": "# other\n" + FILES["/etc/hosts"]}).files["mq1/etc/hosts"].content.startswith(b"# other")
+        read_fake_servers({"//etc/hosts": "# other\n" + FILES["/etc/hosts"]})
+        .files["mq1/etc/hosts"]
+        .content.startswith(b"# other")
     )
 
 
 def test_binary_and_unused_files_are_left_out():
-    reading = read({"/etc/rabbitmq/keys.p12": None, "/srv/unused.txt": "text"})
-    assert reading.files.keys() == read().files.keys()
+    reading = read_fake_servers({"/etc/rabbitmq/keys.p12": None, "/srv/unused.txt": "text"})
+    assert reading.files.keys() == read_fake_servers().files.keys()
     assert reading.record.substitutes == ["mq1/etc/rabbitmq/keys.p12 is a binary file, and stayed on its server."]
 
 
 def test_file_edited_after_the_start_gets_a_warning():
-    assert read().warnings == []
-    assert f"mq1{CONF} was changed after rabbitmq had started" in str(read(changed=1100).warnings)
+    assert read_fake_servers().warnings == []
+    assert f"mq1{CONF} was changed after rabbitmq had started" in str(read_fake_servers(changed=1100).warnings)
 
 
 def test_each_kind_of_drift_is_listed_without_content(folder):
-    assert [*collect.list_drift(read(), folder)] == []
+    assert [*collect.list_drift(read_fake_servers(), folder)] == []
     (folder / "mq2/old.conf").touch()
     (folder / f"mq3{CONF}").unlink()
-    reading = read({CONF: FILES[CONF] + "default_pass = hunter2\n"}, enabled=["quorum_queue"])
+    reading = read_fake_servers({CONF: FILES[CONF] + "default_pass = hunter2\n"}, enabled=["quorum_queue"])
 
     assert [*collect.list_drift(reading, folder)] == [
         "servers.yaml: feature_flags differs",
@@ -98,21 +77,23 @@ def test_each_kind_of_drift_is_listed_without_content(folder):
     ],
 )
 def test_default_names_of_an_unnamed_cluster_are_no_drift(tmp_path, stored, live, differs):
-    collect.write_folder(read(cluster=stored), tmp_path)
-    assert [*collect.list_drift(read(cluster=live), tmp_path)] == ["servers.yaml: cluster differs"] * differs
+    collect.write_folder(read_fake_servers(cluster=stored), tmp_path)
+    assert [*collect.list_drift(read_fake_servers(cluster=live), tmp_path)] == [
+        "servers.yaml: cluster differs"
+    ] * differs
 
 
 @pytest.mark.parametrize(("members", "drift"), [([], []), (["rabbit@mq1"], ["servers.yaml: members differs"])])
 def test_members_are_compared_if_the_folder_has_any(tmp_path, members, drift):
-    stored = read()
+    stored = read_fake_servers()
     stored.record = stored.record.model_copy(update={"members": members})
     collect.write_folder(stored, tmp_path)
-    assert [*collect.list_drift(read(), tmp_path)] == drift
+    assert [*collect.list_drift(read_fake_servers(), tmp_path)] == drift
 
 
 def test_record_has_every_field_of_the_access():
     access = SshAccess(ssh="mq", user="ops", port=2222, identity="/keys/id", jump="gate")
-    host = read(access=access).record.hosts["mq1"]
+    host = read_fake_servers(access=access).record.hosts["mq1"]
     assert host.model_dump(include={*SshAccess.model_fields}) == access.model_dump()
 
 
@@ -133,7 +114,7 @@ def test_export_omits_what_a_run_or_a_connected_client_declared():
         ],
         "bindings": [{"vhost": "/", "source": "amq.topic", "destination": name} for name in "at"],
     }
-    found = json.loads(read(export=export).files["definitions.json"].content)
+    found = json.loads(read_fake_servers(export=export).files["definitions.json"].content)
 
     assert {key: [one.get("name") or one["destination"] for one in found[key]] for key in export} == {
         "vhosts": ["/"],

@@ -9,8 +9,8 @@ from pytest_rmqha.adapters.commands import ExecResult
 from pytest_rmqha.backends.servers import collect, host_files
 from pytest_rmqha.backends.servers.survey import Program, Survey
 from pytest_rmqha.config.deployment.collected import SshAccess
+from tests.support.collected_servers import FILES
 from tests.support.fake_servers import BROKERS, encode, make_broker
-from tests.unit.servers.test_collect import FILES
 
 SECRET = "hunter2"
 KEEPALIVED = """\

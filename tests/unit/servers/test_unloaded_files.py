@@ -6,8 +6,8 @@ from pytest_rmqha.backends.servers import backend, collect
 from pytest_rmqha.backends.servers.substitutes import KEY_REMOVED
 from pytest_rmqha.backends.servers.survey import Program
 from pytest_rmqha.errors import UserInputError
+from tests.support.collected_servers import CONF, read_fake_servers
 from tests.support.fake_servers import make_broker
-from tests.unit.servers.test_collect import CONF, read
 
 
 def require_same_files(monkeypatch, folder, reading):
@@ -17,7 +17,7 @@ def require_same_files(monkeypatch, folder, reading):
 
 
 def test_only_files_newer_than_their_program_are_refused(monkeypatch, tmp_path):
-    older, newer = read(changed=900), read(changed=1100)
+    older, newer = read_fake_servers(changed=900), read_fake_servers(changed=1100)
     require_same_files(monkeypatch, tmp_path / "older", older)
 
     with pytest.raises(UserInputError, match=rf"(?s)mq1{CONF} was changed.*mq3{CONF}.*restart the broker"):

@@ -16,9 +16,9 @@ from pytest_rmqha.config.loading.configuration import Configuration
 from pytest_rmqha.config.source.config_file import ConfigFile
 from pytest_rmqha.errors import StackNotUp, ToolFailed, UnsupportedSetting
 from pytest_rmqha.timeline import Timeline
-from tests.unit.config.loading.test_endpoints import file
-from tests.unit.config.loading.test_site_settings import DNS, MQ1, MQ2, TLS, TOPOLOGY, members
-from tests.unit.stack.test_composition import ENGINE, IMAGES
+from tests.support.compositions import ENGINE, IMAGES
+from tests.support.member_files import make_config_file
+from tests.support.production_settings import DNS, MQ1, MQ2, TLS, TOPOLOGY, make_members
 
 AUTHORISATION = "auth_backends.1.authz = ldap\n"
 
@@ -71,7 +71,7 @@ class Broker:
 
 
 def make_stack(rabbitmq="", refusing=(), files=None):
-    configuration = Configuration(TOPOLOGY, (), None, files or members(rabbitmq), None)
+    configuration = Configuration(TOPOLOGY, (), None, files or make_members(rabbitmq), None)
     api = MagicMock(queue=lambda _, name: {"type": name}, get=lambda *_: ["/", "orders"])
     return MagicMock(
         configuration=configuration,
@@ -102,7 +102,7 @@ def shake_hands(server):
 
 def test_copy_trusts_the_clients_certificate_and_keeps_its_own_cas(tmp_path, monkeypatch):
     monkeypatch.setattr(tls, "_presented", [tmp_path / "none"])
-    files = members(TLS)
+    files = make_members(TLS)
     files["mq1"].append(ConfigFile("ca.pem", tmp_path, "/ca.pem", b"# their CAs", 0o644))
     stack = make_stack(files=files)
     stack.engine.update({("mq1", one.target): one.content for one in files["mq1"]})
@@ -137,7 +137,7 @@ def test_limit_is_raised_in_the_copy():
 
 
 def test_only_the_balancers_host_answers_for_its_name_servers():
-    files = members(haproxy=DNS.format("198.18.9.9:53") + " server a mq1.plant.test:5672\n")
+    files = make_members(haproxy=DNS.format("198.18.9.9:53") + " server a mq1.plant.test:5672\n")
     source = {"services": {name: {} for name in files}}
     hosts = Composition(ENGINE, Configuration(TOPOLOGY, (), None, files, None), source, IMAGES, {}).hosts
 
@@ -211,7 +211,7 @@ def test_raised_limit_does_not_hide_that_the_users_vhosts_exceed_it():
 
 
 def test_limit_in_erlang_terms_without_room_stops_the_run():
-    files = members()
-    files["mq1"].append(file("advanced.config", "[{rabbit, [{vhost_max, 3}]}]."))
+    files = make_members()
+    files["mq1"].append(make_config_file("advanced.config", "[{rabbit, [{vhost_max, 3}]}]."))
     with pytest.raises(UnsupportedSetting, match=r"no room.*advanced\.config:1"):
         control.run_control(make_stack(files=files))

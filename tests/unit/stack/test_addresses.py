@@ -8,19 +8,8 @@ import pytest
 
 from pytest_rmqha.backends.containers.addresses import Addresses, LinkAddress, allocate, list_names, render_hosts_file
 from pytest_rmqha.errors import UserInputError
-from pytest_rmqha.topology import BalancerSpec, BrokerSpec, HostSpec, Topology
-
-
-def topology(brokers: int = 3, *, balancers: int = 1) -> Topology:
-    return Topology(
-        name="t",
-        brokers=tuple(BrokerSpec(f"rmq{n}", f"host{n}", f"198.18.40.{n}0") for n in range(1, brokers + 1)),
-        balancers=tuple(BalancerSpec(f"lb{n}", f"lb{n}", f"198.18.40.{n + 100}") for n in range(1, balancers + 1)),
-        vip="198.18.40.99" if balancers else None,
-        subnet="198.18.40.0/24",
-        gateway="198.18.40.1",
-        network="stack",
-    )
+from pytest_rmqha.topology import BalancerSpec, BrokerSpec, HostSpec
+from tests.support.topologies import make_topology
 
 
 def list_numbers(found: Addresses) -> list[int]:
@@ -30,17 +19,17 @@ def list_numbers(found: Addresses) -> list[int]:
 
 
 def test_each_ordered_pair_of_brokers_has_an_address_of_its_own() -> None:
-    found = allocate(topology())
+    found = allocate(make_topology())
 
     assert found.links[0] == LinkAddress("rmq1", "rmq2", "198.18.40.201", "198.18.40.20")
     assert [link.source[-1] + link.target[-1] for link in found.links] == ["12", "13", "21", "23", "31", "32"]
     assert list_numbers(found) == [*range(197, 207)]
-    assert allocate(topology(1)).links == ()
+    assert allocate(make_topology(1)).links == ()
 
 
 def test_addresses_in_use_are_skipped() -> None:
     balancer = BalancerSpec("lb1", "lb1", "198.18.40.201")
-    crowded = replace(topology(2), gateway="198.18.40.197", vip="198.18.40.199", balancers=(balancer,))
+    crowded = replace(make_topology(2), gateway="198.18.40.197", vip="198.18.40.199", balancers=(balancer,))
 
     found = allocate(crowded, taken=["198.18.40.203"], others=["web"])
 
@@ -49,15 +38,15 @@ def test_addresses_in_use_are_skipped() -> None:
 
 
 def test_a_small_subnet_is_filled_from_the_top_without_its_broadcast_address() -> None:
-    assert list_numbers(allocate(replace(topology(1, balancers=0), subnet="198.18.40.0/28"))) == [14, 13, 12, 11]
+    assert list_numbers(allocate(replace(make_topology(1, balancers=0), subnet="198.18.40.0/28"))) == [14, 13, 12, 11]
 
 
 def test_allocation_continues_below_the_first_number_at_the_end_of_the_subnet() -> None:
-    assert list_numbers(allocate(topology(8))) == [*range(197, 255), 196, 195]
+    assert list_numbers(allocate(make_topology(8))) == [*range(197, 255), 196, 195]
 
 
 def test_a_subnet_without_room_is_refused() -> None:
-    small = replace(topology(1, balancers=0), subnet="198.18.40.8/29", gateway="198.18.40.9")
+    small = replace(make_topology(1, balancers=0), subnet="198.18.40.8/29", gateway="198.18.40.9")
     assert list_numbers(allocate(small)) == [14, 13, 12, 11]
 
     with pytest.raises(UserInputError, match=r"got 198\.18\.40\.8/29 with 3 free addresses; expected 4 free"):
@@ -65,7 +54,7 @@ def test_a_subnet_without_room_is_refused() -> None:
 
 
 def test_a_broker_is_found_by_each_of_its_names() -> None:
-    one = replace(topology(balancers=0), brokers=(BrokerSpec("a", "mq1.example.org", "198.18.40.10"),))
+    one = replace(make_topology(balancers=0), brokers=(BrokerSpec("a", "mq1.example.org", "198.18.40.10"),))
 
     assert dict(list_names(one, {"a": "rabbit@mq-one"})) == dict.fromkeys(
         ("mq1.example.org", "mq1", "a", "mq-one"), "198.18.40.10"
@@ -76,7 +65,7 @@ def test_a_host_name_wins_a_clash_and_an_alias_may_stand_for_several_hosts() -> 
     a, b, c = "198.18.40.10", "198.18.40.20", "198.18.40.30"
     brokers = (BrokerSpec("a", "b", a), BrokerSpec("b", "mq.one", b), BrokerSpec("c", "mq.two", c))
     hosts = (HostSpec("b", a, aliases=("all", "mq")), HostSpec("mq.one", b, aliases=("all",)))
-    clashing = replace(topology(balancers=0), brokers=brokers, declared_hosts=hosts)
+    clashing = replace(make_topology(balancers=0), brokers=brokers, declared_hosts=hosts)
 
     found = list_names(clashing, {"b": "rabbit@mq.one", "c": "rabbit@mq"})
 

@@ -22,28 +22,12 @@ from pytest_rmqha.config.loading.configuration import Configuration
 from pytest_rmqha.config.source.deployment import Deployment, Service
 from pytest_rmqha.errors import ToolFailed, UserInputError
 from pytest_rmqha.expectations import Line
-from pytest_rmqha.topology import Topology
-from tests.unit.stack.test_addresses import topology
-
-IMAGES = {"broker": "b:1", "balancer": "l:1", "toxiproxy": "t:1", "client": "c:1"}
-LABELS = {"rmqha.run": "r1"}
-OFFICIAL = {"Entrypoint": ["docker-entrypoint.sh"], "Cmd": ["rabbitmq-server"]}
-ENGINE: Any = SimpleNamespace(
-    run="r1",
-    helper_labels=LABELS,
-    image_config=lambda tag: OFFICIAL if tag == "official" else {"Entrypoint": [restart_loop.OWN_ENTRYPOINT]},
-)
-
-
-def compose(of: Topology, services: dict[str, Any] | None = None, **sections: Any) -> Composition:
-    members = {member.service: {"networks": {"stack": None}} for member in of.members}
-    source = {"networks": {"stack": {}}, **sections, "services": {**members, **(services or {})}}
-    files = Configuration(of, (), None, {name: [] for name in members}, None)
-    return Composition(ENGINE, files, source, IMAGES, {})
+from tests.support.compositions import ENGINE, IMAGES, LABELS, OFFICIAL, make_composition
+from tests.support.topologies import make_topology
 
 
 def test_every_member_gets_its_image_the_labels_and_no_restart_policy() -> None:
-    services = compose(topology(2, balancers=2), {"rmq1": {"restart": "always"}}).render()["services"]
+    services = make_composition(make_topology(2, balancers=2), {"rmq1": {"restart": "always"}}).render()["services"]
 
     assert {name: body["image"] for name, body in services.items()} == {
         "rmq1": "b:1",
@@ -61,13 +45,13 @@ def test_every_member_gets_its_image_the_labels_and_no_restart_policy() -> None:
 
 
 def test_without_links_there_is_no_toxiproxy() -> None:
-    assert set(compose(topology(1, balancers=0)).render()["services"]) == {"rmq1", "rmqha-client"}
+    assert set(make_composition(make_topology(1, balancers=0)).render()["services"]) == {"rmq1", "rmqha-client"}
 
 
 def test_a_member_and_its_sidecar_have_no_network_but_that_of_their_host() -> None:
     own = {"ports": [{"target": 5672, "published": "5672"}], "dns": ["198.18.40.53"], "extra_hosts": ["a:198.18.0.9"]}
     own |= {"hostname": "host1", "networks": {"stack": None}, "sysctls": {"net.core.somaxconn": "1", "kernel.x": "2"}}
-    composition = compose(topology(2), {"rmq1": own, "sidecar": {"network_mode": "service:rmq1"}})
+    composition = make_composition(make_topology(2), {"rmq1": own, "sidecar": {"network_mode": "service:rmq1"}})
     source = copy.deepcopy(composition.source)
 
     document = composition.render()
@@ -89,7 +73,7 @@ def test_a_member_and_its_sidecar_have_no_network_but_that_of_their_host() -> No
 def test_another_service_on_the_network_moves_to_the_uplink_without_its_ports() -> None:
     web = {"networks": {"stack": {"aliases": ["shop"]}}, "ports": [{"target": 80, "published": "80"}]}
     fixed = {"networks": {"stack": {"ipv4_address": "198.18.40.197"}}}
-    composition = compose(topology(1), {"web": web, "fixed": fixed})
+    composition = make_composition(make_topology(1), {"web": web, "fixed": fixed})
 
     document = composition.render()
 
@@ -102,8 +86,8 @@ def test_another_service_on_the_network_moves_to_the_uplink_without_its_ports() 
 
 def test_whatever_the_project_creates_is_labelled_and_loses_its_name() -> None:
     external = {"external": True, "name": "theirs"}
-    document = compose(
-        topology(),
+    document = make_composition(
+        make_topology(),
         {"web": {"image": "nginx"}},
         name=PROJECT,
         networks={"stack": {}, "default": None, "front": external},
@@ -117,7 +101,9 @@ def test_whatever_the_project_creates_is_labelled_and_loses_its_name() -> None:
 
 
 def test_what_the_compose_file_sets_wins_over_the_defaults() -> None:
-    composition = compose(topology(), {"rmq1": {"ulimits": {"nofile": 5}, "environment": {"http_proxy": "x"}}})
+    composition = make_composition(
+        make_topology(), {"rmq1": {"ulimits": {"nofile": 5}, "environment": {"http_proxy": "x"}}}
+    )
     composition.open_files = {"broker": 7, "balancer": 9}
 
     made = composition.render()["services"]
@@ -128,7 +114,7 @@ def test_what_the_compose_file_sets_wins_over_the_defaults() -> None:
 
 
 def test_the_runs_variables_replace_those_of_brokers_only() -> None:
-    composition = compose(topology(2), {"rmq1": {"environment": {project.COOKIE: "theirs"}}})
+    composition = make_composition(make_topology(2), {"rmq1": {"environment": {project.COOKIE: "theirs"}}})
     composition.variables = {project.COOKIE: "ours"}
 
     made = composition.render()["services"]
@@ -137,7 +123,7 @@ def test_the_runs_variables_replace_those_of_brokers_only() -> None:
 
 
 def test_only_images_without_a_restart_loop_get_one() -> None:
-    composition = compose(topology(2))
+    composition = make_composition(make_topology(2))
     composition.service_images["rmq2"] = "official"
 
     made = composition.render()["services"]
@@ -152,7 +138,7 @@ def test_only_images_without_a_restart_loop_get_one() -> None:
 def test_deployment_keeps_dollars_and_restart_policy_and_gets_private_volumes() -> None:
     settings = {"environment": {"PASSWORD": "a$b${c}"}, "command": ("sh", "-c", "echo $HOME")}
     services = {"rmq1": Service(settings=settings, volumes=("/data",), hidden=("/logs",), restart="no")}
-    files = Configuration.of_deployment(Deployment(Path(), topology(1, balancers=0), services))
+    files = Configuration.of_deployment(Deployment(Path(), make_topology(1, balancers=0), services))
 
     document = Composition(
         ENGINE, files, project.render_services(services), {**IMAGES, "broker": "official"}, {}
@@ -169,7 +155,7 @@ def test_deployment_keeps_dollars_and_restart_policy_and_gets_private_volumes() 
 
 
 def test_a_broker_reaches_the_distribution_ports_of_its_peers_through_its_own_link_proxies() -> None:
-    hosts = compose(topology()).hosts
+    hosts = make_composition(make_topology()).hosts
 
     assert hosts.find("rmq2").redirects == {
         (peer, port): proxy
@@ -183,7 +169,7 @@ def test_a_broker_reaches_the_distribution_ports_of_its_peers_through_its_own_li
 def test_a_link_is_an_epmd_and_a_distribution_proxy() -> None:
     created: list[Any] = []
     proxies = SimpleNamespace(version=lambda: "2", populate=created.extend)
-    links = compose(topology(2)).addresses.links[:1]
+    links = make_composition(make_topology(2)).addresses.links[:1]
 
     bring_up.start_links(cast(Any, SimpleNamespace(proxies=proxies, engine=SimpleNamespace(start=str), link_map=links)))
 
@@ -194,8 +180,8 @@ def test_a_link_is_an_epmd_and_a_distribution_proxy() -> None:
 
 
 def test_members_with_one_address_share_a_host() -> None:
-    of = topology(2)
-    hosts = compose(replace(of, balancers=(replace(of.balancers[0], address=of.brokers[0].address),))).hosts
+    of = make_topology(2)
+    hosts = make_composition(replace(of, balancers=(replace(of.balancers[0], address=of.brokers[0].address),))).hosts
 
     assert hosts.network_mode("lb1") == hosts.network_mode("rmq1") != hosts.network_mode("rmq2")
     assert [hosts.is_shared(name) for name in ("lb1", "rmq1", "rmq2")] == [True, True, False]
@@ -215,7 +201,7 @@ def test_members_with_one_address_share_a_host() -> None:
 def test_brokers_get_only_the_variables_that_the_run_needs(
     line: Line, stated: dict[str, str], cookie: str, added: dict[str, str]
 ) -> None:
-    of = topology(2)
+    of = make_topology(2)
     of = replace(of, brokers=(of.brokers[0], replace(of.brokers[1], environment=tuple(stated.items()))))
 
     assert project.find_broker_variables(of, line, {"rmq1": [], "rmq2": []}, cookie) == added
@@ -226,8 +212,8 @@ class Creation:
 
     def __init__(self, monkeypatch: pytest.MonkeyPatch, *, is_sealed: bool = False, is_free: bool = True) -> None:
         self.done: list[str] = []
-        self.topology, self.images = replace(topology(), is_sealed=is_sealed), IMAGES
-        self.composition = compose(self.topology)
+        self.topology, self.images = replace(make_topology(), is_sealed=is_sealed), IMAGES
+        self.composition = make_composition(self.topology)
         self.composition.hosts = self.hosts = cast(Any, SimpleNamespace(list_misplaced=lambda _: []))
         self.hosts.create_uplink = lambda _: is_free
         self.hosts.start = lambda with_uplink: self.done.append(f"uplink: {with_uplink}")
@@ -280,7 +266,9 @@ def test_bring_up_ends_at_a_leak_or_a_misplaced_container(monkeypatch: pytest.Mo
 
 
 def test_every_service_of_the_user_has_a_limit_on_processes() -> None:
-    services = compose(topology(2, balancers=1), {"sidecar": {"network_mode": "service:rmq1"}}).render()["services"]
+    services = make_composition(make_topology(2, balancers=1), {"sidecar": {"network_mode": "service:rmq1"}}).render()[
+        "services"
+    ]
 
     limited = {name for name, body in services.items() if body.get("pids_limit") == 4096}
     assert limited == {"rmq1", "rmq2", "lb1", "sidecar"}
@@ -296,7 +284,7 @@ def test_every_service_of_the_user_has_a_limit_on_processes() -> None:
     ],
 )
 def test_a_stated_limit_on_processes_is_kept_and_both_spellings_agree(stated: dict[str, Any], limit: int) -> None:
-    body = compose(topology(1, balancers=0), {"rmq1": stated}).render()["services"]["rmq1"]
+    body = make_composition(make_topology(1, balancers=0), {"rmq1": stated}).render()["services"]["rmq1"]
 
     assert body["pids_limit"] == limit
     assert "deploy" not in body or body["deploy"]["resources"]["limits"]["pids"] == limit
@@ -319,6 +307,6 @@ def test_the_preflight_has_a_limit_on_processes() -> None:
     client.containers.create.side_effect = ToolFailed("no engine")
 
     with pytest.raises(ToolFailed):
-        PreflightContainer(client, topology(1).brokers[0], "b:1", LABELS, {}).run("true", [], [])
+        PreflightContainer(client, make_topology(1).brokers[0], "b:1", LABELS, {}).run("true", [], [])
 
     assert client.containers.create.call_args.kwargs["pids_limit"] == 4096

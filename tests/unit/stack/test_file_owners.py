@@ -12,9 +12,9 @@ from pytest_rmqha.backends.containers import bring_up
 from pytest_rmqha.config.loading.site_settings import SiteSettings
 from pytest_rmqha.config.source.config_file import ConfigFile
 from pytest_rmqha.config.source.deployment import Service
-from tests.unit.config.deployment.test_compose_service import copy
-from tests.unit.stack.test_addresses import topology
-from tests.unit.stack.test_composition import compose
+from tests.support.compositions import make_composition
+from tests.support.service_copies import make_service_copy
+from tests.support.topologies import make_topology
 
 CONF, COOKIE, DATA = "/etc/rabbitmq/rabbitmq.conf", "/var/lib/rabbitmq/.erlang.cookie", "/var/lib/rabbitmq"
 
@@ -27,7 +27,7 @@ def list_owners(user):
         put=lambda _, files: copied.extend(files),
     )
     deployment = SimpleNamespace(services={"rmq1": Service(volumes=(DATA,))})
-    stack = SimpleNamespace(engine=engine, topology=topology(1), secrets=Secrets(), rolls_out=False)
+    stack = SimpleNamespace(engine=engine, topology=make_topology(1), secrets=Secrets(), rolls_out=False)
     stack.images = {"broker": "broker:1"}
     stack.next_version = None
     stack.configuration = SimpleNamespace(deployment=deployment, needs_cookie=True, site=SiteSettings())
@@ -49,7 +49,9 @@ def test_a_broker_that_starts_as_root_gets_only_the_cookie(user):
 
 
 def test_our_own_broker_image_starts_as_root_on_the_engines_platform():
-    composition = compose(topology(2), {name: {"user": "1000", "platform": "linux/s390x"} for name in ("rmq1", "rmq2")})
+    composition = make_composition(
+        make_topology(2), {name: {"user": "1000", "platform": "linux/s390x"} for name in ("rmq1", "rmq2")}
+    )
     composition.service_images["rmq2"] = "official"
 
     services = composition.render()["services"]
@@ -58,6 +60,6 @@ def test_our_own_broker_image_starts_as_root_on_the_engines_platform():
 
 
 def test_a_dropped_platform_is_listed(tmp_path):
-    _, notes = copy(tmp_path, {"platform": "linux/amd64"})
+    _, notes = make_service_copy(tmp_path, {"platform": "linux/amd64"})
 
     assert notes == "app: the copy runs on the engine's own platform, whether or not that is linux/amd64."

@@ -7,7 +7,7 @@ from types import SimpleNamespace
 from pytest_rmqha.clock import RemoteClock
 from pytest_rmqha.waiting import seconds
 from tests.mutation.scenarios import SUITES
-from tests.unit.core.test_remote_clock import read
+from tests.support.clock_readings import add_reading
 
 
 def test_disconnection_before_a_step_remains_evidence(monkeypatch):
@@ -15,7 +15,7 @@ def test_disconnection_before_a_step_remains_evidence(monkeypatch):
     module = importlib.import_module("experiments.baseline.idle_connections")
     remote = RemoteClock()
     for at, offset in ((100, 5000), (150, 5000), (160, 5600)):
-        read(remote, at, offset)
+        add_reading(remote, at, offset)
     times = {"before": (5110, 5140), "across": (5110, 5755), "open": (5110, None), "after": (5770, None)}
     log = "\n".join(
         json.dumps({"kind": "idle", "name": name, "opened": opened, "cut": cut, "heartbeat": 60})

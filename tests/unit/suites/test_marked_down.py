@@ -15,8 +15,8 @@ from pytest_rmqha import waiting
 from pytest_rmqha.errors import NoVerdict
 from pytest_rmqha.timeline import Event
 from tests.mutation.scenarios import SUITES
+from tests.support.fake_statistics import PageWithAddresses
 from tests.support.fakes import FakeClock, World
-from tests.unit.adapters.test_servers_by_address import PageWithAddresses
 
 AMQP, WEB = "192.0.2.3:5672", "192.0.2.3:15672"
 

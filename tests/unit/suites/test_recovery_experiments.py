@@ -13,7 +13,7 @@ from pytest_rmqha.errors import ToolFailed
 from pytest_rmqha.waiting import await_match, matches_in_time
 from tests.mutation.scenarios import SUITES
 from tests.support.fakes import FakeClock, World
-from tests.unit.suites.test_start_alone import CLUSTER, open_to_all
+from tests.support.listening_ports import CLUSTER_PORTS, make_listening_answer
 
 WAITS = "9999 Waiting for Mnesia tables for 5000 ms, 1 retries left"
 FAILED = ("9999 Timeout contacting cluster nodes: [rabbit@host2].", '9999 "rabbitmqctl force_boot". If you do so, any')
@@ -40,7 +40,7 @@ def experiment(monkeypatch: pytest.MonkeyPatch) -> Callable[[str], Any]:
 def world() -> World:
     """The first broker boots: the cluster's ports are open, and no other."""
     world = World()
-    world.containers.says = lambda _service, _command: open_to_all(CLUSTER)
+    world.containers.says = lambda _service, _command: make_listening_answer(CLUSTER_PORTS)
     return world
 
 
@@ -84,8 +84,8 @@ def test_boot_is_interrupted_as_soon_as_it_reaches_the_step(experiment: Any, wor
 def test_boot_that_was_too_fast_is_interrupted_on_the_next_attempt(experiment: Any, world: World) -> None:
     """It serves before its log is read for the first time, and waits for its tables the second time."""
     module = experiment("test_4_recovery")
-    world.containers.says = lambda _service, _command: open_to_all(
-        {*CLUSTER, 5672} if world.containers.done.count("start rmq1") == 1 else CLUSTER
+    world.containers.says = lambda _service, _command: make_listening_answer(
+        {*CLUSTER_PORTS, 5672} if world.containers.done.count("start rmq1") == 1 else CLUSTER_PORTS
     )
 
     assert module._start_and_kill(world.nodes[0], module.is_reachable) == frozenset()
@@ -93,7 +93,7 @@ def test_boot_that_was_too_fast_is_interrupted_on_the_next_attempt(experiment: A
 
 
 def test_boot_that_finished_unobserved_is_detected_by_its_ports(experiment: Any, world: World) -> None:
-    world.containers.says = lambda _service, _command: open_to_all({*CLUSTER, 5672})
+    world.containers.says = lambda _service, _command: make_listening_answer({*CLUSTER_PORTS, 5672})
     module = experiment("test_4_recovery")
 
     assert module._await_boot(world.nodes[0], 100.0, module.reports_waiting) == {5672}

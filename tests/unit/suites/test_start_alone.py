@@ -12,18 +12,7 @@ from pytest_rmqha.errors import ToolFailed
 from pytest_rmqha.waiting import await_match, matches_in_time, seconds
 from tests.mutation.scenarios import SUITES
 from tests.support.fakes import Answer, FakeClock, World
-
-HEAD = "  sl  local_address rem_address   st tx_queue rx_queue tr tm->when retrnsmt   uid  timeout inode\n"
-CLUSTER = {4369, 25672}
-
-
-def table(*listening: tuple[str, int]) -> str:
-    rows = (f"   {n}: {address}:{port:04X} 00000000:0000 0A 0 0 0\n" for n, (address, port) in enumerate(listening))
-    return HEAD + "".join(rows)
-
-
-def open_to_all(ports: set[int]) -> Answer:
-    return Answer(out=table(*(("00000000", port) for port in ports)))
+from tests.support.listening_ports import CLUSTER_PORTS, TCP_TABLE_HEADER, format_tcp_table, make_listening_answer
 
 
 @pytest.fixture
@@ -46,7 +35,7 @@ def says(world: World, hands: FakeClock, *steps: tuple[float, set[int]]) -> None
 
     def answer(_service: str, _command: tuple[str, ...]) -> Answer:
         ports = [ports for at, ports in steps if hands.at - 100 >= at]
-        return open_to_all(ports[-1]) if ports else open_to_all(set())
+        return make_listening_answer(ports[-1]) if ports else make_listening_answer(set())
 
     world.containers.says = answer
     world.apis[0].mute = True
@@ -56,9 +45,9 @@ def test_listening_ports_exclude_loopback(experiment: Any) -> None:
     world = World()
     world.containers.says = lambda _service, _command: Answer(
         code=1,
-        out=table(("00000000", 25672), ("0B00007F", 36123), ("0100007F", 6000), ("2A2812C6", 15672))
-        + HEAD
-        + table(
+        out=format_tcp_table(("00000000", 25672), ("0B00007F", 36123), ("0100007F", 6000), ("2A2812C6", 15672))
+        + TCP_TABLE_HEADER
+        + format_tcp_table(
             ("0" * 32, 4369),
             ("0" * 24 + "01000000", 7000),
             ("0" * 16 + "FFFF00000100007F", 8000),
@@ -81,7 +70,7 @@ def test_lost_answer_is_not_an_empty_list_of_ports(experiment: Any) -> None:
 
 def test_broker_that_logs_waiting_for_5_s_counts_as_waiting(experiment: Any, hands: FakeClock) -> None:
     world = World()
-    says(world, hands, (3, CLUSTER))
+    says(world, hands, (3, CLUSTER_PORTS))
     hands.then = lambda: (
         hands.at >= 140 and world.containers.lines.update(rmq1=["9999 Waiting for Mnesia tables for 30000 ms"])
     )
@@ -95,7 +84,7 @@ def test_broker_that_logs_waiting_for_5_s_counts_as_waiting(experiment: Any, han
 
 def test_brief_wait_of_a_normal_boot_does_not_count(experiment: Any, hands: FakeClock) -> None:
     world = World()
-    says(world, hands, (3, CLUSTER), (41.5, {*CLUSTER, 15672}))
+    says(world, hands, (3, CLUSTER_PORTS), (41.5, {*CLUSTER_PORTS, 15672}))
     hands.then = lambda: (
         hands.at >= 140 and world.containers.lines.update(rmq1=["9999 Waiting for Mnesia tables for 30000 ms"])
     )
@@ -107,7 +96,7 @@ def test_brief_wait_of_a_normal_boot_does_not_count(experiment: Any, hands: Fake
 
 def test_ports_are_watched_for_longer_if_the_log_is_silent(experiment: Any, hands: FakeClock) -> None:
     world = World()
-    says(world, hands, (3, CLUSTER))
+    says(world, hands, (3, CLUSTER_PORTS))
 
     seen = experiment.watch_waiting(world.nodes[0], 100.0)
 
@@ -119,7 +108,7 @@ def test_ports_are_watched_for_longer_if_the_log_is_silent(experiment: Any, hand
 
 def test_a_broker_that_goes_on_alone_is_seen_serving(experiment: Any, hands: FakeClock) -> None:
     world = World()
-    says(world, hands, (3, CLUSTER), (52, {*CLUSTER, 5672}))
+    says(world, hands, (3, CLUSTER_PORTS), (52, {*CLUSTER_PORTS, 5672}))
 
     seen = experiment.watch_waiting(world.nodes[0], 100.0)
 
@@ -131,7 +120,7 @@ def test_a_broker_that_goes_on_alone_is_seen_serving(experiment: Any, hands: Fak
 
 def test_temporary_port_of_the_name_check_is_not_a_service(experiment: Any, hands: FakeClock) -> None:
     world = World()
-    says(world, hands, (1, {4369, 36539}), (3, CLUSTER))
+    says(world, hands, (1, {4369, 36539}), (3, CLUSTER_PORTS))
 
     seen = experiment.watch_waiting(world.nodes[0], 100.0)
 
@@ -141,12 +130,12 @@ def test_temporary_port_of_the_name_check_is_not_a_service(experiment: Any, hand
 
 def test_service_port_counts_beside_any_other_ports(experiment: Any) -> None:
     assert experiment.client_ports(frozenset({4369, 5672, 36539})) == {5672}
-    assert experiment.client_ports(frozenset({*CLUSTER, 5672, 36539})) == {5672, 36539}
+    assert experiment.client_ports(frozenset({*CLUSTER_PORTS, 5672, 36539})) == {5672, 36539}
 
 
 def test_serving_broker_is_not_waiting_whatever_it_logs(experiment: Any, hands: FakeClock) -> None:
     world = World()
-    says(world, hands, (0, {*CLUSTER, 15672}))
+    says(world, hands, (0, {*CLUSTER_PORTS, 15672}))
     world.containers.lines["rmq1"] = ["9999 Waiting for Mnesia tables for 30000 ms"]
 
     assert not experiment.watch_waiting(world.nodes[0], 100.0).waited
@@ -154,7 +143,7 @@ def test_serving_broker_is_not_waiting_whatever_it_logs(experiment: Any, hands: 
 
 def test_broker_in_a_restart_loop_is_not_waiting(experiment: Any, hands: FakeClock) -> None:
     world = World()
-    says(world, hands, *((at, CLUSTER if at % 40 else {4369}) for at in range(0, 200, 20)))
+    says(world, hands, *((at, CLUSTER_PORTS if at % 40 else {4369}) for at in range(0, 200, 20)))
 
     seen = experiment.watch_waiting(world.nodes[0], 100.0)
 

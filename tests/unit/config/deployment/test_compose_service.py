@@ -7,29 +7,13 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-import yaml
 
 from pytest_rmqha.config.deployment.compose import mounts as compose_mounts
 from pytest_rmqha.config.deployment.compose.dockerfile import read_dockerfile, replace_base
-from pytest_rmqha.config.deployment.compose.files import read_project
-from pytest_rmqha.config.deployment.compose.service import copy_service
-from pytest_rmqha.config.deployment.notes import Notes
 from pytest_rmqha.config.source.deployment import ImageFile, Service
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.masking.known import masked
-
-
-def copy(folder: Path, body: dict[str, Any], files: dict[str, str] | None = None, **top: Any) -> tuple[Service, str]:
-    """Return the copy of a service, and the notes about it."""
-    for name, text in {
-        **(files or {}),
-        "c.yml": yaml.dump({"services": {"app": {"image": "app", **body}}, **top}),
-    }.items():
-        (folder / name).parent.mkdir(parents=True, exist_ok=True)
-        (folder / name).write_text(text)
-    project, notes = read_project([folder / "c.yml"]), Notes()
-    service = copy_service("app", project["services"]["app"], project, notes)
-    return service, "\n".join([*notes.assumptions, *notes.substitutions])
+from tests.support.service_copies import make_service_copy
 
 
 def list_contents(service: Service) -> dict[str, str]:
@@ -39,7 +23,9 @@ def list_contents(service: Service) -> dict[str, str]:
 def test_only_harmless_keys_are_kept_in_their_long_syntax(tmp_path: Path) -> None:
     dropped = {"privileged": True, "pid": "host", "ports": ["80:80"], "container_name": "x", "networks": ["n"]}
     kept = {"command": "run 'a b' $$HOME", "healthcheck": {"test": "true"}, "depends_on": ["db"], "user": 7}
-    service, notes = copy(tmp_path, {**dropped, **kept, "deploy": {"resources": {"limits": {"memory": "1g"}}}})
+    service, notes = make_service_copy(
+        tmp_path, {**dropped, **kept, "deploy": {"resources": {"limits": {"memory": "1g"}}}}
+    )
     assert service.settings == {
         "command": ["run", "a b", "$HOME"],
         "environment": {},
@@ -56,14 +42,16 @@ def test_a_mounted_folder_is_copied_and_hides_the_images_content(tmp_path: Path)
     files = {"conf/.hidden": "h", "conf/a": "old", "conf/.git/HEAD": "x", "new": "new"}
     (tmp_path / "conf/empty").mkdir(parents=True)
     os.mkfifo(tmp_path / "conf/pipe")
-    service, _ = copy(tmp_path, {"volumes": ["./new:/etc/app/a:ro", "./conf:/etc/app"]}, files)
+    service, _ = make_service_copy(tmp_path, {"volumes": ["./new:/etc/app/a:ro", "./conf:/etc/app"]}, files)
     assert list_contents(service) == {"/etc/app/.hidden": "h", "/etc/app/a": "new", "/etc/app/empty/": ""}
     assert service.volumes == service.hidden == ("/etc/app",)
 
 
 def test_data_is_not_read_except_the_cookie(tmp_path: Path) -> None:
     files = {"data/.erlang.cookie": "Zq81kkPw02", "data/queue": "messages"}
-    service, _ = copy(tmp_path, {"volumes": ["./data:/var/lib/rabbitmq", "disk:/srv", "./absent:/out"]}, files)
+    service, _ = make_service_copy(
+        tmp_path, {"volumes": ["./data:/var/lib/rabbitmq", "disk:/srv", "./absent:/out"]}, files
+    )
     assert list_contents(service) == {"/var/lib/rabbitmq/.erlang.cookie": "Zq81kkPw02"}
     assert set(service.volumes) == {"/var/lib/rabbitmq", "/srv", "/out"}
     assert "Zq81kkPw02" not in masked("Zq81kkPw02")
@@ -73,25 +61,29 @@ def test_data_is_not_read_except_the_cookie(tmp_path: Path) -> None:
 def test_engine_sockets_and_machine_paths_are_dropped(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     (tmp_path / "machine").write_text("x")
     monkeypatch.setattr(compose_mounts, "MACHINE", (str(tmp_path / "machine"),))
-    service, notes = copy(tmp_path / "p", {"volumes": ["./docker.sock:/s", "../machine:/m"]}, {"docker.sock": ""})
+    service, notes = make_service_copy(
+        tmp_path / "p", {"volumes": ["./docker.sock:/s", "../machine:/m"]}, {"docker.sock": ""}
+    )
     assert (service.files, service.volumes) == ((), ())
     assert notes.count("belongs to the machine") == 2
 
 
 def test_a_folder_that_holds_the_home_folder_is_not_read(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("HOME", str(tmp_path / "home/me"))
-    service, notes = copy(tmp_path / "p", {"volumes": ["~:/a", "../home:/b"]}, {"../home/me/key": "k"})
+    service, notes = make_service_copy(tmp_path / "p", {"volumes": ["~:/a", "../home:/b"]}, {"../home/me/key": "k"})
     assert not service.files and notes.count("belongs to the machine") == 2
 
 
 def test_settings_in_a_data_folder_are_kept(tmp_path: Path) -> None:
-    service, _ = copy(tmp_path, {"volumes": ["./d:/data"]}, {"d/rabbitmq.conf": "c", "d/queue": "messages"})
+    service, _ = make_service_copy(
+        tmp_path, {"volumes": ["./d:/data"]}, {"d/rabbitmq.conf": "c", "d/queue": "messages"}
+    )
     assert list_contents(service) == {"/data/rabbitmq.conf": "c"}
 
 
 def test_a_secret_is_registered_wherever_it_is_mounted(tmp_path: Path) -> None:
     body = {"secrets": [{"source": "s", "target": "/opt/s.txt"}]}
-    copy(tmp_path, body, {"s": "Jd83nVq41c\n"}, secrets={"s": {"file": "s"}})
+    make_service_copy(tmp_path, body, {"s": "Jd83nVq41c\n"}, secrets={"s": {"file": "s"}})
     assert masked("Jd83nVq41c") == "***"
 
 
@@ -105,7 +97,7 @@ def test_links_out_of_the_project_are_reported(tmp_path: Path) -> None:
         "named": "../outside",
     }.items():
         (tmp_path / "p" / link).symlink_to(target)
-    service, notes = copy(tmp_path / "p", {"volumes": ["./conf:/c", "./named:/n"]}, {"a": "a"})
+    service, notes = make_service_copy(tmp_path / "p", {"volumes": ["./conf:/c", "./named:/n"]}, {"a": "a"})
     assert list_contents(service) == {"/c/in": "a", "/n": "o"}
     assert "./conf/out is not copied" in notes and "is outside the project, and is copied to /n" in notes
 
@@ -113,16 +105,16 @@ def test_links_out_of_the_project_are_reported(tmp_path: Path) -> None:
 def test_too_many_mounted_files_are_refused(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(compose_mounts, "MAX_FILES", 2)
     with pytest.raises(UserInputError, match="at most 2 files"):
-        copy(tmp_path, {"volumes": ["./src:/src"]}, {"src/a": "", "src/b": ""})
+        make_service_copy(tmp_path, {"volumes": ["./src:/src"]}, {"src/a": "", "src/b": ""})
 
 
 def test_configs_and_secrets_become_files(tmp_path: Path) -> None:
     body = {"configs": ["inline", {"source": "file", "target": "/etc/f"}], "secrets": ["key"]}
     top = {"configs": {"inline": {"content": "i"}, "file": {"file": "f"}}, "secrets": {"key": {"environment": "V_K"}}}
-    service, _ = copy(tmp_path, body, {"f": "f", ".env": "V_K=k\n"}, **top)
+    service, _ = make_service_copy(tmp_path, body, {"f": "f", ".env": "V_K=k\n"}, **top)
     assert list_contents(service) == {"/inline": "i", "/etc/f": "f", "/run/secrets/key": "k"}
     with pytest.raises(UserInputError, match="secrets of service app: got key"):
-        copy(tmp_path, {"secrets": ["key"]}, secrets={"key": {"external": True}})
+        make_service_copy(tmp_path, {"secrets": ["key"]}, secrets={"key": {"external": True}})
 
 
 @pytest.mark.parametrize(
@@ -136,7 +128,7 @@ def test_configs_and_secrets_become_files(tmp_path: Path) -> None:
     ],
 )
 def test_a_start_script_is_made_executable(tmp_path: Path, start: dict[str, str], mode: int) -> None:
-    service, notes = copy(tmp_path, {**start, "volumes": ["./s:/bin/go.sh"]}, {"s": "#!/bin/sh"})
+    service, notes = make_service_copy(tmp_path, {**start, "volumes": ["./s:/bin/go.sh"]}, {"s": "#!/bin/sh"})
     assert service.files[0].mode == mode
     assert ("is executable" in notes) == (mode == 0o755)
 
@@ -172,7 +164,7 @@ def test_a_dockerfile_is_followed_through_its_stages(tmp_path: Path) -> None:
 
 def test_built_files_are_listed_unless_a_mount_hides_them(tmp_path: Path) -> None:
     files = {"Dockerfile": DOCKERFILE, "a.conf": "a", "b.conf": "b", "dir/sub/c": "c", "mounted": "m"}
-    service, _ = copy(tmp_path, {"build": ".", "volumes": ["./mounted:/srv/b.conf"]}, files)
+    service, _ = make_service_copy(tmp_path, {"build": ".", "volumes": ["./mounted:/srv/b.conf"]}, files)
     assert list_contents(service) == {"/srv/a.conf": "a", "/etc/app/sub/c": "c", "/srv/b.conf": "m"}
     assert [isinstance(file, ImageFile) for file in service.files] == [True, True, False]
 
@@ -189,12 +181,12 @@ def test_built_files_are_listed_unless_a_mount_hides_them(tmp_path: Path) -> Non
 )
 def test_a_service_that_cannot_start_is_refused(tmp_path: Path, body: dict[str, Any], message: str) -> None:
     with pytest.raises(UserInputError, match=message):
-        copy(tmp_path, body)
+        make_service_copy(tmp_path, body)
 
 
 def test_secrets_are_registered_but_source_code_is_not_searched(tmp_path: Path) -> None:
     files = {"s": "Xk29dLq07a\n", "src/app.py": "password = form_field_7", "src/app.ini": "password = Wm31xRt55b"}
-    copy(tmp_path, {"secrets": ["s"], "volumes": ["./src:/src"]}, files, secrets={"s": {"file": "s"}})
+    make_service_copy(tmp_path, {"secrets": ["s"], "volumes": ["./src:/src"]}, files, secrets={"s": {"file": "s"}})
     assert masked("Xk29dLq07a Wm31xRt55b form_field_7") == "*** *** form_field_7"
 
 
@@ -207,4 +199,4 @@ def test_secrets_are_registered_but_source_code_is_not_searched(tmp_path: Path) 
     ],
 )
 def test_dropped_resource_limit_is_listed(tmp_path: Path, body: dict[str, Any], key: str) -> None:
-    assert f"the copy runs without {key}." in copy(tmp_path, body)[1]
+    assert f"the copy runs without {key}." in make_service_copy(tmp_path, body)[1]

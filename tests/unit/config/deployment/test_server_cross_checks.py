@@ -10,16 +10,16 @@ import pytest
 
 from pytest_rmqha.config.deployment.loader import load_deployment
 from pytest_rmqha.errors import UserInputError
-from tests.unit.config.deployment.test_servers import (
+from tests.support.server_folders import (
+    BALANCER_PAIR,
     BROKERS,
     DISCOVERY,
     HOSTS,
     NET,
-    PAIR,
     get_addresses,
-    load,
     make_haproxy,
     make_keepalived,
+    write_and_load,
 )
 
 STREAM = (
@@ -35,7 +35,7 @@ def make_console(servers=BROKERS, port=15672):
 
 def refuse(folder, files):
     with pytest.raises(UserInputError) as caught:
-        load(folder, files)
+        write_and_load(folder, files)
     return str(caught.value)
 
 
@@ -55,18 +55,18 @@ def get_brokers(deployment):
     ],
 )
 def test_brokers_behind_another_port_get_the_proxys_addresses(tmp_path, port, files):
-    assert get_brokers(load(tmp_path, {"haproxy.cfg": make_console(port=port), **files})) == BROKERS
+    assert get_brokers(write_and_load(tmp_path, {"haproxy.cfg": make_console(port=port), **files})) == BROKERS
 
 
 def test_named_brokers_are_paired_with_management_servers(tmp_path):
     roles = "roles: {a: broker, b: broker, c: broker}"
-    found = load(tmp_path, {"haproxy.cfg": make_console(), "rmqha.yaml": roles})
+    found = write_and_load(tmp_path, {"haproxy.cfg": make_console(), "rmqha.yaml": roles})
     assert get_brokers(found) == dict(zip("abc", BROKERS.values(), strict=True))
 
 
 def test_servers_of_other_services_are_not_brokers(tmp_path):
     more = make_console({"mosquitto": f"{NET}.7"}, 1883)
-    assert get_brokers(load(tmp_path, {"haproxy.cfg": make_haproxy(more=more)})) == BROKERS
+    assert get_brokers(write_and_load(tmp_path, {"haproxy.cfg": make_haproxy(more=more)})) == BROKERS
 
 
 @pytest.mark.parametrize(
@@ -82,13 +82,13 @@ def test_further_servers_are_named_with_roles_that_work(tmp_path, files, role, c
     assert re.search(rf"{NET}.7 \(\S+haproxy.cfg:\d+\), spare \(", message)
 
     roles = re.search(r"roles: \{.*?\}", message)[0].replace("broker", role)
-    brokers = get_brokers(load(tmp_path, {"rmqha.yaml": roles}))
+    brokers = get_brokers(write_and_load(tmp_path, {"rmqha.yaml": roles}))
     assert len(brokers) == count and BROKERS.items() <= brokers.items()
 
 
 def test_a_disabled_server_needs_no_broker(tmp_path):
     files = {"rabbitmq.conf": DISCOVERY, "haproxy.cfg": make_haproxy({**BROKERS, "x": f"{NET}.7:5672 disabled"})}
-    assert get_brokers(load(tmp_path, files)) == BROKERS
+    assert get_brokers(write_and_load(tmp_path, files)) == BROKERS
 
 
 @pytest.mark.parametrize(
@@ -111,7 +111,7 @@ def test_peers_and_servers_without_a_member_are_named(tmp_path, files, message):
     ("hosts", "domain"), [(HOSTS, "example.org"), (re.sub(r"mq\d", r"\g<0>.corp.test", HOSTS), "corp.test")]
 )
 def test_long_node_names_get_a_domain(tmp_path, hosts, domain):
-    found = load(tmp_path, {**PAIR, "hosts": hosts, "rabbitmq-env.conf": "USE_LONGNAME=true"})
+    found = write_and_load(tmp_path, {**BALANCER_PAIR, "hosts": hosts, "rabbitmq-env.conf": "USE_LONGNAME=true"})
 
     assert [broker.hostname for broker in found.topology.brokers] == [f"{name}.{domain}" for name in BROKERS]
     assert any("no file states a domain" in text for text in found.assumptions) == (domain == "example.org")
@@ -120,17 +120,25 @@ def test_long_node_names_get_a_domain(tmp_path, hosts, domain):
 @pytest.mark.parametrize(
     ("files", "text", "message"),
     [
-        (PAIR, "roles:\n  mq03: ignore", "rmqha.yaml:2: got mq03.*write mq3"),
+        (BALANCER_PAIR, "roles:\n  mq03: ignore", "rmqha.yaml:2: got mq03.*write mq3"),
         ({"rabbitmq.conf": DISCOVERY}, "roles:\n  edge: proxy", "rmqha.yaml:2: got edge: proxy"),
-        ({f"site/{name}": text for name, text in PAIR.items()}, "roles: {site: ignore}", "rmqha.yaml:1: got site"),
-        (PAIR, "hosts:\n  mq11:", "rmqha.yaml:2: got mq11"),
-        (PAIR, "hosts:\n  lb1:\n    address: 127.0.0.1", "address of lb1 in rmqha.yaml:3"),
-        (PAIR, "hosts:\n  mq1: {interface: a}\n  MQ1: {interface: b}", "interface of MQ1 in rmqha.yaml:3"),
-        (PAIR, f"\nvip: {NET}.7", "vip in rmqha.yaml:2"),
-        (PAIR, "\nentry_port: 5672", "entry_port in rmqha.yaml:2: got 5672; expected 5670"),
+        (
+            {f"site/{name}": text for name, text in BALANCER_PAIR.items()},
+            "roles: {site: ignore}",
+            "rmqha.yaml:1: got site",
+        ),
+        (BALANCER_PAIR, "hosts:\n  mq11:", "rmqha.yaml:2: got mq11"),
+        (BALANCER_PAIR, "hosts:\n  lb1:\n    address: 127.0.0.1", "address of lb1 in rmqha.yaml:3"),
+        (BALANCER_PAIR, "hosts:\n  mq1: {interface: a}\n  MQ1: {interface: b}", "interface of MQ1 in rmqha.yaml:3"),
+        (BALANCER_PAIR, f"\nvip: {NET}.7", "vip in rmqha.yaml:2"),
+        (BALANCER_PAIR, "\nentry_port: 5672", "entry_port in rmqha.yaml:2: got 5672; expected 5670"),
         ({"rabbitmq.conf": DISCOVERY}, "entry_port: 5670", "rmqha.yaml:1: got 5670; expected 5672"),
         ({"nginx.conf": STREAM}, "entry_port: 5000", "rmqha.yaml:1: got 5000; expected 5670"),
-        (PAIR, "roles: {a: x, b: y}\nhosts: {c: {address: v, interface: w w}}", "(?s)got x.*got y.*got v.*got w w"),
+        (
+            BALANCER_PAIR,
+            "roles: {a: x, b: y}\nhosts: {c: {address: v, interface: w w}}",
+            "(?s)got x.*got y.*got v.*got w w",
+        ),
     ],
 )
 def test_a_key_without_effect_is_an_error_with_its_line(tmp_path, files, text, message):
@@ -139,15 +147,17 @@ def test_a_key_without_effect_is_an_error_with_its_line(tmp_path, files, text, m
 
 @pytest.mark.parametrize("text", ["entry_port: 5670", "roles: {old: ignore}", "roles: {lb1: proxy, mq1: broker}"])
 def test_a_key_may_repeat_what_is_derived(tmp_path, text):
-    derived = load(tmp_path, {**PAIR, "old/haproxy.cfg": make_haproxy()})
-    assert get_addresses(load(tmp_path, {"rmqha.yaml": text})) == get_addresses(derived)
+    derived = write_and_load(tmp_path, {**BALANCER_PAIR, "old/haproxy.cfg": make_haproxy()})
+    assert get_addresses(write_and_load(tmp_path, {"rmqha.yaml": text})) == get_addresses(derived)
 
 
 def test_keys_apply_under_any_name_of_a_host(tmp_path):
-    files = {**PAIR, "haproxy.cfg": make_haproxy({name: name for name in BROKERS}), "lb2/etc/hostname": "edge"}
+    files = {**BALANCER_PAIR, "haproxy.cfg": make_haproxy({name: name for name in BROKERS}), "lb2/etc/hostname": "edge"}
     text = f"roles: {{edge: ignore}}\nhosts: {{MQ1.corp.test: {{address: {NET}.8}}}}"
 
-    addresses = get_addresses(load(tmp_path, {**files, "lb3/keepalived.conf": make_keepalived(), "rmqha.yaml": text}))
+    addresses = get_addresses(
+        write_and_load(tmp_path, {**files, "lb3/keepalived.conf": make_keepalived(), "rmqha.yaml": text})
+    )
     assert (addresses["mq1"], [*addresses][3:]) == (f"{NET}.8", ["lb1", "lb3"])
 
 
@@ -175,7 +185,7 @@ def pack(path, files):
         ("files of {}.tgz", "{}/etc/rabbitmq/rabbitmq.conf"),
     ],
 )
-@pytest.mark.parametrize("others", [{}, PAIR])
+@pytest.mark.parametrize("others", [{}, BALANCER_PAIR])
 def test_archives_are_named_with_a_command_that_leads_to_a_plan(tmp_path, archive, inside, others):
     for name in BROKERS:
         pack(tmp_path / archive.format(name), {inside.format(name): f"# {name}\n{DISCOVERY}"})
@@ -195,8 +205,8 @@ def test_other_archives_are_named_or_skipped(tmp_path):
     pack(tmp_path / "tools.tgz", {"a/.cache/haproxy.cfg": ""})
     pack(tmp_path / "lb3.zip", {"keepalived.conf": make_keepalived()})
 
-    assert re.search(r"got archives \(lb3.zip\).*unzip", refuse(tmp_path, {**PAIR, "lb4.7z": "7z"}))
-    found = load(tmp_path, {"rmqha.yaml": "roles: {lb3: ignore}"})
+    assert re.search(r"got archives \(lb3.zip\).*unzip", refuse(tmp_path, {**BALANCER_PAIR, "lb4.7z": "7z"}))
+    found = write_and_load(tmp_path, {"rmqha.yaml": "roles: {lb3: ignore}"})
     assert re.findall(r"The archive (\S+) is not read", " ".join(found.assumptions)) == [
         "backup-2020.tgz",
         "config.tgz",
@@ -219,7 +229,7 @@ def test_nginx_never_includes_the_default_site_of_the_image(tmp_path, directive,
     if own_site:
         files["a/etc/nginx/conf.d/default.conf"] = own_site
 
-    deployment = load(tmp_path, files)
+    deployment = write_and_load(tmp_path, files)
 
     contents = {file.target: file.content for file in deployment.services["a"].files}
     assert contents.get("/etc/nginx/conf.d/default.conf") == expected
@@ -231,7 +241,7 @@ def test_nginx_gets_files_that_the_official_image_can_load(tmp_path):
     modules = "load_module modules/ngx_stream_module.so;\nload_module /usr/lib64/ngx_stream_js_module.so; # js\n"
     main = f"user http;\nload_module ngx_mail_module.so; events {{}}\n# load_module a.so;\n{STREAM}js_import a.js;\n"
 
-    found = load(tmp_path, {"a/etc/nginx/nginx.conf": main, "a/etc/nginx/modules-enabled/50.conf": modules})
+    found = write_and_load(tmp_path, {"a/etc/nginx/nginx.conf": main, "a/etc/nginx/modules-enabled/50.conf": modules})
 
     assert {file.name: file.lines[:3] for file in found.services["a"].files} == {
         "nginx.conf": ["", " events {}", "# load_module a.so;"],

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Mapping
 from pathlib import Path
 
 import pytest
@@ -14,50 +13,24 @@ from pytest_rmqha.config.source.config_file import ConfigFile
 from pytest_rmqha.config.source.deployment import Deployment
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.topology import BY_DISCOVERY, BY_OPERATOR
+from tests.support.server_folders import (
+    BALANCER_PAIR,
+    BROKERS,
+    DISCOVERY,
+    HOSTS,
+    NET,
+    get_addresses,
+    make_haproxy,
+    make_keepalived,
+    write_and_load,
+)
 
-NET = "198.18.7"
-BROKERS = {f"mq{n}": f"{NET}.{n}0" for n in (1, 2, 3)}
-HOSTS = "".join(f"{address} {name}\n" for name, address in BROKERS.items())
-DISCOVERY = "".join(f"cluster_formation.classic_config.nodes.{n} = rabbit@mq{n}\n" for n in (1, 2, 3))
 EXPORT = json.dumps({"rabbit_version": "3.12.4", "vhosts": [{"name": "shop"}]})
 NONLOCAL = "net.ipv4.ip_nonlocal_bind"
 
 
-def make_haproxy(servers: Mapping[str, str] = BROKERS, bind: str = "*:5670", more: str = "") -> str:
-    lines = "".join(f"  server {name} {at if ':' in at else at + ':5672'} check\n" for name, at in servers.items())
-    return f"{more}\nlisten amqp\n  bind {bind}\n{lines}"
-
-
-def make_keepalived(priority: int = 100, more: str = "", vip: str = f"{NET}.99") -> str:
-    return (
-        f"vrrp_instance a {{\n interface ens3\n priority {priority}\n {more}\n virtual_ipaddress {{\n {vip}\n }}\n}}\n"
-    )
-
-
-PAIR = {
-    "haproxy.cfg": make_haproxy(),
-    "lb1/keepalived.conf": make_keepalived(),
-    "lb2/keepalived.conf": make_keepalived(90),
-}
-
-
-def load(folder: Path, files: Mapping[str, str | Path]) -> Deployment:
-    """Write the files, with a link for each Path, and load them."""
-    for name, content in files.items():
-        (folder / name).parent.mkdir(parents=True, exist_ok=True)
-        if isinstance(content, Path):
-            (folder / name).symlink_to(content)
-        else:
-            (folder / name).write_text(content, encoding="utf-8")
-    return load_deployment(folder)
-
-
 def get_files(deployment: Deployment, service: str) -> dict[str, ConfigFile]:
     return {file.target: file for file in deployment.services[service].files}
-
-
-def get_addresses(deployment: Deployment) -> dict[str, str]:
-    return {member.service: member.address for member in deployment.topology.members}
 
 
 @pytest.mark.parametrize("layout", ["{}/etc/", "{}/", "hosts/{}/etc/"])
@@ -71,7 +44,7 @@ def test_layout_with_one_folder_per_host_is_imported(tmp_path: Path, layout: str
         files[layout.format(name) + "keepalived/keepalived.conf"] = make_keepalived(vip=f"{NET}.99/22")
         files[layout.format(name) + "hosts"] = f"{HOSTS}{NET}.1 lb1\n198.18.9.2 lb2\n"
 
-    found = load(tmp_path, files)
+    found = write_and_load(tmp_path, files)
 
     topology = found.topology
     assert get_addresses(found) == {**BROKERS, "lb1": f"{NET}.1", "lb2": "198.18.9.2"}
@@ -84,7 +57,7 @@ def test_layout_with_one_folder_per_host_is_imported(tmp_path: Path, layout: str
 
 
 def test_brokers_without_files_get_only_the_management_plugin(tmp_path: Path) -> None:
-    found = load(tmp_path, {"haproxy.cfg": make_haproxy(bind=f"{NET}.5:5672")})
+    found = write_and_load(tmp_path, {"haproxy.cfg": make_haproxy(bind=f"{NET}.5:5672")})
 
     assert get_addresses(found) == {**BROKERS, "proxy": f"{NET}.5"}
     assert [file.content for file in found.services["mq1"].files] == [b"[rabbitmq_management].\n"]
@@ -95,7 +68,7 @@ def test_brokers_without_files_get_only_the_management_plugin(tmp_path: Path) ->
 def test_proxies_share_the_hosts_of_brokers(tmp_path: Path) -> None:
     files = {f"{name}/keepalived.conf": make_keepalived() for name in ("mq1", "mq2")}
 
-    found = load(tmp_path, {**files, "haproxy.cfg": make_haproxy({f"s{name}": name for name in BROKERS})})
+    found = write_and_load(tmp_path, {**files, "haproxy.cfg": make_haproxy({f"s{name}": name for name in BROKERS})})
 
     assert describe(found).rows == (
         ("mq1", f"{NET}.11", "ens3", "RabbitMQ, HAProxy, keepalived (mq1-proxy)"),
@@ -119,7 +92,7 @@ def test_proxies_share_the_hosts_of_brokers(tmp_path: Path) -> None:
 def test_flat_keepalived_files_are_placed_by_their_peers(tmp_path: Path, names: tuple[str, str]) -> None:
     texts = [make_keepalived(n, f"unicast_peer {{\n{NET}.{30 - n}\n}}") for n in (10, 20)]
 
-    found = load(tmp_path, {"haproxy.cfg": make_haproxy(), **dict(zip(names, texts, strict=True))})
+    found = write_and_load(tmp_path, {"haproxy.cfg": make_haproxy(), **dict(zip(names, texts, strict=True))})
 
     files = [get_files(found, name)["/etc/keepalived/keepalived.conf"] for name in ("mq1-proxy", "mq2-proxy")]
     assert [(file.name, file.text) for file in files] == [("keepalived.conf", text) for text in texts]
@@ -127,7 +100,7 @@ def test_flat_keepalived_files_are_placed_by_their_peers(tmp_path: Path, names: 
 
 @pytest.mark.parametrize("copy", ["keepalived.conf.backup", "keepalived.conf.bak", "old/keepalived.conf"])
 def test_an_old_copy_is_not_a_second_proxy(tmp_path: Path, copy: str) -> None:
-    found = load(
+    found = write_and_load(
         tmp_path, {"haproxy.cfg": make_haproxy(), **dict.fromkeys(("keepalived.conf", copy), make_keepalived())}
     )
 
@@ -137,7 +110,7 @@ def test_an_old_copy_is_not_a_second_proxy(tmp_path: Path, copy: str) -> None:
 def test_one_keepalived_file_names_its_hosts(tmp_path: Path) -> None:
     text = make_keepalived(more=f"@a unicast_src_ip {NET}.3\n@b unicast_src_ip {NET}.4")
 
-    found = load(tmp_path, {"haproxy.cfg": make_haproxy(), "keepalived.conf": text})
+    found = write_and_load(tmp_path, {"haproxy.cfg": make_haproxy(), "keepalived.conf": text})
 
     assert get_addresses(found) == {**BROKERS, "a": f"{NET}.3", "b": f"{NET}.4"}
 
@@ -150,7 +123,7 @@ def test_classic_settings_with_long_names_are_shared(tmp_path: Path, place: str)
         f"{place}rabbitmq-env.conf": "USE_LONGNAME=true\nMNESIA_BASE=/data/mq\n",
     }
 
-    found = load(tmp_path, {**files, "haproxy.cfg": make_haproxy()})
+    found = write_and_load(tmp_path, {**files, "haproxy.cfg": make_haproxy()})
 
     assert {b.hostname: b.address for b in found.topology.brokers} == {
         f"{n}.example.org": a for n, a in BROKERS.items()
@@ -164,8 +137,8 @@ def test_a_mistyped_server_gets_no_broker(tmp_path: Path, files: dict[str, str])
     haproxy = make_haproxy({**BROKERS, "mq3": f"{NET}.33"})
 
     with pytest.raises(UserInputError, match=rf"got {NET}.33 \(\S+lb2/haproxy.cfg:6\)"):
-        load(tmp_path, {**files, "lb2/haproxy.cfg": haproxy})
-    found = load(tmp_path, {"rmqha.yaml": f"roles: {{{NET}.33: ignore}}"})
+        write_and_load(tmp_path, {**files, "lb2/haproxy.cfg": haproxy})
+    found = write_and_load(tmp_path, {"rmqha.yaml": f"roles: {{{NET}.33: ignore}}"})
 
     assert {broker.service: broker.address for broker in found.topology.brokers} == BROKERS
     assert any(f"{NET}.33 is none of the brokers" in text for text in found.assumptions)
@@ -174,21 +147,21 @@ def test_a_mistyped_server_gets_no_broker(tmp_path: Path, files: dict[str, str])
 def test_servers_with_other_labels_are_paired_in_order(tmp_path: Path) -> None:
     haproxy = make_haproxy({f"node{name[-1]}": address for name, address in BROKERS.items()})
 
-    found = load(tmp_path, {"haproxy.cfg": haproxy, "rabbitmq.conf": DISCOVERY})
+    found = write_and_load(tmp_path, {"haproxy.cfg": haproxy, "rabbitmq.conf": DISCOVERY})
 
     assert {broker.service: broker.address for broker in found.topology.brokers} == BROKERS
     assert sum("matched by their order" in text for text in found.assumptions) == 3
 
 
 def test_settings_at_a_stated_path_are_the_main_file(tmp_path: Path) -> None:
-    found = load(tmp_path, {"rabbitmq-env.conf": "CONFIG_FILE=/opt/mq/bus\n", "bus.conf": DISCOVERY})
+    found = write_and_load(tmp_path, {"rabbitmq-env.conf": "CONFIG_FILE=/opt/mq/bus\n", "bus.conf": DISCOVERY})
 
     assert get_files(found, "mq1")["/opt/mq/bus.conf"].name == "rabbitmq.conf"
     assert describe(found).entry_point.startswith("list of brokers: mq1 (198.18.60.11), mq2")
 
 
 def test_the_management_plugin_is_added_beside_the_users_file(tmp_path: Path) -> None:
-    found = load(tmp_path, {"rabbitmq.conf": DISCOVERY, "enabled_plugins": "[rabbitmq_shovel]."})
+    found = write_and_load(tmp_path, {"rabbitmq.conf": DISCOVERY, "enabled_plugins": "[rabbitmq_shovel]."})
 
     plugins = [(file.target, file.text) for file in found.services["mq1"].files if file.name == "enabled_plugins"]
     assert plugins == [("/run/rmqha/enabled_plugins", "[rabbitmq_shovel,rabbitmq_management].\n")]
@@ -199,20 +172,22 @@ def test_the_management_plugin_is_added_beside_the_users_file(tmp_path: Path) ->
     ("text", "expected"), [("% none", "[rabbitmq_management].\n"), ("[rabbitmq_shovel", "[rabbitmq_shovel")]
 )
 def test_a_plugin_list_is_completed_but_not_repaired(tmp_path: Path, text: str, expected: str) -> None:
-    found = load(tmp_path, {"rabbitmq.conf": DISCOVERY, "enabled_plugins": text})
+    found = write_and_load(tmp_path, {"rabbitmq.conf": DISCOVERY, "enabled_plugins": text})
 
     assert [file.text for file in found.services["mq1"].files if file.name == "enabled_plugins"] == [expected]
 
 
 def test_a_script_that_sets_policies_is_named_until_there_is_an_export(tmp_path: Path) -> None:
-    files = {**PAIR, "ha.sh": "rabbitmqctl set_policy p . {}", "board.json": '{"rabbitmq_version": true}'}
+    files = {**BALANCER_PAIR, "ha.sh": "rabbitmqctl set_policy p . {}", "board.json": '{"rabbitmq_version": true}'}
 
-    assert load(tmp_path, files).skipped_setup == ("ha.sh",)
-    assert load(tmp_path, {"export.json": EXPORT}).skipped_setup == ()
+    assert write_and_load(tmp_path, files).skipped_setup == ("ha.sh",)
+    assert write_and_load(tmp_path, {"export.json": EXPORT}).skipped_setup == ()
 
 
 def test_definitions_that_load_at_boot_are_not_imported_again(tmp_path: Path) -> None:
-    found = load(tmp_path, {"rabbitmq.conf": f"{DISCOVERY}load_definitions = /etc/rabbitmq/a.json", "a.json": EXPORT})
+    found = write_and_load(
+        tmp_path, {"rabbitmq.conf": f"{DISCOVERY}load_definitions = /etc/rabbitmq/a.json", "a.json": EXPORT}
+    )
 
     assert (found.imported, found.version) == (None, "3.12.4")
     assert "/etc/rabbitmq/a.json" in get_files(found, "mq1")
@@ -229,7 +204,7 @@ def test_definitions_that_load_at_boot_are_not_imported_again(tmp_path: Path) ->
 def test_nonlocal_bind_is_assumed_only_without_sysctl_files(
     tmp_path: Path, files: dict[str, str], expected: object
 ) -> None:
-    found = load(tmp_path, {**PAIR, "haproxy.cfg": make_haproxy(bind=f"{NET}.99:5672"), **files})
+    found = write_and_load(tmp_path, {**BALANCER_PAIR, "haproxy.cfg": make_haproxy(bind=f"{NET}.99:5672"), **files})
 
     assert found.topology.hosts[-1].sysctls == expected
     assert any(NONLOCAL in text for text in found.assumptions) == (not files)
@@ -238,14 +213,19 @@ def test_nonlocal_bind_is_assumed_only_without_sysctl_files(
 def test_the_vip_is_the_one_that_leads_to_amqp(tmp_path: Path) -> None:
     files = {"keepalived.conf": make_keepalived(vip=f"{NET}.98\n{NET}.99")}
 
-    assert load(tmp_path, {**files, "haproxy.cfg": make_haproxy(bind=f"{NET}.99:5672")}).topology.vip == f"{NET}.99"
+    assert (
+        write_and_load(tmp_path, {**files, "haproxy.cfg": make_haproxy(bind=f"{NET}.99:5672")}).topology.vip
+        == f"{NET}.99"
+    )
 
 
 def test_haproxy_gets_its_folders_variables_and_names(tmp_path: Path) -> None:
     more = "global\n chroot /srv/jail\n stats socket /var/run/lb/s\n pidfile /tmp/p\nlisten web\n server w web1:80"
     haproxy = make_haproxy({**BROKERS, "mq3": "${THIRD}"}, more=more)
 
-    found = load(tmp_path, {"a/etc/haproxy/haproxy.cfg": haproxy, "a/etc/default/haproxy": f'THIRD="{NET}.30"\n'})
+    found = write_and_load(
+        tmp_path, {"a/etc/haproxy/haproxy.cfg": haproxy, "a/etc/default/haproxy": f'THIRD="{NET}.30"\n'}
+    )
 
     assert [*get_files(found, "a")] == ["/etc/haproxy/haproxy.cfg", "/srv/jail/", "/run/lb/"]
     assert found.topology.balancers[0].environment == (("THIRD", f"{NET}.30"),)
@@ -256,7 +236,7 @@ def test_haproxy_gets_its_folders_variables_and_names(tmp_path: Path) -> None:
 def test_nginx_is_opaque(tmp_path: Path) -> None:
     nginx = "stream {\n upstream a {\n server mq1:5672;\n server mq2:5672;\n # server mq9:5672;\n }\n}\n"
 
-    found = load(tmp_path, {"nginx.conf": nginx, "rmqha.yaml": "entry_port: 5000"})
+    found = write_and_load(tmp_path, {"nginx.conf": nginx, "rmqha.yaml": "entry_port: 5000"})
 
     topology = found.topology
     assert ([*found.services], [*get_files(found, "proxy")]) == (["mq1", "mq2", "proxy"], ["/etc/nginx/nginx.conf"])
@@ -282,7 +262,7 @@ def test_only_what_the_programs_read_is_taken_from_a_whole_etc(tmp_path: Path, e
         **{f"ssl/certs/{n}.pem": "x" for n in range(2100)},
     }
 
-    found = load(tmp_path / "site", {etc + name: content for name, content in files.items()})
+    found = write_and_load(tmp_path / "site", {etc + name: content for name, content in files.items()})
 
     assert get_files(found, "edge").keys() == {
         *("/etc/haproxy/haproxy.cfg", "/etc/ssl/private/lb.pem"),
@@ -294,7 +274,7 @@ def test_only_what_the_programs_read_is_taken_from_a_whole_etc(tmp_path: Path, e
 def test_overrides_state_what_the_files_do_not(tmp_path: Path) -> None:
     text = f"version: 3.10\nroles: {{a: broker, b: broker}}\nhosts:\n  b: {{address: {NET}.8, interface: bond0}}\n"
 
-    found = load(tmp_path, {"rabbitmq.conf": "heartbeat = 5\n", "rmqha.yaml": text})
+    found = write_and_load(tmp_path, {"rabbitmq.conf": "heartbeat = 5\n", "rmqha.yaml": text})
 
     assert [row[:3] for row in describe(found).rows] == [("a", f"{NET}.11", "eth0"), ("b", f"{NET}.8", "bond0")]
     assert (found.version, found.ignored) == ("3.10", ())
@@ -304,21 +284,30 @@ def test_overrides_state_what_the_files_do_not(tmp_path: Path) -> None:
     ("files", "message"),
     [
         ({"rabbitmq.config": "[{rabbit,\n[}]."}, r"^\S*rabbitmq.config:2: got a file that could not be parsed"),
-        ({**PAIR, "rabbitmq.conf": "cluster_formation.peer_discovery_backend = aws"}, "peer discovery in .*got aws"),
+        (
+            {**BALANCER_PAIR, "rabbitmq.conf": "cluster_formation.peer_discovery_backend = aws"},
+            "peer discovery in .*got aws",
+        ),
         ({"notes.txt": ""}, "nothing recognisable .notes.txt"),
         ({"rabbitmq.conf": "heartbeat = 5"}, "no file that names a broker.*roles:"),
-        ({**PAIR, "roles/mq/rabbitmq.conf.j2": ""}, "templates.*ansible GROUP .* -m template"),
+        ({**BALANCER_PAIR, "roles/mq/rabbitmq.conf.j2": ""}, "templates.*ansible GROUP .* -m template"),
         ({"haproxy.cfg": "listen a\n server <%= @name %>:5672"}, "templates .haproxy.cfg.*rsync"),
         ({"mq.yaml": "kind: RabbitmqCluster\n"}, "Kubernetes is not tested.*rabbitmq.conf"),
         ({"Chart.yaml": "name: a", "files/rabbitmq.conf": "a = {{ .Values.a }}"}, "Kubernetes is not tested"),
         ({"rabbitmq.conf": DISCOVERY, "keepalived.conf": make_keepalived()}, "keepalived on a host without"),
-        ({**PAIR, "lb2/keepalived.conf": make_keepalived(vip=f"{NET}.99 dev ens4")}, "of lb2: got ens3 and ens4"),
-        ({**PAIR, "rabbitmq.conf": Path("/nowhere/rabbitmq.conf")}, "broken or leads out of the folder"),
-        ({**PAIR, "mq1/etc/rabbitmq": Path("/nowhere")}, "etc/rabbitmq: got a link that is broken"),
-        ({**PAIR, "a.json": EXPORT, "b.json": EXPORT + " "}, "a.json, b.json.*definitions: FILE"),
-        ({**PAIR, "a.json": EXPORT[:-5]}, "a.json: got invalid JSON"),
-        ({**PAIR, "rabbitmq-env.conf": "CONFIG_FILE=/opt/bus"}, "CONFIG_FILE in .*got /opt/bus"),
-        ({**PAIR, "rmqha.yaml": f"vip: {NET}.7\nhosts: {{mq11: {{}}}}"}, "(?s)keepalived manages.*Also.*write mq1"),
+        (
+            {**BALANCER_PAIR, "lb2/keepalived.conf": make_keepalived(vip=f"{NET}.99 dev ens4")},
+            "of lb2: got ens3 and ens4",
+        ),
+        ({**BALANCER_PAIR, "rabbitmq.conf": Path("/nowhere/rabbitmq.conf")}, "broken or leads out of the folder"),
+        ({**BALANCER_PAIR, "mq1/etc/rabbitmq": Path("/nowhere")}, "etc/rabbitmq: got a link that is broken"),
+        ({**BALANCER_PAIR, "a.json": EXPORT, "b.json": EXPORT + " "}, "a.json, b.json.*definitions: FILE"),
+        ({**BALANCER_PAIR, "a.json": EXPORT[:-5]}, "a.json: got invalid JSON"),
+        ({**BALANCER_PAIR, "rabbitmq-env.conf": "CONFIG_FILE=/opt/bus"}, "CONFIG_FILE in .*got /opt/bus"),
+        (
+            {**BALANCER_PAIR, "rmqha.yaml": f"vip: {NET}.7\nhosts: {{mq11: {{}}}}"},
+            "(?s)keepalived manages.*Also.*write mq1",
+        ),
         ({"haproxy.cfg": make_haproxy({"a": "127.0.0.1:5672", "b": "127.0.0.1:5673"})}, "one broker on each host"),
         ({"haproxy.cfg": make_haproxy({"a": "mq1:5671"})}, "add the broker's rabbitmq.conf"),
         ({"a/haproxy.cfg": make_haproxy(), "b/haproxy.cfg": make_haproxy({"x": "x", "y": "y"})}, "no broker in common"),
@@ -327,7 +316,7 @@ def test_overrides_state_what_the_files_do_not(tmp_path: Path) -> None:
 )
 def test_refusals_say_what_to_do(tmp_path: Path, files: dict[str, str | Path], message: str) -> None:
     with pytest.raises(UserInputError, match=message):
-        load(tmp_path, files)
+        write_and_load(tmp_path, files)
 
 
 def test_a_compose_file_may_be_named_directly(tmp_path: Path) -> None:
@@ -344,7 +333,7 @@ def test_advice_renders_the_broker_settings(tmp_path: Path, name: str) -> None:
     templates = ["cache/haproxy.cfg.j2", "mq/rabbitmq-env.conf.j2", f"mq/{name}.j2"]
 
     with pytest.raises(UserInputError) as caught:
-        load(tmp_path, dict.fromkeys(templates, ""))
+        write_and_load(tmp_path, dict.fromkeys(templates, ""))
 
     assert f'src=mq/{name}.j2 dest="rendered/{{{{ inventory_hostname }}}}/{name}"' in str(caught.value)
     assert "version: SERIES" in str(caught.value)
@@ -368,7 +357,7 @@ CLIENT = "kind: Deployment\nspec: {replicas: 7, template: {spec: {containers: [{
 )
 def test_advice_for_kubernetes_keeps_the_replicas(tmp_path: Path, text: str, count: int) -> None:
     with pytest.raises(UserInputError) as caught:
-        load(tmp_path, {"mq.yaml": text})
+        write_and_load(tmp_path, {"mq.yaml": text})
 
     message = str(caught.value)
     assert message.count(": broker") == (count or 1)
@@ -382,7 +371,7 @@ def test_unread_haproxy_files_with_servers_are_named(tmp_path: Path, vip: dict[s
     files = {"rabbitmq.conf": DISCOVERY, f"{folder}/haproxy.cfg": "defaults\n mode tcp\n", **vip}
 
     with pytest.raises(UserInputError, match=rf"^[^\n]*{folder}/services\.d/mq\.cfg.*{folder}/conf\.d"):
-        load(tmp_path, {**files, f"{folder}/services.d/mq.cfg": make_haproxy()})
+        write_and_load(tmp_path, {**files, f"{folder}/services.d/mq.cfg": make_haproxy()})
 
     (tmp_path / folder / "services.d").rename(tmp_path / folder / "conf.d")
     assert len(load_deployment(tmp_path).topology.balancers) == 1
@@ -391,4 +380,4 @@ def test_unread_haproxy_files_with_servers_are_named(tmp_path: Path, vip: dict[s
 def test_old_haproxy_files_do_not_make_a_proxy(tmp_path: Path) -> None:
     files = {"rabbitmq.conf": DISCOVERY, "haproxy.cfg": "defaults\n", "old/mq.cfg": make_haproxy()}
 
-    assert not load(tmp_path, files).topology.balancers
+    assert not write_and_load(tmp_path, files).topology.balancers

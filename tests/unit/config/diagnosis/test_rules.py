@@ -14,7 +14,7 @@ from pytest_rmqha.config.source.config_file import MemberFiles
 from tests.mutation.edits import Edit, Replaced, write_edited
 from tests.mutation.mutant import write_reference
 from tests.mutation.mutants import BY_ID
-from tests.unit.config.diagnosis.test_suspects import told
+from tests.support.suspect_lines import describe_suspects
 
 CONF, CFG, OBJECTS, TERMS = "rabbitmq.conf", "haproxy.cfg", "definitions.json", "advanced.config"
 BALANCERS = ("lb1/keepalived.conf", "lb2/keepalived.conf")
@@ -36,13 +36,13 @@ def in_all(old: str, new: str) -> tuple[Edit, ...]:
 
 
 def told_of(measure: str, edits: tuple[Edit, ...], place: Path) -> str:
-    return told(measure, write_edited(write_reference("3.10", place / "sound"), place / "config", edits))
+    return describe_suspects(measure, write_edited(write_reference("3.10", place / "sound"), place / "config", edits))
 
 
 def test_the_reference_has_no_suspect(tmp_path: Path) -> None:
     folder = write_reference("3.10", tmp_path / "config")
 
-    assert {measure for measure in RULES if told(measure, folder)} == ALWAYS
+    assert {measure for measure in RULES if describe_suspects(measure, folder)} == ALWAYS
 
 
 @pytest.mark.parametrize(
@@ -171,7 +171,7 @@ def test_pattern_that_excludes_only_internal_names_is_not_suspect(pattern: str, 
     folder = with_definitions(tmp_path, {"policies": [policy]})
 
     for measure in ("replicas", "policy"):
-        assert ('"pattern": ' in told(measure, folder)) is is_told
+        assert ('"pattern": ' in describe_suspects(measure, folder)) is is_told
 
 
 @pytest.mark.parametrize("queues", [[], [{"vhost": "/", "name": "orders", "durable": True}]])
@@ -184,8 +184,10 @@ def test_an_operator_policy_is_not_named_for_the_policy_that_leaves_out_a_queue(
     folder = with_definitions(tmp_path, {"parameters": [operators], "policies": [policy], "queues": queues})
 
     for measure in ("replicas", "policy"):
-        assert '"pattern": "^ha" (' in told(measure, folder)
-        assert "^tmp" not in told(measure, folder) and "quorum_queues" not in told(measure, folder)
+        assert '"pattern": "^ha" (' in describe_suspects(measure, folder)
+        assert "^tmp" not in describe_suspects(measure, folder) and "quorum_queues" not in describe_suspects(
+            measure, folder
+        )
 
 
 def test_a_policy_that_makes_no_mirrors_is_not_named_for_a_queue_that_it_does_not_reach(tmp_path: Path) -> None:
@@ -194,8 +196,8 @@ def test_a_policy_that_makes_no_mirrors_is_not_named_for_a_queue_that_it_does_no
     queue = {"vhost": "/", "name": "orders", "durable": True}
     folder = with_definitions(tmp_path, {"policies": [limits, policy], "queues": [queue]})
 
-    assert '"pattern": "^ha" (' in told("policy", folder)
-    assert "^tmp" not in told("policy", folder)
+    assert '"pattern": "^ha" (' in describe_suspects("policy", folder)
+    assert "^tmp" not in describe_suspects("policy", folder)
 
 
 @pytest.mark.parametrize(
@@ -214,13 +216,14 @@ def test_guest_access_is_suspect_only_if_the_user_exists(
     folder = with_definitions(tmp_path, body, f"{conf}loopback_users.guest = false\n")
 
     assert (
-        "loopback_users.guest = false (allows remote login as the default user" in told("open doors", folder)
+        "loopback_users.guest = false (allows remote login as the default user"
+        in describe_suspects("open doors", folder)
     ) is is_told
 
 
 def test_a_broker_without_definitions_makes_the_default_user(tmp_path: Path) -> None:
     (tmp_path / CONF).write_text("loopback_users = none\n")
-    assert "loopback_users = none (allows remote login as the default user" in told("open doors", tmp_path)
+    assert "loopback_users = none (allows remote login as the default user" in describe_suspects("open doors", tmp_path)
 
 
 def test_the_default_user_may_be_a_variable_of_the_container(tmp_path: Path) -> None:
@@ -250,7 +253,7 @@ def test_loopback_listener_is_suspect_only_without_an_external_one(
     stated = zip(listeners[::2], listeners[1::2], strict=True)
     (tmp_path / CONF).write_text("".join(f"listeners.{name} = {value}\n" for name, value in stated))
 
-    first, *more = told("listening", tmp_path).split("), ")
+    first, *more = describe_suspects("listening", tmp_path).split("), ")
     why = "the other brokers listen on a different port" if "5673" in named else "the broker does not listen on its own"
     assert f": listeners.{named} ({why}" in first
     assert not any("local" in line for line in more)

@@ -11,30 +11,14 @@ import pytest
 from pytest_rmqha.config.diagnosis.rules import RULES
 from pytest_rmqha.config.diagnosis.suspects import find_suspects, suspects
 from pytest_rmqha.config.haproxy.parser import split_words
-from pytest_rmqha.config.loading.member_files import load_member_files
-from pytest_rmqha.config.loading.origin import Files
-from pytest_rmqha.config.loading.tree import TOPOLOGY_FILE
-from pytest_rmqha.config.source.config_file import ConfigFile, MemberFiles
+from pytest_rmqha.config.source.config_file import MemberFiles
 from pytest_rmqha.expectations.line import Line
 from tests.mutation.blame import THE_LINE, classify_first_suspect
 from tests.mutation.mutants import BY_ID
 from tests.support.rewritten import file, generate_variants
+from tests.support.suspect_lines import describe_suspects, load_members
 
 CHECK = "vrrp_script chk {\n    interval 1\n}\n"
-MEMBERS = {"rmq1": "broker", "rmq2": "broker", "rmq3": "broker", "lb1": "balancer", "lb2": "balancer"}
-
-
-def members_in(folder: Path) -> list[Files]:
-    members: list[Files] = [
-        MemberFiles(load_member_files([folder], name, role).values(), name) for name, role in MEMBERS.items()
-    ]
-    if (imported := folder / TOPOLOGY_FILE).is_file():
-        members.append([ConfigFile(imported.name, imported, "", imported.read_bytes(), 0o644)])
-    return members
-
-
-def told(measure: str, folder: Path, line: Line | None = None) -> str:
-    return suspects(measure, members_in(folder), line=line)
 
 
 @pytest.mark.parametrize(
@@ -118,25 +102,26 @@ def told(measure: str, folder: Path, line: Line | None = None) -> str:
     ],
 )
 def test_a_mutant_is_traced_to_its_line(mutant: str, measure: str, line: str, tmp_path: Path) -> None:
-    said = told(measure, BY_ID[mutant].write(tmp_path / "config"))
+    said = describe_suspects(measure, BY_ID[mutant].write(tmp_path / "config"))
 
     assert line in said
     assert (
-        classify_first_suspect(BY_ID[mutant], find_suspects([measure], members_in(tmp_path / "config"))) == THE_LINE
+        classify_first_suspect(BY_ID[mutant], find_suspects([measure], load_members(tmp_path / "config"))) == THE_LINE
     ), said
 
 
 def test_the_default_tick_time_is_suspect_only_where_neither_file_states_one(tmp_path: Path) -> None:
     (tmp_path / "rabbitmq.conf").write_text("cluster_partition_handling = pause_minority\n")
-    assert "rabbitmq.conf: net_ticktime is not set (by default a silent partition is detected after 45 to 75 s" in told(
-        "partition", tmp_path
+    assert (
+        "rabbitmq.conf: net_ticktime is not set (by default a silent partition is detected after 45 to 75 s"
+        in describe_suspects("partition", tmp_path)
     )
 
     (tmp_path / "advanced.config").write_text("[{kernel, [{net_ticktime, 80}]}].\n")
-    assert "net_ticktime is not set" not in told("partition", tmp_path)
+    assert "net_ticktime is not set" not in describe_suspects("partition", tmp_path)
     assert (
         "advanced.config:1: [{kernel, [{net_ticktime, 80}]}]. (a silent partition is detected after up to 1.25 times this many seconds"
-        in told("partition", tmp_path)
+        in describe_suspects("partition", tmp_path)
     )
 
 
@@ -145,7 +130,7 @@ def test_queue_shutdown_timeout_is_suspect_in_a_partition(tmp_path: Path) -> Non
 
     assert (
         "classic_queue_shutdown_timeout, 600000}]}]. (a pausing broker waits this long for a mirrored queue that is stuck synchronising"
-        in told("partition", tmp_path)
+        in describe_suspects("partition", tmp_path)
     )
 
 
@@ -154,7 +139,7 @@ def test_vip_announcement_that_is_never_repeated_counts_as_missing(tmp_path: Pat
 
     assert (
         ":2: vrrp_garp_master_refresh 0 (0 means never, so after a split brain clients may keep the wrong balancer in their ARP cache"
-        in told("one holder", tmp_path)
+        in describe_suspects("one holder", tmp_path)
     )
 
 
@@ -162,8 +147,8 @@ def test_check_in_default_server_counts(tmp_path: Path) -> None:
     lines = "default-server check inter 9s\ntcp-check expect binary 01\nserver rmq1 192.0.2.1:5672\n"
     (tmp_path / "haproxy.cfg").write_text(lines)
 
-    assert told("marked down", tmp_path).count("haproxy.cfg:") == 1
-    assert "has no health check" not in told("marked down", tmp_path)
+    assert describe_suspects("marked down", tmp_path).count("haproxy.cfg:") == 1
+    assert "has no health check" not in describe_suspects("marked down", tmp_path)
 
 
 def test_frontend_that_selects_amqp_by_name_does_not_reject_the_clients() -> None:
@@ -196,7 +181,9 @@ def test_prometheus_endpoint_counts_as_a_health_check(port: int, expects: str, i
     (tmp_path / "haproxy.cfg").write_text(f"listen mq\n  bind :5672\n  {expects}\n  {server}\n")
     (tmp_path / "rabbitmq.conf").write_text("prometheus.tcp.port = 9419\n")
 
-    assert (f"{server} (checks a port other than the AMQP port" in told("marked down", tmp_path)) is is_told
+    assert (
+        f"{server} (checks a port other than the AMQP port" in describe_suspects("marked down", tmp_path)
+    ) is is_told
 
 
 def test_missing_garp_refresh_is_suspect_after_a_split_brain(tmp_path: Path) -> None:
@@ -204,18 +191,18 @@ def test_missing_garp_refresh_is_suspect_after_a_split_brain(tmp_path: Path) -> 
 
     assert (
         "garp_master_refresh is not set (after a split brain, clients may keep the wrong balancer in their ARP cache"
-        in told("one holder", tmp_path)
+        in describe_suspects("one holder", tmp_path)
     )
 
     (tmp_path / "keepalived.conf").write_text("global_defs {\n    vrrp_garp_master_refresh 10\n}\n")
-    assert told("one holder", tmp_path) == ""
+    assert describe_suspects("one holder", tmp_path) == ""
 
 
 @pytest.mark.parametrize("check", ["check ssl verify none", "ssl verify none check", "check check-ssl"])
 def test_tls_check_is_not_a_plain_connect_check(check: str, tmp_path: Path) -> None:
     (tmp_path / "haproxy.cfg").write_text(f"listen a\n    bind :5671\n    server a 192.0.2.1:5671 {check}\n")
 
-    assert told("marked down", tmp_path) == ""
+    assert describe_suspects("marked down", tmp_path) == ""
 
 
 @pytest.mark.parametrize(
@@ -236,7 +223,7 @@ def test_policy_is_not_blamed_for_the_mirrors_of_an_unmirrored_queue(
     (tmp_path / "definitions.json").write_text(json.dumps({**body, "policies": [policy]}))
     (tmp_path / "rabbitmq.conf").write_text("load_definitions = /etc/rabbitmq/definitions.json\n")
 
-    assert ("leaves a queue without a mirroring policy" in told("replicas", tmp_path)) == is_told
+    assert ("leaves a queue without a mirroring policy" in describe_suspects("replicas", tmp_path)) == is_told
 
 
 @pytest.mark.parametrize(
@@ -259,7 +246,7 @@ def test_a_queue_may_have_its_type_from_the_brokers_settings(
     loads = "load_definitions = /etc/rabbitmq/definitions.json\n"
     (tmp_path / "rabbitmq.conf").write_text(f"{loads}default_queue_type = {stated}\n")
 
-    assert ("leaves a queue without a mirroring policy" in told("replicas", tmp_path)) is is_told
+    assert ("leaves a queue without a mirroring policy" in describe_suspects("replicas", tmp_path)) is is_told
 
 
 @pytest.mark.parametrize(
@@ -279,7 +266,9 @@ def test_setting_that_the_series_lacks_is_not_reported_as_missing(
     (tmp_path / "rabbitmq.conf").write_text("load_definitions = /etc/rabbitmq/definitions.json\nnet_ticktime = 8\n")
     (tmp_path / "definitions.json").write_text('{"queues": [{"vhost": "/", "name": "orders"}]}')
 
-    found = [measure for measure in ("partition", "policy", "synchronisation") if told(measure, tmp_path, line)]
+    found = [
+        measure for measure in ("partition", "policy", "synchronisation") if describe_suspects(measure, tmp_path, line)
+    ]
     assert found == measures
 
 
@@ -290,16 +279,16 @@ def test_rule_requirements_are_known_facts_of_a_series() -> None:
 def test_a_comment_is_not_suspect(tmp_path: Path) -> None:
     (tmp_path / "haproxy.cfg").write_text("# mode http\n    mode tcp\n    server a mq1:5672\n")
 
-    assert told("connections served", tmp_path) == ""
+    assert describe_suspects("connections served", tmp_path) == ""
 
 
 def test_http_mode_is_suspect_in_defaults_but_not_for_a_web_page(tmp_path: Path) -> None:
     page = "listen stats\n    bind 192.0.2.1:8404\n    mode http\n"
     (tmp_path / "haproxy.cfg").write_text(f"defaults\n    mode tcp\n{page}listen amqp\n    bind :5672\n")
-    assert told("connections served", tmp_path) == ""
+    assert describe_suspects("connections served", tmp_path) == ""
 
     (tmp_path / "haproxy.cfg").write_text(f"{page}defaults\n    mode http\nlisten amqp\n    bind :5672\n")
-    lines = told("connections served", tmp_path)
+    lines = describe_suspects("connections served", tmp_path)
     assert "haproxy.cfg:5: mode http" in lines
     assert "haproxy.cfg:3" not in lines
 
@@ -309,13 +298,13 @@ def test_amqp_section_is_found_by_the_port_of_the_brokers(tmp_path: Path) -> Non
     amqp = "listen mq\n    bind :5670\n    timeout client 3h\n    server a 192.0.2.1:{0} check port {0}\n"
     (tmp_path / "rabbitmq.conf").write_text("listeners.tcp.default = 5673\n")
     (tmp_path / "haproxy.cfg").write_text(page + amqp.format(5673))
-    assert told("connections served", tmp_path) == ""
-    assert "timeout client 5s" not in told("idle client", tmp_path)
-    assert "checks a port other than" not in told("marked down", tmp_path)
+    assert describe_suspects("connections served", tmp_path) == ""
+    assert "timeout client 5s" not in describe_suspects("idle client", tmp_path)
+    assert "checks a port other than" not in describe_suspects("marked down", tmp_path)
 
     (tmp_path / "haproxy.cfg").write_text(page + amqp.format(5672))
-    assert "server on port 5673 is not set (nothing is forwarded" in told("connections served", tmp_path)
-    assert "check port 5672 (checks a port other than the AMQP port)" in told("marked down", tmp_path)
+    assert "server on port 5673 is not set (nothing is forwarded" in describe_suspects("connections served", tmp_path)
+    assert "check port 5672 (checks a port other than the AMQP port)" in describe_suspects("marked down", tmp_path)
 
 
 def test_amqp_section_overrides_defaults(tmp_path: Path) -> None:
@@ -324,12 +313,12 @@ def test_amqp_section_overrides_defaults(tmp_path: Path) -> None:
         f"defaults\n    mode tcp\n    timeout client 5s\n    option redispatch\n{own}"
     )
 
-    assert "haproxy.cfg:7: mode http" in told("connections served", tmp_path)
-    assert told("idle client", tmp_path) == (
+    assert "haproxy.cfg:7: mode http" in describe_suspects("connections served", tmp_path)
+    assert describe_suspects("idle client", tmp_path) == (
         f"; see {tmp_path.name}/haproxy.cfg:8: timeout client 9s (must be longer than two heartbeats)"
     )
-    assert "haproxy.cfg:9: no option redispatch (a failed connect" in told("sessions", tmp_path)
-    assert "option redispatch is not set" not in told("sessions", tmp_path)
+    assert "haproxy.cfg:9: no option redispatch (a failed connect" in describe_suspects("sessions", tmp_path)
+    assert "option redispatch is not set" not in describe_suspects("sessions", tmp_path)
 
 
 def test_frontend_and_backend_each_override_their_own_settings(tmp_path: Path) -> None:
@@ -339,14 +328,14 @@ def test_frontend_and_backend_each_override_their_own_settings(tmp_path: Path) -
         f"defaults\n    timeout client 5s\n    timeout server 5s\n    balance source\n{front}{back}"
     )
 
-    assert "5s" not in told("idle client", tmp_path)
-    assert told("connections spread", tmp_path) == ""
+    assert "5s" not in describe_suspects("idle client", tmp_path)
+    assert describe_suspects("connections spread", tmp_path) == ""
 
 
 def test_suspects_are_bounded(tmp_path: Path) -> None:
     (tmp_path / "haproxy.cfg").write_text("timeout client 1s\n" * 9)
 
-    assert told("idle client", tmp_path).endswith("and 5 more")
+    assert describe_suspects("idle client", tmp_path).endswith("and 5 more")
 
 
 def test_unknown_symptom_is_a_programming_error() -> None:
@@ -363,9 +352,12 @@ def test_only_the_matching_part_of_a_json_file_is_quoted(tmp_path: Path) -> None
     )
 
     for measure in ("open doors", "replicas", "loss", "stall"):
-        assert "secret" not in told(measure, tmp_path)
-    assert '"name":"guest" (defines the well-known default user)' in told("open doors", tmp_path)
-    assert all(text in told("replicas", tmp_path) for text in ('"pattern":"^a"', '"pattern":"^b"', '"ha-params":1'))
+        assert "secret" not in describe_suspects(measure, tmp_path)
+    assert '"name":"guest" (defines the well-known default user)' in describe_suspects("open doors", tmp_path)
+    assert all(
+        text in describe_suspects("replicas", tmp_path)
+        for text in ('"pattern":"^a"', '"pattern":"^b"', '"ha-params":1')
+    )
 
 
 @pytest.mark.parametrize(
@@ -389,11 +381,11 @@ def test_only_the_matching_part_of_a_json_file_is_quoted(tmp_path: Path) -> None
 def test_a_password_is_not_shown(measure: str, name: str, line: str, shown: str, tmp_path: Path) -> None:
     (tmp_path / name).write_text(line + "\n")
 
-    assert shown in told(measure, tmp_path)
+    assert shown in describe_suspects(measure, tmp_path)
 
 
 def test_the_check_of_another_service_is_not_suspect(tmp_path: Path) -> None:
-    lines = told("marked down", BY_ID["H03"].write(tmp_path / "config"))
+    lines = describe_suspects("marked down", BY_ID["H03"].write(tmp_path / "config"))
 
     assert lines.startswith("; see config/haproxy.cfg:35: default-server inter 60s fall 5 rise 2 on-marked-down")
     assert "15672" not in lines
@@ -405,11 +397,11 @@ def test_setting_in_the_section_of_another_service_counts_as_missing(tmp_path: P
     amqp = "listen amqp\n    bind :5672\n    server rmq1 192.0.2.1:5672\n"
     (tmp_path / "haproxy.cfg").write_text(page + amqp)
 
-    assert "haproxy.cfg:6: server rmq1 192.0.2.1:5672 (this server has no health check)" in told(
+    assert "haproxy.cfg:6: server rmq1 192.0.2.1:5672 (this server has no health check)" in describe_suspects(
         "marked down", tmp_path
     )
-    assert "tcp-check expect, http-check or option httpchk is not set" in told("marked down", tmp_path)
-    assert "on-marked-down shutdown-sessions is not set" in told("sessions", tmp_path)
+    assert "tcp-check expect, http-check or option httpchk is not set" in describe_suspects("marked down", tmp_path)
+    assert "on-marked-down shutdown-sessions is not set" in describe_suspects("sessions", tmp_path)
 
 
 def test_suspects_come_from_the_definitions_that_the_broker_loads(tmp_path: Path) -> None:
@@ -419,14 +411,14 @@ def test_suspects_come_from_the_definitions_that_the_broker_loads(tmp_path: Path
     (tmp_path / "rabbitmq.conf").write_text("load_definitions = /etc/rabbitmq/cluster-defs.json\n")
 
     for measure in ("replicas", "loss", "synchronisation"):
-        assert "/cluster-defs.json" in told(measure, tmp_path)
-        assert "/definitions.json" not in told(measure, tmp_path)
-    assert 'cluster-defs.json:1: "pattern": "^theirs" (leaves a queue without a mirroring policy)' in told(
+        assert "/cluster-defs.json" in describe_suspects(measure, tmp_path)
+        assert "/definitions.json" not in describe_suspects(measure, tmp_path)
+    assert 'cluster-defs.json:1: "pattern": "^theirs" (leaves a queue without a mirroring policy)' in describe_suspects(
         "replicas", tmp_path
     )
 
     (tmp_path / "rabbitmq.conf").write_text("heartbeat = 20\n")
-    assert told("replicas", tmp_path) == ""
+    assert describe_suspects("replicas", tmp_path) == ""
 
 
 def test_each_broker_is_diagnosed_with_its_own_definitions(tmp_path: Path) -> None:
@@ -436,8 +428,8 @@ def test_each_broker_is_diagnosed_with_its_own_definitions(tmp_path: Path) -> No
         (tmp_path / broker).mkdir()
         (tmp_path / broker / "rabbitmq.conf").write_text(f"load_definitions = /etc/rabbitmq/{name}\n")
 
-    assert "a.json:1" in told("replicas", tmp_path)
-    assert "b.json:1" in told("replicas", tmp_path)
+    assert "a.json:1" in describe_suspects("replicas", tmp_path)
+    assert "b.json:1" in describe_suspects("replicas", tmp_path)
 
 
 @pytest.mark.parametrize("place", ["/etc/keepalived/vi.conf", "/opt/vrrp/vi.conf"])
@@ -448,8 +440,8 @@ def test_setting_in_an_included_file_counts(place: str, tmp_path: Path) -> None:
     )
 
     for measure in ("take-over", "return", "one holder"):
-        assert "is not set" not in told(measure, tmp_path)
-    assert "vi.conf:2: advert_int 10 (the backup takes over only after three of these intervals" in told(
+        assert "is not set" not in describe_suspects(measure, tmp_path)
+    assert "vi.conf:2: advert_int 10 (the backup takes over only after three of these intervals" in describe_suspects(
         "take-over", tmp_path
     )
 
@@ -471,11 +463,13 @@ vrrp_instance a {{
 def test_larger_weight_is_not_advised_with_nopreempt(tmp_path: Path) -> None:
     conf = tmp_path / "keepalived.conf"
     conf.write_text(WEIGHED.format(flag="nopreempt", script="/etc/keepalived/check.sh"))
-    assert ":4: weight 2 (with nopreempt, a weighted check never moves the VIP" in told("take-over", tmp_path)
-    assert "must be larger" not in told("take-over", tmp_path)
+    assert ":4: weight 2 (with nopreempt, a weighted check never moves the VIP" in describe_suspects(
+        "take-over", tmp_path
+    )
+    assert "must be larger" not in describe_suspects("take-over", tmp_path)
 
     conf.write_text(WEIGHED.format(flag="", script="/etc/keepalived/check.sh"))
-    assert ":4: weight 2 (the weight must be larger than the difference" in told("take-over", tmp_path)
+    assert ":4: weight 2 (the weight must be larger than the difference" in describe_suspects("take-over", tmp_path)
 
 
 def test_a_nopreempt_that_keepalived_drops_changes_no_advice(tmp_path: Path) -> None:
@@ -483,8 +477,8 @@ def test_a_nopreempt_that_keepalived_drops_changes_no_advice(tmp_path: Path) -> 
     flags = "state MASTER\n    nopreempt"
     (tmp_path / "keepalived.conf").write_text(WEIGHED.format(flag=flags, script="/etc/keepalived/check.sh"))
 
-    assert ":4: weight 2 (the weight must be larger than the difference" in told("take-over", tmp_path)
-    assert "with nopreempt" not in told("take-over", tmp_path)
+    assert ":4: weight 2 (the weight must be larger than the difference" in describe_suspects("take-over", tmp_path)
+    assert "with nopreempt" not in describe_suspects("take-over", tmp_path)
 
 
 @pytest.mark.parametrize(
@@ -495,7 +489,7 @@ def test_only_adverts_slower_than_the_usual_are_suspect(every: str, is_slow: boo
     (tmp_path / "keepalived.conf").write_text(f"vrrp_instance a {{\n    advert_int {every}\n}}\n")
 
     for measure in ("take-over", "one holder", "stall"):
-        assert (f"advert_int {every} (" in told(measure, tmp_path)) is is_slow
+        assert (f"advert_int {every} (" in describe_suspects(measure, tmp_path)) is is_slow
 
 
 @pytest.mark.parametrize(
@@ -518,7 +512,7 @@ def test_only_adverts_slower_than_the_usual_are_suspect(every: str, is_slow: boo
 def test_inline_check_command_is_recognised(script: str, why: str, tmp_path: Path) -> None:
     (tmp_path / "keepalived.conf").write_text(WEIGHED.format(flag="nopreempt", script=script))
 
-    assert f'keepalived.conf:3: script "{script}" ({why})' in told("take-over", tmp_path)
+    assert f'keepalived.conf:3: script "{script}" ({why})' in describe_suspects("take-over", tmp_path)
 
 
 RESTARTS = "#!/bin/bash\nif [ `ps -C haproxy --no-header | wc -l` -eq 0 ]; then\n  killall keepalived\nfi\n"
@@ -543,7 +537,7 @@ def test_script_needs_no_extension_and_a_kill_command_is_not_a_check(script: str
     (tmp_path / "alive").write_text(script)
     (tmp_path / "alive").chmod(0o755)
 
-    said = told("take-over", tmp_path)
+    said = describe_suspects("take-over", tmp_path)
     assert f"/alive:{line}" in said if line else said == ""
     assert said.count("/alive:") == bool(line)
 
@@ -553,7 +547,7 @@ def test_external_check_of_a_broker_is_not_a_check_of_haproxy(tmp_path: Path) ->
     (tmp_path / "haproxy.cfg").write_text("listen a\n bind :5672\n external-check command /etc/haproxy/mq.sh\n")
     (tmp_path / "mq.sh").write_text('nc -z "$3" "$4"\n')
 
-    assert told("take-over", tmp_path) == ""
+    assert describe_suspects("take-over", tmp_path) == ""
 
 
 @pytest.mark.parametrize(
@@ -564,7 +558,7 @@ def test_long_check_interval_is_suspect(pace: str, named: str, tmp_path: Path) -
     checks = script.format("haproxy", pace) + script.format("gateway", "interval 99")
     (tmp_path / "keepalived.conf").write_text(checks + "vrrp_instance a {\n    track_script { haproxy }\n}\n")
 
-    said = told("take-over", tmp_path)
+    said = describe_suspects("take-over", tmp_path)
     assert "99" not in said and (
         f": {named} (a failed HAProxy is noticed only after fall times interval, plus timeout" in said
         if named
@@ -576,7 +570,7 @@ def test_sticky_sessions_are_suspect_for_uneven_distribution(tmp_path: Path) -> 
     lines = "listen a\n bind :5672\n balance leastconn\n stick-table type ip size 1k\n stick on src\n"
     (tmp_path / "haproxy.cfg").write_text(lines)
 
-    assert told("connections spread", tmp_path).endswith(
+    assert describe_suspects("connections spread", tmp_path).endswith(
         "haproxy.cfg:5: stick on src (clients stick to the broker that was chosen first)"
     )
 
@@ -610,7 +604,7 @@ def test_low_connection_limit_is_suspect(tmp_path: Path) -> None:
     lines = "listen a\n bind :5672\n maxconn 2000\n server b 10.0.0.1:5672 maxconn 8\n"
     (tmp_path / "haproxy.cfg").write_text(lines)
 
-    assert told("connections served", tmp_path).endswith(
+    assert describe_suspects("connections served", tmp_path).endswith(
         "haproxy.cfg:4: server b 10.0.0.1:5672 maxconn 8 (connections beyond this number have to wait)"
     )
 
@@ -619,17 +613,17 @@ def test_check_in_a_separate_section_is_recognised(tmp_path: Path) -> None:
     check = "healthcheck amqp\n type tcp-check\n tcp-check send-binary 414d515000000901\n tcp-check expect binary 01\n"
     servers = "listen a\n bind :5672\n server b 10.0.0.1:5672 check healthcheck amqp\n"
     (tmp_path / "haproxy.cfg").write_text(servers + check)
-    assert told("marked down", tmp_path) == ""
+    assert describe_suspects("marked down", tmp_path) == ""
 
     (tmp_path / "haproxy.cfg").write_text(servers.replace("healthcheck amqp", "") + check)
-    assert "a check that only connects passes on a frozen broker" in told("marked down", tmp_path)
+    assert "a check that only connects passes on a frozen broker" in describe_suspects("marked down", tmp_path)
 
 
 @pytest.mark.parametrize("inside", ["127.0.0.1", "[::1]", "ipv4@127.0.0.1"])
 def test_a_page_that_only_the_balancer_reaches_needs_no_password(inside: str, tmp_path: Path) -> None:
     (tmp_path / "haproxy.cfg").write_text(f"listen page\n bind {inside}:8404\n mode http\n stats uri /\n")
 
-    assert told("open doors", tmp_path) == ""
+    assert describe_suspects("open doors", tmp_path) == ""
 
 
 def test_forwarding_listen_section_ignores_server_timeouts(tmp_path: Path) -> None:
@@ -637,14 +631,14 @@ def test_forwarding_listen_section_ignores_server_timeouts(tmp_path: Path) -> No
     back = "backend b\n timeout server 3h\n server a 192.0.2.1:5672\n"
     (tmp_path / "haproxy.cfg").write_text(f"defaults\n timeout server 5s\n{front}{back}")
 
-    assert told("idle client", tmp_path) == ""
+    assert describe_suspects("idle client", tmp_path) == ""
 
 
 def test_fallback_page_needs_no_check(tmp_path: Path) -> None:
     servers = " server sorry 127.0.0.1:9081 backup\n server a 192.0.2.1:5672 check ssl\n"
     (tmp_path / "haproxy.cfg").write_text(f"listen a\n bind :5672\n{servers}")
 
-    assert told("marked down", tmp_path) == ""
+    assert describe_suspects("marked down", tmp_path) == ""
 
 
 @pytest.mark.parametrize(
@@ -664,45 +658,48 @@ def test_server_with_a_different_weight_is_suspect(measure: str, first: str, why
     others = " server b 192.0.2.2:5672\n server sorry 127.0.0.1:80 weight 9 backup\n"
     (tmp_path / "haproxy.cfg").write_text(f"listen mq\n bind :5672\n server {first}\n{others}")
 
-    said = told(measure, tmp_path)
+    said = describe_suspects(measure, tmp_path)
     assert f"haproxy.cfg:3: server {first} ({why})" in said if why else said == ""
 
 
 def test_servers_at_a_port_where_no_broker_listens_are_named(tmp_path: Path) -> None:
     (tmp_path / "haproxy.cfg").write_text("listen mq\n bind :5672\n server a 192.0.2.1:5673\n")
-    assert "haproxy.cfg:3: server a 192.0.2.1:5673 (no broker listens for AMQP on this port)" in told(
+    assert "haproxy.cfg:3: server a 192.0.2.1:5673 (no broker listens for AMQP on this port)" in describe_suspects(
         "connections served", tmp_path
     )
 
     (tmp_path / "rabbitmq.conf").write_text("listeners.tcp.default = 5673\n")
-    assert told("connections served", tmp_path) == ""
+    assert describe_suspects("connections served", tmp_path) == ""
 
 
 def test_the_next_proxy_of_a_chain_may_get_the_proxy_protocol(tmp_path: Path) -> None:
     chain = " server next {} send-proxy-v2\nlisten b\n bind abns@mq accept-proxy\n server a 192.0.2.1:5672\n"
     for address in ("abns@mq", "127.0.0.1:5674"):
         (tmp_path / "haproxy.cfg").write_text("listen a\n bind :5672\n" + chain.format(address))
-        assert told("connections served", tmp_path) == ""
+        assert describe_suspects("connections served", tmp_path) == ""
 
 
 def test_tracked_process_counts_as_a_weak_check(tmp_path: Path) -> None:
     (tmp_path / "keepalived.conf").write_text("vrrp_instance a {\n    track_process {\n        haproxy\n    }\n}\n")
 
-    assert told("take-over", tmp_path).endswith("keepalived.conf:2: track_process { (passes on a frozen HAProxy)")
+    assert describe_suspects("take-over", tmp_path).endswith(
+        "keepalived.conf:2: track_process { (passes on a frozen HAProxy)"
+    )
 
 
 def test_parameters_and_host_conditions_are_applied(tmp_path: Path) -> None:
     (tmp_path / "keepalived.conf").write_text("$EVERY=10\nvrrp_instance a {\n@lb1 advert_int $EVERY # 1\n}\n")
 
-    assert "keepalived.conf:3: advert_int 10 (the backup takes over only after three of these intervals" in told(
-        "take-over", tmp_path
+    assert (
+        "keepalived.conf:3: advert_int 10 (the backup takes over only after three of these intervals"
+        in describe_suspects("take-over", tmp_path)
     )
 
 
 def test_trailing_comment_is_ignored(tmp_path: Path) -> None:
     (tmp_path / "haproxy.cfg").write_text("listen a\n bind :5672\n server rmq1 192.0.2.1:5672 # check\n")
 
-    assert "haproxy.cfg:3: server rmq1 192.0.2.1:5672 (this server has no health check)" in told(
+    assert "haproxy.cfg:3: server rmq1 192.0.2.1:5672 (this server has no health check)" in describe_suspects(
         "marked down", tmp_path
     )
 
@@ -728,7 +725,7 @@ def test_each_balancer_is_diagnosed_with_its_own_file(tmp_path: Path) -> None:
         (tmp_path / balancer / "keepalived.conf").write_text(f"{CHECK}vrrp_instance x {{\n    {says}\n}}\n")
 
     assert (
-        told("take-over", tmp_path)
+        describe_suspects("take-over", tmp_path)
         == "; see lb2/keepalived.conf: track_script is not set (the VIP does not move when HAProxy fails)"
     )
 
@@ -745,7 +742,7 @@ def test_each_balancer_is_diagnosed_with_its_own_file(tmp_path: Path) -> None:
 def test_a_script_user_is_missed_only_under_script_security(globals_: str, is_missed: bool, tmp_path: Path) -> None:
     (tmp_path / "keepalived.conf").write_text(f"{globals_}\ntrack_script {{ chk }}\n")
 
-    assert ("script_user or user is not set" in told("take-over", tmp_path)) is is_missed
+    assert ("script_user or user is not set" in describe_suspects("take-over", tmp_path)) is is_missed
 
 
 def test_a_line_of_another_host_is_not_suspect() -> None:
@@ -775,7 +772,7 @@ def test_file_is_not_parsed_again_for_each_line(tmp_path: Path, monkeypatch: pyt
         body = " bind 192.0.2.9:5672\n tcp-request connection reject if { src 10.9.0.0/16 }\n stats uri /x\n server a 192.0.2.1:5672 weight 2\n"
         (tmp_path / "haproxy.cfg").write_text("".join(f"listen l{n}\n{body}" for n in range(sections)))
         for measure in RULES:
-            told(measure, tmp_path)
+            describe_suspects(measure, tmp_path)
         return read
 
     assert cost(40) <= 2.1 * cost(20)

@@ -10,9 +10,10 @@ import pytest
 from pytest_rmqha.config.haproxy.binds import listens
 from pytest_rmqha.config.loading.endpoints import find_services, find_unrelated_servers, format_header_lines
 from pytest_rmqha.config.rabbitmq.listeners import read_listeners
-from pytest_rmqha.config.source.config_file import BALANCER_TARGETS, BROKER_TARGETS, ConfigFile
+from pytest_rmqha.config.source.config_file import BROKER_TARGETS, ConfigFile
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.topology import ServiceEndpoint, Services
+from tests.support.member_files import make_config_file
 from tests.support.read_folders import read
 
 VIP = "192.0.2.100"
@@ -20,15 +21,10 @@ SERVERS = "  server a 192.0.2.1:5672 check\n"
 PAGES = "  server a 192.0.2.1:15672 check\n"
 
 
-def file(name: str, text: str) -> ConfigFile:
-    target = {**BROKER_TARGETS, **BALANCER_TARGETS}[name]
-    return ConfigFile(name, Path("/mine") / name, target, text.encode(), 0o644)
-
-
 def served(*haproxy: str, rabbitmq: str = "") -> Services:
-    brokers = {f"rmq{n}": [file("rabbitmq.conf", rabbitmq)] for n in (1, 2, 3)}
+    brokers = {f"rmq{n}": [make_config_file("rabbitmq.conf", rabbitmq)] for n in (1, 2, 3)}
     balancers: Mapping[str, Sequence[ConfigFile]] = {
-        f"lb{n}": [file("haproxy.cfg", text)] for n, text in enumerate(haproxy, 1)
+        f"lb{n}": [make_config_file("haproxy.cfg", text)] for n, text in enumerate(haproxy, 1)
     }
     return find_services(brokers, balancers, VIP)
 
@@ -169,7 +165,7 @@ def test_other_services_are_distinguished_from_brokers_and_mistyped_brokers() ->
     )
     more = "  server same rmq1.example.org\n  server sorry 127.0.0.1:9081 backup\nlisten mqtt\n  server a rmq1.example.org:1883\n"
     web = "frontend web\n  default_backend shop\nbackend shop\n  server a ipv4@192.0.2.9:80\n  server-template b 2 shop.local:${PORT}\n  server c $HOST:80\n"
-    files = [file("haproxy.cfg", amqp + more + web)]
+    files = [make_config_file("haproxy.cfg", amqp + more + web)]
 
     found = find_unrelated_servers(files, {"PORT": "81"}, {"rmq1", "192.0.2.1"}, {5672})
     assert found == {"mq/sorry", "shop/a", "shop/b1", "shop/b2"}
@@ -179,7 +175,7 @@ def test_unknown_address_among_brokers_is_judged_as_a_mistake() -> None:
     """Otherwise a broker's server with a mistyped address and port would go unchecked."""
     mistyped = "listen mq\n  bind :5672\n  server a 192.0.2.1:5672\n  server b 192.0.2.77:5673\n"
 
-    assert not find_unrelated_servers([file("haproxy.cfg", mistyped)], {}, {"rmq1", "192.0.2.1"}, {5672})
+    assert not find_unrelated_servers([make_config_file("haproxy.cfg", mistyped)], {}, {"rmq1", "192.0.2.1"}, {5672})
 
 
 def test_servers_without_a_frontend_are_not_awaited() -> None:
@@ -188,7 +184,9 @@ def test_servers_without_a_frontend_are_not_awaited() -> None:
     ends = "backend old\n  server a 192.0.2.1:5672\nbackend new\n  server-template b 2 mq-new:5672\n"
 
     def elsewhere(name: str) -> frozenset[str]:
-        return find_unrelated_servers([file("haproxy.cfg", front.format(name) + ends)], {}, {"192.0.2.1"}, {5672})
+        return find_unrelated_servers(
+            [make_config_file("haproxy.cfg", front.format(name) + ends)], {}, {"192.0.2.1"}, {5672}
+        )
 
     assert elsewhere("old") == {"new/b1", "new/b2"}
     assert elsewhere("%[dst_port,map_int(/etc/haproxy/ports.map)]") == frozenset()
@@ -198,7 +196,7 @@ def test_other_services_of_the_brokers_hosts_are_not_the_brokers() -> None:
     """OpenStack's controllers have databases and web services beside the broker, and a run starts the broker only."""
     other = "listen db\n  bind :3306\n  server a 192.0.2.1:3306 check\n  server b rmq2:3306 backup\nbackend web\n  server a rmq1:5000\n"
     mine = "listen mq\n  bind :5672\n  server a 192.0.2.1:5673\nlisten metrics\n  bind :9000\n  server a rmq1:15692\n  server b rmq2:9001\n"
-    files, hosts = [file("haproxy.cfg", other + mine)], {"rmq1", "rmq2", "192.0.2.1"}
+    files, hosts = [make_config_file("haproxy.cfg", other + mine)], {"rmq1", "rmq2", "192.0.2.1"}
 
     assert find_unrelated_servers(files, {}, hosts, {5672}, {15692, 9001}) == {"db/a", "db/b", "web/a"}
 
@@ -207,7 +205,7 @@ def test_other_services_of_the_brokers_hosts_are_not_the_brokers() -> None:
 def test_expansion_of_a_server_template_is_bounded(count: str, names: int) -> None:
     shop = f"backend shop\n  server-template s {count} shop.example.org:80\n"
 
-    assert len(find_unrelated_servers([file("haproxy.cfg", shop)], {}, {"rmq1"}, {5672})) == names
+    assert len(find_unrelated_servers([make_config_file("haproxy.cfg", shop)], {}, {"rmq1"}, {5672})) == names
 
 
 def test_endpoint_without_a_certificate_is_preferred() -> None:
@@ -222,7 +220,7 @@ def test_bind_with_the_proxy_protocol_is_used_only_if_there_is_no_other() -> Non
 
 
 def test_variables_of_the_balancers_count() -> None:
-    cfg = [file("haproxy.cfg", 'listen mq\n  bind "*:${PORT}"\n  server a "$BROKER:5672"\n')]
+    cfg = [make_config_file("haproxy.cfg", 'listen mq\n  bind "*:${PORT}"\n  server a "$BROKER:5672"\n')]
     found = find_services({"a": []}, {"lb1": cfg}, VIP, {"lb1": {"PORT": "5670"}})
 
     assert found.amqp_at_vip == ServiceEndpoint(5670)
@@ -301,13 +299,13 @@ def test_paths_of_the_management_begin_with_its_prefix_everywhere() -> None:
 def test_a_broker_listens_where_its_settings_say(
     conf: str, amqp: list[ServiceEndpoint], management: list[ServiceEndpoint]
 ) -> None:
-    found = read_listeners([file("rabbitmq.conf", conf)])
+    found = read_listeners([make_config_file("rabbitmq.conf", conf)])
     assert ([*found.amqp], [*found.management]) == (amqp, management)
 
 
 def test_port_setting_overrides_the_port_variable() -> None:
     env = ConfigFile("rabbitmq-env.conf", Path("e"), BROKER_TARGETS["rabbitmq-env.conf"], b"NODE_PORT=5673\n", 0o644)
-    stated = file("rabbitmq.conf", "listeners.tcp.default = 5680\n")
+    stated = make_config_file("rabbitmq.conf", "listeners.tcp.default = 5680\n")
 
     assert read_listeners([env]).amqp == (ServiceEndpoint(5673),)
     assert read_listeners([env], {"RABBITMQ_NODE_PORT": "5674"}).amqp == (ServiceEndpoint(5674),)
@@ -321,12 +319,17 @@ def test_variable_that_binds_all_brokers_to_loopback_is_refused() -> None:
         UserInputError, match=r"AMQP address from RABBITMQ_NODE_IP_ADDRESS in the Compose file: got 127\.0\.0\.1"
     ):
         find_services({"a": [], "b": []}, {}, None, {"a": alone, "b": alone})
-    assert read_listeners([file("rabbitmq.conf", "listeners.tcp.1 = 5680")], alone).amqp == (ServiceEndpoint(5680),)
+    assert read_listeners([make_config_file("rabbitmq.conf", "listeners.tcp.1 = 5680")], alone).amqp == (
+        ServiceEndpoint(5680),
+    )
     assert read_listeners([], {"RABBITMQ_NODE_IP_ADDRESS": "0.0.0.0"}).amqp == (ServiceEndpoint(5672),)
 
 
 def test_one_broker_that_listens_elsewhere_does_not_decide_for_the_others() -> None:
-    usual, other = [file("rabbitmq.conf", "")], [file("rabbitmq.conf", "listeners.tcp.default = 5673\n")]
+    usual, other = (
+        [make_config_file("rabbitmq.conf", "")],
+        [make_config_file("rabbitmq.conf", "listeners.tcp.default = 5673\n")],
+    )
     assert find_services({"a": other, "b": usual, "c": usual}, {}, None).amqp == ServiceEndpoint(5672)
 
 
@@ -338,7 +341,7 @@ def test_one_broker_that_listens_elsewhere_does_not_decide_for_the_others() -> N
 )
 def test_brokers_that_admit_no_client_are_refused_with_the_line(conf: str, line: str) -> None:
     with pytest.raises(UserInputError, match=line):
-        read_listeners([file("rabbitmq.conf", conf)])
+        read_listeners([make_config_file("rabbitmq.conf", conf)])
 
 
 def test_bind_that_requires_a_certificate_is_used_if_there_is_no_other() -> None:
@@ -394,7 +397,7 @@ def test_a_chain_of_proxies_is_followed(server: str, bind: str, way: ServiceEndp
 
 def test_intermediate_proxy_needs_no_health_check() -> None:
     outer = "listen outer\n  bind :5670\n  server s abns@in\n  server checked abns@in check\n  server typo abns@im\n"
-    files = [file("haproxy.cfg", f"{outer}listen inner\n  bind abns@in\n{SERVERS}")]
+    files = [make_config_file("haproxy.cfg", f"{outer}listen inner\n  bind abns@in\n{SERVERS}")]
 
     assert find_unrelated_servers(files, {}, {"192.0.2.1"}, {5672}) == {"outer/s"}
 
@@ -409,7 +412,7 @@ def test_intermediate_proxy_needs_no_health_check() -> None:
     ],
 )
 def test_an_opaque_proxy_passes_amqp_through(rabbitmq: str, port: int | None, amqp: ServiceEndpoint | None) -> None:
-    services = find_services({"rmq1": [file("rabbitmq.conf", rabbitmq)]}, {}, None, entry_port=port)
+    services = find_services({"rmq1": [make_config_file("rabbitmq.conf", rabbitmq)]}, {}, None, entry_port=port)
 
     assert (services.amqp_at_vip, services.management_at_vip) == (amqp, None)
 
@@ -417,7 +420,7 @@ def test_an_opaque_proxy_passes_amqp_through(rabbitmq: str, port: int | None, am
 def test_without_a_vip_a_bind_on_the_proxys_own_address_is_used() -> None:
     haproxy = "listen mq\n  bind 127.0.0.1:5672\n  bind 198.18.0.9:5673\n  server a 198.18.0.1:5672 check\n"
 
-    services = find_services({"rmq1": []}, {"lb1": [file("haproxy.cfg", haproxy)]}, None)
+    services = find_services({"rmq1": []}, {"lb1": [make_config_file("haproxy.cfg", haproxy)]}, None)
 
     assert services.amqp_at_vip == ServiceEndpoint(5673)
     assert format_header_lines(services, "the proxy") == ["at the proxy: AMQP on 5673"]

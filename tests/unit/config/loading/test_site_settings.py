@@ -5,31 +5,22 @@ from __future__ import annotations
 import pytest
 
 from pytest_rmqha.config.loading.site_settings import read_site_settings
-from pytest_rmqha.topology import BalancerSpec, BrokerSpec, Topology
-from tests.unit.config.loading.test_endpoints import file
+from tests.support.production_settings import (
+    DNS,
+    LB,
+    MQ1,
+    TLS,
+    TOPOLOGY,
+    VIP,
+    make_haproxy_cfg,
+    make_members,
+)
 
-MQ1, MQ2, LB, VIP = (f"198.18.0.{number}" for number in (1, 2, 11, 100))
-BROKERS = BrokerSpec("mq1", "mq1", MQ1), BrokerSpec("mq2", "mq2", MQ2)
-TOPOLOGY = Topology("t", BROKERS, (BalancerSpec("lb", "lb", LB),), VIP, "198.18.0.0/24", "198.18.0.254", "stack")
-TLS = "listeners.ssl.1 = 5671\nssl_options.cacertfile = /ca.pem\nssl_options.verify = verify_peer\n"
 OPTIONAL = TLS + "ssl_options.fail_if_no_peer_cert = false\n"
-DNS = "resolvers site\n nameserver a {}\nlisten mq\n bind :5672\n default-server resolvers site\n"
-
-
-def proxy(bind=":5672", more=""):
-    return f"listen mq\n bind {bind}\n server a mq1:5672\n{more}"
-
-
-def members(rabbitmq="", haproxy=None, second=None):
-    return {
-        "mq1": [file("rabbitmq.conf", rabbitmq)],
-        "mq2": [file("rabbitmq.conf", rabbitmq if second is None else second)],
-        "lb": [file("haproxy.cfg", haproxy or proxy())],
-    }
 
 
 def read(*arguments, **options):
-    return read_site_settings(TOPOLOGY, members(*arguments, **options))
+    return read_site_settings(TOPOLOGY, make_members(*arguments, **options))
 
 
 def test_plain_stack_needs_no_adaptation():
@@ -56,16 +47,18 @@ def test_adaptation_is_listed_with_its_line(line):
 
 def test_proxy_header_is_sent_only_directly_to_brokers_that_expect_it():
     assert read("proxy_protocol = true\nlisteners.ssl.1 = 5671\n", second="").expect_proxy == {(MQ1, 5672), (MQ1, 5671)}
-    assert read(haproxy=proxy(more=" server b mq2:5672 send-proxy\n")).expect_proxy == set()
+    assert read(haproxy=make_haproxy_cfg(more=" server b mq2:5672 send-proxy\n")).expect_proxy == set()
 
 
 @pytest.mark.parametrize(("host", "expected"), [("", {LB, VIP}), (VIP, {VIP}), ("127.0.0.1", set())])
 def test_header_goes_to_the_addresses_of_a_bind_that_accepts_it(host, expected):
-    assert read(haproxy=proxy(f"{host}:5672 accept-proxy")).expect_proxy == {(one, 5672) for one in expected}
+    assert read(haproxy=make_haproxy_cfg(f"{host}:5672 accept-proxy")).expect_proxy == {(one, 5672) for one in expected}
 
 
 def test_ca_is_added_to_all_verifiers_only_if_a_certificate_is_required():
-    required = "global\n ca-base /ssl\n" + proxy(":5671 ssl crt /a.pem ca-file ca.pem crl-file r.pem verify required")
+    required = "global\n ca-base /ssl\n" + make_haproxy_cfg(
+        ":5671 ssl crt /a.pem ca-file ca.pem crl-file r.pem verify required"
+    )
     assert read(OPTIONAL).trust_files == {}
     assert read(TLS).trust_files.keys() == {"mq1", "mq2"}
     found = read(OPTIONAL, required + " server b mq2:5671 ssl verify required ca-file brokers.pem\n").trust_files
@@ -91,8 +84,12 @@ def test_misspelt_name_among_known_ones_is_left_to_the_scenarios():
     ("rabbitmq", "haproxy", "position"),
     [
         (TLS + "ssl_options.crl_check = peer\nlisteners.tcp = none\n", None, "rabbitmq.conf:4"),
-        (TLS + "ssl_options.crl_check = true\n", proxy(more=" server b mq2:5671\n"), "rabbitmq.conf:4"),
-        ("", proxy(":5671 ssl ca-file /c verify required", " acl ours ssl_c_s_dn(CN) shop\n"), "haproxy.cfg:4"),
+        (TLS + "ssl_options.crl_check = true\n", make_haproxy_cfg(more=" server b mq2:5671\n"), "rabbitmq.conf:4"),
+        (
+            "",
+            make_haproxy_cfg(":5671 ssl ca-file /c verify required", " acl ours ssl_c_s_dn(CN) shop\n"),
+            "haproxy.cfg:4",
+        ),
         ("", DNS.format("tcp@198.18.9.9:53") + " server a mq1:5672\n", "haproxy.cfg:2"),
         ("", DNS.format("198.18.9.9:53") + " server-template a 3 _amqp._tcp.plant.test\n", "haproxy.cfg:6"),
     ],
@@ -108,4 +105,4 @@ def test_revocation_check_on_an_unused_listener_is_no_obstacle():
 @pytest.mark.parametrize(("condition", "expected"), [("", {LB, VIP}), (" if { src 198.18.7.0/24 }", set())])
 def test_header_goes_to_a_frontend_that_always_expects_it(condition, expected):
     rule = f" tcp-request connection expect-proxy layer4{condition}\n"
-    assert read(haproxy=proxy(more=rule)).expect_proxy == {(one, 5672) for one in expected}
+    assert read(haproxy=make_haproxy_cfg(more=rule)).expect_proxy == {(one, 5672) for one in expected}

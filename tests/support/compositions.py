@@ -1,0 +1,27 @@
+"""The run's Compose project, built for a fake engine."""
+
+from __future__ import annotations
+
+from types import SimpleNamespace
+from typing import Any
+
+from pytest_rmqha.backends.containers import restart_loop
+from pytest_rmqha.backends.containers.composition import Composition
+from pytest_rmqha.config.loading.configuration import Configuration
+from pytest_rmqha.topology import Topology
+
+IMAGES = {"broker": "b:1", "balancer": "l:1", "toxiproxy": "t:1", "client": "c:1"}
+LABELS = {"rmqha.run": "r1"}
+OFFICIAL = {"Entrypoint": ["docker-entrypoint.sh"], "Cmd": ["rabbitmq-server"]}
+ENGINE: Any = SimpleNamespace(
+    run="r1",
+    helper_labels=LABELS,
+    image_config=lambda tag: OFFICIAL if tag == "official" else {"Entrypoint": [restart_loop.OWN_ENTRYPOINT]},
+)
+
+
+def make_composition(of: Topology, services: dict[str, Any] | None = None, **sections: Any) -> Composition:
+    members = {member.service: {"networks": {"stack": None}} for member in of.members}
+    source = {"networks": {"stack": {}}, **sections, "services": {**members, **(services or {})}}
+    files = Configuration(of, (), None, {name: [] for name in members}, None)
+    return Composition(ENGINE, files, source, IMAGES, {})

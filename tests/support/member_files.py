@@ -1,0 +1,12 @@
+"""Configuration files of a member, built in memory."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+from pytest_rmqha.config.source.config_file import BALANCER_TARGETS, BROKER_TARGETS, ConfigFile
+
+
+def make_config_file(name: str, text: str) -> ConfigFile:
+    target = {**BROKER_TARGETS, **BALANCER_TARGETS}[name]
+    return ConfigFile(name, Path("/mine") / name, target, text.encode(), 0o644)

@@ -1,0 +1,28 @@
+"""Scenario records, and their terminal summary."""
+
+from __future__ import annotations
+
+from dataclasses import replace
+from pathlib import Path
+from typing import Any
+
+from pytest_rmqha.catalogue import PROMISE
+from pytest_rmqha.location import Location
+from pytest_rmqha.report.terminal.summary import format_summary
+from pytest_rmqha.results.model import FAILED, PASSED, Check, Error, Manifest, Measured, ScenarioRecord
+
+LIMIT = Location("my stack/topology.json", 21, '"x-delivery-limit": 0', "a redelivery drops the message", "remove it")
+LOSS = Check("nothing_confirmed_is_lost", "failed", "54 were lost", locations=(LIMIT,), findings=("rmq1 logged x",))
+
+
+def make_record(name: str, kind: str = PROMISE, **measured: Any) -> ScenarioRecord:
+    return ScenarioRecord((name,), f"t.py::test_{name}", kind, PASSED, 1.0, Measured(**measured))
+
+
+def make_failed_record(name: str, *checks: Check, exception: Error | None = None, **measured: Any) -> ScenarioRecord:
+    return replace(make_record(name, **measured), outcome=FAILED, checks=checks, exception=exception)
+
+
+def summarise(*records: ScenarioRecord, width: int = 100, verbose: bool = False, **more: Any) -> list[str]:
+    manifest = Manifest(**{"run": "r", "settings": {}, "scenarios": list(records), "left_out": [], **more})
+    return format_summary(manifest, Path("reports/r/verdict.html"), width, verbose=verbose)

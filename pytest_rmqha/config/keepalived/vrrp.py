@@ -6,6 +6,7 @@ The rules follow vrrp_complete_instance, sync_group_tracking_init and vrrp_compl
 from __future__ import annotations
 
 import ipaddress
+import re
 from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import NamedTuple
@@ -19,6 +20,7 @@ CHECK_BLOCKS = ("vrrp_script", "vrrp_track_process")
 TRACKING_BLOCKS = ("track_script", "track_process")
 OWNER = "255"
 """The priority of the address owner, which weights do not change."""
+SIGNED_NUMBER = re.compile(r"[+-]?\d+")  # -20
 PASSWORD_LENGTH = 8
 """keepalived uses only this many characters of ``auth_pass``."""
 
@@ -370,6 +372,6 @@ def _find_weights(
 
 def _parse_weight(words: Sequence[str]) -> int | None:
     match words:
-        case ["weight", number, *_] if number.lstrip("+-").isdecimal():
+        case ["weight", number, *_] if SIGNED_NUMBER.fullmatch(number):
             return int(number)
     return None

@@ -74,7 +74,10 @@ def check_importable(file: ConfigFile, series: str = "") -> list[Finding]:
         return findings
 
     findings += _check_sections(file, body, series)
-    for user in body.get("users", []):
+    users = body.get("users")
+    if not isinstance(users, list):  # absent, or reported above
+        return findings
+    for user in users:
         if isinstance(user, dict):
             findings += _check_user(file, user)
     return findings

@@ -210,14 +210,14 @@ rule(
 @rule(
     id="keepalived.process-only-script",
     file=CHECK_SCRIPTS,
-    pattern=f".*{_FINDS_A_PROCESS}",
+    pattern=f".*(?:{_FINDS_A_PROCESS})",
     symptoms=[Symptom.TAKE_OVER],
     message="only looks for a process, so it passes on a frozen HAProxy",
     fix="Request HAProxy's monitor-uri, for example with curl --max-time 1.",
 )
 @rule(
     id="keepalived.process-only-command",
-    pattern=rf"\s*script\s.*{_FINDS_A_PROCESS}",
+    pattern=rf"\s*script\s.*(?:{_FINDS_A_PROCESS})",
     symptoms=[Symptom.TAKE_OVER],
     message="only looks for a process, so it passes on a frozen HAProxy",
     fix="Request HAProxy's monitor-uri, for example with curl --max-time 1.",

@@ -187,7 +187,7 @@ EXAMPLES: dict[str, tuple[Files, Files]] = {  # id: (failing, passing)
     ),
     "keepalived.no-script-user": (vrrp(top=SECURE % ""), vrrp(top=SECURE % "script_user root")),
     "keepalived.process-only-script": (script("killall -0 haproxy"), script(f"killall -0 haproxy && {CURL}")),
-    "keepalived.process-only-command": (vrrp(check='script "pidof haproxy"'), BASE),
+    "keepalived.process-only-command": (vrrp(check='script "/usr/bin/[ -f /run/haproxy.pid ]"'), BASE),
     "keepalived.connect-only-script": (script("nc -z localhost 5672"), script(f"nc -z localhost 5672\n{CURL}")),
     "keepalived.connect-only-command": (vrrp(check='script "nc -z localhost 5672"'), BASE),
     "keepalived.slow-check": (vrrp(check="script /bin/true\ninterval 30"), vrrp(check="script /bin/true\ninterval 1")),

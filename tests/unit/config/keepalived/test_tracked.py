@@ -113,3 +113,9 @@ def test_a_brace_without_a_heading_is_no_check() -> None:
     vrrp = read_vrrp([file("keepalived.conf", "{\n  weight 2\n}\nvrrp_script a {\n  weight 3\n}\n")])
     assert vrrp is not None
     assert [line.number for line in vrrp.unused] == [5]
+
+
+def test_malformed_weight_is_ignored():
+    script = "vrrp_script chk {\n script /bin/true\n weight --5\n}\n"
+
+    assert read(script + instance("A", 6, TRACKS)).tracked.weights == {}

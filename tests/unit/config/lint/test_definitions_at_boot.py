@@ -91,3 +91,10 @@ def test_external_definitions_are_reported_as_unchecked() -> None:
 
     assert (found.line, found.severity) == (2, UNCHECKED)
     assert found.text.endswith("use load_definitions with a file")
+
+
+@pytest.mark.parametrize("users", [None, 5])
+def test_users_that_are_no_list_are_reported(users):
+    (finding,) = check_importable(file("definitions.json", json.dumps({"users": users})), "4.2")
+
+    assert finding.text == "users: expected a list of objects"

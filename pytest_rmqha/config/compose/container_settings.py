@@ -6,9 +6,10 @@ removed with the run's Compose project.
 
 from __future__ import annotations
 
+import posixpath
 import re
-from collections.abc import Collection, Iterable, Iterator, Mapping
-from dataclasses import dataclass
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass, replace
 from pathlib import PurePosixPath
 from typing import Any
 
@@ -18,12 +19,29 @@ from pytest_rmqha.topology import Pairs
 
 PROJECT = "rmqha-reading"
 """The project name used to read Compose files. A volume without this prefix has a fixed name and outlives the run."""
-CONFIGURATION = (*BROKER_TARGETS.values(), *BALANCER_TARGETS.values())
-FOLDERS = tuple(str(PurePosixPath(pattern).parent) for pattern in DROP_INS.values())
+CONFIG_FILES = (*BROKER_TARGETS.values(), *BALANCER_TARGETS.values())
+DROP_IN_FOLDERS = tuple(posixpath.dirname(pattern) for pattern in DROP_INS.values())
 """Folders from which every file is read, so a mount inside them also changes the configuration."""
+STANDARD_PATHS = (*CONFIG_FILES, DROP_INS["broker"], posixpath.dirname(DROP_INS["broker"]))
 PER_RUN_DATA = ("/var/lib/rabbitmq/mnesia", "/var/lib/rabbitmq/.erlang.cookie")
 ENGINE_SOCKETS = ("docker.sock", "podman.sock", "containerd.sock")
 """Access to an engine socket allows any change on the engine, even through a read-only mount."""
+PLACEHOLDER_ADDRESS = "192.0.2.1"
+"""A placeholder (RFC 5737) for an address not assigned yet. File checks only need the name to resolve."""
+MAX_PATHS_SHOWN = 3
+
+FILE_VARIABLE = re.compile(r"RABBITMQ_(CONFIG|ADVANCED_CONFIG|CONF_ENV|ENABLED_PLUGINS)_FILES?")
+"""Matches ``RABBITMQ_CONFIG_FILE``. Such a variable changes the path from which the broker reads a file."""
+OBSOLETE_VARIABLE = re.compile(
+    r"RABBITMQ_((MANAGEMENT_)?SSL_[A-Z_]+|DEFAULT_(USER|PASS)_FILE|VM_MEMORY_HIGH_WATERMARK)"
+)
+"""Matches ``RABBITMQ_SSL_CERTFILE``, which RabbitMQ ignores. Official images up to 3.8 copy such variables to
+rabbitmq.conf; later ones exit (docker-entrypoint.sh)."""
+BITNAMI = re.compile(r"(^|/)bitnami[a-z]*/rabbitmq\b")
+"""Matches ``bitnamilegacy/rabbitmq:4.1``. These images are configured by variables and read their files from
+/opt/bitnami (rabbitmq-env.sh)."""
+_HOST_SEPARATOR = re.compile("[=:]")
+"""Matches the sign in ``mq1=198.18.0.1`` and in ``mq1:198.18.0.1``. Compose accepts both."""
 
 
 @dataclass(frozen=True)
@@ -42,39 +60,47 @@ def reject_unsafe_mounts(name: str, config: Mapping[str, Any], members: Collecti
     volumes: Mapping[str, Any] = config.get("volumes") or {}
     for service in services:
         what = f"mounts of service {service} in topology {name}"
-        for mount in _list_mounts(services, service, frozenset()):
+        for mount in _list_mounts(services, service):
             if service in members:
-                _reject_hiding_mount(what, mount)
-            if foreign := _describe_external_data(mount, volumes):
+                _reject_mount_over_configuration(what, mount)
+                _reject_mount_over_run_data(what, mount)
+            if external_data := _describe_external_data(mount, volumes):
                 raise UserInputError(
                     what,
-                    f"{foreign}, writable at {mount.target}",
+                    f"{external_data}, writable at {mount.target}",
                     "no writable mount of data that exists outside the run",
                     "remove the mount, make it read-only (:ro), or use a plain volume without 'name:', 'external:' "
                     "or 'driver_opts:', which is created and removed with the run",
                 )
 
 
-def list_read_only_mounts(config: Mapping[str, Any], service: str) -> tuple[tuple[str, str], ...]:
+def list_read_only_mounts(config: Mapping[str, Any], service: str) -> Pairs:
     """Return (source, target) for a service's read-only bind mounts and its ``configs`` and ``secrets`` files."""
-    found = []
-    for mount in _list_mounts(config.get("services") or {}, service, frozenset()):
+    mounts = []
+    for mount in _list_mounts(config.get("services") or {}, service):
         if mount.kind == "bind" and mount.read_only:
-            found.append((mount.source, mount.target))
+            mounts.append((mount.source, mount.target))
         elif mount.kind in ("configs", "secrets"):
-            declared = (config.get(mount.kind) or {}).get(mount.source) or {}
-            place = mount.target if mount.target.startswith("/") else f"/run/secrets/{mount.target}"
-            found += [(str(declared["file"]), place)] if declared.get("file") else []
-    return tuple(found)
+            file = get_nested(config, mount.kind, mount.source, "file")
+            if file:
+                mounts.append((str(file), posixpath.join("/run/secrets", mount.target)))
+    return tuple(mounts)
 
 
-def _reject_hiding_mount(what: str, mount: Mount) -> None:
+def _reject_mount_over_configuration(what: str, mount: Mount) -> None:
     target = PurePosixPath(mount.target)
-    hidden = [place for place in (*CONFIGURATION, *FOLDERS) if PurePosixPath(place).is_relative_to(target)]
-    around = [place for place in FOLDERS if target.is_relative_to(place)]
-    if hidden or around:
-        expected = f"no mount that hides {', '.join(hidden[:3])}" if hidden else f"no mount inside {around[0]}"
-        raise UserInputError(what, mount.target, expected, "supply these files with --rmq-config, and remove the mount")
+    remedy = "supply these files with --rmq-config, and remove the mount"
+    hidden_paths = [path for path in (*CONFIG_FILES, *DROP_IN_FOLDERS) if PurePosixPath(path).is_relative_to(target)]
+    if hidden_paths:
+        examples = ", ".join(hidden_paths[:MAX_PATHS_SHOWN])
+        raise UserInputError(what, mount.target, f"no mount that hides {examples}", remedy)
+    for folder in DROP_IN_FOLDERS:
+        if target.is_relative_to(folder):
+            raise UserInputError(what, mount.target, f"no mount inside {folder}", remedy)
+
+
+def _reject_mount_over_run_data(what: str, mount: Mount) -> None:
+    target = PurePosixPath(mount.target)
     overlaps = any(PurePosixPath(path).is_relative_to(target) or target.is_relative_to(path) for path in PER_RUN_DATA)
     if mount.kind == "bind" and overlaps:
         expected = "no host path there, because each run starts with empty disks and a new Erlang cookie"
@@ -89,49 +115,70 @@ def _describe_external_data(mount: Mount, volumes: Mapping[str, Any]) -> str:
     if mount.read_only or mount.kind in ("tmpfs", "image", "configs", "secrets"):
         return ""
     if mount.kind != "volume":
-        return f"{mount.source or mount.kind} on the host"
+        source = mount.source or mount.kind
+        return f"{source} on the host"
+
     volume = volumes.get(mount.source) or {}
     if volume.get("external"):
-        return f"external volume {volume.get('name') or mount.source}"
+        name = volume.get("name") or mount.source
+        return f"external volume {name}"
     if volume.get("name") not in (None, f"{PROJECT}_{mount.source}"):
         return f"volume {volume['name']}, which has a fixed name"
+
+    driver = volume.get("driver")
     options = volume.get("driver_opts") or {}
-    if volume.get("driver") not in (None, "local") or (options and options.get("type") != "tmpfs"):
-        place = options.get("device") or f"driver {volume.get('driver')}"
+    mounts_device = bool(options) and options.get("type") != "tmpfs"
+    if driver not in (None, "local") or mounts_device:
+        place = options.get("device") or f"driver {driver}"
         return f"volume {mount.source}, whose data is stored elsewhere ({place})"
     return ""
 
 
-def _list_mounts(services: Mapping[str, Any], service: str, seen: frozenset[str]) -> Iterator[Mount]:
-    """Yield a service's mounts, including those inherited through ``volumes_from``."""
+def _list_mounts(services: Mapping[str, Any], service: str, visited: frozenset[str] = frozenset()) -> Iterator[Mount]:
+    """Yield a service's mounts, including those inherited through ``volumes_from``, which may form a cycle."""
     body = services.get(service) or {}
+    yield from _list_own_mounts(body)
+
+    for entry in body.get("volumes_from") or ():  # SERVICE[:ro] or container:NAME[:ro]
+        lender, _, rest = str(entry).partition(":")
+        read_only = str(entry).endswith(":ro")
+        if lender == "container":
+            container = rest.partition(":")[0]
+            source = f"volumes of container {container}"
+            yield Mount(kind="volumes", source=source, target="their original paths", read_only=read_only)
+        elif lender not in visited:
+            for mount in _list_mounts(services, lender, visited | {service}):
+                yield replace(mount, read_only=mount.read_only or read_only)
+
+
+def _list_own_mounts(body: Mapping[str, Any]) -> Iterator[Mount]:
     for key in ("volumes", "configs", "secrets"):
         for mount in body.get(key) or ():
             if isinstance(mount, Mapping) and mount.get("target"):
-                source, read_only = str(mount.get("source") or ""), bool(mount.get("read_only"))
-                yield Mount(str(mount.get("type") or key), source, str(mount["target"]), read_only)
+                yield Mount(
+                    kind=str(mount.get("type") or key),
+                    source=str(mount.get("source") or ""),
+                    target=str(mount["target"]),
+                    read_only=bool(mount.get("read_only")),
+                )
             elif isinstance(mount, str) and key == "volumes":
                 yield _parse_short_mount(mount)
+
     tmpfs = body.get("tmpfs") or ()
-    for entry in [tmpfs] if isinstance(tmpfs, str) else tmpfs:
-        yield Mount("tmpfs", "", str(entry).partition(":")[0])
-    for entry in body.get("volumes_from") or ():
-        kind, _, rest = str(entry).partition(":")
-        read_only = str(entry).endswith(":ro")
-        if kind == "container":
-            yield Mount("volumes", f"volumes of container {rest.partition(':')[0]}", "their original paths", read_only)
-        elif kind not in seen:
-            for mount in _list_mounts(services, kind, seen | {service}):
-                yield Mount(mount.kind, mount.source, mount.target, mount.read_only or read_only)
+    if isinstance(tmpfs, str):
+        tmpfs = [tmpfs]
+    for entry in tmpfs:  # TARGET[:OPTIONS]
+        yield Mount(kind="tmpfs", source="", target=str(entry).partition(":")[0])
 
 
 def _parse_short_mount(text: str) -> Mount:
     """Parse the short syntax: ``TARGET``, ``SOURCE:TARGET`` or ``SOURCE:TARGET:ro,z``."""
     if ":" not in text:
-        return Mount("volume", "", text)
-    source, target, *options = text.split(":")
-    kind = "bind" if source[:1] in ("/", ".", "~") else "volume"
-    return Mount(kind, source, target, "ro" in ",".join(options).split(","))
+        return Mount(kind="volume", source="", target=text)
+    source, target, *option_lists = text.split(":")
+    kind = "bind" if source.startswith(("/", ".", "~")) else "volume"
+    read_only = any("ro" in options.split(",") for options in option_lists)
+    return Mount(kind=kind, source=source, target=target, read_only=read_only)
 
 
 def reject_swarm_features(
@@ -139,30 +186,31 @@ def reject_swarm_features(
 ) -> None:
     """Raise UserInputError for Swarm features: replicas, host name templates and overlay networks."""
     for service in members:
-        body = services[service]
-        deploy, hostname = body.get("deploy"), str(body.get("hostname"))
-        declared = body.get("scale"), deploy.get("replicas") if isinstance(deploy, Mapping) else None
-        scale = next((str(one) for one in declared if one is not None), "1")
-        if scale != "1" or "{{" in hostname:
-            got = f"{scale} replicas" if scale != "1" else f"host name {hostname}, a template that only Swarm expands"
+        if got := _describe_replication(services[service]):
             expected = "one container with its own host name and address"
             remedy = "define a separate service for each broker and balancer"
             raise UserInputError(f"service {service} in topology {name}", got, expected, remedy)
+
     networks = config.get("networks")
-    for network, declared in networks.items() if isinstance(networks, Mapping) else ():
-        if isinstance(declared, Mapping) and declared.get("driver") == "overlay":
+    if not isinstance(networks, Mapping):
+        return
+    for network in networks:
+        if get_nested(networks, network, "driver") == "overlay":
             what = f"driver of network {network} in topology {name}"
             raise UserInputError(what, "overlay", "bridge, because all services run on one machine", "remove it")
 
 
-FILE_VARIABLE = re.compile(r"RABBITMQ_(CONFIG|ADVANCED_CONFIG|CONF_ENV|ENABLED_PLUGINS)_FILES?")
-STANDARD_FILES = (*CONFIGURATION, DROP_INS["broker"], DROP_INS["broker"].rpartition("/")[0])
-OBSOLETE_VARIABLE = re.compile(
-    r"RABBITMQ_((MANAGEMENT_)?SSL_[A-Z_]+|DEFAULT_(USER|PASS)_FILE|VM_MEMORY_HIGH_WATERMARK)"
-)
-"""Ignored by RabbitMQ. Official images up to 3.8 copy them to rabbitmq.conf; later ones exit (docker-entrypoint.sh)."""
-BITNAMI = re.compile(r"(^|/)bitnami[a-z]*/rabbitmq\b")
-"""These images are configured by variables and read their files from /opt/bitnami (rabbitmq-env.sh)."""
+def _describe_replication(body: Mapping[str, Any]) -> str:
+    """Describe what shows that a service is not exactly one container, or return ""."""
+    replicas = body.get("scale")
+    if replicas is None:
+        replicas = get_nested(body, "deploy", "replicas")
+    if replicas is not None and str(replicas) != "1":
+        return f"{replicas} replicas"
+    hostname = str(body.get("hostname"))
+    if "{{" in hostname:
+        return f"host name {hostname}, a template that only Swarm expands"
+    return ""
 
 
 def reject_config_overrides(name: str, services: Mapping[str, Any], members: Iterable[str]) -> None:
@@ -174,53 +222,78 @@ def reject_config_overrides(name: str, services: Mapping[str, Any], members: Ite
             remedy = "use an official image such as rabbitmq:4.2-management, and set its options in rabbitmq.conf"
             raise UserInputError(f"image of service {service} in topology {name}", image, expected, remedy)
         for variable, value in read_pairs(services[service], "environment"):
-            if FILE_VARIABLE.fullmatch(variable) and value and not _is_standard_path(value):
-                expected = "no variable that makes the broker read configuration files other than the standard ones"
-                remedy = "supply the file with --rmq-config, and remove the variable"
-                raise UserInputError(f"environment of service {service} in topology {name}", variable, expected, remedy)
-            if OBSOLETE_VARIABLE.fullmatch(variable) and value:
-                raise UserInputError(
-                    f"environment of service {service} in topology {name}",
-                    variable,
-                    "no obsolete variable: RabbitMQ ignores this one, and official images since 3.9 exit if it is set",
-                    "move the setting to rabbitmq.conf, and remove the variable",
-                )
+            if value:
+                _check_variable(f"environment of service {service} in topology {name}", variable, value)
 
 
-def _is_standard_path(place: str) -> bool:
-    return bool({place, f"{place}.conf", f"{place}.config", place.rstrip("/")} & {*STANDARD_FILES})
+def _check_variable(what: str, variable: str, value: str) -> None:
+    if FILE_VARIABLE.fullmatch(variable) and not _is_standard_path(value):
+        expected = "no variable that makes the broker read configuration files other than the standard ones"
+        raise UserInputError(what, variable, expected, "supply the file with --rmq-config, and remove the variable")
+    if OBSOLETE_VARIABLE.fullmatch(variable):
+        expected = "no obsolete variable: RabbitMQ ignores this one, and official images since 3.9 exit if it is set"
+        raise UserInputError(what, variable, expected, "move the setting to rabbitmq.conf, and remove the variable")
 
 
-PLACEHOLDER_ADDRESS = "192.0.2.1"
-"""A placeholder (RFC 5737) for an address not assigned yet. File checks only need the name to resolve."""
+def _is_standard_path(path: str) -> bool:
+    spellings = (path, f"{path}.conf", f"{path}.config", path.rstrip("/"))
+    return any(spelling in STANDARD_PATHS for spelling in spellings)
 
 
-def read_container_settings(config: Mapping[str, Any], service: str, dns: Pairs = ()) -> tuple[Pairs, Pairs, Pairs]:
-    """Return a service's variables, its read-only mounts, and the hosts it knows from ``extra_hosts`` and ``dns``."""
-    body = (config.get("services") or {}).get(service) or {}
-    declared = body.get("extra_hosts") or {}
-    split = (re.split("[=:]", str(entry), maxsplit=1) for entry in declared)
-    pairs = declared.items() if isinstance(declared, Mapping) else split
-    known = ((str(name), str(address).strip("[]")) for name, address in pairs)
-    hosts = tuple(one for one in known if one[1] != "host-gateway")
-    return read_pairs(body, "environment"), list_read_only_mounts(config, service), (*hosts, *dns)
+def read_extra_hosts(service: Mapping[str, Any]) -> Pairs:
+    """Return (name, address) for a service's ``extra_hosts``, except those that lead to the engine's machine."""
+    declared = service.get("extra_hosts") or {}
+    entries: Iterable[Sequence[object]]
+    if isinstance(declared, Mapping):
+        entries = declared.items()
+    else:
+        entries = [_HOST_SEPARATOR.split(str(entry), maxsplit=1) for entry in declared]
+
+    hosts = []
+    for name, value in entries:
+        address = str(value).strip("[]")  # an IPv6 address may be in brackets
+        if address != "host-gateway":
+            hosts.append((str(name), address))
+    return tuple(hosts)
 
 
 def list_dns_names(config: Mapping[str, Any], network: str, members: Collection[str]) -> Pairs:
     """Return (name, address) for the aliases and non-member services that the engine's DNS resolves on a network."""
-    found: dict[str, str] = {}
-    for service, body in (config.get("services") or {}).items():
-        networks = (body or {}).get("networks") or {}
-        if network in networks:
-            attached = (networks[network] if isinstance(networks, Mapping) else None) or {}
-            others = [] if service in members else [service]
-            names = (*others, body.get("container_name"), *(attached.get("aliases") or ()))
-            found |= {str(name): str(attached.get("ipv4_address") or PLACEHOLDER_ADDRESS) for name in names if name}
-    return tuple(found.items())
+    addresses: dict[str, str] = {}
+    services = config.get("services") or {}
+    for service, body in services.items():
+        networks = get_nested(body, "networks") or {}
+        if network not in networks:
+            continue
+        attachment = get_nested(networks, network) or {}
+        names = [] if service in members else [service]
+        names.append(body.get("container_name"))
+        names.extend(attachment.get("aliases") or ())
+        for name in names:
+            if name:
+                addresses[str(name)] = str(attachment.get("ipv4_address") or PLACEHOLDER_ADDRESS)
+    return tuple(addresses.items())
 
 
 def read_pairs(service: Mapping[str, Any], key: str) -> Pairs:
     """Return a service's variables, labels or sysctls, from a mapping or a list. One without a value is empty."""
     declared = service.get(key) or {}
-    pairs = declared.items() if isinstance(declared, Mapping) else (str(one).partition("=")[::2] for one in declared)
-    return tuple((str(name), "" if value is None else str(value)) for name, value in pairs)
+    pairs = []
+    if isinstance(declared, Mapping):
+        for name, value in declared.items():
+            text = "" if value is None else str(value)
+            pairs.append((str(name), text))
+    else:
+        for entry in declared:
+            name, _, text = str(entry).partition("=")
+            pairs.append((name, text))
+    return tuple(pairs)
+
+
+def get_nested(value: Any, *keys: str) -> Any:
+    """Return the value at a path of keys, or None if any level is missing or is not a mapping."""
+    for key in keys:
+        if not isinstance(value, Mapping):
+            return None
+        value = value.get(key)
+    return value

@@ -15,85 +15,121 @@ from pathlib import Path
 from pytest_rmqha.config.compose.interpolation import InterpolationError, interpolate
 from pytest_rmqha.errors import UserInputError
 
-FILES, DISABLED, PROJECT = "COMPOSE_ENV_FILES", "COMPOSE_DISABLE_ENV_FILE", "COMPOSE_PROJECT_NAME"
-TRUE = ("1", "t", "T", "true", "TRUE", "True")
-BLANKS = r"[^\S\n]*"
-GAP = re.compile(r"(?:\s+|#.*)*")
-"""The white space and comments between two statements."""
-KEY = re.compile(rf"(?:export[^\S\n]+)?(?P<key>[\w.\-\[\]]+){BLANKS}(?:(?P<sign>[=:]){BLANKS}|\n)")
-"""Compose rejects a name without a value at the very end of the file."""
-QUOTED = re.compile(r"""(?P<quote>["'])(?P<text>(?:\\.|(?!(?P=quote))[^\\])*)(?P=quote)""", re.DOTALL)
-ESCAPE = re.compile(r'\\(?:([abfnrtv$"\\])|0([0-3][0-7]{2}))')
-ESCAPED = {"a": "\a", "b": "\b", "f": "\f", "n": "\n", "r": "\r", "t": "\t", "v": "\v", "$": "$$"}
+FILES_VARIABLE = "COMPOSE_ENV_FILES"
+DISABLE_VARIABLE = "COMPOSE_DISABLE_ENV_FILE"
+PROJECT_VARIABLE = "COMPOSE_PROJECT_NAME"
+_TRUE_VALUES = ("1", "t", "T", "true", "TRUE", "True")
+
+_BLANKS = r"[^\S\n]*"  # white space within a line
+_GAP = re.compile(r"(?:\s+|#.*)*")
+"""Matches the white space and any ``# comment`` between two statements."""
+_KEY = re.compile(rf"(?:export[^\S\n]+)?(?P<key>[\w.\-\[\]]+){_BLANKS}(?:(?P<sign>[=:]){_BLANKS}|\n)")
+"""Matches ``export NAME=``, ``NAME:``, or ``NAME`` and a line break. Compose rejects a bare name that ends the file."""
+_QUOTED = re.compile(r"""(?P<quote>["'])(?P<text>(?:\\.|(?!(?P=quote))[^\\])*)(?P=quote)""", re.DOTALL)
+"""Matches ``'two words'`` or ``"two words"``. The text may span lines and contain escaped quotes."""
+_ESCAPE = re.compile(r'\\(?:(?P<character>[abfnrtv$"\\])|0(?P<octal>[0-3][0-7]{2}))')
+r"""Matches ``\n`` or ``\0101``, which have a meaning between double quotes."""
+_ESCAPED_CHARACTERS = {"a": "\a", "b": "\b", "f": "\f", "n": "\n", "r": "\r", "t": "\t", "v": "\v", "$": "$$"}
+"""The meaning of each escape. The dollar sign is doubled, because the value is interpolated afterwards."""
+_INVALID_IN_PROJECT_NAME = re.compile(r"[^a-z0-9_-]")
+"""Matches the dot in ``shop.v2``. Compose drops such characters."""
 
 
 def find_env_files(compose_file: Path, environment: Mapping[str, str], here: Path) -> tuple[Path, ...]:
     """Return the files in COMPOSE_ENV_FILES, relative to ``here``, or else the ``.env`` beside the Compose file."""
-    if named := environment.get(FILES):
-        return tuple(Path(os.path.normpath(here / name)) for name in named.split(","))
-    beside = compose_file.parent / ".env"
-    return (beside,) if environment.get(DISABLED) not in TRUE and beside.is_file() else ()
+    if names := environment.get(FILES_VARIABLE):
+        return tuple(Path(os.path.normpath(here / name)) for name in names.split(","))
+    if environment.get(DISABLE_VARIABLE) in _TRUE_VALUES:
+        return ()
+    default_file = compose_file.parent / ".env"
+    return (default_file,) if default_file.is_file() else ()
 
 
 def load_variables(compose_file: Path, environment: Mapping[str, str], here: Path) -> dict[str, str]:
     """Return all variables. The environment overrides the files, and a later file overrides an earlier one."""
-    known: dict[str, str] = {}
+    variables: dict[str, str] = {}
     for file in find_env_files(compose_file, environment, here):
-        known = read_env_file(file, known, environment)
-    return {**known, **environment}
+        variables = read_env_file(file, variables, environment)
+    return {**variables, **environment}
 
 
 def read_env_file(file: Path, before: Mapping[str, str], environment: Mapping[str, str]) -> dict[str, str]:
-    """Return ``before`` plus the file's assignments, whose values may use ``environment`` and then ``before``."""
-    known = dict(before)
-    try:
-        content = file.read_bytes()
-    except OSError as error:
-        remedy = f"correct {FILES}, or make it readable ({error.strerror})"
-        raise UserInputError("Compose env file", file, "a readable file", remedy) from None
-    if not (encoding := json.detect_encoding(content).upper()).startswith("UTF-8"):
-        remedy = "save it as UTF-8; in Windows PowerShell, '>' writes UTF-16"
-        raise UserInputError(f"env file {file}", f"{encoding} text", "UTF-8, which Compose requires", remedy)
-    _parse_assignments(content.decode("utf-8-sig", "surrogateescape"), known, environment, file)
-    return known
+    """Return ``before`` plus the file's assignments, whose values may use ``environment`` and then ``before``.
+
+    A name without a value takes the environment's value, if any.
+    """
+    text = _read_text(file)
+    variables = dict(before)
+    position = _skip_gap(text, 0)
+    while position < len(text):
+        line_number = text.count("\n", 0, position) + 1
+        place = f"line {line_number} of env file {file}"
+        match = _KEY.match(text, position)
+        if match is None:
+            line = text[position:].partition("\n")[0]
+            name = line.partition("=")[0].strip()  # omit the value, which may be a password
+            raise UserInputError(place, name, "NAME=value", "correct the line, or comment it out with #")
+
+        name = match["key"]
+        position = match.end()
+        if match["sign"]:
+            try:
+                value, position = _parse_value(text, position, {**variables, **environment})
+            except InterpolationError as error:
+                raise UserInputError(place, error.got, error.expected, error.remedy) from None
+            variables[name] = value
+        elif name in environment:
+            variables[name] = environment[name]
+        position = _skip_gap(text, position)
+    return variables
 
 
 def derive_project_name(compose_file: Path, declared: object) -> str:
     """Return the default of COMPOSE_PROJECT_NAME: the normalised ``name`` of the file, or else of its folder."""
     for name in (str(declared or ""), compose_file.absolute().parent.name):
-        if allowed := re.sub(r"[^a-z0-9_-]", "", name.lower()).lstrip("_-"):
-            return allowed
+        normalised = _INVALID_IN_PROJECT_NAME.sub("", name.lower()).lstrip("_-")
+        if normalised:
+            return normalised
     return ""
 
 
-def _parse_assignments(text: str, known: dict[str, str], environment: Mapping[str, str], file: Path) -> None:
-    """Add a file's assignments to ``known``. A name without a value takes the environment's value, if any."""
-    at = 0
-    while (gap := GAP.match(text, at)) and (at := gap.end()) < len(text):
-        place = f"line {text.count(chr(10), 0, at) + 1} of env file {file}"
-        found = KEY.match(text, at)
-        if found is None:
-            name = re.split("[=\n]", text[at:])[0].strip()  # omit the value, which may be a password
-            raise UserInputError(place, name, "NAME=value", "correct the line, or comment it out with #")
-        at = found.end()
-        if found["sign"]:
-            try:
-                known[found["key"]], at = _parse_value(text, at, {**known, **environment})
-            except InterpolationError as why:
-                raise UserInputError(place, why.found, why.expected, why.remedy) from None
-        elif found["key"] in environment:
-            known[found["key"]] = environment[found["key"]]
+def _read_text(file: Path) -> str:
+    try:
+        content = file.read_bytes()
+    except OSError as error:
+        remedy = f"correct {FILES_VARIABLE}, or make it readable ({error.strerror})"
+        raise UserInputError("Compose env file", file, "a readable file", remedy) from None
+
+    encoding = json.detect_encoding(content).upper()
+    if not encoding.startswith("UTF-8"):
+        remedy = "save it as UTF-8; in Windows PowerShell, '>' writes UTF-16"
+        raise UserInputError(f"env file {file}", f"{encoding} text", "UTF-8, which Compose requires", remedy)
+    return content.decode("utf-8-sig", "surrogateescape")
 
 
-def _parse_value(text: str, at: int, known: Mapping[str, str]) -> tuple[str, int]:
-    """Return the value that starts at ``at``, and the position of its end."""
-    if text[at : at + 1] not in ("'", '"'):
-        line = text[at:].partition("\n")[0]
-        return interpolate(line.partition(" #")[0].rstrip(), known), at + len(line)
-    found = QUOTED.match(text, at)
-    if found is None:
+def _skip_gap(text: str, position: int) -> int:
+    gap = _GAP.match(text, position)
+    return gap.end() if gap else position
+
+
+def _parse_value(text: str, start: int, variables: Mapping[str, str]) -> tuple[str, int]:
+    """Return the value at ``start``, and the position of its end."""
+    if not text.startswith(("'", '"'), start):
+        line = text[start:].partition("\n")[0]
+        value = line.partition(" #")[0].rstrip()
+        return interpolate(value, variables), start + len(line)
+
+    quoted = _QUOTED.match(text, start)
+    if quoted is None:
         raise InterpolationError("an unterminated quote", "a closing quote at the end of the value", "add it")
-    if found["quote"] == "'":
-        return found["text"].replace("\\'", "'"), found.end()
-    value = ESCAPE.sub(lambda m: ESCAPED.get(m[1], m[1]) if m[1] else chr(int(m[2], 8)), found["text"])
-    return interpolate(value, known), found.end()
+    if quoted["quote"] == "'":
+        value = quoted["text"].replace("\\'", "'")
+    else:
+        value = interpolate(_ESCAPE.sub(_unescape, quoted["text"]), variables)
+    return value, quoted.end()
+
+
+def _unescape(escape: re.Match[str]) -> str:
+    if character := escape["character"]:
+        return _ESCAPED_CHARACTERS.get(character, character)
+    return chr(int(escape["octal"], 8))

@@ -10,68 +10,88 @@ from collections.abc import Mapping
 
 from pytest_rmqha.errors import UserInputError
 
-NAME = "[A-Za-z_][A-Za-z0-9_]*"
-VARIABLE = re.compile(rf"\$(?:(?P<dollar>\$)|(?P<plain>{NAME})|(?P<open>\{{))")
-BRACED = re.compile(rf"(?P<name>{NAME})(?:(?P<sign>:?[-+?])(?P<word>.*))?\}}")
-"""The text after ``${``. The word extends to the last brace of the line, and is trimmed to the matching one later."""
+VARIABLE_NAME = "[A-Za-z_][A-Za-z0-9_]*"
+_REFERENCE = re.compile(rf"\$(?:(?P<dollar>\$)|(?P<name>{VARIABLE_NAME})|(?P<brace>\{{))")
+"""Matches ``$$``, ``$NAME`` or ``${``."""
+_BRACED = re.compile(rf"\$\{{(?P<name>{VARIABLE_NAME})(?:(?P<operator>:?[-+?])(?P<argument>.*))?\}}")
+"""Matches ``${NAME}`` or ``${NAME:-default}``. The argument extends to the last brace of the line."""
 
 
 class InterpolationError(Exception):
-    """A text cannot be interpolated."""
+    """A text cannot be interpolated. The caller knows where the text is from, and raises a UserInputError."""
 
-    def __init__(self, found: str, expected: str, remedy: str) -> None:
-        super().__init__(found, expected, remedy)
-        self.found, self.expected, self.remedy = found, expected, remedy
+    def __init__(self, got: str, expected: str, remedy: str) -> None:
+        super().__init__(got, expected, remedy)
+        self.got = got
+        self.expected = expected
+        self.remedy = remedy
 
 
-def interpolate_tree(value: object, environment: Mapping[str, str], file: object, at: str = "") -> object:
+def interpolate_tree(value: object, environment: Mapping[str, str], file: object, path: str = "") -> object:
     """Interpolate every string in a YAML tree. A UserInputError names ``file`` and the path of the value."""
     if isinstance(value, dict):
-        prefix = f"{at}." if at else ""
-        return {key: interpolate_tree(one, environment, file, f"{prefix}{key}") for key, one in value.items()}
+        prefix = f"{path}." if path else ""
+        return {key: interpolate_tree(child, environment, file, f"{prefix}{key}") for key, child in value.items()}
     if isinstance(value, list):
-        return [interpolate_tree(one, environment, file, f"{at}[{number}]") for number, one in enumerate(value)]
+        return [interpolate_tree(child, environment, file, f"{path}[{index}]") for index, child in enumerate(value)]
     if not isinstance(value, str):
         return value
     try:
         return interpolate(value, environment)
-    except InterpolationError as why:
-        raise UserInputError(f"{at} in Compose file {file}", why.found, why.expected, why.remedy) from None
+    except InterpolationError as error:
+        raise UserInputError(f"{path} in Compose file {file}", error.got, error.expected, error.remedy) from None
 
 
 def interpolate(text: str, environment: Mapping[str, str]) -> str:
     """Replace the variables in ``text``. An unset variable is empty."""
-    done, rest = "", text
-    while found := VARIABLE.search(rest):
-        done += rest[: found.start()]
-        if found["open"]:
-            value, rest = _expand_braced(rest[found.start() :], environment)
+    parts = []
+    position = 0
+    while reference := _REFERENCE.search(text, position):
+        parts.append(text[position : reference.start()])
+        if reference["dollar"]:
+            parts.append("$")
+        elif reference["name"]:
+            parts.append(environment.get(reference["name"], ""))
         else:
-            value, rest = found["dollar"] or environment.get(found["plain"], ""), rest[found.end() :]
-        done += value
-    return done + rest
+            reference = _match_braced(text, reference.start())
+            parts.append(_evaluate_braced(reference, environment))
+        position = reference.end()
+    parts.append(text[position:])
+    return "".join(parts)
 
 
-def _expand_braced(text: str, environment: Mapping[str, str]) -> tuple[str, str]:
-    """Return the value of the ``${...}`` at the start of ``text``, and the remaining text."""
-    found = BRACED.match(text, 2)
-    if found is not None and (end := _find_closing_brace(text[: found.end()])) is not None:
-        found = BRACED.fullmatch(text, 2, end)
-    if found is None:
+def _match_braced(text: str, start: int) -> re.Match[str]:
+    """Match the ``${...}`` at ``start``, up to the brace that closes it."""
+    match = _BRACED.match(text, start)
+    if match is not None:
+        length = _find_closing_brace(match[0])
+        if length is not None:
+            match = _BRACED.fullmatch(text, start, start + length)
+    if match is None:
         # The text is not quoted: a stray "${" is typically part of a password.
         remedy = "correct it, or write $$ for a dollar sign"
         raise InterpolationError('a "${" that starts no valid variable', "$NAME, ${NAME} or ${NAME:-default}", remedy)
-    name, sign, word = found["name"], found["sign"] or "", found["word"] or ""
+    return match
+
+
+def _evaluate_braced(reference: re.Match[str], environment: Mapping[str, str]) -> str:
+    """Return the value of a ``${...}``. With a colon in the operator, an empty variable counts as unset."""
+    name, operator, argument = reference.groups("")
     value = environment.get(name)
-    is_set = bool(value) if sign.startswith(":") else value is not None
-    if sign.endswith("?") and not is_set:
-        reason = interpolate(word, environment)
-        got = f"no value for the variable {name}" + (f" ({reason})" if reason else "")
+    is_set = bool(value) if operator.startswith(":") else value is not None
+
+    if operator.endswith("?") and not is_set:
+        got = f"no value for the variable {name}"
+        if reason := interpolate(argument, environment):
+            got += f" ({reason})"
         remedy = f"set {name} in the environment, or in the .env file beside the Compose file"
         raise InterpolationError(got, "a value, because the file marks it as required", remedy)
-    if (sign.endswith("-") and not is_set) or (sign.endswith("+") and is_set):
-        value = interpolate(word, environment)
-    return value or "", text[found.end() :]
+
+    uses_default = operator.endswith("-") and not is_set
+    uses_alternative = operator.endswith("+") and is_set
+    if uses_default or uses_alternative:
+        return interpolate(argument, environment)
+    return value or ""
 
 
 def _find_closing_brace(text: str) -> int | None:
@@ -79,14 +99,15 @@ def _find_closing_brace(text: str) -> int | None:
 
     Compose skips the character after an opening brace, so ``{}`` in a default never closes.
     """
-    depth, at = 0, 0
-    while at < len(text):
-        if text[at] == "}":
+    depth = 0
+    position = 0
+    while position < len(text):
+        if text[position] == "}":
             depth -= 1
             if depth == 0:
-                return at + 1
-        elif text[at] == "{":
+                return position + 1
+        elif text[position] == "{":
             depth += 1
-            at += 1
-        at += 1
+            position += 1
+        position += 1
     return None

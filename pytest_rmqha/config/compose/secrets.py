@@ -15,4 +15,5 @@ def register_project_secrets(file: Path) -> None:
     """Register the secrets in the Compose file and its env files. Read errors are reported later, by the parser."""
     for path in (file, *find_env_files(file, os.environ, Path.cwd())):
         with contextlib.suppress(OSError):
-            learn(find_secrets_in_data(path.read_text(encoding="utf-8", errors="replace").splitlines()))
+            text = path.read_text(encoding="utf-8", errors="replace")
+            learn(find_secrets_in_data(text.splitlines()))

@@ -9,21 +9,26 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any
 
-from pytest_rmqha.config.deployment.compose.files import INACTIVE, READ, STANDARD_NAMES, read_project
-from pytest_rmqha.config.deployment.compose.roles import Candidate, is_broker, split_image
-from pytest_rmqha.config.deployment.compose.service import KEPT, MENTIONED, copy_service, get_nested
+from pytest_rmqha.config.compose.container_settings import get_nested
+from pytest_rmqha.config.deployment.compose.candidate import Candidate, list_candidates, list_inactive, split_image
+from pytest_rmqha.config.deployment.compose.files import FILES_READ, INACTIVE, STANDARD_NAMES, read_project
+from pytest_rmqha.config.deployment.compose.roles import is_broker
+from pytest_rmqha.config.deployment.compose.service import KEPT_KEYS, NOTED_KEYS, copy_service
 from pytest_rmqha.config.deployment.notes import Notes
 from pytest_rmqha.config.deployment.problems import Problems
 from pytest_rmqha.config.source.deployment import Service
 from pytest_rmqha.errors import UserInputError
+from pytest_rmqha.topology import AMQP
 
-ROLE, VHOST = "rmqha.role", "rmqha.vhost"
+ROLE_LABEL = "rmqha.role"
+VHOST_LABEL = "rmqha.vhost"
 PATTERN_LABELS = {"rmqha.sent": "sent", "rmqha.received": "received"}
+JUDGED_ROLE = "app"
 MAX_SERVICES = 20
-HANDLED = frozenset(
-    (
-        *KEPT,
-        *MENTIONED,
+HANDLED_KEYS = frozenset(
+    {
+        *KEPT_KEYS,
+        *NOTED_KEYS,
         "image",
         "build",
         "pull_policy",
@@ -33,36 +38,58 @@ HANDLED = frozenset(
         "secrets",
         "restart",
         "deploy",
-    )
-) | {"scale", "profiles", "labels", "hostname", "container_name", "networks", "links", "ports", "expose", "logging"}
-"""The keys of a service that are applied, have a note of their own, or do not affect its behaviour."""
-HANDLED_IN_DEPLOY = (
-    *("replicas", "mode", "labels", "restart_policy.condition", "resources.limits.memory"),
-    *(key.removeprefix("deploy.") for key in MENTIONED if key.startswith("deploy.")),
+        "scale",
+        "profiles",
+        "labels",
+        "hostname",
+        "container_name",
+        "networks",
+        "links",
+        "ports",
+        "expose",
+        "logging",
+    }
 )
-_CERTIFICATES = re.compile(r"cert|ssl|tls|\.pem$")
+"""The keys of a service that are applied, have a note of their own, or do not affect its behaviour."""
+HANDLED_DEPLOY_KEYS = (
+    "replicas",
+    "mode",
+    "labels",
+    "restart_policy.condition",
+    "resources.limits.memory",
+    *(key.removeprefix("deploy.") for key in NOTED_KEYS if key.startswith("deploy.")),
+)
 EXAMPLE_VARIABLES = {
     "AMQP_URL": "amqp://user@localhost:5672/vhost",
-    **{f"AMQP_{part}": part.lower() for part in ("HOST", "HOSTS", "USER", "VHOST")},
+    "AMQP_HOST": "host",
+    "AMQP_HOSTS": "hosts",
+    "AMQP_USER": "user",
+    "AMQP_VHOST": "vhost",
     "AMQP_PORT": "5672",
     "AMQP_PASSWORD": "password",
 }
+"""Stand-ins for the variables that a run supplies, so that the file can be read before there is a stack."""
+
+_CERTIFICATE_PATH = re.compile(r"cert|ssl|tls|\.pem$")
+"""Matches ``/etc/rabbitmq/certs``. A client may keep its certificates in RabbitMQ's folder without being a broker."""
+_REPLICA_COUNT = re.compile(r"[0-9]{1,4}")
+"""Matches ``3``. The count is limited because a name is made for each replica."""
 
 
 @dataclass(frozen=True)
 class ApplicationFile:
-    """The private copies of an application's services. A service with several replicas has one for each.
-
-    ``names`` are the host names of each. ``broker_names`` are those of the file's own RabbitMQ services, which do not start:
-    they lead to the stack instead. ``vhost`` is the vhost of the stack whose definitions the application expects.
-    """
+    """The private copies of an application's services. A service with several replicas has one for each."""
 
     services: Mapping[str, Service]
     judged: tuple[str, ...]
     patterns: Mapping[tuple[str, str], re.Pattern[str]]
+    """The patterns that find message ids in the output, by service and by "sent" or "received"."""
     names: Mapping[str, tuple[str, ...]]
+    """The host names of each service."""
     broker_names: tuple[str, ...]
+    """The host names of the file's own RabbitMQ services, which do not start. They lead to the stack instead."""
     vhost: str
+    """The vhost of the stack whose definitions the application expects."""
     notes: tuple[str, ...]
 
 
@@ -70,116 +97,188 @@ def read_application(
     file: Path, variables: Callable[[str], Mapping[str, str]] = lambda _: EXAMPLE_VARIABLES
 ) -> ApplicationFile:
     """Read the file, with each service's own ``variables``. Raise one UserInputError for all problems."""
-    declared = read_project([file], EXAMPLE_VARIABLES, strict=False)
-    bodies, problems, notes = declared["services"], Problems(), Notes()
-    every = {name: Candidate(name, body, declared) for name, body in {**bodies, **declared[INACTIVE]}.items()}
-    brokers = [name for name, one in every.items() if _get_role(one.body) != "app" and _is_rabbitmq(one)]
-    replicas = {
-        name: _name_replicas(name, body, every, problems) for name, body in bodies.items() if name not in brokers
-    }
-    if (count := sum(map(len, replicas.values()))) > MAX_SERVICES:
-        expected, remedy = f"at most {MAX_SERVICES}, counting each replica", "test a part at a time, or fewer replicas"
-        raise UserInputError(f"services of {file}", count, expected, remedy)
-    _note_left_out(file, declared, replicas, brokers, notes)
-    labels = {name: _read_labels(name, body, problems) for name, body in bodies.items()}
-    labelled = [name for name in replicas if replicas[name] and labels[name].get(ROLE) == "app"]
-    if not labelled:
-        got = ", ".join(name for name in bodies if name in brokers or replicas[name]) or "no services"
-        remedy = "add it to each service that uses RabbitMQ"
-        remedy += "".join(f"; {note.rstrip('.')}" for note in notes.assumptions)
-        expected = f"at least one service with the label {ROLE}: app"
-        problems.add(UserInputError(f"application {file}", got, expected, remedy), decisive=True)
-    services, patterns, names = {}, dict[tuple[str, str], re.Pattern[str]](), {}
-    for name, copies in replicas.items():
-        with problems.collecting():
-            for copy in copies:
-                project = read_project([file], variables(copy), strict=False)
-                service = copy_service(name, project["services"][name], project, notes)
-                services[copy] = _connect(service, variables(copy), replicas)
-                names[copy] = _list_names(every[name]) if copy == name else (copy, *_list_names(every[name]))
-        for label in labels[name].keys() & PATTERN_LABELS.keys():
-            with problems.collecting():
-                pattern = _compile(name, label, labels[name][label])
-                patterns |= {(copy, PATTERN_LABELS[label]): pattern for copy in copies}
-    if len(kinds := {kind for _, kind in patterns}) == 1:
-        notes.assume(f"message loss is not measured, because only rmqha.{kinds.pop()} is set.")
-    problems.raise_if_any()
-    return ApplicationFile(
-        services,
-        tuple(copy for name in labelled for copy in replicas[name]),
-        patterns,
-        names,
-        tuple(alias for name in brokers for alias in _list_names(every[name])),
-        next((labels[name][VHOST] for name in labelled if VHOST in labels[name]), ""),
-        (*notes.assumptions, *notes.substitutions),
-    )
+    return _ApplicationReader(file, variables).read()
+
+
+class _ApplicationReader:
+    """Reads one file. ``replicas`` has the names of the copies of each active service that is not a broker."""
+
+    def __init__(self, file: Path, get_variables: Callable[[str], Mapping[str, str]]) -> None:
+        self.file = file
+        self.get_variables = get_variables
+        self.problems = Problems()
+        self.notes = Notes()
+
+        self.project = read_project([file], EXAMPLE_VARIABLES, strict=False)
+        candidates = list_candidates(self.project) + list_inactive(self.project)
+        self.candidates = {candidate.name: candidate for candidate in candidates}
+        self.brokers = [candidate.name for candidate in candidates if _is_replaced_by_stack(candidate)]
+
+        self.replicas: dict[str, list[str]] = {}
+        self.services: dict[str, Service] = {}
+        self.host_names: dict[str, tuple[str, ...]] = {}
+        self.patterns: dict[tuple[str, str], re.Pattern[str]] = {}
+
+    def read(self) -> ApplicationFile:
+        self._plan_replicas()
+        self._note_unread_override_files()
+        self._note_unused_services_and_keys()
+
+        labels = {name: _read_labels(name, body, self.problems) for name, body in self.project["services"].items()}
+        started = [name for name, replicas in self.replicas.items() if replicas]
+        judged = [name for name in started if labels[name].get(ROLE_LABEL) == JUDGED_ROLE]
+        if not judged:
+            self.problems.add(self._explain_missing_role(), decisive=True)
+
+        for name in self.replicas:
+            with self.problems.collecting():
+                self._copy_replicas(name)
+            self._add_patterns(name, labels[name])
+        directions = {direction for _, direction in self.patterns}
+        if len(directions) == 1:
+            [direction] = directions
+            self.notes.assume(f"message loss is not measured, because only rmqha.{direction} is set.")
+        self.problems.raise_if_any()
+
+        vhosts = [labels[name][VHOST_LABEL] for name in judged if VHOST_LABEL in labels[name]]
+        return ApplicationFile(
+            services=self.services,
+            judged=tuple(replica for name in judged for replica in self.replicas[name]),
+            patterns=self.patterns,
+            names=self.host_names,
+            broker_names=tuple(alias for name in self.brokers for alias in self._list_host_names(name)),
+            vhost=vhosts[0] if vhosts else "",
+            notes=self.notes.assumptions + self.notes.substitutions,
+        )
+
+    def _plan_replicas(self) -> None:
+        for name, body in self.project["services"].items():
+            if name not in self.brokers:
+                self.replicas[name] = _name_replicas(name, body, self.candidates, self.problems)
+
+        count = sum(len(replicas) for replicas in self.replicas.values())
+        if count > MAX_SERVICES:
+            expected = f"at most {MAX_SERVICES}, counting each replica"
+            remedy = "test a part at a time, or fewer replicas"
+            raise UserInputError(f"services of {self.file}", count, expected, remedy)
+
+    def _note_unread_override_files(self) -> None:
+        base_names = STANDARD_NAMES if self.file.name in STANDARD_NAMES else [self.file.name]
+        base_stems = {Path(name).stem for name in base_names}
+        for override in sorted(self.file.parent.glob("*.override.y*ml")):
+            stem = override.name.rpartition(".override.")[0]
+            if stem in base_stems and not any(override.samefile(path) for path in self.project[FILES_READ]):
+                include = f"include: [{{path: [{self.file.name}, {override.name}]}}]"
+                self.notes.assume(
+                    f"{override.name} is not read; to apply it, pass a file beside it that contains '{include}'."
+                )
+
+    def _note_unused_services_and_keys(self) -> None:
+        for name, body in self.project[INACTIVE].items():
+            if name not in self.brokers:
+                state = "neither started nor judged" if _is_judged(body) else "not started"
+                profile = body["profiles"][0]
+                self.notes.assume(f"{state}, because its profile is inactive; set COMPOSE_PROFILES={profile}.", name)
+
+        for name in self.brokers:
+            sentence = "not started, nor is its setup applied; its name leads to the entry point of the stack."
+            self.notes.substitute(sentence, name)
+
+        for name, replicas in self.replicas.items():
+            unused_keys = list(_list_unused_keys(self.project["services"][name]))
+            if not replicas:
+                self.notes.assume("not started, because it has 0 replicas.", name)
+            elif unused_keys:
+                self.notes.substitute(f"the copy ignores {', '.join(unused_keys)}.", name)
+
+    def _explain_missing_role(self) -> UserInputError:
+        names = [name for name in self.project["services"] if name in self.brokers or self.replicas[name]]
+        got = ", ".join(names) or "no services"
+        expected = f"at least one service with the label {ROLE_LABEL}: {JUDGED_ROLE}"
+        # The label may be in a file or on a service that was left out.
+        hints = [note.rstrip(".") for note in self.notes.assumptions]
+        remedy = "; ".join(["add it to each service that uses RabbitMQ", *hints])
+        return UserInputError(f"application {self.file}", got, expected, remedy)
+
+    def _copy_replicas(self, name: str) -> None:
+        for replica in self.replicas[name]:
+            # The file is read again, because it may interpolate the replica's own variables.
+            project = read_project([self.file], self.get_variables(replica), strict=False)
+            service = copy_service(name, project["services"][name], project, self.notes)
+            self.services[replica] = _connect(service, self.get_variables(replica), self.replicas)
+            host_names = self._list_host_names(name)
+            self.host_names[replica] = host_names if replica == name else (replica, *host_names)
+
+    def _add_patterns(self, name: str, labels: Mapping[str, str]) -> None:
+        for label in labels.keys() & PATTERN_LABELS.keys():
+            with self.problems.collecting():
+                pattern = _compile_pattern(name, label, labels[label])
+                for replica in self.replicas[name]:
+                    self.patterns[replica, PATTERN_LABELS[label]] = pattern
+
+    def _list_host_names(self, name: str) -> tuple[str, ...]:
+        candidate = self.candidates[name]
+        return tuple(dict.fromkeys((candidate.hostname, *candidate.aliases)))
 
 
 def _name_replicas(name: str, body: Mapping[str, Any], taken: Collection[str], problems: Problems) -> list[str]:
     """Return the service's own name, or a numbered one for each of its replicas."""
-    stated = {str(one) for one in (get_nested(body, "deploy", "replicas"), body.get("scale")) if one is not None}
-    count = " and ".join(sorted(stated)) if stated else "1"
-    if not re.fullmatch(r"[0-9]{1,4}", count):
-        expected, remedy = "one whole number up to 9999", "correct deploy.replicas or scale"
-        problems.add(UserInputError(f"replicas of service {name}", count or "nothing", expected, remedy))
+    declared = (get_nested(body, "deploy", "replicas"), body.get("scale"))
+    counts = sorted({str(count) for count in declared if count is not None})
+    if not counts:
         return [name]
-    numbered = (f"{name}-{number}" for number in itertools.count(1) if f"{name}-{number}" not in taken)
-    return [name] if int(count) == 1 else list(itertools.islice(numbered, int(count)))
+    if len(counts) > 1 or not _REPLICA_COUNT.fullmatch(counts[0]):
+        got = " and ".join(counts) or "nothing"
+        remedy = "correct deploy.replicas or scale"
+        problems.add(UserInputError(f"replicas of service {name}", got, "one whole number up to 9999", remedy))
+        return [name]
+
+    count = int(counts[0])
+    if count == 1:
+        return [name]
+    numbered_names = (f"{name}-{number}" for number in itertools.count(1))
+    free_names = (replica for replica in numbered_names if replica not in taken)
+    return list(itertools.islice(free_names, count))
 
 
-def _note_left_out(
-    file: Path, project: Mapping[str, Any], replicas: Mapping[str, Sequence[str]], brokers: Sequence[str], notes: Notes
-) -> None:
-    """Note the files, services and keys that the run does not use."""
-    stems = {Path(name).stem for name in STANDARD_NAMES} if file.name in STANDARD_NAMES else {file.stem}
-    for other in sorted(file.parent.glob("*.override.y*ml")):
-        if other.name.rpartition(".override.")[0] in stems and not any(map(other.samefile, project[READ])):
-            both = f"include: [{{path: [{file.name}, {other.name}]}}]"
-            notes.assume(f"{other.name} is not read; to apply it, pass a file beside it that contains '{both}'.")
-    for name, body in project[INACTIVE].items():
-        if name not in brokers:
-            state = "neither started nor judged" if _get_role(body) == "app" else "not started"
-            notes.assume(f"{state}, because its profile is inactive; set COMPOSE_PROFILES={body['profiles'][0]}.", name)
-    for name in brokers:
-        notes.substitute("not started, nor is its setup applied; its name leads to the entry point of the stack.", name)
-    for name, copies in replicas.items():
-        body = project["services"][name]
-        unused = [key for key in body if body[key] and key not in HANDLED and not key.startswith("x-")]
-        unused += [f"deploy.{key}" for key in _list_unused(body.get("deploy", {}))]
-        if not copies:
-            notes.assume("not started, because it has 0 replicas.", name)
-        elif unused:
-            notes.substitute(f"the copy ignores {', '.join(unused)}.", name)
+def _list_unused_keys(body: Mapping[str, Any]) -> Iterator[str]:
+    for key, value in body.items():
+        if value and key not in HANDLED_KEYS and not key.startswith("x-"):
+            yield key
+    yield from _list_unused_deploy_keys(body.get("deploy", {}))
 
 
-def _list_unused(deploy: Mapping[str, Any], prefix: str = "") -> Iterator[str]:
-    for key, value in deploy.items():
-        if isinstance(value, Mapping) and any(one.startswith(f"{prefix}{key}.") for one in HANDLED_IN_DEPLOY):
-            yield from _list_unused(value, f"{prefix}{key}.")
-        elif value and prefix + key not in HANDLED_IN_DEPLOY:
-            yield prefix + key
+def _list_unused_deploy_keys(section: Mapping[str, Any], prefix: str = "") -> Iterator[str]:
+    for key, value in section.items():
+        path = prefix + key
+        is_partly_handled = any(handled.startswith(f"{path}.") for handled in HANDLED_DEPLOY_KEYS)
+        if isinstance(value, Mapping) and is_partly_handled:
+            yield from _list_unused_deploy_keys(value, f"{path}.")
+        elif value and path not in HANDLED_DEPLOY_KEYS:
+            yield f"deploy.{path}"
 
 
-def _get_role(body: Mapping[str, Any]) -> object:
-    return get_nested(body, "labels", ROLE)
+def _is_judged(body: Mapping[str, Any]) -> bool:
+    return bool(get_nested(body, "labels", ROLE_LABEL) == JUDGED_ROLE)
 
 
 def _read_labels(name: str, body: Mapping[str, Any], problems: Problems) -> dict[str, str]:
+    """Return the service's ``rmqha.*`` labels, and report the invalid ones."""
     labels = {key: str(value) for key, value in body.get("labels", {}).items() if key.startswith("rmqha.")}
-    known = (ROLE, VHOST, *PATTERN_LABELS)
-    for key in labels.keys() - {*known}:
+    known = (ROLE_LABEL, VHOST_LABEL, *PATTERN_LABELS)
+    for key in labels.keys() - set(known):
         problems.add(UserInputError(f"label of service {name}", key, f"one of {', '.join(known)}", "correct it"))
-    if labels.get(ROLE, "app") != "app":
+
+    role = labels.get(ROLE_LABEL)
+    if role not in (None, JUDGED_ROLE):
         remedy = "correct it, or remove it from a service that is not to be judged"
-        problems.add(UserInputError(f"label {ROLE} of service {name}", labels[ROLE], "app", remedy))
+        problems.add(UserInputError(f"label {ROLE_LABEL} of service {name}", role, JUDGED_ROLE, remedy))
     return labels
 
 
-def _compile(name: str, label: str, text: str) -> re.Pattern[str]:
-    what, expected = (
-        f"label {label} of service {name}",
-        "a regular expression whose one group, if any, is the message id",
-    )
+def _compile_pattern(name: str, label: str, text: str) -> re.Pattern[str]:
+    what = f"label {label} of service {name}"
+    expected = "a regular expression whose one group, if any, is the message id"
     try:
         pattern = re.compile(text)
     except re.error as error:
@@ -189,22 +288,28 @@ def _compile(name: str, label: str, text: str) -> re.Pattern[str]:
     return pattern
 
 
-def _is_rabbitmq(one: Candidate) -> bool:
+def _is_replaced_by_stack(candidate: Candidate) -> bool:
     """Return whether the service is a broker, a job with its image, or anything else that offers its port."""
-    programs = (one.program, split_image(str(one.body.get("image") or ""))[0].rpartition("/")[2])
-    # A client may keep its certificates in RabbitMQ's folder.
-    mounts = [mount for mount in one.body.get("volumes", ()) if not _CERTIFICATES.search(mount["target"])]
-    return "rabbitmq" in programs or 5672 in one.ports or is_broker(replace(one, body={**one.body, "volumes": mounts}))
+    if _is_judged(candidate.body):
+        return False
+    declared_image = split_image(str(candidate.body.get("image") or ""))
+    if "rabbitmq" in (candidate.program, declared_image.program) or AMQP.port in candidate.ports:
+        return True
+    mounts = [mount for mount in candidate.mounts if not _CERTIFICATE_PATH.search(mount["target"])]
+    return is_broker(candidate.replace_keys(volumes=mounts))
 
 
 def _connect(service: Service, variables: Mapping[str, str], replicas: Mapping[str, Sequence[str]]) -> Service:
-    """Add the variables, which replace any of the same name: those would lead to another broker."""
+    """Return the service with the run's variables, and depending on replicas instead of services.
+
+    The variables replace any of the same name, which would lead to another broker.
+    """
+    dependencies = {}
+    for name, condition in service.settings.get("depends_on", {}).items():
+        for replica in replicas.get(name, ()):
+            dependencies[replica] = condition
+
     settings = dict(service.settings)
     settings["environment"] = {"PYTHONUNBUFFERED": "1", **settings.get("environment", {}), **variables}
-    awaited = settings.get("depends_on", {})
-    settings["depends_on"] = {copy: one for name, one in awaited.items() for copy in replicas.get(name, ())}
+    settings["depends_on"] = dependencies
     return replace(service, settings=settings)
-
-
-def _list_names(one: Candidate) -> tuple[str, ...]:
-    return tuple(dict.fromkeys((one.hostname, *one.aliases)))

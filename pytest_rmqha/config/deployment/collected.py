@@ -18,7 +18,10 @@ from pytest_rmqha.errors import UserInputError
 FILE_NAME = "servers.yaml"
 MAX_BYTES = 100_000
 REMEDY = "correct it, or write a new folder with rmqha collect"
-HEADER = re.compile(r"(?im)^[ \t]*#[ \t]*Written by rmqha collect")
+MAX_PROBLEMS_SHOWN = 3
+
+HEADER = re.compile(r"(?im)^[ \t]*#[ \t]*Written by rmqha collect")  # "# Written by rmqha collect"
+NOT_EMPTY = re.compile(".+")  # mq1
 KEY_AT_LINE_START = re.compile(r"(?m)^([ \t]*)(\w+):")  # "    ssh:"
 WORD = re.compile(r"([\w\[][\w.@:,/\[\]-]*)?")  # ops@gate:22,[::1]
 ABSOLUTE_PATH = re.compile(r"(/[^\0\n]*)?")  # /etc/ssh/lab.conf
@@ -40,7 +43,7 @@ OptionName = Literal[
     "PubkeyAcceptedAlgorithms",
     "PubkeyAcceptedKeyTypes",
 ]
-"""The options of OpenSSH that a record may set. None of them names a program or a file, or relaxes host key checking."""
+"""The options of OpenSSH that a record may set. None names a program or a file, or relaxes host key checking."""
 
 
 def _require_match(pattern: re.Pattern[str], expected: str) -> AfterValidator:
@@ -54,7 +57,7 @@ def _require_match(pattern: re.Pattern[str], expected: str) -> AfterValidator:
 
 # OpenSSH passes these through a shell for ProxyCommand and ProxyJump.
 Word = Annotated[str, _require_match(WORD, "a name without spaces, shell characters or a leading hyphen")]
-NonEmptyWord = Annotated[Word, _require_match(re.compile(".+"), "a host's name or address")]
+NonEmptyWord = Annotated[Word, _require_match(NOT_EMPTY, "a host's name or address")]
 AbsolutePath = Annotated[str, _require_match(ABSOLUTE_PATH, "an absolute path")]
 LiteralPath = Annotated[str, _require_match(LITERAL_PATH, "an absolute path without quotes or variables")]
 OptionValue = Annotated[str, _require_match(OPTION_VALUE, "a value without spaces or shell characters")]
@@ -82,13 +85,15 @@ class SshAccess(_Record):
 
 
 class CollectedHost(SshAccess):
+    """How to reach a host, and what was found there. ``versions`` is keyed by program."""
+
     address: str
     system: str = ""
     versions: dict[str, str] = {}
 
 
 class Collected(_Record):
-    """``substitutes`` has a sentence for each thing that stayed on the servers."""
+    """The content of ``servers.yaml``. ``substitutes`` has a sentence for each thing that stayed on the servers."""
 
     cluster: str
     members: list[str] = []
@@ -100,7 +105,9 @@ class Collected(_Record):
 
 
 def describe_invalid(error: ValidationError) -> str:
-    return "; ".join(f"{_format_place(problem['loc'])}: {_get_message(problem)}" for problem in error.errors()[:3])
+    """Describe the first few problems of a record in one line."""
+    problems = error.errors()[:MAX_PROBLEMS_SHOWN]
+    return "; ".join(f"{_format_place(problem['loc'])}: {_get_message(problem)}" for problem in problems)
 
 
 def _get_message(problem: Mapping[str, Any]) -> str:
@@ -108,7 +115,10 @@ def _get_message(problem: Mapping[str, Any]) -> str:
 
 
 def read_collected(folder: Path) -> Collected | None:
-    """Return None unless the folder was collected. A file of this name may also be the user's own, such as an inventory."""
+    """Return the folder's record, or None if the folder was not collected.
+
+    A file of the same name may also be the user's own, such as an inventory.
+    """
     path = folder / FILE_NAME
     return _RecordReader(str(path)).read(path) if path.is_file() else None
 
@@ -121,15 +131,15 @@ def require_collected(folder: Path) -> Collected:
     if record is None:
         got = f"no {FILE_NAME} that lists a cluster and its hosts"
         raise UserInputError(str(folder), got, "a collected folder", "write one with: rmqha collect HOST... --into DIR")
+
     for place, trusted_file in _list_trusted_files(record):
         if Path(trusted_file).expanduser().resolve().is_relative_to(folder.resolve()):
             what = f"{path}:{reader.find_line(place)}: {_format_place(place)}"
-            reason = (
-                "it decides which commands run or which hosts are trusted, and the folder may come from someone else"
+            expected = (
+                "a file outside the folder, because it decides which commands run or which hosts are trusted, "
+                "and the folder may come from someone else"
             )
-            raise UserInputError(
-                what, trusted_file, f"a file outside the folder, because {reason}", "read it, and move it"
-            )
+            raise UserInputError(what, trusted_file, expected, "read it, and move it")
     return record
 
 
@@ -159,11 +169,13 @@ class _RecordReader(YamlReader):
     visited: set[yaml.Node] = field(default_factory=set)
 
     def read(self, path: Path) -> Collected | None:
+        """Return the record, or None if the file is evidently something else."""
         try:
             with path.open("rb") as file:
                 raw = file.read(MAX_BYTES + 1)
         except OSError as error:
             raise UserInputError(self.name, error.strerror, "a readable file", "make it readable") from None
+
         text = convert_to_utf8(raw).decode(errors="replace")
         has_header = HEADER.search(text) is not None
         try:
@@ -177,8 +189,10 @@ class _RecordReader(YamlReader):
             return None
         if not has_header and not _has_shape_of_record(root):
             return None
+
+        values = {} if root is None else self._read_value(root, Collected, ())
         try:
-            return Collected.model_validate({} if root is None else self._read_value(root, Collected, ()))
+            return Collected.model_validate(values)
         except ValidationError as error:
             raise self._explain(error.errors()[0]) from None
 
@@ -189,23 +203,32 @@ class _RecordReader(YamlReader):
         return self.lines.get(place, 1)
 
     def _read_value(self, node: yaml.Node, kind: Any, place: Place) -> Any:
+        """Read a node as the type annotation ``kind`` demands."""
         self.lines[place] = get_line(node)
         if node in self.visited:
             raise self._reject(place, "an alias of this line's value", "each value written out")
         self.visited.add(node)
+
         if get_origin(kind) is dict:
-            return self._read_entries(node, get_args(kind)[1], place)
+            _, value_kind = get_args(kind)
+            return self._read_entries(node, value_kind, place)
         if get_origin(kind) is list:
-            if not isinstance(node, yaml.SequenceNode):
-                raise self._reject(place, describe_node(node), "a list")
-            return [self._read_value(item, get_args(kind)[0], (*place, n)) for n, item in enumerate(node.value)]
+            [item_kind] = get_args(kind)
+            return self._read_items(node, item_kind, place)
         if isinstance(kind, type) and issubclass(kind, _Record):
             return self._read_fields(node, kind, place)
+
         if not isinstance(node, yaml.ScalarNode):
             raise self._reject(place, describe_node(node), "a single value")
         if get_origin(kind) is Literal and node.value:
-            return self._read_choice(node, [choice for choice in get_args(kind) if choice], _format_place(place))
+            choices = [choice for choice in get_args(kind) if choice]
+            return self._read_choice(node, choices, _format_place(place))
         return node.value
+
+    def _read_items(self, node: yaml.Node, kind: Any, place: Place) -> list[Any]:
+        if not isinstance(node, yaml.SequenceNode):
+            raise self._reject(place, describe_node(node), "a list")
+        return [self._read_value(item, kind, (*place, index)) for index, item in enumerate(node.value)]
 
     def _read_fields(self, node: yaml.Node, record: type[_Record], place: Place) -> dict[str, Any]:
         values = {}
@@ -231,6 +254,7 @@ class _RecordReader(YamlReader):
         return values
 
     def _explain(self, problem: Mapping[str, Any]) -> UserInputError:
+        """Turn one of Pydantic's problems into an error with a line number."""
         place = tuple(key for key in problem["loc"] if key != "[key]")
         if problem["type"] in ("missing", "too_short"):
             return self._reject(place, "nothing", "a value")
@@ -244,7 +268,8 @@ class _RecordReader(YamlReader):
 def _has_shape_of_record(root: yaml.Node | None) -> bool:
     """Tell whether the top level has ``hosts`` and another key of a record, and a host has ``ssh`` and ``address``."""
     top_level = _list_entries(root)
-    if len({key for key, _ in top_level} & Collected.model_fields.keys()) < 2:
+    record_keys = {key for key, _ in top_level if key in Collected.model_fields}
+    if not record_keys - {"hosts"}:
         return False
     for key, hosts in top_level:
         if key == "hosts":

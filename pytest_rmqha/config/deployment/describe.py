@@ -9,7 +9,7 @@ from pytest_rmqha.config.deployment.manual_setup import NOT_APPLIED
 from pytest_rmqha.config.source.config_file import find_file
 from pytest_rmqha.config.source.deployment import Deployment
 from pytest_rmqha.report.terminal.layout import format_table, get_width, wrap
-from pytest_rmqha.topology import HAPROXY, Topology
+from pytest_rmqha.topology import HAPROXY, BalancerSpec, BrokerSpec, HostSpec, Topology
 
 COLUMNS = ("host", "address", "interface", "services")
 MAX_IGNORED = 10
@@ -31,37 +31,60 @@ class Description:
 
 
 def describe(deployment: Deployment) -> Description:
-    topology, skipped = deployment.topology, format_list(deployment.skipped_setup, MAX_IGNORED)
-    programs = {broker.service: "RabbitMQ" for broker in topology.brokers}
-    for proxy in topology.balancers:
-        has_keepalived = topology.vip and find_file(deployment.services[proxy.service].files, "keepalived.conf")
-        name = "HAProxy" if proxy.program == HAPROXY else proxy.program
-        programs[proxy.service] = f"{name}, keepalived" if has_keepalived else name
-    rows = []
-    for host in topology.hosts:
-        names = [member.service for member in topology.members if member.address == host.address]
-        services = (programs[name] if name == host.name else f"{programs[name]} ({name})" for name in names)
-        rows.append((host.name, host.address, host.interface, ", ".join(services)))
+    """Return the deployment in words. Setup that the run skips is the first assumption, as it may change verdicts."""
+    topology = deployment.topology
+    rows = [(host.name, host.address, host.interface, _describe_services(host, deployment)) for host in topology.hosts]
+
+    assumptions = list(deployment.assumptions)
+    if skipped_setup := format_list(deployment.skipped_setup, MAX_IGNORED):
+        assumptions.insert(0, f"{skipped_setup}: {NOT_APPLIED}.")
+
     return Description(
-        str(deployment.folder),
-        tuple(rows),
-        _describe_entry_point(topology),
-        topology.joined_by,
-        deployment.version,
-        deployment.imported.origin.name if deployment.imported else "",
-        (*[f"{skipped}: {NOT_APPLIED}."] * bool(skipped), *deployment.assumptions),
-        deployment.substitutions,
-        deployment.ignored,
+        folder=str(deployment.folder),
+        rows=tuple(rows),
+        entry_point=_describe_entry_point(topology),
+        joined_by=topology.joined_by,
+        version=deployment.version,
+        definitions=deployment.imported.origin.name if deployment.imported else "",
+        assumptions=tuple(assumptions),
+        substitutions=deployment.substitutions,
+        ignored=deployment.ignored,
     )
+
+
+def _describe_services(host: HostSpec, deployment: Deployment) -> str:
+    """List the programs on a host, with the name of each service that is not named after the host."""
+    descriptions = []
+    for member in deployment.topology.members:
+        if member.address != host.address:
+            continue
+        description = _name_programs(member, deployment)
+        if member.service != host.name:
+            description += f" ({member.service})"
+        descriptions.append(description)
+    return ", ".join(descriptions)
+
+
+def _name_programs(member: BrokerSpec | BalancerSpec, deployment: Deployment) -> str:
+    if isinstance(member, BrokerSpec):
+        return "RabbitMQ"
+    proxy = "HAProxy" if member.program == HAPROXY else member.program
+    if deployment.topology.vip and find_file(deployment.services[member.service].files, "keepalived.conf"):
+        return f"{proxy}, keepalived"
+    return proxy
 
 
 def _describe_entry_point(topology: Topology) -> str:
     if topology.vip:
         return f"VIP {topology.vip}"
-    port = f":{topology.entry_port}" if topology.entry_port and topology.balancers else ""
-    members = ", ".join(f"{one.service} ({one.address}{port})" for one in topology.balancers or topology.brokers)
-    kind = {0: "list of brokers", 1: "one proxy"}.get(len(topology.balancers), "list of proxies")
-    return f"{kind}: {members}"
+    if not topology.balancers:
+        brokers = ", ".join(f"{broker.service} ({broker.address})" for broker in topology.brokers)
+        return f"list of brokers: {brokers}"
+
+    port = f":{topology.entry_port}" if topology.entry_port else ""
+    proxies = ", ".join(f"{proxy.service} ({proxy.address}{port})" for proxy in topology.balancers)
+    kind = "one proxy" if len(topology.balancers) == 1 else "list of proxies"
+    return f"{kind}: {proxies}"
 
 
 def format_description(description: Description) -> list[str]:
@@ -71,11 +94,14 @@ def format_description(description: Description) -> list[str]:
         ("cluster formed by", description.joined_by),
         ("RabbitMQ version", description.version),
         ("imported once the cluster has formed", description.definitions),
-        *(("assumed", text) for text in description.assumptions),
-        *(("substituted", text) for text in description.substitutions),
-        ("ignored", format_list(description.ignored, MAX_IGNORED)),
     ]
-    lines = [f"deployment {description.folder}", *(f"  {line}" for line in format_table([COLUMNS, *description.rows]))]
-    return lines + [
-        line for label, text in facts if text for line in wrap(f"{label}: {text}", get_width(), "  ", "    ")
-    ]
+    facts += [("assumed", text) for text in description.assumptions]
+    facts += [("substituted", text) for text in description.substitutions]
+    facts.append(("ignored", format_list(description.ignored, MAX_IGNORED)))
+
+    lines = [f"deployment {description.folder}"]
+    lines += [f"  {line}" for line in format_table([COLUMNS, *description.rows])]
+    for label, text in facts:
+        if text:
+            lines += wrap(f"{label}: {text}", get_width(), "  ", "    ")
+    return lines

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import re
+from typing import NamedTuple
 
 from pytest_rmqha.config.lint.peers import BACKEND, CLASSIC
 from pytest_rmqha.config.rabbitmq.broker_settings import read_settings
@@ -10,32 +11,52 @@ from pytest_rmqha.config.source.config_file import MemberFiles
 from pytest_rmqha.errors import UserInputError
 
 HOST_NAME = re.compile(r"[A-Za-z0-9][\w.-]*", re.ASCII)
+"""Matches ``mq1.example.org`` or an IPv4 address, but not a placeholder such as ``${HOST}``."""
+_EXTERNAL_BACKEND = re.compile("consul|etcd|k8s|aws")
+"""Matches ``consul`` or ``rabbit_peer_discovery_consul``. These back ends ask another service for the peers."""
+
+
+class HostReference(NamedTuple):
+    """A host, and the place that names it, such as ``rabbitmq.conf:3``."""
+
+    host: str
+    place: str
+
+
+def strip_domain(hostname: str) -> str:
+    """Return ``mq1`` for ``mq1.example.org``."""
+    return hostname.partition(".")[0]
 
 
 def uses_node_list(files: MemberFiles) -> bool:
+    """Return whether peer discovery reads the nodes from the settings, which is the default."""
     backend = read_settings(files).values.get(BACKEND)
     return backend is None or backend.value.removeprefix("rabbit_peer_discovery_") in CLASSIC
 
 
 def find_peers(files: MemberFiles) -> list[str]:
     """Return the hosts of the nodes that peer discovery lists."""
-    return [host for host, _ in locate_peers(files)]
+    return [peer.host for peer in locate_peers(files)]
 
 
-def locate_peers(files: MemberFiles) -> list[tuple[str, str]]:
+def locate_peers(files: MemberFiles) -> list[HostReference]:
     """Return each host that peer discovery lists, with its file and line."""
     if not uses_node_list(files):
         return []
-    values = read_settings(files).values
-    nodes = (one for key, one in values.items() if key.startswith("cluster_formation.classic_config.nodes."))
-    hosts = ((one.value.strip("\"'").partition("@")[2], one.file.where(one.line)) for one in nodes)
-    return [(host, place) for host, place in hosts if HOST_NAME.fullmatch(host)]
+    peers = []
+    for key, setting in read_settings(files).values.items():
+        if not key.startswith("cluster_formation.classic_config.nodes."):
+            continue
+        _, _, host = setting.value.strip("\"'").partition("@")
+        if HOST_NAME.fullmatch(host):
+            peers.append(HostReference(host, setting.file.where(setting.line)))
+    return peers
 
 
 def reject_external_discovery(files: MemberFiles) -> None:
     """Raise UserInputError if peer discovery needs a service that the run does not have."""
     for key, setting in read_settings(files).values.items():
-        if key.endswith("discovery_backend") and re.search("consul|etcd|k8s|aws", setting.value):
+        if key.endswith("discovery_backend") and _EXTERNAL_BACKEND.search(setting.value):
             what = f"peer discovery in {setting.file.where(setting.line)}"
             expected = "classic_config, because only brokers and proxies are started"
             raise UserInputError(what, setting.value, expected, "list the nodes with classic_config for the test")

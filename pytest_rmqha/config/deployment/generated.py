@@ -9,25 +9,39 @@ from pytest_rmqha.config.rabbitmq.erlang_terms import LIST, ErlangSyntaxError, p
 from pytest_rmqha.config.rabbitmq.plugins import WITH_MANAGEMENT
 from pytest_rmqha.config.source.config_file import ConfigFile
 
-MANAGEMENT, PLUGINS = "rabbitmq_management", "enabled_plugins"
+MANAGEMENT_PLUGIN = "rabbitmq_management"
+PLUGINS_FILE = "enabled_plugins"
 
 
 def make_file(target: str, text: str, mode: int = 0o644, name: str = "") -> ConfigFile:
     """Return a file, or a folder if ``target`` ends with a slash."""
-    name = name or PurePosixPath(target).name + "/" * target.endswith("/")
-    return ConfigFile(name, Path("(generated)", name), target, text.encode(errors="surrogateescape"), mode)
+    if not name:
+        name = PurePosixPath(target).name
+        if target.endswith("/"):
+            name += "/"
+    content = text.encode(errors="surrogateescape")
+    return ConfigFile(name=name, origin=Path("(generated)", name), target=target, content=content, mode=mode)
 
 
-def make_plugins_file(target: str, own: ConfigFile | None, more: Iterable[str] = ()) -> ConfigFile | None:
-    """Return a list of ``own``'s plugins, ``more`` and the management plugin, or None if ``own`` is to stay.
+def make_plugins_file(target: str, original: ConfigFile | None, extra_plugins: Iterable[str] = ()) -> ConfigFile | None:
+    """Return an ``enabled_plugins`` file with the original plugins, the extra ones and the management plugin.
 
-    A malformed file stays, because a repaired copy would start a broker that does not start in the deployment.
+    Return None if the original is to stay, because it enables the management plugin or is malformed. A repaired copy
+    would start a broker that does not start in the deployment.
     """
     try:
-        terms = parse_terms(own.text) if own else []
+        terms = parse_terms(original.text) if original else []
     except ErlangSyntaxError:
         return None
-    names = [part.text for term in terms for part in term.parts]
-    if any(term.kind != LIST for term in terms) or WITH_MANAGEMENT & {*names}:
+
+    plugins: list[str] = []
+    for term in terms:
+        if term.kind != LIST:
+            return None
+        plugins.extend(part.text for part in term.parts)
+    if WITH_MANAGEMENT.intersection(plugins):
         return None
-    return make_file(target, f"[{','.join(dict.fromkeys([*names, *more, MANAGEMENT]))}].\n", name=PLUGINS)
+
+    plugins += [*extra_plugins, MANAGEMENT_PLUGIN]
+    plugin_list = ",".join(dict.fromkeys(plugins))
+    return make_file(target, f"[{plugin_list}].\n", name=PLUGINS_FILE)

@@ -8,7 +8,8 @@ from typing import Any
 
 import yaml
 
-from pytest_rmqha.config.deployment.compose.service import get_nested
+from pytest_rmqha.config.compose.container_settings import get_nested
+from pytest_rmqha.config.deployment.overrides import StatedRole, format_roles
 
 OPERATOR_DEFAULTS = (
     "cluster_partition_handling = pause_minority",
@@ -20,7 +21,7 @@ MAX_REPLICAS = 15
 _OPERATOR_RESOURCE = re.compile(r"^kind:\s*[\"']?RabbitmqCluster\b", re.MULTILINE)
 """Matches ``kind: RabbitmqCluster``, also in a template that is not valid YAML."""
 _BROKER_IMAGE = re.compile(r"(?:.*/)?rabbitmq(?:[:@].*)?")
-"""Matches ``docker.io/library/rabbitmq:4.1``."""
+"""Matches ``docker.io/library/rabbitmq:4.1``, which tells the brokers from the other workloads."""
 
 
 def format_advice(texts: Sequence[str]) -> str:
@@ -30,12 +31,13 @@ def format_advice(texts: Sequence[str]) -> str:
         "helm template prints) as rabbitmq.conf in a new folder, without the cluster_formation lines"
     )
     sentences = [first_step]
-    if any(map(_OPERATOR_RESOURCE.search, texts)):
+    if any(_OPERATOR_RESOURCE.search(text) for text in texts):
         defaults = ", ".join(f"'{line}'" for line in OPERATOR_DEFAULTS)
         sentences.append(f"Add those of the operator's defaults that additionalConfig does not set: {defaults}")
+
     if count := _count_brokers(texts):
-        brokers = ", ".join(f"mq{number}: broker" for number in range(1, count + 1))
-        roles = f"'roles: {{{brokers}}}'"
+        brokers = [f"mq{number}" for number in range(1, count + 1)]
+        roles = f"'{format_roles(brokers, StatedRole.BROKER)}'"
     else:
         roles = "an entry such as 'mq1: broker' under roles for each replica"
     sentences.append(f"Add an rmqha.yaml with 'version: SERIES' and {roles}, and name that folder")

@@ -8,7 +8,7 @@ import os
 import re
 import subprocess
 from collections import defaultdict
-from collections.abc import Collection, Iterator
+from collections.abc import Collection, Iterable, Iterator, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 
@@ -17,22 +17,34 @@ from pytest_rmqha.config.source.config_file import convert_to_utf8
 from pytest_rmqha.errors import UserInputError
 
 MAX_ENTRIES = 100_000
-MAX_NAMED = 3
+MAX_NAMED_PER_FOLDER = 3
 HEAD_BYTES = 200_000
-NEAR_DEPTH, NEAR_ENTRIES = 3, 20_000
+NEAR_TOP_DEPTH = 3
+NEAR_TOP_ENTRIES = 20_000
 SKIPPED_FOLDERS = ("node_modules", "vendor", "venv", "mnesia")
 TOOL_FOLDERS = (".git", ".hg", ".svn", ".venv", ".tox", ".nox", ".cache", ".terraform", "site-packages")
 GIT_SECONDS = 20
-_RUN_PARTS = ("manifest.json", "timeline.jsonl", "verdict.html", "configuration", "scenarios")
+
+_MANIFEST = "manifest.json"
+_DISTINCTIVE_RUN_PARTS = ("timeline.jsonl", "verdict.html")
+_RUN_PARTS = (_MANIFEST, *_DISTINCTIVE_RUN_PARTS, "configuration", "scenarios")
+_MANIFEST_FORMAT = re.compile(r'"format":\s*\d')
+"""Matches ``"format": 1``, which tells a run's manifest from that of an application."""
+_RUN_NAME = re.compile(r"\d{8}-\d{6}-[0-9a-f]{4}")
+"""Matches ``20250131-120000-3fa9``. A run that was killed has no manifest, and is known by its name."""
+_ALLURE_RESULT = re.compile(r"[0-9a-f-]{36}-result\.json")
+"""Matches ``UUID-result.json``, the file that Allure writes for each test."""
 
 
 @dataclass
 class Listing:
-    """``files`` maps relative paths to real files. ``broken`` holds the links that lead nowhere or out of the folder."""
+    """The files of a folder."""
 
     folder: Path
     files: dict[str, Path] = field(default_factory=dict)
+    """The real file for each relative path."""
     broken: list[str] = field(default_factory=list)
+    """The links that lead nowhere or out of the folder."""
 
     def select_below(self, root: str) -> dict[str, Path]:
         """Return the files below a sub-folder, by their paths relative to it."""
@@ -41,14 +53,26 @@ class Listing:
 
     def summarise_unused(self, used: Collection[Path]) -> tuple[str, ...]:
         """Return the other files by name, or by folder with a count where there are many."""
-        groups = defaultdict(list)
-        for name in sorted([*(name for name, path in self.files.items() if path not in used), *self.broken]):
-            parts = name.split("/")[:-1]
-            groups["/".join(parts[: parts.index("etc") + 1] if "etc" in parts else parts[:1])].append(name)
-        found: list[str] = []
-        for place, names in groups.items():
-            found += names if len(names) <= MAX_NAMED else [f"{place or '.'}/ ({format_count(len(names), 'file')})"]
-        return tuple(found)
+        unused = [name for name, path in self.files.items() if path not in used]
+        names_by_folder = defaultdict(list)
+        for name in sorted(unused + self.broken):
+            names_by_folder[_choose_summary_folder(name)].append(name)
+
+        summary = []
+        for folder, names in names_by_folder.items():
+            if len(names) <= MAX_NAMED_PER_FOLDER:
+                summary.extend(names)
+            else:
+                summary.append(f"{folder}/ ({format_count(len(names), 'file')})")
+        return tuple(summary)
+
+
+def _choose_summary_folder(name: str) -> str:
+    """Return the copy of ``/etc`` that holds a file, or else its top-level folder."""
+    *folders, _ = name.split("/")
+    if "etc" in folders:
+        return "/".join(folders[: folders.index("etc") + 1])
+    return folders[0] if folders else "."
 
 
 def is_report(folder: Path) -> bool:
@@ -57,52 +81,80 @@ def is_report(folder: Path) -> bool:
         names = {path.name for path in folder.iterdir()}
     except OSError:
         return False
-    parts = names.intersection(_RUN_PARTS)
-    if len(parts) > 1 and (
-        parts & {*_RUN_PARTS[1:3]} or re.search(r'"format":\s*\d', read_head(folder / _RUN_PARTS[0]))
-    ):
+
+    run_parts = names.intersection(_RUN_PARTS)
+    if len(run_parts) > 1:
+        if run_parts.intersection(_DISTINCTIVE_RUN_PARTS):
+            return True
+        if _MANIFEST_FORMAT.search(read_head(folder / _MANIFEST)):
+            return True
+    if run_parts and _RUN_NAME.fullmatch(folder.name):
         return True
-    is_named = re.fullmatch(r"\d{8}-\d{6}-[0-9a-f]{4}", folder.name)  # a run that was killed has no manifest
-    return bool(parts and is_named) or any(re.fullmatch(r"[0-9a-f-]{36}-result\.json", name) for name in names)
+    return any(_ALLURE_RESULT.fullmatch(name) for name in names)
 
 
 def list_folder(folder: Path) -> Listing:
     """List all files that are neither hidden nor in a report. Raise UserInputError if there are too many."""
-    listing, links, count = Listing(folder), [], 0
-    for place, folders, files in os.walk(folder):
-        folders[:] = sorted(name for name in folders if name[0] != "." and not is_report(Path(place, name)))
-        for path in (Path(place, name) for name in (*folders, *sorted(files)) if not name.startswith(".")):
-            count += 1
+    listing = Listing(folder)
+    links = []
+    entry_count = 0
+    for parent, subfolders, files in os.walk(folder):
+        subfolders[:] = [name for name in _sort_visible(subfolders) if not is_report(Path(parent, name))]
+        for name in subfolders + _sort_visible(files):
+            path = Path(parent, name)
+            entry_count += 1
             with contextlib.suppress(OSError):  # a folder may be listable but not searchable
                 if path.is_symlink():
                     links.append(path)
                 elif path.is_file():
                     listing.files[path.relative_to(folder).as_posix()] = path
-        if count > MAX_ENTRIES:
+        if entry_count > MAX_ENTRIES:
             remedy = "name a folder that holds only the servers' configuration"
             raise UserInputError(f"deployment {folder}", f"more than {MAX_ENTRIES} files", "fewer", remedy)
+
     for link in links:
-        name, real = link.relative_to(folder).as_posix(), Path(os.path.realpath(link))
-        if real.is_relative_to(folder) and real.is_file():
-            listing.files[name] = real
-        elif real.is_relative_to(folder) and real.is_dir() and not link.is_relative_to(real):
-            below = listing.select_below(real.relative_to(folder).as_posix())
-            listing.files |= {f"{name}/{key}": path for key, path in below.items() if len(listing.files) < MAX_ENTRIES}
-        else:
-            listing.broken.append(name)
+        _add_link(listing, link)
     return listing
+
+
+def _sort_visible(names: Iterable[str]) -> list[str]:
+    return sorted(name for name in names if not name.startswith("."))
+
+
+def _add_link(listing: Listing, link: Path) -> None:
+    """List what a link leads to under the link's name, unless it leaves the folder or forms a loop."""
+    name = link.relative_to(listing.folder).as_posix()
+    destination = Path(os.path.realpath(link))
+    is_inside = destination.is_relative_to(listing.folder)
+    is_loop = link.is_relative_to(destination)
+    if is_inside and destination.is_file():
+        listing.files[name] = destination
+    elif is_inside and destination.is_dir() and not is_loop:
+        if len(listing.files) < MAX_ENTRIES:
+            root = destination.relative_to(listing.folder).as_posix()
+            for relative_name, path in listing.select_below(root).items():
+                listing.files[f"{name}/{relative_name}"] = path
+    else:
+        listing.broken.append(name)
 
 
 def list_near_top(folder: Path) -> Iterator[Path]:
     """Yield the files near the top of a folder that may hold a whole application."""
-    budget = NEAR_ENTRIES
-    for place, folders, names in os.walk(folder):
-        is_deep = len(Path(place).relative_to(folder).parts) >= NEAR_DEPTH
-        folders[:] = sorted(one for one in folders if not is_deep and one[0] != "." and _is_searched(Path(place, one)))
-        if (budget := budget - len(names) - 1) < 0:
+    entry_count = 0
+    for parent, subfolders, names in os.walk(folder):
+        depth = len(Path(parent).relative_to(folder).parts)
+        if depth < NEAR_TOP_DEPTH:
+            subfolders[:] = [name for name in _sort_visible(subfolders) if _is_searched(Path(parent, name))]
+        else:
+            subfolders.clear()
+
+        entry_count += 1 + len(names)  # the folder and its files
+        if entry_count > NEAR_TOP_ENTRIES:
             return
-        paths = (Path(place, name) for name in sorted(names))
-        yield from (path for path in paths if os.access(path, os.R_OK) and path.is_file())
+        for name in sorted(names):
+            path = Path(parent, name)
+            if os.access(path, os.R_OK) and path.is_file():
+                yield path
 
 
 def search_folder(folder: Path) -> tuple[list[Path], bool]:
@@ -110,42 +162,63 @@ def search_folder(folder: Path) -> tuple[list[Path], bool]:
 
     Below the top level, the files that Git ignores are left out.
     """
-    listed = _list_git_files(folder)
-    paths = _walk(folder)
-    if listed:
-        below = {place for path in listed for place in path.parents if folder in place.parents}
-        skipped = {place for place in below if not _is_searched(place)}
-        kept = (path for path in listed if skipped.isdisjoint(path.parents))
-        nested = (_walk(path) if _is_nested(path) else [path] for path in kept)
-        paths = itertools.chain(sorted(folder.iterdir()), itertools.chain.from_iterable(nested))
-    found = list(itertools.islice(paths, MAX_ENTRIES + 1))
-    return list(filter(os.path.isfile, dict.fromkeys(found))), len(found) <= MAX_ENTRIES
+    git_files = _list_git_files(folder)
+    walk = _walk_repository(folder, git_files) if git_files else _walk(folder)
+    paths = list(itertools.islice(walk, MAX_ENTRIES + 1))
+    is_complete = len(paths) <= MAX_ENTRIES
+    files = [path for path in dict.fromkeys(paths) if is_file(path)]
+    return files, is_complete
 
 
 def _is_searched(folder: Path) -> bool:
     return folder.name not in (*SKIPPED_FOLDERS, *TOOL_FOLDERS) and not is_report(folder)
 
 
-def _is_nested(path: Path) -> bool:
-    """Return whether an entry of Git's list is a repository of its own."""
-    return os.path.lexists(path / ".git") and not path.is_symlink() and _is_searched(path)
+def _is_nested_repository(path: Path) -> bool:
+    return os.path.lexists(path / ".git") and not path.is_symlink()
 
 
 def _walk(folder: Path) -> Iterator[Path]:
-    for place, folders, names in os.walk(folder):
-        folders[:] = sorted(one for one in folders if _is_searched(Path(place, one)))
-        yield from (Path(place, name) for name in sorted(names))
+    for parent, subfolders, names in os.walk(folder):
+        subfolders[:] = sorted(name for name in subfolders if _is_searched(Path(parent, name)))
+        for name in sorted(names):
+            yield Path(parent, name)
+
+
+def _walk_repository(folder: Path, git_files: Sequence[Path]) -> Iterator[Path]:
+    """Yield everything at the top level, and then the files that Git lists, including those of submodules."""
+    subfolders: set[Path] = set()
+    for path in git_files:
+        subfolders.update(parent for parent in path.parents if folder in parent.parents)
+    skipped_folders = {subfolder for subfolder in subfolders if not _is_searched(subfolder)}
+
+    yield from sorted(folder.iterdir())
+    for path in git_files:
+        if skipped_folders.intersection(path.parents):
+            continue
+        if _is_nested_repository(path) and _is_searched(path):
+            yield from _walk(path)
+        else:
+            yield path
 
 
 def _list_git_files(folder: Path) -> list[Path]:
     """Return the tracked and the new files, or nothing outside a repository. A submodule is one entry."""
     command = ["git", "-c", "core.fsmonitor=false", "ls-files", "-z", "--cached", "--others", "--exclude-standard"]
-    own = {key: value for key, value in os.environ.items() if not key.startswith("GIT_")}  # as set in a hook
+    # In a Git hook, GIT_DIR and its relatives point to the hook's repository.
+    environment = {key: value for key, value in os.environ.items() if not key.startswith("GIT_")}
     try:
-        done = subprocess.run(command, cwd=folder, env=own, capture_output=True, timeout=GIT_SECONDS, check=True)
+        result = subprocess.run(
+            command, cwd=folder, env=environment, capture_output=True, timeout=GIT_SECONDS, check=True
+        )
     except (OSError, subprocess.SubprocessError):
         return []
-    return [folder / os.fsdecode(name) for name in done.stdout.split(b"\0") if name not in (b"", b"./")]
+    return [folder / os.fsdecode(name) for name in result.stdout.split(b"\0") if name not in (b"", b"./")]
+
+
+def is_file(path: str | Path) -> bool:
+    """Return whether there is a file at a path that the user wrote."""
+    return os.path.isfile(path)  # noqa: PTH113 - Path.is_file raises for an unreadable folder or a very long name
 
 
 def read_head(path: Path) -> str:

@@ -12,7 +12,7 @@ from pytest_rmqha.config.deployment.compose.project import import_compose
 from pytest_rmqha.config.deployment.compose.search import add_related_files, find_compose_files, format_command
 from pytest_rmqha.config.deployment.listing import search_folder
 from pytest_rmqha.config.deployment.notes import Notes
-from pytest_rmqha.config.deployment.overrides import FILE_NAME, Overrides, read_overrides
+from pytest_rmqha.config.deployment.overrides import FILE_NAME, Overrides, StatedRole, format_roles, read_overrides
 from pytest_rmqha.config.deployment.servers.archives import format_unpack_command
 from pytest_rmqha.config.deployment.servers.importer import import_servers
 from pytest_rmqha.config.deployment.unsupported import explain_cluster
@@ -28,61 +28,95 @@ def load_deployment(folder: Path) -> Deployment:
     path = folder.absolute()
     is_compose_file = path.is_file() and path.suffix in (".yaml", ".yml") and path.name != FILE_NAME
     if not is_compose_file and not path.is_dir():
-        got = f"{folder}, which {'is another kind of file' if path.exists() else 'does not exist'}"
-        target = path.parent / f"{path.name.partition('.')[0]}-unpacked"
-        command = format_unpack_command(path, target) if path.exists() else ""
-        remedy = f"unpack it ({command}), and name that folder" if command else "name the folder that holds the files"
-        raise UserInputError("deployment", got, "a folder or a Compose file", remedy)
-    named = folder
-    folder = (path.parent if is_compose_file else path).resolve()
-    for spelling in (named, path, folder):
+        raise _explain_unusable_path(folder)
+
+    root = path.parent.resolve() if is_compose_file else path.resolve()
+    for spelling in (folder, path, root):
         exempt_path(spelling)
-    overrides, notes = read_overrides(folder), Notes()
+
+    overrides = read_overrides(root)
     if is_compose_file:
-        return import_compose(folder, _complete(folder / path.name, overrides, notes), overrides, notes)
-    files = find_compose_files(folder, overrides, notes)
-    found = import_compose(folder, files, overrides, notes) if files else import_servers(folder, overrides)
+        return _load_compose_file(root / path.name, overrides)
+    return _load_folder(root, overrides)
+
+
+def _explain_unusable_path(given_path: Path) -> UserInputError:
+    path = given_path.absolute()
+    expected = "a folder or a Compose file"
+    remedy = "name the folder that holds the files"
+    if not path.exists():
+        return UserInputError("deployment", f"{given_path}, which does not exist", expected, remedy)
+
+    stem = path.name.partition(".")[0]
+    if command := format_unpack_command(path, path.parent / f"{stem}-unpacked"):
+        remedy = f"unpack it ({command}), and name that folder"
+    return UserInputError("deployment", f"{given_path}, which is another kind of file", expected, remedy)
+
+
+def _load_compose_file(file: Path, overrides: Overrides) -> Deployment:
+    """Load the project that one Compose file stands for, which may need further files."""
+    notes = Notes()
+    if overrides.compose:
+        files = tuple(file.parent / name for name in overrides.compose)
+        if file not in files:
+            what = f"compose in {overrides.locate('compose')}"
+            remedy = "name the folder instead, or remove the key"
+            raise UserInputError(what, format_list(overrides.compose), f"a list with {file.name}", remedy)
+    else:
+        files = add_related_files(file, overrides)
+        if len(files) > 1:
+            names = " + ".join(path.name for path in files)
+            notes.assume(f"{file.name} is incomplete, so the project is {names}.")
+    return import_compose(file.parent, files, overrides, notes)
+
+
+def _load_folder(folder: Path, overrides: Overrides) -> Deployment:
+    notes = Notes()
+    compose_files = find_compose_files(folder, overrides, notes)
+    if compose_files:
+        deployment = import_compose(folder, compose_files, overrides, notes)
+    else:
+        deployment = import_servers(folder, overrides)
     if record := collected.read_collected(folder):
-        found = _add_collected(found, record)
-    if (
-        len(found.topology.brokers) == 1
-        and not overrides.compose
-        and not {"broker", "ignore"} & {*overrides.roles.values()}
-    ):
-        _reject_overlooked_cluster(found, files)
-    return found
+        deployment = _add_collected(deployment, record)
+
+    roles = overrides.roles.values()
+    user_chose_brokers = overrides.compose or StatedRole.BROKER in roles or StatedRole.IGNORE in roles
+    if len(deployment.topology.brokers) == 1 and not user_chose_brokers:
+        _reject_overlooked_cluster(deployment, compose_files)
+    return deployment
 
 
-def _add_collected(found: Deployment, record: collected.Collected) -> Deployment:
+def _add_collected(deployment: Deployment, record: collected.Collected) -> Deployment:
+    """Return the deployment with what ``rmqha collect`` recorded about the servers."""
+    substitutions = [*deployment.substitutions, *record.substitutes]
+    # The copy follows khepri_db through ``store``.
     disabled = [flag for flag, is_enabled in record.feature_flags.items() if not is_enabled and flag != "khepri_db"]
-    flags = [f"The copy enables feature flags that the servers have not: {', '.join(disabled)}."] * bool(disabled)
-    ignored = tuple(name for name in found.ignored if name != collected.FILE_NAME)
-    return replace(
-        found, store=record.store, ignored=ignored, substitutions=(*found.substitutions, *record.substitutes, *flags)
-    )
+    if disabled:
+        substitutions.append(f"The copy enables feature flags that the servers have not: {', '.join(disabled)}.")
+
+    ignored = tuple(name for name in deployment.ignored if name != collected.FILE_NAME)
+    return replace(deployment, store=record.store, ignored=ignored, substitutions=tuple(substitutions))
 
 
-def _complete(file: Path, overrides: Overrides, notes: Notes) -> tuple[Path, ...]:
-    """Return the files of the project that one Compose file stands for."""
-    if listed := tuple(file.parent / name for name in overrides.compose):
-        if file not in listed:
-            what, got = f"compose in {overrides.locate('compose')}", format_list(overrides.compose)
-            raise UserInputError(what, got, f"a list with {file.name}", "name the folder instead, or remove the key")
-        return listed
-    files = add_related_files(file, overrides)
-    if len(files) > 1:
-        notes.assume(f"{file.name} is incomplete, so the project is {' + '.join(one.name for one in files)}.")
-    return files
-
-
-def _reject_overlooked_cluster(found: Deployment, files: Sequence[Path]) -> None:
+def _reject_overlooked_cluster(deployment: Deployment, compose_files: Sequence[Path]) -> None:
     """Raise UserInputError if the folder describes a cluster besides the single broker that was found."""
-    name = found.topology.brokers[0].service
-    settings = read_settings(MemberFiles(found.services[name].files))
-    is_dynamic = any(key.startswith("cluster_formation.dns") for key in settings.values)
-    checked = () if is_dynamic else [file.origin for file in settings.files]  # the importer has matched their peers
-    paths = (path for path in search_folder(found.folder)[0] if path not in checked)
-    if error := explain_cluster(found.folder, {str(path.relative_to(found.folder)): path for path in paths}):
-        step = f"run: {format_command(files[-1])}" if files else f"state 'roles: {{{name}: broker}}' in {FILE_NAME}"
-        remedy = f"{error.remedy}.\nTo test the single broker {name} instead, {step}\nA single broker is never SAFE"
-        raise UserInputError(error.what, f"one broker that can be tested, and {error.got}", error.allowed, remedy)
+    folder = deployment.folder
+    broker = deployment.topology.brokers[0].service
+    settings = read_settings(MemberFiles(deployment.services[broker].files))
+    # The importer has matched the peers in the broker's own settings, unless they come from DNS.
+    uses_dns = any(key.startswith("cluster_formation.dns") for key in settings.values)
+    checked_paths = [] if uses_dns else [file.origin for file in settings.files]
+
+    paths, _ = search_folder(folder)
+    unchecked_files = {str(path.relative_to(folder)): path for path in paths if path not in checked_paths}
+    error = explain_cluster(folder, unchecked_files)
+    if error is None:
+        return
+
+    if compose_files:
+        step = f"run: {format_command(compose_files[-1])}"
+    else:
+        step = f"state '{format_roles([broker], StatedRole.BROKER)}' in {FILE_NAME}"
+    remedy = f"{error.remedy}.\nTo test the single broker {broker} instead, {step}\nA single broker is never SAFE"
+    raise UserInputError(error.what, f"one broker that can be tested, and {error.got}", error.allowed, remedy)

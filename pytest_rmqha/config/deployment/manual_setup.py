@@ -10,35 +10,44 @@ from pytest_rmqha.config.deployment.listing import read_head
 from pytest_rmqha.config.deployment.overrides import FILE_NAME
 
 NOT_APPLIED = (
-    "the policies or definitions set there are MISSING from the run, so its verdict on replication and message loss may "
-    f"not hold for your queues. Run rabbitmqctl export_definitions, and name the file under 'definitions:' in {FILE_NAME}"
+    "the policies or definitions set there are MISSING from the run, so its verdict on replication and message loss "
+    "may not hold for your queues. Run rabbitmqctl export_definitions, and name the file under 'definitions:' in "
+    f"{FILE_NAME}"
 )
-_SCRIPTS = re.compile(r"(?i)makefile|justfile|[^.]*(?:init|setup)[^.]*|.*\.(?:(?:ba)?sh|ps1|bat|cmd|py)")
-_INSTRUCTIONS = re.compile(r"(?i)readme.*")
-_SETS_UP = re.compile(
-    r"^(?![ \t]*#).*?(?:set_(?:operator_)?policy|import_definitions|rabbitmqadmin.*(?:import|declare.*policy)"
-    r"|api/(?:policies|definitions))",
+_SCRIPT_NAME = re.compile(r"(?i)makefile|justfile|[^.]*(?:init|setup)[^.]*|.*\.(?:(?:ba)?sh|ps1|bat|cmd|py)")
+"""Matches ``Makefile``, ``init-cluster`` or ``policies.sh``: the files that someone may run after the start."""
+_INSTRUCTIONS_NAME = re.compile(r"(?i)readme.*")
+"""Matches ``README.md``, which may tell the operator to set a policy by hand."""
+_SETUP_COMMAND = re.compile(
+    r"^(?![ \t]*#).*?"  # a line that is not a comment
+    r"(?:set_(?:operator_)?policy|import_definitions"  # rabbitmqctl set_policy
+    r"|rabbitmqadmin.*(?:import|declare.*policy)"  # rabbitmqadmin declare policy
+    r"|api/(?:policies|definitions))",  # curl http://mq1:15672/api/definitions
     re.MULTILINE,
 )
 _EXPORT_KEY = re.compile(
     r'"(?:rabbit(?:mq)?_version"\s*:\s*"\d|(?:vhosts|queues|exchanges|policies|permissions)"\s*:\s*\[)'
 )
+"""Matches ``"rabbit_version": "3`` or ``"queues": [``. An export may have any name, so its content decides."""
 
 
-def sets_up(text: str) -> bool:
-    return _SETS_UP.search(text) is not None
+def has_setup_command(text: str) -> bool:
+    """Return whether the text has a command that sets a policy or imports definitions."""
+    return _SETUP_COMMAND.search(text) is not None
 
 
 def is_export(path: Path) -> bool:
+    """Return whether the file starts like an export of definitions."""
     head = read_head(path)
     return head.lstrip().startswith("{") and _EXPORT_KEY.search(head) is not None
 
 
 def find_setup_files(unused: Mapping[str, Path], *, has_definitions: bool) -> list[str]:
-    """Return the names of the scripts that set up the brokers, and without definitions also of such instructions."""
-    return [
-        name
-        for name, path in unused.items()
-        if (_SCRIPTS.fullmatch(path.name) or (not has_definitions and _INSTRUCTIONS.fullmatch(path.name)))
-        and sets_up(read_head(path))
-    ]
+    """Return the names of the files that set up the brokers. A README counts only if there are no definitions."""
+    names = []
+    for name, path in unused.items():
+        is_script = _SCRIPT_NAME.fullmatch(path.name)
+        is_instructions = not has_definitions and _INSTRUCTIONS_NAME.fullmatch(path.name)
+        if (is_script or is_instructions) and has_setup_command(read_head(path)):
+            names.append(name)
+    return names

@@ -1,8 +1,8 @@
-"""The parts of the network that both importers derive alike: subnets, free addresses, and what keepalived states."""
+"""Derives the parts of the network that both importers need: subnets, free addresses, and what keepalived states."""
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from ipaddress import IPv4Address, IPv4Network
 
 from pytest_rmqha.config.deployment.overrides import INTERFACE
@@ -11,69 +11,122 @@ from pytest_rmqha.config.keepalived.vrrp import is_ipv4
 from pytest_rmqha.config.source.config_file import ConfigFile
 from pytest_rmqha.errors import UserInputError
 
-DEFAULT_SUBNET, DEFAULT_INTERFACE = IPv4Network("198.18.60.0/24"), "eth0"
-LONGEST_PREFIX, SHORTEST_PREFIX, FIRST_HOST = 24, 8, 11
+DEFAULT_SUBNET = IPv4Network("198.18.60.0/24")
+DEFAULT_INTERFACE = "eth0"
+LONGEST_PREFIX = 24
+SHORTEST_PREFIX = 8
+GATEWAY_OCTET = 1
+FIRST_HOST_OCTET = 11
+BROADCAST_OCTET = 255
 
 
 def is_host_address(text: str) -> bool:
+    """Return whether the text is an IPv4 address at which other hosts can reach a host."""
     return is_ipv4(text) and not text.startswith(("127.", "0."))
 
 
 class AddressPool:
-    """The subnets of the ``stated`` addresses, which map to their prefix lengths. New addresses come from the first."""
+    """Derives subnets from the stated addresses, and hands out free addresses near the first one.
+
+    ``stated`` maps each address to its prefix length, if that is known. ``reserved`` addresses are never handed out.
+    """
 
     def __init__(self, stated: Mapping[str, int | None], reserved: Iterable[str] = ()) -> None:
-        found: list[IPv4Network] = []
-        for address, length in stated.items():
-            prefix = max(min(length or LONGEST_PREFIX, LONGEST_PREFIX), SHORTEST_PREFIX)
-            while not any(IPv4Address(address) in subnet for subnet in found):
-                subnet = IPv4Network((address, prefix), strict=False)
-                if IPv4Address(address) in (subnet[0], subnet[-1]) and prefix > SHORTEST_PREFIX:
-                    prefix -= 1  # the real subnet must be larger
-                else:
-                    found = [subnet if one.subnet_of(subnet) else one for one in found] + [subnet]
-        self.subnet, *others = dict.fromkeys(found or [DEFAULT_SUBNET])
-        self.other_subnets = tuple(map(str, others))
-        self._near = IPv4Network((next(iter(stated), self.subnet[0]), LONGEST_PREFIX), strict=False)
+        subnets = _derive_subnets(stated) or [DEFAULT_SUBNET]
+        self.subnet = subnets[0]
+        self.other_subnets = tuple(str(subnet) for subnet in subnets[1:])
+
+        first_address = next(iter(stated), self.subnet.network_address)
+        self._block = IPv4Network((first_address, LONGEST_PREFIX), strict=False)
         self._taken = {*stated, *reserved}
 
-    def take(self, first: int = FIRST_HOST) -> str:
-        for address in (str(self._near[at]) for at in range(first, 255)):
+    def take(self, lowest_octet: int = FIRST_HOST_OCTET) -> str:
+        """Reserve and return the first free address that ends in ``lowest_octet`` or more."""
+        for octet in range(lowest_octet, BROADCAST_OCTET):
+            address = str(self._block[octet])
             if address not in self._taken:
                 self._taken.add(address)
                 return address
         raise UserInputError(f"subnet {self.subnet}", "no free address", "a few for the run", "shorten the hosts files")
 
 
+def _derive_subnets(stated: Mapping[str, int | None]) -> list[IPv4Network]:
+    """Return subnets that hold all addresses and do not overlap. The first holds the first address."""
+    subnets: list[IPv4Network] = []
+    for text, prefix_length in stated.items():
+        address = IPv4Address(text)
+        if any(address in subnet for subnet in subnets):
+            continue
+        new_subnet = _derive_subnet(address, prefix_length or LONGEST_PREFIX)
+        # A larger subnet takes the place of those that it contains.
+        subnets = [new_subnet if subnet.subnet_of(new_subnet) else subnet for subnet in subnets]
+        subnets.append(new_subnet)
+    return list(dict.fromkeys(subnets))
+
+
+def _derive_subnet(address: IPv4Address, prefix_length: int) -> IPv4Network:
+    prefix_length = max(min(prefix_length, LONGEST_PREFIX), SHORTEST_PREFIX)
+    subnet = IPv4Network((address, prefix_length), strict=False)
+    # No host has the first or the last address of its subnet, so the real one must be larger.
+    while address in (subnet.network_address, subnet.broadcast_address) and subnet.prefixlen > SHORTEST_PREFIX:
+        subnet = subnet.supernet()
+    return subnet
+
+
 def read_instances(files: Sequence[ConfigFile], host: str | None) -> list[Statement]:
     """Return the statements of a host's VRRP instances."""
-    found = parse_statements(read(files, host).lines)
-    return [one for one in found if one.block and one.block[0].startswith("vrrp_instance")]
+    statements = parse_statements(read(files, host).lines)
+    return [statement for statement in statements if statement.block and statement.block[0].startswith("vrrp_instance")]
+
+
+def is_in_block(statement: Statement, name: str) -> bool:
+    """Return whether a statement is directly inside this block of its VRRP instance."""
+    return statement.block[1:] == (name,)
 
 
 def list_vips(statements: Iterable[Statement]) -> dict[str, int | None]:
     """Return each virtual address with its prefix length, if that is stated."""
-    blocks = (("virtual_ipaddress",), ("virtual_ipaddress_excluded",))
-    parts = (one.words[0].partition("/") for one in statements if one.block[1:] in blocks)
-    return {address: int(prefix) if prefix.isdecimal() else None for address, _, prefix in parts}
+    vips = {}
+    for statement in statements:
+        if is_in_block(statement, "virtual_ipaddress") or is_in_block(statement, "virtual_ipaddress_excluded"):
+            address, _, prefix_length = statement.words[0].partition("/")
+            vips[address] = int(prefix_length) if prefix_length.isdecimal() else None
+    return vips
 
 
-def list_sources(statements: Iterable[Statement]) -> list[str]:
-    return [word for one in statements if one.words[0].endswith("cast_src_ip") for word in one.words[1:2]]
+def list_source_addresses(statements: Iterable[Statement]) -> list[str]:
+    """Return the values of ``unicast_src_ip`` and ``mcast_src_ip``, which are the host's own address."""
+    addresses = []
+    for statement in statements:
+        keyword, *arguments = statement.words
+        if keyword.endswith("cast_src_ip") and arguments:
+            addresses.append(arguments[0])
+    return addresses
 
 
 def find_interface(host: str, stated: str, statements: Iterable[Statement]) -> str:
     """Return the host's one interface. Raise UserInputError if keepalived needs several."""
-    names = [stated]
-    for one in statements:
-        names += one.words[1:2] if one.words[0] == "interface" else []
-        names += one.words[:1] if one.block[1:] == ("track_interface",) else []
-        names += one.words[one.words.index("dev") + 1 :][:1] if "dev" in one.words else []
-    found = [name for name in dict.fromkeys(names) if name not in ("", "lo")] or [DEFAULT_INTERFACE]
+    names = dict.fromkeys([stated, *_list_interfaces(statements)])
+    interfaces = [name for name in names if name not in ("", "lo")]
+    if not interfaces:
+        return DEFAULT_INTERFACE
+
     what = f"network interfaces of {host}"
-    if len(found) > 1:
+    if len(interfaces) > 1:
         remedy = "test a copy of keepalived.conf that names only the interface on which clients reach RabbitMQ"
-        raise UserInputError(what, " and ".join(found), "one, because a run has one network", remedy)
-    if not INTERFACE.fullmatch(found[0]):
-        raise UserInputError(what, found[0], "a name such as ens192", "write the server's own")
-    return found[0]
+        raise UserInputError(what, " and ".join(interfaces), "one, because a run has one network", remedy)
+    [interface] = interfaces
+    if not INTERFACE.fullmatch(interface):
+        raise UserInputError(what, interface, "a name such as ens192", "write the server's own")
+    return interface
+
+
+def _list_interfaces(statements: Iterable[Statement]) -> Iterator[str]:
+    for statement in statements:
+        words = statement.words
+        if words[0] == "interface" and len(words) > 1:
+            yield words[1]
+        if is_in_block(statement, "track_interface"):
+            yield words[0]
+        if "dev" in words[:-1]:  # 198.18.0.10/24 dev eth0
+            yield words[words.index("dev") + 1]

@@ -14,9 +14,11 @@ class Notes:
     _substituted: dict[str, list[str]] = field(default_factory=dict)
 
     def assume(self, text: str, service: str = "") -> None:
+        """Record a guess about something that the files leave open."""
         self._assumed.setdefault(text, []).append(service)
 
     def substitute(self, text: str, service: str = "") -> None:
+        """Record a way in which the run differs from what the files state."""
         self._substituted.setdefault(text, []).append(service)
 
     @property
@@ -28,5 +30,9 @@ class Notes:
         return _format_notes(self._substituted)
 
 
-def _format_notes(notes: Mapping[str, list[str]]) -> tuple[str, ...]:
-    return tuple(f"{', '.join(dict.fromkeys(names))}: {text}" if any(names) else text for text, names in notes.items())
+def _format_notes(services_by_text: Mapping[str, list[str]]) -> tuple[str, ...]:
+    sentences = []
+    for text, services in services_by_text.items():
+        names = ", ".join(dict.fromkeys(services))
+        sentences.append(f"{names}: {text}" if names else text)
+    return tuple(sentences)

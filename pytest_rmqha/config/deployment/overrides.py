@@ -4,73 +4,97 @@ from __future__ import annotations
 
 import os.path
 import re
-from collections.abc import Callable, Collection, Iterator, Mapping
+from collections.abc import Callable, Collection, Iterable, Mapping
 from dataclasses import dataclass, field, fields
+from enum import StrEnum
 from pathlib import Path
 from typing import Any
 
 import yaml
 
+from pytest_rmqha.config.deployment.listing import is_file
 from pytest_rmqha.config.deployment.problems import Problems
 from pytest_rmqha.config.keepalived.vrrp import is_ipv4
 from pytest_rmqha.config.source.config_file import read_file
 from pytest_rmqha.config.source.yaml_loader import TabTolerantLoader
+from pytest_rmqha.config.source.yaml_reader import get_line
 from pytest_rmqha.errors import UserInputError, suggest
 
 FILE_NAME = "rmqha.yaml"
+MISSPELT_FILE_NAMES = ("rmqha.yml", "rmqha.yaml.txt", ".rmqha.yaml", ".rmqha.yml", "RMQHA.yaml")
 MAX_BYTES = 32_000
-ROLES = ("broker", "proxy", "ignore")
-UPSTREAM, DEBIAN = BUILDS = ("upstream", "debian")
+MAX_CHARACTERS_SHOWN = 80
+MAX_PORT = 65535
+UPSTREAM = "upstream"
+DEBIAN = "debian"
+BUILDS = (UPSTREAM, DEBIAN)
+
 INTERFACE = re.compile(r"\w[\w.-]{0,14}", re.ASCII)
-VERSION = re.compile(r"\d{1,2}\.\d{1,2}(?:\.\d{1,3})?", re.ASCII)
+"""Matches ``ens192`` or ``bond0.100``. Linux allows 15 characters."""
+_VERSION = re.compile(r"\d{1,2}\.\d{1,2}(?:\.\d{1,3})?", re.ASCII)
+"""Matches a release series such as ``3.13``, or a release such as ``4.1.2``."""
+_PORT = re.compile(r"[0-9]{1,5}")
+"""Matches ``5672``, without the signs and underscores that ``int`` would accept."""
+
+
+class StatedRole(StrEnum):
+    """A role that the user gives to a Compose service or a host."""
+
+    BROKER = "broker"
+    PROXY = "proxy"
+    IGNORE = "ignore"
 
 
 @dataclass(frozen=True)
 class HostOverride:
+    """An entry under ``hosts``. What is empty is derived from the files."""
+
     address: str = ""
     interface: str = ""
 
 
 @dataclass(frozen=True)
 class Overrides:
-    """The content of ``rmqha.yaml``. Paths are relative to the deployment's folder.
-
-    ``compose`` lists the Compose files in merge order. ``roles`` maps a Compose service or a host to "broker", "proxy" or "ignore".
-    ``lines`` has the line of each key with a value, by its path, such as ``("hosts", "lb1", "address")``.
-    ``build`` says whose package of RabbitMQ the servers run: one of ``BUILDS``.
-    """
+    """The content of ``rmqha.yaml``. Paths are relative to the deployment's folder."""
 
     version: str = ""
     compose: tuple[str, ...] = ()
+    """The Compose files in merge order."""
     roles: Mapping[str, str] = field(default_factory=dict)
+    """The value of a ``StatedRole``, by Compose service or host."""
     hosts: Mapping[str, HostOverride] = field(default_factory=dict)
     definitions: str = ""
     vip: str = ""
     entry_port: int | None = None
     lines: Mapping[tuple[str, ...], int] = field(default_factory=dict, compare=False)
+    """The line of each key with a value, by its path, such as ``("hosts", "lb1", "address")``."""
     build: str = ""
+    """Whose package of RabbitMQ the servers run: one of ``BUILDS``."""
 
     def locate(self, *key: str) -> str:
         """Return the file and the line of a key, for an error."""
         return f"{FILE_NAME}:{self.lines[key]}" if key in self.lines else FILE_NAME
 
+    def list_names(self, role: StatedRole) -> list[str]:
+        """Return the services or hosts that have this role."""
+        return [name for name, stated_role in self.roles.items() if stated_role == role]
+
+
+def format_roles(names: Iterable[str], role: StatedRole) -> str:
+    """Return the line of ``rmqha.yaml`` that gives the role to each name, as in ``roles: {mq1: broker}``."""
+    entries = ", ".join(f"{name}: {role}" for name in names)
+    return f"roles: {{{entries}}}"
+
 
 def read_overrides(folder: Path) -> Overrides:
     """Read the folder's ``rmqha.yaml``, if it has one. Raise UserInputError with all of its mistakes."""
     path = folder / FILE_NAME
-    if not path.exists() and not path.is_symlink():
-        for name in ("rmqha.yml", "rmqha.yaml.txt", ".rmqha.yaml", ".rmqha.yml", "RMQHA.yaml"):
-            if (folder / name).exists():
-                raise UserInputError(f"file in {folder}", name, FILE_NAME, "rename it")
-        return Overrides()
-    reader = _OverridesReader(path)
-    values: dict[str, Any] = {}
-    root, keys = _parse(path), [one.name for one in fields(Overrides) if one.name != "lines"]
-    for key, node in reader.read_mapping(root, "the file", keys).items():
-        with reader.problems.collecting():
-            values |= {} if _is_empty(node) else {key: reader.read_setting(key, node)}
-    reader.problems.raise_if_any()
-    return Overrides(**values, lines=dict(_list_lines(root)))
+    if path.exists() or path.is_symlink():
+        return _OverridesReader(path).read()
+    for name in MISSPELT_FILE_NAMES:
+        if (folder / name).exists():
+            raise UserInputError(f"file in {folder}", name, FILE_NAME, "rename it")
+    return Overrides()
 
 
 def _parse(path: Path) -> yaml.Node | None:
@@ -78,23 +102,33 @@ def _parse(path: Path) -> yaml.Node | None:
     if not path.is_file() or path.stat().st_size > MAX_BYTES:
         got = f"{path.stat().st_size} bytes" if path.is_file() else "a folder or a broken link"
         raise UserInputError(str(path), got, f"a file of at most {MAX_BYTES} bytes", "draft a new one with rmqha init")
+
     text = read_file(path, "").text.replace("\N{NO-BREAK SPACE}", " ")  # as pasted from a web page
     try:
         node: yaml.Node | None = yaml.compose(text, TabTolerantLoader)
     except (yaml.YAMLError, RecursionError) as error:
-        mark = getattr(error, "problem_mark", None)
         got = getattr(error, "problem", None) or "control characters or very deep nesting"
-        got = "a tab in the indentation" if "'\\t'" in got else got
+        if repr("\t") in got:
+            got = "a tab in the indentation"
+        mark = getattr(error, "problem_mark", None)
         where = f"{path}:{mark.line + 1}" if mark else str(path)
         raise UserInputError(where, got, "YAML, indented with spaces", "correct the syntax") from None
     return node
 
 
-def _list_lines(node: yaml.Node | None, *above: str) -> Iterator[tuple[tuple[str, ...], int]]:
-    for key, value in node.value if isinstance(node, yaml.MappingNode) else ():
-        if len(above) == 1 or (not _is_empty(value) and value.value):
-            yield (*above, key.value), key.start_mark.line + 1
-            yield from _list_lines(value, *above, key.value)
+def _locate_keys(node: yaml.Node | None, parent_path: tuple[str, ...] = ()) -> dict[tuple[str, ...], int]:
+    """Return the line of each key by its path. An empty key is left out, unless it names a host or a service."""
+    if not isinstance(node, yaml.MappingNode):
+        return {}
+    lines: dict[tuple[str, ...], int] = {}
+    keys_are_names = len(parent_path) == 1
+    for key, value in node.value:
+        has_value = not _is_empty(value) and bool(value.value)
+        if has_value or keys_are_names:
+            path = (*parent_path, key.value)
+            lines[path] = get_line(key)
+            lines.update(_locate_keys(value, path))
+    return lines
 
 
 def _is_empty(node: yaml.Node) -> bool:
@@ -102,70 +136,98 @@ def _is_empty(node: yaml.Node) -> bool:
 
 
 class _OverridesReader:
-    def __init__(self, path: Path) -> None:
-        self.path, self.problems = path, Problems()
+    """Reads one file, and goes on after a mistake so that all of them are reported together."""
 
-    def read_setting(self, key: str, node: yaml.Node) -> object:
+    def __init__(self, path: Path) -> None:
+        self.path = path
+        self.problems = Problems()
+
+    def read(self) -> Overrides:
+        root = _parse(self.path)
+        known_keys = [setting.name for setting in fields(Overrides) if setting.name != "lines"]
+        values: dict[str, Any] = {}
+        for key, node in self._read_mapping(root, "the file", known_keys).items():
+            if not _is_empty(node):
+                with self.problems.collecting():
+                    values[key] = self._read_setting(key, node)
+        self.problems.raise_if_any()
+        return Overrides(**values, lines=_locate_keys(root))
+
+    def _read_setting(self, key: str, node: yaml.Node) -> object:
         match key:
             case "version":
-                return self._read_text(node, key, VERSION.fullmatch, "a RabbitMQ version such as 3.13 or 4.1.2")
+                return self._read_text(node, key, _VERSION.fullmatch, "a RabbitMQ version such as 3.13 or 4.1.2")
             case "build":
                 return self._read_text(node, key, lambda text: text.lower() in BUILDS, "upstream or debian").lower()
             case "vip":
                 return self._read_text(node, key, is_ipv4, "an IPv4 address without a prefix length")
             case "entry_port":
-                return int(self._read_text(node, key, _is_port, "a port from 1 to 65535"))
+                return int(self._read_text(node, key, _is_port, f"a port from 1 to {MAX_PORT}"))
             case "definitions":
                 return self._read_path(node, key)
             case "compose":
                 items = node.value if isinstance(node, yaml.SequenceNode) else [node]
                 return tuple(self._read_path(item, key) for item in items)
-        found = {}
-        for name, value in self.read_mapping(node, key).items():
+            case "roles":
+                return self._read_entries(node, key, self._read_role)
+            case _:  # hosts
+                return self._read_entries(node, key, self._read_host)
+
+    def _read_entries(
+        self, node: yaml.Node, key: str, read_entry: Callable[[yaml.Node, str], object]
+    ) -> dict[str, object]:
+        entries = {}
+        for name, value in self._read_mapping(node, key).items():
             with self.problems.collecting():
-                found[name] = self._read_role(value, name) if key == "roles" else self._read_host(value, name)
-        return found
+                entries[name] = read_entry(value, name)
+        return entries
 
     def _read_role(self, node: yaml.Node, name: str) -> str:
-        return self._read_text(node, f"role of {name}", ROLES.__contains__, "broker, proxy or ignore")
+        return self._read_text(node, f"role of {name}", _is_role, "broker, proxy or ignore")
 
-    def read_mapping(self, node: yaml.Node | None, what: str, known: Collection[str] = ()) -> dict[str, yaml.Node]:
+    def _read_mapping(self, node: yaml.Node | None, what: str, known: Collection[str] = ()) -> dict[str, yaml.Node]:
+        """Return a mapping's values by key. Without ``known`` keys, any name is accepted."""
         if node is None or _is_empty(node):
             return {}
         if not isinstance(node, yaml.MappingNode):
             expected = f"the keys {', '.join(known)}" if known else "one entry per name"
             raise self._make_error(node, what, expected, "write each entry as KEY: VALUE, with a space after the colon")
-        found: dict[str, yaml.Node] = {}
+
+        values: dict[str, yaml.Node] = {}
         for key, value in node.value:
             name = self._read_text(key, "key", bool, "a name")
             if known and name not in known:
                 remedy = suggest(name.lower(), known, "remove it, or correct its indentation")
                 self.problems.add(self._make_error(key, "key", f"one of {', '.join(known)}", remedy))
-            elif name in found:
+            elif name in values:
                 self.problems.add(self._make_error(key, "repeated key", "each key once", "merge the two entries"))
             else:
-                found[name] = value
-        return found
+                values[name] = value
+        return values
 
     def _read_host(self, node: yaml.Node, name: str) -> HostOverride:
-        rules: dict[str, tuple[Callable[[str], object], str]] = {
-            "address": (is_ipv4, "an IPv4 address"),
-            "interface": (INTERFACE.fullmatch, "a name such as ens192"),
-        }
-        values: dict[str, str] = {}
-        for key, value in self.read_mapping(node, f"host {name}", rules).items():
+        values = {}
+        for key, value in self._read_mapping(node, f"host {name}", ("address", "interface")).items():
+            if _is_empty(value):
+                continue
+            what = f"{key} of {name}"
             with self.problems.collecting():
-                values |= {} if _is_empty(value) else {key: self._read_text(value, f"{key} of {name}", *rules[key])}
+                if key == "address":
+                    values[key] = self._read_text(value, what, is_ipv4, "an IPv4 address")
+                else:
+                    values[key] = self._read_text(value, what, INTERFACE.fullmatch, "a name such as ens192")
         return HostOverride(**values)
 
     def _read_path(self, node: yaml.Node, what: str) -> str:
         folder = self.path.parent.resolve()
 
-        def is_inside(name: str) -> bool:
-            real = os.path.realpath(folder / name) if name.isprintable() else ""
-            return os.path.isfile(real) and Path(real).is_relative_to(folder)  # noqa: PTH113 - never raises
+        def is_file_in_folder(name: str) -> bool:
+            if not name.isprintable():
+                return False
+            real_path = Path(os.path.realpath(folder / name))
+            return is_file(real_path) and real_path.is_relative_to(folder)
 
-        return self._read_text(node, what, is_inside, f"the relative path of a file in {folder}")
+        return self._read_text(node, what, is_file_in_folder, f"the relative path of a file in {folder}")
 
     def _read_text(self, node: yaml.Node, what: str, accepts: Callable[[str], object], expected: str) -> str:
         if not isinstance(node, yaml.ScalarNode) or not accepts(node.value):
@@ -173,10 +235,18 @@ class _OverridesReader:
         return str(node.value)
 
     def _make_error(self, node: yaml.Node, what: str, expected: str, remedy: str) -> UserInputError:
-        kind = "a list" if isinstance(node, yaml.SequenceNode) else "a mapping"
-        got = node.value[:80] or "nothing" if isinstance(node, yaml.ScalarNode) else kind
-        return UserInputError(f"{what} in {self.path}:{node.start_mark.line + 1}", got, expected, remedy)
+        if isinstance(node, yaml.ScalarNode):
+            got = node.value[:MAX_CHARACTERS_SHOWN] or "nothing"
+        elif isinstance(node, yaml.SequenceNode):
+            got = "a list"
+        else:
+            got = "a mapping"
+        return UserInputError(f"{what} in {self.path}:{get_line(node)}", got, expected, remedy)
+
+
+def _is_role(text: str) -> bool:
+    return text in list(StatedRole)
 
 
 def _is_port(text: str) -> bool:
-    return re.fullmatch(r"[0-9]{1,5}", text) is not None and 0 < int(text) < 2**16
+    return _PORT.fullmatch(text) is not None and 1 <= int(text) <= MAX_PORT

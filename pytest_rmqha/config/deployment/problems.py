@@ -14,11 +14,17 @@ class Problems:
     """The problems found so far. A decisive one makes the others moot, and is reported first."""
 
     def __init__(self) -> None:
-        self._found: list[UserInputError] = []
+        self._errors: list[UserInputError] = []
 
     def add(self, error: UserInputError, *, decisive: bool = False) -> None:
-        if str(error) not in map(str, self._found):
-            self._found.insert(0 if decisive else len(self._found), error)
+        """Record a problem, unless one with the same message is known."""
+        message = str(error)
+        if any(str(known) == message for known in self._errors):
+            return
+        if decisive:
+            self._errors.insert(0, error)
+        else:
+            self._errors.append(error)
 
     @contextlib.contextmanager
     def collecting(self) -> Iterator[None]:
@@ -30,12 +36,16 @@ class Problems:
 
     def raise_if_any(self) -> None:
         """Raise the first problem, with the others appended to its remedy."""
-        if not self._found:
+        if not self._errors:
             return
-        first, *others = self._found
+        first, *others = self._errors
         if not others:
             raise first
-        lines = [f"  - {error}" for error in others[:MAX_SHOWN]]
-        lines += [f"  - and {len(others) - MAX_SHOWN} more"] * (len(others) > MAX_SHOWN)
-        remedy = "\n".join([f"{first.remedy}.", "Also:", *lines]).removesuffix(".")
+
+        lines = [f"{first.remedy}.", "Also:"]
+        lines += [f"  - {error}" for error in others[:MAX_SHOWN]]
+        omitted_count = len(others) - MAX_SHOWN
+        if omitted_count > 0:
+            lines.append(f"  - and {omitted_count} more")
+        remedy = "\n".join(lines).removesuffix(".")  # the error adds the last full stop itself
         raise UserInputError(first.what, first.got, first.allowed, remedy)

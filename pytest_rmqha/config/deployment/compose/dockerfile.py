@@ -2,18 +2,17 @@
 
 from __future__ import annotations
 
-import contextlib
 import copy
 import json
 import os
 import posixpath
 import re
-from collections.abc import Iterator, Mapping
+from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from pathlib import Path
-from typing import Any
+from typing import Any, NamedTuple
 
-from pytest_rmqha.config.compose.interpolation import NAME, InterpolationError, interpolate
+from pytest_rmqha.config.compose.interpolation import VARIABLE_NAME, InterpolationError, interpolate
 from pytest_rmqha.config.deployment.compose.mounts import Copier
 from pytest_rmqha.config.source.config_file import read_file
 from pytest_rmqha.config.source.deployment import Build, ImageFile
@@ -21,57 +20,85 @@ from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.masking.known import learn
 from pytest_rmqha.masking.words import find_secrets_in_data
 
+_KNOWN_FOLDERS = ("rabbitmq", "haproxy", "keepalived", "nginx", "conf.d", "bin", "sbin", "etc", "opt", "tmp", "plugins")
+"""Folders of the usual base images. Docker copies into an existing folder even if no slash follows its name."""
+
 _CONTINUATION = re.compile(r"\\[ \t]*\n(?:[ \t]*(?:#.*)?\n)*")
-_INSTRUCTION = re.compile(rf"^[ \t]*([A-Za-z]+)[ \t]+((?:{_CONTINUATION.pattern}|.)*)", re.MULTILINE)
-_HEREDOC = re.compile(r"""(?<!<)<<-?["']?([A-Za-z_]\w*)""")
-_FROM = re.compile(r"(?:--\S+\s+|\\\s+)*(\S+)(?:[\s\\]+as\s+(\S+))?", re.IGNORECASE)
+"""Matches a backslash at the end of a line, with the comments and blank lines that Docker skips after it."""
+_INSTRUCTION = re.compile(
+    rf"^[ \t]*(?P<keyword>[A-Za-z]+)[ \t]+(?P<arguments>(?:{_CONTINUATION.pattern}|.)*)", re.MULTILINE
+)
+"""Matches ``RUN apt-get update``, with its continuation lines."""
+_HEREDOC_START = re.compile(r"""(?<!<)<<-?["']?(?P<delimiter>[A-Za-z_]\w*)""")
+"""Matches ``<<EOF`` or ``<<-"EOF``. The lines that follow are not instructions."""
+_FROM_ARGUMENTS = re.compile(r"(?:--\S+\s+|\\\s+)*(?P<base>\S+)(?:[\s\\]+as\s+(?P<name>\S+))?", re.IGNORECASE)
+"""Matches ``--platform=linux/amd64 rabbitmq:4.2 AS broker`` in the original text, where the base may be replaced."""
+_LEADING_OPTIONS = re.compile(r"^(?:--\S+\s+)*")
+"""Matches ``--chown=rabbitmq`` before the sources of a COPY."""
 _WORD = re.compile(r"""(?:"[^"]*"|'[^']*'|\\.|\S)+""")
+"""Matches ``NAME="two words"``. Unlike ``shlex``, it tolerates an unbalanced quote."""
 _QUOTING = re.compile(r""""([^"]*)"|'([^']*)'|\\(.)""")
+"""Matches ``"text"``, ``'text'`` or an escaped character. Exactly one group holds the content."""
+_VARIABLE_WITHOUT_DEFAULT = re.compile(rf"\$\{{?({VARIABLE_NAME})\b(?!:?[-+])")
+"""Captures the name in ``$PATH`` or ``${PATH}``, but not in ``${TAG:-4.2}``."""
+_ASTERISKS = re.compile(r"\*+")
+"""Matches ``**``, which ``Path.glob`` would take as a recursive search."""
+
+
+class CopyStep(NamedTuple):
+    """One source of a COPY or ADD: a pattern in the build context, and its absolute destination."""
+
+    pattern: str
+    destination: str
 
 
 @dataclass
 class BuildStage:
-    """A build stage, including the stages that it derives from. ``copies`` holds (source pattern, destination)."""
+    """A build stage, including the stages that it derives from."""
 
     build: Build
     environment: dict[str, str] = field(default_factory=dict)
-    copies: list[tuple[str, str]] = field(default_factory=list)
-    runs: list[str] = field(default_factory=list)
-    exposed: list[str] = field(default_factory=list)
+    copies: list[CopyStep] = field(default_factory=list)
+    run_commands: list[str] = field(default_factory=list)
+    exposed_ports: list[str] = field(default_factory=list)
     entrypoint: list[str] = field(default_factory=list)
     command: list[str] = field(default_factory=list)
     workdir: str = "/"
 
 
+@dataclass(frozen=True)
+class _Instruction:
+    """An instruction. ``arguments`` include any here-document, and start at ``position`` in the Dockerfile."""
+
+    keyword: str
+    arguments: str
+    position: int
+
+
 def read_dockerfile(service: str, declared: Mapping[str, Any], folder: Path) -> BuildStage:
     """Return the stage that a service's ``build`` section produces."""
-    what, context = f"build of service {service}", Path(declared.get("context") or folder)
-    path = context / str(declared.get("dockerfile") or "Dockerfile")
-    if not declared.get("dockerfile") and not path.is_file() and path.with_name("dockerfile").is_file():
-        path = path.with_name("dockerfile")
-    if not context.is_absolute() or not (declared.get("dockerfile_inline") or path.is_file()):
-        got = f"no file {path}" if context.is_absolute() else "a remote context"
-        raise UserInputError(what, got, "a local Dockerfile", "add it, or name a built image with 'image:'")
-    text = str(declared.get("dockerfile_inline") or read_file(path, "").text).replace("\r\n", "\n")
+    what = f"build of service {service}"
+    context = Path(declared.get("context") or folder)
+    path = _locate_dockerfile(context, declared.get("dockerfile"))
+    inline_text = declared.get("dockerfile_inline")
+    remedy = "add it, or name a built image with 'image:'"
+    if not context.is_absolute():
+        raise UserInputError(what, "a remote context", "a local Dockerfile", remedy)
+    if not inline_text and not path.is_file():
+        raise UserInputError(what, f"no file {path}", "a local Dockerfile", remedy)
+
+    text = str(inline_text or read_file(path, "").text).replace("\r\n", "\n")
     learn(find_secrets_in_data(text))
-    arguments = {key: str(value) for key, value in declared.get("args", {}).items() if value is not None}
-    build = Build(context, text, "", (0, 0), arguments, str(declared.get("target") or ""))
-    stages: dict[str, BuildStage] = {}
-    stage, outer = None, dict[str, str]()
-    known = outer
-    for keyword, rest, at in _list_instructions(text):
-        if keyword == "FROM" and (found := _FROM.match(text, at)):
-            base = _expand(found[1], outer).strip("\"'")
-            stage = copy.deepcopy(stages.get(base.lower())) or BuildStage(
-                replace(build, base=base, base_span=found.span(1))
-            )
-            stages[(found[2] or f"#{at}").lower()], known = stage, {}
-        elif keyword == "ARG":
-            for key, _, value in (word.partition("=") for word in _split(rest, known)):
-                known[key] = arguments.get(key, value or outer.get(key, ""))
-        elif stage:
-            _apply(stage, keyword, rest, {**known, **stage.environment})
-    stage = stages.get(build.target.lower()) if build.target else stage
+    build = Build(
+        context=context,
+        dockerfile=text,
+        base="",  # each stage has its own
+        base_span=(0, 0),
+        arguments={key: str(value) for key, value in declared.get("args", {}).items() if value is not None},
+        target=str(declared.get("target") or ""),
+    )
+
+    stage = _read_target_stage(build)
     if stage is None:
         expected = f"a stage named {build.target}" if build.target else "a FROM instruction"
         raise UserInputError(what, path, expected, "correct the Dockerfile")
@@ -79,76 +106,169 @@ def read_dockerfile(service: str, declared: Mapping[str, Any], folder: Path) -> 
     return stage
 
 
-def _list_instructions(text: str) -> Iterator[tuple[str, str, int]]:
-    """Yield each keyword, its arguments with any here-document, and their position."""
-    at = 0
-    while found := _INSTRUCTION.search(text, at):
-        at = found.end()
-        if (marker := _HEREDOC.search(found[2])) and (end := re.compile(rf"\n\s*{marker[1]}\b").search(text, at)):
-            at = end.end()
-        yield found[1].upper(), _CONTINUATION.sub("", text[found.start(2) : at]).strip(), found.start(2)
+def _locate_dockerfile(context: Path, declared_name: object) -> Path:
+    if declared_name:
+        return context / str(declared_name)
+    for name in ("Dockerfile", "dockerfile"):
+        if (context / name).is_file():
+            return context / name
+    return context / "Dockerfile"
 
 
-def _apply(stage: BuildStage, keyword: str, rest: str, known: Mapping[str, str]) -> None:
-    if keyword == "ENV" and (words := _split(rest, known)):
-        pairs = [word.partition("=")[::2] for word in words] if "=" in words[0] else [(words[0], " ".join(words[1:]))]
-        stage.environment |= dict(pairs)
-    elif keyword in ("COPY", "ADD") and "--from=" not in rest and "<<" not in rest:
-        rest = re.sub(r"^(?:--\S+\s+)*", "", rest)
-        *sources, target = _parse_array(_expand(rest, known)) or _split(rest, known) or [""]
-        target += "/" if len(sources) > 1 or posixpath.basename(target) == "." else ""
-        stage.copies += [(source, posixpath.join(stage.workdir, target)) for source in sources if "://" not in source]
-    elif keyword == "WORKDIR":
-        stage.workdir = posixpath.join(stage.workdir, "".join(_split(rest, known)))
-    elif keyword == "RUN":
-        stage.runs.append(rest)
-    elif keyword == "EXPOSE":
-        stage.exposed += _split(rest, known)
-    elif keyword in ("ENTRYPOINT", "CMD"):
-        array = _parse_array(rest)
-        setattr(
-            stage, "command" if keyword == "CMD" else "entrypoint", ["/bin/sh", "-c", rest] if array is None else array
-        )
+def _read_target_stage(build: Build) -> BuildStage | None:
+    """Return the stage that the build names as its target, or else the last one."""
+    named_stages: dict[str, BuildStage] = {}
+    stage = None
+    global_arguments: dict[str, str] = {}
+    arguments_in_scope = global_arguments  # until the first FROM
+    for instruction in _list_instructions(build.dockerfile):
+        if instruction.keyword == "FROM":
+            header = _FROM_ARGUMENTS.match(build.dockerfile, instruction.position)
+            if header:
+                stage = _start_stage(build, header, named_stages, global_arguments)
+                arguments_in_scope = {}
+        elif instruction.keyword == "ARG":
+            for word in _split_words(instruction.arguments, arguments_in_scope):
+                name, _, default = word.partition("=")
+                default = default or global_arguments.get(name, "")
+                arguments_in_scope[name] = build.arguments.get(name, default)
+        elif stage:
+            _apply(instruction, stage, {**arguments_in_scope, **stage.environment})
+    return named_stages.get(build.target.lower()) if build.target else stage
+
+
+def _start_stage(
+    build: Build, header: re.Match[str], named_stages: dict[str, BuildStage], variables: Mapping[str, str]
+) -> BuildStage:
+    """Return the stage that a FROM starts, and add it to ``named_stages`` if it has a name."""
+    base = _expand(header["base"], variables).strip("\"'")
+    if base.lower() in named_stages:
+        stage = copy.deepcopy(named_stages[base.lower()])
+    else:
+        stage = BuildStage(replace(build, base=base, base_span=header.span("base")))
+    if header["name"]:
+        named_stages[header["name"].lower()] = stage
+    return stage
+
+
+def _list_instructions(text: str) -> Iterator[_Instruction]:
+    end = 0
+    while match := _INSTRUCTION.search(text, end):
+        start, end = match.span("arguments")
+        if heredoc := _HEREDOC_START.search(match["arguments"]):
+            delimiter_line = re.compile(rf"\n\s*{heredoc['delimiter']}\b")  # EOF at the start of a line
+            if heredoc_end := delimiter_line.search(text, end):
+                end = heredoc_end.end()
+        arguments = _CONTINUATION.sub("", text[start:end]).strip()
+        yield _Instruction(match["keyword"].upper(), arguments, start)
+
+
+def _apply(instruction: _Instruction, stage: BuildStage, variables: Mapping[str, str]) -> None:
+    arguments = instruction.arguments
+    match instruction.keyword:
+        case "ENV":
+            stage.environment.update(_parse_env(_split_words(arguments, variables)))
+        case "COPY" | "ADD":
+            stage.copies += _parse_copy(arguments, stage.workdir, variables)
+        case "WORKDIR":
+            folder = "".join(_split_words(arguments, variables))
+            stage.workdir = posixpath.join(stage.workdir, folder)
+        case "RUN":
+            stage.run_commands.append(arguments)
+        case "EXPOSE":
+            stage.exposed_ports += _split_words(arguments, variables)
+        case "ENTRYPOINT":
+            stage.entrypoint = _parse_command(arguments)
+        case "CMD":
+            stage.command = _parse_command(arguments)
+
+
+def _parse_env(words: Sequence[str]) -> dict[str, str]:
+    """Parse ``A=1 B=2``, or the older form ``NAME some value``."""
+    if words and "=" not in words[0]:
+        name, *value_words = words
+        return {name: " ".join(value_words)}
+    variables = {}
+    for word in words:
+        name, _, value = word.partition("=")
+        variables[name] = value
+    return variables
+
+
+def _parse_copy(arguments: str, workdir: str, variables: Mapping[str, str]) -> list[CopyStep]:
+    """Return what is copied from the build context, as opposed to another stage, a here-document or a URL."""
+    if "--from=" in arguments or "<<" in arguments:
+        return []
+    arguments = _LEADING_OPTIONS.sub("", arguments)
+    paths = _parse_array(_expand(arguments, variables)) or _split_words(arguments, variables)
+    if not paths:
+        return []
+
+    *sources, destination = paths
+    if len(sources) > 1 or posixpath.basename(destination) == ".":
+        destination += "/"
+    destination = posixpath.join(workdir, destination)
+    return [CopyStep(source, destination) for source in sources if "://" not in source]
+
+
+def _parse_command(arguments: str) -> list[str]:
+    """Parse the exec form, which is a JSON array, or else the shell form."""
+    words = _parse_array(arguments)
+    return ["/bin/sh", "-c", arguments] if words is None else words
 
 
 def _parse_array(text: str) -> list[str] | None:
-    with contextlib.suppress(ValueError):
-        return [str(word) for word in json.loads(text)] if text.startswith("[") else None
-    return None
-
-
-def _split(text: str, known: Mapping[str, str]) -> list[str]:
-    return [_expand(_QUOTING.sub(lambda m: m[1] or m[2] or m[3] or "", word), known) for word in _WORD.findall(text)]
-
-
-def _expand(text: str, known: Mapping[str, str]) -> str:
-    """Replace variables. An unknown one without a default stays, because the base image may set it."""
-    unknown = {name: f"${{{name}}}" for name in re.findall(rf"\$\{{?({NAME})\b(?!:?[-+])", text)}
+    if not text.startswith("["):
+        return None
     try:
-        return interpolate(text, {**unknown, **known})
+        return [str(word) for word in json.loads(text)]
+    except ValueError:
+        return None
+
+
+def _split_words(text: str, variables: Mapping[str, str]) -> list[str]:
+    unquoted_words = [_QUOTING.sub(r"\1\2\3", word) for word in _WORD.findall(text)]
+    return [_expand(word, variables) for word in unquoted_words]
+
+
+def _expand(text: str, variables: Mapping[str, str]) -> str:
+    """Replace variables. An unknown one without a default stays, because the base image may set it."""
+    unexpanded = {name: "${" + name + "}" for name in _VARIABLE_WITHOUT_DEFAULT.findall(text)}
+    try:
+        return interpolate(text, {**unexpanded, **variables})
     except InterpolationError:
         return text
 
 
 def list_image_files(stage: BuildStage, copier: Copier) -> list[ImageFile]:
     """Return the files that the stage copies from its context. What ``RUN`` does to them is not known."""
-    found: dict[str, ImageFile] = {}
-    context = stage.build.context
-    for pattern, destination in stage.copies:
-        relative = os.path.normpath(f"/{pattern}").lstrip("/")
-        for source in sorted(context.glob(re.sub(r"\*+", "*", relative))) if relative else [context]:
-            target = posixpath.normpath(destination)
-            is_folder = destination.endswith("/") or _is_known_folder(target, stage)
-            target = posixpath.join(target, source.name) if is_folder and not source.is_dir() else target
+    files_by_target = {}
+    for step in stage.copies:
+        for source in _find_sources(stage.build.context, step.pattern):
+            target = _choose_target(source, step.destination, stage.workdir)
             for file in copier.read(source, target):
-                found[file.target] = ImageFile(file.name, file.origin, file.target, file.content, file.mode)
-    return [file for file in found.values() if file.name]
+                files_by_target[file.target] = file
+    return [
+        ImageFile(name=file.name, origin=file.origin, target=file.target, content=file.content, mode=file.mode)
+        for file in files_by_target.values()
+        if file.name  # an empty folder has none
+    ]
 
 
-def _is_known_folder(path: str, stage: BuildStage) -> bool:
-    """Return whether a destination without a final slash is a folder of the usual base images."""
-    names = ("rabbitmq", "haproxy", "keepalived", "nginx", "conf.d", "bin", "sbin", "etc", "opt", "tmp", "plugins")
-    return path == posixpath.normpath(stage.workdir) or posixpath.basename(path) in names
+def _find_sources(context: Path, pattern: str) -> list[Path]:
+    relative_pattern = os.path.normpath(f"/{pattern}").lstrip("/")  # ".." cannot leave the context
+    if not relative_pattern:
+        return [context]
+    return sorted(context.glob(_ASTERISKS.sub("*", relative_pattern)))
+
+
+def _choose_target(source: Path, destination: str, workdir: str) -> str:
+    """Return the path of a source in the image. A file keeps its name if the destination is a folder."""
+    target = posixpath.normpath(destination)
+    is_known_folder = target == posixpath.normpath(workdir) or posixpath.basename(target) in _KNOWN_FOLDERS
+    if (destination.endswith("/") or is_known_folder) and not source.is_dir():
+        return posixpath.join(target, source.name)
+    return target
 
 
 def replace_base(build: Build, image: str) -> Build:

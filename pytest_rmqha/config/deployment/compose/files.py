@@ -5,113 +5,153 @@ The result has the long syntax and absolute paths. The rules follow "Merge" and 
 
 from __future__ import annotations
 
-import contextlib
+import itertools
 import os
 import re
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
 from pathlib import Path
 from typing import Any
 
-import yaml
-
 from pytest_rmqha.config.compose.env_files import (
-    PROJECT,
+    PROJECT_VARIABLE,
     derive_project_name,
     find_env_files,
     load_variables,
     read_env_file,
 )
-from pytest_rmqha.config.compose.interpolation import NAME, interpolate_tree
+from pytest_rmqha.config.compose.interpolation import VARIABLE_NAME, interpolate_tree
 from pytest_rmqha.config.compose.secrets import register_project_secrets
-from pytest_rmqha.config.source.config_file import convert_to_utf8
-from pytest_rmqha.config.source.yaml_loader import TabTolerantLoader
+from pytest_rmqha.config.deployment.compose.syntax import (
+    KeyPath,
+    Tree,
+    expand_includes,
+    expand_service,
+    expecting_syntax,
+    load_file,
+    make_absolute,
+)
+from pytest_rmqha.config.deployment.listing import is_file
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.masking.known import learn
 from pytest_rmqha.masking.words import find_secrets_in_data
 
 STANDARD_NAMES = ("compose.yaml", "compose.yml", "docker-compose.yml", "docker-compose.yaml")
-FOLDER, UNSET, INHERITED, READ, INACTIVE, MISSING, EXAMPLES = (
-    f"x-rmqha-{key}" for key in ("folder", "unset", "inherited", "read", "inactive", "missing", "examples")
-)
-"""Added keys. A project has its folder, the variables that it uses without a value, those that it takes from this
-process, the files that were read, and the services of inactive profiles. A service has its missing env files, and the
-example files that stand in for missing ones."""
-MAX_BYTES, MAX_VALUES, MAX_DEPTH = 1_000_000, 200_000, 20
-RESET, OVERRIDE = "!reset", "!override"
-REPLACED = ("command", "entrypoint", "test")
-_PLAIN_VARIABLE = re.compile(rf"\$\$|\$({NAME})|\$\{{({NAME})\}}")
-_VARIABLE = re.compile(rf"\$\$|\$\{{?({NAME})")
-Tree = dict[str, Any]
-Keys = tuple[str, ...]
+"""The files that Compose looks for, in its order of preference."""
+MAX_DEPTH = 20
 
+# The keys that ``read_project`` adds to a project.
+FOLDER = "x-rmqha-folder"
+FILES_READ = "x-rmqha-read"
+UNSET = "x-rmqha-unset"  # the variables that it uses without a value
+INHERITED = "x-rmqha-inherited"  # the variables that it takes from this process
+INACTIVE = "x-rmqha-inactive"  # the services of inactive profiles
 
-class _Loader(TabTolerantLoader):
-    """Reads scalars as YAML 1.2 does, in which ``no``, ``22:22`` and dates are strings. A tag becomes a key."""
+# The keys that it adds to a service.
+MISSING = "x-rmqha-missing"  # its missing env files
+EXAMPLES = "x-rmqha-examples"  # the example files that stand in for missing ones
 
-    def construct_object(self, node: Any, deep: bool = False) -> Any:
-        kind = node.tag.rpartition(":")[2]
-        if node.tag in (RESET, OVERRIDE):
-            tag = self.resolve(type(node), node.value, (not getattr(node, "style", None), False))  # type: ignore[no-untyped-call]
-            return {node.tag: self.construct_object(type(node)(tag, node.value, node.start_mark, node.end_mark), True)}
-        is_word = kind == "bool" and node.value.lower() not in ("true", "false")
-        if is_word or kind in ("timestamp", "value") or (kind in ("int", "float") and ":" in node.value):
-            return node.value
-        return super().construct_object(node, deep)
+_REPLACED_LISTS = ("command", "entrypoint", "test")
+_LISTS_MERGED_BY_TARGET = ("volumes", "configs", "secrets")
+_ANY_VARIABLE = re.compile(rf"\$\$|\$\{{?({VARIABLE_NAME})")
+"""Captures the name in ``$TAG`` or ``${TAG:-4.2}``. It also consumes ``$$``, which starts no variable."""
+_PLAIN_VARIABLE = re.compile(rf"\$\$|\$({VARIABLE_NAME})|\$\{{({VARIABLE_NAME})\}}")
+"""Captures the name only in ``$TAG`` or ``${TAG}``, which silently become empty if the variable is not set."""
 
 
 def add_override_file(file: Path) -> tuple[Path, ...]:
     """Return the file and the override file that Compose adds to it when no file is named with ``-f``."""
-    beside = (file.with_name(f"{file.stem}.override{suffix}") for suffix in (".yml", ".yaml"))
-    return (file, *[path for path in beside if file.name in STANDARD_NAMES and path.is_file()][:1])
+    if file.name in STANDARD_NAMES:
+        for suffix in (".yml", ".yaml"):
+            override = file.with_name(f"{file.stem}.override{suffix}")
+            if override.is_file():
+                return (file, override)
+    return (file,)
 
 
 def read_project(files: Sequence[Path], variables: Mapping[str, str] = {}, *, strict: bool = True) -> Tree:
     """Merge the files in order. ``variables`` override the environment, which overrides the ``.env`` file.
 
-    ``PWD`` is the project's folder, where its owners run Compose. Unless ``strict``, an example such as ``.env.example``
-    replaces a missing env file, and one without an example is only listed under its service, which may never start.
+    ``PWD`` is the project's folder, where its owners run Compose. Unless ``strict``, an example such as
+    ``.env.example`` replaces a missing env file, and one without an example is only listed under its service, which
+    may never start.
     """
-    folder = _locate(Path.cwd(), files[0]).parent
+    main_file = files[0]
+    folder = make_absolute(Path.cwd(), main_file).parent
     for file in files:
         register_project_secrets(file)
-    given = {**os.environ, "PWD": str(folder), **variables}
-    known = load_variables(files[0], given, Path.cwd())
-    if example := None if strict or find_env_files(files[0], given, Path.cwd()) else find_example(folder / ".env"):
-        known = {**read_env_file(example, {}, given), **known}
-    name = interpolate_tree(load_file(files[0])[0].get("name"), known, files[0], "name")
-    known.setdefault(PROJECT, derive_project_name(files[0], name))
-    reader = _ServiceFileReader()
-    project = reader.merge_files(files, folder, known, 0)
-    for body in () if strict else project["services"].values():
-        _replace_missing_env_files(body, [str(example)] if example else [])
-    declared, active = project["services"], {name.strip() for name in known.get("COMPOSE_PROFILES", "").split(",")}
-    project["services"] = {
-        name: {**body, "environment": _merge_environment(body, name, files[0], known)}
-        for name, body in declared.items()
-        if _is_active(body.get("profiles"), active)
-    }
+
+    environment = {**os.environ, "PWD": str(folder), **variables}
+    example = None
+    if not strict and not find_env_files(main_file, environment, Path.cwd()):
+        example = find_example(folder / ".env")
+    all_variables = _load_project_variables(main_file, environment, example)
+
+    merger = _FileMerger()
+    project = merger.merge_files(files, folder, all_variables, depth=0)
+    all_services = project["services"]
+    if not strict:
+        for body in all_services.values():
+            _replace_missing_env_files(body, example)
+
+    project["services"] = _select_active_services(all_services, main_file, all_variables)
     learn(find_secrets_in_data(project))
-    project[INACTIVE] = {name: body for name, body in declared.items() if name not in project["services"]}
-    project[INHERITED], project[READ] = sorted(reader.used & os.environ.keys() - {"PWD"}), reader.files
-    return {"name": known[PROJECT], **project, FOLDER: str(folder), UNSET: sorted(reader.unset)}
+    return {
+        "name": all_variables[PROJECT_VARIABLE],
+        **project,
+        INACTIVE: {name: body for name, body in all_services.items() if name not in project["services"]},
+        INHERITED: sorted(merger.used_variables.intersection(os.environ) - {"PWD"}),
+        FILES_READ: merger.files_read,
+        FOLDER: str(folder),
+        UNSET: sorted(merger.unset_variables),
+    }
 
 
-def _is_active(profiles: object, active: set[str]) -> bool:
-    return not isinstance(profiles, list) or not profiles or "*" in active or not active.isdisjoint(map(str, profiles))
+def _load_project_variables(main_file: Path, environment: Mapping[str, str], example: Path | None) -> dict[str, str]:
+    variables = load_variables(main_file, environment, Path.cwd())
+    if example:
+        variables = {**read_env_file(example, {}, environment), **variables}
+
+    config, _ = load_file(main_file)
+    declared_name = interpolate_tree(config.get("name"), variables, main_file, "name")
+    variables.setdefault(PROJECT_VARIABLE, derive_project_name(main_file, declared_name))
+    return variables
 
 
-def _merge_environment(service: Tree, name: str, file: Path, known: Mapping[str, str]) -> dict[str, str]:
-    """Merge the env files in order, then ``environment``. A name without a value takes its value from ``known``."""
-    own = {key: known.get(key) if value is None else value for key, value in service.get("environment", {}).items()}
-    set_here = {key: _format_scalar(value) for key, value in own.items() if value is not None}
+def _select_active_services(services: Tree, file: Path, variables: Mapping[str, str]) -> Tree:
+    """Return the services that Compose would start, each with its complete environment."""
+    active_profiles = {profile.strip() for profile in variables.get("COMPOSE_PROFILES", "").split(",")}
+    active_services = {}
+    for name, body in services.items():
+        if _is_active(body.get("profiles"), active_profiles):
+            active_services[name] = {**body, "environment": _merge_environment(body, name, file, variables)}
+    return active_services
+
+
+def _is_active(profiles: object, active_profiles: set[str]) -> bool:
+    if not profiles or not isinstance(profiles, list):
+        return True
+    return "*" in active_profiles or any(str(profile) in active_profiles for profile in profiles)
+
+
+def _merge_environment(body: Tree, name: str, file: Path, variables: Mapping[str, str]) -> dict[str, str]:
+    """Merge the env files in order, then ``environment``. A name without a value takes it from ``variables``."""
+    declared = {}
+    for key, value in body.get("environment", {}).items():
+        if value is not None:
+            declared[key] = _format_scalar(value)
+        elif key in variables:
+            declared[key] = variables[key]
+
     from_files: dict[str, str] = {}
-    for entry in service.get("env_file", ()):
-        if (path := Path(entry["path"])).is_file():
-            from_files |= read_env_file(path, from_files, {**set_here, **known})
+    for entry in body.get("env_file", ()):
+        path = Path(entry["path"])
+        if path.is_file():
+            from_files = read_env_file(path, from_files, {**declared, **variables})
         elif entry.get("required") is not False:
             what = f"env_file of service {name} in Compose file {file}"
             raise UserInputError(what, path, "a file", "create it, or remove the entry")
-    return {**from_files, **set_here}
+    return {**from_files, **declared}
 
 
 def _format_scalar(value: object) -> str:
@@ -121,130 +161,136 @@ def _format_scalar(value: object) -> str:
 
 def find_example(path: Path) -> Path | None:
     """Return the file that a project ships in place of one that each user creates, such as ``.env.example``."""
-    forms = ["{0}{1}{2}{3}", "{0}{2}{3}{1}", *(["{3}{0}", "env{2}{3}"] if path.name == ".env" else [])]
+    forms = ["{stem}{suffix}{separator}{word}", "{stem}{separator}{word}{suffix}"]  # a.conf.dist, a-sample.conf
+    if path.name == ".env":
+        forms += ["{word}.env", "env{separator}{word}"]
     words = ("example", "sample", "dist", "template")
-    names = (form.format(path.stem, path.suffix, sign, word) for form in forms for word in words for sign in ".-_")
-    return next(filter(os.path.isfile, (path.parent / name for name in names)), None)
+    for form, word, separator in itertools.product(forms, words, ".-_"):
+        example = path.parent / form.format(stem=path.stem, suffix=path.suffix, separator=separator, word=word)
+        if is_file(example):
+            return example
+    return None
 
 
-def _replace_missing_env_files(body: Tree, examples: list[str]) -> None:
-    declared = body.get("env_file", ())
-    body |= {"env_file": [], MISSING: [], EXAMPLES: examples}
-    for one in declared:
-        if one.get("required") is False or Path(one["path"]).is_file():
-            body["env_file"].append(one)
-        elif example := find_example(Path(one["path"])):
-            body["env_file"].append({"path": str(example)})
+def _replace_missing_env_files(body: Tree, project_example: Path | None) -> None:
+    """Point a service to the examples of its missing env files, and record both kinds in its body."""
+    entries = []
+    missing = []
+    examples = [str(project_example)] if project_example else []
+    for entry in body.get("env_file", ()):
+        path = Path(entry["path"])
+        if entry.get("required") is False or path.is_file():
+            entries.append(entry)
+        elif example := find_example(path):
+            entries.append({"path": str(example)})
             examples.append(str(example))
         else:
-            body[MISSING].append(one["path"])
+            missing.append(entry["path"])
+    body.update({"env_file": entries, MISSING: missing, EXAMPLES: examples})
 
 
-def load_file(file: Path) -> tuple[Tree, list[Keys]]:
-    """Return a file's content before interpolation, and the keys that it resets or overrides."""
-    tagged: list[Keys] = []
-    try:
-        if file.stat().st_size > MAX_BYTES:
-            raise ValueError(f"it is larger than {MAX_BYTES} bytes")
-        loaded = yaml.load(convert_to_utf8(file.read_bytes()), _Loader)  # noqa: S506 - a SafeLoader
-        config = _strip_tags(loaded, (), tagged, iter(range(MAX_VALUES)))
-    except (OSError, ValueError, RecursionError, yaml.YAMLError) as error:
-        raise UserInputError("compose file", str(file), "a readable Compose file", f"correct it: {error}") from None
-    if not isinstance(config, dict):
-        expected = "a mapping with services and networks"
-        raise UserInputError("compose file", str(file), expected, "specify a Compose file")
-    old = {name: body for name, body in config.items() if isinstance(body, dict) and not name.startswith("x-")}
-    is_version_1 = "services" not in config and any({"image", "build"} & body.keys() for body in old.values())
-    return {"services": old} if is_version_1 else config, tagged
+@dataclass(frozen=True)
+class _ExpandedFile:
+    """One file, interpolated and in the long syntax. ``tagged`` holds the keys that it resets or overrides."""
+
+    path: Path
+    config: Tree
+    tagged: Sequence[KeyPath]
+    includes: Sequence[Tree]
 
 
-def _strip_tags(value: Any, keys: Keys, tagged: list[Keys], budget: Iterator[int]) -> Any:
-    if next(budget, None) is None:
-        raise ValueError(f"its anchors expand to more than {MAX_VALUES} values")
-    if isinstance(value, list):
-        return [_strip_tags(one, (*keys, ""), tagged, budget) for one in value]
-    if not isinstance(value, dict):
-        return value
-    kept = {}
-    for key, one in value.items():
-        if isinstance(one, dict) and one.keys() & {RESET, OVERRIDE}:
-            tagged.append((*keys, str(key)))
-            if RESET in one:
-                continue
-            one = one[OVERRIDE]
-        kept[str(key)] = _strip_tags(one, (*keys, str(key)), tagged, budget)
-    return kept
+class _FileMerger:
+    """Merges files with those that they include or extend, and records which files and variables that takes."""
 
-
-class _ServiceFileReader:
     def __init__(self) -> None:
-        self.unset: set[str] = set()
-        self.used: set[str] = set()
-        self.files: list[str] = []
+        self.files_read: list[str] = []
+        self.used_variables: set[str] = set()
+        self.unset_variables: set[str] = set()
 
-    def merge_files(self, files: Sequence[Path], folder: Path, known: Mapping[str, str], depth: int) -> Tree:
+    def merge_files(self, paths: Sequence[Path], folder: Path, variables: Mapping[str, str], depth: int) -> Tree:
         project: Tree = {"services": {}}
-        for file in files:
-            config, tagged = self._read(file, folder, known, depth)
-            own = config["services"]
-            config["services"] = {name: self._extend(name, own, tagged, file, known, depth) for name in own}
-            for entry in config.pop("include"):
-                inner = _locate(folder, entry.get("project_directory") or entry["path"][0].parent)
-                values: dict[str, str] = {}
-                for path in entry["env_file"] or filter(Path.is_file, [inner / ".env"]):
-                    values = read_env_file(path, values, known)
-                included = self.merge_files(entry["path"], inner, {**values, **known}, depth + 1)
-                config = _merge({key: one for key, one in included.items() if key != "name"}, config)
-            project = _merge(project, config, tagged)
+        for path in paths:
+            file = self._read_file(path, folder, variables, depth)
+            services = {name: self._apply_extends(name, file, variables, depth) for name in file.config["services"]}
+            config = {**file.config, "services": services}
+            for include in file.includes:
+                config = _merge(self._read_include(include, folder, variables, depth), config)
+            project = _merge(project, config, file.tagged)
         return project
 
-    def _read(self, file: Path, folder: Path, known: Mapping[str, str], depth: int) -> tuple[Tree, list[Keys]]:
-        _limit_depth(file, depth)
-        register_project_secrets(file)
-        raw, tagged = load_file(file)
-        self.files.append(str(_locate(Path.cwd(), file)))
-        self.used |= {*_VARIABLE.findall(str(raw))}
-        self.unset |= {a or b for a, b in _PLAIN_VARIABLE.findall(str(raw))} - {"", *known}
-        config: Tree = {key: interpolate_tree(value, known, file, key) for key, value in raw.items()}
-        with _expecting_syntax("services", file):
-            services = dict((config.get("services") or {}).items())
-        for name, body in services.items():
-            with _expecting_syntax(f"service {name}", file):
-                services[name] = _expand_service(body or {}, folder)
-                passed = {key for key, value in services[name].get("environment", {}).items() if value is None}
-                self.used, self.unset = self.used | passed, self.unset | (passed - {*known})
-                arguments = services[name].get("build", {}).get("args", {})
-                arguments |= {key: known.get(key) for key, value in arguments.items() if value is None}
-        with _expecting_syntax("configs, secrets or include", file):
-            for one in (*(config.get("configs") or {}).values(), *(config.get("secrets") or {}).values()):
-                if one and one.get("file"):
-                    one["file"] = str(_locate(folder, one["file"]))
-                elif one and one.get("environment") in known:
-                    one["content"] = known[one["environment"]]
-            include: list[Tree] = [
-                {"path": one} if isinstance(one, str) else one for one in as_list(config.get("include"))
-            ]
-            for one in include:
-                one["env_file"] = [_locate(folder, path) for path in as_list(one.get("env_file"))]
-                one["path"] = [_locate(folder, path) for path in as_list(one["path"]) or [""]]
-        return {**config, "services": services, "include": include}, tagged
+    def _read_include(self, include: Tree, folder: Path, variables: Mapping[str, str], depth: int) -> Tree:
+        """Return an included project, which has a folder and env files of its own."""
+        own_folder = make_absolute(folder, include.get("project_directory") or include["path"][0].parent)
+        env_files = include["env_file"]
+        if not env_files and (own_folder / ".env").is_file():
+            env_files = [own_folder / ".env"]
+        own_variables: dict[str, str] = {}
+        for env_file in env_files:
+            own_variables = read_env_file(env_file, own_variables, variables)
 
-    def _extend(
-        self, name: str, services: Tree, tagged: Sequence[Keys], file: Path, known: Mapping[str, str], depth: int
-    ) -> Any:
-        _limit_depth(file, depth)
+        project = self.merge_files(include["path"], own_folder, {**own_variables, **variables}, depth + 1)
+        project.pop("name", None)
+        return project
+
+    def _read_file(self, path: Path, folder: Path, variables: Mapping[str, str], depth: int) -> _ExpandedFile:
+        _limit_depth(path, depth)
+        register_project_secrets(path)
+        raw_config, tagged = load_file(path)
+        self.files_read.append(str(make_absolute(Path.cwd(), path)))
+        self._record_variables(str(raw_config), variables)
+        config: Tree = {key: interpolate_tree(value, variables, path, key) for key, value in raw_config.items()}
+
+        with expecting_syntax("services", path):
+            declared_services = (config.get("services") or {}).items()
+        config["services"] = {}
+        for name, body in declared_services:
+            with expecting_syntax(f"service {name}", path):
+                config["services"][name] = self._read_service(body or {}, folder, variables)
+
+        with expecting_syntax("configs, secrets or include", path):
+            _resolve_sources(config.get("configs") or {}, folder, variables)
+            _resolve_sources(config.get("secrets") or {}, folder, variables)
+            includes = expand_includes(config.pop("include", None), folder)
+        return _ExpandedFile(path=path, config=config, tagged=tagged, includes=includes)
+
+    def _record_variables(self, text: str, variables: Mapping[str, str]) -> None:
+        self.used_variables.update(_ANY_VARIABLE.findall(text))
+        for bare_name, braced_name in _PLAIN_VARIABLE.findall(text):
+            name = bare_name or braced_name
+            if name and name not in variables:
+                self.unset_variables.add(name)
+
+    def _read_service(self, declared: Tree, folder: Path, variables: Mapping[str, str]) -> Tree:
+        """Expand a service. A variable or a build argument without a value refers to the variable of its name."""
+        body = expand_service(declared, folder)
+        passed_through = {name for name, value in body.get("environment", {}).items() if value is None}
+        self.used_variables.update(passed_through)
+        self.unset_variables.update(passed_through.difference(variables))
+
+        build_arguments = body.get("build", {}).get("args", {})
+        for name, value in build_arguments.items():
+            if value is None:
+                build_arguments[name] = variables.get(name)
+        return body
+
+    def _apply_extends(self, name: str, file: _ExpandedFile, variables: Mapping[str, str], depth: int) -> Any:
+        """Return a service of the file, merged on top of the one that it extends."""
+        _limit_depth(file.path, depth)
+        services = file.config["services"]
         if name not in services:
-            expected = f"a service of {file}"
+            expected = f"a service of {file.path}"
             raise UserInputError("service named by extends", name, expected, "correct the name or the file")
         body = dict(services[name])
-        if not (parent := body.pop("extends", None)):
+        extends = body.pop("extends", None)
+        if extends is None:
             return body
-        own = [keys[2:] for keys in tagged if keys[:2] == ("services", name)]
-        if parent.get("file"):
-            file = Path(parent["file"])
-            config, tagged = self._read(file, file.parent, known, depth)
-            services = config["services"]
-        return _merge(self._extend(str(parent.get("service")), services, tagged, file, known, depth + 1), body, own)
+
+        parent_file = file
+        if extends["file"]:
+            parent_path = Path(extends["file"])
+            parent_file = self._read_file(parent_path, parent_path.parent, variables, depth)
+        parent = self._apply_extends(str(extends.get("service")), parent_file, variables, depth + 1)
+        return _merge(parent, body, _select_paths_below(file.tagged, "services", name))
 
 
 def _limit_depth(file: Path, depth: int) -> None:
@@ -253,79 +299,41 @@ def _limit_depth(file: Path, depth: int) -> None:
         raise UserInputError("compose file", f"{file}, which refers to itself", expected, "remove the cycle")
 
 
-@contextlib.contextmanager
-def _expecting_syntax(what: str, file: Path) -> Iterator[None]:
-    try:
-        yield
-    except (AttributeError, KeyError, TypeError, ValueError):
-        remedy = "correct it; 'docker compose config' names the key"
-        raise UserInputError(f"{what} in Compose file {file}", "a malformed value", "Compose syntax", remedy) from None
+def _resolve_sources(section: Tree, folder: Path, variables: Mapping[str, str]) -> None:
+    """Give each of the top-level ``configs`` or ``secrets`` an absolute path, or the content of its variable."""
+    for entry in section.values():
+        if not entry:
+            continue
+        if entry.get("file"):
+            entry["file"] = str(make_absolute(folder, entry["file"]))
+        elif entry.get("environment") in variables:
+            entry["content"] = variables[entry["environment"]]
 
 
-def _expand_service(declared: Tree, folder: Path) -> Tree:
-    """Return a service with the long syntax and absolute paths, so that it can be merged with one of another folder."""
-    body = {key: value for key, value in declared.items() if value is not None}
-    for key in body.keys() & {"environment", "labels", "sysctls", "networks", "depends_on"}:
-        body[key] = _as_mapping(body[key])
-    for key in body.keys() & {"ports", "expose", "links", "tmpfs", "volumes_from"}:
-        body[key] = as_list(body[key])
-    for key in body.keys() & {"deploy", "healthcheck", "ulimits"}:
-        body[key] = dict(body[key].items())
-    for key in body.keys() & {"networks", "depends_on"}:
-        default = {"condition": "service_started"} if key == "depends_on" else {}
-        body[key] = {name: {**default, **(one or {})} for name, one in body[key].items()}
-    for key in body.keys() & {"configs", "secrets"}:
-        entries = [{"source": one} if isinstance(one, str) else one for one in body[key]]
-        body[key] = [{"target": ("/" if key == "configs" else "") + one["source"], **one} for one in entries]
-    if "volumes" in body:
-        body["volumes"] = [_expand_mount(one, folder) for one in as_list(body["volumes"])]
-    if "env_file" in body:
-        entries = [one if isinstance(one, dict) else {"path": one} for one in as_list(body["env_file"])]
-        body["env_file"] = [{**one, "path": str(_locate(folder, one["path"]))} for one in entries]
-    if "extends" in body:
-        parent = {"service": body["extends"]} if isinstance(body["extends"], str) else body["extends"]
-        body["extends"] = {**parent, "file": parent.get("file") and str(_locate(folder, parent["file"]))}
-    if "build" in body:
-        build = {"context": body["build"]} if isinstance(body["build"], str) else dict(body["build"].items())
-        if "context" in build and not re.match(r"\w+://|git@", build["context"]):
-            build["context"] = str(_locate(folder, build["context"]))
-        build |= {"dockerfile": body.pop("dockerfile")} if "dockerfile" in body else {}
-        body["build"] = {**build, "args": _as_mapping(build.get("args") or {})}
-    return body
-
-
-def _expand_mount(mount: Any, folder: Path) -> Tree:
-    if isinstance(mount, str):
-        source, target, *options = re.split(r"(?<!^[A-Z]):", mount) if ":" in mount else ("", mount)
-        kind = "bind" if re.search(r"^[.~]|[/\\]", source) else "volume"
-        mount = {"type": kind, "source": source, "target": target, "read_only": "ro" in ",".join(options).split(",")}
-    source = {"source": str(_locate(folder, mount["source"]))} if mount.get("type") == "bind" else {}
-    return {**mount, **source, "target": os.path.normpath(mount["target"])}
-
-
-def _locate(folder: Path, path: str | Path) -> Path:
-    return Path(os.path.normpath(folder / os.path.expanduser(path)))  # noqa: PTH111 - keeps an unknown ~user
-
-
-def as_list(value: Any) -> list[Any]:
-    """Return a value that Compose accepts alone or in a list as a list."""
-    return value if isinstance(value, list) else [value] if value else []
-
-
-def _as_mapping(value: Any) -> Tree:
-    if isinstance(value, dict):
-        return value
-    return {key: text if sign else None for key, sign, text in (str(one).partition("=") for one in as_list(value))}
-
-
-def _merge(base: Any, top: Any, tagged: Sequence[Keys] = (), key: str = "") -> Any:
-    """Merge mappings by key, mounts by target, and other lists by appending. ``tagged`` keys forget ``base``."""
-    if isinstance(base, dict) and isinstance(top, dict):
-        merged = {name: one for name, one in base.items() if (name,) not in tagged}
-        for name, one in top.items():
-            merged[name] = _merge(merged.get(name), one, [keys[1:] for keys in tagged if keys[:1] == (name,)], name)
+def _merge(base: Any, overlay: Any, tagged: Sequence[KeyPath] = (), key: str = "") -> Any:
+    """Merge two values of ``key``. At the ``tagged`` paths, the overlay replaces the base."""
+    if isinstance(base, dict) and isinstance(overlay, dict):
+        merged = {name: value for name, value in base.items() if (name,) not in tagged}
+        for name, value in overlay.items():
+            merged[name] = _merge(merged.get(name), value, _select_paths_below(tagged, name), name)
         return merged
-    if isinstance(base, list) and isinstance(top, list) and key not in REPLACED:
-        is_mount = key in ("volumes", "configs", "secrets")
-        return list({str(one["target"] if is_mount and "target" in one else one): one for one in base + top}.values())
-    return base if top is None and isinstance(base, dict) else top
+    if isinstance(base, list) and isinstance(overlay, list) and key not in _REPLACED_LISTS:
+        return _remove_duplicates(base + overlay, by_target=key in _LISTS_MERGED_BY_TARGET)
+    if isinstance(base, dict) and overlay is None:
+        return base
+    return overlay
+
+
+def _remove_duplicates(entries: list[Any], *, by_target: bool) -> list[Any]:
+    """Return the distinct entries. A later one takes the place of an earlier one."""
+    distinct = {}
+    for entry in entries:
+        identity = entry["target"] if by_target and "target" in entry else entry
+        distinct[str(identity)] = entry
+    return list(distinct.values())
+
+
+def _select_paths_below(paths: Sequence[KeyPath], *prefix: str) -> list[KeyPath]:
+    """Return the paths that start with the prefix, relative to it."""
+    length = len(prefix)
+    return [path[length:] for path in paths if path[:length] == prefix]

@@ -4,77 +4,107 @@ from __future__ import annotations
 
 import os
 import posixpath
-from collections.abc import Iterable, Iterator, Mapping
-from dataclasses import dataclass, field
+from collections.abc import Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass, field, replace
 from pathlib import Path, PurePosixPath
 from typing import Any
 
-from pytest_rmqha.config.compose.container_settings import ENGINE_SOCKETS
+from pytest_rmqha.config.compose.container_settings import ENGINE_SOCKETS, get_nested
 from pytest_rmqha.config.deployment.compose.files import FOLDER
 from pytest_rmqha.config.deployment.generated import make_file
-from pytest_rmqha.config.deployment.listing import is_report
+from pytest_rmqha.config.deployment.listing import is_file, is_report
 from pytest_rmqha.config.deployment.notes import Notes
 from pytest_rmqha.config.source.config_file import BROKER_TARGETS, ConfigFile, read_file
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.masking.known import learn
 
-COOKIE = ".erlang.cookie"
-MAX_FILES, MAX_MEGABYTES = 5000, 100
-DATA = ("/var/lib", "/var/log", "/data", "/bitnami")
-MACHINE = (
-    *("/proc", "/sys", "/dev", "/run", "/var/run", "/lib/modules", "/var/lib/docker"),
-    *(f"/etc/{name}" for name in ("localtime", "timezone", "hosts", "resolv.conf", "passwd", "group", "machine-id")),
+COOKIE_FILE = ".erlang.cookie"
+SECRETS_FOLDER = "/run/secrets"
+EXECUTABLE_MODE = 0o755
+MAX_FILES = 5000
+MAX_MEGABYTES = 100
+BYTES_PER_MEGABYTE = 2**20
+DATA_FOLDERS = ("/var/lib", "/var/log", "/data", "/bitnami")
+"""The folders of a container that hold data rather than configuration. Each run starts with them empty."""
+MACHINE_PATHS = (
+    "/proc",
+    "/sys",
+    "/dev",
+    "/run",
+    "/var/run",
+    "/lib/modules",
+    "/var/lib/docker",
+    "/etc/localtime",
+    "/etc/timezone",
+    "/etc/hosts",
+    "/etc/resolv.conf",
+    "/etc/passwd",
+    "/etc/group",
+    "/etc/machine-id",
     "/usr/share/zoneinfo",
 )
+"""The paths of the host that belong to the machine rather than to a project. They are never copied."""
 
 
 def is_within(path: str | Path, folders: Iterable[str | Path]) -> bool:
+    """Return whether the path is one of the folders, or lies below one."""
     return any(PurePosixPath(path).is_relative_to(folder) for folder in folders)
 
 
 class Copier:
     """Reads files and folders for one service, within the limits on their number and size."""
 
-    def __init__(self, service: str, folder: Path, notes: Notes) -> None:
-        self.service, self.folder, self.notes = service, folder, notes
-        self.count = self.size = 0
+    def __init__(self, service: str, project_folder: Path, notes: Notes) -> None:
+        self.service = service
+        self.project_folder = project_folder
+        self.notes = notes
+        self._file_count = 0
+        self._total_bytes = 0
 
-    def show(self, path: Path) -> str:
-        return f"./{path.relative_to(self.folder)}" if path.is_relative_to(self.folder) else str(path)
+    def format_path(self, path: Path) -> str:
+        """Return the path as a Compose file of the project would state it."""
+        if path.is_relative_to(self.project_folder):
+            return f"./{path.relative_to(self.project_folder)}"
+        return str(path)
 
     def read(self, source: Path, target: str) -> list[ConfigFile]:
         """Return the files at ``source``. Links inside it are followed only within it and within the project."""
-        real, project = source.resolve(), self.folder.resolve()
-        if not real.is_relative_to(project):
-            self.notes.assume(f"{real} is outside the project, and is copied to {target}.", self.service)
+        real_source = source.resolve()
+        real_project = self.project_folder.resolve()
+        if not real_source.is_relative_to(real_project):
+            self.notes.assume(f"{real_source} is outside the project, and is copied to {target}.", self.service)
         try:
-            return list(self._walk(source, target, (real, project), ()))
+            return list(self._walk(source, target, roots=(real_source, real_project), ancestors=()))
         except OSError as error:
-            what, remedy = f"files of service {self.service}", f"make it readable ({error.strerror})"
+            what = f"files of service {self.service}"
+            remedy = f"make it readable ({error.strerror})"
             raise UserInputError(what, error.filename, "a readable file or folder", remedy) from None
 
-    def _walk(self, path: Path, target: str, roots: tuple[Path, ...], above: tuple[Path, ...]) -> Iterator[ConfigFile]:
-        real = Path(os.path.realpath(path))
-        if not is_within(real, roots):
-            self.notes.substitute(f"{self.show(path)} is not copied: it is a link out of the project.", self.service)
-        elif real.is_file():
-            self._count(path, real.stat().st_size)
-            file = read_file(path, target)
-            yield ConfigFile(posixpath.basename(target), path, target, file.content, file.mode)
-        elif real.is_dir() and real not in above:
-            self._count(path, 0)
-            entries = sorted(one for one in path.iterdir() if one.name != ".git" and not is_report(one))
+    def _walk(self, path: Path, target: str, roots: Sequence[Path], ancestors: Sequence[Path]) -> Iterator[ConfigFile]:
+        """Yield the files and the empty folders within ``roots``. A link to one of the ``ancestors`` is a loop."""
+        real_path = Path(os.path.realpath(path))
+        if not is_within(real_path, roots):
+            sentence = f"{self.format_path(path)} is not copied: it is a link out of the project."
+            self.notes.substitute(sentence, self.service)
+        elif real_path.is_file():
+            self._count(path, size=real_path.stat().st_size)
+            yield replace(read_file(path, target), name=posixpath.basename(target))
+        elif real_path.is_dir() and real_path not in ancestors:
+            self._count(path, size=0)
+            entries = sorted(entry for entry in path.iterdir() if entry.name != ".git" and not is_report(entry))
             if not entries:
-                yield ConfigFile("", path, f"{target}/", b"", 0o755)
-            for one in entries:
-                yield from self._walk(one, posixpath.join(target, one.name), roots, (*above, real))
+                yield ConfigFile(name="", origin=path, target=f"{target}/", content=b"", mode=EXECUTABLE_MODE)
+            for entry in entries:
+                yield from self._walk(entry, posixpath.join(target, entry.name), roots, (*ancestors, real_path))
 
     def _count(self, path: Path, size: int) -> None:
-        self.count, self.size = self.count + 1, self.size + size
-        if self.count > MAX_FILES or self.size > MAX_MEGABYTES * 2**20:
+        self._file_count += 1
+        self._total_bytes += size
+        if self._file_count > MAX_FILES or self._total_bytes > MAX_MEGABYTES * BYTES_PER_MEGABYTE:
+            got = f"too much at {self.format_path(path)}"
             expected = f"at most {MAX_FILES} files and {MAX_MEGABYTES} MB, because they are copied"
             remedy = "mount only what the service reads, or use a named volume for its data"
-            raise UserInputError(f"files of service {self.service}", f"too much at {self.show(path)}", expected, remedy)
+            raise UserInputError(f"files of service {self.service}", got, expected, remedy)
 
 
 @dataclass
@@ -86,65 +116,124 @@ class Mounts:
     hidden: list[str] = field(default_factory=list)
     tmpfs: list[str] = field(default_factory=list)
 
+    def covers(self, target: str) -> bool:
+        """Return whether a mount hides the image's file at this path."""
+        return target in self.files or is_within(target, self.hidden)
+
+    def add_files(self, files: Iterable[ConfigFile]) -> None:
+        for file in files:
+            self.files[file.target] = file
+
+    def remove_files_within(self, folder: str) -> None:
+        self.files = {target: file for target, file in self.files.items() if not is_within(target, [folder])}
+
+    def add_hiding_volume(self, target: str) -> None:
+        """Add a volume that hides the image's content, as a bind mount does."""
+        self.volumes.append(target)
+        self.hidden.append(target)
+
 
 def copy_mounts(name: str, body: Mapping[str, Any], project: Mapping[str, Any], notes: Notes) -> Mounts:
     """Return the replacements for a service's volumes, configs and secrets."""
-    found, copier = Mounts(), Copier(name, Path(project[FOLDER]), notes)
-    lenders = (project["services"].get(str(one).partition(":")[0], {}) for one in body.get("volumes_from", ()))
-    mounts = {mount["target"]: mount for one in (*lenders, body) for mount in one.get("volumes", ())}
-    for target, mount in sorted(mounts.items()):
-        found.files = {place: file for place, file in found.files.items() if not is_within(place, [target])}
+    mounts = Mounts()
+    copier = Copier(name, Path(project[FOLDER]), notes)
+    # Sorting puts an outer mount before an inner one, which covers a part of it.
+    for target, mount in sorted(_collect_volumes(body, project).items()):
+        mounts.remove_files_within(target)
         if mount.get("type") == "bind":
-            _copy_bind(Path(mount["source"]), target, copier, found)
+            _copy_bind(Path(mount["source"]), target, copier, mounts)
         elif mount.get("type") == "tmpfs":
-            found.tmpfs.append(target)
+            mounts.tmpfs.append(target)
         else:
-            found.volumes.append(target)
+            mounts.volumes.append(target)
             if mount.get("source"):
                 notes.substitute(f"an empty volume replaces the named volume at {target}.", name)
-    for kind in ("configs", "secrets"):
-        for entry in body.get(kind, ()):
-            declared = (project.get(kind) or {}).get(entry["source"]) or {}
-            target = posixpath.join("/run/secrets" if kind == "secrets" else "/", str(entry["target"]))
-            if "content" in declared:
-                found.files[target] = make_file(target, str(declared["content"]))
-            elif declared.get("file") and Path(declared["file"]).exists():
-                found.files |= {file.target: file for file in copier.read(Path(declared["file"]), target)}
-            elif not target.endswith(COOKIE):
-                what, expected = f"{kind} of service {name}", "a file, a variable or inline content"
-                got = f"{entry['source']} ({declared.get('file') or 'not in the project'})"
-                raise UserInputError(what, got, expected, "create it with a value for tests")
-            if kind == "secrets" and target in found.files and len(found.files[target].lines) == 1:
-                learn([found.files[target].text.strip()])
-    return found
+
+    for config in body.get("configs", ()):
+        target = posixpath.join("/", str(config["target"]))
+        mounts.add_files(_read_declared_files(project, "configs", config["source"], target, copier))
+
+    for secret in body.get("secrets", ()):
+        target = posixpath.join(SECRETS_FOLDER, str(secret["target"]))
+        mounts.add_files(_read_declared_files(project, "secrets", secret["source"], target, copier))
+        file = mounts.files.get(target)
+        if file and len(file.lines) == 1:  # a password or a token, to be masked in all output
+            learn([file.text.strip()])
+    return mounts
 
 
-def _is_of_the_machine(path: Path) -> bool:
-    """Return whether the path is one of the machine's own, or holds one or the whole home folder."""
-    return is_within(path, MACHINE) or any(is_within(one, [path]) for one in (*MACHINE, os.path.expanduser("~")))  # noqa: PTH111 - never raises
+def _collect_volumes(body: Mapping[str, Any], project: Mapping[str, Any]) -> dict[str, Any]:
+    """Return a service's mounts by target. Its own override those that it borrows with ``volumes_from``."""
+    volumes = []
+    for entry in body.get("volumes_from", ()):  # SERVICE[:ro]
+        lender = str(entry).partition(":")[0]
+        volumes.extend(project["services"].get(lender, {}).get("volumes", ()))
+    volumes.extend(body.get("volumes", ()))
+    return {volume["target"]: volume for volume in volumes}
 
 
-def _copy_bind(source: Path, target: str, copier: Copier, found: Mounts) -> None:
-    name, notes = copier.service, copier.notes
-    places = [path for path in (source, Path(os.path.realpath(source))) if not path.is_relative_to(copier.folder)]
-    if source.name in ENGINE_SOCKETS or any(map(_is_of_the_machine, places)):
-        notes.substitute(f"{source} belongs to the machine, and is not mounted.", name)
-    elif os.path.isfile(source):  # noqa: PTH113 - unlike Path, false inside an unreadable folder
-        found.files |= {file.target: file for file in copier.read(source, target)}
-    elif target.endswith(COOKIE):
-        notes.assume(f"{copier.show(source)} is not a file, and is not mounted.", name)
-    elif is_within(target, DATA) or source.name == "mnesia" or os.path.isdir(source / "mnesia"):  # noqa: PTH112
-        found.volumes.append(target)
-        notes.substitute(f"an empty volume replaces the host folder at {target}.", name)
-        for kept in (one for one in (COOKIE, *BROKER_TARGETS) if os.access(source / one, os.R_OK)):
-            found.files |= {file.target: file for file in copier.read(source / kept, f"{target}/{kept}")}
-    elif os.path.isdir(source):  # noqa: PTH112
-        found.files |= {file.target: file for file in copier.read(source, target)}
-        found.volumes.append(target)
-        found.hidden.append(target)
-    elif os.path.exists(source):  # noqa: PTH110
-        notes.substitute(f"{copier.show(source)} is a socket or a device, and is not mounted.", name)
+def _read_declared_files(
+    project: Mapping[str, Any], section: str, source: str, target: str, copier: Copier
+) -> list[ConfigFile]:
+    """Return the files of an entry in the project's ``configs`` or ``secrets``."""
+    declared = get_nested(project, section, source) or {}
+    if "content" in declared:
+        return [make_file(target, str(declared["content"]))]
+    path = declared.get("file")
+    if path and Path(path).exists():
+        return copier.read(Path(path), target)
+    if target.endswith(COOKIE_FILE):  # the run generates one
+        return []
+
+    what = f"{section} of service {copier.service}"
+    place = path or "not in the project"
+    expected = "a file, a variable or inline content"
+    raise UserInputError(what, f"{source} ({place})", expected, "create it with a value for tests")
+
+
+def _copy_bind(source: Path, target: str, copier: Copier, mounts: Mounts) -> None:
+    """Add the replacement for one bind mount."""
+    service = copier.service
+    notes = copier.notes
+    if _belongs_to_machine(source, copier.project_folder):
+        notes.substitute(f"{source} belongs to the machine, and is not mounted.", service)
+    elif is_file(source):
+        mounts.add_files(copier.read(source, target))
+    elif target.endswith(COOKIE_FILE):
+        notes.assume(f"{copier.format_path(source)} is not a file, and is not mounted.", service)
+    elif _holds_data(source, target):
+        mounts.volumes.append(target)
+        notes.substitute(f"an empty volume replaces the host folder at {target}.", service)
+        for name in (COOKIE_FILE, *BROKER_TARGETS):  # configuration that is kept beside the data
+            if os.access(source / name, os.R_OK):
+                mounts.add_files(copier.read(source / name, f"{target}/{name}"))
+    elif _is_folder(source):
+        mounts.add_files(copier.read(source, target))
+        mounts.add_hiding_volume(target)
+    elif os.path.exists(source):  # noqa: PTH110 - Path.exists raises inside an unreadable folder
+        notes.substitute(f"{copier.format_path(source)} is a socket or a device, and is not mounted.", service)
     else:
-        found.volumes.append(target)
-        found.hidden.append(target)
-        notes.assume(f"{copier.show(source)} does not exist, so {target} is an empty folder.", name)
+        mounts.add_hiding_volume(target)
+        notes.assume(f"{copier.format_path(source)} does not exist, so {target} is an empty folder.", service)
+
+
+def _belongs_to_machine(source: Path, project_folder: Path) -> bool:
+    """Return whether the path, or what it links to, is the machine's own, or holds such a path or the home folder."""
+    if source.name in ENGINE_SOCKETS:
+        return True
+    home = os.path.expanduser("~")  # noqa: PTH111 - Path.home raises for a user without one
+    for path in (source, Path(os.path.realpath(source))):
+        if path.is_relative_to(project_folder):
+            continue
+        holds_machine_path = any(is_within(inner, [path]) for inner in (*MACHINE_PATHS, home))
+        if holds_machine_path or is_within(path, MACHINE_PATHS):
+            return True
+    return False
+
+
+def _holds_data(source: Path, target: str) -> bool:
+    return is_within(target, DATA_FOLDERS) or source.name == "mnesia" or _is_folder(source / "mnesia")
+
+
+def _is_folder(path: Path) -> bool:
+    return os.path.isdir(path)  # noqa: PTH112 - Path.is_dir raises inside an unreadable folder

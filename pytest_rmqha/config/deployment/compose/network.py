@@ -4,21 +4,21 @@ from __future__ import annotations
 
 import contextlib
 import itertools
-import re
-from collections import Counter
-from collections.abc import Mapping, Sequence
+from collections import Counter, defaultdict
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from ipaddress import IPv4Address, IPv4Network
 from typing import Any
 
-from pytest_rmqha.config.deployment.compose.roles import Candidate, mentions
-from pytest_rmqha.config.deployment.compose.service import get_nested
+from pytest_rmqha.config.compose.container_settings import get_nested
+from pytest_rmqha.config.deployment.compose.candidate import Candidate, list_candidates, mentions
 from pytest_rmqha.config.deployment.network import (
     DEFAULT_INTERFACE,
+    GATEWAY_OCTET,
     AddressPool,
     find_interface,
     is_host_address,
-    list_sources,
+    list_source_addresses,
 )
 from pytest_rmqha.config.deployment.notes import Notes
 from pytest_rmqha.config.deployment.overrides import HostOverride
@@ -30,9 +30,10 @@ from pytest_rmqha.topology import HostSpec
 
 @dataclass(frozen=True)
 class ComposeNetwork:
-    """The hosts by service, and the subnets that hold them."""
+    """The hosts by service, the VIP, and the subnets that hold them."""
 
     hosts: Mapping[str, HostSpec]
+    vip: str | None
     subnet: str
     gateway: str
     other_subnets: tuple[str, ...]
@@ -45,115 +46,192 @@ def plan_network(
     overrides: Mapping[str, HostOverride],
     notes: Notes,
 ) -> ComposeNetwork:
-    """Return the hosts. Stated addresses are kept, because files may refer to them."""
-    stated = {one.name: overrides.get(one.name) or overrides.get(one.hostname) or HostOverride() for one in members}
-    addresses = _find_stated_addresses(members, stated, instances, notes)
-    pools = _list_pools(members[0].project)
-    lengths = {
-        address: next((one.prefixlen for one in pools if IPv4Address(address) in one), None)
-        for address in filter(None, (vip, *addresses.values()))
-    }
-    project = members[0].project
-    others = (
-        at for name, body in project["services"].items() for at in Candidate(name, body, project).addresses.values()
-    )
-    pool = AddressPool(lengths, [*pools.values(), *others])
-    gateways = (
-        one for one in pools.values() if is_ipv4(one) and IPv4Address(one) in pool.subnet and one not in lengths
-    )
-    gateway = next(gateways, "") or pool.take(1)
+    """Return the hosts. Stated addresses are kept, because files may refer to them.
+
+    ``instances`` holds the VRRP statements of each proxy with keepalived.
+    """
+    addresses = {}
+    for member in members:
+        override = _get_override(member, overrides)
+        if address := _find_stated_address(member, members, override, instances.get(member.name, ())):
+            addresses[member.name] = address
+        if len(member.body.get("networks", ())) > 1:
+            notes.substitute("one network replaces the service's networks.", member.name)
+
+    stated_addresses = [vip] if vip else []
+    stated_addresses.extend(addresses.values())
+    pool = _create_pool(members[0].project, stated_addresses)
+    gateway = _choose_gateway(members[0].project, stated_addresses, pool)
+
     hosts = {}
-    for one in members:
-        if one.name not in addresses:
-            addresses[one.name] = pool.take()
-            notes.assume(f"the address is not stated, and is taken from {pool.subnet}.", one.name)
-        interface = find_interface(one.name, stated[one.name].interface, instances.get(one.name, ()))
-        if interface not in (DEFAULT_INTERFACE, stated[one.name].interface) and one.body.get("network_mode") != "host":
-            notes.assume(f"the interface is {interface}, as keepalived expects; Docker names it eth0.", one.name)
-        sysctls = tuple(
-            (key, str(value)) for key, value in one.body.get("sysctls", {}).items() if key.startswith("net.")
-        )
-        own = "".join(f"{file.text}\n" for file in one.files if file.target == "/etc/hosts")
-        hosts_file = own + "".join(f"{address} {name}\n" for name, address in one.extra_hosts)
-        aliases = tuple(name for name in (*one.aliases, *_list_default_names(one, members)) if name != one.hostname)
-        hosts[one.name] = HostSpec(one.hostname, addresses[one.name], interface, aliases, hosts_file, sysctls)
-    _require_unique("host name", {name: host.name for name, host in hosts.items()})
-    _require_unique("address", {**addresses, **({"the VIP": vip} if vip else {})})
-    return ComposeNetwork(hosts, str(pool.subnet), gateway, pool.other_subnets)
+    for member in members:
+        if member.name not in addresses:
+            addresses[member.name] = pool.take()
+            notes.assume(f"the address is not stated, and is taken from {pool.subnet}.", member.name)
+        interface = _choose_interface(member, _get_override(member, overrides), instances.get(member.name, ()), notes)
+        hosts[member.name] = _build_host(member, members, addresses[member.name], interface)
+
+    _require_unique("host name", {service: host.name for service, host in hosts.items()})
+    if vip:
+        addresses["the VIP"] = vip
+    _require_unique("address", addresses)
+    return ComposeNetwork(
+        hosts=hosts, vip=vip, subnet=str(pool.subnet), gateway=gateway, other_subnets=pool.other_subnets
+    )
 
 
-def _find_stated_addresses(
-    members: Sequence[Candidate],
-    stated: Mapping[str, HostOverride],
-    instances: Mapping[str, Sequence[Statement]],
-    notes: Notes,
-) -> dict[str, str]:
-    usage = Counter(network for one in members for network in one.addresses)
-    mapped = {pair for one in members for pair in one.extra_hosts if is_host_address(pair[1])}
-    found = {}
-    for one in members:
-        own = [one.addresses[network] for network, _ in usage.most_common() if network in one.addresses]
-        shared = {address for name, address in mapped if name not in one.names}
-        own += [*sorted({address for _, address in mapped} - shared), *filter(is_host_address, one.names)]
-        source = next(iter(list_sources(instances.get(one.name, ()))), "")
-        if address := stated[one.name].address or source or next(iter(own), ""):
-            if not is_host_address(address):
-                raise UserInputError(f"address of service {one.name}", address, "an IPv4 address", "correct it")
-            found[one.name] = address
-        if len(one.body.get("networks", ())) > 1:
-            notes.substitute("one network replaces the service's networks.", one.name)
-    return found
+def _get_override(member: Candidate, overrides: Mapping[str, HostOverride]) -> HostOverride:
+    return overrides.get(member.name) or overrides.get(member.hostname) or HostOverride()
 
 
-def _list_default_names(one: Candidate, members: Sequence[Candidate]) -> list[str]:
-    """Return the names that Compose makes up for the container, if a member's files use them."""
-    return [name for name in one.default_names if any(mentions(other.configuration, [name]) for other in members)]
+def _find_stated_address(
+    member: Candidate, members: Sequence[Candidate], override: HostOverride, statements: Sequence[Statement]
+) -> str:
+    """Return the member's address from the most authoritative place that states one, or ""."""
+    addresses = [override.address]
+    if source_addresses := list_source_addresses(statements):
+        addresses.append(source_addresses[0])
+    addresses += _list_network_addresses(member, members)
+    addresses += _list_mapped_addresses(member, members)
+    addresses += [name for name in member.names if is_host_address(name)]  # as in rabbit@198.18.0.1
+
+    for address in addresses:
+        if not address:
+            continue
+        if not is_host_address(address):
+            raise UserInputError(f"address of service {member.name}", address, "an IPv4 address", "correct it")
+        return address
+    return ""
 
 
-def _list_pools(project: Mapping[str, Any]) -> dict[IPv4Network, str]:
+def _list_network_addresses(member: Candidate, members: Sequence[Candidate]) -> list[str]:
+    """Return each ``ipv4_address`` of the member, starting with the network in which most members have one."""
+    usage = Counter(network for other in members for network in other.addresses)
+    return [member.addresses[network] for network, _ in usage.most_common() if network in member.addresses]
+
+
+def _list_mapped_addresses(member: Candidate, members: Sequence[Candidate]) -> list[str]:
+    """Return the addresses that the ``extra_hosts`` of all members give to this member and to no other name."""
+    names_by_address = defaultdict(set)
+    for other in members:
+        for name, address in other.extra_hosts:
+            if is_host_address(address):
+                names_by_address[address].add(name)
+    return sorted(address for address, names in names_by_address.items() if names.issubset(member.names))
+
+
+def _create_pool(project: Mapping[str, Any], stated_addresses: Sequence[str]) -> AddressPool:
+    gateway_by_subnet = _read_declared_subnets(project)
+    prefix_lengths = {address: _find_prefix_length(address, gateway_by_subnet) for address in stated_addresses}
+    reserved = list(gateway_by_subnet.values())
+    for service in list_candidates(project):
+        reserved.extend(service.addresses.values())
+    return AddressPool(prefix_lengths, reserved)
+
+
+def _find_prefix_length(address: str, subnets: Iterable[IPv4Network]) -> int | None:
+    for subnet in subnets:
+        if IPv4Address(address) in subnet:
+            return subnet.prefixlen
+    return None
+
+
+def _choose_gateway(project: Mapping[str, Any], stated_addresses: Sequence[str], pool: AddressPool) -> str:
+    for gateway in _read_declared_subnets(project).values():
+        if is_ipv4(gateway) and IPv4Address(gateway) in pool.subnet and gateway not in stated_addresses:
+            return gateway
+    return pool.take(GATEWAY_OCTET)
+
+
+def _read_declared_subnets(project: Mapping[str, Any]) -> dict[IPv4Network, str]:
     """Return the gateway, if stated, of each IPv4 subnet that the project declares."""
-    found = {}
-    with contextlib.suppress(AttributeError, TypeError):
-        for network in (project.get("networks") or {}).values():
-            for pool in ((network or {}).get("ipam") or {}).get("config") or ():
-                with contextlib.suppress(ValueError):
-                    found[IPv4Network(str(pool.get("subnet")), strict=False)] = str(pool.get("gateway") or "")
-    return found
+    gateway_by_subnet = {}
+    networks = project.get("networks") or {}
+    with contextlib.suppress(AttributeError, TypeError):  # the run has its own network, so these may be malformed
+        for network in networks.values():
+            ipam = (network or {}).get("ipam") or {}
+            for pool in ipam.get("config") or ():
+                with contextlib.suppress(ValueError):  # not IPv4
+                    subnet = IPv4Network(str(pool.get("subnet")), strict=False)
+                    gateway_by_subnet[subnet] = str(pool.get("gateway") or "")
+    return gateway_by_subnet
+
+
+def _choose_interface(member: Candidate, override: HostOverride, statements: Sequence[Statement], notes: Notes) -> str:
+    interface = find_interface(member.name, override.interface, statements)
+    is_from_keepalived = interface not in (DEFAULT_INTERFACE, override.interface)
+    if is_from_keepalived and member.body.get("network_mode") != "host":
+        notes.assume(f"the interface is {interface}, as keepalived expects; Docker names it eth0.", member.name)
+    return interface
+
+
+def _build_host(member: Candidate, members: Sequence[Candidate], address: str, interface: str) -> HostSpec:
+    hosts_lines = [file.text for file in member.files if file.target == "/etc/hosts"]
+    hosts_lines += [f"{extra_address} {name}" for name, extra_address in member.extra_hosts]
+
+    names = list(member.aliases)
+    for name in member.default_names:
+        if any(mentions(other.configuration, [name]) for other in members):
+            names.append(name)
+
+    sysctls = member.body.get("sysctls", {})
+    return HostSpec(
+        name=member.hostname,
+        address=address,
+        interface=interface,
+        aliases=tuple(name for name in names if name != member.hostname),
+        hosts_file="".join(f"{line}\n" for line in hosts_lines),
+        sysctls=tuple((key, str(value)) for key, value in sysctls.items() if key.startswith("net.")),
+    )
+
+
+def _require_unique(what: str, value_by_owner: Mapping[str, str]) -> None:
+    for value, count in Counter(value_by_owner.values()).items():
+        if count > 1:
+            owners = " and ".join(owner for owner in value_by_owner if value_by_owner[owner] == value)
+            raise UserInputError(f"{what} of {owners}", value, f"a unique {what}", f"give each its own {what}")
 
 
 def require_common_networks(brokers: Sequence[Candidate], proxies: Sequence[Candidate]) -> None:
     """Raise UserInputError if a member cannot reach a broker, which the one network of the copy would conceal."""
-    for one, other in (*itertools.combinations(brokers, 2), *itertools.product(proxies, brokers)):
-        own, theirs = _list_networks(one), _list_networks(other)
-        is_remote = other.body.get("ports") and any(name in other.names for name, _ in one.extra_hosts)
-        if not is_remote and "network_mode" not in {**one.body, **other.body} and {*own}.isdisjoint(theirs):
-            what, got = f"networks of {one.name} and {other.name}", f"{', '.join(own)} and {', '.join(theirs)}"
+    pairs = [*itertools.combinations(brokers, 2), *itertools.product(proxies, brokers)]
+    for member, broker in pairs:
+        if _may_bypass_networks(member, broker):
+            continue
+        member_networks = _list_networks(member)
+        broker_networks = _list_networks(broker)
+        if set(member_networks).isdisjoint(broker_networks):
+            what = f"networks of {member.name} and {broker.name}"
+            got = f"{', '.join(member_networks)} and {', '.join(broker_networks)}"
             remedy = "attach both to one network, or set the role of one to ignore under 'roles:' in rmqha.yaml"
             raise UserInputError(what, got, "a network in common, so that they reach each other", remedy)
 
 
-def _list_networks(one: Candidate) -> list[str]:
-    keys = one.body.get("networks") or ["default"]
-    external = (get_nested(one.project, "networks", key, "external", "name") for key in keys)
-    return [
-        str(old or get_nested(one.project, "networks", key, "name") or key)
-        for key, old in zip(keys, external, strict=True)
-    ]
+def _may_bypass_networks(member: Candidate, broker: Candidate) -> bool:
+    """Return whether the member may reach the broker through published ports, or through a ``network_mode``."""
+    if broker.body.get("ports") and any(name in broker.names for name, _ in member.extra_hosts):
+        return True
+    return "network_mode" in member.body or "network_mode" in broker.body
 
 
-def _require_unique(what: str, values: Mapping[str, str]) -> None:
-    for value, count in Counter(values.values()).items():
-        if count > 1:
-            owners = " and ".join(name for name, one in values.items() if one == value)
-            raise UserInputError(f"{what} of {owners}", value, f"a unique {what}", f"give each its own {what}")
+def _list_networks(member: Candidate) -> list[str]:
+    """Return the names of a member's networks. Two keys of a project may stand for the same network."""
+    names = []
+    for key in member.body.get("networks") or ["default"]:
+        declared = get_nested(member.project, "networks", key)
+        name = get_nested(declared, "external", "name") or get_nested(declared, "name") or key
+        names.append(str(name))
+    return names
 
 
-def reject_replicas(one: Candidate) -> None:
+def reject_replicas(member: Candidate) -> None:
     """Raise UserInputError if the service stands for several containers."""
-    deploy, count = one.body.get("deploy", {}), one.replicas
-    if count != "1" or deploy.get("mode") == "global" or re.search(r"\{\{", one.hostname):
-        got = f"{count} replicas" if count != "1" else "a service that Swarm replicates"
-        remedy = "define a separate service with its own host name for each container, and mount the same files"
-        raise UserInputError(
-            f"service {one.name}", got, "one container per service; replicas are not supported", remedy
-        )
+    if member.replicas != "1":
+        got = f"{member.replicas} replicas"
+    elif get_nested(member.body, "deploy", "mode") == "global" or "{{" in member.hostname:
+        got = "a service that Swarm replicates"
+    else:
+        return
+    expected = "one container per service; replicas are not supported"
+    remedy = "define a separate service with its own host name for each container, and mount the same files"
+    raise UserInputError(f"service {member.name}", got, expected, remedy)

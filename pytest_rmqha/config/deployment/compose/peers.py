@@ -1,124 +1,199 @@
-"""Checks that every broker that the files of a Compose project name is one of its members."""
+"""Checks that every broker that the files of a Compose project name is one of its members.
+
+A host that is named as a peer or as a proxy's server, but is not a member, is called a stranger.
+"""
 
 from __future__ import annotations
 
-import contextlib
 import re
-from collections.abc import Collection, Iterable, Iterator, Sequence
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 
 from pytest_rmqha.config.compose.interpolation import InterpolationError, interpolate
-from pytest_rmqha.config.deployment.compose.brokers import name_files
-from pytest_rmqha.config.deployment.compose.files import INACTIVE
-from pytest_rmqha.config.deployment.compose.roles import Candidate, join_text
-from pytest_rmqha.config.deployment.discovery import HOST_NAME, locate_peers
+from pytest_rmqha.config.deployment.compose.brokers import name_broker_files
+from pytest_rmqha.config.deployment.compose.candidate import Candidate, join_text
+from pytest_rmqha.config.deployment.discovery import HOST_NAME, HostReference, locate_peers, strip_domain
 from pytest_rmqha.config.deployment.notes import Notes
-from pytest_rmqha.config.deployment.overrides import FILE_NAME
+from pytest_rmqha.config.deployment.overrides import FILE_NAME, StatedRole, format_roles
 from pytest_rmqha.config.haproxy.binds import DEFAULT_MANAGEMENT_PORTS, FAMILY, NO_TCP_PORT
-from pytest_rmqha.config.haproxy.parser import find_amqp_sections, find_unused_backends, read_sections
+from pytest_rmqha.config.haproxy.parser import Section, find_amqp_sections, find_unused_backends, read_sections
 from pytest_rmqha.config.keepalived.vrrp import is_ipv4
 from pytest_rmqha.config.rabbitmq.listeners import LOOPBACK
 from pytest_rmqha.config.source.config_file import MemberFiles
 from pytest_rmqha.config.source.deployment import Service
 from pytest_rmqha.errors import UserInputError
 
-Reference = tuple[str, str]
-"""A host, and the place that names it."""
-PER_SERVER = "One Compose file per server is not supported"
-_JOIN = re.compile(r"join_cluster[^;&|\n@]*@([^\s;&|)]+)")
-_PEER_VARIABLE = re.compile(
-    r"(?!.*(?:PASS|COOKIE|SECRET|TOKEN|CRED|AUTH|MAIL|CLUSTER_NAME)).*(?:CLUSTER|JOIN|PEER|SEED)"
+FILE_PER_SERVER_UNSUPPORTED = "One Compose file per server is not supported"
+
+_JOIN_COMMAND = re.compile(r"join_cluster[^;&|\n@]*@([^\s;&|)]+)")
+"""Captures ``$SEED`` in ``rabbitmqctl join_cluster --ram rabbit@$SEED``."""
+_SHELL_VARIABLE = re.compile(r"\$\{?(\w+)\b(?!:?-)")
+"""Captures the name in ``$SEED`` or ``${SEED}``, but not in ``${SEED:-mq1}``, which has a value in any case."""
+_NODES_VARIABLE = re.compile(
+    r"(?!.*(?:PASS|COOKIE|SECRET|TOKEN|CRED|AUTH|MAIL|CLUSTER_NAME))"  # in these, an '@' does not precede a peer
+    r".*(?:CLUSTER|JOIN|PEER|SEED)"
 )
-_HOST_VARIABLE = re.compile(r"CLUSTER_WITH|JOIN_CLUSTER_HOST")
-_SERVER = re.compile(r"\b(?:server|proxy_pass)\s+([\w.-]+):(\d+)")
+"""Matches ``CLUSTER_NODES`` or ``SEED_NODE``. Third-party images take node names from such variables."""
+_HOST_VARIABLES = ("CLUSTER_WITH", "JOIN_CLUSTER_HOST")
+"""Variables of third-party images that hold a bare host name."""
+_NODE_HOST = re.compile(rf"\w@({HOST_NAME.pattern})")
+"""Captures ``mq1`` in ``rabbit@mq1``, however the nodes of a list are separated."""
+_NGINX_SERVER = re.compile(r"\b(?:server|proxy_pass)\s+([\w.-]+):(\d+)")
+"""Captures the host and the port in ``server mq1:5672``. The files of an opaque proxy are not parsed further."""
 
 
-def list_peers(one: Candidate) -> Iterator[Reference]:
-    """Yield the hosts that a broker's settings, join commands and variables name as its peers."""
-    files = name_files(one, Service(files=one.files), Notes()).files
-    yield from locate_peers(MemberFiles(files, environment=one.environment))
-    script = re.sub(r"\becho\s[^;&|\n]*", "", one.start_script)
-    known = {**dict.fromkeys(re.findall(r"\$\{?(\w+)\b(?!:?-)", script), "?"), **one.environment}
-    for word in _JOIN.findall(script):
-        with contextlib.suppress(InterpolationError):
-            if HOST_NAME.fullmatch(host := re.sub("[\"']", "", interpolate(word, known))):
-                yield host, f"join_cluster of {one.name}"
-    for key, value in one.environment.items():
-        has_nodes = _PEER_VARIABLE.match(key) and "://" not in value  # in a URL, '@' belongs to the credentials
-        nodes = re.findall(rf"\w@({HOST_NAME.pattern})", value) if has_nodes else []
-        is_host = _HOST_VARIABLE.fullmatch(key) and HOST_NAME.fullmatch(value)
-        yield from ((host, f"{key} of {one.name}") for host in ([value] if is_host else nodes))
+def list_peers(broker: Candidate) -> list[HostReference]:
+    """Return the hosts that a broker's settings, join commands and variables name as its peers."""
+    files = name_broker_files(broker, Service(files=broker.files), Notes()).files
+    peers = locate_peers(MemberFiles(files, environment=broker.environment))
+    for host in _list_joined_hosts(broker):
+        peers.append(HostReference(host, f"join_cluster of {broker.name}"))
+    for variable, value in broker.environment.items():
+        for host in _list_hosts_in_variable(variable, value):
+            peers.append(HostReference(host, f"{variable} of {broker.name}"))
+    return peers
 
 
-def list_servers(proxy: Candidate, ports: Collection[int]) -> Iterator[Reference]:
-    """Yield the hosts to which a proxy forwards the brokers' AMQP ``ports`` or their management API."""
-    known = {str(port) for port in (*ports, *DEFAULT_MANAGEMENT_PORTS)}
+def _list_joined_hosts(broker: Candidate) -> Iterator[str]:
+    script = broker.start_commands
+    # A variable that the script computes becomes "?", so that the result is not taken for a host name.
+    variables = dict.fromkeys(_SHELL_VARIABLE.findall(script), "?") | broker.environment
+    for word in _JOIN_COMMAND.findall(script):
+        try:
+            host = interpolate(word, variables).replace('"', "").replace("'", "")
+        except InterpolationError:
+            continue
+        if HOST_NAME.fullmatch(host):
+            yield host
+
+
+def _list_hosts_in_variable(variable: str, value: str) -> list[str]:
+    if variable in _HOST_VARIABLES and HOST_NAME.fullmatch(value):
+        return [value]
+    if _NODES_VARIABLE.match(variable) and "://" not in value:  # in a URL, '@' belongs to the credentials
+        return _NODE_HOST.findall(value)
+    return []
+
+
+def list_servers(proxy: Candidate, amqp_ports: Collection[int]) -> list[HostReference]:
+    """Return the hosts to which a proxy forwards the brokers' AMQP ports or their management API."""
+    broker_ports = {str(port) for port in (*amqp_ports, *DEFAULT_MANAGEMENT_PORTS)}
+    servers = []
     for file in proxy.files:
-        servers = _SERVER.findall(join_text([file])) if file.target.endswith(".conf") and not proxy.is_haproxy else []
-        found = [host for host, port in servers if port in known]
-        sections = read_sections(file, proxy.environment) if proxy.is_haproxy and file.target.endswith(".cfg") else []
-        amqp, unused = find_amqp_sections(sections, ports), find_unused_backends(sections)
-        for section in (one for one in sections if not one.is_disabled and one not in unused):
-            for server in (one for one in section.servers if "disabled" not in one.options):
-                host, _, port = FAMILY.sub("", server.address).partition(":")
-                found += [host] * ((section in amqp or port in known) and not NO_TCP_PORT.match(server.address))
-        yield from (
-            (host, file.origin.name) for host in found if HOST_NAME.fullmatch(host) and not host.startswith(LOOPBACK)
-        )
+        if file.target.endswith(".cfg") and proxy.is_haproxy:
+            hosts = _list_haproxy_hosts(read_sections(file, proxy.environment), amqp_ports, broker_ports)
+        elif file.target.endswith(".conf") and not proxy.is_haproxy:
+            hosts = [host for host, port in _NGINX_SERVER.findall(join_text([file])) if port in broker_ports]
+        else:
+            continue
+        for host in hosts:
+            if HOST_NAME.fullmatch(host) and not host.startswith(LOOPBACK):
+                servers.append(HostReference(host, file.origin.name))
+    return servers
+
+
+def _list_haproxy_hosts(
+    sections: Sequence[Section], amqp_ports: Collection[int], broker_ports: Collection[str]
+) -> list[str]:
+    amqp_sections = find_amqp_sections(sections, amqp_ports)
+    unused_backends = find_unused_backends(sections)
+    hosts = []
+    for section in sections:
+        if section.is_disabled or section in unused_backends:
+            continue
+        for server in section.servers:
+            if "disabled" in server.options or NO_TCP_PORT.match(server.address):
+                continue
+            host, _, port = FAMILY.sub("", server.address).partition(":")
+            if section in amqp_sections or port in broker_ports:
+                hosts.append(host)
+    return hosts
 
 
 def is_called(host: str, names: Iterable[str]) -> bool:
     """Return whether the host is one of the addresses, or one of the names with any domain."""
-    return host in names if is_ipv4(host) else host.lower().split(".")[0] in {n.lower().split(".")[0] for n in names}
+    if is_ipv4(host):
+        return host in names
+    short_names = {strip_domain(name.lower()) for name in names}
+    return strip_domain(host.lower()) in short_names
 
 
 def find_strangers(
-    references: Iterable[Reference], members: Sequence[Candidate], known: Iterable[str] = ()
+    references: Iterable[HostReference], members: Sequence[Candidate], known_addresses: Iterable[str] = ()
 ) -> dict[str, str]:
-    """Return the first place that names each host that is neither a member nor ``known``."""
-    names = [*known, *(name for one in members for name in one.names)]
-    names += [name for one in members for name, address in one.extra_hosts if address in names]
-    found: dict[str, str] = {}
+    """Return each stranger, with the first place that names it."""
+    member_names = list(known_addresses)
+    for member in members:
+        member_names += member.names
+    known_names = list(member_names)
+    for member in members:
+        known_names += [name for name, address in member.extra_hosts if address in member_names]
+
+    strangers: dict[str, str] = {}
     for host, place in references:
-        if not host.startswith(LOOPBACK) and not is_called(host, names):
-            found.setdefault(host, place)
-    return found
+        if not host.startswith(LOOPBACK) and not is_called(host, known_names):
+            strangers.setdefault(host, place)
+    return strangers
 
 
 def explain_strangers(
-    strangers: dict[str, str], brokers: Sequence[Candidate], others: Sequence[Candidate]
+    strangers: Mapping[str, str], brokers: Sequence[Candidate], other_services: Sequence[Candidate]
 ) -> UserInputError:
-    """Return the error for hosts that are no members. ``others`` are the project's remaining services."""
-    owners = {host: next((one for one in others if is_called(host, one.names)), None) for host in strangers}
-    services = [one for one in owners.values() if one]
-    absent, steps = [host for host, one in owners.items() if not one], []
-    if active := [one.name for one in services if one.name not in one.project[INACTIVE]]:
-        steps.append(
-            f"state 'roles: {{{', '.join(f'{name}: broker' for name in dict.fromkeys(active))}}}' in {FILE_NAME}"
-        )
-    if inactive := [one for one in services if one.name in one.project[INACTIVE]]:
-        steps.append(f"set {format_profiles(inactive)}")
-    if addresses := [host for host in absent if is_ipv4(host)]:
-        pairs = (f"{one.name}: {{address: {address}}}" for one, address in zip(brokers, addresses, strict=False))
-        example = f"hosts: {{{', '.join(pairs)}}}"
-        steps.append(
-            f"write the brokers' names instead of addresses, or give each its address in {FILE_NAME}, as in '{example}'"
-        )
-    if names := [host for host in absent if not is_ipv4(host) and not host.endswith(".docker.internal")]:
-        added = ", ".join(f"{host.split('.')[0]}: {{extends: {brokers[-1].name}, hostname: {host}}}" for host in names)
-        steps.append(f"correct the names, or add the services '{added}'")
-    remedy = (
-        "; ".join(steps) or "write the brokers' names and their own ports, because no port is published during a run"
-    )
-    if 0 < len(absent) < len(brokers):
-        remedy += f". If they are meant to be absent, state 'roles: {{{', '.join(f'{host}: ignore' for host in absent)}}}' in {FILE_NAME}"
-    elif absent and len(brokers) == 1:
-        remedy += f". {PER_SERVER}"
+    """Return the error for the strangers, some of which may be among the project's other services."""
+    named_services = []
+    absent_hosts = []
+    for host in strangers:
+        services = [service for service in other_services if is_called(host, service.names)]
+        if services:
+            named_services.append(services[0])
+        else:
+            absent_hosts.append(host)
+
+    steps = [*_advise_on_services(named_services), *_advise_on_absent_hosts(absent_hosts, brokers)]
+    if not steps:  # all of them are names such as host.docker.internal
+        steps.append("write the brokers' names and their own ports, because no port is published during a run")
+    remedy = "; ".join(steps)
+    if absent_hosts and len(absent_hosts) < len(brokers):
+        roles = format_roles(absent_hosts, StatedRole.IGNORE)
+        remedy += f". If they are meant to be absent, state '{roles}' in {FILE_NAME}"
+    elif absent_hosts and len(brokers) == 1:
+        remedy += f". {FILE_PER_SERVER_UNSUPPORTED}"
+
     got = ", ".join(f"{host} ({place})" for host, place in strangers.items())
-    expected = f"only the project's brokers ({', '.join(one.hostname for one in brokers)})"
-    return UserInputError("peers and proxy servers", got, expected, remedy)
+    hostnames = ", ".join(broker.hostname for broker in brokers)
+    return UserInputError("peers and proxy servers", got, f"only the project's brokers ({hostnames})", remedy)
+
+
+def _advise_on_services(services: Sequence[Candidate]) -> Iterator[str]:
+    """Yield the steps that make brokers of these services."""
+    active_names = dict.fromkeys(service.name for service in services if service.is_active)
+    if active_names:
+        yield f"state '{format_roles(active_names, StatedRole.BROKER)}' in {FILE_NAME}"
+    inactive = [service for service in services if not service.is_active]
+    if inactive:
+        yield f"set {format_profiles(inactive)}"
+
+
+def _advise_on_absent_hosts(hosts: Sequence[str], brokers: Sequence[Candidate]) -> Iterator[str]:
+    """Yield the steps that make these addresses and names lead to brokers."""
+    addresses = [host for host in hosts if is_ipv4(host)]
+    if addresses:
+        pairs = zip(brokers, addresses, strict=False)
+        entries = ", ".join(f"{broker.name}: {{address: {address}}}" for broker, address in pairs)
+        yield (
+            f"write the brokers' names instead of addresses, or give each its address in {FILE_NAME}, "
+            f"as in 'hosts: {{{entries}}}'"
+        )
+
+    names = [host for host in hosts if not is_ipv4(host) and not host.endswith(".docker.internal")]
+    if names:
+        model = brokers[-1].name
+        services = ", ".join(f"{strip_domain(name)}: {{extends: {model}, hostname: {name}}}" for name in names)
+        yield f"correct the names, or add the services '{services}'"
 
 
 def format_profiles(services: Sequence[Candidate]) -> str:
     """Return the assignment that activates the services, and keeps the active ones."""
-    bodies = (*services[0].project["services"].values(), *(one.body for one in services))
-    return f"COMPOSE_PROFILES={','.join(dict.fromkeys(str(body['profiles'][0]) for body in bodies if body.get('profiles')))}"
+    bodies = list(services[0].project["services"].values())
+    bodies += [service.body for service in services]
+    profiles = [str(body["profiles"][0]) for body in bodies if body.get("profiles")]
+    return "COMPOSE_PROFILES=" + ",".join(dict.fromkeys(profiles))

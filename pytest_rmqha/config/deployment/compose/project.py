@@ -2,44 +2,77 @@
 
 from __future__ import annotations
 
-import contextlib
 import os
-import re
-from collections.abc import Iterator, Mapping, Sequence
+from collections import defaultdict
+from collections.abc import Collection, Mapping, Sequence
 from dataclasses import replace
-from pathlib import Path, PurePosixPath
+from pathlib import Path
 from typing import Any
 
-from pytest_rmqha.config.compose.container_settings import ENGINE_SOCKETS
 from pytest_rmqha.config.compose.reader import read_nofile
-from pytest_rmqha.config.deployment.compose import brokers as brokers_of
-from pytest_rmqha.config.deployment.compose import membership, peers, roles
-from pytest_rmqha.config.deployment.compose import proxies as proxies_of
-from pytest_rmqha.config.deployment.compose.dockerfile import replace_base
-from pytest_rmqha.config.deployment.compose.files import (
-    FOLDER,
-    INACTIVE,
-    INHERITED,
-    READ,
-    UNSET,
-    find_example,
-    read_project,
+from pytest_rmqha.config.deployment.compose.brokers import (
+    choose_broker_image,
+    enable_management,
+    find_join_method,
+    list_amqp_ports,
+    name_broker_files,
+    needs_cookie,
+    reject_bitnami,
 )
-from pytest_rmqha.config.deployment.compose.network import plan_network, reject_replicas, require_common_networks
-from pytest_rmqha.config.deployment.compose.roles import IGNORE, PROXY, Candidate
-from pytest_rmqha.config.deployment.compose.service import copy_service, get_nested
-from pytest_rmqha.config.deployment.listing import list_near_top
-from pytest_rmqha.config.deployment.manual_setup import find_setup_files, is_export, sets_up
+from pytest_rmqha.config.deployment.compose.candidate import Candidate, join_names, list_candidates, list_inactive
+from pytest_rmqha.config.deployment.compose.dockerfile import replace_base
+from pytest_rmqha.config.deployment.compose.files import FOLDER, UNSET, find_example, read_project
+from pytest_rmqha.config.deployment.compose.membership import describe_unread_peers, reject_spares
+from pytest_rmqha.config.deployment.compose.network import (
+    ComposeNetwork,
+    plan_network,
+    reject_replicas,
+    require_common_networks,
+)
+from pytest_rmqha.config.deployment.compose.omissions import list_skipped_setup, note_omissions
+from pytest_rmqha.config.deployment.compose.overrides import (
+    find_ineffective_hosts,
+    find_ineffective_roles,
+    find_ineffective_settings,
+)
+from pytest_rmqha.config.deployment.compose.peers import (
+    explain_strangers,
+    find_strangers,
+    format_profiles,
+    is_called,
+    list_peers,
+    list_servers,
+)
+from pytest_rmqha.config.deployment.compose.proxies import (
+    choose_proxy_image,
+    combine_with_keepalived,
+    find_sidecars,
+    find_vip,
+    guess_entry_port,
+    inherit_networking,
+    note_missing_capability,
+    prepare_proxy,
+    reject_engine_discovery,
+    require_named_broker,
+)
+from pytest_rmqha.config.deployment.compose.roles import (
+    find_brokers,
+    find_local_dockerfile,
+    is_keepalived,
+    is_proxy,
+    read_stated_role,
+)
+from pytest_rmqha.config.deployment.compose.service import copy_service
+from pytest_rmqha.config.deployment.discovery import HostReference, strip_domain
+from pytest_rmqha.config.deployment.listing import is_file, list_near_top
 from pytest_rmqha.config.deployment.network import read_instances
 from pytest_rmqha.config.deployment.notes import Notes
-from pytest_rmqha.config.deployment.overrides import FILE_NAME, Overrides
+from pytest_rmqha.config.deployment.overrides import FILE_NAME, Overrides, StatedRole
 from pytest_rmqha.config.deployment.problems import Problems
-from pytest_rmqha.config.loading.origin import find_boot_definitions
-from pytest_rmqha.config.rabbitmq.broker_settings import read_settings
-from pytest_rmqha.config.source.config_file import BROKER_TARGETS, Export, MemberFiles, find_file, read_file
+from pytest_rmqha.config.source.config_file import BROKER_TARGETS, Export, find_file, read_file
 from pytest_rmqha.config.source.deployment import Deployment, Service
-from pytest_rmqha.errors import UserInputError, suggest
-from pytest_rmqha.topology import AMQP, BY_OPERATOR, HAPROXY, BalancerSpec, BrokerSpec, Topology
+from pytest_rmqha.errors import UserInputError
+from pytest_rmqha.topology import BY_OPERATOR, HAPROXY, BalancerSpec, BrokerSpec, HostSpec, Pairs, Topology
 
 
 def import_compose(folder: Path, files: Sequence[Path], overrides: Overrides, notes: Notes | None = None) -> Deployment:
@@ -49,346 +82,373 @@ def import_compose(folder: Path, files: Sequence[Path], overrides: Overrides, no
 
 
 class _Importer:
+    """Imports one project. Most steps record their problem and go on, so that all are reported together."""
+
     def __init__(self, folder: Path, project: Mapping[str, Any], overrides: Overrides, notes: Notes) -> None:
-        self.folder, self.project, self.overrides = folder, project, overrides
-        self.notes, self.problems = notes, Problems()
-        self.paths = list(list_near_top(Path(project[FOLDER])))
-        self.stand_ins: list[tuple[str, str]] = []
-        self.candidates = [self._add_local_build(self._mend_mounts(one)) for one in roles.list_candidates(project)]
-        self.inactive = roles.list_inactive(project)
-        self.references: list[peers.Reference] = []
-        self.services: dict[str, Service] = {}
-        self.programs: dict[str, str] = {}
-        self.sidecars: list[str] = []
+        self.folder = folder
+        self.project = project
+        self.overrides = overrides
+        self.notes = notes
+        self.image_notes = Notes()  # kept apart, because they lapse if an option replaces the brokers' image
+        self.problems = Problems()
+
+        self.absolute_folder = Path(project[FOLDER])
+        self.paths = list(list_near_top(self.absolute_folder))
+        self.stand_in_notes: dict[str, list[str]] = defaultdict(list)  # by service; shown only if it runs
+        self.candidates = [self._add_local_build(self._mend_mounts(service)) for service in list_candidates(project)]
+        self.inactive = list_inactive(project)
+
+        self.brokers: list[Candidate] = []
+        self.broker_image = ""
+        self.version = ""
+        self.joined_by = ""
+
         self.proxies: list[Candidate] = []
+        self.recognised_proxies: list[Candidate] = []  # also those that could not be copied
+        self.proxy_image = ""
+        self.proxy_programs: dict[str, str] = {}
+        self.sidecar_names: list[str] = []  # the keepalived services that became part of a proxy
+
+        self.services: dict[str, Service] = {}  # the private copies
+        self.references: list[HostReference] = []  # the proxies' servers and the brokers' peers
 
     def run(self) -> Deployment:
-        notes, overrides, services = self.notes, self.overrides, self.services
-        brokers = self._select_brokers()
-        addresses = [host.address for host in overrides.hosts.values()]
-        image = version = joined_by = proxy_image = ""
-        of_image = Notes()
+        self._select_brokers()
+        self._add_brokers()
+        self._add_proxies()
+
+        network = None
+        definitions = None
         with self.problems.collecting():
-            image, version = brokers_of.choose_image(brokers, overrides.version, of_image)
-        for one in brokers:
-            with self.problems.collecting():
-                self._add_broker(one, image, len(brokers))
+            require_common_networks(self.brokers, self.proxies)
         with self.problems.collecting():
-            joined_by = brokers_of.find_join_method([one for one in brokers if one.name in services], services, notes)
-        if joined_by == BY_OPERATOR:
-            for sentence in membership.describe_unread_peers(brokers, self.paths, Path(self.project[FOLDER])):
-                notes.assume(sentence)
-        proxies = self._add_proxies(brokers)
-        members = [*brokers, *proxies]
+            network = self._plan_network()
         with self.problems.collecting():
-            proxy_image = proxies_of.choose_proxy_image({one.name: services[one.name] for one in proxies})
+            definitions = self._read_definitions()
         with self.problems.collecting():
-            require_common_networks(brokers, proxies)
-        with self.problems.collecting():
-            instances = {
-                one.name: read_instances(files, one.hostname.partition(".")[0])
-                for one in proxies
-                if find_file(files := services[one.name].files, "keepalived.conf")
-            }
-            vip = proxies_of.find_vip(instances, overrides)
-            network = plan_network(members, vip, instances, overrides.hosts, notes)
-            addresses += [vip or "", *(host.address for host in network.hosts.values())]
-        with self.problems.collecting():
-            imported = self._read_definitions()
-        opaque = [one for one in proxies if self.programs[one.name] != HAPROXY]
-        with self.problems.collecting():
-            self._check_references(brokers, addresses)
-            named_hosts = [host for host, _ in self.references]
-            membership.reject_spares(brokers, named_hosts, overrides, is_joined_by_run=joined_by == BY_OPERATOR)
-        self._check_keys(brokers)
+            self._check_membership(network)
+        self._check_overrides()
+
         self.problems.raise_if_any()
-        variables = {
-            one.name: tuple({**one.environment, **services[one.name].settings.get("environment", {})}.items())
-            for one in members
-        }
-        places = {name: (name, host.name, host.address) for name, host in network.hosts.items()}
-        topology = Topology(
-            name=self.folder.resolve().name,
-            brokers=tuple(BrokerSpec(*places[one.name], environment=variables[one.name]) for one in brokers),
-            balancers=tuple(
-                BalancerSpec(*places[one.name], _read_limit(one), variables[one.name], program=self.programs[one.name])
-                for one in proxies
-            ),
-            vip=vip,
-            subnet=network.subnet,
-            gateway=network.gateway,
-            network="stack",
-            images=tuple((role, name) for role, name in (("broker", image), ("balancer", proxy_image)) if name),
-            declared_hosts=tuple(network.hosts.values()),
-            other_subnets=network.other_subnets,
-            joined_by=joined_by,
-            entry_port=overrides.entry_port or (proxies_of.choose_entry_port(opaque[0], notes) if opaque else None),
-            is_sealed=True,
-        )
-        needs_cookie = brokers_of.needs_cookie(brokers, services, joined_by, notes)
-        ignored = [one for one in self.candidates if one.name not in (*services, *self.sidecars)]
-        self._note_omissions(ignored)
-        return Deployment(
-            folder=self.folder,
-            topology=topology,
-            services={name: _detach(service, services, needs_cookie) for name, service in services.items()},
-            imported=imported,
-            version=version,
-            needs_cookie=needs_cookie,
-            assumptions=(*of_image.assumptions, *notes.assumptions),
-            substitutions=(*of_image.substitutions, *notes.substitutions),
-            image_notes={"broker": (*of_image.assumptions, *of_image.substitutions)},
-            ignored=tuple(f"service {one.name}" for one in ignored),
-            skipped_setup=() if imported else tuple(self._list_skipped_setup(brokers, ignored)),
-        )
+        assert network is not None
+        return self._build_deployment(self._build_topology(network), definitions)
 
-    def _mend_mounts(self, one: Candidate) -> Candidate:
-        """Replace a missing file with its example, and a path of the author's machine with the project's own file."""
-        folder, mounts = Path(self.project[FOLDER]), list(one.body.get("volumes", ()))
-        for mount in one.missing_mounts:
+    def _mend_mounts(self, service: Candidate) -> Candidate:
+        """Return the service with stand-ins for the mounted files that are missing."""
+        if not service.missing_mounts:
+            return service
+        mounts = list(service.mounts)
+        for mount in service.missing_mounts:
             source = Path(mount["source"])
-            tails = () if source.is_relative_to(folder) else range(1, len(source.parts))
-            own = (folder.joinpath(*source.parts[at:]) for at in tails)
-            if found := find_example(source) or next(filter(os.path.isfile, own), None):
-                mounts[mounts.index(mount)] = {**mount, "source": str(found)}
-                self.stand_ins.append(
-                    (f"{os.path.relpath(found, folder)} stands in for {source}, which is missing.", one.name)
-                )
-        return replace(one, body={**one.body, "volumes": mounts}) if one.missing_mounts else one
+            if stand_in := _find_stand_in(source, self.absolute_folder):
+                mounts[mounts.index(mount)] = {**mount, "source": str(stand_in)}
+                name = os.path.relpath(stand_in, self.absolute_folder)
+                self.stand_in_notes[service.name].append(f"{name} stands in for {source}, which is missing.")
+        return service.replace_keys(volumes=mounts)
 
-    def _add_local_build(self, one: Candidate) -> Candidate:
-        if build := roles.find_local_build(one, [path for path in self.paths if path.name == "Dockerfile"]):
-            place = Path(build["context"], "Dockerfile").relative_to(self.project[FOLDER])
-            self.notes.assume(f"the image {one.image} is built from ./{place}.", one.name)
-            return replace(one, body={**one.body, "build": build})
-        return one
+    def _add_local_build(self, service: Candidate) -> Candidate:
+        """Return the service with a ``build`` section, if its owners evidently build its image by hand."""
+        dockerfile = find_local_dockerfile(service, self.paths)
+        if dockerfile is None:
+            return service
+        name = dockerfile.relative_to(self.absolute_folder)
+        self.notes.assume(f"the image {service.image} is built from ./{name}.", service.name)
+        return service.replace_keys(build={"context": str(dockerfile.parent)})
 
-    def _select_brokers(self) -> list[Candidate]:
-        """Return the brokers. Raise at once if they cannot be tested, because other problems are then moot."""
-        names = ", ".join(self.project["services"]) or "no services"
-        brokers = roles.find_brokers(self.candidates, self.overrides.roles)
-        if len(brokers) < 2 and (waiting := roles.find_brokers(self.inactive, self.overrides.roles)):
-            got = f"{', '.join(one.name for one in waiting)} in inactive profiles"
-            remedy = f"set {peers.format_profiles(waiting)}, or set their role to ignore under 'roles:' in {FILE_NAME}"
+    def _select_brokers(self) -> None:
+        """Find the brokers. Raise at once if they cannot be tested, because other problems are then moot."""
+        active_brokers = find_brokers(self.candidates, self.overrides.roles)
+        has_cluster = len(active_brokers) > 1
+        inactive_brokers = [] if has_cluster else find_brokers(self.inactive, self.overrides.roles)
+        if inactive_brokers:
+            got = f"{join_names(inactive_brokers)} in inactive profiles"
+            profiles = format_profiles(inactive_brokers)
+            remedy = f"set {profiles}, or set their role to ignore under 'roles:' in {FILE_NAME}"
             self.problems.add(UserInputError("brokers", got, "active services", remedy), decisive=True)
-            brokers = brokers or waiting
-        if not brokers:
+        elif not active_brokers:
+            what = f"brokers in {self.folder}"
+            names = join_names(self.candidates) or "no services"
             remedy = f"name the brokers in {FILE_NAME}, for example 'roles: {{mq1: broker}}'"
-            error = UserInputError(
-                f"brokers in {self.folder}", f"none among {names}", "a service that runs RabbitMQ", remedy
-            )
+            error = UserInputError(what, f"none among {names}", "a service that runs RabbitMQ", remedy)
             self.problems.add(error, decisive=True)
-        unsupported = Problems()
-        with unsupported.collecting():
-            brokers_of.reject_bitnami(brokers)
-        for one in brokers:
-            with unsupported.collecting():
-                reject_replicas(one)
-        unsupported.raise_if_any()
-        if not any(one in self.candidates for one in brokers):
-            self._check_keys(brokers)
+
+        self.brokers = active_brokers or inactive_brokers
+        _reject_unsupported_brokers(self.brokers)
+        if not active_brokers:
+            self._check_overrides()
             self.problems.raise_if_any()
-        return brokers
 
-    def _check_references(self, brokers: Sequence[Candidate], addresses: Sequence[str]) -> None:
-        """Raise UserInputError if a peer or a proxy's server is neither a member nor stated to be absent."""
-        self.references += [peer for one in brokers for peer in peers.list_peers(one)]
-        members = [*brokers, *self.proxies]
-        others = [one for one in (*self.candidates, *self.inactive) if all(one.name != m.name for m in members)]
-        ignored = [name for name, role in self.overrides.roles.items() if role == IGNORE]
-        ignored += [name for one in others if one.name in ignored for name in one.names]
-        strangers = peers.find_strangers(self.references, members, addresses)
-        for host in [host for host in strangers if peers.is_called(host, ignored)]:
-            self.notes.assume(f"{host} ({strangers.pop(host)}) is not run, so nothing answers there.")
-        if strangers:
-            raise peers.explain_strangers(strangers, brokers, others)
-
-    def _check_keys(self, brokers: Sequence[Candidate]) -> None:
-        """Report the keys of rmqha.yaml that have no effect."""
-
-        def reject(key: tuple[str, ...], got: object, expected: str, remedy: str) -> None:
-            self.problems.add(UserInputError(f"{key[0]} in {self.overrides.locate(*key)}", got, expected, remedy))
-
-        names = [one.name for one in self.candidates]
-        absent = [*self.project[INACTIVE], *(host for host, _ in self.references)]
-        for name, role in self.overrides.roles.items():
-            if name not in names and not (role == IGNORE and name in absent):
-                remedy = (
-                    "activate its profile"
-                    if name in self.project[INACTIVE]
-                    else suggest(name.lower(), names, "remove it")
-                )
-                reject(("roles", name), name, f"one of the services {', '.join(names)}", remedy)
-        hosts = [one.name if one.name in self.overrides.hosts else one.hostname for one in (*brokers, *self.proxies)]
-        for name in (name for name in self.overrides.hosts if name not in hosts):
-            reject(
-                ("hosts", name),
-                name,
-                f"one entry each for {', '.join(hosts)}",
-                suggest(name.lower(), hosts, "remove it"),
+    def _add_brokers(self) -> None:
+        with self.problems.collecting():
+            self.broker_image, self.version = choose_broker_image(
+                self.brokers, self.overrides.version, self.image_notes
             )
-        if self.overrides.build:
-            reject(("build",), self.overrides.build, "none, because the services name their image", "remove the key")
-        if self.overrides.entry_port and all(self.programs.get(one.name) == HAPROXY for one in self.proxies):
-            expected = "none, because the port is read from the files unless the proxy is opaque"
-            reject(("entry_port",), self.overrides.entry_port, expected, "remove the key")
-
-    def _copy(self, one: Candidate) -> Service:
-        unset = ", ".join(self.project[UNSET])
-        remedy = "create it, or remove the mount" + (f"; these variables are not set: {unset}" if unset else "")
-        for mount in one.missing_mounts:
-            what = f"mount at {mount['target']} of service {one.name}"
-            self.problems.add(UserInputError(what, f"no file {mount['source']}", "a file", remedy))
-        return copy_service(one.name, one.body, self.project, self.notes)
-
-    def _add_broker(self, one: Candidate, image: str, count: int) -> None:
-        if count > 1 and (mode := one.body.get("network_mode", "bridge")) not in ("bridge", "default"):
-            expected = "a network of its own for each broker, so that it can be cut off from the others"
-            raise UserInputError(f"network_mode of service {one.name}", mode, expected, "remove it")
-        service = brokers_of.name_files(one, self._copy(one), self.notes)
-        if service.build and image and service.build.base != image:
-            service = replace(service, build=replace_base(service.build, image))
-        service = replace(service, image="" if service.build else image)
-        self.services[one.name] = brokers_of.enable_management(one, service, self.notes)
-        if "hostname" not in one.body:
-            self.notes.assume("the host name is the service name; Docker would use the container's id.", one.name)
-
-    def _add_proxies(self, brokers: Sequence[Candidate]) -> list[Candidate]:
-        ports = {5671, 5672}
-        for one in (one for one in brokers if one.name in self.services):
-            values = read_settings(MemberFiles(self.services[one.name].files, environment=one.environment)).values
-            texts = (setting.value for key, setting in values.items() if key.startswith("listeners."))
-            ports |= {int(found[0]) for text in texts if (found := re.search(r"\d{1,5}$", text))}
-        stated = {one.name: roles.read_stated_role(one, self.overrides.roles) for one in self.candidates}
-        others = [one for one in self.candidates if one not in brokers and stated[one.name] in ("", PROXY)]
-        proxies = []
-        for one in others:
+        for broker in self.brokers:
             with self.problems.collecting():
-                if stated[one.name] == PROXY or roles.is_proxy(one, brokers, ports):
-                    servers = list(peers.list_servers(one, ports))
-                    self.references += servers
-                    self.proxies.append(one)
-                    beside = [other for other in others if roles.is_keepalived(other) and _share_network(one, other)]
-                    proxies.append(self._add_proxy(one, beside, brokers, is_checked=bool(stated[one.name] or servers)))
-        return proxies
+                self._add_broker(broker)
 
-    def _add_proxy(
-        self, one: Candidate, beside: Sequence[Candidate], brokers: Sequence[Candidate], *, is_checked: bool
-    ) -> Candidate:
-        """Add a proxy, and return it with the networking of the keepalived service whose network it shares."""
-        reject_replicas(one)
-        if any(str(mount.get("source")).endswith(ENGINE_SOCKETS) for mount in one.body.get("volumes", ())) and not (
-            roles.names_a_broker(one, brokers)
-        ):
-            got, expected = "one that asks the container engine for its servers", "one whose files name the brokers"
-            remedy = f"mount such a file, or test the brokers alone with 'roles: {{{one.name}: ignore}}' in {FILE_NAME}"
-            raise UserInputError(f"proxy {one.name}", got, expected, remedy)
-        service, program = self._copy(one), HAPROXY
-        if one.missing_mounts:  # already reported, and the cause of whatever else is missing
-            self.services[one.name], self.programs[one.name] = service, program
-            return one
-        if beside or roles.is_keepalived(one):
-            service = proxies_of.combine_with_keepalived(
-                one, service, [self._copy(other) for other in beside], self.notes
-            )
-            if not any(
-                re.search("NET_ADMIN|ALL", str(part.body.get("cap_add"))) or part.body.get("privileged")
-                for part in (one, *beside)
-            ):
-                self.notes.assume("keepalived has NET_ADMIN, which it needs but the project does not grant.", one.name)
-            self.sidecars += [other.name for other in beside]
+        with self.problems.collecting():
+            self.joined_by = find_join_method(self._list_copied_brokers(), self.services, self.notes)
+        if self.joined_by == BY_OPERATOR:
+            for sentence in describe_unread_peers(self.brokers, self.paths, self.absolute_folder):
+                self.notes.assume(sentence)
+
+    def _add_broker(self, broker: Candidate) -> None:
+        network_mode = broker.body.get("network_mode", "bridge")
+        if len(self.brokers) > 1 and network_mode not in ("bridge", "default"):
+            expected = "a network of its own for each broker, so that it can be cut off from the others"
+            raise UserInputError(f"network_mode of service {broker.name}", network_mode, expected, "remove it")
+
+        service = name_broker_files(broker, self._copy(broker), self.notes)
+        if service.build is None:
+            service = replace(service, image=self.broker_image)
+        elif self.broker_image and service.build.base != self.broker_image:
+            service = replace(service, build=replace_base(service.build, self.broker_image))
+        self.services[broker.name] = enable_management(broker, service, self.notes)
+
+        if "hostname" not in broker.body:
+            self.notes.assume("the host name is the service name; Docker would use the container's id.", broker.name)
+
+    def _list_copied_brokers(self) -> list[Candidate]:
+        return [broker for broker in self.brokers if broker.name in self.services]
+
+    def _copy(self, service: Candidate) -> Service:
+        """Return the private copy of a service, and report the mounted files that are missing."""
+        remedy = "create it, or remove the mount"
+        if unset_variables := ", ".join(self.project[UNSET]):
+            remedy += f"; these variables are not set: {unset_variables}"
+        for mount in service.missing_mounts:
+            what = f"mount at {mount['target']} of service {service.name}"
+            self.problems.add(UserInputError(what, f"no file {mount['source']}", "a file", remedy))
+        return copy_service(service.name, service.body, self.project, self.notes)
+
+    def _add_proxies(self) -> None:
+        amqp_ports = list_amqp_ports(self._list_copied_brokers(), self.services)
+        roles = {service.name: read_stated_role(service, self.overrides.roles) for service in self.candidates}
+        eligible = [
+            service
+            for service in self.candidates
+            if service not in self.brokers and roles[service.name] in ("", StatedRole.PROXY)
+        ]
+        for service in eligible:
+            is_stated = roles[service.name] == StatedRole.PROXY
+            with self.problems.collecting():
+                if is_stated or is_proxy(service, self.brokers, amqp_ports):
+                    servers = list_servers(service, amqp_ports)
+                    self.references += servers
+                    self.recognised_proxies.append(service)
+                    sidecars = find_sidecars(service, eligible)
+                    self._add_proxy(service, sidecars, is_confirmed=is_stated or bool(servers))
+
+        with self.problems.collecting():
+            self.proxy_image = choose_proxy_image({proxy.name: self.services[proxy.name] for proxy in self.proxies})
+
+    def _add_proxy(self, proxy: Candidate, sidecars: Sequence[Candidate], *, is_confirmed: bool) -> None:
+        """Add a proxy with its keepalived. Unless its role or its servers confirm it, it must name a broker."""
+        reject_replicas(proxy)
+        reject_engine_discovery(proxy, self.brokers)
+        service = self._copy(proxy)
+        if proxy.missing_mounts:  # already reported, and the cause of whatever else is missing
+            self._register_proxy(proxy, service, HAPROXY)
+            return
+
+        if sidecars or is_keepalived(proxy):
+            sidecar_copies = [self._copy(sidecar) for sidecar in sidecars]
+            service = combine_with_keepalived(proxy, service, sidecar_copies, self.notes)
+            program = HAPROXY
+            note_missing_capability(proxy, sidecars, self.notes)
+            self.sidecar_names += [sidecar.name for sidecar in sidecars]
         else:
-            service, program = proxies_of.prepare_proxy(one, service, self.notes)
-        if not is_checked and one.files and not roles.names_a_broker(one, brokers):
-            expected = "the names or addresses of the brokers, because no port is published during a run"
-            remedy = f"name the brokers' services there, or state the service's role under 'roles:' in {FILE_NAME}"
-            raise UserInputError(f"servers of proxy {one.name}", "no broker of this project", expected, remedy)
-        self.services[one.name], self.programs[one.name] = service, program
-        shared = {
-            key: other.body[key] for other in beside for key in ("hostname", "networks", "sysctls") if key in other.body
-        }
-        return replace(one, body={**shared, **one.body}) if shared else one
+            service, program = prepare_proxy(proxy, service, self.notes)
+
+        if not is_confirmed:
+            require_named_broker(proxy, self.brokers)
+        self._register_proxy(inherit_networking(proxy, sidecars), service, program)
+
+    def _register_proxy(self, proxy: Candidate, service: Service, program: str) -> None:
+        self.proxies.append(proxy)
+        self.services[proxy.name] = service
+        self.proxy_programs[proxy.name] = program
+
+    def _plan_network(self) -> ComposeNetwork:
+        instances = {}
+        for proxy in self.proxies:
+            files = self.services[proxy.name].files
+            if find_file(files, "keepalived.conf"):
+                instances[proxy.name] = read_instances(files, strip_domain(proxy.hostname))
+        vip = find_vip(instances, self.overrides)
+        return plan_network(self.brokers + self.proxies, vip, instances, self.overrides.hosts, self.notes)
 
     def _read_definitions(self) -> Export | None:
         if not self.overrides.definitions:
             return None
-        file = read_file(self.folder / self.overrides.definitions, BROKER_TARGETS["definitions.json"])
-        return Export("definitions.json", file.origin, file.target, file.content, file.mode)
+        name = "definitions.json"
+        file = read_file(self.folder / self.overrides.definitions, BROKER_TARGETS[name])
+        return Export(name=name, origin=file.origin, target=file.target, content=file.content, mode=file.mode)
 
-    def _note_omissions(self, ignored: Sequence[Candidate]) -> None:
-        """Name what would change the stack but is not part of the run."""
-        for text, name in (pair for pair in self.stand_ins if all(pair[1] != one.name for one in ignored)):
-            self.notes.assume(text, name)
-        if unset := self.project[UNSET]:
-            self.notes.assume(f"These variables are not set, and are empty: {', '.join(unset)}.")
-        if inherited := self.project[INHERITED]:
-            self.notes.assume(f"These variables have the values of this run's environment: {', '.join(inherited)}.")
-        for name in self.project[INACTIVE]:
-            self.notes.assume("not run, because COMPOSE_PROFILES does not name its profile.", name)
-        beside = Path(self.project[READ][0]).parent
-        for path in (path for path in self.paths if path.parent == beside and str(path) not in self.project[READ]):
-            if re.fullmatch(r".*compose.*\.ya?ml", path.name) and not self.overrides.compose:
-                self.notes.assume(
-                    f"not applied. If it is deployed, list it under 'compose:' in {FILE_NAME}.", path.name
-                )
-        for one in ignored:
-            if AMQP.port in one.ports and one.name not in self.overrides.roles:
-                sentence = f"not run, although it has port {AMQP.port}. If clients connect to it, state its role in {FILE_NAME}."
-                self.notes.assume(sentence, one.name)
-            if roles.is_keepalived(one):
-                self.notes.assume("not run, because it shares no proxy's network; its VIP is not tested.", one.name)
+    def _check_membership(self, network: ComposeNetwork | None) -> None:
+        """Raise UserInputError if the brokers are not the ones that the files name."""
+        self.references += [peer for broker in self.brokers for peer in list_peers(broker)]
+        addresses = [host.address for host in self.overrides.hosts.values()]
+        if network is not None:
+            addresses.append(network.vip or "")
+            addresses += [host.address for host in network.hosts.values()]
+        self._reject_strangers(addresses)
 
-    def _list_skipped_setup(self, brokers: Sequence[Candidate], ignored: Sequence[Candidate]) -> Iterator[str]:
-        """Yield the jobs, hooks, scripts and exports whose policies or definitions no broker applies by itself."""
-        for one in (*ignored, *self.inactive):
-            with contextlib.suppress(UserInputError):
-                configs = (
-                    get_nested(self.project, "configs", entry["source"], "content")
-                    for entry in one.body.get("configs", ())
-                )
-                if sets_up("\n".join([" ".join(one.words), *map(str, configs)])):
-                    yield f"service {one.name}"
-        yield from (f"post_start of {one.name}" for one in brokers if sets_up(str(one.body.get("post_start"))))
-        loaded, run = set(), set()
-        for one in brokers:
-            files = MemberFiles(self.services[one.name].files, environment=one.environment)
-            loaded |= {file.origin for file in find_boot_definitions(files)}
-            started = f"{one.start_script}\n{one.build_steps}\n{one.body.get('healthcheck')}"
-            run |= {file.origin for file in files if roles.mentions(started, [PurePosixPath(file.target).name])}
-        unused = {os.path.relpath(path, self.project[FOLDER]): path for path in self.paths if path not in run}
-        is_set_up = bool(loaded) or any(sets_up(one.start_script) for one in brokers)
-        yield from find_setup_files(unused, has_definitions=is_set_up)
-        yield from (
-            name for name, path in unused.items() if not is_set_up and path.suffix == ".json" and is_export(path)
+        named_hosts = [reference.host for reference in self.references]
+        reject_spares(self.brokers, named_hosts, self.overrides, is_joined_by_run=self.joined_by == BY_OPERATOR)
+
+    def _reject_strangers(self, addresses: Sequence[str]) -> None:
+        """Raise UserInputError if a peer or a proxy's server is neither a member nor stated to be absent."""
+        members = self.brokers + self.recognised_proxies
+        member_names = {member.name for member in members}
+        other_services = [service for service in self.candidates + self.inactive if service.name not in member_names]
+        ignored_names = self.overrides.list_names(StatedRole.IGNORE)
+        for service in other_services:
+            if self.overrides.roles.get(service.name) == StatedRole.IGNORE:
+                ignored_names += service.names
+
+        strangers = {}
+        for host, place in find_strangers(self.references, members, addresses).items():
+            if is_called(host, ignored_names):
+                self.notes.assume(f"{host} ({place}) is not run, so nothing answers there.")
+            else:
+                strangers[host] = place
+        if strangers:
+            raise explain_strangers(strangers, self.brokers, other_services)
+
+    def _check_overrides(self) -> None:
+        """Report the keys of rmqha.yaml that have no effect."""
+        named_hosts = [reference.host for reference in self.references]
+        has_opaque_proxy = any(self.proxy_programs.get(proxy.name) != HAPROXY for proxy in self.recognised_proxies)
+        errors = [
+            *find_ineffective_roles(self.overrides, self.project, named_hosts),
+            *find_ineffective_hosts(self.overrides, self.brokers + self.recognised_proxies),
+            *find_ineffective_settings(self.overrides, has_opaque_proxy=has_opaque_proxy),
+        ]
+        for error in errors:
+            self.problems.add(error)
+
+    def _build_topology(self, network: ComposeNetwork) -> Topology:
+        images = {"broker": self.broker_image, "balancer": self.proxy_image}
+        return Topology(
+            name=self.folder.resolve().name,
+            brokers=tuple(self._build_broker_spec(broker, network.hosts[broker.name]) for broker in self.brokers),
+            balancers=tuple(self._build_balancer_spec(proxy, network.hosts[proxy.name]) for proxy in self.proxies),
+            vip=network.vip,
+            subnet=network.subnet,
+            gateway=network.gateway,
+            network="stack",
+            images=tuple((role, image) for role, image in images.items() if image),
+            declared_hosts=tuple(network.hosts.values()),
+            other_subnets=network.other_subnets,
+            joined_by=self.joined_by,
+            entry_port=self._choose_entry_port(),
+            is_sealed=True,
+        )
+
+    def _build_broker_spec(self, broker: Candidate, host: HostSpec) -> BrokerSpec:
+        environment = self._list_variables(broker)
+        return BrokerSpec(service=broker.name, hostname=host.name, address=host.address, environment=environment)
+
+    def _build_balancer_spec(self, proxy: Candidate, host: HostSpec) -> BalancerSpec:
+        return BalancerSpec(
+            service=proxy.name,
+            hostname=host.name,
+            address=host.address,
+            nofile=_read_open_files_limit(proxy),
+            environment=self._list_variables(proxy),
+            program=self.proxy_programs[proxy.name],
+        )
+
+    def _list_variables(self, member: Candidate) -> Pairs:
+        variables = {**member.environment, **self.services[member.name].settings.get("environment", {})}
+        return tuple(variables.items())
+
+    def _choose_entry_port(self) -> int | None:
+        """Return the AMQP port of an opaque proxy. That of HAProxy is read from its files later."""
+        if self.overrides.entry_port:
+            return self.overrides.entry_port
+        for proxy in self.proxies:
+            if self.proxy_programs[proxy.name] != HAPROXY:
+                return guess_entry_port(proxy, self.notes)
+        return None
+
+    def _build_deployment(self, topology: Topology, definitions: Export | None) -> Deployment:
+        generates_cookie = needs_cookie(self.brokers, self.services, self.joined_by, self.notes)
+        services = {name: _detach(service, self.services, generates_cookie) for name, service in self.services.items()}
+
+        ignored = []
+        for service in self.candidates:
+            if service.name in self.services or service.name in self.sidecar_names:
+                for sentence in self.stand_in_notes[service.name]:
+                    self.notes.assume(sentence, service.name)
+            else:
+                ignored.append(service)
+        note_omissions(self.project, self.paths, ignored, self.overrides, self.notes)
+
+        skipped_setup = []
+        if definitions is None:
+            skipped_setup = list_skipped_setup(self.brokers, self.services, ignored + self.inactive, self.paths)
+
+        return Deployment(
+            folder=self.folder,
+            topology=topology,
+            services=services,
+            imported=definitions,
+            version=self.version,
+            needs_cookie=generates_cookie,
+            assumptions=self.image_notes.assumptions + self.notes.assumptions,
+            substitutions=self.image_notes.substitutions + self.notes.substitutions,
+            image_notes={"broker": self.image_notes.assumptions + self.image_notes.substitutions},
+            ignored=tuple(f"service {service.name}" for service in ignored),
+            skipped_setup=tuple(skipped_setup),
         )
 
 
-def _share_network(a: Candidate, b: Candidate) -> bool:
-    def joins(one: Candidate, other: Candidate) -> bool:
-        return one.body.get("network_mode") in (
-            f"service:{other.name}",
-            *(f"container:{name}" for name in other.aliases),
-        )
+def _find_stand_in(source: Path, folder: Path) -> Path | None:
+    """Return the example of a missing file, or the project's own file for a path on the author's machine."""
+    if example := find_example(source):
+        return example
+    if source.is_relative_to(folder):
+        return None
+    for start in range(1, len(source.parts)):  # for /srv/mq/a.conf: srv/mq/a.conf, mq/a.conf, a.conf
+        path = folder.joinpath(*source.parts[start:])
+        if is_file(path):
+            return path
+    return None
 
-    return joins(a, b) or joins(b, a)
+
+def _reject_unsupported_brokers(brokers: Sequence[Candidate]) -> None:
+    problems = Problems()
+    with problems.collecting():
+        reject_bitnami(brokers)
+    for broker in brokers:
+        with problems.collecting():
+            reject_replicas(broker)
+    problems.raise_if_any()
 
 
-def _read_limit(one: Candidate) -> tuple[int, int] | None:
+def _read_open_files_limit(proxy: Candidate) -> tuple[int, int] | None:
     try:
-        return read_nofile(one.body)
+        return read_nofile(proxy.body)
     except (KeyError, TypeError, ValueError):
-        what = f"ulimits.nofile of service {one.name}"
+        what = f"ulimits.nofile of service {proxy.name}"
         raise UserInputError(what, "a malformed value", "a number, or 'soft' and 'hard'", "correct it") from None
 
 
-def _detach(service: Service, members: Mapping[str, Service], needs_cookie: bool) -> Service:
+def _detach(service: Service, members: Collection[str], generates_cookie: bool) -> Service:
     """Remove dependencies on services that do not start, and what the run supplies itself."""
     settings = dict(service.settings)
-    if needed := {name: one for name, one in settings.pop("depends_on", {}).items() if name in members}:
-        settings["depends_on"] = needed
-    if needs_cookie:
-        settings["environment"] = {
-            k: v for k, v in settings.get("environment", {}).items() if k != "RABBITMQ_ERLANG_COOKIE"
-        }
+    declared_dependencies = settings.pop("depends_on", {})
+    dependencies = {name: condition for name, condition in declared_dependencies.items() if name in members}
+    if dependencies:
+        settings["depends_on"] = dependencies
+
+    if generates_cookie:
+        environment = dict(settings.get("environment", {}))
+        environment.pop("RABBITMQ_ERLANG_COOKIE", None)
+        settings["environment"] = environment
+
     files = tuple(file for file in service.files if file.target not in ("/etc/hosts", "/etc/resolv.conf"))
     return replace(service, settings=settings, files=files)

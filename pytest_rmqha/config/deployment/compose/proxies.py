@@ -8,112 +8,244 @@ import re
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
 
+from pytest_rmqha.config.compose.container_settings import ENGINE_SOCKETS
 from pytest_rmqha.config.compose.reader import SHIPPED_IMAGE_PREFIX
-from pytest_rmqha.config.deployment.compose.roles import Candidate, rename_files, split_image
+from pytest_rmqha.config.deployment.compose.candidate import Candidate, split_image
+from pytest_rmqha.config.deployment.compose.mounts import EXECUTABLE_MODE
+from pytest_rmqha.config.deployment.compose.roles import is_keepalived, names_a_broker
+from pytest_rmqha.config.deployment.compose.service import rename_files
 from pytest_rmqha.config.deployment.network import is_host_address, list_vips
 from pytest_rmqha.config.deployment.notes import Notes
-from pytest_rmqha.config.deployment.overrides import Overrides
+from pytest_rmqha.config.deployment.overrides import FILE_NAME, Overrides, StatedRole, format_roles
 from pytest_rmqha.config.keepalived.parser import Statement
 from pytest_rmqha.config.source.config_file import BALANCER_TARGETS, ConfigFile, find_file
 from pytest_rmqha.config.source.deployment import Service
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.topology import AMQP, HAPROXY
 
+AMQPS_PORT = 5671
 OTHER_PORTS = (80, 443, 1883, 1936, 4369, 5552, 8404, 8883, 9000, 9090, 9901, 25672, 61613)
-"""With the ranges in ``choose_entry_port``, the usual ports of HTTP and of RabbitMQ's other protocols."""
-_PLAIN_COMMAND = re.compile(r"(?:exec )?((?:\S*/)?haproxy(?: [\w./-]+)*)")
+"""The usual ports of HTTP, of the proxies' own statistics, and of RabbitMQ's other protocols."""
+HTTP_PORTS = range(8000, 8100)
+WEB_PLUGIN_PORTS = range(15600, 15700)
+NEARBY_PORT_DISTANCE = 100
+"""A proxy that cannot use 5672 usually takes a port near it, such as 5670."""
+
+_IMAGES_WITHOUT_CONFIG = (HAPROXY, "rmqha/balancer")
+_DEFAULT_CONFIG_PATHS = ("/usr/local/etc/haproxy/haproxy.cfg", BALANCER_TARGETS["haproxy.cfg"])
+_PLAIN_COMMAND = re.compile(r"(?:exec )?(?P<command>(?:\S*/)?haproxy(?: [\w./-]+)*)")
+"""Matches ``exec haproxy -f /etc/haproxy.cfg``: a shell command that works just as well without the shell."""
+_CONFIG_OPTION = re.compile(r"-f\s+[\"']?(/[^\s\"';]+)")
+"""Captures the path in ``-f /etc/lb.cfg``, because the main file may have any name."""
 
 
-def prepare_proxy(one: Candidate, service: Service, notes: Notes) -> tuple[Service, str]:
+def reject_engine_discovery(proxy: Candidate, brokers: Sequence[Candidate]) -> None:
+    """Raise UserInputError if the proxy learns its servers through the engine's socket, which a run does not mount."""
+    has_engine_socket = any(str(mount.get("source")).endswith(ENGINE_SOCKETS) for mount in proxy.mounts)
+    if has_engine_socket and not names_a_broker(proxy, brokers):
+        got = "one that asks the container engine for its servers"
+        roles = format_roles([proxy.name], StatedRole.IGNORE)
+        remedy = f"mount such a file, or test the brokers alone with '{roles}' in {FILE_NAME}"
+        raise UserInputError(f"proxy {proxy.name}", got, "one whose files name the brokers", remedy)
+
+
+def require_named_broker(proxy: Candidate, brokers: Sequence[Candidate]) -> None:
+    """Raise UserInputError if the proxy has files, but names none of the brokers."""
+    if proxy.files and not names_a_broker(proxy, brokers):
+        expected = "the names or addresses of the brokers, because no port is published during a run"
+        remedy = f"name the brokers' services there, or state the service's role under 'roles:' in {FILE_NAME}"
+        raise UserInputError(f"servers of proxy {proxy.name}", "no broker of this project", expected, remedy)
+
+
+def prepare_proxy(proxy: Candidate, service: Service, notes: Notes) -> tuple[Service, str]:
     """Return the service and its program, which is HAProxy only if options can be appended to its command."""
-    if not one.is_haproxy:
-        return service, one.program
-    service, words = _name_haproxy_config(one, service), one.words
+    if not proxy.is_haproxy:
+        return service, proxy.program
+
+    service = _name_haproxy_config(proxy, service)
     if find_file(service.files, "haproxy.cfg") is None:
-        if (
-            split_image(one.image)[0].removeprefix("docker.io/library/") in (HAPROXY, "rmqha/balancer")
-            and not one.start_script
-        ):
-            remedy = "mount it, or set the service's role to ignore under 'roles:' in rmqha.yaml"
-            raise UserInputError(f"configuration of proxy {one.name}", "none", "a haproxy.cfg", remedy)
-    elif words[1:2] == ["-c"] and len(words) == 3 and (plain := _PLAIN_COMMAND.fullmatch(words[2].strip())):
-        return replace(service, settings={**service.settings, "entrypoint": [], "command": plain[1].split()}), HAPROXY
-    elif one.start_script.strip() == " ".join(words) and "--" not in words:
-        first = posixpath.basename(words[0]) if words else HAPROXY
-        if first in (HAPROXY, "docker-entrypoint.sh") or first.startswith("-"):
-            return service, HAPROXY
-    reason = "is started by a script" if one.start_script else "has its configuration in its image"
-    notes.assume(f"HAProxy {reason}, so it is tested as an opaque TCP service.", one.name)
+        _reject_unconfigured_image(proxy)
+    elif command := _unwrap_shell_command(proxy.command_words):
+        settings = {**service.settings, "entrypoint": [], "command": command}
+        return replace(service, settings=settings), HAPROXY
+    elif _accepts_more_options(proxy):
+        return service, HAPROXY
+
+    reason = "is started by a script" if proxy.start_script else "has its configuration in its image"
+    notes.assume(f"HAProxy {reason}, so it is tested as an opaque TCP service.", proxy.name)
     return service, "custom HAProxy"
 
 
-def _name_haproxy_config(one: Candidate, service: Service) -> Service:
+def _reject_unconfigured_image(proxy: Candidate) -> None:
+    repository = split_image(proxy.image).repository.removeprefix("docker.io/library/")
+    if repository in _IMAGES_WITHOUT_CONFIG and not proxy.start_script:
+        remedy = "mount it, or set the service's role to ignore under 'roles:' in rmqha.yaml"
+        raise UserInputError(f"configuration of proxy {proxy.name}", "none", "a haproxy.cfg", remedy)
+
+
+def _unwrap_shell_command(words: Sequence[str]) -> list[str]:
+    """Return HAProxy's command in ``sh -c "haproxy ..."``, or nothing if the words are anything else."""
+    match words:
+        case [_shell, "-c", script]:
+            if plain := _PLAIN_COMMAND.fullmatch(script.strip()):
+                return plain["command"].split()
+    return []
+
+
+def _accepts_more_options(proxy: Candidate) -> bool:
+    """Return whether words that are appended to the command reach HAProxy as options."""
+    words = proxy.command_words
+    runs_own_script = proxy.start_script.strip() != " ".join(words)
+    if runs_own_script or "--" in words:  # HAProxy takes everything after "--" for files
+        return False
+    if not words:
+        return True
+    first_word = posixpath.basename(words[0])
+    return first_word in (HAPROXY, "docker-entrypoint.sh") or first_word.startswith("-")
+
+
+def _name_haproxy_config(proxy: Candidate, service: Service) -> Service:
+    """Give the name haproxy.cfg to the first file that HAProxy reads. ``-f`` may name a file or a folder."""
     targets = [file.target for file in service.files]
-    named = re.findall(r"-f\s+[\"']?(/[^\s\"';]+)", one.start_script)
-    inside = [at for at in targets if posixpath.dirname(at) in map(posixpath.normpath, named) and at.endswith(".cfg")]
-    usual = ("/usr/local/etc/haproxy/haproxy.cfg", BALANCER_TARGETS["haproxy.cfg"])
-    main = next((path for path in (*named, *inside, *usual) if path in targets), "")
-    return rename_files(service, {main: "haproxy.cfg"})
+    named_paths = _CONFIG_OPTION.findall(proxy.start_script)
+    named_folders = {posixpath.normpath(path) for path in named_paths}
+    in_named_folders = [path for path in targets if posixpath.dirname(path) in named_folders and path.endswith(".cfg")]
+    for path in (*named_paths, *in_named_folders, *_DEFAULT_CONFIG_PATHS):
+        if path in targets:
+            return rename_files(service, {path: "haproxy.cfg"})
+    return service
 
 
-def combine_with_keepalived(one: Candidate, service: Service, beside: Sequence[Service], notes: Notes) -> Service:
-    """Return a service for our balancer image, with the files of HAProxy and of the keepalived ``beside`` it."""
-    files = [file for part in (_name_haproxy_config(one, service), *beside) for file in part.files]
-    main = {name: find_file(files, name) for name in BALANCER_TARGETS}
-    if missing := [name for name, file in main.items() if file is None]:
+def find_sidecars(proxy: Candidate, services: Sequence[Candidate]) -> list[Candidate]:
+    """Return the keepalived services that share a network namespace with the proxy."""
+    sidecars = []
+    for service in services:
+        if is_keepalived(service) and (_uses_network_of(proxy, service) or _uses_network_of(service, proxy)):
+            sidecars.append(service)
+    return sidecars
+
+
+def _uses_network_of(guest: Candidate, owner: Candidate) -> bool:
+    modes = [f"container:{name}" for name in owner.aliases]
+    modes.append(f"service:{owner.name}")
+    return guest.body.get("network_mode") in modes
+
+
+def inherit_networking(proxy: Candidate, sidecars: Sequence[Candidate]) -> Candidate:
+    """Return the proxy with the network settings that only its sidecars state."""
+    inherited = {}
+    for sidecar in sidecars:
+        for key in ("hostname", "networks", "sysctls"):
+            if key in sidecar.body:
+                inherited[key] = sidecar.body[key]
+    if not inherited:
+        return proxy
+    return replace(proxy, body={**inherited, **proxy.body})
+
+
+def note_missing_capability(proxy: Candidate, sidecars: Sequence[Candidate], notes: Notes) -> None:
+    """Note if the project does not allow keepalived to add the VIP. The run always does."""
+    for service in (proxy, *sidecars):
+        capabilities = str(service.body.get("cap_add"))
+        if "NET_ADMIN" in capabilities or "ALL" in capabilities or service.body.get("privileged"):
+            return
+    notes.assume("keepalived has NET_ADMIN, which it needs but the project does not grant.", proxy.name)
+
+
+def combine_with_keepalived(proxy: Candidate, service: Service, sidecars: Sequence[Service], notes: Notes) -> Service:
+    """Return a service for our balancer image, with the files and variables of HAProxy and of its sidecars."""
+    files = list(_name_haproxy_config(proxy, service).files)
+    environment = {}
+    for sidecar in sidecars:
+        files.extend(sidecar.files)
+        environment.update(sidecar.settings.get("environment", {}))
+    environment.update(service.settings.get("environment", {}))
+    environment.update(proxy.environment)
+    balancer_files = _arrange_balancer_files(proxy.name, files)
+
+    settings = {key: value for key, value in service.settings.items() if key in ("ulimits", "depends_on")}
+    settings["environment"] = environment
+    notes.substitute(
+        "HAProxy and keepalived run together from the balancer image, "
+        "with the project's files but not its start command.",
+        proxy.name,
+    )
+    return Service(settings=settings, files=balancer_files, restart=service.restart)
+
+
+def _arrange_balancer_files(name: str, files: Sequence[ConfigFile]) -> tuple[ConfigFile, ...]:
+    """Move the two main files to the paths at which our image reads them. They replace whatever is there."""
+    main_files = {kind: find_file(files, kind) for kind in BALANCER_TARGETS}
+    missing = [f"no {kind}" for kind, file in main_files.items() if file is None]
+    if missing:
         expected = "a haproxy.cfg and a keepalived.conf, mounted or copied by the Dockerfile"
         remedy = "mount the rendered file; a VIP is tested only with HAProxy and keepalived"
-        raise UserInputError(f"files of proxy {one.name}", f"no {' and no '.join(missing)}", expected, remedy)
-    copies: dict[str, ConfigFile] = {}
-    for file in sorted(files, key=lambda file: file in main.values()):
-        target = BALANCER_TARGETS[file.name] if file in main.values() else file.target
-        copies[target] = ConfigFile(
-            file.name, file.origin, target, file.content, 0o755 if file.is_script else file.mode
-        )
-    settings = {key: value for key, value in service.settings.items() if key in ("ulimits", "depends_on")}
-    environment = {
-        key: text for part in (*beside, service) for key, text in part.settings.get("environment", {}).items()
-    }
-    sentence = "HAProxy and keepalived run together from the balancer image, with the project's files but not its start command."
-    notes.substitute(sentence, one.name)
-    settings["environment"] = {**environment, **one.environment}
-    return Service(settings=settings, files=tuple(copies.values()), restart=service.restart)
+        raise UserInputError(f"files of proxy {name}", " and ".join(missing), expected, remedy)
+
+    files_by_target = {file.target: file for file in files if file not in main_files.values()}
+    for file in files:
+        if file in main_files.values():
+            files_by_target[BALANCER_TARGETS[file.name]] = file
+    return tuple(_copy_to(target, file) for target, file in files_by_target.items())
+
+
+def _copy_to(target: str, file: ConfigFile) -> ConfigFile:
+    """Return a plain file even for an ``ImageFile``, because the image that holds it is not built."""
+    mode = EXECUTABLE_MODE if file.is_script else file.mode
+    return ConfigFile(name=file.name, origin=file.origin, target=target, content=file.content, mode=mode)
 
 
 def find_vip(instances: Mapping[str, Sequence[Statement]], overrides: Overrides) -> str | None:
     """Return the VIP, if there is one. ``instances`` holds the VRRP statements of each proxy with keepalived."""
-    stated = overrides.vip
-    statements = [one for own in instances.values() for one in own]
-    vips = sorted(filter(is_host_address, list_vips(statements)))
-    if not instances and not stated:
+    statements = itertools.chain.from_iterable(instances.values())
+    vips = sorted(vip for vip in list_vips(statements) if is_host_address(vip))
+    if overrides.vip in vips:
+        return overrides.vip
+    if overrides.vip:
+        choices = ", ".join(vips) or "there is none"
+        expected = f"a virtual address in a proxy's keepalived.conf ({choices})"
+        raise UserInputError(f"vip in {overrides.locate('vip')}", overrides.vip, expected, "correct or remove the key")
+
+    if not instances:
         return None
-    vip = stated or (vips[0] if len(vips) == 1 else "")
-    if stated and vip not in vips:
-        expected = f"a virtual address in a proxy's keepalived.conf ({', '.join(vips) or 'there is none'})"
-        raise UserInputError(f"vip in {overrides.locate('vip')}", stated, expected, "correct or remove the key")
-    if vip not in vips:
-        remedy = "name the one that clients use with 'vip:' in rmqha.yaml" if vips else "write it in keepalived.conf"
+    if len(vips) != 1:
         got = ", ".join(vips) or "none"
+        remedy = "name the one that clients use with 'vip:' in rmqha.yaml" if vips else "write it in keepalived.conf"
         raise UserInputError("virtual addresses in keepalived.conf", got, "one IPv4 address", remedy)
-    return vip
+    return vips[0]
 
 
 def choose_proxy_image(services: Mapping[str, Service]) -> str:
     """Return the image of all proxies, or an empty text for ours."""
-    images = {one.build.base if one.build else one.image: name for name, one in services.items()}
-    if len(images) > 1:
-        got = ", ".join(f"{image or 'HAProxy with keepalived'} ({name})" for image, name in images.items())
+    if not services:
+        return ""
+    description_by_image = {}
+    for name, service in services.items():
+        image = service.build.base if service.build else service.image
+        label = image or "HAProxy with keepalived"
+        description_by_image[image] = f"{label} ({name})"
+
+    if len(description_by_image) > 1:
+        got = ", ".join(description_by_image.values())
         remedy = "set the role of those that clients do not use to ignore, under 'roles:' in rmqha.yaml"
         raise UserInputError("images of the proxies", got, "one image for all proxies", remedy)
-    return next((image for image in images if not image.startswith(SHIPPED_IMAGE_PREFIX)), "")
+    [image] = description_by_image
+    return "" if image.startswith(SHIPPED_IMAGE_PREFIX) else image
 
 
-def choose_entry_port(one: Candidate, notes: Notes) -> int:
+def guess_entry_port(proxy: Candidate, notes: Notes) -> int:
     """Return the port on which an opaque proxy most likely accepts AMQP."""
-    excluded = {*OTHER_PORTS, *itertools.chain(range(8000, 8100), range(15600, 15700))}
-    ports = [port for port in one.ports if port not in excluded]
-    port = min(
-        ports, key=lambda port: (port != AMQP.port, port == 5671, abs(port - AMQP.port) > 100), default=AMQP.port
-    )
-    notes.assume(f"clients connect to port {port}. If not, state 'entry_port:' in rmqha.yaml.", one.name)
-    return port
+    excluded = {*OTHER_PORTS, *HTTP_PORTS, *WEB_PLUGIN_PORTS}
+    ports = [port for port in proxy.ports if port not in excluded]
+    entry_port = min(ports, key=_rank_entry_port, default=AMQP.port)
+    notes.assume(f"clients connect to port {entry_port}. If not, state 'entry_port:' in rmqha.yaml.", proxy.name)
+    return entry_port
+
+
+def _rank_entry_port(port: int) -> int:
+    """Rank the AMQP port first, then a port near it, then any other, and the TLS port last."""
+    if port == AMQP.port:
+        return 0
+    if port == AMQPS_PORT:
+        return 3
+    return 1 if abs(port - AMQP.port) <= NEARBY_PORT_DISTANCE else 2

@@ -6,50 +6,77 @@ import contextlib
 import os
 import re
 import shlex
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
+from typing import Any
 
 from pytest_rmqha.checkers.notes import format_count, format_list
 from pytest_rmqha.config.compose.env_files import load_variables
-from pytest_rmqha.config.deployment.compose import roles
-from pytest_rmqha.config.deployment.compose.files import (
-    READ,
-    STANDARD_NAMES,
-    add_override_file,
-    load_file,
-    read_project,
+from pytest_rmqha.config.deployment.compose.candidate import (
+    Candidate,
+    join_names,
+    list_candidates,
+    list_inactive,
+    split_image,
 )
-from pytest_rmqha.config.deployment.compose.peers import PER_SERVER, find_strangers, is_called, list_peers
-from pytest_rmqha.config.deployment.compose.roles import Candidate
-from pytest_rmqha.config.deployment.listing import MAX_ENTRIES, list_near_top, read_head, search_folder
+from pytest_rmqha.config.deployment.compose.files import FILES_READ, STANDARD_NAMES, add_override_file, read_project
+from pytest_rmqha.config.deployment.compose.peers import (
+    FILE_PER_SERVER_UNSUPPORTED,
+    find_strangers,
+    is_called,
+    list_peers,
+)
+from pytest_rmqha.config.deployment.compose.roles import find_brokers, is_proxy
+from pytest_rmqha.config.deployment.compose.syntax import load_file
+from pytest_rmqha.config.deployment.listing import MAX_ENTRIES, is_file, list_near_top, read_head, search_folder
 from pytest_rmqha.config.deployment.notes import Notes
 from pytest_rmqha.config.deployment.overrides import FILE_NAME, Overrides
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.masking.known import exempt_path
 from pytest_rmqha.topology import AMQP
 
-_WITHOUT_EFFECT = ("ports", "logging", "labels", "container_name")
+_KEYS_WITHOUT_EFFECT = ("ports", "logging", "labels", "container_name")
+"""An overlay that changes only these keys describes the same stack as its base."""
+
+_LAST_NAME_PART = re.compile(r"[._-][^._-]+$")
+"""Matches ``.prod`` in ``stack.prod``. An overlay is usually named after its base, with such an addition."""
+_NUMBER = re.compile(r"\d+")
+"""Matches ``2`` in ``node2.yml``, the only part in which the names of several servers' files differ."""
+_PATH_SEPARATOR = re.compile("[:;]")
+"""Matches the colon in ``COMPOSE_FILE=a.yml:b.yml``, or the semicolon that Windows uses instead."""
+_TOP_LEVEL_KEY = re.compile(r"^\W?(?:services|include)\W?:", re.MULTILINE)
+"""Matches ``services:``, also in quotes. It saves parsing every YAML file of a repository."""
 
 
 @dataclass
 class _Project:
-    """Compose files in merge order. ``absent`` holds the peers that are none of the brokers."""
+    """Compose files in merge order. ``absent_peers`` holds the peers that are none of the brokers."""
 
     files: tuple[Path, ...]
     brokers: list[Candidate] = field(default_factory=list)
     proxies: list[Candidate] = field(default_factory=list)
-    absent: list[str] = field(default_factory=list)
+    absent_peers: list[str] = field(default_factory=list)
     error: UserInputError | None = None
+
+    @property
+    def main_file(self) -> Path:
+        return self.files[0]
 
     @property
     def is_readable(self) -> bool:
         return self.error is None
 
     @property
+    def is_default(self) -> bool:
+        """Return whether these are the files that Compose reads in their folder when none is named."""
+        return self.main_file.name in STANDARD_NAMES and self.files == add_override_file(self.main_file)
+
+    @property
     def size(self) -> int:
         """Return the least number of brokers that the files describe."""
-        return len(self.brokers) + len(self.absent) + sum(one.replicas != "1" for one in self.brokers)
+        replicated = [broker for broker in self.brokers if broker.replicas != "1"]
+        return len(self.brokers) + len(replicated) + len(self.absent_peers)
 
     @property
     def has_broker(self) -> bool:
@@ -59,86 +86,144 @@ class _Project:
         return any(not os.access(file, os.R_OK) or "rabbit" in read_head(file).lower() for file in self.files)
 
     @property
-    def members(self) -> dict[str, object]:
-        members = (*self.brokers, *self.proxies)
-        return {one.name: {k: v for k, v in one.body.items() if k not in _WITHOUT_EFFECT} for one in members}
+    def member_definitions(self) -> dict[str, object]:
+        """Return the keys of each broker and proxy that affect a run."""
+        definitions: dict[str, object] = {}
+        for member in self.brokers + self.proxies:
+            definitions[member.name] = {
+                key: value for key, value in member.body.items() if key not in _KEYS_WITHOUT_EFFECT
+            }
+        return definitions
+
+    def defines_any_broker(self, hosts: Sequence[str]) -> bool:
+        return any(is_called(host, broker.names) for host in hosts for broker in self.brokers)
+
+    def format_name(self, folder: Path) -> str:
+        return " + ".join(os.path.relpath(file, folder) for file in self.files)
 
     def describe(self, folder: Path) -> str:
-        names = " + ".join(os.path.relpath(file, folder) for file in self.files)
-        parts = [f"{format_count(len(self.brokers), 'broker')} ({', '.join(one.name for one in self.brokers)})"]
-        parts += [f"behind {', '.join(one.name for one in self.proxies)}"] * bool(self.proxies)
-        parts += [f"without the peers {', '.join(self.absent)}"] * bool(self.absent)
-        return f"{names}: {' '.join(parts) if self.is_readable else 'has errors'}"
+        name = self.format_name(folder)
+        if not self.is_readable:
+            return f"{name}: has errors"
+        broker_count = format_count(len(self.brokers), "broker")
+        description = f"{name}: {broker_count} ({join_names(self.brokers)})"
+        if self.proxies:
+            description += f" behind {join_names(self.proxies)}"
+        if self.absent_peers:
+            description += f" without the peers {', '.join(self.absent_peers)}"
+        return description
 
 
-def _read(files: tuple[Path, ...], overrides: Overrides) -> _Project:
+def _inspect(files: tuple[Path, ...], overrides: Overrides) -> _Project:
+    """Find the members in the files, whatever their profiles. An error becomes part of the result."""
     try:
-        project = read_project(files, strict=False)
-        services = [*roles.list_candidates(project), *roles.list_inactive(project)]
-        brokers = roles.find_brokers(services, overrides.roles)
-        proxies = [
-            one for one in services if brokers and one not in brokers and roles.is_proxy(one, brokers, [AMQP.port])
-        ]
-        absent = find_strangers((peer for one in brokers for peer in list_peers(one)), brokers)
+        config = read_project(files, strict=False)
+        services = list_candidates(config) + list_inactive(config)
+        brokers = find_brokers(services, overrides.roles)
+        if not brokers:
+            return _Project(files)
+        other_services = [service for service in services if service not in brokers]
+        proxies = [service for service in other_services if is_proxy(service, brokers, [AMQP.port])]
+        peers = (peer for broker in brokers for peer in list_peers(broker))
+        absent_peers = list(find_strangers(peers, brokers))
     except UserInputError as error:
         return _Project(files, error=error)
-    return _Project(files, brokers=brokers, proxies=proxies, absent=list(absent))
+    return _Project(files=files, brokers=brokers, proxies=proxies, absent_peers=absent_peers)
 
 
 def format_command(path: Path) -> str:
     """Return the command that tests a folder or a Compose file."""
-    shown = f"./{path.relative_to(Path.cwd())}" if Path.cwd() in path.parents else str(path)
-    exempt_path(shown)
-    return f"rmqha verify {shlex.quote(shown)}"
+    shown_path = f"./{path.relative_to(Path.cwd())}" if Path.cwd() in path.parents else str(path)
+    exempt_path(shown_path)
+    return f"rmqha verify {shlex.quote(shown_path)}"
 
 
 def add_related_files(file: Path, overrides: Overrides) -> tuple[Path, ...]:
-    """Return the file, after its base if it is an overlay, or among the other servers' if it is one server's."""
-    if servers := _list_server_files(file, overrides):
-        return servers
-    stem = re.sub(r"[._-][^._-]+$", "", file.stem)
-    stems = (stem, *(f"{stem}{sign}{word}" for word in ("base", "common") for sign in ".-"))
-    names = (*(f"{one}{suffix}" for one in stems for suffix in (".yml", ".yaml")), *STANDARD_NAMES)
-    bases = (base for name in dict.fromkeys(names) if (base := file.with_name(name)) != file and os.path.isfile(base))  # noqa: PTH113 - never raises
-    for base in () if file.name in STANDARD_NAMES else bases:
-        with contextlib.suppress(UserInputError):
+    """Return the file with those that it needs: its base if it is an overlay, or the files of the other servers."""
+    if server_files := _list_server_files(file, overrides):
+        return server_files
+    if file.name in STANDARD_NAMES:
+        return (file,)
+    for base in _list_possible_bases(file):
+        with contextlib.suppress(UserInputError):  # an unreadable file is reported when it is imported
             if file.stem == f"{base.stem}.override" or _is_overlay(file, base, overrides):
-                return base, file
+                return (base, file)
     return (file,)
+
+
+def _list_possible_bases(file: Path) -> list[Path]:
+    stem = _LAST_NAME_PART.sub("", file.stem)
+    names = []
+    for addition in ("", ".base", "-base", ".common", "-common"):
+        names += [f"{stem}{addition}.yml", f"{stem}{addition}.yaml"]
+    names += STANDARD_NAMES
+    paths = [file.with_name(name) for name in dict.fromkeys(names)]
+    return [path for path in paths if path != file and is_file(path)]
 
 
 def _list_server_files(file: Path, overrides: Overrides) -> tuple[Path, ...]:
     """Return the files whose names differ only in a number, if each holds another broker or none."""
-    pattern = re.sub(r"\d+", r"\\d+", re.escape(file.name))
-    files = tuple(sorted(path for path in file.parent.glob("*.y*ml") if re.fullmatch(pattern, path.name)))
-    each = [_read((path,), overrides).brokers for path in files] if len(files) > 1 else []
-    names = [one.name for brokers in each for one in brokers]
-    tags = {roles.split_image(one.image)[1] for brokers in each for one in brokers}  # the number may be a version
-    return files if len(tags) == 1 < len(names) == len({*names}) == sum(map(bool, each)) else ()
+    name_parts = _NUMBER.split(file.name)
+    files = sorted(path for path in file.parent.glob("*.y*ml") if _NUMBER.split(path.name) == name_parts)
+    if len(files) <= 1:
+        return ()
+    projects = [_inspect((path,), overrides) for path in files]
+    if any(len(project.brokers) > 1 for project in projects):
+        return ()
+
+    brokers = [project.brokers[0] for project in projects if project.brokers]
+    names = {broker.name for broker in brokers}
+    tags = {split_image(broker.image).tag for broker in brokers}  # if they differ, the number is a version
+    is_one_cluster = len(brokers) > 1 and len(names) == len(brokers) and len(tags) == 1
+    return tuple(files) if is_one_cluster else ()
 
 
 def _is_overlay(file: Path, base: Path, overrides: Overrides) -> bool:
     """Return whether the file is incomplete without the base."""
-    own, below = (load_file(path)[0].get("services") for path in (file, base))
-    if not isinstance(own, dict) or not isinstance(below, dict):
+    services = _load_services(file)
+    base_services = _load_services(base)
+    if services is None or base_services is None:
         return False
-    for name, body in ((name, body) for name, body in own.items() if isinstance(body, dict)):
-        is_partial = name in below and not body.keys() & {"image", "build", "extends"}
-        is_new_image = body.keys() <= {"image", "restart", "deploy"} and "hostname" in str(below.get(name))
-        needs = body.get("depends_on")
-        if (
-            is_partial
-            or is_new_image
-            or (isinstance(needs, list | dict) and {*map(str, needs)} & below.keys() - own.keys())
-        ):
+    if any(_service_needs_base(name, services, base_services) for name in services):
+        return True
+
+    project = _inspect((file,), overrides)
+    base_project = _inspect((base,), overrides)
+    if not project.brokers:
+        return project.is_readable and bool(base_project.brokers)
+
+    # The two belong together if one supplies peers that the other lacks.
+    base_supplies_peer = base_project.defines_any_broker(project.absent_peers)
+    only_adds_services = services.keys().isdisjoint(base_services)
+    file_supplies_peer = only_adds_services and project.defines_any_broker(base_project.absent_peers)
+    if not base_supplies_peer and not file_supplies_peer:
+        return False
+    merged = _inspect((base, file), overrides)
+    return len(merged.absent_peers) < max(len(project.absent_peers), len(base_project.absent_peers))
+
+
+def _load_services(file: Path) -> dict[str, Any] | None:
+    config, _ = load_file(file)
+    services = config.get("services")
+    return services if isinstance(services, dict) else None
+
+
+def _service_needs_base(name: str, services: Mapping[str, Any], base_services: Mapping[str, Any]) -> bool:
+    """Return whether a service only amends one of the base, or depends on one that only the base has."""
+    body = services[name]
+    if not isinstance(body, dict):
+        return False
+    if name in base_services:
+        lacks_image = body.keys().isdisjoint({"image", "build", "extends"})
+        only_swaps_image = body.keys() <= {"image", "restart", "deploy"} and "hostname" in str(base_services[name])
+        if lacks_image or only_swaps_image:
             return True
-    alone, lower = _read((file,), overrides), _read((base,), overrides)
-    if not alone.brokers:
-        return alone.is_readable and bool(lower.brokers)
-    pairs = ((alone, lower), (lower, alone)) if own.keys().isdisjoint(below) else ((alone, lower),)
-    return any(is_called(host, one.names) for a, b in pairs for host in a.absent for one in b.brokers) and (
-        len(_read((base, file), overrides).absent) < max(len(alone.absent), len(lower.absent))
-    )
+
+    dependencies = body.get("depends_on")
+    if not isinstance(dependencies, list | dict):
+        return False
+    only_in_base = base_services.keys() - services.keys()
+    return any(str(dependency) in only_in_base for dependency in dependencies)
 
 
 def find_compose_files(folder: Path, overrides: Overrides, notes: Notes | None = None) -> tuple[Path, ...]:
@@ -148,104 +233,175 @@ def find_compose_files(folder: Path, overrides: Overrides, notes: Notes | None =
     """
     if overrides.compose:
         return tuple(folder / name for name in overrides.compose)
-    standard = next((folder / name for name in STANDARD_NAMES if (folder / name).is_file()), None)
-    if standard and (listed := load_variables(standard, {}, folder).get("COMPOSE_FILE")):
-        stated = _read(tuple(folder / name for name in re.split("[:;]", listed)), overrides)
-        if stated.has_broker:
-            return stated.files
-    notes, (paths, is_complete) = notes or Notes(), search_folder(folder)
-    found = _list_projects(paths, overrides) or _list_projects({*list_near_top(folder)} - {*paths}, overrides)
-    for project in found:
+    if files := _read_files_from_env(folder, overrides):
+        return files
+    return _search_for_files(folder, overrides, notes or Notes())
+
+
+def _find_standard_file(folder: Path) -> Path | None:
+    for name in STANDARD_NAMES:
+        if (folder / name).is_file():
+            return folder / name
+    return None
+
+
+def _read_files_from_env(folder: Path, overrides: Overrides) -> tuple[Path, ...]:
+    """Return the files that COMPOSE_FILE lists in the folder's ``.env``, if they have a broker."""
+    standard_file = _find_standard_file(folder)
+    if standard_file is None:
+        return ()
+    names = load_variables(standard_file, {}, folder).get("COMPOSE_FILE")
+    if not names:
+        return ()
+    files = tuple(folder / name for name in _PATH_SEPARATOR.split(names))
+    return files if _inspect(files, overrides).has_broker else ()
+
+
+def _search_for_files(folder: Path, overrides: Overrides, notes: Notes) -> tuple[Path, ...]:
+    paths, is_complete = search_folder(folder)
+    projects = _list_projects(paths, overrides)
+    if not projects:  # try what the search left out, such as the files that Git ignores
+        projects = _list_projects(set(list_near_top(folder)) - set(paths), overrides)
+    for project in projects:
         for file in project.files:
             exempt_path(file)
             exempt_path(os.path.relpath(file, folder))
-    chosen = _choose(found)
+
+    chosen = _choose_obvious(projects)
+    is_standard = chosen is not None and chosen.main_file == _find_standard_file(folder)
     if not is_complete:
-        if not chosen or chosen.files[0] != standard:
-            got, remedy = f"a search that stopped after {MAX_ENTRIES} files", "name a sub-folder or a Compose file"
-            raise UserInputError(f"deployment {folder}", got, "a smaller folder", remedy)
+        if not is_standard:
+            got = f"a search that stopped after {MAX_ENTRIES} files"
+            raise UserInputError(f"deployment {folder}", got, "a smaller folder", "name a sub-folder or a Compose file")
         notes.assume(f"The search for other Compose files stopped after {MAX_ENTRIES} files.")
-    if found and not chosen:
-        raise _ask(found, folder)
-    if chosen and (len(found) > 1 or chosen.files[0] != standard):
-        others = format_list([one.describe(folder) for one in found if one is not chosen])
-        name = " + ".join(os.path.relpath(file, folder) for file in chosen.files)
-        notes.assume(f"The project is {name}." + (f" Not tested: {others}." if len(found) > 1 else ""))
-    return chosen.files if chosen else ()
+    if not projects:
+        return ()
+    if chosen is None:
+        raise _explain_choices(projects, folder)
+
+    untested = [project.describe(folder) for project in projects if project is not chosen]
+    if untested:
+        notes.assume(f"The project is {chosen.format_name(folder)}. Not tested: {format_list(untested)}.")
+    elif not is_standard:
+        notes.assume(f"The project is {chosen.format_name(folder)}.")
+    return chosen.files
 
 
 def _list_projects(paths: Iterable[Path], overrides: Overrides) -> list[_Project]:
-    """Return the projects with a broker, except parts of another and overlays that change no member."""
-    rank = {name: at - len(STANDARD_NAMES) for at, name in enumerate(STANDARD_NAMES)}
-    files = sorted(filter(_is_compose_file, paths), key=lambda path: (len(path.parts), rank.get(path.name, 0), path))
-    groups = (add_override_file(file) if file.name in rank else add_related_files(file, overrides) for file in files)
-    found = [one for group in dict.fromkeys(groups) if (one := _read(group, overrides)).has_broker]
-    parts = {path for one in found if one.brokers for path in {*map(Path, one.brokers[0].project[READ])} - {*one.files}}
+    """Return the distinct projects with a broker, the most likely one first."""
+    compose_files = [path for path in paths if _is_compose_file(path)]
+    file_groups = []
+    for file in sorted(compose_files, key=_rank_file):
+        if file.name in STANDARD_NAMES:
+            file_groups.append(add_override_file(file))
+        else:
+            file_groups.append(add_related_files(file, overrides))
 
-    def is_redundant(one: _Project) -> bool:
-        if one.is_readable and one.files != add_override_file(one.files[0]) and len(one.files) > 1:
-            return one.members == _read(one.files[:1], overrides).members
-        return one.files[0] in parts and not (one is found[0] and one.files[0].name in rank)
+    projects = [_inspect(files, overrides) for files in dict.fromkeys(file_groups)]
+    with_broker = [project for project in projects if project.has_broker]
+    return _remove_redundant(with_broker, overrides) or with_broker
 
-    return [one for one in found if not is_redundant(one)] or found
+
+def _rank_file(path: Path) -> tuple[int, int, Path]:
+    """Sort files by depth, then by Compose's preference, and then by path."""
+    preference = STANDARD_NAMES.index(path.name) if path.name in STANDARD_NAMES else len(STANDARD_NAMES)
+    return len(path.parts), preference, path
+
+
+def _remove_redundant(projects: Sequence[_Project], overrides: Overrides) -> list[_Project]:
+    """Leave out the overlays that change no member, and the files that another project includes or extends."""
+    included_files: set[Path] = set()
+    for project in projects:
+        if project.brokers:
+            files_read = {Path(name) for name in project.brokers[0].project[FILES_READ]}
+            included_files.update(files_read.difference(project.files))
+
+    distinct = []
+    for project in projects:
+        has_overlay = len(project.files) > 1 and not project.is_default
+        if project.is_readable and has_overlay:
+            base_project = _inspect((project.main_file,), overrides)
+            is_redundant = project.member_definitions == base_project.member_definitions
+        else:
+            is_preferred = project is projects[0] and project.main_file.name in STANDARD_NAMES
+            is_redundant = project.main_file in included_files and not is_preferred
+        if not is_redundant:
+            distinct.append(project)
+    return distinct
 
 
 def _is_compose_file(path: Path) -> bool:
     if path.suffix not in (".yml", ".yaml") or path.name == FILE_NAME:
         return False
     head = read_head(path)
-    is_named = "compose" in path.name
-    if not is_named and not re.search(r"^\W?(?:services|include)\W?:", head, re.MULTILINE):
+    has_compose_name = "compose" in path.name
+    if not has_compose_name and not _TOP_LEVEL_KEY.search(head):
         return False
+
     try:
-        config = load_file(path)[0]
+        config, _ = load_file(path)
     except UserInputError:
-        return is_named and "{%" not in head
-    return (
-        isinstance(config.get("services"), dict)
-        or ("include" in config and (is_named or path.name[0] != "."))
-        or path.name in STANDARD_NAMES
-    )
+        is_template = "{%" in head
+        return has_compose_name and not is_template
+    if path.name in STANDARD_NAMES or isinstance(config.get("services"), dict):
+        return True
+    is_other_tools_file = path.name.startswith(".") and not has_compose_name  # .gitlab-ci.yml also has 'include'
+    return "include" in config and not is_other_tools_file
 
 
-def _choose(found: Sequence[_Project]) -> _Project | None:
-    """Return the only project, or the one that Compose would start unless another is larger or modifies it."""
-    if len(found) < 2:
-        return next(iter(found), None)
-    first, *others = found
-    is_default = first.files[0].name in STANDARD_NAMES and first.files == add_override_file(first.files[0])
-    is_obvious = is_default and all(
-        one.files[0] != first.files[0]
-        and one.files[0].is_relative_to(first.files[0].parent)
-        and (one.size, len(one.proxies)) <= (first.size, len(first.proxies))
-        and (one.is_readable or first.size > 1)
-        for one in others
-    )
-    return first if is_obvious else None
+def _choose_obvious(projects: Sequence[_Project]) -> _Project | None:
+    """Return the only project, or the one that Compose would start if no other competes with it."""
+    if not projects:
+        return None
+    first, *others = projects
+    if not others:
+        return first
+    if first.is_default and not any(_competes(other, first) for other in others):
+        return first
+    return None
 
 
-def _ask(found: Sequence[_Project], folder: Path) -> UserInputError:
+def _competes(other: _Project, default: _Project) -> bool:
+    """Return whether the user may well mean the other project."""
+    modifies_default = other.main_file == default.main_file
+    is_elsewhere = not other.main_file.is_relative_to(default.main_file.parent)
+    is_larger = (other.size, len(other.proxies)) > (default.size, len(default.proxies))
+    may_be_the_cluster = not other.is_readable and default.size <= 1
+    return modifies_default or is_elsewhere or is_larger or may_be_the_cluster
+
+
+def _explain_choices(projects: Sequence[_Project], folder: Path) -> UserInputError:
     """Return the error that offers each project, except those that are one server of a cluster."""
-    absent = [host for one in found if len(one.brokers) == 1 for host in one.absent]
-    singles = (one for one in found if len(one.brokers) == 1)
-    servers = [one for one in singles if one.absent or any(is_called(host, one.brokers[0].names) for host in absent)]
-    ranked = sorted(
-        (one for one in found if one not in servers), key=lambda one: (bool(one.absent), -one.size, -len(one.proxies))
-    )
-    lines = [f"  {one.describe(folder)}\n    {format_command(one.files[-1])}" for one in ranked]
-    if ranked:
-        names = ", ".join(os.path.relpath(file, folder) for file in ranked[0].files)
-        lines = [
-            "choose one:",
-            *lines,
-            *_format_errors(ranked, folder),
-            f"To keep a choice, or to merge other files, list them in {FILE_NAME}, as in 'compose: [{names}]'",
-        ]
+    servers = _select_single_servers(projects)
+    choices = [project for project in projects if project not in servers]
+    choices.sort(key=_rank_choice)
+
+    lines = []
+    if choices:
+        lines.append("choose one:")
+        for project in choices:
+            lines.append(f"  {project.describe(folder)}")
+            lines.append(f"    {format_command(project.files[-1])}")
+        lines.extend(_format_errors(choices, folder))
+        names = ", ".join(os.path.relpath(file, folder) for file in choices[0].files)
+        lines.append(f"To keep a choice, or to merge other files, list them in {FILE_NAME}, as in 'compose: [{names}]'")
     if servers:
-        each = "; ".join(one.describe(folder) for one in servers)
-        lines += [f"{PER_SERVER} ({each}): combine them in a new Compose file with 'include', and name that file"]
-    remedy = "\n".join(lines)
-    return UserInputError(f"Compose projects with RabbitMQ in {folder}", len(found), "one", remedy)
+        descriptions = "; ".join(project.describe(folder) for project in servers)
+        advice = "combine them in a new Compose file with 'include', and name that file"
+        lines.append(f"{FILE_PER_SERVER_UNSUPPORTED} ({descriptions}): {advice}")
+    return UserInputError(f"Compose projects with RabbitMQ in {folder}", len(projects), "one", "\n".join(lines))
+
+
+def _select_single_servers(projects: Sequence[_Project]) -> list[_Project]:
+    """Return the projects whose only broker lacks a peer, or is the peer that another such broker lacks."""
+    singles = [project for project in projects if len(project.brokers) == 1]
+    absent_peers = [host for project in singles for host in project.absent_peers]
+    return [project for project in singles if project.absent_peers or project.defines_any_broker(absent_peers)]
+
+
+def _rank_choice(project: _Project) -> tuple[bool, int, int]:
+    """Sort complete clusters first, and then larger projects before smaller ones."""
+    return bool(project.absent_peers), -project.size, -len(project.proxies)
 
 
 def _format_errors(projects: Sequence[_Project], folder: Path) -> Iterator[str]:

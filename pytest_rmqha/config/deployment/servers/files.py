@@ -2,15 +2,18 @@
 
 from __future__ import annotations
 
+import contextlib
 import re
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import replace
 from pathlib import Path, PurePosixPath
+from typing import NamedTuple
 
-from pytest_rmqha.config.deployment.generated import PLUGINS, make_file, make_plugins_file
+from pytest_rmqha.config.deployment.discovery import strip_domain
+from pytest_rmqha.config.deployment.generated import PLUGINS_FILE, make_file, make_plugins_file
 from pytest_rmqha.config.deployment.listing import read_head
 from pytest_rmqha.config.deployment.manual_setup import is_export
-from pytest_rmqha.config.deployment.servers.layout import MAIN_FILES, NGINX_CONF, Layout
+from pytest_rmqha.config.deployment.servers.layout import HAPROXY_CFG, MAIN_FILES, NGINX_CONF, Layout
 from pytest_rmqha.config.haproxy.parser import Section
 from pytest_rmqha.config.loading.member_files import Collector
 from pytest_rmqha.config.loading.origin import find_boot_definitions
@@ -24,15 +27,36 @@ from pytest_rmqha.config.source.config_file import ConfigFile, Export, MemberFil
 from pytest_rmqha.errors import UserInputError
 
 NONLOCAL_BIND = "net.ipv4.ip_nonlocal_bind"
-_OF_THE_SYSTEM = re.compile(
-    r"/etc/(?:passwd|g?shadow|group|hosts|hostname|resolv\.conf|nsswitch\.conf|localtime|os-release|profile|bash.*|ld\.so.*"
-    r"|ssh|sudoers.*|pam\.d|security|alternatives|init\.d|rc\.d|systemd|sysctl.*|(?:default|sysconfig)/haproxy)(?:/.*)?"
-    r"|/(?:usr/)?s?bin/(?:haproxy|keepalived|rabbitmq[\w-]*|nginx|hostname)|/(?:proc|sys|dev)/.*"
-)
-"""Files that belong to the image or to the run, even if a script names them."""
+_SUFFIXES_FOUND_BY_NAME = (".sh", ".py", ".pem", ".crt", ".key", ".json")
+_BASE_FOLDER_KEYWORDS = ("ca-base", "crt-base", "key-base", "chroot")
 _EXISTING_FOLDERS = ("/", "/run", "/tmp", "/var", "/var/lib", "/var/log", "/var/tmp", "/etc", "/dev")  # noqa: S108
-_FOLDER_VARIABLES = ("MNESIA_BASE", "MNESIA_DIR", "LOG_BASE", "PID_FILE")
-_NONLOCAL_BIND = re.compile(r"^[ \t-]*net[./]ipv4[./]ip_nonlocal_bind\s*=\s*(\d)", re.MULTILINE)
+_BROKER_FOLDERS = ("/var/lib/rabbitmq", "/var/log/rabbitmq")
+_WORLD_READABLE = 0o755
+_WORLD_WRITABLE = 0o777
+
+_SYSTEM_PATH = re.compile(
+    r"/etc/(?:passwd|g?shadow|group|hosts|hostname|resolv\.conf|nsswitch\.conf|localtime|os-release|profile|bash.*"
+    r"|ld\.so.*|ssh|sudoers.*|pam\.d|security|alternatives|init\.d|rc\.d|systemd|sysctl.*"
+    r"|(?:default|sysconfig)/haproxy)(?:/.*)?"
+    r"|/(?:usr/)?s?bin/(?:haproxy|keepalived|rabbitmq[\w-]*|nginx|hostname)"
+    r"|/(?:proc|sys|dev)/.*"
+)
+"""Matches ``/etc/passwd`` or ``/usr/sbin/haproxy``. These belong to the image or the run, whichever file names them."""
+_NONLOCAL_BIND_LINE = re.compile(r"^[ \t-]*net[./]ipv4[./]ip_nonlocal_bind\s*=\s*(\d)", re.MULTILINE)
+"""Captures the value in ``net.ipv4.ip_nonlocal_bind = 1``, which lets a standby HAProxy bind the VIP."""
+_STREAM_BLOCK = re.compile(r"^[ \t]*stream\s*\{", re.MULTILINE)
+"""Matches ``stream {``. Without that block, nginx is only a web server."""
+_VAR_RUN = re.compile(r"^/var/run\b")
+"""Matches the start of ``/var/run/haproxy``. In the images, /var/run is a link to /run."""
+_VERSION_NUMBER = re.compile(r"\d+\.\d+(?:\.\d+)?")
+"""Matches the start of ``4.1.0-rc.1``, without the suffix of a pre-release or a custom build."""
+
+
+class _MovedFile(NamedTuple):
+    """A settings file in the folder, which the broker reads at ``target`` instead of the standard path."""
+
+    target: str
+    path: Path
 
 
 class HostFiles(Tree):
@@ -40,76 +64,118 @@ class HostFiles(Tree):
 
     def __init__(self, layout: Layout, host: str, used: set[Path]) -> None:
         super().__init__(layout.build_layers(host))
-        self.folder, self.used = layout.listing.folder, used
+        self.folder = layout.listing.folder
+        self.used = used
         self._scripts: set[Path] = set()
 
     def at(self, target: str) -> Path | None:
-        """Also find a script or certificate that is kept in another folder, such as ``scripts/``, by its name."""
-        if _OF_THE_SYSTEM.fullmatch(target):
+        """Return the file for an absolute path on the host, unless it is a part of the system."""
+        if _SYSTEM_PATH.fullmatch(target):
             return None
-        found, name = super().at(target), PurePosixPath(target).name
-        if found is None and re.search(r"\.(?:sh|py|pem|crt|key|json)$", name) and name != "definitions.json":
-            for layer in self.layers:
-                same = [path for key, path in layer.items() if key.endswith(f"/{name}") and not key.startswith("etc/")]
-                found = same[0] if len(same) == 1 else found
-        self._scripts |= {found} if found and name.endswith(".sh") else set()
-        return found
+        name = PurePosixPath(target).name
+        path = super().at(target) or self._find_by_name(name)
+        if path and name.endswith(".sh"):
+            self._scripts.add(path)
+        return path
+
+    def _find_by_name(self, name: str) -> Path | None:
+        """Find a script or a certificate that is kept in another folder, such as ``scripts/``."""
+        if not name.endswith(_SUFFIXES_FOUND_BY_NAME) or name == "definitions.json":
+            return None
+        for layer in reversed(self.layers):
+            paths = [path for key, path in layer.items() if key.endswith(f"/{name}") and not key.startswith("etc/")]
+            if len(paths) == 1:
+                return paths[0]
+        return None
 
     def below(self, target: str) -> dict[str, Path]:
-        """Leave out the folders that HAProxy only resolves names in: ``crt-base`` may hold all of the host's keys."""
-        main = super().at(MAIN_FILES["haproxy.cfg"])
-        words = re.findall(rf"(?<!\S)(\S+)[ \t]+{re.escape(target)}/?(?!\S)", read_head(main)) if main else []
-        is_base = bool(words) and {*words} <= {"ca-base", "crt-base", "key-base", "chroot"}
-        return {} if is_base or target.count("/") < 2 or _OF_THE_SYSTEM.fullmatch(target) else super().below(target)
+        """Return the files of a folder on the host, unless it may hold much more than the program reads."""
+        is_top_level = target.count("/") <= 1
+        if is_top_level or _SYSTEM_PATH.fullmatch(target) or self._is_base_folder(target):
+            return {}
+        return super().below(target)
+
+    def _is_base_folder(self, target: str) -> bool:
+        """Return whether HAProxy only resolves names in the folder: ``crt-base`` may hold all of the host's keys."""
+        haproxy_cfg = super().at(MAIN_FILES[HAPROXY_CFG])
+        if haproxy_cfg is None:
+            return False
+        word_before_folder = rf"(?<!\S)(\S+)[ \t]+{re.escape(target)}/?(?!\S)"  # crt-base in "crt-base /etc/ssl/"
+        keywords = re.findall(word_before_folder, read_head(haproxy_cfg))
+        return bool(keywords) and all(keyword in _BASE_FOLDER_KEYWORDS for keyword in keywords)
 
     def matching(self, pattern: str) -> dict[str, Path]:
-        """Take a script's neighbours only if it names them, because a flat folder also holds installation scripts."""
-        found = super().matching(pattern)
-        if not pattern.endswith("/*.sh"):
-            return found
-        text = "".join(map(read_head, self._scripts))
-        return {target: path for target, path in found.items() if path.name in text}
+        """Return the files that match a pattern.
 
-    def select(self, role: str, hostname: str, environment: Mapping[str, str]) -> MemberFiles:
+        A script's neighbours count only if it names them, because a flat folder also holds installation scripts.
+        """
+        paths = super().matching(pattern)
+        if not pattern.endswith("/*.sh"):
+            return paths
+        script_text = "".join(read_head(script) for script in self._scripts)
+        return {target: path for target, path in paths.items() if path.name in script_text}
+
+    def select(self, role: str, hostname: str, variables: Mapping[str, str]) -> MemberFiles:
         """Return the files that a "broker" or a "balancer" reads."""
-        others = {"keepalived", "unclear"} if role == "broker" else {"rabbitmq"}
-        short, known = hostname.partition(".")[0], {"HOSTNAME": hostname, **environment}
-        files = Collector(self, role, self.folder, others, known).files(short).values()
-        moved = self._find_moved_settings([*files], known) if role == "broker" else {}
-        if moved:  # collect again, to follow the references in these files
-            self.layers = [*self.layers, {standard[1:]: path for standard, (_, path) in moved.items()}]
-            files = Collector(self, role, self.folder, others, known).files(short).values()
-        by_target = {}
+        short_name = strip_domain(hostname)
+        environment = {"HOSTNAME": hostname, **variables}
+        files = self._collect(role, short_name, environment)
+
+        moved_files = self._find_moved_settings(files, environment) if role == "broker" else {}
+        if moved_files:  # collect again with these at their standard paths, to follow the references in them
+            layer = {standard.removeprefix("/"): moved.path for standard, moved in moved_files.items()}
+            self.layers = [*self.layers, layer]
+            files = self._collect(role, short_name, environment)
+        self.used.update(file.origin for file in files)
+
+        files_by_target = {}
         for file in reversed(files):  # the standard files come first, and win
-            target = moved[file.target][0] if file.target in moved else file.target
-            by_target[target] = replace(file, target=target)
-        self.used |= {file.origin for file in files}
-        return MemberFiles(reversed(by_target.values()), short, environment=known)
+            if file.target in moved_files:
+                file = replace(file, target=moved_files[file.target].target)
+            files_by_target[file.target] = file
+        return MemberFiles(reversed(files_by_target.values()), short_name, environment=environment)
+
+    def _collect(self, role: str, host: str, environment: Mapping[str, str]) -> list[ConfigFile]:
+        other_programs = {"keepalived", "unclear"} if role == "broker" else {"rabbitmq"}
+        collector = Collector(self, role, self.folder, other_programs, environment)
+        return list(collector.files(host).values())
 
     def _find_moved_settings(
         self, files: Sequence[ConfigFile], environment: Mapping[str, str]
-    ) -> dict[str, tuple[str, Path]]:
-        """Return the stated path and the file for each standard path that rabbitmq-env.conf replaces (rabbit_env.erl)."""
-        found = {}
-        for variable, stem in (("CONFIG_FILE", "rabbitmq"), ("ADVANCED_CONFIG_FILE", "advanced")):
+    ) -> dict[str, _MovedFile]:
+        """Return the files that rabbitmq-env.conf moves, by their standard paths (rabbit_env.erl)."""
+        standard_stems = {"CONFIG_FILE": "/etc/rabbitmq/rabbitmq", "ADVANCED_CONFIG_FILE": "/etc/rabbitmq/advanced"}
+        moved_files = {}
+        for variable, standard_stem in standard_stems.items():
             stated, where = get_variable(variable, files, environment)
-            if not stated or stated.startswith(f"/etc/rabbitmq/{stem}.") or stated == f"/etc/rabbitmq/{stem}":
+            if stated in ("", standard_stem) or stated.startswith(f"{standard_stem}."):
                 continue
-            targets = (stated,) if stated.endswith((".conf", ".config")) else (f"{stated}.conf", f"{stated}.config")
-            target, path = next(((one, path) for one in targets if (path := self.at(one))), ("", None))
-            if path is None:
+            moved = self._find_settings_file(stated)
+            if moved is None:
                 raise UserInputError(f"{variable} in {where}", stated, "a file in the folder", "add that file")
-            found[f"/etc/rabbitmq/{stem}{PurePosixPath(target).suffix}"] = (target, path)
-        return found
+            moved_files[standard_stem + PurePosixPath(moved.target).suffix] = moved
+        return moved_files
+
+    def _find_settings_file(self, stated: str) -> _MovedFile | None:
+        has_suffix = stated.endswith((".conf", ".config"))
+        targets = [stated] if has_suffix else [f"{stated}.conf", f"{stated}.config"]
+        for target in targets:
+            if path := self.at(target):
+                return _MovedFile(target, path)
+        return None
 
     def select_nginx(self) -> MemberFiles:
         """Return nginx's files if it proxies TCP streams."""
-        main = self.at(MAIN_FILES[NGINX_CONF])
-        paths = {**self.below("/etc/nginx"), MAIN_FILES[NGINX_CONF]: main} if main else {}
-        if not any(re.search(r"^[ \t]*stream\s*\{", read_head(path), re.MULTILINE) for path in paths.values()):
+        nginx_conf = self.at(MAIN_FILES[NGINX_CONF])
+        if nginx_conf is None:
             return MemberFiles()
-        self.used |= {*paths.values()}
-        return MemberFiles(replace(read_file(p, at), name=PurePosixPath(at).name) for at, p in paths.items())
+        paths = {**self.below("/etc/nginx"), MAIN_FILES[NGINX_CONF]: nginx_conf}
+        if not any(_STREAM_BLOCK.search(read_head(path)) for path in paths.values()):
+            return MemberFiles()
+
+        self.used.update(paths.values())
+        files = [replace(read_file(path, target), name=PurePosixPath(target).name) for target, path in paths.items()]
+        return MemberFiles(files)
 
     def read_system_file(self, *targets: str) -> ConfigFile | None:
         """Return the first of these files, which describe the host and are not copied."""
@@ -120,78 +186,130 @@ class HostFiles(Tree):
         return None
 
     def read_haproxy_variables(self) -> dict[str, str]:
+        """Return the variables that the packages of Debian and Red Hat pass to HAProxy."""
         file = self.read_system_file("/etc/default/haproxy", "/etc/sysconfig/haproxy")
-        made = read_env_conf([replace(file, name="rabbitmq-env.conf")], {}).last if file else {}  # both are shell
-        return {name: one.value for name, one in made.items()}
+        if file is None:
+            return {}
+        # The parser of rabbitmq-env.conf reads any shell assignments, but selects its file by name.
+        assignments = read_env_conf([replace(file, name="rabbitmq-env.conf")], {}).last
+        return {name: assignment.value for name, assignment in assignments.items()}
 
     def read_nonlocal_bind(self) -> str | None:
         """Return the sysctl's value: "" if the files do not set it, and None if there is no sysctl file."""
-        targets = [*sorted(self.matching("/etc/sysctl.d/*.conf")), "/etc/sysctl.conf"]
-        files = [file for target in targets if (file := self.read_system_file(target))]
-        return ["", *(value for file in files for value in _NONLOCAL_BIND.findall(file.text))][-1] if files else None
+        files = []
+        for target in (*sorted(self.matching("/etc/sysctl.d/*.conf")), "/etc/sysctl.conf"):
+            if file := self.read_system_file(target):
+                files.append(file)
+        if not files:
+            return None
+        values = [value for file in files for value in _NONLOCAL_BIND_LINE.findall(file.text)]
+        return values[-1] if values else ""
 
 
 def add_management_plugin(files: Sequence[ConfigFile]) -> tuple[list[ConfigFile], dict[str, str]] | None:
     """Return the files and the variables that enable the management plugin, or None if it is enabled."""
-    own = find_file(files, PLUGINS)
-    if get_variable("ENABLED_PLUGINS", files, {})[0]:
+    plugin_list, _ = get_variable("ENABLED_PLUGINS", files, {})
+    if plugin_list:  # this overrides any file
         require_management_plugin(files)
         return None
-    stated = get_variable("ENABLED_PLUGINS_FILE", files, {})[0]
-    target = stated or (f"/run/rmqha/{PLUGINS}" if own else MAIN_FILES[PLUGINS])
-    if (generated := make_plugins_file(target, own)) is None:
+
+    original = find_file(files, PLUGINS_FILE)
+    stated_target, _ = get_variable("ENABLED_PLUGINS_FILE", files, {})
+    variables = {}
+    if stated_target:
+        target = stated_target
+    elif original:
+        target = f"/run/rmqha/{PLUGINS_FILE}"
+        variables["RABBITMQ_ENABLED_PLUGINS_FILE"] = target
+    else:
+        target = MAIN_FILES[PLUGINS_FILE]
+
+    generated = make_plugins_file(target, original)
+    if generated is None:
         return None
-    variables = {"RABBITMQ_ENABLED_PLUGINS_FILE": target} if own and not stated else {}
-    return [*(file for file in files if file.name != PLUGINS), generated], variables
+    other_files = [file for file in files if file.name != PLUGINS_FILE]
+    return [*other_files, generated], variables
 
 
 def list_haproxy_folders(sections: Sequence[Section]) -> Iterator[ConfigFile]:
-    """Return the folders that a package or an operator creates on a server, and without which HAProxy does not start."""
-    paths = []
-    for words in (words for section in sections for _, _, words in section.lines):
-        match words:
-            case ["chroot", path, *_]:
-                paths.append(PurePosixPath(path))
-            case ["pidfile" | "bind", path, *_] | ["stats", "socket", path, *_]:
-                paths.append(PurePosixPath(path.removeprefix("unix@")).parent)
-    return _make_folders(paths, 0o755)
+    """Return the folders that HAProxy needs to start. On a server, a package or an operator creates them."""
+    folders = []
+    for section in sections:
+        for _, _, words in section.lines:
+            match words:
+                case ["chroot", path, *_]:
+                    folders.append(PurePosixPath(path))
+                case ["pidfile" | "bind", path, *_] | ["stats", "socket", path, *_]:
+                    folders.append(PurePosixPath(path.removeprefix("unix@")).parent)
+    return _make_folders(folders, _WORLD_READABLE)
 
 
 def list_broker_folders(files: MemberFiles) -> Iterator[ConfigFile]:
     """Return the folders for data and logs that the settings name. The broker's user must be able to write to them."""
-    values = {key: one.value for key, one in read_settings(files).values.items()}
-    values |= {name: get_variable(name, files, files.environment)[0] for name in _FOLDER_VARIABLES}
-    paths = [PurePosixPath(values.get(key, "")) for key in ("MNESIA_BASE", "LOG_BASE", "log.dir")]
-    paths += [PurePosixPath(values.get(key, "")).parent for key in ("MNESIA_DIR", "PID_FILE", "log.file")]
-    own = ("/var/lib/rabbitmq", "/var/log/rabbitmq")
-    return _make_folders([path for path in paths if not any(map(path.is_relative_to, own))], 0o777)
+    values = {key: setting.value for key, setting in read_settings(files).values.items()}
+    for variable in ("MNESIA_BASE", "MNESIA_DIR", "LOG_BASE", "PID_FILE"):
+        values[variable], _ = get_variable(variable, files, files.environment)
+
+    folders = [PurePosixPath(values.get(key, "")) for key in ("MNESIA_BASE", "LOG_BASE", "log.dir")]
+    folders += [PurePosixPath(values.get(key, "")).parent for key in ("MNESIA_DIR", "PID_FILE", "log.file")]
+    return _make_folders([folder for folder in folders if not _is_owned_by_broker(folder)], _WORLD_WRITABLE)
 
 
-def _make_folders(paths: Sequence[PurePosixPath], mode: int) -> Iterator[ConfigFile]:
-    for target in dict.fromkeys(re.sub(r"^/var/run\b", "/run", str(path)) for path in paths if path.is_absolute()):
+def _is_owned_by_broker(folder: PurePosixPath) -> bool:
+    return any(folder.is_relative_to(broker_folder) for broker_folder in _BROKER_FOLDERS)
+
+
+def _make_folders(folders: Sequence[PurePosixPath], mode: int) -> Iterator[ConfigFile]:
+    targets = [_VAR_RUN.sub("/run", str(folder)) for folder in folders if folder.is_absolute()]
+    for target in dict.fromkeys(targets):
         if target not in _EXISTING_FOLDERS and "$" not in target:
             yield make_file(f"{target}/", "", mode)
 
 
 def find_export(layout: Layout, stated: str, brokers: Sequence[Sequence[ConfigFile]]) -> tuple[Export | None, str]:
     """Return the definitions that no setting loads at boot, and the RabbitMQ version that any definitions state."""
-    folder, loaded = layout.listing.folder, [file for files in brokers for file in find_boot_definitions(files)]
-    loose = (path for path in layout.list_loose_files().values() if path.suffix not in (".pem", ".key"))
-    paths = [folder / stated] if stated else [path for path in loose if is_export(path)]
-    exports = {file.content: file for file in (read_file(path, "") for path in reversed(paths))}
-    others = [file for content, file in exports.items() if all(content != one.content for one in loaded)]
-    if len(others) > 1:
-        got = ", ".join(sorted(str(file.origin.relative_to(folder)) for file in others))
-        raise UserInputError("definitions exports", got, "one", "name it in rmqha.yaml, as definitions: FILE")
-    versions = []
-    for file in (*others, *loaded):
+    loaded_files = [file for files in brokers for file in find_boot_definitions(files)]
+    loaded_contents = {file.content for file in loaded_files}
+    exports = [file for file in _read_exports(layout, stated) if file.content not in loaded_contents]
+    if len(exports) > 1:
+        names = sorted(str(file.origin.relative_to(layout.listing.folder)) for file in exports)
+        remedy = "name it in rmqha.yaml, as definitions: FILE"
+        raise UserInputError("definitions exports", ", ".join(names), "one", remedy)
+
+    export = None
+    version = ""
+    if exports:
+        [file] = exports
+        export = Export(name=file.name, origin=file.origin, target="", content=file.content, mode=file.mode)
         try:
-            body = parse_definitions(file)
+            version = _read_version(file)
         except (ValueError, RecursionError):
-            if file in loaded:  # the lints report it
-                continue
             raise UserInputError(str(file.origin), "invalid JSON", "a definitions export", "export it again") from None
-        versions += [body.get("rabbitmq_version") or body.get("rabbit_version")] if isinstance(body, dict) else []
-    numbers = (found[0] for version in versions if (found := re.match(r"\d+\.\d+(?:\.\d+)?", str(version))))
-    export = next((Export(file.name, file.origin, "", file.content, file.mode) for file in others), None)
-    return export, next(numbers, "")
+
+    for file in loaded_files:
+        with contextlib.suppress(ValueError, RecursionError):  # the lints report these files
+            loaded_version = _read_version(file)
+            version = version or loaded_version
+    return export, version
+
+
+def _read_exports(layout: Layout, stated: str) -> list[ConfigFile]:
+    """Return the stated export, or else all in the folder. Of identical ones, only the first is returned."""
+    if stated:
+        return [read_file(layout.listing.folder / stated, "")]
+    files_by_content = {}
+    for path in reversed(layout.list_loose_files().values()):
+        if path.suffix not in (".pem", ".key") and is_export(path):
+            file = read_file(path, "")
+            files_by_content[file.content] = file
+    return list(files_by_content.values())
+
+
+def _read_version(file: ConfigFile) -> str:
+    """Return the version of the broker that exported the definitions, or ""."""
+    definitions = parse_definitions(file)
+    if not isinstance(definitions, dict):
+        return ""
+    version = definitions.get("rabbitmq_version") or definitions.get("rabbit_version")
+    number = _VERSION_NUMBER.match(str(version))
+    return number[0] if number else ""

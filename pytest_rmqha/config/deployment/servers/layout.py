@@ -1,9 +1,14 @@
-"""Finds the programs' main files in a folder of server files, and tells each host's files from the shared ones."""
+"""Finds the programs' main files in a folder of server files, and tells each host's files from the shared ones.
+
+A main file is one that a program reads without being told to. Its *kind* is its standard name, and its *root* is the
+folder of the host: ``lb1/etc/haproxy/haproxy.cfg`` has the kind ``haproxy.cfg`` and the root ``lb1``. In a flat folder,
+a *tag* in the name may state the host instead, as ``lb1`` does in ``keepalived-lb1.conf``.
+"""
 
 from __future__ import annotations
 
 import re
-from collections.abc import Collection, Iterator, Sequence
+from collections.abc import Collection, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path, PurePosixPath
 
@@ -12,41 +17,63 @@ from pytest_rmqha.config.deployment.problems import Problems
 from pytest_rmqha.config.source.config_file import BALANCER_TARGETS, BROKER_TARGETS
 from pytest_rmqha.errors import UserInputError
 
-HAPROXY_CFG, KEEPALIVED_CONF, NGINX_CONF, DROP_IN = "haproxy.cfg", "keepalived.conf", "nginx.conf", "conf.d"
+HAPROXY_CFG = "haproxy.cfg"
+KEEPALIVED_CONF = "keepalived.conf"
+NGINX_CONF = "nginx.conf"
+DROP_IN = "conf.d"
 MAIN_FILES = {**BROKER_TARGETS, **BALANCER_TARGETS, NGINX_CONF: "/etc/nginx/nginx.conf"}
-del MAIN_FILES["definitions.json"]
+"""The standard path of each kind."""
+del MAIN_FILES["definitions.json"]  # a broker reads it only if a setting names it
 BROKER_KINDS = frozenset({*BROKER_TARGETS, DROP_IN})
+PROXY_KINDS = frozenset({HAPROXY_CFG, KEEPALIVED_CONF, NGINX_CONF})
 PROGRAMS = ("rabbitmq", "haproxy", "keepalived", "nginx")
-_SHARED = re.compile(r"(?:conf|config|configs|configuration|cfg|files|common|shared|all|etc|templates)?", re.IGNORECASE)
+_KIND_BY_PROXY = {"haproxy": HAPROXY_CFG, "keepalived": KEEPALIVED_CONF}
 _SIGNS_OF_ETC = ("passwd", "fstab", "os-release", "nsswitch.conf")
-_RENAMED = re.compile(
-    r"(?:(.+?)[-_.])??(haproxy|keepalived|rabbitmq-env|rabbitmq|advanced)[-_.]?(.*?)\.(cfg|config|conf)(?:[-_.](.+))?"
+
+_GENERIC_FOLDER = re.compile(
+    r"(?:conf|config|configs|configuration|cfg|files|common|shared|all|etc|templates)?", re.IGNORECASE
 )
-_NOT_IN_USE = re.compile(
+"""Matches ``config``, or the empty name of the top level. Any other folder is taken to be named after a host."""
+_TAGGED_NAME = re.compile(
+    r"(?:(?P<before>.+?)[-_.])??"  # lb1-haproxy.cfg
+    r"(?P<program>haproxy|keepalived|rabbitmq-env|rabbitmq|advanced)"
+    r"[-_.]?(?P<middle>.*?)"  # haproxy-lb1.cfg
+    r"\.(?P<suffix>cfg|config|conf)"
+    r"(?:[-_.](?P<after>.+))?"  # haproxy.cfg.lb1
+)
+"""Matches the name of a main file with a tag, which may be in one of three positions."""
+_UNUSED_NAME = re.compile(
     r"(?:.*[-_.])?(?:bak|bk|orig|old|new|save|rpm\w+|dpkg.*|ucf.*|example|sample|dist|default|j2|jinja2?|erb|epp"
     r"|te?mpl(?:ate)?|tpl|md|\d{4}[-\d]{2,})\d*",
     re.IGNORECASE,
 )
+"""Matches ``bak2``, ``haproxy.cfg.rpmsave`` or ``2024-01-31``. Such a tag marks a copy or a template, not a host."""
 _UNUSED_FOLDER = re.compile(
     r".*\.d|(?:.*[-_.])?(?:bak|old|orig)|backups|archive|examples?|samples?|docs?", re.IGNORECASE
 )
-_FOLDER = "(?:rabbitmq|haproxy|keepalived)"
-_NEEDED = re.compile(rf"(?:^|/)(?:{'|'.join(MAIN_FILES)}|etc/{_FOLDER}|{_FOLDER}/conf\.d(?:/[^/]+)?)$")
-_IDENTITY = re.compile(r"^[ \t]*(?:state|priority|unicast_src_ip)[ \t]+(\S+)", re.MULTILINE)
-_CONTENT = {
-    HAPROXY_CFG: r"^[ \t]*(?:listen|backend)\s",
-    KEEPALIVED_CONF: r"^[ \t]*vrrp_instance\s",
-    "rabbitmq.conf": r"^[ \t]*[a-z]\w+[._][\w.]+\s*=",
-    "rabbitmq.config": r"\{\s*rabbit\s*,",
-    "advanced.config": r"^[ \t]*\[",
-    "rabbitmq-env.conf": r"^[ \t]*(?:export\s+)?[A-Z_]+=",
+"""Matches ``lb1.old``, ``examples`` or ``rsyslog.d``, whose files only have the names of main files."""
+_PACKAGE_FOLDER = re.compile(r"(?:^|/)(?:usr/share|var/lib)/")
+"""Matches ``mq1/usr/share/``, where packages keep their examples and their data."""
+_PROGRAM_FOLDER = "(?:rabbitmq|haproxy|keepalived)"
+_MAIN_FILE_NAME = "|".join(MAIN_FILES)
+_NEEDED_PATH = re.compile(rf"(?:^|/)(?:{_MAIN_FILE_NAME}|etc/{_PROGRAM_FOLDER}|{_PROGRAM_FOLDER}/conf\.d(?:/[^/]+)?)$")
+"""Matches ``lb1/haproxy.cfg``, ``etc/haproxy`` or ``rabbitmq/conf.d/10.conf``, without which a run would mislead."""
+_VRRP_IDENTITY = re.compile(r"^[ \t]*(?:state|priority|unicast_src_ip)[ \t]+(\S+)", re.MULTILINE)
+"""Captures the value in ``priority 100``. These are the settings in which the hosts of a keepalived pair differ."""
+_TYPICAL_CONTENT = {
+    HAPROXY_CFG: r"^[ \t]*(?:listen|backend)\s",  # backend brokers
+    KEEPALIVED_CONF: r"^[ \t]*vrrp_instance\s",  # vrrp_instance VI_1
+    "rabbitmq.conf": r"^[ \t]*[a-z]\w+[._][\w.]+\s*=",  # listeners.tcp.default =
+    "rabbitmq.config": r"\{\s*rabbit\s*,",  # {rabbit,
+    "advanced.config": r"^[ \t]*\[",  # the start of an Erlang list
+    "rabbitmq-env.conf": r"^[ \t]*(?:export\s+)?[A-Z_]+=",  # NODENAME=
 }
 """What a file with an unusual name must contain to count as a main file."""
 
 
 @dataclass
 class Place:
-    """The files of one host, or the shared ones. ``main`` holds the main files by their standard names."""
+    """The files of one host, or the shared ones: the folders that hold them, and the main file of each kind."""
 
     roots: list[str] = field(default_factory=list)
     main: dict[str, Path] = field(default_factory=dict)
@@ -54,37 +81,67 @@ class Place:
 
 @dataclass
 class Layout:
-    """The places of a folder. ``copies`` are the prefixes of the paths that lie in a copy of ``/etc``."""
+    """The places of a folder. ``etc_copies`` are the copies of a host's ``/etc``, as prefixes such as ``mq1/etc/``."""
 
     listing: Listing
-    copies: tuple[str, ...]
-    shared: Place = field(default_factory=lambda: Place([""]))
+    etc_copies: tuple[str, ...]
+    shared: Place = field(default_factory=lambda: Place(roots=[""]))
     hosts: dict[str, Place] = field(default_factory=dict)
+
+    @property
+    def places(self) -> list[Place]:
+        return [self.shared, *self.hosts.values()]
+
+    @property
+    def kinds(self) -> set[str]:
+        """Return the kinds of main file that any place has."""
+        return {kind for place in self.places for kind in place.main}
 
     def list_loose_files(self) -> dict[str, Path]:
         """Return the files that someone put here on purpose, unlike the rest of a copy of ``/etc``."""
-        own = tuple(f"{copy}{program}/" for copy in self.copies for program in PROGRAMS)
-        files = self.listing.files.items()
-        return {name: path for name, path in files if name.startswith(own) or not name.startswith(self.copies)}
+        program_folders = tuple(f"{etc}{program}/" for etc in self.etc_copies for program in PROGRAMS)
+        return {
+            name: path
+            for name, path in self.listing.files.items()
+            if name.startswith(program_folders) or not name.startswith(self.etc_copies)
+        }
+
+    def share_broker_files(self, host: str) -> None:
+        """Make one host's folders and RabbitMQ files those of all hosts."""
+        place = self.hosts[host]
+        self.shared.main.update({kind: path for kind, path in place.main.items() if kind in BROKER_KINDS})
+        self.shared.roots += place.roots
+        place.roots = []
 
     def build_layers(self, host: str) -> list[dict[str, Path]]:
         """Return the shared files and then the host's own, keyed as ``Tree`` expects."""
-        private = tuple(f"{root}/" for place in self.hosts.values() for root in place.roots)
-        own = self.hosts.get(host) or Place([f"{root}/{host}".lstrip("/") for root in self.shared.roots if host])
-        layers = []
-        for place in (self.shared, own):
-            layer: dict[str, Path] = {}
-            for root in place.roots:
-                start = f"{root}/" if root else ""
-                level = "etc/" if start in self.copies else ""
-                below = self.listing.select_below(root).items()
-                layer |= {level + k: p for k, p in below if place is own or not (start + k).startswith(private)}
-            layers.append(layer | {MAIN_FILES[k][1:]: path for k, path in place.main.items() if k in MAIN_FILES})
-        return layers
+        if host in self.hosts:
+            own_place = self.hosts[host]
+        elif host:  # it may have a folder without a main file, for example with certificates
+            own_place = Place(roots=[f"{root}/{host}".lstrip("/") for root in self.shared.roots])
+        else:
+            own_place = Place()
+        host_folders = tuple(f"{root}/" for place in self.hosts.values() for root in place.roots)
+        return [self._build_layer(self.shared, excluded=host_folders), self._build_layer(own_place, excluded=())]
+
+    def _build_layer(self, place: Place, excluded: tuple[str, ...]) -> dict[str, Path]:
+        layer = {}
+        for root in place.roots:
+            root_prefix = f"{root}/" if root else ""
+            target_prefix = "etc/" if root_prefix in self.etc_copies else ""
+            for name, path in self.listing.select_below(root).items():
+                if not (root_prefix + name).startswith(excluded):
+                    layer[target_prefix + name] = path
+        for kind, path in place.main.items():
+            if kind in MAIN_FILES:
+                layer[MAIN_FILES[kind].removeprefix("/")] = path
+        return layer
 
 
 @dataclass(frozen=True)
 class _MainFile:
+    """A main file. ``name`` is its path in the listing, and ``path`` the real file."""
+
     name: str
     path: Path
     root: str
@@ -94,101 +151,179 @@ class _MainFile:
 
 def read_layout(listing: Listing, ignored: Collection[str], problems: Problems) -> Layout:
     """Assign each main file to a host or to all of them. ``ignored`` names the hosts to leave out."""
-    layout = Layout(listing, _find_copies(listing))
-    loose = layout.list_loose_files()
-    found = [one for name, path in loose.items() if (one := _recognise(name, path))]
-    roots = {one.root for one in found} | {
-        copy.removesuffix("/").removesuffix("etc").rstrip("/") for copy in layout.copies
-    }
-    for root in sorted(roots):
-        name = PurePosixPath(root).name
-        is_shared = _SHARED.fullmatch(name) or any(other.startswith(f"{root}/") for other in roots)
-        place = layout.shared if is_shared else layout.hosts.setdefault(name, Place())
-        place.roots += [root] * (root not in place.roots)
-        here = [one for one in found if one.root == root]
-        for host, one in _assign(here, is_shared=bool(is_shared)):
-            owner = layout.hosts.setdefault(host, Place()) if host else place
-            first = owner.main.setdefault(one.kind, one.path)
-            if one.kind != DROP_IN and (host or name) not in ignored and read_head(first) != read_head(one.path):
-                got = f"{first.relative_to(listing.folder)} and {one.name}"
-                remedy = "name the folder of one environment, with a sub-folder for each host"
-                problems.add(UserInputError(f"{one.kind} in {listing.folder}", got, "one for each host", remedy))
+    layout = Layout(listing, _find_etc_copies(listing))
+    files_by_root: dict[str, list[_MainFile]] = {}
+    for etc in layout.etc_copies:  # a host exists even if it has no main file
+        root = etc.removesuffix("etc/").rstrip("/")
+        files_by_root[root] = []
+    for name, path in layout.list_loose_files().items():
+        if file := _recognise(name, path):
+            files_by_root.setdefault(file.root, []).append(file)
+
+    for root in sorted(files_by_root):
+        has_generic_name = _GENERIC_FOLDER.fullmatch(PurePosixPath(root).name) is not None
+        holds_other_roots = any(other.startswith(f"{root}/") for other in files_by_root)
+        is_shared = has_generic_name or holds_other_roots
+        _add_root(layout, root, files_by_root[root], ignored, problems, is_shared=is_shared)
+
     for name in listing.broken:
-        if _NEEDED.search(name):
+        if _NEEDED_PATH.search(name):
             remedy = "copy the file itself, for example with cp -L or rsync -L"
             got = "a link that is broken or leads out of the folder"
             problems.add(UserInputError(str(listing.folder / name), got, "a file in the folder", remedy), decisive=True)
     return layout
 
 
+def _add_root(
+    layout: Layout,
+    root: str,
+    files: Sequence[_MainFile],
+    ignored: Collection[str],
+    problems: Problems,
+    *,
+    is_shared: bool,
+) -> None:
+    """Add a root and its main files to their places. Report a file that contradicts one that is already there."""
+    folder = layout.listing.folder
+    root_name = PurePosixPath(root).name
+    root_place = layout.shared if is_shared else layout.hosts.setdefault(root_name, Place())
+    if root not in root_place.roots:
+        root_place.roots.append(root)
+
+    for file in files:
+        host = _choose_host(file, files, is_shared=is_shared)
+        if host is None:
+            continue
+        place = layout.hosts.setdefault(host, Place()) if host else root_place
+        first_path = place.main.setdefault(file.kind, file.path)
+        is_ignored = (host or root_name) in ignored
+        if file.kind != DROP_IN and not is_ignored and read_head(first_path) != read_head(file.path):
+            got = f"{first_path.relative_to(folder)} and {file.name}"
+            remedy = "name the folder of one environment, with a sub-folder for each host"
+            problems.add(UserInputError(f"{file.kind} in {folder}", got, "one for each host", remedy))
+
+
 def is_backup(name: str) -> bool:
     """Return whether a part of a path marks it as an old copy or an example."""
-    return any(_NOT_IN_USE.fullmatch(p) or _UNUSED_FOLDER.fullmatch(p) or "backup" in p for p in name.split("/"))
+    parts = name.split("/")
+    return "backup" in name or _has_unused_folder(parts) or any(_UNUSED_NAME.fullmatch(part) for part in parts)
 
 
 def is_main_name(name: str) -> bool:
     """Return whether a path looks like that of a main file, for a file whose content is not at hand."""
-    *parts, base = name.split("/")
-    is_unused = any(map(_UNUSED_FOLDER.fullmatch, parts)) or _NOT_IN_USE.fullmatch(base)
-    return bool(_NEEDED.search(name) or _RENAMED.fullmatch(base)) and (parts[-1:] == [DROP_IN] or not is_unused)
+    *folders, file_name = name.split("/")
+    if not _NEEDED_PATH.search(name) and not _TAGGED_NAME.fullmatch(file_name):
+        return False
+    if folders and folders[-1] == DROP_IN:
+        return True
+    return not _has_unused_folder(folders) and not _UNUSED_NAME.fullmatch(file_name)
 
 
-def _find_copies(listing: Listing) -> tuple[str, ...]:
-    found = set()
+def _has_unused_folder(folders: Sequence[str]) -> bool:
+    return any(_UNUSED_FOLDER.fullmatch(folder) for folder in folders)
+
+
+def _find_etc_copies(listing: Listing) -> tuple[str, ...]:
+    """Return the folders that are named etc, or that hold the typical files of one."""
+    prefixes = set()
     for name in listing.files:
-        parts = name.split("/")
-        if "etc" in parts[:-1]:
-            found.add("".join(f"{part}/" for part in parts[: parts.index("etc") + 1]))
-        elif parts[-1] in _SIGNS_OF_ETC and name.removesuffix(parts[-1]) + "group" in listing.files:
-            found.add(name.removesuffix(parts[-1]))
-    # An etc/ that holds the main files directly is just a folder of the user's.
-    found -= {copy for copy in found if any(copy + name in listing.files for name in (HAPROXY_CFG, "rabbitmq.conf"))}
-    return tuple(sorted(copy for copy in found if not copy.endswith("usr/local/etc/")))
+        *folders, file_name = name.split("/")
+        parent_prefix = name.removesuffix(file_name)
+        if "etc" in folders:
+            prefixes.add("/".join(folders[: folders.index("etc") + 1]) + "/")
+        elif file_name in _SIGNS_OF_ETC and f"{parent_prefix}group" in listing.files:
+            prefixes.add(parent_prefix)
+
+    copies = []
+    for prefix in sorted(prefixes):
+        # An etc/ that holds the main files directly is just a folder of the user's.
+        holds_main_file = any(prefix + name in listing.files for name in (HAPROXY_CFG, "rabbitmq.conf"))
+        if not holds_main_file and not prefix.endswith("usr/local/etc/"):
+            copies.append(prefix)
+    return tuple(copies)
 
 
 def _recognise(name: str, path: Path) -> _MainFile | None:
-    *parts, base = name.split("/")
-    kind, tag = base, ""
-    if parts[-1:] == [DROP_IN]:
-        if not (base.endswith(".conf") and re.search(_CONTENT["rabbitmq.conf"], read_head(path), re.MULTILINE)):
+    """Return the file as a main file, or None if it is another file or is not in use."""
+    *folders, file_name = name.split("/")
+    tag = ""
+    if folders and folders[-1] == DROP_IN:
+        if not file_name.endswith(".conf") or not _has_typical_content(path, "rabbitmq.conf"):
             return None
-        kind, parts = DROP_IN, parts[:-1]
-    elif base not in MAIN_FILES:
-        renamed = _RENAMED.fullmatch(base.lower().removesuffix(".txt"))
-        if renamed is None or base.endswith("~"):
+        kind = DROP_IN
+        folders.pop()
+    elif file_name in MAIN_FILES:
+        kind = file_name
+    else:
+        kind, tag = _parse_tagged_name(file_name)
+        if not _has_typical_content(path, kind):
             return None
-        before, program, middle, ending, after = renamed.groups("")
-        kind = {"haproxy": HAPROXY_CFG, "keepalived": KEEPALIVED_CONF}.get(program, f"{program}.{ending}")
-        tag = after or middle or before
-        is_unused = any(map(_NOT_IN_USE.fullmatch, (before, middle, after)))
-        if is_unused or kind not in _CONTENT or not re.search(_CONTENT[kind], read_head(path), re.MULTILINE):
-            return None
-    if any(map(_UNUSED_FOLDER.fullmatch, parts)) or re.search(r"(?:^|/)(?:usr/share|var/lib)/", name):
+
+    if _has_unused_folder(folders) or _PACKAGE_FOLDER.search(name):
         return None
-    for level in (PROGRAMS, ("etc",), ("local",), ("usr",)):
-        parts = parts[:-1] if parts[-1:] and parts[-1].lower() in level else parts
-    if len(parts) > 1 and _SHARED.fullmatch(parts[-1]):  # lb1/conf/haproxy.cfg
-        parts = parts[:-2] if parts[-2].lower() in PROGRAMS else parts[:-1]
-    return _MainFile(name, path, "/".join(parts), kind, tag)
+    return _MainFile(name=name, path=path, root=_find_root(folders), kind=kind, tag=tag)
 
 
-def _assign(files: Sequence[_MainFile], *, is_shared: bool) -> Iterator[tuple[str, _MainFile]]:
-    """Yield each file that is in use, with the host that its name states, as in ``keepalived-lb1.conf``."""
-    for one in files:
-        same = [other for other in files if other.kind == one.kind]
-        plain = next((other for other in same if not other.tag), None)
-        partners = [other for other in same if is_shared and plain and _is_partner(other, plain)]
-        if len(same) == 1 or (not one.tag and len(partners) != 1):
-            yield "", one
-        elif not one.tag:
-            yield "lb", one
-        elif plain is None or one in partners or (is_shared and sum(other.tag == one.tag for other in files) > 1):
-            prefix = "rabbitmq" if one.kind in BROKER_KINDS else "lb"
-            yield prefix * one.tag.isdecimal() + one.tag, one
+def _parse_tagged_name(file_name: str) -> tuple[str, str]:
+    """Return the kind and the tag. Both are empty for the name of another file, or of a backup."""
+    match = _TAGGED_NAME.fullmatch(file_name.lower().removesuffix(".txt"))
+    if match is None or file_name.endswith("~"):
+        return "", ""
+    tags = [tag for tag in match.group("after", "middle", "before") if tag]
+    if any(_UNUSED_NAME.fullmatch(tag) for tag in tags):
+        return "", ""
+
+    program, suffix = match.group("program", "suffix")
+    kind = _KIND_BY_PROXY.get(program, f"{program}.{suffix}")
+    tag = tags[0] if tags else ""
+    return kind, tag
 
 
-def _is_partner(one: _MainFile, other: _MainFile) -> bool:
-    """Return whether two keepalived files are for different hosts. ``keepalived.conf.backup`` may also be an old copy."""
-    if one.kind != KEEPALIVED_CONF or "etc/" in one.name:
+def _has_typical_content(path: Path, kind: str) -> bool:
+    return kind in _TYPICAL_CONTENT and re.search(_TYPICAL_CONTENT[kind], read_head(path), re.MULTILINE) is not None
+
+
+def _find_root(folders: Sequence[str]) -> str:
+    """Return the folders above a main file, without those that are part of its path on the host."""
+    root = list(folders)
+    for standard_names in (PROGRAMS, ("etc",), ("local",), ("usr",)):  # lb1/usr/local/etc/haproxy, from its end
+        if root and root[-1].lower() in standard_names:
+            root.pop()
+    if len(root) > 1 and _GENERIC_FOLDER.fullmatch(root[-1]):  # lb1/conf
+        root.pop()
+        if root[-1].lower() in PROGRAMS:  # lb1/haproxy/conf
+            root.pop()
+    return "/".join(root)
+
+
+def _choose_host(file: _MainFile, root_files: Sequence[_MainFile], *, is_shared: bool) -> str | None:
+    """Return the host that a file's name implies, "" if its root decides, or None if it is an unused variant."""
+    same_kind = [other for other in root_files if other.kind == file.kind]
+    if len(same_kind) == 1:
+        return ""
+
+    untagged = [other for other in same_kind if not other.tag]
+    partners = []
+    if is_shared and untagged:
+        partners = [other for other in same_kind if _is_partner(other, untagged[0])]
+    if not file.tag:  # beside its one partner, it belongs to a host that nothing names
+        return "lb" if len(partners) == 1 else ""
+
+    # Beside an untagged file, it takes further evidence that a tag names a host.
+    tag_recurs = is_shared and any(other.tag == file.tag for other in root_files if other is not file)
+    if untagged and file not in partners and not tag_recurs:
+        return None
+    if file.tag.isdecimal():
+        prefix = "rabbitmq" if file.kind in BROKER_KINDS else "lb"
+        return prefix + file.tag
+    return file.tag
+
+
+def _is_partner(file: _MainFile, other: _MainFile) -> bool:
+    """Return whether two keepalived files are for different hosts.
+
+    The name does not tell: ``keepalived.conf.backup`` may be for the standby host, or may be an old copy.
+    """
+    if file.kind != KEEPALIVED_CONF or "etc/" in file.name:
         return False
-    return _IDENTITY.findall(read_head(one.path)) != _IDENTITY.findall(read_head(other.path))
+    return _VRRP_IDENTITY.findall(read_head(file.path)) != _VRRP_IDENTITY.findall(read_head(other.path))

@@ -2,156 +2,269 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Sequence
+from collections import defaultdict
+from collections.abc import Mapping, Sequence
 
 from pytest_rmqha.config.deployment.network import (
     DEFAULT_INTERFACE,
+    GATEWAY_OCTET,
     AddressPool,
     find_interface,
     is_host_address,
+    is_in_block,
     list_vips,
 )
-from pytest_rmqha.config.deployment.overrides import FILE_NAME, HostOverride
+from pytest_rmqha.config.deployment.overrides import FILE_NAME
 from pytest_rmqha.config.deployment.servers.files import NONLOCAL_BIND
-from pytest_rmqha.config.deployment.servers.members import DraftMember, Members, split_address
+from pytest_rmqha.config.deployment.servers.members import DraftMember, Members, choose_address, find_member
+from pytest_rmqha.config.deployment.servers.upstreams import split_address
 from pytest_rmqha.config.haproxy.binds import DEFAULT_AMQP_PORTS, read_binds
 from pytest_rmqha.config.keepalived.vrrp import is_ipv4
-from pytest_rmqha.config.rabbitmq.listeners import LOOPBACK, amqp_ports
+from pytest_rmqha.config.rabbitmq.listeners import LOOPBACK
+from pytest_rmqha.config.source.config_file import ConfigFile
 from pytest_rmqha.errors import UserInputError
-from pytest_rmqha.topology import HostSpec, ServiceEndpoint
+from pytest_rmqha.topology import HostSpec
 
 NOWHERE = "198.19.255.254"
 """The address of the servers that a proxy names but that are not part of the stack."""
-_LOCALHOST = "127.0.0.1 localhost\n"
+_DEFAULT_HOSTS_FILE = "127.0.0.1 localhost\n"
 
 
 class ServerNetwork:
     """The network of the members. Creating it gives each of them an address."""
 
     def __init__(self, members: Members) -> None:
-        self.members, self.problems, self.notes = members, members.problems, members.notes
-        self.everyone = [*members.brokers, *members.proxies]
-        for member in self.everyone:  # it may have got further names since it was created
-            member.address = member.address or members.find_stated_address(member)
-        self._vips = list_vips(one for proxy in members.proxies for one in proxy.statements)
+        self.members = members
+        self.problems = members.problems
+        self.notes = members.notes
+        for member in members.everyone:
+            if not member.address:  # it may have got further names since it was created
+                member.address = members.find_stated_address(member)
+
+        self._vips: dict[str, int | None] = {}  # with their prefix lengths
+        for proxy in members.proxies:
+            self._vips.update(list_vips(proxy.vrrp_statements))
         self.vip = self._choose_vip()
-        self._locate_proxies()
-        known = filter(is_host_address, (self.vip or "", *(member.address for member in self.everyone), *self._vips))
-        reserved = (*members.addresses.values(), *self._list_mentioned_addresses())
-        self.pool = AddressPool({address: self._vips.get(address) for address in known}, reserved)
-        self.gateway = self.pool.take(1)
-        self._allocate()
+
+        for proxy in members.proxies:
+            self._locate_proxy(proxy)
+        self.pool = self._create_pool()
+        self.gateway = self.pool.take(GATEWAY_OCTET)
+        self._allocate_missing_addresses()
 
     def _list_bound(self, proxy: DraftMember, *, only_amqp: bool = False) -> list[str]:
-        ways = [ServiceEndpoint(port) for port in amqp_ports(broker.files for broker in self.members.brokers)]
-        binds = read_binds(proxy.files, proxy.files.environment)
-        hosts = (one.host for one in binds if not only_amqp or one.find_route(ways, DEFAULT_AMQP_PORTS))
-        return [self.members.addresses.get(host, host) for host in hosts]
+        """Return the addresses that HAProxy binds, and the names that it binds and no hosts file resolves."""
+        listeners = self.members.list_amqp_listeners()
+        binds = list(read_binds(proxy.files, proxy.files.environment))
+        if only_amqp:
+            binds = [bind for bind in binds if bind.find_route(listeners, DEFAULT_AMQP_PORTS)]
+        return [self.members.resolve(bind.host) for bind in binds]
 
     def _choose_vip(self) -> str | None:
-        stated, usable = self.members.overrides.vip, [vip for vip in self._vips if is_host_address(vip)]
-        if stated and stated not in usable:
-            expected = f"an address that keepalived manages ({', '.join(usable) or 'there is none'})"
-            what = f"vip in {self.members.overrides.locate('vip')}"
-            self.problems.add(UserInputError(what, stated, expected, "correct it, or remove it"))
-        elif not usable and any(proxy.statements for proxy in self.members.proxies):
-            got, remedy = ", ".join(self._vips) or "none", "write the address that the servers use"
-            self.problems.add(UserInputError("virtual_ipaddress in keepalived.conf", got, "an IPv4 address", remedy))
-        bound = {host for proxy in self.members.proxies for host in self._list_bound(proxy, only_amqp=True)}
-        candidates = [stated] if stated in usable else [vip for vip in usable if vip in bound] or usable
-        if len(candidates) > 1:
-            others = ", ".join(candidates[1:])
-            self.notes.assume(f"Clients use the VIP {candidates[0]}, not {others}; vip in {FILE_NAME} chooses.")
-        return next(iter(candidates), None)
-
-    def _list_peers(self, proxy: DraftMember) -> list[str]:
-        return [one.words[0] for one in proxy.statements if one.block[1:] == ("unicast_peer",)]
-
-    def _locate_proxies(self) -> None:
-        """Take a proxy's address from its broker, from what only its partners name as a peer, or from what only it binds."""
-        proxies = self.members.proxies
-        for proxy in proxies:
-            beside = next((broker for broker in self.members.brokers if any(map(broker.is_called, proxy.names))), None)
-            others = [other for other in proxies if other is not proxy]
-            peers = [peer for other in others for peer in self._list_peers(other)]
-            foreign = {*self._vips, *(a for other in others for a in (other.address, *self._list_bound(other)))}
-            bound = [host for host in self._list_bound(proxy) if host not in foreign]
-            clues = [beside.address if beside else "", proxy.address]
-            clues += [peer for peer in peers if peer not in self._list_peers(proxy)]
-            clues += bound if self._vips else [*self._list_bound(proxy, only_amqp=True), *bound]
-            clues += [peer for peer in peers if peer in self._list_peers(proxy) and len({*peers}) == len(proxies)]
-            taken = {other.address for other in others}
-            proxy.address = next((one for one in clues if is_host_address(one) and one not in taken), proxy.address)
-            if beside is not None:
-                beside.address = proxy.address
-
-    def _list_mentioned_addresses(self) -> Iterator[str]:
+        """Return the stated VIP, or else the first one on which HAProxy accepts AMQP, or else the first one."""
+        usable_vips = [vip for vip in self._vips if is_host_address(vip)]
+        self._check_vips(usable_vips)
+        amqp_addresses = set()
         for proxy in self.members.proxies:
-            yield from (*self._list_peers(proxy), *self._list_bound(proxy))
-            yield from (split_address(one.address)[0] for section in proxy.sections for one in section.servers)
+            amqp_addresses.update(self._list_bound(proxy, only_amqp=True))
 
-    def _allocate(self) -> None:
-        assumed = []
-        for member in self.everyone:
-            if not member.address:
-                address = self.pool.take()
-                assumed.append(f"{member.hostname} {address}")
-                for other in self.everyone:
-                    if other is member or (not other.address and other.name == member.name):
-                        other.address = address
-        if assumed:
-            self.notes.assume(f"No file states these addresses, so they were chosen: {', '.join(assumed)}.")
+        if not usable_vips:
+            return None
+        if self.members.overrides.vip in usable_vips:
+            return self.members.overrides.vip
+        amqp_vips = [vip for vip in usable_vips if vip in amqp_addresses]
+        chosen, *others = amqp_vips or usable_vips
+        if others:
+            self.notes.assume(f"Clients use the VIP {chosen}, not {', '.join(others)}; vip in {FILE_NAME} chooses.")
+        return chosen
+
+    def _check_vips(self, usable_vips: Sequence[str]) -> None:
+        overrides = self.members.overrides
+        if overrides.vip and overrides.vip not in usable_vips:
+            what = f"vip in {overrides.locate('vip')}"
+            choices = ", ".join(usable_vips) or "there is none"
+            expected = f"an address that keepalived manages ({choices})"
+            self.problems.add(UserInputError(what, overrides.vip, expected, "correct it, or remove it"))
+        elif not usable_vips and any(proxy.vrrp_statements for proxy in self.members.proxies):
+            got = ", ".join(self._vips) or "none"
+            remedy = "write the address that the servers use"
+            self.problems.add(UserInputError("virtual_ipaddress in keepalived.conf", got, "an IPv4 address", remedy))
+
+    def _locate_proxy(self, proxy: DraftMember) -> None:
+        """Give a proxy the best address that no other proxy has. A broker on its host gets the same one."""
+        partners = [other for other in self.members.proxies if other is not proxy]
+        broker = self._find_broker_beside(proxy)
+        candidates = [broker.address] if broker else []
+        candidates.append(proxy.address)
+        candidates += self._infer_addresses(proxy, partners)
+
+        if address := choose_address(candidates, taken={partner.address for partner in partners}):
+            proxy.address = address
+        if broker:
+            broker.address = proxy.address
+
+    def _find_broker_beside(self, proxy: DraftMember) -> DraftMember | None:
+        for broker in self.members.brokers:
+            if any(broker.is_called(name) for name in proxy.names):
+                return broker
+        return None
+
+    def _infer_addresses(self, proxy: DraftMember, partners: Sequence[DraftMember]) -> list[str]:
+        """Return the addresses that the proxies' files suggest for one of them, the most likely one first."""
+        own_peers = _list_unicast_peers(proxy)
+        partners_peers = []
+        foreign_addresses = set(self._vips)
+        for partner in partners:
+            partners_peers += _list_unicast_peers(partner)
+            foreign_addresses.add(partner.address)
+            foreign_addresses.update(self._list_bound(partner))
+
+        # A host is normally a peer of its partners, but not of itself.
+        addresses = [peer for peer in partners_peers if peer not in own_peers]
+        if not self._vips:  # then it can only accept clients on its own address
+            addresses += self._list_bound(proxy, only_amqp=True)
+        addresses += [address for address in self._list_bound(proxy) if address not in foreign_addresses]
+        if len(set(partners_peers)) == len(self.members.proxies):  # each file may list all hosts
+            addresses += [peer for peer in partners_peers if peer in own_peers]
+        return addresses
+
+    def _create_pool(self) -> AddressPool:
+        """Return a pool around the known addresses, which avoids every address that a file mentions."""
+        known = [self.vip] if self.vip else []
+        known += [member.address for member in self.members.everyone]
+        known.extend(self._vips)
+        prefix_lengths = {address: self._vips.get(address) for address in known if is_host_address(address)}
+
+        mentioned = list(self.members.addresses.values())
+        for proxy in self.members.proxies:
+            mentioned += _list_unicast_peers(proxy)
+            mentioned += self._list_bound(proxy)
+            for section in proxy.sections:
+                mentioned += [_get_host(server.address) for server in section.servers]
+        return AddressPool(prefix_lengths, mentioned)
+
+    def _allocate_missing_addresses(self) -> None:
+        address_by_name: dict[str, str] = {}  # a broker and a proxy of the same name share a host
+        choices = []
+        for member in self.members.everyone:
+            if member.address:
+                continue
+            if member.name not in address_by_name:
+                address_by_name[member.name] = self.pool.take()
+                choices.append(f"{member.hostname} {address_by_name[member.name]}")
+            member.address = address_by_name[member.name]
+        if choices:
+            self.notes.assume(f"No file states these addresses, so they were chosen: {', '.join(choices)}.")
 
     def build_hosts(self) -> tuple[HostSpec, ...]:
         """Return one host per address. It has the name of its broker, if it has one."""
-        for group in (self.members.brokers, self.members.proxies):
-            for address in {one.address for one in group}:
-                if len(names := [one.name for one in group if one.address == address]) > 1:
-                    remedy = f"state their addresses under hosts in {FILE_NAME}"
-                    self.problems.add(UserInputError(f"address of {' and '.join(names)}", address, "one each", remedy))
-        addresses = dict.fromkeys(member.address for member in self.everyone)
-        strangers = {proxy: self._name_servers(proxy) for proxy in self.members.proxies}
-        groups = ([one for one in self.everyone if one.address == address] for address in addresses)
-        return tuple(self._build_host(group, strangers.get(group[-1], [])) for group in groups)
+        self._report_shared_addresses(self.members.brokers)
+        self._report_shared_addresses(self.members.proxies)
+        unknown_names = {proxy: self._assign_names(proxy) for proxy in self.members.proxies}
 
-    def _name_servers(self, proxy: DraftMember) -> list[str]:
-        """Add the names that HAProxy uses for members as aliases, and return the others, which it must resolve to start."""
-        lines = [words for section in proxy.sections for _, _, words in section.lines]
-        named = [w[2] for w in lines if w[2:] and w[0] in ("server", "peer", "mailer")]
-        named += [
-            w[1] for w in lines if w[1:] and w[0] in ("log", "bind") and w[1] not in ("global", "stdout", "stderr")
-        ]
-        strangers = []
-        for host in dict.fromkeys(split_address(address)[0] for address in named):
-            if member := next((one for one in self.everyone if one.is_called(host)), None):
+        residents_by_address = defaultdict(list)
+        for member in self.members.everyone:
+            residents_by_address[member.address].append(member)
+        return tuple(self._build_host(residents, unknown_names) for residents in residents_by_address.values())
+
+    def _report_shared_addresses(self, group: Sequence[DraftMember]) -> None:
+        for address in {member.address for member in group}:
+            names = [member.name for member in group if member.address == address]
+            if len(names) > 1:
+                remedy = f"state their addresses under hosts in {FILE_NAME}"
+                self.problems.add(UserInputError(f"address of {' and '.join(names)}", address, "one each", remedy))
+
+    def _assign_names(self, proxy: DraftMember) -> list[str]:
+        """Make the names in HAProxy's files aliases of their members, and return those that are no member's."""
+        unknown_names = []
+        for host in dict.fromkeys(_list_hosts_to_resolve(proxy)):
+            if member := find_member(host, self.members.everyone):
                 member.aliases.append(host)
             elif host and not is_ipv4(host) and not host.startswith(LOOPBACK):
-                strangers.append(host)
-        return strangers
+                unknown_names.append(host)
+        return unknown_names
 
-    def _build_host(self, group: Sequence[DraftMember], strangers: Sequence[str]) -> HostSpec:
-        first, last = group[0], group[-1]
-        file = last.tree.read_system_file("/etc/hosts") or first.tree.read_system_file("/etc/hosts")
+    def _build_host(self, residents: Sequence[DraftMember], unknown_names: Mapping[DraftMember, list[str]]) -> HostSpec:
+        """Return the host of a broker and a proxy, in this order. A single resident plays both parts."""
+        broker = residents[0]
+        proxy = residents[-1]
+        names_to_resolve = unknown_names.get(proxy, [])
+        own_hosts_file = proxy.tree.read_system_file("/etc/hosts") or broker.tree.read_system_file("/etc/hosts")
+        hosts_file = self._complete_hosts_file(own_hosts_file, proxy, names_to_resolve)
+        nonlocal_bind = self._choose_nonlocal_bind(proxy, names_to_resolve)
+
+        names = dict.fromkeys(name for member in residents for name in member.names)
+        valid_names = [name for name in names if name.isascii() and " " not in name]
+        return HostSpec(
+            name=broker.hostname,
+            address=broker.address,
+            interface=self._find_interface(proxy, residents),
+            aliases=tuple(name for name in valid_names if name != broker.hostname),
+            hosts_file=hosts_file,
+            sysctls=((NONLOCAL_BIND, nonlocal_bind),) if nonlocal_bind else (),
+        )
+
+    def _complete_hosts_file(self, file: ConfigFile | None, proxy: DraftMember, unknown_names: Sequence[str]) -> str:
+        """Return the text of a hosts file that has all of these names, because HAProxy does not start otherwise."""
         text = "".join(f"{line}\n" for line in file.lines) if file else ""
-        bound = self._list_bound(last)
-        for name in (name for name in strangers if name not in text.split()):
-            address = self.members.addresses.get(name) or ((self.vip or last.address) if name in bound else NOWHERE)
-            text = f"{text or _LOCALHOST}{address} {name}\n"
+        if unknown_names and not text:
+            text = _DEFAULT_HOSTS_FILE
+        bound = self._list_bound(proxy)
+        for name in unknown_names:
+            if name in text.split():
+                continue
+            if name in self.members.addresses:
+                address = self.members.addresses[name]
+            elif name in bound:
+                address = self.vip or proxy.address
+            else:
+                address = NOWHERE
+            text += f"{address} {name}\n"
             if address == NOWHERE:
                 self.notes.substitute(f"{name} is not part of the stack; its name leads nowhere.")
-        nonlocal_bind = last.tree.read_nonlocal_bind()
-        if nonlocal_bind is None and (
-            not self._vips.keys().isdisjoint(bound) or (self.vip and {*strangers} & {*bound})
-        ):
-            nonlocal_bind = "1"
-            self.notes.assume(f"{NONLOCAL_BIND} is 1, because HAProxy binds the VIP and there is no sysctl file.")
-        names = dict.fromkeys(name for member in group for name in member.names if " " not in name)
-        aliases = tuple(name for name in names if name != first.hostname and name.isascii())
-        sysctls = ((NONLOCAL_BIND, nonlocal_bind),) if nonlocal_bind else ()
-        return HostSpec(first.hostname, first.address, self._find_interface(group), aliases, text, sysctls)
+        return text
 
-    def _find_interface(self, group: Sequence[DraftMember]) -> str:
-        given = (host for name, host in self.members.overrides.hosts.items() if any(m.is_called(name) for m in group))
-        with self.problems.collecting():
-            return find_interface(group[-1].name, next(given, HostOverride()).interface, group[-1].statements)
-        return DEFAULT_INTERFACE
+    def _choose_nonlocal_bind(self, proxy: DraftMember, unknown_names: Sequence[str]) -> str:
+        """Return the value of the sysctl, or "" to leave it unset."""
+        stated = proxy.tree.read_nonlocal_bind()
+        if stated is not None:
+            return stated
+        possible_vips = set(self._vips)
+        if self.vip:  # an unknown name that HAProxy binds is taken for the VIP's
+            possible_vips.update(unknown_names)
+        if possible_vips.isdisjoint(self._list_bound(proxy)):
+            return ""
+        self.notes.assume(f"{NONLOCAL_BIND} is 1, because HAProxy binds the VIP and there is no sysctl file.")
+        return "1"
+
+    def _find_interface(self, proxy: DraftMember, residents: Sequence[DraftMember]) -> str:
+        entries = [entry for name, entry in self.members.overrides.hosts.items() if find_member(name, residents)]
+        stated = entries[0].interface if entries else ""
+        try:
+            return find_interface(proxy.name, stated, proxy.vrrp_statements)
+        except UserInputError as error:
+            self.problems.add(error)
+            return DEFAULT_INTERFACE
+
+
+def _list_unicast_peers(proxy: DraftMember) -> list[str]:
+    return [statement.words[0] for statement in proxy.vrrp_statements if is_in_block(statement, "unicast_peer")]
+
+
+def _list_hosts_to_resolve(proxy: DraftMember) -> list[str]:
+    """Return the hosts that HAProxy resolves when it starts, those of its servers first."""
+    server_addresses = []
+    other_addresses = []
+    for section in proxy.sections:
+        for _, _, words in section.lines:
+            match words:
+                case ["server" | "peer" | "mailer", _label, address, *_]:
+                    server_addresses.append(address)
+                case ["log" | "bind", address, *_] if address not in ("global", "stdout", "stderr"):
+                    other_addresses.append(address)
+    return [_get_host(address) for address in server_addresses + other_addresses]
+
+
+def _get_host(haproxy_address: str) -> str:
+    host, _ = split_address(haproxy_address)
+    return host

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import posixpath
 import re
-from collections.abc import Iterator, Sequence
+from collections.abc import Sequence
 from dataclasses import replace
 from fnmatch import fnmatchcase
 
@@ -13,11 +13,16 @@ from pytest_rmqha.config.deployment.notes import Notes
 from pytest_rmqha.config.source.config_file import ConfigFile
 
 _DIRECTIVE = re.compile(rb"#.*|(?<![^\s;])(?:load_module[ \t]+[^\s;]+|user[ \t]+[\w\"' \t-]+)[ \t]*;")
-_USERS = re.compile(r"user\s+(?:nginx|www-data|root)\b")
-_SHIPPED = re.compile(r"ngx_(?:http|stream)_(js|geoip|xslt|image_filter)(?:_filter)?_module\.so")
-"""The image's dynamic modules, with the start of their directives' names. The stream module is built in."""
+"""Matches ``load_module PATH;`` or ``user http;``, which depend on the distribution, or a comment, to skip it."""
+_USER_OF_IMAGE = re.compile(r"user\s+(?:nginx|www-data|root)\b")
+"""Matches ``user www-data``. These users also exist in the image."""
+_DYNAMIC_MODULE = re.compile(r"ngx_(?:http|stream)_(?P<prefix>js|geoip|xslt|image_filter)(?:_filter)?_module\.so")
+"""Matches ``ngx_stream_js_module.so``, which the image can load. The names of its directives start with ``prefix``."""
+_BUILT_IN_MODULE = re.compile("ngx_(?:stream|mail)_module")
+"""Matches ``ngx_stream_module``, which distributions load dynamically, but the image has built in."""
 _INCLUDE = re.compile(r"""#.*|\binclude\s+["']?([^\s;"']+)""")
-"""Matches a comment, or ``include conf.d/*.conf``."""
+"""Captures the pattern in ``include conf.d/*.conf``. A comment matches with an empty group, so that it is skipped."""
+
 DEFAULT_SITE = "/etc/nginx/conf.d/default.conf"
 """The image's HTTP server on port 80. In a stream block it is a syntax error."""
 
@@ -35,19 +40,33 @@ def blank_default_site(files: Sequence[ConfigFile], notes: Notes) -> list[Config
     return []
 
 
-def adapt_nginx_files(files: Sequence[ConfigFile], notes: Notes) -> Iterator[ConfigFile]:
-    """Yield the files without the directives that stop the image from starting. Each line keeps its number."""
-    text = "\n".join(file.text for file in files)
+def adapt_nginx_files(files: Sequence[ConfigFile], notes: Notes) -> list[ConfigFile]:
+    """Return the files without the directives that stop the image from starting. Each line keeps its number."""
+    configuration = "\n".join(file.text for file in files)
 
     def adapt(match: re.Match[bytes]) -> bytes:
-        directive = match[0].decode(errors="replace")
-        if directive.startswith("#") or _USERS.match(directive):
-            return match[0]
-        if (module := _SHIPPED.search(directive)) and re.search(rf"(?m)^[ \t]*{module[1]}[_ ]", text):
-            notes.substitute(f"nginx loads the image's {module[0]}.")
-            return f"load_module modules/{module[0]};".encode()
-        reason = "has it built in" if re.search("ngx_(?:stream|mail)_module", directive) else "may lack it"
-        notes.substitute(f"nginx's files run without '{directive}', because the official image {reason}.")
-        return b""
+        return _adapt_directive(match[0], configuration, notes)
 
-    return (replace(file, content=_DIRECTIVE.sub(adapt, file.content)) for file in files)
+    return [replace(file, content=_DIRECTIVE.sub(adapt, file.content)) for file in files]
+
+
+def _adapt_directive(original: bytes, configuration: str, notes: Notes) -> bytes:
+    """Return the directive unchanged, with the path of the image's module, or empty."""
+    directive = original.decode(errors="replace")
+    if directive.startswith("#") or _USER_OF_IMAGE.match(directive):
+        return original
+
+    module = _DYNAMIC_MODULE.search(directive)
+    if module and _has_directive(configuration, module["prefix"]):
+        file_name = module[0]
+        notes.substitute(f"nginx loads the image's {file_name}.")
+        return f"load_module modules/{file_name};".encode()
+
+    reason = "has it built in" if _BUILT_IN_MODULE.search(directive) else "may lack it"
+    notes.substitute(f"nginx's files run without '{directive}', because the official image {reason}.")
+    return b""
+
+
+def _has_directive(configuration: str, prefix: str) -> bool:
+    directive_start = rf"^[ \t]*{prefix}[_ ]"  # js_import, for the prefix js
+    return re.search(directive_start, configuration, re.MULTILINE) is not None

@@ -2,43 +2,81 @@
 
 from __future__ import annotations
 
-import contextlib
 import re
 from collections.abc import Iterator
 
-from pytest_rmqha.config.deployment.servers.members import Members
+from pytest_rmqha.config.deployment.overrides import StatedRole
+from pytest_rmqha.config.deployment.servers.members import Members, find_member
 from pytest_rmqha.config.loading.configuration import Configuration
 from pytest_rmqha.config.source.deployment import Deployment
 from pytest_rmqha.errors import UserInputError, suggest
 
+_NGINX_LISTEN = re.compile(r"\blisten\s+(?:\S+:)?(\d+)")
+"""Captures the port in ``listen 0.0.0.0:5672``. Any port of nginx may be stated as the entry port."""
+
 
 def find_ineffective_keys(members: Members, deployment: Deployment) -> Iterator[UserInputError]:
-    """Yield an error for each key that the deployment does not reflect. One that repeats a derived value is accepted."""
-    overrides, everyone = members.overrides, [*members.brokers, *members.proxies]
-    known = list(dict.fromkeys(name for member in everyone for name in member.names))
-    hosts = {host.address: host for host in deployment.topology.hosts}
-    for name, role in overrides.roles.items():
-        what = f"role in {overrides.locate('roles', name)}"
-        if role == "ignore" and not members.is_left_out(name):
-            yield UserInputError(what, name, f"one of {', '.join(known)}", suggest(name.lower(), known, "remove it"))
-        elif role == "proxy" and not any(proxy.is_called(name) for proxy in members.proxies):
+    """Yield an error for each key that the deployment does not reflect. A key may repeat a derived value."""
+    yield from _check_roles(members)
+    yield from _check_hosts(members, deployment)
+    yield from _check_entry_port(members, deployment)
+
+
+def _list_member_names(members: Members) -> list[str]:
+    names = [name for member in members.everyone for name in member.names]
+    return list(dict.fromkeys(names))
+
+
+def _check_roles(members: Members) -> Iterator[UserInputError]:
+    known_names = _list_member_names(members)
+    for name, role in members.overrides.roles.items():
+        what = f"role in {members.overrides.locate('roles', name)}"
+        if role == StatedRole.IGNORE and not members.is_left_out(name):
+            remedy = suggest(name.lower(), known_names, "remove it")
+            yield UserInputError(what, name, f"one of {', '.join(known_names)}", remedy)
+        elif role == StatedRole.PROXY and not find_member(name, members.proxies):
             remedy = f"add its haproxy.cfg or nginx.conf to the sub-folder {name}, or remove the role"
             yield UserInputError(what, f"{name}: proxy", "a host with a proxy's files", remedy)
-    for name, stated in overrides.hosts.items():
-        if (member := next((one for one in everyone if one.is_called(name)), None)) is None:
-            remedy = suggest(name.lower(), known, "remove it, or give it a role under roles")
-            yield UserInputError(f"host in {overrides.locate('hosts', name)}", name, ", ".join(known), remedy)
+
+
+def _check_hosts(members: Members, deployment: Deployment) -> Iterator[UserInputError]:
+    overrides = members.overrides
+    known_names = _list_member_names(members)
+    host_by_address = {host.address: host for host in deployment.topology.hosts}
+    for name, entry in overrides.hosts.items():
+        member = find_member(name, members.everyone)
+        if member is None:
+            remedy = suggest(name.lower(), known_names, "remove it, or give it a role under roles")
+            yield UserInputError(f"host in {overrides.locate('hosts', name)}", name, ", ".join(known_names), remedy)
             continue
+
         for key in ("address", "interface"):
-            if (value := getattr(stated, key)) not in ("", actual := getattr(hosts[member.address], key)):
-                what, expected = f"{key} of {name} in {overrides.locate('hosts', name, key)}", f"that of {member.name}"
-                yield UserInputError(what, value, expected, f"write {actual}, or remove it")
-    if port := overrides.entry_port:
-        with contextlib.suppress(UserInputError):  # the check of the files reports it
-            ports = [Configuration.of_deployment(deployment).services.front.port]
-            if deployment.topology.entry_port:
-                text = "\n".join(file.text for proxy in members.proxies for file in proxy.files)
-                ports = [int(one) for one in re.findall(r"\blisten\s+(?:\S+:)?(\d+)", text)] or ports
-            if port not in ports:
-                expected = f"{' or '.join(map(str, ports))}, as the proxy's or the brokers' files state"
-                yield UserInputError(f"entry_port in {overrides.locate('entry_port')}", port, expected, "remove it")
+            stated = getattr(entry, key)
+            actual = getattr(host_by_address[member.address], key)
+            if stated and stated != actual:
+                what = f"{key} of {name} in {overrides.locate('hosts', name, key)}"
+                yield UserInputError(what, stated, f"that of {member.name}", f"write {actual}, or remove it")
+
+
+def _check_entry_port(members: Members, deployment: Deployment) -> Iterator[UserInputError]:
+    stated_port = members.overrides.entry_port
+    if not stated_port:
+        return
+    try:
+        ports = _list_entry_ports(members, deployment)
+    except UserInputError:  # the check of the files reports it
+        return
+    if stated_port not in ports:
+        what = f"entry_port in {members.overrides.locate('entry_port')}"
+        choices = " or ".join(str(port) for port in ports)
+        yield UserInputError(what, stated_port, f"{choices}, as the proxy's or the brokers' files state", "remove it")
+
+
+def _list_entry_ports(members: Members, deployment: Deployment) -> list[int]:
+    """Return the ports on which nginx listens, or else the one that clients use according to the files."""
+    derived_port = Configuration.of_deployment(deployment).services.front.port
+    if deployment.topology.entry_port:  # only nginx has one
+        text = "\n".join(file.text for proxy in members.proxies for file in proxy.files)
+        if nginx_ports := _NGINX_LISTEN.findall(text):
+            return [int(port) for port in nginx_ports]
+    return [derived_port]

@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from pytest_rmqha.config.deployment.compose import mounts as compose_mounts
+from pytest_rmqha.config.deployment.compose import mounts
 from pytest_rmqha.config.deployment.compose.dockerfile import read_dockerfile, replace_base
 from pytest_rmqha.config.source.deployment import ImageFile, Service
 from pytest_rmqha.errors import UserInputError
@@ -60,7 +60,7 @@ def test_data_is_not_read_except_the_cookie(tmp_path: Path) -> None:
 
 def test_engine_sockets_and_machine_paths_are_dropped(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     (tmp_path / "machine").write_text("x")
-    monkeypatch.setattr(compose_mounts, "MACHINE", (str(tmp_path / "machine"),))
+    monkeypatch.setattr(mounts, "MACHINE_PATHS", (str(tmp_path / "machine"),))
     service, notes = make_service_copy(
         tmp_path / "p", {"volumes": ["./docker.sock:/s", "../machine:/m"]}, {"docker.sock": ""}
     )
@@ -103,7 +103,7 @@ def test_links_out_of_the_project_are_reported(tmp_path: Path) -> None:
 
 
 def test_too_many_mounted_files_are_refused(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(compose_mounts, "MAX_FILES", 2)
+    monkeypatch.setattr(mounts, "MAX_FILES", 2)
     with pytest.raises(UserInputError, match="at most 2 files"):
         make_service_copy(tmp_path, {"volumes": ["./src:/src"]}, {"src/a": "", "src/b": ""})
 

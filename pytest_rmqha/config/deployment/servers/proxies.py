@@ -1,0 +1,118 @@
+"""Works out which hosts of a folder of server files run a proxy."""
+
+from __future__ import annotations
+
+import os
+import re
+from pathlib import Path
+
+from pytest_rmqha.checkers.notes import format_list
+from pytest_rmqha.config.deployment.listing import Listing, read_head
+from pytest_rmqha.config.deployment.network import list_source_addresses
+from pytest_rmqha.config.deployment.overrides import FILE_NAME, StatedRole, format_roles
+from pytest_rmqha.config.deployment.servers.layout import (
+    HAPROXY_CFG,
+    KEEPALIVED_CONF,
+    MAIN_FILES,
+    PROXY_KINDS,
+    is_backup,
+)
+from pytest_rmqha.config.deployment.servers.members import DraftMember, Members
+from pytest_rmqha.config.source.config_file import find_file
+from pytest_rmqha.errors import UserInputError
+
+_CONDITIONAL_HOST = re.compile(r"^\s*@\^?([\w.-]+)\s", re.MULTILINE)
+"""Captures ``lb1`` in ``@lb1 priority 101`` or ``@^lb1 priority 100``. A shared keepalived.conf names its hosts so."""
+_HAPROXY_SERVER = re.compile(r"^[ \t]*server[ \t]+\S+[ \t]+\S", re.MULTILINE)
+"""Matches ``server mq1 198.18.0.1:5672``, in a file that is not parsed because nothing is known to load it."""
+
+
+def add_proxies(members: Members) -> None:
+    """Add the hosts with HAProxy to the members, or else those with nginx."""
+    proxies = []
+    for name in dict.fromkeys(_list_possible_hosts(members)):
+        proxy = _read_proxy(members, name)
+        if proxy and not members.check_ignored(proxy):
+            proxies.append(proxy)
+
+    has_haproxy = any(proxy.is_haproxy for proxy in proxies)
+    for proxy in proxies:
+        if has_haproxy and not proxy.is_haproxy:
+            _mark_unused(members, proxy)
+        else:
+            members.proxies.append(proxy)
+
+    if len(members.proxies) == 1:
+        members.notes.assume(
+            "There is one proxy, because the folder has one set of its files. If there are more, give each a "
+            "sub-folder, or name them under roles in rmqha.yaml."
+        )
+    for proxy in members.proxies:
+        proxy.claim_address(list_source_addresses(proxy.vrrp_statements), members.proxies)
+
+
+def _list_possible_hosts(members: Members) -> list[str]:
+    names = members.list_hosts_with(PROXY_KINDS) + members.overrides.list_names(StatedRole.PROXY)
+    shared_files = members.layout.shared.main
+    if KEEPALIVED_CONF in shared_files:
+        keepalived_conf = members.open_tree("").read_system_file(MAIN_FILES[KEEPALIVED_CONF])
+        if keepalived_conf:
+            names += _CONDITIONAL_HOST.findall(keepalived_conf.text)
+    if not names and PROXY_KINDS.intersection(shared_files):
+        return ["proxy"]
+    return names
+
+
+def _read_proxy(members: Members, name: str) -> DraftMember | None:
+    """Return the host's HAProxy if that has servers, or else its nginx if that forwards TCP."""
+    proxy = members.create(name, "balancer")
+    if any(section.servers for section in proxy.sections):  # the package's own file serves nothing
+        return proxy
+
+    if not members.check_ignored(proxy):
+        _reject_unread_servers(proxy, members.layout.listing)
+    if proxy.vrrp_statements:
+        got = "keepalived on a host without a haproxy.cfg that has servers"
+        expected = "keepalived beside HAProxy, the only use of it that can be tested"
+        remedy = "add the hosts' haproxy.cfg; to test the brokers without the VIP, leave keepalived.conf out"
+        members.problems.add(UserInputError("proxy", got, expected, remedy), decisive=True)
+        return None
+
+    _mark_unused(members, proxy)
+    nginx_files = proxy.tree.select_nginx()
+    if not nginx_files:
+        return None
+    return DraftMember(name=name, tree=proxy.tree, files=nginx_files, hostname=proxy.hostname, address=proxy.address)
+
+
+def _mark_unused(members: Members, proxy: DraftMember) -> None:
+    members.used.difference_update(file.origin for file in proxy.files)
+
+
+def _reject_unread_servers(proxy: DraftMember, listing: Listing) -> None:
+    """Raise UserInputError if the servers are in further files, which only HAProxy's command line would name."""
+    main_file = find_file(proxy.files, HAPROXY_CFG)
+    if main_file is None:
+        return
+
+    folder = main_file.origin.parent
+    unread = []
+    for name, path in listing.files.items():
+        is_nearby = folder in (path.parent, path.parent.parent)
+        is_fragment = path.suffix == ".cfg" and path.name != HAPROXY_CFG
+        parent_name = str(Path(name).parent).removesuffix(".d")  # a folder such as services.d is not a backup here
+        is_old = is_backup(path.stem) or is_backup(parent_name)
+        if is_nearby and is_fragment and not is_old and _HAPROXY_SERVER.search(read_head(path)):
+            unread.append(name)
+    if not unread:
+        return
+
+    drop_in_folder = os.path.relpath(folder / "conf.d", listing.folder)
+    roles = format_roles([proxy.name], StatedRole.IGNORE)
+    got = f"none in {HAPROXY_CFG}, but some in {format_list(unread)}"
+    expected = f"servers in {HAPROXY_CFG} or conf.d/*.cfg, which are the files that a run loads"
+    remedy = (
+        f"if HAProxy loads these files, move or link them into {drop_in_folder}. "
+        f"To test without this proxy, state '{roles}' in {FILE_NAME}"
+    )
+    raise UserInputError("HAProxy's servers", got, expected, remedy)

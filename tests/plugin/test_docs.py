@@ -3,37 +3,28 @@
 from __future__ import annotations
 
 import re
+import runpy
 from pathlib import Path
+from unittest.mock import Mock
 
 import pytest
 import yaml
 
 from pytest_rmqha import cli
 from pytest_rmqha.config.compose.reader import from_compose
+from pytest_rmqha.config.deployment.collected import require_collected
 from pytest_rmqha.faults import Fault
 from tests.plugin.conftest import CONFTEST, in_session
+from tests.support.doc_blocks import DOCS, Blocks, blocks
 
-DOCS = Path(__file__).resolve().parents[2] / "docs"
-BLOCK = re.compile(r"^```(\w+)\n(.*?)^```$", re.MULTILINE | re.DOTALL)
-NAMED = re.compile(r"# ([\w./-]+\.\w+)\n")
-SCENARIO, STACK = "writing-a-scenario.md", "configuration.md"
-Blocks = dict[str, str]
-
-
-def blocks(page: str) -> Blocks:
-    """file name -> code; a Python or YAML block that names no file fails, since nobody would try it."""
-    found: Blocks = {}
-    for language, code in BLOCK.findall((DOCS / page).read_text(encoding="utf-8")):
-        name = NAMED.match(code)
-        if language in ("python", "yaml"):
-            assert name, f"{page}: a block of {language} begins with no file name: {code[:60]!r}"
-            found[name[1]] = code
-    return found
+SCENARIO = "writing-a-scenario.md"
+STACK = "../compose/README.md"
+DISK_LIMIT = 500_000_000
 
 
 @pytest.fixture
 def written(pytester: pytest.Pytester, request: pytest.FixtureRequest, monkeypatch: pytest.MonkeyPatch) -> Blocks:
-    """The pages' files in the current folder, and a plugin ``declared`` that declares a topology instead of docker."""
+    """Write the pages' files, and a plugin ``declared`` that provides a topology without Docker."""
     monkeypatch.setenv("PYTHONPATH", f"{pytester.path}:{request.config.rootpath}")
     files = {**blocks(SCENARIO), **blocks(STACK)}
     for name, code in {**files, "declared.py": CONFTEST}.items():
@@ -50,30 +41,75 @@ def test_every_scenario_of_the_page_is_collected_and_planned(written: Blocks) ->
     result = run("--rmq-plan", "--rmq-profile=nightly", "--strict-markers")
 
     assert result.ret == pytest.ExitCode.OK
-    said = result.stdout.str()
-    assert "left out" not in said
+    plan = result.stdout.str()
+    assert "left out" not in plan
     for name in re.findall(r'Scenario\("(X\d+)"', written["conftest.py"]):
-        assert re.search(rf"\b{name}\b", said), f"{name} is not in the plan:\n{said}"
+        assert re.search(rf"\b{name}\b", plan), f"{name} is not in the plan:\n{plan}"
 
 
-def test_two_ids_of_one_play_are_planned_together(written: Blocks) -> None:
-    said = run("--rmq-plan", "-v").stdout.str()
-    assert re.search(r"kill_the_vip_holder.*X2,? X3|X2,? X3.*kill_the_vip_holder", said), said
+def test_two_ids_of_one_experiment_are_planned_together(written: Blocks) -> None:
+    plan = run("--rmq-plan", "-v").stdout.str()
+    assert re.search(r"kill_the_vip_holder.*X3,? X4|X3,? X4.*kill_the_vip_holder", plan), plan
 
 
-def test_the_variant_and_the_demonstration_are_left_out_of_somebodys_own_stack(written: Blocks) -> None:
-    own = ("--rmq-topology=stack/compose.yaml", "--rmq-plan", "-v", "--rmq-profile=nightly")
-    assert re.search(r"deselected X4: ", run(*own).stdout.str())
+def test_the_examples_import_only_the_testing_module() -> None:
+    code = "".join(blocks(SCENARIO).values())
+
+    assert set(re.findall(r"(?:from|import) (pytest_rmqha\S*)", code)) == {"pytest_rmqha.testing"}
 
 
-def test_the_tests_of_the_complete_fault_pass(written: Blocks) -> None:
-    tests = written["test_disk.py"].count("\ndef test_")
-    run("test_disk.py").assert_outcomes(passed=tests)
-    assert tests == 5
+@pytest.fixture
+def cluster() -> Mock:
+    """Provide three brokers that learn the first one's disk limit and alarm at once."""
+    nodes = [Mock(service=f"rmq{number}") for number in (1, 2, 3)]
+    nodes[0].name = "rabbit@rmq1"
+
+    def set_limit(*command: str) -> None:
+        limit = int(command[-1])
+        for node in nodes:
+            node.view.return_value = {"rabbit@rmq1": {"disk_free_limit": limit, "disk_free_alarm": limit > DISK_LIMIT}}
+
+    set_limit(str(DISK_LIMIT))
+    nodes[0].run.side_effect = set_limit
+    return Mock(nodes=nodes)
+
+
+@pytest.fixture
+def fault(written: Blocks, cluster: Mock) -> Fault:
+    return runpy.run_path("disk.py")["disk_alarm"](cluster, cluster.nodes[0])
+
+
+def test_the_example_fault_can_be_healed_early_and_twice(cluster: Mock, fault: Fault) -> None:
+    fault.heal()
+    cluster.nodes[0].run.assert_not_called()
+    assert not fault.in_effect() and fault.is_gone()
+
+    fault.inject()
+    assert fault.in_effect() and not fault.is_gone()
+
+    fault.heal()
+    fault.heal()
+    assert not fault.in_effect() and fault.is_gone()
+
+
+def test_the_probes_of_the_example_fault_ask_every_broker(cluster: Mock, fault: Fault) -> None:
+    fault.inject()
+    cluster.nodes[2].view()["rabbit@rmq1"]["disk_free_alarm"] = False
+    assert not fault.in_effect() and not fault.is_gone()
+
+    fault.heal()
+    cluster.nodes[2].view()["rabbit@rmq1"]["disk_free_alarm"] = True
+    assert fault.undone() and not fault.is_gone()
+
+
+def test_the_sample_of_servers_yaml_is_accepted(tmp_path: Path) -> None:
+    (tmp_path / "servers.yaml").write_text(blocks("servers.md")["servers.yaml"])
+
+    assert require_collected(tmp_path).cluster == "orders"
 
 
 def test_the_fields_of_a_fault_are_those_of_the_page() -> None:
-    page = (DOCS / SCENARIO).read_text(encoding="utf-8").partition("## Writing a fault")[2]
+    page = (DOCS / SCENARIO).read_text(encoding="utf-8").partition("### Fields")[2]
     fields = {name for row in re.findall(r"^\| (`.*?) \|", page, re.MULTILINE) for name in re.findall(r"`(\w+)`", row)}
     assert fields == set(Fault.__dataclass_fields__)
 
@@ -86,7 +122,7 @@ def test_the_compose_file_of_the_page_is_a_topology() -> None:
 
 
 def test_the_exported_configuration_fits_the_compose_file_of_the_page(written: Blocks) -> None:
-    assert cli.main(["config", "export", "stack/config", "--version=3.13"]) == 0
+    assert cli.main(["config", "export", "stack/config", "--version=4.2"]) == 0
 
     result = in_session("--rmq-topology=stack/compose.yaml", "--rmq-config=stack/config", "--rmq-plan")
 

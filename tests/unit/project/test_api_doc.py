@@ -11,15 +11,16 @@ from pathlib import Path
 
 import pytest
 
-from pytest_rmqha.session import hookspecs
+from pytest_rmqha import testing
+from pytest_rmqha.session import fixtures, hookspecs
 from pytest_rmqha.waiting import Budget
-from tests.unit.project.test_public_names import FIXTURES, SIGNATURES
+from tests.unit.project.test_public_names import SIGNATURES
 
 PAGE = (Path(__file__).resolve().parents[3] / "docs" / "api.md").read_text(encoding="utf-8")
 
 
 def find_entries() -> Iterator[str]:
-    """Yield the code in the first column of each table. A member, such as ``.inject``, gets its heading as a prefix."""
+    """Yield the code in the first column of each table. A member, such as ``.inject``, follows its heading."""
     owner = ""
     for line in PAGE.splitlines():
         if line.startswith("### `"):
@@ -30,6 +31,8 @@ def find_entries() -> Iterator[str]:
 
 
 def resolve(path: str) -> object:
+    if "." not in path:
+        return getattr(testing, path)
     return pkgutil.resolve_name(f"pytest_rmqha.{path}")
 
 
@@ -40,11 +43,11 @@ def format_default(value: object) -> str:
 
 
 def format_parameters(function: object) -> str:
-    parameters = [
-        one.replace(annotation=one.empty, default=one.empty if one.default is one.empty else Code(one.default))
-        for one in inspect.signature(function).parameters.values()
-        if one.name != "self"
-    ]
+    parameters = []
+    for parameter in inspect.signature(function).parameters.values():
+        if parameter.name != "self":
+            default = parameter.empty if parameter.default is parameter.empty else Code(parameter.default)
+            parameters.append(parameter.replace(annotation=parameter.empty, default=default))
     return str(inspect.Signature(parameters))
 
 
@@ -67,15 +70,24 @@ def test_a_name_is_public_and_has_the_documented_signature(entry: str) -> None:
     owner, _, name = path.rpartition(".")
     frozen = {words[0].replace(":", "."): words[1:] for words in map(str.split, SIGNATURES)}
 
-    assert path in frozen or name in frozen.get(owner, ()), "add the name to public_signatures.txt"
+    is_public = path in testing.__all__ or path in frozen or name in frozen.get(owner, ())
+    assert is_public, "add the name to public_signatures.txt"
     if bracket and rest.endswith("...)"):
         assert format_parameters(resolve(path)).startswith(bracket + rest.removesuffix("...)"))
     elif bracket:
         assert format_parameters(resolve(path)) == bracket + rest
 
 
+def test_every_name_of_the_testing_module_is_documented() -> None:
+    documented = {entry.partition("(")[0] for entry in ENTRIES}
+
+    assert set(testing.__all__) - documented == set()
+
+
 def test_every_fixture_is_documented() -> None:
-    assert {entry for entry in ENTRIES if entry.startswith("rmq_")} == set(FIXTURES.split())
+    public_fixtures = {name for name in vars(fixtures) if name.startswith("rmq_")}
+
+    assert {entry for entry in ENTRIES if entry.startswith("rmq_")} == public_fixtures
 
 
 def test_every_hook_is_documented_with_its_signature() -> None:

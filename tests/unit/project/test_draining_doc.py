@@ -1,4 +1,4 @@
-"""The configuration that docs/draining-an-isolated-node.md has for copying is the one that the gate proves on line 4.3."""
+"""The lines to copy from docs/draining-an-isolated-node.md are those that the gate tests on RabbitMQ 4.3."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Every relative link in the repository's Markdown leads to an existing file and, if it has one, an existing anchor."""
+"""Every relative link in the repository's Markdown leads to an existing file and anchor."""
 
 from __future__ import annotations
 
@@ -8,7 +8,8 @@ from pathlib import Path
 import pytest
 
 ROOT = Path(__file__).resolve().parents[3]
-PATTERNS = ("*.md", "reports/README.md", *(f"{name}/**/*.md" for name in ("compose", "docs", "examples", "tests")))
+FOLDERS = ("compose", "docs", "examples", "pytest_rmqha", "scripts", "suites", "tests")
+PATTERNS = ("*.md", "reports/README.md", *(f"{folder}/**/*.md" for folder in FOLDERS))
 PAGES = sorted(page for pattern in PATTERNS for page in ROOT.glob(pattern))
 CODE_BLOCK = re.compile(r"^ *```.*?^ *```$", re.MULTILINE | re.DOTALL)
 

@@ -32,12 +32,12 @@ FIELDS: Mapping[str, Mapping[str, str]] = {
         "expires": "the last day on which it applies, such as 2027-03-31",
     },
     LOSSY_QUEUES: {
-        "pattern": "a regular expression for queue names, as in a policy",
+        "pattern": "a regular expression for queue names, in Python's syntax",
         "vhost": "the vhost of these queues; without it, every vhost",
         "reason": "why they may lose messages",
     },
     RECOVERY_POINTS: {
-        "pattern": "a regular expression for queue names, as in a policy",
+        "pattern": "a regular expression for queue names, in Python's syntax",
         "vhost": "the vhost of these queues; without it, every vhost",
         "seconds": "how long before the cut a lost message may have been published",
         "reason": "why this loss is accepted",

@@ -152,7 +152,7 @@ class _AgreementReader(YamlReader):
     def _read_lossy_queues(self, entry: Mapping[str, yaml.Node]) -> LossyQueues:
         pattern = self._read_text(entry["pattern"], "pattern")
         if compile_policy_pattern(pattern) is None:
-            remedy = r"write it as in a policy, for example '^metrics\.' in single quotes"
+            remedy = r"use Python's syntax, for example '^metrics\.' in single quotes"
             raise self._make_error(get_line(entry["pattern"]), "pattern", pattern, "a regular expression", remedy)
         vhost = self._read_text(entry["vhost"], "vhost") if "vhost" in entry else ""
         return LossyQueues(pattern, self._read_text(entry["reason"], "reason"), vhost)

@@ -72,7 +72,7 @@ class Queue:
 class LossyQueues:
     """Queues that lose messages by design.
 
-    ``pattern`` is a regular expression, as in a policy. An empty ``vhost`` means every vhost.
+    ``pattern`` is a regular expression in Python's syntax. An empty ``vhost`` means every vhost.
     """
 
     pattern: str

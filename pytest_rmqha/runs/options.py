@@ -358,7 +358,7 @@ OPTIONS: tuple[Option, ...] = (
         default="0",
         read=_parser("flag"),
         metavar="",
-        help="list the selected and deselected tests without running them; needs no Docker",
+        help="list the scenarios, and with -v the tests, without running them; needs no Docker",
     ),
 )
 

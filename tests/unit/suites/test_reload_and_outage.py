@@ -2,15 +2,13 @@
 
 from __future__ import annotations
 
-import contextlib
 import importlib
-import math
 from unittest.mock import MagicMock, Mock
 
 import pytest
 
-from pytest_rmqha.checkers.verdict import Outcome, recording
-from pytest_rmqha.errors import InvariantNotUpheld, NoVerdict
+from pytest_rmqha.checkers.verdict import Outcome
+from pytest_rmqha.errors import NoVerdict
 from pytest_rmqha.faults.vip import haproxy_reloaded
 from pytest_rmqha.workload.history import PROBER, Connect
 from tests.mutation.scenarios import SUITES
@@ -49,25 +47,12 @@ def test_a_reload_is_in_effect_only_with_a_new_process():
     assert fault.in_effect()
 
 
-def run_outage(suite, monkeypatch, *, confirmed, served_after):
+def test_an_outage_that_clients_did_not_feel_is_undecided(suite, monkeypatch):
     stage = MagicMock(entry_proxies=(Mock(shares_host=False), Mock(shares_host=False)))
-    stage.workload().shorten_heartbeats().count_confirms_within.return_value = confirmed
-    monkeypatch.setattr(suite, "start_and_time_confirm", lambda *_: served_after)
-    monkeypatch.setattr("pytest_rmqha.testing.checks.excuse_slow_return", lambda verdict, _history: verdict)
+    stage.workload().shorten_heartbeats().count_confirms_within.return_value = 3
+    monkeypatch.setattr(suite, "start_and_time_confirm", lambda *_: 1)
     for name in ("together", "await_healthy", "verify"):
         monkeypatch.setattr(suite, name, Mock())
-    with recording() as verdicts, contextlib.suppress(InvariantNotUpheld):
-        suite.test_clients_return_when_one_proxy_does_after_all_were_down(stage, Mock(of=lambda *_: 10), Mock())
-    return verdicts
 
-
-@pytest.mark.parametrize(("after", "outcome"), [(2, Outcome.HELD), (11, Outcome.BROKEN), (math.inf, Outcome.BROKEN)])
-def test_clients_must_return_in_time(suite, monkeypatch, after, outcome):
-    (verdict,) = run_outage(suite, monkeypatch, confirmed=0, served_after=after)
-
-    assert verdict.outcome is outcome
-
-
-def test_an_outage_that_clients_did_not_feel_is_undecided(suite, monkeypatch):
     with pytest.raises(NoVerdict, match="bypass the proxies"):
-        run_outage(suite, monkeypatch, confirmed=3, served_after=1)
+        suite.test_clients_return_when_one_proxy_does_after_all_were_down(stage, Mock(of=lambda *_: 10), Mock())

@@ -74,22 +74,22 @@ def labels(result: dict[str, Any], name: str) -> list[str]:
 
 
 def test_a_scenario_is_labelled_with_its_chapter_and_ids(results: dict[str, dict[str, Any]]) -> None:
-    green = results["test_green"]
+    passing = results["test_green"]
 
-    assert labels(green, "epic") == ["Tests of promises"]
-    assert labels(green, "feature") == ["1 Node failure"]
-    assert labels(green, "story") == ["N1 SIGKILL the leader", "N5"]
-    assert labels(green, "tag") == ["N1", "N5", "promise"]
-    assert labels(green, "severity") == ["critical"]
+    assert labels(passing, "epic") == ["Tests of promises"]
+    assert labels(passing, "feature") == ["1 Node failure"]
+    assert labels(passing, "story") == ["N1 SIGKILL the leader", "N5"]
+    assert labels(passing, "tag") == ["N1", "N5", "promise"]
+    assert labels(passing, "severity") == ["critical"]
     assert labels(results["test_shown"], "severity") == ["normal"]
 
 
 def test_actions_are_steps_and_attachments_keep_their_types(results: dict[str, dict[str, Any]]) -> None:
-    green = results["test_green"]
+    passing = results["test_green"]
 
-    steps = [step["name"] for step in green["steps"]]
+    steps = [step["name"] for step in passing["steps"]]
     assert steps == ["inject “rmq2 killed” and confirm its effect", "heal “rmq2 killed” and confirm that it is gone"]
-    assert {a["name"]: a["type"] for a in green["attachments"]} == {
+    assert {a["name"]: a["type"] for a in passing["attachments"]} == {
         "ledger.txt": "text/plain",
         "figures.json": "application/json",
         "timeline.svg": "image/svg+xml",

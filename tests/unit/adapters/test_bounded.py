@@ -28,8 +28,8 @@ from tests.support.waits import WAIT_TIMEOUT
 class Stream:
     """Yields its output, then either ends or blocks until it is closed."""
 
-    def __init__(self, *said: tuple[bytes | None, bytes | None], ends: bool, can_be_cut: bool = True) -> None:
-        self._said, self._ends, self._can_be_cut = iter(said), ends, can_be_cut
+    def __init__(self, *chunks: tuple[bytes | None, bytes | None], ends: bool, can_be_cut: bool = True) -> None:
+        self._said, self._ends, self._can_be_cut = iter(chunks), ends, can_be_cut
         self.closed = threading.Event()
         self.was_cut = False
 

@@ -36,7 +36,7 @@ def test_no_time_of_a_dump_is_left_unconverted(monkeypatch):
 
 @pytest.mark.parametrize("shift", [5000, -5000])
 def test_events_and_dumps_arrive_on_the_local_clock(shift):
-    ours, theirs = socket.socketpair()
+    ours, peer_socket = socket.socketpair()
     events = []
 
     def serve():
@@ -49,7 +49,7 @@ def test_events_and_dumps_arrive_on_the_local_clock(shift):
 
     server = threading.Thread(target=serve, daemon=True)
     server.start()
-    wire = Wire(theirs, events.append)
+    wire = Wire(peer_socket, events.append)
     wire.ask("hello")
     window = wire.ask("dump")["dump"]["window"]
     wire.close()

@@ -33,20 +33,20 @@ def stack(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
 
 
 def test_commit_is_the_last_one_that_changed_the_folder(stack: Path) -> None:
-    found = read_commit(stack)
+    commit = read_commit(stack)
     first = git(stack, "rev-parse", "HEAD")
     (stack.parent / "other").write_text("b")
     git(stack.parent, "add", "other")
     git(stack.parent, "commit", "-qm", "second")
 
-    assert found == read_commit(stack) == {"commit": first, "changed": False}
+    assert commit == read_commit(stack) == {"commit": first, "changed": False}
 
 
 @pytest.mark.parametrize("name", ["haproxy.cfg", "new.sh"])
 def test_uncommitted_changes_are_reported(stack: Path, name: str) -> None:
     (stack / name).write_text("changed")
-    found = read_commit(stack)
-    assert found is not None and found["changed"] is True
+    commit = read_commit(stack)
+    assert commit is not None and commit["changed"] is True
 
 
 def test_untracked_folder_has_no_commit(stack: Path, tmp_path: Path) -> None:

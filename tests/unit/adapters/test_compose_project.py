@@ -41,13 +41,13 @@ def docker(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
 def test_the_start_names_its_services_and_is_in_a_session_of_its_own(
     docker: Path, project: ComposeProject, tmp_path: Path
 ) -> None:
-    told = tmp_path / "told"
+    call_log = tmp_path / "told"
     docker.write_text(
-        f'#!/bin/sh\nread -r _ _ _ _ _ session _ </proc/$$/stat\necho "$*" >{told}\n'
-        f'echo "$session $$" >>{told}\necho "$COMPOSE_PROJECT_NAME $(cat)" >>{told}\n'
+        f'#!/bin/sh\nread -r _ _ _ _ _ session _ </proc/$$/stat\necho "$*" >{call_log}\n'
+        f'echo "$session $$" >>{call_log}\necho "$COMPOSE_PROJECT_NAME $(cat)" >>{call_log}\n'
     )
     project.start("rmqha-toxiproxy")
-    words, session, names = told.read_text().splitlines()
+    words, session, names = call_log.read_text().splitlines()
     assert words.startswith("compose -f - ")
     assert words.endswith(" up --no-recreate --detach rmqha-toxiproxy")
     assert len(set(session.split())) == 1

@@ -20,8 +20,8 @@ def engine(monkeypatch: pytest.MonkeyPatch, *answers: str) -> tuple[Engine, list
 
     def pause() -> None:
         asked.append(now())
-        if said := left.pop(0):
-            raise docker.errors.APIError(said)
+        if message := left.pop(0):
+            raise docker.errors.APIError(message)
 
     made = object.__new__(Engine)
     monkeypatch.setattr(made, "container", lambda _service: SimpleNamespace(pause=pause), raising=False)

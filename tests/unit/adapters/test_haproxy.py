@@ -73,7 +73,7 @@ def test_listener_row_is_not_read_as_a_server() -> None:
 
 
 @pytest.mark.parametrize(
-    ("text", "told"),
+    ("text", "expected"),
     [
         ("", "nothing"),
         ("\n\n", "nothing"),
@@ -83,8 +83,8 @@ def test_listener_row_is_not_read_as_a_server() -> None:
         ("x" * 500, "truncated, 500 characters"),
     ],
 )
-def test_invalid_csv_is_a_tool_failure_that_names_the_page(text: str, told: str) -> None:
-    with pytest.raises(ToolFailed, match=f"expected HAProxy statistics as CSV, got .*{told}"):
+def test_invalid_csv_is_a_tool_failure_that_names_the_page(text: str, expected: str) -> None:
+    with pytest.raises(ToolFailed, match=f"expected HAProxy statistics as CSV, got .*{expected}"):
         parse(text)
 
 

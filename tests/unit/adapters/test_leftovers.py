@@ -39,17 +39,17 @@ def test_a_living_owner_keeps_its_run(owner: subprocess.Popen[bytes]) -> None:
 
 
 def test_run_of_a_dead_owner_may_be_removed(owner: subprocess.Popen[bytes]) -> None:
-    its = labels(owner.pid, start=read_start_ticks(owner.pid))
+    owner_labels = labels(owner.pid, start=read_start_ticks(owner.pid))
     owner.kill()
     owner.wait()
-    assert not owner_is_alive(its)
+    assert not owner_is_alive(owner_labels)
 
 
 def test_zombie_owner_counts_as_dead(owner: subprocess.Popen[bytes]) -> None:
-    its = labels(owner.pid)
+    owner_labels = labels(owner.pid)
     owner.kill()
     os.waitid(os.P_PID, owner.pid, os.WEXITED | os.WNOWAIT)
-    assert not owner_is_alive(its)
+    assert not owner_is_alive(owner_labels)
 
 
 def test_reused_pid_is_not_the_owner(owner: subprocess.Popen[bytes]) -> None:
@@ -72,6 +72,6 @@ def test_start_of_a_process_is_the_same_from_a_time_namespace():
         pytest.skip("time namespaces are unavailable")
     code = f"from pytest_rmqha.adapters.run_owner import read_start_ticks; print(read_start_ticks({os.getpid()}))"
 
-    seen = subprocess.check_output([*unshare, sys.executable, "-c", code], text=True)
+    output = subprocess.check_output([*unshare, sys.executable, "-c", code], text=True)
 
-    assert seen.strip() == read_start_ticks(os.getpid())
+    assert output.strip() == read_start_ticks(os.getpid())

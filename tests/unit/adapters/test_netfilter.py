@@ -51,13 +51,13 @@ def test_rules_are_made_in_one_transaction_that_refuses_to_touch_others() -> Non
 
 
 @pytest.mark.parametrize(
-    ("code", "out", "err", "told"),
+    ("code", "out", "err", "expected"),
     [(1, "", "syntax error, unexpected on", "syntax error"), (0, STANDS.replace(" drop", "", 1), "", "udp dport 9")],
 )
-def test_partly_installed_rules_are_a_tool_failure(code: int, out: str, err: str, told: str) -> None:
+def test_partly_installed_rules_are_a_tool_failure(code: int, out: str, err: str, expected: str) -> None:
     filtered, _ = drops(code, out, err)
     with pytest.raises(
-        ToolFailed, match=f"on lb1 could not be installed: .*{told}" if err else "on lb1 could not be installed"
+        ToolFailed, match=f"on lb1 could not be installed: .*{expected}" if err else "on lb1 could not be installed"
     ):
         filtered.drop(RULES)
 

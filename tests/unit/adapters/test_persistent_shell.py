@@ -29,16 +29,16 @@ class Engine:
         return self._wired(command)
 
     def _wired(self, command):
-        ours, theirs = socket.socketpair()
+        ours, peer_socket = socket.socketpair()
         process = subprocess.Popen(
-            command, stdin=theirs.fileno(), stdout=subprocess.PIPE, stderr=subprocess.PIPE, bufsize=0
+            command, stdin=peer_socket.fileno(), stdout=subprocess.PIPE, stderr=subprocess.PIPE, bufsize=0
         )
         self.begun.append(process)
 
         def forward(stream, kind):
             with contextlib.suppress(OSError):  # nobody reads any more
                 while piece := stream.read(7):
-                    theirs.sendall(FRAME_HEADER.pack(kind, len(piece)) + piece)
+                    peer_socket.sendall(FRAME_HEADER.pack(kind, len(piece)) + piece)
 
         threads = [threading.Thread(target=forward, args=a) for a in ((process.stdout, 1), (process.stderr, 2))]
 
@@ -46,8 +46,8 @@ class Engine:
             for thread in threads:
                 thread.join()
             with contextlib.suppress(OSError):
-                theirs.shutdown(socket.SHUT_RDWR)
-            theirs.close()
+                peer_socket.shutdown(socket.SHUT_RDWR)
+            peer_socket.close()
 
         for thread in (*threads, threading.Thread(target=close)):
             thread.start()
@@ -66,10 +66,10 @@ def engine():
 def test_one_shell_process_runs_every_command(engine, tmp_path):
     file = tmp_path / "state"
     shell = PersistentShell(engine, "lb1", ("cat", str(file)))
-    for said in ("held\nby lb1", "not held", ""):
-        file.write_text(said)
+    for output in ("held\nby lb1", "not held", ""):
+        file.write_text(output)
         answer = shell.ask()
-        assert (answer.code, answer.out) == (0, said)
+        assert (answer.code, answer.out) == (0, output)
     assert len(engine.begun) == 1
 
 

@@ -15,7 +15,7 @@ from pytest_rmqha.backends.containers.adapters.streams import AttachedSocket
 from pytest_rmqha.errors import ToolFailed
 from tests.support.waits import WAIT_TIMEOUT, wait_until
 
-Asking = Future[Mapping[str, Any]]
+PendingAnswer = Future[Mapping[str, Any]]
 
 
 def frame(text: str | bytes, stream: int = 1) -> bytes:
@@ -31,20 +31,20 @@ class Peer:
     """The client's end of the socket pair. ``ask`` sends from a thread, and returns once the request arrives."""
 
     def __init__(self) -> None:
-        ours, theirs = socket.socketpair()
+        ours, peer_socket = socket.socketpair()
         ours.settimeout(WAIT_TIMEOUT)
         self.socket = ours
         self.events: list[Mapping[str, Any]] = []
-        self.wire = Wire(theirs, self.events.append)
+        self.wire = Wire(peer_socket, self.events.append)
         self.pool = ThreadPoolExecutor(max_workers=4)
         self._requests = ours.makefile("rb")
 
     def request(self) -> dict[str, Any]:
         return dict(json.loads(self._requests.readline()))
 
-    def ask(self, verb: str, **arguments: Any) -> tuple[dict[str, Any], Asking]:
-        asking = self.pool.submit(self.wire.ask, verb, within=WAIT_TIMEOUT, **arguments)
-        return self.request(), asking
+    def ask(self, verb: str, **arguments: Any) -> tuple[dict[str, Any], PendingAnswer]:
+        pending = self.pool.submit(self.wire.ask, verb, within=WAIT_TIMEOUT, **arguments)
+        return self.request(), pending
 
     def say(self, *parts: bytes) -> None:
         for part in parts:
@@ -68,12 +68,12 @@ def peer() -> Iterator[Peer]:
 
 
 def test_a_request_is_a_line_and_gets_its_answer(peer: Peer) -> None:
-    request, asking = peer.ask("publish", stream="p.q", rate=3)
+    request, pending = peer.ask("publish", stream="p.q", rate=3)
     number = request["id"]
     assert request == {"id": number, "do": "publish", "stream": "p.q", "rate": 3}
 
     peer.say(frame(line(id=number, ok=True, sent=7)))
-    assert asking.result(WAIT_TIMEOUT) == {"id": number, "ok": True, "sent": 7}
+    assert pending.result(WAIT_TIMEOUT) == {"id": number, "ok": True, "sent": 7}
 
 
 def test_answers_find_their_requests_in_any_order(peer: Peer) -> None:
@@ -85,11 +85,11 @@ def test_answers_find_their_requests_in_any_order(peer: Peer) -> None:
 
 
 def test_refused_request_is_a_tool_failure(peer: Peer) -> None:
-    request, asking = peer.ask("publish")
+    request, pending = peer.ask("publish")
 
     peer.say(frame(line(id=request["id"], ok=False, error="no such queue")))
     with pytest.raises(ToolFailed, match="refused 'publish': no such queue"):
-        asking.result(WAIT_TIMEOUT)
+        pending.result(WAIT_TIMEOUT)
 
 
 def test_request_timeout_is_reported(peer: Peer) -> None:
@@ -102,9 +102,9 @@ def test_late_answer_is_ignored(peer: Peer) -> None:
         peer.wire.ask("progress", within=0.01)
     late = peer.request()["id"]
 
-    request, asking = peer.ask("progress")
+    request, pending = peer.ask("progress")
     peer.say(frame(line(id=late, ok=True, n=1)), frame(line(id=request["id"], ok=True, n=2)))
-    assert asking.result(WAIT_TIMEOUT)["n"] == 2
+    assert pending.result(WAIT_TIMEOUT)["n"] == 2
 
 
 def test_answer_to_an_abandoned_request_is_not_given_to_a_later_one(peer: Peer) -> None:
@@ -116,14 +116,14 @@ def test_answer_to_an_abandoned_request_is_not_given_to_a_later_one(peer: Peer) 
         late.append(peer.request()["id"])
     assert len(set(late)) == 5
 
-    request, asking = peer.ask("progress")
+    request, pending = peer.ask("progress")
     peer.say(
         *(frame(line(id=number, ok=True, n=number)) for number in late), frame(line(event="all late ones are here"))
     )
     wait_until(lambda: peer.events, "the reader")
-    assert not asking.done()
+    assert not pending.done()
     peer.say(frame(line(id=request["id"], ok=True, n="its own")))
-    assert asking.result(WAIT_TIMEOUT)["n"] == "its own"
+    assert pending.result(WAIT_TIMEOUT)["n"] == "its own"
 
 
 def test_second_wire_ignores_answers_meant_for_the_first(peer: Peer) -> None:
@@ -132,82 +132,84 @@ def test_second_wire_ignores_answers_meant_for_the_first(peer: Peer) -> None:
     late = peer.request()["id"]
 
     second = Peer()
-    request, asking = second.ask("progress")
+    request, pending = second.ask("progress")
     second.say(frame(line(id=late, ok=True, n="late")), frame(line(id=request["id"], ok=True, n="its own")))
-    assert asking.result(WAIT_TIMEOUT)["n"] == "its own"
+    assert pending.result(WAIT_TIMEOUT)["n"] == "its own"
     second.wire.close()
     second.hang_up()
     second.pool.shutdown()
 
 
 @pytest.mark.parametrize(
-    ("verb", "within", "told"), [("stop", 35, 23), ("stop", 15, 3), ("stop", 2, 1), ("republish", 30, 28)]
+    ("verb", "within", "expected"), [("stop", 35, 23), ("stop", 15, 3), ("stop", 2, 1), ("republish", 30, 28)]
 )
-def test_waiting_verb_gets_a_limit_below_the_request_timeout(peer: Peer, verb: str, within: float, told: float) -> None:
-    asking = peer.pool.submit(peer.wire.ask, verb, within=within, stream="p")
+def test_waiting_verb_gets_a_limit_below_the_request_timeout(
+    peer: Peer, verb: str, within: float, expected: float
+) -> None:
+    pending = peer.pool.submit(peer.wire.ask, verb, within=within, stream="p")
     request = peer.request()
-    assert (request["within"], request["stream"]) == (told, "p")
+    assert (request["within"], request["stream"]) == (expected, "p")
 
     peer.say(frame(line(id=request["id"], ok=True)))
-    asking.result(WAIT_TIMEOUT)
+    pending.result(WAIT_TIMEOUT)
 
 
 def test_verb_that_does_not_wait_gets_no_limit(peer: Peer) -> None:
-    request, asking = peer.ask("progress")
+    request, pending = peer.ask("progress")
     assert "within" not in request
 
     peer.say(frame(line(id=request["id"], ok=True)))
-    asking.result(WAIT_TIMEOUT)
+    pending.result(WAIT_TIMEOUT)
 
 
 # frames
 
 
 def test_a_frame_may_arrive_byte_by_byte(peer: Peer) -> None:
-    request, asking = peer.ask("a")
+    request, pending = peer.ask("a")
 
     peer.say(*(bytes([byte]) for byte in frame(line(id=request["id"], ok=True, text="é…"))))
-    assert asking.result(WAIT_TIMEOUT)["text"] == "é…"
+    assert pending.result(WAIT_TIMEOUT)["text"] == "é…"
 
 
 def test_a_line_may_span_frames_even_within_a_character(peer: Peer) -> None:
-    request, asking = peer.ask("a")
+    request, pending = peer.ask("a")
     text = json.dumps({"id": request["id"], "ok": True, "text": "é"}, ensure_ascii=False).encode() + b"\n"
 
     middle = text.index(b"\xa9")
     peer.say(frame(text[:middle]), frame(text[middle:-1]), frame(b"\n"))
-    assert asking.result(WAIT_TIMEOUT)["text"] == "é"
+    assert pending.result(WAIT_TIMEOUT)["text"] == "é"
 
 
 def test_a_frame_may_hold_several_lines_and_the_beginning_of_one(peer: Peer) -> None:
-    request, asking = peer.ask("a")
+    request, pending = peer.ask("a")
     answer = line(id=request["id"], ok=True)
 
     peer.say(frame(line(event="x") + "\n  \n" + line(event="y") + answer[:4]) + frame(answer[4:]))
-    asking.result(WAIT_TIMEOUT)
+    pending.result(WAIT_TIMEOUT)
     assert [event["event"] for event in peer.events] == ["x", "y"]
 
 
 def test_a_long_answer_is_read_whole(peer: Peer) -> None:
-    request, asking = peer.ask("dump")
+    request, pending = peer.ask("dump")
 
     peer.say(frame(line(id=request["id"], ok=True, dump="x" * 300_000)))
-    assert len(asking.result(WAIT_TIMEOUT)["dump"]) == 300_000
+    assert len(pending.result(WAIT_TIMEOUT)["dump"]) == 300_000
 
 
 def test_empty_frame_is_ignored(peer: Peer) -> None:
-    request, asking = peer.ask("a")
+    request, pending = peer.ask("a")
 
     peer.say(frame(""), frame(line(id=request["id"], ok=True)))
-    assert asking.result(WAIT_TIMEOUT)["ok"]
+    assert pending.result(WAIT_TIMEOUT)["ok"]
 
 
 def test_stderr_of_the_client_is_kept_separately(peer: Peer) -> None:
-    request, asking = peer.ask("a")
+    request, pending = peer.ask("a")
     answer = line(id=request["id"], ok=True)
 
     peer.say(frame(answer[:5]), frame(b"Traceback \xff\n", stream=2), frame(answer[5:]))
-    asking.result(WAIT_TIMEOUT)
+    pending.result(WAIT_TIMEOUT)
     assert peer.wire.stderr == ["Traceback �\n"]
 
 
@@ -233,19 +235,19 @@ def test_end_of_the_stream_fails_all_pending_requests(peer: Peer) -> None:
     _, two = peer.ask("b")
 
     peer.hang_up()
-    for asking in (one, two):
+    for pending in (one, two):
         with pytest.raises(ToolFailed, match="the load client is gone: its stream ended"):
-            asking.result(WAIT_TIMEOUT)
+            pending.result(WAIT_TIMEOUT)
 
 
 @pytest.mark.parametrize("rest", [b"\x01\x00\x00", frame(line(id=0, ok=True))[:-3]])
 def test_end_of_the_stream_is_detected_within_a_frame(peer: Peer, rest: bytes) -> None:
-    _, asking = peer.ask("a")
+    _, pending = peer.ask("a")
 
     peer.say(rest)
     peer.hang_up()
     with pytest.raises(ToolFailed, match="its stream ended"):
-        asking.result(WAIT_TIMEOUT)
+        pending.result(WAIT_TIMEOUT)
 
 
 def test_no_request_is_sent_to_a_client_that_has_exited(peer: Peer) -> None:
@@ -257,29 +259,29 @@ def test_no_request_is_sent_to_a_client_that_has_exited(peer: Peer) -> None:
 
 
 def test_closing_the_wire_fails_pending_requests(peer: Peer) -> None:
-    _, asking = peer.ask("a")
+    _, pending = peer.ask("a")
 
     peer.wire.close()
     with pytest.raises(ToolFailed, match="gone"):
-        asking.result(WAIT_TIMEOUT)
+        pending.result(WAIT_TIMEOUT)
 
 
 def test_invalid_json_ends_the_stream_with_an_error(peer: Peer) -> None:
-    _, asking = peer.ask("a")
+    _, pending = peer.ask("a")
 
     peer.say(frame("Segmentation fault\n"))
     with pytest.raises(ToolFailed, match="it sent something that is not a JSON line"):
-        asking.result(WAIT_TIMEOUT)
+        pending.result(WAIT_TIMEOUT)
     assert peer.wire.closed is not None
 
 
 def test_a_docker_socket_is_unwrapped() -> None:
     """docker-py hands out a SocketIO whose ``_sock`` is the socket."""
-    ours, theirs = socket.socketpair()
+    ours, peer_socket = socket.socketpair()
     with ours:
-        raw = socket.SocketIO(theirs, "rw")
+        raw = socket.SocketIO(peer_socket, "rw")
         wire = Wire(AttachedSocket(raw), lambda _event: None)
         wire.close()
         wait_until(lambda: wire.closed, "the reader")
         assert raw.closed
-    theirs.close()
+    peer_socket.close()

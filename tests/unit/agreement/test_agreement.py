@@ -62,14 +62,14 @@ def read(tmp_path: Path) -> Read:
     ids=["clean", "BOM", "UTF-16", "CRLF", "quotes", "short", "case", "keys", "blanks", "indented"],
 )
 def test_editor_formatting_does_not_change_the_agreement(read: Read, saved: bytes) -> None:
-    found = read(saved)
+    result = read(saved)
 
-    assert found.objectives == {("silent_partition", "publishing"): 40}
-    assert found.deviations == (DEVIATION,)
+    assert result.objectives == {("silent_partition", "publishing"): 40}
+    assert result.deviations == (DEVIATION,)
 
 
 @pytest.mark.parametrize(
-    ("old", "new", "said"),
+    ("old", "new", "message"),
     [
         ("P2", "P22", r":6: scenario: got 'P22'; expected a scenario id such as G4. To do: write P2\."),
         ("silent_partition", "silent_partitoin", r":2: situation: got 'silent_partitoin'; .*write silent_partition\."),
@@ -108,14 +108,14 @@ def test_editor_formatting_does_not_change_the_agreement(read: Read, saved: byte
         ("deviations", "exceptions", ":5: key: got 'exceptions'; expected objectives, deviations"),
     ],
 )
-def test_mistake_is_reported_with_file_line_and_remedy(read: Read, old: str, new: str, said: str) -> None:
+def test_mistake_is_reported_with_file_line_and_remedy(read: Read, old: str, new: str, message: str) -> None:
     assert CLEAN.count(old) >= 1
-    with pytest.raises(UserInputError, match="agreement agreed.yaml" + said):
+    with pytest.raises(UserInputError, match="agreement agreed.yaml" + message):
         read(CLEAN.replace(old, new, 1))
 
 
 @pytest.mark.parametrize(
-    ("raw", "said"),
+    ("raw", "message"),
     [
         (b"", ":1: the file: got nothing"),
         (b"# nothing agreed yet\n", ":1: the file: got nothing"),
@@ -130,8 +130,8 @@ def test_mistake_is_reported_with_file_line_and_remedy(read: Read, old: str, new
         (b"objectives: []\n---\ndeviations: []\n", ":2: YAML: "),
     ],
 )
-def test_a_file_that_is_no_agreement_is_refused(read: Read, raw: bytes, said: str) -> None:
-    with pytest.raises(UserInputError, match="agreement agreed.yaml" + said):
+def test_a_file_that_is_no_agreement_is_refused(read: Read, raw: bytes, message: str) -> None:
+    with pytest.raises(UserInputError, match="agreement agreed.yaml" + message):
         read(raw)
 
 
@@ -152,12 +152,12 @@ def test_a_day_below_13_is_not_always_ambiguous(read: Read, text: str, day: int)
     assert read(CLEAN.replace("2027-03-31", text)).deviations[0].expires == date(2027, 9, day)
 
 
-def broken(measured: float, measure: str = "publishing") -> Verdict:
+def make_failed_verdict(measured: float, measure: str = "publishing") -> Verdict:
     return Verdict(Outcome.BROKEN, "publishing_stalls", "it took long", (), measured, 25.0, measure)
 
 
 @pytest.mark.parametrize(
-    ("ids", "measured", "day", "accepted", "said"),
+    ("ids", "measured", "day", "accepted", "message"),
     [
         (("P2",), 80.0, date(2027, 3, 31), True, "accepted up to 80 s until 2027-03-31 by Müller: until the next"),
         (("P2",), 80.1, date(2027, 3, 31), False, "exceeds the accepted 80 s"),
@@ -167,27 +167,29 @@ def broken(measured: float, measure: str = "publishing") -> Verdict:
     ],
 )
 def test_a_deviation_covers_its_scenario_up_to_its_value_and_its_last_day(
-    ids: tuple[str, ...], measured: float, day: date, accepted: bool, said: str
+    ids: tuple[str, ...], measured: float, day: date, accepted: bool, message: str
 ) -> None:
-    found = apply_deviations(AgreementTerms(deviations=(DEVIATION,)), ids, broken(measured), day)
+    result = apply_deviations(AgreementTerms(deviations=(DEVIATION,)), ids, make_failed_verdict(measured), day)
 
-    assert found.is_accepted is accepted
-    assert found.explanation.startswith(said) and bool(found.explanation) is bool(said)
+    assert result.is_accepted is accepted
+    assert result.explanation.startswith(message) and bool(result.explanation) is bool(message)
 
 
 def test_deviation_does_not_cover_another_metric() -> None:
     assert not apply_deviations(
-        AgreementTerms(deviations=(DEVIATION,)), ("P2",), broken(1, "delivery"), date(2027, 1, 1)
+        AgreementTerms(deviations=(DEVIATION,)), ("P2",), make_failed_verdict(1, "delivery"), date(2027, 1, 1)
     ).is_accepted
 
 
 def test_time_scale_extends_accepted_deviations_like_budgets() -> None:
     scale_budgets(2)
     try:
-        found = apply_deviations(AgreementTerms(deviations=(DEVIATION,)), ("P2",), broken(159), date(2027, 1, 1))
+        result = apply_deviations(
+            AgreementTerms(deviations=(DEVIATION,)), ("P2",), make_failed_verdict(159), date(2027, 1, 1)
+        )
     finally:
         scale_budgets(1)
-    assert found.is_accepted
+    assert result.is_accepted
 
 
 def test_agreed_objective_overrides_the_default_and_the_reference_is_stricter() -> None:

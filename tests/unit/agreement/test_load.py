@@ -101,6 +101,6 @@ def test_the_sign_off_document_shows_both_loads(read, tmp_path, language, rate):
 
 @pytest.mark.parametrize(("text", "seconds"), [("30s", 30), ("2m", 120), ("1.000", 1), ("010", 10), ("0.25", 0.25)])
 def test_an_objective_is_in_seconds_unless_it_has_a_unit(read, text, seconds):
-    found = read(f"objectives: [{{situation: cold_start, measure: boot, seconds: {text}}}]")
+    agreement = read(f"objectives: [{{situation: cold_start, measure: boot, seconds: {text}}}]")
 
-    assert found.objectives == {("cold_start", "boot"): seconds}
+    assert agreement.objectives == {("cold_start", "boot"): seconds}

@@ -67,25 +67,25 @@ def list_problems(before, after):
     return [(one.outcome, one.reason) for one in verdicts if one.outcome is not Outcome.HELD]
 
 
-def three(**options):
+def make_three_channels(**options):
     return [Work(name, **options) for name in "abc"]
 
 
 @pytest.mark.parametrize("kind", [PUBLISH, ACK, AUTO_ACK])
 def test_three_connections_that_return_pass_without_a_long_wait(kind):
-    after = [*three(kind=kind)[:2], Work("new", kind, start=4)]
-    assert list_problems(three(kind=kind), after) == []
-    assert recover(three(kind=kind), after)[1][-1].at < 8
+    after = [*make_three_channels(kind=kind)[:2], Work("new", kind, start=4)]
+    assert list_problems(make_three_channels(kind=kind), after) == []
+    assert recover(make_three_channels(kind=kind), after)[1][-1].at < 8
 
 
 def test_a_publishing_connection_that_never_returns_fails():
     detail = "2 of its 3 connections did in time, at 20.0 messages a second instead of 30.0"
     reason = f"shop did not publish again within 15 s after the kill; {detail}"
-    assert list_problems(three(), three()[:2]) == [(Outcome.BROKEN, reason)]
+    assert list_problems(make_three_channels(), make_three_channels()[:2]) == [(Outcome.BROKEN, reason)]
 
 
 def test_a_late_connection_fails_with_its_time():
-    recovery, samples = recover(three(), [*three()[:2], Work("new", start=16)])
+    recovery, samples = recover(make_three_channels(), [*make_three_channels()[:2], Work("new", start=16)])
     ((_, verdict),) = recovery.check(samples, "after the kill")
     assert (verdict.outcome, verdict.measured) == (Outcome.BROKEN, 16)
 
@@ -96,14 +96,16 @@ def test_a_late_connection_fails_with_its_time():
     ids=["gone", "stalled"],
 )
 def test_a_consuming_connection_is_missed_although_the_others_take_its_messages(third, action):
-    problems = list_problems(three(kind=ACK), [*three(kind=ACK, rate=15)[:2], *third])
+    problems = list_problems(make_three_channels(kind=ACK), [*make_three_channels(kind=ACK, rate=15)[:2], *third])
     reason = f"shop did not {action} queue orders again within 20 s after the kill; 2 of its 3 connections did in time"
     assert (Outcome.BROKEN, reason) in problems
 
 
 def test_a_connection_that_keeps_reconnecting_counts_once():
     successive = [Work(f"new{at}", start=at, end=at + 4) for at in range(0, 40, 4)]
-    assert [outcome for outcome, _ in list_problems(three(), [Work("a"), *successive])] == [Outcome.BROKEN]
+    assert [outcome for outcome, _ in list_problems(make_three_channels(), [Work("a"), *successive])] == [
+        Outcome.BROKEN
+    ]
 
 
 @pytest.mark.parametrize("connection", ["a", "b"], ids=["channel", "connection"])
@@ -131,14 +133,14 @@ def test_a_consumer_of_a_temporary_queue_must_return_under_any_name():
 @pytest.mark.parametrize("options", [{}, {"kind": ACK, "subscribes": False}], ids=["publish", "get"])
 def test_a_pool_may_do_the_same_work_on_fewer_connections(options):
     after = [Work("new", rate=30, start=3, **options)]
-    assert list_problems(three(**options), after) == []
-    recovery, samples = recover(three(**options), after)
+    assert list_problems(make_three_channels(**options), after) == []
+    recovery, samples = recover(make_three_channels(**options), after)
     assert recovery.list_pools(samples) == {"shop"}
 
 
 def test_a_burst_after_the_fault_does_not_pass_for_a_pool():
-    after = [*three()[:2], Work("a", rate=200, end=4)]
-    assert [outcome for outcome, _ in list_problems(three(), after)] == [Outcome.BROKEN]
+    after = [*make_three_channels()[:2], Work("a", rate=200, end=4)]
+    assert [outcome for outcome, _ in list_problems(make_three_channels(), after)] == [Outcome.BROKEN]
 
 
 def test_a_small_drop_in_the_rate_is_undecided():

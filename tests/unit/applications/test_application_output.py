@@ -79,8 +79,8 @@ def test_competing_consumers_are_not_a_fan_out():
 
 @pytest.mark.parametrize(("queued", "late", "unknown"), [(0, [], []), (1, [], [0, 2, 3]), (2, [2, 3], [0])])
 def test_no_more_messages_are_called_queued_than_the_queues_hold(queued, late, unknown):
-    found = explain_missing(Missing((0,), (2, 3)), queued, is_working=False)
-    assert [list(one.ones()) for one in found] == [late, unknown]
+    explanation = explain_missing(Missing((0,), (2, 3)), queued, is_working=False)
+    assert [list(one.ones()) for one in explanation] == [late, unknown]
 
 
 def test_messages_sent_after_the_count_are_not_missing():

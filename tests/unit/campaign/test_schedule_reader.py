@@ -108,17 +108,17 @@ def test_a_fault_that_the_stack_lacks_is_refused(tmp_path):
 @given(st.integers(0, len(GOOD)), st.integers(0, 6), st.text("{}[]:,-&*!#'\"\n\t 0.9at", max_size=5))
 def test_a_damaged_file_is_read_or_refused(tmp_path_factory, at, length, text):
     try:
-        found = read(tmp_path_factory.getbasetemp(), GOOD[:at] + text + GOOD[at + length :])
+        schedule = read(tmp_path_factory.getbasetemp(), GOOD[:at] + text + GOOD[at + length :])
     except UserInputError as error:
-        found = error
+        schedule = error
 
-    assert "s.yaml:" in str(found) if isinstance(found, UserInputError) else found.steps
+    assert "s.yaml:" in str(schedule) if isinstance(schedule, UserInputError) else schedule.steps
 
 
 def test_times_may_have_units(tmp_path):
-    found = read(tmp_path, f"{GOOD}  - {{at: 2m, fault: kill, target: leader, for: 500 ms}}\n").steps[1]
+    schedule = read(tmp_path, f"{GOOD}  - {{at: 2m, fault: kill, target: leader, for: 500 ms}}\n").steps[1]
 
-    assert (found.at, found.seconds) == (120, 0.5)
+    assert (schedule.at, schedule.seconds) == (120, 0.5)
 
 
 def test_a_misspelt_check_is_refused_if_the_checks_are_known(tmp_path):

@@ -25,33 +25,33 @@ def has_both(candidate):
 
 
 def test_only_the_steps_and_repetitions_that_matter_remain():
-    found, replays = run(has_both, 60)
+    result, replays = run(has_both, 60)
 
-    assert found.schedule == schedule(step("kill"), step("isolate", "follower-1", at=2))
-    assert (found.failures, found.replays, found.is_minimal) == (5, 5, True)
+    assert result.schedule == schedule(step("kill"), step("isolate", "follower-1", at=2))
+    assert (result.failures, result.replays, result.is_minimal) == (5, 5, True)
     assert len(set(replays[:-5])) == len(replays) - 5
 
 
 def test_the_time_limit_ends_the_search_and_leaves_time_for_replays():
-    found, replays = run(has_both, 5)
+    result, replays = run(has_both, 5)
 
-    assert (len(replays), found.replays, found.is_minimal) == (5, 2, False)
-    assert has_both(found.schedule)
+    assert (len(replays), result.replays, result.is_minimal) == (5, 2, False)
+    assert has_both(result.schedule)
 
 
 def test_the_rate_counts_only_the_final_replays():
     results = itertools.chain([True], itertools.repeat(False))
 
-    found, _ = run(lambda _: next(results), 60)
+    result, _ = run(lambda _: next(results), 60)
 
-    assert len(found.schedule.steps) < len(LONG.steps)
-    assert (found.failures, found.replays) == (0, 5)
+    assert len(result.schedule.steps) < len(LONG.steps)
+    assert (result.failures, result.replays) == (0, 5)
 
 
 def test_an_undecided_replay_neither_shrinks_nor_counts():
     results = itertools.cycle([None, None, False])
 
-    found, _ = run(lambda _: next(results), 60)
+    result, _ = run(lambda _: next(results), 60)
 
-    assert found.schedule == LONG
-    assert found.replays in (1, 2)
+    assert result.schedule == LONG
+    assert result.replays in (1, 2)

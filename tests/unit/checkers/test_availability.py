@@ -132,8 +132,8 @@ def test_connection_outage_lasts_until_the_next_success() -> None:
     verdict = served((0, 0.1, True), (10, 5, False), (15.5, 1, False), (17, 0.5, True), within=6)
 
     assert (verdict.outcome, verdict.measured) == (Outcome.BROKEN, 7.5)
-    told = "prober: 7.5 s from +10.0 s (2 failed attempts, last error: timed out; then served by rmq1)"
-    assert verdict.evidence == (told,)
+    expected = "prober: 7.5 s from +10.0 s (2 failed attempts, last error: timed out; then served by rmq1)"
+    assert verdict.evidence == (expected,)
 
 
 def every_third_hangs(start: float, end: float) -> list[tuple[float, float, bool]]:
@@ -149,8 +149,8 @@ def test_a_minute_in_which_every_third_try_hangs_is_one_outage() -> None:
     verdict = served((0, 0.1, True), *every_third_hangs(10, 70), within=10)
 
     assert (verdict.outcome, verdict.measured) == (Outcome.BROKEN, 59.1)
-    told = "prober: 59.1 s from +10.0 s (10 failed attempts with 18 successful in between, last error: timed out; then served by rmq1)"
-    assert verdict.evidence == (told,)
+    expected = "prober: 59.1 s from +10.0 s (10 failed attempts with 18 successful in between, last error: timed out; then served by rmq1)"
+    assert verdict.evidence == (expected,)
 
 
 def test_five_seconds_without_a_failure_separate_two_outages() -> None:
@@ -168,8 +168,8 @@ def test_time_without_attempts_does_not_count_as_stable_service() -> None:
 def test_isolated_success_near_the_end_is_reported_with_the_open_outage() -> None:
     verdict = served((40, 5, False), (45, 0.1, True), (46, 5, False))
 
-    told = "prober: 20.0 s from +40.0 s, not recovered when the workload ended (2 failed attempts with 1 successful in between, last error: timed out)"
-    assert verdict.evidence == (told,)
+    expected = "prober: 20.0 s from +40.0 s, not recovered when the workload ended (2 failed attempts with 1 successful in between, last error: timed out)"
+    assert verdict.evidence == (expected,)
 
 
 def test_slow_successful_attempt_counts_after_an_outage_too() -> None:
@@ -184,10 +184,10 @@ def test_client_that_never_reconnects_fails_with_an_outage_up_to_the_end() -> No
     verdict = served((0, 0.1, True), (40, 5, False))
 
     assert (verdict.outcome, verdict.measured) == (Outcome.BROKEN, 20)
-    told = (
+    expected = (
         "prober: 20.0 s from +40.0 s, not recovered when the workload ended (1 failed attempt, last error: timed out)"
     )
-    assert verdict.evidence == (told,)
+    assert verdict.evidence == (expected,)
 
 
 def test_one_clients_success_does_not_end_anothers_wait() -> None:
@@ -211,17 +211,17 @@ def test_no_attempts_or_no_successes_is_undecided() -> None:
 
 
 def test_quiet_clients_are_judged_without_those_that_a_scenario_pins_to_a_broker() -> None:
-    def told(*tries: Connect) -> Verdict:
+    def expected(*tries: Connect) -> Verdict:
         return quiet_clients_are_served_within(seconds(5))(history(connects=tries))
 
     prober = [Connect("prober", at, 0.1, True, "", "rmq1") for at in range(1, 60, 4)]
     pinned = Connect("pinned", 2.0, 1.0, False, "refused"), Connect("pinned", 40.0, 0.1, True, "", "rmq2")
     idle = Connect("idle", 2.0, 1.0, False, "refused"), Connect("idle", 10.0, 0.1, True, "", "rmq2")
 
-    assert told(*prober, *pinned).outcome is Outcome.HELD
-    assert told(*prober, *idle).outcome is Outcome.BROKEN
-    assert told(*prober, *idle).reason.startswith("connecting took 8.1 s (limit 5 s)")
-    assert told(*pinned, *idle).reason == "not measured: the connection prober did not run"
+    assert expected(*prober, *pinned).outcome is Outcome.HELD
+    assert expected(*prober, *idle).outcome is Outcome.BROKEN
+    assert expected(*prober, *idle).reason.startswith("connecting took 8.1 s (limit 5 s)")
+    assert expected(*pinned, *idle).reason == "not measured: the connection prober did not run"
 
 
 def test_prober_that_stopped_trying_gives_no_evidence() -> None:

@@ -161,7 +161,7 @@ def test_duplicates_are_judged_by_the_redelivered_flag() -> None:
 
 
 @pytest.mark.parametrize(
-    ("found", "said"),
+    ("found", "message"),
     [
         ({"rmq2", "rmq1"}, "rmq1, rmq2"),
         ({"rmq2": 3, "rmq1": None}, "rmq1: None, rmq2: 3"),
@@ -170,5 +170,5 @@ def test_duplicates_are_judged_by_the_redelivered_flag() -> None:
         ({"rmq1": ()}, "rmq1: none"),
     ],
 )
-def test_a_verdict_names_what_was_found_in_words(found: Iterable[object], said: str) -> None:
-    assert format_names(found) == said
+def test_a_verdict_names_what_was_found_in_words(found: Iterable[object], message: str) -> None:
+    assert format_names(found) == message

@@ -25,10 +25,10 @@ def as_json(message):
 @pytest.mark.parametrize("render", [as_text, as_json])
 @pytest.mark.parametrize("message", [OVERFLOW, FALLBACK, DISABLED])
 def test_each_warning_is_found_once(render, message):
-    (found,) = find_ignored_settings(render(message) * 3)
+    (warning,) = find_ignored_settings(render(message) * 3)
 
-    assert (found.vhost, found.queue, found.replaces_overflow) == ("shop", "jobs", message == OVERFLOW)
-    assert found.text.replace("\\", "") == message.replace(QUEUE, "the queue")
+    assert (warning.vhost, warning.queue, warning.replaces_overflow) == ("shop", "jobs", message == OVERFLOW)
+    assert warning.text.replace("\\", "") == message.replace(QUEUE, "the queue")
 
 
 def test_other_lines_about_a_queue_are_not_reported():

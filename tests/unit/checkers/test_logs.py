@@ -84,45 +84,45 @@ CHECK_FAILED = [
 ]
 
 
-def said_beside(*lines: str) -> tuple[str, ...]:
+def find_unexcused_lines(*lines: str) -> tuple[str, ...]:
     return find_unexpected_lines("broker", "\n".join(lines), (ALLOW_FAILED_BOOT,))
 
 
 def test_a_failed_boot_carries_its_cause_and_is_excused_by_it() -> None:
-    found = find_unexpected_lines("broker", "\n".join(BOOT_FAILED))
+    matches = find_unexpected_lines("broker", "\n".join(BOOT_FAILED))
 
-    assert found == tuple(f"{line} (boot failed: incompatible_feature_flags, time 1)" for line in (DUMP, ENDED))
-    assert said_beside("Starting RabbitMQ", *BOOT_FAILED, "Starting RabbitMQ") == ()
+    assert matches == tuple(f"{line} (boot failed: incompatible_feature_flags, time 1)" for line in (DUMP, ENDED))
+    assert find_unexcused_lines("Starting RabbitMQ", *BOOT_FAILED, "Starting RabbitMQ") == ()
 
 
 def test_crash_dump_logged_just_after_an_exit_belongs_to_that_exit() -> None:
     """The script writes to one stream and the VM to another; the engine merges them as they arrive."""
     boot = [line for line in BOOT_FAILED if line != DUMP]
 
-    assert said_beside(*boot, DUMP, "Starting RabbitMQ") == ()
-    assert said_beside(*boot, "", DUMP) == ()
-    assert said_beside(*BOOT_FAILED, DUMP) == (DUMP,), "this end has had its dump"
-    assert said_beside(*boot, *["Starting RabbitMQ"] * 5, DUMP) == (DUMP,), "another boot's"
+    assert find_unexcused_lines(*boot, DUMP, "Starting RabbitMQ") == ()
+    assert find_unexcused_lines(*boot, "", DUMP) == ()
+    assert find_unexcused_lines(*BOOT_FAILED, DUMP) == (DUMP,), "this end has had its dump"
+    assert find_unexcused_lines(*boot, *["Starting RabbitMQ"] * 5, DUMP) == (DUMP,), "another boot's"
 
 
 def test_exit_that_the_log_does_not_explain_is_not_excused() -> None:
-    assert said_beside(DUMP, ENDED) == (DUMP, ENDED)
-    assert said_beside("incompatible_feature_flags is a word that somebody wrote", ENDED) == (ENDED,)
-    assert said_beside(*BOOT_FAILED, "Starting RabbitMQ", ENDED) == (ENDED,), (
+    assert find_unexcused_lines(DUMP, ENDED) == (DUMP, ENDED)
+    assert find_unexcused_lines("incompatible_feature_flags is a word that somebody wrote", ENDED) == (ENDED,)
+    assert find_unexcused_lines(*BOOT_FAILED, "Starting RabbitMQ", ENDED) == (ENDED,), (
         "the cause of the one before is not its own"
     )
-    assert len(said_beside(FLAGS, ENDED.replace("with 1", "with 137"))) == 1
+    assert len(find_unexcused_lines(FLAGS, ENDED.replace("with 1", "with 137"))) == 1
 
 
 def test_a_second_failed_boot_of_one_broker_is_not_excused() -> None:
-    found = said_beside(*BOOT_FAILED, "Starting RabbitMQ", *BOOT_FAILED)
+    matches = find_unexcused_lines(*BOOT_FAILED, "Starting RabbitMQ", *BOOT_FAILED)
 
-    assert [line.partition(" (boot failed")[2] for line in found] == [": incompatible_feature_flags, time 2)"] * 2
+    assert [line.partition(" (boot failed")[2] for line in matches] == [": incompatible_feature_flags, time 2)"] * 2
 
 
 def test_only_one_failed_boot_is_excused_across_all_races() -> None:
-    assert said_beside(*CHECK_FAILED) == ()
-    assert said_beside(*BOOT_FAILED, *CHECK_FAILED)[-1] == f"{ENDED} (boot failed: mnesia_check, time 2)"
+    assert find_unexcused_lines(*CHECK_FAILED) == ()
+    assert find_unexcused_lines(*BOOT_FAILED, *CHECK_FAILED)[-1] == f"{ENDED} (boot failed: mnesia_check, time 2)"
 
 
 def test_repeated_boot_failure_is_not_excused_as_a_race() -> None:
@@ -144,7 +144,7 @@ def test_many_log_lines_give_one_bounded_message() -> None:
     assert len(find_unexpected_lines("broker", ENDED + "x" * 500)[0]) == 240
 
 
-def declined(candidate: str, index: int, term: int) -> str:
+def format_declined_votes(candidate: str, index: int, term: int) -> str:
     """Return the log of declined votes, as a quorum queue member writes it on 3.10.8."""
     return (
         f"2026-11-26 19:31:27.720517+00:00 [info] <0.2552.0> queue 'q' in vhost 'v': declining vote for "
@@ -154,7 +154,7 @@ def declined(candidate: str, index: int, term: int) -> str:
 
 
 def test_repeatedly_rejected_candidate_is_a_known_broker_defect() -> None:
-    log = "".join(declined("rmq2", 141, term) for term in range(5, 10))
+    log = "".join(format_declined_votes("rmq2", 141, term) for term in range(5, 10))
 
     [known] = find_known_bugs(log)
     assert "Ra issue 439" in known
@@ -199,18 +199,18 @@ NO_FLAGS_YET = (FLAGS, "{badrpc,", "{'EXIT',", "{{badmap,undefined},", "[{maps,g
     ],
 )
 def test_a_defect_is_proved_by_its_own_lines(log: str, known: str) -> None:
-    found = find_known_bugs(f"Starting RabbitMQ\n{log}\nall is well again\n")
+    matches = find_known_bugs(f"Starting RabbitMQ\n{log}\nall is well again\n")
 
-    assert len(found) == bool(known)
-    assert known in "".join(found)
+    assert len(matches) == bool(known)
+    assert known in "".join(matches)
 
 
 @pytest.mark.parametrize(
     "lines",
     [
-        [declined("rmq2", 141, term) for term in range(5, 9)],
-        [declined("rmq2", 141 + term, term) for term in range(5, 10)],
-        [declined(f"rmq{1 + term % 2}", 141, term) for term in range(5, 13)],
+        [format_declined_votes("rmq2", 141, term) for term in range(5, 9)],
+        [format_declined_votes("rmq2", 141 + term, term) for term in range(5, 10)],
+        [format_declined_votes(f"rmq{1 + term % 2}", 141, term) for term in range(5, 13)],
     ],
     ids=["four times", "with a log that grows", "two candidates, four times each"],
 )

@@ -57,9 +57,9 @@ def test_an_idle_client_must_live_unless_a_fault_ends_it(waits: Any, faults: Any
 
 
 def test_idle_disconnection_names_value_budget_and_heartbeat() -> None:
-    said = str(idle_client_survives([wait("idle", 800, 809)], (), NOW, IDLE))
+    message = str(idle_client_survives([wait("idle", 800, 809)], (), NOW, IDLE))
 
-    assert "after 9.0 s (required 90 s, heartbeat 20 s)" in said
+    assert "after 9.0 s (required 90 s, heartbeat 20 s)" in message
 
 
 @pytest.mark.parametrize(
@@ -100,13 +100,13 @@ def test_refusal_names_the_handshake_step_that_was_reached(before: int, named: s
 
 
 def test_heartbeats_are_sent_until_the_close_is_reported() -> None:
-    ours, theirs = socket.socketpair()
+    ours, peer_socket = socket.socketpair()
     heard = b""
 
     def hear() -> None:
         nonlocal heard
-        heard = theirs.recv(64)
-        theirs.close()
+        heard = peer_socket.recv(64)
+        peer_socket.close()
 
     threading.Thread(target=hear, daemon=True).start()
 

@@ -26,26 +26,31 @@ from pytest_rmqha.workload.history import History
 EMPTY = History(())
 
 
-def says(outcome: Outcome, name: str = "c", *evidence: str) -> Checker:
+def make_checker(outcome: Outcome, name: str = "c", *evidence: str) -> Checker:
     return lambda history: Verdict(outcome, name, f"because {name}", evidence)
 
 
 def test_passing_verdicts_are_returned_in_order() -> None:
-    verdicts = verify(EMPTY, says(Outcome.HELD, "a"), says(Outcome.HELD, "b"))
+    verdicts = verify(EMPTY, make_checker(Outcome.HELD, "a"), make_checker(Outcome.HELD, "b"))
 
     assert [verdict.checker for verdict in verdicts] == ["a", "b"]
 
 
 def test_failure_outranks_undecided_and_is_listed_first() -> None:
     with pytest.raises(InvariantNotUpheld) as caught:
-        verify(EMPTY, says(Outcome.HELD, "a"), says(Outcome.UNDECIDED, "b"), says(Outcome.BROKEN, "c", "p.q: 3"))
+        verify(
+            EMPTY,
+            make_checker(Outcome.HELD, "a"),
+            make_checker(Outcome.UNDECIDED, "b"),
+            make_checker(Outcome.BROKEN, "c", "p.q: 3"),
+        )
 
     assert str(caught.value) == "BROKEN c: because c\n    p.q: 3\nUNDECIDED b: because b\nHELD a: because a"
 
 
 def test_undecided_verdict_raises_a_harness_error() -> None:
     with pytest.raises(NoVerdict, match="UNDECIDED b: because b") as caught:
-        verify(EMPTY, says(Outcome.HELD, "a"), says(Outcome.UNDECIDED, "b"))
+        verify(EMPTY, make_checker(Outcome.HELD, "a"), make_checker(Outcome.UNDECIDED, "b"))
 
     assert isinstance(caught.value, HarnessError)
     assert not isinstance(caught.value, AssertionError)
@@ -62,7 +67,7 @@ def test_a_checker_that_crashes_is_undecided_and_the_others_still_run() -> None:
         raise ZeroDivisionError("by zero")
 
     with recording() as verdicts, pytest.raises(NoVerdict, match="crashed: ZeroDivisionError: by zero"):
-        verify(EMPTY, crashes, says(Outcome.HELD))
+        verify(EMPTY, crashes, make_checker(Outcome.HELD))
 
     assert [verdict.outcome for verdict in verdicts] == [Outcome.UNDECIDED, Outcome.HELD]
     assert verdicts[0].checker == "crashes"
@@ -71,7 +76,7 @@ def test_a_checker_that_crashes_is_undecided_and_the_others_still_run() -> None:
 
 def test_a_checker_factory_that_was_not_called_is_named() -> None:
     def stalls_for_at_most(budget: object) -> Checker:
-        return says(Outcome.HELD)
+        return make_checker(Outcome.HELD)
 
     with pytest.raises(NoVerdict, match="returned function instead of a Verdict; call it with its budget"):
         verify(EMPTY, stalls_for_at_most)  # type: ignore[arg-type]
@@ -80,10 +85,10 @@ def test_a_checker_factory_that_was_not_called_is_named() -> None:
 def test_recordings_get_every_verdict_nested_ones_too_also_when_verify_raises() -> None:
     with recording() as outer:
         with recording() as inner, pytest.raises(InvariantNotUpheld):
-            verify(EMPTY, says(Outcome.BROKEN, "a"))
-        verify(EMPTY, says(Outcome.HELD, "b"))
+            verify(EMPTY, make_checker(Outcome.BROKEN, "a"))
+        verify(EMPTY, make_checker(Outcome.HELD, "b"))
 
-    verify(EMPTY, says(Outcome.HELD, "c"))
+    verify(EMPTY, make_checker(Outcome.HELD, "c"))
     assert [verdict.checker for verdict in inner] == ["a"]
     assert [verdict.checker for verdict in outer] == ["a", "b"]
     assert recorded == []

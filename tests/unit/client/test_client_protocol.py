@@ -79,17 +79,17 @@ def test_invalid_request_lines_are_answered_and_skipped(
 
 def test_event_has_a_time_and_a_source(capsys: pytest.CaptureFixture[str]) -> None:
     wire.event("connected", "p.q", again=True)
-    said = json.loads(capsys.readouterr().out)
+    output = json.loads(capsys.readouterr().out)
 
-    assert said.pop("at") > 0
-    assert said == {"event": "connected", "role": "p.q", "again": True}
+    assert output.pop("at") > 0
+    assert output == {"event": "connected", "role": "p.q", "again": True}
 
 
 # verbs
 
 
 @pytest.mark.parametrize(
-    ("verb", "request_", "said"),
+    ("verb", "request_", "message"),
     [
         ("dance", {}, "unknown verb 'dance'; expected one of hello, open, "),
         ("publish", {"stream": "p"}, "publish needs queue"),
@@ -102,8 +102,8 @@ def test_event_has_a_time_and_a_source(capsys: pytest.CaptureFixture[str]) -> No
         ("release", {"role": "c"}, "no consumer 'c'; known roles: none"),
     ],
 )
-def test_invalid_request_is_refused_with_a_reason(verb: str, request_: dict[str, Any], said: str) -> None:
-    with pytest.raises(InvalidRequest, match=said):
+def test_invalid_request_is_refused_with_a_reason(verb: str, request_: dict[str, Any], message: str) -> None:
+    with pytest.raises(InvalidRequest, match=message):
         Session().do(verb, request_)
 
 
@@ -173,7 +173,7 @@ def test_hosts_rotate_and_each_role_starts_with_a_different_one() -> None:
 # publishers and consumers, fed by hand
 
 
-def a_publisher(**options: Any) -> Publisher:
+def make_publisher(**options: Any) -> Publisher:
     publisher = Publisher(Ledger().stream("p", "q"), TARGET, Meter(), options)
     publisher._channel = _Channel()
     return publisher
@@ -199,7 +199,7 @@ def answer(publisher: Publisher, tag: int, *, good: bool = True, multiple: bool 
 
 
 def test_window_limits_the_unconfirmed_messages() -> None:
-    publisher = a_publisher(window=3)
+    publisher = make_publisher(window=3)
     publisher._pump()
 
     assert publisher.ledger.attempted == publisher.unanswered == 3
@@ -208,7 +208,7 @@ def test_window_limits_the_unconfirmed_messages() -> None:
 
 
 def test_messages_are_persistent_mandatory_and_numbered() -> None:
-    publisher = a_publisher(window=2)
+    publisher = make_publisher(window=2)
     publisher._pump()
     exchange, queue, body, properties, mandatory = publisher._channel.sent[1]
 
@@ -217,7 +217,7 @@ def test_messages_are_persistent_mandatory_and_numbered() -> None:
 
 
 def test_one_confirm_may_cover_multiple_messages() -> None:
-    publisher = a_publisher(window=5, limit=5)
+    publisher = make_publisher(window=5, limit=5)
     publisher._pump()
     answer(publisher, 3, multiple=True)
     answer(publisher, 5, good=False)
@@ -228,7 +228,7 @@ def test_one_confirm_may_cover_multiple_messages() -> None:
 
 
 def test_an_unroutable_message_counts_as_returned() -> None:
-    publisher = a_publisher(limit=1)
+    publisher = make_publisher(limit=1)
     publisher._pump()
     publisher._on_return(None, None, None, publisher._channel.sent[0][2])
     answer(publisher, 1)
@@ -240,7 +240,7 @@ def test_an_unroutable_message_counts_as_returned() -> None:
 def test_the_ack_of_a_returned_message_is_no_confirm_for_meter_latency_and_event(
     capsys: pytest.CaptureFixture[str],
 ) -> None:
-    publisher = a_publisher(limit=3)
+    publisher = make_publisher(limit=3)
     publisher._first_confirm_due = True
     publisher._pump()
     for number in (0, 1):
@@ -261,7 +261,7 @@ def test_the_ack_of_a_returned_message_is_no_confirm_for_meter_latency_and_event
 def test_publisher_stalls_if_all_its_messages_are_returned(monkeypatch: pytest.MonkeyPatch) -> None:
     clock = [100.0]
     monkeypatch.setattr("pytest_rmqha.client.meter.time.monotonic", lambda: clock[0])
-    publisher = a_publisher(limit=2)
+    publisher = make_publisher(limit=2)
     publisher.meter.begin("p", "publish")
     publisher._pump()
     publisher._on_return(None, None, None, publisher._channel.sent[0][2])
@@ -274,7 +274,7 @@ def test_publisher_stalls_if_all_its_messages_are_returned(monkeypatch: pytest.M
 
 
 def test_publisher_stops_at_its_limit_and_republishes_under_the_same_number() -> None:
-    publisher = a_publisher(limit=2)
+    publisher = make_publisher(limit=2)
     publisher._pump()
     assert publisher.finished
 
@@ -284,7 +284,7 @@ def test_publisher_stops_at_its_limit_and_republishes_under_the_same_number() ->
     assert list(publisher.ledger.republished.ones()) == [1]
 
 
-def a_consumer(ledger: Ledger, **options: Any) -> Consumer:
+def make_consumer(ledger: Ledger, **options: Any) -> Consumer:
     return Consumer("c", ledger, threading.Lock(), TARGET, Meter(), {"queue": "q", **options})
 
 
@@ -292,7 +292,7 @@ class _Method:
     delivery_tag, redelivered = 7, False
 
 
-class _Again(_Method):
+class _Redelivery(_Method):
     redelivered = True
 
 
@@ -305,7 +305,7 @@ def test_a_delivery_is_in_the_ledger_before_its_ack() -> None:
         def basic_ack(self, tag: int, multiple: bool = False) -> None:
             seen.append((tag, multiple, stream.delivered.test(0)))
 
-    consumer = a_consumer(ledger)
+    consumer = make_consumer(ledger)
     consumer._on_message(Watching(), _Method(), None, b"p:0:1:")
     assert seen == []
     consumer._acknowledge_batch(Watching())
@@ -316,7 +316,7 @@ def test_a_delivery_is_in_the_ledger_before_its_ack() -> None:
 
 @pytest.mark.parametrize(("options", "acked"), [({}, [(7, True)]), ({"hold": True}, []), ({"ack": False}, [])])
 def test_held_and_auto_acked_deliveries_are_not_acknowledged(options: dict[str, Any], acked: list[int]) -> None:
-    channel, consumer = _Subscribed(), a_consumer(Ledger(), **options)
+    channel, consumer = _Subscribed(), make_consumer(Ledger(), **options)
     consumer._on_message(channel, _Method(), None, b"a stranger")
     consumer._acknowledge_batch(channel)
 
@@ -355,14 +355,14 @@ class _Subscribed(_Channel):
     def close(self) -> None: ...
 
 
-def a_holder(count: int = 2) -> tuple[Consumer, StreamLedger, Callable[[int], None]]:
+def make_holding_consumer(count: int = 2) -> tuple[Consumer, StreamLedger, Callable[[int], None]]:
     """Return a consumer that withholds acks, its stream, and a function that delivers a message."""
     ledger = Ledger("now")
     stream = ledger.stream("p", "q")
     for number in range(count):
         stream.attempt()
         stream.confirm(number)
-    consumer = a_consumer(ledger, hold=True)
+    consumer = make_consumer(ledger, hold=True)
     return (
         consumer,
         stream,
@@ -370,7 +370,7 @@ def a_holder(count: int = 2) -> tuple[Consumer, StreamLedger, Callable[[int], No
     )
 
 
-def raised(error: Exception) -> Callable[[], None]:
+def make_failing_step(error: Exception) -> Callable[[], None]:
     def step() -> None:
         raise error
 
@@ -378,8 +378,10 @@ def raised(error: Exception) -> Callable[[], None]:
 
 
 def test_messages_held_by_a_dead_session_are_owed_until_redelivered() -> None:
-    consumer, stream, get = a_holder()
-    consumer._serve(_Connection(_Subscribed(), lambda: get(0), lambda: get(1), raised(ConnectionResetError())))
+    consumer, stream, get = make_holding_consumer()
+    consumer._serve(
+        _Connection(_Subscribed(), lambda: get(0), lambda: get(1), make_failing_step(ConnectionResetError()))
+    )
     assert list(stream.owed.ones()) == list(stream.missing().ones()) == [0, 1]
 
     get(1)
@@ -387,9 +389,12 @@ def test_messages_held_by_a_dead_session_are_owed_until_redelivered() -> None:
 
 
 def test_message_redelivered_before_the_session_died_is_not_owed() -> None:
-    consumer, stream, get = a_holder()
+    consumer, stream, get = make_holding_consumer()
     other = Consumer("other", consumer.ledger, consumer.lock, TARGET, Meter(), {"queue": "q"})
-    again = [lambda: other._on_message(_Subscribed(), _Again(), None, b"p:0:1:now:"), raised(ConnectionResetError())]
+    again = [
+        lambda: other._on_message(_Subscribed(), _Redelivery(), None, b"p:0:1:now:"),
+        make_failing_step(ConnectionResetError()),
+    ]
     consumer._serve(_Connection(_Subscribed(), lambda: get(0), lambda: get(1), *again))
 
     assert list(stream.missing().ones()) == [1]
@@ -397,7 +402,7 @@ def test_message_redelivered_before_the_session_died_is_not_owed() -> None:
 
 @pytest.mark.parametrize(("how", "owed"), [("stop", [0, 1]), ("end", [0])])
 def test_session_owes_messages_if_cancelled_or_stopped_but_not_at_load_end(how: str, owed: list[int]) -> None:
-    consumer, stream, get = a_holder()
+    consumer, stream, get = make_holding_consumer()
     steps = [lambda: get(0), lambda: consumer._on_cancel(None), lambda: get(1), getattr(consumer, how)]
     consumer._serve(_Connection(_Subscribed(), *steps))
 
@@ -405,7 +410,7 @@ def test_session_owes_messages_if_cancelled_or_stopped_but_not_at_load_end(how: 
 
 
 def test_release_acknowledges_up_to_the_last_held_message() -> None:
-    consumer, stream, get = a_holder()
+    consumer, stream, get = make_holding_consumer()
     channel = _Subscribed()
     consumer._serve(_Connection(channel, lambda: get(0), consumer.release, lambda: get(1), consumer.end))
 
@@ -413,7 +418,7 @@ def test_release_acknowledges_up_to_the_last_held_message() -> None:
 
 
 def test_release_in_a_dead_session_has_no_effect() -> None:
-    consumer, stream, get = a_holder()
+    consumer, stream, get = make_holding_consumer()
     channel = _Subscribed()
 
     def release() -> None:
@@ -427,15 +432,17 @@ def test_release_in_a_dead_session_has_no_effect() -> None:
 
 
 def test_late_copy_of_a_delivered_message_is_held_and_not_owed() -> None:
-    consumer, stream, get = a_holder()
+    consumer, stream, get = make_holding_consumer()
     consumer.ledger.arrive("p", 0, True, b"", "other", "now")
-    consumer._serve(_Connection(_Subscribed(), lambda: get(0), lambda: get(1), raised(ConnectionResetError())))
+    consumer._serve(
+        _Connection(_Subscribed(), lambda: get(0), lambda: get(1), make_failing_step(ConnectionResetError()))
+    )
 
     assert list(stream.missing().ones()) == [1]
 
 
 def test_consumer_released_between_sessions_holds_nothing_in_the_next() -> None:
-    consumer, _, get = a_holder()
+    consumer, _, get = make_holding_consumer()
     assert consumer.release() == 0
     consumer._serve(_Connection(_Subscribed(), lambda: get(0), consumer.end))
 
@@ -446,7 +453,7 @@ def test_consumer_released_between_sessions_holds_nothing_in_the_next() -> None:
 
 
 def arrivals(count: int) -> list[tuple[bytes, bool]]:
-    return [told_ for n in range(count) for told_ in sabotage.arrivals(b"p:%d:0:" % n, False)]
+    return [arrival for n in range(count) for arrival in sabotage.arrivals(b"p:%d:0:" % n, False)]
 
 
 def test_no_defect_is_planted_by_default() -> None:
@@ -463,47 +470,47 @@ def test_each_planted_defect_takes_effect_and_is_reported_once(
     planted(defect)
     if defect != "deaf-ledger":
         arrivals(sabotage.AT - 1)
-        assert struck(capsys) == [], "not before it does anything"
+        assert read_reported_defects(capsys) == [], "not before it does anything"
         planted(defect)
     heard = arrivals(400)
 
     assert len(heard) == 400 + change
     assert heard != [(b"p:%d:0:" % n, False) for n in range(400)]
-    assert struck(capsys) == [defect]
+    assert read_reported_defects(capsys) == [defect]
 
 
-def struck(capsys: pytest.CaptureFixture[str]) -> list[str]:
+def read_reported_defects(capsys: pytest.CaptureFixture[str]) -> list[str]:
     """Return the defects that the client has reported since the last call."""
-    told = [json.loads(line) for line in capsys.readouterr().out.splitlines()]
-    return [event["defect"] for event in told if event["event"] == sabotage.STRUCK]
+    events = [json.loads(line) for line in capsys.readouterr().out.splitlines()]
+    return [event["defect"] for event in events if event["event"] == sabotage.STRUCK]
 
 
 def test_planted_idle_publisher_is_reported(planted: Any, capsys: pytest.CaptureFixture[str]) -> None:
     planted("never-publish")
-    publisher = a_publisher(window=3)
+    publisher = make_publisher(window=3)
     publisher._pump()
 
     assert publisher.ledger.attempted == 0
-    assert struck(capsys) == ["never-publish"]
+    assert read_reported_defects(capsys) == ["never-publish"]
 
 
 def test_planted_consumer_stall_is_reported(planted: Any, capsys: pytest.CaptureFixture[str]) -> None:
     planted("stall-consumer")
-    consumer = a_consumer(Ledger())
+    consumer = make_consumer(Ledger())
     for _ in range(51):
         consumer._on_message(_Subscribed(), _Method(), None, b"a stranger")
-    assert struck(capsys) == []
+    assert read_reported_defects(capsys) == []
     consumer._on_message(_Subscribed(), _Method(), None, b"a stranger")
 
     assert consumer.arrived == 51
-    assert struck(capsys) == ["stall-consumer"]
+    assert read_reported_defects(capsys) == ["stall-consumer"]
 
 
 def test_planted_client_exit_is_reported_beforehand(
     planted: Any, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
     died: list[tuple[int, list[str]]] = []
-    monkeypatch.setattr("os._exit", lambda code: died.append((code, struck(capsys))))
+    monkeypatch.setattr("os._exit", lambda code: died.append((code, read_reported_defects(capsys))))
     planted("die-mid-scenario")
     sabotage.after_confirms(sabotage.AT - 1)
     assert died == []
@@ -529,7 +536,7 @@ def test_defect_ends_when_its_file_is_removed(planted: Any) -> None:
 def test_publisher_reconnects_after_eight_seconds_of_rejections(monkeypatch: pytest.MonkeyPatch) -> None:
     at = [100.0]
     monkeypatch.setattr("pytest_rmqha.client.publisher.time.monotonic", lambda: at[0])
-    publisher = a_publisher(window=2, limit=4)
+    publisher = make_publisher(window=2, limit=4)
     publisher._pump()
     answer(publisher, 2, good=False, multiple=True)
 
@@ -550,7 +557,7 @@ def test_confirm_timeout_is_configurable(
 ) -> None:
     at = [100.0]
     monkeypatch.setattr("pytest_rmqha.client.publisher.time.monotonic", lambda: at[0])
-    publisher = a_publisher(window=2, limit=2, **options)
+    publisher = make_publisher(window=2, limit=2, **options)
     publisher._pump()
 
     at[0] += patience - 0.1

@@ -43,10 +43,10 @@ def test_each_attempt_ends_as_confirmed_nacked_returned_or_unknown() -> None:
     stream.record_return(2)
     assert not stream.confirm(2)
 
-    seen = dumped(ledger).streams[0]
-    assert (seen.attempted, list(seen.confirmed.ones()), list(seen.nacked.ones())) == (5, [0], [1])
-    assert list(seen.returned.ones()) == [2]
-    assert list(seen.unknown.ones()) == [3, 4]
+    recorded = dumped(ledger).streams[0]
+    assert (recorded.attempted, list(recorded.confirmed.ones()), list(recorded.nacked.ones())) == (5, [0], [1])
+    assert list(recorded.returned.ones()) == [2]
+    assert list(recorded.unknown.ones()) == [3, 4]
 
 
 def test_missing_confirmed_message_is_lost_and_delivered_unknown_is_recovered() -> None:
@@ -59,9 +59,9 @@ def test_missing_confirmed_message_is_lost_and_delivered_unknown_is_recovered() 
     ledger.arrive("p", 1, False, b"p:1")
     ledger.arrive("p", 2, False, b"p:2")
 
-    seen = dumped(ledger).streams[0]
-    assert list(seen.lost.ones()) == [0]
-    assert list(seen.recovered.ones()) == [2]
+    recorded = dumped(ledger).streams[0]
+    assert list(recorded.lost.ones()) == [0]
+    assert list(recorded.recovered.ones()) == [2]
 
 
 def test_owed_message_is_lost_unless_redelivered_or_swept() -> None:
@@ -76,9 +76,9 @@ def test_owed_message_is_lost_unless_redelivered_or_swept() -> None:
     ledger.arrive("p", 1, True, b"", "c", "now")
     ledger.swept("p", 2, b"", "now")
 
-    seen = dumped(ledger).streams[0]
-    assert list(seen.owed.ones()) == [0, 2]
-    assert list(seen.lost.ones()) == list(stream.missing().ones()) == [0]
+    recorded = dumped(ledger).streams[0]
+    assert list(recorded.owed.ones()) == [0, 2]
+    assert list(recorded.lost.ones()) == list(stream.missing().ones()) == [0]
 
 
 def test_held_copy_of_a_consumed_message_is_not_owed() -> None:
@@ -116,12 +116,12 @@ def test_message_of_an_earlier_load_is_ignored_and_a_foreign_one_is_a_phantom() 
     stream.confirm(0)
     assert not ledger.arrive("p", 0, False, b"p:0:1:before:", "c", "before")
     ledger.swept("p", 0, b"p:0:1:before:", "before")
-    seen = dumped(ledger)
-    assert (seen.left_over, seen.unexpected.count, seen.streams[0].lost.count()) == (2, 0, 1)
+    recorded = dumped(ledger)
+    assert (recorded.left_over, recorded.unexpected.count, recorded.streams[0].lost.count()) == (2, 0, 1)
 
     assert not ledger.arrive("p", 0, False, b"p:0:1:strange:", "c", "strange")
-    seen = dumped(ledger)
-    assert (seen.unexpected.examples, seen.streams[0].lost.count()) == (("p:0:1:strange:",), 1)
+    recorded = dumped(ledger)
+    assert (recorded.unexpected.examples, recorded.streams[0].lost.count()) == (("p:0:1:strange:",), 1)
     assert ledger.arrive("p", 0, False, b"p:0:1:now:", "c", "now")
 
 
@@ -133,9 +133,9 @@ def test_a_repeat_without_the_flag_is_counted_and_one_with_it_is_not() -> None:
     for number, redelivered in ((0, False), (0, True), (1, False), (1, False)):
         ledger.arrive("p", number, redelivered, b"")
 
-    seen = dumped(ledger).streams[0]
-    assert seen.repeated.count() == 2
-    assert (seen.unflagged.count, seen.unflagged.examples) == (1, (1,))
+    recorded = dumped(ledger).streams[0]
+    assert recorded.repeated.count() == 2
+    assert (recorded.unflagged.count, recorded.unflagged.examples) == (1, (1,))
 
 
 def test_a_republished_message_may_arrive_twice_without_blame() -> None:
@@ -146,9 +146,9 @@ def test_a_republished_message_may_arrive_twice_without_blame() -> None:
     stream.republish(0)
     ledger.arrive("p", 0, False, b"")
 
-    seen = dumped(ledger).streams[0]
-    assert seen.unflagged.count == 0
-    assert list((seen.republished & seen.repeated).ones()) == [0]
+    recorded = dumped(ledger).streams[0]
+    assert recorded.unflagged.count == 0
+    assert list((recorded.republished & recorded.repeated).ones()) == [0]
 
 
 def test_a_first_arrival_behind_a_later_one_is_out_of_order() -> None:
@@ -177,11 +177,11 @@ def test_examples_are_bounded_and_the_count_is_not() -> None:
     for number in range(100):
         ledger.arrive("nobody", number, False, b"%d" % number)
 
-    seen = dumped(ledger).unexpected
-    assert (seen.count, len(seen.examples)) == (100, 20)
+    recorded = dumped(ledger).unexpected
+    assert (recorded.count, len(recorded.examples)) == (100, 20)
 
 
-def attempted(count: int) -> StreamLedger:
+def make_stream(count: int) -> StreamLedger:
     stream = StreamLedger("p", "q")
     for _ in range(count):
         stream.attempt()
@@ -215,7 +215,7 @@ def test_bitmap_lists_its_first_numbers(count: int) -> None:
 
 
 def test_a_returned_message_that_is_then_confirmed_is_returned() -> None:
-    stream = attempted(2)
+    stream = make_stream(2)
     stream.record_return(0)
     stream.confirm(0)
     stream.confirm(1)
@@ -226,7 +226,7 @@ def test_a_returned_message_that_is_then_confirmed_is_returned() -> None:
 
 
 def test_a_second_confirm_is_not_counted_again() -> None:
-    stream = attempted(1)
+    stream = make_stream(1)
     stream.confirm(0)
     stream.confirm(0)
 
@@ -234,7 +234,7 @@ def test_a_second_confirm_is_not_counted_again() -> None:
 
 
 def test_redelivery_is_exempt_from_ordering() -> None:
-    stream = attempted(3)
+    stream = make_stream(3)
     stream.deliver(2, redelivered=True)
     stream.deliver(0, redelivered=False)
     stream.deliver(1, redelivered=False)
@@ -243,7 +243,7 @@ def test_redelivery_is_exempt_from_ordering() -> None:
 
 
 def test_order_is_tracked_per_consumer() -> None:
-    stream = attempted(4)
+    stream = make_stream(4)
     for number, consumer in ((0, "a"), (2, "b"), (1, "a"), (3, "b")):
         stream.deliver(number, redelivered=False, consumer=consumer)
 

@@ -142,8 +142,8 @@ def conf(name: str, folder: str, text: str = "") -> ConfigFile:
 
 
 class FakeContainer:
-    def __init__(self, said: str) -> None:
-        self.said, self.done, self.archive = said, list[str](), b""
+    def __init__(self, output: str) -> None:
+        self.said, self.done, self.archive = output, list[str](), b""
 
     def put_archive(self, _at: str, archive: bytes) -> bool:
         self.archive = archive
@@ -163,9 +163,9 @@ class FakeContainer:
 
 
 class FakeDocker:
-    def __init__(self, *said: str) -> None:
+    def __init__(self, *output: str) -> None:
         self.said, self.made, self.asked, self.containers = (
-            list(said),
+            list(output),
             list[FakeContainer](),
             list[dict[str, Any]](),
             self,
@@ -179,12 +179,12 @@ class FakeDocker:
         return self.made[-1]
 
 
-def ended(*parts: tuple[str, int, str]) -> str:
-    return "".join(f"@@rmqha begin {name}\n{said}\n@@rmqha end {name} {code}\n" for name, code, said in parts)
+def format_sections(*parts: tuple[str, int, str]) -> str:
+    return "".join(f"@@rmqha begin {name}\n{output}\n@@rmqha end {name} {code}\n" for name, code, output in parts)
 
 
-BROKER_FINE = ended(("paths", 0, ""), ("scripts", 0, ""), ("broker", 0, ""))
-BALANCER_FINE = ended(
+BROKER_FINE = format_sections(("paths", 0, ""), ("scripts", 0, ""), ("broker", 0, ""))
+BALANCER_FINE = format_sections(
     ("paths", 0, ""),
     ("scripts", 0, ""),
     ("files", 0, "1048576"),
@@ -230,18 +230,18 @@ def test_balancer_is_checked_with_its_own_limit_of_open_files() -> None:
 
 
 def test_engine_failure_is_reported_and_does_not_pass() -> None:
-    found = preflight(three_nodes(), IMAGES, FILES, {}, "3.10", FakeDocker(BROKER_FINE, BALANCER_FINE))
-    assert [(f.file, f.severity) for f in found] == [("lb2", UNCHECKED)]
+    findings = preflight(three_nodes(), IMAGES, FILES, {}, "3.10", FakeDocker(BROKER_FINE, BALANCER_FINE))
+    assert [(f.file, f.severity) for f in findings] == [("lb2", UNCHECKED)]
 
 
 @pytest.mark.parametrize(
     "output",
     [
         "",
-        ended(("paths", 0, ""), ("scripts", 0, "")),
-        ended(("paths", 0, ""), ("scripts", 0, "")) + "@@rmqha begin broker\nloading\n",
-        ended(("paths", 0, ""), ("scripts", 0, ""), ("broker", 127, "sh: escript: not found")),
-        ended(("paths", 0, ""), ("scripts", 0, ""), ("broker", 1, "escript: exception error")),
+        format_sections(("paths", 0, ""), ("scripts", 0, "")),
+        format_sections(("paths", 0, ""), ("scripts", 0, "")) + "@@rmqha begin broker\nloading\n",
+        format_sections(("paths", 0, ""), ("scripts", 0, ""), ("broker", 127, "sh: escript: not found")),
+        format_sections(("paths", 0, ""), ("scripts", 0, ""), ("broker", 1, "escript: exception error")),
     ],
 )
 def test_unfinished_check_does_not_pass(output: str) -> None:
@@ -250,12 +250,14 @@ def test_unfinished_check_does_not_pass(output: str) -> None:
 
 def test_findings_name_the_file_that_the_user_has() -> None:
     row = "@@rmqha\terror\t/etc/rabbitmq/rabbitmq.conf\t4\tno\n"
-    found = read("broker", "rmq1", ended(("paths", 0, ""), ("scripts", 0, ""), ("broker", 0, row)), FILES["rmq1"])
-    assert [str(f) for f in found] == ["/mine/rabbitmq.conf:4: error: no [the broker's own check]"]
+    findings = read(
+        "broker", "rmq1", format_sections(("paths", 0, ""), ("scripts", 0, ""), ("broker", 0, row)), FILES["rmq1"]
+    )
+    assert [str(f) for f in findings] == ["/mine/rabbitmq.conf:4: error: no [the broker's own check]"]
 
 
 def test_output_is_split_into_sections() -> None:
-    assert sections("noise\n" + ended(("a", 3, "said"))) == {"a": (3, "said\n")}
+    assert sections("noise\n" + format_sections(("a", 3, "said"))) == {"a": (3, "said\n")}
 
 
 def test_the_script_asks_for_every_named_path_and_quotes_it() -> None:

@@ -49,7 +49,7 @@ class Stack:
         self.did.append("down")
 
 
-def brought_up(monkeypatch: pytest.MonkeyPatch, tmp_path: Path, *, strikes: bool) -> tuple[Stack, Any]:
+def run_up(monkeypatch: pytest.MonkeyPatch, tmp_path: Path, *, strikes: bool) -> tuple[Stack, Any]:
     """Run the command. Return the stack, and the exit code or the exception."""
     stack = Stack(strikes)
     monkeypatch.setattr(from_settings, "make_stack", lambda *_: stack)
@@ -69,14 +69,14 @@ def brought_up(monkeypatch: pytest.MonkeyPatch, tmp_path: Path, *, strikes: bool
 def test_own_files_are_checked_and_the_stack_stays(
     monkeypatch: pytest.MonkeyPatch, tmp_path: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    stack, code = brought_up(monkeypatch, tmp_path, strikes=False)
+    stack, code = run_up(monkeypatch, tmp_path, strikes=False)
     assert (code, stack.did) == (0, ["checked", "up", "version", "kept"])
     assert "preflight: haproxy.cfg: a warning" in capsys.readouterr().out
 
 
 def test_a_sigterm_in_the_bring_up_leaves_nothing(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
     before = signal.getsignal(signal.SIGTERM)
-    stack, ended = brought_up(monkeypatch, tmp_path, strikes=True)
+    stack, ended = run_up(monkeypatch, tmp_path, strikes=True)
     assert isinstance(ended, KeyboardInterrupt)
     assert stack.did == ["checked", "up", "down"]
     assert signal.getsignal(signal.SIGTERM) == before

@@ -24,7 +24,7 @@ def world() -> World:
 
 
 @pytest.fixture
-def hands(monkeypatch: pytest.MonkeyPatch) -> FakeClock:
+def fake_clock(monkeypatch: pytest.MonkeyPatch) -> FakeClock:
     hands = FakeClock()
     hands.hold(monkeypatch, "cluster")
     return hands
@@ -127,15 +127,15 @@ def test_at_once_without_nodes_returns_nothing(world: World) -> None:
 # a new leader
 
 
-def test_the_dead_leaders_successor_is_awaited_and_noted(world: World, hands: FakeClock) -> None:
+def test_the_dead_leaders_successor_is_awaited_and_noted(world: World, fake_clock: FakeClock) -> None:
     queue = world.has_queue("q", node=A, state="running")
     world.loses(world.nodes[0])
 
     def elect() -> None:
-        if hands.at > 101:
+        if fake_clock.at > 101:
             queue["node"] = C
 
-    hands.then = elect
+    fake_clock.then = elect
     leader = world.cluster.await_leader("q", other_than=world.nodes[0], within=seconds(5))
 
     assert leader == world.nodes[2]
@@ -154,7 +154,7 @@ def test_the_dead_leaders_successor_is_awaited_and_noted(world: World, hands: Fa
     ],
 )
 def test_invalid_successor_is_not_accepted_as_the_new_leader(
-    world: World, hands: FakeClock, leader: str | None, state: str, why: str
+    world: World, fake_clock: FakeClock, leader: str | None, state: str, why: str
 ) -> None:
     world.has_queue("q", node=leader, state=state)
 
@@ -163,7 +163,7 @@ def test_invalid_successor_is_not_accepted_as_the_new_leader(
     assert world.timeline.last("leader") is None, why
 
 
-def test_the_old_leader_is_not_asked_who_leads(world: World, hands: FakeClock) -> None:
+def test_the_old_leader_is_not_asked_who_leads(world: World, fake_clock: FakeClock) -> None:
     world.has_queue("q", node=B, state="running")
     world.apis[0].found = [{"name": "q", "vhost": "/", "node": A, "state": "running"}]
 
@@ -173,26 +173,26 @@ def test_the_old_leader_is_not_asked_who_leads(world: World, hands: FakeClock) -
 # counts
 
 
-def test_message_count_comes_directly_from_the_queue(world: World, hands: FakeClock) -> None:
+def test_message_count_comes_directly_from_the_queue(world: World, fake_clock: FakeClock) -> None:
     world.has_queue("q", node=A, messages=12)
 
     assert world.cluster.settled_messages("q", world.nodes[0]) == 12
-    assert hands.at == 100
+    assert fake_clock.at == 100
 
 
-def test_a_queue_that_does_not_answer_yet_is_waited_for(world: World, hands: FakeClock) -> None:
-    hands.then = lambda: world.has_queue("q", node=A, messages=0) if hands.at > 110 else None
+def test_a_queue_that_does_not_answer_yet_is_waited_for(world: World, fake_clock: FakeClock) -> None:
+    fake_clock.then = lambda: world.has_queue("q", node=A, messages=0) if fake_clock.at > 110 else None
 
     assert world.cluster.settled_messages("q", world.nodes[0]) == 0
-    assert hands.at > 110
+    assert fake_clock.at > 110
 
 
-def test_a_queue_that_never_answers_has_no_count(world: World, hands: FakeClock) -> None:
+def test_a_queue_that_never_answers_has_no_count(world: World, fake_clock: FakeClock) -> None:
     with pytest.raises(BudgetSpent, match="the message count of q"):
         world.cluster.settled_messages("q", world.nodes[0])
 
 
-def test_unacknowledged_messages_are_counted(world: World, hands: FakeClock) -> None:
+def test_unacknowledged_messages_are_counted(world: World, fake_clock: FakeClock) -> None:
     world.has_queue("q", node=A, messages=5, messages_ready=2, messages_unacknowledged=3)
 
     world.cluster.await_messages("q", 5)
@@ -201,7 +201,7 @@ def test_unacknowledged_messages_are_counted(world: World, hands: FakeClock) -> 
         world.cluster.await_messages("q", 3)
 
 
-def test_exact_message_count_is_awaited(world: World, hands: FakeClock) -> None:
+def test_exact_message_count_is_awaited(world: World, fake_clock: FakeClock) -> None:
     world.has_queue("q", node=A, messages=3)
 
     world.cluster.await_messages("q", 3)
@@ -220,7 +220,7 @@ def test_messages_are_held_by_the_queue_or_by_sessions_of_the_vhost(
     assert world.cluster.holds_messages(["a queue that does not answer"])
 
 
-def test_synced_requires_enough_replicas_and_none_lagging(world: World, hands: FakeClock) -> None:
+def test_synced_requires_enough_replicas_and_none_lagging(world: World, fake_clock: FakeClock) -> None:
     queue = world.has_queue("q", leader=A, members=[A, B, C], online=[A, B])
 
     with pytest.raises(BudgetSpent, match="2 synchronised replicas of queue q"):
@@ -229,7 +229,7 @@ def test_synced_requires_enough_replicas_and_none_lagging(world: World, hands: F
     assert world.cluster.await_synced("q", copies=3).in_sync == {A, B, C}
 
 
-def test_members_are_awaited_in_sync_or_not(world: World, hands: FakeClock) -> None:
+def test_members_are_awaited_in_sync_or_not(world: World, fake_clock: FakeClock) -> None:
     world.has_queue("q", node=A, slave_nodes=[B], synchronised_slave_nodes=[])
 
     world.cluster.await_members("q", *world.nodes[:2])
@@ -237,7 +237,7 @@ def test_members_are_awaited_in_sync_or_not(world: World, hands: FakeClock) -> N
         world.cluster.await_members("q", *world.nodes[1:])
 
 
-def test_rejoin_must_be_seen_by_every_node(world: World, hands: FakeClock) -> None:
+def test_rejoin_must_be_seen_by_every_node(world: World, fake_clock: FakeClock) -> None:
     world.cluster.await_rejoined(world.nodes[0])
     world.apis[2].seen[A]["running"] = False
 
@@ -246,8 +246,8 @@ def test_rejoin_must_be_seen_by_every_node(world: World, hands: FakeClock) -> No
 
 
 def test_clients_are_listed_by_a_node_that_is_not_excluded(world: World) -> None:
-    said = f'["{base64.b64encode(b"c.q").decode()} {C}",\n "{base64.b64encode("ü".encode()).decode()} {B}"]\n'
-    world.containers.says = lambda service, _command: Answer(out=said if service == "rmq2" else "")
+    output = f'["{base64.b64encode(b"c.q").decode()} {C}",\n "{base64.b64encode("ü".encode()).decode()} {B}"]\n'
+    world.containers.says = lambda service, _command: Answer(out=output if service == "rmq2" else "")
 
     assert world.cluster.clients(excluded=world.nodes[:1]) == {"c.q": C, "ü": B}
 
@@ -261,7 +261,7 @@ def test_a_policy_is_written_with_dashes(world: World) -> None:
     assert world.apis[0].wrote == [("policy", "/", "p", "^q$", {"ha-mode": "exactly", "ha-params": 2})]
 
 
-def test_leader_locator_depends_on_the_queue_type(world: World, hands: FakeClock) -> None:
+def test_leader_locator_depends_on_the_queue_type(world: World, fake_clock: FakeClock) -> None:
     world.has_queue("q", node=B)
 
     world.cluster.declare("q", home=world.nodes[1])
@@ -283,7 +283,7 @@ def test_leader_locator_depends_on_the_queue_type(world: World, hands: FakeClock
     ],
 )
 def test_leader_locator_of_a_classic_queue_depends_on_the_series(
-    world: World, hands: FakeClock, version: str, argument: str
+    world: World, fake_clock: FakeClock, version: str, argument: str
 ) -> None:
     world.has_queue("q", node=B)
     world.apis[1].version = version
@@ -293,7 +293,7 @@ def test_leader_locator_of_a_classic_queue_depends_on_the_series(
     assert world.apis[1].wrote == [("queue", "/", "q", {argument: "client-local"}, B)]
 
 
-def test_declaration_fails_if_the_leader_is_on_another_node(world: World, hands: FakeClock) -> None:
+def test_declaration_fails_if_the_leader_is_on_another_node(world: World, fake_clock: FakeClock) -> None:
     world.has_queue("q", node=A)
 
     with pytest.raises(BudgetSpent, match="the leader of q to be on rmq2"):

@@ -11,22 +11,22 @@ from pytest_rmqha.node import ERL_CALL_SCRIPT, EVALUATED
 from tests.support.fakes import Answer, World
 
 
-def asked(quick: Answer) -> tuple[str, list[tuple[str, ...]]]:
+def evaluate_node_name(quick: Answer) -> tuple[str, list[tuple[str, ...]]]:
     """Evaluate ``node().``, and return the result and the commands that were run."""
     world, commands = World(), []
 
-    def says(_service: str, command: tuple[str, ...]) -> Answer:
+    def respond(_service: str, command: tuple[str, ...]) -> Answer:
         commands.append(command)
         return Answer(out="slow\n") if command[0] == "rabbitmqctl" else quick
 
-    world.containers.says = says
+    world.containers.says = respond
     return world.cluster.nodes[0].evaluate(" node(). "), commands
 
 
 def test_fast_evaluation_is_used_when_it_answers() -> None:
-    said, commands = asked(Answer(out=f"rabbit@rmq1\n{EVALUATED}"))
+    output, commands = evaluate_node_name(Answer(out=f"rabbit@rmq1\n{EVALUATED}"))
 
-    assert said == "rabbit@rmq1\n"
+    assert output == "rabbit@rmq1\n"
     assert commands == [
         ("sh", "-c", ERL_CALL_SCRIPT, "sh", "rabbit@host1", f'io:format("~p~n{EVALUATED}", [begin node() end]).')
     ]
@@ -34,9 +34,9 @@ def test_fast_evaluation_is_used_when_it_answers() -> None:
 
 @pytest.mark.parametrize("quick", [Answer(), Answer(127, err="no erl_call"), Answer(out="half of it")])
 def test_failed_fast_evaluation_falls_back_to_the_command_line(quick: Answer) -> None:
-    said, commands = asked(quick)
+    output, commands = evaluate_node_name(quick)
 
-    assert (said, commands[1:]) == ("slow\n", [("rabbitmqctl", "eval", "node().")])
+    assert (output, commands[1:]) == ("slow\n", [("rabbitmqctl", "eval", "node().")])
 
 
 def test_host_uptime_is_converted_to_the_local_clock() -> None:

@@ -22,7 +22,7 @@ from tests.support.leases import VHOST, open_lease
 
 
 @pytest.fixture(autouse=True)
-def hands(monkeypatch: pytest.MonkeyPatch) -> FakeClock:
+def fake_clock(monkeypatch: pytest.MonkeyPatch) -> FakeClock:
     """A fake clock that covers sixty seconds in three sleeps."""
     hands = FakeClock(stride=25)
     for module in ("steady", "cluster", "workload.workload", "workload.outstanding"):
@@ -45,7 +45,7 @@ def stack(world: World, client: FakeClient) -> FakeStack:
     return FakeStack(world, client)
 
 
-def a_cut(world: World, heal: Callable[[], object] | None = None) -> Fault:
+def make_cut(world: World, heal: Callable[[], object] | None = None) -> Fault:
     link = world.links.all[0]
     return Fault(
         "cut", link.close, heal or link.restore, lambda: not link.is_clear(), link.is_clear, seconds(1), seconds(1)
@@ -101,7 +101,7 @@ def test_active_faults_are_healed_before_the_vhost_is_deleted(
 ) -> None:
     left_open = contextlib.ExitStack()
     with open_lease(stack) as stage:
-        left_open.enter_context(stage.chaos.inject(a_cut(world)))
+        left_open.enter_context(stage.chaos.inject(make_cut(world)))
         assert world.links.problems()
 
     assert world.links.problems() == []
@@ -123,8 +123,8 @@ def test_stack_that_does_not_recover_fails_the_scenario(world: World, stack: Fak
     assert stack.timeline.last("scenario.end") is None
 
 
-def test_stack_that_recovers_in_time_passes(world: World, stack: FakeStack, hands: FakeClock) -> None:
-    hands.then = lambda: world.holders.append("lb2")
+def test_stack_that_recovers_in_time_passes(world: World, stack: FakeStack, fake_clock: FakeClock) -> None:
+    fake_clock.then = lambda: world.holders.append("lb2")
 
     with open_lease(stack):
         world.holders.clear()
@@ -136,7 +136,7 @@ def test_stack_that_recovers_in_time_passes(world: World, stack: FakeStack, hand
 def test_failed_heal_is_a_harness_error_with_a_dump(world: World, stack: FakeStack) -> None:
     left_open = contextlib.ExitStack()
     with pytest.raises(NotHealed, match="cut"), open_lease(stack) as stage:
-        left_open.enter_context(stage.chaos.inject(a_cut(world, heal=lambda: None)))
+        left_open.enter_context(stage.chaos.inject(make_cut(world, heal=lambda: None)))
 
     assert "NotHealed" in stack.dumps[-1]
     assert world.apis[0].wrote[-1] == ("delete vhost", VHOST)
@@ -181,7 +181,7 @@ def test_a_vhost_that_cannot_be_deleted_hides_nothing(world: World, stack: FakeS
 def test_any_scenario_error_causes_a_dump_and_a_heal(world: World, stack: FakeStack, error: BaseException) -> None:
     left_open = contextlib.ExitStack()
     with pytest.raises(type(error)) as caught, open_lease(stack) as stage:
-        left_open.enter_context(stage.chaos.inject(a_cut(world)))
+        left_open.enter_context(stage.chaos.inject(make_cut(world)))
         raise error
 
     assert caught.value is error
@@ -195,17 +195,17 @@ def test_any_scenario_error_causes_a_dump_and_a_heal(world: World, stack: FakeSt
 
 @pytest.mark.parametrize("interrupt", [KeyboardInterrupt("SIGTERM"), SystemExit(2)])
 def test_an_interrupt_heals_and_does_not_wait_for_a_stack_that_is_taken_down(
-    world: World, stack: FakeStack, client: FakeClient, hands: FakeClock, interrupt: BaseException
+    world: World, stack: FakeStack, client: FakeClient, fake_clock: FakeClock, interrupt: BaseException
 ) -> None:
     left_open = contextlib.ExitStack()
-    began = hands.at
+    began = fake_clock.at
     with pytest.raises(type(interrupt)) as caught, open_lease(stack) as stage:
-        left_open.enter_context(stage.chaos.inject(a_cut(world)))
+        left_open.enter_context(stage.chaos.inject(make_cut(world)))
         world.holders.clear()
         stack.blind = ("lb1",)
         raise interrupt
 
-    assert hands.at == began, "nobody waited for the VIP's holder"
+    assert fake_clock.at == began, "nobody waited for the VIP's holder"
     assert (caught.value, getattr(caught.value, "__notes__", [])) == (interrupt, [])
     assert len(stack.dumps) == 1
     assert world.links.problems() == []
@@ -218,7 +218,7 @@ def test_an_interrupt_heals_and_does_not_wait_for_a_stack_that_is_taken_down(
 
 def test_interrupt_gets_a_note_about_an_unhealed_fault(world: World, stack: FakeStack) -> None:
     with pytest.raises(KeyboardInterrupt) as caught, open_lease(stack) as stage:
-        contextlib.ExitStack().enter_context(stage.chaos.inject(a_cut(world, heal=lambda: None)))
+        contextlib.ExitStack().enter_context(stage.chaos.inject(make_cut(world, heal=lambda: None)))
         raise KeyboardInterrupt
 
     (note,) = caught.value.__notes__
@@ -229,23 +229,23 @@ def test_interrupt_gets_a_note_about_an_unhealed_fault(world: World, stack: Fake
     assert world.apis[0].wrote[-1] == ("delete vhost", VHOST)
 
 
-def test_failed_scenario_still_waits_for_steady_state(world: World, stack: FakeStack, hands: FakeClock) -> None:
-    hands.then = lambda: world.holders.append("lb2")
-    began = hands.at
+def test_failed_scenario_still_waits_for_steady_state(world: World, stack: FakeStack, fake_clock: FakeClock) -> None:
+    fake_clock.then = lambda: world.holders.append("lb2")
+    began = fake_clock.at
 
     with pytest.raises(InvariantNotUpheld, match="lost"), open_lease(stack):
         world.holders.clear()
         raise InvariantNotUpheld("lost")
 
-    assert hands.at > began
+    assert fake_clock.at > began
     assert not stack.worn
 
 
-def test_interrupt_ends_the_wait_for_steady_state(world: World, stack: FakeStack, hands: FakeClock) -> None:
+def test_interrupt_ends_the_wait_for_steady_state(world: World, stack: FakeStack, fake_clock: FakeClock) -> None:
     def interrupted() -> None:
         raise KeyboardInterrupt
 
-    hands.then = interrupted
+    fake_clock.then = interrupted
     with pytest.raises(KeyboardInterrupt), open_lease(stack):
         world.holders.clear()
 
@@ -261,7 +261,7 @@ def test_the_dump_is_taken_before_anything_is_healed(
     left_open = contextlib.ExitStack()
 
     with pytest.raises(InvariantNotUpheld), open_lease(stack) as stage:
-        left_open.enter_context(stage.chaos.inject(a_cut(world)))
+        left_open.enter_context(stage.chaos.inject(make_cut(world)))
         raise InvariantNotUpheld("lost")
 
     assert seen == [["the link from rmq1 to rmq2 is still cut or slowed"]]
@@ -414,8 +414,8 @@ def test_failure_mentions_a_known_broker_defect(world: World, stack: FakeStack) 
 
 
 def test_broker_crash_fails_the_scenario_despite_recovery(stack: FakeStack) -> None:
-    said = "start-broker: the broker ended with 1 by itself; it is started again in 10 s"
-    stack.logged["rmq1"] = ("broker", said)
+    log_text = "start-broker: the broker ended with 1 by itself; it is started again in 10 s"
+    stack.logged["rmq1"] = ("broker", log_text)
 
     with pytest.raises(InvariantNotUpheld, match=r"rmq_allows_log.*rmq1's log: start-broker"), open_lease(stack):
         pass
@@ -437,7 +437,7 @@ def test_only_a_stack_left_unsteady_needs_a_rebuild(world: World, stack: FakeSta
 
 
 def test_vhost_deletion_is_retried(world: World, stack: FakeStack, monkeypatch: pytest.MonkeyPatch) -> None:
-    fails(world, monkeypatch, times=1)
+    fail_vhost_deletions(world, monkeypatch, times=1)
 
     with open_lease(stack):
         pass
@@ -446,7 +446,7 @@ def test_vhost_deletion_is_retried(world: World, stack: FakeStack, monkeypatch: 
 
 
 def test_undeletable_vhost_requires_a_rebuild(world: World, stack: FakeStack, monkeypatch: pytest.MonkeyPatch) -> None:
-    fails(world, monkeypatch, times=3)
+    fail_vhost_deletions(world, monkeypatch, times=3)
 
     with pytest.raises(ToolFailed, match="delete"), open_lease(stack):
         pass
@@ -457,7 +457,7 @@ def test_undeletable_vhost_requires_a_rebuild(world: World, stack: FakeStack, mo
 def test_undeletable_vhost_requires_a_rebuild_after_a_failed_scenario(
     world: World, stack: FakeStack, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    fails(world, monkeypatch, times=3)
+    fail_vhost_deletions(world, monkeypatch, times=3)
 
     with pytest.raises(ValueError, match="own"), open_lease(stack):
         raise ValueError("own")
@@ -465,7 +465,7 @@ def test_undeletable_vhost_requires_a_rebuild_after_a_failed_scenario(
     assert stack.worn
 
 
-def fails(world: World, monkeypatch: pytest.MonkeyPatch, times: int) -> None:
+def fail_vhost_deletions(world: World, monkeypatch: pytest.MonkeyPatch, times: int) -> None:
     """Make the first attempts to delete a vhost fail, on any node."""
     left = [None] * times
 
@@ -512,7 +512,7 @@ def test_dead_load_client_does_not_hide_unexpected_log_lines(stack: FakeStack, c
 
 
 def test_scenario_that_ignores_a_failed_injection_is_undecided(world: World, stack: FakeStack) -> None:
-    deaf = replace(a_cut(world), inject=lambda: None)
+    deaf = replace(make_cut(world), inject=lambda: None)
 
     with (
         pytest.raises(NoVerdict, match="a fault never took effect: cut"),

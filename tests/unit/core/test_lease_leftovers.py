@@ -10,7 +10,7 @@ from tests.support.leases import VHOST, open_lease
 
 
 @pytest.fixture
-def hands(monkeypatch: pytest.MonkeyPatch) -> FakeClock:
+def fake_clock(monkeypatch: pytest.MonkeyPatch) -> FakeClock:
     hands = FakeClock(stride=25)
     hands.hold(monkeypatch, "steady")
     return hands
@@ -22,7 +22,7 @@ def world() -> World:
 
 
 @pytest.fixture
-def stack(world: World, hands: FakeClock) -> FakeStack:
+def stack(world: World, fake_clock: FakeClock) -> FakeStack:
     return FakeStack(world, FakeClient())
 
 
@@ -37,7 +37,7 @@ BY_HAND = {"ha-mode": "all"}
 BY_ITSELF = {"ha-mode": "all", "ha-sync-mode": "automatic"}
 
 
-def made(world: World, policy: dict[str, str], vhost: str = VHOST, **changes: object) -> None:
+def add_unsynced_queue(world: World, policy: dict[str, str], vhost: str = VHOST, **changes: object) -> None:
     """Create a queue of the scenario with one unsynchronised mirror."""
     queue = {"name": "mine", "vhost": vhost, **MIRRORED, "effective_policy_definition": policy, **changes}
     world.apis[0].objects.queues.append(queue)
@@ -45,22 +45,22 @@ def made(world: World, policy: dict[str, str], vhost: str = VHOST, **changes: ob
 
 @pytest.mark.parametrize("vhost", [VHOST, f"{VHOST}.next"])
 def test_unsynced_mirror_of_an_aborted_scenario_does_not_affect_the_verdict(
-    world: World, stack: FakeStack, hands: FakeClock, vhost: str
+    world: World, stack: FakeStack, fake_clock: FakeClock, vhost: str
 ) -> None:
     with pytest.raises(ToolFailed, match="no answer in time") as caught, open_lease(stack):
         world.apis[0].put_vhost(vhost)
-        made(world, BY_HAND, vhost)
+        add_unsynced_queue(world, BY_HAND, vhost)
         raise ToolFailed("no answer in time")
 
     assert not hasattr(caught.value, "__notes__")
     assert not stack.worn
-    assert hands.at == 100, "nobody waits for what nobody does"
+    assert fake_clock.at == 100, "nobody waits for what nobody does"
     with open_lease(stack):
         assert world.apis[0].objects.queues == [], "it went with its vhost"
 
 
 @pytest.mark.parametrize(
-    ("policy", "changes", "told"),
+    ("policy", "changes", "expected"),
     [
         (BY_ITSELF, {}, "is not synchronised on rabbit@host3"),
         (BY_HAND, {"slave_nodes": ["rabbit@host2"]}, "has 2 replicas instead of 3"),
@@ -68,10 +68,10 @@ def test_unsynced_mirror_of_an_aborted_scenario_does_not_affect_the_verdict(
     ],
 )
 def test_damage_to_the_queues_of_an_aborted_scenario_fails_the_stack(
-    world: World, stack: FakeStack, policy: dict[str, str], changes: dict[str, object], told: str
+    world: World, stack: FakeStack, policy: dict[str, str], changes: dict[str, object], expected: str
 ) -> None:
-    with pytest.raises(InvariantNotUpheld, match=f"healthy within 60 s after.*{told}"), open_lease(stack):
-        made(world, policy, **changes)
+    with pytest.raises(InvariantNotUpheld, match=f"healthy within 60 s after.*{expected}"), open_lease(stack):
+        add_unsynced_queue(world, policy, **changes)
         raise ToolFailed("no answer in time")
 
     assert stack.worn
@@ -82,13 +82,13 @@ def test_other_queues_are_checked_however_the_scenario_ends(world: World, stack:
         pytest.raises(InvariantNotUpheld, match="queue mine in vhost / is not synchronised on rabbit@host3"),
         open_lease(stack),
     ):
-        made(world, BY_HAND, "/")
+        add_unsynced_queue(world, BY_HAND, "/")
         raise ToolFailed("no answer in time")
 
 
 def test_completed_scenario_must_leave_its_queues_in_sync(world: World, stack: FakeStack) -> None:
     with pytest.raises(InvariantNotUpheld, match="is not synchronised on rabbit@host3"), open_lease(stack):
-        made(world, BY_HAND)
+        add_unsynced_queue(world, BY_HAND)
 
 
 def test_additional_vhosts_are_deleted_with_the_scenarios_own(world: World, stack: FakeStack) -> None:

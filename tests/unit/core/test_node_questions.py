@@ -12,7 +12,7 @@ CLIENTS = ((b"p.ha load", "rabbit@rmq1"), (b'say "hi"', "rabbit@rmq2"), (b"", "r
 
 
 @pytest.mark.parametrize(
-    ("said", "peers"),
+    ("output", "peers"),
     [
         ("['rabbit@rmq2','rabbit@rmq1']\n", ("rabbit@rmq2", "rabbit@rmq1")),
         ("[rabbit@rmq2]\n", ("rabbit@rmq2",)),
@@ -20,16 +20,16 @@ CLIENTS = ((b"p.ha load", "rabbit@rmq1"), (b'say "hi"', "rabbit@rmq2"), (b"", "r
         ("[]\n", ()),
     ],
 )
-def test_peers_that_a_boot_waits_for_are_read_as_erlang_writes_them(said: str, peers: tuple[str, ...]) -> None:
-    assert find_awaited_peers(lambda _: said) == peers
+def test_peers_that_a_boot_waits_for_are_read_as_erlang_writes_them(output: str, peers: tuple[str, ...]) -> None:
+    assert find_awaited_peers(lambda _: output) == peers
 
 
 @pytest.mark.parametrize("between", [",", ",\n ", " , "])
 def test_clients_are_read_however_erlang_breaks_its_lines(between: str) -> None:
     """Erlang wraps by width, so short names share a line."""
-    said = between.join(f'"{base64.b64encode(name).decode()} {node}"' for name, node in CLIENTS)
+    output = between.join(f'"{base64.b64encode(name).decode()} {node}"' for name, node in CLIENTS)
 
-    assert list_connections(lambda _: f"[{said}]\n") == {
+    assert list_connections(lambda _: f"[{output}]\n") == {
         "p.ha load": "rabbit@rmq1",
         'say "hi"': "rabbit@rmq2",
         "": "rabbit@rmq3",

@@ -207,13 +207,15 @@ def test_differing_definitions_are_reported(world: World, steady: SteadyState) -
     assert ", rmq2 " in problem
 
 
-@pytest.mark.parametrize(("holders", "told"), [([], "no balancer holds"), (["lb1", "lb2"], "lb1 and lb2 both hold")])
+@pytest.mark.parametrize(
+    ("holders", "expected"), [([], "no balancer holds"), (["lb1", "lb2"], "lb1 and lb2 both hold")]
+)
 def test_vip_without_exactly_one_holder_is_reported(
-    world: World, steady: SteadyState, holders: list[str], told: str
+    world: World, steady: SteadyState, holders: list[str], expected: str
 ) -> None:
     world.holders[:] = holders
 
-    assert steady.problems() == [f"{told} the VIP {world.vip.address}"]
+    assert steady.problems() == [f"{expected} the VIP {world.vip.address}"]
 
 
 def test_backends_that_are_not_up_are_reported(world: World, steady: SteadyState) -> None:

@@ -83,10 +83,10 @@ def test_json_lines_keep_all_data_and_write_unknown_types_as_text(tmp_path: Path
     timeline.to_jsonl(tmp_path / "timeline.jsonl")
 
     (line,) = (tmp_path / "timeline.jsonl").read_text(encoding="utf-8").splitlines()
-    found = json.loads(line)
-    assert found["data"] == {"member": "lb1", "held": True, "where": "/x"}
-    assert (found["kind"], found["subject"], found["text"]) == ("vip", "198.18.40.100", "hält")
-    assert began - SET < datetime.fromisoformat(found["utc"]) < ended + SET
+    record = json.loads(line)
+    assert record["data"] == {"member": "lb1", "held": True, "where": "/x"}
+    assert (record["kind"], record["subject"], record["text"]) == ("vip", "198.18.40.100", "hält")
+    assert began - SET < datetime.fromisoformat(record["utc"]) < ended + SET
 
 
 def test_utc_follows_the_monotonic_clock() -> None:

@@ -11,7 +11,7 @@ from pytest_rmqha.errors import BudgetSpent, NoVerdict, ToolFailed, UserInputErr
 from pytest_rmqha.waiting import Budget, await_match, scale_budgets, seconds
 
 
-class Hands:
+class ManualClock:
     """A clock that advances on sleep, and by ``cost`` for each poll."""
 
     def __init__(self) -> None:
@@ -27,41 +27,49 @@ class Hands:
 
 
 def test_a_match_at_once_returns_without_sleeping() -> None:
-    hands = Hands()
+    fake_clock = ManualClock()
 
-    found = await_match(lambda: 7, lambda n: n == 7, what="7", within=seconds(5), clock=hands.clock, sleep=hands.sleep)
+    result = await_match(
+        lambda: 7, lambda n: n == 7, what="7", within=seconds(5), clock=fake_clock.clock, sleep=fake_clock.sleep
+    )
 
-    assert found == 7
-    assert hands.slept == []
+    assert result == 7
+    assert fake_clock.slept == []
 
 
 def test_wait_never_sleeps_past_the_deadline_and_polls_once_more_there() -> None:
-    hands = Hands()
+    fake_clock = ManualClock()
     asked: list[float] = []
 
     with pytest.raises(BudgetSpent):
         await_match(
-            lambda: asked.append(round(hands.at - 100, 6)),
+            lambda: asked.append(round(fake_clock.at - 100, 6)),
             bool,
             what="it",
             within=seconds(0.5),
             every=0.2,
-            clock=hands.clock,
-            sleep=hands.sleep,
+            clock=fake_clock.clock,
+            sleep=fake_clock.sleep,
         )
 
-    assert hands.slept == [0.2, 0.2, 0.1]
+    assert fake_clock.slept == [0.2, 0.2, 0.1]
     assert asked == [0.0, 0.2, 0.4, 0.5]
 
 
 def test_match_at_the_deadline_counts() -> None:
-    hands = Hands()
+    fake_clock = ManualClock()
 
-    found = await_match(
-        hands.clock, lambda t: t >= 101, what="it", within=seconds(1), every=0.4, clock=hands.clock, sleep=hands.sleep
+    result = await_match(
+        fake_clock.clock,
+        lambda t: t >= 101,
+        what="it",
+        within=seconds(1),
+        every=0.4,
+        clock=fake_clock.clock,
+        sleep=fake_clock.sleep,
     )
 
-    assert found == pytest.approx(101)
+    assert result == pytest.approx(101)
 
 
 def test_zero_budget_still_polls_once() -> None:
@@ -74,19 +82,19 @@ def test_zero_budget_still_polls_once() -> None:
 
 
 def test_slow_probe_is_polled_once_more_after_the_deadline() -> None:
-    hands = Hands()
+    fake_clock = ManualClock()
     answers = iter([False, True])
 
     def slow() -> bool:
-        hands.at += 30
+        fake_clock.at += 30
         return next(answers)
 
-    assert await_match(slow, bool, what="it", within=seconds(5), clock=hands.clock, sleep=hands.sleep)
-    assert hands.slept == []
+    assert await_match(slow, bool, what="it", within=seconds(5), clock=fake_clock.clock, sleep=fake_clock.sleep)
+    assert fake_clock.slept == []
 
 
 def test_timeout_names_the_last_value_the_duration_and_the_budget() -> None:
-    hands = Hands()
+    fake_clock = ManualClock()
 
     with pytest.raises(NoVerdict) as caught:
         await_match(
@@ -96,8 +104,8 @@ def test_timeout_names_the_last_value_the_duration_and_the_budget() -> None:
             within=seconds(3),
             every=1,
             error=NoVerdict,
-            clock=hands.clock,
-            sleep=hands.sleep,
+            clock=fake_clock.clock,
+            sleep=fake_clock.sleep,
         )
 
     assert str(caught.value) == "timed out after 3 s waiting for every node up; last seen: rmq2"
@@ -105,14 +113,20 @@ def test_timeout_names_the_last_value_the_duration_and_the_budget() -> None:
 
 
 def test_last_ignored_exception_becomes_the_cause_of_the_timeout() -> None:
-    hands = Hands()
+    fake_clock = ManualClock()
 
     def broken() -> bool:
         raise ToolFailed("rmq1 refused")
 
     with pytest.raises(BudgetSpent, match="the last attempt failed: rmq1 refused") as caught:
         await_match(
-            broken, bool, what="it", within=seconds(1), ignore=(ToolFailed,), clock=hands.clock, sleep=hands.sleep
+            broken,
+            bool,
+            what="it",
+            within=seconds(1),
+            ignore=(ToolFailed,),
+            clock=fake_clock.clock,
+            sleep=fake_clock.sleep,
         )
 
     assert isinstance(caught.value.__cause__, ToolFailed)

@@ -53,12 +53,12 @@ def leases() -> Leases:
 def test_experiment_runs_once_however_often_it_is_requested(leases: Leases) -> None:
     ran: list[str] = []
 
-    def play(stage: Stage) -> list[str]:
+    def experiment(stage: Stage) -> list[str]:
         ran.append(stage.name)
         return ran
 
     observations = Observations()
-    first, second = (observations.of(play, leases.open) for _ in range(2))
+    first, second = (observations.of(experiment, leases.open) for _ in range(2))
 
     assert first is second
     assert first.outcome() is ran
@@ -74,28 +74,28 @@ def test_each_experiment_has_its_own_observation(leases: Leases) -> None:
     def two(_stage: Stage) -> int:
         return 2
 
-    assert [observations.of(play, leases.open).outcome() for play in (one, two, one)] == [1, 2, 1]
+    assert [observations.of(experiment, leases.open).outcome() for experiment in (one, two, one)] == [1, 2, 1]
     assert leases.opened == 2
 
 
 def test_new_session_runs_the_experiment_again(leases: Leases) -> None:
-    def play(_stage: Stage) -> None: ...
+    def experiment(_stage: Stage) -> None: ...
 
-    Observations().of(play, leases.open)
-    Observations().of(play, leases.open)
+    Observations().of(experiment, leases.open)
+    Observations().of(experiment, leases.open)
 
     assert leases.opened == 2
 
 
 @pytest.mark.parametrize("error", [InvariantNotUpheld("two leaders"), AssertionError("1 != 2"), KeyError("q")])
 def test_experiment_error_is_raised_for_every_test(leases: Leases, error: Exception) -> None:
-    def play(_stage: Stage) -> None:
+    def experiment(_stage: Stage) -> None:
         raise error
 
     observations = Observations()
     for _ in range(2):
         with pytest.raises(type(error)) as caught:
-            observations.of(play, leases.open).outcome()
+            observations.of(experiment, leases.open).outcome()
         assert caught.value is error
     assert leases.opened == 1
 
@@ -103,39 +103,39 @@ def test_experiment_error_is_raised_for_every_test(leases: Leases, error: Except
 def test_stack_that_fails_to_start_is_requested_only_once(leases: Leases) -> None:
     leases.refuses = StackNotUp("no steady state before p")
 
-    def play(_stage: Stage) -> None:
+    def experiment(_stage: Stage) -> None:
         pytest.fail("the play must not run")
 
     observations = Observations()
     for _ in range(2):
-        seen = observations.of(play, leases.open)
+        observation = observations.of(experiment, leases.open)
         with pytest.raises(StackNotUp):
-            seen.outcome()
+            observation.outcome()
     assert leases.opened == 1
-    assert (seen.name, seen.history, seen.events, seen.landed) == ("play", None, (), ())
+    assert (observation.name, observation.history, observation.events, observation.landed) == ("play", None, (), ())
 
 
 def test_teardown_error_is_raised_for_every_test(leases: Leases) -> None:
     leases.ends = InvariantNotUpheld("not whole again")
 
-    def play(_stage: Stage) -> str:
+    def experiment(_stage: Stage) -> str:
         return "all well"
 
-    seen = Observations().of(play, leases.open)
-    assert seen.result is None
+    observation = Observations().of(experiment, leases.open)
+    assert observation.result is None
     with pytest.raises(InvariantNotUpheld, match="not whole again"):
-        seen.outcome()
+        observation.outcome()
 
 
 @pytest.mark.parametrize("error", [KeyboardInterrupt, SystemExit])
 def test_an_interrupt_is_not_an_observation(leases: Leases, error: type[BaseException]) -> None:
-    def play(_stage: Stage) -> None:
+    def experiment(_stage: Stage) -> None:
         raise error
 
     observations = Observations()
     for _ in range(2):
         with pytest.raises(error):
-            observations.of(play, leases.open)
+            observations.of(experiment, leases.open)
     assert leases.opened == 2
 
 
@@ -144,16 +144,16 @@ def test_observation_keeps_the_events_and_the_preceding_state(leases: Leases) ->
 
     struck: list[bool] = []
 
-    def play(stage: Stage) -> None:
+    def experiment(stage: Stage) -> None:
         with stage.chaos.inject(Fault("cut", lambda: struck.append(True), bool, lambda: bool(struck), lambda: True)):
             pass
         raise InvariantNotUpheld("lost")
 
-    seen = Observations().of(play, leases.open)
-    assert seen.landed == ("cut",)
-    assert [event.kind for event in seen.events][:2] == ["vip", "scenario.begin"]
-    assert "fault.gone" in [event.kind for event in seen.events]
-    assert seen.began == leases.stack.timeline.events[1].at
+    observation = Observations().of(experiment, leases.open)
+    assert observation.landed == ("cut",)
+    assert [event.kind for event in observation.events][:2] == ["vip", "scenario.begin"]
+    assert "fault.gone" in [event.kind for event in observation.events]
+    assert observation.began == leases.stack.timeline.events[1].at
 
 
 # reporting
@@ -163,13 +163,13 @@ def observed(history: History | None) -> Observed:
     return Observed("p", None, None, history, (), ("a", "b"), 100.0, 130.0)
 
 
-def a_history() -> History:
+def make_history() -> History:
     stream = Stream("p.q", "q", 3, confirmed=Bitmap.of(0, 1), delivered=Bitmap.of(0))
     return History((stream,), window=(100.0, 110.0))
 
 
 def test_figures_are_recorded_as_properties() -> None:
-    assert observed(a_history()).properties() == [
+    assert observed(make_history()).properties() == [
         ("rmq.play", "p"),
         ("rmq.faults", "a; b"),
         ("rmq.attempted", "3"),
@@ -180,15 +180,17 @@ def test_figures_are_recorded_as_properties() -> None:
 
 def test_phases_and_percentiles_are_properties_and_metrics() -> None:
     stalled = dataclasses.replace(
-        a_history(), gaps=(TrafficGap("p.q", "publish", 102.0, 105.0),), latencies={"publish": ((101, ((2000, 4),)),)}
+        make_history(),
+        gaps=(TrafficGap("p.q", "publish", 102.0, 105.0),),
+        latencies={"publish": ((101, ((2000, 4),)),)},
     )
     events = (Event(100.0, "scenario.begin", "p"), Event(102.0, "fault.injected", "a"), Event(106.0, "fault.gone", "a"))
-    seen = dataclasses.replace(observed(stalled), events=events)
+    observation = dataclasses.replace(observed(stalled), events=events)
 
-    found = dict(seen.properties())
-    assert found["rmq.outage.1.phase.first_confirm"] == "3.000"
-    assert found["rmq.latency.confirm.before.p99_ms"] == "2.000"
-    rows = seen.performance()
+    reported = dict(observation.properties())
+    assert reported["rmq.outage.1.phase.first_confirm"] == "3.000"
+    assert reported["rmq.latency.confirm.before.p99_ms"] == "2.000"
+    rows = observation.performance()
     assert {row["key"] for row in rows} >= {"phase.first_confirm", "latency.confirm.before.p99", "outage.publish"}
     assert rows[0]["stop"] - rows[0]["start"] == pytest.approx(6000, abs=1)
     assert observed(None).performance() == []
@@ -199,7 +201,7 @@ def test_without_a_history_there_is_nothing_to_show(tmp_path: Path) -> None:
     assert list(tmp_path.iterdir()) == []
 
 
-@pytest.mark.parametrize("history", [None, a_history()], ids=["no-load", "a-load"])
+@pytest.mark.parametrize("history", [None, make_history()], ids=["no-load", "a-load"])
 def test_the_manifest_gets_the_faults_of_every_experiment(tmp_path: Path, history: History | None) -> None:
     """This includes experiments without a workload, because a failure report lists their faults."""
     run = Run("r", tmp_path, 0.0, "")
@@ -217,7 +219,7 @@ def test_the_manifest_gets_the_faults_of_every_experiment(tmp_path: Path, histor
 
 def test_outage_is_the_longest_stall_of_a_publisher_or_consumer(tmp_path: Path) -> None:
     waits = dataclasses.replace(
-        a_history(), gaps=(TrafficGap("p.q", "publish", 101.0, 101.3), TrafficGap("c.q", "deliver", 102.0, 108.0))
+        make_history(), gaps=(TrafficGap("p.q", "publish", 101.0, 101.3), TrafficGap("c.q", "deliver", 102.0, 108.0))
     )
 
     assert present(observed(waits), tmp_path).outage == pytest.approx(6.0)
@@ -228,12 +230,12 @@ def test_plot_and_ledger_are_written_once_and_attached_to_each(tmp_path: Path, m
     monkeypatch.setattr(
         "pytest_rmqha.execution.observation.allure.attach_file", lambda path, name: attached.append(name)
     )
-    seen = observed(a_history())
+    observation = observed(make_history())
 
-    first = present(seen, tmp_path)
+    first = present(observation, tmp_path)
     plot = tmp_path / "scenarios" / "p.svg"
     plot.write_text("kept")
-    second = present(seen, tmp_path)
+    second = present(observation, tmp_path)
 
     assert first == second
     assert first.lost == 1
@@ -243,11 +245,11 @@ def test_plot_and_ledger_are_written_once_and_attached_to_each(tmp_path: Path, m
 
 
 def test_unread_messages_are_undecided_in_every_report(tmp_path: Path) -> None:
-    history = a_history().with_more_in({"q"})
+    history = make_history().with_more_in({"q"})
 
-    found = present(observed(history), tmp_path)
+    reported = present(observed(history), tmp_path)
 
-    assert (found.lost, found.undecided, found.why_undecided) == (0, 1, "q could not be drained")
+    assert (reported.lost, reported.undecided, reported.why_undecided) == (0, 1, "q could not be drained")
     assert "lost 0, undecided 1 (q could not be drained)" in (tmp_path / "scenarios" / "p.txt").read_text()
     assert "1 not verified (q could not be drained)" in (tmp_path / "scenarios" / "p.svg").read_text()
 
@@ -258,25 +260,25 @@ def test_aborted_experiment_is_undecided_and_failed_recovery_hides_no_loss(
 ) -> None:
     leases.ends = InvariantNotUpheld("not whole again")
 
-    def play(stage: Stage) -> None:
-        stage.workload("q")._history = a_history()
+    def experiment(stage: Stage) -> None:
+        stage.workload("q")._history = make_history()
         if breaks:
             raise InvariantNotUpheld("no leader")
 
-    found = present(Observations().of(play, leases.open), tmp_path)
+    reported = present(Observations().of(experiment, leases.open), tmp_path)
 
-    assert (found.lost, found.undecided) == (lost, undecided)
-    assert found.why_undecided == ("the experiment was aborted" if breaks else "")
+    assert (reported.lost, reported.undecided) == (lost, undecided)
+    assert reported.why_undecided == ("the experiment was aborted" if breaks else "")
 
 
 def test_loss_in_an_earlier_workload_of_the_experiment_counts(leases: Leases, tmp_path: Path) -> None:
     whole = Stream("p.q", "q", 1, confirmed=Bitmap.of(0), delivered=Bitmap.of(0))
 
-    def play(stage: Stage) -> None:
-        stage.workload("q")._history = a_history()
+    def experiment(stage: Stage) -> None:
+        stage.workload("q")._history = make_history()
         stage.workload("q")._history = History((whole,), window=(110.0, 120.0))
 
-    found = present(Observations().of(play, leases.open), tmp_path)
+    reported = present(Observations().of(experiment, leases.open), tmp_path)
 
-    assert found.lost == 1
+    assert reported.lost == 1
     assert (tmp_path / "scenarios" / "p.txt").read_text().count("delivered 1, lost ") == 2

@@ -39,9 +39,9 @@ def measure(monkeypatch, busy, waiting, stolen=0):
 def test_a_busy_machine_is_not_yet_a_starved_one(monkeypatch, queues, busy, waiting, stolen, expected):
     measure(monkeypatch, busy, waiting, stolen)
 
-    found = overload.CpuMonitor(queues).describe_overload()
+    description = overload.CpuMonitor(queues).describe_overload()
 
-    assert expected in found if expected else not found
+    assert expected in description if expected else not description
 
 
 @pytest.mark.parametrize(

@@ -69,22 +69,22 @@ def test_a_phantom_is_found_even_where_loss_is_expected(stack):
     assert run(stack, scenario) == [(PHANTOM, BROKEN)]
 
 
-@pytest.mark.parametrize(("stream", "found"), [("unsafe.1", []), ("safe", [(LOSS, BROKEN)])])
-def test_only_the_declared_streams_may_lose(stack, stream, found):
+@pytest.mark.parametrize(("stream", "expected"), [("unsafe.1", []), ("safe", [(LOSS, BROKEN)])])
+def test_only_the_declared_streams_may_lose(stack, stream, expected):
     def scenario(stage):
         stage.expect_loss("unsafe.*", reason="shown on purpose")
         publish(stage, lost=5, stream=stream)
 
-    assert run(stack, scenario) == found
+    assert run(stack, scenario) == expected
 
 
-@pytest.mark.parametrize(("options", "found"), [({"vhost": "shop"}, []), ({}, [(LOSS, BROKEN)])])
-def test_lossy_queues_exempts_only_the_queues_of_the_user(stack, options, found):
+@pytest.mark.parametrize(("options", "expected"), [({"vhost": "shop"}, []), ({}, [(LOSS, BROKEN)])])
+def test_lossy_queues_exempts_only_the_queues_of_the_user(stack, options, expected):
     def scenario(stage):
         stage.lossy_queues = (LossyQueues(".*", "a cache"),)
         publish(stage, lost=5, **options)
 
-    assert run(stack, scenario) == found
+    assert run(stack, scenario) == expected
 
 
 def test_an_undrained_queue_is_undecided_and_a_deleted_one_has_lost(stack):

@@ -213,6 +213,6 @@ def test_unknown_partition_case_is_refused() -> None:
         expect_partition(Line("3.10"), "ignore", "left")
 
 
-@pytest.mark.parametrize(("line", "told"), [("4.2", ["durable", "not durable"]), ("4.3", ["durable"])])
-def test_queue_that_the_series_refuses_has_no_expectation(line: str, told: list[str]) -> None:
-    assert [text.partition(":")[0] for text in describe_expectations("N15", Line(line))] == told
+@pytest.mark.parametrize(("line", "expected"), [("4.2", ["durable", "not durable"]), ("4.3", ["durable"])])
+def test_queue_that_the_series_refuses_has_no_expectation(line: str, expected: list[str]) -> None:
+    assert [text.partition(":")[0] for text in describe_expectations("N15", Line(line))] == expected

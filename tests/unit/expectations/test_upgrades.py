@@ -24,27 +24,27 @@ OFFICIAL = "rabbitmq:{}-management"
 
 
 @pytest.fixture
-def held(monkeypatch: pytest.MonkeyPatch) -> dict[str, str]:
+def image_versions(monkeypatch: pytest.MonkeyPatch) -> dict[str, str]:
     """Maps each image on the fake engine to its RABBITMQ_VERSION."""
     found: dict[str, str] = {}
 
-    def told(_client: object, image: str) -> str:
+    def expected(_client: object, image: str) -> str:
         if image not in found:
             raise ToolFailed(f"no image {image}")
         return found[image]
 
     monkeypatch.setattr(store, "_engine", lambda _timeout: None)
-    monkeypatch.setattr(store, "_read_declared_version", told)
+    monkeypatch.setattr(store, "_read_declared_version", expected)
     monkeypatch.setattr(store, "_exists", lambda _client, tag: tag in found)
     return found
 
 
 @pytest.fixture
-def three() -> Topology:
+def load_three_nodes() -> Topology:
     return from_compose(yaml.safe_load(shipped.topology_file("3node").read_text()), "3node")
 
 
-def asked(**given: str) -> Settings:
+def make_settings(**given: str) -> Settings:
     options: dict[str, Any] = given
     here = Path("/here")
     return resolve(lambda knob: options.get(knob.name), {}, lambda _: None, here=here, beside_ini=here)
@@ -65,7 +65,7 @@ def test_upgrade_to_the_next_series_or_a_later_patch_is_accepted(running: str, w
 
 
 @pytest.mark.parametrize(
-    ("running", "wished", "said"),
+    ("running", "wished", "message"),
     [
         ("3.10", "3.13", r"got 3.13, from 3.10; expected 3.11\. .*one run for each: 3.11, then 3.12, then 3.13"),
         ("3.12.13", "4.0", r"expected 3.13\. .*: 3.13, then 4.0"),
@@ -77,91 +77,101 @@ def test_upgrade_to_the_next_series_or_a_later_patch_is_accepted(running: str, w
         ("4.2.5", "4.9.1", "upgrade to one of the series 3.8, "),
     ],
 )
-def test_unsupported_upgrade_is_refused_with_a_valid_path(running: str, wished: str, said: str) -> None:
-    with pytest.raises(UserInputError, match=said):
+def test_unsupported_upgrade_is_refused_with_a_valid_path(running: str, wished: str, message: str) -> None:
+    with pytest.raises(UserInputError, match=message):
         refuse_upgrade(running, wished)
 
 
 def test_upgrade_option_takes_a_series_or_an_image() -> None:
-    assert asked().upgrade_to is None
-    assert asked(upgrade_to="4.3").upgrade_to == "4.3"
-    assert asked(upgrade_to=OFFICIAL.format("4.2")).upgrade_to == "rabbitmq:4.2-management"
+    assert make_settings().upgrade_to is None
+    assert make_settings(upgrade_to="4.3").upgrade_to == "4.3"
+    assert make_settings(upgrade_to=OFFICIAL.format("4.2")).upgrade_to == "rabbitmq:4.2-management"
     with pytest.raises(UserInputError, match=r"--rmq-upgrade-to: got 4.4; expected one of the series 3.8, "):
-        asked(upgrade_to="4.4")
+        make_settings(upgrade_to="4.4")
 
 
-def test_series_of_the_target_image_is_known_before_the_start(held: dict[str, str], three: Topology) -> None:
-    held |= {"team/rabbit:old": "3.13.7", "team/rabbit:new": "4.1.3"}
+def test_series_of_the_target_image_is_known_before_the_start(
+    image_versions: dict[str, str], load_three_nodes: Topology
+) -> None:
+    image_versions |= {"team/rabbit:old": "3.13.7", "team/rabbit:new": "4.1.3"}
 
-    settings = resolve_series(asked(image="team/rabbit:old", upgrade_to="team/rabbit:new"), three)
+    settings = resolve_series(make_settings(image="team/rabbit:old", upgrade_to="team/rabbit:new"), load_three_nodes)
 
     assert (settings.version, settings.upgrade_line) == ("3.13", "4.1")
     assert [spec.tag for spec in next_version.list_broker_images(settings)] == ["team/rabbit:new"]
     next_version.require_upgrade_image(settings)
 
 
-def test_without_an_engine_only_an_official_tag_gives_the_series(held: dict[str, str], three: Topology) -> None:
+def test_without_an_engine_only_an_official_tag_gives_the_series(
+    image_versions: dict[str, str], load_three_nodes: Topology
+) -> None:
     with pytest.raises(UserInputError, match=r"then 3.13, then 4.2"):
-        resolve_series(asked(version="3.10", upgrade_to=OFFICIAL.format("4.2")), three)
+        resolve_series(make_settings(version="3.10", upgrade_to=OFFICIAL.format("4.2")), load_three_nodes)
 
-    settings = resolve_series(asked(version="3.10", upgrade_to="team/rabbit:new"), three)
+    settings = resolve_series(make_settings(version="3.10", upgrade_to="team/rabbit:new"), load_three_nodes)
     assert settings.upgrade_line == ""
     with pytest.raises(UserInputError, match="run 'rmqha images build --broker-image team/rabbit:new' first"):
         next_version.require_upgrade_image(settings)
 
 
-def test_image_without_a_version_is_refused_in_a_run(held: dict[str, str], three: Topology) -> None:
-    held["team/rabbit:new"] = ""
-    settings = resolve_series(asked(upgrade_to="team/rabbit:new"), three)
+def test_image_without_a_version_is_refused_in_a_run(
+    image_versions: dict[str, str], load_three_nodes: Topology
+) -> None:
+    image_versions["team/rabbit:new"] = ""
+    settings = resolve_series(make_settings(upgrade_to="team/rabbit:new"), load_three_nodes)
 
     with pytest.raises(UserInputError, match=r"team/rabbit:new, which does not declare .*ENV RABBITMQ_VERSION"):
         next_version.require_upgrade_image(settings)
 
 
 @pytest.mark.parametrize(
-    ("given", "said"),
+    ("given", "message"),
     [
         ({"version": "4.2", "upgrade_to": "4.2"}, "a version other than the initial one"),
         ({"version": "4.2", "upgrade_to": "4.3", "reuse": "run-1"}, "4.3 with --rmq-reuse=run-1"),
     ],
 )
 def test_same_version_and_a_reused_stack_are_refused(
-    held: dict[str, str], three: Topology, given: dict[str, str], said: str
+    image_versions: dict[str, str], load_three_nodes: Topology, given: dict[str, str], message: str
 ) -> None:
-    assert not held
-    with pytest.raises(UserInputError, match=said):
-        resolve_series(asked(**given), three)
+    assert not image_versions
+    with pytest.raises(UserInputError, match=message):
+        resolve_series(make_settings(**given), load_three_nodes)
 
 
-def files_of(settings: Settings, three: Topology) -> str:
+def files_of(settings: Settings, load_three_nodes: Topology) -> str:
     """Return the files that rmq1 reads after the upgrade."""
-    found = next_version.next_version(settings, Configuration(three, (), None, {}, None))
+    found = next_version.next_version(settings, Configuration(load_three_nodes, (), None, {}, None))
     assert found is not None
     return "".join(file.content.decode() for file in found.members["rmq1"])
 
 
-def test_target_version_gets_the_reference_of_its_series(held: dict[str, str], three: Topology) -> None:
-    assert not held
-    assert next_version.next_version(asked(), Configuration(three, (), None, {}, None)) is None
+def test_target_version_gets_the_reference_of_its_series(
+    image_versions: dict[str, str], load_three_nodes: Topology
+) -> None:
+    assert not image_versions
+    assert next_version.next_version(make_settings(), Configuration(load_three_nodes, (), None, {}, None)) is None
 
-    mirrored = resolve_series(asked(version="3.12", upgrade_to="3.13"), three)
+    mirrored = resolve_series(make_settings(version="3.12", upgrade_to="3.13"), load_three_nodes)
     assert mirrored.files_like == "3.10"
-    assert '"ha-mode"' in files_of(mirrored, three)
+    assert '"ha-mode"' in files_of(mirrored, load_three_nodes)
 
-    last = resolve_series(asked(version="3.13", upgrade_to="4.2"), three)
+    last = resolve_series(make_settings(version="3.13", upgrade_to="4.2"), load_three_nodes)
     assert last.files_like == "4.0", "mirrored queues are moved before the upgrade"
-    assert '"ha-mode"' not in files_of(last, three)
-    assert "cluster_partition_handling = pause_minority" in files_of(last, three), "it stays on Mnesia"
+    assert '"ha-mode"' not in files_of(last, load_three_nodes)
+    assert "cluster_partition_handling = pause_minority" in files_of(last, load_three_nodes), "it stays on Mnesia"
 
     assert "\ncluster_partition_handling" not in files_of(
-        resolve_series(asked(version="4.2", upgrade_to="4.3"), three), three
+        resolve_series(make_settings(version="4.2", upgrade_to="4.3"), load_three_nodes), load_three_nodes
     )
 
 
-def test_users_files_are_unchanged_by_an_upgrade(held: dict[str, str], three: Topology, tmp_path: Path) -> None:
-    assert not held
+def test_users_files_are_unchanged_by_an_upgrade(
+    image_versions: dict[str, str], load_three_nodes: Topology, tmp_path: Path
+) -> None:
+    assert not image_versions
     (tmp_path / "rabbitmq.conf").write_text("heartbeat = 17\n")
 
-    settings = resolve_series(asked(version="3.13", upgrade_to="4.1", config=str(tmp_path)), three)
+    settings = resolve_series(make_settings(version="3.13", upgrade_to="4.1", config=str(tmp_path)), load_three_nodes)
 
-    assert "heartbeat = 17\n" in files_of(settings, three)
+    assert "heartbeat = 17\n" in files_of(settings, load_three_nodes)

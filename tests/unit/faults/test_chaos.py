@@ -95,16 +95,16 @@ def test_enter_waits_for_confirmation_and_returns_the_start_time(world: World) -
     assert injected is not None and injected.at == 0.0
 
 
-@pytest.mark.parametrize(("told", "struck"), [(1.5, 1.5), (0.0, 1.0), (7.0, 1.0), (None, 1.0)])
+@pytest.mark.parametrize(("result", "struck"), [(1.5, 1.5), (0.0, 1.0), (7.0, 1.0), (None, 1.0)])
 def test_fault_starts_at_the_strike_time_if_that_is_within_the_injection(
-    world: World, told: float | None, struck: float
+    world: World, result: float | None, struck: float
 ) -> None:
     world.at = 1.0
 
     def inject() -> float | None:
         world.broken.add("a")
         world.at = 2.0
-        return told
+        return result
 
     with world.chaos.inject(world.fault("a", inject=inject)):
         pass

@@ -29,8 +29,8 @@ def world():
 
 
 def inject(world, fault):
-    hands = FakeClock(stride=5)
-    with Chaos(world.timeline, clock=hands.now, sleep=hands.sleep).inject(fault):
+    fake_clock = FakeClock(stride=5)
+    with Chaos(world.timeline, clock=fake_clock.now, sleep=fake_clock.sleep).inject(fault):
         return dict(world.containers.states)
 
 

@@ -24,7 +24,7 @@ TIMED_OUT = f"{BANNER}{TABLE}/\tq\t?\terror: the operation timed out and may not
 
 
 @pytest.fixture(autouse=True)
-def hands(monkeypatch: pytest.MonkeyPatch) -> FakeClock:
+def fake_clock(monkeypatch: pytest.MonkeyPatch) -> FakeClock:
     hands = FakeClock(stride=5)
     hands.hold(monkeypatch, "faults.membership")
     return hands
@@ -46,15 +46,15 @@ def fault(world: World, leaver: Node) -> Fault:
 
 
 @pytest.fixture
-def asked(world: World) -> list[str]:
+def list_commands(world: World) -> list[str]:
     """Return the ``rabbitmqctl`` commands that ran on this broker only."""
     asked: list[str] = []
-    says = world.containers.exec
+    original_exec = world.containers.exec
 
     def exec_(service: str, *command: str, user: str = "") -> Answer:
         if command[0] == "rabbitmqctl":
             asked.append(" ".join(command[1:]))
-        return says(service, *command)
+        return original_exec(service, *command)
 
     world.containers.exec = exec_  # type: ignore[method-assign]
     return asked
@@ -68,7 +68,7 @@ def grow(world: World, leaver: Node) -> list[Answer]:
         api.seen.pop(leaver.name)
     world.apis[2].mute = True
 
-    def says(_service: str, command: tuple[str, ...]) -> Answer:
+    def original_exec(_service: str, command: tuple[str, ...]) -> Answer:
         if command[-1] == "start_app":
             world.apis[2].mute = False
             for api in world.apis:
@@ -79,30 +79,32 @@ def grow(world: World, leaver: Node) -> list[Answer]:
             return answers.pop(0) if len(answers) > 1 else answers[0]
         return Answer()
 
-    world.containers.says = says
+    world.containers.says = original_exec
     return answers
 
 
 def test_heal_joins_and_starts_the_broker_and_grows_its_replicas(
-    world: World, fault: Fault, grow: list[Answer], asked: list[str]
+    world: World, fault: Fault, grow: list[Answer], list_commands: list[str]
 ) -> None:
     assert fault.in_effect()
     grow[:] = [Answer(out=f"{BANNER}{TABLE}/\tq\t3\tok\n/\terror: x\t3\tok\n")]
 
     fault.heal()
 
-    assert (asked, world.containers.done[1:]) == (JOINED, [GROW])
+    assert (list_commands, world.containers.done[1:]) == (JOINED, [GROW])
     assert fault.is_gone()
 
 
 def test_broker_leaves_and_restarts_behind_cut_links(world: World, fault: Fault) -> None:
     closed: list[bool] = []
 
-    def says(_service: str, _command: tuple[str, ...]) -> Answer:
-        closed.append(not any(world.proxies.enabled.get(p, True) for link in around(world) for p in link.proxies))
+    def original_exec(_service: str, _command: tuple[str, ...]) -> Answer:
+        closed.append(
+            not any(world.proxies.enabled.get(p, True) for link in get_leaver_links(world) for p in link.proxies)
+        )
         return Answer()
 
-    world.containers.says = says
+    world.containers.says = original_exec
     fault.inject()
 
     left = ["stop_app", "reset", "start_app", "suspend_listeners"]
@@ -114,14 +116,14 @@ def test_broker_leaves_and_restarts_behind_cut_links(world: World, fault: Fault)
     assert not fault.is_gone()
 
 
-def around(world: World) -> tuple[Link, ...]:
+def get_leaver_links(world: World) -> tuple[Link, ...]:
     return world.links.around(world.nodes[2])
 
 
 def test_links_are_restored_before_the_join(world: World, leaver: Node, grow: list[Answer]) -> None:
-    apply_in_parallel(around(world), Link.close)
+    apply_in_parallel(get_leaver_links(world), Link.close)
     join_by_hand(world.links, leaver, through=world.nodes[0])
-    assert all(link.is_clear() for link in around(world))
+    assert all(link.is_clear() for link in get_leaver_links(world))
 
 
 @pytest.mark.parametrize("running", [["rabbit@host1", "rabbit@host2", "rabbit@host3"], []])
@@ -159,15 +161,15 @@ def test_replicas_that_do_not_grow_while_it_is_joined_are_the_stacks_failure(
 
 @pytest.mark.parametrize("out", ["", BANNER], ids=["nothing", "no-row"])
 def test_queues_that_have_their_replica_are_skipped(
-    world: World, fault: Fault, grow: list[Answer], asked: list[str], out: str
+    world: World, fault: Fault, grow: list[Answer], list_commands: list[str], out: str
 ) -> None:
     grow[:] = [Answer(out=out)]
     fault.heal()
-    assert (asked, world.containers.done) == (JOINED, [GROW])
+    assert (list_commands, world.containers.done) == (JOINED, [GROW])
 
 
 @pytest.mark.parametrize(
-    ("answer", "said"),
+    ("answer", "message"),
     [
         (
             Answer(code=69, err="Error: unable to perform an operation on node"),
@@ -180,12 +182,12 @@ def test_queues_that_have_their_replica_are_skipped(
     ids=["exit-code", "line-3.10", "row", "time-out"],
 )
 def test_failure_to_grow_replicas_is_reported_as_a_harness_error(
-    world: World, fault: Fault, grow: list[Answer], answer: Answer, said: str
+    world: World, fault: Fault, grow: list[Answer], answer: Answer, message: str
 ) -> None:
     grow[:] = [answer]
     with pytest.raises(ToolFailed, match="a replica of every quorum queue on rmq3") as caught:
         fault.heal()
-    assert said in str(caught.value)
+    assert message in str(caught.value)
     assert world.containers.done.count(GROW) > 1, "a change of members may be refused for a moment"
 
 
@@ -195,25 +197,27 @@ def test_refused_grow_is_retried(world: World, fault: Fault, grow: list[Answer])
     assert world.containers.done == [GROW, GROW]
 
 
-def test_repeated_heal_joins_the_broker_once(world: World, fault: Fault, grow: list[Answer], asked: list[str]) -> None:
+def test_repeated_heal_joins_the_broker_once(
+    world: World, fault: Fault, grow: list[Answer], list_commands: list[str]
+) -> None:
     grow[:] = [Answer(code=1)]
     for _ in range(2):
         with pytest.raises(ToolFailed):
             fault.heal()
-    assert asked == JOINED
+    assert list_commands == JOINED
 
 
 def test_replicas_are_grown_only_after_the_broker_runs(
-    world: World, leaver: Node, fault: Fault, hands: FakeClock
+    world: World, leaver: Node, fault: Fault, fake_clock: FakeClock
 ) -> None:
     """``grow`` would silently skip every queue."""
     world.apis[0].seen[leaver.name]["running"] = False
-    hands.then = lambda: world.finds(leaver)
+    fake_clock.then = lambda: world.finds(leaver)
 
     fault.heal()
 
     assert world.containers.done == [GROW]
-    assert hands.at > 100
+    assert fake_clock.at > 100
 
 
 def test_fault_lasts_while_a_quorum_queue_lacks_its_replica(world: World, fault: Fault) -> None:

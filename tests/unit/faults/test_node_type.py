@@ -13,7 +13,7 @@ from tests.support.fakes import Answer, World
 TURN = "rmq1: rabbitmqctl change_cluster_node_type"
 
 
-def tell(world: World, kind: str, *, by: slice = slice(None)) -> None:
+def report_node_type(world: World, kind: str, *, by: slice = slice(None)) -> None:
     for api in world.apis[by]:
         api.seen["rabbit@host1"]["type"] = kind
 
@@ -22,14 +22,14 @@ def tell(world: World, kind: str, *, by: slice = slice(None)) -> None:
 def world() -> World:
     """The first broker is a RAM node, and obeys commands to change its type."""
     world = World()
-    tell(world, "ram")
+    report_node_type(world, "ram")
 
-    def says(_service: str, command: tuple[str, ...]) -> Answer:
+    def respond(_service: str, command: tuple[str, ...]) -> Answer:
         if "change_cluster_node_type" in command:
-            tell(world, command[-1])
+            report_node_type(world, command[-1])
         return Answer()
 
-    world.containers.says = says
+    world.containers.says = respond
     return world
 
 
@@ -57,7 +57,7 @@ def test_quorum_replicas_are_removed_before_the_change_and_restored_after(world:
 
 def test_every_node_must_report_the_node_type(world: World, fault: Fault) -> None:
     fault.inject()
-    tell(world, "ram", by=slice(2, 3))
+    report_node_type(world, "ram", by=slice(2, 3))
 
     assert (fault.in_effect(), fault.is_gone()) == (False, False)
 

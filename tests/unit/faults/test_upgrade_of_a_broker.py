@@ -47,18 +47,18 @@ def test_upgrade_ends_when_the_broker_reports_another_version() -> None:
 
 
 def test_new_version_that_does_not_start_fails_with_its_last_log_lines() -> None:
-    world, hands = World(), FakeClock(stride=5)
-    victim, chaos = world.nodes[0], Chaos(world.timeline, clock=hands.now, sleep=hands.sleep)
-    hands.then = lambda: world.loses(victim)
+    world, fake_clock = World(), FakeClock(stride=5)
+    victim, chaos = world.nodes[0], Chaos(world.timeline, clock=fake_clock.now, sleep=fake_clock.sleep)
+    fake_clock.then = lambda: world.loses(victim)
     world.containers.lines["rmq1"] = ["unknown key cluster_formation.randomized_startup_delay_range.min"]
 
     def ends_at_once() -> None:
         world.containers.kill("rmq1")
 
-    said = r"rmq1 failed to boot after the upgrade(?s:.*)unknown key"
+    message = r"rmq1 failed to boot after the upgrade(?s:.*)unknown key"
     fault = upgraded(world.cluster, victim, lambda _: None)
-    with pytest.raises(InvariantNotUpheld, match=said), chaos.inject(fault):
-        hands.then = ends_at_once
+    with pytest.raises(InvariantNotUpheld, match=message), chaos.inject(fault):
+        fake_clock.then = ends_at_once
 
 
 def test_new_version_in_a_restart_loop_is_not_awaited() -> None:
@@ -74,13 +74,13 @@ def test_new_version_in_a_restart_loop_is_not_awaited() -> None:
 
 
 def test_a_next_version_that_never_joins_is_the_stacks_failure_too() -> None:
-    world, hands = World(), FakeClock(stride=50)
-    victim, chaos = world.nodes[0], Chaos(world.timeline, clock=hands.now, sleep=hands.sleep)
-    hands.then = lambda: world.loses(victim)
+    world, fake_clock = World(), FakeClock(stride=50)
+    victim, chaos = world.nodes[0], Chaos(world.timeline, clock=fake_clock.now, sleep=fake_clock.sleep)
+    fake_clock.then = lambda: world.loses(victim)
 
-    said = r"the stack did not recover after the fault was removed: .*rmq1 stopped and upgraded"
+    message = r"the stack did not recover after the fault was removed: .*rmq1 stopped and upgraded"
     fault = upgraded(world.cluster, victim, lambda _: None)
-    with pytest.raises(InvariantNotUpheld, match=said), chaos.inject(fault):
+    with pytest.raises(InvariantNotUpheld, match=message), chaos.inject(fault):
         pass
     assert chaos.active == ()
 

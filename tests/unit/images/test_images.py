@@ -35,7 +35,7 @@ def silent(_text: str) -> None:
     """Discard a progress message."""
 
 
-class PullerOf(Puller):
+class ScriptedPuller(Puller):
     """A puller without a network. Registries respond as in ``answers``; any other pull succeeds."""
 
     def __init__(self, registry: str | None, answers: dict[str, str]) -> None:
@@ -118,7 +118,7 @@ def test_series_without_packages_uses_the_official_image_and_an_older_balancer(l
 def test_official_image_is_pulled_and_keeps_its_name(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(image_store, "_engine", lambda _timeout: None)
     monkeypatch.setattr(image_store, "_exists", lambda _client, _tag: False)
-    registry = PullerOf(None, {})
+    registry = ScriptedPuller(None, {})
 
     made = image_store.ensure(image_specs("3.13", {})[:1], registry=None, say=silent, puller=registry)
 
@@ -128,12 +128,12 @@ def test_official_image_is_pulled_and_keeps_its_name(monkeypatch: pytest.MonkeyP
 def test_unavailable_official_image_is_reported_with_a_remedy(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(image_store, "_engine", lambda _timeout: None)
     monkeypatch.setattr(image_store, "_exists", lambda _client, _tag: False)
-    nobody = PullerOf(None, {"rabbitmq:4.1-management": NO_HOST})
+    nobody = ScriptedPuller(None, {"rabbitmq:4.1-management": NO_HOST})
 
-    with pytest.raises(UserInputError) as told:
+    with pytest.raises(UserInputError) as caught:
         image_store.ensure(image_specs("4.1", {}), registry=None, say=silent, puller=nobody)
 
-    assert str(told.value) == (
+    assert str(caught.value) == (
         "image of RabbitMQ 4.1: got rabbitmq:4.1-management, which could not be pulled; expected the official image, because no "
         "Debian package provides that release series. To do: name a registry that has it (--registry), load it with 'docker load', or use one "
         "of the series 3.8, 3.10, 4.0, 4.3."
@@ -183,7 +183,7 @@ def test_images_beside_a_custom_broker_match_its_series(
     monkeypatch.setattr(images, "find_missing", lambda _specs: ())
 
     assert cli.main(["images", "list", *arguments]) == 0
-    assert {said.split()[0] for said in capsys.readouterr().out.splitlines()} == {line}
+    assert {output.split()[0] for output in capsys.readouterr().out.splitlines()} == {line}
 
 
 def test_an_unknown_role_is_named() -> None:
@@ -264,14 +264,14 @@ def test_pull_errors_are_classified(refusal: str, alone: bool) -> None:
 
 
 def test_unreachable_registry_is_tried_once() -> None:
-    puller = PullerOf(None, {"debian:bullseye-slim": NO_HOST})
+    puller = ScriptedPuller(None, {"debian:bullseye-slim": NO_HOST})
     assert [puller.pull(f"debian:{suite}-slim") for suite in ("bullseye", "bookworm", "trixie")] == [None] * 3
     assert puller.asked == ["debian:bullseye-slim"]
     assert puller.pull("ghcr.io/shopify/toxiproxy:2.12.0") == "ghcr.io/shopify/toxiproxy:2.12.0"
 
 
 def test_a_registry_without_one_image_is_asked_for_the_next() -> None:
-    puller = PullerOf("mirror.example", {"mirror.example/debian:forky-slim": "manifest unknown"})
+    puller = ScriptedPuller("mirror.example", {"mirror.example/debian:forky-slim": "manifest unknown"})
     assert puller.pull("debian:forky-slim") is None
     assert puller.pull("debian:trixie-slim") == "mirror.example/debian:trixie-slim"
     assert "manifest unknown" in puller.said[0]
@@ -323,7 +323,7 @@ def test_a_missing_override_is_named_with_its_option(monkeypatch: pytest.MonkeyP
         image_store.require_present(specs)
 
 
-class Told:
+class ScriptedImage:
     """An image with scripted output."""
 
     def __init__(self, monkeypatch: pytest.MonkeyPatch, code: int, text: str) -> None:
@@ -332,18 +332,18 @@ class Told:
 
 
 def test_suite_with_a_newer_version_is_rejected_for_its_former_series(monkeypatch: pytest.MonkeyPatch) -> None:
-    Told(monkeypatch, 0, "4.4.0\nErlang 29")
+    ScriptedImage(monkeypatch, 0, "4.4.0\nErlang 29")
     with pytest.raises(ToolFailed, match=r"expected version 4\.3, found 4\.4\.0"):
         image_store.check_programs(image_specs("4.3", {})[:1])
 
 
 def test_the_right_version_is_reported(monkeypatch: pytest.MonkeyPatch) -> None:
-    Told(monkeypatch, 0, "3.10.8\nErlang 25")
+    ScriptedImage(monkeypatch, 0, "3.10.8\nErlang 25")
     assert image_store.check_programs(image_specs("3.10", {})[:1]) == {"broker": "3.10.8 / Erlang 25"}
 
 
 def test_programs_that_do_not_start_are_an_error(monkeypatch: pytest.MonkeyPatch) -> None:
-    Told(monkeypatch, 127, "rabbitmqctl: not found")
+    ScriptedImage(monkeypatch, 127, "rabbitmqctl: not found")
     with pytest.raises(ToolFailed, match="exited with code 127: rabbitmqctl: not found"):
         image_store.check_programs([replace(image_specs("3.10", {})[0], version=None)])
 
@@ -360,10 +360,10 @@ def test_a_tool_that_fails_is_quoted() -> None:
 
 def test_hanging_tool_is_reported_as_running_and_then_killed(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> None:
     monkeypatch.setattr(building, "PROGRESS_INTERVAL", 0.05)
-    said: list[str] = []
+    printed: list[str] = []
     with pytest.raises(ToolFailed, match="sleep did not finish within 0 s"):
-        building.run_tool(["sleep", "30"], said.append, limit=0.2)
-    assert said and said[0].startswith("sleep: still running after")
+        building.run_tool(["sleep", "30"], printed.append, limit=0.2)
+    assert printed and printed[0].startswith("sleep: still running after")
 
 
 class Debian:
@@ -389,13 +389,13 @@ def test_the_official_image_is_used_if_debian_lacks_the_series(
     monkeypatch: pytest.MonkeyPatch, version: str | None
 ) -> None:
     debian, broker = Debian(monkeypatch, version), image_specs("4.3", {})[0]
-    image_store.ensure([broker], registry=None, say=silent, puller=PullerOf("mirror.example", {}))
+    image_store.ensure([broker], registry=None, say=silent, puller=ScriptedPuller("mirror.example", {}))
     origin = b"packages" if version == "4.3.6" else b"FROM mirror.example/rabbitmq:4.3-management\n"
     assert debian.images == {broker.tag: origin}
 
 
 def test_without_a_registry_no_image_of_another_series_remains(monkeypatch: pytest.MonkeyPatch) -> None:
-    debian, puller = Debian(monkeypatch, "4.4.0"), PullerOf(None, {"rabbitmq:4.3-management": NO_HOST})
+    debian, puller = Debian(monkeypatch, "4.4.0"), ScriptedPuller(None, {"rabbitmq:4.3-management": NO_HOST})
     with pytest.raises(ToolFailed, match=r"(?s)forky.*--registry.*4\.4\.0"):
         image_store.ensure(image_specs("4.3", {})[:1], registry=None, say=silent, puller=puller)
     assert debian.images == {}
@@ -404,4 +404,4 @@ def test_without_a_registry_no_image_of_another_series_remains(monkeypatch: pyte
 def test_a_balancer_that_cannot_be_built_names_the_option(monkeypatch: pytest.MonkeyPatch) -> None:
     Debian(monkeypatch, None)
     with pytest.raises(ToolFailed, match=r"(?s)no Release file.*bullseye.*--rmq-balancer-image"):
-        image_store.ensure(image_specs("3.8", {})[:2], registry=None, say=silent, puller=PullerOf(None, {}))
+        image_store.ensure(image_specs("3.8", {})[:2], registry=None, say=silent, puller=ScriptedPuller(None, {}))

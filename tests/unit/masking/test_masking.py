@@ -78,9 +78,9 @@ def test_a_plain_word_is_masked_in_messages_and_stays_in_code() -> None:
 def test_data_is_masked_in_its_texts_and_keeps_its_keys() -> None:
     known.learn(["hunter2xyz"])
 
-    found = known.masked_data({"hunter2xyz": ("x=hunter2xyz", 1, None), "text": "default_pass = other"})
+    masked = known.masked_data({"hunter2xyz": ("x=hunter2xyz", 1, None), "text": "default_pass = other"})
 
-    assert found == {"hunter2xyz": ["x=***", 1, None], "text": "default_pass = ***"}
+    assert masked == {"hunter2xyz": ["x=***", 1, None], "text": "default_pass = ***"}
 
 
 def test_errors_name_the_key_and_hide_the_value() -> None:
@@ -121,10 +121,10 @@ def test_masking_a_file_keeps_its_other_bytes(tmp_path: Path) -> None:
 
 def test_only_objects_of_the_named_module_are_changed() -> None:
     known.learn(["hunter2xyz"])
-    theirs, ours = SimpleNamespace(text="hunter2xyz"), [("a", "hunter2xyz")]
+    foreign, ours = SimpleNamespace(text="hunter2xyz"), [("a", "hunter2xyz")]
 
-    assert known.mask_within(theirs, "_pytest.").text == "hunter2xyz"
-    assert known.mask_within(theirs, "types").text == "***"
+    assert known.mask_within(foreign, "_pytest.").text == "hunter2xyz"
+    assert known.mask_within(foreign, "types").text == "***"
     assert known.mask_within(ours, "_pytest.") == [("a", "***")]
 
 

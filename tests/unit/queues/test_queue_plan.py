@@ -24,7 +24,7 @@ def kinds(*entries):
     return sorted("".join(one.queue.name for one in kind) for kind in make_plan(inventory(*entries)).kinds)
 
 
-def to(name):
+def dead_letter_to(name):
     return {"dead_letter_exchange": "", "dead_letter_routing_key": name}
 
 
@@ -43,7 +43,11 @@ def test_policies_and_auto_delete_make_kinds():
 
 
 def test_dead_letter_routes_count_by_where_they_lead_and_not_by_name():
-    sources = queue("a", **to("x")), queue("b", **to("y")), queue("c", **to("missing"))
+    sources = (
+        queue("a", **dead_letter_to("x")),
+        queue("b", **dead_letter_to("y")),
+        queue("c", **dead_letter_to("missing")),
+    )
 
     assert kinds(*sources, queue("x"), queue("y")) == ["ab", "c", "xy"]
 
@@ -124,13 +128,19 @@ def test_a_retry_queue_behind_a_fanout_gets_a_key_that_leads_back_to_the_work_qu
     [
         ([queue("q")], 125),
         ([queue("q", message_ttl=60_000), policy("p", "q", **{"message-ttl": 30_000})], 30),
-        ([queue("q", message_ttl=60_000, **to("dead")), queue("dead")], 125),
-        ([queue("q", message_ttl=60_000, **to("missing"))], 60),
-        ([queue("q", message_ttl=60_000, **to("dead")), queue("dead", "classic", durable=False)], 60),
-        ([queue("q", expires=30_000, message_ttl=60_000, **to("log")), queue("log", "stream")], 30),
-        ([queue("q", expires=90_000, **to("dead")), queue("dead")], 90),
-        ([queue("q", expires=90_000, message_ttl=30_000, **to("dead")), queue("dead")], 125),
-        ([queue("q", message_ttl=30_000, **to("r")), queue("r", message_ttl=40_000, **to("q"))], 70),
+        ([queue("q", message_ttl=60_000, **dead_letter_to("dead")), queue("dead")], 125),
+        ([queue("q", message_ttl=60_000, **dead_letter_to("missing"))], 60),
+        ([queue("q", message_ttl=60_000, **dead_letter_to("dead")), queue("dead", "classic", durable=False)], 60),
+        ([queue("q", expires=30_000, message_ttl=60_000, **dead_letter_to("log")), queue("log", "stream")], 30),
+        ([queue("q", expires=90_000, **dead_letter_to("dead")), queue("dead")], 90),
+        ([queue("q", expires=90_000, message_ttl=30_000, **dead_letter_to("dead")), queue("dead")], 125),
+        (
+            [
+                queue("q", message_ttl=30_000, **dead_letter_to("r")),
+                queue("r", message_ttl=40_000, **dead_letter_to("q")),
+            ],
+            70,
+        ),
         (
             [
                 queue("q", message_ttl=1, dead_letter_exchange="x"),
@@ -154,13 +164,15 @@ def test_the_backlog_overflows_a_length_limit_that_an_outage_would_reach():
 
 
 def test_everything_that_holds_or_moves_messages_is_named():
-    found = inventory(
+    declared = inventory(
         *(queue("q"), queue("twin"), queue("log", "stream"), queue("tmp", "classic", durable=False), queue("metrics")),
         *(exchange("used"), exchange("unused"), exchange("amq.topic", "topic"), bind("used", "q")),
         policy("idle", "^nothing", expires=1),
         ("parameters", {"component": "shovel", "name": "out", "value": {"dest-uri": "amqp://u:secret@198.18.0.9"}}),
     )
-    plan = make_plan(found, [LossyQueues("^metrics", "samples"), LossyQueues("twin", "another vhost", vhost="other")])
+    plan = make_plan(
+        declared, [LossyQueues("^metrics", "samples"), LossyQueues("twin", "another vhost", vhost="other")]
+    )
 
     notes = merge_notes(plan.coverage(plan.targets[:1], []))
 

@@ -19,8 +19,8 @@ from tests.support.fakes import World
 PLAIN = [queue(f"plain.{number}") for number in range(20)]
 
 
-def remaining(found, limit, lossy=()):
-    return {one.name for one in found.queues} - {one.name for one in find_surplus(make_plan(found, lossy), limit)}
+def remaining(declared, limit, lossy=()):
+    return {one.name for one in declared.queues} - {one.name for one in find_surplus(make_plan(declared, lossy), limit)}
 
 
 @pytest.mark.parametrize(("limit", "count"), [(0, 1), (5, 5), (20, 20), (50, 20)])
@@ -45,11 +45,11 @@ def test_a_queue_that_differs_stays(odd):
 
 
 def test_a_queue_with_an_unsynchronised_replica_stays():
-    found = inventory(*PLAIN)
-    last = found.queues[-1]
+    declared = inventory(*PLAIN)
+    last = declared.queues[-1]
     behind = replace(last, replicas=replace(last.replicas, in_sync=frozenset({"a"})))
 
-    assert remaining(replace(found, queues=[*found.queues[:-1], behind]), 1) == {"plain.0", "plain.19"}
+    assert remaining(replace(declared, queues=[*declared.queues[:-1], behind]), 1) == {"plain.0", "plain.19"}
 
 
 def test_a_lossy_queue_represents_no_other():

@@ -13,15 +13,15 @@ from pytest_rmqha.waiting import seconds
 from tests.support.fakes import FakeClock, World
 
 
-def restart(hands, boot):
+def restart(fake_clock, boot):
     """Return a fault that is gone ``boot`` seconds after its heal."""
     times = {}
     return Fault(
         title="restart",
-        inject=lambda: times.update(injected=hands.at),
-        heal=lambda: times.update(healed=hands.at),
+        inject=lambda: times.update(injected=fake_clock.at),
+        heal=lambda: times.update(healed=fake_clock.at),
         in_effect=lambda: "injected" in times,
-        is_gone=lambda: hands.at >= times["healed"] + boot,
+        is_gone=lambda: fake_clock.at >= times["healed"] + boot,
         undone=lambda: True,
     )
 
@@ -30,19 +30,19 @@ def restart(hands, boot):
     ("queues", "boot", "limit"), [(100, 59, None), (100, 61, 60), (1000, 61, None), (1000, 151, 150)]
 )
 def test_a_broker_gets_time_to_recover_its_queues(queues, boot, limit):
-    hands = FakeClock()
-    chaos = Chaos(Timeline(), clock=hands.now, sleep=hands.sleep, queue_count=queues)
+    fake_clock = FakeClock()
+    chaos = Chaos(Timeline(), clock=fake_clock.now, sleep=fake_clock.sleep, queue_count=queues)
     outcome = pytest.raises(InvariantNotUpheld, match=f"after {limit} s") if limit else contextlib.nullcontext()
 
-    with outcome, chaos.inject(restart(hands, boot)):
+    with outcome, chaos.inject(restart(fake_clock, boot)):
         pass
 
     assert chaos.stayed_down is bool(limit)
 
 
 def test_a_fault_gets_no_more_time_to_take_effect():
-    hands = FakeClock()
-    chaos = Chaos(Timeline(), clock=hands.now, sleep=hands.sleep, queue_count=1000)
+    fake_clock = FakeClock()
+    chaos = Chaos(Timeline(), clock=fake_clock.now, sleep=fake_clock.sleep, queue_count=1000)
     fault = Fault(title="none", inject=lambda: None, heal=lambda: None, in_effect=lambda: False, is_gone=lambda: True)
 
     with pytest.raises(FaultNotInjected, match="after 10 s"), chaos.inject(fault):
@@ -53,14 +53,14 @@ def test_a_fault_gets_no_more_time_to_take_effect():
     ("queues", "within", "waited", "polls"), [(100, 60, 60, 201), (1000, 60, 150, 51), (1000, 0, 0, 1)]
 )
 def test_steady_state_is_polled_less_often_and_for_longer(monkeypatch, queues, within, waited, polls):
-    world, hands, pauses = World(), FakeClock(), []
-    hands.hold(monkeypatch, "steady")
-    hands.then = lambda: pauses.append(hands.at)
+    world, fake_clock, pauses = World(), FakeClock(), []
+    fake_clock.hold(monkeypatch, "steady")
+    fake_clock.then = lambda: pauses.append(fake_clock.at)
     world.has_queue("orders", type="quorum", state="down")
     steady = SteadyState(world.cluster, (), None, None, queue_count=queues)
 
     with pytest.raises(StackNotUp, match="orders"):
         steady.wait(within=seconds(within), error=StackNotUp, what="steady state")
 
-    assert hands.at - 100 == pytest.approx(waited)
+    assert fake_clock.at - 100 == pytest.approx(waited)
     assert len(pauses) + 1 == pytest.approx(polls, abs=1)

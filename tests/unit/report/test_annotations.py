@@ -35,7 +35,7 @@ def checkout(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     return tmp_path / "repo"
 
 
-def said(capsys: pytest.CaptureFixture[str], *words: object) -> str:
+def run_report(capsys: pytest.CaptureFixture[str], *words: object) -> str:
     assert cli.main(["report", *map(str, words)]) == 0
     return capsys.readouterr().out
 
@@ -46,11 +46,11 @@ def said(capsys: pytest.CaptureFixture[str], *words: object) -> str:
 def test_github_annotation_points_at_the_suspect_line(
     tmp_path: Path, checkout: Path, capsys: pytest.CaptureFixture[str], config: str
 ) -> None:
-    found = old_manifest(
+    manifest = old_manifest(
         "one", failed("G2", SILENT), failed("G7", ABSENT), settings={"config": config.format(repo=checkout)}
     )
 
-    assert said(capsys, "annotations", write_run(tmp_path, found)) == (
+    assert run_report(capsys, "annotations", write_run(tmp_path, manifest)) == (
         "::error file=ops/rmq/rabbitmq.conf,line=2,title=G2 failed::a client stayed connected 80.4 s, 100%25 too long; "
         "heartbeat 0 s. Look at: heartbeat = 0 (0 never notices, two to three are waited)\n"
         "::error file=ops/rmq/lb1/keepalived.conf,line=1,title=G7 failed::not at all, budget 10 s. "
@@ -65,8 +65,10 @@ def test_shared_suspect_line_is_shown_once_and_failures_come_first(
         "verdicts": [],
         "error": "ToolFailed: no, engine: x",
     }
-    red = (lost, failed("V1", SILENT.replace("80.4 s", "never")), failed("G2", SILENT))
-    out = said(capsys, "annotations", write_run(tmp_path, old_manifest("one", *red, settings={"config": "/x/ops/rmq"})))
+    failing = (lost, failed("V1", SILENT.replace("80.4 s", "never")), failed("G2", SILENT))
+    out = run_report(
+        capsys, "annotations", write_run(tmp_path, old_manifest("one", *failing, settings={"config": "/x/ops/rmq"}))
+    )
 
     first, second = out.splitlines()
     assert first.startswith(
@@ -77,10 +79,10 @@ def test_shared_suspect_line_is_shown_once_and_failures_come_first(
 
 
 def test_gitlab_gets_a_code_quality_report(tmp_path: Path, checkout: Path, capsys: pytest.CaptureFixture[str]) -> None:
-    red = (failed("G2", SILENT), failed("N1", error="InvariantNotUpheld: BROKEN x: 3 messages were lost"))
-    folder = write_run(tmp_path, old_manifest("one", *red, settings={"config": "/x/ops/rmq"}))
+    failing = (failed("G2", SILENT), failed("N1", error="InvariantNotUpheld: BROKEN x: 3 messages were lost"))
+    folder = write_run(tmp_path, old_manifest("one", *failing, settings={"config": "/x/ops/rmq"}))
 
-    issues = json.loads(said(capsys, "annotations", folder, "--format=gitlab"))
+    issues = json.loads(run_report(capsys, "annotations", folder, "--format=gitlab"))
 
     places = [(one["location"]["path"], one["location"]["lines"]["begin"], one["severity"]) for one in issues]
     assert places == [("ops/rmq/rabbitmq.conf", 2, "critical"), ("ops/rmq", 1, "critical")]
@@ -90,8 +92,8 @@ def test_gitlab_gets_a_code_quality_report(tmp_path: Path, checkout: Path, capsy
 
 def test_a_passing_run_has_nothing_to_show(tmp_path: Path, checkout: Path, capsys: pytest.CaptureFixture[str]) -> None:
     folder = write_run(tmp_path, old_manifest("one"))
-    assert said(capsys, "annotations", folder) == ""
-    assert json.loads(said(capsys, "annotations", folder, "--format=gitlab")) == []
+    assert run_report(capsys, "annotations", folder) == ""
+    assert json.loads(run_report(capsys, "annotations", folder, "--format=gitlab")) == []
 
 
 def test_summary_shows_the_result_the_failed_rows_and_the_change(
@@ -99,11 +101,11 @@ def test_summary_shows_the_result_the_failed_rows_and_the_change(
 ) -> None:
     lines = ["-default_pass = 0ldS3cret", "+heartbeat = 0", "+# ```"]
     change = {"name": "rabbitmq.conf", "members": ["rmq1", "rmq2"], "what": "changed", "lines": lines, "note": ""}
-    found = old_manifest(
+    manifest = old_manifest(
         "one", failed("G2", SILENT.replace("a client", "a <b>|client")), measured(), config_changes=[change]
     )
 
-    out = said(capsys, "summary", write_run(tmp_path, found))
+    out = run_report(capsys, "summary", write_run(tmp_path, manifest))
 
     assert out.startswith("## ✕ RabbitMQ: NOT SAFE\n\nNOT SAFE: ")
     row = next(line for line in out.splitlines() if line.startswith("| **G2**"))
@@ -114,7 +116,7 @@ def test_summary_shows_the_result_the_failed_rows_and_the_change(
 
 
 def test_the_summary_of_a_passing_run_is_short(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
-    out = said(capsys, "summary", write_run(tmp_path, old_manifest("one")), "--lang=zh")
+    out = run_report(capsys, "summary", write_run(tmp_path, old_manifest("one")), "--lang=zh")
     assert out.startswith("## ✓ RabbitMQ: 安全（SAFE）\n\nSAFE: every promise passed.")
     assert "|" not in out
 
@@ -125,13 +127,13 @@ def test_the_summary_of_a_run_with_altered_evidence_is_not_safe(
     folder = write_run(tmp_path, old_manifest("one"))
     (folder / "timeline.jsonl").unlink()
 
-    out = said(capsys, "summary", folder)
+    out = run_report(capsys, "summary", folder)
 
     assert "INCOMPLETE: nothing failed, but files were changed or removed after the run (timeline.jsonl)." in out
     assert "SAFE" not in out
 
 
 def test_an_unknown_language_of_a_run_falls_back_to_english(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
-    assert "Repeat the run" in said(
+    assert "Repeat the run" in run_report(
         capsys, "summary", write_run(tmp_path, old_manifest("one", settings={"lang": "fr"}))
     )

@@ -21,21 +21,21 @@ def record(
     outcome: str = PASSED,
     *,
     kind: str = PROMISE,
-    says: str = "",
+    reason: str = "",
     error: str = "",
     outage: float | None = None,
     lost: int = 0,
-    play: str = "",
+    experiment: str = "",
 ) -> ScenarioRecord:
     names = tuple(ids.split())
-    verdicts = (f"BROKEN a_checker: {says}",) if says else ()
-    measured = Measured(outage, lost, play=play)
+    verdicts = (f"BROKEN a_checker: {reason}",) if reason else ()
+    measured = Measured(outage, lost, play=experiment)
     return ScenarioRecord(names, f"t.py::test_{names[0]}_{kind}", kind, outcome, 1.0, measured, verdicts, error)
 
 
-COLD = record("B1", outage=38.0, play="cold")
-KILL = record("N1", outage=4.25, play="kill")
-SHOWN = record("S1", kind=DEMONSTRATION, outage=90.0, lost=500, play="restarts")
+COLD = record("B1", outage=38.0, experiment="cold")
+KILL = record("N1", outage=4.25, experiment="kill")
+SHOWN = record("S1", kind=DEMONSTRATION, outage=90.0, lost=500, experiment="restarts")
 
 
 def run_of(*records: ScenarioRecord, left_out: tuple[Deselected, ...] = (), **more: Any) -> Manifest:
@@ -44,38 +44,44 @@ def run_of(*records: ScenarioRecord, left_out: tuple[Deselected, ...] = (), **mo
     return parse(manifest("run-1", *scenarios, left_out=out, **{"promises": [], "again": "", **more}))
 
 
-def said(*records: ScenarioRecord, **more: Any) -> str:
+def render_final_lines(*records: ScenarioRecord, **more: Any) -> str:
     return "\n".join(format_final_lines(run_of(*records, **more))).replace(" Tested: the reference stack (3node).", "")
 
 
 def test_passing_run_is_safe_and_shows_its_worst_figures() -> None:
-    shares = record("S2", outage=90.0, lost=500, play="restarts")
-    assert said(KILL, COLD, SHOWN, shares) == (
+    shares = record("S2", outage=90.0, lost=500, experiment="restarts")
+    assert render_final_lines(KILL, COLD, SHOWN, shares) == (
         "SAFE: every promise passed. No confirmed message was lost. Longest outage: 38.0 s "
         "(cluster restarted in reverse order)."
     )
 
 
 def test_unmeasured_figures_are_omitted() -> None:
-    assert said(record("G10")) == "SAFE: every promise passed."
+    assert render_final_lines(record("G10")) == "SAFE: every promise passed."
 
 
 def test_a_loss_names_its_situation_and_the_line_to_look_at() -> None:
-    losing = record("N1", FAILED, says=f"3 were never delivered{SEE} (measured 3, budget 1)", lost=3, play="kill")
-    assert said(losing, COLD) == (
+    losing = record(
+        "N1", FAILED, reason=f"3 were never delivered{SEE} (measured 3, budget 1)", lost=3, experiment="kill"
+    )
+    assert render_final_lines(losing, COLD) == (
         "NOT SAFE: 1 promise failed (N1): 3 confirmed messages were lost (queue leader killed). "
         "See reference/definitions.json:12."
     )
 
 
 def test_other_failed_promise_shows_its_observation() -> None:
-    slow = record("V2", FAILED, says="refused for 34 s; see my files/k.conf:9: advert_int 5", outage=34.0, play="host")
-    assert said(KILL, slow) == ("NOT SAFE: 1 promise failed (V2): refused for 34 s. See my files/k.conf:9.")
+    slow = record(
+        "V2", FAILED, reason="refused for 34 s; see my files/k.conf:9: advert_int 5", outage=34.0, experiment="host"
+    )
+    assert render_final_lines(KILL, slow) == (
+        "NOT SAFE: 1 promise failed (V2): refused for 34 s. See my files/k.conf:9."
+    )
 
 
 def test_known_broker_defect_is_not_blamed_on_the_files() -> None:
     text = f"InvariantNotUpheld: A defect of this RabbitMQ version, not of the files: its boot hangs. Seen: rmq1 is away{SEE}"
-    assert said(record("B5", FAILED, error=text)) == (
+    assert render_final_lines(record("B5", FAILED, error=text)) == (
         "NOT SAFE: 1 promise failed (B5) because of a bug in this RabbitMQ version, not the configuration: its boot hangs."
     )
 
@@ -83,19 +89,22 @@ def test_known_broker_defect_is_not_blamed_on_the_files() -> None:
 def test_stack_that_never_started_is_reported_once() -> None:
     text = f"InvariantNotUpheld: {NOT_UP}: 2 holders; see lb1/keepalived.conf:22: virtual_router_id differs"
     reds = [record(name, FAILED, error=text) for name in ("G1", "N1", "V1")]
-    assert said(*reds) == "NOT SAFE: the stack did not start with this configuration. See lb1/keepalived.conf:22."
+    assert (
+        render_final_lines(*reds)
+        == "NOT SAFE: the stack did not start with this configuration. See lb1/keepalived.conf:22."
+    )
 
 
 def test_undecided_run_is_neither_safe_nor_unsafe() -> None:
-    assert said(KILL, record("N2", HARNESS)) == (
+    assert render_final_lines(KILL, record("N2", HARNESS)) == (
         "UNDECIDED: no promise failed, but 1 promise was undecided (N2). Continue with --rmq-resume=run-1."
     )
 
 
 def test_demonstration_never_counts_against_the_configuration() -> None:
-    blind = record("S1", FAILED, kind=DEMONSTRATION, says="nothing was lost")
-    assert said(KILL, blind).startswith("UNDECIDED: no promise failed, but a demonstration did not show")
-    assert said(SHOWN).startswith("INCOMPLETE: nothing failed, but only demonstrations ran.")
+    blind = record("S1", FAILED, kind=DEMONSTRATION, reason="nothing was lost")
+    assert render_final_lines(KILL, blind).startswith("UNDECIDED: no promise failed, but a demonstration did not show")
+    assert render_final_lines(SHOWN).startswith("INCOMPLETE: nothing failed, but only demonstrations ran.")
 
 
 CHOICE = (Deselected("a", ("P2", "G1"), NOT_CHOSEN), Deselected("b", ("S1",), NOT_CHOSEN, DEMONSTRATION))
@@ -109,15 +118,18 @@ CHOICE = (Deselected("a", ("P2", "G1"), NOT_CHOSEN), Deselected("b", ("S1",), NO
     ],
 )
 def test_untested_promises_are_named_and_the_run_is_not_safe(left_out: tuple[Deselected, ...], holes: str) -> None:
-    assert said(KILL, left_out=left_out) == f"INCOMPLETE: nothing failed, but {holes}."
+    assert render_final_lines(KILL, left_out=left_out) == f"INCOMPLETE: nothing failed, but {holes}."
 
-    first, last = said(record("N1", FAILED, says="x"), left_out=left_out).splitlines()
+    first, last = render_final_lines(record("N1", FAILED, reason="x"), left_out=left_out).splitlines()
     assert first == f"The run is also incomplete: {holes}."
     assert last == "NOT SAFE: 1 promise failed (N1): x."
 
 
 def test_a_long_reason_is_shortened_between_words() -> None:
-    assert said(record("N1", FAILED, says="word " * 40)) == f"NOT SAFE: 1 promise failed (N1): {'word ' * 27}[...]."
+    assert (
+        render_final_lines(record("N1", FAILED, reason="word " * 40))
+        == f"NOT SAFE: 1 promise failed (N1): {'word ' * 27}[...]."
+    )
 
 
 def test_inapplicable_or_out_of_profile_promise_is_not_a_gap() -> None:
@@ -125,12 +137,12 @@ def test_inapplicable_or_out_of_profile_promise_is_not_a_gap() -> None:
         Deselected("a", ("N3",), "profile gate has it not, nightly has"),
         Deselected("b", ("C2",), "three has disc nodes"),
     )
-    assert said(KILL, left_out=others).startswith("SAFE: ")
+    assert render_final_lines(KILL, left_out=others).startswith("SAFE: ")
 
 
 def test_resumed_run_is_complete_only_with_the_earlier_run() -> None:
     settled = Deselected("c", ("N2",), "passed already in run-0")
-    assert said(KILL, left_out=(settled,)) == (
+    assert render_final_lines(KILL, left_out=(settled,)) == (
         "INCOMPLETE: nothing failed, but 1 promise was tested in run-0 (N2), see rmqha report merge."
     )
 
@@ -151,23 +163,26 @@ def test_resumed_run_is_complete_only_with_the_earlier_run() -> None:
     ],
 )
 def test_final_line_is_safe_only_if_the_document_is(more: dict[str, Any], holes: str) -> None:
-    assert said(KILL, **more) == f"INCOMPLETE: nothing failed, but {holes}."
+    assert render_final_lines(KILL, **more) == f"INCOMPLETE: nothing failed, but {holes}."
 
 
 def test_custom_scenarios_alone_do_not_make_a_run_safe() -> None:
-    own = said(record("X1"), promises=list(list_promises("gate")))
+    own = render_final_lines(record("X1"), promises=list(list_promises("gate")))
     assert own.startswith(
         f"INCOMPLETE: nothing failed, but {len(list_promises('gate'))} promises were not collected (G1 "
     )
 
 
 def test_failure_of_an_earlier_run_is_kept() -> None:
-    red = Deselected("c", ("N2",), "FAILED already in run-1: a verdict is never retried")
-    assert said(KILL, left_out=(red,)) == "NOT SAFE: N2 already failed in run-1, and a failure is never retried."
+    failing = Deselected("c", ("N2",), "FAILED already in run-1: a verdict is never retried")
+    assert (
+        render_final_lines(KILL, left_out=(failing,))
+        == "NOT SAFE: N2 already failed in run-1, and a failure is never retried."
+    )
 
 
 def test_a_run_without_scenarios_says_nothing() -> None:
-    assert said() == said(left_out=CHOICE) == ""
+    assert render_final_lines() == render_final_lines(left_out=CHOICE) == ""
 
 
 def test_safe_run_shows_the_number_of_undecided_messages() -> None:
@@ -175,4 +190,4 @@ def test_safe_run_shows_the_number_of_undecided_messages() -> None:
         KILL, measured=replace(KILL.measured, undecided=12, why_undecided="big could not be read to the end")
     )
 
-    assert "No confirmed message is known to be lost, but 12 could not be verified." in said(unread)
+    assert "No confirmed message is known to be lost, but 12 could not be verified." in render_final_lines(unread)

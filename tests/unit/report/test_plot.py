@@ -59,16 +59,16 @@ HISTORY = History(
 )
 
 
-def drawn(history: History = HISTORY, events: Sequence[Event] = EVENTS, title: str = "N1 <kill>") -> str:
+def draw_plot(history: History = HISTORY, events: Sequence[Event] = EVENTS, title: str = "N1 <kill>") -> str:
     return plot(history, events, title=title, anchor=ANCHOR)
 
 
-def words(text: str) -> list[str]:
+def list_labels(text: str) -> list[str]:
     return [element.text or "" for element in ET.fromstring(text).iter("{http://www.w3.org/2000/svg}text")]
 
 
 def test_plot_is_well_formed_static_and_1000_wide() -> None:
-    text = drawn()
+    text = draw_plot()
     root = ET.fromstring(text)
 
     assert root.get("width") == "1000"
@@ -77,50 +77,52 @@ def test_plot_is_well_formed_static_and_1000_wide() -> None:
 
 
 def test_plot_labels_all_its_elements() -> None:
-    said = words(drawn())
+    labels = list_labels(draw_plot())
 
-    assert "N1 <kill>" in said
-    assert f"{KILL}, 20.0 s" in said
-    assert "no confirm for 4.0 s (p.q)" in said
-    assert "no delivery for 4.5 s (c.q)" in said
+    assert "N1 <kill>" in labels
+    assert f"{KILL}, 20.0 s" in labels
+    assert "no confirm for 4.0 s (p.q)" in labels
+    assert "no delivery for 4.5 s (c.q)" in labels
     for label in ("leader of q", "VIP on lb1", "VIP on lb2", "lb1: rmq2", "client p.q", "rmq1", "held 23.0 s"):
-        assert label in said
-    assert "DOWN 24.0 s" in said
+        assert label in labels
+    assert "DOWN 24.0 s" in labels
 
 
 def test_plot_splits_the_outage_and_names_its_longest_phase() -> None:
-    said = words(drawn())
+    labels = list_labels(draw_plot())
 
-    assert "outage, by phase" in said
-    assert "4.5 s, longest: VIP moves 1.50 s" in said
-    assert any(text.startswith("longest outage 4.50 s:") for text in said)
+    assert "outage, by phase" in labels
+    assert "4.5 s, longest: VIP moves 1.50 s" in labels
+    assert any(text.startswith("longest outage 4.50 s:") for text in labels)
 
 
 def test_latencies_are_shown_above_the_plot() -> None:
-    assert "confirm p50 / p90 / p99 / max in ms:  before 5.00 / 5.00 / 5.00 / 5.00" in " ".join(words(drawn()))
+    assert "confirm p50 / p90 / p99 / max in ms:  before 5.00 / 5.00 / 5.00 / 5.00" in " ".join(
+        list_labels(draw_plot())
+    )
 
 
 def test_axis_starts_with_the_scenario_and_shows_utc_past_midnight() -> None:
-    said = words(drawn())
+    labels = list_labels(draw_plot())
 
-    assert any(text.startswith("0 s = 2026-01-02 23:59:50.123 UTC") for text in said)
-    assert {"0 s", "20 s", "60 s", "23:59:50", "00:00:10"} <= set(said)
+    assert any(text.startswith("0 s = 2026-01-02 23:59:50.123 UTC") for text in labels)
+    assert {"0 s", "20 s", "60 s", "23:59:50", "00:00:10"} <= set(labels)
 
 
 def test_fault_of_an_earlier_scenario_is_not_drawn() -> None:
-    assert "earlier" not in drawn()
+    assert "earlier" not in draw_plot()
 
 
 @pytest.mark.parametrize("events", [[], [event(5, "note")], EVENTS])
 @pytest.mark.parametrize("history", [History(()), History((), window=(5, 5.1)), HISTORY])
 def test_sparse_or_empty_timeline_is_drawn(history: History, events: list[Event]) -> None:
-    ET.fromstring(drawn(history, events))
+    ET.fromstring(draw_plot(history, events))
 
 
 def test_open_gap_is_shown_as_ongoing() -> None:
     history = History((), gaps=(TrafficGap("p.q", "publish", 120, float("inf")),), window=(100, 150))
 
-    assert "no confirm for 30.0 s or more (p.q)" in words(drawn(history))
+    assert "no confirm for 30.0 s or more (p.q)" in list_labels(draw_plot(history))
 
 
 def test_a_fault_that_was_never_healed_lasts_to_the_end() -> None:
@@ -133,9 +135,9 @@ def test_repeated_fault_is_drawn_as_two_intervals() -> None:
     kinds = ("fault.injected", "fault.healed", "fault.gone") * 2
     events = [event(110 + n, kind, "f") for n, kind in enumerate(kinds)]
 
-    found = find_fault_intervals(events, AXIS.start, AXIS.end)
+    intervals = find_fault_intervals(events, AXIS.start, AXIS.end)
 
-    assert [(s.injected, s.healed, s.gone) for s in found] == [(110, 111, 112), (113, 114, 115)]
+    assert [(s.injected, s.healed, s.gone) for s in intervals] == [(110, 111, 112), (113, 114, 115)]
 
 
 def test_faults_at_the_same_time_have_lanes_of_their_own() -> None:
@@ -147,9 +149,9 @@ def test_faults_at_the_same_time_have_lanes_of_their_own() -> None:
 def test_earlier_state_is_carried_over_and_repeated_states_are_merged() -> None:
     events = [event(at, "backend", "lb1/rmq1", state=state) for at, state in ((90, "UP"), (120, "UP"), (130, "DOWN"))]
 
-    found = lanes.find_intervals(events, AXIS, lambda e: str(e.data["state"]))
+    intervals = lanes.find_intervals(events, AXIS, lambda e: str(e.data["state"]))
 
-    assert found == [lanes.LaneSegment("UP", 100, 130), lanes.LaneSegment("DOWN", 130, 160)]
+    assert intervals == [lanes.LaneSegment("UP", 100, 130), lanes.LaneSegment("DOWN", 130, 160)]
 
 
 def test_unobserved_state_is_drawn_as_unknown() -> None:
@@ -229,12 +231,12 @@ def test_a_shortened_label_has_its_full_text_as_a_tooltip() -> None:
 
 
 def test_labels_are_masked_and_stay_well_formed() -> None:
-    text = drawn(events=[event(120, "fault.injected", "amqp://load:hunter2@vip \x1b")])
+    text = draw_plot(events=[event(120, "fault.injected", "amqp://load:hunter2@vip \x1b")])
 
     assert "hunter2" not in text and ET.fromstring(text) is not None
 
 
 def test_without_clients_nothing_is_shown_as_measured() -> None:
-    heading = " ".join(words(drawn(History((Stream("p.q", "q", 0),), window=(100, 150)))))
+    heading = " ".join(list_labels(draw_plot(History((Stream("p.q", "q", 0),), window=(100, 150)))))
 
     assert [heading.count("not measured"), "0 lost" in heading, "below" in heading] == [3, False, False]

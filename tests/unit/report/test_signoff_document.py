@@ -27,7 +27,7 @@ from tests.support.manifests import left_out, scenario
 from tests.support.run_folders import ANY_STACK, EXPERIMENT, LEDGER, measured, old_manifest, write_run
 
 
-def made(place: Path, found: dict[str, Any], **more: Any) -> ParsedPage:
+def render_document(place: Path, found: dict[str, Any], **more: Any) -> ParsedPage:
     folder = write_run(place, found)
     page.write(parse_manifest(found, folder), folder, **more)
     return ParsedPage((folder / DOCUMENT).read_text(encoding="utf-8"))
@@ -38,7 +38,7 @@ def test_document_states_the_result_and_what_was_tested(tmp_path: Path) -> None:
     commit = {"commit": "abc123", "changed": True}
     found = old_manifest(config_commit=commit)
     found["settings"]["config"] = own
-    text = made(tmp_path, found).text
+    text = render_document(tmp_path, found).text
 
     wanted = (
         "SAFE Every applicable promise of the profile “gate” was tested and has passed. 12 tests: 12 promise tests; 12 passed",
@@ -51,11 +51,11 @@ def test_document_states_the_result_and_what_was_tested(tmp_path: Path) -> None:
         f"rmq1 rmq2 rabbitmq.conf {'c' * 64}",
         "/srv/stack, with missing files taken from the reference configuration; Git commit abc123, with uncommitted changes",
     )
-    assert [said for said in wanted if said not in text.replace("\u00a0", " ")] == []
+    assert [message for message in wanted if message not in text.replace("\u00a0", " ")] == []
 
 
 def test_promise_is_shown_with_its_value_and_limit(tmp_path: Path) -> None:
-    text = made(tmp_path, old_manifest()).text
+    text = render_document(tmp_path, old_manifest()).text
     row = text[text.index("N1 a synchronised replica takes over from a killed queue leader") :]
     assert row.startswith(
         "N1 a synchronised replica takes over from a killed queue leader passed longest publishing stall 6.3 s, limit 15 s "
@@ -64,17 +64,17 @@ def test_promise_is_shown_with_its_value_and_limit(tmp_path: Path) -> None:
 
 
 def test_the_picture_has_each_outage_in_its_phases(tmp_path: Path) -> None:
-    found = made(tmp_path, old_manifest())
+    found = render_document(tmp_path, old_manifest())
     assert "rmq3 killed N1 new leader 5.54 s first confirm 0.78 s 6.3 s longest phase: new leader, 5.5 s" in found.text
     assert "lb1 killed" not in found.text, "after that fault no client stalled"
 
 
 def test_failed_promise_is_shown_with_its_details(tmp_path: Path) -> None:
-    said = (
+    message = (
         "BROKEN the_vip_is_taken_over: lb1 took the VIP not at all, budget 10 s; see lb1/keepalived.conf:25: advert_int 10 "
         "(three of them pass, then), config/check.sh: nothing says track (no check) (measured 11, budget 10)"
     )
-    text = made(tmp_path, old_manifest("old", measured(outcome="failed", verdicts=[said]))).text
+    text = render_document(tmp_path, old_manifest("old", measured(outcome="failed", verdicts=[message]))).text
 
     story = text[text.index("Failures") : text.index("Outages")]
     assert "failed N1 a synchronised" in story
@@ -90,7 +90,7 @@ def test_failed_promise_is_shown_with_its_details(tmp_path: Path) -> None:
 
 def test_demonstrations_are_listed_separately(tmp_path: Path) -> None:
     shown = {**measured(("S1",), outcome="failed"), "kind": "demonstration"}
-    text = made(tmp_path, old_manifest("old", measured(), shown)).text
+    text = render_document(tmp_path, old_manifest("old", measured(), shown)).text
     assert "Failures" not in text
     assert (
         text.index("Demonstrations never count against the stack.")
@@ -101,7 +101,7 @@ def test_demonstrations_are_listed_separately(tmp_path: Path) -> None:
 
 def test_untested_scenarios_are_listed_with_the_reason(tmp_path: Path) -> None:
     more = [left_out("a", "3node has 3 brokers, it takes exactly 1", ("B13",)), left_out("b", "belongs to shard 2/3")]
-    text = made(
+    text = render_document(
         tmp_path, old_manifest(left_out=[*old_manifest()["left_out"], *more], not_reached=["x.py::test_it_holds"])
     ).text
     assert (
@@ -113,7 +113,7 @@ def test_untested_scenarios_are_listed_with_the_reason(tmp_path: Path) -> None:
 
 
 def test_checksum_covers_the_checksum_file_which_omits_the_document(tmp_path: Path) -> None:
-    text = made(tmp_path, old_manifest()).text
+    text = render_document(tmp_path, old_manifest()).text
     sums = (tmp_path / "old" / "SHA256SUMS").read_bytes()
     assert hashlib.sha256(sums).hexdigest() in text
     assert DOCUMENT.encode() not in sums
@@ -152,9 +152,9 @@ def test_a_run_that_was_killed_has_a_document(tmp_path: Path) -> None:
 
 
 def test_accepted_deviations_are_listed(tmp_path: Path) -> None:
-    red = measured(outcome="failed")
-    deviation = AcceptedFailure(red["nodeid"], "moved in March", "A. Rossi", "2025-03-31")
-    text = made(tmp_path, old_manifest("old", red), deviations=[deviation]).text
+    failing = measured(outcome="failed")
+    deviation = AcceptedFailure(failing["nodeid"], "moved in March", "A. Rossi", "2025-03-31")
+    text = render_document(tmp_path, old_manifest("old", failing), deviations=[deviation]).text
     assert "SAFE, with conditions" in text
     assert "N1 a synchronised replica takes over from a killed queue leader moved in March A. Rossi 2025-03-31" in text
 
@@ -163,10 +163,10 @@ def test_accepted_deviations_are_listed(tmp_path: Path) -> None:
 def test_user_text_is_escaped(tmp_path: Path, lang: str) -> None:
     """This covers every place where a run's folder holds user text."""
     check = f"BROKEN x: {HOSTILE_TEXT}; see {HOSTILE_TEXT}:1: {HOSTILE_TEXT}"
-    red = measured(
+    failing = measured(
         (HOSTILE_TEXT,), outcome="failed", nodeid=f"t.py::test_{HOSTILE_TEXT}", verdicts=[check], error=HOSTILE_TEXT
     )
-    shown = {**red, "kind": "demonstration", "nodeid": "d"}
+    shown = {**failing, "kind": "demonstration", "nodeid": "d"}
     outage = {
         "fault": HOSTILE_TEXT,
         "at": HOSTILE_TEXT,
@@ -176,7 +176,7 @@ def test_user_text_is_escaped(tmp_path: Path, lang: str) -> None:
     }
     found = old_manifest(
         "old",
-        red,
+        failing,
         shown,
         outages={EXPERIMENT: [outage]},
         left_out=[left_out("n", HOSTILE_TEXT, (HOSTILE_TEXT,)), left_out("m", f"passed already in {HOSTILE_TEXT}")],
@@ -194,7 +194,9 @@ def test_user_text_is_escaped(tmp_path: Path, lang: str) -> None:
         versions={"pytest-rmqha": HOSTILE_TEXT},
     )
     found["settings"]["config"] = {"value": HOSTILE_TEXT, "source": "option"}
-    read = made(tmp_path, found, lang=lang, deviations=[AcceptedFailure("d", HOSTILE_TEXT, HOSTILE_TEXT, HOSTILE_TEXT)])
+    read = render_document(
+        tmp_path, found, lang=lang, deviations=[AcceptedFailure("d", HOSTILE_TEXT, HOSTILE_TEXT, HOSTILE_TEXT)]
+    )
 
     assert not FETCHING_TAGS & set(read.tags)
     assert read.text.count("<script>alert(\"q\")</script> & 'x' {ids} \ufffd[31m") > 20
@@ -202,17 +204,22 @@ def test_user_text_is_escaped(tmp_path: Path, lang: str) -> None:
 
 
 @pytest.mark.parametrize(
-    ("said", "secret"),
+    ("message", "secret"),
     [
         ("PLAIN amqp://load:hunter2@198.18.40.46 refused", "hunter2"),
         ("see lb1/keepalived.conf:9: auth_pass s3same", "s3same"),
         ("default_pass = tr0ub4dor", "tr0ub4dor"),
     ],
 )
-def test_passwords_never_appear(tmp_path: Path, said: str, secret: str) -> None:
-    red = measured(outcome="failed", error=said, verdicts=[f"BROKEN x: {said}; see {said}"])
+def test_passwords_never_appear(tmp_path: Path, message: str, secret: str) -> None:
+    failing = measured(outcome="failed", error=message, verdicts=[f"BROKEN x: {message}; see {message}"])
     found = old_manifest(
-        "old", red, again=f"{said}\n{said}", left_out=[left_out("n", said)], merged=[said], lacking=[said]
+        "old",
+        failing,
+        again=f"{message}\n{message}",
+        left_out=[left_out("n", message)],
+        merged=[message],
+        lacking=[message],
     )
     folder = write_run(tmp_path, found)
     page.write(parse_manifest(found, folder), folder)
@@ -222,7 +229,7 @@ def test_passwords_never_appear(tmp_path: Path, said: str, secret: str) -> None:
 
 
 def test_document_is_self_contained(tmp_path: Path) -> None:
-    read = made(tmp_path, old_manifest("old", measured(outcome="failed")))
+    read = render_document(tmp_path, old_manifest("old", measured(outcome="failed")))
     addresses = {value for name, value in read.attributes if name in ("src", "href", "srcset", "xlink:href", "data")}
     style = (TEMPLATES / "page.css").read_text()
     assert addresses == {f"scenarios/{EXPERIMENT}.svg"}
@@ -233,8 +240,8 @@ def test_document_is_self_contained(tmp_path: Path) -> None:
 def test_the_language_is_that_of_the_run_or_the_one_asked_for(tmp_path: Path) -> None:
     found = old_manifest()
     found["settings"]["lang"] = {"value": "zh", "source": "option"}
-    assert "通过" in made(tmp_path / "a", found).text
-    assert "SAFE Every" in made(tmp_path / "b", found, lang="en").text
+    assert "通过" in render_document(tmp_path / "a", found).text
+    assert "SAFE Every" in render_document(tmp_path / "b", found, lang="en").text
 
 
 @pytest.mark.parametrize(
@@ -264,7 +271,7 @@ def test_undecided_messages_stand_beside_the_lost_ones(tmp_path: Path) -> None:
 
     assert (
         "confirmed messages lost (12 could not be verified: big could not be read to the end)"
-        in made(tmp_path, found).text
+        in render_document(tmp_path, found).text
     )
 
 
@@ -324,7 +331,7 @@ def test_the_result_is_the_word_of_the_final_line(tmp_path: Path, record: dict[s
     found = old_manifest("old", record, **more)
     word = format_final_lines(parse_manifest(found, tmp_path))[-1].partition(":")[0]
 
-    assert made(tmp_path, found).text.strip().startswith(f"{word} – ")
+    assert render_document(tmp_path, found).text.strip().startswith(f"{word} – ")
 
 
 def test_the_allure_page_masks_and_escapes() -> None:

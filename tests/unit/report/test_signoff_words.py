@@ -37,7 +37,7 @@ def test_both_languages_have_the_same_keys(table: str) -> None:
 
 
 def test_a_sentence_names_the_same_values_in_both_languages() -> None:
-    differ = [key for key, said in texts_en.TEXTS.items() if values_in(said) != values_in(texts_zh.TEXTS[key])]
+    differ = [key for key, wording in texts_en.TEXTS.items() if values_in(wording) != values_in(texts_zh.TEXTS[key])]
     assert differ == []
 
 
@@ -76,8 +76,8 @@ def test_built_in_reasons_are_translated() -> None:
         Reason("passed", "passed_earlier", run="run-1"),
         Reason("failed", "failed_earlier", run="run-1"),
     ]
-    said = [translate_reason(LANGUAGES["zh"], Deselected.because(reason, "a", ())) for reason in reasons]
-    assert [reason for reason, words in zip(reasons, said, strict=True) if not CHINESE.search(words)] == []
+    wording = [translate_reason(LANGUAGES["zh"], Deselected.because(reason, "a", ())) for reason in reasons]
+    assert [reason for reason, words in zip(reasons, wording, strict=True) if not CHINESE.search(words)] == []
     assert translate_reason(LANGUAGES["zh"], Deselected("a", (), "no haproxy here")) == "no haproxy here"
 
 
@@ -88,5 +88,5 @@ def test_every_phase_of_an_outage_has_a_name_and_a_colour() -> None:
 
 @pytest.mark.parametrize("words", LANGUAGES.values(), ids=LANGUAGES)
 def test_our_own_sentences_are_not_taken_for_passwords(words: Words) -> None:
-    said = [*words.texts.values(), *words.titles.values()]
-    assert [sentence for sentence in said if "***" in sanitise(sentence)] == []
+    wording = [*words.texts.values(), *words.titles.values()]
+    assert [sentence for sentence in wording if "***" in sanitise(sentence)] == []

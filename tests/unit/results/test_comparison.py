@@ -49,13 +49,15 @@ def test_manual_quotes_the_noise_rule_exactly() -> None:
 def test_identical_runs_have_no_differences(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     one, two = write_run(tmp_path, old_manifest("one")), write_run(tmp_path, old_manifest("two", settings={"seed": 6}))
 
-    code, said = compare(capsys, one, two)
+    code, output = compare(capsys, one, two)
 
     assert code == 0
-    assert said[0] == "before: one, topology 3node, version 3.10, profile gate: SAFE"
-    assert "nothing has changed beyond noise" in said
-    assert said[-2].startswith("1 measured time within noise: a time counts as changed when it moved by more than 1 s")
-    assert said[-1] == "no promise is worse than before"
+    assert output[0] == "before: one, topology 3node, version 3.10, profile gate: SAFE"
+    assert "nothing has changed beyond noise" in output
+    assert output[-2].startswith(
+        "1 measured time within noise: a time counts as changed when it moved by more than 1 s"
+    )
+    assert output[-1] == "no promise is worse than before"
 
 
 def test_newly_failed_promise_comes_first_and_fails_the_command(
@@ -63,21 +65,21 @@ def test_newly_failed_promise_comes_first_and_fails_the_command(
 ) -> None:
     mirrors = scenario("t::s2", ids=("S2",))
     before = write_run(tmp_path, old_manifest("before", measured(), mirrors))
-    red = measured(outcome="failed", verdicts=[stalled(22.0, "BROKEN"), LOST])
+    failing = measured(outcome="failed", verdicts=[stalled(22.0, "BROKEN"), LOST])
     new = scenario("t::v1", ids=("V1",))
-    now = write_run(tmp_path, old_manifest("now", red, new, left_out=[left_out("t::s2", NO_MIRRORS, ("S2",))]))
+    now = write_run(tmp_path, old_manifest("now", failing, new, left_out=[left_out("t::s2", NO_MIRRORS, ("S2",))]))
 
-    code, said = compare(capsys, before, now)
+    code, output = compare(capsys, before, now)
 
     assert code == 1
-    head = said.index("promises and demonstrations:")
-    assert said[head + 1].startswith("  FAILED (before: passed): N1 ")
-    assert said[head + 2].startswith("      nothing was confirmed for 6.3 s, budget 15 s")
-    assert said[head + 3].startswith("  not run (before: passed): S2 ")
-    assert said[head + 4] == f"      {NO_MIRRORS}"
-    assert said[head + 5].startswith("  passed (before: not run): V1 ")
-    assert "  longest publishing stall: 6.3 s, now 22.0 s, limit 15 s (N1)" in said
-    assert said[-1] == "WORSE: N1 passed before and failed now"
+    head = output.index("promises and demonstrations:")
+    assert output[head + 1].startswith("  FAILED (before: passed): N1 ")
+    assert output[head + 2].startswith("      nothing was confirmed for 6.3 s, budget 15 s")
+    assert output[head + 3].startswith("  not run (before: passed): S2 ")
+    assert output[head + 4] == f"      {NO_MIRRORS}"
+    assert output[head + 5].startswith("  passed (before: not run): V1 ")
+    assert "  longest publishing stall: 6.3 s, now 22.0 s, limit 15 s (N1)" in output
+    assert output[-1] == "WORSE: N1 passed before and failed now"
     assert compare(capsys, now, before)[0] == 0, "what is kept again is no trouble"
 
 
@@ -89,10 +91,10 @@ def test_an_outage_says_which_phase_has_grown(tmp_path: Path, capsys: pytest.Cap
     slow = measured(verdicts=[stalled(12.7), LOST])
     now = write_run(tmp_path, old_manifest("now", slow, format=2, outages=outages))
 
-    _, said = compare(capsys, before, now)
+    _, output = compare(capsys, before, now)
 
-    place = said.index("  longest publishing stall: 6.3 s, now 12.7 s, limit 15 s (N1)")
-    assert said[place + 1 : place + 3] == ["      rmq1 killed: new leader 5.5 s, now 12.0 s", ""]
+    place = output.index("  longest publishing stall: 6.3 s, now 12.7 s, limit 15 s (N1)")
+    assert output[place + 1 : place + 3] == ["      rmq1 killed: new leader 5.5 s, now 12.0 s", ""]
 
 
 def test_versions_images_and_settings_are_compared(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
@@ -101,12 +103,12 @@ def test_versions_images_and_settings_are_compared(tmp_path: Path, capsys: pytes
         "images": {**STACK_FACTS["images"], "lb1": "sha256:cc"},
         "settings": {"version": "4.0", "budget_scale": 2.0},
     }
-    _, said = compare(
+    _, output = compare(
         capsys, write_run(tmp_path, old_manifest("one")), write_run(tmp_path, old_manifest("two", **other))
     )
 
-    head = said.index("versions, images and settings:")
-    assert said[head + 1 : said.index("", head)] == [
+    head = output.index("versions, images and settings:")
+    assert output[head + 1 : output.index("", head)] == [
         "  the setting version: 3.10, now 4.0",
         "  the setting budget_scale: 1.0, now 2.0",
         "  the image id of lb1: sha256:bb, now sha256:cc",
@@ -124,7 +126,7 @@ def with_conf(place: Path, name: str, digest: str, text: str | None) -> Path:
 
 
 @pytest.mark.parametrize(
-    ("text", "told"),
+    ("text", "expected"),
     [
         (
             "default_pass = 0ldS3cret\nnet_ticktime = 60\n",
@@ -139,24 +141,24 @@ def with_conf(place: Path, name: str, digest: str, text: str | None) -> Path:
     ids=["a line", "a password", "an older run"],
 )
 def test_a_changed_file_shows_its_lines_and_never_a_password(
-    tmp_path: Path, capsys: pytest.CaptureFixture[str], text: str | None, told: list[str]
+    tmp_path: Path, capsys: pytest.CaptureFixture[str], text: str | None, expected: list[str]
 ) -> None:
     """Files are masked again, because something else may have written the folder."""
     before = with_conf(tmp_path, "before", "a", "default_pass = 0ldS3cret\nnet_ticktime = 10\n")
 
-    _, said = compare(capsys, before, with_conf(tmp_path, "now", "b", text))
+    _, output = compare(capsys, before, with_conf(tmp_path, "now", "b", text))
 
-    head = said.index("configuration:")
-    assert said[head + 1 : said.index("", head)] == [f"  {line}" for line in told]
-    assert not any("S3cret" in line for line in said)
+    head = output.index("configuration:")
+    assert output[head + 1 : output.index("", head)] == [f"  {line}" for line in expected]
+    assert not any("S3cret" in line for line in output)
 
 
 def test_a_long_diff_is_cut_and_says_so(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     lines = [f"channel_max.{n} = 1" for n in range(50)]
     before = with_conf(tmp_path, "before", "a", "\n".join(lines))
-    _, said = compare(capsys, before, with_conf(tmp_path, "now", "b", ""))
-    assert sum(line.startswith("      -channel_max") for line in said) == 20
-    assert "      and 30 more" in said
+    _, output = compare(capsys, before, with_conf(tmp_path, "now", "b", ""))
+    assert sum(line.startswith("      -channel_max") for line in output) == 20
+    assert "      and 30 more" in output
 
 
 def test_interrupted_run_has_no_result_for_unreached_scenarios(
@@ -167,36 +169,36 @@ def test_interrupted_run_has_no_result_for_unreached_scenarios(
     whole = old_manifest("whole", measured(), scenario("t::v1", ids=("V1",)), scenario("t::v2", ids=("V2",)), shown)
     ended = old_manifest("ended", measured(), not_reached=["t::v1", "t::v2", "t::s1"], exit_status=2, config_sha256={})
 
-    code, said = compare(capsys, write_run(tmp_path, whole), write_run(tmp_path, ended))
+    code, output = compare(capsys, write_run(tmp_path, whole), write_run(tmp_path, ended))
 
-    assert said[said.index("promises and demonstrations:") + 1 : -2] == [
+    assert output[output.index("promises and demonstrations:") + 1 : -2] == [
         "  undecided (before: passed): V1 V2",
         "      the run ended early",
         "  demonstration undecided (before: passed): S4 ha-promote-on-failure: always promotes an empty mirror and loses all messages",
         "      the run ended early",
         "",
     ], "and nothing of files that nobody knows"
-    assert (code, said[-1]) == (0, "OPEN: V1 V2 passed before, but there is no result now")
+    assert (code, output[-1]) == (0, "OPEN: V1 V2 passed before, but there is no result now")
 
 
 def test_a_merged_run_is_compared_like_any_other(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     parts = [old_manifest("a"), old_manifest("b", scenario("t::v1", ids=("V1",)))]
     merged = merge([parse_manifest(part, write_run(tmp_path, part)).as_dict() for part in parts], "merged")
 
-    _, said = compare(capsys, write_run(tmp_path, old_manifest("one")), write_run(tmp_path, merged))
+    _, output = compare(capsys, write_run(tmp_path, old_manifest("one")), write_run(tmp_path, merged))
 
-    head = said.index("promises and demonstrations:")
-    assert said[head + 1].startswith("  passed (before: not run): V1 ")
-    assert said[head + 2] == ""
+    head = output.index("promises and demonstrations:")
+    assert output[head + 1].startswith("  passed (before: not run): V1 ")
+    assert output[head + 2] == ""
 
 
 def test_bad_input_is_reported_once(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     one = write_run(tmp_path, old_manifest("one"))
-    for others, told in (
+    for others, expected in (
         ([str(one), str(one)], f"rmqha: rmqha report compare: got {one} twice; expected two runs. To do: "),
         ([str(one), str(tmp_path / "none")], "rmqha: rmqha report compare: got none; expected the name of a run"),
     ):
         assert cli.main(["report", "compare", *others]) == 2
-        said = capsys.readouterr()
-        assert said.err.startswith(told)
-        assert (said.out, said.err.count("\n")) == ("", 1)
+        output = capsys.readouterr()
+        assert output.err.startswith(expected)
+        assert (output.out, output.err.count("\n")) == ("", 1)

@@ -10,17 +10,17 @@ from pytest_rmqha.results.exit_code import INTERRUPTED, NO_VERDICT, NOTHING_RAN,
 from tests.support.manifests import NOT_CHOSEN, left_out, merge, parse
 from tests.support.run_folders import measured, old_manifest
 
-RED = measured(outcome="failed")
+FAILED_RECORD = measured(outcome="failed")
 
 
 @pytest.mark.parametrize(
-    ("found", "code"),
+    ("manifest", "code"),
     [
         (old_manifest(), SAFE),
         (old_manifest("old", measured(outcome="accepted"), exit_status=0), SAFE),
-        (old_manifest("old", RED), UNSAFE),
-        (old_manifest("old", RED, measured(("N2",), outcome="harness")), UNSAFE),
-        (old_manifest("old", RED, not_reached=["n"], exit_status=2), UNSAFE),
+        (old_manifest("old", FAILED_RECORD), UNSAFE),
+        (old_manifest("old", FAILED_RECORD, measured(("N2",), outcome="harness")), UNSAFE),
+        (old_manifest("old", FAILED_RECORD, not_reached=["n"], exit_status=2), UNSAFE),
         (old_manifest(not_reached=["n"], exit_status=2), INTERRUPTED),
         (old_manifest("old", measured(outcome="harness")), NO_VERDICT),
         (old_manifest("old", measured(outcome="undecided")), NO_VERDICT),
@@ -41,8 +41,8 @@ RED = measured(outcome="failed")
         ({**old_manifest(), "scenarios": [], "exit_status": 5}, NOTHING_RAN),
     ],
 )
-def test_a_run_ends_with_its_verdict(found: dict[str, Any], code: int) -> None:
-    assert get_exit_code(parse(found)) == code
+def test_a_run_ends_with_its_verdict(manifest: dict[str, Any], code: int) -> None:
+    assert get_exit_code(parse(manifest)) == code
 
 
 @pytest.mark.parametrize(("outcome", "code"), [("passed", SAFE), ("failed", UNSAFE), ("harness", NO_VERDICT)])

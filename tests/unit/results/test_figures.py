@@ -23,11 +23,11 @@ def event(at: float, kind: str, subject: str = "", text: str = "", **data: objec
     return Event(at, kind, subject, text, data)
 
 
-def ran(*gaps: TrafficGap, rates: Rates | None = None) -> History:
+def make_history(*gaps: TrafficGap, rates: Rates | None = None) -> History:
     return History((Stream("p.q", "q", 1),), gaps=gaps, rates=rates or {}, window=(100.0, 160.0))
 
 
-def told(outage: OutageMilestones) -> list[tuple[str, float]]:
+def list_milestones(outage: OutageMilestones) -> list[tuple[str, float]]:
     """Return the milestones without the heal, which is always present."""
     heal = ("fault healed", "fault gone")
     return [(m.label, round(m.after, 3)) for m in outage.milestones if m.label not in heal]
@@ -78,12 +78,12 @@ def test_without_a_load_there_is_no_outage_to_measure() -> None:
 
 
 def test_a_load_without_gaps_has_outage_zero() -> None:
-    assert figures(ran(), []).longest_outage == 0.0
+    assert figures(make_history(), []).longest_outage == 0.0
 
 
 def test_longest_gap_is_per_client_and_the_total_merges_overlaps() -> None:
     f = figures(
-        ran(
+        make_history(
             TrafficGap("a", "publish", 120, 124),
             TrafficGap("b", "publish", 122, 125),
             TrafficGap("a", "publish", 130, 131),
@@ -97,7 +97,7 @@ def test_longest_gap_is_per_client_and_the_total_merges_overlaps() -> None:
 
 
 def test_a_gap_that_never_ended_lasts_until_the_loads_end() -> None:
-    assert closed_gaps(ran(TrafficGap("a", "publish", 150, math.inf)), "publish") == (
+    assert closed_gaps(make_history(TrafficGap("a", "publish", 150, math.inf)), "publish") == (
         TrafficGap("a", "publish", 150, 160.0),
     )
 
@@ -105,7 +105,7 @@ def test_a_gap_that_never_ended_lasts_until_the_loads_end() -> None:
 def test_wait_after_the_last_published_message_is_not_a_gap() -> None:
     rates: Rates = {"publish": ((157.8, 60), (158.0, 30)), "deliver": ((157.8, 60), (158.0, 30))}
 
-    assert not merge_gaps(ran(TrafficGap("c", "deliver", 158.1, 159.2), rates=rates), "deliver")
+    assert not merge_gaps(make_history(TrafficGap("c", "deliver", 158.1, 159.2), rates=rates), "deliver")
 
 
 @pytest.mark.parametrize(
@@ -129,12 +129,12 @@ def test_final_wait_for_outstanding_messages_is_a_gap(missing: str) -> None:
 
 
 def test_the_milestones_of_an_outage_come_in_order_of_time() -> None:
-    history = ran(TrafficGap("p.q", "publish", 119.9, 124), TrafficGap("c.q", "deliver", 119.95, 124.5))
+    history = make_history(TrafficGap("p.q", "publish", 119.9, 124), TrafficGap("c.q", "deliver", 119.95, 124.5))
 
     (outage,) = outages(history, list(reversed(KILLED)))
 
     assert (outage.fault, outage.struck) == (KILL, 120)
-    assert told(outage) == [
+    assert list_milestones(outage) == [
         ("client cut off", 0.1),
         ("seen in effect", 0.3),
         ("new leader", 1.0),
@@ -151,33 +151,33 @@ def test_a_client_that_the_fault_did_not_touch_does_not_shorten_the_outage() -> 
         event(120.2, "client", "p.other", "connected", again=True),
         event(120.3, "client", "p.other", "first_confirm"),
     ]
-    history = ran(TrafficGap("p.q", "publish", 119.9, 124), TrafficGap("p.other", "publish", 119.9, 120.3))
+    history = make_history(TrafficGap("p.q", "publish", 119.9, 124), TrafficGap("p.other", "publish", 119.9, 120.3))
 
     (outage,) = outages(history, [*KILLED, *lucky])
 
-    assert ("first confirm", 4.0) in told(outage)
-    assert ("client reconnected", 3.5) in told(outage)
+    assert ("first confirm", 4.0) in list_milestones(outage)
+    assert ("client reconnected", 3.5) in list_milestones(outage)
 
 
 def test_a_stall_that_never_ended_has_no_first_confirm() -> None:
-    (outage,) = outages(ran(TrafficGap("p.q", "publish", 119.9, 160)), KILLED)
+    (outage,) = outages(make_history(TrafficGap("p.q", "publish", 119.9, 160)), KILLED)
 
-    assert "first confirm" not in dict(told(outage))
+    assert "first confirm" not in dict(list_milestones(outage))
 
 
 def test_leader_change_after_recovery_is_not_a_milestone() -> None:
     events = [one for one in KILLED if one.at not in (121,)]
 
-    assert "new leader" not in dict(told(outages(ran(), events)[0]))
+    assert "new leader" not in dict(list_milestones(outages(make_history(), events)[0]))
 
 
 def test_each_fault_has_its_own_milestones_up_to_the_next() -> None:
     second = [event(150, "fault.injected", "vip gone"), event(151, "vip", "10.0.0.9", "held", member="lb1", held=True)]
 
-    found = outages(ran(), [*KILLED, *second])
+    found = outages(make_history(), [*KILLED, *second])
 
     assert [outage.fault for outage in found] == [KILL, "vip gone"]
-    assert told(found[1]) == [("VIP moved", 1.0)]
+    assert list_milestones(found[1]) == [("VIP moved", 1.0)]
 
 
 def test_management_backends_give_no_milestones() -> None:
@@ -187,17 +187,17 @@ def test_management_backends_give_no_milestones() -> None:
         event(3, "backend", "lb1/amqp/rmq2", "DOWN", state="DOWN"),
     ]
 
-    assert told(outages(ran(), events)[0]) == [("backend DOWN", 2.0)]
+    assert list_milestones(outages(make_history(), events)[0]) == [("backend DOWN", 2.0)]
 
 
 def test_an_earlier_scenario_is_left_out() -> None:
     events = [event(10, "scenario.begin"), event(20, "fault.injected", "earlier"), *KILLED]
 
-    assert [outage.fault for outage in outages(ran(), events)] == [KILL]
-    assert began_at(ran(), events) == 100
+    assert [outage.fault for outage in outages(make_history(), events)] == [KILL]
+    assert began_at(make_history(), events) == 100
 
 
 def test_time_starts_at_the_first_event_if_there_is_no_begin_event() -> None:
-    assert began_at(ran(), [event(99, "note")]) == 99
-    assert began_at(ran(), []) == 100
+    assert began_at(make_history(), [event(99, "note")]) == 99
+    assert began_at(make_history(), []) == 100
     assert began_at(History(()), []) == 0

@@ -47,11 +47,11 @@ def test_percentiles_are_within_the_stated_error(seed: int) -> None:
     for place, seconds in enumerate(waits):
         found.add(100 + place / 500, seconds)
 
-    told = percentiles(merged(found))
+    reported = percentiles(merged(found))
     waits.sort()
 
-    assert told.count == len(waits)
-    for share, value in ((0.5, told.p50), (0.9, told.p90), (0.99, told.p99), (1.0, told.max)):
+    assert reported.count == len(waits)
+    for share, value in ((0.5, reported.p50), (0.9, reported.p90), (0.99, reported.p99), (1.0, reported.max)):
         exact = waits[math.ceil(share * len(waits)) - 1]
         assert value == pytest.approx(exact, rel=OFF, abs=1e-6)
 
@@ -61,17 +61,17 @@ def test_every_magnitude_is_recorded_within_the_error(micros: int) -> None:
     found = Latencies()
     found.add(100, (micros + 0.5) / 1e6)
 
-    (told,) = merged(found)
+    (reported,) = merged(found)
 
-    assert told == micros if micros < 32 else told == pytest.approx(micros, rel=OFF)
+    assert reported == micros if micros < 32 else reported == pytest.approx(micros, rel=OFF)
 
 
-@pytest.mark.parametrize(("seconds", "told"), [(-1.0, 0), (1e6, 2**31)])
-def test_value_beyond_the_range_is_clamped(seconds: float, told: int) -> None:
+@pytest.mark.parametrize(("seconds", "reported"), [(-1.0, 0), (1e6, 2**31)])
+def test_value_beyond_the_range_is_clamped(seconds: float, reported: int) -> None:
     found = Latencies()
     found.add(100, seconds)
 
-    assert next(iter(merged(found))) == pytest.approx(told, rel=OFF)
+    assert next(iter(merged(found))) == pytest.approx(reported, rel=OFF)
 
 
 def test_forty_minutes_stay_below_ten_megabytes_even_if_no_two_waits_are_alike() -> None:
@@ -130,6 +130,6 @@ def test_without_a_fault_there_is_one_window_and_without_a_load_none() -> None:
     assert latencies(History(()), EVENTS, "deliver") == {}
 
 
-@pytest.mark.parametrize(("seconds", "told"), [(0.00084, "0.84"), (0.0123, "12.3"), (0.2, "200"), (4.51, "4,510")])
-def test_milliseconds_have_three_significant_digits(seconds: float, told: str) -> None:
-    assert milliseconds(seconds) == told
+@pytest.mark.parametrize(("seconds", "reported"), [(0.00084, "0.84"), (0.0123, "12.3"), (0.2, "200"), (4.51, "4,510")])
+def test_milliseconds_have_three_significant_digits(seconds: float, reported: str) -> None:
+    assert milliseconds(seconds) == reported

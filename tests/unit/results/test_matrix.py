@@ -39,9 +39,9 @@ def matrix(capsys: pytest.CaptureFixture[str], reports: Path, *names: str) -> tu
 def lines(tmp_path: Path) -> Path:
     """Three series: one passed, one has a failed and an undecided promise, and one ended early."""
     write_run(tmp_path, of_line("new", "4.3", measured(("V1",)), left_out=[left_out("t::n1", NO_MIRRORS, ("N1",))]))
-    red = measured(outcome="failed", verdicts=["BROKEN order_is_kept: 3 messages out of order; see a.conf:1: x"])
+    failing = measured(outcome="failed", verdicts=["BROKEN order_is_kept: 3 messages out of order; see a.conf:1: x"])
     open_ = scenario("t::v1", "undecided", ids=("V1",))
-    write_run(tmp_path, of_line("middle", "4.0", red, open_, settings={"store": "khepri"}))
+    write_run(tmp_path, of_line("middle", "4.0", failing, open_, settings={"store": "khepri"}))
     write_run(tmp_path, of_line("old", "3.10", measured(), scenario("t::v1", ids=("V1",))))
     return tmp_path
 
@@ -49,22 +49,22 @@ def lines(tmp_path: Path) -> Path:
 def test_terminal_shows_a_row_per_promise_and_a_reason_per_failure(
     lines: Path, capsys: pytest.CaptureFixture[str]
 ) -> None:
-    code, said = matrix(capsys, lines, "new", "middle", "old")
+    code, output = matrix(capsys, lines, "new", "middle", "old")
 
-    cells = {row[:3].strip(): re.split(r" {2,}", row[56:].strip()) for row in said[: said.index("")]}
-    assert said[0].split() == ["3.10", "4.0", "khepri", "4.3"]
-    assert said[1].split() == ["SAFE", "NOT", "SAFE", "SAFE"]
+    cells = {row[:3].strip(): re.split(r" {2,}", row[56:].strip()) for row in output[: output.index("")]}
+    assert output[0].split() == ["3.10", "4.0", "khepri", "4.3"]
+    assert output[1].split() == ["SAFE", "NOT", "SAFE", "SAFE"]
     assert cells["N1"] == ["passed", "FAILED", "not run"]
     assert cells["V1"] == ["passed", "undecided", "passed"]
-    assert "4.0 khepri: FAILED: N1: 3 messages out of order" in said
-    assert f"4.3: not run: N1: {NO_MIRRORS}" in said
-    assert said[said.index("not run on any series:") + 1] == "  requires --rmq-profile=nightly: N3"
-    assert (code, said[-1]) == (1, "matrix: not passed: 4.0 khepri")
+    assert "4.0 khepri: FAILED: N1: 3 messages out of order" in output
+    assert f"4.3: not run: N1: {NO_MIRRORS}" in output
+    assert output[output.index("not run on any series:") + 1] == "  requires --rmq-profile=nightly: N3"
+    assert (code, output[-1]) == (1, "matrix: not passed: 4.0 khepri")
 
 
 def test_matrix_passes_if_every_series_passes(lines: Path, capsys: pytest.CaptureFixture[str]) -> None:
-    code, said = matrix(capsys, lines, "old", "new")
-    assert (code, said[-2:]) == (0, [f"page: {lines}/matrix.html", "matrix: all passed"])
+    code, output = matrix(capsys, lines, "old", "new")
+    assert (code, output[-2:]) == (0, [f"page: {lines}/matrix.html", "matrix: all passed"])
 
 
 def test_an_incomplete_run_is_not_reported_as_passed(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
@@ -75,38 +75,38 @@ def test_an_incomplete_run_is_not_reported_as_passed(tmp_path: Path, capsys: pyt
 def test_each_cell_leads_to_the_document_of_its_run(lines: Path, capsys: pytest.CaptureFixture[str]) -> None:
     """Documents are generated for runs that have none."""
     matrix(capsys, lines, "new", "middle", "old")
-    found = ParsedPage((lines / "matrix.html").read_text(encoding="utf-8"))
+    page = ParsedPage((lines / "matrix.html").read_text(encoding="utf-8"))
 
-    links = [value for name, value in found.attributes if name == "href" and value]
+    links = [value for name, value in page.attributes if name == "href" and value]
     assert {"./old/verdict.html#N1", "./middle/verdict.html#N1", "./new/verdict.html"} <= set(links)
     for link in links:
         file, _, anchor = link.partition("#")
         document = ParsedPage((lines / file).read_text(encoding="utf-8"))
         assert not anchor or ("id", anchor) in document.attributes, link
-    assert not FETCHING_TAGS & set(found.tags)
+    assert not FETCHING_TAGS & set(page.tags)
 
 
 def test_user_text_is_escaped(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
-    red = {**scenario("t::x1", "failed", ids=("X1",)), "error": f"{HOSTILE_TEXT} default_pass = Sup3r"}
-    folder = write_run(tmp_path, old_manifest('a:b#"?%<i>', red, own_scenarios={"X1": HOSTILE_TEXT}))
+    failing = {**scenario("t::x1", "failed", ids=("X1",)), "error": f"{HOSTILE_TEXT} default_pass = Sup3r"}
+    folder = write_run(tmp_path, old_manifest('a:b#"?%<i>', failing, own_scenarios={"X1": HOSTILE_TEXT}))
 
     matrix(capsys, tmp_path, str(folder))
 
     markup = (tmp_path / "matrix.html").read_text(encoding="utf-8")
-    found = ParsedPage(markup)
-    assert "<script>alert(\"q\")</script> & 'x' {ids}" in found.text
-    assert not FETCHING_TAGS & set(found.tags) and "i" not in found.tags
+    page = ParsedPage(markup)
+    assert "<script>alert(\"q\")</script> & 'x' {ids}" in page.text
+    assert not FETCHING_TAGS & set(page.tags) and "i" not in page.tags
     assert "Sup3r" not in markup
-    assert ("href", './a:b%23"%3F%25<i>/verdict.html#X1') in found.attributes
+    assert ("href", './a:b%23"%3F%25<i>/verdict.html#X1') in page.attributes
 
 
 def test_the_shards_of_a_run_are_one_column(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     write_run(tmp_path, shard(1, measured()))
     write_run(tmp_path, shard(2, scenario("t::v1", "failed", ids=("V1",))))
 
-    code, said = matrix(capsys, tmp_path, "part1", "part2")
+    code, output = matrix(capsys, tmp_path, "part1", "part2")
 
-    assert (code, said[0].split()) == (1, ["3.10"])
+    assert (code, output[0].split()) == (1, ["3.10"])
     page = ParsedPage((tmp_path / "matrix.html").read_text(encoding="utf-8"))
     assert ("href", "./part2/verdict.html#V1") in page.attributes, "the shard that has seen it"
     assert ("href", "./part1/verdict.html#N1") in page.attributes
@@ -114,8 +114,8 @@ def test_the_shards_of_a_run_are_one_column(tmp_path: Path, capsys: pytest.Captu
 
 def test_missing_shard_fails_the_matrix(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
     write_run(tmp_path, shard(1, measured()))
-    code, said = matrix(capsys, tmp_path, "part1")
-    assert (code, said[1].split(), said[-1]) == (1, ["INCOMPLETE"], "matrix: not passed: 3.10")
+    code, output = matrix(capsys, tmp_path, "part1")
+    assert (code, output[1].split(), output[-1]) == (1, ["INCOMPLETE"], "matrix: not passed: 3.10")
 
 
 def test_two_runs_of_one_series_are_distinguished(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
@@ -128,16 +128,16 @@ def test_bad_input_is_reported_once(tmp_path: Path, capsys: pytest.CaptureFixtur
     write_run(tmp_path, old_manifest("one"))
     write_run(tmp_path, {**shard(1), "seed": 7, "settings": old_manifest(settings={"seed": 7})["settings"]})
     write_run(tmp_path, shard(2))
-    for arguments, told in (
+    for arguments, expected in (
         (["one", "one"], f"rmqha report matrix: got {tmp_path}/one twice; expected each run once. To do: "),
         (["one", "none"], "rmqha report matrix: got none; expected the name of a run"),
         (["part1", "part2"], "rmqha report merge: got seed is 7 in part1 and 5 in part2"),
         (["one", "--into", str(tmp_path / "one/manifest.json/x")], "the matrix page: got "),
     ):
         assert cli.main(["report", "matrix", *arguments, "--reports", str(tmp_path)]) == 2
-        said = capsys.readouterr()
-        assert said.err.startswith(f"rmqha: {told}")
-        assert (said.out, said.err.count("\n")) == ("", 1)
+        output = capsys.readouterr()
+        assert output.err.startswith(f"rmqha: {expected}")
+        assert (output.out, output.err.count("\n")) == ("", 1)
 
 
 # running the matrix
@@ -165,13 +165,13 @@ def test_matrix_continues_after_a_failure_and_shows_a_series_without_a_run(
     monkeypatch.setattr(series, "commands", commands)
     code = series.main(["3.8", "4.0:khepri", "4.3", "--rmq-deadline=9", "--reports", str(tmp_path)])
 
-    said = capsys.readouterr().out.splitlines()
-    table = [line.split() for line in said if line.startswith((" " * 5, "N1"))]
+    output = capsys.readouterr().out.splitlines()
+    table = [line.split() for line in output if line.startswith((" " * 5, "N1"))]
     assert table[0] == ["3.8", "4.0", "khepri", "4.3"]
     assert table[1] == ["NOT", "SAFE", "no", "run", "SAFE"]
     assert table[2][-3:] == ["FAILED", "undecided", "passed"]
-    assert "4.0 khepri: no run: ERROR: no image" in said
-    assert (code, said[-1]) == (1, "matrix: not passed: 3.8, 4.0 khepri")
+    assert "4.0 khepri: no run: ERROR: no image" in output
+    assert (code, output[-1]) == (1, "matrix: not passed: 3.8, 4.0 khepri")
     page = ParsedPage((tmp_path / "matrix.html").read_text(encoding="utf-8"))
     assert ("href", "./matrix/3.8/run3.8/verdict.html#N1") in page.attributes
     assert "No run" in page.text and "ERROR: no image" in page.text

@@ -49,8 +49,8 @@ def test_scenario_passes_when_all_its_tests_pass() -> None:
 
 
 def test_accepted_deviation_makes_the_pass_conditional() -> None:
-    red = measured(outcome="failed")
-    found = result_of(old_manifest("old", red), {red["nodeid"]})
+    failing = measured(outcome="failed")
+    found = result_of(old_manifest("old", failing), {failing["nodeid"]})
     assert (found.state, found.failed, found.verdict) == ("conditions", (), "conditions")
 
 
@@ -97,14 +97,14 @@ def test_a_demonstration_that_was_not_chosen_leaves_nothing_open() -> None:
 
 
 def test_a_failed_verdict_of_the_run_that_was_resumed_stays() -> None:
-    red = left_out("n", "FAILED already in run-1: a verdict is never retried")
-    found = result_of(old_manifest(left_out=[red], exit_status=1))
+    failing = left_out("n", "FAILED already in run-1: a verdict is never retried")
+    found = result_of(old_manifest(left_out=[failing], exit_status=1))
     assert (found.state, found.failed) == ("failed", ("N2",))
 
 
 def test_demonstration_that_failed_in_the_resumed_run_still_counts() -> None:
-    red = {**left_out("n", "FAILED already in run-1: a verdict is never retried", ("S1",)), "kind": "demonstration"}
-    assert [one.why for one in result_of(old_manifest(left_out=[red], exit_status=1)).open] == ["blind"]
+    failing = {**left_out("n", "FAILED already in run-1: a verdict is never retried", ("S1",)), "kind": "demonstration"}
+    assert [one.why for one in result_of(old_manifest(left_out=[failing], exit_status=1)).open] == ["blind"]
 
 
 def test_a_run_without_a_promise_has_not_passed() -> None:
@@ -135,10 +135,10 @@ def test_catalogue_lists_the_promises_of_the_suites() -> None:
                 if isinstance(call, ast.Call) and getattr(call.func, "attr", "") == "rmq_scenario":
                     found[ast.literal_eval(profile)] |= _promised(call)
 
-    said = "a profile in catalogue.SHIPPED differs from the markers in suites/"
-    assert set(catalogue.list_promises("gate")) == found["gate"], said
-    assert set(catalogue.list_promises("nightly")) == found["gate"] | found["nightly"], said
-    assert set(catalogue.list_promises("weekly")) == set().union(*found.values()), said
+    message = "a profile in catalogue.SHIPPED differs from the markers in suites/"
+    assert set(catalogue.list_promises("gate")) == found["gate"], message
+    assert set(catalogue.list_promises("nightly")) == found["gate"] | found["nightly"], message
+    assert set(catalogue.list_promises("weekly")) == set().union(*found.values()), message
 
 
 def _marks(function: ast.FunctionDef) -> dict[str, ast.Call]:

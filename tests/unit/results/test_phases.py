@@ -27,7 +27,7 @@ def event(at: float, kind: str, subject: str = "", text: str = "", **data: objec
     return Event(at, kind, subject, text, data)
 
 
-def ran(*gaps: TrafficGap) -> History:
+def make_history(*gaps: TrafficGap) -> History:
     return History((Stream("p.q", "q", 1), Stream("p.other", "other", 1)), gaps=gaps, window=(100.0, 200.0))
 
 
@@ -51,7 +51,7 @@ BOTH = (TrafficGap("p.q", "publish", 119.9, 124.0), TrafficGap("c.q", "deliver",
 
 
 def split(events: list[Event], *gaps: TrafficGap) -> list[tuple[str, float]]:
-    return split_history(events, ran(*gaps))
+    return split_history(events, make_history(*gaps))
 
 
 def split_history(events: list[Event], history: History) -> list[tuple[str, float]]:
@@ -60,7 +60,7 @@ def split_history(events: list[Event], history: History) -> list[tuple[str, floa
 
 
 def test_an_outage_is_split_without_gap_or_overlap() -> None:
-    (outage,) = outages(ran(*BOTH), KILLED)
+    (outage,) = outages(make_history(*BOTH), KILLED)
 
     assert split(KILLED, *BOTH) == [
         ("client notices", 0.1),
@@ -94,7 +94,7 @@ def test_only_the_leader_of_the_stalled_queue_counts() -> None:
     events = [e for e in KILLED if e.subject != "q"]
 
     assert "new leader" not in dict(split(events, *BOTH))
-    assert "other on rmq1" in [m.detail for m in outages(ran(*BOTH), events)[0].milestones]
+    assert "other on rmq1" in [m.detail for m in outages(make_history(*BOTH), events)[0].milestones]
 
 
 def test_a_client_that_is_connected_again_waits_for_no_balancer() -> None:
@@ -112,7 +112,7 @@ def test_a_client_that_is_connected_again_waits_for_no_balancer() -> None:
 
 
 def test_an_outage_that_only_the_heal_ended_says_so() -> None:
-    outage = outages(ran(TrafficGap("p.q", "publish", 120, 146)), [KILLED[2], KILLED[3], *KILLED[-2:]])[0]
+    outage = outages(make_history(TrafficGap("p.q", "publish", 120, 146)), [KILLED[2], KILLED[3], *KILLED[-2:]])[0]
 
     assert [(p.label, p.seconds) for p in outage.phases] == [("fault lasts", 20), ("healing", 4), ("first confirm", 2)]
     assert outage.dominating is not None
@@ -159,7 +159,7 @@ def test_stall_after_the_cluster_has_formed_is_not_blamed_on_its_start() -> None
 
 def test_refused_client_waits_for_the_stack_to_heal() -> None:
     refusal = Connect("p.q", 151, 0.1, False, "refused")
-    history = replace(ran(TrafficGap("p.q", "publish", 120, 153)), connects=(refusal,))
+    history = replace(make_history(TrafficGap("p.q", "publish", 120, 153)), connects=(refusal,))
 
     phases = dict(split_history(restart_events(stops_cluster=False), history))
 
@@ -169,7 +169,7 @@ def test_refused_client_waits_for_the_stack_to_heal() -> None:
 @pytest.mark.parametrize(("stopped_at", "phase"), [(200.5, "first delivery"), (200, "not served again")])
 def test_stall_that_the_last_delivery_ends_was_served(stopped_at: float, phase: str) -> None:
     consuming = Interval("c.q", "deliver", 100, stopped_at)
-    history = replace(ran(TrafficGap("c.q", "deliver", 190, 200)), activity=(consuming,))
+    history = replace(make_history(TrafficGap("c.q", "deliver", 190, 200)), activity=(consuming,))
 
     assert split_history(KILLED, history) == [(phase, 10)]
 
@@ -186,20 +186,22 @@ def test_wait_for_lost_messages_is_named() -> None:
 
 
 def test_without_a_gap_there_is_nothing_to_split() -> None:
-    (outage,) = outages(ran(), KILLED)
+    (outage,) = outages(make_history(), KILLED)
 
     assert (outage.phases, outage.seconds, outage.dominating, describe_longest_phase([outage])) == ((), 0.0, None, "")
 
 
 def test_time_before_a_late_stall_is_not_part_of_the_outage() -> None:
-    (outage,) = outages(ran(TrafficGap("p.q", "publish", 122.5, 124)), KILLED)
+    (outage,) = outages(make_history(TrafficGap("p.q", "publish", 122.5, 124)), KILLED)
 
     assert outage.seconds == 1.5
     assert [phase.label for phase in outage.phases] == ["VIP moves", "reconnect", "first confirm"]
 
 
 def test_stalls_at_different_times_are_not_one_outage() -> None:
-    (outage,) = outages(ran(TrafficGap("p.q", "publish", 120, 121), TrafficGap("c.q", "deliver", 130, 133)), KILLED)
+    (outage,) = outages(
+        make_history(TrafficGap("p.q", "publish", 120, 121), TrafficGap("c.q", "deliver", 130, 133)), KILLED
+    )
 
     assert outage.seconds == 3
 
@@ -207,7 +209,9 @@ def test_stalls_at_different_times_are_not_one_outage() -> None:
 def test_a_gap_belongs_to_the_fault_that_struck_nearest_to_its_start() -> None:
     events = [*KILLED, event(150, "fault.injected", "vip gone"), event(155, "fault.gone", "vip gone")]
 
-    found = outages(ran(TrafficGap("p.q", "publish", 120, 124), TrafficGap("p.q", "publish", 149.2, 151)), events)
+    found = outages(
+        make_history(TrafficGap("p.q", "publish", 120, 124), TrafficGap("p.q", "publish", 149.2, 151)), events
+    )
 
     assert [outage.seconds for outage in found] == [4, 1]
 
@@ -246,7 +250,7 @@ def test_worst_outage_is_reported() -> None:
 
 
 def test_properties_name_each_phase_in_seconds() -> None:
-    found = dict(properties(ran(*BOTH), KILLED))
+    found = dict(properties(make_history(*BOTH), KILLED))
 
     assert found["rmq.outage.1.fault"] == KILL
     assert found["rmq.outage.1.seconds"] == "4.500"

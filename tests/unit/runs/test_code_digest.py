@@ -38,8 +38,8 @@ def test_every_file_beside_one_that_was_imported_counts(tmp_path: Path) -> None:
 
 
 def test_tests_beside_the_root_are_named_as_their_node_ids_are(tmp_path: Path) -> None:
-    found = code_digest([loaded(tmp_path / "tests" / "test_a.py")], tmp_path / "ini")
-    assert "../tests/test_a.py" in found
+    digest = code_digest([loaded(tmp_path / "tests" / "test_a.py")], tmp_path / "ini")
+    assert "../tests/test_a.py" in digest
 
 
 def test_installed_standard_and_deleted_modules_are_ignored(tmp_path: Path) -> None:

@@ -8,7 +8,9 @@ from pytest_rmqha.runs.settings import PROFILES
 from tests.support.manifests import manifest, parse, scenario
 
 
-def of(*manifests: dict[str, object], declared: float | None = None, nodeids: tuple[str, ...] = ("a", "b")) -> Estimate:
+def estimate_from(
+    *manifests: dict[str, object], declared: float | None = None, nodeids: tuple[str, ...] = ("a", "b")
+) -> Estimate:
     return Estimates([parse(one) for one in manifests], topology="3node", version="3.10").of(
         nodeids, estimate_without_history(declared, "gate")
     )
@@ -18,20 +20,20 @@ def test_estimate_sums_the_tests_of_an_experiment_without_the_bring_up() -> None
     run = manifest(
         "run-1", scenario("a", seconds=80), scenario("c", seconds=5), scenario("b", seconds=1), bring_up_seconds=45
     )
-    assert of(run) == Estimate(36, "measured in run-1")
-    assert of(run, nodeids=("c",)) == Estimate(5, "measured in run-1")
+    assert estimate_from(run) == Estimate(36, "measured in run-1")
+    assert estimate_from(run, nodeids=("c",)) == Estimate(5, "measured in run-1")
 
 
 def test_estimate_comes_from_the_newest_run_with_the_experiment() -> None:
     newest, older = manifest("new", scenario("c")), manifest("old", scenario("z"), scenario("b", seconds=7))
-    assert of(newest, older) == Estimate(7, "measured in old")
+    assert estimate_from(newest, older) == Estimate(7, "measured in old")
 
 
 def test_failed_experiments_and_other_stacks_are_ignored() -> None:
-    red = manifest("red", scenario("a", "failed", seconds=300))
+    failing = manifest("red", scenario("a", "failed", seconds=300))
     other = manifest("other", scenario("a", seconds=300), settings={"version": "4.3"})
-    assert of(red, other) == Estimate(BY_PROFILE["gate"], "default")
-    assert of(red, other, declared=10) == Estimate(10, "declared")
+    assert estimate_from(failing, other) == Estimate(BY_PROFILE["gate"], "default")
+    assert estimate_from(failing, other, declared=10) == Estimate(10, "declared")
 
 
 def test_bring_up_is_measured_or_from_the_table() -> None:

@@ -19,14 +19,14 @@ def shard(index: int, *scenarios: dict[str, Any], count: int = 2, **more: Any) -
     return manifest(f"run-{index}", *scenarios, shard=part, **more)
 
 
-def elsewhere(nodeid: str, part: int) -> dict[str, Any]:
+def in_other_shard(nodeid: str, part: int) -> dict[str, Any]:
     return left_out(nodeid, f"belongs to shard {part}/2")
 
 
 def test_two_shards_are_a_whole_run() -> None:
     profile = left_out("z", "profile gate has it not, nightly has", ("L8",))
-    one = shard(1, scenario("a"), left_out=[elsewhere("b", 2), profile], finished="2025-01-01T05:00:00.000+00:00")
-    two = shard(2, scenario("b"), left_out=[elsewhere("a", 1), profile], started="2024-12-31T23:00:00.000+00:00")
+    one = shard(1, scenario("a"), left_out=[in_other_shard("b", 2), profile], finished="2025-01-01T05:00:00.000+00:00")
+    two = shard(2, scenario("b"), left_out=[in_other_shard("a", 1), profile], started="2024-12-31T23:00:00.000+00:00")
 
     whole = merge([one, two], "nightly")
 
@@ -44,7 +44,7 @@ def test_two_shards_are_a_whole_run() -> None:
 
 
 def test_missing_shard_fails_the_merge() -> None:
-    whole = merge([shard(1, scenario("a"), left_out=[elsewhere("b", 2)])], "x")
+    whole = merge([shard(1, scenario("a"), left_out=[in_other_shard("b", 2)])], "x")
     assert whole["exit_status"] == 1
     assert whole["lacking"] == ["shard 2/2 is not among the runs", "b: belongs to shard 2/2, and no run has it"]
 
@@ -92,18 +92,18 @@ def test_test_that_no_run_reached_is_missing() -> None:
 
 
 @pytest.mark.parametrize(
-    ("status", "said"),
+    ("status", "message"),
     [(1, "one ended with exit status 1, and all its scenarios passed"), (3, "one ended with exit status 3")],
 )
-def test_run_failure_that_no_scenario_explains_is_kept(status: int, said: str) -> None:
+def test_run_failure_that_no_scenario_explains_is_kept(status: int, message: str) -> None:
     whole = merge([manifest("one", scenario("a"), exit_status=status), manifest("two", scenario("b"))], "x")
-    assert (whole["lacking"], whole["exit_status"]) == ([said], 1)
+    assert (whole["lacking"], whole["exit_status"]) == ([message], 1)
 
 
 def test_run_failure_inherited_from_a_resumed_run_is_explained() -> None:
     first = manifest("one", scenario("a", "failed"))
-    said = "FAILED already in one: a verdict is never retried"
-    second = manifest("two", scenario("b"), left_out=[left_out("a", said)], exit_status=1)
+    message = "FAILED already in one: a verdict is never retried"
+    second = manifest("two", scenario("b"), left_out=[left_out("a", message)], exit_status=1)
     whole = merge([first, second], "x")
     assert (whole["lacking"], whole["exit_status"]) == ([], 1)
 
@@ -118,7 +118,7 @@ def test_empty_merge_does_not_pass() -> None:
 
 
 @pytest.mark.parametrize(
-    ("other", "said"),
+    ("other", "message"),
     [
         ({"settings": {"seed": 6}}, "seed is 5 in one and 6 in two"),
         ({"settings": {"version": "4.3"}}, "version is 3.10 in one and 4.3 in two"),
@@ -127,8 +127,8 @@ def test_empty_merge_does_not_pass() -> None:
         ({"versions": {"pytest-rmqha": "0.2"}}, "pytest-rmqha is 0.1.0 in one and 0.2 in two"),
     ],
 )
-def test_incompatible_runs_are_refused(other: dict[str, Any], said: str) -> None:
-    with pytest.raises(UserInputError, match=said):
+def test_incompatible_runs_are_refused(other: dict[str, Any], message: str) -> None:
+    with pytest.raises(UserInputError, match=message):
         merge([manifest("one", scenario("a")), manifest("two", scenario("b"), **other)], "x")
 
 
@@ -138,7 +138,7 @@ TAGS = {"rmq1": OURS, "rmq2": OURS, "lb1": "rmqha/balancer:bookworm-0123456789ab
 PROGRAMS = {"rabbitmq": "3.10.8", "erlang": "25.2.3", "haproxy": "2.6.12", "keepalived": "2.2.7", "toxiproxy": "2.9.0"}
 
 
-def stood(
+def make_started_run(
     run: str, tags: dict[str, str] = TAGS, ids: dict[str, str] = BUILT, stack: dict[str, str] = PROGRAMS
 ) -> dict[str, Any]:
     """Return a run whose stack started."""
@@ -147,16 +147,16 @@ def stood(
 
 def test_shards_with_identical_builds_on_different_machines_merge() -> None:
     elsewhere_built = {**BUILT, "rmq1": "sha256:b", "rmq2": "sha256:b"}
-    whole = merge([stood("one"), stood("two", ids=elsewhere_built)], "x")
+    whole = merge([make_started_run("one"), make_started_run("two", ids=elsewhere_built)], "x")
     assert (whole["exit_status"], whole["lacking"]) == (0, [])
     assert (whole["image_tags"], whole["images"], whole["stack"]) == (TAGS, {"lb1": "sha256:c"}, PROGRAMS)
-    assert merge([whole, stood("three", ids=elsewhere_built)], "y")["exit_status"] == 0
+    assert merge([whole, make_started_run("three", ids=elsewhere_built)], "y")["exit_status"] == 0
 
 
 def test_runs_with_different_images_are_refused() -> None:
     newer = "rmqha/broker:3.10-ba9876543210"
     with pytest.raises(UserInputError, match="rmqha report merge: got the image of") as caught:
-        merge([stood("one"), stood("two", {**TAGS, "rmq1": newer, "rmq2": newer})], "x")
+        merge([make_started_run("one"), make_started_run("two", {**TAGS, "rmq1": newer, "rmq2": newer})], "x")
     assert f"got the image of rmq1, rmq2 is {OURS} in one and {newer} in two; expected" in str(caught.value)
     assert "the same image tags (build a custom image once" in str(caught.value)
 
@@ -164,29 +164,35 @@ def test_runs_with_different_images_are_refused() -> None:
 @pytest.mark.parametrize("program", PROGRAMS)
 def test_runs_with_different_program_versions_are_refused(program: str) -> None:
     with pytest.raises(UserInputError, match=f"{program} is {PROGRAMS[program]} in one and 9 in two"):
-        merge([stood("one"), stood("two", stack={**PROGRAMS, program: "9"})], "x")
+        merge([make_started_run("one"), make_started_run("two", stack={**PROGRAMS, program: "9"})], "x")
 
 
 @pytest.mark.parametrize("own", ["mine/rabbit:latest", "rmqha/broker:latest", "rabbitmq:3.10-management"])
 def test_mutable_tag_matches_only_with_the_same_image_id(own: str) -> None:
     tags = {**TAGS, "rmq1": own, "rmq2": own}
-    assert merge([stood("one", tags), stood("two", tags)], "x")["exit_status"] == 0
+    assert merge([make_started_run("one", tags), make_started_run("two", tags)], "x")["exit_status"] == 0
     with pytest.raises(UserInputError, match="got the image id of rmq1, rmq2 is sha256:a in one and sha256:b in two;"):
-        merge([stood("one", tags), stood("two", tags, {**BUILT, "rmq1": "sha256:b", "rmq2": "sha256:b"})], "x")
+        merge(
+            [
+                make_started_run("one", tags),
+                make_started_run("two", tags, {**BUILT, "rmq1": "sha256:b", "rmq2": "sha256:b"}),
+            ],
+            "x",
+        )
 
 
 def test_a_stack_without_tags_is_not_merged_with_one_that_has_them() -> None:
     with pytest.raises(UserInputError, match="the list of image tags is recorded in one and not recorded in two"):
-        merge([stood("one"), stood("two", {})], "x")
+        merge([make_started_run("one"), make_started_run("two", {})], "x")
 
 
 def test_images_are_compared_only_among_runs_whose_stack_started() -> None:
     never = manifest("never", scenario("n", "harness"))
-    whole = merge([never, stood("one"), stood("two")], "x")
+    whole = merge([never, make_started_run("one"), make_started_run("two")], "x")
     assert (whole["images"], whole["image_tags"], whole["stack"]) == (BUILT, TAGS, PROGRAMS)
     other = {**TAGS, "lb1": "rmqha/balancer:bookworm-ba9876543210"}
     with pytest.raises(UserInputError, match="the image of lb1 is"):
-        merge([never, stood("one"), stood("two", other)], "x")
+        merge([never, make_started_run("one"), make_started_run("two", other)], "x")
 
 
 def test_a_run_that_noted_no_code_is_not_merged_with_one_that_did() -> None:
@@ -226,8 +232,8 @@ def test_test_deselected_by_every_differing_selection_is_missing() -> None:
 
 def test_runs_with_the_same_selection_need_only_that_selection() -> None:
     """Like a single run with that -k, the merge passes and lists the deselected tests."""
-    one = shard(1, scenario("a"), left_out=[elsewhere("b", 2), *not_chosen("c")])
-    two = shard(2, scenario("b"), left_out=[elsewhere("a", 1), *not_chosen("c")])
+    one = shard(1, scenario("a"), left_out=[in_other_shard("b", 2), *not_chosen("c")])
+    two = shard(2, scenario("b"), left_out=[in_other_shard("a", 1), *not_chosen("c")])
     alone = manifest("alone", scenario("a"), left_out=not_chosen("c"))
     for whole in (merge([one, two], "x"), merge([alone], "x")):
         assert (whole["exit_status"], whole["lacking"]) == (0, [])
@@ -272,7 +278,7 @@ def test_a_run_is_named_once() -> None:
 # the command
 
 
-def put(reports: Path, one: dict[str, Any]) -> Path:
+def save_manifest(reports: Path, one: dict[str, Any]) -> Path:
     folder = reports / str(one["run"])
     folder.mkdir(parents=True)
     (folder / "manifest.json").write_text(json.dumps(one))
@@ -289,18 +295,18 @@ def command(*arguments: str) -> int:
 
 
 def test_command_writes_and_prints_the_merged_result(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
-    one = put(tmp_path / "reports", shard(1, scenario("a"), left_out=[elsewhere("b", 2)]))
-    put(tmp_path / "reports", shard(2, scenario("b", "failed", ids=("N2",))))
+    one = save_manifest(tmp_path / "reports", shard(1, scenario("a"), left_out=[in_other_shard("b", 2)]))
+    save_manifest(tmp_path / "reports", shard(2, scenario("b", "failed", ids=("N2",))))
     into = tmp_path / "whole"
 
     code = command(str(one), "run-2", "--reports", str(tmp_path / "reports"), "--into", str(into))
 
     assert code == 1
-    said = capsys.readouterr().out
-    assert "queue leader killed (N1) 0 1.5 s passed" in " ".join(said.split())
-    assert "N2 failed: " in said
-    assert "merged: 2 runs\n" in said
-    assert said.splitlines()[-1].startswith("NOT SAFE: 1 promise failed (N2)")
+    output = capsys.readouterr().out
+    assert "queue leader killed (N1) 0 1.5 s passed" in " ".join(output.split())
+    assert "N2 failed: " in output
+    assert "merged: 2 runs\n" in output
+    assert output.splitlines()[-1].startswith("NOT SAFE: 1 promise failed (N2)")
     assert json.loads((into / "manifest.json").read_text())["merged"] == ["run-1", "run-2"]
     assert "manifest.json" in (into / "SHA256SUMS").read_text()
     with pytest.raises(UserInputError, match="a new or empty folder"):
@@ -317,7 +323,7 @@ def test_a_folder_without_a_manifest_is_named(tmp_path: Path) -> None:
 
 def test_manifests_are_listed_newest_first_and_invalid_ones_skipped(tmp_path: Path) -> None:
     for n in (1, 3, 2):
-        put(tmp_path, manifest(f"run-{n}", started=f"2025-01-0{n}T00:00:00.000+00:00"))
+        save_manifest(tmp_path, manifest(f"run-{n}", started=f"2025-01-0{n}T00:00:00.000+00:00"))
     for name, text in (("broken", "{"), ("other", "[]"), ("foreign", "{}")):
         (tmp_path / name).mkdir()
         (tmp_path / name / "manifest.json").write_text(text)
@@ -360,7 +366,9 @@ def test_test_that_one_shard_missed_is_not_supplied_by_another() -> None:
 
 
 def test_merge_with_a_gap_is_not_safe(tmp_path: Path, capsys: pytest.CaptureFixture[str]) -> None:
-    one = put(tmp_path / "reports", shard(1, scenario("a"), left_out=[elsewhere("b", 2)], promises=["N1", "N2"]))
+    one = save_manifest(
+        tmp_path / "reports", shard(1, scenario("a"), left_out=[in_other_shard("b", 2)], promises=["N1", "N2"])
+    )
     assert command(str(one), "--into", str(tmp_path / "whole")) == 3
     assert capsys.readouterr().out.splitlines()[-1] == (
         "INCOMPLETE: nothing failed, but 1 promise was left to other shards (N2); the merged runs leave gaps. "

@@ -25,31 +25,31 @@ def whole(scenario_outcome: str, ids: tuple[str, ...] = ("G11",)) -> dict[str, A
 
 @pytest.mark.parametrize("order", [1, -1])
 def test_failure_inherited_from_a_run_outside_the_merge_is_kept(order: int) -> None:
-    red = manifest("B", scenario("b"), left_out=[left_out("a", FAILED)], exit_status=1)
-    found = merge([red, manifest("C", scenario("a"))][::order], "x")
-    assert found["exit_status"] == 1
-    assert found["lacking"] == [f"a: {FAILED}, which is not among the runs"]
-    assert [(one["nodeid"], one["reason"]) for one in found["left_out"]] == [("a", FAILED)]
+    failing = manifest("B", scenario("b"), left_out=[left_out("a", FAILED)], exit_status=1)
+    merged = merge([failing, manifest("C", scenario("a"))][::order], "x")
+    assert merged["exit_status"] == 1
+    assert merged["lacking"] == [f"a: {FAILED}, which is not among the runs"]
+    assert [(one["nodeid"], one["reason"]) for one in merged["left_out"]] == [("a", FAILED)]
 
 
 def test_inherited_failure_absent_from_its_source_run_is_missing() -> None:
-    red = manifest("B", scenario("b"), left_out=[left_out("a", FAILED)], exit_status=1)
-    assert merge([manifest("A", scenario("a")), red], "x")["lacking"] == [f"a: {FAILED}, and no run has it"]
+    failing = manifest("B", scenario("b"), left_out=[left_out("a", FAILED)], exit_status=1)
+    assert merge([manifest("A", scenario("a")), failing], "x")["lacking"] == [f"a: {FAILED}, and no run has it"]
 
 
-@pytest.mark.parametrize("said", [FAILED, PASSED])
-def test_another_shard_does_not_confirm_an_inherited_result(said: str) -> None:
+@pytest.mark.parametrize("message", [FAILED, PASSED])
+def test_another_shard_does_not_confirm_an_inherited_result(message: str) -> None:
     other = shard("one", 1, scenario("end"), scenario("a"))
-    resumed = shard("two", 2, scenario("b"), left_out=[left_out("end", said)], exit_status=int(said == FAILED))
-    found = merge([other, resumed], "x")
-    assert (found["exit_status"], found["lacking"]) == (1, [f"end: {said}, which is not among the runs"])
+    resumed = shard("two", 2, scenario("b"), left_out=[left_out("end", message)], exit_status=int(message == FAILED))
+    merged = merge([other, resumed], "x")
+    assert (merged["exit_status"], merged["lacking"]) == (1, [f"end: {message}, which is not among the runs"])
 
 
 def test_inherited_pass_is_confirmed_by_its_run_or_the_same_stack() -> None:
     resumed = shard("two", 2, scenario("b"), left_out=[left_out("end", PASSED)])
     for keeper in (shard("A", 2, scenario("end")), shard("again", 2, scenario("end"))):
-        found = merge([shard("one", 1, scenario("end")), keeper, resumed], "x")
-        assert (found["exit_status"], found["lacking"], found["left_out"]) == (0, [], [])
+        merged = merge([shard("one", 1, scenario("end")), keeper, resumed], "x")
+        assert (merged["exit_status"], merged["lacking"], merged["left_out"]) == (0, [], [])
 
 
 def test_run_in_a_nested_merge_counts_as_included() -> None:
@@ -60,12 +60,12 @@ def test_run_in_a_nested_merge_counts_as_included() -> None:
 
 
 def test_missing_verdict_stays_missing_until_its_run_is_merged() -> None:
-    red = manifest("B", scenario("b"), left_out=[left_out("a", FAILED)], exit_status=1)
-    inner = merge([red, manifest("C", scenario("a"))], "inner")
+    failing = manifest("B", scenario("b"), left_out=[left_out("a", FAILED)], exit_status=1)
+    inner = merge([failing, manifest("C", scenario("a"))], "inner")
     later = manifest("D", scenario("a"), scenario("d"))
     assert merge([inner, later], "x")["lacking"] == [f"a: {FAILED}, which is not among the runs"]
-    found = merge([inner, manifest("A", scenario("a", "failed"))], "x")
-    assert (found["lacking"], [one["outcome"] for one in found["scenarios"]]) == ([], ["passed", "failed"])
+    merged = merge([inner, manifest("A", scenario("a", "failed"))], "x")
+    assert (merged["lacking"], [one["outcome"] for one in merged["scenarios"]]) == ([], ["passed", "failed"])
 
 
 LACKING = {
@@ -78,20 +78,20 @@ LACKING = {
 }
 
 
-@pytest.mark.parametrize(("runs", "said"), LACKING.values(), ids=LACKING)
-def test_gaps_of_a_merge_are_carried_into_the_next(runs: list[dict[str, Any]], said: str) -> None:
+@pytest.mark.parametrize(("runs", "message"), LACKING.values(), ids=LACKING)
+def test_gaps_of_a_merge_are_carried_into_the_next(runs: list[dict[str, Any]], message: str) -> None:
     """An undecided record explains its exit status, and a later run passes that record."""
     inner = merge(runs, "inner")
-    assert said in inner["lacking"]
-    found = merge([inner, manifest("later", scenario("u"), scenario("a"))], "outer")
-    assert (found["exit_status"], found["lacking"]) == (1, [said])
+    assert message in inner["lacking"]
+    merged = merge([inner, manifest("later", scenario("u"), scenario("a"))], "outer")
+    assert (merged["exit_status"], merged["lacking"]) == (1, [message])
 
 
 def test_later_run_closes_a_gap() -> None:
     inner = merge([manifest("one", scenario("a"), not_reached=["b", "c"], exit_status=2)], "inner")
-    found = merge([inner, manifest("two", scenario("b"))], "outer")
-    assert (found["lacking"], found["not_reached"]) == (["no run reached c"], ["c"])
-    assert merge([found, manifest("three", scenario("c"))], "x")["exit_status"] == 0
+    merged = merge([inner, manifest("two", scenario("b"))], "outer")
+    assert (merged["lacking"], merged["not_reached"]) == (["no run reached c"], ["c"])
+    assert merge([merged, manifest("three", scenario("c"))], "x")["exit_status"] == 0
 
 
 def test_test_that_a_shard_missed_is_missing_in_a_nested_merge() -> None:
@@ -117,8 +117,8 @@ def test_later_run_may_decide_what_merged_shards_left_undecided() -> None:
 def test_deselected_test_is_missing_in_a_nested_merge_too() -> None:
     one = manifest("one", scenario("u", "undecided"), left_out=[left_out("c", NOT_CHOSEN)])
     inner = merge([one, manifest("two", scenario("b"))], "inner")
-    said = [f"c: {NOT_CHOSEN}, and no run has it"]
-    assert (inner["lacking"], merge([inner], "x")["lacking"]) == (said, said)
+    message = [f"c: {NOT_CHOSEN}, and no run has it"]
+    assert (inner["lacking"], merge([inner], "x")["lacking"]) == (message, message)
     assert merge([inner, manifest("three", scenario("u"), scenario("c"))], "x")["exit_status"] == 0
     profile = manifest("three", scenario("u"), left_out=[left_out("c", "profile gate has it not, nightly has")])
     assert merge([inner, profile], "x")["lacking"] == []

@@ -41,46 +41,46 @@ def test_passed_and_failed_tests_are_settled_and_undecided_ones_are_not() -> Non
         scenario("c", "undecided"),
         scenario("d", "harness"),
     ]
-    found = resume(manifest("one", *scenarios), make_settings(seed="5"), "abc", CODE, IMAGES)
-    assert found.settled == {
+    resumed = resume(manifest("one", *scenarios), make_settings(seed="5"), "abc", CODE, IMAGES)
+    assert resumed.settled == {
         "a": Reason("passed already in one", "passed_earlier", run="one"),
         "b": Reason("failed already in one: a verdict is never retried", "failed_earlier", run="one"),
     }
-    assert found.lines() == ["failed already in one (a verdict is never retried): N2"]
+    assert resumed.lines() == ["failed already in one (a verdict is never retried): N2"]
 
 
 def test_results_are_inherited_through_a_chain_of_resumes() -> None:
-    said = [
+    wording = [
         left_out("a", "passed already in zero"),
         left_out("b", "FAILED already in zero: a verdict is never retried"),
     ]
     others = [left_out("c", "profile gate has it not, nightly has"), left_out("d", "belongs to shard 2/3")]
-    found = resume(manifest("one", left_out=said + others), make_settings(seed="5"), "abc", CODE, IMAGES)
-    assert found.settled == {
-        "a": Reason(said[0]["reason"], "passed_earlier", run="zero"),
-        "b": Reason(said[1]["reason"], "failed_earlier", run="zero"),
+    resumed = resume(manifest("one", left_out=wording + others), make_settings(seed="5"), "abc", CODE, IMAGES)
+    assert resumed.settled == {
+        "a": Reason(wording[0]["reason"], "passed_earlier", run="zero"),
+        "b": Reason(wording[1]["reason"], "failed_earlier", run="zero"),
     }
-    assert found.failed == {"b": ("N2",)}
+    assert resumed.failed == {"b": ("N2",)}
 
 
 def test_other_pass_does_not_settle_a_failure_or_gap_of_a_merge() -> None:
-    said = left_out("a", "FAILED already in zero: a verdict is never retried")
-    found = resume(
-        manifest("whole", scenario("a"), scenario("b"), left_out=[said], not_reached=["b"]),
+    wording = left_out("a", "FAILED already in zero: a verdict is never retried")
+    resumed = resume(
+        manifest("whole", scenario("a"), scenario("b"), left_out=[wording], not_reached=["b"]),
         make_settings(seed="5"),
         "abc",
         CODE,
         IMAGES,
     )
-    assert (found.settled, found.failed) == (
-        {"a": Reason(said["reason"], "failed_earlier", run="zero")},
+    assert (resumed.settled, resumed.failed) == (
+        {"a": Reason(wording["reason"], "failed_earlier", run="zero")},
         {"a": ("N2",)},
     )
-    assert found.pending == {"b"}
+    assert resumed.pending == {"b"}
 
 
 @pytest.mark.parametrize(
-    ("options", "more", "said"),
+    ("options", "more", "wording"),
     [
         ({"seed": "6"}, {}, "seed was 5, here 6"),
         ({"seed": "5", "version": "4.3"}, {}, "version was 3.10, here 4.3"),
@@ -100,9 +100,9 @@ def test_other_pass_does_not_settle_a_failure_or_gap_of_a_merge() -> None:
         ({"seed": "5"}, {"versions": {"pytest-rmqha": "0.2"}}, "pytest-rmqha was 0.2, here 0.1.0"),
     ],
 )
-def test_incompatible_run_is_refused(options: dict[str, str], more: dict[str, Any], said: str) -> None:
+def test_incompatible_run_is_refused(options: dict[str, str], more: dict[str, Any], wording: str) -> None:
     assert find_differences(manifest("one"), make_settings(seed="5"), "abc", CODE, IMAGES) == []
-    with pytest.raises(UserInputError, match=f"--rmq-resume: got one; .*{said}"):
+    with pytest.raises(UserInputError, match=f"--rmq-resume: got one; .*{wording}"):
         resume(manifest("one", **more), make_settings(**options), "abc", CODE, IMAGES)
 
 

@@ -82,9 +82,9 @@ def test_series_and_metadata_store_are_resolved_together(given: dict[str, dict[s
 )
 def test_store_that_the_series_lacks_is_refused(given: dict[str, dict[str, str]], message: str) -> None:
     settings = settled(**given)  # type: ignore[arg-type]
-    with pytest.raises(UserInputError) as told:
+    with pytest.raises(UserInputError) as caught:
         settings.refuse_other_store()
-    assert str(told.value).startswith(message)
+    assert str(caught.value).startswith(message)
 
 
 @pytest.mark.parametrize(

@@ -114,9 +114,9 @@ def test_export_omits_what_a_run_or_a_connected_client_declared():
         ],
         "bindings": [{"vhost": "/", "source": "amq.topic", "destination": name} for name in "at"],
     }
-    found = json.loads(read_fake_servers(export=export).files["definitions.json"].content)
+    definitions = json.loads(read_fake_servers(export=export).files["definitions.json"].content)
 
-    assert {key: [one.get("name") or one["destination"] for one in found[key]] for key in export} == {
+    assert {key: [one.get("name") or one["destination"] for one in definitions[key]] for key in export} == {
         "vhosts": ["/"],
         "users": ["rmqha-fan"],
         "permissions": [],

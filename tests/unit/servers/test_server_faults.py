@@ -101,10 +101,10 @@ def test_log_times_are_those_of_this_process(server, ahead):
     ]
     server.ssh.answers["journalctl"] = "\n".join(lines)
 
-    found = [*server.read_log("rabbitmq", clock.now() - 60, 100)]
+    log_lines = [*server.read_log("rabbitmq", clock.now() - 60, 100)]
 
-    assert [(here - at).total_seconds() for at, _ in found] == pytest.approx([20, 30, 40, 40], abs=4)
-    assert found[0][1] == "systemd: the broker ended with 69 by itself"
+    assert [(here - at).total_seconds() for at, _ in log_lines] == pytest.approx([20, 30, 40, 40], abs=4)
+    assert log_lines[0][1] == "systemd: the broker ended with 69 by itself"
 
 
 def test_ssh_is_exempt_before_any_rule(server):

@@ -41,7 +41,7 @@ def status(line: str = "[1/3 N1] fault seen") -> Any:
 
 
 @pytest.fixture
-def shown() -> Iterator[Callable[..., tuple[Display, Screen]]]:
+def open_display() -> Iterator[Callable[..., tuple[Display, Screen]]]:
     started: list[Display] = []
 
     def start(*, terminal: bool, line: str = "[1/3 N1] fault seen") -> tuple[Display, Screen]:
@@ -59,8 +59,8 @@ def shown() -> Iterator[Callable[..., tuple[Display, Screen]]]:
 Shown = Callable[..., tuple[Display, Screen]]
 
 
-def test_plain_lines_are_written_without_a_terminal(shown: Shown) -> None:
-    display, screen = shown(terminal=False)
+def test_plain_lines_are_written_without_a_terminal(open_display: Shown) -> None:
+    display, screen = open_display(terminal=False)
     with display.showing():
         text = screen.until(lambda text: text.count("fault seen") >= 2)
     assert "\r" not in text and "\x1b" not in text
@@ -69,8 +69,8 @@ def test_plain_lines_are_written_without_a_terminal(shown: Shown) -> None:
     assert all(line.startswith("rmqha ") and line.endswith("Z [1/3 N1] fault seen") for line in lines)
 
 
-def test_nothing_is_shown_outside_of_a_tests_phases(shown: Shown) -> None:
-    display, screen = shown(terminal=False)
+def test_nothing_is_shown_outside_of_a_tests_phases(open_display: Shown) -> None:
+    display, screen = open_display(terminal=False)
     time.sleep(0.1)
     assert screen.seen() == ""
     with display.showing():
@@ -80,8 +80,8 @@ def test_nothing_is_shown_outside_of_a_tests_phases(shown: Shown) -> None:
     assert len(screen.seen()) == before
 
 
-def test_terminal_shows_one_line_that_is_erased(shown: Shown) -> None:
-    display, screen = shown(terminal=True)
+def test_terminal_shows_one_line_that_is_erased(open_display: Shown) -> None:
+    display, screen = open_display(terminal=True)
     with display.showing():
         screen.until(lambda text: text.count("fault seen") >= 2)
     text = screen.until(lambda text: text.endswith(WIPE))
@@ -90,16 +90,16 @@ def test_terminal_shows_one_line_that_is_erased(shown: Shown) -> None:
     assert all(one.startswith("\x1b7\r") and one.endswith("\x1b[K\x1b8") for one in drawn)
 
 
-def test_a_long_line_is_cut_to_the_width(shown: Shown) -> None:
-    display, screen = shown(terminal=True, line="x" * 500)
+def test_a_long_line_is_cut_to_the_width(open_display: Shown) -> None:
+    display, screen = open_display(terminal=True, line="x" * 500)
     with display.showing():
         text = screen.until(lambda text: "\x1b8" in text)
     assert "x" * 77 + "…" in text
     assert "x" * 80 not in text
 
 
-def test_nothing_is_shown_while_debugging(shown: Shown) -> None:
-    display, screen = shown(terminal=True)
+def test_nothing_is_shown_while_debugging(open_display: Shown) -> None:
+    display, screen = open_display(terminal=True)
     with display.showing():
         screen.until(bool)
         display.pytest_enter_pdb()
@@ -110,8 +110,8 @@ def test_nothing_is_shown_while_debugging(shown: Shown) -> None:
         screen.until(lambda text: len(text) > before)
 
 
-def test_closed_output_causes_no_error(shown: Shown) -> None:
-    display, screen = shown(terminal=False)
+def test_closed_output_causes_no_error(open_display: Shown) -> None:
+    display, screen = open_display(terminal=False)
     os.close(screen.write)
     with display.showing():
         time.sleep(0.1)

@@ -58,7 +58,7 @@ def through_a_module(observe):  # type: ignore[no-untyped-def]
 
 
 def in_a_nested_function(observe):  # type: ignore[no-untyped-def]
-    holds([observe(play) for play in (lambda: [the_node_is_killed])()])
+    holds([observe(experiment) for experiment in (lambda: [the_node_is_killed])()])
 
 
 def through_a_helper(observe):  # type: ignore[no-untyped-def]
@@ -156,15 +156,18 @@ def test_a_shipped_helper_that_takes_the_stage_is_no_experiment(monkeypatch: pyt
 
 def test_faults_are_found_through_helpers_and_modules() -> None:
     own: list[Any] = [the_node_is_killed, the_node_is_stopped]
-    assert [find_faults(play) for play in own] == [[killed], [node_faults.stopped]]
+    assert [find_faults(experiment) for experiment in own] == [[killed], [node_faults.stopped]]
 
 
 def test_tests_of_one_experiment_are_together_in_the_order_of_the_first() -> None:
     a, b, c = item(directly, "a"), item(by_itself, "b"), item(through_a_helper, "c")
-    found = group_by_experiment([a, b, c])
-    assert [(play.name, play.nodeids) for play in found] == [("the_node_is_killed", ("a", "c")), ("b", ("b",))]
-    assert [name for name, _ in found[0].faults] == ["killed"]
-    assert [name for name, _ in found[1].faults] == ["killed"]
+    groups = group_by_experiment([a, b, c])
+    assert [(experiment.name, experiment.nodeids) for experiment in groups] == [
+        ("the_node_is_killed", ("a", "c")),
+        ("b", ("b",)),
+    ]
+    assert [name for name, _ in groups[0].faults] == ["killed"]
+    assert [name for name, _ in groups[1].faults] == ["killed"]
 
 
 def _cut_in_two() -> Fault:
@@ -180,19 +183,19 @@ def test_fault_description_is_its_whole_first_sentence() -> None:
     def strikes() -> object:
         return _cut_in_two()
 
-    assert [play.faults for play in group_by_experiment([item(strikes)])] == [
+    assert [experiment.faults for experiment in group_by_experiment([item(strikes)])] == [
         (("_cut_in_two", "Stops a broker, and starts it again."),)
     ]
 
 
 def test_a_test_of_two_experiments_ties_them_together() -> None:
-    found = group_by_experiment([item(directly, "a"), item(through_a_module, "b"), item(with_both, "c")])
-    assert [play.nodeids for play in found] == [("a", "b", "c")]
+    groups = group_by_experiment([item(directly, "a"), item(through_a_module, "b"), item(with_both, "c")])
+    assert [experiment.nodeids for experiment in groups] == [("a", "b", "c")]
 
 
 def test_each_variant_is_an_experiment_of_its_own() -> None:
-    found = group_by_experiment([item(directly, "a"), item(directly, "b", variant="autoheal")])
-    assert [play.name for play in found] == ["the_node_is_killed", "the_node_is_killed [autoheal]"]
+    groups = group_by_experiment([item(directly, "a"), item(directly, "b", variant="autoheal")])
+    assert [experiment.name for experiment in groups] == ["the_node_is_killed", "the_node_is_killed [autoheal]"]
 
 
 def scenarios() -> Iterator[Any]:
@@ -225,12 +228,16 @@ def injects(function: Any) -> bool:
 def test_every_scenario_that_observes_has_its_experiment_and_its_fault(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.syspath_prepend(str(SUITES))
     own = list(scenarios())
-    found = group_by_experiment(own)
+    groups = group_by_experiment(own)
 
     assert len(own) > 20
     assert [one.nodeid for one in own if not find_experiments(one)] == []
-    strikes = [play for play in found if any(injects(asked) for item in play.items for asked in find_experiments(item))]
+    strikes = [
+        experiment
+        for experiment in groups
+        if any(injects(asked) for item in experiment.items for asked in find_experiments(item))
+    ]
     assert len(strikes) > 10
-    assert [play.name for play in strikes if not play.faults] == []
-    kill = next(play for play in found if play.name == "the_leaders_node_is_killed")
+    assert [experiment.name for experiment in strikes if not experiment.faults] == []
+    kill = next(experiment for experiment in groups if experiment.name == "the_leaders_node_is_killed")
     assert len(kill.nodeids) >= 7

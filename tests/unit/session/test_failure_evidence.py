@@ -22,13 +22,13 @@ from pytest_rmqha.session.output.failure_evidence import (
 @pytest.fixture(autouse=True)
 def report(monkeypatch: pytest.MonkeyPatch) -> dict[str, str]:
     """Maps the name of each attachment to its text."""
-    found: dict[str, str] = {}
+    attachments: dict[str, str] = {}
 
     def attach_text(text: str, name: str) -> None:
-        found[name] = text
+        attachments[name] = text
 
     monkeypatch.setattr("pytest_rmqha.adapters.allure.attach_text", attach_text)
-    return found
+    return attachments
 
 
 class Kept:

@@ -84,7 +84,7 @@ def test_a_reserved_id_keeps_its_chapter_and_kind() -> None:
     assert [(one.chapter, one.kind) for one in found] == [(1, "promise"), (1, "demonstration"), (9, "promise")]
 
 
-def three(*node_types: str) -> Topology:
+def make_topology(*node_types: str) -> Topology:
     brokers = tuple(BrokerSpec(f"r{n}", f"r{n}", f"10.0.0.{n}", t) for n, t in enumerate(node_types))
     return Topology("three", brokers, (), None, "10.0.0.0/24", "10.0.0.1", "stack")
 
@@ -126,16 +126,16 @@ def three(*node_types: str) -> Topology:
     ],
 )
 def test_missing_capability_is_reported(needed: tuple[str, ...], line: Line | str, reason: str) -> None:
-    assert explain_missing(needed, three("disc", "disc", "disc"), line) == reason
+    assert explain_missing(needed, make_topology("disc", "disc", "disc"), line) == reason
 
 
 def test_two_brokers_have_no_majority_when_one_dies() -> None:
     assert (
-        explain_missing(("majority",), three("disc", "disc"), "3.10")
+        explain_missing(("majority",), make_topology("disc", "disc"), "3.10")
         == "requires at least 3 brokers, so that a majority remains when one fails (three has 2)"
     )
 
 
 def test_every_capability_answers_on_every_topology() -> None:
-    for topology in (three("disc"), three("disc", "ram", "ram")):
+    for topology in (make_topology("disc"), make_topology("disc", "ram", "ram")):
         assert all(isinstance(lack(topology, "3.10"), str) for lack in CAPABILITIES.values())

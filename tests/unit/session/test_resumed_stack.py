@@ -50,7 +50,7 @@ def refused(config: Any) -> str:
 
 
 @pytest.mark.parametrize(
-    ("here", "said"),
+    ("here", "message"),
     [
         ({"images": {**IDS, "lb1": "sha256:d"}}, "the image id of lb1 was sha256:c, here sha256:d"),
         ({"image_tags": {**TAGS, "lb1": "other"}}, "the image of lb1 was mine:latest, here other"),
@@ -58,8 +58,8 @@ def refused(config: Any) -> str:
         ({"made_of": {"compose": "d2"}}, "the compose file with what it includes was d1, here d2"),
     ],
 )
-def test_a_stack_of_other_images_or_programs_is_refused(here: dict[str, Any], said: str) -> None:
-    assert said in refused(session(manifest("one", **STOOD), **here))
+def test_a_stack_of_other_images_or_programs_is_refused(here: dict[str, Any], message: str) -> None:
+    assert message in refused(session(manifest("one", **STOOD), **here))
 
 
 def test_identical_stack_is_accepted() -> None:

@@ -34,14 +34,14 @@ def impatient() -> Iterator[CleanStop]:
     stop.restore()
 
 
-def sent(number: int) -> None:
+def send_signal(number: int) -> None:
     os.kill(os.getpid(), number)
 
 
 @pytest.mark.parametrize("number", NUMBERS)
 def test_signal_interrupts_at_once_without_a_stack(stop: CleanStop, number: signal.Signals) -> None:
     with pytest.raises(KeyboardInterrupt, match=number.name):
-        sent(number)
+        send_signal(number)
 
 
 @pytest.mark.parametrize("number", NUMBERS)
@@ -50,7 +50,7 @@ def test_signal_waits_for_the_next_poll_while_a_stack_runs(stop: CleanStop, numb
     done: list[str] = []
 
     def ask() -> bool:
-        sent(number)
+        send_signal(number)
         done.append("what was begun is done")
         return False
 
@@ -64,7 +64,7 @@ def test_signal_interrupts_after_the_grace_period_without_a_poll(impatient: Clea
     began = time.monotonic()
 
     with pytest.raises(KeyboardInterrupt, match="SIGTERM"):
-        sent(signal.SIGTERM)
+        send_signal(signal.SIGTERM)
         time.sleep(WAIT_TIMEOUT)
     assert 0.15 < time.monotonic() - began < WAIT_TIMEOUT
 
@@ -72,10 +72,10 @@ def test_signal_interrupts_after_the_grace_period_without_a_poll(impatient: Clea
 def test_signal_interrupts_once_and_the_teardown_may_poll(impatient: CleanStop) -> None:
     impatient.defers = True
     with pytest.raises(KeyboardInterrupt):
-        sent(signal.SIGTERM)
+        send_signal(signal.SIGTERM)
         impatient.check()
 
-    sent(signal.SIGTERM)
+    send_signal(signal.SIGTERM)
     assert await_match(lambda: True, bool, what="it", within=seconds(1))
     for timer in [thread for thread in threading.enumerate() if isinstance(thread, threading.Timer)]:
         if timer.function == impatient._force:
@@ -84,9 +84,9 @@ def test_signal_interrupts_once_and_the_teardown_may_poll(impatient: CleanStop) 
 
 def test_a_second_ctrl_c_breaks_the_teardown_too(stop: CleanStop) -> None:
     stop.defers = True
-    sent(signal.SIGINT)
+    send_signal(signal.SIGINT)
     with pytest.raises(KeyboardInterrupt):
-        sent(signal.SIGINT)
+        send_signal(signal.SIGINT)
 
 
 def test_ignored_sigint_stays_ignored() -> None:
@@ -94,7 +94,7 @@ def test_ignored_sigint_stays_ignored() -> None:
     stop = CleanStop()
     try:
         stop.install()
-        sent(signal.SIGINT)
+        send_signal(signal.SIGINT)
     finally:
         stop.restore()
         signal.signal(signal.SIGINT, before)
@@ -132,7 +132,7 @@ def test_cancelled_deadline_does_not_interrupt(stop: CleanStop) -> None:
 def test_deadline_does_not_interrupt_the_teardown_after_a_signal(stop: CleanStop) -> None:
     stop.end_after(10)
     with pytest.raises(KeyboardInterrupt, match="SIGINT"):
-        sent(signal.SIGINT)
+        send_signal(signal.SIGINT)
     assert stop._deadline
     stop._deadline.function(*stop._deadline.args)  # it passes now
 

@@ -14,30 +14,30 @@ from pytest_rmqha.waiting import ActiveWait, await_match, get_current_wait, seco
 STEPS = [PlannedTest("a", "N1", "kill", 30), PlannedTest("b", "N5", "kill", 30), PlannedTest("c", "P2", "cut", 60)]
 
 
-class Hands:
+class ManualClock:
     at = 1000.0
 
     def __call__(self) -> float:
         return self.at
 
 
-def status(hands: Hands, wait: ActiveWait | None = None, **more: object) -> Status:
-    return Status(STEPS, 45, awaits=lambda: wait, clock=hands, **more)  # type: ignore[arg-type]
+def status(fake_clock: ManualClock, wait: ActiveWait | None = None, **more: object) -> Status:
+    return Status(STEPS, 45, awaits=lambda: wait, clock=fake_clock, **more)  # type: ignore[arg-type]
 
 
-def happens(one: Status, hands: Hands, kind: str, subject: str = "x") -> None:
-    one.on_event(Event(hands.at, kind, subject))
+def send_event(one: Status, fake_clock: ManualClock, kind: str, subject: str = "x") -> None:
+    one.on_event(Event(fake_clock.at, kind, subject))
 
 
 def test_status_shows_the_phase_of_the_scenario() -> None:
-    hands = Hands()
-    one = status(hands)
+    fake_clock = ManualClock()
+    one = status(fake_clock)
     assert one.line() == "[3 tests] bring-up | session: about 2 min left"
 
     one.begin("a")
-    happens(one, hands, "wait.begin", "bring-up: link proxies")
+    send_event(one, fake_clock, "wait.begin", "bring-up: link proxies")
     assert "[1/3 N1] bring-up: link proxies |" in one.line()
-    for kind, said in (
+    for kind, expected in (
         ("scenario.begin", "no fault yet"),
         ("fault.injected", "fault injected: kill rmq3"),
         ("fault.seen", "fault in effect: kill rmq3"),
@@ -46,11 +46,11 @@ def test_status_shows_the_phase_of_the_scenario() -> None:
         ("client", "fault gone: kill rmq3"),
         ("wait.begin", "fault gone: kill rmq3"),
     ):
-        happens(one, hands, kind, "kill rmq3")
-        assert f"[1/3 N1] {said} |" in one.line()
-    happens(one, hands, "wait.begin", "steady state afterwards")
+        send_event(one, fake_clock, kind, "kill rmq3")
+        assert f"[1/3 N1] {expected} |" in one.line()
+    send_event(one, fake_clock, "wait.begin", "steady state afterwards")
     assert "[1/3 N1] steady state afterwards |" in one.line()
-    happens(one, hands, "scenario.end")
+    send_event(one, fake_clock, "scenario.end")
     assert "scenario finished" in one.line()
 
     one.end("a")
@@ -60,19 +60,19 @@ def test_status_shows_the_phase_of_the_scenario() -> None:
 
 
 def test_status_shows_the_current_wait_and_its_remaining_time() -> None:
-    hands = Hands()
-    one = status(hands, ActiveWait("every broker\nlistening", hands.at + 12, hands))
+    fake_clock = ManualClock()
+    one = status(fake_clock, ActiveWait("every broker\nlistening", fake_clock.at + 12, fake_clock))
     assert "| awaiting every broker listening, 12 s left |" in one.line()
-    hands.at += 20
+    fake_clock.at += 20
     assert "listening, 0 s left" in one.line()
 
 
 def test_a_narrow_terminal_cuts_words_and_no_number() -> None:
-    hands = Hands()
-    wait = ActiveWait("messages that a dead session holds", hands.at + 52, hands)
-    one = status(hands, wait, rates=lambda: "298/s confirmed, 301/s delivered")
+    fake_clock = ManualClock()
+    wait = ActiveWait("messages that a dead session holds", fake_clock.at + 52, fake_clock)
+    one = status(fake_clock, wait, rates=lambda: "298/s confirmed, 301/s delivered")
     one.begin("a")
-    happens(one, hands, "fault.gone", "keepalived stopped on the balancer lb1")
+    send_event(one, fake_clock, "fault.gone", "keepalived stopped on the balancer lb1")
 
     whole = one.line()
     assert one.line(len(whole)) == whole
@@ -83,57 +83,57 @@ def test_a_narrow_terminal_cuts_words_and_no_number() -> None:
 
 
 def test_status_shows_the_remaining_time_of_the_session() -> None:
-    hands = Hands()
-    one = status(hands)
+    fake_clock = ManualClock()
+    one = status(fake_clock)
     assert one.left() == 45 + 90
     one.begin("a")
-    hands.at += 20
+    fake_clock.at += 20
     assert one.left() == 25 + 90
 
-    happens(one, hands, "scenario.begin")
+    send_event(one, fake_clock, "scenario.begin")
     assert one.left() == 90
-    hands.at += 10
+    fake_clock.at += 10
     assert one.left() == 80
-    hands.at += 1000
+    fake_clock.at += 1000
     assert one.left() == 60
     one.end("a")
     one.begin("b")  # the same experiment is counted once
     assert one.left() == 60
     one.end("b")
     one.begin("c")
-    hands.at += 59
+    fake_clock.at += 59
     assert one.line().endswith("session: about 1 s left")
 
 
 def test_only_recent_rates_are_shown() -> None:
-    hands = Hands()
-    rates = LoadRates(hands)
-    one = status(hands, rates=rates)
+    fake_clock = ManualClock()
+    rates = LoadRates(fake_clock)
+    one = status(fake_clock, rates=rates)
     assert "/s" not in one.line()
     rates.counted(1000, 100, 90)
     rates.counted(1000.2, 900, 900)  # too soon to make a rate of
     rates.counted(1002, 700, 690)
-    hands.at = 1003
+    fake_clock.at = 1003
     assert "300/s confirmed, 300/s delivered" in one.line()
-    hands.at = 1013
+    fake_clock.at = 1013
     assert "/s" not in one.line()
 
 
 def test_a_new_load_begins_from_its_own_totals() -> None:
-    hands = Hands()
-    rates = LoadRates(hands)
+    fake_clock = ManualClock()
+    rates = LoadRates(fake_clock)
     rates.counted(1000, 500, 500)
     rates.counted(1002, 10, 10)
     assert rates() == ""
     rates.counted(1004, 30, 30)
-    hands.at = 1004
+    fake_clock.at = 1004
     assert rates() == "10/s confirmed, 10/s delivered"
 
 
 def test_rate_errors_and_control_characters_are_tolerated() -> None:
-    hands = Hands()
-    one = status(hands, rates=lambda: str(1 / 0))
-    happens(one, hands, "fault.seen", "\x1b[31mred\r\nfault")
+    fake_clock = ManualClock()
+    one = status(fake_clock, rates=lambda: str(1 / 0))
+    send_event(one, fake_clock, "fault.seen", "\x1b[31mred\r\nfault")
     assert "fault in effect: [31mred fault |" in one.line()
 
 
@@ -141,22 +141,22 @@ def test_rate_errors_and_control_characters_are_tolerated() -> None:
 
 
 def test_listener_receives_events_until_it_is_removed() -> None:
-    timeline, told = Timeline(), list[str]()
-    end = timeline.subscribe(lambda event: told.append(event.subject))
+    timeline, received = Timeline(), list[str]()
+    end = timeline.subscribe(lambda event: received.append(event.subject))
     timeline.add("note", "one")
     end()
     timeline.add("note", "two")
-    assert told == ["one"]
+    assert received == ["one"]
 
 
 def test_failing_listener_is_dropped_and_the_event_is_kept() -> None:
-    timeline, told = Timeline(), list[str]()
+    timeline, received = Timeline(), list[str]()
     timeline.subscribe(lambda event: 1 / 0)
-    timeline.subscribe(lambda event: told.append(event.subject))
+    timeline.subscribe(lambda event: received.append(event.subject))
     timeline.add("note", "one")
     timeline.add("note", "two")
     assert [event.subject for event in timeline.events] == ["one", "timeline", "two"]
-    assert told == ["timeline", "one", "two"]
+    assert received == ["timeline", "one", "two"]
 
 
 def test_a_listener_may_read_the_timeline() -> None:
@@ -167,12 +167,12 @@ def test_a_listener_may_read_the_timeline() -> None:
 
 
 def test_innermost_wait_is_shown() -> None:
-    told: list[tuple[str, float]] = []
+    received: list[tuple[str, float]] = []
 
     def note() -> bool:
         wait = get_current_wait()
         assert wait is not None
-        told.append((wait.what, round(wait.left)))
+        received.append((wait.what, round(wait.left)))
         return True
 
     def outer() -> bool:
@@ -185,17 +185,17 @@ def test_innermost_wait_is_shown() -> None:
     )
     thread.start()
     thread.join()
-    assert told == [("inner", 5), ("outer", 50)]
+    assert received == [("inner", 5), ("outer", 50)]
     with pytest.raises(BudgetSpent):
         await_match(lambda: False, bool, what="nothing", within=seconds(0))
     assert get_current_wait() is None
 
 
 def test_an_overdue_experiment_makes_the_remaining_time_a_lower_bound():
-    hands = Hands()
-    one = status(hands)
+    fake_clock = ManualClock()
+    one = status(fake_clock)
     one.begin("a")
-    happens(one, hands, "scenario.begin")
-    hands.at += 1000
+    send_event(one, fake_clock, "scenario.begin")
+    fake_clock.at += 1000
 
     assert one.line().endswith("session: at least 60 s left")

@@ -22,7 +22,7 @@ class Leased:
         self.left.append((kind, error))
 
 
-def asked(signals: int | None) -> Any:
+def make_request(signals: int | None) -> Any:
     """Return a fixture request in a session with this many signals. None means that no handler is installed."""
     stash = pytest.Stash()
     if signals is not None:
@@ -35,7 +35,7 @@ def asked(signals: int | None) -> Any:
 
 @pytest.mark.parametrize("signals", [0, None])
 def test_lease_ends_normally_if_another_fixture_fails(signals: int | None) -> None:
-    request, leased = asked(signals), Leased()
+    request, leased = make_request(signals), Leased()
     _leave_uncalled(request, leased)
     assert leased.left == [(None, None)]
     assert request.node.stash[STAGE].is_broken_off
@@ -43,7 +43,7 @@ def test_lease_ends_normally_if_another_fixture_fails(signals: int | None) -> No
 
 def test_session_end_releases_the_lease_like_an_interrupt() -> None:
     leased = Leased()
-    _leave_uncalled(asked(1), leased)
+    _leave_uncalled(make_request(1), leased)
     [(kind, error)] = leased.left
     assert kind is KeyboardInterrupt
     assert isinstance(error, KeyboardInterrupt)
@@ -51,7 +51,7 @@ def test_session_end_releases_the_lease_like_an_interrupt() -> None:
 
 @pytest.mark.parametrize("signals", [0, 1])
 def test_lease_is_not_released_twice(signals: int) -> None:
-    request, leased = asked(signals), Leased()
+    request, leased = make_request(signals), Leased()
     request.node.stash[LEFT] = True
     _leave_uncalled(request, leased)
     assert leased.left == []
@@ -61,6 +61,6 @@ def test_session_end_does_not_wait_for_steady_state() -> None:
     stack = FakeStack(World())
     leased = lease(stack, "s", lambda: Chaos(stack.timeline))
     leased.__enter__()
-    _leave_uncalled(asked(1), leased)
+    _leave_uncalled(make_request(1), leased)
     assert stack.worn
     assert not [event for event in stack.timeline.events if event.kind == "scenario.end"]

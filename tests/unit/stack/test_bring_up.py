@@ -18,19 +18,19 @@ def test_brokers_that_report_statistics_are_accepted() -> None:
 
 
 def test_broker_without_statistics_is_reported_with_its_image_and_remedies() -> None:
-    with pytest.raises(UserInputError) as told:
+    with pytest.raises(UserInputError) as caught:
         require_statistics(
             {"rmq1": {"disable_stats": False}, "rmq2": {"disable_stats": True}, "rmq3": {"disable_stats": True}},
             "rabbitmq:3.13",
         )
 
-    said = str(told.value)
-    assert said.startswith(
+    message = str(caught.value)
+    assert message.startswith(
         "management API statistics: got disabled on rmq2, rmq3 (image rabbitmq:3.13); expected brokers"
     )
-    assert "use the -management variant" in said
-    assert "{disable_metrics_collector, false}" in said
-    assert "\n" not in said
+    assert "use the -management variant" in message
+    assert "{disable_metrics_collector, false}" in message
+    assert "\n" not in message
 
 
 @pytest.mark.parametrize(
@@ -74,7 +74,7 @@ ENABLED = ("rmq1", "rabbitmqctl", "enable_feature_flag", "--experimental", "khep
 
 
 @pytest.mark.parametrize(
-    ("line", "state", "told"),
+    ("line", "state", "expected"),
     [
         (Line("3.13"), "disabled", []),
         (Line("4.0"), "disabled", []),
@@ -88,14 +88,14 @@ ENABLED = ("rmq1", "rabbitmqctl", "enable_feature_flag", "--experimental", "khep
     ids=str,
 )
 def test_cluster_is_migrated_to_khepri_if_that_is_not_its_default(
-    monkeypatch: pytest.MonkeyPatch, line: Line, state: str, told: list[tuple[str, ...]]
+    monkeypatch: pytest.MonkeyPatch, line: Line, state: str, expected: list[tuple[str, ...]]
 ) -> None:
     FakeClock().hold(monkeypatch, "backends.containers.bring_up")
     brokers: Any = Brokers(line, state)
 
     select_metadata_store(brokers)
 
-    assert brokers.told == told
+    assert brokers.told == expected
     assert set(brokers.states) == {"enabled" if line.store == "khepri" and len(line.stores) > 1 else state}
 
 

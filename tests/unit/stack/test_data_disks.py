@@ -89,9 +89,9 @@ def test_mounting_keeps_other_mounts_and_the_options_of_the_replaced_one():
 def test_data_beside_any_brokers_disk_is_an_obstacle(answer, expected):
     nodes = [Mock(service="rmq1", evaluate=lambda _: "[]"), Mock(service="rmq2", evaluate=lambda _: answer)]
 
-    found = find_stray_data(nodes, Mock(folders={"rmq1": DATA, "rmq2": DATA}))
+    stray_data = find_stray_data(nodes, Mock(folders={"rmq1": DATA, "rmq2": DATA}))
 
-    assert expected in found and bool(found) == bool(expected)
+    assert expected in stray_data and bool(stray_data) == bool(expected)
 
 
 def test_room_grows_with_the_stated_backlog():

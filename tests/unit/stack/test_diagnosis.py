@@ -74,8 +74,8 @@ def explain(world, configure):
             line=Line("4.3"), nodes=world.nodes, balancers=world.balancers,
             engine=SimpleNamespace(logs=logs, clock=world.containers.clock),
         )  # fmt: skip
-        found = diagnose(stack, measures, hosts, clean)
-        return "".join(f"; {finding}" for finding in found.findings), tuple(map(str, found.locations))
+        diagnosis = diagnose(stack, measures, hosts, clean)
+        return "".join(f"; {finding}" for finding in diagnosis.findings), tuple(map(str, diagnosis.locations))
 
     return explain
 
@@ -147,10 +147,10 @@ def test_rules_do_not_point_at_the_healthy_balancer(world, explain):
 
 
 def test_a_wrong_bind_is_found_when_no_host_is_named(world, explain):
-    ports, says = {"lb1": (5672, 15672), "lb2": (5673, 15672)}, world.containers.says
+    ports, original = {"lb1": (5672, 15672), "lb2": (5673, 15672)}, world.containers.says
     tables = {host: "".join(f"LISTEN 0 4096 0.0.0.0:{port} 0.0.0.0:*\n" for port in ports[host]) for host in ports}
     world.containers.says = lambda host, command: (
-        Answer(out=tables[host]) if command[0] == "ss" else says(host, command)
+        Answer(out=tables[host]) if command[0] == "ss" else original(host, command)
     )
 
     evidence, places = explain(change("lb2", "haproxy.cfg", "0.0.0.0:5672", "0.0.0.0:5673"), [])
@@ -290,9 +290,9 @@ def test_slow_failover_points_at_the_slow_balancer(released, acquired, slow):
 
 @pytest.mark.parametrize("program", ["haproxy", "keepalived"])
 def test_bring_up_stops_waiting_for_a_program_that_exited(world, monkeypatch, program):
-    hands = FakeClock(stride=1)
-    hands.hold(monkeypatch, "steady")
-    began, monitor = hands.now(), ExitMonitor(world.nodes, world.balancers, hands.now)
+    fake_clock = FakeClock(stride=1)
+    fake_clock.hold(monkeypatch, "steady")
+    began, monitor = fake_clock.now(), ExitMonitor(world.nodes, world.balancers, fake_clock.now)
     world.holders.clear()
     world.stopped.add(("lb2", program))
     world.containers.lines["lb2"].append("[ALERT]    (8) : cannot bind socket")
@@ -301,7 +301,7 @@ def test_bring_up_stops_waiting_for_a_program_that_exited(world, monkeypatch, pr
         FakeStack(world).steady.wait(within=seconds(60), error=StackNotUp, what="steady state", check=monitor.check)
 
     assert raised.value.hosts == ("lb2",)
-    assert hands.now() - began < 10
+    assert fake_clock.now() - began < 10
 
 
 def test_a_program_that_is_restarted_or_not_yet_started_has_not_exited(world):

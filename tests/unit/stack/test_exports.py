@@ -33,7 +33,7 @@ def configured(folder, *entries, settings=None):
 def test_only_the_users_own_settings_load_definitions_at_boot(tmp_path, settings, at_boot):
     files = configured(tmp_path, queue("q"), settings=settings)
 
-    assert [bool(find_boot_definitions(its)) for its in files.brokers.values()] == [at_boot] * 3
+    assert [bool(find_boot_definitions(broker_files)) for broker_files in files.brokers.values()] == [at_boot] * 3
     assert (files.export is None) == at_boot
     assert [file.origin for file in files.definitions] == [tmp_path / "definitions.json"]
     assert ("single replica" in format_findings(tmp_path, line="4.3")) == at_boot

@@ -19,26 +19,26 @@ from pytest_rmqha.topology import Topology
 
 
 @pytest.fixture
-def held(monkeypatch: pytest.MonkeyPatch) -> dict[str, str]:
+def image_versions(monkeypatch: pytest.MonkeyPatch) -> dict[str, str]:
     """Maps each image on the fake engine to its RABBITMQ_VERSION."""
-    found: dict[str, str] = {}
+    versions: dict[str, str] = {}
 
-    def told(_client: object, image: str) -> str:
-        if image not in found:
+    def expected(_client: object, image: str) -> str:
+        if image not in versions:
             raise ToolFailed(f"no image {image}")
-        return found[image]
+        return versions[image]
 
     monkeypatch.setattr(store, "_engine", lambda _timeout: None)
-    monkeypatch.setattr(store, "_read_declared_version", told)
-    return found
+    monkeypatch.setattr(store, "_read_declared_version", expected)
+    return versions
 
 
 @pytest.fixture
-def three() -> Topology:
+def load_three_nodes() -> Topology:
     return from_compose(yaml.safe_load(shipped.topology_file("3node").read_text()), "3node")
 
 
-def asked(**given: str) -> Settings:
+def make_settings(**given: str) -> Settings:
     options: dict[str, Any] = given
     here = Path("/here")
     return resolve(lambda knob: options.get(knob.name), {}, lambda _: None, here=here, beside_ini=here)
@@ -49,59 +49,70 @@ def asked(**given: str) -> Settings:
     [("3.9.29", "3.9", "mnesia"), ("3.13.7", "3.13", "mnesia"), ("4.1.8", "4.1", "mnesia"), ("4.2.8", "4.2", "khepri")],
 )
 def test_series_is_read_from_the_image(
-    held: dict[str, str], three: Topology, version: str, line: str, store_of_it: str
+    image_versions: dict[str, str], load_three_nodes: Topology, version: str, line: str, store_of_it: str
 ) -> None:
-    held["team/rabbit:1"] = version
+    image_versions["team/rabbit:1"] = version
 
-    settings = resolve_series(asked(image="team/rabbit:1"), three)
+    settings = resolve_series(make_settings(image="team/rabbit:1"), load_three_nodes)
 
     assert (settings.line.name, settings.line.store) == (line, store_of_it)
     assert settings.sources["version"] == "detected from team/rabbit:1"
 
 
-def test_image_without_a_version_uses_the_requested_series(held: dict[str, str], three: Topology) -> None:
-    held["team/rabbit:1"] = ""
+def test_image_without_a_version_uses_the_requested_series(
+    image_versions: dict[str, str], load_three_nodes: Topology
+) -> None:
+    image_versions["team/rabbit:1"] = ""
 
-    assert resolve_series(asked(image="team/rabbit:1"), three).version == "3.10"
-    assert resolve_series(asked(image="team/rabbit:1", version="4.1"), three).version == "4.1"
+    assert resolve_series(make_settings(image="team/rabbit:1"), load_three_nodes).version == "3.10"
+    assert resolve_series(make_settings(image="team/rabbit:1", version="4.1"), load_three_nodes).version == "4.1"
 
 
-def test_formerly_accepted_series_setting_yields_the_images_real_series(held: dict[str, str], three: Topology) -> None:
-    held["rabbitmq:4.2-management"] = "4.2.8"
+def test_formerly_accepted_series_setting_yields_the_images_real_series(
+    image_versions: dict[str, str], load_three_nodes: Topology
+) -> None:
+    image_versions["rabbitmq:4.2-management"] = "4.2.8"
 
-    settings = resolve_series(asked(image="rabbitmq:4.2-management", version="4.0"), three)
+    settings = resolve_series(make_settings(image="rabbitmq:4.2-management", version="4.0"), load_three_nodes)
 
     assert (settings.version, settings.sources["version"]) == ("4.2", "option")
 
 
 @pytest.mark.parametrize("stated", ["3.10", "4.1", "4.3"])
-def test_series_that_contradicts_the_image_is_refused(held: dict[str, str], three: Topology, stated: str) -> None:
-    held["rabbitmq:4.2-management"] = "4.2.8"
+def test_series_that_contradicts_the_image_is_refused(
+    image_versions: dict[str, str], load_three_nodes: Topology, stated: str
+) -> None:
+    image_versions["rabbitmq:4.2-management"] = "4.2.8"
 
     with pytest.raises(
         UserInputError,
         match=rf"RabbitMQ release series: got {stated}, but rabbitmq:4\.2-management contains 4\.2\.8; .*use --rmq-version=4\.2,",
     ):
-        resolve_series(asked(image="rabbitmq:4.2-management", version=stated), three)
+        resolve_series(make_settings(image="rabbitmq:4.2-management", version=stated), load_three_nodes)
 
 
-def test_image_older_than_every_series_is_refused(held: dict[str, str], three: Topology) -> None:
-    held["rabbitmq:3.7"] = "3.7.28"
+def test_image_older_than_every_series_is_refused(image_versions: dict[str, str], load_three_nodes: Topology) -> None:
+    image_versions["rabbitmq:3.7"] = "3.7.28"
 
     with pytest.raises(
         UserInputError,
         match=r"got 3\.7\.28, which is not supported; expected .* 3\.8, 3\.9.*--rmq-image.*'version: 3\.8'",
     ):
-        resolve_series(asked(image="rabbitmq:3.7"), three)
+        resolve_series(make_settings(image="rabbitmq:3.7"), load_three_nodes)
 
 
-def test_store_must_be_supported_by_the_images_series(held: dict[str, str], three: Topology) -> None:
-    held["team/rabbit:1"] = "4.1.8"
+def test_store_must_be_supported_by_the_images_series(
+    image_versions: dict[str, str], load_three_nodes: Topology
+) -> None:
+    image_versions["team/rabbit:1"] = "4.1.8"
 
-    assert str(resolve_series(asked(image="team/rabbit:1", store="khepri"), three).line) == "4.1 (khepri)"
-    held["team/rabbit:1"] = "3.13.7"
+    assert (
+        str(resolve_series(make_settings(image="team/rabbit:1", store="khepri"), load_three_nodes).line)
+        == "4.1 (khepri)"
+    )
+    image_versions["team/rabbit:1"] = "3.13.7"
     with pytest.raises(UserInputError, match=r"--rmq-store: got khepri with RabbitMQ 3\.13; expected mnesia, the only"):
-        resolve_series(asked(image="team/rabbit:1", store="khepri"), three)
+        resolve_series(make_settings(image="team/rabbit:1", store="khepri"), load_three_nodes)
 
 
 @pytest.mark.parametrize(
@@ -113,8 +124,10 @@ def test_store_must_be_supported_by_the_images_series(held: dict[str, str], thre
         ("rabbitmq", ""),
     ],
 )
-def test_official_tag_gives_the_series_of_an_absent_image(held: dict[str, str], image: str, version: str) -> None:
-    assert held == {}
+def test_official_tag_gives_the_series_of_an_absent_image(
+    image_versions: dict[str, str], image: str, version: str
+) -> None:
+    assert image_versions == {}
     assert detect_version(image) == version
 
 

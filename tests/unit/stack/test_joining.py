@@ -27,13 +27,13 @@ def declared(name: str) -> Topology:
 def stack(world: World, name: str, *, alone: bool = True) -> Any:
     """Return a stack of booted brokers, either separate or clustered."""
 
-    def says(service: str, command: tuple[str, ...]) -> Answer:
+    def original(service: str, command: tuple[str, ...]) -> Answer:
         if "cluster_status" not in command:
             return Answer()
         running = [world.cluster.node(service).name] if alone else world.names
         return Answer(out=json.dumps({"running_nodes": running}))
 
-    world.containers.says = says
+    world.containers.says = original
     return SimpleNamespace(topology=declared(name), nodes=world.nodes, links=world.links, cluster=world.cluster)
 
 
@@ -48,12 +48,12 @@ def test_shipped_topologies_declare_their_node_types(name: str, types: list[str]
 def commands(world: World, monkeypatch: pytest.MonkeyPatch) -> list[str]:
     """Return the ``rabbitmqctl`` commands, in order."""
     asked: list[str] = []
-    says = world.containers.says
+    original = world.containers.says
 
     def noted(service: str, command: tuple[str, ...]) -> Answer:
         if "cluster_status" not in command:
             asked.append(f"{service}: {' '.join(command[1:])}")
-        return says(service, command)
+        return original(service, command)
 
     monkeypatch.setattr(world.containers, "says", noted)
     return asked
@@ -77,7 +77,7 @@ def test_second_disc_node_joins_as_a_disc_node(monkeypatch: pytest.MonkeyPatch) 
     asked = commands(world, monkeypatch)
 
     assert join_manually(made)
-    assert [said for said in asked if "join" in said] == [
+    assert [command for command in asked if "join" in command] == [
         "rmq2: join_cluster rabbit@host1",
         "rmq3: join_cluster --ram rabbit@host1",
     ]
@@ -88,15 +88,15 @@ def test_disc_only_and_already_formed_clusters_are_not_joined(name: str, alone: 
     world = World()
 
     assert not join_manually(stack(world, name, alone=alone))
-    assert not any("join" in said for said in world.containers.done)
+    assert not any("join" in command for command in world.containers.done)
 
 
 def test_a_broker_that_cannot_join_keeps_the_stack_from_coming_up() -> None:
     world = World()
     made = stack(world, "3node-ram")
-    says = world.containers.says
+    original = world.containers.says
     world.containers.says = lambda service, command: (
-        Answer(70, err="inconsistent_cluster") if "join_cluster" in command else says(service, command)
+        Answer(70, err="inconsistent_cluster") if "join_cluster" in command else original(service, command)
     )
 
     with pytest.raises(

@@ -36,8 +36,8 @@ def test_kept_stack_shows_its_endpoints_shells_and_removal_command() -> None:
         tested=SimpleNamespace(configuration=configuration),
     )
 
-    told = format_access_instructions(cast(Any, stack))
-    assert told == [
+    instructions = format_access_instructions(cast(Any, stack))
+    assert instructions == [
         "AMQP 192.0.2.100:5672, user rmqha-admin, management http://192.0.2.1:15672, http://192.0.2.2:15672",
         "  its password: docker exec rmqha-r7-rmq1-1 cat /run/rmqha/admin",
         "HAProxy on lb1: http://192.0.2.11:18888/rmqha, user and password: docker exec rmqha-r7-lb1-1 cat /etc/default/haproxy",
@@ -50,16 +50,16 @@ def test_kept_stack_shows_its_endpoints_shells_and_removal_command() -> None:
 
     stack.worn = True
     assert format_access_instructions(cast(Any, stack)) == [
-        *told[:-2],
+        *instructions[:-2],
         "it cannot be reused: a scenario left it unhealthy",
-        told[-1],
+        instructions[-1],
     ]
 
     stack.worn, stack.composition.hosts.has_uplink = False, lambda: False
     stack.configuration.deployment = SimpleNamespace(folder="our files")
     assert format_access_instructions(cast(Any, stack))[-3:-1] == [
         "this machine has no route to these addresses: connect from a shell",
-        f"{told[-2]} --rmq-deployment='our files'",
+        f"{instructions[-2]} --rmq-deployment='our files'",
     ]
 
 

@@ -16,22 +16,22 @@ def elected(second: str, queue: str, node: str, term: int, vhost: str = VHOST) -
 def promoted(
     second: str, queue: str, node: str, words: str = "Promoting mirror <{}.1795693593.1131.0> to leader"
 ) -> str:
-    said = words.format(node)
-    return AT.format(second, second) + f"Mirrored queue '{queue}' in vhost '{VHOST}': {said}"
+    message = words.format(node)
+    return AT.format(second, second) + f"Mirrored queue '{queue}' in vhost '{VHOST}': {message}"
 
 
-def told(*lines: str) -> list[LeaderChange]:
+def read_changes(*lines: str) -> list[LeaderChange]:
     return deduplicate_changes(leader_changes("\n".join(lines)), VHOST)
 
 
 def test_quorum_leader_is_recorded_once_per_term() -> None:
-    found = told(
+    changes = read_changes(
         elected("46.100", "q", "rabbit@rmq2", 1),
         elected("46.200", "q", "rabbit@rmq2", 1),
         elected("55.739", "q", "rabbit@rmq3", 2),
         elected("56.000", "q", "rabbit@rmq3", 3),
     )
-    assert [(c.node, c.term, c.at.second, c.at.microsecond) for c in found] == [
+    assert [(c.node, c.term, c.at.second, c.at.microsecond) for c in changes] == [
         ("rabbit@rmq2", 1, 46, 100000),
         ("rabbit@rmq3", 2, 55, 739000),
         ("rabbit@rmq3", 3, 56, 0),
@@ -39,21 +39,21 @@ def test_quorum_leader_is_recorded_once_per_term() -> None:
 
 
 def test_old_term_from_a_returning_broker_does_not_change_the_leader() -> None:
-    found = told(elected("55.739", "q", "rabbit@rmq3", 2), elected("56.000", "q", "rabbit@rmq2", 1))
-    assert [c.node for c in found] == ["rabbit@rmq3"]
+    changes = read_changes(elected("55.739", "q", "rabbit@rmq3", 2), elected("56.000", "q", "rabbit@rmq2", 1))
+    assert [c.node for c in changes] == ["rabbit@rmq3"]
 
 
 def test_lines_of_several_brokers_come_in_the_order_of_their_time() -> None:
-    found = told(elected("57.000", "q", "rabbit@rmq1", 3), elected("55.739", "q", "rabbit@rmq3", 2))
-    assert [c.node for c in found] == ["rabbit@rmq3", "rabbit@rmq1"]
+    changes = read_changes(elected("57.000", "q", "rabbit@rmq1", 3), elected("55.739", "q", "rabbit@rmq3", 2))
+    assert [c.node for c in changes] == ["rabbit@rmq3", "rabbit@rmq1"]
 
 
 def test_promoted_mirror_is_identified_by_its_process() -> None:
-    assert [(c.queue, c.node, c.term) for c in told(promoted("55.734", "ha.load", "rabbit@rmq-3.example.org"))] == [
-        ("ha.load", "rabbit@rmq-3.example.org", None)
-    ]
+    assert [
+        (c.queue, c.node, c.term) for c in read_changes(promoted("55.734", "ha.load", "rabbit@rmq-3.example.org"))
+    ] == [("ha.load", "rabbit@rmq-3.example.org", None)]
     older = promoted("55.734", "ha.load", "rabbit@rmq3", "Promoting slave <{}.2.1131.0> to master")
-    assert [c.node for c in told(older)] == ["rabbit@rmq3"]
+    assert [c.node for c in read_changes(older)] == ["rabbit@rmq3"]
 
 
 def test_other_vhosts_and_unrelated_lines_are_ignored() -> None:
@@ -62,6 +62,8 @@ def test_other_vhosts_and_unrelated_lines_are_ignored() -> None:
         AT.format("46.100", "46.100") + f"queue 'q' in vhost '{VHOST}': granting vote for {{'x',rabbit@rmq1}} in term 2"
     )
     assert (
-        told(other, vote, "", "no time: queue 'q' in vhost 'v': detected a new leader {'x',rabbit@rmq1} in term 2")
+        read_changes(
+            other, vote, "", "no time: queue 'q' in vhost 'v': detected a new leader {'x',rabbit@rmq1} in term 2"
+        )
         == []
     )

@@ -29,8 +29,10 @@ class Brokers:
     """Fake brokers. ``open`` holds the reachable ports of each."""
 
     def __init__(self, patch: pytest.MonkeyPatch, **ports: set[int]) -> None:
-        hands = FakeClock()
-        patch.setattr(listening, "await_match", functools.partial(await_match, clock=hands.now, sleep=hands.sleep))
+        fake_clock = FakeClock()
+        patch.setattr(
+            listening, "await_match", functools.partial(await_match, clock=fake_clock.now, sleep=fake_clock.sleep)
+        )
         patch.setattr(listening, "_is_open", lambda host, port: port in ports[host])
         self.nodes = [Named(name) for name in ports]
         self.services, self.line = DEFAULT_SERVICES, Line("3.10")
@@ -59,9 +61,9 @@ class Named:
 
 def test_single_unreachable_broker_is_reported_with_its_line(monkeypatch: pytest.MonkeyPatch) -> None:
     stack: Any = Brokers(monkeypatch, a={5672, 15672}, b={15672}, c={5672, 15672})
-    with pytest.raises(StackNotUp) as told:
+    with pytest.raises(StackNotUp) as caught:
         listening.await_listeners(stack)
-    assert str(told.value).startswith(
+    assert str(caught.value).startswith(
         "broker b is running but unreachable on 5672; see b/rabbitmq.conf:2: listeners.tcp"
     )
 
@@ -80,11 +82,11 @@ def test_a_port_where_the_others_listen_too_is_not_to_blame(
     text = f"management.tcp.port = 15672\nlisteners.tcp.default = {port}\n".encode()
     stack.config_files["b"] = [replace(stack.config_files["b"][0], content=text)]
 
-    with pytest.raises(StackNotUp) as told:
+    with pytest.raises(StackNotUp) as caught:
         listening.await_listeners(stack)
-    assert str(told.value).partition("unreachable on 5672")[2].startswith(named)
-    assert "management" not in str(told.value)
-    assert ("; see" in str(told.value)) == bool(named)
+    assert str(caught.value).partition("unreachable on 5672")[2].startswith(named)
+    assert "management" not in str(caught.value)
+    assert ("; see" in str(caught.value)) == bool(named)
 
 
 def test_the_classic_file_is_named_too(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -126,9 +128,9 @@ def test_failed_start_points_at_the_cluster_formation_settings(monkeypatch: pyte
     stack: Any = Brokers(monkeypatch, a={5672, 15672}, b=set(), c=set())
     stack.engine.exec = lambda *_: SimpleNamespace(code=69)  # check_running, of a broker that still boots
 
-    with pytest.raises(StackNotUp, match="every broker to listen on 5672 and 15672") as told:
+    with pytest.raises(StackNotUp, match="every broker to listen on 5672 and 15672") as caught:
         listening.await_listeners(stack)
-    assert told.value.measures == (Measure.FORMED,)
+    assert caught.value.measures == (Measure.FORMED,)
 
 
 def boot(error: str) -> str:
@@ -136,7 +138,7 @@ def boot(error: str) -> str:
 
 
 @pytest.mark.parametrize(
-    ("log", "said"),
+    ("log", "message"),
     [
         (boot("no_policy") * 2, "b failed to boot twice with the same error: {error,no_policy}"),
         (boot("no_policy"), "last seen: b is not listening on 5672 and 15672"),
@@ -146,14 +148,14 @@ def boot(error: str) -> str:
     ],
     ids=["twice", "once", "two errors", "a known race", "three errors"],
 )
-def test_repeated_boot_failure_ends_the_wait(monkeypatch, log, said):
+def test_repeated_boot_failure_ends_the_wait(monkeypatch, log, message):
     stack: Any = Brokers(monkeypatch, a={5672, 15672}, b=set())
     stack.engine.exec, stack.engine.logs = lambda *_: SimpleNamespace(code=69), lambda _: log
 
-    with pytest.raises(StackNotUp) as told:
+    with pytest.raises(StackNotUp) as caught:
         listening.await_listeners(stack)
-    assert said in str(told.value)
-    assert told.value.hosts == ("b",)
+    assert message in str(caught.value)
+    assert caught.value.hosts == ("b",)
 
 
 @pytest.mark.parametrize(
@@ -172,13 +174,13 @@ def test_broker_made_unreachable_by_a_variable_fails_with_its_line(
     stack.config_files["b"] = MemberFiles([conf], environment=environment)
     stack.services = find_services(stack.config_files, {}, None)
 
-    with pytest.raises(StackNotUp) as told:
+    with pytest.raises(StackNotUp) as caught:
         listening.await_listeners(stack)
 
     reason = (
         "the other brokers listen on a different port" if "PORT" in named else "the broker does not listen on its own"
     )
-    assert str(told.value).startswith(f"broker b is running but unreachable on 5672; see {named} ({reason}")
+    assert str(caught.value).startswith(f"broker b is running but unreachable on 5672; see {named} ({reason}")
 
 
 @pytest.mark.parametrize("state", ["running", ServiceState.STOPPED])

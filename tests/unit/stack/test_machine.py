@@ -42,10 +42,10 @@ def test_each_cause_is_reported_once() -> None:
 
 
 def test_low_resources_are_tolerated_and_unknown_results_are_rechecked() -> None:
-    said: list[str] = []
+    messages: list[str] = []
     unknown = check("later", None)
-    assert machine.check_requirements([check("disk", False, stops=False), unknown], said.append) == [unknown]
-    assert said == ["disk: disk as it is. Continuing anyway. If it fails: mend disk"]
+    assert machine.check_requirements([check("disk", False, stops=False), unknown], messages.append) == [unknown]
+    assert messages == ["disk: disk as it is. Continuing anyway. If it fails: mend disk"]
 
 
 @pytest.mark.parametrize(("override", "error"), [(None, ToolFailed), ("mine:1", UserInputError)])

@@ -68,7 +68,7 @@ class Docker:
         return self.made[-1]
 
 
-def looked_at(engine: Docker, **of_balancer: Any) -> tuple[Container, list[str]]:
+def check_balancer(engine: Docker, **of_balancer: Any) -> tuple[Container, list[str]]:
     """Run the check. Return the balancer's container and the findings about certificates."""
     topology = Topology(
         "t",
@@ -85,7 +85,7 @@ def looked_at(engine: Docker, **of_balancer: Any) -> tuple[Container, list[str]]
 
 
 def test_a_check_has_the_members_variables_mounts_host_name_and_the_names_of_the_others() -> None:
-    container, _ = looked_at(
+    container, _ = check_balancer(
         Docker(), environment=(("PORT", "5670"), ("ADDRESS", "x")), mounts=(("/srv/a", "/a"),), hosts=HOSTS
     )
 
@@ -101,13 +101,16 @@ def test_a_check_has_the_members_variables_mounts_host_name_and_the_names_of_the
 
 
 def test_missing_certificate_is_generated_and_reported_with_its_line() -> None:
-    container, said = looked_at(Docker())
-    assert (container.put[-1], said) == ("/etc/haproxy/tls/mq.pem", ["/mine/haproxy.cfg:2"])
+    container, certificate_findings = check_balancer(Docker())
+    assert (container.put[-1], certificate_findings) == ("/etc/haproxy/tls/mq.pem", ["/mine/haproxy.cfg:2"])
 
 
 def test_a_certificate_of_the_image_or_of_a_mount_is_left_alone() -> None:
-    for container, said in (looked_at(Docker("/etc/haproxy/tls/mq.pem")), looked_at(Docker(), mounts=MOUNTS)):
-        assert (said, "/etc/haproxy/tls/mq.pem" in container.put) == ([], False)
+    for container, certificate_findings in (
+        check_balancer(Docker("/etc/haproxy/tls/mq.pem")),
+        check_balancer(Docker(), mounts=MOUNTS),
+    ):
+        assert (certificate_findings, "/etc/haproxy/tls/mq.pem" in container.put) == ([], False)
 
 
 def test_run_installs_the_same_certificates_as_the_check() -> None:
@@ -152,7 +155,7 @@ def test_host_paths_that_a_member_reads_are_known() -> None:
 
 
 @pytest.fixture(autouse=True)
-def nothing_else_is_said(monkeypatch: pytest.MonkeyPatch) -> None:
+def suppress_other_findings(monkeypatch: pytest.MonkeyPatch) -> None:
     """Suppress the findings that the empty output of the fake containers would cause."""
     monkeypatch.setattr("pytest_rmqha.backends.containers.preflight.check_stack", lambda *_: [])
 

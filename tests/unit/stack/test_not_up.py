@@ -51,8 +51,10 @@ UNHEALTHY = [
 SOUND = [change for change in (*HARMLESS, *PUBLIC_STACKS) if isinstance(change, Harmless)]
 
 
-def judged(error: StackNotUp, found: list[Finding], suspects: Sequence[Location] = ()) -> InvariantNotUpheld:
-    return blame_configuration(error, found, Diagnosis(tuple(suspects)))
+def make_failure(
+    error: StackNotUp, lint_findings: list[Finding], suspects: Sequence[Location] = ()
+) -> InvariantNotUpheld:
+    return blame_configuration(error, lint_findings, Diagnosis(tuple(suspects)))
 
 
 def findings(*members: str) -> list[Finding]:
@@ -60,7 +62,7 @@ def findings(*members: str) -> list[Finding]:
 
 
 def test_first_line_has_the_observation_and_the_suspect_lines() -> None:
-    first, _, rest = str(judged(StackNotUp(SEEN), findings("lb1", "lb2", "lb3"))).partition("\n")
+    first, _, rest = str(make_failure(StackNotUp(SEEN), findings("lb1", "lb2", "lb3"))).partition("\n")
 
     assert "2 holders" in first and "lb2/keepalived.conf:22: virtual_router_id differs" in first and "lb3" not in first
     assert rest == "more"
@@ -69,11 +71,11 @@ def test_first_line_has_the_observation_and_the_suspect_lines() -> None:
 def test_missing_setting_has_no_line_number() -> None:
     finding = Finding("/tmp/x/config/lb1/keepalived.conf", 0, WARNING, "unicast_peer names nobody")
 
-    assert "; see lb1/keepalived.conf: unicast_peer names nobody\n" in str(judged(StackNotUp(SEEN), [finding]))
+    assert "; see lb1/keepalived.conf: unicast_peer names nobody\n" in str(make_failure(StackNotUp(SEEN), [finding]))
 
 
 def test_no_location_is_shown_without_findings() -> None:
-    assert "; see" not in str(judged(StackNotUp(SEEN), []))
+    assert "; see" not in str(make_failure(StackNotUp(SEEN), []))
 
 
 def test_suspects_follow_the_findings_without_duplicates() -> None:
@@ -82,7 +84,7 @@ def test_suspects_follow_the_findings_without_duplicates() -> None:
         Location("lb1/keepalived.conf", 2, "auth_pass ***", "…"),
     ]
 
-    first = str(judged(StackNotUp(SEEN), findings("lb1"), suspects)).partition("\n")[0]
+    first = str(make_failure(StackNotUp(SEEN), findings("lb1"), suspects)).partition("\n")[0]
 
     assert first.endswith(
         "; see lb1/keepalived.conf:22: virtual_router_id differs, lb1/keepalived.conf:2: auth_pass *** (…)"
@@ -94,7 +96,7 @@ def test_a_line_that_the_bring_up_named_itself_is_not_cut_off() -> None:
     error = StackNotUp(f"broker b runs, {'and runs, ' * 20}and nobody reaches it on 5672")
     error.locations = (line,)
 
-    failure = judged(error, [])
+    failure = make_failure(error, [])
 
     assert failure.locations == (line,) and "; see" not in failure.args[0]
     assert str(failure).endswith(f"on 5672; see {line}")
@@ -140,7 +142,7 @@ def alone(world: World) -> None:
     world.apis[0].seen["rabbit@host2"]["running"] = False
 
 
-def seen_in(amiss: Callable[[World], None], patch: pytest.MonkeyPatch) -> StackNotUp:
+def catch_steady_error(amiss: Callable[[World], None], patch: pytest.MonkeyPatch) -> StackNotUp:
     """Return the error of the wait for steady state on a stack with this problem."""
     world = World()
     amiss(world)
@@ -184,9 +186,9 @@ def seen_in(amiss: Callable[[World], None], patch: pytest.MonkeyPatch) -> StackN
 def test_a_problem_leads_to_the_line_of_the_mistake(
     mutant: str, amiss: Callable[[World], None], line: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    error = seen_in(amiss, monkeypatch)
+    error = catch_steady_error(amiss, monkeypatch)
 
-    failure = judged(error, [], locate_suspects(BY_ID[mutant].write(tmp_path / "config"), error.measures))
+    failure = make_failure(error, [], locate_suspects(BY_ID[mutant].write(tmp_path / "config"), error.measures))
 
     assert line in str(failure).partition("\n")[0]
     assert classify_first_suspect(BY_ID[mutant], failure.locations) == THE_LINE
@@ -307,19 +309,19 @@ def test_each_symptom_has_rules() -> None:
 
 
 def test_error_lists_each_failed_symptom_once() -> None:
-    seen = [Problem("a", Measure.DISK), Problem("b"), Problem("c", Measure.DISK), Problem("d", Measure.UP)]
+    problems = [Problem("a", Measure.DISK), Problem("b"), Problem("c", Measure.DISK), Problem("d", Measure.UP)]
 
-    with pytest.raises(InvariantNotUpheld) as raised, blaming(problem.measure for problem in seen):
+    with pytest.raises(InvariantNotUpheld) as raised, blaming(problem.measure for problem in problems):
         raise InvariantNotUpheld("not whole")
     assert raised.value.measures == (Measure.DISK, Measure.UP)
-    assert re.fullmatch(r"rmq1: a", seen[0].of("rmq1")) and seen[0].of("rmq1").measure == Measure.DISK
+    assert re.fullmatch(r"rmq1: a", problems[0].of("rmq1")) and problems[0].of("rmq1").measure == Measure.DISK
 
 
 def test_unrelated_finding_comes_after_the_suspects() -> None:
-    said = str(
-        judged(
+    message = str(
+        make_failure(
             StackNotUp(SEEN), findings("lb1"), [Location("config/rabbitmq.conf", 9, "disk_free_limit.absolute = 9TB")]
         )
     )
 
-    assert "; see config/rabbitmq.conf:9: disk_free_limit.absolute = 9TB, lb1/keepalived.conf:22: " in said
+    assert "; see config/rabbitmq.conf:9: disk_free_limit.absolute = 9TB, lb1/keepalived.conf:22: " in message

@@ -29,12 +29,12 @@ def file(name: str, text: str, folder: Path = MINE, target: str = "", mode: int 
     return ConfigFile(name, folder / name, target or PLACES[name], text.encode(), mode)
 
 
-def shown(findings: list[Finding]) -> list[tuple[str, int, str]]:
+def summarise_findings(findings: list[Finding]) -> list[tuple[str, int, str]]:
     return [(Path(f.file).name, f.line, f.severity) for f in findings]
 
 
 def test_output_of_haproxy_2_6_is_parsed() -> None:
-    said = """\
+    output = """\
 [NOTICE]   (9788) : haproxy version is 2.6.12-1+deb12u4
 [WARNING]  (9788) : config : missing timeouts for frontend 'x'.
 [ALERT]    (9788) : config : parsing [/etc/haproxy/haproxy.cfg:3] : please use the 'bind' keyword for listening addresses.
@@ -42,23 +42,23 @@ def test_output_of_haproxy_2_6_is_parsed() -> None:
 [ALERT]    (9788) : config : Error(s) found in configuration file : /etc/haproxy/haproxy.cfg
 [ALERT]    (9788) : config : Fatal errors found in configuration.
 """
-    found = parse_haproxy_output(1, said)
-    assert shown(found) == [
+    findings = parse_haproxy_output(1, output)
+    assert summarise_findings(findings) == [
         ("haproxy.cfg", 0, WARNING),
         ("haproxy.cfg", 3, ERROR),
         ("haproxy.cfg", 37, ERROR),
     ]
-    assert found[1].text == "please use the 'bind' keyword for listening addresses."
-    assert found[2].text == "'server a/b' : could not resolve address 'nowhere'."
+    assert findings[1].text == "please use the 'bind' keyword for listening addresses."
+    assert findings[2].text == "'server a/b' : could not resolve address 'nowhere'."
 
 
 def test_output_of_haproxy_2_2_and_a_silent_failure_are_parsed() -> None:
-    said = (
+    output = (
         "[ALERT] 270/103500 (8) : parsing [/etc/haproxy/haproxy.cfg:12] : unknown keyword 'x' in 'defaults' section\n"
     )
-    assert shown(parse_haproxy_output(1, said)) == [("haproxy.cfg", 12, ERROR)]
+    assert summarise_findings(parse_haproxy_output(1, output)) == [("haproxy.cfg", 12, ERROR)]
     assert parse_haproxy_output(0, "Configuration file is valid\n") == []
-    assert shown(
+    assert summarise_findings(
         parse_haproxy_output(2, "Configuration file has no error but will not start (no listener) => exit(2).\n")
     ) == [("haproxy.cfg", 0, ERROR)]
 
@@ -83,23 +83,25 @@ KEEPALIVED = "(/etc/keepalived/keepalived.conf: Line 8) Truncating auth_pass to 
     ],
 )
 def test_meaning_of_a_keepalived_exit_code_depends_on_the_version(version: str, code: int, severity: str) -> None:
-    assert shown(parse_keepalived_output(code, KEEPALIVED, version)) == [("keepalived.conf", 8, severity)]
-    assert shown(parse_keepalived_output(code, "", version)) == [("keepalived.conf", 0, severity)]
+    assert summarise_findings(parse_keepalived_output(code, KEEPALIVED, version)) == [("keepalived.conf", 8, severity)]
+    assert summarise_findings(parse_keepalived_output(code, "", version)) == [("keepalived.conf", 0, severity)]
 
 
 def test_missing_interface_is_an_error_whatever_keepalived_returns() -> None:
-    said = (
+    output = (
         "(Line 22) WARNING - interface em1 for vrrp_instance a doesn't exist\n"
         "Non-existent interface specified in configuration\n"
     )
-    found = parse_keepalived_output(5, said, "Keepalived v2.2.7")
-    assert shown(found) == [("keepalived.conf", 22, WARNING), ("keepalived.conf", 0, ERROR)]
-    assert found[0].text.startswith("interface em1")
+    findings = parse_keepalived_output(5, output, "Keepalived v2.2.7")
+    assert summarise_findings(findings) == [("keepalived.conf", 22, WARNING), ("keepalived.conf", 0, ERROR)]
+    assert findings[0].text.startswith("interface em1")
 
 
 def test_keepalived_messages_count_even_with_exit_code_0() -> None:
     assert parse_keepalived_output(0, "", "Keepalived v2.2.7") == []
-    assert shown(parse_keepalived_output(0, KEEPALIVED, "Keepalived v2.1.5")) == [("keepalived.conf", 8, WARNING)]
+    assert summarise_findings(parse_keepalived_output(0, KEEPALIVED, "Keepalived v2.1.5")) == [
+        ("keepalived.conf", 8, WARNING)
+    ]
 
 
 def test_key_rejected_by_the_broker_is_traced_to_its_line() -> None:
@@ -118,10 +120,10 @@ def test_key_rejected_by_the_broker_is_traced_to_its_line() -> None:
 def test_missing_path_and_unexecutable_script_are_reported() -> None:
     conf = file("keepalived.conf", 'script "/usr/local/bin/a.sh"\nnotify "/usr/local/bin/b.sh"\ninclude /etc/x.inc\n')
     states = {"/usr/local/bin/a.sh": "plain", "/usr/local/bin/b.sh": "absent", "/etc/x.inc": "plain"}
-    found = check_paths([conf], states)
-    assert shown(found) == [("keepalived.conf", 1, WARNING), ("keepalived.conf", 2, WARNING)]
-    assert "not executable" in found[0].text
-    assert "neither the folder nor the image" in found[1].text
+    findings = check_paths([conf], states)
+    assert summarise_findings(findings) == [("keepalived.conf", 1, WARNING), ("keepalived.conf", 2, WARNING)]
+    assert "not executable" in findings[0].text
+    assert "neither the folder nor the image" in findings[1].text
 
 
 def test_only_the_script_is_needed_and_not_the_files_among_its_arguments() -> None:
@@ -170,10 +172,10 @@ def vrrp(**others: str) -> ConfigFile:
 )
 def test_mismatches_between_balancers_are_reported(one: dict[str, str], other: dict[str, str], message: str) -> None:
     both = {"lb1": [vrrp(**one)], "lb2": [vrrp(**{"peer": "198.18.40.43", **other})]}
-    found = check_members({}, both, ADDRESSES, "3.10")
-    assert len(found) == 1
-    assert message in found[0].text
-    assert (found[0].severity, GOOD["secret"] in found[0].text) == (WARNING, False)
+    findings = check_members({}, both, ADDRESSES, "3.10")
+    assert len(findings) == 1
+    assert message in findings[0].text
+    assert (findings[0].severity, GOOD["secret"] in findings[0].text) == (WARNING, False)
 
 
 def test_only_eight_characters_of_vrrp_passwords_are_compared() -> None:
@@ -187,12 +189,14 @@ def test_included_files_are_checked() -> None:
         included = file("p.inc", f"auth_pass {secret}\n", target="/etc/keepalived/p.inc")
         return [file("keepalived.conf", text), included]
 
-    found = check_members({}, {"lb1": side("x", "198.18.40.44"), "lb2": side("y", "198.18.40.43")}, ADDRESSES, "3.10")
-    assert ["the passwords differ (auth_pass; instances" in str(f) for f in found] == [True]
+    findings = check_members(
+        {}, {"lb1": side("x", "198.18.40.44"), "lb2": side("y", "198.18.40.43")}, ADDRESSES, "3.10"
+    )
+    assert ["the passwords differ (auth_pass; instances" in str(f) for f in findings] == [True]
 
 
 @pytest.mark.parametrize(
-    ("heartbeat", "haproxy", "found"),
+    ("heartbeat", "haproxy", "findings"),
     [
         ("20", "defaults\n timeout client 3m\n timeout server 3m\n", []),
         ("60", "defaults\n timeout client 1m\n timeout server 3h\n", [("haproxy.cfg", 2, WARNING)]),
@@ -202,9 +206,12 @@ def test_included_files_are_checked() -> None:
         ("²", "defaults\n timeout client 1s\n", []),
     ],
 )
-def test_heartbeat_is_checked_against_the_timeouts(heartbeat: str, haproxy: str, found: list[Any]) -> None:
+def test_heartbeat_is_checked_against_the_timeouts(heartbeat: str, haproxy: str, findings: list[Any]) -> None:
     brokers = {"rmq1": [file("rabbitmq.conf", f"heartbeat = {heartbeat}\n")]}
-    assert shown(check_members(brokers, {"lb1": [file("haproxy.cfg", haproxy)]}, ADDRESSES, "3.10")) == found
+    assert (
+        summarise_findings(check_members(brokers, {"lb1": [file("haproxy.cfg", haproxy)]}, ADDRESSES, "3.10"))
+        == findings
+    )
 
 
 LOADS = "load_definitions = /etc/rabbitmq/definitions.json\n"
@@ -239,9 +246,9 @@ def policy(pattern: str, vhost: str, **definition: object) -> dict[str, Any]:
     ],
 )
 def test_definitions_that_cannot_be_imported_are_reported(text: str, line: int, severity: str, words: str) -> None:
-    (found,) = definitions(text)
-    assert (found.line, found.severity) == (line, severity)
-    assert words in found.text
+    (finding,) = definitions(text)
+    assert (finding.line, finding.severity) == (line, severity)
+    assert words in finding.text
 
 
 def test_definitions_imported_after_boot_are_checked_in_advance(tmp_path: Path) -> None:
@@ -251,19 +258,19 @@ def test_definitions_imported_after_boot_are_checked_in_advance(tmp_path: Path) 
     assert read_topology_to_import([tmp_path], None, []) is None
     file.unlink()
 
-    def said(content: bytes) -> list[Finding]:
+    def output(content: bytes) -> list[Finding]:
         file.write_bytes(content)
         imported = read_topology_to_import([tmp_path], None, [])
         assert imported is not None
         return check_importable(imported)
 
-    (broken,) = said(b'{"queues": [\n {"name": "a",,}]}')
+    (broken,) = output(b'{"queues": [\n {"name": "a",,}]}')
     assert (broken.file, broken.line, broken.severity) == (str(file), 2, ERROR)
     assert "invalid JSON" in broken.text
-    (marked,) = said(json.dumps({"queues": []}).encode("utf-16"))
+    (marked,) = output(json.dumps({"queues": []}).encode("utf-16"))
     assert (marked.line, marked.severity) == (1, ERROR)
     assert "encoded in UTF-16" in marked.text
-    assert said(b'{"queues": []}') == []
+    assert output(b'{"queues": []}') == []
 
 
 SCRIPTS = {
@@ -275,12 +282,12 @@ SCRIPTS = {
 
 
 def test_shell_errors_in_scripts_are_reported() -> None:
-    said = (
+    output = (
         '/etc/keepalived/dash.sh: 4: Syntax error: end of file unexpected (expecting "then")\n'
         "/etc/keepalived/bash.sh: line 3: syntax error near unexpected token `fi'\n"
         "/etc/keepalived/bash.sh: line 3: ` fi'\n"
     )
-    assert sorted((f.file, f.line, f.text) for f in parse_shell_output(said)) == [
+    assert sorted((f.file, f.line, f.text) for f in parse_shell_output(output)) == [
         ("/etc/keepalived/bash.sh", 3, "syntax error near unexpected token `fi'"),
         ("/etc/keepalived/dash.sh", 4, 'Syntax error: end of file unexpected (expecting "then")'),
     ]
@@ -290,7 +297,7 @@ def test_shell_errors_in_scripts_are_reported() -> None:
 
 
 @pytest.mark.parametrize(
-    ("most", "lines_", "found"),
+    ("most", "lines_", "findings"),
     [
         ("20000", "global\n  maxconn 20000\n", [("haproxy.cfg", 2, ERROR)]),
         ("20000", "global\n  maxconn 8000\nfrontend a\n  maxconn 90000\n", []),
@@ -298,10 +305,10 @@ def test_shell_errors_in_scripts_are_reported() -> None:
         ("1024", "global\n  log x\n\n# maxconn\ndefaults\n  maxconn 90000\n", []),
     ],
 )
-def test_connection_limit_above_the_open_file_limit_is_reported(most: str, lines_: str, found: list[Any]) -> None:
-    seen = check_file_limit(most, [file("haproxy.cfg", lines_)])
-    assert shown(seen) == found
-    assert not seen or "needs about 40100 open files, but the container allows 20000" in seen[0].text
+def test_connection_limit_above_the_open_file_limit_is_reported(most: str, lines_: str, findings: list[Any]) -> None:
+    actual = check_file_limit(most, [file("haproxy.cfg", lines_)])
+    assert summarise_findings(actual) == findings
+    assert not actual or "needs about 40100 open files, but the container allows 20000" in actual[0].text
 
 
 def test_a_script_from_another_system_has_no_interpreter() -> None:
@@ -338,9 +345,9 @@ def test_policy_that_matches_no_queue_is_reported() -> None:
         "queues": [queue("ha.x", "app")],
         "policies": [policy("^ha", "/"), policy("^z", "app")],
     }
-    found = definitions(json.dumps(body))
-    assert [("it would match in vhost app" in f.text) for f in found] == [True, False]
-    assert "matches no queue defined in vhost app" in found[1].text
+    findings = definitions(json.dumps(body))
+    assert [("it would match in vhost app" in f.text) for f in findings] == [True, False]
+    assert "matches no queue defined in vhost app" in findings[1].text
 
 
 def test_a_policy_may_wait_for_the_first_queue_of_its_vhost() -> None:
@@ -375,13 +382,13 @@ def test_errors_end_the_session_with_everything_that_was_found() -> None:
     [("no strict-limits", WARNING), ("# no strict-limits", ERROR), ("no strict-limits\n strict-limits", ERROR)],
 )
 def test_without_strict_limits_haproxy_starts_with_too_few_files(stated, severity):
-    (found,) = check_file_limit("20000", [file("haproxy.cfg", f"global\n maxconn 20000\n {stated}\n")])
+    (finding,) = check_file_limit("20000", [file("haproxy.cfg", f"global\n maxconn 20000\n {stated}\n")])
 
-    assert (found.line, found.severity) == (2, severity)
+    assert (finding.line, finding.severity) == (2, severity)
 
 
 def test_a_refused_translation_is_traced_to_the_key_that_it_translates():
     text = "Translation for 'rabbit.classic_queue_default_version' found invalid configuration: no longer supported"
     conf = file("rabbitmq.conf", "heartbeat = 20\nclassic_queue.default_version = 1\n")
 
-    assert [found.line for found in parse_broker_output([(ERROR, conf.target, "0", text)], [conf])] == [2]
+    assert [finding.line for finding in parse_broker_output([(ERROR, conf.target, "0", text)], [conf])] == [2]

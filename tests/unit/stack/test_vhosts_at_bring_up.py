@@ -29,13 +29,13 @@ class Api:
 
 @pytest.mark.parametrize("obeys", [True, False])
 def test_a_vhost_that_did_not_start_is_started(monkeypatch: pytest.MonkeyPatch, obeys: bool) -> None:
-    hands, api = FakeClock(), Api(obeys)
-    hands.hold(monkeypatch, "backends.containers.bring_up")
+    fake_clock, api = FakeClock(), Api(obeys)
+    fake_clock.hold(monkeypatch, "backends.containers.bring_up")
     stack: Any = SimpleNamespace(nodes=[SimpleNamespace(api=api)], timeline=Timeline())
 
     if obeys:
         bring_up._await_vhosts(stack, frozenset({"rabbit@one", "rabbit@two"}))
-        assert hands.at < 112
+        assert fake_clock.at < 112
     else:
         with pytest.raises(StackNotUp, match="every vhost to start on every broker"):
             bring_up._await_vhosts(stack, frozenset({"rabbit@one", "rabbit@two"}))

@@ -16,7 +16,7 @@ from tests.support.waits import WAIT_TIMEOUT
 SOON = seconds(WAIT_TIMEOUT)
 
 
-class Looks:
+class ScriptedProbe:
     """A probe that returns the current state, unless it is set to hang or to end its thread."""
 
     def __init__(self) -> None:
@@ -35,15 +35,15 @@ class Looks:
 
 
 @pytest.fixture
-def looks() -> Iterator[Looks]:
-    looks = Looks()
+def probe() -> Iterator[ScriptedProbe]:
+    looks = ScriptedProbe()
     yield looks
     looks.free.set()
 
 
 @pytest.fixture
-def watch(looks: Looks) -> Iterator[Watch]:
-    watch = Watch("192.0.2.9", Timeline(), "vip", looks, every=0.01)
+def watch(probe: ScriptedProbe) -> Iterator[Watch]:
+    watch = Watch("192.0.2.9", Timeline(), "vip", probe, every=0.01)
     yield watch
     watch.stop()
 
@@ -52,70 +52,70 @@ def until(condition: object, what: str) -> None:
     await_match(condition, bool, what=what, within=SOON, every=0.01)  # type: ignore[arg-type]
 
 
-def told(watch: Watch) -> list[str]:
+def list_event_texts(watch: Watch) -> list[str]:
     return [event.text for event in watch._timeline.events]
 
 
-def hanging(watch: Watch, looks: Looks, monkeypatch: pytest.MonkeyPatch) -> None:
+def hanging(watch: Watch, probe: ScriptedProbe, monkeypatch: pytest.MonkeyPatch) -> None:
     """A watcher whose first probe succeeds, and whose second hangs beyond the limit."""
     watch.start()
-    until(lambda: looks.done, "the first look")
-    looks.free.clear()
+    until(lambda: probe.done, "the first look")
+    probe.free.clear()
     monkeypatch.setattr(watching, "STUCK", 0.1)
     until(lambda: watch.is_stalled, "the watcher blind")
 
 
-def test_responsive_watcher_records_each_change_once(watch: Watch, looks: Looks) -> None:
+def test_responsive_watcher_records_each_change_once(watch: Watch, probe: ScriptedProbe) -> None:
     watch.start()
-    until(lambda: looks.done > 3, "some looks")
-    looks.state = "not held"
-    until(lambda: len(told(watch)) == 2, "the change")
+    until(lambda: probe.done > 3, "some looks")
+    probe.state = "not held"
+    until(lambda: len(list_event_texts(watch)) == 2, "the change")
 
-    assert told(watch) == ["held", "not held"]
+    assert list_event_texts(watch) == ["held", "not held"]
     assert not watch.is_stalled
 
 
 @pytest.mark.filterwarnings("ignore::pytest.PytestUnhandledThreadExceptionWarning")
-def test_a_watcher_whose_thread_has_ended_is_blind(watch: Watch, looks: Looks) -> None:
-    looks.deadly = True
+def test_a_watcher_whose_thread_has_ended_is_blind(watch: Watch, probe: ScriptedProbe) -> None:
+    probe.deadly = True
     watch.start()
 
     until(lambda: watch.is_stalled, "the watcher blind")
 
 
-def test_slow_probe_does_not_make_the_watcher_blind(watch: Watch, looks: Looks) -> None:
-    looks.free.clear()
+def test_slow_probe_does_not_make_the_watcher_blind(watch: Watch, probe: ScriptedProbe) -> None:
+    probe.free.clear()
     watch.start()
     until(lambda: watch._probing_since, "the look begun")
 
     assert not watch.is_stalled
-    looks.free.set()
+    probe.free.set()
 
 
 def test_hanging_probe_makes_the_watcher_blind_and_retracts_its_state(
-    watch: Watch, looks: Looks, monkeypatch: pytest.MonkeyPatch
+    watch: Watch, probe: ScriptedProbe, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    hanging(watch, looks, monkeypatch)
+    hanging(watch, probe, monkeypatch)
     fresh = watch.restart()
     try:
-        assert told(watch) == ["held", "unanswered"]
+        assert list_event_texts(watch) == ["held", "unanswered"]
         assert not watch.is_stalled
     finally:
-        looks.free.set()
+        probe.free.set()
         fresh.stop()
 
 
 def test_replaced_probe_records_nothing_when_it_finishes_late(
-    watch: Watch, looks: Looks, monkeypatch: pytest.MonkeyPatch
+    watch: Watch, probe: ScriptedProbe, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    hanging(watch, looks, monkeypatch)
+    hanging(watch, probe, monkeypatch)
     monkeypatch.setattr(watching, "STUCK", 30)
     fresh = watch.restart()
-    looks.state = "not held"
-    looks.free.set()
+    probe.state = "not held"
+    probe.free.set()
     watch._thread.join(WAIT_TIMEOUT)
-    until(lambda: "not held" in told(watch), "the fresh look")
+    until(lambda: "not held" in list_event_texts(watch), "the fresh look")
     fresh.stop()
 
-    assert told(watch)[:2] == ["held", "unanswered"]
+    assert list_event_texts(watch)[:2] == ["held", "unanswered"]
     assert not watch._thread.is_alive()

@@ -49,11 +49,11 @@ def stage(*backups: int, other: tuple[int, ...] | None = None) -> Any:
 def test_backups_are_read_from_the_vip_holder(
     experiment: Any, backups: tuple[int, ...], other: tuple[int, ...] | None, waiting: list[str], serving: str | None
 ) -> None:
-    seen = stage(*backups, other=other)
+    fake_stage = stage(*backups, other=other)
 
-    assert [str(node) for node in experiment("probes.backup_servers").backup_brokers(seen)] == waiting
-    assert experiment("probes.backup_servers").sole_active_broker(seen) == next(
-        (node for node in seen.cluster.nodes if str(node) == serving), None
+    assert [str(node) for node in experiment("probes.backup_servers").backup_brokers(fake_stage)] == waiting
+    assert experiment("probes.backup_servers").sole_active_broker(fake_stage) == next(
+        (node for node in fake_stage.cluster.nodes if str(node) == serving), None
     )
 
 
@@ -61,19 +61,19 @@ def test_backups_are_read_from_the_vip_holder(
 def test_without_a_vip_a_backup_must_be_one_on_every_haproxy(
     experiment: Any, balancers: int, waiting: list[str]
 ) -> None:
-    seen = stage(2, 3, other=(3,))
-    seen.stack.vip, seen.balancers = None, seen.balancers[:balancers]
+    fake_stage = stage(2, 3, other=(3,))
+    fake_stage.stack.vip, fake_stage.balancers = None, fake_stage.balancers[:balancers]
 
-    assert [str(node) for node in experiment("probes.backup_servers").backup_brokers(seen)] == waiting
+    assert [str(node) for node in experiment("probes.backup_servers").backup_brokers(fake_stage)] == waiting
 
 
 def test_backup_must_be_up_on_both_balancers(experiment: Any) -> None:
-    seen = stage(2, 3)
-    waiting = experiment("probes.backup_servers").backup_brokers(seen)
-    assert experiment("probes.backup_servers").describe_unready(seen, waiting) == ()
+    fake_stage = stage(2, 3)
+    waiting = experiment("probes.backup_servers").backup_brokers(fake_stage)
+    assert experiment("probes.backup_servers").describe_unready(fake_stage, waiting) == ()
 
-    seen.world.pages["lb2"].servers["amqp/rmq3"] = "DOWN"
-    assert experiment("probes.backup_servers").describe_unready(seen, waiting) == ("lb2 reports rmq3 as DOWN",)
+    fake_stage.world.pages["lb2"].servers["amqp/rmq3"] = "DOWN"
+    assert experiment("probes.backup_servers").describe_unready(fake_stage, waiting) == ("lb2 reports rmq3 as DOWN",)
 
 
 @pytest.mark.parametrize(

@@ -83,7 +83,7 @@ def timeline() -> Timeline:
 
 
 @pytest.fixture
-def hands(experiment: Any, monkeypatch: pytest.MonkeyPatch) -> FakeClock:
+def fake_clock(experiment: Any, monkeypatch: pytest.MonkeyPatch) -> FakeClock:
     """The experiment's clock, at the moment of the return."""
     found, module = FakeClock(), experiment("baseline.balancer_failover")
     found.at = 110.0
@@ -94,7 +94,9 @@ def hands(experiment: Any, monkeypatch: pytest.MonkeyPatch) -> FakeClock:
 
 
 @pytest.mark.parametrize("name", ["rabbit", ""])
-def test_management_only_vip_is_probed_with_management_requests(experiment: Any, hands: FakeClock, name: str) -> None:
+def test_management_only_vip_is_probed_with_management_requests(
+    experiment: Any, fake_clock: FakeClock, name: str
+) -> None:
     stage = SimpleNamespace(services=Services(amqp_at_vip=None), name_through_the_vip=lambda: name)
 
     assert experiment("baseline.balancer_failover")._is_served(stage, None) is bool(name)
@@ -104,7 +106,7 @@ Counted = Callable[..., tuple[int, str]]
 
 
 @pytest.fixture
-def counted(experiment: Any, hands: FakeClock, timeline: Timeline) -> Counted:
+def counted(experiment: Any, fake_clock: FakeClock, timeline: Timeline) -> Counted:
     def count(watched: float = 22.0, taken_after: float | None = 3.5) -> tuple[int, str]:
         turn = SimpleNamespace(failed="lb1", successor="lb2", taken_after=taken_after)
         stage = stage_of(experiment, REFERENCE, timeline)
@@ -115,9 +117,9 @@ def counted(experiment: Any, hands: FakeClock, timeline: Timeline) -> Counted:
     return count
 
 
-def test_return_without_preemption_causes_no_interruption(counted: Counted, hands: FakeClock) -> None:
+def test_return_without_preemption_causes_no_interruption(counted: Counted, fake_clock: FakeClock) -> None:
     assert counted() == (0, "")
-    assert hands.at == pytest.approx(132.0)
+    assert fake_clock.at == pytest.approx(132.0)
 
 
 def test_preemption_at_the_end_of_the_observation_counts(counted: Counted, timeline: Timeline) -> None:
@@ -137,11 +139,11 @@ def test_unobserved_return_does_not_count_as_uninterrupted(counted: Counted, tim
     assert unseen.startswith(f"the holder of {VIP} after the restart is unknown: lb1 for 0.5 s")
 
 
-def test_a_return_that_is_due_too_late_is_not_watched(counted: Counted, hands: FakeClock) -> None:
+def test_a_return_that_is_due_too_late_is_not_watched(counted: Counted, fake_clock: FakeClock) -> None:
     count, unseen = counted(watched=312.0)
 
     assert (count, unseen) == (0, "keepalived may preempt up to 312 s after a restart; the watch ends at 90 s")
-    assert hands.at == 110.0
+    assert fake_clock.at == 110.0
 
 
 def test_without_a_takeover_there_is_no_return_to_judge(counted: Counted) -> None:
@@ -153,17 +155,17 @@ def test_without_a_takeover_there_is_no_return_to_judge(counted: Counted) -> Non
     [(("lb1",), 12.0, 122.0), (("rmq1",), 12.0, 111.0), (("rmq1",), 200.0, 111.0), (("rmq1",), 55.0, 115.0)],
 )
 def test_a_balancer_that_came_back_just_now_settles_first(
-    experiment: Any, hands: FakeClock, targets: tuple[str, ...], within: float, begins: float
+    experiment: Any, fake_clock: FakeClock, targets: tuple[str, ...], within: float, begins: float
 ) -> None:
     events = Timeline()
     events.add("wait.begin", "bring-up: create containers", at=60.0)
     events.add("fault.gone", "an earlier one", at=110.0, targets=targets)
-    hands.at = 111.0
+    fake_clock.at = 111.0
     stage = stage_of(experiment, REFERENCE, events)
 
     experiment("baseline.balancer_failover")._await_pending_preemption(stage, within)
 
-    assert hands.at == pytest.approx(begins)
+    assert fake_clock.at == pytest.approx(begins)
 
 
 @pytest.mark.parametrize(("how", "moves"), [("host killed", True), ("haproxy frozen", False)])

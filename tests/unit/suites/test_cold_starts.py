@@ -14,16 +14,16 @@ from tests.support.fakes import FakeClock, World
 
 
 @pytest.fixture
-def hands() -> FakeClock:
+def fake_clock() -> FakeClock:
     return FakeClock()
 
 
 @pytest.fixture
-def experiment(monkeypatch: pytest.MonkeyPatch, hands: FakeClock) -> Any:
+def experiment(monkeypatch: pytest.MonkeyPatch, fake_clock: FakeClock) -> Any:
     monkeypatch.syspath_prepend(str(SUITES))
     experiment = importlib.import_module("experiments.restart.whole_cluster")
     monkeypatch.setattr(
-        experiment, "matches_in_time", functools.partial(matches_in_time, clock=hands.now, sleep=hands.sleep)
+        experiment, "matches_in_time", functools.partial(matches_in_time, clock=fake_clock.now, sleep=fake_clock.sleep)
     )
     return experiment
 
@@ -35,31 +35,31 @@ def world() -> World:
     return world
 
 
-def test_queue_without_a_state_is_awaited(experiment: Any, hands: FakeClock, world: World) -> None:
+def test_queue_without_a_state_is_awaited(experiment: Any, fake_clock: FakeClock, world: World) -> None:
     quorum = world.has_queue("quorum", leader="rabbit@host1", members=["rabbit@host1"], mute=True)
-    hands.then = lambda: quorum.update(state="running") if hands.at > 110 else None
+    fake_clock.then = lambda: quorum.update(state="running") if fake_clock.at > 110 else None
 
     assert experiment.await_queue_states(world.cluster) == {"classic": "running", "quorum": "running"}
-    assert 110 < hands.at < 112
+    assert 110 < fake_clock.at < 112
 
 
 @pytest.mark.parametrize(("reported", "state"), [({}, ""), ({"state": None}, ""), ({"state": "down"}, "down")])
 def test_queue_that_is_not_running_after_30_s_is_reported(
-    experiment: Any, hands: FakeClock, world: World, reported: dict[str, Any], state: str
+    experiment: Any, fake_clock: FakeClock, world: World, reported: dict[str, Any], state: str
 ) -> None:
     world.has_queue("quorum", leader="rabbit@host1", members=["rabbit@host1"], mute=True, **reported)
 
     assert experiment.await_queue_states(world.cluster) == {"classic": "running", "quorum": state}
-    assert hands.at == pytest.approx(130, abs=0.3)
+    assert fake_clock.at == pytest.approx(130, abs=0.3)
 
 
 def test_a_queue_that_answers_runs_though_the_statistics_are_late(
-    experiment: Any, hands: FakeClock, world: World
+    experiment: Any, fake_clock: FakeClock, world: World
 ) -> None:
     world.has_queue("late", node="rabbit@host1")
 
     assert experiment.await_queue_states(world.cluster) == {"classic": "running", "late": "running"}
-    assert hands.at == pytest.approx(100, abs=0.3)
+    assert fake_clock.at == pytest.approx(100, abs=0.3)
 
 
 def test_no_state_is_reported_if_no_broker_answers(experiment: Any, world: World) -> None:

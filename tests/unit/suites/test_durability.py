@@ -22,7 +22,7 @@ def suite(monkeypatch: pytest.MonkeyPatch) -> Any:
     return importlib.import_module
 
 
-class Told:
+class ScriptedNode:
     """A node whose API answers by path."""
 
     def __init__(self, paths: Mapping[str, Any]) -> None:
@@ -55,7 +55,7 @@ def test_transient_queue_is_not_declared_if_the_series_refuses_it(suite: Any) ->
 
 def test_objects_are_named_and_bindings_by_their_ends(suite: Any) -> None:
     kinds = suite("experiments.restart.whole_cluster")
-    node = Told(
+    node = ScriptedNode(
         {
             "queues/v": [{"name": "durable.queue"}, {"name": "loaded"}],
             "exchanges/v": [{"name": ""}, {"name": "amq.direct"}, {"name": "durable.exchange"}],
@@ -71,12 +71,12 @@ def test_objects_are_named_and_bindings_by_their_ends(suite: Any) -> None:
 
 @pytest.mark.parametrize(("version", "takes"), [("3.8.9", True), ("3.10.8", True), ("4.0.5", True), ("4.3.6", False)])
 def test_transient_queues_are_refused_from_4_3_on(suite: Any, version: str, takes: bool) -> None:
-    node = replace(World().nodes[0], api=Told({"overview": {"rabbitmq_version": version}}).api)
+    node = replace(World().nodes[0], api=ScriptedNode({"overview": {"rabbitmq_version": version}}).api)
 
     assert node.line.allows_transient_queues is takes
 
 
-def seen_of(suite: Any, counts: Any = None, **changes: Any) -> Any:
+def make_observation(suite: Any, counts: Any = None, **changes: Any) -> Any:
     kept = suite("experiments.restart.whole_cluster").KEPT
     arrived = {
         "persistent.durable": (100, 100),
@@ -90,7 +90,7 @@ def seen_of(suite: Any, counts: Any = None, **changes: Any) -> Any:
     before = kept | {f"fleeting.{n}" for n in range(5)}
     durable = frozenset({"durable.queue", "quorum.parked", "loaded"})
     states = dict.fromkeys(durable, "running")
-    seen = suite("experiments.restart.whole_cluster").Durability(
+    observation = suite("experiments.restart.whole_cluster").Durability(
         history=None,
         healthy_after=1.0,
         durable=durable,
@@ -101,33 +101,43 @@ def seen_of(suite: Any, counts: Any = None, **changes: Any) -> Any:
         objects_after={"rmq1": kept},
         non_durable_queue=True,
     )
-    return replace(seen, **changes)
+    return replace(observation, **changes)
 
 
 HELD, BROKEN = Outcome.HELD, Outcome.BROKEN
 
 
-def outcomes(suite: Any, seen: Any) -> list[Outcome]:
-    return [verdict.outcome for verdict in suite("test_4_single_mode").check_durability(seen)]
+def outcomes(suite: Any, observation: Any) -> list[Outcome]:
+    return [verdict.outcome for verdict in suite("test_4_single_mode").check_durability(observation)]
 
 
 def test_expected_survivors_of_a_restart_pass(suite: Any) -> None:
-    assert outcomes(suite, seen_of(suite)) == [HELD, HELD, HELD]
+    assert outcomes(suite, make_observation(suite)) == [HELD, HELD, HELD]
 
 
 def test_expected_survivors_pass_without_transient_queues(suite: Any) -> None:
     kept = suite("experiments.restart.whole_cluster").KEPT
     before = {"rmq1": kept | {"nondurable.exchange", "nondurable.exchange→durable.queue"}}
-    seen = seen_of(suite, {"persistent.nondurable": None}, objects_before=before, non_durable_queue=False)
+    observation = make_observation(
+        suite, {"persistent.nondurable": None}, objects_before=before, non_durable_queue=False
+    )
 
-    assert outcomes(suite, seen) == [HELD, HELD, HELD]
+    assert outcomes(suite, observation) == [HELD, HELD, HELD]
 
 
 def test_missing_or_surplus_object_fails(suite: Any) -> None:
     kept = suite("experiments.restart.whole_cluster").KEPT
 
-    assert outcomes(suite, seen_of(suite, objects_after={"rmq1": kept - {"durable.queue"}})) == [BROKEN, HELD, HELD]
-    assert outcomes(suite, seen_of(suite, objects_after={"rmq1": kept | {"nondurable.queue"}})) == [BROKEN, HELD, HELD]
+    assert outcomes(suite, make_observation(suite, objects_after={"rmq1": kept - {"durable.queue"}})) == [
+        BROKEN,
+        HELD,
+        HELD,
+    ]
+    assert outcomes(suite, make_observation(suite, objects_after={"rmq1": kept | {"nondurable.queue"}})) == [
+        BROKEN,
+        HELD,
+        HELD,
+    ]
 
 
 @pytest.mark.parametrize(
@@ -135,26 +145,28 @@ def test_missing_or_surplus_object_fails(suite: Any) -> None:
     [("persistent.durable", (100, 99)), ("transient.durable", (40, 1)), ("transient.quorum", (40, 0))],
 )
 def test_missing_or_surplus_message_fails(suite: Any, stream: str, counts: tuple[int, int]) -> None:
-    assert outcomes(suite, seen_of(suite, {stream: counts})) == [HELD, BROKEN, HELD]
+    assert outcomes(suite, make_observation(suite, {stream: counts})) == [HELD, BROKEN, HELD]
 
 
 @pytest.mark.parametrize("state", ["", "down", None])
 def test_stopped_stateless_or_missing_queue_fails(suite: Any, state: str | None) -> None:
     states = {"durable.queue": "running", "loaded": "running", "quorum.parked": state}
-    seen = seen_of(suite, states={name: reported for name, reported in states.items() if reported is not None})
+    observation = make_observation(
+        suite, states={name: reported for name, reported in states.items() if reported is not None}
+    )
 
-    assert outcomes(suite, seen) == [HELD, HELD, BROKEN]
-    assert "not running: quorum.parked" in suite("test_4_single_mode").check_durability(seen)[-1].reason
+    assert outcomes(suite, observation) == [HELD, HELD, BROKEN]
+    assert "not running: quorum.parked" in suite("test_4_single_mode").check_durability(observation)[-1].reason
 
 
 def test_object_absent_before_the_restart_is_undecided(suite: Any) -> None:
-    seen = seen_of(suite)
+    observation = make_observation(suite)
     with pytest.raises(NoVerdict, match=r"0 of 40 transient\.durable messages were confirmed"):
-        outcomes(suite, seen_of(suite, {"transient.durable": (0, 0)}))
+        outcomes(suite, make_observation(suite, {"transient.durable": (0, 0)}))
     with pytest.raises(NoVerdict, match="objects before the fault"):
-        outcomes(suite, replace(seen, objects_before=seen.objects_after))
+        outcomes(suite, replace(observation, objects_before=observation.objects_after))
     with pytest.raises(NoVerdict, match=r"0 of 100 persistent\.nondurable messages were confirmed"):
-        outcomes(suite, seen_of(suite, {"persistent.nondurable": (0, 0)}))
+        outcomes(suite, make_observation(suite, {"persistent.nondurable": (0, 0)}))
 
 
 # the cluster's name
@@ -199,10 +211,10 @@ def test_cluster_name_must_be_the_assigned_or_the_configured_one(
     suite: Any, names: tuple[str, ...], configured: frozenset[str], is_held: bool
 ) -> None:
     def reported(names: tuple[str, ...], at_the_vip: bool) -> Any:
-        seen = SimpleNamespace(
+        observation = SimpleNamespace(
             set_to=names[0], reported=names[1:], configured=configured, management_at_the_vip=at_the_vip, brokers=3
         )
-        return suite("test_5_membership").check_cluster_name(seen)
+        return suite("test_5_membership").check_cluster_name(observation)
 
     verdict = reported(names, True)
 

@@ -11,17 +11,17 @@ from tests.mutation.scenarios import SUITES
 
 FRESH = {"vhost": "v", "name": "qü", "online": ["rabbit@a"]}
 ROWS = [["v", "qü", "short", {"message-ttl": 5}], ["w", "qü", None, {}]]
-SAID = f'<<"{base64.b64encode(json.dumps(ROWS).encode()).decode()}">>\n'
+OUTPUT = f'<<"{base64.b64encode(json.dumps(ROWS).encode()).decode()}">>\n'
 
 
 @pytest.mark.parametrize(
     ("queue", "output", "added"),
     [
-        (FRESH, SAID, {"policy": "short", "effective_policy_definition": {"message-ttl": 5}}),
+        (FRESH, OUTPUT, {"policy": "short", "effective_policy_definition": {"message-ttl": 5}}),
         (FRESH, "{error,undef}", {}),
-        ({**FRESH, "name": "unknown"}, SAID, {}),
-        ({**FRESH, "effective_policy_definition": {}}, SAID, {}),
-        ({"vhost": "v", "name": "qü"}, SAID, {}),
+        ({**FRESH, "name": "unknown"}, OUTPUT, {}),
+        ({**FRESH, "effective_policy_definition": {}}, OUTPUT, {}),
+        ({"vhost": "v", "name": "qü"}, OUTPUT, {}),
     ],
     ids=["fresh", "no answer", "not known there", "told already", "its replicas lag, too"],
 )

@@ -29,8 +29,8 @@ BROKERS = ("198.18.0.1", "198.18.0.2", "198.18.0.3")
 @pytest.fixture
 def suite(monkeypatch: pytest.MonkeyPatch) -> Any:
     monkeypatch.syspath_prepend(str(SUITES))
-    hands = FakeClock()
-    waits = functools.partial(waiting.await_match, clock=hands.now, sleep=hands.sleep)
+    fake_clock = FakeClock()
+    waits = functools.partial(waiting.await_match, clock=fake_clock.now, sleep=fake_clock.sleep)
     monkeypatch.setattr("pytest_rmqha.waiting.await_match", waits)
     monkeypatch.setattr("pytest_rmqha.faults.vip.proxy_killed", lambda proxy, _served: proxy, raising=False)
     return importlib.import_module

@@ -108,11 +108,11 @@ def cold(suite: Any, monkeypatch: pytest.MonkeyPatch) -> Callable[..., tuple[lis
 
 
 def strategy(name: str, asked: list[str]) -> Callable[[str, tuple[str, ...]], Answer]:
-    def says(service: str, _command: tuple[str, ...]) -> Answer:
+    def respond(service: str, _command: tuple[str, ...]) -> Answer:
         asked.append(service)
         return Answer(out=name + EVALUATED)
 
-    return says
+    return respond
 
 
 STOPPED = [f"stop {n}" for n in range(1, 6)]

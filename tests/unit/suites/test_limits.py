@@ -33,18 +33,20 @@ def limits(monkeypatch: pytest.MonkeyPatch) -> Any:
 
 
 @pytest.mark.parametrize(
-    ("value", "outcome", "said"),
+    ("value", "outcome", "message"),
     [
         (3.44, Outcome.HELD, "the VIP took 3.4 s to fail over (limit 10 s)"),
         (10.0, Outcome.BROKEN, "the VIP took 10.0 s to fail over (limit 10 s)"),
         (math.inf, Outcome.BROKEN, "the VIP did not fail over within 10 s"),
     ],
 )
-def test_failure_names_metric_value_budget_and_location(limits: Any, value: float, outcome: Outcome, said: str) -> None:
+def test_failure_names_metric_value_budget_and_location(
+    limits: Any, value: float, outcome: Outcome, message: str
+) -> None:
     for budget in (seconds(10), 10.0):
         verdict = limits.check_time("taken_over", value, budget, "the VIP", "fail over", LINES)
 
-        assert (verdict.outcome, verdict.checker, verdict.reason) == (outcome, "taken_over", said)
+        assert (verdict.outcome, verdict.checker, verdict.reason) == (outcome, "taken_over", message)
         assert (verdict.measured, verdict.budget, verdict.unit) == (value, 10.0, "s")
         assert verdict.locations == (LINES.locations if outcome is Outcome.BROKEN else ())
 

@@ -24,7 +24,7 @@ def experiment(monkeypatch: pytest.MonkeyPatch) -> Any:
     return importlib.import_module("experiments.balancers.balancer_logs")
 
 
-def made(at: float, role: str = "prober", took: float = 0.02, ok: bool = True, peer: str = WAY) -> Connect:
+def make_connect(at: float, role: str = "prober", took: float = 0.02, ok: bool = True, peer: str = WAY) -> Connect:
     return Connect(role, at, took, ok, "", peer)
 
 
@@ -39,11 +39,11 @@ def unmatched(experiment: Any, tries: list[Connect], lines: list[str]) -> list[f
 
 
 def test_log_line_gives_the_start_and_end_of_the_session(experiment: Any) -> None:
-    (found,) = experiment.parse_sessions(
+    (session,) = experiment.parse_sessions(
         [line(1000.25, lasted=5.0), "Server amqp_brokers/rmq2 is DOWN, reason: Layer4 timeout"]
     )
 
-    assert (found.accepted, found.ended) == (pytest.approx(1000.25, abs=0.002), pytest.approx(1005.25, abs=0.002))
+    assert (session.accepted, session.ended) == (pytest.approx(1000.25, abs=0.002), pytest.approx(1005.25, abs=0.002))
 
 
 @pytest.mark.parametrize("times", ["-1/-1", "1/-1"])
@@ -52,14 +52,14 @@ def test_client_that_reached_no_broker_has_no_session(experiment: Any, times: st
 
 
 def test_each_session_with_a_line_of_its_own_is_matched(experiment: Any) -> None:
-    tries = [made(1000 + number / 2) for number in range(40)]
+    tries = [make_connect(1000 + number / 2) for number in range(40)]
 
     assert unmatched(experiment, tries, [line(c.at + 0.003) for c in tries]) == []
 
 
 @pytest.mark.parametrize("gone", [0, 17, 39])
 def test_neighbouring_lines_do_not_replace_a_missing_one(experiment: Any, gone: int) -> None:
-    tries = [made(1000 + number / 2) for number in range(40)]
+    tries = [make_connect(1000 + number / 2) for number in range(40)]
     lines = [line(c.at + 0.003) for number, c in enumerate(tries) if number != gone]
 
     assert len(unmatched(experiment, tries, lines)) == 1
@@ -69,11 +69,11 @@ def test_lines_from_another_time_match_no_session(experiment: Any) -> None:
     """Counting lines would miss this: there are twice as many as sessions, but none matches."""
     lines = [line(1000 + number / 100) for number in range(50)]
 
-    assert unmatched(experiment, [made(1000.2), made(1005.0)], lines) == [1005.0]
+    assert unmatched(experiment, [make_connect(1000.2), make_connect(1005.0)], lines) == [1005.0]
 
 
 def test_slow_attempt_does_not_take_the_line_of_another_session(experiment: Any) -> None:
-    tries = [made(1000.0, took=9.0), made(1003.0), made(1006.0)]
+    tries = [make_connect(1000.0, took=9.0), make_connect(1003.0), make_connect(1006.0)]
 
     assert unmatched(experiment, tries, [line(1003.01), line(1006.01), line(1008.0)]) == []
     assert unmatched(experiment, tries, [line(1003.01), line(1006.01)]) == [1000.0]
@@ -81,14 +81,14 @@ def test_slow_attempt_does_not_take_the_line_of_another_session(experiment: Any)
 
 def test_ended_sessions_are_those_of_probers_and_reconnected_clients(experiment: Any) -> None:
     connects = (
-        made(1000.0),
-        made(1009.8),
-        made(1001.0, role="idle"),
-        made(1005.0, role="idle", ok=False),
-        made(1006.0, role="idle"),
-        made(1002.0, role="held"),
-        made(1003.0, peer="192.0.2.1:5672"),
-        made(1020.0, role="held"),
+        make_connect(1000.0),
+        make_connect(1009.8),
+        make_connect(1001.0, role="idle"),
+        make_connect(1005.0, role="idle", ok=False),
+        make_connect(1006.0, role="idle"),
+        make_connect(1002.0, role="held"),
+        make_connect(1003.0, peer="192.0.2.1:5672"),
+        make_connect(1020.0, role="held"),
     )
     history = History((), connects=connects)
 
@@ -127,17 +127,17 @@ def test_session_that_may_span_a_freeze_is_exempt_from_ordering(experiment: Any)
 def test_log_line_may_lag_only_up_to_a_limit(
     experiment: Any, monkeypatch: pytest.MonkeyPatch, late: float, missing: tuple[str, ...]
 ) -> None:
-    hands = FakeClock()
-    waits = functools.partial(waiting.await_match, clock=hands.now, sleep=hands.sleep)
+    fake_clock = FakeClock()
+    waits = functools.partial(waiting.await_match, clock=fake_clock.now, sleep=fake_clock.sleep)
     monkeypatch.setattr(waiting, "await_match", waits)
     balancer = SimpleNamespace(
         clock=clock.RemoteClock(),
-        read_log=lambda _since: [line(1005.0)] if hands.at > 100 + late else [],
+        read_log=lambda _since: [line(1005.0)] if fake_clock.at > 100 + late else [],
     )
 
-    seen = experiment.check_session_log(balancer, [made(1005.0)], since=1000.0)
+    result = experiment.check_session_log(balancer, [make_connect(1005.0)], since=1000.0)
 
-    assert (seen.made, seen.missing) == (1, missing)
+    assert (result.made, result.missing) == (1, missing)
 
 
 def test_a_line_in_another_format_is_no_session(experiment: Any) -> None:

@@ -25,14 +25,14 @@ AMQP, WEB = "192.0.2.3:5672", "192.0.2.3:15672"
 def experiment(monkeypatch: pytest.MonkeyPatch) -> Any:
     """Return an importer of experiment modules whose waits use a fake clock."""
     monkeypatch.syspath_prepend(str(SUITES))
-    hands = FakeClock()
+    fake_clock = FakeClock()
 
     def imported(name: str) -> Any:
         module = importlib.import_module(name)
-        patched = functools.partial(waiting.await_match, clock=hands.now, sleep=hands.sleep)
+        patched = functools.partial(waiting.await_match, clock=fake_clock.now, sleep=fake_clock.sleep)
         monkeypatch.setattr(module, "await_match", patched, raising=False)
         monkeypatch.setattr(waiting, "await_match", patched)
-        monkeypatch.setattr(module, "clock", SimpleNamespace(now=hands.now), raising=False)
+        monkeypatch.setattr(module, "clock", SimpleNamespace(now=fake_clock.now), raising=False)
         return module
 
     return imported

@@ -22,33 +22,33 @@ from tests.support.fakes import Answer, FakeClock, World
 
 
 @pytest.fixture
-def hands() -> FakeClock:
+def fake_clock() -> FakeClock:
     return FakeClock()
 
 
 @pytest.fixture
-def suite(monkeypatch: pytest.MonkeyPatch, hands: FakeClock) -> Callable[[str], Any]:
+def suite(monkeypatch: pytest.MonkeyPatch, fake_clock: FakeClock) -> Callable[[str], Any]:
     """A module of the suites whose waits pass on ``hands``."""
     monkeypatch.syspath_prepend(str(SUITES))
 
     def imported(name: str) -> Any:
         module = importlib.import_module(name)
         if name.startswith("experiments."):
-            patched = functools.partial(waiting.await_match, clock=hands.now, sleep=hands.sleep)
+            patched = functools.partial(waiting.await_match, clock=fake_clock.now, sleep=fake_clock.sleep)
             monkeypatch.setattr(module, "await_match", patched, raising=False)
             monkeypatch.setattr(waiting, "await_match", patched)
-            monkeypatch.setattr(module, "clock", SimpleNamespace(now=hands.now), raising=False)
+            monkeypatch.setattr(module, "clock", SimpleNamespace(now=fake_clock.now), raising=False)
         return module
 
     return imported
 
 
-def stage_where(hands: FakeClock, answers: Callable[[int], str]) -> Any:
+def stage_where(fake_clock: FakeClock, answers: Callable[[int], str]) -> Any:
     """A stage whose logins are numbered from 1; each takes a second."""
     tries = iter(range(1, 10_000))
 
     def name() -> str:
-        hands.at += 1
+        fake_clock.at += 1
         return answers(next(tries))
 
     return SimpleNamespace(name_through_the_vip=name, entry_addresses=("127.0.0.1",), services=DEFAULT_SERVICES)
@@ -78,12 +78,12 @@ def the_dead_one_is_marked_down_in_time(number: int) -> str:
     [(served, 1.0), (the_dead_one_is_marked_down_in_time, 6.5), (one_of_three_is_dead, math.inf), (refused, math.inf)],
 )
 def test_single_login_among_failures_is_not_a_recovery(
-    suite: Any, hands: FakeClock, monkeypatch: pytest.MonkeyPatch, answers: Any, after: float
+    suite: Any, fake_clock: FakeClock, monkeypatch: pytest.MonkeyPatch, answers: Any, after: float
 ) -> None:
     logins = suite("experiments.probes.logins")
     monkeypatch.setattr(logins, "is_management_page", lambda *_: True)
 
-    login = logins.probe_login(stage_where(hands, answers), since=hands.at)
+    login = logins.probe_login(stage_where(fake_clock, answers), since=fake_clock.at)
 
     assert login.after == pytest.approx(after, abs=0.1)
     assert login.worked == login.page == (after < math.inf)
@@ -92,7 +92,7 @@ def test_single_login_among_failures_is_not_a_recovery(
 
 
 def test_unserved_page_is_recorded_and_not_raised(
-    suite: Any, hands: FakeClock, monkeypatch: pytest.MonkeyPatch
+    suite: Any, fake_clock: FakeClock, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     logins = suite("experiments.probes.logins")
 
@@ -101,7 +101,7 @@ def test_unserved_page_is_recorded_and_not_raised(
 
     monkeypatch.setattr(logins, "is_management_page", refuse)
 
-    login = logins.probe_login(stage_where(hands, served), since=hands.at)
+    login = logins.probe_login(stage_where(fake_clock, served), since=fake_clock.at)
 
     assert login.worked and not login.page
 
@@ -186,27 +186,29 @@ def test_missing_and_misordered_sessions_are_separate_failures(suite: Any) -> No
 # pages and the broker that died
 
 
-def test_late_page_is_recorded_and_not_raised(suite: Any, hands: FakeClock, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_late_page_is_recorded_and_not_raised(
+    suite: Any, fake_clock: FakeClock, monkeypatch: pytest.MonkeyPatch
+) -> None:
     views, world = suite("experiments.balancers.monitoring"), World()
     monkeypatch.setattr(views, "_serves", lambda node: node.service != "rmq2")
-    began = hands.at
+    began = fake_clock.at
 
     pages, serving = views._await_pages(SimpleNamespace(cluster=world.cluster), world.balancers)
 
     assert serving == {"rmq1": True, "rmq2": False, "rmq3": True}
     assert pages["lb1"]["rmq2"] == {"UP"}
-    assert hands.at - began == pytest.approx(15.0)
+    assert fake_clock.at - began == pytest.approx(15.0)
 
 
 def test_a_configuration_without_a_notify_script_has_no_notices(suite: Any) -> None:
     views, world = suite("experiments.balancers.balancer_logs"), World()
     asked: list[tuple[str, ...]] = []
 
-    def says(_: str, command: tuple[str, ...]) -> Answer:
+    def respond(_: str, command: tuple[str, ...]) -> Answer:
         asked.append(command)
         return Answer(code=1)
 
-    world.containers.says = says
+    world.containers.says = respond
 
     assert views.read_notices(world.balancers[0], 0.0) == ()
     assert asked == [("test", "-e", "/var/log/keepalived/notify.log")]

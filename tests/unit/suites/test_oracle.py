@@ -23,28 +23,31 @@ def oracle(monkeypatch: pytest.MonkeyPatch) -> Any:
     return importlib.import_module("pytest_rmqha.testing.oracle")
 
 
-def named(checkers: Any) -> list[str]:
+def list_names(checkers: Any) -> list[str]:
     return [checker.__name__ for checker in checkers]
 
 
 def test_consumer_and_publisher_stalls_are_both_judged(oracle: Any) -> None:
-    of_all = named(oracle.UNIVERSAL)
+    of_all = list_names(oracle.UNIVERSAL)
 
-    assert named(oracle.build_checkers(Budgets(), BROKER_KILL)) == [
+    assert list_names(oracle.build_checkers(Budgets(), BROKER_KILL)) == [
         *of_all,
         "publishing_stalls_for_at_most(15 s)",
         "delivery_stalls_for_at_most(20 s)",
         "quiet_clients_are_served_within(15 s)",
     ]
-    assert named(oracle.build_checkers(Budgets(), FAULT_ELSEWHERE))[-1] == "quiet_clients_are_served_within(15 s)"
-    assert named(oracle.build_checkers(Budgets(), COLD_START))[-1] == "quiet_clients_are_served_within(120 s)"
-    assert named(oracle.build_checkers(Budgets(), BROKER_KILL, prober=False))[-1] == "delivery_stalls_for_at_most(20 s)"
+    assert list_names(oracle.build_checkers(Budgets(), FAULT_ELSEWHERE))[-1] == "quiet_clients_are_served_within(15 s)"
+    assert list_names(oracle.build_checkers(Budgets(), COLD_START))[-1] == "quiet_clients_are_served_within(120 s)"
+    assert (
+        list_names(oracle.build_checkers(Budgets(), BROKER_KILL, prober=False))[-1]
+        == "delivery_stalls_for_at_most(20 s)"
+    )
 
 
 @pytest.mark.parametrize(("stall", "delivery"), [(3, 20), (10, 20), (15, 20), (25, 30), (120, 125)])
 def test_consumers_may_wait_5_s_longer_and_never_less_than_20(oracle: Any, stall: float, delivery: float) -> None:
-    found = oracle.build_checkers(Budgets({"publishing": stall}), BROKER_KILL, prober=False)
-    assert named(found)[-2:] == [
+    checkers = oracle.build_checkers(Budgets({"publishing": stall}), BROKER_KILL, prober=False)
+    assert list_names(checkers)[-2:] == [
         f"publishing_stalls_for_at_most({stall} s)",
         f"delivery_stalls_for_at_most({delivery} s)",
     ]
@@ -53,12 +56,12 @@ def test_consumers_may_wait_5_s_longer_and_never_less_than_20(oracle: Any, stall
 def test_stated_delivery_budget_overrides_the_default(oracle: Any) -> None:
     stated = Budgets({"delivery": 7.0, "connecting": 4.0})
 
-    assert named(oracle.build_checkers(stated, BROKER_KILL))[-2:] == [
+    assert list_names(oracle.build_checkers(stated, BROKER_KILL))[-2:] == [
         "delivery_stalls_for_at_most(7 s)",
         "quiet_clients_are_served_within(4 s)",
     ]
     agreed = Budgets(objectives=Objectives({(BROKER_KILL, "publishing"): 40, (BROKER_KILL, "connecting"): 9}))
-    assert named(oracle.build_checkers(agreed, BROKER_KILL))[-3:] == [
+    assert list_names(oracle.build_checkers(agreed, BROKER_KILL))[-3:] == [
         "publishing_stalls_for_at_most(40 s)",
         "delivery_stalls_for_at_most(45 s)",
         "quiet_clients_are_served_within(9 s)",
@@ -79,21 +82,23 @@ def test_only_losses_and_stalls_list_suspect_lines(oracle: Any) -> None:
     assert reasons["delivery_stalls_for_at_most(2 s)"].endswith("; see a.conf:1: stall")
     assert reasons["quiet_clients_are_served_within(15 s)"].endswith("not measured: the connection prober did not run")
     assert reasons["nothing_comes_from_nowhere"] and sum("; see" in reason for reason in reasons.values()) == 3
-    assert named(oracle.build_safety_checkers()) == named(oracle.UNIVERSAL)
+    assert list_names(oracle.build_safety_checkers()) == list_names(oracle.UNIVERSAL)
 
 
-@pytest.mark.parametrize(("tick_time", "says_so"), [(60.0, True), (8.0, False), (0.0, False)])
-def test_long_tick_time_is_reported_even_if_the_promise_passes(oracle: Any, tick_time: float, says_so: bool) -> None:
+@pytest.mark.parametrize(("tick_time", "is_reported"), [(60.0, True), (8.0, False), (0.0, False)])
+def test_long_tick_time_is_reported_even_if_the_promise_passes(
+    oracle: Any, tick_time: float, is_reported: bool
+) -> None:
     load = Stream("p.q", "q", 3, confirmed=Bitmap.of(1, 2), delivered=Bitmap.of(1, 2), repeated=Bitmap.of())
     history = History((load,), gaps=(TrafficGap("p.q", "publish", 1.0, 69.0),), window=(0.0, 100.0))
-    found = {c.__name__: c for c in oracle.build_checkers(Budgets(), "silent_partition", tick_time=tick_time)}
+    checkers = {c.__name__: c for c in oracle.build_checkers(Budgets(), "silent_partition", tick_time=tick_time)}
 
-    verdict = found["publishing_stalls_for_at_most(90 s)"](history)
+    verdict = checkers["publishing_stalls_for_at_most(90 s)"](history)
 
     cost = "a silent partition leaves clients without service for 68 s; net_ticktime 10 reduces this to about 10 s"
     assert verdict.outcome is Outcome.HELD
-    assert verdict.cost == (cost if says_so else "")
-    assert verdict.reason.endswith(cost) is says_so
+    assert verdict.cost == (cost if is_reported else "")
+    assert verdict.reason.endswith(cost) is is_reported
 
 
 def test_cut_without_an_outage_is_not_blamed_on_the_tick_time() -> None:

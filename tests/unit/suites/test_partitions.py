@@ -48,9 +48,9 @@ def test_the_pinned_publisher_and_its_consumer_are_no_clients_of_the_vip(partiti
         TrafficGap("c.pinned", "deliver", 2, 40),
         TrafficGap("c.ha.load", "deliver", 3, 4),
     )
-    seen = partitions.Isolation(History(streams=(), gaps=gaps), 5.0, True, 0, 0, 8.0)
+    isolation = partitions.Isolation(History(streams=(), gaps=gaps), 5.0, True, 0, 0, 8.0)
 
-    assert seen.through_the_vip.gaps == gaps[2:]
+    assert isolation.through_the_vip.gaps == gaps[2:]
 
 
 @pytest.mark.parametrize(("tick_time", "held", "patience"), [(8, 30, 12), (60, 95, 77), (120, 170, 152)])

@@ -49,12 +49,12 @@ def observe(**lost):
     )
 
 
-def decide(seen, *points):
+def decide(observation, *points):
     """Return the scenario's verdicts, and the outcomes of the lease's own checks."""
     stack = Mock(timeline=Timeline(), configuration=Mock(definitions=()), suspects=lambda _: [])
     stack.cluster.vhost = "rmqha.test"
     stage = Stage("test", stack, stack.cluster, Mock(), 0.0, recovery_points=points)
-    batch = SimpleNamespace(history=seen.history, vhosts=dict.fromkeys(TARGETS, "shop"), swept={*TARGETS})
+    batch = SimpleNamespace(history=observation.history, vhosts=dict.fromkeys(TARGETS, "shop"), swept={*TARGETS})
     stage.workloads.append(SimpleNamespace(batches=[batch], check_loss=None))
     agreement = AgreementTerms(recovery_points=points)
     with (
@@ -62,7 +62,7 @@ def decide(seen, *points):
         recording() as verdicts,
         contextlib.suppress(InvariantNotUpheld, NoVerdict),
     ):
-        judge(*module().check_loss(stage, seen))
+        judge(*module().check_loss(stage, observation))
     return verdicts, [one.outcome for one in check_safety(stage) if one.checker == LOSS]
 
 
@@ -70,26 +70,26 @@ def point(seconds, pattern="^log$", vhost=""):
     return RecoveryPoint(pattern, "replayed", vhost, seconds)
 
 
-def words(verdicts):
+def list_outcomes(verdicts):
     return [(one.word, one.checker) for one in verdicts]
 
 
 def test_no_loss_passes_without_a_condition():
     verdicts, lease = decide(observe(), point(3))
 
-    assert (words(verdicts), lease) == ([("HELD", LOSS)], [])
+    assert (list_outcomes(verdicts), lease) == ([("HELD", LOSS)], [])
 
 
 def test_loss_within_the_recovery_point_is_accepted_for_that_queue_only():
     verdicts, lease = decide(observe(log=LAST_3_S), point(3))
 
-    assert (words(verdicts), lease) == ([("ACCEPTED", RECOVERY_POINT), ("HELD", LOSS)], [])
+    assert (list_outcomes(verdicts), lease) == ([("ACCEPTED", RECOVERY_POINT), ("HELD", LOSS)], [])
     assert "lost 30 of 120 messages, published up to 3.0 s before the cut; accepted up to 3 s" in verdicts[0].reason
     assert (verdicts[0].measured, verdicts[1].total) == (3, 120)
 
 
 @pytest.mark.parametrize(
-    ("lost", "points", "said"),
+    ("lost", "points", "message"),
     [
         (LAST_3_S, [], "published up to 3.0 s before the cut"),
         (LAST_3_S, [point(2.9)], "(agreed: 2.9 s)"),
@@ -100,26 +100,26 @@ def test_loss_within_the_recovery_point_is_accepted_for_that_queue_only():
         (range(70, 101), [point(999)], "published after the cut"),
     ],
 )
-def test_any_other_loss_fails_the_scenario_and_the_lease(lost, points, said):
+def test_any_other_loss_fails_the_scenario_and_the_lease(lost, points, message):
     verdicts, lease = decide(observe(log=lost), *points)
 
-    assert (words(verdicts), lease) == ([("BROKEN", LOSS)], [Outcome.BROKEN])
-    assert said in verdicts[0].reason and verdicts[0].fix == module().REMEDY
+    assert (list_outcomes(verdicts), lease) == ([("BROKEN", LOSS)], [Outcome.BROKEN])
+    assert message in verdicts[0].reason and verdicts[0].fix == module().REMEDY
 
 
 def test_accepted_loss_does_not_excuse_another_queue():
     verdicts, lease = decide(observe(log=LAST_3_S, orders=[99]), point(3))
 
-    assert (words(verdicts), lease) == ([("ACCEPTED", RECOVERY_POINT), ("BROKEN", LOSS)], [Outcome.BROKEN])
+    assert (list_outcomes(verdicts), lease) == ([("ACCEPTED", RECOVERY_POINT), ("BROKEN", LOSS)], [Outcome.BROKEN])
     assert verdicts[1].measured == 1 and "A quorum queue syncs" in verdicts[1].fix
 
 
 def test_queue_that_was_not_read_to_its_end_is_undecided():
-    seen = observe(log=LAST_3_S)
+    observation = observe(log=LAST_3_S)
 
-    verdicts, _ = decide(replace(seen, history=seen.history.with_more_in(["log"])), point(3))
+    verdicts, _ = decide(replace(observation, history=observation.history.with_more_in(["log"])), point(3))
 
-    assert words(verdicts) == [("UNDECIDED", LOSS)]
+    assert list_outcomes(verdicts) == [("UNDECIDED", LOSS)]
 
 
 @pytest.mark.parametrize(

@@ -44,16 +44,24 @@ def history(module: Callable[[str], Any], *, delivered: int = 2000) -> History:
     return History((stream(experiment.BACKLOG, 2000, delivered), *own), window=(0.0, 10.0))
 
 
-def moved(module: Callable[[str], Any], **changed: Any) -> Any:
+def run_migration(module: Callable[[str], Any], **changed: Any) -> Any:
     """Run the scenario on a stage that shows these observations, and return its own verdicts."""
     usual = {"history": history(module), "switched_on": {"rmq1": True, "rmq2": True, "rmq3": True}, "left": 0}
     usual |= {"before": REPLICATED, "after": REPLICATED, "remains": (), "holders": ("lb1", "lb1"), "vip_moves": 0}
-    seen, suite, stage, steps = SimpleNamespace(**usual | changed), module("test_6_migration"), MagicMock(), MagicMock()
-    stage.cluster.nodes, stage.workload().history = World().nodes, seen.history
-    stage.cluster.replicas.side_effect, stage.find_vip_holder.side_effect = (seen.before, seen.after), seen.holders
-    stage.count_vip_moves.return_value = seen.vip_moves
-    steps.shovel_plugin_enabled().__enter__.return_value = seen.switched_on
-    steps.await_empty.return_value, steps.delete_old_queue.return_value = seen.left, seen.remains
+    observed, suite, stage, steps = (
+        SimpleNamespace(**usual | changed),
+        module("test_6_migration"),
+        MagicMock(),
+        MagicMock(),
+    )
+    stage.cluster.nodes, stage.workload().history = World().nodes, observed.history
+    stage.cluster.replicas.side_effect, stage.find_vip_holder.side_effect = (
+        (observed.before, observed.after),
+        observed.holders,
+    )
+    stage.count_vip_moves.return_value = observed.vip_moves
+    steps.shovel_plugin_enabled().__enter__.return_value = observed.switched_on
+    steps.await_empty.return_value, steps.delete_old_queue.return_value = observed.left, observed.remains
     with (
         patch.multiple(suite, verify=DEFAULT, build_checkers=DEFAULT, **{name: getattr(steps, name) for name in STEPS}),
         recording() as verdicts,
@@ -63,49 +71,49 @@ def moved(module: Callable[[str], Any], **changed: Any) -> Any:
     return verdicts
 
 
-def broken(module: Callable[[str], Any], verdicts: Any) -> list[str]:
+def list_failed_checks(module: Callable[[str], Any], verdicts: Any) -> list[str]:
     assert verdicts
     return [v.checker for v in verdicts if v.outcome is not Outcome.HELD]
 
 
 def test_complete_migration_passes(module: Any) -> None:
-    assert broken(module, moved(module)) == []
+    assert list_failed_checks(module, run_migration(module)) == []
 
 
 def test_each_migration_error_has_its_own_failure(module: Any) -> None:
     alone = Replicas("rabbit@host1", EVERYBODY, frozenset({"rabbit@host1"}), "running", 0)
 
     restarted = {"rmq1": True, "rmq2": False, "rmq3": True}
-    assert broken(module, moved(module, switched_on=restarted)) == ["the_shovel_needs_no_restart"]
-    where_it_was_on = moved(module, switched_on={})
+    assert list_failed_checks(module, run_migration(module, switched_on=restarted)) == ["the_shovel_needs_no_restart"]
+    where_it_was_on = run_migration(module, switched_on={})
     assert "the_shovel_needs_no_restart" not in [verdict.checker for verdict in where_it_was_on]
-    assert broken(module, moved(module, left=1)) == ["the_old_queue_is_empty"]
-    assert broken(module, moved(module, remains=("queues/a on rmq1",))) == ["the_old_queue_is_gone"]
-    assert broken(module, moved(module, history=history(module, delivered=1999))) == [
+    assert list_failed_checks(module, run_migration(module, left=1)) == ["the_old_queue_is_empty"]
+    assert list_failed_checks(module, run_migration(module, remains=("queues/a on rmq1",))) == ["the_old_queue_is_gone"]
+    assert list_failed_checks(module, run_migration(module, history=history(module, delivered=1999))) == [
         "all_messages_reach_the_new_queue"
     ]
-    assert broken(module, moved(module, after=alone)) == ["the_new_queue_is_replicated"]
-    assert broken(module, moved(module, holders=("lb1", "lb2"))) == ["the_vip_stays"]
-    assert broken(module, moved(module, vip_moves=2)) == ["the_vip_stays"]
+    assert list_failed_checks(module, run_migration(module, after=alone)) == ["the_new_queue_is_replicated"]
+    assert list_failed_checks(module, run_migration(module, holders=("lb1", "lb2"))) == ["the_vip_stays"]
+    assert list_failed_checks(module, run_migration(module, vip_moves=2)) == ["the_vip_stays"]
 
 
 def test_migration_without_messages_is_undecided(module: Any) -> None:
     single = Replicas("rabbit@host1", frozenset({"rabbit@host1"}), frozenset({"rabbit@host1"}), "running", 0)
     for changed in ({"history": History((), window=(0.0, 10.0))}, {"before": single}):
         with pytest.raises(NoVerdict):
-            moved(module, **changed)
+            run_migration(module, **changed)
 
 
 def test_the_queue_itself_is_asked_how_many_messages_it_has(module: Any) -> None:
     world, asked, answers = World(), list[str](), iter(["12\n", "{error,not_found}"])
 
-    def says(_service: str, command: tuple[str, ...]) -> Answer:
+    def original(_service: str, command: tuple[str, ...]) -> Answer:
         if command[0] != "rabbitmqctl":
             return Answer(127)
         asked.append(command[-1])
         return Answer(out=next(answers))
 
-    world.containers.says = says
+    world.containers.says = original
     count = module("test_6_migration").count_messages
 
     assert count(world.cluster, "ab") == 12
@@ -157,9 +165,9 @@ def test_plugin_is_enabled_where_needed_and_disabled_again(module: Any) -> None:
 def test_failure_to_enable_the_plugin_is_rolled_back_on_all_brokers(module: Any) -> None:
     world = World()
     plugins = Plugins(world)
-    says = plugins.says
+    original = plugins.says
     world.containers.says = lambda service, command: (
-        Answer(70, err="no") if (service, command[0]) == ("rmq2", "rabbitmq-plugins") else says(service, command)
+        Answer(70, err="no") if (service, command[0]) == ("rmq2", "rabbitmq-plugins") else original(service, command)
     )
 
     with (

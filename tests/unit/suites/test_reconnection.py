@@ -16,33 +16,33 @@ from tests.support.fakes import FakeClock, World
 
 
 @pytest.fixture
-def hands():
+def fake_clock():
     return FakeClock()
 
 
 @pytest.fixture
-def suite(monkeypatch, hands):
+def suite(monkeypatch, fake_clock):
     """Import a module of the suites, whose waits pass on ``hands``."""
     monkeypatch.syspath_prepend(str(SUITES))
 
     def load(name):
         module = importlib.import_module(name)
         monkeypatch.setattr(
-            waiting, "await_match", functools.partial(waiting.await_match, clock=hands.now, sleep=hands.sleep)
+            waiting, "await_match", functools.partial(waiting.await_match, clock=fake_clock.now, sleep=fake_clock.sleep)
         )
-        monkeypatch.setattr(module, "clock", SimpleNamespace(now=hands.now))
+        monkeypatch.setattr(module, "clock", SimpleNamespace(now=fake_clock.now))
         return module
 
     return load
 
 
-def test_wait_for_a_temporary_name_ends_with_its_monitor(suite: Any, hands: FakeClock) -> None:
+def test_wait_for_a_temporary_name_ends_with_its_monitor(suite: Any, fake_clock: FakeClock) -> None:
     ways, world = suite("experiments.clients.reconnection"), World()
-    stage, began = SimpleNamespace(balancers=world.balancers), hands.at
+    stage, began = SimpleNamespace(balancers=world.balancers), fake_clock.at
     world.pages["lb1"].servers = {"amqp/rmq1": "UP", "amqp/rmq2": "DOWN"}
 
     assert ways._await_down(stage, world.nodes[1]) is False
-    assert hands.at - began == pytest.approx(8.0)
+    assert fake_clock.at - began == pytest.approx(8.0)
 
     world.pages["lb2"].servers = None
     assert ways._await_down(stage, world.nodes[1]) is False, "a page that does not answer says nothing"
@@ -75,31 +75,31 @@ def test_consumers_of_every_kind_are_counted(suite: Any, consumers: int, seen: i
 
 @pytest.mark.parametrize(("goes_after", "count", "took"), [(12.0, 1, 16.0), (math.inf, 2, 26.0)])
 def test_stale_consumer_is_awaited_for_its_heartbeat_timeout(
-    suite: Any, hands: FakeClock, goes_after: float, count: int, took: float
+    suite: Any, fake_clock: FakeClock, goes_after: float, count: int, took: float
 ) -> None:
     left_behind, world = suite("experiments.clients.reconnection"), World()
-    queue, began = world.has_queue("ha.load", consumers=2), hands.at
+    queue, began = world.has_queue("ha.load", consumers=2), fake_clock.at
     world.has_queue("quorum.load")
 
     def passes() -> None:
-        queue["consumers"] = 1 + int(hands.at - began < goes_after)
+        queue["consumers"] = 1 + int(fake_clock.at - began < goes_after)
 
-    hands.then = passes
+    fake_clock.then = passes
 
     seen = left_behind.await_stable_subscriptions(world.cluster, ("ha.load", "quorum.load"), 1)
     assert seen == count
-    assert hands.at - began == pytest.approx(took, abs=0.6)
+    assert fake_clock.at - began == pytest.approx(took, abs=0.6)
 
 
-def test_briefly_correct_count_does_not_end_the_wait_for_a_stale_consumer(suite: Any, hands: FakeClock) -> None:
+def test_briefly_correct_count_does_not_end_the_wait_for_a_stale_consumer(suite: Any, fake_clock: FakeClock) -> None:
     left_behind, world = suite("experiments.clients.reconnection"), World()
-    queue, began = world.has_queue("ha.load", consumers=1), hands.at
+    queue, began = world.has_queue("ha.load", consumers=1), fake_clock.at
     world.has_queue("quorum.load")
 
     def passes() -> None:
-        queue["consumers"] = 2 if 3 <= hands.at - began < 15 else 1
+        queue["consumers"] = 2 if 3 <= fake_clock.at - began < 15 else 1
 
-    hands.then = passes
+    fake_clock.then = passes
 
     assert left_behind.await_stable_subscriptions(world.cluster, ("ha.load", "quorum.load"), 1) == 1
-    assert hands.at - began == pytest.approx(19, abs=0.6)
+    assert fake_clock.at - began == pytest.approx(19, abs=0.6)

@@ -22,15 +22,15 @@ FAILED = ("9999 Timeout contacting cluster nodes: [rabbit@host2].", '9999 "rabbi
 @pytest.fixture
 def experiment(monkeypatch: pytest.MonkeyPatch) -> Callable[[str], Any]:
     """Return an importer of experiment modules whose waits use a fake clock."""
-    hands = FakeClock()
+    fake_clock = FakeClock()
     monkeypatch.syspath_prepend(str(SUITES))
 
     def load(name: str) -> Any:
         module = importlib.import_module(name)
         for wait in (await_match, matches_in_time):
-            faked = functools.partial(wait, clock=hands.now, sleep=hands.sleep)
+            faked = functools.partial(wait, clock=fake_clock.now, sleep=fake_clock.sleep)
             monkeypatch.setattr(module, wait.__name__, faked, raising=False)
-        monkeypatch.setattr(module.clock, "now", hands.now)
+        monkeypatch.setattr(module.clock, "now", fake_clock.now)
         return module
 
     return load
@@ -47,19 +47,19 @@ def world() -> World:
 def test_a_broker_that_waited_and_says_why_its_boot_failed_has_given_up(experiment: Any, world: World) -> None:
     world.containers.lines["rmq1"] = [WAITS, WAITS, *FAILED, WAITS]
 
-    seen = experiment("experiments.restart.start_alone").watch_failing_boot(world.nodes[0], 100.0)
+    observation = experiment("experiments.restart.start_alone").watch_failing_boot(world.nodes[0], 100.0)
 
-    assert (seen.tries, seen.logged_failure, seen.served) == (2, True, frozenset())
-    assert "waited 2 times, logged why its boot failed, and accepted clients on no port" in str(seen)
+    assert (observation.tries, observation.logged_failure, observation.served) == (2, True, frozenset())
+    assert "waited 2 times, logged why its boot failed, and accepted clients on no port" in str(observation)
 
 
 def test_a_broker_that_goes_on_waiting_has_not_given_up(experiment: Any, world: World) -> None:
     world.containers.lines["rmq1"] = [WAITS]
 
-    seen = experiment("experiments.restart.start_alone").watch_failing_boot(world.nodes[0], 100.0)
+    observation = experiment("experiments.restart.start_alone").watch_failing_boot(world.nodes[0], 100.0)
 
-    assert (seen.tries, seen.logged_failure) == (1, False)
-    assert seen.lasted == pytest.approx(90, abs=1)
+    assert (observation.tries, observation.logged_failure) == (1, False)
+    assert observation.lasted == pytest.approx(90, abs=1)
 
 
 def test_a_broker_whose_container_ended_with_it_is_judged_by_its_log(experiment: Any, world: World) -> None:

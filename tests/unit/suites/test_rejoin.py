@@ -55,9 +55,9 @@ def watched(monkeypatch: pytest.MonkeyPatch) -> Watched:
 
 def test_broker_that_logs_waiting_for_5_s_is_excluded(watched: Watched) -> None:
     watched.waits = 9
-    seen = watched()
-    assert (seen.served, seen.reported_for, seen.proves_exclusion) == (frozenset(), 5.0, True)
-    assert seen.lasted == 14
+    observation = watched()
+    assert (observation.served, observation.reported_for, observation.proves_exclusion) == (frozenset(), 5.0, True)
+    assert observation.lasted == 14
 
 
 def test_broker_that_logs_waiting_and_then_serves_is_detected(watched: Watched) -> None:
@@ -67,9 +67,9 @@ def test_broker_that_logs_waiting_and_then_serves_is_detected(watched: Watched) 
 
 
 def test_silent_broker_is_watched_for_35_s(watched: Watched) -> None:
-    seen = watched()
-    assert (seen.served, seen.reported, seen.proves_exclusion) == (frozenset(), False, True)
-    assert seen.lasted == watched.play.EXCLUDED_FOR
+    observation = watched()
+    assert (observation.served, observation.reported, observation.proves_exclusion) == (frozenset(), False, True)
+    assert observation.lasted == watched.play.EXCLUDED_FOR
 
 
 @pytest.mark.parametrize("at", [0, 20, 34])
@@ -81,11 +81,11 @@ def test_serving_broker_is_detected_whatever_it_logs_later(watched: Watched, at:
 
 def test_failed_probes_do_not_prove_exclusion(watched: Watched) -> None:
     watched.ports = [(0, None)]
-    seen = watched()
-    assert (seen.polls, seen.proves_exclusion) == (0, False)
+    observation = watched()
+    assert (observation.polls, observation.proves_exclusion) == (0, False)
 
 
 def test_one_late_successful_probe_is_enough(watched: Watched) -> None:
     watched.ports = [(0, None), (40, CLUSTER)]
-    seen = watched()
-    assert (seen.polls, seen.lasted, seen.proves_exclusion) == (1, 40, True)
+    observation = watched()
+    assert (observation.polls, observation.lasted, observation.proves_exclusion) == (1, 40, True)

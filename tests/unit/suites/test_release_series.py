@@ -97,9 +97,9 @@ def test_default_publishers_outage_is_measured_separately_from_the_fault(suite: 
     )
     stage = SimpleNamespace(events=[SimpleNamespace(kind="fault.injected", at=100.0)])
 
-    seen = experiment.summarise(stage, history, served_at_last=True)
+    summary = experiment.summarise(stage, history, served_at_last=True)
 
-    assert (seen.outage, seen.connected_again, seen.served_at_last) == (4.0, 1, True)
+    assert (summary.outage, summary.connected_again, summary.served_at_last) == (4.0, 1, True)
     careful = history.without_waits_of(experiment.NAME)
     assert [gap.role for gap in careful.gaps] == ["p.load"]
     assert careful.connects == ()

@@ -124,10 +124,10 @@ def test_broker_that_a_majority_depends_on_is_not_stopped(module: Any) -> None:
 
 
 def test_upgrade_does_not_continue_while_a_queue_lags(module: Any, monkeypatch: pytest.MonkeyPatch) -> None:
-    world, hands, experiment = World(), FakeClock(stride=25), module("experiments.maintenance.rolling_upgrade")
+    world, fake_clock, experiment = World(), FakeClock(stride=25), module("experiments.maintenance.rolling_upgrade")
     names = world.names
     queue = world.has_queue("q", type="quorum", leader=names[0], members=names, online=names[:2], state="running")
-    hands.hold(monkeypatch, "steady")
+    fake_clock.hold(monkeypatch, "steady")
     monkeypatch.setattr(experiment, "await_match", importlib.import_module("pytest_rmqha.steady").await_match)
     stage = stage_of(world, "4.2", "4.3")
 
@@ -155,7 +155,9 @@ def run_upgrade(module: Any, stage: Any, *, confirmed: int = 500, parked: int = 
     return verdicts
 
 
-def broken(module: Any, holders: tuple[str, str] = ("lb1", "lb1"), vip_moves: int = 0, **counts: int) -> list[str]:
+def list_failed_checks(
+    module: Any, holders: tuple[str, str] = ("lb1", "lb1"), vip_moves: int = 0, **counts: int
+) -> list[str]:
     stage = stage_of(World(), "4.1", "4.2")
     stage.find_vip_holder, stage.count_vip_moves = iter(holders).__next__, lambda: vip_moves
     return [v.checker for v in run_upgrade(module, stage, **counts) if v.outcome is not Outcome.HELD]
@@ -163,7 +165,7 @@ def broken(module: Any, holders: tuple[str, str] = ("lb1", "lb1"), vip_moves: in
 
 def test_complete_upgrade_passes_and_each_error_fails(module: Any) -> None:
     old = ("4.1.3", "4.1.3")
-    assert broken(module) == []
+    assert list_failed_checks(module) == []
     for versions in (
         {"rmq1": ("4.1.3", "4.2.5"), "rmq2": old},
         {"rmq1": old, "rmq2": old},
@@ -171,20 +173,20 @@ def test_complete_upgrade_passes_and_each_error_fails(module: Any) -> None:
         {"rmq1": ("3.13.7", "4.1.3")},
     ):
         assert module("test_6_upgrade").check_versions(versions, "4.2").outcome is Outcome.BROKEN
-    assert broken(module, parked=0) == ["unreplicated_queue_keeps_its_messages"]
-    assert broken(module, holders=("lb1", "lb2")) == ["the_vip_stays"]
-    assert broken(module, vip_moves=2) == ["the_vip_stays"]
+    assert list_failed_checks(module, parked=0) == ["unreplicated_queue_keeps_its_messages"]
+    assert list_failed_checks(module, holders=("lb1", "lb2")) == ["the_vip_stays"]
+    assert list_failed_checks(module, vip_moves=2) == ["the_vip_stays"]
 
 
 def test_an_upgrade_without_messages_proves_nothing(module: Any) -> None:
     with pytest.raises(NoVerdict, match="499 of 500 messages"):
-        broken(module, confirmed=499)
+        list_failed_checks(module, confirmed=499)
 
 
 def test_upgrade_waits_for_policies_to_identify_mirrored_queues(module: Any) -> None:
     fresh = {"vhost": "orders", "name": "ha.q"}
     answers = [[fresh], [{**fresh, "effective_policy_definition": {"ha-mode": "all"}}]]
-    stage = SimpleNamespace(cluster=told_by(lambda: answers.pop(0)), upgrade_line=SimpleNamespace(name="4.1"))
+    stage = SimpleNamespace(cluster=make_cluster(lambda: answers.pop(0)), upgrade_line=SimpleNamespace(name="4.1"))
 
     with pytest.raises(InvariantNotUpheld, match=r"a single copy of ha\.q in orders: move them"):
         module("test_6_upgrade")._refuse_mirrors(stage)
@@ -197,9 +199,9 @@ def test_queue_with_unknown_policies_is_not_assumed_to_be_unmirrored(
 
     with pytest.raises(NoVerdict, match=r"no broker reported the policies of ha\.q"):
         module("test_6_upgrade")._refuse_mirrors(
-            SimpleNamespace(cluster=told_by(lambda: [{"vhost": "orders", "name": "ha.q"}]))
+            SimpleNamespace(cluster=make_cluster(lambda: [{"vhost": "orders", "name": "ha.q"}]))
         )
 
 
-def told_by(queues: Any) -> Any:
+def make_cluster(queues: Any) -> Any:
     return SimpleNamespace(any_answering=lambda: SimpleNamespace(api=SimpleNamespace(queues=queues)))

@@ -78,11 +78,11 @@ def test_every_binding_and_alternate_exchange_has_a_route():
 
 
 def test_missing_plugin_fails_naming_the_brokers_file(publish):
-    seen = publish(SHARDS, Broker("rmq1"), Broker("rmq3", NOT_FOUND, ["direct"]))
+    observation = publish(SHARDS, Broker("rmq1"), Broker("rmq3", NOT_FOUND, ["direct"]))
     file = ConfigFile("enabled_plugins", Path("mine/rmq3/enabled_plugins"), "", b"% own\n[rabbitmq_management].", 0)
 
-    routes = checks().check_routes(seen.results)
-    types = checks().check_exchange_types(seen.missing_types, SimpleNamespace(config_files={"rmq3": [file]}))
+    routes = checks().check_routes(observation.results)
+    types = checks().check_exchange_types(observation.missing_types, SimpleNamespace(config_files={"rmq3": [file]}))
 
     assert (routes.outcome, types.outcome) == (Outcome.BROKEN, Outcome.BROKEN)
     assert f'exchange e in vhost shop with key "1" failed through rmq3: 400 exchange type {HASH}' in routes.reason
@@ -90,9 +90,11 @@ def test_missing_plugin_fails_naming_the_brokers_file(publish):
 
 
 def test_missing_plugin_of_an_internal_exchange_is_found(publish):
-    seen = publish((exchange("e", HASH, internal=True), queue("q")), Broker("rmq1"), Broker("rmq2", types=["direct"]))
+    observation = publish(
+        (exchange("e", HASH, internal=True), queue("q")), Broker("rmq1"), Broker("rmq2", types=["direct"])
+    )
 
-    assert seen.missing_types == {"rmq2": [HASH]}
+    assert observation.missing_types == {"rmq2": [HASH]}
 
 
 @pytest.mark.parametrize(
@@ -109,9 +111,12 @@ def test_missing_plugin_of_an_internal_exchange_is_found(publish):
     ],
 )
 def test_brokers_are_judged_by_their_differences(publish, entries, answers, outcome, kind):
-    seen = publish(entries, *(Broker(f"rmq{n}", answer) for n, answer in enumerate(answers)))
+    observation = publish(entries, *(Broker(f"rmq{n}", answer) for n, answer in enumerate(answers)))
 
-    assert (checks().check_routes(seen.results).outcome, [note.kind for note in seen.notes]) == (outcome, [kind])
+    assert (checks().check_routes(observation.results).outcome, [note.kind for note in observation.notes]) == (
+        outcome,
+        [kind],
+    )
 
 
 def test_unreachable_api_is_undecided_and_queues_are_still_purged(publish):
@@ -126,7 +131,7 @@ def test_unreachable_api_is_undecided_and_queues_are_still_purged(publish):
 def test_each_exchange_is_tried_when_there_are_too_many_routes(publish):
     many = (exchange("busy"), *(bind("busy", "q", str(key)) for key in range(400)))
 
-    seen = publish((*many, *SHARDS), Broker("rmq1"), Broker("rmq2", NOT_FOUND))
+    observation = publish((*many, *SHARDS), Broker("rmq1"), Broker("rmq2", NOT_FOUND))
 
-    assert checks().check_routes(seen.results).outcome is Outcome.BROKEN
-    assert seen.notes[-1].text.startswith("102 of 402 routes")
+    assert checks().check_routes(observation.results).outcome is Outcome.BROKEN
+    assert observation.notes[-1].text.startswith("102 of 402 routes")

@@ -27,11 +27,11 @@ HEALED = 130.0
 def experiments(monkeypatch: pytest.MonkeyPatch) -> Any:
     monkeypatch.syspath_prepend(str(SUITES))
     module = importlib.import_module("experiments.balancers.failover")
-    hands = FakeClock()
-    waits = functools.partial(waiting.await_match, clock=hands.now, sleep=hands.sleep)
+    fake_clock = FakeClock()
+    waits = functools.partial(waiting.await_match, clock=fake_clock.now, sleep=fake_clock.sleep)
     monkeypatch.setattr(waiting, "await_match", waits)
     monkeypatch.setattr(vips, "await_match", waits)
-    monkeypatch.setattr(module, "clock", SimpleNamespace(now=hands.now))
+    monkeypatch.setattr(module, "clock", SimpleNamespace(now=fake_clock.now))
     monkeypatch.setattr(module, "gaps_under_load", lambda history, kind: history if kind == "publish" else ())
     return module
 
@@ -76,25 +76,25 @@ class Split:
             raise InvariantNotUpheld("nobody is served")
 
 
-def seen(experiments: Any, split: Split) -> Any:
+def run_split_brain(experiments: Any, split: Split) -> Any:
     return experiments._run_split_brain(split, lambda *_: None)
 
 
 def test_a_recovery_is_measured_from_the_end_of_the_heal(experiments: Any) -> None:
-    found = seen(experiments, Split(["lb1"], LINK))
+    observation = run_split_brain(experiments, Split(["lb1"], LINK))
 
-    assert (found.before, found.during, found.after) == ("lb1", {"lb1", "lb2"}, {"lb1"})
-    assert found.neighbour_is_holder and found.recovery[0] == HEALED + 2
-    assert found.served_again_after == pytest.approx(49)  # a gap that begins behind the heal counts, too
+    assert (observation.before, observation.during, observation.after) == ("lb1", {"lb1", "lb2"}, {"lb1"})
+    assert observation.neighbour_is_holder and observation.recovery[0] == HEALED + 2
+    assert observation.served_again_after == pytest.approx(49)  # a gap that begins behind the heal counts, too
 
 
 def test_clients_stuck_on_the_wrong_balancer_are_recorded_and_not_raised(experiments: Any) -> None:
-    found = seen(experiments, Split(["lb1"], "02:00:00:00:00:02", served=False))
+    observation = run_split_brain(experiments, Split(["lb1"], "02:00:00:00:00:02", served=False))
 
-    assert not found.neighbour_is_holder and found.after == {"lb1"}
+    assert not observation.neighbour_is_holder and observation.after == {"lb1"}
 
 
 def test_lasting_split_brain_is_recorded_and_not_raised(experiments: Any) -> None:
-    found = seen(experiments, Split(["lb1", "lb2"], LINK))
+    observation = run_split_brain(experiments, Split(["lb1", "lb2"], LINK))
 
-    assert found.after == {"lb1", "lb2"} and not found.neighbour_is_holder
+    assert observation.after == {"lb1", "lb2"} and not observation.neighbour_is_holder

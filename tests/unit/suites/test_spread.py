@@ -45,7 +45,7 @@ def slowly_to_the_one_that_is_back(number: int, _: Mapping[str, int]) -> str:
     return BACK if number % 12 == 0 else "ac"[number % 2]
 
 
-def dealt(deal: Deal, count: int, has: dict[str, int]) -> dict[str, int]:
+def distribute(deal: Deal, count: int, has: dict[str, int]) -> dict[str, int]:
     """Distribute ``count`` connections and return the number per node. ``has`` tracks the open ones."""
     shares = dict.fromkeys(NODES, 0)
     for number in range(count):
@@ -60,7 +60,7 @@ def dealt(deal: Deal, count: int, has: dict[str, int]) -> dict[str, int]:
 def test_every_distributing_algorithm_passes(views: Any, deal: Deal, elsewhere: tuple[int, int, int]) -> None:
     """A broker dies, its connections are distributed to the others, and it returns without any."""
     has = dict(zip(NODES, elsewhere, strict=True))
-    before = dealt(deal, views.NEW_CONNECTIONS, has)
+    before = distribute(deal, views.NEW_CONNECTIONS, has)
     assert min(before.values()) >= views.MINIMUM_SHARE
 
     lasting = {**before, BACK: 0}
@@ -69,7 +69,7 @@ def test_every_distributing_algorithm_passes(views: Any, deal: Deal, elsewhere: 
         other = "ac"[number % 2]
         lasting[other] += 1
         has[other] += 1
-    after = dealt(deal, views.NEW_CONNECTIONS, has)
+    after = distribute(deal, views.NEW_CONNECTIONS, has)
 
     assert views.describe_imbalance(after, lasting, BACK) == ""
 
@@ -84,7 +84,7 @@ def test_every_distributing_algorithm_passes(views: Any, deal: Deal, elsewhere: 
     ],
 )
 def test_a_broker_that_is_left_out_is_named(views: Any, deal: Deal, why: str) -> None:
-    after = dealt(deal, views.NEW_CONNECTIONS, dict.fromkeys(NODES, 0))
+    after = distribute(deal, views.NEW_CONNECTIONS, dict.fromkeys(NODES, 0))
 
     assert views.describe_imbalance(after, {"a": 12, "b": 0, "c": 12}, BACK) == why
 

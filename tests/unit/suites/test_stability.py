@@ -15,15 +15,15 @@ from tests.support.fakes import FakeClock
 def wait(monkeypatch):
     """Provide a wait for 3 s of stability, which passes the elapsed time to ``ask`` and returns it with the answer."""
     monkeypatch.syspath_prepend(str(SUITES))
-    module, hands = importlib.import_module("experiments.waits"), FakeClock()
-    monkeypatch.setattr(module, "clock", SimpleNamespace(now=hands.now))
+    module, fake_clock = importlib.import_module("experiments.waits"), FakeClock()
+    monkeypatch.setattr(module, "clock", SimpleNamespace(now=fake_clock.now))
     began, options = (
-        hands.at,
-        {"what": "x", "within": seconds(10), "every": 1, "clock": hands.now, "sleep": hands.sleep},
+        fake_clock.at,
+        {"what": "x", "within": seconds(10), "every": 1, "clock": fake_clock.now, "sleep": fake_clock.sleep},
     )
     return lambda ask, *more: (
-        module.await_stable(lambda: ask(hands.at - began), 3, *more, **options),
-        hands.at - began,
+        module.await_stable(lambda: ask(fake_clock.at - began), 3, *more, **options),
+        fake_clock.at - began,
     )
 
 

@@ -22,7 +22,7 @@ def experiment(monkeypatch: pytest.MonkeyPatch) -> Any:
 
 
 @pytest.fixture
-def hands(experiment: Any, monkeypatch: pytest.MonkeyPatch) -> FakeClock:
+def fake_clock(experiment: Any, monkeypatch: pytest.MonkeyPatch) -> FakeClock:
     hands = FakeClock()
     for wait in (await_match, matches_in_time):
         monkeypatch.setattr(experiment, wait.__name__, functools.partial(wait, clock=hands.now, sleep=hands.sleep))
@@ -30,11 +30,11 @@ def hands(experiment: Any, monkeypatch: pytest.MonkeyPatch) -> FakeClock:
     return hands
 
 
-def says(world: World, hands: FakeClock, *steps: tuple[float, set[int]]) -> None:
+def script_ports(world: World, fake_clock: FakeClock, *steps: tuple[float, set[int]]) -> None:
     """From each moment (seconds since the start) on, the broker listens on those ports. Its API is not up while it boots."""
 
     def answer(_service: str, _command: tuple[str, ...]) -> Answer:
-        ports = [ports for at, ports in steps if hands.at - 100 >= at]
+        ports = [ports for at, ports in steps if fake_clock.at - 100 >= at]
         return make_listening_answer(ports[-1]) if ports else make_listening_answer(set())
 
     world.containers.says = answer
@@ -68,64 +68,64 @@ def test_lost_answer_is_not_an_empty_list_of_ports(experiment: Any) -> None:
         experiment.listening_ports(world.nodes[0])
 
 
-def test_broker_that_logs_waiting_for_5_s_counts_as_waiting(experiment: Any, hands: FakeClock) -> None:
+def test_broker_that_logs_waiting_for_5_s_counts_as_waiting(experiment: Any, fake_clock: FakeClock) -> None:
     world = World()
-    says(world, hands, (3, CLUSTER_PORTS))
-    hands.then = lambda: (
-        hands.at >= 140 and world.containers.lines.update(rmq1=["9999 Waiting for Mnesia tables for 30000 ms"])
+    script_ports(world, fake_clock, (3, CLUSTER_PORTS))
+    fake_clock.then = lambda: (
+        fake_clock.at >= 140 and world.containers.lines.update(rmq1=["9999 Waiting for Mnesia tables for 30000 ms"])
     )
 
-    seen = experiment.watch_waiting(world.nodes[0], 100.0)
+    observation = experiment.watch_waiting(world.nodes[0], 100.0)
 
-    assert seen.waited
-    assert seen.lasted == pytest.approx(45, abs=1)
-    assert "it reported waiting" in str(seen)
+    assert observation.waited
+    assert observation.lasted == pytest.approx(45, abs=1)
+    assert "it reported waiting" in str(observation)
 
 
-def test_brief_wait_of_a_normal_boot_does_not_count(experiment: Any, hands: FakeClock) -> None:
+def test_brief_wait_of_a_normal_boot_does_not_count(experiment: Any, fake_clock: FakeClock) -> None:
     world = World()
-    says(world, hands, (3, CLUSTER_PORTS), (41.5, {*CLUSTER_PORTS, 15672}))
-    hands.then = lambda: (
-        hands.at >= 140 and world.containers.lines.update(rmq1=["9999 Waiting for Mnesia tables for 30000 ms"])
+    script_ports(world, fake_clock, (3, CLUSTER_PORTS), (41.5, {*CLUSTER_PORTS, 15672}))
+    fake_clock.then = lambda: (
+        fake_clock.at >= 140 and world.containers.lines.update(rmq1=["9999 Waiting for Mnesia tables for 30000 ms"])
     )
 
-    seen = experiment.watch_waiting(world.nodes[0], 100.0)
+    observation = experiment.watch_waiting(world.nodes[0], 100.0)
 
-    assert (seen.waited, seen.served) == (False, {15672})
+    assert (observation.waited, observation.served) == (False, {15672})
 
 
-def test_ports_are_watched_for_longer_if_the_log_is_silent(experiment: Any, hands: FakeClock) -> None:
+def test_ports_are_watched_for_longer_if_the_log_is_silent(experiment: Any, fake_clock: FakeClock) -> None:
     world = World()
-    says(world, hands, (3, CLUSTER_PORTS))
+    script_ports(world, fake_clock, (3, CLUSTER_PORTS))
 
-    seen = experiment.watch_waiting(world.nodes[0], 100.0)
+    observation = experiment.watch_waiting(world.nodes[0], 100.0)
 
-    assert seen.waited
-    assert not seen.reported
-    assert seen.lasted == pytest.approx(73, abs=1)
-    assert experiment.extend_by_watch_time(seconds(120), seen).seconds == pytest.approx(148, abs=1)
+    assert observation.waited
+    assert not observation.reported
+    assert observation.lasted == pytest.approx(73, abs=1)
+    assert experiment.extend_by_watch_time(seconds(120), observation).seconds == pytest.approx(148, abs=1)
 
 
-def test_a_broker_that_goes_on_alone_is_seen_serving(experiment: Any, hands: FakeClock) -> None:
+def test_a_broker_that_goes_on_alone_is_seen_serving(experiment: Any, fake_clock: FakeClock) -> None:
     world = World()
-    says(world, hands, (3, CLUSTER_PORTS), (52, {*CLUSTER_PORTS, 5672}))
+    script_ports(world, fake_clock, (3, CLUSTER_PORTS), (52, {*CLUSTER_PORTS, 5672}))
 
-    seen = experiment.watch_waiting(world.nodes[0], 100.0)
+    observation = experiment.watch_waiting(world.nodes[0], 100.0)
 
-    assert not seen.waited
-    assert seen.served == {5672}
-    assert seen.lasted == pytest.approx(52, abs=1)
-    assert "it accepted clients on 5672" in str(seen)
+    assert not observation.waited
+    assert observation.served == {5672}
+    assert observation.lasted == pytest.approx(52, abs=1)
+    assert "it accepted clients on 5672" in str(observation)
 
 
-def test_temporary_port_of_the_name_check_is_not_a_service(experiment: Any, hands: FakeClock) -> None:
+def test_temporary_port_of_the_name_check_is_not_a_service(experiment: Any, fake_clock: FakeClock) -> None:
     world = World()
-    says(world, hands, (1, {4369, 36539}), (3, CLUSTER_PORTS))
+    script_ports(world, fake_clock, (1, {4369, 36539}), (3, CLUSTER_PORTS))
 
-    seen = experiment.watch_waiting(world.nodes[0], 100.0)
+    observation = experiment.watch_waiting(world.nodes[0], 100.0)
 
-    assert seen.waited
-    assert not seen.served
+    assert observation.waited
+    assert not observation.served
 
 
 def test_service_port_counts_beside_any_other_ports(experiment: Any) -> None:
@@ -133,25 +133,25 @@ def test_service_port_counts_beside_any_other_ports(experiment: Any) -> None:
     assert experiment.client_ports(frozenset({*CLUSTER_PORTS, 5672, 36539})) == {5672, 36539}
 
 
-def test_serving_broker_is_not_waiting_whatever_it_logs(experiment: Any, hands: FakeClock) -> None:
+def test_serving_broker_is_not_waiting_whatever_it_logs(experiment: Any, fake_clock: FakeClock) -> None:
     world = World()
-    says(world, hands, (0, {*CLUSTER_PORTS, 15672}))
+    script_ports(world, fake_clock, (0, {*CLUSTER_PORTS, 15672}))
     world.containers.lines["rmq1"] = ["9999 Waiting for Mnesia tables for 30000 ms"]
 
     assert not experiment.watch_waiting(world.nodes[0], 100.0).waited
 
 
-def test_broker_in_a_restart_loop_is_not_waiting(experiment: Any, hands: FakeClock) -> None:
+def test_broker_in_a_restart_loop_is_not_waiting(experiment: Any, fake_clock: FakeClock) -> None:
     world = World()
-    says(world, hands, *((at, CLUSTER_PORTS if at % 40 else {4369}) for at in range(0, 200, 20)))
+    script_ports(world, fake_clock, *((at, CLUSTER_PORTS if at % 40 else {4369}) for at in range(0, 200, 20)))
 
-    seen = experiment.watch_waiting(world.nodes[0], 100.0)
+    observation = experiment.watch_waiting(world.nodes[0], 100.0)
 
-    assert not seen.waited
-    assert seen.lasted == pytest.approx(90, abs=1)
+    assert not observation.waited
+    assert observation.lasted == pytest.approx(90, abs=1)
 
 
-def test_a_broker_that_does_not_run_does_not_wait(experiment: Any, hands: FakeClock) -> None:
+def test_a_broker_that_does_not_run_does_not_wait(experiment: Any, fake_clock: FakeClock) -> None:
     world = World()
     world.containers.states["rmq1"] = "exited"
 

@@ -12,14 +12,15 @@ from pytest_rmqha.errors import ToolFailed
 from tests.mutation.scenarios import SUITES
 
 
-def missing() -> KeyError:
+def make_not_found_error() -> KeyError:
     error = KeyError("queues/s/my-new-queue/get")
     error.add_note('{"error":"Object Not Found","reason":"Not Found"}')
     return error
 
 
 @pytest.mark.parametrize(
-    ("answer", "refused"), [(missing(), True), (ToolFailed("400 404 NOT_FOUND - no queue"), True), ([], False)]
+    ("answer", "refused"),
+    [(make_not_found_error(), True), (ToolFailed("400 404 NOT_FOUND - no queue"), True), ([], False)],
 )
 def test_each_api_response_is_described(answer: Any, refused: bool, monkeypatch: pytest.MonkeyPatch) -> None:
     def ask(_method: str, path: str, _body: object, **_how: object) -> Any:
@@ -35,8 +36,8 @@ def test_each_api_response_is_described(answer: Any, refused: bool, monkeypatch:
     monkeypatch.syspath_prepend(str(SUITES))
     experiment = importlib.import_module("experiments.clients.unsafe_clients")
 
-    seen = experiment.publish_and_get(cluster)
+    responses = experiment.publish_and_get(cluster)
 
     assert made == ["my-new-exchange"]
-    assert seen.published == {"routed": False}
-    assert experiment.is_not_found(seen.got) is refused
+    assert responses.published == {"routed": False}
+    assert experiment.is_not_found(responses.got) is refused

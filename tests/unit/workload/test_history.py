@@ -25,7 +25,7 @@ def dumped(ledger: Ledger, meter: Meter | None = None) -> dict[str, Any]:
     return dict(json.loads(json.dumps({**ledger.dump(), **(meter or Meter()).dump()})))
 
 
-def a_load() -> Ledger:
+def make_load() -> Ledger:
     """0 delivered, 1 lost, 2 nacked, 3 returned, 4 unknown and recovered, 5 unknown, 6 late."""
     ledger = Ledger()
     stream = ledger.stream("p.q", "q")
@@ -43,7 +43,7 @@ def a_load() -> Ledger:
 
 
 def test_each_message_is_classified() -> None:
-    history = History.from_dump(dumped(a_load()))
+    history = History.from_dump(dumped(make_load()))
     (stream,) = history.streams
 
     assert list(stream.confirmed.ones()) == [0, 1, 6]
@@ -54,7 +54,7 @@ def test_each_message_is_classified() -> None:
 
 
 def test_duplicates_and_phantoms_come_with_examples() -> None:
-    ledger = a_load()
+    ledger = make_load()
     ledger.arrive("p.q", 0, False, b"")
     ledger.arrive("nobody", 3, False, b"nobody:3:")
     history = History.from_dump(dumped(ledger))
@@ -96,7 +96,7 @@ def test_an_empty_load_is_an_empty_history() -> None:
 
 
 def test_a_dump_without_sweeps_is_read_too() -> None:
-    dump = dumped(a_load())
+    dump = dumped(make_load())
     del dump["streams"][0]["late"]
 
     assert History.from_dump(dump).streams[0].late == Bitmap()

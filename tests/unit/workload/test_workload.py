@@ -19,7 +19,7 @@ ACCESS = Access("192.0.2.100", "u", "secret", "mine")
 
 
 @pytest.fixture
-def hands(monkeypatch: pytest.MonkeyPatch) -> FakeClock:
+def fake_clock(monkeypatch: pytest.MonkeyPatch) -> FakeClock:
     hands = FakeClock(stride=1)
     hands.hold(monkeypatch, "workload.workload")
     hands.hold(monkeypatch, "workload.outstanding")
@@ -38,7 +38,7 @@ def load(client: FakeClient, *queues: str, **options: Any) -> Workload:
 # from beginning to end
 
 
-def test_workload_starts_progresses_and_stops_in_order(client: FakeClient, hands: FakeClock) -> None:
+def test_workload_starts_progresses_and_stops_in_order(client: FakeClient, fake_clock: FakeClock) -> None:
     workload = load(client, "q", "r")
 
     with workload.running():
@@ -55,7 +55,7 @@ def test_workload_starts_progresses_and_stops_in_order(client: FakeClient, hands
     assert [stream.name for stream in workload.history.streams] == ["p.q", "p.r"]
 
 
-def test_target_and_rate_are_passed_to_the_client(client: FakeClient, hands: FakeClock) -> None:
+def test_target_and_rate_are_passed_to_the_client(client: FakeClient, fake_clock: FakeClock) -> None:
     with load(client, rate=20, window=7, patience=12.0).running():
         pass
 
@@ -69,7 +69,7 @@ def test_a_password_is_not_shown() -> None:
     assert "secret" not in repr(ACCESS)
 
 
-def test_without_consumers_nothing_is_consumed_awaited_or_drained(client: FakeClient, hands: FakeClock) -> None:
+def test_without_consumers_nothing_is_consumed_awaited_or_drained(client: FakeClient, fake_clock: FakeClock) -> None:
     client.steps["p.q"] = (1, 0)
 
     with load(client, quiet_clients=False).running(consume=False):
@@ -78,7 +78,7 @@ def test_without_consumers_nothing_is_consumed_awaited_or_drained(client: FakeCl
     assert client.verbs == ["reset", "open", "publish", "stop", "stop", "dump"]
 
 
-def test_there_is_no_history_before_the_end(client: FakeClient, hands: FakeClock) -> None:
+def test_there_is_no_history_before_the_end(client: FakeClient, fake_clock: FakeClock) -> None:
     workload = load(client)
 
     with pytest.raises(NoVerdict, match="there is no history yet"):
@@ -87,7 +87,7 @@ def test_there_is_no_history_before_the_end(client: FakeClient, hands: FakeClock
         _ = workload.history
 
 
-def test_a_second_run_forgets_the_first(client: FakeClient, hands: FakeClock) -> None:
+def test_a_second_run_forgets_the_first(client: FakeClient, fake_clock: FakeClock) -> None:
     workload = load(client)
     with workload.running():
         pass
@@ -97,7 +97,7 @@ def test_a_second_run_forgets_the_first(client: FakeClient, hands: FakeClock) ->
     assert client.verbs.count("reset") == 2
 
 
-def test_earlier_messages_stay_in_the_ledger(client: FakeClient, hands: FakeClock) -> None:
+def test_earlier_messages_stay_in_the_ledger(client: FakeClient, fake_clock: FakeClock) -> None:
     workload = load(client)
     workload.prepare()
     workload.publish_some("q", 3, stream="before")
@@ -112,47 +112,47 @@ def test_earlier_messages_stay_in_the_ledger(client: FakeClient, hands: FakeCloc
 # no progress
 
 
-@pytest.mark.parametrize(("steps", "told"), [((0, 0), "0 confirmed and 0 delivered"), ((1, 0), "and 0 delivered")])
+@pytest.mark.parametrize(("steps", "expected"), [((0, 0), "0 confirmed and 0 delivered"), ((1, 0), "and 0 delivered")])
 def test_workload_without_progress_fails_to_start(
-    client: FakeClient, hands: FakeClock, steps: tuple[int, int], told: str
+    client: FakeClient, fake_clock: FakeClock, steps: tuple[int, int], expected: str
 ) -> None:
     client.steps["p.r"] = steps
 
     with (
-        pytest.raises(NoProgress, match=rf"timed out after .* s waiting for progress.*p\.r: .*{told}") as caught,
+        pytest.raises(NoProgress, match=rf"timed out after .* s waiting for progress.*p\.r: .*{expected}") as caught,
         load(client, "q", "r").running(),
     ):
         pytest.fail("the body must not run")
 
     assert "p.q" not in str(caught.value)
-    assert hands.at - 100 == pytest.approx(20)
+    assert fake_clock.at - 100 == pytest.approx(20)
 
 
-def test_stalled_workload_raises_at_the_end(client: FakeClient, hands: FakeClock) -> None:
+def test_stalled_workload_raises_at_the_end(client: FakeClient, fake_clock: FakeClock) -> None:
     workload = load(client)
 
     with pytest.raises(NoProgress, match="progress"), workload.running(progress_within=seconds(30)):
         client.steps["p.q"] = (0, 0)
 
-    assert hands.at - 100 == pytest.approx(30)
+    assert fake_clock.at - 100 == pytest.approx(30)
     assert "dump" in client.verbs, "what there is of the history belongs into the report of a red verdict"
 
 
-def test_workload_that_resumes_in_time_ends_normally(client: FakeClient, hands: FakeClock) -> None:
+def test_workload_that_resumes_in_time_ends_normally(client: FakeClient, fake_clock: FakeClock) -> None:
     workload = load(client)
 
     def recover() -> None:
-        if hands.at > 115:
+        if fake_clock.at > 115:
             client.steps["p.q"] = (1, 1)
 
-    hands.then = recover
+    fake_clock.then = recover
     with workload.running():
         client.steps["p.q"] = (0, 0)
 
     assert workload.history.streams
 
 
-def test_progress_can_be_awaited_for_selected_streams(client: FakeClient, hands: FakeClock) -> None:
+def test_progress_can_be_awaited_for_selected_streams(client: FakeClient, fake_clock: FakeClock) -> None:
     workload = load(client, "q", "r")
 
     with workload.running():
@@ -173,7 +173,7 @@ def test_unexplained_stall_is_undecided() -> None:
 # the cause of a stall
 
 
-def test_attempts_without_confirms_fail_the_promise(client: FakeClient, hands: FakeClock) -> None:
+def test_attempts_without_confirms_fail_the_promise(client: FakeClient, fake_clock: FakeClock) -> None:
     workload = load(client)
 
     with (
@@ -184,7 +184,7 @@ def test_attempts_without_confirms_fail_the_promise(client: FakeClient, hands: F
         workload.await_progress(within=seconds(5))
 
 
-def test_rejection_of_all_messages_fails_the_promise(client: FakeClient, hands: FakeClock) -> None:
+def test_rejection_of_all_messages_fails_the_promise(client: FakeClient, fake_clock: FakeClock) -> None:
     workload = load(client)
 
     def refuse() -> None:
@@ -195,11 +195,11 @@ def test_rejection_of_all_messages_fails_the_promise(client: FakeClient, hands: 
         workload.running(),
     ):
         client.steps["p.q"] = (0, 0)
-        hands.then = refuse
+        fake_clock.then = refuse
         workload.await_progress(within=seconds(5))
 
 
-def test_failure_to_connect_at_the_end_fails_the_promise(client: FakeClient, hands: FakeClock) -> None:
+def test_failure_to_connect_at_the_end_fails_the_promise(client: FakeClient, fake_clock: FakeClock) -> None:
     with (
         pytest.raises(InvariantNotUpheld, match=r"clients are not served: p\.q cannot connect"),
         load(client).running(progress_within=seconds(5)),
@@ -209,7 +209,7 @@ def test_failure_to_connect_at_the_end_fails_the_promise(client: FakeClient, han
     assert "dump" in client.verbs
 
 
-def test_a_load_that_was_never_served_proves_nothing_about_the_stack(client: FakeClient, hands: FakeClock) -> None:
+def test_a_load_that_was_never_served_proves_nothing_about_the_stack(client: FakeClient, fake_clock: FakeClock) -> None:
     client.steps["p.q"] = (0, 0)
     client.disconnected.add("p.q")
 
@@ -217,14 +217,14 @@ def test_a_load_that_was_never_served_proves_nothing_about_the_stack(client: Fak
         pytest.fail("the body must not run")
 
 
-def test_publisher_that_exits_is_a_harness_error(client: FakeClient, hands: FakeClock) -> None:
+def test_publisher_that_exits_is_a_harness_error(client: FakeClient, fake_clock: FakeClock) -> None:
     with pytest.raises(NoProgress, match="0 confirmed"), load(client).running(progress_within=seconds(5)):
         client.steps["p.q"] = (0, 0)
         client.disconnected.add("p.q")
         client.ended.add("p.q")
 
 
-def test_deliveries_that_stop_while_confirms_go_on_are_undecided(client: FakeClient, hands: FakeClock) -> None:
+def test_deliveries_that_stop_while_confirms_go_on_are_undecided(client: FakeClient, fake_clock: FakeClock) -> None:
     with pytest.raises(NoProgress, match="and 0 delivered"), load(client).running(progress_within=seconds(5)):
         client.steps["p.q"], client.unanswered["p.q"] = (1, 0), 3
 
@@ -232,7 +232,7 @@ def test_deliveries_that_stop_while_confirms_go_on_are_undecided(client: FakeCli
 # a body that fails
 
 
-def test_a_body_that_fails_still_leaves_its_history(client: FakeClient, hands: FakeClock) -> None:
+def test_a_body_that_fails_still_leaves_its_history(client: FakeClient, fake_clock: FakeClock) -> None:
     workload = load(client)
 
     with pytest.raises(InvariantNotUpheld, match="two leaders"), workload.running():
@@ -242,7 +242,7 @@ def test_a_body_that_fails_still_leaves_its_history(client: FakeClient, hands: F
     assert client.arguments("drain")[0]["for"] == 5
 
 
-def test_undelivered_messages_of_an_aborted_workload_are_undecided(client: FakeClient, hands: FakeClock) -> None:
+def test_undelivered_messages_of_an_aborted_workload_are_undecided(client: FakeClient, fake_clock: FakeClock) -> None:
     workload = load(client)
 
     with pytest.raises(InvariantNotUpheld, match="two leaders"), workload.running():
@@ -257,7 +257,7 @@ def test_undelivered_messages_of_an_aborted_workload_are_undecided(client: FakeC
     assert verdict.reason == "1 of 1 confirmed messages did not arrive, and the experiment was aborted"
 
 
-def test_a_client_that_is_gone_hides_no_error_of_the_body(client: FakeClient, hands: FakeClock) -> None:
+def test_a_client_that_is_gone_hides_no_error_of_the_body(client: FakeClient, fake_clock: FakeClock) -> None:
     workload = load(client)
 
     with pytest.raises(InvariantNotUpheld, match="two leaders"), workload.running():
@@ -268,7 +268,7 @@ def test_a_client_that_is_gone_hides_no_error_of_the_body(client: FakeClient, ha
         _ = workload.history
 
 
-def test_a_client_that_is_gone_at_the_end_is_an_error(client: FakeClient, hands: FakeClock) -> None:
+def test_a_client_that_is_gone_at_the_end_is_an_error(client: FakeClient, fake_clock: FakeClock) -> None:
     with pytest.raises(ToolFailed, match="gone"), load(client).running():
         client.fails["dump"] = ToolFailed("the load client is gone")
 
@@ -276,7 +276,7 @@ def test_a_client_that_is_gone_at_the_end_is_an_error(client: FakeClient, hands:
 # late messages
 
 
-def test_workload_without_missing_messages_is_drained_once(client: FakeClient, hands: FakeClock) -> None:
+def test_workload_without_missing_messages_is_drained_once(client: FakeClient, fake_clock: FakeClock) -> None:
     workload = load(client, holds=lambda _queues: True)
 
     with workload.running():
@@ -286,7 +286,7 @@ def test_workload_without_missing_messages_is_drained_once(client: FakeClient, h
     assert workload.timeline.last("wait.begin", "messages held by a dead session") is None
 
 
-def test_messages_held_by_a_dead_session_are_awaited(client: FakeClient, hands: FakeClock) -> None:
+def test_messages_held_by_a_dead_session_are_awaited(client: FakeClient, fake_clock: FakeClock) -> None:
     client.missing = [3, 3, 1, 0]
     workload = load(client, holds=lambda queues: queues == ["q"])
 
@@ -298,7 +298,7 @@ def test_messages_held_by_a_dead_session_are_awaited(client: FakeClient, hands: 
     assert workload.timeline.last("wait.begin", "messages held by a dead session") is not None
 
 
-def test_missing_messages_that_are_not_held_get_one_more_drain(client: FakeClient, hands: FakeClock) -> None:
+def test_missing_messages_that_are_not_held_get_one_more_drain(client: FakeClient, fake_clock: FakeClock) -> None:
     client.missing = [3]
     workload = load(client, holds=lambda _queues: False)
 
@@ -306,14 +306,14 @@ def test_missing_messages_that_are_not_held_get_one_more_drain(client: FakeClien
         pass
 
     assert client.verbs.count("drain") == 2
-    assert hands.at < 102
+    assert fake_clock.at < 102
 
 
-def test_the_wait_for_late_messages_ends(client: FakeClient, hands: FakeClock) -> None:
+def test_the_wait_for_late_messages_ends(client: FakeClient, fake_clock: FakeClock) -> None:
     client.missing = [3]
 
     def holds(_queues: Sequence[str]) -> bool:
-        hands.at += 10
+        fake_clock.at += 10
         return True
 
     with load(client, holds=holds).running():
@@ -322,7 +322,7 @@ def test_the_wait_for_late_messages_ends(client: FakeClient, hands: FakeClock) -
     assert client.verbs.count("drain") == 1 + 8
 
 
-def test_undelivered_messages_are_swept_from_their_queue(client: FakeClient, hands: FakeClock) -> None:
+def test_undelivered_messages_are_swept_from_their_queue(client: FakeClient, fake_clock: FakeClock) -> None:
     client.missing = [3]
     workload = load(client, holds=lambda _queues: False, broker=lambda: "192.0.2.1")
 
@@ -335,7 +335,7 @@ def test_undelivered_messages_are_swept_from_their_queue(client: FakeClient, han
 
 @pytest.mark.parametrize(("fuller", "lost", "unseen"), [(set(), 2, 0), ({"q"}, 0, 2)])
 def test_messages_in_an_undrained_queue_are_not_lost(
-    client: FakeClient, hands: FakeClock, fuller: set[str], lost: int, unseen: int
+    client: FakeClient, fake_clock: FakeClock, fuller: set[str], lost: int, unseen: int
 ) -> None:
     client.missing, client.fuller = [2], fuller
     workload = load(client, holds=lambda _queues: False, broker=lambda: "192.0.2.1")
@@ -353,7 +353,7 @@ def test_messages_in_an_undrained_queue_are_not_lost(
 # a known number of messages
 
 
-def test_fixed_batch_is_published_and_every_answer_counts(client: FakeClient, hands: FakeClock) -> None:
+def test_fixed_batch_is_published_and_every_answer_counts(client: FakeClient, fake_clock: FakeClock) -> None:
     client.counts["p.q"] = {"confirmed": 0, "delivered": 0, "nacked": 2, "returned": 1}
     workload = load(client)
 
@@ -365,7 +365,7 @@ def test_fixed_batch_is_published_and_every_answer_counts(client: FakeClient, ha
     assert client.counts["p.q"]["confirmed"] == 6, "five more answers than the three and one that there were"
 
 
-def test_unanswered_batch_is_undecided(client: FakeClient, hands: FakeClock) -> None:
+def test_unanswered_batch_is_undecided(client: FakeClient, fake_clock: FakeClock) -> None:
     client.steps["s"] = (0, 0)
 
     with pytest.raises(NoProgress, match=r"to answer 5 messages published to q.*last seen: 0"):
@@ -373,7 +373,7 @@ def test_unanswered_batch_is_undecided(client: FakeClient, hands: FakeClock) -> 
     assert client.arguments("publish")[0]["host"] == "192.0.2.1"
 
 
-def test_a_load_can_be_collected_by_hand(client: FakeClient, hands: FakeClock) -> None:
+def test_a_load_can_be_collected_by_hand(client: FakeClient, fake_clock: FakeClock) -> None:
     workload = load(client)
     workload.prepare()
     workload.publish_some("q", 2)
@@ -382,7 +382,7 @@ def test_a_load_can_be_collected_by_hand(client: FakeClient, hands: FakeClock) -
     assert client.arguments("drain")[0]["for"] == 3
 
 
-def test_streams_that_no_promise_covers_are_left_out(client: FakeClient, hands: FakeClock) -> None:
+def test_streams_that_no_promise_covers_are_left_out(client: FakeClient, fake_clock: FakeClock) -> None:
     workload = load(client)
     workload.prepare()
     workload.publish_some("q", 1, stream="transient.q")
@@ -395,7 +395,7 @@ def test_streams_that_no_promise_covers_are_left_out(client: FakeClient, hands: 
 
 @pytest.mark.parametrize("streams", [None, []])
 def test_there_is_no_progress_without_a_publisher(
-    client: FakeClient, hands: FakeClock, streams: list[str] | None
+    client: FakeClient, fake_clock: FakeClock, streams: list[str] | None
 ) -> None:
     workload = load(client)
     workload.queues = () if streams is None else workload.queues
@@ -404,7 +404,7 @@ def test_there_is_no_progress_without_a_publisher(
         workload.await_progress(within=seconds(5), streams=streams)
 
 
-def test_publisher_that_ends_early_gives_too_little_evidence(client: FakeClient, hands: FakeClock) -> None:
+def test_publisher_that_ends_early_gives_too_little_evidence(client: FakeClient, fake_clock: FakeClock) -> None:
     workload = load(client)
     workload.prepare()
     workload.publish("q", rate=10)

@@ -261,8 +261,8 @@ def test_custom_image_is_kept_and_the_default_image_follows_the_series() -> None
 
     assert of() == of(a="rmqha/broker:3.10", b="rmqha/broker:3.10", lb1="rmqha/balancer:bookworm") == ()
     assert of(lb1="rmqha/balancer:bookworm", lb2="rmqha/balancer:trixie") == ()
-    theirs = of(a="rabbitmq:3.13", b="rabbitmq:3.13", lb1="mine/lb", lb2="mine/lb")
-    assert theirs == (("broker", "rabbitmq:3.13"), ("balancer", "mine/lb"))
+    custom = of(a="rabbitmq:3.13", b="rabbitmq:3.13", lb1="mine/lb", lb2="mine/lb")
+    assert custom == (("broker", "rabbitmq:3.13"), ("balancer", "mine/lb"))
     with pytest.raises(
         UserInputError, match=r"images of the balancers of topology two: got mine/lb \(lb1\), rmqha/b \(lb2\)"
     ):

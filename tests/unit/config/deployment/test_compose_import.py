@@ -83,14 +83,14 @@ def test_only_brokers_and_their_proxy_run(tmp_path: Path) -> None:
         "web": {"image": "nginx", "volumes": ["./web.conf:/etc/nginx/nginx.conf"]},
     }
     services = {**brokers(depends_on=["init"]), "lb": {**LB, "depends_on": ["a", "app"]}, **others}
-    found = load(tmp_path, services, {"web.conf": "proxy_pass http://a:15672;\n# a:5672"})
-    assert [member.service for member in found.topology.members] == ["a", "b", "lb"]
-    assert found.ignored == tuple(f"service {name}" for name in others)
-    assert "depends_on" not in found.services["a"].settings and list(found.services["lb"].settings["depends_on"]) == [
-        "a"
-    ]
-    assert found.skipped_setup == ("service init",)
-    assert found.topology.is_sealed and found.topology.entry_addresses == ("198.18.60.13",)
+    deployment = load(tmp_path, services, {"web.conf": "proxy_pass http://a:15672;\n# a:5672"})
+    assert [member.service for member in deployment.topology.members] == ["a", "b", "lb"]
+    assert deployment.ignored == tuple(f"service {name}" for name in others)
+    assert "depends_on" not in deployment.services["a"].settings and list(
+        deployment.services["lb"].settings["depends_on"]
+    ) == ["a"]
+    assert deployment.skipped_setup == ("service init",)
+    assert deployment.topology.is_sealed and deployment.topology.entry_addresses == ("198.18.60.13",)
 
 
 POLICY = "#!/bin/sh\nrabbitmqctl set_policy p . {}\n"
@@ -118,10 +118,10 @@ def test_policies_that_no_broker_sets_are_named(
 
 
 def test_missing_policies_qualify_the_plan_and_the_verdict_until_they_are_imported(tmp_path: Path) -> None:
-    found = load(tmp_path, brokers(), {"ha.sh": POLICY})
-    (line,) = summarise_notes(known_risks(Configuration.of_deployment(found), Line("3.12")))
+    deployment = load(tmp_path, brokers(), {"ha.sh": POLICY})
+    (line,) = summarise_notes(known_risks(Configuration.of_deployment(deployment), Line("3.12")))
     assert line.startswith("known risk: ha.sh: the policies or definitions set there are MISSING")
-    assert describe(found).assumptions[0].startswith("ha.sh: the policies")
+    assert describe(deployment).assumptions[0].startswith("ha.sh: the policies")
     assert not load(tmp_path, brokers(), {"d.json": EXPORT}, definitions="d.json").skipped_setup
 
 
@@ -161,17 +161,17 @@ def test_the_folder_is_not_written(tmp_path: Path) -> None:
     ],
 )
 def test_the_tag_gives_the_image_and_version(tmp_path: Path, image: str, stated: str, runs: str, version: str) -> None:
-    found = load(tmp_path, brokers(image=image), version=stated)
-    assert (found.topology.images, found.version) == ((("broker", runs),), version)
-    assert any(f"replaces {image}" in text for text in found.substitutions) == (runs != image)
+    deployment = load(tmp_path, brokers(image=image), version=stated)
+    assert (deployment.topology.images, deployment.version) == ((("broker", runs),), version)
+    assert any(f"replaces {image}" in text for text in deployment.substitutions) == (runs != image)
 
 
 def test_a_build_gets_the_management_variant_as_its_base(tmp_path: Path) -> None:
     services = {"a": {"build": ".", "image": "ours"}, "b": {"image": "ours"}}
-    found = load(tmp_path, services, {"Dockerfile": "FROM rabbitmq:3.12\nCOPY rabbitmq.conf /etc/rabbitmq\n"})
-    build = found.services["b"].build
+    deployment = load(tmp_path, services, {"Dockerfile": "FROM rabbitmq:3.12\nCOPY rabbitmq.conf /etc/rabbitmq\n"})
+    build = deployment.services["b"].build
     assert build and build.dockerfile[slice(*build.base_span)] == build.base == IMAGE
-    assert found.topology.joined_by == BY_DISCOVERY
+    assert deployment.topology.joined_by == BY_DISCOVERY
 
 
 @pytest.mark.parametrize(
@@ -184,17 +184,17 @@ def test_a_build_gets_the_management_variant_as_its_base(tmp_path: Path) -> None
 )
 def test_the_management_plugin_is_added_to_the_users_plugins(tmp_path: Path, mount: str, expected: str) -> None:
     files = {"p": "% rabbitmq_management\n[rabbitmq_shovel].", "etc/rabbitmq.conf": "", "complete": "[rabbitmq_top]."}
-    found = load(tmp_path, brokers(volumes=[mount]), files)
-    assert [file.text for file in found.services["a"].files if file.name == "enabled_plugins"] == [expected]
-    assert any("rabbitmq_management is added" in text for text in found.substitutions) == ("complete" not in mount)
+    deployment = load(tmp_path, brokers(volumes=[mount]), files)
+    assert [file.text for file in deployment.services["a"].files if file.name == "enabled_plugins"] == [expected]
+    assert any("rabbitmq_management is added" in text for text in deployment.substitutions) == ("complete" not in mount)
 
 
 def test_only_the_files_that_the_broker_reads_have_standard_names(tmp_path: Path) -> None:
     services = brokers(volumes=["./etc:/conf", CONF], environment={"RABBITMQ_CONFIG_FILE": "/conf/main"})
-    found = load(tmp_path, services, {"etc/main.conf": "load_definitions = /conf/d.json", "etc/d.json": "{}"})
-    names = {file.name: file.target for file in found.services["a"].files}
+    deployment = load(tmp_path, services, {"etc/main.conf": "load_definitions = /conf/d.json", "etc/d.json": "{}"})
+    names = {file.name: file.target for file in deployment.services["a"].files}
     assert (names["rabbitmq.conf"], names["definitions.json"]) == ("/conf/main.conf", "/conf/d.json")
-    assert found.topology.joined_by == BY_OPERATOR
+    assert deployment.topology.joined_by == BY_OPERATOR
 
 
 @pytest.mark.parametrize(
@@ -214,8 +214,8 @@ def test_only_the_files_that_the_broker_reads_have_standard_names(tmp_path: Path
     ],
 )
 def test_cluster_formation_is_detected(tmp_path: Path, body: Body, joined_by: str, needs_cookie: bool) -> None:
-    found = load(tmp_path, brokers(**body), {"cookie": "made-up"})
-    assert (found.topology.joined_by, found.needs_cookie) == (joined_by, needs_cookie)
+    deployment = load(tmp_path, brokers(**body), {"cookie": "made-up"})
+    assert (deployment.topology.joined_by, deployment.needs_cookie) == (joined_by, needs_cookie)
 
 
 @pytest.mark.parametrize(
@@ -229,10 +229,10 @@ def test_cluster_formation_is_detected(tmp_path: Path, body: Body, joined_by: st
     ],
 )
 def test_haproxy_is_opaque_if_its_command_takes_no_options(tmp_path: Path, start: Body, is_opaque: bool) -> None:
-    found = load(tmp_path, {**brokers(), "lb": {**LB, **start}})
-    assert (found.topology.balancers[0].program != HAPROXY) == is_opaque
-    assert found.topology.entry_port == (5672 if is_opaque else None)
-    assert find_file(found.services["lb"].files, "haproxy.cfg")
+    deployment = load(tmp_path, {**brokers(), "lb": {**LB, **start}})
+    assert (deployment.topology.balancers[0].program != HAPROXY) == is_opaque
+    assert deployment.topology.entry_port == (5672 if is_opaque else None)
+    assert find_file(deployment.services["lb"].files, "haproxy.cfg")
 
 
 @pytest.mark.parametrize(
@@ -249,8 +249,10 @@ def test_an_image_built_by_hand_is_built_from_the_dockerfile_that_fits(tmp_path:
         "Dockerfile": "FROM haproxy:2.8\nCOPY lb.cfg /usr/local/etc/haproxy/haproxy.cfg",
         "app/Dockerfile": "FROM php",
     }
-    found = load(tmp_path, {**brokers(), "lb": {"image": "our-haproxy:1"}}, files)
-    assert ("balancer", "haproxy:2.8") in found.topology.images and found.topology.balancers[0].program == HAPROXY
+    deployment = load(tmp_path, {**brokers(), "lb": {"image": "our-haproxy:1"}}, files)
+    assert ("balancer", "haproxy:2.8") in deployment.topology.images and deployment.topology.balancers[
+        0
+    ].program == HAPROXY
 
 
 VRRP = "vrrp_instance V {\n interface ens5\n unicast_src_ip 198.19.7.2\n virtual_ipaddress {\n 198.19.7.100/24\n }\n}\n"
@@ -260,13 +262,15 @@ BOTH = "FROM haproxy\nRUN apt-get install keepalived\nCOPY lb.cfg /etc/haproxy/h
 
 @pytest.mark.parametrize("edge", [{"lb": LB, "vrrp": SIDECAR}, {"lb": {"build": "."}}], ids=["sidecar", "build"])
 def test_keepalived_runs_beside_haproxy_on_our_image(tmp_path: Path, edge: dict[str, Body]) -> None:
-    found = load(tmp_path, {**brokers(), **edge}, {"k": VRRP, "Dockerfile": BOTH})
-    topology, service = found.topology, found.services["lb"]
+    deployment = load(tmp_path, {**brokers(), **edge}, {"k": VRRP, "Dockerfile": BOTH})
+    topology, service = deployment.topology, deployment.services["lb"]
     assert (topology.vip, topology.subnet, topology.images) == ("198.19.7.100", "198.19.7.0/24", (("broker", IMAGE),))
     assert (topology.hosts[-1].address, topology.hosts[-1].interface) == ("198.19.7.2", "ens5")
     assert {file.target for file in service.files} == {"/etc/haproxy/haproxy.cfg", "/etc/keepalived/keepalived.conf"}
-    assert not service.build and not found.ignored and not any(isinstance(file, ImageFile) for file in service.files)
-    assert all(any(word in text for text in found.assumptions) for word in ("NET_ADMIN", "Docker names it eth0"))
+    assert (
+        not service.build and not deployment.ignored and not any(isinstance(file, ImageFile) for file in service.files)
+    )
+    assert all(any(word in text for text in deployment.assumptions) for word in ("NET_ADMIN", "Docker names it eth0"))
 
 
 def test_stated_addresses_and_names_are_kept(tmp_path: Path) -> None:
@@ -275,9 +279,9 @@ def test_stated_addresses_and_names_are_kept(tmp_path: Path) -> None:
     services:
       a: {{image: '{IMAGE}', hostname: h, container_name: c, networks: {{n: {{ipv4_address: 198.19.3.11, aliases: [x]}}}}}}
       b: {{image: '{IMAGE}', networks: [n], links: ['a:y'], extra_hosts: ['z:198.19.3.9'], sysctls: [net.core.somaxconn=9, kernel.x=1]}}"""
-    found = load(tmp_path, {}, {"compose.yaml": text})
-    a, b = found.topology.hosts
-    assert (found.topology.subnet, found.topology.gateway) == ("198.19.3.0/24", "198.19.3.14")
+    deployment = load(tmp_path, {}, {"compose.yaml": text})
+    a, b = deployment.topology.hosts
+    assert (deployment.topology.subnet, deployment.topology.gateway) == ("198.19.3.0/24", "198.19.3.14")
     assert (a.name, a.address, a.aliases) == ("h", "198.19.3.11", ("a", "c", "x", "y"))
     assert (b.name, b.address, b.hosts_file, b.sysctls) == (
         "b",
@@ -285,7 +289,7 @@ def test_stated_addresses_and_names_are_kept(tmp_path: Path) -> None:
         "198.19.3.9 z\n",
         (("net.core.somaxconn", "9"),),
     )
-    assert any(text.startswith("b: the host name is the service name") for text in found.assumptions)
+    assert any(text.startswith("b: the host name is the service name") for text in deployment.assumptions)
 
 
 @pytest.mark.parametrize(

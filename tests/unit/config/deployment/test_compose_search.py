@@ -224,9 +224,9 @@ def test_a_named_file_must_agree_with_the_compose_key(tmp_path):
 def test_the_projects_files_stand_in_for_missing_ones(tmp_path):
     services = compose("abc", {"lb": LB}, image="rabbitmq:${TAG}", volumes=[f"/absent/mq/{CONF[0][2:]}"])
     files = {"rabbitmq.conf": PEERS, "lb.cfg.dist": backend("a"), "example.env": "TAG=3.12"}
-    found = load_deployment(write(tmp_path, {"compose.yaml": services, **files}))
-    assert found.version == "3.12" and found.services["lb"].files[0].origin.name == "lb.cfg.dist"
-    assert "a, b, c: rabbitmq.conf stands in for /absent/mq/rabbitmq.conf, which is missing." in found.assumptions
+    deployment = load_deployment(write(tmp_path, {"compose.yaml": services, **files}))
+    assert deployment.version == "3.12" and deployment.services["lb"].files[0].origin.name == "lb.cfg.dist"
+    assert "a, b, c: rabbitmq.conf stands in for /absent/mq/rabbitmq.conf, which is missing." in deployment.assumptions
 
 
 def test_a_proxy_without_its_file_is_not_left_out(tmp_path):
@@ -238,8 +238,10 @@ def test_role_is_detected_despite_a_wrong_command_or_a_misleading_name(tmp_path)
         "b": {"image": IMAGE, "command": "rabbitmqctl start_app", "ports": [5672]},
         "lb": {"image": "rabbit-haproxy"},
     }
-    found = load_deployment(write(tmp_path, {"compose.yaml": compose("a", more), "mq/Dockerfile": f"FROM {IMAGE}"}))
-    assert [one.service for one in found.topology.brokers] == ["a", "b"]
+    deployment = load_deployment(
+        write(tmp_path, {"compose.yaml": compose("a", more), "mq/Dockerfile": f"FROM {IMAGE}"})
+    )
+    assert [one.service for one in deployment.topology.brokers] == ["a", "b"]
 
 
 def test_the_encoding_of_an_env_file_is_named(tmp_path):

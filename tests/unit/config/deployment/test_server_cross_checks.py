@@ -60,8 +60,8 @@ def test_brokers_behind_another_port_get_the_proxys_addresses(tmp_path, port, fi
 
 def test_named_brokers_are_paired_with_management_servers(tmp_path):
     roles = "roles: {a: broker, b: broker, c: broker}"
-    found = write_and_load(tmp_path, {"haproxy.cfg": make_console(), "rmqha.yaml": roles})
-    assert get_brokers(found) == dict(zip("abc", BROKERS.values(), strict=True))
+    deployment = write_and_load(tmp_path, {"haproxy.cfg": make_console(), "rmqha.yaml": roles})
+    assert get_brokers(deployment) == dict(zip("abc", BROKERS.values(), strict=True))
 
 
 def test_servers_of_other_services_are_not_brokers(tmp_path):
@@ -111,10 +111,10 @@ def test_peers_and_servers_without_a_member_are_named(tmp_path, files, message):
     ("hosts", "domain"), [(HOSTS, "example.org"), (re.sub(r"mq\d", r"\g<0>.corp.test", HOSTS), "corp.test")]
 )
 def test_long_node_names_get_a_domain(tmp_path, hosts, domain):
-    found = write_and_load(tmp_path, {**BALANCER_PAIR, "hosts": hosts, "rabbitmq-env.conf": "USE_LONGNAME=true"})
+    deployment = write_and_load(tmp_path, {**BALANCER_PAIR, "hosts": hosts, "rabbitmq-env.conf": "USE_LONGNAME=true"})
 
-    assert [broker.hostname for broker in found.topology.brokers] == [f"{name}.{domain}" for name in BROKERS]
-    assert any("no file states a domain" in text for text in found.assumptions) == (domain == "example.org")
+    assert [broker.hostname for broker in deployment.topology.brokers] == [f"{name}.{domain}" for name in BROKERS]
+    assert any("no file states a domain" in text for text in deployment.assumptions) == (domain == "example.org")
 
 
 @pytest.mark.parametrize(
@@ -193,9 +193,9 @@ def test_archives_are_named_with_a_command_that_leads_to_a_plan(tmp_path, archiv
     command = re.search(r"unpack them (\(.*\))", refuse(tmp_path, others))[1]
     subprocess.run(["sh", "-c", command], check=True)
 
-    found = load_deployment(tmp_path)
-    assert [*get_brokers(found)] == [*BROKERS]
-    assert any(file.text.startswith("# mq2") for file in found.services["mq2"].files)
+    deployment = load_deployment(tmp_path)
+    assert [*get_brokers(deployment)] == [*BROKERS]
+    assert any(file.text.startswith("# mq2") for file in deployment.services["mq2"].files)
 
 
 def test_other_archives_are_named_or_skipped(tmp_path):
@@ -206,8 +206,8 @@ def test_other_archives_are_named_or_skipped(tmp_path):
     pack(tmp_path / "lb3.zip", {"keepalived.conf": make_keepalived()})
 
     assert re.search(r"got archives \(lb3.zip\).*unzip", refuse(tmp_path, {**BALANCER_PAIR, "lb4.7z": "7z"}))
-    found = write_and_load(tmp_path, {"rmqha.yaml": "roles: {lb3: ignore}"})
-    assert re.findall(r"The archive (\S+) is not read", " ".join(found.assumptions)) == [
+    deployment = write_and_load(tmp_path, {"rmqha.yaml": "roles: {lb3: ignore}"})
+    assert re.findall(r"The archive (\S+) is not read", " ".join(deployment.assumptions)) == [
         "backup-2020.tgz",
         "config.tgz",
         "lb4.7z",
@@ -241,11 +241,13 @@ def test_nginx_gets_files_that_the_official_image_can_load(tmp_path):
     modules = "load_module modules/ngx_stream_module.so;\nload_module /usr/lib64/ngx_stream_js_module.so; # js\n"
     main = f"user http;\nload_module ngx_mail_module.so; events {{}}\n# load_module a.so;\n{STREAM}js_import a.js;\n"
 
-    found = write_and_load(tmp_path, {"a/etc/nginx/nginx.conf": main, "a/etc/nginx/modules-enabled/50.conf": modules})
+    deployment = write_and_load(
+        tmp_path, {"a/etc/nginx/nginx.conf": main, "a/etc/nginx/modules-enabled/50.conf": modules}
+    )
 
-    assert {file.name: file.lines[:3] for file in found.services["a"].files} == {
+    assert {file.name: file.lines[:3] for file in deployment.services["a"].files} == {
         "nginx.conf": ["", " events {}", "# load_module a.so;"],
         "50.conf": ["", "load_module modules/ngx_stream_js_module.so; # js"],
     }
-    assert any("without 'load_module modules/ngx_stream_module.so;'" in text for text in found.substitutions)
-    assert ([*get_brokers(found)], found.topology.entry_port) == ([*BROKERS], 5670)
+    assert any("without 'load_module modules/ngx_stream_module.so;'" in text for text in deployment.substitutions)
+    assert ([*get_brokers(deployment)], deployment.topology.entry_port) == ([*BROKERS], 5670)

@@ -44,38 +44,40 @@ def test_layout_with_one_folder_per_host_is_imported(tmp_path: Path, layout: str
         files[layout.format(name) + "keepalived/keepalived.conf"] = make_keepalived(vip=f"{NET}.99/22")
         files[layout.format(name) + "hosts"] = f"{HOSTS}{NET}.1 lb1\n198.18.9.2 lb2\n"
 
-    found = write_and_load(tmp_path, files)
+    deployment = write_and_load(tmp_path, files)
 
-    topology = found.topology
-    assert get_addresses(found) == {**BROKERS, "lb1": f"{NET}.1", "lb2": "198.18.9.2"}
+    topology = deployment.topology
+    assert get_addresses(deployment) == {**BROKERS, "lb1": f"{NET}.1", "lb2": "198.18.9.2"}
     assert (topology.vip, topology.subnet, topology.other_subnets) == (f"{NET}.99", "198.18.4.0/22", ("198.18.9.0/24",))
     assert (topology.gateway, topology.joined_by, topology.is_sealed) == (f"{NET}.2", BY_DISCOVERY, True)
     assert [host.interface for host in topology.hosts] == ["eth0"] * 3 + ["ens3"] * 2
-    assert get_files(found, "mq2")["/etc/rabbitmq/rabbitmq.conf"].text == f"# mq2\n{DISCOVERY}"
-    assert (found.version, found.imported and found.imported.name) == ("3.12.4", "backup.txt")
-    assert (found.assumptions, found.substitutions, found.ignored) == ((), (), ())
+    assert get_files(deployment, "mq2")["/etc/rabbitmq/rabbitmq.conf"].text == f"# mq2\n{DISCOVERY}"
+    assert (deployment.version, deployment.imported and deployment.imported.name) == ("3.12.4", "backup.txt")
+    assert (deployment.assumptions, deployment.substitutions, deployment.ignored) == ((), (), ())
 
 
 def test_brokers_without_files_get_only_the_management_plugin(tmp_path: Path) -> None:
-    found = write_and_load(tmp_path, {"haproxy.cfg": make_haproxy(bind=f"{NET}.5:5672")})
+    deployment = write_and_load(tmp_path, {"haproxy.cfg": make_haproxy(bind=f"{NET}.5:5672")})
 
-    assert get_addresses(found) == {**BROKERS, "proxy": f"{NET}.5"}
-    assert [file.content for file in found.services["mq1"].files] == [b"[rabbitmq_management].\n"]
-    assert found.topology.joined_by == BY_OPERATOR
-    assert describe(found).entry_point == f"one proxy: proxy ({NET}.5)"
+    assert get_addresses(deployment) == {**BROKERS, "proxy": f"{NET}.5"}
+    assert [file.content for file in deployment.services["mq1"].files] == [b"[rabbitmq_management].\n"]
+    assert deployment.topology.joined_by == BY_OPERATOR
+    assert describe(deployment).entry_point == f"one proxy: proxy ({NET}.5)"
 
 
 def test_proxies_share_the_hosts_of_brokers(tmp_path: Path) -> None:
     files = {f"{name}/keepalived.conf": make_keepalived() for name in ("mq1", "mq2")}
 
-    found = write_and_load(tmp_path, {**files, "haproxy.cfg": make_haproxy({f"s{name}": name for name in BROKERS})})
+    deployment = write_and_load(
+        tmp_path, {**files, "haproxy.cfg": make_haproxy({f"s{name}": name for name in BROKERS})}
+    )
 
-    assert describe(found).rows == (
+    assert describe(deployment).rows == (
         ("mq1", f"{NET}.11", "ens3", "RabbitMQ, HAProxy, keepalived (mq1-proxy)"),
         ("mq2", f"{NET}.12", "ens3", "RabbitMQ, HAProxy, keepalived (mq2-proxy)"),
         ("mq3", f"{NET}.13", "eth0", "RabbitMQ"),
     )
-    lines = format_description(describe(found))
+    lines = format_description(describe(deployment))
     assert f"  entry point: VIP {NET}.99" in lines
     assert any(line.startswith("  assumed: No file states these addresses") for line in lines)
 
@@ -92,27 +94,27 @@ def test_proxies_share_the_hosts_of_brokers(tmp_path: Path) -> None:
 def test_flat_keepalived_files_are_placed_by_their_peers(tmp_path: Path, names: tuple[str, str]) -> None:
     texts = [make_keepalived(n, f"unicast_peer {{\n{NET}.{30 - n}\n}}") for n in (10, 20)]
 
-    found = write_and_load(tmp_path, {"haproxy.cfg": make_haproxy(), **dict(zip(names, texts, strict=True))})
+    deployment = write_and_load(tmp_path, {"haproxy.cfg": make_haproxy(), **dict(zip(names, texts, strict=True))})
 
-    files = [get_files(found, name)["/etc/keepalived/keepalived.conf"] for name in ("mq1-proxy", "mq2-proxy")]
+    files = [get_files(deployment, name)["/etc/keepalived/keepalived.conf"] for name in ("mq1-proxy", "mq2-proxy")]
     assert [(file.name, file.text) for file in files] == [("keepalived.conf", text) for text in texts]
 
 
 @pytest.mark.parametrize("copy", ["keepalived.conf.backup", "keepalived.conf.bak", "old/keepalived.conf"])
 def test_an_old_copy_is_not_a_second_proxy(tmp_path: Path, copy: str) -> None:
-    found = write_and_load(
+    deployment = write_and_load(
         tmp_path, {"haproxy.cfg": make_haproxy(), **dict.fromkeys(("keepalived.conf", copy), make_keepalived())}
     )
 
-    assert (len(found.topology.balancers), found.ignored) == (1, (copy,))
+    assert (len(deployment.topology.balancers), deployment.ignored) == (1, (copy,))
 
 
 def test_one_keepalived_file_names_its_hosts(tmp_path: Path) -> None:
     text = make_keepalived(more=f"@a unicast_src_ip {NET}.3\n@b unicast_src_ip {NET}.4")
 
-    found = write_and_load(tmp_path, {"haproxy.cfg": make_haproxy(), "keepalived.conf": text})
+    deployment = write_and_load(tmp_path, {"haproxy.cfg": make_haproxy(), "keepalived.conf": text})
 
-    assert get_addresses(found) == {**BROKERS, "a": f"{NET}.3", "b": f"{NET}.4"}
+    assert get_addresses(deployment) == {**BROKERS, "a": f"{NET}.3", "b": f"{NET}.4"}
 
 
 @pytest.mark.parametrize("place", ["", "rabbitmq/", "brokers/"])
@@ -123,13 +125,13 @@ def test_classic_settings_with_long_names_are_shared(tmp_path: Path, place: str)
         f"{place}rabbitmq-env.conf": "USE_LONGNAME=true\nMNESIA_BASE=/data/mq\n",
     }
 
-    found = write_and_load(tmp_path, {**files, "haproxy.cfg": make_haproxy()})
+    deployment = write_and_load(tmp_path, {**files, "haproxy.cfg": make_haproxy()})
 
-    assert {b.hostname: b.address for b in found.topology.brokers} == {
+    assert {b.hostname: b.address for b in deployment.topology.brokers} == {
         f"{n}.example.org": a for n, a in BROKERS.items()
     }
-    assert {"/etc/rabbitmq/rabbitmq.config", "/data/mq/"} <= get_files(found, "mq3").keys()
-    assert found.topology.joined_by == BY_DISCOVERY
+    assert {"/etc/rabbitmq/rabbitmq.config", "/data/mq/"} <= get_files(deployment, "mq3").keys()
+    assert deployment.topology.joined_by == BY_DISCOVERY
 
 
 @pytest.mark.parametrize("files", [{"rabbitmq.conf": DISCOVERY, "hosts": HOSTS}, {"lb1/haproxy.cfg": make_haproxy()}])
@@ -138,43 +140,43 @@ def test_a_mistyped_server_gets_no_broker(tmp_path: Path, files: dict[str, str])
 
     with pytest.raises(UserInputError, match=rf"got {NET}.33 \(\S+lb2/haproxy.cfg:6\)"):
         write_and_load(tmp_path, {**files, "lb2/haproxy.cfg": haproxy})
-    found = write_and_load(tmp_path, {"rmqha.yaml": f"roles: {{{NET}.33: ignore}}"})
+    deployment = write_and_load(tmp_path, {"rmqha.yaml": f"roles: {{{NET}.33: ignore}}"})
 
-    assert {broker.service: broker.address for broker in found.topology.brokers} == BROKERS
-    assert any(f"{NET}.33 is none of the brokers" in text for text in found.assumptions)
+    assert {broker.service: broker.address for broker in deployment.topology.brokers} == BROKERS
+    assert any(f"{NET}.33 is none of the brokers" in text for text in deployment.assumptions)
 
 
 def test_servers_with_other_labels_are_paired_in_order(tmp_path: Path) -> None:
     haproxy = make_haproxy({f"node{name[-1]}": address for name, address in BROKERS.items()})
 
-    found = write_and_load(tmp_path, {"haproxy.cfg": haproxy, "rabbitmq.conf": DISCOVERY})
+    deployment = write_and_load(tmp_path, {"haproxy.cfg": haproxy, "rabbitmq.conf": DISCOVERY})
 
-    assert {broker.service: broker.address for broker in found.topology.brokers} == BROKERS
-    assert sum("matched by their order" in text for text in found.assumptions) == 3
+    assert {broker.service: broker.address for broker in deployment.topology.brokers} == BROKERS
+    assert sum("matched by their order" in text for text in deployment.assumptions) == 3
 
 
 def test_settings_at_a_stated_path_are_the_main_file(tmp_path: Path) -> None:
-    found = write_and_load(tmp_path, {"rabbitmq-env.conf": "CONFIG_FILE=/opt/mq/bus\n", "bus.conf": DISCOVERY})
+    deployment = write_and_load(tmp_path, {"rabbitmq-env.conf": "CONFIG_FILE=/opt/mq/bus\n", "bus.conf": DISCOVERY})
 
-    assert get_files(found, "mq1")["/opt/mq/bus.conf"].name == "rabbitmq.conf"
-    assert describe(found).entry_point.startswith("list of brokers: mq1 (198.18.60.11), mq2")
+    assert get_files(deployment, "mq1")["/opt/mq/bus.conf"].name == "rabbitmq.conf"
+    assert describe(deployment).entry_point.startswith("list of brokers: mq1 (198.18.60.11), mq2")
 
 
 def test_the_management_plugin_is_added_beside_the_users_file(tmp_path: Path) -> None:
-    found = write_and_load(tmp_path, {"rabbitmq.conf": DISCOVERY, "enabled_plugins": "[rabbitmq_shovel]."})
+    deployment = write_and_load(tmp_path, {"rabbitmq.conf": DISCOVERY, "enabled_plugins": "[rabbitmq_shovel]."})
 
-    plugins = [(file.target, file.text) for file in found.services["mq1"].files if file.name == "enabled_plugins"]
+    plugins = [(file.target, file.text) for file in deployment.services["mq1"].files if file.name == "enabled_plugins"]
     assert plugins == [("/run/rmqha/enabled_plugins", "[rabbitmq_shovel,rabbitmq_management].\n")]
-    assert found.services["mq1"].settings == {"environment": {"RABBITMQ_ENABLED_PLUGINS_FILE": plugins[0][0]}}
+    assert deployment.services["mq1"].settings == {"environment": {"RABBITMQ_ENABLED_PLUGINS_FILE": plugins[0][0]}}
 
 
 @pytest.mark.parametrize(
     ("text", "expected"), [("% none", "[rabbitmq_management].\n"), ("[rabbitmq_shovel", "[rabbitmq_shovel")]
 )
 def test_a_plugin_list_is_completed_but_not_repaired(tmp_path: Path, text: str, expected: str) -> None:
-    found = write_and_load(tmp_path, {"rabbitmq.conf": DISCOVERY, "enabled_plugins": text})
+    deployment = write_and_load(tmp_path, {"rabbitmq.conf": DISCOVERY, "enabled_plugins": text})
 
-    assert [file.text for file in found.services["mq1"].files if file.name == "enabled_plugins"] == [expected]
+    assert [file.text for file in deployment.services["mq1"].files if file.name == "enabled_plugins"] == [expected]
 
 
 def test_a_script_that_sets_policies_is_named_until_there_is_an_export(tmp_path: Path) -> None:
@@ -185,12 +187,12 @@ def test_a_script_that_sets_policies_is_named_until_there_is_an_export(tmp_path:
 
 
 def test_definitions_that_load_at_boot_are_not_imported_again(tmp_path: Path) -> None:
-    found = write_and_load(
+    deployment = write_and_load(
         tmp_path, {"rabbitmq.conf": f"{DISCOVERY}load_definitions = /etc/rabbitmq/a.json", "a.json": EXPORT}
     )
 
-    assert (found.imported, found.version) == (None, "3.12.4")
-    assert "/etc/rabbitmq/a.json" in get_files(found, "mq1")
+    assert (deployment.imported, deployment.version) == (None, "3.12.4")
+    assert "/etc/rabbitmq/a.json" in get_files(deployment, "mq1")
 
 
 @pytest.mark.parametrize(
@@ -204,10 +206,12 @@ def test_definitions_that_load_at_boot_are_not_imported_again(tmp_path: Path) ->
 def test_nonlocal_bind_is_assumed_only_without_sysctl_files(
     tmp_path: Path, files: dict[str, str], expected: object
 ) -> None:
-    found = write_and_load(tmp_path, {**BALANCER_PAIR, "haproxy.cfg": make_haproxy(bind=f"{NET}.99:5672"), **files})
+    deployment = write_and_load(
+        tmp_path, {**BALANCER_PAIR, "haproxy.cfg": make_haproxy(bind=f"{NET}.99:5672"), **files}
+    )
 
-    assert found.topology.hosts[-1].sysctls == expected
-    assert any(NONLOCAL in text for text in found.assumptions) == (not files)
+    assert deployment.topology.hosts[-1].sysctls == expected
+    assert any(NONLOCAL in text for text in deployment.assumptions) == (not files)
 
 
 def test_the_vip_is_the_one_that_leads_to_amqp(tmp_path: Path) -> None:
@@ -223,23 +227,26 @@ def test_haproxy_gets_its_folders_variables_and_names(tmp_path: Path) -> None:
     more = "global\n chroot /srv/jail\n stats socket /var/run/lb/s\n pidfile /tmp/p\nlisten web\n server w web1:80"
     haproxy = make_haproxy({**BROKERS, "mq3": "${THIRD}"}, more=more)
 
-    found = write_and_load(
+    deployment = write_and_load(
         tmp_path, {"a/etc/haproxy/haproxy.cfg": haproxy, "a/etc/default/haproxy": f'THIRD="{NET}.30"\n'}
     )
 
-    assert [*get_files(found, "a")] == ["/etc/haproxy/haproxy.cfg", "/srv/jail/", "/run/lb/"]
-    assert found.topology.balancers[0].environment == (("THIRD", f"{NET}.30"),)
-    assert get_addresses(found)["mq3"] == f"{NET}.30"
-    assert found.topology.hosts[-1].hosts_file.endswith(" web1\n")
+    assert [*get_files(deployment, "a")] == ["/etc/haproxy/haproxy.cfg", "/srv/jail/", "/run/lb/"]
+    assert deployment.topology.balancers[0].environment == (("THIRD", f"{NET}.30"),)
+    assert get_addresses(deployment)["mq3"] == f"{NET}.30"
+    assert deployment.topology.hosts[-1].hosts_file.endswith(" web1\n")
 
 
 def test_nginx_is_opaque(tmp_path: Path) -> None:
     nginx = "stream {\n upstream a {\n server mq1:5672;\n server mq2:5672;\n # server mq9:5672;\n }\n}\n"
 
-    found = write_and_load(tmp_path, {"nginx.conf": nginx, "rmqha.yaml": "entry_port: 5000"})
+    deployment = write_and_load(tmp_path, {"nginx.conf": nginx, "rmqha.yaml": "entry_port: 5000"})
 
-    topology = found.topology
-    assert ([*found.services], [*get_files(found, "proxy")]) == (["mq1", "mq2", "proxy"], ["/etc/nginx/nginx.conf"])
+    topology = deployment.topology
+    assert ([*deployment.services], [*get_files(deployment, "proxy")]) == (
+        ["mq1", "mq2", "proxy"],
+        ["/etc/nginx/nginx.conf"],
+    )
     assert (topology.balancers[0].program, topology.entry_port) == ("nginx", 5000)
     assert topology.images == (("balancer", "nginx:stable"),)
 
@@ -262,22 +269,22 @@ def test_only_what_the_programs_read_is_taken_from_a_whole_etc(tmp_path: Path, e
         **{f"ssl/certs/{n}.pem": "x" for n in range(2100)},
     }
 
-    found = write_and_load(tmp_path / "site", {etc + name: content for name, content in files.items()})
+    deployment = write_and_load(tmp_path / "site", {etc + name: content for name, content in files.items()})
 
-    assert get_files(found, "edge").keys() == {
+    assert get_files(deployment, "edge").keys() == {
         *("/etc/haproxy/haproxy.cfg", "/etc/ssl/private/lb.pem"),
         *("/etc/keepalived/keepalived.conf", "/etc/keepalived/n.sh"),
     }
-    assert (found.imported, found.ignored) == (None, (f"{etc} (2110 files)",))
+    assert (deployment.imported, deployment.ignored) == (None, (f"{etc} (2110 files)",))
 
 
 def test_overrides_state_what_the_files_do_not(tmp_path: Path) -> None:
     text = f"version: 3.10\nroles: {{a: broker, b: broker}}\nhosts:\n  b: {{address: {NET}.8, interface: bond0}}\n"
 
-    found = write_and_load(tmp_path, {"rabbitmq.conf": "heartbeat = 5\n", "rmqha.yaml": text})
+    deployment = write_and_load(tmp_path, {"rabbitmq.conf": "heartbeat = 5\n", "rmqha.yaml": text})
 
-    assert [row[:3] for row in describe(found).rows] == [("a", f"{NET}.11", "eth0"), ("b", f"{NET}.8", "bond0")]
-    assert (found.version, found.ignored) == ("3.10", ())
+    assert [row[:3] for row in describe(deployment).rows] == [("a", f"{NET}.11", "eth0"), ("b", f"{NET}.8", "bond0")]
+    assert (deployment.version, deployment.ignored) == ("3.10", ())
 
 
 @pytest.mark.parametrize(

@@ -31,11 +31,11 @@ ALWAYS = {"isolated broker"}
 """3.10's own check does not look for one."""
 
 
-def in_all(old: str, new: str) -> tuple[Edit, ...]:
+def replace_on_balancers(old: str, new: str) -> tuple[Edit, ...]:
     return tuple(Replaced(file, old, new) for file in BALANCERS)
 
 
-def told_of(measure: str, edits: tuple[Edit, ...], place: Path) -> str:
+def describe_edited_suspects(measure: str, edits: tuple[Edit, ...], place: Path) -> str:
     return describe_suspects(measure, write_edited(write_reference("3.10", place / "sound"), place / "config", edits))
 
 
@@ -65,13 +65,16 @@ def test_the_reference_has_no_suspect(tmp_path: Path) -> None:
         ("connections spread", (Replaced(CFG, "balance roundrobin", "balance static-rr", times=2),)),
         (
             "take-over",
-            (*in_all("    nopreempt\n", ""), *in_all("    fall 2\n", "    fall 2\n    weight -60\n")),
+            (
+                *replace_on_balancers("    nopreempt\n", ""),
+                *replace_on_balancers("    fall 2\n", "    fall 2\n    weight -60\n"),
+            ),
         ),
-        ("take-over", in_all(TRACKED, "    track_process {\n        haproxy\n    }\n" + TRACKED)),
+        ("take-over", replace_on_balancers(TRACKED, "    track_process {\n        haproxy\n    }\n" + TRACKED)),
         ("take-over", (Replaced("check_haproxy.sh", CHECK, f"pidof haproxy || exit 1\n{CHECK}"),)),
         ("take-over", (Replaced("check_haproxy.sh", CHECK, "pidof haproxy && curl -fsS"),)),
         ("take-over", (Replaced("notify.sh", "echo", "killall -HUP rsyslogd\necho"),)),
-        ("one holder", in_all("virtual_router_id 111", "virtual_router_id 7")),
+        ("one holder", replace_on_balancers("virtual_router_id 111", "virtual_router_id 7")),
         ("marked down", (Replaced(CFG, PACE, "inter 2s fall 3 downinter 30s", times=2),)),
         ("marked down", (Replaced(CFG, "    option tcp-check\n" + AMQP_CHECK, HEALTH),)),
         ("partition", (Replaced(TERMS, "{net_ticktime, 8}", "{net_ticktime, 10}"),)),
@@ -91,7 +94,7 @@ def test_the_reference_has_no_suspect(tmp_path: Path) -> None:
     ],
 )
 def test_an_ordinary_value_is_not_suspect(measure: str, edits: tuple[Edit, ...], tmp_path: Path) -> None:
-    assert told_of(measure, edits, tmp_path) == ""
+    assert describe_edited_suspects(measure, edits, tmp_path) == ""
 
 
 @pytest.mark.parametrize(
@@ -124,7 +127,7 @@ def test_an_ordinary_value_is_not_suspect(measure: str, edits: tuple[Edit, ...],
         ("one holder", BY_ID["K20"].edits, "unicast_peer { 198.18.40.45 } (is inconsistent with the other balancer"),
         (
             "return",
-            (*in_all("state BACKUP", "state MASTER"), *in_all("    nopreempt\n", "")),
+            (*replace_on_balancers("state BACKUP", "state MASTER"), *replace_on_balancers("    nopreempt\n", "")),
             "nopreempt or preempt_delay is not set",
         ),
         ("cold start", (Replaced(CONF, "nodes.1 = rabbit@rmq1", "nodes.1 = rabbit@rqm1"),), "nodes.1 = rabbit@rqm1"),
@@ -144,7 +147,7 @@ def test_an_ordinary_value_is_not_suspect(measure: str, edits: tuple[Edit, ...],
     ],
 )
 def test_harmful_value_is_listed_first(measure: str, edits: tuple[Edit, ...], line: str, tmp_path: Path) -> None:
-    assert line in told_of(measure, edits, tmp_path).partition("), ")[0]
+    assert line in describe_edited_suspects(measure, edits, tmp_path).partition("), ")[0]
 
 
 def with_definitions(folder: Path, body: dict[str, object], conf: str = "") -> Path:
@@ -154,7 +157,7 @@ def with_definitions(folder: Path, body: dict[str, object], conf: str = "") -> P
 
 
 @pytest.mark.parametrize(
-    ("pattern", "is_told"),
+    ("pattern", "is_reported"),
     [
         ("", False),
         ("^.*$", False),
@@ -166,12 +169,14 @@ def with_definitions(folder: Path, body: dict[str, object], conf: str = "") -> P
         ("^ha", True),
     ],
 )
-def test_pattern_that_excludes_only_internal_names_is_not_suspect(pattern: str, is_told: bool, tmp_path: Path) -> None:
+def test_pattern_that_excludes_only_internal_names_is_not_suspect(
+    pattern: str, is_reported: bool, tmp_path: Path
+) -> None:
     policy = {"vhost": "/", "name": "ha", "pattern": pattern, "definition": {"ha-mode": "all"}}
     folder = with_definitions(tmp_path, {"policies": [policy]})
 
     for measure in ("replicas", "policy"):
-        assert ('"pattern": ' in describe_suspects(measure, folder)) is is_told
+        assert ('"pattern": ' in describe_suspects(measure, folder)) is is_reported
 
 
 @pytest.mark.parametrize("queues", [[], [{"vhost": "/", "name": "orders", "durable": True}]])
@@ -201,7 +206,7 @@ def test_a_policy_that_makes_no_mirrors_is_not_named_for_a_queue_that_it_does_no
 
 
 @pytest.mark.parametrize(
-    ("conf", "users", "is_told"),
+    ("conf", "users", "is_reported"),
     [
         ("default_user = app\n", ["app"], False),
         ("default_user = app\n", ["app", "guest"], True),
@@ -210,7 +215,7 @@ def test_a_policy_that_makes_no_mirrors_is_not_named_for_a_queue_that_it_does_no
     ],
 )
 def test_guest_access_is_suspect_only_if_the_user_exists(
-    conf: str, users: list[str], is_told: bool, tmp_path: Path
+    conf: str, users: list[str], is_reported: bool, tmp_path: Path
 ) -> None:
     body: dict[str, object] = {"users": [{"name": name} for name in users]}
     folder = with_definitions(tmp_path, body, f"{conf}loopback_users.guest = false\n")
@@ -218,7 +223,7 @@ def test_guest_access_is_suspect_only_if_the_user_exists(
     assert (
         "loopback_users.guest = false (allows remote login as the default user"
         in describe_suspects("open doors", folder)
-    ) is is_told
+    ) is is_reported
 
 
 def test_a_broker_without_definitions_makes_the_default_user(tmp_path: Path) -> None:

@@ -102,12 +102,12 @@ CHECK = "vrrp_script chk {\n    interval 1\n}\n"
     ],
 )
 def test_a_mutant_is_traced_to_its_line(mutant: str, measure: str, line: str, tmp_path: Path) -> None:
-    said = describe_suspects(measure, BY_ID[mutant].write(tmp_path / "config"))
+    message = describe_suspects(measure, BY_ID[mutant].write(tmp_path / "config"))
 
-    assert line in said
+    assert line in message
     assert (
         classify_first_suspect(BY_ID[mutant], find_suspects([measure], load_members(tmp_path / "config"))) == THE_LINE
-    ), said
+    ), message
 
 
 def test_the_default_tick_time_is_suspect_only_where_neither_file_states_one(tmp_path: Path) -> None:
@@ -157,18 +157,18 @@ def test_frontend_that_selects_amqp_by_name_does_not_reject_the_clients() -> Non
     ends = "backend mq\n  server a 192.0.2.1:5672\nbackend web\n  server w 192.0.2.9:443\n"
     amqp = "listen amqp\n  bind :5672\n  server a 192.0.2.1:5672\n"
 
-    def said(text: str) -> str:
+    def message(text: str) -> str:
         return suspects("connections served", [MemberFiles([file("haproxy.cfg", text)], "lb1", "192.0.2.3")])
 
-    assert said(by_name + ends + amqp) == ""
+    assert message(by_name + ends + amqp) == ""
     assert (
         "haproxy.cfg:4: tcp-request content reject (rejects the test clients, which connect from the stack's own network"
-        in said(by_name.replace("default_backend web", "default_backend mq") + ends)
+        in message(by_name.replace("default_backend web", "default_backend mq") + ends)
     )
 
 
 @pytest.mark.parametrize(
-    ("port", "expects", "is_told"),
+    ("port", "expects", "is_reported"),
     [
         (15692, "option httpchk GET /metrics", False),
         (9419, "option httpchk GET /metrics", False),
@@ -176,14 +176,16 @@ def test_frontend_that_selects_amqp_by_name_does_not_reject_the_clients() -> Non
         (9200, "option httpchk", True),
     ],
 )
-def test_prometheus_endpoint_counts_as_a_health_check(port: int, expects: str, is_told: bool, tmp_path: Path) -> None:
+def test_prometheus_endpoint_counts_as_a_health_check(
+    port: int, expects: str, is_reported: bool, tmp_path: Path
+) -> None:
     server = f"server a 192.0.2.1:5672 check port {port}"
     (tmp_path / "haproxy.cfg").write_text(f"listen mq\n  bind :5672\n  {expects}\n  {server}\n")
     (tmp_path / "rabbitmq.conf").write_text("prometheus.tcp.port = 9419\n")
 
     assert (
         f"{server} (checks a port other than the AMQP port" in describe_suspects("marked down", tmp_path)
-    ) is is_told
+    ) is is_reported
 
 
 def test_missing_garp_refresh_is_suspect_after_a_split_brain(tmp_path: Path) -> None:
@@ -206,7 +208,7 @@ def test_tls_check_is_not_a_plain_connect_check(check: str, tmp_path: Path) -> N
 
 
 @pytest.mark.parametrize(
-    ("vhost", "queue", "is_told"),
+    ("vhost", "queue", "is_reported"),
     [
         ({}, {"arguments": {"x-queue-type": "quorum"}}, False),
         ({"metadata": {"default_queue_type": "quorum"}}, {"arguments": {}}, False),
@@ -216,18 +218,18 @@ def test_tls_check_is_not_a_plain_connect_check(check: str, tmp_path: Path) -> N
     ],
 )
 def test_policy_is_not_blamed_for_the_mirrors_of_an_unmirrored_queue(
-    vhost: dict[str, object], queue: dict[str, object], is_told: bool, tmp_path: Path
+    vhost: dict[str, object], queue: dict[str, object], is_reported: bool, tmp_path: Path
 ) -> None:
     policy = {"vhost": "/", "name": "limits", "pattern": "^orders$", "definition": {"max-length": 9}}
     body = {"vhosts": [{"name": "/", **vhost}], "queues": [{"vhost": "/", "name": "orders", **queue}]}
     (tmp_path / "definitions.json").write_text(json.dumps({**body, "policies": [policy]}))
     (tmp_path / "rabbitmq.conf").write_text("load_definitions = /etc/rabbitmq/definitions.json\n")
 
-    assert ("leaves a queue without a mirroring policy" in describe_suspects("replicas", tmp_path)) == is_told
+    assert ("leaves a queue without a mirroring policy" in describe_suspects("replicas", tmp_path)) == is_reported
 
 
 @pytest.mark.parametrize(
-    ("stated", "vhost", "is_told"),
+    ("stated", "vhost", "is_reported"),
     [
         ("quorum", {}, False),
         ("classic", {}, True),
@@ -237,7 +239,7 @@ def test_policy_is_not_blamed_for_the_mirrors_of_an_unmirrored_queue(
     ],
 )
 def test_a_queue_may_have_its_type_from_the_brokers_settings(
-    stated: str, vhost: dict[str, object], is_told: bool, tmp_path: Path
+    stated: str, vhost: dict[str, object], is_reported: bool, tmp_path: Path
 ) -> None:
     policy = {"vhost": "/", "name": "ha", "pattern": "^ha", "definition": {"ha-mode": "all"}}
     queue = {"vhost": "/", "name": "orders"}
@@ -246,7 +248,7 @@ def test_a_queue_may_have_its_type_from_the_brokers_settings(
     loads = "load_definitions = /etc/rabbitmq/definitions.json\n"
     (tmp_path / "rabbitmq.conf").write_text(f"{loads}default_queue_type = {stated}\n")
 
-    assert ("leaves a queue without a mirroring policy" in describe_suspects("replicas", tmp_path)) is is_told
+    assert ("leaves a queue without a mirroring policy" in describe_suspects("replicas", tmp_path)) is is_reported
 
 
 @pytest.mark.parametrize(
@@ -537,9 +539,9 @@ def test_script_needs_no_extension_and_a_kill_command_is_not_a_check(script: str
     (tmp_path / "alive").write_text(script)
     (tmp_path / "alive").chmod(0o755)
 
-    said = describe_suspects("take-over", tmp_path)
-    assert f"/alive:{line}" in said if line else said == ""
-    assert said.count("/alive:") == bool(line)
+    message = describe_suspects("take-over", tmp_path)
+    assert f"/alive:{line}" in message if line else message == ""
+    assert message.count("/alive:") == bool(line)
 
 
 def test_external_check_of_a_broker_is_not_a_check_of_haproxy(tmp_path: Path) -> None:
@@ -558,11 +560,11 @@ def test_long_check_interval_is_suspect(pace: str, named: str, tmp_path: Path) -
     checks = script.format("haproxy", pace) + script.format("gateway", "interval 99")
     (tmp_path / "keepalived.conf").write_text(checks + "vrrp_instance a {\n    track_script { haproxy }\n}\n")
 
-    said = describe_suspects("take-over", tmp_path)
-    assert "99" not in said and (
-        f": {named} (a failed HAProxy is noticed only after fall times interval, plus timeout" in said
+    message = describe_suspects("take-over", tmp_path)
+    assert "99" not in message and (
+        f": {named} (a failed HAProxy is noticed only after fall times interval, plus timeout" in message
         if named
-        else said == ""
+        else message == ""
     )
 
 
@@ -591,12 +593,13 @@ def test_sticky_sessions_are_suspect_for_uneven_distribution(tmp_path: Path) -> 
 def test_line_that_rejects_the_clients_is_suspect(rules: str, named: str) -> None:
     """The run's clients are in the network of the balancers."""
     cfg = f"listen a\n bind :5672\n acl inside src 10.0.0.0/8\n tcp-request content {rules}\n server b 10.0.0.1:5672\n"
-    said = suspects("connections served", [MemberFiles([file("haproxy.cfg", cfg)], "lb1", "192.0.2.3")])
+    message = suspects("connections served", [MemberFiles([file("haproxy.cfg", cfg)], "lb1", "192.0.2.3")])
 
     assert (
-        f": tcp-request content {named} (rejects the test clients, which connect from the stack's own network" in said
+        f": tcp-request content {named} (rejects the test clients, which connect from the stack's own network"
+        in message
         if named
-        else said == ""
+        else message == ""
     )
 
 
@@ -658,8 +661,8 @@ def test_server_with_a_different_weight_is_suspect(measure: str, first: str, why
     others = " server b 192.0.2.2:5672\n server sorry 127.0.0.1:80 weight 9 backup\n"
     (tmp_path / "haproxy.cfg").write_text(f"listen mq\n bind :5672\n server {first}\n{others}")
 
-    said = describe_suspects(measure, tmp_path)
-    assert f"haproxy.cfg:3: server {first} ({why})" in said if why else said == ""
+    message = describe_suspects(measure, tmp_path)
+    assert f"haproxy.cfg:3: server {first} ({why})" in message if why else message == ""
 
 
 def test_servers_at_a_port_where_no_broker_listens_are_named(tmp_path: Path) -> None:
@@ -710,19 +713,19 @@ def test_white_space_comments_order_and_line_ends_change_no_suspect() -> None:
     vrrp = [("vrrp_instance a", ("nopreempt", "advert_int 9", "track_script x"))]
     wanted = {"idle client": "timeout client 5s", "connections spread": "balance source", "take-over": "advert_int 9"}
 
-    theirs = generate_variants(vrrp, "#!", ends=("{", "}"), times=20)
-    for one, other in zip(generate_variants(cfg, "#", times=20), theirs, strict=True):
+    vrrp_variants = generate_variants(vrrp, "#!", ends=("{", "}"), times=20)
+    for one, other in zip(generate_variants(cfg, "#", times=20), vrrp_variants, strict=True):
         files = [file("haproxy.cfg", one), file("keepalived.conf", other)]
         for measure, line in wanted.items():
-            told = re.findall(r":\d+: (.*?) \(", suspects(measure, [files]))
-            assert [" ".join(text.split()) for text in told] == [line]
+            quoted_lines = re.findall(r":\d+: (.*?) \(", suspects(measure, [files]))
+            assert [" ".join(text.split()) for text in quoted_lines] == [line]
         assert suspects("connections served", [files]) == ""
 
 
 def test_each_balancer_is_diagnosed_with_its_own_file(tmp_path: Path) -> None:
-    for balancer, says in (("lb1", "track_script { chk }"), ("lb2", "advert_int 1")):
+    for balancer, setting in (("lb1", "track_script { chk }"), ("lb2", "advert_int 1")):
         (tmp_path / balancer).mkdir()
-        (tmp_path / balancer / "keepalived.conf").write_text(f"{CHECK}vrrp_instance x {{\n    {says}\n}}\n")
+        (tmp_path / balancer / "keepalived.conf").write_text(f"{CHECK}vrrp_instance x {{\n    {setting}\n}}\n")
 
     assert (
         describe_suspects("take-over", tmp_path)

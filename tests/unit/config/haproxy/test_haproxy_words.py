@@ -27,7 +27,7 @@ listen mq
 """
 
 
-def said(measure: str, text: str, environment: dict[str, str] | None = None) -> str:
+def describe_suspects(measure: str, text: str, environment: dict[str, str] | None = None) -> str:
     conf = file("keepalived.conf", "vrrp_instance a {\n  virtual_ipaddress { 192.0.2.6 }\n}\n")
     cfg = file("haproxy.cfg", text, "/etc/haproxy/haproxy.cfg")
     return suspects(measure, [MemberFiles([cfg, conf], "lb1", "192.0.2.3", environment)])
@@ -75,7 +75,7 @@ def test_a_variable_counts_in_double_quotes_and_in_addresses(line: str, words: l
 
 
 @pytest.mark.parametrize(
-    ("line", "is_told"),
+    ("line", "is_reported"),
     [
         ("stats auth ops:${PASSWORD}", True),
         ("bind :5671 ssl crt ${CERTS-/etc/ssl}/mq.pem", True),
@@ -85,13 +85,13 @@ def test_a_variable_counts_in_double_quotes_and_in_addresses(line: str, words: l
         ("mode tcp # was ${MODE}", False),
     ],
 )
-def test_unexpanded_variable_is_reported(line: str, is_told: bool) -> None:
+def test_unexpanded_variable_is_reported(line: str, is_reported: bool) -> None:
     cfg = file("haproxy.cfg", f"listen mq\n  {line}\n", "/etc/haproxy/haproxy.cfg")
-    told = [
+    findings = [
         (found.line, found.text.partition(" is not expanded")[0])
         for found in check_members({}, {"lb1": [cfg]}, {}, "3.10")
     ]
-    assert told == ([(2, "a variable outside double quotes")] if is_told else [])
+    assert findings == ([(2, "a variable outside double quotes")] if is_reported else [])
 
 
 @pytest.mark.parametrize("quote", ["", '"', "'"])
@@ -100,15 +100,16 @@ def test_a_sound_line_is_not_suspect_however_it_is_quoted(quote: str) -> None:
 
     for measure in RULES:
         if measure != "isolated broker":  # a check without TLS cannot reach it
-            assert "haproxy.cfg" not in said(measure, "\n".join(lines))
+            assert "haproxy.cfg" not in describe_suspects(measure, "\n".join(lines))
 
 
 def test_variables_in_an_address_are_expanded() -> None:
     text = SOUND.replace("192.0.2.6:5672", '"${VIP}:${PORT-5672}"')
 
-    assert said("connections served", text, {"VIP": "192.0.2.6"}) == ""
-    assert 'haproxy.cfg:7: bind "${VIP}:${PORT-5672}" (clients of the VIP cannot reach this address' in said(
-        "connections served", text, {"VIP": "192.0.2.3"}
+    assert describe_suspects("connections served", text, {"VIP": "192.0.2.6"}) == ""
+    assert (
+        'haproxy.cfg:7: bind "${VIP}:${PORT-5672}" (clients of the VIP cannot reach this address'
+        in describe_suspects("connections served", text, {"VIP": "192.0.2.3"})
     )
 
 
@@ -117,18 +118,18 @@ def test_timeouts_under_their_old_names_cut_idle_clients_too() -> None:
     cfg = file("haproxy.cfg", old.replace("option redispatch", "redispatch"), "/etc/haproxy/haproxy.cfg")
 
     assert find_idle_timeouts(cfg) == [(4, "client", 50.0), (5, "server", 50.0)]
-    assert said("idle client", cfg.text).startswith(
+    assert describe_suspects("idle client", cfg.text).startswith(
         "; see mine/haproxy.cfg:4: clitimeout 50000 (must be longer than two heartbeats"
     )
-    assert said("sessions", cfg.text) == ""
+    assert describe_suspects("sessions", cfg.text) == ""
 
 
 def test_a_management_behind_the_same_frontend_is_not_judged_as_amqp() -> None:
     front = "frontend all\n  bind :5672\n  bind :15672\n  use_backend ui if { dst_port 15672 }\n  default_backend mq\n"
     ends = "backend mq\n  server a 192.0.2.1:5672 check\nbackend ui\n  server a 192.0.2.1:15672\n"
 
-    assert "has no health check" not in said("marked down", front + ends)
-    assert "server a 192.0.2.1:5699 (this server has no health check)" in said(
+    assert "has no health check" not in describe_suspects("marked down", front + ends)
+    assert "server a 192.0.2.1:5699 (this server has no health check)" in describe_suspects(
         "marked down", front + ends.replace("5672 check", "5699")
     )
 
@@ -139,9 +140,11 @@ def test_only_the_route_of_the_runs_clients_is_judged() -> None:
     tls = f"listen amqps\n  bind :5671 ssl crt /a.pem\n  balance source\n{server}"
     clear = f"frontend mq\n  bind :5672\n  default_backend mq\nbackend mq\n{server}"
 
-    assert said("connections spread", tls + clear) == ""
-    assert "haproxy.cfg:3: balance source (can send all clients to one broker" in said("connections spread", tls)
-    assert "haproxy.cfg:9: balance source (can send all clients to one broker" in said(
+    assert describe_suspects("connections spread", tls + clear) == ""
+    assert "haproxy.cfg:3: balance source (can send all clients to one broker" in describe_suspects(
+        "connections spread", tls
+    )
+    assert "haproxy.cfg:9: balance source (can send all clients to one broker" in describe_suspects(
         "connections spread", tls + clear.replace(server, f"  balance source\n{server}")
     )
 
@@ -150,39 +153,43 @@ def test_unused_backend_is_not_judged() -> None:
     front = "frontend mq\n  bind :5672\n  default_backend old\n"
     ends = "backend old\n  server a 192.0.2.1:5672 check\nbackend new\n  balance source\n  server a mq-new:5672\n"
 
-    assert said("connections spread", front + ends) == ""
-    assert ": balance source (can send all clients to one broker" in said(
+    assert describe_suspects("connections spread", front + ends) == ""
+    assert ": balance source (can send all clients to one broker" in describe_suspects(
         "connections spread", front.replace("old", "new") + ends
     )
 
 
 @pytest.mark.parametrize(
-    ("limit", "is_told"), [("3h", True), ("0", True), ("30s", True), ("10s", False), ("5000", False)]
+    ("limit", "is_reported"), [("3h", True), ("0", True), ("30s", True), ("10s", False), ("5000", False)]
 )
-def test_connect_timeout_governs_the_wait_for_an_unreachable_broker(limit: str, is_told: bool) -> None:
+def test_connect_timeout_governs_the_wait_for_an_unreachable_broker(limit: str, is_reported: bool) -> None:
     text = SOUND.replace("timeout client", f"timeout connect {limit}\n    timeout client")
 
     for measure in ("connections served", "sessions", "stall"):
         assert (
             f"haproxy.cfg:4: timeout connect {limit} (a client waits this long for an unreachable broker"
-            in said(measure, text)
-        ) is is_told
+            in describe_suspects(measure, text)
+        ) is is_reported
 
 
 @pytest.mark.parametrize(
-    ("page", "is_told"), [("mode tcp", False), ("mode http", True), ("mode http\n  stats auth a:b", False)]
+    ("page", "is_reported"), [("mode tcp", False), ("mode http", True), ("mode http\n  stats auth a:b", False)]
 )
-def test_a_page_of_statistics_is_open_in_mode_http_only(page: str, is_told: bool) -> None:
+def test_a_page_of_statistics_is_open_in_mode_http_only(page: str, is_reported: bool) -> None:
     text = f"defaults\n  mode tcp\n  stats uri /haproxy\nlisten mq\n  bind :5672\nlisten page\n  bind :80\n  {page}\n"
-    assert ("stats uri /haproxy (the statistics page requires no login" in said("open doors", text)) is is_told
+    assert (
+        "stats uri /haproxy (the statistics page requires no login" in describe_suspects("open doors", text)
+    ) is is_reported
 
 
-@pytest.mark.parametrize(("check", "is_told"), [("option httpchk GET /", False), ("option tcplog", True)])
-def test_server_that_tracks_a_checked_server_counts_as_checked(check: str, is_told: bool) -> None:
+@pytest.mark.parametrize(("check", "is_reported"), [("option httpchk GET /", False), ("option tcplog", True)])
+def test_server_that_tracks_a_checked_server_counts_as_checked(check: str, is_reported: bool) -> None:
     pages = f"listen ui\n  bind :15672\n  {check}\n  server a 192.0.2.1:15672 check\n"
     text = f"{pages}listen mq\n  bind :5672\n  server a 192.0.2.1:5672 track ui/a\n"
 
-    assert ("a check that only connects passes on a frozen broker" in said("marked down", text)) is is_told
+    assert (
+        "a check that only connects passes on a frozen broker" in describe_suspects("marked down", text)
+    ) is is_reported
 
 
 def test_old_frontends_state_their_address_in_the_heading() -> None:
@@ -208,6 +215,6 @@ def test_a_server_has_the_options_of_default_server_lines_before_it(
 ) -> None:
     servers = f"default-server inter 2s {default}\nserver a 192.0.2.1:5672 {a}\nserver b 192.0.2.2:5672 {b}\n"
     sound = "listen mq\nbind :5672\noption redispatch\ntcp-check expect binary 01\n"
-    found = said(measure, f"{sound}{servers}default-server inter 2s {after}\n".replace(" \n", "\n"))
+    found = describe_suspects(measure, f"{sound}{servers}default-server inter 2s {after}\n".replace(" \n", "\n"))
 
     assert found.partition(": ")[2].startswith(line) if line else found == ""

@@ -10,9 +10,9 @@ from pytest_rmqha.config.haproxy.binds import listens
 from pytest_rmqha.config.source.config_file import ConfigFile
 
 
-def told(text: str, name: str = "haproxy.cfg") -> tuple[set[int], tuple[str, ...]]:
-    found = listens([ConfigFile(name, Path("/mine/lb1") / name, "/etc/haproxy/haproxy.cfg", text.encode(), 0o644)])
-    return set(found.ports), found.unparsed
+def read_ports(text: str, name: str = "haproxy.cfg") -> tuple[set[int], tuple[str, ...]]:
+    listeners = listens([ConfigFile(name, Path("/mine/lb1") / name, "/etc/haproxy/haproxy.cfg", text.encode(), 0o644)])
+    return set(listeners.ports), listeners.unparsed
 
 
 @pytest.mark.parametrize(
@@ -43,19 +43,19 @@ def told(text: str, name: str = "haproxy.cfg") -> tuple[set[int], tuple[str, ...
     ],
 )
 def test_every_port_of_a_bind_line_is_found(line: str, ports: set[int]) -> None:
-    assert told(f"frontend f\n{line}\n") == (ports, ())
-    assert told(line, "keepalived.conf") == (set(), ())
+    assert read_ports(f"frontend f\n{line}\n") == (ports, ())
+    assert read_ports(line, "keepalived.conf") == (set(), ())
 
 
 def test_a_line_whose_port_is_a_variable_is_named() -> None:
-    assert told('frontend f\n    bind ":${PORT}"\n') == (set(), ('lb1/haproxy.cfg:2: bind ":${PORT}"',))
+    assert read_ports('frontend f\n    bind ":${PORT}"\n') == (set(), ('lb1/haproxy.cfg:2: bind ":${PORT}"',))
 
 
 def test_wide_port_range_is_read_whole_and_probed_at_a_hundred_ports() -> None:
-    found = listens([ConfigFile("haproxy.cfg", Path("haproxy.cfg"), "", b"frontend f\n bind :5000-6000\n", 0o644)])
+    listeners = listens([ConfigFile("haproxy.cfg", Path("haproxy.cfg"), "", b"frontend f\n bind :5000-6000\n", 0o644)])
 
-    assert (len(found.ports), found.lacks(5672), found.lacks(6001)) == (100, False, True)
+    assert (len(listeners.ports), listeners.lacks(5672), listeners.lacks(6001)) == (100, False, True)
 
 
 def test_a_proxy_that_is_disabled_listens_nowhere() -> None:
-    assert told("listen a\n  disabled\n  bind :5672\nlisten b\n  bind :1\n")[0] == {1}
+    assert read_ports("listen a\n  disabled\n  bind :5672\nlisten b\n  bind :1\n")[0] == {1}

@@ -111,24 +111,24 @@ def test_included_files_count_with_their_own_lines() -> None:
 
 
 @pytest.mark.parametrize(
-    ("address", "beside", "said"),
+    ("address", "beside", "message"),
     [
         ("192.0.2.7", ("192.0.2.7",), set()),
         ("2001:db8::7", (), {(UNCHECKED, "2001:db8::7 of VI_2 is not monitored, because only IPv4 is supported")}),
     ],
 )
 def test_a_second_vip_is_watched_if_it_is_of_ipv4(
-    address: str, beside: tuple[str, ...], said: set[tuple[str, str]]
+    address: str, beside: tuple[str, ...], message: set[tuple[str, str]]
 ) -> None:
     second = FOR_BOTH.replace("VI_1", "VI_2").replace("192.0.2.6", address).replace("_id 51", "_id 52")
     both = {name: [file("keepalived.conf", FOR_BOTH + second)] for name in ADDRESSES}
 
     assert find_other_vips("192.0.2.6", both) == beside
-    assert {(f.severity, f.text) for f in check_members({}, both, ADDRESSES, "3.10", vip="192.0.2.6")} == said
+    assert {(f.severity, f.text) for f in check_members({}, both, ADDRESSES, "3.10", vip="192.0.2.6")} == message
 
 
 @pytest.mark.parametrize(
-    ("here", "there", "said"),
+    ("here", "there", "message"),
     [
         ("virtual_router_id 051", "virtual_router_id 51", ""),
         ("advert_int 1.0", "priority 9", ""),
@@ -143,20 +143,23 @@ def test_a_second_vip_is_watched_if_it_is_of_ipv4(
         ("}\nglobal_defs {\nvrrp_version 3", "version 3\nadvert_int 2", ""),
     ],
 )
-def test_balancers_are_compared_as_keepalived_compares_them(here: str, there: str, said: str) -> None:
+def test_balancers_are_compared_as_keepalived_compares_them(here: str, there: str, message: str) -> None:
     """VRRP 3 knows no passwords, and a backup takes the master's interval."""
     text = "vrrp_instance a {{\n  virtual_ipaddress {{ 192.0.2.6 }}\n{}\n}}\n"
-    both = {name: [file("keepalived.conf", text.format(its))] for name, its in (("lb1", here), ("lb2", there))}
+    both = {
+        name: [file("keepalived.conf", text.format(host_values))]
+        for name, host_values in (("lb1", here), ("lb2", there))
+    }
 
     found = [f.text for f in check_members({}, both, ADDRESSES, "3.10")]
-    assert found == ([f"{said} (instances a, a), so both balancers will hold the VIP"] if said else [])
+    assert found == ([f"{message} (instances a, a), so both balancers will hold the VIP"] if message else [])
 
 
 def test_password_in_an_unavailable_file_counts_as_set() -> None:
     text = "vrrp_instance a {{\n  virtual_ipaddress {{ 192.0.2.6 }}\n{}\n}}\n"
     both = {
-        name: [file("keepalived.conf", text.format(its))]
-        for name, its in (("lb1", INCLUDED), ("lb2", AUTH.format("PASS", 1)))
+        name: [file("keepalived.conf", text.format(host_values))]
+        for name, host_values in (("lb1", INCLUDED), ("lb2", AUTH.format("PASS", 1)))
     }
 
     (found,) = check_members({}, both, ADDRESSES, "3.10")
@@ -203,8 +206,8 @@ def test_vrrp_strict_is_reported_as_blocking_clients(globals_: str, own: str, de
     text = f"global_defs {{\n{globals_}\n}}\nvrrp_instance a {{\n{own}\nvirtual_ipaddress {{ 192.0.2.6 }}\n}}\n"
     files = [file("keepalived.conf", text)]
 
-    said = [f.text for f in check_members({}, {"lb1": files}, ADDRESSES, "3.10")]
-    assert said == [f"{deaf} makes a drop packets that clients send to its VIPs"] * bool(deaf)
+    message = [f.text for f in check_members({}, {"lb1": files}, ADDRESSES, "3.10")]
+    assert message == [f"{deaf} makes a drop packets that clients send to its VIPs"] * bool(deaf)
     assert (f": {deaf} (the VIP's holder drops" in suspects("connections served", [files])) is bool(deaf)
 
 
@@ -221,8 +224,8 @@ def test_both_balancers_advertise_the_same_addresses(other: str, differing: str)
     texts = {"lb1": "virtual_ipaddress {\n192.0.2.6\n192.0.2.7\n}", "lb2": other}
     files = {name: [file("keepalived.conf", f"vrrp_instance a {{\n{text}\n}}\n")] for name, text in texts.items()}
 
-    said = [f.text for f in check_members({}, files, ADDRESSES, "3.10")]
-    assert [text.partition(" differ in ")[2].partition(":")[0] for text in said] == [differing] * bool(differing)
+    message = [f.text for f in check_members({}, files, ADDRESSES, "3.10")]
+    assert [text.partition(" differ in ")[2].partition(":")[0] for text in message] == [differing] * bool(differing)
     told = suspects("one holder", [*files.values()])
     assert ("virtual_ipaddress { 192.0.2.6 192.0.2.7 } (is inconsistent with the other balancer" in told) is bool(
         differing
@@ -288,7 +291,10 @@ def test_source_address_on_another_network_is_accepted_as_a_peer() -> None:
     assert (
         check_members(
             {},
-            {n: [file("keepalived.conf", text.format(*its))] for n, its in (("lb1", "34"), ("lb2", "43"))},
+            {
+                n: [file("keepalived.conf", text.format(*host_values))]
+                for n, host_values in (("lb1", "34"), ("lb2", "43"))
+            },
             ADDRESSES,
             "3.10",
         )
@@ -296,7 +302,7 @@ def test_source_address_on_another_network_is_accepted_as_a_peer() -> None:
     )
     (found,) = check_members(
         {},
-        {n: [file("keepalived.conf", text.format(*its))] for n, its in (("lb1", "35"), ("lb2", "43"))},
+        {n: [file("keepalived.conf", text.format(*host_values))] for n, host_values in (("lb1", "35"), ("lb2", "43"))},
         ADDRESSES,
         "3.10",
     )
@@ -307,49 +313,50 @@ def test_file_copied_from_the_other_host_has_the_wrong_source_address() -> None:
     text = "vrrp_instance A {{\n  unicast_src_ip 192.0.2.3\n  unicast_peer {{ 192.0.2.{} }}\n  virtual_ipaddress {{ 192.0.2.6 }}\n}}\n"
     files = {"lb1": [file("keepalived.conf", text.format(4))], "lb2": [file("keepalived.conf", text.format(3))]}
     (found,) = check_members({}, files, ADDRESSES, "3.10")
-    said = suspects("one holder", [MemberFiles(of, name, ADDRESSES[name]) for name, of in files.items()])
+    message = suspects("one holder", [MemberFiles(of, name, ADDRESSES[name]) for name, of in files.items()])
 
     assert (found.line, found.text) == (2, "unicast_src_ip of A is the address of lb1, so peers ignore lb2")
     assert (
-        said.startswith(
+        message.startswith(
             "; see mine/keepalived.conf:2: unicast_src_ip 192.0.2.3 (is inconsistent with the other balancer"
         )
-        and "unicast_peer" not in said
+        and "unicast_peer" not in message
     )
 
 
 def test_only_wrong_peers_are_blamed_and_the_message_is_bounded() -> None:
     text = "vrrp_instance {} {{\n  unicast_peer {{\n    {}\n  }}\n  virtual_ipaddress {{ 192.0.2.{} }}\n}}\n"
 
-    def said(wrong: str) -> str:
+    def message(wrong: str) -> str:
         files = [
             file(
-                "keepalived.conf", text.format("A", theirs, 7) + text.format("B", wrong if name == "lb1" else theirs, 6)
+                "keepalived.conf",
+                text.format("A", partner_value, 7) + text.format("B", wrong if name == "lb1" else partner_value, 6),
             )
-            for name, theirs in (("lb1", ADDRESSES["lb2"]), ("lb2", ADDRESSES["lb1"]))
+            for name, partner_value in (("lb1", ADDRESSES["lb2"]), ("lb2", ADDRESSES["lb1"]))
         ]
         members = [
             MemberFiles([one], name, address) for one, (name, address) in zip(files, ADDRESSES.items(), strict=True)
         ]
         return suspects("one holder", members)
 
-    assert said("192.0.2.9").startswith(
+    assert message("192.0.2.9").startswith(
         "; see mine/keepalived.conf:8: unicast_peer { 192.0.2.9 } (is inconsistent with the other balancer"
     )
-    assert said("\n".join(f"192.0.2.{n}" for n in range(50, 90))).startswith(
+    assert message("\n".join(f"192.0.2.{n}" for n in range(50, 90))).startswith(
         "; see mine/keepalived.conf:8: unicast_peer { … (is inconsistent with the other balancer)"
     )
-    assert "unicast_peer" not in said(ADDRESSES["lb2"])
+    assert "unicast_peer" not in message(ADDRESSES["lb2"])
 
 
 def test_only_the_differing_instance_is_blamed_before_missing_settings() -> None:
     text = "vrrp_instance A {{\n  virtual_router_id 5\n  virtual_ipaddress {{ 192.0.2.7 }}\n}}\nvrrp_instance B {{\n  virtual_router_id {}\n  virtual_ipaddress {{ 192.0.2.6 }}\n}}\n"
-    said = suspects("one holder", [[file("keepalived.conf", text.format(n))] for n in (6, 7)])
+    message = suspects("one holder", [[file("keepalived.conf", text.format(n))] for n in (6, 7)])
 
-    assert said.startswith(
+    assert message.startswith(
         "; see mine/keepalived.conf:6: virtual_router_id 6 (is inconsistent with the other balancer)"
     )
-    assert "virtual_router_id 5" not in said
+    assert "virtual_router_id 5" not in message
 
 
 @pytest.mark.parametrize(
@@ -375,7 +382,9 @@ def test_conditions_and_parameters_come_before_an_include(
     balancers = read_folders.read(tmp_path)[1].balancers
 
     assert [one.target for one in balancers["lb1"] if one.origin == included] == [place]
-    assert [name for name, its in balancers.items() if find_other_vips("", {name: its}) == ("192.0.2.7",)] == hosts
+    assert [
+        name for name, host_values in balancers.items() if find_other_vips("", {name: host_values}) == ("192.0.2.7",)
+    ] == hosts
     assert [
         line for line in read_folders.format_findings(tmp_path).splitlines() if "lists the VIP" not in line
     ] == []  # its one instance has another

@@ -19,7 +19,7 @@ TRACKS = "  track_script {\n    chk\n  }\n"
 def both(text: str) -> dict[str, MemberFiles]:
     """Return the files of both balancers, with a different value for ``PRIORITY`` in each."""
     found = {"lb1": text.replace("PRIORITY", "150"), "lb2": text.replace("PRIORITY", "100")}
-    return {n: MemberFiles([file("keepalived.conf", its)], n, ADDRESSES[n]) for n, its in found.items()}
+    return {n: MemberFiles([file("keepalived.conf", host_text)], n, ADDRESSES[n]) for n, host_text in found.items()}
 
 
 def instance(name: str, vip: int, more: str = "") -> str:
@@ -72,10 +72,10 @@ def test_ignored_check_gets_a_warning_and_is_blamed_first() -> None:
 
 @pytest.mark.parametrize("tracks", ["  track_script {\n    chek\n  }\n", "  track_script { chek weight 9 }\n"])
 def test_a_misspelt_check_is_blamed_where_it_is_tracked(tracks: str) -> None:
-    said = suspects("take-over", [*both(CHECK + instance("A", 6, tracks)).values()])
+    message = suspects("take-over", [*both(CHECK + instance("A", 6, tracks)).values()])
 
     line = tracks.splitlines()[-2 if tracks.count("\n") > 1 else 0].strip()
-    assert f": {line} (no earlier vrrp_script has this name, so keepalived ignores it" in said.partition("), ")[0]
+    assert f": {line} (no earlier vrrp_script has this name, so keepalived ignores it" in message.partition("), ")[0]
 
 
 def test_a_check_that_is_defined_after_its_instance_is_not_tracked() -> None:

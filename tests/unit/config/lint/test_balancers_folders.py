@@ -46,9 +46,9 @@ def test_a_finding_names_the_file_of_its_line() -> None:
     assert listens([*files, *haproxy("listen b\n bind :7\n")]).unparsed == ("conf.d/1.cfg:3: bind $PORT",)
     assert "haproxy/haproxy.cfg:3: timeout client 5s (must" in suspects("idle client", [files])
     assert "conf.d/1.cfg:4: server a 192.0.2.1:5672 check backup" not in suspects("marked down", [files])
-    (told,) = check_members({"rmq1": []}, {"lb1": files}, {}, "3.10")
-    assert (told.file, told.line) == ("/mine/haproxy/haproxy.cfg", 3)
-    assert told.text.startswith("timeout client of 5 s is shorter than two heartbeats of 60 s")
+    (finding,) = check_members({"rmq1": []}, {"lb1": files}, {}, "3.10")
+    assert (finding.file, finding.line) == ("/mine/haproxy/haproxy.cfg", 3)
+    assert finding.text.startswith("timeout client of 5 s is shorter than two heartbeats of 60 s")
 
 
 @QUICK
@@ -107,20 +107,26 @@ def test_executable_included_file_is_skipped_and_reported() -> None:
         file("keepalived/vrrp.conf", "vrrp_instance a {\n  priority 1\n}\n", 0o755),
     ]
 
-    (told,) = check_members({}, {"lb1": files}, {}, "3.10")
-    assert (told.file, told.line, told.severity) == ("/mine/keepalived/keepalived.conf", 2, WARNING)
-    assert told.text == "keepalived ignores /etc/keepalived/vrrp.conf because it is executable; run chmod -x vrrp.conf"
+    (finding,) = check_members({}, {"lb1": files}, {}, "3.10")
+    assert (finding.file, finding.line, finding.severity) == ("/mine/keepalived/keepalived.conf", 2, WARNING)
+    assert (
+        finding.text == "keepalived ignores /etc/keepalived/vrrp.conf because it is executable; run chmod -x vrrp.conf"
+    )
 
 
-@pytest.mark.parametrize(("include", "is_said"), [("conf.d/*.conf", True), ("a.conf", True), ("/etc/a.conf", False)])
-def test_include_without_matches_is_reported(include: str, is_said: bool) -> None:
+@pytest.mark.parametrize(
+    ("include", "is_reported"), [("conf.d/*.conf", True), ("a.conf", True), ("/etc/a.conf", False)]
+)
+def test_include_without_matches_is_reported(include: str, is_reported: bool) -> None:
     """A path is looked for in the image, which may have it."""
     keepalived = file("keepalived/keepalived.conf", f"include {include}\n")
     rabbitmq = file("rabbitmq/rabbitmq.conf", "include more/*.conf\n")
 
-    said = check_members({"rmq1": [rabbitmq]}, {"lb1": [keepalived]}, {}, "3.10")
-    assert [(Path(f.file).name, f.line) for f in said] == [("rabbitmq.conf", 1), ("keepalived.conf", 1)][: 1 + is_said]
-    assert all("so nothing is included" in f.text and f.severity == WARNING for f in said)
+    reported = check_members({"rmq1": [rabbitmq]}, {"lb1": [keepalived]}, {}, "3.10")
+    assert [(Path(f.file).name, f.line) for f in reported] == [("rabbitmq.conf", 1), ("keepalived.conf", 1)][
+        : 1 + is_reported
+    ]
+    assert all("so nothing is included" in f.text and f.severity == WARNING for f in reported)
 
 
 def test_pattern_with_too_many_expansions_is_skipped_and_reported() -> None:
@@ -131,11 +137,11 @@ def test_pattern_with_too_many_expansions_is_skipped_and_reported() -> None:
 
 def test_keepalived_names_an_included_file_by_a_relative_path() -> None:
     files = [file("keepalived/keepalived.conf", "include conf.d/*.conf\n"), file("keepalived/conf.d/a.conf", "x\n")]
-    said = "(conf.d/a.conf: Line 1) Unknown keyword 'x'"
-    output = f"@@rmqha begin keepalived\n{said}\n@@rmqha end keepalived 5\n"
+    reported = "(conf.d/a.conf: Line 1) Unknown keyword 'x'"
+    output = f"@@rmqha begin keepalived\n{reported}\n@@rmqha end keepalived 5\n"
 
-    found = [str(f) for f in read("balancer", "lb1", output, files) if f.source == "keepalived -t"]
-    assert found == ["/mine/keepalived/conf.d/a.conf:1: warning: Unknown keyword 'x' [keepalived -t]"]
+    findings = [str(f) for f in read("balancer", "lb1", output, files) if f.source == "keepalived -t"]
+    assert findings == ["/mine/keepalived/conf.d/a.conf:1: warning: Unknown keyword 'x' [keepalived -t]"]
 
 
 @QUICK

@@ -23,14 +23,14 @@ from tests.support.rewritten import file
     ],
 )
 def test_typographic_quotes_spaces_and_dashes_are_reported(name: str, line: str, character: str) -> None:
-    found = [
+    findings = [
         (f.line, f.text.partition(" is read")[0]) for f in check_members({}, {"lb1": [file(name, line)]}, {}, "3.10")
     ]
-    assert found == ([(line.count("\n") + 1, character)] if character else [])
+    assert findings == ([(line.count("\n") + 1, character)] if character else [])
 
 
 @pytest.mark.parametrize(
-    ("name", "line", "is_told"),
+    ("name", "line", "is_reported"),
     [
         ("haproxy.cfg", "server {{ host }} {{ ip }}:5672 check", True),
         ("keepalived.conf", "{% if inventory_hostname == 'lb1' %}", True),
@@ -41,15 +41,15 @@ def test_typographic_quotes_spaces_and_dashes_are_reported(name: str, line: str,
         ("check.sh", "docker inspect -f '{{.State.Running}}' haproxy", False),
     ],
 )
-def test_unrendered_template_is_reported(name: str, line: str, is_told: bool) -> None:
-    found = [
+def test_unrendered_template_is_reported(name: str, line: str, is_reported: bool) -> None:
+    findings = [
         f.line for f in check_members({}, {"lb1": [file(name, f"\n{line}\n")]}, {}, "3.10") if "template" in f.text
     ]
-    assert found == [2] * is_told
+    assert findings == [2] * is_reported
 
 
 @pytest.mark.parametrize(
-    ("name", "text", "line", "told"),
+    ("name", "text", "line", "expected"),
     [
         ("rabbitmq.conf", "default_pass = 'a#b'", "3.10", "before RabbitMQ 3.13.7, single quotes"),
         ("rabbitmq.conf", "default_pass = 'a#b'", "4.0", ""),
@@ -61,7 +61,9 @@ def test_unrendered_template_is_reported(name: str, line: str, is_told: bool) ->
         ("rabbitmq.conf", "heartbeat = 20\r", "3.10", ""),
     ],
 )
-def test_text_that_unexpectedly_belongs_to_a_value_is_reported(name: str, text: str, line: str, told: str) -> None:
+def test_text_that_unexpectedly_belongs_to_a_value_is_reported(name: str, text: str, line: str, expected: str) -> None:
     broker = [file(name, f"\n{text}\n", f"/etc/rabbitmq/{name}")]
-    found = [(f.line, f.text) for f in check_members({"rmq1": broker}, {}, {}, line) if "part of the value" in f.text]
-    assert [(number, said.startswith(told)) for number, said in found] == ([(2, True)] if told else [])
+    findings = [
+        (f.line, f.text) for f in check_members({"rmq1": broker}, {}, {}, line) if "part of the value" in f.text
+    ]
+    assert [(number, message.startswith(expected)) for number, message in findings] == ([(2, True)] if expected else [])

@@ -30,14 +30,14 @@ def test_export_of_a_single_vhost_is_reported_once(line: str, severity: str) -> 
     queues = [{"name": name, "durable": True, "auto_delete": False} for name in "ab"]
     binding = {"source": "x", "destination": "a", "destination_type": "queue", "routing_key": ""}
 
-    (found,) = check_importable(file("definitions.json", json.dumps({"queues": queues, "bindings": [binding]})), line)
+    (finding,) = check_importable(file("definitions.json", json.dumps({"queues": queues, "bindings": [binding]})), line)
 
-    assert found.severity == severity
-    assert "have no vhost, as in an export of a single vhost" in found.text
+    assert finding.severity == severity
+    assert "have no vhost, as in an export of a single vhost" in finding.text
 
 
 @pytest.mark.parametrize(
-    ("user", "said"),
+    ("user", "expected"),
     [
         (USER, []),
         ({"name": "by-certificate", "tags": []}, []),
@@ -46,34 +46,34 @@ def test_export_of_a_single_vhost_is_reported_once(line: str, severity: str) -> 
         ({**USER, "password": "x"}, ["users: app has both password and password_hash; remove one"]),
     ],
 )
-def test_invalid_user_is_reported(user: dict[str, Any], said: list[str]) -> None:
-    found = check_importable(file("definitions.json", json.dumps({"users": [user]})), "4.2")
+def test_invalid_user_is_reported(user: dict[str, Any], expected: list[str]) -> None:
+    findings = check_importable(file("definitions.json", json.dumps({"users": [user]})), "4.2")
 
-    assert [(f.severity, f.text) for f in found] == [(ERROR, text) for text in said]
+    assert [(f.severity, f.text) for f in findings] == [(ERROR, text) for text in expected]
 
 
 def test_policy_needs_a_pattern_but_no_priority() -> None:
     policy = {"vhost": "/", "name": "p", "definition": {"max-length": 9}}
-    found = check_importable(
+    findings = check_importable(
         file("definitions.json", json.dumps({"policies": [policy, {**policy, "pattern": "."}]})), "4.2"
     )
 
-    assert [(f.severity, f.text) for f in found] == [(ERROR, "policies: p lacks pattern")]
+    assert [(f.severity, f.text) for f in findings] == [(ERROR, "policies: p lacks pattern")]
 
 
 def test_permissions_for_an_undeclared_user_or_vhost_are_reported() -> None:
     permissions = [
         {"user": user, "vhost": vhost, **ALL} for user, vhost in (("app", "shop"), ("ap", "shop"), ("app", "/"))
     ]
-    found = check_definitions(
+    findings = check_definitions(
         broker({"users": [USER], "vhosts": [{"name": "shop"}], "permissions": permissions}), "4.2"
     )
 
-    assert [f.text for f in found] == [
+    assert [f.text for f in findings] == [
         "permissions: user ap is not defined under users, so the import fails",
         "permissions: vhost / is not defined under vhosts, so the import fails",
     ]
-    assert {f.severity for f in found} == {ERROR}
+    assert {f.severity for f in findings} == {ERROR}
 
 
 @pytest.mark.parametrize(("line", "wrong"), [("3.8", 0), ("3.10", 2)])
@@ -85,12 +85,12 @@ def test_the_management_of_3_8_finds_the_default_user_and_vhost(line: str, wrong
 
 
 def test_external_definitions_are_reported_as_unchecked() -> None:
-    (found,) = check_settings(
+    (finding,) = check_settings(
         broker({}, "definitions.import_backend = https\ndefinitions.https.url = https://a.org/d.json")
     )
 
-    assert (found.line, found.severity) == (2, UNCHECKED)
-    assert found.text.endswith("use load_definitions with a file")
+    assert (finding.line, finding.severity) == (2, UNCHECKED)
+    assert finding.text.endswith("use load_definitions with a file")
 
 
 @pytest.mark.parametrize("users", [None, 5])

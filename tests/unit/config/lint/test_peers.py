@@ -32,7 +32,7 @@ def preferring(*names: str) -> str:
     return f"cluster_partition_handling = pause_if_all_down\n{listed}"
 
 
-def said(*texts: str, line: str = "4.2", domain: str = "") -> list[tuple[int, str]]:
+def list_findings(*texts: str, line: str = "4.2", domain: str = "") -> list[tuple[int, str]]:
     """Return the findings for one broker per file, or for three brokers if there is only one file."""
     shared = texts * 3 if len(texts) == 1 else texts
     places = ["/mine"] * 3 if len(texts) == 1 else [f"/mine/mq{n}" for n in range(1, len(texts) + 1)]
@@ -56,26 +56,26 @@ def said(*texts: str, line: str = "4.2", domain: str = "") -> list[tuple[int, st
     ids=["all", "the first", "one is misspelt", "five in a chain", "another name", "consul", "dns"],
 )  # fmt: skip
 def test_valid_peer_list_or_discovery_service_has_no_findings(texts: tuple[str, ...]) -> None:
-    assert said(*texts) == []
+    assert list_findings(*texts) == []
 
 
 def test_list_without_an_existing_peer_is_reported_with_its_line() -> None:
     good = listing(*(f"rabbit@mq{n}" for n in range(1, 5)))
-    found = said(good, good, good, good, f"heartbeat = 9\n{listing('rabbit@mq', 'rabbit@mq5')}")
+    findings = list_findings(good, good, good, good, f"heartbeat = 9\n{listing('rabbit@mq', 'rabbit@mq5')}")
 
     text = "rabbit@mq is not a broker of this stack, so a node with this list finds no peer and boots alone; the brokers are rabbit@mq1, rabbit@mq2, "
-    assert found == [(2, f"{text}rabbit@mq3, rabbit@mq4, rabbit@mq5")]
+    assert findings == [(2, f"{text}rabbit@mq3, rabbit@mq4, rabbit@mq5")]
 
 
 def test_short_node_names_do_not_match_long_ones() -> None:
-    ((line, text),) = said(listing("rabbit@mq1", "rabbit@mq2", "rabbit@mq3"), domain=".a.org")
+    ((line, text),) = list_findings(listing("rabbit@mq1", "rabbit@mq2", "rabbit@mq3"), domain=".a.org")
 
     assert (line, text.partition(",")[0]) == (1, "rabbit@mq1 is not a broker of this stack")
-    assert said(listing("rabbit@mq1.a.org"), domain=".a.org") == []
+    assert list_findings(listing("rabbit@mq1.a.org"), domain=".a.org") == []
 
 
 def test_missing_peer_list_is_reported_once() -> None:
-    ((line, text),) = said("heartbeat = 9\n")
+    ((line, text),) = list_findings("heartbeat = 9\n")
 
     assert line == 0
     assert text.startswith("no peers are configured, so a broker boots alone unless its image joins it")
@@ -85,24 +85,26 @@ def test_missing_peer_list_is_reported_once() -> None:
     ("backend", "line", "asked"), [("k8s", "4.0", ["Kubernetes"]), ("k8s", "4.1", []), ("rabbit_peer_discovery_aws", "4.3", ["AWS"])]
 )  # fmt: skip
 def test_unavailable_discovery_service_is_reported(backend: str, line: str, asked: list[str]) -> None:
-    found = said(f"{BACKEND}{backend}", line=line)
+    findings = list_findings(f"{BACKEND}{backend}", line=line)
 
-    assert [text.partition(" needs ")[2].partition(",")[0] for _, text in found] == asked
+    assert [text.partition(" needs ")[2].partition(",")[0] for _, text in findings] == asked
 
 
 @pytest.mark.parametrize(
-    ("names", "found"),
+    ("names", "findings"),
     [
         (["rabbit@mq1", "rabbit@mq2"], []),
         (["rabbit@mq1", "rabbit@qm2"], [(5, "rabbit@qm2 is not a broker of this stack, so pause_if_all_down ignores it; the brokers are")]),
         (["rabbit@qm1"], [(4, "rabbit@qm1 is not a broker of this stack, so pause_if_all_down ignores it and no node ever pauses; the brokers are")]),
     ],
 )  # fmt: skip
-def test_names_that_no_broker_has_do_not_count_for_a_pause(names: list[str], found: list[tuple[int, str]]) -> None:
+def test_names_that_no_broker_has_do_not_count_for_a_pause(names: list[str], findings: list[tuple[int, str]]) -> None:
     text = listing("rabbit@mq1", "rabbit@mq2") + preferring(*names)
 
-    assert said(text, line="3.10") == [(n, f"{text} rabbit@mq1, rabbit@mq2, rabbit@mq3") for n, text in found]
-    assert said(text, line="4.3") == [], "4.3 has no such strategy"
+    assert list_findings(text, line="3.10") == [
+        (n, f"{text} rabbit@mq1, rabbit@mq2, rabbit@mq3") for n, text in findings
+    ]
+    assert list_findings(text, line="4.3") == [], "4.3 has no such strategy"
 
 
 @pytest.mark.parametrize(

@@ -51,22 +51,22 @@ def test_replicated_queue_must_be_declared_after_the_cluster_has_formed(
 ) -> None:
     members = brokers(count, settings, body(("events", kind)))
 
-    found = [finding.text for finding in check_members(members, {}, {}, "3.10")]
+    findings = [finding.text for finding in check_members(members, {}, {}, "3.10")]
     named = suspects("replicas", members.values())
 
-    assert [text.partition(":")[0] for text in found] == (["events"] if is_alone else [])
+    assert [text.partition(":")[0] for text in findings] == (["events"] if is_alone else [])
     assert (
         f'definitions.json:1: "x-queue-type": "{kind}" (the first broker declares this queue before the others have joined'
         in named
     ) is is_alone
-    assert all(f"{HINT}{count} to wait for all brokers" in text for text in found)
+    assert all(f"{HINT}{count} to wait for all brokers" in text for text in findings)
 
 
 def test_many_queues_declared_at_boot_give_one_finding() -> None:
     members = brokers(3, "", body(*((f"q{number}", "quorum") for number in range(6))))
 
-    (found,) = check_members(members, {}, {}, "3.10")
-    assert found.text.startswith("q0, q1, q2, q3 and 2 more: declared by the first broker")
+    (finding,) = check_members(members, {}, {}, "3.10")
+    assert finding.text.startswith("q0, q1, q2, q3 and 2 more: declared by the first broker")
 
 
 @pytest.mark.parametrize(
@@ -82,6 +82,6 @@ def test_a_policy_may_reach_a_queue_that_is_imported_once_the_cluster_has_formed
 ) -> None:
     members, imported = brokers(3, "", body(("now", "classic"), pattern=pattern)), file("topology.json", body(*later))
 
-    found = [finding.text for finding in check_members(members, {}, {}, "3.10", imported=imported)]
+    findings = [finding.text for finding in check_members(members, {}, {}, "3.10", imported=imported)]
 
-    assert [words in text for text in found] == [True] if words else found == []
+    assert [words in text for text in findings] == [True] if words else findings == []

@@ -12,7 +12,7 @@ CUT = "cluster_partition_handling"
 
 
 @pytest.mark.parametrize(
-    ("text", "line", "said"),
+    ("text", "line", "message"),
     [
         (
             "heartbeat = 20",
@@ -32,12 +32,12 @@ CUT = "cluster_partition_handling"
         ),
     ],
 )
-def test_two_node_cluster_is_warned_that_one_broker_is_no_majority(text: str, line: str, said: str) -> None:
+def test_two_node_cluster_is_warned_that_one_broker_is_no_majority(text: str, line: str, message: str) -> None:
     files = [file("rabbitmq.conf", text, "/etc/rabbitmq/rabbitmq.conf")]
 
-    (found,) = describe_two_node_cluster({"rmq1": files, "rmq2": files}, Line(line))
-    assert found.startswith("two-node cluster: one broker alone has no majority. If one is down, ")
-    assert said in found
+    (description,) = describe_two_node_cluster({"rmq1": files, "rmq2": files}, Line(line))
+    assert description.startswith("two-node cluster: one broker alone has no majority. If one is down, ")
+    assert message in description
     assert describe_two_node_cluster({"rmq1": files, "rmq2": files, "rmq3": files}, Line(line)) == []
 
 

@@ -325,18 +325,18 @@ def test_reference_queues_are_imported_only_with_the_reference_definitions(tmp_p
         folder.mkdir()
     (ours / "topology.json").write_text("{}")
     conf, reference = file("rabbitmq.conf", LOADS, ours), file("definitions.json", "{}", ours)
-    theirs = file("app.json", "{}", mine, target="/etc/rabbitmq/app.json")
-    names_theirs = file("rabbitmq.conf", "load_definitions = /etc/rabbitmq/app.json\n", mine)
+    user_file = file("app.json", "{}", mine, target="/etc/rabbitmq/app.json")
+    referring_conf = file("rabbitmq.conf", "load_definitions = /etc/rabbitmq/app.json\n", mine)
     folders = [ours, mine]
 
     assert loaded_definitions([conf, reference]) == reference
     assert topology_to_import([ours], None, [[conf, reference]]) == ours / "topology.json"
     assert topology_to_import(folders, mine, [[conf, reference]]) == ours / "topology.json"
     assert topology_to_import(folders, mine, [[conf, file("definitions.json", "{}", mine)]]) is None
-    assert topology_to_import(folders, mine, [[conf, reference], [names_theirs, reference, theirs]]) is None
+    assert topology_to_import(folders, mine, [[conf, reference], [referring_conf, reference, user_file]]) is None
     assert topology_to_import(folders, mine, [[file("rabbitmq.conf", "", mine), reference]]) is None
     (mine / "topology.json").write_text("{}")
-    assert topology_to_import(folders, mine, [[conf, theirs]]) == mine / "topology.json"
+    assert topology_to_import(folders, mine, [[conf, user_file]]) == mine / "topology.json"
 
 
 def test_omitted_reference_files_are_reported(tmp_path: Path) -> None:
@@ -346,18 +346,18 @@ def test_omitted_reference_files_are_reported(tmp_path: Path) -> None:
     for name in ("advanced.config", "topology.json"):
         (ours / name).write_text("{}")
     conf, reference = file("rabbitmq.conf", LOADS, ours), file("definitions.json", "{}", ours)
-    advanced, theirs = file("advanced.config", "[].", ours), file("definitions.json", "{}", mine)
+    advanced, user_file = file("advanced.config", "[].", ours), file("definitions.json", "{}", mine)
     folders, own = [ours, mine], file("rabbitmq.conf", LOADS, mine)
 
-    def said(*files: ConfigFile) -> list[str]:
+    def message(*files: ConfigFile) -> list[str]:
         return describe_omitted_files(folders, mine, {"rmq1": files})
 
-    assert said(conf, reference, advanced) == []
-    assert said(own, reference) == [
+    assert message(conf, reference, advanced) == []
+    assert message(own, reference) == [
         "reference files not used: advanced.config (used only with the reference rabbitmq.conf)"
     ]
-    assert said(conf, theirs, advanced) == [
+    assert message(conf, user_file, advanced) == [
         "reference files not used: topology.json (used only with the reference definitions)"
     ]
-    assert said(own, theirs)[0].count("used only with the reference") == 2
-    assert said(own, reference, file("advanced.config", "[].", mine)) == []
+    assert message(own, user_file)[0].count("used only with the reference") == 2
+    assert message(own, reference, file("advanced.config", "[].", mine)) == []

@@ -53,12 +53,12 @@ def served(*haproxy: str, rabbitmq: str = "") -> Services:
 def test_endpoints_of_the_vip_are_read_from_haproxy(
     haproxy: str, amqp: ServiceEndpoint | None, management: ServiceEndpoint | None
 ) -> None:
-    found = served(haproxy, haproxy)
-    assert (found.amqp_at_vip, found.management_at_vip) == (amqp, management)
+    services = served(haproxy, haproxy)
+    assert (services.amqp_at_vip, services.management_at_vip) == (amqp, management)
 
 
 @pytest.mark.parametrize(
-    ("found", "said"),
+    ("services", "expected"),
     [
         (Services(), []),
         (Services(amqp_at_vip=ServiceEndpoint(5671, True)), ["at the VIP: AMQP on 5671 with TLS"]),
@@ -73,25 +73,25 @@ def test_endpoints_of_the_vip_are_read_from_haproxy(
         ),
     ],
 )
-def test_header_names_unusual_endpoints(found: Services, said: list[str]) -> None:
-    assert format_header_lines(found) == said
+def test_header_names_unusual_endpoints(services: Services, expected: list[str]) -> None:
+    assert format_header_lines(services) == expected
 
 
 def test_unused_endpoint_is_reported_with_its_line() -> None:
     more = "  bind :5671 ssl crt /a.pem\nlisten mqtt\n  bind :1883\n  server a 192.0.2.1:1883\nfrontend state\n  bind :80\n"
     cfg = "listen mq\n" + SERVERS + "  bind :5672\n  bind 127.0.0.1:5673\n" + more
-    found = served(cfg, cfg)
+    services = served(cfg, cfg)
 
-    assert found.others == ("port 1883 (/mine/haproxy.cfg:7)",)
-    assert format_header_lines(found) == [f"behind the VIP but not tested: {', '.join(found.others)}"]
+    assert services.others == ("port 1883 (/mine/haproxy.cfg:7)",)
+    assert format_header_lines(services) == [f"behind the VIP but not tested: {', '.join(services.others)}"]
 
 
 def test_management_routed_by_host_name_is_reported_and_not_judged() -> None:
     web = "frontend web\n  mode http\n  bind :443\n  use_backend ui if { hdr(host) mq.example.org }\n  default_backend shop\n"
     ends = "backend ui\n" + PAGES + "backend shop\n  server a 192.0.2.9:80\n"
-    found = served(web + ends + "listen mq\n  bind :5672\n" + SERVERS)
+    services = served(web + ends + "listen mq\n  bind :5672\n" + SERVERS)
 
-    assert (found.management_at_vip, found.others) == (None, ("port 443 (/mine/haproxy.cfg:3)",))
+    assert (services.management_at_vip, services.others) == (None, ("port 443 (/mine/haproxy.cfg:3)",))
 
 
 @pytest.mark.parametrize(
@@ -128,9 +128,9 @@ def test_port_that_redirects_to_tls_is_not_an_endpoint(redirect: str, is_way: bo
 )
 def test_client_that_connects_by_address_takes_the_default_route(condition: str, is_way: bool) -> None:
     front = f"frontend f\n  bind :443\n  acl mine hdr(host) mq.example.org\n  use_backend ui {condition}\n"
-    found = served(f"{front}  default_backend shop\nbackend ui\n{PAGES}backend shop\n  server a 192.0.2.9:80\n")
+    services = served(f"{front}  default_backend shop\nbackend ui\n{PAGES}backend shop\n  server a 192.0.2.9:80\n")
 
-    assert found.management_at_vip == (ServiceEndpoint(443) if is_way else None)
+    assert services.management_at_vip == (ServiceEndpoint(443) if is_way else None)
 
 
 @pytest.mark.parametrize(
@@ -154,9 +154,9 @@ def test_one_frontend_may_choose_the_service_by_the_port(
     choice: str, amqp: ServiceEndpoint, management: ServiceEndpoint | None
 ) -> None:
     front = f"frontend all\n  bind :5670\n  bind :15670\n  {choice}\n"
-    found = served(f"{front}backend mq\n{SERVERS}backend ui\n{PAGES}")
+    services = served(f"{front}backend mq\n{SERVERS}backend ui\n{PAGES}")
 
-    assert (found.amqp_at_vip, found.management_at_vip) == (amqp, management)
+    assert (services.amqp_at_vip, services.management_at_vip) == (amqp, management)
 
 
 def test_other_services_are_distinguished_from_brokers_and_mistyped_brokers() -> None:
@@ -167,8 +167,8 @@ def test_other_services_are_distinguished_from_brokers_and_mistyped_brokers() ->
     web = "frontend web\n  default_backend shop\nbackend shop\n  server a ipv4@192.0.2.9:80\n  server-template b 2 shop.local:${PORT}\n  server c $HOST:80\n"
     files = [make_config_file("haproxy.cfg", amqp + more + web)]
 
-    found = find_unrelated_servers(files, {"PORT": "81"}, {"rmq1", "192.0.2.1"}, {5672})
-    assert found == {"mq/sorry", "shop/a", "shop/b1", "shop/b2"}
+    services = find_unrelated_servers(files, {"PORT": "81"}, {"rmq1", "192.0.2.1"}, {5672})
+    assert services == {"mq/sorry", "shop/a", "shop/b1", "shop/b2"}
 
 
 def test_unknown_address_among_brokers_is_judged_as_a_mistake() -> None:
@@ -221,9 +221,9 @@ def test_bind_with_the_proxy_protocol_is_used_only_if_there_is_no_other() -> Non
 
 def test_variables_of_the_balancers_count() -> None:
     cfg = [make_config_file("haproxy.cfg", 'listen mq\n  bind "*:${PORT}"\n  server a "$BROKER:5672"\n')]
-    found = find_services({"a": []}, {"lb1": cfg}, VIP, {"lb1": {"PORT": "5670"}})
+    services = find_services({"a": []}, {"lb1": cfg}, VIP, {"lb1": {"PORT": "5670"}})
 
-    assert found.amqp_at_vip == ServiceEndpoint(5670)
+    assert services.amqp_at_vip == ServiceEndpoint(5670)
     assert (listens(cfg, {"PORT": "5670"}).ports, listens(cfg).unparsed) == (
         {5670},
         ('mine/haproxy.cfg:2: bind "*:${PORT}"',),
@@ -247,9 +247,9 @@ def test_a_broker_that_speaks_tls_itself_is_passed_through_or_wrapped_by_haproxy
 
 def test_a_server_at_amqps_usual_port_counts_where_the_brokers_listen_elsewhere() -> None:
     wrong = "listen mq\n  bind *:5670\n" + SERVERS + "listen ui\n  bind *:80\n" + PAGES
-    found = served(wrong, rabbitmq="listeners.tcp.default = 5673\n")
+    services = served(wrong, rabbitmq="listeners.tcp.default = 5673\n")
 
-    assert (found.amqp, found.amqp_at_vip, found.management_at_vip) == (
+    assert (services.amqp, services.amqp_at_vip, services.management_at_vip) == (
         ServiceEndpoint(5673),
         ServiceEndpoint(5670),
         ServiceEndpoint(80),
@@ -257,10 +257,10 @@ def test_a_server_at_amqps_usual_port_counts_where_the_brokers_listen_elsewhere(
 
 
 def test_paths_of_the_management_begin_with_its_prefix_everywhere() -> None:
-    found = served("listen ui\n  bind *:15672\n" + PAGES, rabbitmq="management.path_prefix = /mq/\n")
+    services = served("listen ui\n  bind *:15672\n" + PAGES, rabbitmq="management.path_prefix = /mq/\n")
 
-    assert found.management.url("192.0.2.1") == "http://192.0.2.1:15672/mq"
-    assert found.management_at_vip == found.management
+    assert services.management.url("192.0.2.1") == "http://192.0.2.1:15672/mq"
+    assert services.management_at_vip == services.management
 
 
 @pytest.mark.parametrize(
@@ -299,8 +299,8 @@ def test_paths_of_the_management_begin_with_its_prefix_everywhere() -> None:
 def test_a_broker_listens_where_its_settings_say(
     conf: str, amqp: list[ServiceEndpoint], management: list[ServiceEndpoint]
 ) -> None:
-    found = read_listeners([make_config_file("rabbitmq.conf", conf)])
-    assert ([*found.amqp], [*found.management]) == (amqp, management)
+    services = read_listeners([make_config_file("rabbitmq.conf", conf)])
+    assert ([*services.amqp], [*services.management]) == (amqp, management)
 
 
 def test_port_setting_overrides_the_port_variable() -> None:
@@ -356,10 +356,10 @@ def with_two_vips(folder: Path, amqp: str, management: str = ":15672") -> Servic
 
 
 def test_bind_on_another_vip_is_reported_and_not_judged(tmp_path: Path) -> None:
-    found = with_two_vips(tmp_path, "198.18.40.46:5672,198.18.40.47:5672", "198.18.40.47:15672")
+    services = with_two_vips(tmp_path, "198.18.40.46:5672,198.18.40.47:5672", "198.18.40.47:15672")
 
-    assert (found.amqp_at_vip, found.management_at_vip) == (ServiceEndpoint(5672), None)
-    assert found.others == (f"port 15672 of 198.18.40.47 ({tmp_path}/haproxy.cfg:5)",)
+    assert (services.amqp_at_vip, services.management_at_vip) == (ServiceEndpoint(5672), None)
+    assert services.others == (f"port 15672 of 198.18.40.47 ({tmp_path}/haproxy.cfg:5)",)
 
 
 @pytest.mark.parametrize("besides", ["", ",127.0.0.1:5672"])
@@ -390,9 +390,9 @@ def test_amqp_at_a_balancers_own_address_is_left_to_the_run(tmp_path: Path) -> N
 )
 def test_a_chain_of_proxies_is_followed(server: str, bind: str, way: ServiceEndpoint | None) -> None:
     inner = f"frontend inner\n  bind {bind}\n  default_backend mq\nbackend mq\n{SERVERS}"
-    found = served(f"listen outer\n  bind :5670\n  server s {server}\n{inner}listen ui\n  bind :15672\n{PAGES}")
+    services = served(f"listen outer\n  bind :5670\n  server s {server}\n{inner}listen ui\n  bind :15672\n{PAGES}")
 
-    assert found.amqp_at_vip == way
+    assert services.amqp_at_vip == way
 
 
 def test_intermediate_proxy_needs_no_health_check() -> None:

@@ -163,12 +163,12 @@ def test_program_folder_is_not_confused_with_another_path_of_its_name(tmp_path: 
 
 def test_files_of_a_shared_folder_are_assigned_by_their_syntax(tmp_path: Path) -> None:
     ours = {"conf.d/10-rabbit.conf": "# ours\nheartbeat = 20\n", "conf.d/20-nothing.conf": "# heartbeat = 0\n"}
-    theirs = {
+    user_config = {
         "conf.d/a.conf": VRRP,
         "conf.d/auth.conf": "auth_type PASS\n",
         "conf.d/b.conf": f"include auth.conf\n{VRRP}",
     }
-    write(tmp_path, {"lb1/keepalived.conf": "include conf.d/*.conf\n", **ours, **theirs})
+    write(tmp_path, {"lb1/keepalived.conf": "include conf.d/*.conf\n", **ours, **user_config})
     check_folder(tmp_path, STACK)
 
     files = load_members(STACK, [tmp_path], None)
@@ -187,8 +187,8 @@ def test_a_mistake_in_a_brokers_file_is_left_to_the_broker(tmp_path: Path) -> No
     write(ours, {"lb1/keepalived.conf": VRRP, "rabbitmq.conf": "heartbeat = 20\n"})
     write(mine, {"conf.d/a.conf": "heartbeat 20\n"})
 
-    found = load_member_files([ours, mine], "rmq2", "broker", own=mine).values()
-    assert [file.target for file in found] == ["/etc/rabbitmq/conf.d/a.conf"]
+    loaded = load_member_files([ours, mine], "rmq2", "broker", own=mine).values()
+    assert [file.target for file in loaded] == ["/etc/rabbitmq/conf.d/a.conf"]
 
 
 def test_members_own_files_extend_and_override_the_shared_ones(tmp_path: Path) -> None:
@@ -208,7 +208,7 @@ def test_members_own_files_extend_and_override_the_shared_ones(tmp_path: Path) -
 
 
 @pytest.mark.parametrize(
-    ("theirs", "stay"),
+    ("user_config", "stay"),
     [
         ("conf.d/a.conf", "a.conf enabled_plugins"),
         ("rabbitmq.config", "enabled_plugins rabbitmq.config"),
@@ -217,10 +217,10 @@ def test_members_own_files_extend_and_override_the_shared_ones(tmp_path: Path) -
         ("conf.d/vrrp.conf", "advanced.config enabled_plugins rabbitmq.conf"),
     ],
 )
-def test_reference_settings_are_not_added_to_the_users(theirs: str, stay: str, tmp_path: Path) -> None:
+def test_reference_settings_are_not_added_to_the_users(user_config: str, stay: str, tmp_path: Path) -> None:
     ours, mine = tmp_path / "ours", tmp_path / "mine"
     write(ours, {"rabbitmq.conf": "", "advanced.config": "[].", "enabled_plugins": "[]."})
-    write(mine, {theirs: VRRP if "vrrp" in theirs else "heartbeat = 20"})
+    write(mine, {user_config: VRRP if "vrrp" in user_config else "heartbeat = 20"})
 
     assert (
         sorted(file.name for file in load_member_files([ours, mine], "rmq2", "broker", own=mine).values())

@@ -123,8 +123,8 @@ def test_white_space_comments_order_and_encoding_hide_no_password(
 ) -> None:
     for number, text in enumerate(generate_variants([(lines[0], lines[1:])], comments)):
         encoding = ("utf-8", "utf-8-sig", "utf-16")[number % 3]
-        found = extract_secrets([ConfigFile(name, Path(name), f"/etc/{name}", text.encode(encoding), 0o644)])
-        assert {"hunter2x", "t0p!secret"} <= found
+        secrets = extract_secrets([ConfigFile(name, Path(name), f"/etc/{name}", text.encode(encoding), 0o644)])
+        assert {"hunter2x", "t0p!secret"} <= secrets
 
 
 def test_reference_defines_no_password() -> None:

@@ -85,13 +85,13 @@ def test_erlangs_arguments_count_where_no_file_says_otherwise(line: str, values:
 
 
 def test_a_tick_time_among_erlangs_arguments_is_not_missed() -> None:
-    said = file("rabbitmq-env.conf", 'SERVER_ADDITIONAL_ERL_ARGS="-kernel net_ticktime 99"\n')
-    told = suspects("partition", [[file("rabbitmq.conf", "heartbeat = 5\n"), said]])
+    stated = file("rabbitmq-env.conf", 'SERVER_ADDITIONAL_ERL_ARGS="-kernel net_ticktime 99"\n')
+    reported = suspects("partition", [[file("rabbitmq.conf", "heartbeat = 5\n"), stated]])
 
-    assert "net_ticktime is not set" not in told
+    assert "net_ticktime is not set" not in reported
     assert (
         'rabbitmq-env.conf:1: SERVER_ADDITIONAL_ERL_ARGS="-kernel net_ticktime 99" (a silent partition is detected after up to 1.25 times this many seconds'
-        in told
+        in reported
     )
 
 
@@ -197,9 +197,9 @@ def test_setting_lookups_include_the_classic_file() -> None:
     with pytest.raises(UserInputError, match=r"rabbitmq\.config:2: got 9100"):
         require_distribution_port(files, 25672)
 
-    said = {(Path(f.file).name, f.line): f.text for f in check_members({"rmq1": files}, {}, {}, "3.10")}
-    assert said["rabbitmq.config", 12] == "heartbeat is 0, so dead connections are not detected"
-    assert said["rabbitmq.conf", 0] == "RabbitMQ ignores this file because rabbitmq.config exists"
+    stated = {(Path(f.file).name, f.line): f.text for f in check_members({"rmq1": files}, {}, {}, "3.10")}
+    assert stated["rabbitmq.config", 12] == "heartbeat is 0, so dead connections are not detected"
+    assert stated["rabbitmq.conf", 0] == "RabbitMQ ignores this file because rabbitmq.config exists"
 
 
 def test_each_file_of_a_folder_of_definitions_is_imported() -> None:
@@ -238,10 +238,10 @@ def test_advanced_config_replaces_a_whole_variable() -> None:
     ],
 )
 def test_unparsable_terms_are_reported(text: str, line: int, why: str) -> None:
-    (told,) = check_members({"rmq1": [file("advanced.config", text)]}, {}, {}, "3.10")
+    (reported,) = check_members({"rmq1": [file("advanced.config", text)]}, {}, {}, "3.10")
 
-    assert (told.file, told.line, told.severity) == ("/mine/advanced.config", line, UNCHECKED)
-    assert told.text.startswith(why)
+    assert (reported.file, reported.line, reported.severity) == ("/mine/advanced.config", line, UNCHECKED)
+    assert reported.text.startswith(why)
 
 
 def test_only_the_setting_is_quoted_from_a_long_line() -> None:
@@ -304,9 +304,9 @@ def test_formatting_of_the_classic_file_changes_nothing(data: st.DataObject, enc
 
 
 def test_unsupported_byte_order_mark_is_reported_for_each_file() -> None:
-    said = check_members({"rmq1": [file("conf.d/a.conf", "\ufeffheartbeat = 20\n")]}, {}, {}, "3.10")
+    stated = check_members({"rmq1": [file("conf.d/a.conf", "\ufeffheartbeat = 20\n")]}, {}, {}, "3.10")
 
-    assert [(Path(f.file).name, f.line, f.severity) for f in said] == [("a.conf", 1, WARNING)]
+    assert [(Path(f.file).name, f.line, f.severity) for f in stated] == [("a.conf", 1, WARNING)]
 
 
 @pytest.mark.parametrize(
@@ -324,7 +324,7 @@ def test_unsupported_byte_order_mark_is_reported_for_each_file() -> None:
 def test_settings_relocated_by_the_environment_are_reported_as_unchecked(line: str, elsewhere: str) -> None:
     found = check_members({"rmq1": [file("rabbitmq-env.conf", line)]}, {}, {}, "3.10")
 
-    assert [(told.severity, told.text.split(" are not checked")[0]) for told in found] == (
+    assert [(reported.severity, reported.text.split(" are not checked")[0]) for reported in found] == (
         [(UNCHECKED, f"the settings in {elsewhere}")] if elsewhere else []
     )
 
@@ -332,8 +332,8 @@ def test_settings_relocated_by_the_environment_are_reported_as_unchecked(line: s
 def test_settings_relocated_by_a_sourced_file_are_reported_as_unchecked() -> None:
     files = [file("rabbitmq-env.conf", ". /etc/rabbitmq/site.env"), file("site.env", "CONFIG_FILE=/opt/a.conf")]
 
-    [told] = check_members({"rmq1": files}, {}, {}, "3.10")
-    assert told.text.startswith("the settings in /opt/a.conf are not checked")
+    [reported] = check_members({"rmq1": files}, {}, {}, "3.10")
+    assert reported.text.startswith("the settings in /opt/a.conf are not checked")
 
 
 ARGUMENTS = "RABBITMQ_SERVER_ADDITIONAL_ERL_ARGS"

@@ -18,7 +18,7 @@ SECTIONS = {"vhosts": BODY["vhosts"], "users": BODY["users"]}
 
 
 @pytest.mark.parametrize(
-    ("content", "line", "until_3_10", "since_3_11", "said"),
+    ("content", "line", "until_3_10", "since_3_11", "expected"),
     [
         (TEXT.encode(), 0, None, None, ""),
         (TEXT.replace("\n", "\r\n").encode(), 0, None, None, ""),
@@ -34,14 +34,14 @@ SECTIONS = {"vhosts": BODY["vhosts"], "users": BODY["users"]}
     ],
 )  # fmt: skip
 def test_definitions_are_parsed_as_each_series_parses_them(
-    content: bytes, line: int, until_3_10: str | None, since_3_11: str | None, said: str
+    content: bytes, line: int, until_3_10: str | None, since_3_11: str | None, expected: str
 ) -> None:
     definitions = file("definitions.json", content)
     for versions, severity in ((("3.8", "3.10"), until_3_10), (("3.11", "3.13", "4.0", "4.3", ""), since_3_11)):
         for version in versions:
-            found = check_importable(definitions, version)
-            assert [f.severity for f in found] == ([severity] if severity else []), version
-            assert all(f.line == line and said in f.text for f in found), found
+            findings = check_importable(definitions, version)
+            assert [f.severity for f in findings] == ([severity] if severity else []), version
+            assert all(f.line == line and expected in f.text for f in findings), findings
 
 
 @pytest.mark.parametrize(
@@ -49,10 +49,10 @@ def test_definitions_are_parsed_as_each_series_parses_them(
     [("3.10", [WARNING]), ("3.11", [ERROR]), ("4.1", [ERROR]), ("4.2", [WARNING]), ("4.3", []), ("", [])],
 )
 def test_a_byte_order_mark_is_refused_from_3_11_to_4_2_4(line: str, severity: list[str]) -> None:
-    found = check_importable(file("definitions.json", TEXT.encode("utf-8-sig")), line)
+    findings = check_importable(file("definitions.json", TEXT.encode("utf-8-sig")), line)
 
-    assert [f.severity for f in found] == severity
-    assert all(f.line == 1 and "(BOM), which RabbitMQ 3.11 to 4.2.4 reject" in f.text for f in found)
+    assert [f.severity for f in findings] == severity
+    assert all(f.line == 1 and "(BOM), which RabbitMQ 3.11 to 4.2.4 reject" in f.text for f in findings)
 
 
 def test_a_backslash_before_any_letter_stays() -> None:
@@ -72,7 +72,7 @@ def test_encoding_white_space_order_and_what_jsx_forgives_change_nothing() -> No
 
 
 @pytest.mark.parametrize(
-    ("line", "said"),
+    ("line", "expected"),
     [
         ("3.10", ["queues: q lacks durable, auto_delete", "exchanges: x lacks durable, auto_delete"]),
         ("3.11", ["exchanges: x lacks durable, auto_delete"]),
@@ -80,10 +80,10 @@ def test_encoding_white_space_order_and_what_jsx_forgives_change_nothing() -> No
         ("4.3", []),
     ],
 )
-def test_newer_series_apply_the_default_queue_type(line: str, said: list[str]) -> None:
+def test_newer_series_apply_the_default_queue_type(line: str, expected: list[str]) -> None:
     body = {"queues": [{"name": "q", "vhost": "/"}], "exchanges": [{"name": "x", "vhost": "/", "type": "topic"}]}
 
-    assert [f.text for f in check_importable(file("definitions.json", json.dumps(body)), line)] == said
+    assert [f.text for f in check_importable(file("definitions.json", json.dumps(body)), line)] == expected
 
 
 def test_json_that_is_not_an_object_has_no_sections() -> None:

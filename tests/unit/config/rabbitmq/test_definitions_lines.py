@@ -22,9 +22,9 @@ def test_key_is_found_in_any_layout(data, name, encoding):
     body = {"users": [{"name": name}], "queues": [{"name": name, "vhost": "/"}, 7, entry]}
     text = "".join(line + data.draw(separators(["//"])) for line in json.dumps(body, indent=1).splitlines())
 
-    found = find_entry_line(saved(text, encoding), "queues", entry, "vhost")
+    line_number = find_entry_line(saved(text, encoding), "queues", entry, "vhost")
 
-    assert found == text.partition('"vhost": "here"')[0].count("\n") + 1
+    assert line_number == text.partition('"vhost": "here"')[0].count("\n") + 1
 
 
 def test_missing_key_points_at_its_entry_and_a_missing_entry_has_no_line():

@@ -42,7 +42,7 @@ def test_plain_assignments_are_read(text: str) -> None:
 
 
 @pytest.mark.parametrize(
-    ("text", "said"),
+    ("text", "message"),
     [
         ("if false; then\nNODE_PORT=5673\nfi", "whether NODE_PORT is set"),
         ("if [ -f /site ]; then :\nelse NODE_PORT=5673; fi", "whether NODE_PORT is set"),
@@ -57,11 +57,11 @@ def test_plain_assignments_are_read(text: str) -> None:
         ('\neval "$(x)"', "what this eval sets"),
     ],
 )
-def test_value_that_needs_a_shell_is_reported_once_with_its_line(text: str, said: str) -> None:
+def test_value_that_needs_a_shell_is_reported_once_with_its_line(text: str, message: str) -> None:
     (found,) = check_settings(broker(text))
 
     assert (found.place, found.severity) == ("/mine/rabbitmq-env.conf:2", UNCHECKED)
-    assert said in found.text
+    assert message in found.text
     assert amqp_ports([broker(text)]) == (5672,)
 
 

@@ -25,7 +25,7 @@ from tests.support.file_variants import QUICK, separators
 
 
 @pytest.mark.parametrize(
-    ("text", "kind", "said"),
+    ("text", "kind", "expected"),
     [
         ("rabbit@host", ATOM, "rabbit@host"),
         ("'rabbit@a-b'", ATOM, "rabbit@a-b"),
@@ -41,16 +41,16 @@ from tests.support.file_variants import QUICK, separators
         ("1.0e-3", NUMBER, "1.0e-3"),
     ],
 )
-def test_term_is_parsed(text: str, kind: str, said: str) -> None:
-    assert parse_terms(f"{text}.") == [Term(kind, 1, said)]
+def test_term_is_parsed(text: str, kind: str, expected: str) -> None:
+    assert parse_terms(f"{text}.") == [Term(kind, 1, expected)]
 
 
 def test_lists_tuples_and_maps_know_their_lines() -> None:
-    found = parse_terms("%% ours\n{a, [1,\n 2 | b]}.\n#{a => {}}.")
+    terms = parse_terms("%% ours\n{a, [1,\n 2 | b]}.\n#{a => {}}.")
 
     one = Term(LIST, 2, "", (Term(NUMBER, 2, "1"), Term(NUMBER, 3, "2"), Term(ATOM, 3, "b")))
     pair = Term(TUPLE, 4, "", (Term(ATOM, 4, "a"), Term(TUPLE, 4)))
-    assert found == [Term(TUPLE, 2, "", (Term(ATOM, 2, "a"), one)), Term(MAP, 4, "", (pair,))]
+    assert terms == [Term(TUPLE, 2, "", (Term(ATOM, 2, "a"), one)), Term(MAP, 4, "", (pair,))]
 
 
 @pytest.mark.parametrize(
@@ -70,9 +70,9 @@ def test_lists_tuples_and_maps_know_their_lines() -> None:
     ],
 )
 def test_syntax_error_names_its_line_and_shows_no_password(text: str, line: int, why: str) -> None:
-    with pytest.raises(ErlangSyntaxError) as told:
+    with pytest.raises(ErlangSyntaxError) as caught:
         parse_terms(text)
-    assert (told.value.line, told.value.why) == (line, why)
+    assert (caught.value.line, caught.value.why) == (line, why)
 
 
 def test_parsing_takes_linear_time() -> None:
@@ -98,8 +98,8 @@ TOKENS = st.recursive(
 )
 
 
-def bare(term: Term) -> object:
-    return term.kind, term.text, [bare(part) for part in term.parts]
+def strip_lines(term: Term) -> object:
+    return term.kind, term.text, [strip_lines(part) for part in term.parts]
 
 
 @QUICK
@@ -108,4 +108,6 @@ def test_white_space_comments_and_line_ends_change_nothing(tokens: list[str], da
     gaps = itertools.cycle(data.draw(st.lists(separators("%"), min_size=1, max_size=4)))
     typed = "".join(gap + token for gap, token in zip(gaps, tokens, strict=False))
 
-    assert list(map(bare, parse_terms(f"{typed}.\r\n"))) == list(map(bare, parse_terms(f"{''.join(tokens)}.")))
+    assert list(map(strip_lines, parse_terms(f"{typed}.\r\n"))) == list(
+        map(strip_lines, parse_terms(f"{''.join(tokens)}."))
+    )

@@ -79,7 +79,7 @@ def test_name_that_needs_a_shell_is_refused_with_its_line() -> None:
 
 
 @pytest.mark.parametrize(
-    ("host", "environment", "said"),
+    ("host", "environment", "message"),
     [
         ("mq1", {"USE_LONGNAME": "true"}, r"from host name mq1: got rabbit@mq1; expected a fully qualified host name"),
         (
@@ -91,8 +91,8 @@ def test_name_that_needs_a_shell_is_refused_with_its_line() -> None:
         ("mq1", {"NODENAME": "mq@192.0.2.1"}, r"got mq@192\.0\.2\.1; expected a host name without a dot"),
     ],
 )
-def test_mismatch_of_long_and_short_names_is_refused(host: str, environment: dict[str, str], said: str) -> None:
-    with pytest.raises(UserInputError, match=said):
+def test_mismatch_of_long_and_short_names_is_refused(host: str, environment: dict[str, str], message: str) -> None:
+    with pytest.raises(UserInputError, match=message):
         resolve_node_name([], host, {f"RABBITMQ_{name}": value for name, value in environment.items()})
 
 

@@ -34,7 +34,7 @@ def test_plugin_list_with_management_or_unreadable_is_accepted(text: str | None,
 
 
 @pytest.mark.parametrize(
-    ("text", "variable", "said"),
+    ("text", "variable", "message"),
     [
         (
             "\n[rabbitmq_shovel, rabbitmq_prometheus].",
@@ -49,6 +49,6 @@ def test_plugin_list_with_management_or_unreadable_is_accepted(text: str | None,
         ),
     ],
 )
-def test_plugin_list_without_management_is_reported(text: str, variable: str, said: str) -> None:
-    with pytest.raises(UserInputError, match=said):
+def test_plugin_list_without_management_is_reported(text: str, variable: str, message: str) -> None:
+    with pytest.raises(UserInputError, match=message):
         require_management_plugin(broker(text, variable))

@@ -44,15 +44,15 @@ def test_white_space_comments_order_and_line_ends_change_nothing() -> None:
 
 
 @pytest.mark.parametrize(
-    ("encoding", "said"),
+    ("encoding", "expected"),
     [("utf-8-sig", "begins with a byte order mark"), ("utf-16", "encoded in UTF-16"), ("utf-8", "")],
 )
-def test_a_file_that_its_program_cannot_read_is_named_in_one_sentence(encoding: str, said: str) -> None:
+def test_a_file_that_its_program_cannot_read_is_named_in_one_sentence(encoding: str, expected: str) -> None:
     conf = file("rabbitmq.conf", "\nheartbeat = 0\n".encode(encoding))
     first, *others = check_members({"rmq1": [conf]}, {}, {}, "3.10")
 
     assert list(parse_settings(conf)) == [(2, "heartbeat", "0")]
-    assert "not detected" in (others[0] if said else first).text
-    if said:
+    assert "not detected" in (others[0] if expected else first).text
+    if expected:
         assert (first.line, first.severity, len(others)) == (1, WARNING, 1)
-        assert said in first.text
+        assert expected in first.text

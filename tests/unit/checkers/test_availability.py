@@ -149,7 +149,10 @@ def test_a_minute_in_which_every_third_try_hangs_is_one_outage() -> None:
     verdict = served((0, 0.1, True), *every_third_hangs(10, 70), within=10)
 
     assert (verdict.outcome, verdict.measured) == (Outcome.BROKEN, 59.1)
-    expected = "prober: 59.1 s from +10.0 s (10 failed attempts with 18 successful in between, last error: timed out; then served by rmq1)"
+    expected = (
+        "prober: 59.1 s from +10.0 s (10 failed attempts with 18 successful in between, last error: timed out; "
+        "then served by rmq1)"
+    )
     assert verdict.evidence == (expected,)
 
 
@@ -168,7 +171,10 @@ def test_time_without_attempts_does_not_count_as_stable_service() -> None:
 def test_isolated_success_near_the_end_is_reported_with_the_open_outage() -> None:
     verdict = served((40, 5, False), (45, 0.1, True), (46, 5, False))
 
-    expected = "prober: 20.0 s from +40.0 s, not recovered when the workload ended (2 failed attempts with 1 successful in between, last error: timed out)"
+    expected = (
+        "prober: 20.0 s from +40.0 s, not recovered when the workload ended "
+        "(2 failed attempts with 1 successful in between, last error: timed out)"
+    )
     assert verdict.evidence == (expected,)
 
 

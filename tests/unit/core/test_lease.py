@@ -223,7 +223,8 @@ def test_interrupt_gets_a_note_about_an_unhealed_fault(world: World, stack: Fake
 
     (note,) = caught.value.__notes__
     assert re.match(
-        "The stack was also unhealthy afterwards: NotHealed: timed out after .* s waiting for recovery from the fault “cut”",
+        "The stack was also unhealthy afterwards: NotHealed: "
+        "timed out after .* s waiting for recovery from the fault “cut”",
         note,
     )
     assert world.apis[0].wrote[-1] == ("delete vhost", VHOST)

@@ -25,7 +25,7 @@ from tests.support.fakes import FakeClient, FakeStack, World
 
 
 class Leases:
-    """Opens bare stages and counts them. ``refuses`` is raised before the play, ``ends`` after it."""
+    """Opens bare stages and counts them. ``refuses`` is raised before the experiment, ``ends`` after it."""
 
     def __init__(self) -> None:
         self.opened = 0

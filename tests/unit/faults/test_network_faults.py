@@ -28,8 +28,9 @@ def world() -> World:
 
 @contextlib.contextmanager
 def epmd(*parts: bytes, hang: bool = False, endless: bytes = b"") -> Iterator[str]:
-    """One answer on loopback, in parts that arrive one by one; ``hang`` keeps the connection open and says no more, ``endless``
-    is said again and again.
+    """Serve one response on loopback, part by part.
+
+    ``hang`` then keeps the connection open, and ``endless`` is sent repeatedly.
     """
     over = threading.Event()
     with socket.create_server(("127.0.0.1", 0)) as server:

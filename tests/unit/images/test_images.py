@@ -134,8 +134,10 @@ def test_unavailable_official_image_is_reported_with_a_remedy(monkeypatch: pytes
         image_store.ensure(image_specs("4.1", {}), registry=None, say=silent, puller=nobody)
 
     assert str(caught.value) == (
-        "image of RabbitMQ 4.1: got rabbitmq:4.1-management, which could not be pulled; expected the official image, because no "
-        "Debian package provides that release series. To do: name a registry that has it (--registry), load it with 'docker load', or use one "
+        "image of RabbitMQ 4.1: got rabbitmq:4.1-management, which could not be pulled; "
+        "expected the official image, because no "
+        "Debian package provides that release series. To do: name a registry that has it "
+        "(--registry), load it with 'docker load', or use one "
         "of the series 3.8, 3.10, 4.0, 4.3."
     )
 
@@ -367,7 +369,10 @@ def test_hanging_tool_is_reported_as_running_and_then_killed(monkeypatch: pytest
 
 
 class Debian:
-    """Simulates builds from a suite with this RabbitMQ version, or without packages. ``images`` maps tags to origins."""
+    """Simulates builds from a suite with this RabbitMQ version, or without packages.
+
+    ``images`` maps tags to origins.
+    """
 
     def __init__(self, monkeypatch: pytest.MonkeyPatch, version: str | None) -> None:
         self.version, self.images = version, dict[str, bytes]()

@@ -13,7 +13,8 @@ from tests.support.run_folders import measured, old_manifest, write_run
 
 SILENT = (
     "BROKEN silent_client_is_noticed: a client stayed connected 80.4 s, 100% too long; heartbeat 0 s; "
-    "see rmq/rabbitmq.conf:2: heartbeat = 0 (0 never notices, two to three are waited), and 2 more (measured 80.4, budget 80)"
+    "see rmq/rabbitmq.conf:2: heartbeat = 0 (0 never notices, two to three are waited), and 2 more "
+    "(measured 80.4, budget 80)"
 )
 ABSENT = (
     "BROKEN the_vip_is_taken_over: not at all, budget 10 s; see lb1/keepalived.conf: nothing says track_script "

@@ -80,9 +80,13 @@ def test_other_failed_promise_shows_its_observation() -> None:
 
 
 def test_known_broker_defect_is_not_blamed_on_the_files() -> None:
-    text = f"InvariantNotUpheld: A defect of this RabbitMQ version, not of the files: its boot hangs. Seen: rmq1 is away{SEE}"
+    text = (
+        "InvariantNotUpheld: A defect of this RabbitMQ version, not of the files: its boot hangs. "
+        f"Seen: rmq1 is away{SEE}"
+    )
     assert render_final_lines(record("B5", FAILED, error=text)) == (
-        "NOT SAFE: 1 promise failed (B5) because of a bug in this RabbitMQ version, not the configuration: its boot hangs."
+        "NOT SAFE: 1 promise failed "
+        "(B5) because of a bug in this RabbitMQ version, not the configuration: its boot hangs."
     )
 
 

@@ -41,7 +41,10 @@ def test_document_states_the_result_and_what_was_tested(tmp_path: Path) -> None:
     text = render_document(tmp_path, found).text
 
     wanted = (
-        "SAFE Every applicable promise of the profile “gate” was tested and has passed. 12 tests: 12 promise tests; 12 passed",
+        (
+            "SAFE Every applicable promise of the profile “gate” was tested and has passed. "
+            "12 tests: 12 promise tests; 12 passed"
+        ),
         "tests passed 12 of 12",
         "confirmed messages lost 0 longest outage (N1) 6.3 s",
         "2025-01-01 00:00 to 2025-01-01 01:00 UTC",
@@ -49,7 +52,10 @@ def test_document_states_the_result_and_what_was_tested(tmp_path: Path) -> None:
         "RabbitMQ 3.10.8 · HAProxy 2.6.12-1",
         "rmq1 rmq2 broker:1 sha256:aa",
         f"rmq1 rmq2 rabbitmq.conf {'c' * 64}",
-        "/srv/stack, with missing files taken from the reference configuration; Git commit abc123, with uncommitted changes",
+        (
+            "/srv/stack, with missing files taken from the reference configuration; "
+            "Git commit abc123, with uncommitted changes"
+        ),
     )
     assert [message for message in wanted if message not in text.replace("\u00a0", " ")] == []
 
@@ -58,7 +64,8 @@ def test_promise_is_shown_with_its_value_and_limit(tmp_path: Path) -> None:
     text = render_document(tmp_path, old_manifest()).text
     row = text[text.index("N1 a synchronised replica takes over from a killed queue leader") :]
     assert row.startswith(
-        "N1 a synchronised replica takes over from a killed queue leader passed longest publishing stall 6.3 s, limit 15 s "
+        "N1 a synchronised replica takes over from a killed queue leader passed longest publishing stall 6.3 "
+        "s, limit 15 s "
         "confirmed messages lost 0 of 98, limit 0"
     )
 
@@ -71,7 +78,8 @@ def test_the_picture_has_each_outage_in_its_phases(tmp_path: Path) -> None:
 
 def test_failed_promise_is_shown_with_its_details(tmp_path: Path) -> None:
     message = (
-        "BROKEN the_vip_is_taken_over: lb1 took the VIP not at all, budget 10 s; see lb1/keepalived.conf:25: advert_int 10 "
+        "BROKEN the_vip_is_taken_over: lb1 took the VIP not at all, budget 10 s; "
+        "see lb1/keepalived.conf:25: advert_int 10 "
         "(three of them pass, then), config/check.sh: nothing says track (no check) (measured 11, budget 10)"
     )
     text = render_document(tmp_path, old_manifest("old", measured(outcome="failed", verdicts=[message]))).text
@@ -105,8 +113,8 @@ def test_untested_scenarios_are_listed_with_the_reason(tmp_path: Path) -> None:
         tmp_path, old_manifest(left_out=[*old_manifest()["left_out"], *more], not_reached=["x.py::test_it_holds"])
     ).text
     assert (
-        "Not reached before the run ended x.py::test_it_holds Requires the profile “nightly” N3 killing a mirror or follower does not move the queue leader"
-        in text
+        "Not reached before the run ended x.py::test_it_holds Requires the profile “nightly” N3 killing a "
+        "mirror or follower does not move the queue leader" in text
     )
     assert "3node has 3 brokers, it takes exactly 1 B13 a single broker" in text
     assert "In shard 2/3 N2" in text

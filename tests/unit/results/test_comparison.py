@@ -174,7 +174,10 @@ def test_interrupted_run_has_no_result_for_unreached_scenarios(
     assert output[output.index("promises and demonstrations:") + 1 : -2] == [
         "  undecided (before: passed): V1 V2",
         "      the run ended early",
-        "  demonstration undecided (before: passed): S4 ha-promote-on-failure: always promotes an empty mirror and loses all messages",
+        (
+            "  demonstration undecided "
+            "(before: passed): S4 ha-promote-on-failure: always promotes an empty mirror and loses all messages"
+        ),
         "      the run ended early",
         "",
     ], "and nothing of files that nobody knows"

@@ -1,4 +1,4 @@
-"""A rollout touches only what has changed, holds each step for the stack's timers, and refuses what it cannot follow."""
+"""A rollout touches only what changed, waits for the stack's timers, and refuses what it cannot follow."""
 
 from __future__ import annotations
 

@@ -83,7 +83,10 @@ FOREIGN = dict.fromkeys((*LISTED, *UNNAMED), f"password={SECRET}\n") | {"/opt/da
 
 
 class FolderConnection:
-    """Runs the scripts that list and read files below ``root``. ``traffic`` has their arguments and the files' texts."""
+    """Runs the scripts that list and read files below ``root``.
+
+    ``traffic`` has their arguments and the files' texts.
+    """
 
     def __init__(self, root, files):
         self.root, self.access, self.traffic = str(root), SshAccess(ssh="edge1"), []

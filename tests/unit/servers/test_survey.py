@@ -1,4 +1,4 @@
-"""What a host reports about itself, which instance of a program is the stack's, and whether the hosts are one cluster."""
+"""A host's report, which instance of a program is the stack's, and whether the hosts are one cluster."""
 
 import pytest
 

@@ -199,7 +199,7 @@ def test_each_variant_is_an_experiment_of_its_own() -> None:
 
 
 def scenarios() -> Iterator[Any]:
-    """Every test function of the real suites that takes ``observe``; a parametrized one with all its functions given."""
+    """Every shipped test that takes ``observe``, with all the functions among its parameters."""
     for file in sorted(SUITES.glob("test_*.py")):
         module = importlib.import_module(file.stem)
         for name, function in vars(module).items():

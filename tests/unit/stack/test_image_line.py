@@ -86,7 +86,10 @@ def test_series_that_contradicts_the_image_is_refused(
 
     with pytest.raises(
         UserInputError,
-        match=rf"RabbitMQ release series: got {stated}, but rabbitmq:4\.2-management contains 4\.2\.8; .*use --rmq-version=4\.2,",
+        match=(
+            rf"RabbitMQ release series: got {stated}, but rabbitmq:4\.2-management contains 4\.2\.8; "
+            r".*use --rmq-version=4\.2,"
+        ),
     ):
         resolve_series(make_settings(image="rabbitmq:4.2-management", version=stated), load_three_nodes)
 

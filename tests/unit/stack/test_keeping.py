@@ -40,7 +40,10 @@ def test_kept_stack_shows_its_endpoints_shells_and_removal_command() -> None:
     assert instructions == [
         "AMQP 192.0.2.100:5672, user rmqha-admin, management http://192.0.2.1:15672, http://192.0.2.2:15672",
         "  its password: docker exec rmqha-r7-rmq1-1 cat /run/rmqha/admin",
-        "HAProxy on lb1: http://192.0.2.11:18888/rmqha, user and password: docker exec rmqha-r7-lb1-1 cat /etc/default/haproxy",
+        (
+            "HAProxy on lb1: http://192.0.2.11:18888/rmqha, user and password: "
+            "docker exec rmqha-r7-lb1-1 cat /etc/default/haproxy"
+        ),
         "shell: docker exec -it rmqha-r7-rmq1-1 bash",
         "shell: docker exec -it rmqha-r7-rmq2-1 bash",
         "shell: docker exec -it rmqha-r7-lb1-1 bash",

@@ -172,7 +172,10 @@ def catch_steady_error(amiss: Callable[[World], None], patch: pytest.MonkeyPatch
         (
             "K25",
             held_by_nobody,
-            "notify.sh:6: *) pkill -TERM -x haproxy ;; (stops HAProxy, and a balancer without HAProxy cannot take the VIP",
+            (
+                "notify.sh:6: *) pkill -TERM -x haproxy ;; "
+                "(stops HAProxy, and a balancer without HAProxy cannot take the VIP"
+            ),
         ),
         ("K25", without_a_page, "pkill -TERM -x haproxy"),
         ("R13", alone, "nodes.1 = rabbit@rqm1 (a new broker may not find or join its peers with this setting)"),

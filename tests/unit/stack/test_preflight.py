@@ -37,7 +37,8 @@ def test_output_of_haproxy_2_6_is_parsed() -> None:
     output = """\
 [NOTICE]   (9788) : haproxy version is 2.6.12-1+deb12u4
 [WARNING]  (9788) : config : missing timeouts for frontend 'x'.
-[ALERT]    (9788) : config : parsing [/etc/haproxy/haproxy.cfg:3] : please use the 'bind' keyword for listening addresses.
+[ALERT]    (9788) : config : parsing [/etc/haproxy/haproxy.cfg:3] : \
+please use the 'bind' keyword for listening addresses.
 [ALERT]    (9788) : config : [/etc/haproxy/haproxy.cfg:37] : 'server a/b' : could not resolve address 'nowhere'.
 [ALERT]    (9788) : config : Error(s) found in configuration file : /etc/haproxy/haproxy.cfg
 [ALERT]    (9788) : config : Fatal errors found in configuration.

@@ -23,7 +23,10 @@ def experiment(monkeypatch: pytest.MonkeyPatch) -> Any:
 
 
 def stage(*backups: int, other: tuple[int, ...] | None = None) -> Any:
-    """Return a stage. ``backups`` numbers the backup brokers on lb1, which holds the VIP, and ``other`` those on lb2."""
+    """Return a stage.
+
+    ``backups`` numbers the backup brokers on lb1, which holds the VIP, and ``other`` those on lb2.
+    """
     world = World()
     files = {}
     for name, waiting in (("lb1", backups), ("lb2", backups if other is None else other)):

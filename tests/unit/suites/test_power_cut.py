@@ -1,4 +1,7 @@
-"""Which losses in a power cut an agreed recovery point accepts. Ten messages a second were published for 10 s before it."""
+"""Which losses in a power cut an agreed recovery point accepts.
+
+Ten messages a second were published for 10 s before it.
+"""
 
 import contextlib
 import importlib

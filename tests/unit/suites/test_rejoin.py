@@ -18,7 +18,11 @@ CLUSTER = frozenset({4369, 25672})
 
 
 class Watched:
-    """A scripted broker. ``ports`` lists (seconds since the start, listening ports), with None for a failed probe. ``waits`` has the same form."""
+    """A scripted broker.
+
+    ``ports`` lists (seconds since the start, listening ports), with None for a failed probe. ``waits`` has the same
+    form.
+    """
 
     def __init__(self, patch: pytest.MonkeyPatch) -> None:
         patch.syspath_prepend(str(SUITES))

@@ -1,4 +1,4 @@
-"""The rollout scenarios pass only on evidence, do not blame a queue for its limits, and restore a member that has exited."""
+"""Rollout scenarios need evidence, do not blame a queue for its limits, and restore a member that has exited."""
 
 from __future__ import annotations
 

@@ -31,7 +31,10 @@ def fake_clock(experiment: Any, monkeypatch: pytest.MonkeyPatch) -> FakeClock:
 
 
 def script_ports(world: World, fake_clock: FakeClock, *steps: tuple[float, set[int]]) -> None:
-    """From each moment (seconds since the start) on, the broker listens on those ports. Its API is not up while it boots."""
+    """From each moment (seconds since the start) on, the broker listens on those ports.
+
+    Its API is not up while it boots.
+    """
 
     def answer(_service: str, _command: tuple[str, ...]) -> Answer:
         ports = [ports for at, ports in steps if fake_clock.at - 100 >= at]

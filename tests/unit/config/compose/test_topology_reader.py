@@ -156,7 +156,10 @@ def setting(*path: str, to: object) -> Callable[[dict[str, Any]], None]:
         (setting("networks", to={}), "subnet of network stack .*got none"),
         (
             setting("services", "a", "volumes", to=[{"type": "bind", "source": "/x", "target": "/etc/rabbitmq"}]),
-            "mounts of service a .*got /etc/rabbitmq; expected no mount that hides /etc/rabbitmq/rabbitmq.conf.*--rmq-config",
+            (
+                "mounts of service a .*got /etc/rabbitmq; "
+                "expected no mount that hides /etc/rabbitmq/rabbitmq.conf.*--rmq-config"
+            ),
         ),
         (
             setting("services", "a", "volumes", to=["./data:/var/lib/rabbitmq"]),

@@ -54,7 +54,8 @@ def test_given_variables_win_over_the_environment_and_the_env_file(
 
 def test_later_files_merge_reset_and_override(tmp_path: Path) -> None:
     first = """services:
-      a: {image: x, command: [a, b], environment: [A=1, B=1], ports: [1], expose: [1], dns: [d], volumes: ['./1:/v', '/w']}
+      a: {image: x, command: [a, b], environment: [A=1, B=1], ports: [1], expose: [1], dns: [d], \
+volumes: ['./1:/v', '/w']}
       gone: {image: x}
       debug: {image: x, profiles: [debug]}"""
     second = """services:
@@ -70,7 +71,9 @@ def test_later_files_merge_reset_and_override(tmp_path: Path) -> None:
 
 def test_extended_and_included_files_keep_their_own_folder(tmp_path: Path) -> None:
     files = {
-        "c.yml": "include: [db/c.yml]\nservices: {a: {extends: {file: base/b.yml, service: b}}, c: {extends: a, user: u}}",
+        "c.yml": (
+            "include: [db/c.yml]\nservices: {a: {extends: {file: base/b.yml, service: b}}, c: {extends: a, user: u}}"
+        ),
         "base/b.yml": "services: {b: {image: x, env_file: e, volumes: ['./f:/f']}}",
         "base/e": "E=1\n",
         "db/c.yml": "services: {db: {image: 'db:$V_TAG', build: {context: ., args: [V_TAG]}}}",

@@ -257,7 +257,12 @@ def test_an_image_built_by_hand_is_built_from_the_dockerfile_that_fits(tmp_path:
 
 VRRP = "vrrp_instance V {\n interface ens5\n unicast_src_ip 198.19.7.2\n virtual_ipaddress {\n 198.19.7.100/24\n }\n}\n"
 SIDECAR = {"image": "someone/keepalived", "network_mode": "service:lb", "volumes": ["./k:/opt/keepalived.conf"]}
-BOTH = "FROM haproxy\nRUN apt-get install keepalived\nCOPY lb.cfg /etc/haproxy/haproxy.cfg\nCOPY k /etc/keepalived/keepalived.conf"
+BOTH = (
+    "FROM haproxy\n"
+    "RUN apt-get install keepalived\n"
+    "COPY lb.cfg /etc/haproxy/haproxy.cfg\n"
+    "COPY k /etc/keepalived/keepalived.conf"
+)
 
 
 @pytest.mark.parametrize("edge", [{"lb": LB, "vrrp": SIDECAR}, {"lb": {"build": "."}}], ids=["sidecar", "build"])
@@ -277,8 +282,10 @@ def test_stated_addresses_and_names_are_kept(tmp_path: Path) -> None:
     text = f"""
     networks: {{n: {{ipam: {{config: [{{subnet: 198.19.3.0/28, gateway: 198.19.3.14}}]}}}}}}
     services:
-      a: {{image: '{IMAGE}', hostname: h, container_name: c, networks: {{n: {{ipv4_address: 198.19.3.11, aliases: [x]}}}}}}
-      b: {{image: '{IMAGE}', networks: [n], links: ['a:y'], extra_hosts: ['z:198.19.3.9'], sysctls: [net.core.somaxconn=9, kernel.x=1]}}"""
+      a: {{image: '{IMAGE}', hostname: h, container_name: c, \
+networks: {{n: {{ipv4_address: 198.19.3.11, aliases: [x]}}}}}}
+      b: {{image: '{IMAGE}', networks: [n], links: ['a:y'], extra_hosts: ['z:198.19.3.9'], \
+sysctls: [net.core.somaxconn=9, kernel.x=1]}}"""
     deployment = load(tmp_path, {}, {"compose.yaml": text})
     a, b = deployment.topology.hosts
     assert (deployment.topology.subnet, deployment.topology.gateway) == ("198.19.3.0/24", "198.19.3.14")

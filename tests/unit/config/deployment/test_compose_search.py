@@ -1,4 +1,4 @@
-"""All candidates in a folder are considered, the result is cross-checked, and the advice of each error leads to a plan."""
+"""Every candidate in a folder is considered and cross-checked, and the advice of each error leads to a plan."""
 
 from __future__ import annotations
 

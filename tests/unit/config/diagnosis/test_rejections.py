@@ -1,4 +1,7 @@
-"""A broker's rejection leads to the entry's line. The answers in ``rejections.jsonl`` were recorded from RabbitMQ 4.2.5."""
+"""A broker's rejection leads to the entry's line.
+
+The answers in ``rejections.jsonl`` were recorded from RabbitMQ 4.2.5.
+"""
 
 import json
 from pathlib import Path

@@ -55,24 +55,36 @@ CHECK = "vrrp_script chk {\n    interval 1\n}\n"
         (
             "R01",
             "partition",
-            "cluster_partition_handling = ignore (only pause_minority with three or more brokers keeps just the majority serving)",
+            (
+                "cluster_partition_handling = ignore "
+                "(only pause_minority with three or more brokers keeps just the majority serving)"
+            ),
         ),
         (
             "R05",
             "isolated broker",
-            "haproxy.cfg: PUT or POST health check is not set (TCP, AMQP header and most HTTP checks pass on a broker that has lost its peers",
+            (
+                "haproxy.cfg: PUT or POST health check is not set "
+                "(TCP, AMQP header and most HTTP checks pass on a broker that has lost its peers"
+            ),
         ),
         ("H02b", "isolated broker", "haproxy.cfg: PUT or POST health check is not set"),
         ("H01", "marked down", "server rmq1 198.18.40.40:5672 (this server has no health check)"),
         (
             "H02",
             "marked down",
-            "tcp-check expect, http-check or option httpchk is not set (a check that only connects passes on a frozen broker",
+            (
+                "tcp-check expect, http-check or option httpchk is not set "
+                "(a check that only connects passes on a frozen broker"
+            ),
         ),
         (
             "H03",
             "marked down",
-            "inter 60s fall 5 rise 2 on-marked-down shutdown-sessions (a broker is marked DOWN only after fall times inter, plus timeout check",
+            (
+                "inter 60s fall 5 rise 2 on-marked-down shutdown-sessions "
+                "(a broker is marked DOWN only after fall times inter, plus timeout check"
+            ),
         ),
         (
             "H04",
@@ -120,7 +132,8 @@ def test_the_default_tick_time_is_suspect_only_where_neither_file_states_one(tmp
     (tmp_path / "advanced.config").write_text("[{kernel, [{net_ticktime, 80}]}].\n")
     assert "net_ticktime is not set" not in describe_suspects("partition", tmp_path)
     assert (
-        "advanced.config:1: [{kernel, [{net_ticktime, 80}]}]. (a silent partition is detected after up to 1.25 times this many seconds"
+        "advanced.config:1: [{kernel, [{net_ticktime, 80}]}]. "
+        "(a silent partition is detected after up to 1.25 times this many seconds"
         in describe_suspects("partition", tmp_path)
     )
 
@@ -129,7 +142,8 @@ def test_queue_shutdown_timeout_is_suspect_in_a_partition(tmp_path: Path) -> Non
     (tmp_path / "advanced.config").write_text("[{rabbit, [{classic_queue_shutdown_timeout, 600000}]}].\n")
 
     assert (
-        "classic_queue_shutdown_timeout, 600000}]}]. (a pausing broker waits this long for a mirrored queue that is stuck synchronising"
+        "classic_queue_shutdown_timeout, 600000}]}]. "
+        "(a pausing broker waits this long for a mirrored queue that is stuck synchronising"
         in describe_suspects("partition", tmp_path)
     )
 
@@ -138,7 +152,8 @@ def test_vip_announcement_that_is_never_repeated_counts_as_missing(tmp_path: Pat
     (tmp_path / "keepalived.conf").write_text("global_defs {\n    vrrp_garp_master_refresh 0\n}\n")
 
     assert (
-        ":2: vrrp_garp_master_refresh 0 (0 means never, so after a split brain clients may keep the wrong balancer in their ARP cache"
+        ":2: vrrp_garp_master_refresh 0 "
+        "(0 means never, so after a split brain clients may keep the wrong balancer in their ARP cache"
         in describe_suspects("one holder", tmp_path)
     )
 
@@ -153,7 +168,12 @@ def test_check_in_default_server_counts(tmp_path: Path) -> None:
 
 def test_frontend_that_selects_amqp_by_name_does_not_reject_the_clients() -> None:
     rules = "  tcp-request content accept if { req_ssl_hello_type 1 }\n  tcp-request content reject\n"
-    by_name = f"frontend tls\n  bind :443\n{rules}  use_backend mq if {{ req.ssl_sni mq.example.org }}\n  default_backend web\n"
+    by_name = (
+        "frontend tls\n"
+        "  bind :443\n"
+        f"{rules}  use_backend mq if {{ req.ssl_sni mq.example.org }}\n"
+        "  default_backend web\n"
+    )
     ends = "backend mq\n  server a 192.0.2.1:5672\nbackend web\n  server w 192.0.2.9:443\n"
     amqp = "listen amqp\n  bind :5672\n  server a 192.0.2.1:5672\n"
 
@@ -162,7 +182,8 @@ def test_frontend_that_selects_amqp_by_name_does_not_reject_the_clients() -> Non
 
     assert message(by_name + ends + amqp) == ""
     assert (
-        "haproxy.cfg:4: tcp-request content reject (rejects the test clients, which connect from the stack's own network"
+        "haproxy.cfg:4: tcp-request content reject "
+        "(rejects the test clients, which connect from the stack's own network"
         in message(by_name.replace("default_backend web", "default_backend mq") + ends)
     )
 
@@ -772,7 +793,12 @@ def test_file_is_not_parsed_again_for_each_line(tmp_path: Path, monkeypatch: pyt
     def cost(sections: int) -> int:
         nonlocal read
         read = 0
-        body = " bind 192.0.2.9:5672\n tcp-request connection reject if { src 10.9.0.0/16 }\n stats uri /x\n server a 192.0.2.1:5672 weight 2\n"
+        body = (
+            " bind 192.0.2.9:5672\n"
+            " tcp-request connection reject if { src 10.9.0.0/16 }\n"
+            " stats uri /x\n"
+            " server a 192.0.2.1:5672 weight 2\n"
+        )
         (tmp_path / "haproxy.cfg").write_text("".join(f"listen l{n}\n{body}" for n in range(sections)))
         for measure in RULES:
             describe_suspects(measure, tmp_path)

@@ -36,7 +36,10 @@ def describe_suspects(measure: str, text: str, environment: dict[str, str] | Non
 @pytest.mark.parametrize(
     ("line", "words"),
     [
-        (r'http-check send hdr Authorization "Basic \"x\" y" # z', ["http-check", "send", "hdr", "Authorization", 'Basic "x" y']),
+        (
+            r'http-check send hdr Authorization "Basic \"x\" y" # z',
+            ["http-check", "send", "hdr", "Authorization", 'Basic "x" y'],
+        ),
         (r"option httpchk GET /\ HTTP/1.0", ["option", "httpchk", "GET", "/ HTTP/1.0"]),
         (r"http-request replace-path /ui/(.*)\.x /\1", ["http-request", "replace-path", r"/ui/(.*)\.x", r"/\1"]),
         (r"tcp-check send PING\r\n\x41", ["tcp-check", "send", "PING\r\nA"]),
@@ -45,7 +48,7 @@ def describe_suspects(measure: str, text: str, environment: dict[str, str] | Non
         ("redispatch", ["option", "redispatch"]),
         ("server redispatch 192.0.2.1:5672", ["server", "redispatch", "192.0.2.1:5672"]),
     ],
-)  # fmt: skip
+)
 def test_words_are_parsed_as_haproxy_parses_them(line: str, words: list[str]) -> None:
     assert split_words(line) == words
     assert split_words(join_words(words)) == words
@@ -200,16 +203,44 @@ def test_old_frontends_state_their_address_in_the_heading() -> None:
 @pytest.mark.parametrize(
     ("measure", "default", "a", "b", "after", "line"),
     [
-        ("marked down", "check", "", "no-check", "", "server b 192.0.2.2:5672 no-check (this server has no health check)"),
+        (
+            "marked down",
+            "check",
+            "",
+            "no-check",
+            "",
+            "server b 192.0.2.2:5672 no-check (this server has no health check)",
+        ),
         ("marked down", "", "check", "", "check", "server b 192.0.2.2:5672 (this server has no health check)"),
         ("marked down", "check", "", "", "", ""),
         ("connections spread", "weight 100", "weight 100", "", "", ""),
-        ("connections spread", "weight 100", "", "weight 10", "", "server b 192.0.2.2:5672 weight 10 (this broker's share of the connections differs widely from the others'"),
-        ("connections spread", "weight 100", "weight 100", "weight 0", "", "server b 192.0.2.2:5672 weight 0 (this broker's share of the connections differs widely from the others'"),
-        ("sessions", "", CHECKED, "check", "", "server b 192.0.2.2:5672 check (clients stay connected to this server when it is DOWN)"),
+        (
+            "connections spread",
+            "weight 100",
+            "",
+            "weight 10",
+            "",
+            "server b 192.0.2.2:5672 weight 10 (this broker's share of the connections differs widely from the others'",
+        ),
+        (
+            "connections spread",
+            "weight 100",
+            "weight 100",
+            "weight 0",
+            "",
+            "server b 192.0.2.2:5672 weight 0 (this broker's share of the connections differs widely from the others'",
+        ),
+        (
+            "sessions",
+            "",
+            CHECKED,
+            "check",
+            "",
+            "server b 192.0.2.2:5672 check (clients stay connected to this server when it is DOWN)",
+        ),
         ("sessions", CHECKED, "", "", "", ""),
     ],
-)  # fmt: skip
+)
 def test_a_server_has_the_options_of_default_server_lines_before_it(
     measure: str, default: str, a: str, b: str, after: str, line: str
 ) -> None:

@@ -286,7 +286,13 @@ def test_a_second_instance_of_the_same_name_is_left_out_and_named() -> None:
 
 
 def test_source_address_on_another_network_is_accepted_as_a_peer() -> None:
-    text = "vrrp_instance A {{\n  unicast_src_ip 10.9.0.{}\n  unicast_peer {{ 10.9.0.{} }}\n  virtual_ipaddress {{ 192.0.2.6 }}\n}}\n"
+    text = (
+        "vrrp_instance A {{\n"
+        "  unicast_src_ip 10.9.0.{}\n"
+        "  unicast_peer {{ 10.9.0.{} }}\n"
+        "  virtual_ipaddress {{ 192.0.2.6 }}\n"
+        "}}\n"
+    )
 
     assert (
         check_members(
@@ -310,7 +316,13 @@ def test_source_address_on_another_network_is_accepted_as_a_peer() -> None:
 
 
 def test_file_copied_from_the_other_host_has_the_wrong_source_address() -> None:
-    text = "vrrp_instance A {{\n  unicast_src_ip 192.0.2.3\n  unicast_peer {{ 192.0.2.{} }}\n  virtual_ipaddress {{ 192.0.2.6 }}\n}}\n"
+    text = (
+        "vrrp_instance A {{\n"
+        "  unicast_src_ip 192.0.2.3\n"
+        "  unicast_peer {{ 192.0.2.{} }}\n"
+        "  virtual_ipaddress {{ 192.0.2.6 }}\n"
+        "}}\n"
+    )
     files = {"lb1": [file("keepalived.conf", text.format(4))], "lb2": [file("keepalived.conf", text.format(3))]}
     (found,) = check_members({}, files, ADDRESSES, "3.10")
     message = suspects("one holder", [MemberFiles(of, name, ADDRESSES[name]) for name, of in files.items()])
@@ -350,7 +362,16 @@ def test_only_wrong_peers_are_blamed_and_the_message_is_bounded() -> None:
 
 
 def test_only_the_differing_instance_is_blamed_before_missing_settings() -> None:
-    text = "vrrp_instance A {{\n  virtual_router_id 5\n  virtual_ipaddress {{ 192.0.2.7 }}\n}}\nvrrp_instance B {{\n  virtual_router_id {}\n  virtual_ipaddress {{ 192.0.2.6 }}\n}}\n"
+    text = (
+        "vrrp_instance A {{\n"
+        "  virtual_router_id 5\n"
+        "  virtual_ipaddress {{ 192.0.2.7 }}\n"
+        "}}\n"
+        "vrrp_instance B {{\n"
+        "  virtual_router_id {}\n"
+        "  virtual_ipaddress {{ 192.0.2.6 }}\n"
+        "}}\n"
+    )
     message = suspects("one holder", [[file("keepalived.conf", text.format(n))] for n in (6, 7)])
 
     assert message.startswith(

@@ -23,7 +23,15 @@ def both(text: str) -> dict[str, MemberFiles]:
 
 
 def instance(name: str, vip: int, more: str = "") -> str:
-    return f"vrrp_instance {name} {{\n  virtual_router_id {vip}\n  priority PRIORITY\n  virtual_ipaddress {{\n    192.0.2.{vip}\n  }}\n{more}}}\n"
+    return (
+        f"vrrp_instance {name} {{\n"
+        f"  virtual_router_id {vip}\n"
+        "  priority PRIORITY\n"
+        "  virtual_ipaddress {\n"
+        f"    192.0.2.{vip}\n"
+        "  }\n"
+        f"{more}}}\n"
+    )
 
 
 def read(text: str) -> VrrpInstance:
@@ -41,13 +49,28 @@ def read(text: str) -> VrrpInstance:
         (CHECK + GROUP % TRACKS + instance("A", 6), {"chk": -60}, {}),
         (CHECK + GROUP % "" + instance("C", 6, TRACKS), {"chk": -60}, {}),
         (CHECK.replace("-60", "0") + GROUP % "" + instance("A", 6, TRACKS), {"chk": 0}, {}),
-        (CHECK + instance("A", 6, TRACKS).replace("PRIORITY", "255"), {}, {"chk": "it has a weight, and A has priority 255"}),
+        (
+            CHECK + instance("A", 6, TRACKS).replace("PRIORITY", "255"),
+            {},
+            {"chk": "it has a weight, and A has priority 255"},
+        ),
         (CHECK.replace(" chk", " check") + instance("A", 6, TRACKS), {}, {}),
         ("include /opt/checks.conf\n" + instance("A", 6, TRACKS), {}, {}),
         (CHECK.replace(" chk", ' "chk"') + instance('"A"', 6, TRACKS), {"chk": -60}, {}),
     ],
-    ids=["alone", "in a group", "a group that allows it", "by the group", "in no group", "no weight", "the owner", "misspelt", "perhaps elsewhere", "in quotes"],
-)  # fmt: skip
+    ids=[
+        "alone",
+        "in a group",
+        "a group that allows it",
+        "by the group",
+        "in no group",
+        "no weight",
+        "the owner",
+        "misspelt",
+        "perhaps elsewhere",
+        "in quotes",
+    ],
+)
 def test_a_weighted_check_is_left_out_in_a_sync_group(
     text: str, weights: dict[str, int], left_out: dict[str, str]
 ) -> None:

@@ -54,7 +54,7 @@ def list_findings(*texts: str, line: str = "4.2", domain: str = "") -> list[tupl
         (f"{BACKEND}rabbit_peer_discovery_dns",),
     ],
     ids=["all", "the first", "one is misspelt", "five in a chain", "another name", "consul", "dns"],
-)  # fmt: skip
+)
 def test_valid_peer_list_or_discovery_service_has_no_findings(texts: tuple[str, ...]) -> None:
     assert list_findings(*texts) == []
 
@@ -63,7 +63,10 @@ def test_list_without_an_existing_peer_is_reported_with_its_line() -> None:
     good = listing(*(f"rabbit@mq{n}" for n in range(1, 5)))
     findings = list_findings(good, good, good, good, f"heartbeat = 9\n{listing('rabbit@mq', 'rabbit@mq5')}")
 
-    text = "rabbit@mq is not a broker of this stack, so a node with this list finds no peer and boots alone; the brokers are rabbit@mq1, rabbit@mq2, "
+    text = (
+        "rabbit@mq is not a broker of this stack, so a node with this list finds no peer and boots alone; "
+        "the brokers are rabbit@mq1, rabbit@mq2, "
+    )
     assert findings == [(2, f"{text}rabbit@mq3, rabbit@mq4, rabbit@mq5")]
 
 
@@ -82,8 +85,9 @@ def test_missing_peer_list_is_reported_once() -> None:
 
 
 @pytest.mark.parametrize(
-    ("backend", "line", "asked"), [("k8s", "4.0", ["Kubernetes"]), ("k8s", "4.1", []), ("rabbit_peer_discovery_aws", "4.3", ["AWS"])]
-)  # fmt: skip
+    ("backend", "line", "asked"),
+    [("k8s", "4.0", ["Kubernetes"]), ("k8s", "4.1", []), ("rabbit_peer_discovery_aws", "4.3", ["AWS"])],
+)
 def test_unavailable_discovery_service_is_reported(backend: str, line: str, asked: list[str]) -> None:
     findings = list_findings(f"{BACKEND}{backend}", line=line)
 
@@ -94,10 +98,24 @@ def test_unavailable_discovery_service_is_reported(backend: str, line: str, aske
     ("names", "findings"),
     [
         (["rabbit@mq1", "rabbit@mq2"], []),
-        (["rabbit@mq1", "rabbit@qm2"], [(5, "rabbit@qm2 is not a broker of this stack, so pause_if_all_down ignores it; the brokers are")]),
-        (["rabbit@qm1"], [(4, "rabbit@qm1 is not a broker of this stack, so pause_if_all_down ignores it and no node ever pauses; the brokers are")]),
+        (
+            ["rabbit@mq1", "rabbit@qm2"],
+            [(5, "rabbit@qm2 is not a broker of this stack, so pause_if_all_down ignores it; the brokers are")],
+        ),
+        (
+            ["rabbit@qm1"],
+            [
+                (
+                    4,
+                    (
+                        "rabbit@qm1 is not a broker of this stack, "
+                        "so pause_if_all_down ignores it and no node ever pauses; the brokers are"
+                    ),
+                )
+            ],
+        ),
     ],
-)  # fmt: skip
+)
 def test_names_that_no_broker_has_do_not_count_for_a_pause(names: list[str], findings: list[tuple[int, str]]) -> None:
     text = listing("rabbit@mq1", "rabbit@mq2") + preferring(*names)
 

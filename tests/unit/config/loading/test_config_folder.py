@@ -291,7 +291,13 @@ def test_unreferenced_file_goes_to_no_member(tmp_path: Path) -> None:
 
 
 def test_required_paths_are_listed(tmp_path: Path) -> None:
-    text = "monitor-uri /alive\nstats socket /run/haproxy/admin.sock\nlog /dev/log\ncrt /etc/ssl/x.pem\nhttpchk GET /api/x\n"
+    text = (
+        "monitor-uri /alive\n"
+        "stats socket /run/haproxy/admin.sock\n"
+        "log /dev/log\n"
+        "crt /etc/ssl/x.pem\n"
+        "httpchk GET /api/x\n"
+    )
     write(tmp_path, haproxy_dot_cfg=text)
 
     files = load_member_files([tmp_path], "lb1", "balancer").values()
@@ -315,7 +321,10 @@ def test_header_shows_the_origin_of_each_file() -> None:
         "rmq1": [ours],
     }
     assert describe_origins(MINE, split) == [
-        "configuration /mine: haproxy.cfg, keepalived.conf (on lb1) from this folder; keepalived.conf (on lb2), rabbitmq.conf from the reference"
+        (
+            "configuration /mine: haproxy.cfg, keepalived.conf (on lb1) from this folder; keepalived.conf "
+            "(on lb2), rabbitmq.conf from the reference"
+        )
     ]
 
 

@@ -32,8 +32,16 @@ def served(*haproxy: str, rabbitmq: str = "") -> Services:
 @pytest.mark.parametrize(
     ("haproxy", "amqp", "management"),
     [
-        ("listen mq\n  bind *:5670\n" + SERVERS + "listen ui\n  bind *:15670\n" + PAGES, ServiceEndpoint(5670), ServiceEndpoint(15670)),
-        ("frontend f\n  bind :5671 ssl crt /a.pem\n  default_backend b\nbackend b\n" + SERVERS, ServiceEndpoint(5671, True), None),
+        (
+            "listen mq\n  bind *:5670\n" + SERVERS + "listen ui\n  bind *:15670\n" + PAGES,
+            ServiceEndpoint(5670),
+            ServiceEndpoint(15670),
+        ),
+        (
+            "frontend f\n  bind :5671 ssl crt /a.pem\n  default_backend b\nbackend b\n" + SERVERS,
+            ServiceEndpoint(5671, True),
+            None,
+        ),
         ("listen ui\n  mode http\n  bind 192.0.2.100:15672\n" + PAGES, None, ServiceEndpoint(15672)),
         ("listen mq\n  bind *:5671 ssl crt /a.pem\n  bind *:5672\n" + SERVERS, ServiceEndpoint(5672), None),
         ("listen mq\n  bind 127.0.0.1:5672\n  bind 192.0.2.100:5673\n" + SERVERS, ServiceEndpoint(5673), None),
@@ -46,10 +54,20 @@ def served(*haproxy: str, rabbitmq: str = "") -> Services:
         ("listen web\n  bind *:443\n  server a 192.0.2.7:80\n", ServiceEndpoint(5672), None),
     ],
     ids=[
-        "other ports", "TLS ends at haproxy", "management only", "the clear way first", "the VIP's address first", "the client's port",
-        "a template", "a wrong mode", "a wrong server", "nothing in service", "a variable", "something else",
+        "other ports",
+        "TLS ends at haproxy",
+        "management only",
+        "the clear way first",
+        "the VIP's address first",
+        "the client's port",
+        "a template",
+        "a wrong mode",
+        "a wrong server",
+        "nothing in service",
+        "a variable",
+        "something else",
     ],
-)  # fmt: skip
+)
 def test_endpoints_of_the_vip_are_read_from_haproxy(
     haproxy: str, amqp: ServiceEndpoint | None, management: ServiceEndpoint | None
 ) -> None:
@@ -78,7 +96,14 @@ def test_header_names_unusual_endpoints(services: Services, expected: list[str])
 
 
 def test_unused_endpoint_is_reported_with_its_line() -> None:
-    more = "  bind :5671 ssl crt /a.pem\nlisten mqtt\n  bind :1883\n  server a 192.0.2.1:1883\nfrontend state\n  bind :80\n"
+    more = (
+        "  bind :5671 ssl crt /a.pem\n"
+        "listen mqtt\n"
+        "  bind :1883\n"
+        "  server a 192.0.2.1:1883\n"
+        "frontend state\n"
+        "  bind :80\n"
+    )
     cfg = "listen mq\n" + SERVERS + "  bind :5672\n  bind 127.0.0.1:5673\n" + more
     services = served(cfg, cfg)
 
@@ -87,7 +112,13 @@ def test_unused_endpoint_is_reported_with_its_line() -> None:
 
 
 def test_management_routed_by_host_name_is_reported_and_not_judged() -> None:
-    web = "frontend web\n  mode http\n  bind :443\n  use_backend ui if { hdr(host) mq.example.org }\n  default_backend shop\n"
+    web = (
+        "frontend web\n"
+        "  mode http\n"
+        "  bind :443\n"
+        "  use_backend ui if { hdr(host) mq.example.org }\n"
+        "  default_backend shop\n"
+    )
     ends = "backend ui\n" + PAGES + "backend shop\n  server a 192.0.2.9:80\n"
     services = served(web + ends + "listen mq\n  bind :5672\n" + SERVERS)
 
@@ -163,8 +194,20 @@ def test_other_services_are_distinguished_from_brokers_and_mistyped_brokers() ->
     amqp = (
         "listen mq\n  bind :5672\n  server a 192.0.2.1:5672\n  server lost 192.0.2.77:5672\n  server late rmq1:5699\n"
     )
-    more = "  server same rmq1.example.org\n  server sorry 127.0.0.1:9081 backup\nlisten mqtt\n  server a rmq1.example.org:1883\n"
-    web = "frontend web\n  default_backend shop\nbackend shop\n  server a ipv4@192.0.2.9:80\n  server-template b 2 shop.local:${PORT}\n  server c $HOST:80\n"
+    more = (
+        "  server same rmq1.example.org\n"
+        "  server sorry 127.0.0.1:9081 backup\n"
+        "listen mqtt\n"
+        "  server a rmq1.example.org:1883\n"
+    )
+    web = (
+        "frontend web\n"
+        "  default_backend shop\n"
+        "backend shop\n"
+        "  server a ipv4@192.0.2.9:80\n"
+        "  server-template b 2 shop.local:${PORT}\n"
+        "  server c $HOST:80\n"
+    )
     files = [make_config_file("haproxy.cfg", amqp + more + web)]
 
     services = find_unrelated_servers(files, {"PORT": "81"}, {"rmq1", "192.0.2.1"}, {5672})
@@ -194,8 +237,23 @@ def test_servers_without_a_frontend_are_not_awaited() -> None:
 
 def test_other_services_of_the_brokers_hosts_are_not_the_brokers() -> None:
     """OpenStack's controllers have databases and web services beside the broker, and a run starts the broker only."""
-    other = "listen db\n  bind :3306\n  server a 192.0.2.1:3306 check\n  server b rmq2:3306 backup\nbackend web\n  server a rmq1:5000\n"
-    mine = "listen mq\n  bind :5672\n  server a 192.0.2.1:5673\nlisten metrics\n  bind :9000\n  server a rmq1:15692\n  server b rmq2:9001\n"
+    other = (
+        "listen db\n"
+        "  bind :3306\n"
+        "  server a 192.0.2.1:3306 check\n"
+        "  server b rmq2:3306 backup\n"
+        "backend web\n"
+        "  server a rmq1:5000\n"
+    )
+    mine = (
+        "listen mq\n"
+        "  bind :5672\n"
+        "  server a 192.0.2.1:5673\n"
+        "listen metrics\n"
+        "  bind :9000\n"
+        "  server a rmq1:15692\n"
+        "  server b rmq2:9001\n"
+    )
     files, hosts = [make_config_file("haproxy.cfg", other + mine)], {"rmq1", "rmq2", "192.0.2.1"}
 
     assert find_unrelated_servers(files, {}, hosts, {5672}, {15692, 9001}) == {"db/a", "db/b", "web/a"}

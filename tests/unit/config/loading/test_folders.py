@@ -83,12 +83,21 @@ def write(folder: Path, files: Mapping[str, str]) -> None:
                 "tls/a.pem": "",
                 "tls/a.pem.key": "",
             },
-            "/etc/haproxy/haproxy.cfg /etc/haproxy/conf.d/20-amqp.cfg /etc/haproxy/tls/a.pem /etc/haproxy/tls/a.pem.key",
+            (
+                "/etc/haproxy/haproxy.cfg /etc/haproxy/conf.d/20-amqp.cfg /etc/haproxy/tls/a.pem "
+                "/etc/haproxy/tls/a.pem.key"
+            ),
         ),
         (
             "balancer",
             {
-                "haproxy.cfg": "global\n crt-base /etc/ssl/own\n ca-base /etc/ssl/ca\nlisten a\n bind :1 ssl crt a.pem ca-file ca.pem",
+                "haproxy.cfg": (
+                    "global\n"
+                    " crt-base /etc/ssl/own\n"
+                    " ca-base /etc/ssl/ca\n"
+                    "listen a\n"
+                    " bind :1 ssl crt a.pem ca-file ca.pem"
+                ),
                 "own/a.pem": "",
                 "own/a.pem.key": "",
                 "ca.pem": "",

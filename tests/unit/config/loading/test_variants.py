@@ -13,17 +13,26 @@ from pytest_rmqha.config.source import shipped
 from tests.mutation.mutant import REFERENCE
 
 STRATEGY = (
-    "-# A broker that no longer sees most of the others stops serving. By default (ignore) a cut cluster goes on as two.",
+    (
+        "-# A broker that no longer sees most of the others stops serving. By default "
+        "(ignore) a cut cluster goes on as two."
+    ),
     "-cluster_partition_handling = pause_minority",
 )
-HOLDER = "-    # BACKUP on both, with nopreempt: a balancer that returns leaves the VIP where it is, and clients are not cut again."
+HOLDER = (
+    "-    # BACKUP on both, with nopreempt: a balancer that returns leaves the VIP where it is, "
+    "and clients are not cut again."
+)
 
 VARIANTS: Mapping[str, tuple[str, Sequence[str]]] = {
     "autoheal": (
         "rabbitmq.conf",
         (
             *STRATEGY,
-            "+# Unsafe on purpose, for a demonstration: after a cut the losing side restarts and takes over what the winner has.",
+            (
+                "+# Unsafe on purpose, for a demonstration: "
+                "after a cut the losing side restarts and takes over what the winner has."
+            ),
             "+cluster_partition_handling = autoheal",
         ),
     ),
@@ -39,7 +48,10 @@ VARIANTS: Mapping[str, tuple[str, Sequence[str]]] = {
         "rabbitmq.conf",
         (
             *STRATEGY,
-            "+# Unsafe on purpose, for a demonstration: whoever does not see rmq3 stops serving, a healthy majority as well.",
+            (
+                "+# Unsafe on purpose, for a demonstration: whoever does not see rmq3 stops serving, "
+                "a healthy majority as well."
+            ),
             "+cluster_partition_handling = pause_if_all_down",
             "+cluster_partition_handling.pause_if_all_down.recover = ignore",
             "+cluster_partition_handling.pause_if_all_down.nodes.1 = rabbit@rmq3",
@@ -50,7 +62,10 @@ VARIANTS: Mapping[str, tuple[str, Sequence[str]]] = {
         (
             "-# Asks haproxy itself. 'killall -0 haproxy' only looks for a process, and passes when haproxy is frozen.",
             "-exec curl -fsS -o /dev/null --max-time 1 http://127.0.0.1:8405/alive",
-            "+# Unsafe on purpose, for a demonstration: a frozen haproxy still has a process, so it keeps the VIP and serves nobody.",
+            (
+                "+# Unsafe on purpose, for a demonstration: a frozen haproxy still has a process, "
+                "so it keeps the VIP and serves nobody."
+            ),
             "+exec killall -0 haproxy",
         ),
     ),
@@ -58,7 +73,10 @@ VARIANTS: Mapping[str, tuple[str, Sequence[str]]] = {
         "rmq1/advanced.config",
         (
             "- {rabbit, [{collect_statistics_interval, 2000}, {classic_queue_shutdown_timeout, 5000}]}].",
-            "+%% Unsafe on purpose, for a demonstration: rmq1 waits twice 5 s for the tables of its stopped peers and gives up (default 10 × 30 s).",
+            (
+                "+%% Unsafe on purpose, for a demonstration: "
+                "rmq1 waits twice 5 s for the tables of its stopped peers and gives up (default 10 × 30 s)."
+            ),
             "+ {rabbit, [{mnesia_table_loading_retry_limit, 2}, {mnesia_table_loading_retry_timeout, 5000},",
             "+           {collect_statistics_interval, 2000}, {classic_queue_shutdown_timeout, 5000}]}].",
         ),
@@ -68,7 +86,10 @@ VARIANTS: Mapping[str, tuple[str, Sequence[str]]] = {
         (
             HOLDER,
             "-    nopreempt",
-            "+    # Unsafe on purpose: without nopreempt the balancer takes the VIP back on its return, and clients are cut a second time.",
+            (
+                "+    # Unsafe on purpose: without nopreempt the balancer takes the VIP back on its return, "
+                "and clients are cut a second time."
+            ),
         ),
     ),
     "preempt-delay": (
@@ -76,7 +97,10 @@ VARIANTS: Mapping[str, tuple[str, Sequence[str]]] = {
         (
             HOLDER,
             "-    nopreempt",
-            "+    # Unsafe on purpose: the balancer takes the VIP back 10 s after its return, and clients are cut a second time.",
+            (
+                "+    # Unsafe on purpose: the balancer takes the VIP back 10 s after its return, "
+                "and clients are cut a second time."
+            ),
             "+    preempt_delay 10",
         ),
     ),

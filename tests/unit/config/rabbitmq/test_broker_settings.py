@@ -90,8 +90,8 @@ def test_a_tick_time_among_erlangs_arguments_is_not_missed() -> None:
 
     assert "net_ticktime is not set" not in reported
     assert (
-        'rabbitmq-env.conf:1: SERVER_ADDITIONAL_ERL_ARGS="-kernel net_ticktime 99" (a silent partition is detected after up to 1.25 times this many seconds'
-        in reported
+        'rabbitmq-env.conf:1: SERVER_ADDITIONAL_ERL_ARGS="-kernel net_ticktime 99" '
+        "(a silent partition is detected after up to 1.25 times this many seconds" in reported
     )
 
 
@@ -188,7 +188,8 @@ def test_setting_lookups_include_the_classic_file() -> None:
 
     assert loaded_definitions(files) == files[1]
     assert (
-        "rabbitmq.config:12: {heartbeat, 0}]}, (a dead client is noticed after two to three heartbeats, and never with 0"
+        "rabbitmq.config:12: {heartbeat, 0}]}, "
+        "(a dead client is noticed after two to three heartbeats, and never with 0"
         in suspects("silent client", [files])
     )
     assert "rabbitmq.config:7: {cluster_partition_handling" in suspects("partition", [files])
@@ -248,7 +249,8 @@ def test_only_the_setting_is_quoted_from_a_long_line() -> None:
     terms = f'[{{rabbit, [{{heartbeat, 0}}, {{x, "{"y" * 200}"}}]}}].'
 
     assert suspects("silent client", [[file("advanced.config", terms)]]).startswith(
-        "; see mine/advanced.config:1: heartbeat = 0 (a dead client is noticed after two to three heartbeats, and never with 0"
+        "; see mine/advanced.config:1: heartbeat = 0 "
+        "(a dead client is noticed after two to three heartbeats, and never with 0"
     )
 
 

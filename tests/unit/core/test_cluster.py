@@ -25,9 +25,9 @@ def world() -> World:
 
 @pytest.fixture
 def fake_clock(monkeypatch: pytest.MonkeyPatch) -> FakeClock:
-    hands = FakeClock()
-    hands.hold(monkeypatch, "cluster")
-    return hands
+    fake_clock = FakeClock()
+    fake_clock.hold(monkeypatch, "cluster")
+    return fake_clock
 
 
 # replicas

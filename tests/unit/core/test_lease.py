@@ -24,10 +24,10 @@ from tests.support.leases import VHOST, open_lease
 @pytest.fixture(autouse=True)
 def fake_clock(monkeypatch: pytest.MonkeyPatch) -> FakeClock:
     """A fake clock that covers sixty seconds in three sleeps."""
-    hands = FakeClock(stride=25)
+    fake_clock = FakeClock(stride=25)
     for module in ("steady", "cluster", "workload.workload", "workload.outstanding"):
-        hands.hold(monkeypatch, module)
-    return hands
+        fake_clock.hold(monkeypatch, module)
+    return fake_clock
 
 
 @pytest.fixture

@@ -11,9 +11,9 @@ from tests.support.leases import VHOST, open_lease
 
 @pytest.fixture
 def fake_clock(monkeypatch: pytest.MonkeyPatch) -> FakeClock:
-    hands = FakeClock(stride=25)
-    hands.hold(monkeypatch, "steady")
-    return hands
+    fake_clock = FakeClock(stride=25)
+    fake_clock.hold(monkeypatch, "steady")
+    return fake_clock
 
 
 @pytest.fixture

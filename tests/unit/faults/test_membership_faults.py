@@ -25,9 +25,9 @@ TIMED_OUT = f"{BANNER}{TABLE}/\tq\t?\terror: the operation timed out and may not
 
 @pytest.fixture(autouse=True)
 def fake_clock(monkeypatch: pytest.MonkeyPatch) -> FakeClock:
-    hands = FakeClock(stride=5)
-    hands.hold(monkeypatch, "faults.membership")
-    return hands
+    fake_clock = FakeClock(stride=5)
+    fake_clock.hold(monkeypatch, "faults.membership")
+    return fake_clock
 
 
 @pytest.fixture

@@ -201,9 +201,9 @@ def test_interrupt_stops_the_matrix_and_keeps_the_results_so_far(
     monkeypatch.setattr(series, "run_for", run_for)
     monkeypatch.setattr(series, "commands", lambda *_: [["pytest"]])
     assert series.main(["3.8", "3.10", "--reports", str(tmp_path)]) == 1
-    said = capsys.readouterr().out.splitlines()
-    assert "3.10: no run: interrupted before it started" in said
-    assert said[-1] == "matrix: not passed: 3.8, 3.10"
+    printed_lines = capsys.readouterr().out.splitlines()
+    assert "3.10: no run: interrupted before it started" in printed_lines
+    assert printed_lines[-1] == "matrix: not passed: 3.8, 3.10"
 
 
 def test_each_series_gets_its_images_and_its_store() -> None:

@@ -20,10 +20,10 @@ ACCESS = Access("192.0.2.100", "u", "secret", "mine")
 
 @pytest.fixture
 def fake_clock(monkeypatch: pytest.MonkeyPatch) -> FakeClock:
-    hands = FakeClock(stride=1)
-    hands.hold(monkeypatch, "workload.workload")
-    hands.hold(monkeypatch, "workload.outstanding")
-    return hands
+    fake_clock = FakeClock(stride=1)
+    fake_clock.hold(monkeypatch, "workload.workload")
+    fake_clock.hold(monkeypatch, "workload.outstanding")
+    return fake_clock
 
 
 @pytest.fixture
@@ -250,8 +250,8 @@ def test_undelivered_messages_of_an_aborted_workload_are_undecided(client: FakeC
         stream.confirm(stream.attempt())
         raise InvariantNotUpheld("two leaders")
 
-    (seen,) = workload.history.streams
-    assert (seen.lost.count(), seen.unseen.count()) == (0, 1)
+    (recorded,) = workload.history.streams
+    assert (recorded.lost.count(), recorded.unseen.count()) == (0, 1)
     verdict = nothing_confirmed_is_lost(workload.history)
     assert verdict.outcome is Outcome.UNDECIDED
     assert verdict.reason == "1 of 1 confirmed messages did not arrive, and the experiment was aborted"
@@ -346,8 +346,8 @@ def test_messages_in_an_undrained_queue_are_not_lost(
             stream.confirm(stream.attempt())
         stream.deliver(0, redelivered=False)
 
-    (seen,) = [s for s in workload.history.streams if s.name == "p.q"]
-    assert (seen.lost.count(), seen.unseen.count()) == (lost, unseen)
+    (recorded,) = [s for s in workload.history.streams if s.name == "p.q"]
+    assert (recorded.lost.count(), recorded.unseen.count()) == (lost, unseen)
 
 
 # a known number of messages

@@ -226,8 +226,8 @@ def test_both_balancers_advertise_the_same_addresses(other: str, differing: str)
 
     message = [f.text for f in check_members({}, files, ADDRESSES, "3.10")]
     assert [text.partition(" differ in ")[2].partition(":")[0] for text in message] == [differing] * bool(differing)
-    told = suspects("one holder", [*files.values()])
-    assert ("virtual_ipaddress { 192.0.2.6 192.0.2.7 } (is inconsistent with the other balancer" in told) is bool(
+    diagnosis = suspects("one holder", [*files.values()])
+    assert ("virtual_ipaddress { 192.0.2.6 192.0.2.7 } (is inconsistent with the other balancer" in diagnosis) is bool(
         differing
     )
 

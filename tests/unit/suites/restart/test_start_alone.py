@@ -23,11 +23,13 @@ def experiment(monkeypatch: pytest.MonkeyPatch) -> Any:
 
 @pytest.fixture
 def fake_clock(experiment: Any, monkeypatch: pytest.MonkeyPatch) -> FakeClock:
-    hands = FakeClock()
+    fake_clock = FakeClock()
     for wait in (await_match, matches_in_time):
-        monkeypatch.setattr(experiment, wait.__name__, functools.partial(wait, clock=hands.now, sleep=hands.sleep))
-    monkeypatch.setattr(experiment.clock, "now", hands.now)
-    return hands
+        monkeypatch.setattr(
+            experiment, wait.__name__, functools.partial(wait, clock=fake_clock.now, sleep=fake_clock.sleep)
+        )
+    monkeypatch.setattr(experiment.clock, "now", fake_clock.now)
+    return fake_clock
 
 
 def script_ports(world: World, fake_clock: FakeClock, *steps: tuple[float, set[int]]) -> None:

@@ -112,7 +112,12 @@ def test_stack_that_fails_to_start_is_requested_only_once(leases: Leases) -> Non
         with pytest.raises(StackNotUp):
             observation.outcome()
     assert leases.opened == 1
-    assert (observation.name, observation.history, observation.events, observation.landed) == ("play", None, (), ())
+    assert (observation.name, observation.history, observation.events, observation.landed) == (
+        "experiment",
+        None,
+        (),
+        (),
+    )
 
 
 def test_teardown_error_is_raised_for_every_test(leases: Leases) -> None:

@@ -28,13 +28,15 @@ RESULT_FILE = "/run/rmqha/patience.jsonl"
 IDLE_CLIENTS = 3  # one per broker; few, because autoheal counts connections
 SILENT_CLIENTS = 1
 GRACE = 20.0  # seconds that a silent client waits beyond its limit
-PROGRAM = f"python3 -m rmqha_client.patience {REQUEST_FILE}"
-# Matches the command line of PROGRAM, and no other: the host may be the operator's, with other runs on it.
+PROGRAM = "python3 -m rmqha_client.patience"
+# Matches the background clients, and no other process: the host may be the operator's, with other runs on it.
 PROCESS = f"^[^ ]* -m rmqha_client.patience {REQUEST_FILE}"
 
 # A short run, in seconds, whose result is scaled up to the real heartbeat timeout.
 SHORT_HEARTBEAT = 1
 SHORT_WAIT = 6
+# The background clients may not have read their request yet, and must not take the short heartbeat from this one.
+SHORT_REQUEST_FILE = "/run/rmqha/patience-short.json"
 SHORT_RESULT_FILE = "/run/rmqha/patience-short.jsonl"
 
 Check = Callable[[Sequence[Wait], Sequence[FaultInterval], float, Budget], Verdict]
@@ -54,10 +56,10 @@ class IdleClients:
         api.put_vhost(VHOST)
         for user in ("rmqha-admin", LOAD_USER):
             api.put_permissions(VHOST, user)
-        self._write_request(idle=IDLE_CLIENTS, silent=SILENT_CLIENTS, give_up=self._give_up.seconds)
-        self._stack.client.run("sh", "-c", f"{PROGRAM} {RESULT_FILE} </dev/null >/dev/null 2>&1 &")
+        self._write_request(REQUEST_FILE, idle=IDLE_CLIENTS, silent=SILENT_CLIENTS, give_up=self._give_up.seconds)
+        self._stack.client.run("sh", "-c", f"{PROGRAM} {REQUEST_FILE} {RESULT_FILE} </dev/null >/dev/null 2>&1 &")
 
-    def _write_request(self, **clients: float) -> None:
+    def _write_request(self, path: str, **clients: float) -> None:
         endpoint = self._stack.services.front
         request = {
             "host": self._stack.front,
@@ -68,7 +70,7 @@ class IdleClients:
             "vhost": VHOST,
             **clients,
         }
-        self._stack.client.write_file(REQUEST_FILE, json.dumps(request).encode(), 0o600)
+        self._stack.client.write_file(path, json.dumps(request).encode(), 0o600)
 
     def end(self) -> None:
         """Stop the clients and delete their vhost."""
@@ -107,8 +109,8 @@ class IdleClients:
         count = len(self._stack.cluster.nodes)
         clients = {"idle": 0, "silent": 0}
         clients[kind] = count
-        self._write_request(**clients, give_up=SHORT_WAIT, heartbeat=SHORT_HEARTBEAT)
-        self._stack.client.run("sh", "-c", f"{PROGRAM} {SHORT_RESULT_FILE}")
+        self._write_request(SHORT_REQUEST_FILE, **clients, give_up=SHORT_WAIT, heartbeat=SHORT_HEARTBEAT)
+        self._stack.client.run("sh", "-c", f"{PROGRAM} {SHORT_REQUEST_FILE} {SHORT_RESULT_FILE}")
         waits = self._read(SHORT_RESULT_FILE)
         return waits if len(waits) == count else ()
 

@@ -1,8 +1,9 @@
-"""A step of the engine's clock discards only the connections whose times it may have changed."""
+"""The idle and silent clients that run in the background."""
 
 import importlib
 import json
 from types import SimpleNamespace
+from unittest.mock import MagicMock
 
 from pytest_rmqha.clock import RemoteClock
 from pytest_rmqha.waiting import seconds
@@ -26,3 +27,20 @@ def test_disconnection_before_a_step_remains_evidence(monkeypatch):
     waits = module.IdleClients(SimpleNamespace(client=client, clock=remote), silent_for=seconds(185)).waits()
 
     assert [wait.name for wait in waits] == ["before", "after"]
+
+
+def test_background_clients_that_start_late_keep_the_brokers_heartbeat(monkeypatch):
+    """With the heartbeat of the short run, they would pass G2 on brokers that have heartbeats turned off."""
+    monkeypatch.syspath_prepend(SUITES)
+    module = importlib.import_module("experiments.baseline.idle_connections")
+    stack = MagicMock(front="198.18.40.46", load_password="secret")
+    stack.services.front = SimpleNamespace(port=5672, tls=False)
+    clients = module.IdleClients(stack, silent_for=seconds(185))
+
+    clients.begin()
+    clients._run_short("silent")
+
+    requests = {call.args[0]: json.loads(call.args[1]) for call in stack.client.write_file.call_args_list}
+    background, short = (call.args[-1].split()[3] for call in stack.client.run.call_args_list)
+    assert "heartbeat" not in requests[background]
+    assert requests[short]["heartbeat"] == 1

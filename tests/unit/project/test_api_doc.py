@@ -14,9 +14,10 @@ import pytest
 from pytest_rmqha import testing
 from pytest_rmqha.session import fixtures, hookspecs
 from pytest_rmqha.waiting import Budget
-from tests.unit.project.test_public_names import SIGNATURES
+from tests.support.doc_blocks import DOCS
 
-PAGE = (Path(__file__).resolve().parents[3] / "docs" / "api.md").read_text(encoding="utf-8")
+PAGE = (DOCS / "api.md").read_text(encoding="utf-8")
+SIGNATURES = Path(__file__).with_name("public_signatures.txt").read_text(encoding="utf-8").splitlines()
 
 
 def find_entries() -> Iterator[str]:

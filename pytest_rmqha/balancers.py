@@ -9,7 +9,7 @@ from pytest_rmqha.backends.member import Member
 from pytest_rmqha.cluster import Node
 from pytest_rmqha.dialling import PortState
 from pytest_rmqha.errors import HarnessError, ToolFailed
-from pytest_rmqha.outside import BackendStates, Containers, Filter, Hosts, ServiceState
+from pytest_rmqha.outside import BackendStates, Filter, Hosts, ServiceControl, ServiceState
 
 UNRESOLVED = "MAINT (resolution)"
 """HAProxy reports this state for a server whose name does not resolve."""
@@ -50,7 +50,7 @@ class Balancer(Member):
     service: str
     hostname: str
     address: str
-    containers: Containers = field(repr=False, compare=False)
+    containers: ServiceControl = field(repr=False, compare=False)
     page: BackendStates = field(repr=False, compare=False)
     filter: Filter = field(repr=False, compare=False)
     elsewhere: frozenset[str] = field(default=frozenset(), repr=False, compare=False)

@@ -17,7 +17,7 @@ from pytest_rmqha.backends.member import Member
 from pytest_rmqha.dialling import PortState
 from pytest_rmqha.errors import HarnessError, ToolFailed, UnsupportedSetting
 from pytest_rmqha.expectations.line import Line, find_series
-from pytest_rmqha.outside import BrokerApi, Containers, Disks, Hosts
+from pytest_rmqha.outside import BrokerApi, Disks, Hosts, ServiceControl
 from pytest_rmqha.topology import DEFAULT_SERVICES, Services
 from pytest_rmqha.waiting import truncate
 
@@ -114,7 +114,7 @@ class Node(Member):
     hostname: str
     address: str
     api: BrokerApi = field(repr=False, compare=False)
-    containers: Containers = field(repr=False, compare=False)
+    containers: ServiceControl = field(repr=False, compare=False)
     hosts: Hosts | None = field(default=None, repr=False, compare=False)
     called: str = ""
     services: Services = field(default=DEFAULT_SERVICES, repr=False, compare=False)

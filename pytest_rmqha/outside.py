@@ -6,7 +6,7 @@ from collections.abc import Callable, Mapping, Sequence
 from contextlib import AbstractContextManager
 from datetime import datetime
 from enum import StrEnum
-from typing import Any, Protocol
+from typing import Any, NamedTuple, Protocol
 
 from pytest_rmqha.clock import RemoteClock
 from pytest_rmqha.waiting import Budget
@@ -22,6 +22,26 @@ class ServiceState(StrEnum):
     STOPPED = "exited"
     REMOVING = "removing"
     DEAD = "dead"
+
+
+class UnitState(StrEnum):
+    """The sub-states of a systemd service on which a decision depends."""
+
+    STARTING = "start"
+    RUNNING = "running"
+    DEAD = "dead"
+    FAILED = "failed"
+    AWAITING_RESTART = "auto-restart"
+
+
+class UnitDescription(NamedTuple):
+    """The systemd unit of a program."""
+
+    name: str
+    state: UnitState | str
+    """Equals a ``UnitState``, or is one of systemd's many other sub-states."""
+    main_pid: int
+    """0 if nothing runs."""
 
 
 class CommandResult(Protocol):
@@ -92,7 +112,7 @@ class ServiceManager(Protocol):
         """Return all services on this service's host."""
 
     def list_programs(self, service: str) -> tuple[str, ...]: ...
-    def describe_unit(self, service: str, program: str) -> tuple[str, str, int]:
+    def describe_unit(self, service: str, program: str) -> UnitDescription:
         """Return the unit's name, its sub-state and its main process."""
 
     def crash(self, service: str, program: str, limit: Budget) -> None:

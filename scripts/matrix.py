@@ -13,7 +13,7 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
-from pytest_rmqha.backends.containers.images.spec import PACKAGED
+from pytest_rmqha.backends.common.image_spec import PACKAGED
 from pytest_rmqha.commands.report import show
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.expectations.line import Line

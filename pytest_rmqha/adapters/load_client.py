@@ -21,7 +21,7 @@ from pytest_rmqha.adapters.debug_log import log_request
 from pytest_rmqha.adapters.frames import STDOUT, FramedSocket, receive_frame
 from pytest_rmqha.clock import RemoteClock, now
 from pytest_rmqha.errors import HarnessError, ToolFailed
-from pytest_rmqha.timeline import Timeline
+from pytest_rmqha.timeline import EventKind, Timeline
 from pytest_rmqha.workload.load import PREFIX
 
 STOP_TIME = 10.0  # seconds for the client to close its connections
@@ -62,7 +62,7 @@ class LoadClient:
         self._read_clocks()
         offset = self.engine.clock.monotonic.seconds
         if offset:
-            self.timeline.add("note", "clock", f"the engine's clock differs by {offset:+.3f} s", offset=offset)
+            self.timeline.add(EventKind.NOTE, "clock", f"the engine's clock differs by {offset:+.3f} s", offset=offset)
 
     def _read_clocks(self) -> None:
         with contextlib.suppress(ToolFailed):  # the next request reports a client that is gone
@@ -86,7 +86,7 @@ class LoadClient:
             return
         details = {key: value for key, value in event.items() if key not in ("event", "at", "role")}
         role = str(event.get("role", "client"))
-        self.timeline.add("client", role, str(event["event"]), at=event.get("at"), **details)
+        self.timeline.add(EventKind.CLIENT, role, str(event["event"]), at=event.get("at"), **details)
 
 
 class Wire:

@@ -10,6 +10,7 @@ import base64
 import json
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
+from enum import StrEnum
 from typing import Any
 
 from pytest_rmqha.errors import ToolFailed
@@ -21,12 +22,22 @@ USER_PREFIX = "rmqha-app-"
 OWN_USER = "user "
 """The start of ``Connection.service`` for a connection that uses other credentials."""
 
-# The kinds of counter, as QUERY names them.
-PUBLISH = "publish"
-CONFIRM = "confirm"
-ACK = "ack"
-AUTO_ACK = "auto-ack"
-ROUTED = "routed"
+
+class CounterKind(StrEnum):
+    """What a broker counts for each channel. The values are those that ``QUERY`` returns."""
+
+    PUBLISH = "publish"
+    CONFIRM = "confirm"
+    ACK = "ack"
+    AUTO_ACK = "auto-ack"
+    ROUTED = "routed"
+
+
+PUBLISH = CounterKind.PUBLISH
+CONFIRM = CounterKind.CONFIRM
+ACK = CounterKind.ACK
+AUTO_ACK = CounterKind.AUTO_ACK
+ROUTED = CounterKind.ROUTED
 
 # Runs Read on each of the NODES that is connected, and fails if none answers. Read returns a row for each connection,
 # channel and counter of the application, which is every user but those of the harness, and for each consumer. The
@@ -94,7 +105,7 @@ class Counter:
 
     connection: Connection
     channel: str
-    kind: str
+    kind: CounterKind
     resource: QueueName
     count: int
 
@@ -182,7 +193,7 @@ def _parse_counter(row: Mapping[str, Any], by_channel: Mapping[str, Connection])
     return Counter(
         connection=by_channel[row["channel"]],
         channel=row["channel"],
-        kind=row["kind"],
+        kind=CounterKind(row["kind"]),
         resource=(row["vhost"], row["name"]),
         count=row["count"],
     )

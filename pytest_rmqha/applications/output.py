@@ -14,7 +14,7 @@ from pytest_rmqha.checkers.verdict import Outcome, Verdict
 from pytest_rmqha.client.ledger import Bitmap
 from pytest_rmqha.masking.known import clean
 from pytest_rmqha.waiting import truncate
-from pytest_rmqha.workload.history import MOST_GAPS, History, Stream, TrafficGap
+from pytest_rmqha.workload.history import MOST_GAPS, History, Stream, TrafficGap, TrafficKind
 
 KEPT_LINES = 20
 SHOWN_LENGTH = 500
@@ -29,7 +29,7 @@ MAX_ID_LENGTH = 200
 BUCKET = 0.2
 """Seconds over which messages are counted for the history's rates."""
 SHORTEST_GAP = 0.25
-KINDS = {"sent": "publish", "received": "deliver"}
+KINDS = {"sent": TrafficKind.PUBLISH, "received": TrafficKind.DELIVER}
 """The history's kind of traffic for each of the labels rmqha.sent and rmqha.received."""
 
 

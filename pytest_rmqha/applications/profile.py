@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections import Counter, defaultdict
 from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
+from enum import StrEnum
 from itertools import pairwise
 
 from pytest_rmqha.applications.activity import (
@@ -16,19 +17,28 @@ from pytest_rmqha.applications.activity import (
     PUBLISH,
     ROUTED,
     Activity,
+    CounterKind,
     QueueName,
 )
-from pytest_rmqha.checkers.notes import KNOWN_RISK, NOT_TESTED, Note
+from pytest_rmqha.checkers.notes import KNOWN_RISK, NOT_TESTED, Note, NoteKind
 
 STEADY_FOR = 3.0
 """Work that ends within these seconds, such as a burst at start-up, is not expected again."""
 BUSY_EVERY = 2.0
 """A queue must get messages this often to be expected again. A service may choose its queues at random."""
 
-# The kinds of duty for which the brokers have no counter.
-PROCESS = "process"
-SUBSCRIBE = "subscribe"
-LISTEN = "listen"
+
+class DutyKind(StrEnum):
+    """The kinds of duty for which the brokers have no counter. Any other duty has a ``CounterKind``."""
+
+    PROCESS = "process"
+    SUBSCRIBE = "subscribe"
+    LISTEN = "listen"
+
+
+PROCESS = DutyKind.PROCESS
+SUBSCRIBE = DutyKind.SUBSCRIBE
+LISTEN = DutyKind.LISTEN
 
 ACTIONS = {
     PUBLISH: "publish again",
@@ -49,7 +59,7 @@ class Duty:
     """
 
     service: str
-    kind: str
+    kind: CounterKind | DutyKind
     queue: QueueName = NO_QUEUE
     connection: str = ""
 
@@ -156,7 +166,7 @@ class Profile:
         }
 
 
-def _make_notes(kind: str, names_by_text: Mapping[str, set[str]]) -> list[Note]:
+def _make_notes(kind: NoteKind, names_by_text: Mapping[str, set[str]]) -> list[Note]:
     return [Note(kind, text, tuple(sorted(names))) for text, names in names_by_text.items() if names]
 
 

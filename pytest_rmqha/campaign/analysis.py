@@ -14,10 +14,10 @@ from pytest_rmqha.checkers.timers import excuse_slow_return
 from pytest_rmqha.checkers.verdict import Outcome, Verdict
 from pytest_rmqha.clock import TOLERANCE
 from pytest_rmqha.waiting import Budget
-from pytest_rmqha.workload.history import History, TrafficGap
+from pytest_rmqha.workload.history import History, TrafficGap, TrafficKind
 
 SERVED = "clients_are_served_by_a_majority"
-METRICS = {"publishing": ("publish", "confirm"), "delivery": ("deliver", "delivery")}
+METRICS = {"publishing": (TrafficKind.PUBLISH, "confirm"), "delivery": (TrafficKind.DELIVER, "delivery")}
 """The metrics of availability, each with its kind of gap and with what a client waits for."""
 RECOVERY = 10.0
 """Seconds after a heal in which a further fault counts as combined with it. A killed broker rejoins in this time."""

@@ -14,6 +14,7 @@ from enum import IntEnum
 from pytest_rmqha.balancers import Balancer
 from pytest_rmqha.campaign.schedule import Layer, Repertoire, Step
 from pytest_rmqha.cluster import Node
+from pytest_rmqha.dialling import PortState
 from pytest_rmqha.faults import disk as disk_faults
 from pytest_rmqha.faults import node as broker_faults
 from pytest_rmqha.faults import vip as balancer_faults
@@ -108,16 +109,18 @@ class StepFaults:
         return self.stage.links.around(nodes[0])
 
     def _build_for_broker(self, step: Step, node: Node) -> Fault:
-        def has_exited(dial_result: str) -> Callable[[], bool]:
-            return lambda: node.state() == ServiceState.STOPPED and node.dialled() in (dial_result, "unknown")
+        def has_exited(dial_result: PortState) -> Callable[[], bool]:
+            return lambda: node.state() == ServiceState.STOPPED and node.dialled() in (dial_result, PortState.UNKNOWN)
 
         cluster = self.stage.cluster
         builders: Mapping[str, Callable[[], Fault]] = {
-            "kill": lambda: replace(broker_faults.killed(cluster, node), in_effect=has_exited("refused")),
-            "kill-host": lambda: replace(broker_faults.host_killed(cluster, node), in_effect=has_exited("silent")),
+            "kill": lambda: replace(broker_faults.killed(cluster, node), in_effect=has_exited(PortState.REFUSED)),
+            "kill-host": lambda: replace(
+                broker_faults.host_killed(cluster, node), in_effect=has_exited(PortState.SILENT)
+            ),
             # A broker that cannot reach its peers may hang in its shutdown. A service manager then kills it too.
             "stop": lambda: replace(
-                broker_faults.stopped(cluster, node), inject=node.stop, in_effect=has_exited("refused")
+                broker_faults.stopped(cluster, node), inject=node.stop, in_effect=has_exited(PortState.REFUSED)
             ),
             "freeze": lambda: broker_faults.frozen(cluster, node),
             "power-cut": lambda: disk_faults.power_cut(cluster, node),

@@ -18,7 +18,7 @@ from pytest_rmqha.checkers.notes import format_count
 from pytest_rmqha.checkers.timers import excuse_timers, measure_timer_wait
 from pytest_rmqha.checkers.verdict import Checker, Outcome, Verdict
 from pytest_rmqha.waiting import Budget
-from pytest_rmqha.workload.history import MOST_GAPS, PROBER, QUIET_CLIENTS, Connect, History, TrafficGap
+from pytest_rmqha.workload.history import MOST_GAPS, PROBER, QUIET_CLIENTS, Connect, History, TrafficGap, TrafficKind
 
 STEADY = 5.0
 """Seconds without a failed attempt after which a client counts as served again."""
@@ -52,17 +52,17 @@ class Outage:
 
 
 @dataclass(frozen=True)
-class _TrafficKind:
+class _TrafficTerms:
     """Publishing or delivery, as the history, the budgets and the messages name it."""
 
-    gap_kind: str
+    gap_kind: TrafficKind
     measure: str
     noun: str
     verb: str
 
 
-_PUBLISHING = _TrafficKind(gap_kind="publish", measure="publishing", noun="confirm", verb="confirmed")
-_DELIVERY = _TrafficKind(gap_kind="deliver", measure="delivery", noun="delivery", verb="delivered")
+_PUBLISHING = _TrafficTerms(gap_kind=TrafficKind.PUBLISH, measure="publishing", noun="confirm", verb="confirmed")
+_DELIVERY = _TrafficTerms(gap_kind=TrafficKind.DELIVER, measure="delivery", noun="delivery", verb="delivered")
 
 
 def publishing_stalls_for_at_most(budget: Budget) -> Checker:
@@ -166,7 +166,7 @@ def _measure_longest_pause(probes: Sequence[Connect], window_end: float) -> floa
     return max(pauses)
 
 
-def _check_stalls(history: History, traffic: _TrafficKind, name: str, budget: Budget, message_count: int) -> Verdict:
+def _check_stalls(history: History, traffic: _TrafficTerms, name: str, budget: Budget, message_count: int) -> Verdict:
     start, end = history.window
     if not message_count:
         return Verdict(Outcome.UNDECIDED, name, f"not measured: no message was {traffic.verb}")
@@ -183,7 +183,7 @@ def _check_stalls(history: History, traffic: _TrafficKind, name: str, budget: Bu
     return excuse_timers(verdict, _measure_without_timers(history, outages, budget, traffic.gap_kind))
 
 
-def _list_active_times(history: History, traffic: _TrafficKind) -> list[tuple[float, float]]:
+def _list_active_times(history: History, traffic: _TrafficTerms) -> list[tuple[float, float]]:
     return [(span.start, span.end) for span in history.activity if span.kind == traffic.gap_kind]
 
 
@@ -194,15 +194,15 @@ def _require_messages_to_receive(verdict: Verdict, history: History) -> Verdict:
 
     start = history.window[0]
     last_confirm = _find_last_confirm(history)
-    first_delivery = min((at for at, _ in history.rates.get("deliver", ())), default=start)
-    if not gaps_under_load(history, "deliver") and first_delivery > last_confirm + IN_FLIGHT:
+    first_delivery = min((at for at, _ in history.rates.get(TrafficKind.DELIVER, ())), default=start)
+    if not gaps_under_load(history, TrafficKind.DELIVER) and first_delivery > last_confirm + IN_FLIGHT:
         reason = "not measured: consumers started after the last message was confirmed"
         return Verdict(Outcome.UNDECIDED, verdict.checker, reason)
     return _require_activity(verdict, history, [(start, last_confirm)], "consumers had nothing to receive")
 
 
 def _find_last_confirm(history: History) -> float:
-    return max((at for at, _ in history.rates.get("publish", ())), default=math.inf)
+    return max((at for at, _ in history.rates.get(TrafficKind.PUBLISH, ())), default=math.inf)
 
 
 def _require_activity(verdict: Verdict, history: History, active: Sequence[tuple[float, float]], lack: str) -> Verdict:
@@ -217,7 +217,7 @@ def _require_activity(verdict: Verdict, history: History, active: Sequence[tuple
 
 def gaps_under_load(history: History, kind: str) -> tuple[TrafficGap, ...]:
     """Return the gaps that count as stalls: all ``publish`` gaps, or the ``deliver`` gaps before the last confirm."""
-    load_end = _find_last_confirm(history) if kind == "deliver" else math.inf
+    load_end = _find_last_confirm(history) if kind == TrafficKind.DELIVER else math.inf
     return tuple(gap for gap in history.gaps if gap.kind == kind and gap.start < load_end - IN_FLIGHT)
 
 
@@ -226,7 +226,7 @@ def measure_stall_after(history: History, healed: float) -> float:
 
     It may begin after the heal, because a returning broker can interrupt clients that were being served.
     """
-    gaps = gaps_under_load(history, "publish") + gaps_under_load(history, "deliver")
+    gaps = gaps_under_load(history, TrafficKind.PUBLISH) + gaps_under_load(history, TrafficKind.DELIVER)
     return max((gap.end - max(gap.start, healed) for gap in gaps if gap.end > healed), default=0.0)
 
 

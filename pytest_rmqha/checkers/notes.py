@@ -4,24 +4,39 @@ from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
+from enum import StrEnum
 
-KNOWN_RISK = "known_risk"
-ASSUMPTION = "assumption"
-LOSS_BY_DESIGN = "loss_by_design"
-NOT_TESTED = "not_tested"
-TESTED = "tested"
-KINDS = (KNOWN_RISK, ASSUMPTION, LOSS_BY_DESIGN, NOT_TESTED, TESTED)
-"""The kinds of note as they are stored, the most important first."""
+
+class NoteKind(StrEnum):
+    """The kinds of note as they are stored, the most important first."""
+
+    KNOWN_RISK = "known_risk"
+    ASSUMPTION = "assumption"
+    LOSS_BY_DESIGN = "loss_by_design"
+    NOT_TESTED = "not_tested"
+    TESTED = "tested"
+
+
+KNOWN_RISK = NoteKind.KNOWN_RISK
+ASSUMPTION = NoteKind.ASSUMPTION
+LOSS_BY_DESIGN = NoteKind.LOSS_BY_DESIGN
+NOT_TESTED = NoteKind.NOT_TESTED
+TESTED = NoteKind.TESTED
+KINDS = tuple(NoteKind)
 NAMES_IN_SUMMARY = 10
 
 
 @dataclass(frozen=True)
 class Note:
-    """One statement about the queues, exchanges or policies in ``names``. ``kind`` is one of ``KINDS``."""
+    """One statement about the queues, exchanges or policies in ``names``. ``kind`` equals a ``NoteKind``."""
 
     kind: str
     text: str
     names: tuple[str, ...] = ()
+
+    def __post_init__(self) -> None:
+        # Notes are stored and passed between processes, and pytest-xdist cannot send a subclass of str.
+        object.__setattr__(self, "kind", str(self.kind))
 
 
 def merge_notes(notes: Iterable[Note]) -> list[Note]:

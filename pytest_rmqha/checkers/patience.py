@@ -10,7 +10,7 @@ from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 
 from pytest_rmqha.checkers.verdict import Outcome, Verdict
-from pytest_rmqha.timeline import Event
+from pytest_rmqha.timeline import Event, EventKind
 from pytest_rmqha.waiting import Budget
 
 SURVIVES = "idle_client_survives"
@@ -53,11 +53,11 @@ def find_fault_intervals(events: Iterable[Event]) -> tuple[FaultInterval, ...]:
     begun: dict[str, float] = {}
     intervals: list[FaultInterval] = []
     for event in sorted(events, key=lambda event: event.at):
-        if event.kind == "fault.injected":
+        if event.kind == EventKind.FAULT_INJECTED:
             begun[event.subject] = event.at
-        elif event.kind == "fault.gone" and event.subject in begun:
+        elif event.kind == EventKind.FAULT_GONE and event.subject in begun:
             intervals.append((begun.pop(event.subject), event.at))
-        elif event.kind == "note" and event.subject == "stack":
+        elif event.kind == EventKind.NOTE and event.subject == "stack":
             intervals.append((event.at, event.at))
     intervals.extend((start, math.inf) for start in begun.values())
     return tuple(intervals)

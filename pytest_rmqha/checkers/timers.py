@@ -10,7 +10,7 @@ from __future__ import annotations
 from dataclasses import replace
 
 from pytest_rmqha.checkers.verdict import Outcome, Verdict, is_accepted
-from pytest_rmqha.workload.history import History, TrafficGap
+from pytest_rmqha.workload.history import History, TrafficGap, TrafficKind
 
 PROMPTLY = 1.0
 """Seconds from the start of a connection attempt to service, beyond which the stack was evidently not ready."""
@@ -19,7 +19,7 @@ PROMPTLY = 1.0
 def measure_timer_wait(history: History, gap: TrafficGap) -> float:
     """Return the seconds at the end of a gap that the client spent on timers."""
     roles = {gap.role}
-    if gap.kind == "deliver":  # a consumer also waits for the timers of publishers
+    if gap.kind == TrafficKind.DELIVER:  # a consumer also waits for the timers of publishers
         roles.update(stream.name for stream in history.streams)
 
     timers = [span for span in history.activity if span.kind == "timer" and span.name in roles]

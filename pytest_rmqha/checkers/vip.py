@@ -14,7 +14,7 @@ from itertools import chain, groupby
 
 from pytest_rmqha.checkers.notes import format_count
 from pytest_rmqha.checkers.verdict import Outcome, Verdict
-from pytest_rmqha.timeline import Event
+from pytest_rmqha.timeline import Event, EventKind
 from pytest_rmqha.waiting import Budget, seconds
 
 ONE_HOLDER = "one_holder_outside_transitions"
@@ -74,7 +74,7 @@ class Stretch:
 def stretches(events: Iterable[Event], address: str, window: Window | None = None) -> tuple[Stretch, ...]:
     """Split the window into intervals with the same holders. By default it begins at the first ``vip`` event."""
     ordered = sorted(events, key=lambda event: event.at)
-    changes = [event for event in ordered if event.kind == "vip" and event.subject == address]
+    changes = [event for event in ordered if event.kind == EventKind.VIP and event.subject == address]
     if not changes:
         return ()
 
@@ -276,7 +276,7 @@ def _is_unheld(stretch: Stretch) -> bool:
 
 
 def _list_addresses(events: Iterable[Event]) -> tuple[str, ...]:
-    return tuple(dict.fromkeys(event.subject for event in events if event.kind == "vip"))
+    return tuple(dict.fromkeys(event.subject for event in events if event.kind == EventKind.VIP))
 
 
 def _append_or_merge(intervals: list[Stretch], new: Stretch) -> None:
@@ -294,11 +294,11 @@ def _list_transitions(intervals: Sequence[Stretch]) -> list[list[Stretch]]:
 
 def find_slow_balancer(events: Sequence[Event], address: str, holder: str, successor: str) -> str:
     """Return who took longer over the latest failover: ``holder`` to release the VIP, or ``successor`` to take it."""
-    began = max(event.at for event in events if event.kind == "fault.injected")
-    heals = [event.at for event in events if event.kind == "fault.healed" and event.at > began]
+    began = max(event.at for event in events if event.kind == EventKind.FAULT_INJECTED)
+    heals = [event.at for event in events if event.kind == EventKind.FAULT_HEALED and event.at > began]
     ended = min(heals, default=math.inf)
     during_fault = [event for event in events if began <= event.at < ended]
-    changes = [event for event in during_fault if event.kind == "vip" and event.subject == address]
+    changes = [event for event in during_fault if event.kind == EventKind.VIP and event.subject == address]
 
     def find_first_change(member: str, state: str) -> float:
         times = [change.at for change in changes if change.data["member"] == member and change.text == state]

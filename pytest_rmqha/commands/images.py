@@ -10,9 +10,9 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 
+from pytest_rmqha.backends.common.image_spec import PACKAGED, ROLES, ImageSpec, image_specs
 from pytest_rmqha.backends.containers.adapters import endpoint
 from pytest_rmqha.backends.containers.backend import declared_topology, pull_official_image, resolve_series
-from pytest_rmqha.backends.containers.images.spec import PACKAGED, ROLES, ImageSpec, image_specs
 from pytest_rmqha.backends.containers.images.store import (
     check_programs,
     default_series,

@@ -230,12 +230,12 @@ def _find_longest_gap(load: Figures) -> float | None:
 
 
 def _to_phases(outage: OutageMilestones) -> tuple[Phase, ...]:
-    return tuple(Phase(phase.label.value, round(phase.seconds, 3)) for phase in outage.phases)
+    return tuple(Phase(phase.kind.value, round(phase.seconds, 3)) for phase in outage.phases)
 
 
 def _find_fault_duration(outage: OutageMilestones) -> float | None:
     for milestone in outage.milestones:
-        if milestone.label is MilestoneKind.FAULT_HEALED:
+        if milestone.kind is MilestoneKind.FAULT_HEALED:
             return round(milestone.after, 3)
     return None
 

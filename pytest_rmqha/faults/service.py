@@ -6,7 +6,7 @@ from collections.abc import Sequence
 
 from pytest_rmqha.errors import HarnessError
 from pytest_rmqha.faults.fault import Fault, FaultKind
-from pytest_rmqha.outside import ServiceManager
+from pytest_rmqha.outside import ServiceManager, UnitState
 from pytest_rmqha.waiting import Budget, seconds
 
 
@@ -14,15 +14,13 @@ def crashed(manager: ServiceManager, service: str, program: str, limit: Budget) 
     """Kill a program with SIGKILL and leave it to its unit. Its undo timer fires only after ``limit``, and the heal
     starts it.
     """
-    _, _, original_pid = manager.describe_unit(service, program)
+    original_pid = manager.describe_unit(service, program).main_pid
 
     def has_lost_process() -> bool:
-        _, _, main_pid = manager.describe_unit(service, program)
-        return main_pid != original_pid
+        return manager.describe_unit(service, program).main_pid != original_pid
 
     def is_running() -> bool:
-        _, state, _ = manager.describe_unit(service, program)
-        return state == "running"
+        return manager.describe_unit(service, program).state == UnitState.RUNNING
 
     kind = FaultKind.BROKER if program == "rabbitmq" else FaultKind(program)
     return Fault(

@@ -36,6 +36,7 @@ from pytest_rmqha.results.model import (
     ScenarioRecord,
     requires_profile,
 )
+from pytest_rmqha.timeline import EventKind
 
 _FIRST_PROMISES = [f"G{number}" for number in range(1, 12)]
 """Format 1 did not list the promises of its profile. Every version had these."""
@@ -275,10 +276,10 @@ def _read_injection_times(folder: Path) -> dict[_FaultKey, str]:
     with contextlib.suppress(OSError, ValueError, KeyError, TypeError):
         for line in (folder / "timeline.jsonl").read_text(encoding="utf-8").splitlines():
             event = json.loads(line)
-            if event["kind"] == "scenario.begin":
+            if event["kind"] == EventKind.SCENARIO_BEGIN:
                 experiment = str(event["subject"])
                 number = 0
-            elif event["kind"] == "fault.injected":
+            elif event["kind"] == EventKind.FAULT_INJECTED:
                 times[_FaultKey(experiment, number, str(event["subject"]))] = str(event["utc"])
                 number += 1
     return times

@@ -5,6 +5,7 @@ from __future__ import annotations
 import shlex
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import dataclass, replace
+from enum import IntEnum
 
 from pytest_rmqha.config.loading.configuration import Configuration
 from pytest_rmqha.config.source.config_file import ConfigFile
@@ -14,10 +15,18 @@ from pytest_rmqha.topology import HAPROXY, BalancerSpec
 
 KEEPALIVED = "keepalived"
 
-# The phases of a rollout, in order.
-DEFINITIONS = 0
-PROXIES = 1
-BROKERS = 2
+
+class RolloutPhase(IntEnum):
+    """The phases of a rollout, in order. A rollback takes them in reverse."""
+
+    DEFINITIONS = 0
+    PROXIES = 1
+    BROKERS = 2
+
+
+DEFINITIONS = RolloutPhase.DEFINITIONS
+PROXIES = RolloutPhase.PROXIES
+BROKERS = RolloutPhase.BROKERS
 
 DRAIN = ("rabbitmq-upgrade await_online_quorum_plus_one", "rabbitmq-upgrade drain")
 REVISE_CHANGE = "Correct or revert this change. If it is right, apply it in a maintenance window instead of under load."
@@ -25,14 +34,14 @@ REVISE_CHANGE = "Correct or revert this change. If it is right, apply it in a ma
 
 @dataclass(frozen=True)
 class RolloutStep:
-    """One step of a rollout. ``phase`` is ``DEFINITIONS``, ``PROXIES`` or ``BROKERS``; an import has no ``member``.
+    """One step of a rollout. An import of definitions has no ``member``.
 
     ``files`` are copied and the paths in ``removed`` deleted. Then the programs in ``reloads`` are reloaded; without
     any, the member is restarted, in a new container if the step ``recreates`` it. ``locations`` are the first changed
     lines.
     """
 
-    phase: int
+    phase: RolloutPhase
     member: str
     commands: tuple[str, ...]
     files: tuple[ConfigFile, ...] = ()
@@ -101,7 +110,7 @@ def _plan_import(old: Configuration, new: Configuration) -> RolloutStep | None:
     return RolloutStep(phase=DEFINITIONS, member="", commands=commands, files=tuple(files), locations=locations)
 
 
-def _plan_restart(old: Configuration, new: Configuration, member: str, phase: int) -> RolloutStep | None:
+def _plan_restart(old: Configuration, new: Configuration, member: str, phase: RolloutPhase) -> RolloutStep | None:
     """Return a restart if the member changes. Definitions do not count, because they are imported."""
     imported = {file.target for file in (*old.definitions, *new.definitions)}
     before = {file.target: file for file in old.members[member] if file.target not in imported}

@@ -12,7 +12,7 @@ from dataclasses import dataclass, fields, replace
 from pathlib import Path
 from typing import Any, NamedTuple
 
-from pytest_rmqha.backends.containers.images.spec import ImageSpec, image_specs
+from pytest_rmqha.backends.common.image_spec import ImageSpec, image_specs
 from pytest_rmqha.config.source import shipped
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.expectations.line import SERIES, Line, find_series, find_unknown_series, format_series

@@ -5,7 +5,7 @@ from __future__ import annotations
 import math
 from collections.abc import Iterable
 
-from pytest_rmqha.timeline import Event
+from pytest_rmqha.timeline import Event, EventKind
 from pytest_rmqha.workload.history import History, Stream
 
 
@@ -31,7 +31,7 @@ def read_end_time(event: Event) -> float:
 
 def list_client_events(events: Iterable[Event], text: str, *, since: float = -math.inf) -> list[Event]:
     """Return the events after ``since`` in which a load client reported ``text``, such as "connected" or "blocked"."""
-    return [event for event in events if event.kind == "client" and event.text == text and event.at > since]
+    return [event for event in events if event.kind == EventKind.CLIENT and event.text == text and event.at > since]
 
 
 def find_clients(events: Iterable[Event], text: str, *, since: float = -math.inf) -> set[str]:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import dataclasses
 from collections.abc import Callable, Collection, Iterable, Mapping
 from dataclasses import dataclass, field
+from enum import StrEnum
 from typing import Any
 
 from pytest_rmqha.client.ledger import Bitmap
@@ -20,6 +21,13 @@ LatencyHistogram = tuple[tuple[int, int], ...]
 """Pairs of a latency in µs, accurate to 3.2 %, and the number of messages that had it."""
 LatenciesBySecond = tuple[tuple[float, LatencyHistogram], ...]
 """Pairs of a second, and the histogram of the waits that ended in it."""
+
+
+class TrafficKind(StrEnum):
+    """The side of a workload that a gap, a rate or a latency belongs to."""
+
+    PUBLISH = "publish"
+    DELIVER = "deliver"
 
 
 @dataclass(frozen=True)

@@ -13,8 +13,8 @@ from docker.types import IPAMConfig, IPAMPool
 
 from pytest_rmqha import dialling
 from pytest_rmqha.adapters.run_owner import RUN_LABEL
+from pytest_rmqha.backends.common.image_spec import image_specs
 from pytest_rmqha.backends.containers.adapters.engine import Engine
-from pytest_rmqha.backends.containers.images.spec import image_specs
 from pytest_rmqha.backends.containers.images.store import require_present
 from tests.contract.small_run import SmallRun, free_subnet, owned
 

@@ -5,8 +5,8 @@ import secrets
 import pytest
 
 from pytest_rmqha.adapters import run_owner
+from pytest_rmqha.backends.common.image_spec import image_specs
 from pytest_rmqha.backends.containers.adapters import endpoint, leftovers, podman
-from pytest_rmqha.backends.containers.images.spec import image_specs
 from pytest_rmqha.backends.containers.images.store import require_present
 from pytest_rmqha.errors import ToolFailed
 

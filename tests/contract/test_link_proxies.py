@@ -8,8 +8,8 @@ from typing import Any
 import docker
 import pytest
 
+from pytest_rmqha.backends.common.image_spec import image_specs
 from pytest_rmqha.backends.containers.adapters.toxiproxy import Proxies
-from pytest_rmqha.backends.containers.images.spec import image_specs
 from pytest_rmqha.backends.containers.images.store import require_present
 from pytest_rmqha.errors import ToolFailed
 from pytest_rmqha.outside import LinkProxies

@@ -17,9 +17,9 @@ import docker
 import docker.errors
 import pytest
 
+from pytest_rmqha.backends.common.image_spec import TOXIPROXY, ImageSpec, image_specs
 from pytest_rmqha.backends.containers.images import store as image_store
 from pytest_rmqha.backends.containers.images.pulling import Puller
-from pytest_rmqha.backends.containers.images.spec import TOXIPROXY, ImageSpec, image_specs
 from pytest_rmqha.backends.containers.images.store import ensure, require_present
 from pytest_rmqha.errors import UserInputError
 from pytest_rmqha.waiting import await_match, seconds

@@ -14,8 +14,8 @@ import pytest
 from imitation import management
 
 from pytest_rmqha.adapters.management import Rejected
+from pytest_rmqha.backends.common.image_spec import image_specs
 from pytest_rmqha.backends.containers.adapters.archives import FileToPut, pack_files
-from pytest_rmqha.backends.containers.images.spec import image_specs
 from pytest_rmqha.backends.containers.images.store import is_present
 from pytest_rmqha.errors import UnsupportedSetting
 from pytest_rmqha.execution.lifecycle import open_stack, read_settings

@@ -19,11 +19,11 @@ from pathlib import Path
 from docker.types import IPAMConfig, IPAMPool
 
 from pytest_rmqha.adapters import run_owner
+from pytest_rmqha.backends.common.image_spec import ImageSpec, image_specs
 from pytest_rmqha.backends.containers.adapters import leftovers
 from pytest_rmqha.backends.containers.adapters.archives import FileToPut
 from pytest_rmqha.backends.containers.adapters.engine import SERVICE, Engine
 from pytest_rmqha.backends.containers.images import building
-from pytest_rmqha.backends.containers.images.spec import ImageSpec, image_specs
 from pytest_rmqha.backends.containers.images.store import find_missing, require_present
 from tests.contract.small_run import free_subnet
 from tests.servers.sites.plain import PlainSite

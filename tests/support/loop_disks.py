@@ -5,9 +5,9 @@ from __future__ import annotations
 import docker.types
 
 from pytest_rmqha.adapters import run_owner
+from pytest_rmqha.backends.common.image_spec import image_specs
 from pytest_rmqha.backends.containers.adapters.disks import LoopDisks
 from pytest_rmqha.backends.containers.adapters.engine import SERVICE, Engine
-from pytest_rmqha.backends.containers.images.spec import image_specs
 from pytest_rmqha.backends.containers.images.store import require_present
 
 MEGABYTE = 1 << 20

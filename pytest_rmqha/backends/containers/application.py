@@ -13,6 +13,7 @@ from urllib.parse import quote
 
 from pytest_rmqha.applications.activity import USER_PREFIX
 from pytest_rmqha.applications.output import OutputLedger
+from pytest_rmqha.backends.common.image_spec import ImageSpec
 from pytest_rmqha.backends.containers import project
 from pytest_rmqha.backends.containers.adapters.compose import ComposeProject
 from pytest_rmqha.backends.containers.adapters.engine import as_tool_failure
@@ -22,7 +23,6 @@ from pytest_rmqha.backends.containers.adapters.netfilter import sum_packets
 from pytest_rmqha.backends.containers.addresses import allocate, render_hosts_file
 from pytest_rmqha.backends.containers.building import build_images
 from pytest_rmqha.backends.containers.definitions import copy_vhost
-from pytest_rmqha.backends.containers.images.spec import ImageSpec
 from pytest_rmqha.backends.containers.images.store import find_missing
 from pytest_rmqha.backends.containers.member_setup import list_copies, read_owner
 from pytest_rmqha.backends.containers.parts import Parts

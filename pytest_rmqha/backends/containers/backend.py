@@ -17,13 +17,13 @@ from pytest_rmqha.backends.common.files import (
     read_deployment_topology,
     resolve_store,
 )
+from pytest_rmqha.backends.common.image_spec import official_image
 from pytest_rmqha.backends.containers import application, broker_image, kept, next_version
 from pytest_rmqha.backends.containers.adapters import compose, endpoint, engine_check, leftovers
 from pytest_rmqha.backends.containers.adapters.engine import ENGINE_ERRORS, Engine
 from pytest_rmqha.backends.containers.addresses import DISTRIBUTION_PORTS, allocate
 from pytest_rmqha.backends.containers.disks import measure_room
 from pytest_rmqha.backends.containers.images import store as image_store
-from pytest_rmqha.backends.containers.images.spec import official_image
 from pytest_rmqha.backends.containers.member_images import build_members
 from pytest_rmqha.backends.containers.stack import Stack
 from pytest_rmqha.backends.containers.substitutions import describe_as_run

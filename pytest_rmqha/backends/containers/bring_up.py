@@ -40,12 +40,14 @@ from pytest_rmqha.config.loading.origin import CONF, is_user_supplied
 from pytest_rmqha.config.rabbitmq.definitions import read_definitions
 from pytest_rmqha.config.source.config_file import ConfigFile, build_drop_in_options, find_file
 from pytest_rmqha.config.source.deployment import ImageFile, Service
+from pytest_rmqha.dialling import PortState
 from pytest_rmqha.errors import InvariantNotUpheld, StackNotUp, ToolFailed, UnsupportedSetting, UserInputError
 from pytest_rmqha.expectations.line import KHEPRI, KHEPRI_FLAG, MNESIA
 from pytest_rmqha.expectations.problems import Measure, blaming
 from pytest_rmqha.faults import membership
 from pytest_rmqha.node import Node
 from pytest_rmqha.outside import ServiceState
+from pytest_rmqha.timeline import EventKind
 from pytest_rmqha.topology import HAPROXY, BalancerSpec, BrokerSpec
 from pytest_rmqha.waiting import Budget, await_match, format_value, seconds
 
@@ -278,7 +280,9 @@ def _joins_by_script(service: Service) -> bool:
 def _has_joined(stack: Parts, node: Node) -> bool:
     if node.state() != ServiceState.RUNNING:
         return True
-    return dialling.probe(node.address, stack.services.amqp.port, 0.5) == "open" and not node.runs_start_script()
+    return (
+        dialling.probe(node.address, stack.services.amqp.port, 0.5) == PortState.OPEN and not node.runs_start_script()
+    )
 
 
 def record_restarts(stack: Parts) -> None:
@@ -286,7 +290,7 @@ def record_restarts(stack: Parts) -> None:
     for broker in stack.topology.brokers:
         count = len(ENDED.findall(stack.engine.logs(broker.service)))
         if count:
-            stack.timeline.add("note", broker.service, f"restarted during bring-up (failed boots: {count})")
+            stack.timeline.add(EventKind.NOTE, broker.service, f"restarted during bring-up (failed boots: {count})")
 
 
 def join_manually(stack: Parts) -> bool:
@@ -547,6 +551,6 @@ def _await_vhosts(stack: Parts, all_nodes: frozenset[str]) -> None:
         _await(describe, lambda problems: not problems, what, seconds(10))
     except StackNotUp:
         for name, node in list_stopped():
-            stack.timeline.add("note", node, f"vhost {name} did not start automatically; starting it")
+            stack.timeline.add(EventKind.NOTE, node, f"vhost {name} did not start automatically; starting it")
             api.ask("POST", f"vhosts/{quote(name, safe='')}/start/{node}", timeout=20)
         _await(describe, lambda problems: not problems, what, seconds(50))

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Iterator, Sequence
 
-from pytest_rmqha.backends.containers.images.spec import PACKAGED, find_packaged_series, official_image
+from pytest_rmqha.backends.common.image_spec import PACKAGED, find_packaged_series, official_image
 from pytest_rmqha.config.rabbitmq.broker_settings import read_settings
 from pytest_rmqha.config.source.config_file import ConfigFile
 from pytest_rmqha.config.source.deployment import Deployment

@@ -19,6 +19,7 @@ from pytest_rmqha.errors import HarnessError, NoVerdict, StackNotUp, ToolFailed,
 from pytest_rmqha.lease import LOAD_USER
 from pytest_rmqha.location import Location
 from pytest_rmqha.steady import VHOST_PREFIX
+from pytest_rmqha.timeline import EventKind
 from pytest_rmqha.waiting import await_match, poll_until, seconds
 from pytest_rmqha.workload.workload import Access, Workload
 
@@ -61,7 +62,7 @@ def run_control(stack: Parts) -> None:
     except UnsupportedSetting:
         raise
     except (HarnessError, KeyError) as error:
-        stack.timeline.add("note", "control", f"left to the scenarios: {error}")
+        stack.timeline.add(EventKind.NOTE, "control", f"left to the scenarios: {error}")
     finally:
         try:
             stack.nodes[0].api.delete_vhost(VHOST)

@@ -12,12 +12,12 @@ from pathlib import Path
 import docker
 
 from pytest_rmqha.adapters import run_owner
+from pytest_rmqha.backends.common.image_spec import image_specs
 from pytest_rmqha.backends.containers.adapters import endpoint, engine_check, leftovers, podman
 from pytest_rmqha.backends.containers.adapters.disks import LoopDisks
 from pytest_rmqha.backends.containers.adapters.engine import Engine, run_once
 from pytest_rmqha.backends.containers.adapters.engine_check import require_compose
 from pytest_rmqha.backends.containers.disks import ROOM
-from pytest_rmqha.backends.containers.images.spec import image_specs
 from pytest_rmqha.backends.containers.images.store import find_missing
 from pytest_rmqha.errors import ToolFailed, UserInputError
 from pytest_rmqha.expectations import line

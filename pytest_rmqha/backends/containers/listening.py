@@ -13,6 +13,7 @@ from pytest_rmqha.checkers.logs import find_failed_boots
 from pytest_rmqha.config.diagnosis.rejections import explain_rejection
 from pytest_rmqha.config.diagnosis.suspects import find_suspects
 from pytest_rmqha.config.loading.origin import find_boot_definitions
+from pytest_rmqha.dialling import PortState
 from pytest_rmqha.errors import BudgetSpent, DefinitionsRejected, StackNotUp, UserInputError
 from pytest_rmqha.expectations.problems import Symptom, blaming
 from pytest_rmqha.node import Node
@@ -146,4 +147,4 @@ def _is_running(stack: Parts, service: str) -> bool:
 
 
 def _is_open(host: str, port: int) -> bool:
-    return dialling.probe(host, port, 0.5) == "open"
+    return dialling.probe(host, port, 0.5) == PortState.OPEN

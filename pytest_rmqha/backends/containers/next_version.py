@@ -5,8 +5,8 @@ from __future__ import annotations
 from collections.abc import Mapping
 from dataclasses import dataclass, replace
 
+from pytest_rmqha.backends.common.image_spec import ImageSpec, image_specs
 from pytest_rmqha.backends.containers.images import store as image_store
-from pytest_rmqha.backends.containers.images.spec import ImageSpec, image_specs
 from pytest_rmqha.config.loading.configuration import Configuration
 from pytest_rmqha.config.source.config_file import ConfigFile
 from pytest_rmqha.errors import UserInputError

@@ -6,8 +6,8 @@ from collections.abc import Iterator
 from dataclasses import replace
 
 from pytest_rmqha.backends.common.accounts import ADMIN
+from pytest_rmqha.backends.common.image_spec import image_specs
 from pytest_rmqha.backends.containers.broker_image import describe_broker_image
-from pytest_rmqha.backends.containers.images.spec import image_specs
 from pytest_rmqha.backends.containers.project import reads_log_file
 from pytest_rmqha.backends.containers.restart_loop import MAX_RESTARTS, is_start_script
 from pytest_rmqha.config.deployment.describe import Description, describe

@@ -9,6 +9,7 @@ from pytest_rmqha.backends.containers.parts import Parts
 from pytest_rmqha.cluster import Node
 from pytest_rmqha.config.source.config_file import ConfigFile
 from pytest_rmqha.errors import StackNotUp
+from pytest_rmqha.timeline import EventKind
 from pytest_rmqha.waiting import seconds
 
 RESTART_WITHIN = seconds(120)
@@ -29,7 +30,7 @@ def enter(stack: Parts, name: str | None) -> None:
 
     title = name or "the reference"
     stack.worn = True  # until it is healthy with the new files
-    stack.timeline.add("note", name or "reference", f"configuration of {', '.join(changed)} changed")
+    stack.timeline.add(EventKind.NOTE, name or "reference", f"configuration of {', '.join(changed)} changed")
     with stack.timeline.waiting(f"restart of {', '.join(changed)} with {title}"):
         for member in changed:
             _delete_obsolete_files(stack, member, old_files[member])

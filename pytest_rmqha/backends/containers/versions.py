@@ -6,9 +6,9 @@ import contextlib
 import re
 from collections.abc import Mapping
 
+from pytest_rmqha.backends.common.image_spec import PACKAGED
 from pytest_rmqha.backends.containers.adapters.engine import ENGINE_ERRORS, Engine
 from pytest_rmqha.backends.containers.adapters.engine_check import require_compose
-from pytest_rmqha.backends.containers.images.spec import PACKAGED
 from pytest_rmqha.backends.containers.parts import Parts
 from pytest_rmqha.errors import HarnessError, UserInputError
 from pytest_rmqha.expectations.line import SERIES, find_newest_series, find_series

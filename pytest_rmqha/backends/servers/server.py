@@ -8,7 +8,6 @@ import threading
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field
 from datetime import UTC, datetime
-from enum import StrEnum
 from functools import cached_property
 from typing import NamedTuple
 
@@ -18,6 +17,7 @@ from pytest_rmqha.backends.servers.ssh import SshConnection, Unreachable
 from pytest_rmqha.backends.servers.survey import RABBITMQ, Survey
 from pytest_rmqha.dialling import PortState
 from pytest_rmqha.errors import ToolFailed
+from pytest_rmqha.outside import UnitState
 from pytest_rmqha.results.model import ServerChange
 from pytest_rmqha.waiting import Budget, seconds, truncate, with_grace
 
@@ -70,16 +70,6 @@ FILE_LINE = re.compile(r"(?P<time>\d{4}-\d\d-\d\d \d\d:\d\d:\d\d\.\d+)(?P<zone>[
 """Matches the start of a line in RabbitMQ's log, such as ``2024-05-01 12:00:00.123456+02:00``."""
 FAILED_EXIT = re.compile(r"Main process exited, code=exited, status=(?P<code>[1-9]\d*)")
 """Matches in systemd's ``Main process exited, code=exited, status=1/FAILURE``."""
-
-
-class UnitState(StrEnum):
-    """The sub-states of a systemd service on which a decision depends."""
-
-    STARTING = "start"
-    RUNNING = "running"
-    DEAD = "dead"
-    FAILED = "failed"
-    AWAITING_RESTART = "auto-restart"
 
 
 class UnitStatus(NamedTuple):

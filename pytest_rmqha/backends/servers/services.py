@@ -13,7 +13,7 @@ from pytest_rmqha.backends.member import CLIENT
 from pytest_rmqha.backends.servers import server as actions
 from pytest_rmqha.backends.servers.firewall import counting_vrrp
 from pytest_rmqha.backends.servers.load_host import LoadHost
-from pytest_rmqha.backends.servers.server import Server, UnitState, UnitStatus
+from pytest_rmqha.backends.servers.server import Server, UnitStatus
 from pytest_rmqha.backends.servers.ssh import Unreachable
 from pytest_rmqha.backends.servers.survey import HAPROXY, KEEPALIVED, RABBITMQ
 from pytest_rmqha.balancers import Balancer
@@ -21,7 +21,7 @@ from pytest_rmqha.clock import RemoteClock, now
 from pytest_rmqha.dialling import PortState
 from pytest_rmqha.errors import ToolFailed
 from pytest_rmqha.node import ERL_CALL_SCRIPT, KILLED, Node
-from pytest_rmqha.outside import ServiceState
+from pytest_rmqha.outside import ServiceState, UnitDescription, UnitState
 from pytest_rmqha.waiting import Budget
 
 MAX_LOG_LINES = 20_000
@@ -33,7 +33,7 @@ BROKER_SOCKETS_SCRIPT = "cat /proc/net/tcp /proc/net/tcp6 | awk -v uid=$1 'NR ==
 
 @dataclass
 class ServerServices:
-    """Implements ``Containers``, ``Hosts`` and ``ServiceManager``. ``programs`` has those of each service.
+    """Implements ``ServiceControl``, ``Hosts`` and ``ServiceManager``. ``programs`` has those of each service.
 
     Logs carry the times of this process, so ``clock`` converts nothing.
     """
@@ -190,11 +190,11 @@ class ServerServices:
     def list_programs(self, service: str) -> tuple[str, ...]:
         return self.programs[service]
 
-    def describe_unit(self, service: str, program: str) -> tuple[str, str, int]:
+    def describe_unit(self, service: str, program: str) -> UnitDescription:
         server = self.servers[service]
         unit = server.survey.programs[program].unit
         status = server.read_unit(program)
-        return unit, str(status.state), status.main_pid
+        return UnitDescription(name=unit, state=status.state, main_pid=status.main_pid)
 
     def crash(self, service: str, program: str, limit: Budget) -> None:
         server = self.servers[service]

@@ -7,9 +7,10 @@ from datetime import datetime
 
 from pytest_rmqha.report.charts import svg
 from pytest_rmqha.results.metrics.figures import Figures
-from pytest_rmqha.results.metrics.gaps import TrafficKind, format_stall
+from pytest_rmqha.results.metrics.gaps import format_stall
 from pytest_rmqha.results.metrics.latency import LATENCY_NAMES, RANKS, LatencyWindow, Percentiles, milliseconds
 from pytest_rmqha.results.metrics.phases import OutageMilestones, worst
+from pytest_rmqha.workload.history import TrafficKind
 
 # All sizes are in pixels.
 MARGIN = 14

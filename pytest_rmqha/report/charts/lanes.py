@@ -416,7 +416,7 @@ def _draw_phase(phase: OutagePhase, injected_at: float, fill: str, axis: svg.Axi
     tooltip = f"{phase} ({phase.detail})" if phase.detail else str(phase)
     shapes = [_draw_bar(left, right - left, top, fill, title=tooltip)]
 
-    label = svg.choose_fitting([str(phase), phase.label], right - left - LABEL_PADDING, svg.SMALL_FONT_SIZE)
+    label = svg.choose_fitting([str(phase), phase.kind], right - left - LABEL_PADDING, svg.SMALL_FONT_SIZE)
     if label:
         shapes.append(svg.text((left + right) / 2, top + BASELINE, label, anchor="middle", size=svg.SMALL_FONT_SIZE))
     return shapes

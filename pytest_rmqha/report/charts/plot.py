@@ -12,10 +12,9 @@ from pytest_rmqha.report.charts import heading, lanes, rate_panel, svg
 from pytest_rmqha.report.charts.lanes import Lane, LaneGroup
 from pytest_rmqha.results.metrics.fault_intervals import began_at, find_fault_intervals
 from pytest_rmqha.results.metrics.figures import figures
-from pytest_rmqha.results.metrics.gaps import TrafficKind
 from pytest_rmqha.results.metrics.latency import latencies
 from pytest_rmqha.timeline import Event
-from pytest_rmqha.workload.history import History
+from pytest_rmqha.workload.history import History, TrafficKind
 
 # All sizes are in pixels.
 WIDTH = 1000

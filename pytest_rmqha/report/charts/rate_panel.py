@@ -8,8 +8,8 @@ from collections.abc import Iterator, Sequence
 from typing import NamedTuple
 
 from pytest_rmqha.report.charts import svg
-from pytest_rmqha.results.metrics.gaps import BUCKET, TrafficKind, is_open, merge_gaps, worst_gap
-from pytest_rmqha.workload.history import History
+from pytest_rmqha.results.metrics.gaps import BUCKET, is_open, merge_gaps, worst_gap
+from pytest_rmqha.workload.history import History, TrafficKind
 
 # All sizes are in pixels. Vertical positions count from the top of the panel.
 HEIGHT = 112

@@ -7,11 +7,11 @@ from collections.abc import Mapping, Sequence
 from pytest_rmqha.report.terminal.layout import format_table
 from pytest_rmqha.results.metrics.fault_intervals import began_at
 from pytest_rmqha.results.metrics.figures import Figures, figures
-from pytest_rmqha.results.metrics.gaps import TrafficKind, closed_gaps, format_stall, is_open
+from pytest_rmqha.results.metrics.gaps import closed_gaps, format_stall, is_open
 from pytest_rmqha.results.metrics.latency import LATENCY_NAMES, latencies, milliseconds
 from pytest_rmqha.results.metrics.phases import OutageMilestones
 from pytest_rmqha.timeline import Event
-from pytest_rmqha.workload.history import History, Stream, TrafficGap
+from pytest_rmqha.workload.history import History, Stream, TrafficGap, TrafficKind
 
 TEXT_COLUMNS = 2
 """Each table starts with this many columns of text, which are followed by numbers."""
@@ -66,7 +66,7 @@ def _format_fault(outage: OutageMilestones, origin: float) -> list[str]:
     lines = [f"fault “{outage.fault}” at +{outage.struck - origin:.2f} s; seconds after it:"]
     for milestone in outage.milestones:
         detail = f" ({milestone.detail})" if milestone.detail else ""
-        lines.append(f"  {milestone.after:7.2f}  {milestone.label}{detail}")
+        lines.append(f"  {milestone.after:7.2f}  {milestone.kind}{detail}")
     if not outage.milestones:
         lines.append("  no events were observed")
 
@@ -74,7 +74,7 @@ def _format_fault(outage: OutageMilestones, origin: float) -> list[str]:
         lines.append(f"  the clients' outage by phases, {outage.seconds:.2f} s:")
         for phase in outage.phases:
             marker = "  <- longest" if phase == outage.dominating else ""
-            lines.append(f"  {phase.seconds:7.2f}  {phase.label}{marker}")
+            lines.append(f"  {phase.seconds:7.2f}  {phase.kind}{marker}")
     return lines
 
 

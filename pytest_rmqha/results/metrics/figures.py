@@ -9,12 +9,12 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from typing import Any
 
-from pytest_rmqha.results.metrics.gaps import TrafficKind, merge_gaps, worst_gap
+from pytest_rmqha.results.metrics.gaps import merge_gaps, worst_gap
 from pytest_rmqha.results.metrics.latency import LATENCY_NAMES, MILLISECONDS_PER_SECOND, latencies
 from pytest_rmqha.results.metrics.milestones import outages
 from pytest_rmqha.results.metrics.phases import OutageMilestones, describe_longest_phase
 from pytest_rmqha.timeline import Event
-from pytest_rmqha.workload.history import History
+from pytest_rmqha.workload.history import History, TrafficKind
 
 
 @dataclass(frozen=True)
@@ -111,7 +111,7 @@ def properties(history: History, events: Sequence[Event]) -> list[tuple[str, str
         for key, seconds in _sum_phases(outage).items():
             rows.append((f"{prefix}.{key}", f"{seconds:.3f}"))
         if outage.dominating is not None:
-            rows.append((f"{prefix}.dominating", outage.dominating.label.value))
+            rows.append((f"{prefix}.dominating", outage.dominating.kind.value))
 
     if longest_phase := describe_longest_phase(all_outages):
         rows.append(("rmq.dominating", longest_phase))
@@ -146,7 +146,7 @@ def _sum_phases(outage: OutageMilestones) -> dict[str, float]:
     """Return the seconds for each key such as ``phase.new_leader``. Phases of the same kind are added up."""
     seconds: dict[str, float] = {}
     for phase in outage.phases:
-        key = _build_key("phase", phase.label)
+        key = _build_key("phase", phase.kind)
         seconds[key] = seconds.get(key, 0.0) + phase.seconds
     return seconds
 

@@ -4,21 +4,13 @@ from __future__ import annotations
 
 import math
 from dataclasses import replace
-from enum import StrEnum
 
-from pytest_rmqha.workload.history import History, TrafficGap
+from pytest_rmqha.workload.history import History, TrafficGap, TrafficKind
 
 BUCKET = 0.2
 """The load client counts messages in buckets of this many seconds."""
 SAME_MOMENT = 0.001
 """Times that differ by no more than this many seconds count as equal."""
-
-
-class TrafficKind(StrEnum):
-    """The side of a workload that a gap, a rate or a latency belongs to."""
-
-    PUBLISH = "publish"
-    DELIVER = "deliver"
 
 
 def closed_gaps(history: History, kind: str) -> tuple[TrafficGap, ...]:

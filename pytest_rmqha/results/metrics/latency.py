@@ -15,9 +15,8 @@ from enum import StrEnum
 from itertools import accumulate
 
 from pytest_rmqha.results.metrics.fault_intervals import began_at, find_fault_intervals
-from pytest_rmqha.results.metrics.gaps import TrafficKind
 from pytest_rmqha.timeline import Event
-from pytest_rmqha.workload.history import History
+from pytest_rmqha.workload.history import History, TrafficKind
 
 LATENCY_NAMES = {TrafficKind.PUBLISH: "confirm", TrafficKind.DELIVER: "end to end"}
 RANKS = {"p50": 0.5, "p90": 0.9, "p99": 0.99, "max": 1.0}

@@ -20,10 +20,10 @@ from pytest_rmqha.results.metrics.events import (
     is_vip_taken,
 )
 from pytest_rmqha.results.metrics.fault_intervals import FaultInterval, began_at, find_fault_intervals
-from pytest_rmqha.results.metrics.gaps import TrafficKind, closed_gaps, is_last_wait, is_open
+from pytest_rmqha.results.metrics.gaps import closed_gaps, is_last_wait, is_open
 from pytest_rmqha.results.metrics.phases import Milestone, MilestoneKind, OutageMilestones, RestartTimes
 from pytest_rmqha.timeline import Event, EventKind
-from pytest_rmqha.workload.history import History, TrafficGap
+from pytest_rmqha.workload.history import History, TrafficGap, TrafficKind
 
 WATCHED = (EventKind.BACKEND, EventKind.VIP, EventKind.PEER)
 """The kinds of event that come from a watcher."""
@@ -150,7 +150,7 @@ class _MilestoneFinder:
         milestones = []
         for observation in observations:
             milestone = Milestone(
-                label=observation.kind,
+                kind=observation.kind,
                 after=observation.at - fault.injected,
                 detail=observation.detail,
                 counts=observation.ends_phase and self._is_waited_for(observation, observations),
@@ -302,7 +302,7 @@ def _find_restart(fault: FaultInterval, milestones: Sequence[Milestone]) -> Rest
     started = fault.healed - fault.injected
     gone = fault.gone - fault.injected
     while_starting = [milestone for milestone in milestones if milestone.counts and started < milestone.after < gone]
-    signs_of_life = [milestone.after for milestone in while_starting if milestone.label in NEED_A_BROKER]
-    rejoins = [milestone.after for milestone in while_starting if milestone.label is MilestoneKind.PEER_BACK]
+    signs_of_life = [milestone.after for milestone in while_starting if milestone.kind in NEED_A_BROKER]
+    rejoins = [milestone.after for milestone in while_starting if milestone.kind is MilestoneKind.PEER_BACK]
     first_sign = min(signs_of_life, default=gone)
     return RestartTimes(started, running=max([first_sign, *rejoins]))

@@ -77,7 +77,7 @@ PHASE_ENDED_BY: Mapping[MilestoneKind, PhaseKind] = {
 class Milestone:
     """An event ``after`` seconds from the start of the injection. It ends a phase if ``counts`` is set."""
 
-    label: MilestoneKind
+    kind: MilestoneKind
     after: float
     detail: str = ""
     counts: bool = True
@@ -87,13 +87,13 @@ class Milestone:
 class OutagePhase:
     """A part of an outage, from ``start`` seconds after the injection."""
 
-    label: PhaseKind
+    kind: PhaseKind
     start: float
     seconds: float
     detail: str = ""
 
     def __str__(self) -> str:
-        return f"{self.label} {self.seconds:.2f} s"
+        return f"{self.kind} {self.seconds:.2f} s"
 
 
 @dataclass(frozen=True)
@@ -139,10 +139,10 @@ class OutageMilestones:
         for end in self._list_phase_ends(until):
             if not since < end.after <= until:
                 continue
-            if phases and phases[-1].label is end.kind:
+            if phases and phases[-1].kind is end.kind:
                 phases[-1] = replace(phases[-1], seconds=end.after - phases[-1].start)
             else:
-                phases.append(OutagePhase(label=end.kind, start=since, seconds=end.after - since, detail=end.detail))
+                phases.append(OutagePhase(kind=end.kind, start=since, seconds=end.after - since, detail=end.detail))
             since = end.after
 
         if until - since > SHORTEST_PHASE:
@@ -155,7 +155,7 @@ class OutageMilestones:
             yield _PhaseEnd(PhaseKind.BROKERS_START, min(self.restart.running, stall_end), self.fault)
         for milestone in self.milestones:
             if milestone.counts:
-                yield _PhaseEnd(PHASE_ENDED_BY[milestone.label], milestone.after, milestone.detail)
+                yield _PhaseEnd(PHASE_ENDED_BY[milestone.kind], milestone.after, milestone.detail)
 
     @property
     def seconds(self) -> float:

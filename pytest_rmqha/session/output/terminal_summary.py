@@ -12,7 +12,7 @@ from pytest_rmqha.report.terminal.final_line import format_final_lines
 from pytest_rmqha.report.terminal.layout import get_width
 from pytest_rmqha.report.terminal.summary import count_deselected, format_deselected, format_summary
 from pytest_rmqha.results.model import Manifest
-from pytest_rmqha.results.overall import overall_result
+from pytest_rmqha.results.overall import RunVerdict, overall_result
 from pytest_rmqha.runs.manifest import DOCUMENT
 from pytest_rmqha.session import ending, inapplicable, redundancy, resumed_run
 from pytest_rmqha.session.experiments import group_by_experiment
@@ -22,7 +22,13 @@ from pytest_rmqha.session.output.causes import attach_causes
 from pytest_rmqha.session.recorder import PHASES, build_record, is_unsuccessful, to_error
 from pytest_rmqha.session.stash import ACCEPTED, CHOSEN, FINDINGS, LEFT_OUT, MANIFEST, RUN, SETTINGS, is_dry_run
 
-COLOURS = {"safe": "green", "conditions": "green", "not_safe": "red", "undecided": "red", "incomplete": "yellow"}
+COLOURS = {
+    RunVerdict.SAFE: "green",
+    RunVerdict.CONDITIONS: "green",
+    RunVerdict.NOT_SAFE: "red",
+    RunVerdict.UNDECIDED: "red",
+    RunVerdict.INCOMPLETE: "yellow",
+}
 EXPLAINED = "rmqha_is_explained"
 """An attribute of each report whose error the summary explains. It also travels from a pytest-xdist worker."""
 

@@ -38,7 +38,6 @@ BACK_ENDS = ("backends/containers", "backends/servers")
 MAY_USE_BACK_ENDS = ("backends/choice", "commands/")
 ALLOWED_BACK_END_IMPORTS = {
     ("adapters/engine", "backends/containers/adapters/archives"),  # the released name FileToPut
-    ("runs/settings", "backends/containers/images/spec"),  # the names of the images are part of a run's identity
 }
 
 

@@ -30,7 +30,7 @@ def make_history(*gaps: TrafficGap, rates: Rates | None = None) -> History:
 def list_milestones(outage: OutageMilestones) -> list[tuple[str, float]]:
     """Return the milestones without the heal, which is always present."""
     heal = ("fault healed", "fault gone")
-    return [(m.label, round(m.after, 3)) for m in outage.milestones if m.label not in heal]
+    return [(m.kind, round(m.after, 3)) for m in outage.milestones if m.kind not in heal]
 
 
 KILLED = [

@@ -56,7 +56,7 @@ def split(events: list[Event], *gaps: TrafficGap) -> list[tuple[str, float]]:
 
 def split_history(events: list[Event], history: History) -> list[tuple[str, float]]:
     outage = outages(history, events)[0]
-    return [(phase.label, round(phase.seconds, 3)) for phase in outage.phases]
+    return [(phase.kind, round(phase.seconds, 3)) for phase in outage.phases]
 
 
 def test_an_outage_is_split_without_gap_or_overlap() -> None:
@@ -114,9 +114,9 @@ def test_a_client_that_is_connected_again_waits_for_no_balancer() -> None:
 def test_an_outage_that_only_the_heal_ended_says_so() -> None:
     outage = outages(make_history(TrafficGap("p.q", "publish", 120, 146)), [KILLED[2], KILLED[3], *KILLED[-2:]])[0]
 
-    assert [(p.label, p.seconds) for p in outage.phases] == [("fault lasts", 20), ("healing", 4), ("first confirm", 2)]
+    assert [(p.kind, p.seconds) for p in outage.phases] == [("fault lasts", 20), ("healing", 4), ("first confirm", 2)]
     assert outage.dominating is not None
-    assert outage.dominating.label == "fault lasts"
+    assert outage.dominating.kind == "fault lasts"
 
 
 def test_a_stall_that_never_ended_has_no_confirm_but_an_end() -> None:
@@ -195,7 +195,7 @@ def test_time_before_a_late_stall_is_not_part_of_the_outage() -> None:
     (outage,) = outages(make_history(TrafficGap("p.q", "publish", 122.5, 124)), KILLED)
 
     assert outage.seconds == 1.5
-    assert [phase.label for phase in outage.phases] == ["VIP moves", "reconnect", "first confirm"]
+    assert [phase.kind for phase in outage.phases] == ["VIP moves", "reconnect", "first confirm"]
 
 
 def test_stalls_at_different_times_are_not_one_outage() -> None:
@@ -236,7 +236,7 @@ def test_of_equal_phases_the_earlier_dominates() -> None:
     )
 
     assert outage.dominating is not None
-    assert outage.dominating.label == "new leader"
+    assert outage.dominating.kind == "new leader"
     assert describe_longest_phase([outage]) == "longest phase: new leader 1.00 s of 2.00 s (50%)"
 
 

@@ -1,1 +1,1 @@
-"""Specifies, pulls and builds the container images of each release series."""
+"""Pulls and builds the container images of each release series."""

@@ -20,8 +20,8 @@ import docker
 import docker.errors
 import requests
 
+from pytest_rmqha.backends.common.image_spec import TOXIPROXY, TOXIPROXY_IMAGE, TOXIPROXY_MODULE, ImageSpec
 from pytest_rmqha.backends.containers.images.pulling import PROGRESS_INTERVAL, Log
-from pytest_rmqha.backends.containers.images.spec import TOXIPROXY, TOXIPROXY_IMAGE, TOXIPROXY_MODULE, ImageSpec
 from pytest_rmqha.errors import ToolFailed, UserInputError
 
 TOOL_LIMIT = 600.0

@@ -15,6 +15,7 @@ from pytest_rmqha.faults import vip as vip_faults
 from pytest_rmqha.faults.chaos import Chaos
 from pytest_rmqha.faults.combine import together
 from pytest_rmqha.faults.fault import Fault, FaultKind
+from pytest_rmqha.outside import UnitDescription
 from pytest_rmqha.timeline import Timeline
 from pytest_rmqha.vip import Vip
 from tests.support.fake_servers import BROKERS, NODES
@@ -249,7 +250,7 @@ def test_traffic_after_a_restart_has_reset_the_counter_is_noticed(site):
 def test_shipped_faults_declare_what_they_strike():
     cluster, member, links, vip = (MagicMock() for _ in range(4))
     cluster.nodes = (member,)
-    manager = Mock(describe_unit=lambda *_: ("unit", "running", 7), read_boot=lambda _: ("boot", True))
+    manager = Mock(describe_unit=lambda *_: UnitDescription("unit", "running", 7), read_boot=lambda _: ("boot", True))
     faults = {
         "broker": [
             *(make(cluster, member) for make in (node.killed, node.stopped, node.frozen)),

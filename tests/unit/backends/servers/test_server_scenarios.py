@@ -14,6 +14,7 @@ from pytest_rmqha.backends.servers.ssh import Unreachable
 from pytest_rmqha.checkers.verdict import Outcome
 from pytest_rmqha.errors import FaultWithheld, InvariantNotUpheld, ToolFailed
 from pytest_rmqha.faults.service import crashed, rebooted
+from pytest_rmqha.outside import UnitDescription
 from pytest_rmqha.queues.plan import Inventory
 from pytest_rmqha.queues.queue import Queue
 from pytest_rmqha.timeline import Timeline
@@ -107,7 +108,9 @@ def test_unserved_clients_fail_and_stop_further_faults(suite, stage):
 
 
 def test_crash_is_confirmed_only_by_another_process():
-    manager = Mock(describe_unit=Mock(side_effect=[("unit", "running", process) for process in (7, 7, 8)]))
+    manager = Mock(
+        describe_unit=Mock(side_effect=[UnitDescription("unit", "running", process) for process in (7, 7, 8)])
+    )
     fault = crashed(manager, "mq1", "rabbitmq", SOON)
     assert [fault.in_effect(), fault.in_effect()] == [False, True]
 

@@ -15,7 +15,9 @@ import docker
 import pytest
 
 from pytest_rmqha import cli
-from pytest_rmqha.backends.containers.images import building, spec
+from pytest_rmqha.backends.common import image_spec as spec
+from pytest_rmqha.backends.common.image_spec import PACKAGED, ROLES, image_specs
+from pytest_rmqha.backends.containers.images import building
 from pytest_rmqha.backends.containers.images import store as image_store
 from pytest_rmqha.backends.containers.images.pulling import (
     Puller,
@@ -24,7 +26,6 @@ from pytest_rmqha.backends.containers.images.pulling import (
     is_image_error,
     parse_registry,
 )
-from pytest_rmqha.backends.containers.images.spec import PACKAGED, ROLES, image_specs
 from pytest_rmqha.commands import images
 from pytest_rmqha.errors import ToolFailed, UserInputError
 

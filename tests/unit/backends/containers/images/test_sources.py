@@ -6,8 +6,8 @@ from unittest.mock import Mock
 
 import pytest
 
+from pytest_rmqha.backends.common.image_spec import image_specs
 from pytest_rmqha.backends.containers.images import building, pulling, store
-from pytest_rmqha.backends.containers.images.spec import image_specs
 from pytest_rmqha.errors import ToolFailed, UserInputError
 from tests.support.scripted_engine import run_engine
 

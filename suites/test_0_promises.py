@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import math
 from collections import defaultdict
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Collection, Iterator, Sequence
 from contextlib import suppress
 from dataclasses import replace
 from datetime import UTC, datetime
@@ -33,6 +33,7 @@ from queue_checks import QueueChecks, list_overflow_risks
 from pytest_rmqha import dialling
 from pytest_rmqha.queues.overflow import LENGTH_LIMITS, Fill, drops_by_definition, list_bounded, plan_fills
 from pytest_rmqha.queues.plan import Target, limits_in_reach
+from pytest_rmqha.queues.queue import Queue
 from pytest_rmqha.session.agreement import get_objectives
 from pytest_rmqha.session.inapplicable import deselect
 from pytest_rmqha.session.stash import AGREEMENT
@@ -247,7 +248,8 @@ def test_full_queue_behaves_as_defined(request, rmq_stage, rmq_budget, queues, r
         deselect(request.node, "requires a queue that has a length limit and can be loaded")
     log = read_warnings(rmq_stage.cluster.nodes, declared.queues)
 
-    rmq_note(*list_fill_coverage(bounded, filled), *log.list_notes(), *list_overflow_risks(bounded, load or Load()))
+    rmq_note(*list_fill_coverage(bounded, filled, plan.inventory.consumed))
+    rmq_note(*log.list_notes(), *list_overflow_risks(bounded, load or Load()))
     judge(
         queues.check_full_queues([(fill.target, stream) for fill, stream in filled]),
         queues.check_overflow_settings(bounded, log.warnings),
@@ -280,7 +282,9 @@ def overfill(stage: Stage, fill: Fill) -> Stream:
     return stream
 
 
-def list_fill_coverage(bounded: Sequence[Target], filled: Sequence[tuple[Fill, Stream]]) -> Iterator[Note]:
+def list_fill_coverage(
+    bounded: Sequence[Target], filled: Sequence[tuple[Fill, Stream]], consumed: Collection[Queue]
+) -> Iterator[Note]:
     """Yield notes on which queues were filled to their length limit, and on those whose limit no scenario reaches."""
     covered_queues = set()
     for fill, stream in filled:
@@ -291,7 +295,9 @@ def list_fill_coverage(bounded: Sequence[Target], filled: Sequence[tuple[Fill, S
 
     for target in bounded:
         queue = target.queue
-        if queue not in covered_queues and set(LENGTH_LIMITS).isdisjoint(limits_in_reach(queue)):
+        has_low_limit = not set(LENGTH_LIMITS).isdisjoint(limits_in_reach(queue))
+        is_filled_by_failover = has_low_limit and queue not in consumed
+        if queue not in covered_queues and not is_filled_by_failover:
             yield Note(NOT_TESTED, "what happens at its length limit, which the workload does not reach", (str(queue),))
 
 

@@ -216,3 +216,11 @@ def test_overflow_setting_of_a_shovel_source_is_checked():
 
     assert plan_fills(plan) == []
     assert verdict.outcome is Outcome.BROKEN
+
+
+def test_low_limit_of_a_shovel_source_is_listed_as_not_tested():
+    _, target = prepare(queue("q", max_length=50))
+    list_coverage = importlib.import_module("test_0_promises").list_fill_coverage
+
+    assert list(list_coverage([target], [], consumed=())) == []
+    assert [note.kind for note in list_coverage([target], [], consumed={target.queue})] == ["not_tested"]

@@ -20,6 +20,7 @@ BATCH_SIZES = {"queues": 50, "exchanges": 500, "bindings": 500, "parameters": 50
 """The sections are imported in this order. Parameters are last because a shovel declares missing queues."""
 BATCH_WITHIN = seconds(120)
 NEEDED_BY_QUEUES = ("operator_policy", "vhost-limits")  # the parameters that must exist before any queue
+QUOTED_NAME = re.compile(r"'[^']*'")  # 'orders.timeout'
 BROKER_UNAVAILABLE = re.compile(r"(?<![\w-])(timeout|timed out|noproc|nodedown|noconnection|cluster_not_formed)\b")
 """The API answers 400 to its own failures too, as in ``{timeout,{gen_server,call,...}}``."""
 
@@ -51,7 +52,7 @@ def _explain_failed_import(error: ToolFailed, file: ConfigFile, progress: str) -
         return ToolFailed(f"the import of {progress} of {file.origin} failed: {error}")
 
     rejection = explain_rejection([file], error.answer)
-    if not rejection.is_recognised and BROKER_UNAVAILABLE.search(error.answer):
+    if not rejection.is_recognised and BROKER_UNAVAILABLE.search(QUOTED_NAME.sub("", error.answer)):
         return NoVerdict(
             f"the broker was not ready to import {progress} of {file.name} ({error.reason}). "
             "Repeat the run on a less busy machine"

@@ -12,7 +12,7 @@ from pytest_rmqha.backends.containers.backend import validate_files
 from pytest_rmqha.backends.containers.definitions import import_file, split_into_batches
 from pytest_rmqha.config.diagnosis.queue_settings import locate_settings
 from pytest_rmqha.config.loading.origin import find_boot_definitions
-from pytest_rmqha.errors import NoVerdict, ToolFailed, UserInputError
+from pytest_rmqha.errors import DefinitionsRejected, NoVerdict, ToolFailed, UserInputError
 from pytest_rmqha.queues.limit import MAX_QUEUES
 from pytest_rmqha.timeline import Timeline
 from tests.support.definitions import bind, export, inventory, policy, queue
@@ -92,4 +92,14 @@ def test_failure_of_the_broker_with_status_400_is_undecided(tmp_path, answer):
         raise rejected
 
     with pytest.raises(NoVerdict, match="not ready to import"):
+        import_file(SimpleNamespace(ask=ask), configured(tmp_path).export, Timeline())
+
+
+def test_queue_named_timeout_is_no_failure_of_the_broker(tmp_path):
+    def ask(*_, **__):
+        rejected = Rejected("400")
+        rejected.answer = "cannot declare queue 'orders.timeout': queue limit in vhost '/' (1) is reached"
+        raise rejected
+
+    with pytest.raises(DefinitionsRejected):
         import_file(SimpleNamespace(ask=ask), configured(tmp_path).export, Timeline())

@@ -13,20 +13,30 @@ from pytest_rmqha.checkers.availability import (
     quiet_clients_are_served_within,
 )
 from pytest_rmqha.checkers.delivery import nothing_comes_from_nowhere, nothing_confirmed_is_lost, repeats_say_so
+from pytest_rmqha.checkers.logs import AllowedLog
 from pytest_rmqha.checkers.notes import ASSUMPTION, KNOWN_RISK, NOT_TESTED, TESTED, Note, format_count, format_list
 from pytest_rmqha.checkers.observed import format_groups, format_names, format_remaining, format_seconds, loss_is_seen
 from pytest_rmqha.checkers.ordering import order_is_kept
 from pytest_rmqha.checkers.verdict import Checker, Outcome, Verdict, judge, verify
 from pytest_rmqha.checkers.vip import one_holder_outside_transitions
 from pytest_rmqha.cluster import Cluster, Node
-from pytest_rmqha.errors import BudgetSpent, HarnessError, InvariantNotUpheld, NoVerdict, ToolFailed, UnsupportedSetting
+from pytest_rmqha.dialling import PortState
+from pytest_rmqha.errors import (
+    BudgetSpent,
+    FaultWithheld,
+    HarnessError,
+    InvariantNotUpheld,
+    NoVerdict,
+    ToolFailed,
+    UnsupportedSetting,
+)
 from pytest_rmqha.expectations.line import Line
 from pytest_rmqha.expectations.problems import Symptom
 from pytest_rmqha.experiment import experiment
 from pytest_rmqha.faults.cluster import killed_at_once, killed_whole, start_in_order, stopped_at_once, stopped_whole
-from pytest_rmqha.faults.combine import together
+from pytest_rmqha.faults.combine import in_turn, together
 from pytest_rmqha.faults.disk import disk_filled, disk_stalled, power_cut, power_cut_everywhere
-from pytest_rmqha.faults.fault import Fault
+from pytest_rmqha.faults.fault import Fault, FaultKind
 from pytest_rmqha.faults.listeners import ports_closed
 from pytest_rmqha.faults.maintenance import drained, drained_and_stopped, proxy_stopped, rebalanced
 from pytest_rmqha.faults.membership import another_cookie, grow_replicas, join_by_hand, left_by_reset
@@ -96,7 +106,7 @@ from pytest_rmqha.testing.oracle import (
     require_confirmed,
     require_testable,
 )
-from pytest_rmqha.timeline import Event
+from pytest_rmqha.timeline import Event, EventKind
 from pytest_rmqha.vip import Vip
 from pytest_rmqha.waiting import Budget, await_match, matches_in_time, poll_until, seconds, watch_for, with_grace
 from pytest_rmqha.workload.history import History, Stream
@@ -123,6 +133,7 @@ __all__ = [
     "SILENT_CLIENT",
     "SILENT_PARTITION",
     "TESTED",
+    "AllowedLog",
     "Application",
     "Balancer",
     "Budget",
@@ -134,7 +145,10 @@ __all__ = [
     "Diagnoser",
     "Diagnosis",
     "Event",
+    "EventKind",
     "Fault",
+    "FaultKind",
+    "FaultWithheld",
     "HarnessError",
     "History",
     "InvariantNotUpheld",
@@ -145,6 +159,7 @@ __all__ = [
     "Node",
     "Note",
     "Outcome",
+    "PortState",
     "Replicas",
     "Scenario",
     "ServiceState",
@@ -193,6 +208,7 @@ __all__ = [
     "haproxy_killed",
     "haproxy_reloaded",
     "host_killed",
+    "in_turn",
     "isolated",
     "join_by_hand",
     "judge",

@@ -127,7 +127,7 @@ def new_connections_are_served_within(budget: Budget) -> Checker:
         outages = _find_connection_outages(history)
         verdict = _check_outages(history, outages, budget, name=name, template=template, measure="connecting")
         verdict = excuse_timers(verdict, _measure_without_timers(history, outages, budget, "connecting"))
-        active_times = [(connect.at - PROBE_INTERVAL, _end(connect)) for connect in history.connects]
+        active_times = [(connect.at - PROBE_INTERVAL, _get_end_time(connect)) for connect in history.connects]
         return _require_activity(verdict, history, active_times, "no client tried to connect")
 
     return _with_name(check, name)
@@ -161,8 +161,8 @@ def quiet_clients_are_served_within(budget: Budget) -> Checker:
 def _measure_longest_pause(probes: Sequence[Connect], window_end: float) -> float:
     """Return the longest time between two probes, or between the last one and the end of the workload."""
     probes = sorted(probes, key=lambda probe: probe.at)
-    pauses = [later.at - _end(earlier) for earlier, later in pairwise(probes)]
-    pauses.append(window_end - _end(probes[-1]))
+    pauses = [later.at - _get_end_time(earlier) for earlier, later in pairwise(probes)]
+    pauses.append(window_end - _get_end_time(probes[-1]))
     return max(pauses)
 
 
@@ -205,13 +205,17 @@ def _find_last_confirm(history: History) -> float:
     return max((at for at, _ in history.rates.get(TrafficKind.PUBLISH, ())), default=math.inf)
 
 
-def _require_activity(verdict: Verdict, history: History, active: Sequence[tuple[float, float]], lack: str) -> Verdict:
+def _require_activity(
+    verdict: Verdict, history: History, active: Sequence[tuple[float, float]], what_was_missing: str
+) -> Verdict:
     """Turn a pass into undecided if a fault overlaps none of the ``active`` intervals. A measured failure stands."""
     if verdict.outcome is not Outcome.HELD:
         return verdict
     for fault in history.faults:
         if not any(start < fault.end and end > fault.start for start, end in active):
-            return Verdict(Outcome.UNDECIDED, verdict.checker, f'not measured: {lack} during the fault "{fault.name}"')
+            return Verdict(
+                Outcome.UNDECIDED, verdict.checker, f'not measured: {what_was_missing} during the fault "{fault.name}"'
+            )
     return verdict
 
 
@@ -260,7 +264,7 @@ class _FailedAttempts:
         self.successes_since = []
 
     def is_over(self, at: float) -> bool:
-        return bool(self.successes_since) and at - _end(self.failures[-1]) >= STEADY
+        return bool(self.successes_since) and at - _get_end_time(self.failures[-1]) >= STEADY
 
     def to_outage(self, window_end: float) -> Outage:
         why = format_count(len(self.failures), "failed attempt")
@@ -271,11 +275,11 @@ class _FailedAttempts:
 
         if self.successes_since:
             recovery = self.successes_since[0]
-            end = _end(recovery)
+            end = _get_end_time(recovery)
             if recovery.peer:
                 why += f"; then served by {recovery.peer}"
         else:
-            end = max(window_end, _end(self.failures[-1]))
+            end = max(window_end, _get_end_time(self.failures[-1]))
 
         first = self.failures[0]
         return Outage(role=first.role, start=first.at, end=end, is_open=not self.successes_since, why=why)
@@ -286,9 +290,10 @@ def _find_outages_of_client(attempts: Sequence[Connect], window_end: float) -> I
     run: _FailedAttempts | None = None
     for attempt in attempts:
         if attempt.ok:
-            if run is None or run.successes_since:
+            ends_run = run is not None and not run.successes_since
+            if not ends_run:
                 why = f"then served by {attempt.peer}" if attempt.peer else ""
-                yield Outage(role=attempt.role, start=attempt.at, end=_end(attempt), is_open=False, why=why)
+                yield Outage(role=attempt.role, start=attempt.at, end=_get_end_time(attempt), is_open=False, why=why)
             if run is not None:
                 run.successes_since.append(attempt)
         elif run is None:
@@ -303,7 +308,7 @@ def _find_outages_of_client(attempts: Sequence[Connect], window_end: float) -> I
         yield run.to_outage(window_end)
 
 
-def _end(connect: Connect) -> float:
+def _get_end_time(connect: Connect) -> float:
     return connect.at + connect.seconds
 
 

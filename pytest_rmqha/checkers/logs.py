@@ -11,7 +11,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterable, Iterator, Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 from pytest_rmqha.checkers.notes import format_list
 
@@ -24,7 +24,7 @@ ENDED = re.compile(r"(?:start-broker|systemd): the broker ended with \d+ by itse
 DUMPED = re.compile(r"[Cc]rash dump is being written")
 # Error during startup: {error,no_epmd_port}
 _BOOT_ERROR = re.compile(r"(?:Error during startup: |\s(?:exit|error|throw):)([{a-z].*)")
-JUST_AFTER = 5
+MAX_LINES_TO_DUMP = 5
 """Lines after an exit within which a crash dump still belongs to it."""
 _MNESIA_CHECK = "rabbit_mnesia:with_running_or_clean_mnesia/1"
 CAUSES: Mapping[str, str] = {"incompatible_feature_flags": "{incompatible_feature_flags", "mnesia_check": _MNESIA_CHECK}
@@ -125,14 +125,41 @@ class AllowedLog:
     reason: str
 
 
+@dataclass(frozen=True)
+class _KnownExit:
+    """An unrequested exit of the broker for one of ``CAUSES``."""
+
+    cause: str
+    number: int
+    """Its position among the log's exits with a known cause, starting at 1."""
+
+
+@dataclass(frozen=True)
+class _AnnotatedLine:
+    """A log line and, if it reports a known exit or its crash dump, that exit."""
+
+    original: str
+    known_exit: _KnownExit | None = None
+
+    @property
+    def text(self) -> str:
+        if self.known_exit is None:
+            return self.original
+        return f"{self.original} (boot failed: {self.known_exit.cause}, time {self.known_exit.number})"
+
+    @property
+    def is_first_known_exit(self) -> bool:
+        return self.known_exit is not None and self.known_exit.number == 1
+
+
 def find_unexpected_lines(role: str, text: str, allowed: Iterable[AllowedLog] = ()) -> tuple[str, ...]:
     """Return the log lines that indicate a crash and are not allowed. ``role`` is "broker" or "balancer"."""
     allowed_patterns = [allowance.pattern for allowance in allowed]
     unexpected = []
     for line in _annotate_exits(text.splitlines()):
-        is_crash = any(pattern.search(line) for pattern in UNEXPECTED.get(role, ()))
-        if is_crash and not any(pattern.search(line) for pattern in allowed_patterns):
-            unexpected.append(line.strip()[:MAX_LINE_LENGTH])
+        is_crash = any(pattern.search(line.text) for pattern in UNEXPECTED.get(role, ()))
+        if is_crash and not any(pattern.search(line.text) for pattern in allowed_patterns):
+            unexpected.append(line.text.strip()[:MAX_LINE_LENGTH])
     return tuple(unexpected)
 
 
@@ -141,11 +168,11 @@ def find_failed_boots(text: str) -> tuple[str, ...]:
     errors = []
     first_error = ""  # of the current boot
     for line in _annotate_exits(text.splitlines()):
-        if logged := _BOOT_ERROR.search(line):
+        if logged := _BOOT_ERROR.search(line.text):
             if not first_error:
                 first_error = logged[1].strip()
-        elif ended := ENDED.search(line):
-            if not line.endswith(", time 1)"):
+        elif ended := ENDED.search(line.text):
+            if not line.is_first_known_exit:
                 error = first_error or ended[0]
                 errors.append(error[:MAX_LINE_LENGTH])
             first_error = ""
@@ -154,8 +181,8 @@ def find_failed_boots(text: str) -> tuple[str, ...]:
 
 def find_known_bugs(text: str) -> tuple[str, ...]:
     """Return the known RabbitMQ bugs that a broker's log proves, ignoring lines logged during an orderly shutdown."""
-    alive = STOPPED.sub("(stopped on purpose)\n", text)
-    return tuple(meaning for pattern, meaning in DEFECTS.items() if pattern.search(alive))
+    without_shutdowns = STOPPED.sub("(stopped on purpose)\n", text)
+    return tuple(meaning for pattern, meaning in DEFECTS.items() if pattern.search(without_shutdowns))
 
 
 def blamed_on_the_version(known: Iterable[str], error: object) -> str:
@@ -163,48 +190,50 @@ def blamed_on_the_version(known: Iterable[str], error: object) -> str:
     return f"{KNOWN}: {'; '.join(known)}. Seen: {error}"
 
 
-def _annotate_exits(lines: Iterable[str]) -> Iterator[str]:
+def _annotate_exits(lines: Iterable[str]) -> Iterator[_AnnotatedLine]:
     """Yield the lines, annotating each unrequested exit and its crash dump with the cause logged during that boot.
 
     The dump is reported on a different stream, so it can come before the exit line or just after it.
     """
-    known_exits = 0
-    boot: list[str] = []  # the lines since the previous exit
-    note_for_late_dump = ""
+    known_exit_count = 0
+    boot: list[_AnnotatedLine] = []  # the lines since the previous exit
+    exit_without_dump: _KnownExit | None = None  # the previous exit, if its dump may still follow
     for line in lines:
-        if note_for_late_dump and len(boot) < JUST_AFTER and DUMPED.search(line):
+        expects_dump = exit_without_dump is not None and len(boot) < MAX_LINES_TO_DUMP
+        if expects_dump and DUMPED.search(line):
             yield from boot
-            yield line + note_for_late_dump
+            yield _AnnotatedLine(line, exit_without_dump)
             boot = []
-            note_for_late_dump = ""
+            exit_without_dump = None
             continue
 
-        boot.append(line)
+        boot.append(_AnnotatedLine(line))
         if not ENDED.search(line):
             continue
 
-        note_for_late_dump = ""
+        exit_without_dump = None
         if cause := _find_cause(boot):
-            known_exits += 1
-            note = f" (boot failed: {cause}, time {known_exits})"
-            if not any(DUMPED.search(logged) for logged in boot):
-                note_for_late_dump = note
-            boot = [_annotate_if_exit(logged, note) for logged in boot]
+            known_exit_count += 1
+            known_exit = _KnownExit(cause, known_exit_count)
+            if not any(DUMPED.search(logged.original) for logged in boot):
+                exit_without_dump = known_exit
+            boot = [_annotate_if_exit(logged, known_exit) for logged in boot]
         yield from boot
         boot = []
     yield from boot
 
 
-def _find_cause(boot: Sequence[str]) -> str | None:
+def _find_cause(boot: Sequence[_AnnotatedLine]) -> str | None:
+    """Return the first of ``CAUSES`` that was logged during this boot, if any."""
     for cause, text in CAUSES.items():
-        if any(text in line for line in boot):
+        if any(text in line.original for line in boot):
             return cause
     return None
 
 
-def _annotate_if_exit(line: str, note: str) -> str:
-    if ENDED.search(line) or DUMPED.search(line):
-        return line + note
+def _annotate_if_exit(line: _AnnotatedLine, known_exit: _KnownExit) -> _AnnotatedLine:
+    if ENDED.search(line.original) or DUMPED.search(line.original):
+        return replace(line, known_exit=known_exit)
     return line
 
 

@@ -19,8 +19,8 @@ MISSED_HEARTBEATS = 3
 """A broker closes a silent connection after at most this many heartbeat timeouts (rabbit_heartbeat.erl)."""
 HEARTBEAT_MARGIN = 5.0
 """Seconds by which a reaction to a heartbeat may be late."""
-BEFORE = 1.0
-AFTER = 15.0
+MARGIN_BEFORE_FAULT = 1.0
+MARGIN_AFTER_FAULT = 15.0
 """Seconds before and after a fault in which a disconnection is attributed to it. Clients also move after the heal."""
 GAVE_UP = "given up by the client itself"
 """The value of ``why`` that ``client.patience`` writes when the client closes the connection itself."""
@@ -29,19 +29,20 @@ FaultInterval = tuple[float, float]
 
 @dataclass(frozen=True)
 class Wait:
-    """One connection without traffic, from the time it was ``opened`` until it was ``cut`` (None while it is open).
-
-    ``kind`` is "idle" for a client that sends heartbeats, and "silent" for one that sends nothing. ``heartbeat`` is the
-    timeout in force, and ``proposed`` the one that the broker offered. ``why`` says how the connection ended.
-    """
+    """One connection without traffic. Times are seconds on the run's clock."""
 
     kind: str
+    """Either "idle", for a client that sends heartbeats, or "silent", for one that sends nothing."""
     name: str
     opened: float
     cut: float | None
+    """When the connection ended, or None while it is open."""
     heartbeat: int
+    """The heartbeat timeout in force, in seconds."""
     why: str = ""
+    """How the connection ended."""
     proposed: int = 0
+    """The heartbeat timeout that the broker offered, in seconds."""
 
     def lasted(self, now: float) -> float:
         end = now if self.cut is None else self.cut
@@ -200,7 +201,10 @@ def _closed_by_stack(wait: Wait) -> bool:
 
 
 def _closed_in_time(wait: Wait, budget: Budget, faults: Sequence[FaultInterval]) -> bool:
-    """Return whether it was closed within the budget, outside any fault or by a timeout that cannot be late."""
+    """Return whether the connection was closed within the budget.
+
+    During a fault, that counts only if the cause was a heartbeat timeout that always ends within the budget.
+    """
     assert wait.cut is not None
     if _measure_lifetime(wait) > budget.seconds:
         return False
@@ -227,8 +231,8 @@ def _closed_by_heartbeat(wait: Wait) -> bool:
     return earliest <= _measure_lifetime(wait) <= _heartbeat_deadline(wait)
 
 
-def _during_fault(at: float, faults: Sequence[FaultInterval], after: float = AFTER) -> bool:
-    return any(begin - BEFORE <= at <= end + after for begin, end in faults)
+def _during_fault(at: float, faults: Sequence[FaultInterval], after: float = MARGIN_AFTER_FAULT) -> bool:
+    return any(begin - MARGIN_BEFORE_FAULT <= at <= end + after for begin, end in faults)
 
 
 def _closed_by_fault(wait: Wait, faults: Sequence[FaultInterval]) -> bool:
@@ -236,9 +240,12 @@ def _closed_by_fault(wait: Wait, faults: Sequence[FaultInterval]) -> bool:
     assert wait.cut is not None
     # A client notices a VIP failover at its next heartbeat, which it sends every half timeout.
     noticed_within = wait.heartbeat / 2 + HEARTBEAT_MARGIN
-    return _during_fault(wait.cut, faults, after=max(AFTER, noticed_within))
+    return _during_fault(wait.cut, faults, after=max(MARGIN_AFTER_FAULT, noticed_within))
 
 
 def _overlaps_fault(wait: Wait, budget: Budget, faults: Sequence[FaultInterval]) -> bool:
     """Return whether a fault overlapped the budget. It may have left the session on a balancer without the client."""
-    return any(begin - BEFORE <= wait.opened + budget.seconds and wait.opened <= end + AFTER for begin, end in faults)
+    deadline = wait.opened + budget.seconds
+    return any(
+        begin - MARGIN_BEFORE_FAULT <= deadline and wait.opened <= end + MARGIN_AFTER_FAULT for begin, end in faults
+    )

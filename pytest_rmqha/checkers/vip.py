@@ -48,6 +48,7 @@ class Stretch:
 
     @property
     def outcome(self) -> Outcome:
+        """Judge whether there was exactly one holder. Two known holders fail, whatever the other members did."""
         if self.sole:
             return Outcome.HELD
         if self.unknown and len(self.holders) < 2:
@@ -245,8 +246,8 @@ def holder_moved(
         return Verdict(Outcome.UNDECIDED, MOVED, f"the VIP {address} {first}; expected it to start on {before}")
 
     count = interruptions(intervals)
-    way = " → ".join(holder for holder, _ in groupby(sole_holders))
-    reason = f"the VIP {address} was held by {way}, with {format_count(count, 'interruption')}"
+    succession = " → ".join(holder for holder, _ in groupby(sole_holders))
+    reason = f"the VIP {address} was held by {succession}, with {format_count(count, 'interruption')}"
     evidence = tuple(stretch.describe(intervals[0].start) for stretch in intervals)
 
     last = intervals[-1]
@@ -306,6 +307,9 @@ def find_slow_balancer(events: Sequence[Event], address: str, holder: str, succe
 
     released = find_first_change(holder, "not held")
     acquired = find_first_change(successor, "held")
-    if released < math.inf and acquired - released > released - began:
-        return successor
-    return holder
+    if released == math.inf:
+        return holder
+
+    time_to_release = released - began
+    time_to_acquire = acquired - released
+    return successor if time_to_acquire > time_to_release else holder

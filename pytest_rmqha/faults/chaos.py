@@ -98,14 +98,18 @@ class Chaos:
             self._enter(fault)
             yield fault
         except BaseException as error:
-            try:
-                self.heal(fault)
-            except (NotHealed, InvariantNotUpheld) as not_healed:
-                if isinstance(not_healed, InvariantNotUpheld) and isinstance(error, HarnessError):
-                    raise not_healed from error
-                error.add_note(f"The fault was not healed either: {type(not_healed).__name__}: {not_healed}")
+            self._heal_after_error(fault, error)
             raise
         self.heal(fault)
+
+    def _heal_after_error(self, fault: Fault, error: BaseException) -> None:
+        """Heal the fault without hiding ``error``, unless that is a HarnessError and the stack does not recover."""
+        try:
+            self.heal(fault)
+        except (NotHealed, InvariantNotUpheld) as not_healed:
+            if isinstance(not_healed, InvariantNotUpheld) and isinstance(error, HarnessError):
+                raise not_healed from error
+            error.add_note(f"The fault was not healed either: {type(not_healed).__name__}: {not_healed}")
 
     def heal(self, fault: Fault) -> None:
         """Heal an active fault before the end of its block, and wait until it is gone.

@@ -55,6 +55,7 @@ from pytest_rmqha.testing import (
     LeasedStack,
     Note,
     NoVerdict,
+    PortState,
     Stage,
     Stream,
     Symptom,
@@ -483,7 +484,7 @@ def kill_proxy_and_check(stage: Stage, workload: Workload, proxy: Balancer) -> V
         return [confirms.get(stream, 0) for stream in streams]
 
     def listens() -> bool:
-        return dialling.probe(address, stage.services.front.port) == "open"
+        return dialling.probe(address, stage.services.front.port) == PortState.OPEN
 
     with stage.chaos.inject(proxy_killed(proxy, listens)):
         before = count_confirms()

@@ -10,13 +10,13 @@ from functools import partial
 import pytest
 from experiments.application import (
     check_recovery,
-    find_last,
+    find_last_time,
     finish_checks,
-    has_passed,
     hit_each,
     hold_fault,
     list_missed,
     locate_connections,
+    shows_recovery,
 )
 from experiments.partitions.isolated_backend import give_metadata_leadership
 
@@ -33,6 +33,7 @@ from pytest_rmqha.testing import (
     MEMORY_ALARM,
     SILENT_PARTITION,
     Budgets,
+    EventKind,
     Fault,
     Node,
     Replicas,
@@ -137,7 +138,7 @@ def test_application_recovers_when_the_vip_holder_is_killed(rmq_stage, rmq_note)
     with rmq_stage.chaos.inject(balancer_host_killed(holder, rmq_stage.vip)):
         when = f"after {holder} was killed"
         verdicts = check_recovery(rmq_stage, application, BALANCER_FAILOVER, when, severed=severed)
-    verdicts = finish_checks(rmq_stage, application, verdicts, again=BALANCER_FAILOVER)
+    verdicts = finish_checks(rmq_stage, application, verdicts, heal_situation=BALANCER_FAILOVER)
 
     rmq_note(*application.list_notes())
     judge(*verdicts)
@@ -185,9 +186,9 @@ def test_application_recovers_from_a_memory_alarm(request, rmq_stage, rmq_note):
         hold_fault(rmq_stage)
 
     limit = Budgets(objectives=rmq_stage.objectives).of(MEMORY_ALARM, "recovery")
-    cleared_at = find_last(rmq_stage, "fault.healed")
+    cleared_at = find_last_time(rmq_stage, EventKind.FAULT_HEALED)
     verdicts = application.check_recovery(cleared_at, limit, limit, when="after the alarm cleared")
-    has_recovered = has_passed(verdicts)
+    has_recovered = shows_recovery(verdicts)
     # This precedes the precondition, so that the lease sees a loss even if the scenario is undecided.
     verdicts = finish_checks(rmq_stage, application, verdicts)
 

@@ -16,6 +16,7 @@ from pytest_rmqha.testing import (
     Budget,
     Cluster,
     Count,
+    EventKind,
     Fault,
     HarnessError,
     Node,
@@ -132,7 +133,7 @@ def test_a_leader_frozen_beyond_the_tick_time_is_replaced_and_rejoins(rmq_stage,
         needs_restart = can_split and math.isinf(rejoined_after)
         if needs_restart:
             text = f"not rejoined {WATCH_ON_MNESIA} after the freeze; it is restarted"
-            rmq_stage.timeline.add("note", str(victim), text)
+            rmq_stage.timeline.add(EventKind.NOTE, str(victim), text)
             with rmq_stage.chaos.inject(killed(cluster, victim)):
                 restarted_at = clock.now()
             rejoined_after = _time_rejoin(rmq_stage, restarted_at, seconds(30))

@@ -6,8 +6,8 @@ from experiments.node_failure.follower_killed import MESSAGES, a_followers_node_
 from experiments.node_failure.leader_killed import PLAIN_PERSISTENT, the_leaders_node_is_killed
 from experiments.node_failure.unacknowledged_messages import (
     BATCH,
-    BATCHES,
-    ONE,
+    BATCH_QUEUES,
+    SINGLE_MESSAGE_QUEUES,
     kill_leader_with_unsettled_messages,
     the_leaders_app_is_stopped,
 )
@@ -21,6 +21,7 @@ from pytest_rmqha.testing import (
     BROKER_FREEZE,
     BROKER_KILL,
     Count,
+    EventKind,
     Line,
     Node,
     ServiceState,
@@ -209,18 +210,19 @@ def test_a_message_confirmed_just_before_the_leader_dies_is_on_the_survivors(rmq
 
     require(kill.killed_after < KILLED_WITHIN, f"the kill came too late, {kill.killed_after:.2f} s after the confirm")
 
-    reason = f"expected 1 delivery each: {format_names(kill.one_delivered)}"
-    judge(check("confirmed_message_is_delivered", kill.one_delivered == dict.fromkeys(ONE, 1), reason))
+    reason = f"expected 1 delivery each: {format_names(kill.single_deliveries)}"
+    is_delivered = kill.single_deliveries == dict.fromkeys(SINGLE_MESSAGE_QUEUES, 1)
+    judge(check("confirmed_message_is_delivered", is_delivered, reason))
 
-    unmoved = [queue for queue in ONE if kill.leaders[queue] == kill.victim]
+    unmoved = [queue for queue in SINGLE_MESSAGE_QUEUES if kill.leaders[queue] == kill.victim]
     reason = f"every queue must get a new leader; still led by the killed {kill.victim}: {format_names(unmoved)}"
     judge(check("another_leader_is_elected", not unmoved, reason, count=Count(len(unmoved), "queues")))
     verify(kill.history, *build_checkers(rmq_budget, BROKER_KILL, rmq_diagnose))
 
 
-def check_redeliveries(redelivered: int, line: Line) -> Verdict:
+def check_redeliveries(redelivered: int, series: Line) -> Verdict:
     """Check the redeliveries to a connected consumer: a promoted mirror repeats its batch, a quorum queue does not."""
-    expected = BATCH if line.has_mirrors else 0
+    expected = BATCH if series.has_mirrors else 0
     reason = f"{redelivered} of {BATCH} messages were redelivered; expected {expected}"
     return check("redeliveries_to_connected_consumer", redelivered == expected, reason)
 
@@ -233,16 +235,16 @@ def test_unacknowledged_messages_are_redelivered_after_leader_kill(rmq_observe, 
     One, on that node, reads a quorum queue. The other stays connected, and gets repeats only from a mirrored queue."""
     kill = rmq_observe(kill_leader_with_unsettled_messages)
 
-    counts = f"messages by x-delivery-count: {format_names(kill.delivery_counts)}; expected 1: {BATCH}"
+    count_reason = f"messages by x-delivery-count: {format_names(kill.delivery_counts)}; expected 1: {BATCH}"
     repeated = {queue: batch.repeated.count() for queue, batch in kill.batches.items()}
-    repeats = f"redelivered: {format_names(repeated)}; expected {BATCH} each in {format_names(BATCHES)}"
+    repeat_reason = f"redelivered: {format_names(repeated)}; expected {BATCH} each in {format_names(BATCH_QUEUES)}"
     unflagged = {queue: batch.unflagged.count for queue, batch in kill.batches.items()}
-    flags = f"redeliveries without the redelivered flag: {format_names(unflagged)} (limit 0)"
+    flag_reason = f"redeliveries without the redelivered flag: {format_names(unflagged)} (limit 0)"
     judge(
         check_redeliveries(kill.redelivered, rmq_series),
-        check("delivery_count_is_incremented", kill.delivery_counts == {1: BATCH}, counts),
-        check("batch_is_redelivered", repeated == dict.fromkeys(BATCHES, BATCH), repeats),
-        check("batch_is_flagged_as_redelivered", not any(unflagged.values()), flags),
+        check("delivery_count_is_incremented", kill.delivery_counts == {1: BATCH}, count_reason),
+        check("batch_is_redelivered", repeated == dict.fromkeys(BATCH_QUEUES, BATCH), repeat_reason),
+        check("batch_is_flagged_as_redelivered", not any(unflagged.values()), flag_reason),
     )
     verify(kill.history, *build_checkers(rmq_budget, BROKER_KILL, rmq_diagnose))
 
@@ -273,7 +275,7 @@ def test_a_freeze_of_half_the_tick_time_stalls_publishers_and_is_no_partition(rm
     cluster = rmq_stage.cluster
     victim = cluster.nodes[1]
     workload = rmq_stage.workload_led_by(victim)
-    before = cluster.replicas("ha.load").leader
+    leader_before = cluster.replicas("ha.load").leader
     tick_time = victim.tick_time()
     half_tick = tick_time / 2
     noticed_after = tick_time * EARLIEST_DETECTION
@@ -285,25 +287,28 @@ def test_a_freeze_of_half_the_tick_time_stalls_publishers_and_is_no_partition(rm
             until = frozen_at + half_tick
             await_match(clock.now, lambda now: now >= until, what=what, within=seconds(half_tick + 30), every=0.05)
         workload.await_progress(within=seconds(15))
-        after = cluster.replicas("ha.load").leader
+        leader_after = cluster.replicas("ha.load").leader
         partitions = {str(node): list_partitions(node) for node in cluster.nodes}
 
-    resumed_at = read_end_time(find_event(rmq_stage.events, "fault.healed"))
+    resumed_at = read_end_time(find_event(rmq_stage.events, EventKind.FAULT_HEALED))
     frozen_for = resumed_at - frozen_at
     require(
         half_tick <= frozen_for < noticed_after,
         f"frozen for {frozen_for:.1f} s, not {half_tick:g} to {noticed_after:g} s",
     )
-    require(before == victim.name, f"ha.load was led by {before or 'no node'}, not by the frozen {victim.name}")
+    require(
+        leader_before == victim.name,
+        f"ha.load was led by {leader_before or 'no node'}, not by the frozen {victim.name}",
+    )
 
     stalled = measure_longest_stall(workload, "ha.load", frozen_at, resumed_at)
     # A quorum queue's members may elect another leader within a second or two, which ends the stall.
-    was_replaced = after != victim.name and not rmq_stage.line.has_mirrors
+    was_replaced = leader_after != victim.name and not rmq_stage.line.has_mirrors
     require(stalled > half_tick / 2 or was_replaced, f"the frozen leader's publisher stalled for only {stalled:.1f} s")
 
     if rmq_stage.line.has_mirrors:
-        reason = f"the frozen {before} must still lead ha.load; {after or 'no node'} does"
-        judge(check("the_leader_stays", after == victim.name, reason, timed=True))
+        reason = f"the frozen {leader_before} must still lead ha.load; {leader_after or 'no node'} does"
+        judge(check("the_leader_stays", leader_after == victim.name, reason, timed=True))
     reason = f"the freeze must not cause a partition; partitions by node: {format_groups(partitions)}"
     judge(check("a_short_freeze_is_no_partition", not any(partitions.values()), reason, timed=True))
     verify(workload.history, *build_checkers(rmq_budget, BROKER_FREEZE, rmq_diagnose))
@@ -342,20 +347,20 @@ def test_stopping_the_app_hands_the_queues_over_while_the_node_stays_reachable(
     verify(stop.history, *build_checkers(rmq_budget, BROKER_KILL, rmq_diagnose))
 
 
-def check_unavailable(response: str, line: Line) -> Verdict:
-    is_unavailable = is_out_of_reach(response, may_be_silent=not line.answers_for_dead_homes)
+def check_unavailable(response: str, series: Line) -> Verdict:
+    is_unavailable = is_out_of_reach(response, may_be_silent=not series.answers_for_dead_homes)
     reason = f"a queue must be unavailable while its node is down; the response was: {response}"
     return check("queue_is_unavailable", is_unavailable, reason)
 
 
-def check_only_persistent_messages_survive(unreplicated: UnreplicatedQueues, line: Line) -> list[Verdict]:
+def check_only_persistent_messages_survive(unreplicated: UnreplicatedQueues, series: Line) -> list[Verdict]:
     """Check that the durable queue waits for its node and keeps its persistent messages, and that the rest is gone."""
     home = unreplicated.home.name
     before = unreplicated.nodes_before
     is_only_at_home = before == {queue: {home} for queue in unreplicated.queues}
     require(is_only_at_home, f"the queues must be on {home} only: {format_groups(before)}")
 
-    verdicts = [check_unavailable(response, line) for response in unreplicated.durable_responses]
+    verdicts = [check_unavailable(response, series) for response in unreplicated.durable_responses]
     expected = {"durable.persistent": plain.PERSISTENT, "durable.transient": 0}
     if plain.NON_DURABLE in unreplicated.queues:
         expected |= dict.fromkeys(plain.VANISHING, 0)
@@ -366,14 +371,16 @@ def check_only_persistent_messages_survive(unreplicated: UnreplicatedQueues, lin
         has_moved = response == plain.ACCEPTED and new_home not in (None, home)
         verdicts.append(check("non_durable_queue_moves", has_moved, reason))
 
-    counts = f"expected {plain.PERSISTENT} messages: {format_remaining(unreplicated.counts_after)}"
-    nodes = f"the queue is on {format_names(unreplicated.nodes_after)}; expected only {home}"
-    delivered = f"delivered: {format_names(unreplicated.delivered)}; expected {format_names(expected)}"
+    count_reason = f"expected {plain.PERSISTENT} messages: {format_remaining(unreplicated.counts_after)}"
+    node_reason = f"the queue is on {format_names(unreplicated.nodes_after)}; expected only {home}"
+    delivery_reason = f"delivered: {format_names(unreplicated.delivered)}; expected {format_names(expected)}"
     return [
         *verdicts,
-        check("persistent_messages_remain", set(unreplicated.counts_after.values()) == {plain.PERSISTENT}, counts),
-        check("durable_queue_stays_on_its_node", unreplicated.nodes_after == {home}, nodes),
-        check("only_persistent_messages_survive", unreplicated.delivered == expected, delivered),
+        check(
+            "persistent_messages_remain", set(unreplicated.counts_after.values()) == {plain.PERSISTENT}, count_reason
+        ),
+        check("durable_queue_stays_on_its_node", unreplicated.nodes_after == {home}, node_reason),
+        check("only_persistent_messages_survive", unreplicated.delivered == expected, delivery_reason),
     ]
 
 
@@ -451,10 +458,10 @@ def test_cancel_on_ha_failover_notifies_consumer_which_resubscribes(rmq_stage, r
 
     is_served = opted_in in find_clients(events, "first_delivery", since=killed_at)
     outcome = "served" if is_served else "not served"
-    served = f"the consumer was {outcome} after it subscribed again"
+    served_reason = f"the consumer was {outcome} after it subscribed again"
     judge(
         check("only_opted_in_consumer_is_cancelled", cancelled[opted_in] > 0 and not cancelled[opted_out], reason),
-        check("cancelled_consumer_resubscribes", is_served, served, timed=True),
+        check("cancelled_consumer_resubscribes", is_served, served_reason, timed=True),
     )
     verify(workload.history, *build_checkers(rmq_budget, BROKER_KILL, rmq_diagnose))
 

@@ -1,6 +1,6 @@
 """Chapter 2, mirror synchronisation. Scenarios that do not depend on mirroring also cover quorum queues."""
 
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, replace
 from typing import Any
 
@@ -12,11 +12,13 @@ from experiments.probes.unreplicated_queues import MISMATCHED_POLICY, MISNAMED, 
 
 from pytest_rmqha.testing import (
     BROKER_KILL,
+    EventKind,
     History,
     Node,
     Replicas,
     Stage,
     Stream,
+    Verdict,
     Workload,
     build_checkers,
     check,
@@ -43,7 +45,7 @@ UNSAFE = {"ha_mode": "nodes", "ha_sync_mode": "manual", **ALWAYS_PROMOTE}
 POLICY = "replicas"
 OLD = "mirrored.later"  # declared before any policy
 NEW = "mirrored.from-birth"  # declared under the first policy
-BORN = "mirrored.born-under"  # the prefix of the queues that are declared after each change of the policy
+FRESH = "mirrored.born-under"  # the prefix of the queues that are declared after each change of the policy
 
 
 @dataclass(frozen=True)
@@ -51,7 +53,7 @@ class ManualSyncRestarts:
     """Message counts of the queues "synced" and "unsynced"."""
 
     confirmed: dict[str, int]
-    left: dict[str, int]
+    left: dict[str, int]  # while the second node was stopped
     unsynced: Stream | None  # None if that queue was not declared
     unsynced_replicas_before_second: int
     history_of_synced: History
@@ -149,14 +151,16 @@ def test_killed_mirror_is_replaced_under_ha_mode_exactly(rmq_observe, rmq_budget
     new = after - before
     in_sync = kill.two_replicas_during.in_sync
     is_replaced = len(before) == len(after) == 2 and victim in before - after
-    replicas = (
+    replica_reason = (
         f"replicas: {format_names(before)}, then {format_names(after)}; "
         f"expected 2, first with and then without {victim}"
     )
-    mirror = f"expected a new, unsynchronised mirror; new: {format_names(new)}; synchronised: {format_names(in_sync)}"
+    mirror_reason = (
+        f"expected a new, unsynchronised mirror; new: {format_names(new)}; synchronised: {format_names(in_sync)}"
+    )
     judge(
-        check("killed_mirror_is_replaced", is_replaced, replicas),
-        check("new_mirror_is_unsynchronised", new and new.isdisjoint(in_sync), mirror),
+        check("killed_mirror_is_replaced", is_replaced, replica_reason),
+        check("new_mirror_is_unsynchronised", new and new.isdisjoint(in_sync), mirror_reason),
     )
     verify(kill.history, *build_checkers(rmq_budget, BROKER_KILL, rmq_diagnose))
 
@@ -248,18 +252,29 @@ def test_replicas_follow_a_policy_that_is_set_changed_and_removed_under_load(rmq
     reason = f"a new queue is on {format_names(new.members)}; expected 2 nodes"
     judge(check("new_queue_follows_the_policy", len(new.members) == 2, reason))
 
-    for queue in (OLD, NEW, BORN):
-        under = {title: nodes_by_queue[queue] for title, nodes_by_queue in placements.items()}
-        follows = (
-            under["all"] == {node.name for node in cluster.nodes}
-            and len(under["exactly 2"]) == 2
-            and under["nodes with the leader"] == {home.name, third.name}
-            and under["nodes without the leader"] == {second.name, third.name}
-            and len(under["removed"]) == 1
-            and (queue == BORN or under["removed"] < {second.name, third.name})  # a removal moves no queue
-        )
-        judge(check("replicas_follow_the_policy", follows, f"replicas of {queue}, by policy: {format_groups(under)}"))
+    for queue in (OLD, NEW, FRESH):
+        nodes_by_policy = {title: nodes_by_queue[queue] for title, nodes_by_queue in placements.items()}
+        judge(check_placements(cluster.nodes, queue, nodes_by_policy))
     verify(workload.history, *build_checkers(rmq_budget, BROKER_KILL, rmq_diagnose))
+
+
+def check_placements(nodes: Sequence[Node], queue: str, nodes_by_policy: Mapping[str, frozenset[str]]) -> Verdict:
+    """Check that the queue had the replicas that each policy prescribes, and a single one without a policy."""
+    home, second, third, *_ = nodes
+    follows_policies = (
+        nodes_by_policy["all"] == {node.name for node in nodes}
+        and len(nodes_by_policy["exactly 2"]) == 2
+        and nodes_by_policy["nodes with the leader"] == {home.name, third.name}
+        and nodes_by_policy["nodes without the leader"] == {second.name, third.name}
+    )
+
+    final_nodes = nodes_by_policy["removed"]
+    # Removing the policy moves no existing queue, but one that is declared afterwards may be anywhere.
+    is_in_place = queue == FRESH or final_nodes < {second.name, third.name}
+    follows_removal = len(final_nodes) == 1 and is_in_place
+
+    reason = f"replicas of {queue}, by policy: {format_groups(nodes_by_policy)}"
+    return check("replicas_follow_the_policy", follows_policies and follows_removal, reason)
 
 
 @dataclass(frozen=True)
@@ -281,16 +296,16 @@ def place_on(title: str, *names: str) -> PolicyChange:
 
 
 def change_policy(stage: Stage, workload: Workload, change: PolicyChange, number: int) -> dict[str, frozenset[str]]:
-    """Apply the change. Return the nodes of each loaded queue, and as ``BORN`` those of a queue declared afterwards."""
+    """Apply the change. Return the nodes of each loaded queue, and as ``FRESH`` those of a new queue."""
     cluster = stage.cluster
     if change.definition is None:
         cluster.any_answering().api.ask("DELETE", f"policies/{cluster.vhost}/{POLICY}", timeout=15)
     else:
         cluster.policy(POLICY, r"^mirrored\.", ha_sync_mode="automatic", **change.definition)
-    stage.timeline.add("note", f"policy: {change.title}")
+    stage.timeline.add(EventKind.NOTE, f"policy: {change.title}")
     nodes = {queue: await_policy(stage, change.title, queue, change.wanted).members for queue in workload.queues}
-    fresh = cluster.declare(f"{BORN}-{number}")
-    nodes[BORN] = await_policy(stage, change.title, fresh, change.wanted).members
+    fresh = cluster.declare(f"{FRESH}-{number}")
+    nodes[FRESH] = await_policy(stage, change.title, fresh, change.wanted).members
     # Delete it before the next change: a policy that moves five leaders at once can stall one of the queues.
     cluster.any_answering().api.ask("DELETE", f"queues/{cluster.vhost}/{fresh}", timeout=15)
     return nodes
@@ -342,13 +357,17 @@ def test_acknowledged_and_purged_messages_stay_gone_after_failover(rmq_observe, 
     require(kill.acked == unsettled.HALF, f"{kill.acked} of {unsettled.HALF} messages were acknowledged")
 
     delivered = kill.remaining_delivered
-    expected = (unsettled.HALF, unsettled.AFTER)
-    remaining = (
+    expected = (unsettled.HALF, unsettled.SENT_AFTER_PURGE)
+    remaining_reason = (
         f"deliveries of unacknowledged messages and of those sent after the purge: {delivered}; expected {expected}"
     )
-    again = f"deliveries of acknowledged or purged messages: {format_names(kill.came_back)} (limit 0)"
+    settled_reason = f"deliveries of acknowledged or purged messages: {format_names(kill.came_back)} (limit 0)"
     judge(
-        check("remaining_messages_are_delivered", delivered == expected, remaining),
-        check("settled_messages_do_not_return", kill.came_back == dict.fromkeys(unsettled.SETTLED_STREAMS, 0), again),
+        check("remaining_messages_are_delivered", delivered == expected, remaining_reason),
+        check(
+            "settled_messages_do_not_return",
+            kill.came_back == dict.fromkeys(unsettled.SETTLED_STREAMS, 0),
+            settled_reason,
+        ),
     )
     verify(kill.history, *build_checkers(rmq_budget, BROKER_KILL, rmq_diagnose))

@@ -64,10 +64,10 @@ STOP_POLICIES: Policies = {
 }
 
 # A leader sends 4,000 batches before it waits for its mirrors. With these values that is 4 MB, which takes 40 s.
-MANY = 12_000  # messages in a queue whose synchronisation is interrupted
-BODY = 500  # bytes
-NARROWED = 100  # kB/s
-BATCH = 2  # the smallest batch size that RabbitMQ honours
+LARGE_BACKLOG = 12_000  # messages in a queue whose synchronisation is interrupted
+BODY_BYTES = 500
+LINK_BANDWIDTH = 100  # kB/s
+SYNC_BATCH_SIZE = 2  # the smallest batch size that RabbitMQ honours
 
 SYNC_IN_PROGRESS = re.compile(r"Synchronising: (mirrors \[|\d+ messages\s*$)")
 """Matches ``Synchronising: mirrors [...`` at the start, and ``Synchronising: 800 messages`` if it is slow."""
@@ -108,7 +108,10 @@ def check_promoted_with_loss(queue: Unsynced, filled: int = FILLED) -> tuple[Ver
 
 
 def check_unavailable_without_loss(queue: Unsynced, filled: int = FILLED) -> tuple[Verdict, ...]:
-    """A time-out counts as unavailable, so the broker must have responded for another queue."""
+    """Check that the queue had no leader during the outage, and kept its messages.
+
+    A time-out counts as unavailable, so the broker must have responded for another queue.
+    """
     require_unsynchronised(queue, filled)
     require(queue.control_answered, "the broker responded for no queue, not even for one with a leader")
 
@@ -176,8 +179,8 @@ def test_leader_killed_during_sync_leaves_an_empty_mirror(rmq_stage):
     queues = fail_leader(rmq_stage, KILL_POLICIES, killed, is_synchronising=True)
 
     judge(
-        *check_promoted_with_loss(queues[ALWAYS_ON_FAILURE], MANY),
-        *check_unavailable_without_loss(queues[WHEN_SYNCED], MANY),
+        *check_promoted_with_loss(queues[ALWAYS_ON_FAILURE], LARGE_BACKLOG),
+        *check_unavailable_without_loss(queues[WHEN_SYNCED], LARGE_BACKLOG),
     )
 
 
@@ -193,9 +196,11 @@ def fail_leader(
     lossy_streams = [workload.stream_of(queue) for queue in (ALWAYS_ON_FAILURE, ALWAYS_ON_SHUTDOWN)]
     stage.expect_loss(*lossy_streams, reason="an empty mirror is promoted")
     workload.prepare()
+
+    # Each queue is filled before it gets its policy, so that its mirrors start empty.
     for queue, policy in policies.items():
-        workload.publish_some(queue, MANY if is_synchronising else FILLED, body=BODY)
-        keys = {"ha_mode": "all", "ha_sync_mode": "manual", "ha_sync_batch_size": BATCH, **policy}
+        workload.publish_some(queue, LARGE_BACKLOG if is_synchronising else FILLED, body=BODY_BYTES)
+        keys = {"ha_mode": "all", "ha_sync_mode": "manual", "ha_sync_batch_size": SYNC_BATCH_SIZE, **policy}
         cluster.policy(f"for-{queue}", f"^{re.escape(queue)}$", **keys)
     for queue in policies:
         cluster.await_members(queue, *cluster.nodes)
@@ -204,7 +209,7 @@ def fail_leader(
     with contextlib.ExitStack() as faults:
         if is_synchronising:
             links = stage.links.around(victim)
-            faults.enter_context(stage.chaos.inject(narrowed(cluster, links, kilobytes_per_second=NARROWED)))
+            faults.enter_context(stage.chaos.inject(narrowed(cluster, links, kilobytes_per_second=LINK_BANDWIDTH)))
             _start_synchronisation(cluster, victim, policies)
         faults.enter_context(stage.chaos.inject(fault(cluster, victim)))
         new_leaders = {queue: _await_new_leader(cluster, queue, victim) for queue in policies}

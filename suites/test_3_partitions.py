@@ -3,7 +3,8 @@
 import dataclasses
 import math
 import re
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
+from typing import Any
 
 import pytest
 from experiments.partitions.cuts import (
@@ -39,6 +40,7 @@ from pytest_rmqha.testing import (
     Count,
     Diagnoser,
     Diagnosis,
+    EventKind,
     Fault,
     HarnessError,
     History,
@@ -79,12 +81,12 @@ pytestmark = [pytest.mark.rmq_safety_checks, pytest.mark.rmq_requires("majority"
 ENOUGH_ATTEMPTS = 200  # publishes that must reach an isolated broker for its confirms to be judged
 ENOUGH_ON_NEW_CHANNEL = 100
 ENOUGH_STATUS_ANSWERS = 6
-SLOWED = 0.35  # seconds: a confirm waits for a peer, which takes 200 ms in each direction
+MIN_SLOW_CONFIRM = 0.35  # seconds: a confirm waits for a peer, which takes 200 ms in each direction
 TICK_TIME_FACTOR = 1.5  # a silent peer is detected after 0.75 to 1.25 times the tick time
 WATCH_WITHOUT_PAUSE = seconds(8)  # a health check on the metadata store drains one of a disconnected pair after 6 s
 WATCH_AFTER_FIRST_PAUSE = seconds(6)  # the other broker of the pair follows within 5 s; a third must not
 
-TERM = (
+READ_RAFT_TERM = (
     'lists:max([T || Member <- rabbit_quorum_queue:status(<<"{vhost}">>, <<"{queue}">>), '
     '{{<<"Term">>, T}} <- Member, is_integer(T)]).'
 )
@@ -244,7 +246,7 @@ def test_new_channel_on_isolated_mirrored_leader_loses_confirmed_messages(rmq_st
 
 
 def check_recovery(stage: Stage, history: History, limit: Budget, diagnosis: Diagnosis | None) -> Verdict:
-    healed_at = max(event.at for event in stage.events if event.kind == "fault.healed")
+    healed_at = max(event.at for event in stage.events if event.kind == EventKind.FAULT_HEALED)
     stall = measure_stall_after(history, healed_at)
     action = "resume after the partition ended"
     return check_time("served_again", stall, limit, "the slowest client", action, diagnosis, history=history)
@@ -319,7 +321,7 @@ def test_200_ms_of_latency_on_every_link_is_no_partition_and_no_election_storm(r
         fast_until = clock.now()
         with rmq_stage.chaos.inject(slowed(cluster, rmq_stage.links.all, milliseconds=200)):
             slow_from = clock.now()
-            answers, missed = watch_cluster_status(rmq_stage, duration)
+            answers, problems = watch_cluster_status(rmq_stage, duration)
             workload.await_progress(within=seconds(15))
             slow_until = clock.now()
         last_leader = cluster.replicas("ha.load").leader
@@ -328,27 +330,41 @@ def test_200_ms_of_latency_on_every_link_is_no_partition_and_no_election_storm(r
     history = workload.history
     held_for = slow_until - slow_from
     diagnosis = rmq_diagnose(Symptom.PARTITION)
-    before = measure_median_confirm(history, history.window[0], fast_until)
-    during = measure_median_confirm(history, slow_from + 1, slow_until)
+    normal_latency = measure_median_confirm(history, history.window[0], fast_until)
+    slow_latency = measure_median_confirm(history, slow_from + 1, slow_until)
     require(held_for > duration, f"the latency lasted only {held_for:.1f} s")
-    require(0 < before < SLOWED, f"the median confirm took {before:.3f} s before the latency")
-    require(during > SLOWED, f"the median confirm took {during:.3f} s with the latency")
+    require(0 < normal_latency < MIN_SLOW_CONFIRM, f"the median confirm took {normal_latency:.3f} s before the latency")
+    require(slow_latency > MIN_SLOW_CONFIRM, f"the median confirm took {slow_latency:.3f} s with the latency")
 
     answered = answers.count(True)
     require(answered >= ENOUGH_STATUS_ANSWERS, f"only {answered} of {len(answers)} status queries were answered")
 
-    reports = f"{format_count(len(missed), 'report')} of a missing peer (limit 0)"
-    if missed:
-        reports += f": {format_list(missed, 5, '; ')}"
-    led = (
+    partition_reason = f"{format_count(len(problems), 'report')} of a missing peer (limit 0)"
+    if problems:
+        partition_reason += f": {format_list(problems, 5, '; ')}"
+    leader_reason = (
         f"ha.load was led by {first_leader or 'no node'}, then by {last_leader or 'no node'}; "
         "its leader must not change"
     )
-    elected = f"{format_count(elections, 'Raft election')} in {held_for:.0f} s (limit 1)"
+    election_reason = f"{format_count(elections, 'Raft election')} in {held_for:.0f} s (limit 1)"
     judge(
-        check("latency_is_no_partition", not missed, reports, diagnosis, Count(len(missed), "reports"), timed=True),
-        check("the_leader_stays", first_leader == last_leader, led, diagnosis, timed=True),
-        check("no_election_storm", elections <= 1, elected, diagnosis, Count(elections, "elections", 1), timed=True),
+        check(
+            "latency_is_no_partition",
+            not problems,
+            partition_reason,
+            diagnosis,
+            Count(len(problems), "reports"),
+            timed=True,
+        ),
+        check("the_leader_stays", first_leader == last_leader, leader_reason, diagnosis, timed=True),
+        check(
+            "no_election_storm",
+            elections <= 1,
+            election_reason,
+            diagnosis,
+            Count(elections, "elections", 1),
+            timed=True,
+        ),
     )
     verify(history, *build_checkers(rmq_budget, BROKER_KILL, rmq_diagnose))
 
@@ -551,13 +567,7 @@ def watch_cluster_status(stage: Stage, duration: float) -> tuple[list[bool], lis
                 answers.append(False)
                 continue
             answers.append(True)
-            for member in view:
-                if not member.get("running"):
-                    problems.append(f"{node}: {member['name']} not running")
-            for member in view:
-                if member.get("partitions"):
-                    peers = ", ".join(member["partitions"])
-                    problems.append(f"{node}: {member['name']} partitioned from {peers}")
+            problems.extend(describe_missing_peers(node, view))
         return clock.now()
 
     with stage.timeline.waiting(what):
@@ -565,9 +575,22 @@ def watch_cluster_status(stage: Stage, duration: float) -> tuple[list[bool], lis
     return answers, problems
 
 
+def describe_missing_peers(node: Node, view: Sequence[Mapping[str, Any]]) -> list[str]:
+    """Describe the members that are down or partitioned, according to the node's ``/api/nodes``."""
+    problems = []
+    for member in view:
+        if not member.get("running"):
+            problems.append(f"{node}: {member['name']} not running")
+    for member in view:
+        if member.get("partitions"):
+            peers = ", ".join(member["partitions"])
+            problems.append(f"{node}: {member['name']} partitioned from {peers}")
+    return problems
+
+
 def read_raft_term(cluster: Cluster, node: Node, queue: str) -> int:
     """Return the highest Raft term among the queue's members. Each election increases it."""
-    expression = TERM.format(vhost=cluster.vhost, queue=queue)
+    expression = READ_RAFT_TERM.format(vhost=cluster.vhost, queue=queue)
     return await_match(
         lambda: int(node.evaluate(expression)),
         lambda term: term > 0,

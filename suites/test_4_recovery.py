@@ -61,6 +61,7 @@ pytestmark = [
 
 
 TRIES = 2  # the retry limit that compose/variants/short-wait configures
+# The queues that are declared before and after the first broker stops.
 EARLY = "before.the.stop"
 LATE = "after.the.stop"
 Ports = frozenset[int]
@@ -163,9 +164,9 @@ def test_force_boot_loses_changes_made_after_the_node_stopped(rmq_stage):
         rmq_stage.fill_queues(workload, [LATE], MESSAGES)
         informed = {str(node) for node in (second, third) if cluster.count_remaining(LATE, node) is not None}
         confirmed = {queue: read_counter(workload, queue, "confirmed") for queue in (EARLY, LATE)}
-        others = stopped_whole(cluster, stop=(second, third), start=(second, third))
+        stop_others = stopped_whole(cluster, stop=(second, third), start=(second, third))
         title = f"{second} and {third} stopped as well, {first} forced to boot before they start"
-        with rmq_stage.chaos.inject(replace(others, title=title, heal=force_the_first)):
+        with rmq_stage.chaos.inject(replace(stop_others, title=title, heal=force_the_first)):
             pass
     left = {queue: cluster.count_remaining(queue, first) for queue in (EARLY, LATE)}
     workload.read_back(left)
@@ -173,12 +174,12 @@ def test_force_boot_loses_changes_made_after_the_node_stopped(rmq_stage):
     require_confirmed(confirmed, MESSAGES)
     require(len(informed) == 2, f"the later queue was known only to {format_names(informed)}")
 
-    later = f"{left[LATE] or 0} of {MESSAGES} messages confirmed after its stop remain; expected 0"
-    earlier = f"{left[EARLY] or 0} of {MESSAGES} messages confirmed before its stop remain; all are required"
+    loss_reason = f"{left[LATE] or 0} of {MESSAGES} messages confirmed after its stop remain; expected 0"
+    survival_reason = f"{left[EARLY] or 0} of {MESSAGES} messages confirmed before its stop remain; all are required"
     judge(
         check("forced_node_boots_alone", starts[0].after is not None, describe_boot("the forced broker", starts[0])),
-        check("later_queue_is_lost", not left[LATE], later),
-        check("earlier_queue_is_kept", left[EARLY] == MESSAGES, earlier),
+        check("later_queue_is_lost", not left[LATE], loss_reason),
+        check("earlier_queue_is_kept", left[EARLY] == MESSAGES, survival_reason),
     )
 
 
@@ -196,15 +197,15 @@ def test_a_broker_killed_while_it_boots_joins_when_it_is_started_again(rmq_stage
     workload = rmq_stage.workload_led_by(keeper)
     second_stage = is_reachable if rmq_stage.line.metadata_needs_majority else reports_waiting
     boot_stages = (is_reachable, second_stage)
-    served: list[Ports] = []  # client ports open at each kill; none if it was still booting
+    ports_at_kills: list[Ports] = []  # client ports open at each kill; none if it was still booting
 
     with workload.running():
         rmq_stage.cluster.await_written("quorum.load")
-        with rmq_stage.chaos.inject(interrupt_boot(rmq_stage.cluster, victim, boot_stages, served)):
+        with rmq_stage.chaos.inject(interrupt_boot(rmq_stage.cluster, victim, boot_stages, ports_at_kills)):
             workload.await_progress(within=seconds(15))
         healthy_after = seconds_since_heal(rmq_stage.events)
 
-    open_ports = set().union(*served)
+    open_ports = set().union(*ports_at_kills)
     require(not open_ports, f"{victim} already listened on {format_names(open_ports)}")
 
     recovery = rmq_budget.of(REJOIN, "recovery")
@@ -222,19 +223,20 @@ def test_cluster_boots_after_a_lost_node_is_forgotten_offline(rmq_observe):
 
     require(recovery.confirmed[PLAIN] == MESSAGES, f"{recovery.confirmed[PLAIN]} of {MESSAGES} messages were confirmed")
 
-    survivors_only = recovery.without
-    forgotten = bool(survivors_only.members) and all(
-        names == recovery.survivors for names in survivors_only.members.values()
-    )
-    deleted = (
+    survivors_only = recovery.survivor_state
+    member_lists = survivors_only.members.values()
+    is_forgotten = bool(member_lists) and all(names == recovery.survivors for names in member_lists)
+    deletion_reason = (
         f"{PLAIN} existed only on {recovery.lost} and must be gone; messages: {format_remaining(recovery.left_after)}"
     )
-    members = f"the survivors must forget {recovery.lost}; members by node: {format_groups(survivors_only.members)}"
+    member_reason = (
+        f"the survivors must forget {recovery.lost}; members by node: {format_groups(survivors_only.members)}"
+    )
     alone = survivors_only.alone
     judge(
         check("a_survivor_boots", alone.after is not None, describe_boot("a survivor", alone), timed=True),
-        check("lost_node_is_forgotten", forgotten, members),
-        check("queue_of_lost_node_is_deleted", recovery.left_after[PLAIN] is None, deleted),
+        check("lost_node_is_forgotten", is_forgotten, member_reason),
+        check("queue_of_lost_node_is_deleted", recovery.left_after[PLAIN] is None, deletion_reason),
     )
 
 
@@ -252,8 +254,8 @@ def test_offline_forget_promotes_a_stopped_mirror_with_all_messages(rmq_observe)
         f"{recovery.confirmed[MIRRORED]} of {MESSAGES} messages were confirmed",
     )
 
-    leader = recovery.without.led_by
-    left_at_first = recovery.without.left[MIRRORED]
+    leader = recovery.survivor_state.led_by
+    left_at_first = recovery.survivor_state.left[MIRRORED]
     left_at_end = recovery.left_after[MIRRORED]
     reason = (
         f"{leader or 'no node'} leads {MIRRORED} with {left_at_first or 0} messages, "
@@ -263,16 +265,18 @@ def test_offline_forget_promotes_a_stopped_mirror_with_all_messages(rmq_observe)
     judge(check("a_stopped_mirror_is_promoted", is_promoted, reason))
 
 
-def interrupt_boot(cluster: Cluster, node: Node, boot_stages: Sequence[BootStage], served: list[Ports]) -> Fault:
+def interrupt_boot(
+    cluster: Cluster, node: Node, boot_stages: Sequence[BootStage], ports_at_kills: list[Ports]
+) -> Fault:
     """Kill a broker, then start it and kill it again at each of the given stages of its boot.
 
-    The client ports that were open at each kill are added to ``served``.
+    The client ports that were open at each kill are added to ``ports_at_kills``.
     """
 
     def inject() -> None:
         node.kill()
         for has_reached in boot_stages:
-            served.append(_start_and_kill(node, has_reached))
+            ports_at_kills.append(_start_and_kill(node, has_reached))
 
     title = f"{node} killed, and {len(boot_stages)} times again while it boots"
     return replace(killed(cluster, node), title=title, inject=inject)
@@ -280,15 +284,15 @@ def interrupt_boot(cluster: Cluster, node: Node, boot_stages: Sequence[BootStage
 
 def _start_and_kill(node: Node, has_reached: BootStage) -> Ports:
     """Start the broker and kill it at a boot stage. Return its open client ports: none unless every kill was late."""
-    served: Ports = frozenset()
+    open_ports: Ports = frozenset()
     for _ in range(MAX_ATTEMPTS):
         started = clock.now()
         node.start()
-        served = _await_boot(node, started, has_reached)
+        open_ports = _await_boot(node, started, has_reached)
         node.kill()
-        if not served:
+        if not open_ports:
             break
-    return served
+    return open_ports
 
 
 def _await_boot(node: Node, since: float, has_reached: BootStage) -> Ports:

@@ -71,9 +71,8 @@ def run_restart(
 ) -> None:
     """Inject and heal the fault under load, while each kind of queue holds persistent and transient messages."""
     broker = stage.cluster.nodes[0]
-    has_transient_queues = (
-        broker.line.allows_transient_queues
-    )  # 4.3.0 denies transient_nonexcl_queues by default (release notes)
+    # 4.3.0 denies transient_nonexcl_queues by default (release notes).
+    has_transient_queues = broker.line.allows_transient_queues
     workload = stage.workload(stage.cluster.declare("loaded"))
 
     restart = restart_with_both_kinds(

@@ -22,6 +22,7 @@ from pytest_rmqha.testing import (
     REJOIN,
     Cluster,
     Event,
+    EventKind,
     Fault,
     HarnessError,
     History,
@@ -91,7 +92,9 @@ def test_definitions_declared_while_a_node_is_down_reach_every_node(
         for kind, names in declared.items():
             missing[node].extend(names - exported[kind])
 
-    is_complete = len(exports) == len(rmq_topology.brokers) and all(declared.values()) and not any(missing.values())
+    all_have_exported = len(exports) == len(rmq_topology.brokers)
+    has_every_kind = all(declared.values())
+    is_complete = all_have_exported and has_every_kind and not any(missing.values())
     reason = (
         f"every broker must export what was declared during the outage ({format_groups(declared)}); "
         f"missing: {format_groups(missing)}"
@@ -121,7 +124,9 @@ def check_cluster_name(renaming: ClusterName) -> Verdict:
     else:
         sources = "all nodes"
         source_count = renaming.brokers
-    all_agree = len(names) == source_count and len(set(names)) == 1 and expected.issuperset(names)
+    all_responded = len(names) == source_count
+    is_one_expected_name = len(set(names)) == 1 and expected.issuperset(names)
+    all_agree = all_responded and is_one_expected_name
 
     # The entry point gives no name if no login succeeded in time.
     given = set(names) - {""}
@@ -144,14 +149,14 @@ def test_a_broker_leaves_by_reset_and_joins_again_by_hand_under_load(rmq_stage, 
     cluster = rmq_stage.cluster
     keeper, third, leaver = cluster.nodes
     workload = rmq_stage.workload_led_by(keeper)
-    before = list_members(cluster.nodes)
+    members_before = list_members(cluster.nodes)
     copies_before = list_replicas(cluster, workload.queues)
 
     with workload.running():
         with rmq_stage.chaos.inject(left_by_reset(cluster, rmq_stage.links, leaver, through=keeper)):
             workload.await_progress(within=seconds(15))
-            while_out = list_members((keeper, third))
-            alone = running_by_itself(leaver) if rmq_stage.line.forms_alone_in_time else frozenset()
+            members_while_out = list_members((keeper, third))
+            leaver_view = running_by_itself(leaver) if rmq_stage.line.forms_alone_in_time else frozenset()
             copies_while_out = await_copies(cluster, workload.queues, without=leaver)
             began = clock.now()
             join_by_hand(rmq_stage.links, leaver, through=keeper)
@@ -159,20 +164,22 @@ def test_a_broker_leaves_by_reset_and_joins_again_by_hand_under_load(rmq_stage, 
             grow_replicas(leaver, keeper)
             await_fully_replicated(cluster, workload.queues)
             joined_after = clock.now() - began
-        after = list_members(cluster.nodes)
+        members_after = list_members(cluster.nodes)
         copies_after = list_replicas(cluster, workload.queues)
 
     everyone = {node.name for node in cluster.nodes}
     remaining = {keeper.name, third.name}
     require(all(copies == everyone for copies in copies_before.values()), "a queue had too few replicas at first")
     if rmq_stage.line.forms_alone_in_time:
-        require(alone == {leaver.name}, f"before it rejoined, {leaver.name} saw {format_names(alone)} running")
+        require(
+            leaver_view == {leaver.name}, f"before it rejoined, {leaver.name} saw {format_names(leaver_view)} running"
+        )
 
     judge(
-        check_groups("only_the_reset_node_leaves", "members after the reset", while_out, remaining),
+        check_groups("only_the_reset_node_leaves", "members after the reset", members_while_out, remaining),
         check_groups("replicas_stay_on_remaining_nodes", "replicas after the reset", copies_while_out, remaining),
-        check_groups("membership_was_complete", "members before the reset", before, everyone),
-        check_groups("membership_is_restored", "members after the rejoin", after, everyone),
+        check_groups("membership_was_complete", "members before the reset", members_before, everyone),
+        check_groups("membership_is_restored", "members after the rejoin", members_after, everyone),
         check_groups("replicas_are_restored", "replicas after the rejoin", copies_after, everyone),
     )
 
@@ -201,7 +208,7 @@ def test_a_broker_with_another_cookie_is_kept_out_and_its_peers_say_why(rmq_stag
     workload = rmq_stage.workload_led_by(keeper)
 
     with workload.running(), rmq_stage.chaos.inject(another_cookie(rmq_stage.cluster, outsider)):
-        injected = find_event(rmq_stage.events, "fault.injected")
+        injected = find_event(rmq_stage.events, EventKind.FAULT_INJECTED)
         with rmq_stage.timeline.waiting("a peer to refuse the wrong cookie"):
             await_refusal(outsider, (keeper, *others), injected.at)
         workload.await_progress(within=seconds(15))
@@ -297,22 +304,22 @@ def test_node_reset_deletes_its_unreplicated_queues(rmq_stage):
     before = count_queues_on(leaver)
     with rmq_stage.chaos.inject(left_by_reset(cluster, rmq_stage.links, leaver, through=keeper)):
         after = count_queues_on(leaver) if rmq_stage.line.forms_alone_in_time else None  # it cannot start alone
-        left = {queue: cluster.count_remaining(queue, keeper) for queue in queues}
-    left_after = {queue: cluster.count_remaining(queue, leaver) for queue in queues}
-    workload.read_back(left_after)
+        after_reset = {queue: cluster.count_remaining(queue, keeper) for queue in queues}
+    after_rejoin = {queue: cluster.count_remaining(queue, leaver) for queue in queues}
+    workload.read_back(after_rejoin)
 
     require_confirmed(confirmed, MESSAGES)
     require(before >= len(confirmed), f"{leaver} had only {format_count(before, 'queue')} before its reset")
 
-    gone = left[UNREPLICATED] is None and left_after[UNREPLICATED] is None
-    counts = f"after the reset: {format_remaining(left)}; after the rejoin: {format_remaining(left_after)}"
-    intact = f"{REPLICATED} must keep {MESSAGES} messages; {counts}"
+    is_deleted = after_reset[UNREPLICATED] is None and after_rejoin[UNREPLICATED] is None
+    counts = f"after the reset: {format_remaining(after_reset)}; after the rejoin: {format_remaining(after_rejoin)}"
+    kept_reason = f"{REPLICATED} must keep {MESSAGES} messages; {counts}"
     if after is not None:
-        blank = f"{leaver} had {format_count(before, 'queue')} before its reset and {after} after; expected 0"
-        judge(check("the_broker_is_blank", after == 0, blank))
+        blank_reason = f"{leaver} had {format_count(before, 'queue')} before its reset and {after} after; expected 0"
+        judge(check("the_broker_is_blank", after == 0, blank_reason))
     judge(
-        check("unreplicated_queue_is_deleted", gone, f"{UNREPLICATED} must be gone; {counts}"),
-        check("replicated_queue_is_kept", left[REPLICATED] == left_after[REPLICATED] == MESSAGES, intact),
+        check("unreplicated_queue_is_deleted", is_deleted, f"{UNREPLICATED} must be gone; {counts}"),
+        check("replicated_queue_is_kept", after_reset[REPLICATED] == after_rejoin[REPLICATED] == MESSAGES, kept_reason),
     )
 
 
@@ -335,7 +342,7 @@ def test_faults_in_one_vhost_do_not_affect_another(rmq_stage, rmq_budget, rmq_di
         with using_vhost(workload, other_vhost):
             workload.publish_some(QUEUE, parked, stream=PARKED)
         workload.await_progress(within=seconds(10))
-        _, strayed = workload.progress()[PARKED]
+        _, misrouted = workload.progress()[PARKED]
 
         with rmq_stage.chaos.inject(revoke_permissions(api, other_vhost)), using_vhost(workload, other_vhost):
             response = declare_passively(workload)
@@ -345,24 +352,24 @@ def test_faults_in_one_vhost_do_not_affect_another(rmq_stage, rmq_budget, rmq_di
             workload.publish(QUEUE, stream=DOOMED, rate=100, confirms=False)
             await_counter(workload, DOOMED, "attempted", what=f"the first publish of {DOOMED}", within=seconds(10))
         with rmq_stage.chaos.inject(delete_vhost(api, other_vhost)):
-            cut_off = await_cut_off(rmq_stage, DOOMED)
+            was_cut_off = await_cut_off(rmq_stage, DOOMED)
             workload.await_progress(within=seconds(10))
         attempted = read_counter(workload, DOOMED, "attempted")
-        disturbed = find_disconnected(rmq_stage.events)
+        disconnected = find_disconnected(rmq_stage.events)
     workload.leave_out(lambda stream: stream == DOOMED)
     history = without_stalls_of(workload.history, DOOMED)
 
-    require(attempted and cut_off, "the other vhost had no publisher when it was deleted")
+    require(attempted and was_cut_off, "the other vhost had no publisher when it was deleted")
 
     is_refused = "refused for user" in response.lower() or "access_refused" in response.lower()
     judge(
         check("access_is_refused", is_refused, f"a user without permissions must be refused; response: {response}"),
-        check("no_message_crosses_vhosts", strayed == 0, f"{strayed} of {parked} messages reached the wrong vhost"),
+        check("no_message_crosses_vhosts", misrouted == 0, f"{misrouted} of {parked} messages reached the wrong vhost"),
         check("other_vhost_delivers", arrived == parked, f"{arrived} of its {parked} messages were delivered"),
     )
 
-    reason = f"changes in another vhost must disconnect no client; disconnected: {format_names(disturbed)}"
-    judge(check("other_vhosts_stay_connected", not disturbed, reason, timed=True))
+    reason = f"changes in another vhost must disconnect no client; disconnected: {format_names(disconnected)}"
+    judge(check("other_vhosts_stay_connected", not disconnected, reason, timed=True))
     verify(history, *build_checkers(rmq_budget, FAULT_ELSEWHERE, rmq_diagnose))
 
 
@@ -444,7 +451,7 @@ def consume_parked(workload: Workload) -> int:
 
 
 def await_cut_off(stage: Stage, stream: str) -> bool:
-    deleted_at = max(event.at for event in stage.events if event.kind == "fault.injected")
+    deleted_at = max(event.at for event in stage.events if event.kind == EventKind.FAULT_INJECTED)
     return await_match(
         lambda: stream in find_clients(stage.events, "disconnected", since=deleted_at),
         bool,
@@ -455,7 +462,7 @@ def await_cut_off(stage: Stage, stream: str) -> bool:
 
 def find_disconnected(events: Sequence[Event]) -> tuple[str, ...]:
     """Return this vhost's clients that were disconnected since the first fault."""
-    injected_at = min(event.at for event in events if event.kind == "fault.injected")
+    injected_at = min(event.at for event in events if event.kind == EventKind.FAULT_INJECTED)
     disconnected = find_clients(events, "disconnected", since=injected_at)
     return tuple(sorted(disconnected - {PARKED, DOOMED, CONSUMER}))
 

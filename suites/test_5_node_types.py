@@ -4,6 +4,7 @@ RAM nodes keep definitions only in memory, so the cluster restarts from what a d
 cannot boot alone. A change of type resets the node.
 """
 
+from collections.abc import Mapping
 from dataclasses import dataclass, replace
 
 import pytest
@@ -11,6 +12,7 @@ from experiments.node_failure.leader_killed import declare_everything, exported_
 from experiments.restart.start_alone import FailedBoot, start_stopped_nodes, start_timed, watch_failing_boot
 from experiments.waits import read_counter
 
+from pytest_rmqha.outside import CommandResult
 from pytest_rmqha.testing import (
     BROKER_KILL,
     Cluster,
@@ -55,6 +57,7 @@ DISC = "disc"
 RAM = "ram"
 UNREPLICATED = "on.one.broker"
 REPLICATED = "on.every.broker"
+# The queues that are declared before and after a disc node is killed.
 EARLY = "before.its.death"
 LATE = "after.its.death"
 MESSAGES = 100
@@ -126,16 +129,16 @@ class RestartAfterDiscLoss:
 def kill_disc_node_then_restart_cluster(stage: Stage) -> RestartAfterDiscLoss:
     """Kill a disc node and fill a new queue without it. Then stop the other nodes, and start a RAM node first."""
     cluster = stage.cluster
-    first_disc, *discs = nodes_of_type(cluster, DISC)
-    rams = nodes_of_type(cluster, RAM)
-    home = rams[0]
+    first_disc, *other_discs = nodes_of_type(cluster, DISC)
+    ram_nodes = nodes_of_type(cluster, RAM)
+    home = ram_nodes[0]
     workload = stage.workload(cluster.declare(EARLY, home=home), quiet_clients=False)
-    if not discs:
+    if not other_discs:
         stage.expect_loss(LATE, reason="only RAM nodes know the queue")
     workload.prepare()
     stage.fill_queues(workload, [EARLY], MESSAGES)
     boots: list[FailedBoot] = []
-    last_disc = discs[-1] if discs else first_disc
+    last_disc = other_discs[-1] if other_discs else first_disc
 
     def start_a_ram_node_first() -> None:
         try:
@@ -143,16 +146,16 @@ def kill_disc_node_then_restart_cluster(stage: Stage) -> RestartAfterDiscLoss:
                 boots.append(watch_failing_boot(home, start_timed(home), failed=NO_PEER_ERROR, remedy=""))
         finally:
             start_in_order((last_disc, first_disc))
-            start_stopped_nodes((home, *rams), last_disc)
+            start_stopped_nodes((home, *ram_nodes), last_disc)
 
     first_disc.flush_metadata()
     with stage.chaos.inject(killed(cluster, first_disc)):
         cluster.declare(LATE, home=home)
         stage.fill_queues(workload, [LATE], MESSAGES)
         confirmed = {queue: read_counter(workload, queue, "confirmed") for queue in (EARLY, LATE)}
-        others = stopped_whole(cluster, stop=(*rams, *discs), start=(home,))
+        stop_others = stopped_whole(cluster, stop=(*ram_nodes, *other_discs), start=(home,))
         title = f"the remaining brokers stopped, and the RAM node {home} started first"
-        with stage.chaos.inject(replace(others, title=title, heal=start_a_ram_node_first)):
+        with stage.chaos.inject(replace(stop_others, title=title, heal=start_a_ram_node_first)):
             pass
     left = {queue: cluster.count_remaining(queue, home) for queue in (EARLY, LATE)}
     workload.read_back(left)
@@ -197,7 +200,7 @@ class TypeChange:
     """The effect of the change on node types and persistent messages."""
 
     history: History
-    changed: str
+    changed: str  # the node whose type was changed
     types_before: dict[str, str]  # by node
     types_during: dict[str, str]
     types_after: dict[str, str]
@@ -244,13 +247,15 @@ def test_node_type_change_keeps_replicated_messages(rmq_observe, rmq_budget, rmq
     before = change.types_before
     after = change.types_after
     reported = (before[change.changed], change.types_during[change.changed], after[change.changed])
-    types = f"{change.changed} was {', then '.join(reported)}; expected {RAM}, then {DISC}, then {RAM}"
-    others = f"node types: {format_names(after)}; expected {format_names(before)}"
-    left = f"{change.left[REPLICATED] or 0} of {MESSAGES} messages remain in the replicated queue; all are required"
+    change_reason = f"{change.changed} was {', then '.join(reported)}; expected {RAM}, then {DISC}, then {RAM}"
+    restore_reason = f"node types: {format_names(after)}; expected {format_names(before)}"
+    message_reason = (
+        f"{change.left[REPLICATED] or 0} of {MESSAGES} messages remain in the replicated queue; all are required"
+    )
     judge(
-        check("node_type_changes", reported == (RAM, DISC, RAM), types),
-        check("node_types_are_restored", after == before, others),
-        check("replicated_messages_are_kept", change.left[REPLICATED] == MESSAGES, left),
+        check("node_type_changes", reported == (RAM, DISC, RAM), change_reason),
+        check("node_types_are_restored", after == before, restore_reason),
+        check("replicated_messages_are_kept", change.left[REPLICATED] == MESSAGES, message_reason),
     )
     verify(change.history, *build_checkers(rmq_budget, BROKER_KILL, rmq_diagnose))
 
@@ -325,6 +330,16 @@ def test_last_disc_node_cannot_leave_and_ram_node_accepts_a_join(rmq_stage):
         after = read_node_types(cluster)
         members = {str(node): node.running_peers() for node in cluster.nodes}
 
+    is_one_cluster = len(members) == len(before) and all(len(peers) == len(before) for peers in members.values())
+    types = f"node types after joining through {through}: {format_names(after)}; expected {format_names(before)}"
+    judge(
+        check_commands_refused(disc, results),
+        check("join_through_ram_node_succeeds", is_one_cluster and after == before, f"{types} in one cluster"),
+    )
+
+
+def check_commands_refused(disc: Node, results: Mapping[str, CommandResult]) -> Verdict:
+    """Check that each command failed, and said that this is the only disc node."""
     all_refused = True
     answers = []
     for command, result in results.items():
@@ -335,12 +350,8 @@ def test_last_disc_node_cannot_leave_and_ram_node_accepts_a_join(rmq_stage):
         one_line = " ".join(output.split())
         answers.append(f"{command} exited with {result.code}: {one_line}")
 
-    is_one_cluster = len(members) == len(before) and all(len(peers) == len(before) for peers in members.values())
-    types = f"node types after joining through {through}: {format_names(after)}; expected {format_names(before)}"
-    judge(
-        check("the_last_disc_node_stays", all_refused, f"{disc} must remain the disc node; {'; '.join(answers)}"),
-        check("join_through_ram_node_succeeds", is_one_cluster and after == before, f"{types} in one cluster"),
-    )
+    reason = f"{disc} must remain the disc node; {'; '.join(answers)}"
+    return check("the_last_disc_node_stays", all_refused, reason)
 
 
 def check_remaining_messages(restart: RestartAfterDiscLoss, late: int | None) -> tuple[Verdict, ...]:

@@ -11,8 +11,10 @@ from pytest_rmqha.testing import (
     BROKER_KILL,
     REJOIN,
     Count,
+    EventKind,
     InvariantNotUpheld,
     Node,
+    PortState,
     Replicas,
     Stage,
     ToolFailed,
@@ -71,7 +73,7 @@ def test_a_blank_broker_replaces_a_dead_one_and_gets_a_replica_of_every_queue(rm
         booted_at = clock.now()
         if dead.name not in keeper.view():
             text = "the blank broker did not join by itself, so it is joined by hand"
-            rmq_stage.timeline.add("note", str(dead), text)
+            rmq_stage.timeline.add(EventKind.NOTE, str(dead), text)
             join_by_hand(rmq_stage.links, dead, through=keeper)
         grow_replicas(dead, keeper)
         in_sync = poll_until(
@@ -108,7 +110,7 @@ def _holds_irreplaceable_queues(node: Node) -> bool:
 
 
 def _has_booted(node: Node) -> bool:
-    return dialling.probe(node.address, node.services.amqp.port) == "open" and not node.runs_start_script()
+    return dialling.probe(node.address, node.services.amqp.port) == PortState.OPEN and not node.runs_start_script()
 
 
 def _forget(stage: Stage, dead: Node, keeper: Node, queues: tuple[str, ...]) -> None:

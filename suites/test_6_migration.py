@@ -18,12 +18,15 @@ from pytest_rmqha.testing import (
     Replicas,
     ToolFailed,
     Verdict,
+    Workload,
     await_match,
     build_checkers,
     check,
     check_vip_stays,
+    count_confirmed,
     count_lost,
     experiment,
+    find_stream,
     format_count,
     format_names,
     judge,
@@ -48,9 +51,12 @@ IS_PLUGIN_RUNNING = f"lists:keymember({PLUGIN}, 1, application:which_application
 ENABLED_PLUGINS = "element(2, application:get_env(rabbit, enabled_plugins_file))."
 """Erlang that returns the path of the file that lists the enabled plugins."""
 DISABLE_PLUGIN = f'[ ! -e "$1.kept" ] || {{ rabbitmq-plugins disable {PLUGIN}; mv "$1.kept" "$1"; }}'
-"""If the plugins file $1 was saved, disables the plugin and restores it: ``rabbitmq-plugins`` drops its comments."""
+"""Disables the plugin and restores the plugins file $1 from its copy. Without a copy, it does nothing.
+
+The copy is needed because ``rabbitmq-plugins`` drops the file's comments.
+"""
 COUNT_MESSAGES = (
-    "{ok, Q} = rabbit_amqqueue:lookup(rabbit_misc:r(<<VHOST>>, queue, <<QUEUE>>)), "
+    "{{ok, Q}} = rabbit_amqqueue:lookup(rabbit_misc:r(<<{vhost}>>, queue, <<{queue}>>)), "
     "proplists:get_value(messages, rabbit_amqqueue:info(Q, [messages]))."
 )
 """Erlang that counts ready and unacknowledged messages. The management API reports them several seconds late."""
@@ -65,14 +71,15 @@ def test_a_mirrored_queue_moves_to_a_quorum_queue_under_load_and_loses_nothing(r
     home, other, *_ = cluster.nodes
     rmq_stage.mirrored(OLD, home=home)
     workload = rmq_stage.workload(rmq_stage.quorum("quorum.load", home=other))
-    before = cluster.replicas(OLD)
+    old_replicas = cluster.replicas(OLD)
     holder = rmq_stage.find_vip_holder()
 
-    with workload.running(), shovel_plugin_enabled(cluster) as started:
+    with workload.running(), shovel_plugin_enabled(cluster) as plugin_started:
         workload.publish(OLD, rate=RATE)
         workload.consume(OLD)
         workload.await_progress(within=seconds(15), streams=[workload.stream_of(OLD)])
 
+        # Move the consumer, and let the shovel forward what the old queue receives.
         rmq_stage.quorum(NEW, home=other)
         workload.stop(role=f"c.{OLD}")
         workload.publish_some(OLD, MESSAGES, stream=BACKLOG)
@@ -80,27 +87,29 @@ def test_a_mirrored_queue_moves_to_a_quorum_queue_under_load_and_loses_nothing(r
         with shovel_running(cluster):
             workload.await_progress(within=seconds(30), streams=[workload.stream_of(OLD)])
             workload.stop(stream=workload.stream_of(OLD))
-            left = await_empty(cluster, OLD)
+            old_depth = await_empty(cluster, OLD)
 
+        # Move the publisher, and delete the old queue.
         workload.publish(NEW, rate=RATE)
         workload.await_progress(within=seconds(15), streams=[workload.stream_of(NEW)])
-        after = cluster.replicas(NEW)
-        remains = delete_old_queue(cluster)
+        new_replicas = cluster.replicas(NEW)
+        undeleted = delete_old_queue(cluster)
         remaining_streams = [workload.stream_of(queue) for queue in (NEW, *workload.queues)]
         workload.await_progress(within=seconds(15), streams=remaining_streams)
     moves = rmq_stage.count_vip_moves()
     holders = (holder, rmq_stage.find_vip_holder())
 
-    require(len(before.members) > 1, f"{OLD} was not mirrored: it was only on {format_names(before.members)}")
+    reason = f"{OLD} was not mirrored: it was only on {format_names(old_replicas.members)}"
+    require(len(old_replicas.members) > 1, reason)
 
-    deleted = f"{OLD} and its policy must be deleted; remaining: {format_names(remains)}"
-    plugin_verdicts = [check_plugin(started)] if started else []
+    deletion_reason = f"{OLD} and its policy must be deleted; remaining: {format_names(undeleted)}"
+    plugin_verdicts = [check_plugin(plugin_started)] if plugin_started else []
     judge(
         *plugin_verdicts,
-        check("the_old_queue_is_empty", left == 0, f"{OLD} must be empty; its message count is {left}"),
+        check("the_old_queue_is_empty", old_depth == 0, f"{OLD} must be empty; its message count is {old_depth}"),
         check_messages(workload.history),
-        check_replicas(after, len(before.members)),
-        check("the_old_queue_is_gone", not remains, deleted),
+        check_replicas(new_replicas, len(old_replicas.members)),
+        check("the_old_queue_is_gone", not undeleted, deletion_reason),
         *check_vip_stays(holders, moves),
     )
     verify(workload.history, *build_checkers(rmq_budget, BROKER_KILL, rmq_diagnose))
@@ -113,14 +122,20 @@ def check_plugin(started: Mapping[str, bool]) -> Verdict:
 
 
 def check_messages(history: History) -> Verdict:
-    streams = {stream.name: stream for stream in history.streams}
-    confirmed = {name: streams[name].confirmed.count() for name in (BACKLOG, f"p.{OLD}", f"p.{NEW}") if name in streams}
-    require(confirmed.get(BACKLOG) == MESSAGES, f"{confirmed.get(BACKLOG, 0)} of {MESSAGES} messages were confirmed")
-    require(len(confirmed) == 3 and all(confirmed.values()), f"3 streams need confirms: {format_names(confirmed)}")
+    """Check that the backlog and the publishers of both queues lost no confirmed message."""
+    stream_names = (BACKLOG, Workload.stream_of(OLD), Workload.stream_of(NEW))
+    confirmed = count_confirmed(history, *stream_names)
+
+    backlog_size = confirmed.get(BACKLOG, 0)
+    require(backlog_size == MESSAGES, f"{backlog_size} of {MESSAGES} messages were confirmed")
+
+    all_have_confirms = all(confirmed.get(name) for name in stream_names)
+    reason = f"{len(stream_names)} streams need confirms: {format_names(confirmed)}"
+    require(all_have_confirms, reason)
 
     lost = {}
-    for name in confirmed:
-        count = count_lost(streams[name])
+    for name in stream_names:
+        count = count_lost(find_stream(history, name))
         if count:
             lost[name] = count
     reason = f"confirmed messages: {format_names(confirmed)}; lost: {format_names(lost)} (limit 0)"
@@ -140,15 +155,17 @@ def shovel_plugin_enabled(cluster: Cluster) -> Iterator[dict[str, bool]]:
     Yield for each of those brokers whether the plugin started without a restart.
     """
     disabled_on = [node for node in cluster.nodes if not _runs_shovels(node)]
-    processes = {node: _read_process_id(node) for node in disabled_on}
+    process_ids = {node: _read_process_id(node) for node in disabled_on}
     try:
         for node in disabled_on:
             file = _find_plugins_file(node)
             node.run("cp", "-p", file, f"{file}.kept")
             node.run("rabbitmq-plugins", "enable", PLUGIN)
-        yield {
-            str(node): _runs_shovels(node) and _read_process_id(node) == process for node, process in processes.items()
-        }
+
+        started = {}
+        for node, process_id in process_ids.items():
+            started[str(node)] = _runs_shovels(node) and _read_process_id(node) == process_id
+        yield started
     finally:
         cluster.at_once(_disable_plugin, disabled_on)
 
@@ -238,9 +255,7 @@ def _exists_on(node: Node, path: str) -> bool:
 
 def count_messages(cluster: Cluster, queue: str) -> int:
     """Return the message count from the queue process itself (0.2 s). Raise ToolFailed if it reports none."""
-    expression = COUNT_MESSAGES.replace("VHOST", _to_erlang_bytes(cluster.vhost)).replace(
-        "QUEUE", _to_erlang_bytes(queue)
-    )
+    expression = COUNT_MESSAGES.format(vhost=_to_erlang_bytes(cluster.vhost), queue=_to_erlang_bytes(queue))
     output = cluster.any_answering().evaluate(expression).strip()
     if not output.isdecimal():
         raise ToolFailed(f"could not read the message count of {queue}: {output[:100]!r}")

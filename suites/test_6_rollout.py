@@ -9,7 +9,7 @@ from experiments.maintenance.rollout import MAX_HOLD, Backlog, Pass, RolloutAndR
 from pytest_rmqha.checkers.availability import gaps_under_load
 from pytest_rmqha.checkers.vip import TRANSITION
 from pytest_rmqha.results.model import RunbookStep
-from pytest_rmqha.rollout.state import StateComparison
+from pytest_rmqha.rollout.state import StateComparison, StateDifference
 from pytest_rmqha.rollout.steps import BROKERS, PROXIES
 from pytest_rmqha.session.notes import add_runbook
 from pytest_rmqha.testing import (
@@ -21,6 +21,7 @@ from pytest_rmqha.testing import (
     TESTED,
     Budgets,
     Diagnosis,
+    EventKind,
     Note,
     Outcome,
     Verdict,
@@ -43,6 +44,7 @@ pytestmark = [
 ]
 
 
+PROBLEMS_SHOWN = 5
 BY_HAND = "An import neither deletes anything nor alters an existing queue or exchange, so this needs a step by hand"
 
 
@@ -103,7 +105,10 @@ def check_backlogs(backlogs: Sequence[Backlog]) -> Verdict:
         if not backlog.is_evidence
     ]
     if shortfalls or not backlogs:
-        cause = format_list(shortfalls, 5, "; ") or "the limits of every filled queue allowed it to drop messages"
+        if shortfalls:
+            cause = format_list(shortfalls, PROBLEMS_SHOWN, "; ")
+        else:
+            cause = "the limits of every filled queue allowed it to drop messages"
         advice = "Check the queue's limits and bindings in the deployed files"
         return leave_undecided(name, f"too few messages were waiting: {cause}. {advice}")
 
@@ -120,10 +125,9 @@ def check_applied(comparison: StateComparison) -> Verdict:
         f"the existence of {format_count(len(comparison.same_objects), 'unchanged object')}"
     )
     if comparison.differences:
-        listed = format_list(comparison.differences, 5, "; ")
+        listed = format_list(comparison.differences, PROBLEMS_SHOWN, "; ")
         reason = f"a fresh boot of the new files differs from the end state: {listed} ({compared})"
-        has_stale_definitions = any("section" in (difference.found or ()) for difference in comparison.differences)
-        if has_stale_definitions:
+        if any(is_stale_definition(difference) for difference in comparison.differences):
             reason += f". {BY_HAND}"
         return check(name, False, reason)
     if comparison.unread:
@@ -134,9 +138,17 @@ def check_applied(comparison: StateComparison) -> Verdict:
     return check(name, True, f"the stack has the state that a fresh boot of the new files gives it ({compared})")
 
 
+def is_stale_definition(difference: StateDifference) -> bool:
+    """Return whether an object of the definitions, such as a queue, should have been changed or deleted."""
+    if difference.found is None:
+        return False
+    # Unlike a setting, such an object records the section of the definitions file that it belongs to.
+    return "section" in difference.found
+
+
 def list_compared(run: Pass, comparison: StateComparison) -> list[Note]:
     """Return notes on what the comparison with a fresh boot covered, and on what it did not."""
-    steps = [outcome.step for outcome in run.outcomes]
+    steps = [result.step for result in run.results]
     proxies = tuple(step.member for step in steps if step.phase == PROXIES)
     notes = [
         Note(TESTED, "changes with the new files, and was compared with a fresh boot", comparison.changed),
@@ -151,69 +163,72 @@ def list_compared(run: Pass, comparison: StateComparison) -> list[Note]:
 
 
 def check_healthy(run: Pass, name: str) -> Verdict:
-    stop = run.describe_stop(name)
-    steps = format_count(len(run.outcomes), "step")
-    reason = stop or f"the stack was healthy after each step of the {name} ({steps})"
-    diagnosis = Diagnosis(run.outcomes[-1].step.locations)
-    return check("every_step_leaves_the_stack_healthy", not stop, reason, diagnosis, timed=True)
+    """Check that no step stopped the pass. ``name`` is "rollout" or "rollback"."""
+    failure = run.describe_stop(name)
+    steps = format_count(len(run.results), "step")
+    reason = failure or f"the stack was healthy after each step of the {name} ({steps})"
+    diagnosis = Diagnosis(run.results[-1].step.locations)
+    return check("every_step_leaves_the_stack_healthy", not failure, reason, diagnosis, timed=True)
 
 
 def check_steps(rollout: RolloutAndRollback, run: Pass, budget: Budgets, name: str) -> tuple[Verdict, ...]:
     """Judge each step under the limits of its kind, and return the worst verdict of each check."""
-    verdicts_by_step = [check_step(rollout, outcome, budget) for outcome in run.outcomes]
+    verdicts_by_step = [check_step(rollout, result, budget) for result in run.results]
     verdicts_by_check = zip(*verdicts_by_step, strict=True)
     worst_verdicts = [find_worst(verdicts) for verdicts in verdicts_by_check]
     return check_healthy(run, name), *worst_verdicts
 
 
 def find_worst(verdicts: Sequence[Verdict]) -> Verdict:
+    """Return the verdict with the worst outcome and, among those, the longest time."""
     return max(verdicts, key=lambda verdict: (verdict.outcome, verdict.measured or 0))
 
 
-def check_step(rollout: RolloutAndRollback, outcome: StepResult, budget: Budgets) -> list[Verdict]:
-    situation = BALANCER_FAILOVER if outcome.step.phase == PROXIES else BROKER_KILL
-    history = rollout.history.during(*outcome.window)
+def check_step(rollout: RolloutAndRollback, result: StepResult, budget: Budgets) -> list[Verdict]:
+    """Check the outages and, if there is a VIP, its holders during one step."""
+    situation = BALANCER_FAILOVER if result.step.phase == PROXIES else BROKER_KILL
+    history = rollout.history.during(*result.window)
     verdicts = [checker(history) for checker in build_availability_checkers(budget, situation)]
-    if any(event.kind == "vip" for event in rollout.events):
+    if any(event.kind == EventKind.VIP for event in rollout.events):
         unheld = budget.of(BALANCER_FAILOVER, "failover")
-        verdicts.append(
-            one_holder_outside_transitions(rollout.events, TRANSITION, window=outcome.window, unheld=unheld)
-        )
+        verdicts.append(one_holder_outside_transitions(rollout.events, TRANSITION, window=result.window, unheld=unheld))
 
-    diagnosis = Diagnosis(outcome.step.locations)
-    verdicts = [replace(verdict, reason=f"at “{outcome.step}”, {verdict.reason}") for verdict in verdicts]
+    diagnosis = Diagnosis(result.step.locations)
+    verdicts = [replace(verdict, reason=f"at “{result.step}”, {verdict.reason}") for verdict in verdicts]
     return [blame(verdict, diagnosis) for verdict in verdicts]
 
 
 def describe_steps(rollout: RolloutAndRollback, run: Pass) -> list[RunbookStep]:
-    return [describe_step(rollout, outcome) for outcome in run.outcomes]
+    return [describe_step(rollout, result) for result in run.results]
 
 
-def describe_step(rollout: RolloutAndRollback, outcome: StepResult) -> RunbookStep:
-    step = outcome.step
-    history = rollout.history.during(*outcome.window)
+def describe_step(rollout: RolloutAndRollback, result: StepResult) -> RunbookStep:
+    """Return the step's entry in the runbook: what to do, and what it cost the clients."""
+    step = result.step
+    history = rollout.history.during(*result.window)
     gaps = (*gaps_under_load(history, "publish"), *gaps_under_load(history, "deliver"))
     _, ended_at = history.window
     outages = [min(gap.end, ended_at) - gap.start for gap in gaps]
     reconnected_clients = {connect.role for connect in history.connects} - {PROBER}
+
     written_files = [file.target or file.name for file in step.files]
     deleted_files = [f"{path} (delete)" for path in step.removed]
     return RunbookStep(
         action=str(step),
         files=(*written_files, *deleted_files),
         commands=step.commands,
-        held=outcome.held,
+        held=result.held,
         outage=max(outages, default=0.0),
         dropped=len(reconnected_clients),
-        problem=outcome.problem,
+        problem=result.problem,
     )
 
 
 def list_short_holds(run: Pass) -> list[Note]:
     """Return a note for each step that ended before its longest timer could expire."""
     notes = []
-    for outcome in run.outcomes:
-        if outcome.held < outcome.timers:
-            text = f"a timer of {outcome.timers:g} s; no step is held for more than {MAX_HOLD:g} s"
-            notes.append(Note(NOT_TESTED, text, (str(outcome.step),)))
+    for result in run.results:
+        if result.held < result.timers:
+            text = f"a timer of {result.timers:g} s; no step is held for more than {MAX_HOLD:g} s"
+            notes.append(Note(NOT_TESTED, text, (str(result.step),)))
     return notes

@@ -9,6 +9,8 @@ from pytest_rmqha import dialling
 from pytest_rmqha.faults.maintenance import rebalance
 from pytest_rmqha.testing import (
     BROKER_KILL,
+    EventKind,
+    PortState,
     Verdict,
     build_checkers,
     check,
@@ -85,7 +87,7 @@ def test_drained_broker_hands_over_clients_and_leaders(rmq_stage, rmq_budget, rm
             what = f"{node} to close its connections"
             clients = poll_until(list_clients, lambda names: not names, what=what, within=seconds(10))
             port = dialling.probe(node.address, node.services.amqp.port)
-            if port != "open":  # otherwise a consumer may have reconnected to it, and the checks name the cause
+            if port != PortState.OPEN:  # otherwise a consumer may have reconnected to it, and the checks name the cause
                 workload.await_progress(within=seconds(20))
         workload.await_progress(within=seconds(20), streams=[DIRECT])
         await_healthy(rmq_stage)
@@ -99,7 +101,7 @@ def check_drain(broker: str, port: str, clients: Sequence[str]) -> tuple[Verdict
     refuses = f"the AMQP port of the drained {broker} must refuse connections; a connection attempt was {port}"
     closes = f"the drained {broker} must close every client connection; left: {format_names(clients)}"
     return (
-        check("a_drained_broker_refuses_clients", port == "refused", refuses, timed=port == "silent"),
+        check("a_drained_broker_refuses_clients", port == PortState.REFUSED, refuses, timed=port == PortState.SILENT),
         check("a_drained_broker_closes_its_connections", not clients, closes, timed=True),
     )
 
@@ -116,7 +118,9 @@ def test_a_rebalance_spreads_the_leaders_and_loses_nothing(rmq_stage, rmq_budget
         """Repeat the command if needed: it tries each queue once, and under load another member may be elected."""
         leaders = {queue: cluster.replicas(queue).leader for queue in queues}
         if not is_spread(leaders):
-            rmq_stage.timeline.add("note", "rebalance", "the leaders are not spread yet, so the command is repeated")
+            rmq_stage.timeline.add(
+                EventKind.NOTE, "rebalance", "the leaders are not spread yet, so the command is repeated"
+            )
             rebalance(cluster)
         return leaders
 

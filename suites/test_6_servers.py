@@ -9,7 +9,6 @@ import pytest
 from pytest_rmqha import dialling
 from pytest_rmqha.checkers.verdict import is_accepted
 from pytest_rmqha.checkers.vip import TRANSITION
-from pytest_rmqha.errors import FaultWithheld
 from pytest_rmqha.testing import (
     ALLOW_FAILED_BOOT,
     BALANCER_FAILOVER,
@@ -20,11 +19,13 @@ from pytest_rmqha.testing import (
     Balancer,
     Budget,
     Fault,
+    FaultWithheld,
     HarnessError,
     InvariantNotUpheld,
     Node,
     Note,
     Outcome,
+    PortState,
     Stage,
     Verdict,
     Workload,
@@ -78,6 +79,7 @@ def test_each_host_serves_again_after_a_reboot(rmq_stage, rmq_budget, rmq_diagno
     permits = Permits(rmq_stage)
 
     for services in hosts:
+        # One service of each other host shows whether the run itself is still connected.
         witnesses = [other[0] for other in hosts if other != services]
         reboot = rebooted(manager, services, rmq_budget.of(HOST_REBOOT, "boot"), witnesses)
         if not permits.allow(reboot):
@@ -152,19 +154,21 @@ def test_vip_moves_to_each_balancer_through_its_firewall(rmq_stage, rmq_budget, 
                 judge_recovery(rmq_stage, verdicts)
                 holders.add(successor)
 
-                with rmq_stage.manager.count_vrrp(balancer.service, rmq_stage.vip.router_id) as count:
+                with rmq_stage.manager.count_vrrp(balancer.service, rmq_stage.vip.router_id) as count_advertisements:
                     stop.heal()
-                    is_heard = matches_in_time(count, bool, what=f"an advertisement on {balancer}", within=VRRP_WATCH)
+                    is_heard = matches_in_time(
+                        count_advertisements, bool, what=f"an advertisement on {balancer}", within=VRRP_WATCH
+                    )
                 judge_recovery(rmq_stage, [check_vrrp_passes(str(successor), balancer, is_heard=is_heard)])
 
-    idle = tuple(str(balancer) for balancer in rmq_stage.balancers if balancer not in holders)
-    if idle:
-        rmq_note(Note(NOT_TESTED, "never held the VIP", idle))
+    never_holders = tuple(str(balancer) for balancer in rmq_stage.balancers if balancer not in holders)
+    if never_holders:
+        rmq_note(Note(NOT_TESTED, "never held the VIP", never_holders))
     verify(workload.history, *build_checkers(rmq_budget, BALANCER_FAILOVER, rmq_diagnose))
 
 
 class Permits:
-    """Lets a scenario test the hosts that it may strike. If it has to spare any, its promise is left out at the end."""
+    """Records which faults the servers allow, so that a scenario can inject those and then report the others."""
 
     def __init__(self, stage: Stage) -> None:
         self._guard = stage.guard
@@ -264,7 +268,7 @@ def check_peers_can_connect(stage: Stage, node: Node) -> Verdict:
     closed = []
     for peer in stage.cluster.others(node):
         for port in ports:
-            if stage.manager.dial(peer.service, node.address, port) != "open":
+            if stage.manager.dial(peer.service, node.address, port) != PortState.OPEN:
                 closed.append(f"{peer} to port {port}")
 
     outcome = f"no connection from {', '.join(closed)}" if closed else "its peers can connect"
@@ -296,7 +300,7 @@ def check_entry_point(stage: Stage, services: tuple[str, ...]) -> Iterator[Verdi
         if member.service in services and member.address in addresses:
             answer = dialling.probe(member.address, port, 5)
             reason = f"after the reboot of {member}, its port {port} is {answer}"
-            verdict = check("clients_can_connect", answer == "open", reason)
+            verdict = check("clients_can_connect", answer == PortState.OPEN, reason)
             yield add_fix(verdict, f"Open port {port} in the firewall that {member} loads at boot.")
 
 

@@ -33,6 +33,7 @@ from pytest_rmqha.testing import (
     Budgets,
     Count,
     Diagnoser,
+    EventKind,
     Fault,
     History,
     InvariantNotUpheld,
@@ -78,7 +79,7 @@ pytestmark = [pytest.mark.rmq_safety_checks, pytest.mark.rmq_requires("quorum")]
 REQUIRES_KEEPALIVED = pytest.mark.rmq_requires("vip", "two_balancers")
 PREEMPT_DELAY = 10.0  # compose/variants/preempt-delay
 CONFIRM_TIMEOUT = 60.0  # seconds; longer than a freeze, so a client that reconnects was disconnected by a balancer
-BLACK_HOLE = 12.0  # seconds; longer than any outage that a balancer promise allows
+EXPECTED_OUTAGE = 12.0  # seconds; longer than any outage that a balancer promise allows
 
 DOWN_WITHIN = seconds(15)
 MOVED_WITHIN = seconds(2)
@@ -180,8 +181,8 @@ def test_both_balancers_hold_the_vip_while_vrrp_is_dropped(rmq_observe, rmq_budg
     """A packet filter on the holder drops VRRP both ways. Clients must lose nothing and be served in time."""
     split = rmq_observe(drop_vrrp_packets)
 
-    holders = f"holders of the VIP while VRRP was dropped: {format_names(split.during)}; expected 2"
-    judge(check("two_holders_are_seen", len(split.during) == 2, holders, timed=True))
+    reason = f"holders of the VIP while VRRP was dropped: {format_names(split.during)}; expected 2"
+    judge(check("two_holders_are_seen", len(split.during) == 2, reason, timed=True))
     verify(split.history, *build_checkers(rmq_budget, BROKER_KILL, rmq_diagnose))
 
 
@@ -415,11 +416,11 @@ def test_keepalived_killed_alone_leaves_the_vip_on_two_hosts(rmq_observe, rmq_bu
     """keepalived gets SIGKILL on the holder, so it cannot remove the VIP from its interface at the failover."""
     split = rmq_observe(kill_keepalived)
 
-    holders = (
+    reason = (
         f"holders of the VIP after keepalived was killed: {format_names(split.during)}; "
         f"expected {split.before} and its peer"
     )
-    judge(check("two_holders_are_seen", len(split.during) == 2 and split.before in split.during, holders, timed=True))
+    judge(check("two_holders_are_seen", len(split.during) == 2 and split.before in split.during, reason, timed=True))
     verify(split.history, *build_checkers(rmq_budget, BROKER_KILL, rmq_diagnose))
 
 
@@ -466,18 +467,18 @@ def test_frozen_haproxy_keeps_the_vip_under_a_killall_check(rmq_stage, rmq_diagn
 
     with workload.running():
         with rmq_stage.chaos.inject(haproxy_frozen(holder, rmq_stage.vip)):
-            holders = watch_holders_during_outage(rmq_stage, workload, BLACK_HOLE)
+            holders = watch_holders_during_outage(rmq_stage, workload, EXPECTED_OUTAGE)
             process_exists = holder.try_run("killall", "-0", "haproxy").code == 0
         workload.await_progress(within=seconds(30))
 
     require(process_exists, "the HAProxy process had exited instead of being frozen")
 
-    stays = f"the VIP must stay on {holder}; holders: {format_names(holders)}"
-    judge(check("the_vip_stays", holders == {str(holder)}, stays))
+    holder_reason = f"the VIP must stay on {holder}; holders: {format_names(holders)}"
+    judge(check("the_vip_stays", holders == {str(holder)}, holder_reason))
 
     longest = max((gap.seconds for gap in workload.history.gaps if gap.kind == "publish"), default=0.0)
-    reason = f"a publisher waited {longest:.1f} s for a confirm (expected at least {BLACK_HOLE:g} s)"
-    judge(check("an_outage_is_seen", longest >= BLACK_HOLE, reason))
+    reason = f"a publisher waited {longest:.1f} s for a confirm (expected at least {EXPECTED_OUTAGE:g} s)"
+    judge(check("an_outage_is_seen", longest >= EXPECTED_OUTAGE, reason))
     verify(workload.history, *build_safety_checkers(rmq_diagnose))
 
 
@@ -495,14 +496,14 @@ def test_restarted_master_leaves_the_vip_alone_under_nopreempt(rmq_stage, rmq_bu
     window = kill_and_restart(rmq_stage, workload, master, takes_over=False)
 
     moves = count_interruptions(rmq_stage, window)
-    is_back = rmq_stage.vip.holder() == master or math.isfinite(measure_preemption(rmq_stage, master))
+    took_vip_back = rmq_stage.vip.holder() == master or math.isfinite(measure_preemption(rmq_stage, master))
     require_preemption_settings(master, {"nopreempt"})
 
-    outcome = "took" if is_back else "did not take"
-    back = f"{master} {outcome} the VIP back; under nopreempt it must not"
+    outcome = "took" if took_vip_back else "did not take"
+    preemption_reason = f"{master} {outcome} the VIP back; under nopreempt it must not"
     reason = f"{format_count(moves, 'interruption')}; expected only the failover"
     judge(
-        check("the_master_does_not_preempt", not is_back, back, timed=True),
+        check("the_master_does_not_preempt", not took_vip_back, preemption_reason, timed=True),
         check("the_vip_moves_once", moves == 1, reason, timed=True),
     )
     judge_return(rmq_stage, workload.history, window, rmq_budget, rmq_diagnose)
@@ -539,7 +540,8 @@ def test_restarted_master_preempts_and_interrupts_clients_again(rmq_stage, rmq_b
 
     bound = "at least" if is_delayed else "under"
     reason = f"preemption took {took:.1f} s; expected {bound} {PREEMPT_DELAY:g} s"
-    judge(check("preemption_follows_preempt_delay", (took >= PREEMPT_DELAY) == is_delayed, reason))
+    has_waited = took >= PREEMPT_DELAY
+    judge(check("preemption_follows_preempt_delay", has_waited == is_delayed, reason))
     judge_return(rmq_stage, workload.history, window, rmq_budget, rmq_diagnose)
 
 
@@ -596,7 +598,7 @@ def kill_and_restart(stage: Stage, workload: Workload, master: Balancer, *, take
 
 def measure_preemption(stage: Stage, master: Balancer) -> float:
     """Return the seconds from the master's boot until it held the VIP again, or infinity."""
-    booted = max(event.at for event in stage.events if event.kind == "fault.healed")
+    booted = max(event.at for event in stage.events if event.kind == EventKind.FAULT_HEALED)
     return takeover_time(stage, master, booted) - booted
 
 

@@ -88,9 +88,9 @@ def test_management_api_accepts_logins_across_failovers(rmq_observe, rmq_budget,
     a row must succeed and reach this cluster, and the management UI must be served."""
     monitoring = rmq_observe(kill_broker_then_haproxy)
 
-    logins = {when: snapshot.login for when, snapshot in monitoring.snapshots.items()}
+    logins = {phase: snapshot.login for phase, snapshot in monitoring.snapshots.items()}
     diagnosis = rmq_diagnose(Symptom.CONNECTIONS_SERVED)
-    times = {when: login.after for when, login in logins.items()}
+    times = {phase: login.after for phase, login in logins.items()}
     broker_limit = rmq_budget.of(BROKER_KILL, "connecting")
     haproxy_limit = rmq_budget.of(BALANCER_FAILOVER, "connecting")
     api = "the management API"
@@ -111,11 +111,11 @@ def check_management(
 
 
 def check_logins(logins: Mapping[str, Login], diagnosis: Diagnosis | None) -> Verdict:
-    refusals = [f"{when}: {login.why}" for when, login in logins.items() if not login.worked]
+    refusals = [f"{phase}: {login.why}" for phase, login in logins.items() if not login.worked]
     if refusals:
         outcome = f"failed: {'; '.join(refusals)}"
     else:
-        times = {when: login.after for when, login in logins.items()}
+        times = {phase: login.after for phase, login in logins.items()}
         outcome = f"they began after: {format_seconds(times)}"
     reason = f"{IN_A_ROW} consecutive logins must succeed in every phase; {outcome}"
     count = Count(len(refusals), "phases")
@@ -123,7 +123,7 @@ def check_logins(logins: Mapping[str, Login], diagnosis: Diagnosis | None) -> Ve
 
 
 def check_page(logins: Mapping[str, Login], diagnosis: Diagnosis | None) -> Verdict:
-    missing = [when for when, login in logins.items() if login.worked and not login.page]
+    missing = [phase for phase, login in logins.items() if login.worked and not login.page]
     reason = f"the VIP must serve the management UI at / in every phase; missing: {format_names(missing)}"
     count = Count(len(missing), "phases")
     return check("the_management_page_follows_the_vip", not missing, reason, diagnosis, count, timed=True)
@@ -131,10 +131,10 @@ def check_page(logins: Mapping[str, Login], diagnosis: Diagnosis | None) -> Verd
 
 def check_cluster(logins: Mapping[str, Login], cluster_names: frozenset[str]) -> Verdict:
     others = []
-    for when, login in logins.items():
+    for phase, login in logins.items():
         wrong_names = sorted(login.names - cluster_names)
         if wrong_names:
-            others.append(f"{when}: {', '.join(wrong_names)}")
+            others.append(f"{phase}: {', '.join(wrong_names)}")
     reason = f"the VIP must lead to the cluster {format_names(cluster_names)}; other names: {format_names(others)}"
     return check("the_vip_leads_to_this_cluster", not others, reason)
 
@@ -150,13 +150,13 @@ def test_haproxy_statistics_match_the_state_of_each_broker(rmq_observe, rmq_budg
 
     mismatches = []
     wrong_balancers = set()
-    for when, snapshot in monitoring.snapshots.items():
+    for phase, snapshot in monitoring.snapshots.items():
         expected = expected_page(snapshot.serving)
         for balancer, page in snapshot.pages.items():
             if page != expected:
                 wrong_balancers.add(balancer)
                 mismatches.append(
-                    f"{when}: {balancer} shows {format_groups(page)} instead of {format_groups(expected)}"
+                    f"{phase}: {balancer} shows {format_groups(page)} instead of {format_groups(expected)}"
                 )
 
     page_count = sum(len(snapshot.pages) for snapshot in monitoring.snapshots.values())
@@ -180,7 +180,11 @@ def test_notify_script_logs_each_vrrp_transition_in_order(rmq_observe, rmq_budge
     old_states = [notice.state for notice in old]
     new_states = [notice.state for notice in new]
     is_complete = old_states == ["FAULT", "BACKUP"] and new_states == ["MASTER"]
-    is_ordered = is_complete and old[0].at <= new[0].at <= old[1].at
+    is_ordered = False
+    if is_complete:
+        fault, backup = old
+        (master,) = new
+        is_ordered = fault.at <= master.at <= backup.at
 
     old_lines = format_findings([notice.line for notice in old])
     new_lines = format_findings([notice.line for notice in new])
@@ -219,18 +223,18 @@ def test_haproxy_logs_broker_transitions_and_client_sessions(rmq_observe, rmq_bu
 
 
 def check_session_log(sessions: Mapping[str, SessionLogCheck]) -> tuple[Verdict, ...]:
-    made = ", ".join(f"{balancer}: {logged.made}" for balancer, logged in sessions.items())
+    session_counts = ", ".join(f"{balancer}: {logged.made}" for balancer, logged in sessions.items())
     missing = []
     disordered = []
     for balancer, logged in sessions.items():
         missing += [f"{balancer}: {session}" for session in logged.missing]
         disordered += [f"{balancer}: {line}" for line in logged.disordered]
 
-    lost = f"every session must be logged ({made}); missing: {format_findings(missing)}"
-    order = f"sessions must be logged in order; out of order: {format_findings(disordered)}"
+    missing_reason = f"every session must be logged ({session_counts}); missing: {format_findings(missing)}"
+    order_reason = f"sessions must be logged in order; out of order: {format_findings(disordered)}"
     return (
-        check("each_session_is_logged", not missing, lost, count=Count(len(missing), "sessions")),
-        check("sessions_are_logged_in_order", not disordered, order, count=Count(len(disordered), "lines")),
+        check("each_session_is_logged", not missing, missing_reason, count=Count(len(missing), "sessions")),
+        check("sessions_are_logged_in_order", not disordered, order_reason, count=Count(len(disordered), "lines")),
     )
 
 

@@ -14,8 +14,10 @@ from pytest_rmqha.testing import (
     BALANCER_FAILOVER,
     Balancer,
     Count,
+    EventKind,
     InvariantNotUpheld,
     NoVerdict,
+    PortState,
     Stage,
     Verdict,
     Workload,
@@ -122,7 +124,7 @@ def test_clients_return_when_one_proxy_does_after_all_were_down(rmq_stage, rmq_b
 
 def is_listening(stage: Stage, proxy: Balancer) -> bool:
     address = stage.stack.vip.address if stage.stack.vip else proxy.address
-    return dialling.probe(address, stage.services.front.port, 0.5) == "open"
+    return dialling.probe(address, stage.services.front.port, 0.5) == PortState.OPEN
 
 
 def start_and_time_confirm(stage: Stage, workload: Workload, proxy: Balancer) -> float:
@@ -134,7 +136,7 @@ def start_and_time_confirm(stage: Stage, workload: Workload, proxy: Balancer) ->
         return confirmed
 
     before = count_confirms()
-    stage.timeline.add("note", str(proxy), "started while every other proxy stays down")
+    stage.timeline.add(EventKind.NOTE, str(proxy), "started while every other proxy stays down")
     proxy.start()
     what = f"{proxy} alone to accept connections at the entry point"
     with stage.timeline.waiting(what):

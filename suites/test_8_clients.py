@@ -13,7 +13,7 @@ from experiments.clients.reconnection import (
 )
 from experiments.clients.unsafe_clients import (
     BACKLOG,
-    BESIDE,
+    PERSISTENT_MESSAGES,
     SENT_WHILE_FROZEN,
     is_not_found,
     kill_broker_of_unsafe_clients,
@@ -63,21 +63,21 @@ def test_unconfirmed_messages_arrive_when_republished_after_broker_kill(rmq_obse
     unanswered = flood.unknown.count()
     arrived = (flood.republished & flood.delivered).count()
     twice = (flood.republished & flood.repeated).count()
-    sent = f"{republished} of {unknown} unconfirmed messages were republished; all are required"
-    confirmed = f"{format_count(unanswered, 'republished message')} got no confirm (limit 0)"
-    delivered = f"{arrived} of {unknown} republished messages arrived ({twice} twice); all are required"
+    republish_reason = f"{republished} of {unknown} unconfirmed messages were republished; all are required"
+    confirm_reason = f"{format_count(unanswered, 'republished message')} got no confirm (limit 0)"
+    delivery_reason = f"{arrived} of {unknown} republished messages arrived ({twice} twice); all are required"
     judge(
-        check("unconfirmed_messages_are_republished", republished == unknown, sent),
-        check("republished_messages_are_confirmed", not unanswered, confirmed),
-        check("republished_messages_arrive", arrived == unknown, delivered),
+        check("unconfirmed_messages_are_republished", republished == unknown, republish_reason),
+        check("republished_messages_are_confirmed", not unanswered, confirm_reason),
+        check("republished_messages_arrive", arrived == unknown, delivery_reason),
     )
     verify(kill.history, *build_checkers(rmq_budget, BROKER_KILL, rmq_diagnose))
 
 
-def describe_outage(ordinary: DefaultPublisherResult) -> str:
-    duration = f"{ordinary.outage:.1f} s" if ordinary.outage else "less than 0.25 s"
-    reconnections = format_count(ordinary.connected_again, "time")
-    outcome = "recovered" if ordinary.served_at_last else "did not recover"
+def describe_outage(publisher: DefaultPublisherResult) -> str:
+    duration = f"{publisher.outage:.1f} s" if publisher.outage else "less than 0.25 s"
+    reconnections = format_count(publisher.connected_again, "time")
+    outcome = "recovered" if publisher.served_at_last else "did not recover"
     return (
         f"{PUBLISHER} had no confirm for {duration} after its queue's leader was killed, "
         f"reconnected {reconnections} and {outcome}"
@@ -93,13 +93,13 @@ def show_in_summary(verdict: Verdict) -> Verdict:
 @pytest.mark.rmq_requires("no_stranded_publishers")
 def test_default_publisher_recovers_after_quorum_leader_kill(rmq_observe, rmq_budget, rmq_diagnose):
     """A quorum queue's leader gets SIGKILL under a publisher that awaits each confirm with no timeout of its own."""
-    ordinary = rmq_observe(the_leaders_node_is_killed).ordinary
+    publisher = rmq_observe(the_leaders_node_is_killed).ordinary
 
     limit = rmq_budget.of(BROKER_KILL, "publishing")
     diagnosis = rmq_diagnose(Symptom.SESSIONS)
-    recovered = check("default_publisher_recovers", ordinary.served_at_last, describe_outage(ordinary), timed=True)
+    recovered = check("default_publisher_recovers", publisher.served_at_last, describe_outage(publisher), timed=True)
     judge(
-        check_time("default_publisher_resumes_in_time", ordinary.outage, limit, PUBLISHER, "get a confirm", diagnosis),
+        check_time("default_publisher_resumes_in_time", publisher.outage, limit, PUBLISHER, "get a confirm", diagnosis),
         show_in_summary(recovered),
     )
 
@@ -109,10 +109,10 @@ def test_default_publisher_recovers_after_quorum_leader_kill(rmq_observe, rmq_bu
 def test_default_publisher_outage_after_quorum_leader_kill_is_measured(rmq_observe):
     """A quorum queue's leader gets SIGKILL under a publisher that awaits each confirm with no timeout of its own.
     This release series may never send the pending confirm, so the outage is reported and has no limit."""
-    ordinary = rmq_observe(the_leaders_node_is_killed).ordinary
+    publisher = rmq_observe(the_leaders_node_is_killed).ordinary
 
-    measured = ordinary.outage > 0 or ordinary.served_at_last  # a new leader may be there before the next message
-    judge(show_in_summary(check("default_publisher_outage", measured, describe_outage(ordinary))))
+    measured = publisher.outage > 0 or publisher.served_at_last  # a new leader may be there before the next message
+    judge(show_in_summary(check("default_publisher_outage", measured, describe_outage(publisher))))
 
 
 @pytest.mark.rmq_profile("nightly")
@@ -220,8 +220,11 @@ def test_confirmed_transient_messages_are_lost_in_a_broker_kill(rmq_observe):
     """An unreplicated queue's node gets SIGKILL. Its 300 transient messages must be lost, 50 persistent ones kept."""
     kill = rmq_observe(kill_broker_of_unsafe_clients)
 
-    delivered = kill.beside.delivered.count()
-    require(delivered == BESIDE, f"the queue was not drained: {delivered} of {BESIDE} persistent messages arrived")
+    delivered = kill.persistent.delivered.count()
+    require(
+        delivered == PERSISTENT_MESSAGES,
+        f"the queue was not drained: {delivered} of {PERSISTENT_MESSAGES} persistent messages arrived",
+    )
     judge(loss_is_seen(kill.transient, kill.transient.confirmed.count() or 1))
 
 

@@ -9,6 +9,7 @@ import pytest
 
 from pytest_rmqha.testing import (
     Cluster,
+    EventKind,
     HarnessError,
     Node,
     Stage,
@@ -75,7 +76,9 @@ def test_at_least_once_dead_lettering_loses_nothing_in_a_partition(rmq_stage):
 
     has_missing_messages = any(stream.lost.count() for stream in streams)
     if has_missing_messages and not _becomes_empty(cluster):
-        rmq_stage.timeline.add("note", SOURCE, "still holds messages, so those that are missing may not be lost")
+        rmq_stage.timeline.add(
+            EventKind.NOTE, SOURCE, "still holds messages, so those that are missing may not be lost"
+        )
         workload.mark_unread([TARGET])
     # A dead letter that is sent again is new to its target, so unflagged duplicates and reordering are allowed.
     verify(workload.history, nothing_confirmed_is_lost, nothing_comes_from_nowhere)

@@ -80,7 +80,11 @@ def shrink_failure(episodes: Episodes, schedule: Schedule, until: float) -> None
         check = schedule.check
         if not check and episode.failed_checks:
             check = episode.failed_checks[0]
-        if episode.fails(check) or not episodes.require_check(episode) or time.monotonic() >= until:
+        if episode.fails(check):
+            break
+        if not episodes.require_check(episode):
+            break
+        if time.monotonic() >= until:
             break
 
     if episode.fails(check):

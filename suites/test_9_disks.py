@@ -73,9 +73,8 @@ def test_disk_alarm_blocks_publishers_before_the_disk_is_full(rmq_stage, rmq_dia
     workload.consume(workload.queue)
     history = workload.collect()
 
-    require(
-        is_blocked or free < initial_free - HEADROOM, f"{free // MEGABYTE} MiB stayed free, which is above the limit"
-    )
+    is_below_limit = free < initial_free - HEADROOM
+    require(is_blocked or is_below_limit, f"{free // MEGABYTE} MiB stayed free, which is above the limit")
 
     published = confirmed * MESSAGE_BYTES
     state = f"after {published // MEGABYTE} MiB of messages, with {free // MEGABYTE} MiB free"

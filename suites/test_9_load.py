@@ -154,20 +154,20 @@ def test_a_thousand_clients_reconnect_after_the_vip_moves(rmq_stage, rmq_budget,
     with workload.running():
         began = clock.now()
         workload.crowd(ROLE, CLIENTS)
-        before = await_clients(workload, stale=frozenset())
+        old_connections = await_clients(workload, stale=frozenset())
         baseline = clock.now() - began
-        require_clients_through(rmq_stage, workload, holder, before)
-        before |= list_connections(workload)  # a client may have reconnected meanwhile
+        require_clients_through(rmq_stage, workload, holder, old_connections)
+        old_connections |= list_connections(workload)  # a client may have reconnected meanwhile
 
         with rmq_stage.chaos.inject(balancer_host_killed(holder, rmq_stage.vip)):
             rmq_stage.vip.await_holder(successor, within=seconds(10))
             moved_at = min(takeover_time(rmq_stage, successor, began), clock.now())
-            after = await_clients(workload, stale=before)
-            took = clock.now() - moved_at if len(after) == CLIENTS else math.inf
+            new_connections = await_clients(workload, stale=old_connections)
+            took = clock.now() - moved_at if len(new_connections) == CLIENTS else math.inf
             _, error = workload.census(ROLE)
             listed = poll_until(
-                lambda: count_listed(rmq_stage.cluster, list_connections(workload) - before),
-                lambda count: count >= len(after),
+                lambda: count_listed(rmq_stage.cluster, list_connections(workload) - old_connections),
+                lambda count: count >= len(new_connections),
                 what="the brokers to list the new connections",
                 within=seconds(5),
             )

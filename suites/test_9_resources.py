@@ -6,6 +6,7 @@ from experiments.waits import await_counter, await_stable, count_confirms
 from pytest_rmqha.testing import (
     BROKER_KILL,
     MEMORY_ALARM,
+    EventKind,
     InvariantNotUpheld,
     Node,
     NoVerdict,
@@ -61,13 +62,13 @@ def test_memory_alarm_blocks_all_publishers_but_no_consumer(rmq_stage, rmq_budge
         publishers = set(direct) | {workload.stream_of(queue) for queue in workload.queues}
 
         with rmq_stage.chaos.inject(memory_alarm(rmq_stage.cluster, alarmed)):
-            raised_at = find_event(rmq_stage.events, "fault.injected").at
+            raised_at = find_event(rmq_stage.events, EventKind.FAULT_INJECTED).at
             await_all_notified(rmq_stage, "blocked", publishers, raised_at)
             before = await_last_confirm(workload)
             consumed = consume_backlog(workload)
             confirmed = count_confirms(workload) - before
 
-        cleared_at = find_event(rmq_stage.events, "fault.healed").at
+        cleared_at = find_event(rmq_stage.events, EventKind.FAULT_HEALED).at
         took = await_all_notified(rmq_stage, "unblocked", publishers, cleared_at) - cleared_at
         workload.await_progress(within=seconds(15), streams=sorted(publishers), deliveries=False)
 
@@ -101,10 +102,10 @@ def test_disk_alarm_blocks_all_publishers_across_a_leader_kill(rmq_stage, rmq_bu
 
     with workload.running():
         with rmq_stage.chaos.inject(disk_alarm(cluster, alarmed)):
-            before = find_unblocked(rmq_stage, workload, "before")
+            unblocked_before = find_unblocked(rmq_stage, workload, "before")
             with rmq_stage.chaos.inject(killed(cluster, leader)):
                 cluster.await_leader(workload.queue, other_than=leader, within=seconds(15))
-            after = find_unblocked(rmq_stage, workload, "after")
+            unblocked_after = find_unblocked(rmq_stage, workload, "after")
             cleared_at = clock.now()
         workload.await_progress(within=seconds(30), streams=list(workload.progress()))
 
@@ -112,11 +113,11 @@ def test_disk_alarm_blocks_all_publishers_across_a_leader_kill(rmq_stage, rmq_bu
     limit = rmq_budget.of(BROKER_KILL, "recovery")
     took = measure_stall_after(history, cleared_at)
     rule = f"every broker must block new publishers during a disk alarm on {alarmed}"
-    blocks = f"{rule}; not blocking: {format_names(before)}"
-    still_blocks = f"{rule}, also after a restart of {leader}; not blocking: {format_names(after)}"
+    reason_before = f"{rule}; not blocking: {format_names(unblocked_before)}"
+    reason_after = f"{rule}, also after a restart of {leader}; not blocking: {format_names(unblocked_after)}"
     judge(
-        check("a_disk_alarm_blocks_every_broker", not before, blocks, timed=True),
-        check("the_alarm_outlasts_a_restart", not after, still_blocks, timed=True),
+        check("a_disk_alarm_blocks_every_broker", not unblocked_before, reason_before, timed=True),
+        check("the_alarm_outlasts_a_restart", not unblocked_after, reason_after, timed=True),
         check_time("publishers_are_let_on", took, limit, "clients", "resume after the alarm", history=history),
     )
     verify(history, *build_safety_checkers(rmq_diagnose))

@@ -13,6 +13,7 @@ from pytest_rmqha.testing import (
     NOT_TESTED,
     Application,
     Budgets,
+    EventKind,
     Fault,
     Node,
     Note,
@@ -28,8 +29,8 @@ from pytest_rmqha.testing import (
 MAX_ROUNDS = 3
 HELD_FOR = seconds(3)
 """An alarm or an outage lasts this long after it has reached the application, so that its error handling runs."""
-Targets = Callable[[Activity], dict[str, str]]
-"""Maps each thing that a fault must hit to the node that it is on, the most important first."""
+LocateTargets = Callable[[Activity], dict[str, str]]
+"""Returns the node of each publisher, consumer or queue that a fault must hit, the most important first."""
 
 
 def locate_connections(profile: Profile, activity: Activity) -> dict[str, str]:
@@ -53,7 +54,7 @@ def locate_connections(profile: Profile, activity: Activity) -> dict[str, str]:
 
 
 def hit_each(
-    stage: Stage, application: Application, locate: Targets, fault: Callable[[Node], Fault], situation: str
+    stage: Stage, application: Application, locate: LocateTargets, fault: Callable[[Node], Fault], situation: str
 ) -> tuple[list[Verdict], list[Note]]:
     """Inject the fault on one broker after another, until it has hit every target.
 
@@ -63,7 +64,8 @@ def hit_each(
     hit: set[str] = set()
 
     def locate_pending() -> dict[str, str]:
-        if not has_passed(verdicts):
+        """Return the nodes of the targets that are still to be hit. After a failure, there are none."""
+        if not shows_recovery(verdicts):
             return {}
         nodes = locate(application.read())
         return {target: node for target, node in nodes.items() if target not in hit}
@@ -77,7 +79,7 @@ def hit_each(
         hit |= {target for target, node in pending.items() if node == victim.name}
         with stage.chaos.inject(fault(victim)) as injected:
             verdicts += check_recovery(stage, application, situation, f"with {injected}", avoiding=victim)
-        if has_passed(verdicts):
+        if shows_recovery(verdicts):
             verdicts += check_recovery(stage, application, situation, f"after {victim} had returned", since=clock.now())
 
     require(hit, "the application had no publisher, consumer or queue at which to aim the fault")
@@ -103,24 +105,31 @@ def check_recovery(
     """Check that the application publishes and consumes again within the limits of the situation."""
     budgets = Budgets(objectives=stage.objectives)
     if not since:
-        since = find_last(stage, "fault.healed" if situation == COLD_START else "fault.injected")
+        # With every broker down, the recovery cannot begin before the heal.
+        first_event = EventKind.FAULT_HEALED if situation == COLD_START else EventKind.FAULT_INJECTED
+        since = find_last_time(stage, first_event)
     publishing = budgets.of(situation, "publishing")
     delivery = budgets.of(situation, "delivery")
     return application.check_recovery(since, publishing, delivery, when=when, avoiding=avoiding, severed=severed)
 
 
-def finish_checks(stage: Stage, application: Application, verdicts: list[Verdict], again: str = "") -> list[Verdict]:
-    """Add the checks for leaks and loss. With a situation as ``again``, the application must also survive the heal."""
-    if again and has_passed(verdicts):
-        verdicts += check_recovery(stage, application, again, "after the fault was healed", since=clock.now())
-    is_working = has_passed(verdicts)
+def finish_checks(
+    stage: Stage, application: Application, verdicts: list[Verdict], heal_situation: str | None = None
+) -> list[Verdict]:
+    """Add the checks for leaks and loss.
+
+    Given a ``heal_situation``, the application must also recover from the heal, within that situation's limits.
+    """
+    if heal_situation and shows_recovery(verdicts):
+        verdicts += check_recovery(stage, application, heal_situation, "after the fault was healed", since=clock.now())
+    is_working = shows_recovery(verdicts)
     if is_working:
         verdicts += application.check_connections()
     verdicts += application.check_messages(is_working=is_working)
     return verdicts
 
 
-def has_passed(verdicts: Collection[Verdict]) -> bool:
+def shows_recovery(verdicts: Collection[Verdict]) -> bool:
     """Return whether the application works. It may have been late, which an agreement can accept."""
     return all(verdict.outcome is Outcome.HELD or _has_finite_measurement(verdict) for verdict in verdicts)
 
@@ -129,7 +138,7 @@ def _has_finite_measurement(verdict: Verdict) -> bool:
     return verdict.measured is not None and 0 < verdict.measured < math.inf
 
 
-def find_last(stage: Stage, kind: str) -> float:
+def find_last_time(stage: Stage, kind: str) -> float:
     """Return the time of the scenario's latest event of this kind."""
     return find_last_event(stage.events, kind).at
 

@@ -16,7 +16,6 @@ from experiments.workloads.user_queues import collect_affected_queues, load_acce
 from pytest_rmqha.campaign.analysis import METRICS, Injection, check_availability, leaves_service, list_periods
 from pytest_rmqha.campaign.faults import StepFaults
 from pytest_rmqha.campaign.schedule import DISK_FAULTS, Repertoire, Schedule
-from pytest_rmqha.checkers.logs import AllowedLog
 from pytest_rmqha.checkers.vip import TRANSITION
 from pytest_rmqha.execution.episode import RAN, RECOVERS, Episode
 from pytest_rmqha.faults.node import all_nodes_joined
@@ -25,6 +24,7 @@ from pytest_rmqha.testing import (
     BROKER_KILL,
     COLD_START,
     REJOIN,
+    AllowedLog,
     Budget,
     Budgets,
     Diagnosis,
@@ -47,7 +47,8 @@ from pytest_rmqha.testing import (
 from pytest_rmqha.testing.oracle import INTEGRITY_CHECKERS
 from pytest_rmqha.workload.workload import NoProgress
 
-START_SCRIPT = 60
+PROBLEMS_SHOWN = 3
+START_SCRIPT_SECONDS = 60
 """Further seconds for recovery if a script stops each broker to join it, and boots it again."""
 
 # Matches the lines of a crash, such as "Crash dump is being written to: erl_crash.dump".
@@ -62,7 +63,7 @@ def run_episode(stage: Stage, episode: Episode, repertoire: Repertoire) -> None:
     _allow_expected_crashes(stage, episode.schedule)
     application = stage.start_application() if stage.application_file else None
 
-    with _load(stage, episode) as (load, leader):
+    with _run_load(stage, episode) as (load, leader):
         faults = StepFaults.resolve(stage, repertoire, leader)
         episode.roles = faults.describe_roles()
         began = clock.now()
@@ -73,6 +74,7 @@ def run_episode(stage: Stage, episode: Episode, repertoire: Repertoire) -> None:
             _await_recovery(stage, load, _get_recovery_limit(stage, budgets, has_served=False))
             episode.verdicts += _check_messages(stage, load)
             raise
+
         has_served = leaves_service(episode.schedule.steps, repertoire)
         recovery = _await_recovery(stage, load, _get_recovery_limit(stage, budgets, has_served=has_served))
         ended = clock.now()
@@ -81,17 +83,7 @@ def run_episode(stage: Stage, episode: Episode, repertoire: Repertoire) -> None:
             stage.report_no_recovery()  # the lease need not wait for it again
         episode.verdicts += _check_messages(stage, load)
 
-    standard_stream = load.workload.stream_of(load.workload.queue)
-    history = load.workload.history.only(lambda name: name == standard_stream)
-    episode.verdicts += [checker(history) for checker in INTEGRITY_CHECKERS]
-
-    rejoin_limit = _get_recovery_limit(stage, budgets, has_served=True).seconds
-    periods = list(list_periods(episode.injections, ended, repertoire, rejoin_limit))
-    for metric in METRICS:
-        if availability := check_availability(history, periods, budgets, metric):
-            diagnosis = Diagnosis(tuple(stage.stack.suspects([Symptom.STALL])))
-            episode.verdicts.append(blame(availability, diagnosis))
-
+    _check_live_traffic(stage, episode, load, repertoire, budgets, ended)
     if stage.stack.vip:
         episode.verdicts.append(_check_single_holder(stage, began, ended))
 
@@ -110,6 +102,22 @@ def _allow_expected_crashes(stage: Stage, schedule: Schedule) -> None:
         stage.allow_logs(FULL_DISK)
 
 
+def _check_live_traffic(
+    stage: Stage, episode: Episode, load: QueueLoad, repertoire: Repertoire, budgets: Budgets, ended: float
+) -> None:
+    """Add the verdicts on the integrity and availability of the queue that was consumed throughout."""
+    standard_stream = load.workload.stream_of(load.workload.queue)
+    history = load.workload.history.only(lambda name: name == standard_stream)
+    episode.verdicts += [checker(history) for checker in INTEGRITY_CHECKERS]
+
+    rejoin_limit = _get_recovery_limit(stage, budgets, has_served=True).seconds
+    periods = list(list_periods(episode.injections, ended, repertoire, rejoin_limit))
+    for metric in METRICS:
+        if availability := check_availability(history, periods, budgets, metric):
+            diagnosis = Diagnosis(tuple(stage.stack.suspects([Symptom.STALL])))
+            episode.verdicts.append(blame(availability, diagnosis))
+
+
 def _check_single_holder(stage: Stage, began: float, ended: float) -> Verdict:
     """Check that the VIP had at most one holder. With both balancers down, having none is correct."""
     whole_episode = seconds(math.ceil(ended - began))
@@ -119,7 +127,7 @@ def _check_single_holder(stage: Stage, began: float, ended: float) -> Verdict:
 
 
 @contextlib.contextmanager
-def _load(stage: Stage, episode: Episode) -> Iterator[tuple[QueueLoad, Node]]:
+def _run_load(stage: Stage, episode: Episode) -> Iterator[tuple[QueueLoad, Node]]:
     """Load a test queue through the entry point, and fill the user's queues, which are read only after recovery.
 
     The backlog exposes replicas that do not catch up. Publishers on every broker expose a side that confirms on its
@@ -136,12 +144,12 @@ def _load(stage: Stage, episode: Episode) -> Iterator[tuple[QueueLoad, Node]]:
         cluster.await_written(backlog)
         if any(step.fault in DISK_FAULTS for step in episode.schedule.steps):
             leader.get_disks().sync()
-        standard = to_target(leader.api.queue(cluster.vhost, live))
-        test_queue = to_target(leader.api.queue(cluster.vhost, backlog))
-        filled = [*user_targets, test_queue]
+        live_target = to_target(leader.api.queue(cluster.vhost, live))
+        backlog_target = to_target(leader.api.queue(cluster.vhost, backlog))
+        filled = [*user_targets, backlog_target]
 
         with load_access(stage, collect_affected_queues(user_targets)):
-            load = QueueLoad(stage, [*filled, standard], [live])
+            load = QueueLoad(stage, [*filled, live_target], [live])
             workload = load.workload.shorten_heartbeats()
             workload.open()
             workload.consume(live)
@@ -178,7 +186,7 @@ def _inject(stage: Stage, faults: StepFaults, schedule: Schedule, injections: li
 def _get_recovery_limit(stage: Stage, budgets: Budgets, *, has_served: bool) -> Budget:
     """Return the time allowed for a rejoin or, unless the cluster ``has_served`` throughout, for a cold start."""
     limit = budgets.of(REJOIN, "recovery") if has_served else budgets.of(COLD_START, "boot")
-    script = START_SCRIPT if any(node.has_start_script for node in stage.cluster.nodes) else 0
+    script = START_SCRIPT_SECONDS if any(node.has_start_script for node in stage.cluster.nodes) else 0
     return extend_for_queues(seconds(limit.stated + script), stage.stack.steady.queue_count)
 
 
@@ -198,9 +206,15 @@ def _await_recovery(stage: Stage, load: QueueLoad, limit: Budget) -> Verdict:
     if recovered:
         verdict = check(RECOVERS, True, f"the stack took {took:.1f} s to recover after the last heal (limit {limit})")
         return replace(verdict, measured=round(took, 3), budget=limit.seconds, unit="s")
+    return _report_no_recovery(stage, limit)
+
+
+def _report_no_recovery(stage: Stage, limit: Budget) -> Verdict:
+    """Return a failed verdict that names the remaining problems and their suspect lines."""
     problems = stage.stack.steady.problems()
-    cause = "; ".join(problems[:3]) or "the brokers are healthy, but not every publisher receives confirms"
-    diagnosis = stage.stack.diagnose({problem.measure for problem in problems if problem.measure}, (), stage.started)
+    cause = "; ".join(problems[:PROBLEMS_SHOWN]) or "the brokers are healthy, but not every publisher receives confirms"
+    symptoms = {problem.measure for problem in problems if problem.measure}
+    diagnosis = stage.stack.diagnose(symptoms, (), stage.started)
     reason = f"the stack did not recover within {limit} after the last heal: {cause}"
     return check(RECOVERS, False, reason, diagnosis, timed=True)
 
@@ -214,6 +228,7 @@ def _check_messages(stage: Stage, load: QueueLoad) -> list[Verdict]:
     except NoProgress as error:  # a publisher had stopped, but what it had published still counts
         verdicts.append(Verdict(Outcome.UNDECIDED, RAN, str(error)))
     load.mark_unread()
+
     loss = QueueChecks(stage.stack).check_all_messages(load.workload.history, load.targets, "in this schedule")
     unsynchronised = stage.stack.suspects([Symptom.SYNCHRONISED]) if loss.outcome is Outcome.BROKEN else ()
     locations = tuple(dict.fromkeys([*loss.locations, *unsynchronised]))

@@ -14,7 +14,7 @@ from datetime import UTC, datetime
 
 from experiments.events import list_events
 from pytest_rmqha.clock import RemoteClock
-from pytest_rmqha.testing import Balancer, Event, History, clock, poll_until, seconds
+from pytest_rmqha.testing import Balancer, Event, EventKind, History, clock, poll_until, seconds
 from pytest_rmqha.workload.history import PROBER, Connect
 
 NOTIFY_LOG = "/var/log/keepalived/notify.log"
@@ -72,7 +72,7 @@ def observed_transitions(balancer: Balancer, events: tuple[Event, ...]) -> dict[
     prefix = f"{balancer}/"
     last_states: dict[str, str] = {}
     transitions = []
-    for event in list_events(events, "backend"):
+    for event in list_events(events, EventKind.BACKEND):
         if not event.subject.startswith(prefix):
             continue
         server = event.subject.removeprefix(prefix)

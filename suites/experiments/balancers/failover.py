@@ -19,6 +19,7 @@ from pytest_rmqha.testing import (
     Balancer,
     Budget,
     Event,
+    EventKind,
     Fault,
     History,
     InvariantNotUpheld,
@@ -149,7 +150,7 @@ def _run_split_brain(stage: Stage, make_fault: Callable[[Balancer, Vip], Fault])
         if stage.is_disposable:  # otherwise the load client may be behind a router
             neighbour_is_holder = len(after) == 1 and _arp_cache_points_to(stage, after[0])
 
-    heal = find_last_event(stage.events, "fault.healed")
+    heal = find_last_event(stage.events, EventKind.FAULT_HEALED)
     return TwoHolders(
         history=workload.history,
         before=str(holder),

@@ -23,6 +23,7 @@ from pytest_rmqha.testing import (
     Balancer,
     History,
     Node,
+    PortState,
     Stage,
     Symptom,
     ToolFailed,
@@ -104,17 +105,17 @@ def kill_broker_then_haproxy(stage: Stage) -> MonitoringResult:
     shares: dict[str, dict[str, int]] = {}
 
     with workload.running():
-        snapshots[BEFORE] = _snapshot(stage, snapshots, stage.balancers, clock.now())
+        snapshots[BEFORE] = _take_snapshot(stage, snapshots, stage.balancers, clock.now())
         shares[BEFORE] = _open_connections(stage, workload, BEFORE)
         with stage.chaos.inject(node_faults.killed(stage.cluster, victim)):
-            snapshots[DEAD] = _snapshot(stage, snapshots, stage.balancers, _injected_at(stage))
+            snapshots[DEAD] = _take_snapshot(stage, snapshots, stage.balancers, _find_injection_time(stage))
 
         _await_open_ports(stage)
-        snapshots[BACK] = _snapshot(stage, snapshots, stage.balancers, clock.now())
+        snapshots[BACK] = _take_snapshot(stage, snapshots, stage.balancers, clock.now())
         _await_slowstart(stage, ramp)
         shares[BACK] = _open_connections(stage, workload, BACK)
         lasting = _count_connections(stage, BEFORE)
-        undisturbed = clock.now()
+        undisturbed_until = clock.now()
         if holder:
             _kill_haproxy(stage, workload, holder, snapshots)
 
@@ -127,7 +128,7 @@ def kill_broker_then_haproxy(stage: Stage) -> MonitoringResult:
         lasting=lasting,
         slowstart=ramp,
         has_backups=has_backups,
-        logs=_read_logs(stage, workload.history, holder, undisturbed) if holder else None,
+        logs=_read_logs(stage, workload.history, holder, undisturbed_until) if holder else None,
     )
 
 
@@ -159,22 +160,22 @@ def _kill_haproxy(stage: Stage, workload: Workload, holder: Balancer, snapshots:
     """Kill HAProxy on the holder, and add the snapshots during and after that fault to ``snapshots``."""
     other = stage.vip.other(holder)
     with stage.chaos.inject(haproxy_killed(holder, stage.vip)):
-        snapshots[MOVED] = _snapshot(stage, snapshots, (other,), _injected_at(stage))
+        snapshots[MOVED] = _take_snapshot(stage, snapshots, (other,), _find_injection_time(stage))
         stage.vip.await_holder(other, within=seconds(15))
         workload.await_progress(within=seconds(15))
-    snapshots[AFTER] = _snapshot(stage, snapshots, stage.balancers, clock.now())
+    snapshots[AFTER] = _take_snapshot(stage, snapshots, stage.balancers, clock.now())
     workload.await_progress(within=seconds(15))
 
 
-def _read_logs(stage: Stage, history: History, holder: Balancer, undisturbed: float) -> BalancerLogs:
-    """Read the balancers' logs. HAProxy was killed on ``holder`` after the time ``undisturbed``."""
+def _read_logs(stage: Stage, history: History, holder: Balancer, undisturbed_until: float) -> BalancerLogs:
+    """Read the balancers' logs. HAProxy was killed on ``holder`` after the time ``undisturbed_until``."""
     successor = stage.vip.other(holder)
     address = f"{stage.vip.address}:{stage.services.front.port}"
     injection = find_last_injection(stage.events)
     killed_at = get_end_time(injection)
-    events_before = tuple(event for event in stage.events if event.at < undisturbed)
-    earlier = logs.sessions_ended_before(history, address, undisturbed)
-    later = [session for session in logs.sessions_through(history, address) if session.at > killed_at]
+    events_before = tuple(event for event in stage.events if event.at < undisturbed_until)
+    holder_sessions = logs.sessions_ended_before(history, address, undisturbed_until)
+    successor_sessions = [session for session in logs.sessions_through(history, address) if session.at > killed_at]
     return BalancerLogs(
         old_holder_notices=logs.read_notices(holder, stage.started),
         new_holder_notices=logs.read_notices(successor, stage.started),
@@ -186,8 +187,8 @@ def _read_logs(stage: Stage, history: History, holder: Balancer, undisturbed: fl
             str(balancer): logs.logged_transitions(balancer, stage.started) for balancer in stage.balancers
         },
         sessions={
-            str(holder): logs.check_session_log(holder, earlier, stage.started),
-            str(successor): logs.check_session_log(successor, later, stage.started),
+            str(holder): logs.check_session_log(holder, holder_sessions, stage.started),
+            str(successor): logs.check_session_log(successor, successor_sessions, stage.started),
         },
     )
 
@@ -206,7 +207,7 @@ def slowstart(lines: Iterable[str]) -> float:
     return longest
 
 
-def _snapshot(stage: Stage, earlier: dict[str, Snapshot], balancers: Sequence[Balancer], since: float) -> Snapshot:
+def _take_snapshot(stage: Stage, earlier: dict[str, Snapshot], balancers: Sequence[Balancer], since: float) -> Snapshot:
     """Log in through the VIP, then wait until the statistics pages match the brokers. Timeouts do not raise.
 
     If the login failed before the first fault it is not retried, because that would delay the other scenarios.
@@ -247,7 +248,7 @@ def expected_page(serving: dict[str, bool]) -> dict[str, frozenset[str]]:
 def _serves(node: Node) -> bool:
     """Return whether both the AMQP and the management port accept connections."""
     ports = (node.services.amqp.port, node.services.management.port)
-    return all(dialling.probe(node.address, port, 0.5) == "open" for port in ports)
+    return all(dialling.probe(node.address, port, 0.5) == PortState.OPEN for port in ports)
 
 
 def _open_connections(stage: Stage, workload: Workload, when: str) -> dict[str, int]:
@@ -284,10 +285,13 @@ def describe_imbalance(shares: dict[str, int], lasting: dict[str, int], back: st
         return (
             f"the restarted node {back} received {shares[back]} of the new connections; the minimum is {MINIMUM_SHARE}"
         )
-    if min(shares.values()) < MINIMUM_SHARE and min(total.values()) < sum(total.values()) // SHARE_DIVISOR:
+
+    are_new_uneven = min(shares.values()) < MINIMUM_SHARE
+    is_total_uneven = min(total.values()) < sum(total.values()) // SHARE_DIVISOR
+    if are_new_uneven and is_total_uneven:
         return "neither the new connections nor the total are evenly distributed"
     return ""
 
 
-def _injected_at(stage: Stage) -> float:
+def _find_injection_time(stage: Stage) -> float:
     return find_last_injection(stage.events).at

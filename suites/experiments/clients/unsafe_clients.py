@@ -43,7 +43,7 @@ AUTO_ACKED = "auto-acked"
 TRANSIENT = "transient"
 
 PERSISTENT = "persistent, beside the transient ones"  # a second stream to the queue TRANSIENT
-BESIDE = 50  # the messages of that stream
+PERSISTENT_MESSAGES = 50  # the messages of that stream
 BACKLOG = 12_000  # the messages that wait for the auto-acknowledging consumer
 BACKLOG_MESSAGE_BYTES = 4_000
 TRANSIENT_MESSAGES = 300
@@ -54,8 +54,8 @@ SENT_WHILE_FROZEN = 200
 class UnroutableResult:
     """The broker's responses to an unroutable message and to a read from an undeclared queue."""
 
-    published: dict[str, object]
-    got: str
+    published: dict[str, object]  # the response to the publish
+    got: str  # the response to the read, or its error
 
 
 def publish_and_get(cluster: Cluster) -> UnroutableResult:
@@ -82,14 +82,14 @@ def is_not_found(answer: str) -> bool:
 class UnsafeClients:
     """What each unsafe practice lost."""
 
-    careful: History
+    careful: History  # of the safe client
     unconfirmed: Stream
     sent_while_frozen: int  # by the publisher without confirms
     never_arrived: int  # out of all that publisher's messages
     auto_acked: Stream
     taken_before_freeze: int  # backlog messages that the auto-acknowledging consumer had received
     transient: Stream
-    beside: Stream  # persistent messages in the same queue as the transient ones
+    persistent: Stream  # persistent messages in the same queue as the transient ones
     left: int  # messages remaining in all queues at the end
     unroutable: UnroutableResult
 
@@ -127,7 +127,7 @@ def kill_broker_of_unsafe_clients(stage: Stage) -> UnsafeClients:
         auto_acked=streams[AUTO_ACKED],
         taken_before_freeze=taken,
         transient=streams[TRANSIENT],
-        beside=streams[PERSISTENT],
+        persistent=streams[PERSISTENT],
         left=sum(stage.cluster.settled_messages(queue, keeper) for queue in workload.queues),
         unroutable=unroutable,
     )
@@ -142,7 +142,7 @@ def _prepare(stage: Stage, keeper: Node, victim: Node) -> Workload:
     workload = stage.workload(CAREFUL, UNCONFIRMED, AUTO_ACKED, TRANSIENT)
     workload.prepare()
     workload.publish_some(TRANSIENT, TRANSIENT_MESSAGES, stream=TRANSIENT, persistent=False)
-    workload.publish_some(TRANSIENT, BESIDE, stream=PERSISTENT)
+    workload.publish_some(TRANSIENT, PERSISTENT_MESSAGES, stream=PERSISTENT)
     workload.publish_some(AUTO_ACKED, BACKLOG, stream=AUTO_ACKED, body=BACKLOG_MESSAGE_BYTES, within=seconds(60))
     return workload
 

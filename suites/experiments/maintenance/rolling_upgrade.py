@@ -2,20 +2,24 @@
 
 from __future__ import annotations
 
-from pytest_rmqha.testing import HarnessError, InvariantNotUpheld, Node, Stage, await_match, seconds
+from pytest_rmqha.testing import EventKind, HarnessError, InvariantNotUpheld, Node, Stage, await_match, seconds
+
+MAX_OUTPUT_LENGTH = 300
 
 
 def await_quorum_without(stage: Stage, node: Node) -> None:
     """Wait until stopping ``node`` would cost no quorum queue its majority, if the image has ``rabbitmq-upgrade``."""
     if node.try_run("sh", "-c", "command -v rabbitmq-upgrade").code != 0:
         stage.timeline.add(
-            "note", str(node), "rabbitmq-upgrade is not on the image's PATH; only the queues were checked"
+            EventKind.NOTE, str(node), "rabbitmq-upgrade is not on the image's PATH; only the queues were checked"
         )
         return
     result = node.try_run("rabbitmq-upgrade", "await_online_quorum_plus_one")
     if result.code != 0:
         output = (result.err or result.out).strip()
-        raise InvariantNotUpheld(f"stopping {node} would leave a queue without a majority: {output[-300:]}")
+        raise InvariantNotUpheld(
+            f"stopping {node} would leave a queue without a majority: {output[-MAX_OUTPUT_LENGTH:]}"
+        )
 
 
 def await_healthy(stage: Stage) -> None:

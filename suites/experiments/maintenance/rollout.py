@@ -55,7 +55,7 @@ from pytest_rmqha.topology import HAPROXY
 # The seconds for which the mixed state after a step is held, so that its timers can fire.
 MIN_HOLD = 3.0
 MAX_HOLD = 120.0
-SHORTEST = 2 * MIN_HOLD  # seconds for one step and its rollback
+MIN_DURATION = 2 * MIN_HOLD  # seconds for one step and its rollback
 HEALTHY_WITHIN = {DEFINITIONS: seconds(30), PROXIES: seconds(10), BROKERS: seconds(60)}
 MAY_DROP = "its TTL or length limit could drop messages during the rollout, so their loss was not judged"
 IMPORTED_FIRST = "Definitions are imported first, so a plugin that they need must be enabled by an earlier change"
@@ -63,15 +63,16 @@ IMPORTED_FIRST = "Definitions are imported first, so a plugin that they need mus
 
 @dataclass(frozen=True)
 class StepResult:
-    """One step as it ran. ``timers`` are the seconds that its mixed state needed, and ``problem`` is why it failed."""
+    """The observations of one step."""
 
     step: RolloutStep
-    window: tuple[float, float]
-    timers: float
-    problem: str
+    window: tuple[float, float]  # when it began and ended
+    timers: float  # seconds that the slowest timer needs to react to the mix of old and new files
+    problem: str  # why it failed; empty if it did not
 
     @property
     def held(self) -> float:
+        """The seconds for which the state after the step was observed."""
         return min(self.timers, MAX_HOLD)
 
 
@@ -79,15 +80,15 @@ class StepResult:
 class Pass:
     """The rollout or the rollback. ``state`` is the state at its end, or None if it stopped before."""
 
-    outcomes: tuple[StepResult, ...]
+    results: tuple[StepResult, ...]
     state: State | None
 
     def describe_stop(self, name: str) -> str:
         """Describe the step at which the pass stopped, or return "" if it was completed."""
-        last = self.outcomes[-1]
+        last = self.results[-1]
         if not last.problem:
             return ""
-        return f"the {name} stopped at step {len(self.outcomes)}, “{last.step}”: {last.problem}"
+        return f"the {name} stopped at step {len(self.results)}, “{last.step}”: {last.problem}"
 
 
 @dataclass(frozen=True)
@@ -148,7 +149,7 @@ def roll_out_and_back(stage: Stage) -> RolloutAndRollback:
         standard_streams = tuple(load.workload.stream_of(queue) for queue in load.workload.queues)
         steps = plan_steps(rollout.deployed.configuration, rollout.tested.configuration)
         forward = _run_pass(stage, load, _put_standby_first(stage, steps), rollout.tested)
-        changed = _read_queues(stage, traffic.filled, may_fail=forward.state is None)
+        queues_after_rollout = _read_queues(stage, traffic.filled, may_fail=forward.state is None)
 
         back = _run_pass(stage, load, _plan_rollback(stage, forward), rollout.deployed)
         if back.state is None and stage.stack.steady.problems():  # the queues cannot be read back
@@ -157,9 +158,9 @@ def roll_out_and_back(stage: Stage) -> RolloutAndRollback:
 
     boot_states = (rollout.deployed_state, rollout.tested_state)
     temporary = find_temporary(boot_states, clock.now() - rollout.booted_at, stage.stack.deleted_queues)
-    vanished = [target.queue for target in traffic.filled if target.queue not in changed]
+    vanished = [target.queue for target in traffic.filled if target.queue not in queues_after_rollout]
     expired = [queue for queue in vanished if str(queue) in temporary]
-    assessment = assess_backlogs(load, traffic.filled, changed, expired, clock.now() - traffic.began)
+    assessment = assess_backlogs(load, traffic.filled, queues_after_rollout, expired, clock.now() - traffic.began)
     _excuse_queue_limits(stage, load, assessment)
 
     return RolloutAndRollback(
@@ -182,8 +183,8 @@ def _plan_rollback(stage: Stage, forward: Pass) -> list[RolloutStep]:
         return sorted(_put_standby_first(stage, steps), key=lambda step: -step.phase)
 
     needed = []
-    for outcome in reversed(forward.outcomes):
-        needed += [step for step in steps if step.member == outcome.step.member]
+    for result in reversed(forward.results):
+        needed += [step for step in steps if step.member == result.step.member]
     return needed
 
 
@@ -247,7 +248,7 @@ def choose_filled(kinds: Sequence[Sequence[Target]]) -> list[Target]:
             len(queue.replicas.members) > 1
             and queue.type != "stream"
             and queue.capacity(MESSAGE_BYTES) >= 1
-            and not may_drop(queue, SHORTEST, FILLING)
+            and not may_drop(queue, MIN_DURATION, FILLING)
         )
 
     best_of_each_kind = [min(kind, key=rank) for kind in kinds]
@@ -267,12 +268,14 @@ def assess_backlogs(
     exempt = []
     for target in filled:
         queue = target.queue
+        # Queues compare by name, so these are the same queue under its old and its new policy.
         versions = [queue] + [version for version in changed if version == queue]
         sources = [source for source in filled if queue in source.affected_queues]
         offered = sum(stream.attempted for stream in _find_streams(load, sources))
         if queue in expired or any(may_drop(version, duration, offered) for version in versions):
             exempt.append(target)
             continue
+
         # A full queue rightly rejects its publishers.
         if any(offered > version.capacity(MESSAGE_BYTES) for version in versions):
             history = history.without_waits_of(*load.list_streams([target]))
@@ -289,6 +292,7 @@ def _find_streams(load: QueueLoad, targets: Sequence[Target]) -> list[Stream]:
 
 
 def _count_backlog(queue: Queue, streams: Sequence[Stream]) -> Backlog:
+    """Count the confirmed backlog. A queue with a low length limit need only have been half full."""
     half_full = max(1, queue.capacity(MESSAGE_BYTES) / 2)
     required = int(min(FILLING, half_full))
     # The slow publisher competes for the room in a short queue, so its messages count there.
@@ -316,18 +320,19 @@ def _compare(
     """Compare the state at the end of a pass with the ``wanted`` one. Return None if the pass stopped before."""
     if run.state is None:
         return None
-    restarted = [outcome.step.member for outcome in run.outcomes if outcome.step.phase == BROKERS]
+    restarted = [result.step.member for result in run.results if result.step.phase == BROKERS]
     return compare_states(before, wanted, run.state, restarted=restarted, temporary=temporary, restored=restored)
 
 
 def _put_standby_first(stage: Stage, steps: Sequence[RolloutStep]) -> list[RolloutStep]:
+    """Sort the steps by phase. Within its phase, the VIP's holder comes last."""
     holder = stage.find_vip_holder()
     return sorted(steps, key=lambda step: (step.phase, step.member == holder))
 
 
 def _run_pass(stage: Stage, load: QueueLoad, steps: Sequence[RolloutStep], release: Release) -> Pass:
     """Apply the steps in turn, and stop at the first that leaves the stack unhealthy."""
-    outcomes = []
+    results = []
     for step in steps:
         began = clock.now()
         timers = 0.0
@@ -343,10 +348,10 @@ def _run_pass(stage: Stage, load: QueueLoad, steps: Sequence[RolloutStep], relea
             load.workload.await_progress(within=seconds(30))
         except InvariantNotUpheld as error:
             problem = str(error.args[0])
-        outcomes.append(StepResult(step=step, window=(began, clock.now()), timers=timers, problem=problem))
+        results.append(StepResult(step=step, window=(began, clock.now()), timers=timers, problem=problem))
         if problem:
-            return Pass(tuple(outcomes), None)
-    return Pass(tuple(outcomes), stage.stack.read_state())
+            return Pass(tuple(results), None)
+    return Pass(tuple(results), stage.stack.read_state())
 
 
 def _get_member(stage: Stage, step: RolloutStep) -> Balancer | Node:
@@ -376,7 +381,7 @@ def _apply(stage: Stage, step: RolloutStep, release: Release) -> None:
         reloads = [haproxy_reloaded if program == HAPROXY else keepalived_reloaded for program in step.reloads]
         faults = [reload(member) for reload in reloads]
         with stage.chaos.inject(together(*faults)):
-            pass
+            pass  # a reload is complete once it is in effect
     else:
         with stage.chaos.inject(stop):
             rollout.prepare_start(step, release)

@@ -40,7 +40,10 @@ code=$?
 cat /tmp/hosts.kept >/etc/hosts
 exit $code
 """
-"""Queries the node $1 while its host name resolves to the host $2. /etc/hosts is a mount, so it is written in place."""
+"""Runs ``rabbitmqctl status`` for the node $1 while its host name, ``${1#*@}``, resolves to the host $2.
+
+It then restores /etc/hosts and exits with the code of rabbitmqctl. That file is a mount, so it is written in place.
+"""
 
 WRONG_COOKIE = "NOTTHECOOKIEOFTHISCLUSTER"
 REFUSED = "Erlang distribution failed"
@@ -74,9 +77,11 @@ def misconfigure_cookie_and_host_names(stage: Stage) -> RefusedJoins:
         with stage.chaos.inject(app_stopped(stage.cluster, victim)):
             misspelt = victim.try_run("rabbitmqctl", "join_cluster", unknown_node)
             workload.await_progress(within=seconds(15))
+
         admitted = victim.try_run("rabbitmqctl", "--node", keeper.name, "status")
         refused = keeper.try_run("rabbitmqctl", "--erlang-cookie", WRONG_COOKIE, "status")
         misdirected = victim.try_run("sh", "-c", MISDIRECTED, "sh", keeper.name, third.hostname, user="root")
+
         began = clock.now()
         with stage.chaos.inject(_expose_cookie_file(stage.cluster, victim)):
             too_open = _await_cookie_error(victim, began, TOO_OPEN)

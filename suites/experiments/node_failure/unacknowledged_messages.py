@@ -39,13 +39,13 @@ HALF = 100
 
 PURGED = "ha.purged"  # a queue that is purged before the kill
 TO_PURGE = 200
-AFTER = 20  # the messages that it gets after the kill
+SENT_AFTER_PURGE = 20  # the messages that it gets after the kill
 
 SETTLED_STREAMS = ("halved.acked", "purged.before")  # the messages that must not reappear
 
-ONE = ("ha.one", "quorum.one")  # queues that confirm a single message just before the kill
+SINGLE_MESSAGE_QUEUES = ("ha.one", "quorum.one")  # queues that confirm a single message just before the kill
 
-BATCHES = ("ha.batch", "quorum.batch")  # queues whose consumer holds a batch without acknowledging it
+BATCH_QUEUES = ("ha.batch", "quorum.batch")  # queues whose consumer holds a batch without acknowledging it
 BATCH = 50
 
 IN_LINE = "quorum.in-line"  # the queue with a single active consumer
@@ -61,7 +61,7 @@ class UnsettledMessages:
     leaders: dict[str, str]  # queue -> its new leader
     # The messages that were confirmed just before the kill
     killed_after: float  # seconds from the last confirm until the node was down
-    one_delivered: dict[str, int]  # queue -> deliveries by the surviving nodes
+    single_deliveries: dict[str, int]  # queue -> deliveries by the surviving nodes
     # The unacknowledged batches
     redelivered: int  # to a consumer that stayed connected
     delivery_counts: dict[int, int]  # x-delivery-count -> messages of the quorum queue's batch
@@ -90,6 +90,7 @@ def kill_leader_with_unsettled_messages(stage: Stage) -> UnsettledMessages:
     for queue in ("quorum.one", "quorum.batch"):
         stage.quorum(queue, home=victim)
     misnamed = MisnamedQueue(cluster, victim) if stage.line.has_mirrors else None
+
     workload.prepare()
     unreplicated = UnreplicatedQueues(stage, workload, victim)
     unreplicated.fill()
@@ -97,25 +98,26 @@ def kill_leader_with_unsettled_messages(stage: Stage) -> UnsettledMessages:
     hold_a_batch(workload, "ha.batch", keeper)
     hold_a_batch(workload, "quorum.batch", victim, reconnect=False)
     delivered_to_active = start_single_active_consumers(stage, workload, victim, keeper)
-    timeout = keeper.gives_up_consumers_after()
+    consumer_timeout = keeper.gives_up_consumers_after()
 
     dead_at: list[float] = []  # the fault adds the time at which the node was down
     with workload.running():
         with stage.chaos.inject(_kill_after_confirm(cluster, victim, workload, dead_at)):
             leaders = {}
-            for queue in (*workload.queues, *ONE, *BATCHES):
+            for queue in (*workload.queues, *SINGLE_MESSAGE_QUEUES, *BATCH_QUEUES):
                 leaders[queue] = cluster.await_leader(queue, other_than=victim, within=seconds(15)).name
+
             single_deliveries = _consume_single_messages(workload)
-            _await_takeover(workload, timeout)
+            _await_takeover(workload, consumer_timeout)
             taken_over_after = clock.now() - dead_at[0]
-            counts = delivery_counts(cluster, "quorum.batch", keeper, timeout)
+            counts = read_delivery_counts(cluster, "quorum.batch", keeper, consumer_timeout)
             remaining = _consume_remaining(workload)
             redelivered = count_redelivered(stage, workload, "ha.batch")
             unreplicated.probe_during_outage()
             if misnamed is not None:
                 misnamed.probe_during_outage(workload)
             workload.await_progress(within=seconds(15))
-        for queue in BATCHES:
+        for queue in BATCH_QUEUES:
             release_batch(workload, queue)
         unreplicated.probe_after_outage()
 
@@ -129,16 +131,16 @@ def kill_leader_with_unsettled_messages(stage: Stage) -> UnsettledMessages:
         victim=victim.name,
         leaders=leaders,
         killed_after=dead_at[0] - _find_last_single_confirm(stage),
-        one_delivered=single_deliveries,
+        single_deliveries=single_deliveries,
         redelivered=redelivered,
         delivery_counts=counts,
-        batches={stream.queue: stream for stream in history.streams if stream.queue in BATCHES},
+        batches={stream.queue: stream for stream in history.streams if stream.queue in BATCH_QUEUES},
         acked=acked,
         remaining_delivered=remaining,
         came_back=came_back,
         delivered_to_active=delivered_to_active,
         taken_over_after=taken_over_after,
-        consumer_timeout=timeout,
+        consumer_timeout=consumer_timeout,
         unreplicated=unreplicated,
         misnamed=misnamed,
     )
@@ -213,10 +215,10 @@ def _consume_remaining(workload: Workload) -> tuple[int, ...]:
     """Return how many of the remaining half, and of the messages sent after the purge, the new leaders deliver."""
     for queue in (HALVED, PURGED):
         workload.consume(queue)
-    workload.publish_some(PURGED, AFTER, stream="purged.after")
+    workload.publish_some(PURGED, SENT_AFTER_PURGE, stream="purged.after")
     return await_match(
         lambda: tuple(count_delivered(workload, stream) for stream in ("halved.kept", "purged.after")),
-        lambda delivered: delivered == (HALF, AFTER),
+        lambda delivered: delivered == (HALF, SENT_AFTER_PURGE),
         what="the new leaders to deliver the remaining messages and those published after the purge",
         within=seconds(20),
         error=InvariantNotUpheld,
@@ -224,14 +226,17 @@ def _consume_remaining(workload: Workload) -> tuple[int, ...]:
 
 
 def _kill_after_confirm(cluster: Cluster, victim: Node, workload: Workload, dead_at: list[float]) -> Fault:
-    """Publish one message to each of two queues, and kill the node as soon as both are confirmed."""
+    """Publish one message to each of two queues, and kill the node as soon as both are confirmed.
+
+    The time at which the node was down is appended to ``dead_at``.
+    """
 
     def inject() -> None:
-        for queue in ONE:
+        for queue in SINGLE_MESSAGE_QUEUES:
             workload.publish(queue, stream=f"one.{queue}", limit=1)
         await_match(
-            lambda: [read_counter(workload, f"one.{queue}", "confirmed") for queue in ONE],
-            lambda confirmed: confirmed == [1] * len(ONE),
+            lambda: [read_counter(workload, f"one.{queue}", "confirmed") for queue in SINGLE_MESSAGE_QUEUES],
+            lambda confirmed: confirmed == [1] * len(SINGLE_MESSAGE_QUEUES),
             what="one confirm from each queue",
             within=seconds(10),
             every=0.005,
@@ -245,16 +250,16 @@ def _kill_after_confirm(cluster: Cluster, victim: Node, workload: Workload, dead
 
 def _find_last_single_confirm(stage: Stage) -> float:
     """Return when the later of the two single messages was confirmed."""
-    streams = {f"one.{queue}" for queue in ONE}
+    streams = {f"one.{queue}" for queue in SINGLE_MESSAGE_QUEUES}
     confirms = list_client_events(stage.events, "first_confirm")
     return max(event.at for event in confirms if event.subject in streams)
 
 
 def _consume_single_messages(workload: Workload) -> dict[str, int]:
-    for queue in ONE:
+    for queue in SINGLE_MESSAGE_QUEUES:
         workload.consume(queue)
     return await_match(
-        lambda: {queue: count_delivered(workload, f"one.{queue}") for queue in ONE},
+        lambda: {queue: count_delivered(workload, f"one.{queue}") for queue in SINGLE_MESSAGE_QUEUES},
         lambda delivered: all(delivered.values()),
         what="a surviving node to deliver the confirmed message of each queue",
         within=seconds(20),
@@ -312,7 +317,7 @@ def _count_repeated(workload: Workload, queue: str) -> int:
     return Stream.of(entries[f"batch.{queue}"]).repeated.count()
 
 
-def delivery_counts(cluster: Cluster, queue: str, via: Node, timeout: float) -> dict[int, int]:
+def read_delivery_counts(cluster: Cluster, queue: str, via: Node, timeout: float) -> dict[int, int]:
     """Return the number of messages per delivery count, by reading the batch through the API and requeuing it.
 
     A quorum queue requeues a lost consumer's messages in one step, so the first non-empty answer is complete.
@@ -332,7 +337,7 @@ def delivery_counts(cluster: Cluster, queue: str, via: Node, timeout: float) -> 
         ignore=(ToolFailed, KeyError),
         error=InvariantNotUpheld,
     )
-    return dict(Counter(_delivery_count(message) for message in messages))
+    return dict(Counter(_get_delivery_count(message) for message in messages))
 
 
 def release_batch(workload: Workload, queue: str) -> None:
@@ -341,7 +346,7 @@ def release_batch(workload: Workload, queue: str) -> None:
     workload.consume(queue)
 
 
-def _delivery_count(message: dict[str, object]) -> int:
+def _get_delivery_count(message: dict[str, object]) -> int:
     properties = message.get("properties")
     headers = properties.get("headers", {}) if isinstance(properties, dict) else {}
     return int(headers.get("x-acquired-count", headers.get("x-delivery-count", 0)))  # renamed in 4.3

@@ -35,21 +35,21 @@ WIPE = 'rm -rf "${RABBITMQ_MNESIA_BASE:-/var/lib/rabbitmq/mnesia}"'
 class SurvivorState:
     """The state of the survivors after they have forgotten the lost broker."""
 
-    alone: SoloStart = field(default_factory=SoloStart)
-    members: dict[str, frozenset[str]] = field(default_factory=dict)
+    alone: SoloStart = field(default_factory=SoloStart)  # the boot of the first one to start
+    members: dict[str, frozenset[str]] = field(default_factory=dict)  # the cluster's members, by survivor
     led_by: str | None = None  # the mirrored queue's new leader
-    left: dict[str, int | None] = field(default_factory=dict)  # None if the queue no longer exists
+    left: dict[str, int | None] = field(default_factory=dict)  # messages by queue; None if it no longer exists
 
 
 @dataclass(frozen=True, kw_only=True)
 class LostDisk:
     """Observations of the recovery from a lost disk."""
 
-    lost: str
+    lost: str  # the node whose disk was lost
     survivors: frozenset[str]
-    confirmed: dict[str, int]
+    confirmed: dict[str, int]  # messages by queue
     led_before: str | None  # the mirrored queue's first leader
-    without: SurvivorState  # before the lost broker was replaced
+    survivor_state: SurvivorState  # before the lost broker was replaced
     left_after: dict[str, int | None]  # messages by queue after a new broker has replaced the lost one
 
 
@@ -79,7 +79,7 @@ def lose_disk_of_last_stopped_node(stage: Stage) -> LostDisk:
         survivors=survivors,
         confirmed=confirmed,
         led_before=led_before,
-        without=survivor_state,
+        survivor_state=survivor_state,
         left_after=left,
     )
 

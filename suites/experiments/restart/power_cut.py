@@ -40,11 +40,11 @@ from pytest_rmqha.testing import (
     with_grace,
 )
 
-LEAD = 2.0
+MIN_LOAD_TIME = 2.0
 """Seconds for which the load runs before the cut, at least."""
 WRITEBACK = 35.0
 """Seconds within which Linux writes cached data by default: ``dirty_expire_centisecs`` and one more interval."""
-FREEZE = 0.5
+FREEZE_DELAY = 0.5
 """Seconds between the request to freeze a broker and its last confirm."""
 MAX_MESSAGES = MAX_BACKLOG - 10
 """The most messages that are published to one queue."""
@@ -78,21 +78,26 @@ class PowerCut:
 
     history: History
     targets: Mapping[str, Target]  # by the name of the stream of messages
-    attempts: Sequence[tuple[float, Mapping[str, int]]]  # seconds before the cut, and each stream's messages by then
-    attempted: Mapping[str, int]  # each stream's messages at the cut
-    idle: Sequence[str] = ()  # the queues that confirmed nothing just before it
-    has_spent_load: bool = False  # a publisher had no message left with which to show that it is served
+    attempts: Sequence[tuple[float, Mapping[str, int]]]
+    """For each sample, its seconds before the cut and how many messages each stream had published by then."""
+    attempted: Mapping[str, int]  # how many messages each stream had published at the cut
+    idle: Sequence[str] = ()  # the queues that confirmed nothing just before the cut
+    has_spent_load: bool = False  # whether a publisher ran out of messages, so that its recovery cannot be seen
     problems: Sequence[str] = ()  # why the stack did not become healthy
-    healthy_after: float
-    is_served: bool
+    healthy_after: float  # seconds from the heal until the stack was healthy
+    is_served: bool  # whether every publisher then got a confirm
 
     def measure_age(self, stream: Stream) -> float:
         """Return at most how many seconds before the cut the oldest lost message was published."""
-        oldest = next(stream.lost.ones())
-        return min(before for before, counts in self.attempts if counts.get(stream.name, 0) <= oldest)
+        first_lost_number = next(stream.lost.ones())
+        ages = []  # of the samples that were taken before that message was published
+        for seconds_before_cut, published in self.attempts:
+            if published.get(stream.name, 0) <= first_lost_number:
+                ages.append(seconds_before_cut)
+        return min(ages)
 
     def has_recovery_point(self, stream: Stream) -> bool:
-        """Return whether the loss has both ends: an older message survived, and so did all that followed the cut."""
+        """Return whether the loss is bounded: an older message survived, and so did all that followed the cut."""
         lost = list(stream.lost.ones())
         first_confirmed = next(stream.confirmed.ones())
         return first_confirmed < lost[0] and lost[-1] < self.attempted[stream.name]
@@ -121,22 +126,22 @@ def cut_power_under_load(
         # The sampling ends once the fault is injected, while the outage goes on.
         with contextlib.ExitStack() as outage:
             with _sampling(load) as samples:
-                if not _is_served(load):
+                if not _await_confirms(load):
                     raise NoVerdict("the power was not cut, because not every publisher was served beforehand")
                 await_exposure(stage, targets)
                 outage.enter_context(stage.chaos.inject(fault))
             cut_at = find_last_injection(stage.events).at
             if has_survivors:
-                _is_served(load)  # so that new leaders confirm messages that the returning broker must catch up with
+                _await_confirms(load)  # new leaders confirm messages that the returning broker must catch up with
 
         problems = _await_healthy(stage, healthy_within)
         healthy_after = seconds_since_heal(stage.events)
-        is_served = not problems and _is_served(load)
+        is_served = not problems and _await_confirms(load)
         has_spent_load = max(_take_sample(load).attempted.values()) >= MAX_MESSAGES
         history = _read_back(load, problems)
 
     attempts = [(cut_at - sample.at, sample.attempted) for sample in samples if sample.at <= cut_at]
-    sample_at_cut = _find_sample_after(samples, cut_at + FREEZE) if has_survivors else samples[-1]
+    sample_at_cut = _find_sample_after(samples, cut_at + FREEZE_DELAY) if has_survivors else samples[-1]
     return PowerCut(
         history=history,
         targets=targets_by_stream,
@@ -178,8 +183,8 @@ def _find_sample_after(samples: Sequence[CounterSample], moment: float) -> Count
 
 
 def _find_idle_queues(targets: Mapping[str, Target], samples: Sequence[CounterSample], cut_at: float) -> list[str]:
-    """Return the queues that confirmed nothing in the last ``LEAD`` seconds before the cut."""
-    early_samples = [sample for sample in samples if sample.at <= cut_at - LEAD]
+    """Return the queues that confirmed nothing in the last ``MIN_LOAD_TIME`` seconds before the cut."""
+    early_samples = [sample for sample in samples if sample.at <= cut_at - MIN_LOAD_TIME]
     before = early_samples[-1].confirmed if early_samples else {}
     after = _find_sample_after(samples, cut_at).confirmed
     return [str(target.queue) for stream, target in targets.items() if after[stream] == before.get(stream, 0)]
@@ -188,12 +193,12 @@ def _find_idle_queues(targets: Mapping[str, Target], samples: Sequence[CounterSa
 def await_exposure(stage: Stage, targets: Sequence[Target]) -> None:
     """Let the load run for longer than an agreed recovery point, or a loss could never exceed it.
 
-    The engine's kernel is not the servers', and may cache data for minutes, so imitate the default writeback at its
-    latest.
+    The engine's kernel may cache data for minutes, whereas a server writes it within ``WRITEBACK`` seconds. If the
+    agreed recovery point is at least that long, the disks are therefore synced that many seconds before the cut.
     """
-    points = [_find_point(stage, target) for target in targets]
+    points = [_find_agreed_point(stage, target) for target in targets]
     agreed = max((point.seconds for point in points if point), default=0)
-    watch_for(LEAD, "the load before the power cut")
+    watch_for(MIN_LOAD_TIME, "the load before the power cut")
     if agreed >= WRITEBACK:
         stage.cluster.nodes[0].get_disks().sync()
     if agreed:
@@ -236,7 +241,7 @@ def _write_declarations(stage: Stage, targets: Sequence[Target]) -> None:
     stage.cluster.nodes[0].get_disks().sync()
 
 
-def _is_served(load: QueueLoad) -> bool:
+def _await_confirms(load: QueueLoad) -> bool:
     """Return whether every publisher that still has messages to send gets a new confirm in time."""
     before = load.workload.progress()
 
@@ -250,15 +255,15 @@ def _is_served(load: QueueLoad) -> bool:
     return matches_in_time(has_advanced, bool, what="a confirm for every publisher", within=SERVED_WITHIN, every=0.1)
 
 
-def _find_point(stage: Stage, target: Target) -> RecoveryPoint | None:
+def _find_agreed_point(stage: Stage, target: Target) -> RecoveryPoint | None:
     return find_recovery_point(stage.recovery_points, target.queue.vhost, target.queue.name)
 
 
 def split_by_recovery_point(stage: Stage, kind: Sequence[Target]) -> list[list[Target]]:
-    """Split a kind, so that a queue with an agreed recovery point never stands for one without it."""
+    """Group similar queues by their agreed recovery point, so that each group is tested by one of its own."""
     parts: dict[float | None, list[Target]] = {}
     for target in kind:
-        point = _find_point(stage, target)
+        point = _find_agreed_point(stage, target)
         parts.setdefault(point.seconds if point else None, []).append(target)
     return list(parts.values())
 
@@ -270,7 +275,7 @@ def check_loss(stage: Stage, cut: PowerCut) -> Iterator[Verdict]:
     for stream in cut.history.streams:
         if not stream.lost.count():
             continue
-        point = _find_point(stage, cut.targets[stream.name])
+        point = _find_agreed_point(stage, cut.targets[stream.name])
         if point and _measure_recovery_point(cut, stream) <= point.seconds:
             excused_names.append(stream.name)
             yield _excuse_loss(stage, cut, stream, point)
@@ -285,7 +290,7 @@ def check_loss(stage: Stage, cut: PowerCut) -> Iterator[Verdict]:
         reason = f"{format_list(unread)} could not be read to the end after the power cut"
         yield Verdict(Outcome.UNDECIDED, LOSS, reason)
     elif cut.idle:
-        reason = f"{format_list(cut.idle)} confirmed nothing in the {LEAD:g} s before the cut"
+        reason = f"{format_list(cut.idle)} confirmed nothing in the {MIN_LOAD_TIME:g} s before the cut"
         yield Verdict(Outcome.UNDECIDED, LOSS, reason)
     elif history.streams:
         yield QueueLoss(stage.stack).check(history, [], "in the power cut")
@@ -322,7 +327,7 @@ def _report_loss(stage: Stage, cut: PowerCut, history: History, streams: Sequenc
     descriptions = []
     for stream in streams:
         description = cut.describe_loss(stream)
-        if point := _find_point(stage, cut.targets[stream.name]):
+        if point := _find_agreed_point(stage, cut.targets[stream.name]):
             description += f" (agreed: {point.seconds:g} s)"
         descriptions.append(description)
 

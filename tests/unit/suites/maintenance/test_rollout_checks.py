@@ -175,4 +175,4 @@ def test_a_proxy_that_has_exited_gets_its_files_back_before_it_starts(experiment
 
     assert done == ["stop lb1", *(["recreate lb1"] if removed else []), "copy lb1", "start lb1"]
     assert stack.config_files["lb1"] == old.configuration.members["lb1"]
-    assert not run.outcomes[0].problem and not run.outcomes[0].step.reloads
+    assert not run.results[0].problem and not run.results[0].step.reloads

@@ -1,6 +1,9 @@
 """Leases the session's cluster to one scenario: steady state, a vhost of its own, then healing and steady state again.
 
 Releasing the stack is part of the test's call phase, so a stack that does not recover fails that scenario.
+
+A stack with ``worn`` set needs a rebuild before the next scenario. The flag is set before healing begins, and cleared
+once the stack is back in steady state.
 """
 
 from __future__ import annotations
@@ -140,10 +143,10 @@ def _find_suspects(stack: LeasedStack, error: InvariantNotUpheld) -> tuple[Locat
     """Return the lines that the failure names, or else those of its verdicts, or else those that lead to bugs."""
     if error.locations:
         return error.locations
-    of_verdicts: list[Location] = []
+    verdict_locations: list[Location] = []
     for verdict in error.verdicts:
-        of_verdicts += verdict.locations
-    return tuple(of_verdicts or stack.suspects(LEAD_TO_BUGS))
+        verdict_locations += verdict.locations
+    return tuple(verdict_locations or stack.suspects(LEAD_TO_BUGS))
 
 
 def add_diagnosis(stack: LeasedStack, error: StackNotUp | InvariantNotUpheld, stage: Stage | None = None) -> None:
@@ -152,15 +155,21 @@ def add_diagnosis(stack: LeasedStack, error: StackNotUp | InvariantNotUpheld, st
         return
     try:
         if stage and stage.chaos.stayed_down and not error.hosts:
-            problems = stack.steady.problems()
-            error.hosts = tuple(stack.steady.find_hosts(problems))
-            if not error.measures:
-                error.measures = tuple(dict.fromkeys(problem.measure for problem in problems if problem.measure))
+            _add_unhealthy_hosts(stack, error)
         diagnosis = stack.diagnose(error.measures, error.hosts, stage.started if stage else 0.0)
         error.locations = diagnosis.locations
         error.findings = error.findings + diagnosis.findings
     except Exception as failure:  # the verdict stands, and the stack still has to be healed
         error.add_note(f"The diagnosis failed: {type(failure).__name__}: {failure}")
+
+
+def _add_unhealthy_hosts(stack: LeasedStack, error: StackNotUp | InvariantNotUpheld) -> None:
+    """Give the error the hosts that are not in steady state and, unless it has symptoms already, their symptoms."""
+    problems = stack.steady.problems()
+    error.hosts = tuple(stack.steady.find_hosts(problems))
+    if not error.measures:
+        symptoms = [problem.measure for problem in problems if problem.measure]
+        error.measures = tuple(dict.fromkeys(symptoms))
 
 
 def _make_vhost(stack: LeasedStack, vhost: str) -> None:
@@ -185,12 +194,12 @@ def _release(stack: LeasedStack, stage: Stage, vhost: str) -> None:
             _audit(stack, stage)
     except BaseException:
         try:
-            _delete(stack, vhost)
+            _delete_vhost(stack, vhost)
         except Exception:  # the next scenario would inherit its queues and policies
             stack.worn = True
         raise
     try:
-        _delete(stack, vhost)
+        _delete_vhost(stack, vhost)
     except BaseException:
         stack.worn = True
         raise
@@ -209,7 +218,7 @@ def _checking_safety(stage: Stage) -> Iterator[None]:
 
 def _audit(stack: LeasedStack, stage: Stage) -> None:
     """Run every audit. Raise the first failure of the stack, or else the first error, with the others as notes."""
-    failures = _collect_failures(lambda: _reset(stack), lambda: _await_steady(stack, stage))
+    failures = _collect_failures(lambda: _reset_load_client(stack), lambda: _await_steady(stack, stage))
     stack.worn = bool(failures) or stage.is_used_up
     if guard := stack.guard:
         failures += _collect_failures(guard.after_scenario)
@@ -219,8 +228,8 @@ def _audit(stack: LeasedStack, stage: Stage) -> None:
     if not failures:
         return
 
-    of_stack = [error for error in failures if isinstance(error, InvariantNotUpheld)]
-    worst = of_stack[0] if of_stack else failures[0]
+    stack_failures = [error for error in failures if isinstance(error, InvariantNotUpheld)]
+    worst = stack_failures[0] if stack_failures else failures[0]
     for error in failures:
         if error is not worst:
             worst.add_note(f"Also: {type(error).__name__}: {error}")
@@ -237,7 +246,7 @@ def _collect_failures(*audits: Callable[[], None]) -> list[Exception]:
     return failures
 
 
-def _reset(stack: LeasedStack) -> None:
+def _reset_load_client(stack: LeasedStack) -> None:
     if stack.wire is not None:
         stack.wire.ask("reset", within=30)
 
@@ -262,12 +271,12 @@ def _audit_logs(stack: LeasedStack, stage: Stage) -> None:
     raise error
 
 
-def _delete(stack: LeasedStack, vhost: str) -> None:
+def _delete_vhost(stack: LeasedStack, vhost: str) -> None:
     """Delete the vhost, in up to three attempts: a broker that has just restarted may be slow to answer."""
     for attempt in range(1, DELETE_ATTEMPTS + 1):
         try:
             with stack.timeline.waiting("the scenario's queues deleted"):
-                _delete_once(stack, vhost)
+                _delete_vhost_once(stack, vhost)
         except HarnessError:
             if attempt == DELETE_ATTEMPTS:
                 raise
@@ -275,7 +284,7 @@ def _delete(stack: LeasedStack, vhost: str) -> None:
             return
 
 
-def _delete_once(stack: LeasedStack, vhost: str) -> None:
+def _delete_vhost_once(stack: LeasedStack, vhost: str) -> None:
     """Delete the vhost, and any further vhosts of the scenario, which are named ``VHOST.something``."""
     stack.cluster.delete_vhosts(f"{vhost}.")
     stack.cluster.any_answering().api.delete_vhost(vhost)
@@ -307,7 +316,7 @@ def _await_steady(stack: LeasedStack, stage: Stage) -> None:
                 raise explained from error
         raise
 
-    if not stage.judges_classic_queues:
+    if not stage.judges_classic_queues:  # they cannot fail this scenario, but the next one needs them healthy
         try:
             stack.steady.wait(within=within, error=StackNotUp, what="classic queues to recover")
         except StackNotUp as error:
@@ -325,4 +334,4 @@ def _abandon(stack: LeasedStack, stage: Stage, vhost: str) -> None:
             stage.chaos.heal_all()
     finally:
         with contextlib.suppress(Exception):
-            _delete_once(stack, vhost)
+            _delete_vhost_once(stack, vhost)

@@ -31,28 +31,30 @@ from pytest_rmqha.workload.load import LoadRun
 
 @dataclass
 class Observed:
-    """The result or error of an experiment, with its histories and the timeline so far.
-
-    ``history`` is that of the last workload, and ``earlier`` holds the others. ``events`` starts before the experiment,
-    because the chart needs the initial states.
-    """
+    """The result or error of an experiment, with its histories and the timeline so far."""
 
     name: str
     result: Any
     error: BaseException | None
     history: History | None
+    """The history of the last workload, or None if there was none."""
     events: tuple[Event, ...]
+    """The timeline from before the experiment, because the chart needs the initial states."""
     landed: tuple[str, ...]
     """The titles of the faults that took effect."""
     began: float
     ended: float
     files: dict[str, Path] = field(default_factory=dict)
+    """The chart and the ledger by their names as attachments, once they are written."""
     shown: bool = False
     """Whether a test has presented the experiment already."""
     earlier: tuple[History, ...] = ()
+    """The histories of the other workloads."""
     overload: str = ""
+    """Why time limits cannot be judged, or "" if they can."""
     load: LoadRun | None = None
     safety: tuple[Verdict, ...] = ()
+    """The safety checks of the lease that did not pass."""
 
     @staticmethod
     def of(stage: Stage, result: Any, error: BaseException | None, *, is_over: bool = True) -> Observed:
@@ -92,8 +94,10 @@ class Observed:
 
     def outages(self) -> list[OutageMilestones]:
         """Return each fault with the longest outage that any of the loads measured for it."""
-        by_load = (outages(history, self.events) for history in (*self.earlier, self.history or History(())))
-        return [max(of_fault, key=lambda outage: outage.seconds) for of_fault in zip(*by_load, strict=False)]
+        last_history = self.history or History(())  # faults are listed even without a workload
+        per_workload = [outages(history, self.events) for history in (*self.earlier, last_history)]
+        per_fault = zip(*per_workload, strict=False)
+        return [max(candidates, key=lambda outage: outage.seconds) for candidates in per_fault]
 
     def properties(self) -> list[tuple[str, str]]:
         """Return the JUnit properties: injected faults, message counts, outages by phase and latencies."""

@@ -67,19 +67,22 @@ class CpuMonitor:
         busy, stolen, total = (now - then for now, then in zip(read_cpu_times(), self._start, strict=True))
         if total <= 0:
             return ""
+        busy_share = busy / total
         cores = f"its {machine.count_cores()} cores"
-        if (self._queues > MANY_QUEUES or self._is_loaded) and busy / total >= SATURATED:
+
+        is_burdened = self._queues > MANY_QUEUES or self._is_loaded
+        if is_burdened and busy_share >= SATURATED:
             burden = "the stated load" if self._is_loaded else f"{self._queues} queues"
             return (
-                f"this machine is too slow for {burden} ({cores} were {busy / total:.0%} busy); "
+                f"this machine is too slow for {burden} ({cores} were {busy_share:.0%} busy); "
                 "use more cores, or allow more time, as with --rmq-budget-scale=2"
             )
 
         waiting = self._measure_waiting(stolen / total)
         if waiting is not None and waiting >= STARVED:
             evidence = f"tasks waited for one of {cores} {waiting:.0%} of the time"
-        elif waiting is None and busy / total >= EXHAUSTED:
-            evidence = f"{cores} were {busy / total:.0%} busy"
+        elif waiting is None and busy_share >= EXHAUSTED:
+            evidence = f"{cores} were {busy_share:.0%} busy"
         else:
             return ""
         return f"this machine was starved of CPU ({evidence}); stop other jobs, or use fewer workers (-n)"
@@ -109,7 +112,8 @@ def read_cpu_times() -> CpuTimes:
 def read_pressure() -> tuple[float, float] | None:
     """Return the seconds in which some task has waited for a core, and the current time. Return None without PSI."""
     try:
-        microseconds = machine.read_proc("pressure/cpu").splitlines()[0].partition("total=")[2]
+        first_line = machine.read_proc("pressure/cpu").splitlines()[0]  # "some avg10=0.00 ... total=123456"
+        _, _, microseconds = first_line.partition("total=")
         return int(microseconds) / 1e6, clock.now()
     except (ValueError, IndexError):
         return None
@@ -127,9 +131,11 @@ def watch_for_overload(
             stage.measure_overload = monitor.describe_overload
             yield stage
     except InvariantNotUpheld as error:
-        is_excusable = is_timeout(error) and not error.verdicts and not (stage and has_lost(stage.histories))
-        overload = monitor.describe_overload() if is_excusable else ""
-        if overload:
+        if not is_timeout(error) or error.verdicts:
+            raise
+        if stage and has_lost(stage.histories):
+            raise
+        if overload := monitor.describe_overload():
             raise NoVerdict(explain_overload(overload, error.args[0])) from error
         raise
     finally:

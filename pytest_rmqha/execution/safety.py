@@ -1,6 +1,8 @@
 """The safety checks of a lease: no confirmed message is lost, none is invented, and the VIP is not held twice.
 
 They are made for every scenario, whatever it asserts or raises. Only what a scenario has declared is exempt.
+
+A queue is *swept* once the workload has seen it empty while it waited for missing messages.
 """
 
 from __future__ import annotations
@@ -47,7 +49,9 @@ def _check_workloads(stage: Stage) -> Iterator[Verdict]:
         for batch in workload.batches:
             if batch.history is not None:
                 yield from _check_batch(stage, workload, batch, batch.history)
-            elif streams := [name for name in batch.vhosts if not _is_expected(stage, name)]:
+                continue
+            streams = [name for name in batch.vhosts if not _is_loss_expected(stage, name)]
+            if streams:
                 reason = (
                     f"the messages of {format_list(streams)} were never accounted for; end the workload with collect()"
                 )
@@ -55,15 +59,18 @@ def _check_workloads(stage: Stage) -> Iterator[Verdict]:
 
 
 def _check_batch(stage: Stage, workload: Workload, batch: Batch, history: History) -> Iterator[Verdict]:
+    """Yield the verdicts on phantom and lost messages. Streams that may lose messages are exempt from the latter."""
     yield from _check_phantoms(history)
 
     lossy = _find_lossy_streams(stage, batch, history)
-    history = history.only(lambda name: name not in lossy and not _is_expected(stage, name))
-    if not any(stream.name in batch.vhosts or stream.confirmed.count() for stream in history.streams):
+    history = history.only(lambda name: name not in lossy and not _is_loss_expected(stage, name))
+    has_streams_to_check = any(stream.name in batch.vhosts or stream.confirmed.count() for stream in history.streams)
+    if not has_streams_to_check:
         return
 
     # A missing message is not lost while a queue that was never emptied may still hold it.
-    unswept = {stream.queue for stream in history.streams if stream.lost.count()} - batch.swept
+    queues_with_loss = {stream.queue for stream in history.streams if stream.lost.count()}
+    unswept = queues_with_loss - batch.swept
     history = history.with_more_in([queue for queue in unswept if _may_hold(workload, queue)])
     if history.is_broken_off:
         history = _settle_aborted(stage, workload, batch, history)
@@ -107,7 +114,7 @@ def _settle_aborted(stage: Stage, workload: Workload, batch: Batch, history: His
     return replace(history, streams=tuple(streams))
 
 
-def _is_expected(stage: Stage, stream: str) -> bool:
+def _is_loss_expected(stage: Stage, stream: str) -> bool:
     return any(fnmatchcase(stream, pattern) for pattern in stage.expected_losses)
 
 
@@ -158,6 +165,7 @@ def _list_expected_splits(stage: Stage) -> Iterator[Window]:
 
 
 def _diagnose(stage: Stage, verdict: Verdict, symptom: Symptom) -> Verdict:
+    """Add the suspect lines to a failed verdict."""
     if verdict.outcome is Outcome.BROKEN:
         with contextlib.suppress(Exception):  # the verdict stands without suspect lines
             return replace(verdict, locations=tuple(stage.stack.suspects([symptom])))

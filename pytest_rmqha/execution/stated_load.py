@@ -22,15 +22,15 @@ from pytest_rmqha.waiting import await_match, seconds
 from pytest_rmqha.workload.history import History
 from pytest_rmqha.workload.load import PREFIX, Load, LoadRun
 
-ENOUGH = 0.95  # of the rate
+MIN_RATE_SHARE = 0.95  # of the stated rate, which counts as reaching it
 WARM_UP = 2.0  # seconds before the rate is measured
 PERIOD = 4.0  # seconds between two readings of the rate
-PERIODS = 3
+PERIODS = 3  # at most
 WINDOW = 500  # unconfirmed messages of each publisher or consumer
-MOST_UNCONFIRMED = 8_000_000  # the same limit in bytes
-SLOWEST = 1000  # messages per second, at which a backlog must at least be filled and drained
+WINDOW_BYTES = 8_000_000  # the same limit in bytes
+MIN_BACKLOG_RATE = 1000  # messages per second, at which a backlog must at least be filled and drained
 HEARTBEAT = 4  # seconds; a stale session holds its messages until this expires
-CROWD = f"{PREFIX}.idle"
+IDLE_ROLE = f"{PREFIX}.idle"
 
 
 @dataclass(frozen=True)
@@ -114,7 +114,7 @@ def check_load(run: LoadRun) -> list[Verdict]:
 def describe_shortfall(asked: Load, achieved: Load, error: str = "") -> str:
     """Return why the achieved load falls short, or "". ``error`` is that of the last failed connection."""
     short = []
-    if achieved.rate < ENOUGH * asked.rate:
+    if achieved.rate < MIN_RATE_SHARE * asked.rate:
         short.append(f"{achieved.rate} of {asked.rate} messages per second")
     if achieved.message_size < asked.message_size:
         short.append(f"{achieved.message_size} of {asked.message_size} bytes")
@@ -158,7 +158,7 @@ class LoadGenerator:
 
         self.workload = load_stage.workload(*live_queues)
         self.workload.wire = SessionWire(self.workload.wire)
-        self.window = min(WINDOW, MOST_UNCONFIRMED // load.message_size)
+        self.window = min(WINDOW, WINDOW_BYTES // load.message_size)
 
     def start(self) -> None:
         """Fill the backlog, open the connections and start the traffic. ``measure`` tells how far that succeeded."""
@@ -172,11 +172,11 @@ class LoadGenerator:
         def is_filled() -> bool:
             return not any(stream["alive"] for stream in workload.status()["streams"].values())
 
-        _wait(is_filled, "the backlog of the stated load", 30 + load.backlog / SLOWEST)
+        _wait(is_filled, "the backlog of the stated load", 30 + load.backlog / MIN_BACKLOG_RATE)
         workload.stop(stream="*")
 
-        workload.crowd(CROWD, load.connections)
-        _wait(lambda: len(workload.census(CROWD)[0]) == load.connections, "the connections of the stated load", 30)
+        workload.crowd(IDLE_ROLE, load.connections)
+        _wait(self._has_all_connections, "the connections of the stated load", 30)
 
         workload.access = replace(workload.access, heartbeat=HEARTBEAT)
         workload.open()
@@ -184,12 +184,16 @@ class LoadGenerator:
             workload.consume(queue, prefetch=self.window)
             workload.publish(queue, rate=load.rate / len(workload.queues), **options)
 
+    def _has_all_connections(self) -> bool:
+        names, _ = self.workload.census(IDLE_ROLE)
+        return len(names) == self.load.connections
+
     def measure(self) -> tuple[Load, str]:
         """Return what the clients and brokers report, and how it falls short."""
         rate = self._measure_rate()
         size = int(self.workload.wire.ask("sizes")["smallest"])
         backlog = sum(self.cluster.settled_messages(queue, self.cluster.any_answering()) for queue in self.backlogs)
-        names, error = self.workload.census(CROWD)
+        names, error = self.workload.census(IDLE_ROLE)
         connections = len(names & self.cluster.clients().keys()) if names else 0
         achieved = Load(rate=rate, message_size=size, backlog=backlog, connections=connections)
         return achieved, describe_shortfall(self.load, achieved, error)
@@ -204,20 +208,32 @@ class LoadGenerator:
             _pause(PERIOD)
             ended = clock.now()
             after = self.workload.progress()
-            confirmed = sum(after[name][0] - before[name][0] for name in streams)
-            delivered = sum(after[name][1] - before[name][1] for name in streams)
-            rate = round(min(confirmed, delivered) / (ended - began))
-            if rate >= ENOUGH * self.load.rate:
+            rate = round(_count_moved(streams, before, after) / (ended - began))
+            if rate >= MIN_RATE_SHARE * self.load.rate:
                 break
         return rate
 
     def collect(self) -> History:
         """Check that the traffic outlasted the experiment, then drain all queues."""
         self.workload.await_progress(within=seconds(60))
-        self.workload.stop(role=CROWD)
+        self.workload.stop(role=IDLE_ROLE)
         for queue in self.backlogs:
             self.workload.consume(queue, prefetch=self.window, timed=False)
-        return self.workload.collect(settle=seconds(20 + self.load.backlog / SLOWEST))
+        return self.workload.collect(settle=seconds(20 + self.load.backlog / MIN_BACKLOG_RATE))
+
+
+def _count_moved(
+    streams: Sequence[str], before: Mapping[str, tuple[int, int]], after: Mapping[str, tuple[int, int]]
+) -> int:
+    """Return the confirms or the deliveries between two readings of the progress, whichever are fewer."""
+    confirmed = 0
+    delivered = 0
+    for name in streams:
+        confirmed_after, delivered_after = after[name]
+        confirmed_before, delivered_before = before[name]
+        confirmed += confirmed_after - confirmed_before
+        delivered += delivered_after - delivered_before
+    return min(confirmed, delivered)
 
 
 def _wait(is_done: Callable[[], bool], what: str, within: float) -> None:

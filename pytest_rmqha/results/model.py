@@ -67,27 +67,30 @@ WITHHELD: Final = "withheld"
 
 @dataclass(frozen=True)
 class Check:
-    """The result of one checker.
-
-    ``value`` and ``limit`` are in ``unit``. The limit is an upper bound unless ``is_minimum`` is set. ``total`` is the
-    population that ``value`` was counted in. ``metric`` names the service level, if any. An ``accepted`` check has
-    failed, but a deviation in the agreement covers it. ``locations`` are the suspect lines, and ``findings`` what the
-    hosts reported. ``fix`` is the change to make, where the check itself knows it.
-    """
+    """The result of one checker."""
 
     checker: str
+    """The name of the checker, followed by its arguments in brackets if it has any."""
     outcome: Literal["passed", "failed", "undecided"]
     message: str
     value: Number | None = None
+    """What was measured, in ``unit``."""
     unit: str = ""
     limit: Number | None = None
+    """The bound for ``value``. It is an upper one unless ``is_minimum`` is set."""
     is_minimum: bool = False
     total: int | None = None
+    """The population in which ``value`` was counted."""
     metric: str = ""
+    """The name of the service level, or "" if the check has none."""
     accepted: bool = False
+    """Whether the check has failed, but the agreement covers that."""
     locations: tuple[Location, ...] = ()
+    """The suspect lines of the configuration."""
     findings: tuple[str, ...] = ()
+    """What the hosts reported."""
     fix: str = ""
+    """The change to make, if the check itself knows it."""
 
     @property
     def name(self) -> str:
@@ -118,18 +121,18 @@ class Check:
 
 @dataclass(frozen=True)
 class Error:
-    """The exception that ended a test, with the first line of its message.
-
-    ``stack_not_up`` is set if the stack did not become healthy before any fault. ``known_defects`` are the RabbitMQ
-    bugs that the broker logs prove.
-    """
+    """The exception that ended a test, with the first line of its message."""
 
     type: str
     message: str
     locations: tuple[Location, ...] = ()
+    """The suspect lines of the configuration."""
     findings: tuple[str, ...] = ()
+    """What the hosts reported."""
     stack_not_up: bool = False
+    """Whether the stack failed to become healthy before any fault."""
     known_defects: tuple[str, ...] = ()
+    """The RabbitMQ bugs that the broker logs prove."""
 
     @property
     def summary(self) -> str:
@@ -142,95 +145,90 @@ class Error:
 
 @dataclass(frozen=True)
 class Measured:
-    """What the fixtures measured in one test. All counts are messages.
-
-    ``outage`` is the longest time, in seconds, that a client was not served, and ``dominating`` describes its longest
-    phase. ``play`` names the experiment; tests of one experiment share their measurements. ``undecided`` counts the
-    confirmed messages that could not be verified, for the reason in ``why_undecided``. ``load`` is what was achieved of
-    the agreement's load.
-    """
+    """What the fixtures measured in one test. All counts are messages."""
 
     outage: Number | None = None
+    """The longest time for which a client was not served, in seconds, if any client ran."""
     lost: int = 0
     duplicated: int = 0
     unknown: int = 0
+    """The messages that were published, but neither confirmed nor refused."""
     dominating: str = ""
+    """A description of the longest phase of the outage."""
     play: str = ""
+    """The name of the experiment. The tests of one experiment share their measurements."""
     undecided: int = 0
+    """The confirmed messages that could not be verified, for the reason in ``why_undecided``."""
     why_undecided: str = ""
     load: Load | None = None
+    """What was achieved of the agreement's load."""
 
 
 @dataclass(frozen=True)
 class RunbookStep:
-    """One step of a rollout or a rollback: the ``files`` to copy, then the ``commands`` to run.
-
-    ``held`` is the time for which the result was watched, and ``outage`` the longest stall of any client, both in
-    seconds. ``dropped`` counts the clients that had to reconnect. ``problem`` says why the step failed, if it did.
-    """
+    """One step of a rollout or a rollback: the ``files`` to copy, then the ``commands`` to run."""
 
     action: str
     files: tuple[str, ...] = ()
     commands: tuple[str, ...] = ()
     held: Number = 0.0
+    """The seconds for which the result was watched."""
     outage: Number = 0.0
+    """The longest stall of any client, in seconds."""
     dropped: int = 0
+    """The number of clients that had to reconnect."""
     problem: str = ""
+    """Why the step failed, or "" if it did not."""
 
 
 @dataclass(frozen=True)
 class FaultPair:
-    """Two faults of which one began during the other or its recovery, and the number of episodes in which that
-    happened.
-    """
+    """Two faults of which one began during the other or its recovery."""
 
     first: str
     second: str
     episodes: int
+    """The number of episodes in which that happened."""
 
 
 @dataclass(frozen=True)
 class Reduction:
-    """A schedule was shrunk from ``before`` to ``after`` steps, which failed ``check`` in ``failures`` of ``replays``
-    replays.
-
-    ``is_minimal`` is false if the time ran out first. ``file`` is relative to the run's folder, and empty if the
-    failure did not reproduce at all.
-    """
+    """The result of shrinking a schedule that fails ``check``."""
 
     check: str
     before: int
+    """The number of steps in the original schedule."""
     after: int
+    """The number of steps in the reduced schedule."""
     failures: int
+    """In how many of its ``replays`` the reduced schedule failed."""
     replays: int
     is_minimal: bool = False
+    """False if the time ran out first."""
     file: str = ""
+    """The reduced schedule, relative to the run's folder, or "" if the failure did not reproduce at all."""
     steps: tuple[str, ...] = ()
 
 
 @dataclass(frozen=True)
 class CampaignResult:
-    """The episodes of a campaign or replay. ``faults`` counts those that were confirmed and healed.
-
-    ``offered`` names the faults that the stack allows, and ``unsuccessful`` the saved schedules in the run's folder.
-    """
+    """The episodes of a campaign or replay."""
 
     offered: tuple[str, ...]
+    """The names of the faults that the stack allows."""
     episodes: int = 0
     faults: int = 0
+    """The number of faults that were confirmed and healed."""
     seconds: Number = 0.0
     pairs: tuple[FaultPair, ...] = ()
     unsuccessful: tuple[str, ...] = ()
+    """The saved schedules of the episodes that did not pass, relative to the run's folder."""
     reduction: Reduction | None = None
 
 
 @dataclass(frozen=True)
 class ScenarioRecord:
-    """The result of one test.
-
-    ``verdicts`` and ``accepted`` are ``checks`` formatted as lines, and ``error`` is ``exception`` formatted as a line.
-    ``costs`` describe what settings cost, whether or not the test passed. A renamed test has a ``former_nodeid``.
-    """
+    """The result of one test."""
 
     ids: Annotated[tuple[str, ...], Field(min_length=1)]
     nodeid: str
@@ -239,15 +237,20 @@ class ScenarioRecord:
     seconds: Number
     measured: Measured = Measured()
     verdicts: tuple[str, ...] = ()
+    """The ``checks``, formatted as lines."""
     error: str = ""
+    """The ``exception``, formatted as a line."""
     accepted: tuple[str, ...] = ()
+    """The lines of the failed checks that the agreement covers."""
     costs: tuple[str, ...] = ()
+    """What the settings cost, whether or not the test passed."""
     notes: tuple[Note, ...] = ()
     checks: tuple[Check, ...] = ()
     exception: Error | None = None
     runbook: tuple[RunbookStep, ...] = ()
     campaign: CampaignResult | None = None
     former_nodeid: str = ""
+    """The node id that a renamed test had, or ""."""
 
     @property
     def problems(self) -> tuple[Check | Error, ...]:
@@ -279,31 +282,34 @@ class ScenarioRecord:
 
 @dataclass(frozen=True)
 class Reason:
-    """Why a test is deselected: a sentence, its code, and the profile, shard ("2/3") or earlier run that the code
-    refers to.
-    """
+    """Why a test is deselected, as a sentence and as a code."""
 
     text: str
     code: ReasonCode = "not_applicable"
     profile: str = ""
+    """For the code "profile", the profile that includes the test."""
     shard: str = ""
+    """For the code "shard", the shard that runs the test, such as "2/3"."""
     run: str = ""
+    """For the codes "passed_earlier" and "failed_earlier", the run that has the verdict."""
 
 
 @dataclass(frozen=True)
 class Deselected:
-    """A test that was collected but not run. The fields from ``reason`` on, except ``kind``, are those of a
-    ``Reason``.
-    """
+    """A test that was collected but not run."""
 
     nodeid: str
     ids: tuple[str, ...]
     reason: str
+    """The sentence that says why. ``code`` says the same for programs."""
     kind: Kind = PROMISE
     code: ReasonCode = "not_applicable"
     profile: str = ""
+    """For the code "profile", the profile that includes the test."""
     shard: str = ""
+    """For the code "shard", the shard that runs the test, such as "2/3"."""
     run: str = ""
+    """For the codes "passed_earlier" and "failed_earlier", the run that has the verdict."""
 
     @classmethod
     def because(cls, reason: Reason | str, nodeid: str, ids: tuple[str, ...], kind: str = PROMISE) -> Deselected:
@@ -344,23 +350,24 @@ class Gap:
 
 @dataclass(frozen=True)
 class Phase:
+    """A part of an outage. ``label`` says what the clients waited for."""
+
     label: str
     seconds: Number
 
 
 @dataclass(frozen=True)
 class FaultOutage:
-    """The outage that one fault caused.
-
-    ``seconds`` is the longest stall of any client (0 below 0.25 s), and ``phases`` add up to it. ``at`` is the time of
-    injection in UTC, if known. ``lasted`` is the time until the fault was healed, in seconds.
-    """
+    """The outage that one fault caused."""
 
     fault: str
     seconds: Number = 0.0
+    """The longest stall of any client, or 0 if it was below 0.25 s. The ``phases`` add up to it."""
     phases: tuple[Phase, ...] = ()
     at: str = ""
+    """The time of injection in UTC, or "" if it is not known."""
     lasted: Number | None = None
+    """The seconds until the fault was healed, if it was."""
 
     @property
     def longest(self) -> Phase:
@@ -369,30 +376,34 @@ class FaultOutage:
 
 @dataclass(frozen=True)
 class FileChange:
-    """A change to one file, on all ``members`` that share it. ``lines`` start with + or -; ``note`` says why any
-    are missing.
-    """
+    """A change to one file, on all ``members`` that share it."""
 
     name: str
     members: tuple[str, ...]
     what: str
+    """One of "changed", "new" and "gone"."""
     lines: tuple[str, ...] = ()
+    """The lines that differ, each starting with + or -."""
     note: str = ""
+    """Why lines are missing, if any are."""
 
 
 @dataclass(frozen=True)
 class Setting:
+    """The value of an option, and where it was set."""
+
     value: Any
     source: str = ""
 
 
 @dataclass(frozen=True)
 class Shard:
-    """Part ``index`` of ``count``. ``of`` is a digest of the tests that were divided."""
+    """Part ``index`` of a run that was divided into ``count`` parts."""
 
     index: int
     count: int
     of: str = ""
+    """A digest of the tests that were divided."""
 
     def __str__(self) -> str:
         return f"{self.index}/{self.count}"
@@ -408,14 +419,19 @@ class Commit:
 
 @dataclass(frozen=True)
 class Objective:
+    """The time limit for one measure in one situation."""
+
     situation: str
     measure: str
     seconds: Number
     agreed: bool
+    """Whether the limit comes from the agreement file."""
 
 
 @dataclass(frozen=True)
 class AgreedDeviation:
+    """Permission for one scenario to miss a service level, until the permission ``expires``."""
+
     scenario: str
     measure: str
     seconds: Number
@@ -453,29 +469,30 @@ class ServerChange:
 
 @dataclass(frozen=True)
 class ServerDifference:
-    """Something that is not the run's, and was different after it. ``restore`` is empty if that ``is_expected``."""
+    """A difference between the servers before and after the run, in something that the run did not create."""
 
     text: str
     restore: str = ""
+    """How to undo it, or "" if it is expected."""
     is_expected: bool = False
 
 
 @dataclass(frozen=True)
 class ServersReport:
-    """The servers that were tested. ``traces`` is what the final audit found of the run, or None if there was no audit.
-
-    ``differences`` is None if the state was not compared. ``also_affected`` is what the operator allowed faults to
-    reach.
-    """
+    """The servers that were tested."""
 
     cluster: str
     hosts: tuple[ServerHost, ...]
     client_host: str = ""
     changes: tuple[ServerChange, ...] = ()
     traces: tuple[str, ...] | None = None
+    """What the run left behind according to the final audit, or None if there was no audit."""
     differences: tuple[ServerDifference, ...] | None = None
+    """None if the state before and after the run was not compared."""
     also_affected: tuple[str, ...] = ()
+    """The things outside the stack that the operator allowed faults to reach."""
     unexplained_addresses: tuple[str, ...] = ()
+    """The addresses that no file explains, and whose failover was therefore not tested."""
 
 
 class StackIdentity(BaseModel):
@@ -503,7 +520,7 @@ class Manifest(StackIdentity):
     unfinished: bool = Field(False, description="The run is in progress or was killed")
     ended_by: str = Field("", description="What ended the session early")
     seed: int = 0
-    again: str = Field("", description="The command that repeats the run")
+    again: str = Field("", description="The command line that runs the same tests again, with the same seed")
     settings: dict[str, Setting]
     versions: dict[str, Any] = Field({}, description="Versions of Python, the kernel and the packages")
     agreement: Agreement = Agreement()
@@ -511,7 +528,7 @@ class Manifest(StackIdentity):
     promises: list[str] = Field([], description="Ids of the promises that a complete run of this profile tests")
     own_scenarios: dict[str, str] = Field({}, description="Id -> title of user-defined scenarios")
     scenarios: list[ScenarioRecord]
-    left_out: list[Deselected]
+    left_out: list[Deselected] = Field(description="The deselected tests, each with its reason")
     not_reached: list[str] = Field([], description="Node ids of the tests that had not run when the session ended")
     narrowed: list[str] = Field([], description="How the command line restricted collection")
     uncollected: list[str] = Field([], description="Files that could not be collected")
@@ -523,14 +540,14 @@ class Manifest(StackIdentity):
     servers: ServersReport | None = Field(None, description="Set if the servers themselves were tested, not a copy")
     config_digest: str = Field("", description="SHA-256 of the Compose file, configuration, variants and agreement")
     config_sha256: dict[str, dict[str, str]] = Field({}, description="Member -> file -> SHA-256")
-    imported_sha256: dict[str, str] = {}
-    code_sha256: dict[str, str] | None = None
+    imported_sha256: dict[str, str] = Field({}, description="Definitions imported after the start: file -> SHA-256")
+    code_sha256: dict[str, str] | None = Field(None, description="Source file of the tests -> SHA-256")
     config_commit: Commit | None = None
     config_changes: list[FileChange] | None = Field(None, description="Differences from --rmq-config-base")
     images_asked: dict[str, str] = Field({}, description="Role -> image tag, known before the stack starts")
-    settled_on: StackIdentity | None = Field(None, description="The stack behind the verdicts of a resumed run")
+    settled_on: StackIdentity | None = Field(None, description="With --rmq-resume, the stack of the earlier run")
 
-    preflight: list[str] = []
+    preflight: list[str] = Field([], description="Warnings from the checks of the files before the start")
     refused: list[str] = Field([], description="Configuration errors that prevented the start, as lines")
     refused_locations: list[Location] = Field([], description="The same errors as data")
     bring_up: dict[str, Number] = Field({}, description="Step -> seconds")
@@ -539,9 +556,9 @@ class Manifest(StackIdentity):
 
     merged: list[str] = Field([], description="The runs that a merge consists of")
     merged_before: list[str] = Field([], description="The runs within those that were merges themselves")
-    of_shards: bool = False
-    gaps: list[Gap] = []
-    lacking: list[str] = Field([], description="The text of each gap")
+    of_shards: bool = Field(False, description="At least one of the merged runs was a shard")
+    gaps: list[Gap] = Field([], description="Results or evidence that a merge or a parallel run is missing")
+    lacking: list[str] = Field([], description="The same gaps as plain sentences, as older formats stored them")
 
     def setting(self, name: str) -> Any:
         """Return the value of a setting. If the run did not have it, return the value that it behaved like, or None."""

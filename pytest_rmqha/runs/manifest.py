@@ -16,7 +16,7 @@ from importlib.metadata import PackageNotFoundError, version
 from pathlib import Path, PurePosixPath
 from typing import Any
 
-from pydantic import ValidationError
+from pydantic import ConfigDict, ValidationError
 
 from pytest_rmqha.catalogue import list_promises
 from pytest_rmqha.errors import UserInputError
@@ -235,7 +235,13 @@ def newest_first(reports: Path, most: int = 50) -> list[Manifest]:
 
 def format_schema() -> str:
     """Return the JSON schema of the manifest, with one line for each property and definition."""
-    schema = {"$schema": "https://json-schema.org/draft/2020-12/schema", **Manifest.model_json_schema()}
+
+    # Pydantic parses the source to find the docstrings of fields, which only the schema needs.
+    class DocumentedManifest(Manifest):
+        __doc__ = Manifest.__doc__
+        model_config = ConfigDict(title="Manifest", use_attribute_docstrings=True)
+
+    schema = {"$schema": "https://json-schema.org/draft/2020-12/schema", **DocumentedManifest.model_json_schema()}
     return _format_json(schema, levels=2)
 
 

@@ -42,11 +42,11 @@ from pytest_rmqha.runs.folder import MANIFEST
 ASKED_BY = "rmqha report merge"
 VERDICTS = (FAILED, ACCEPTED, PASSED)
 """The outcomes that decide a test, the worst first."""
-PER_RUN = ("unfinished", "shard", "uncollected")
+PER_RUN_FIELDS = ("unfinished", "shard", "uncollected")
 """A merge does not have these fields."""
-SHARED = ("code_sha256", "images_asked", *identity.STACK_FIELDS, "settled_on")
+SHARED_FIELDS = ("code_sha256", "images_asked", *identity.STACK_FIELDS, "settled_on")
 """A merge keeps the entries of these fields on which the runs agree."""
-OF_CONTROLLER = frozenset(
+CONTROLLER_FIELDS = frozenset(
     {
         "format",
         "run",
@@ -86,7 +86,7 @@ def merge(manifests: Sequence[Manifest], name: str) -> Manifest:
     """
     _check_compatible(manifests)
     records = _merge_records(manifests)
-    left_out, gaps = MergedRuns(manifests).find_missing()
+    deselected, gaps = MergedRuns(manifests).find_missing()
 
     all_passed = bool(records) and all(record.outcome in SUCCESSFUL for record in records)
     needs_cleaning = any(manifest.needs_cleaning for manifest in manifests)
@@ -103,7 +103,7 @@ def merge(manifests: Sequence[Manifest], name: str) -> Manifest:
         "exit_status": 0 if is_successful else 1,
         "again": "; ".join(manifest.again for manifest in manifests),
         "scenarios": records,
-        "left_out": left_out,
+        "left_out": deselected,
         "not_reached": sorted({gap.nodeid for gap in gaps if gap.code == "not_reached"}),
         "gaps": gaps,
         "lacking": [gap.text for gap in gaps],
@@ -140,7 +140,7 @@ def _merge_facts(workers: Sequence[Manifest]) -> dict[str, Any]:
     """Join the entries of each list or mapping. Any other value is that of the first worker that has one."""
     facts: dict[str, Any] = {}
     for manifest in workers:
-        for key, value in manifest.model_dump(exclude_unset=True, exclude=set(OF_CONTROLLER)).items():
+        for key, value in manifest.model_dump(exclude_unset=True, exclude=set(CONTROLLER_FIELDS)).items():
             known = facts.setdefault(key, value)
             if isinstance(known, dict) and isinstance(value, dict):
                 facts[key] = value | known
@@ -223,10 +223,10 @@ def _choose_attempt(attempts: Sequence[ScenarioRecord]) -> ScenarioRecord:
 
 
 def _collect_common_fields(manifests: Sequence[Manifest]) -> dict[str, Any]:
-    """Return the fields of the first run, with those in ``SHARED`` reduced to what all runs agree on."""
+    """Return the fields of the first run, with those in ``SHARED_FIELDS`` reduced to what all runs agree on."""
     runs = [manifest.as_dict() for manifest in manifests]
-    fields = {key: value for key, value in runs[0].items() if key not in PER_RUN and key not in SHARED}
-    for key in SHARED:
+    fields = {key: value for key, value in runs[0].items() if key not in PER_RUN_FIELDS and key not in SHARED_FIELDS}
+    for key in SHARED_FIELDS:
         agreed = _find_agreed_entries(run[key] for run in runs if run.get(key))
         if agreed:
             fields[key] = agreed
@@ -291,6 +291,7 @@ def _merge_servers(reports: Sequence[ServersReport], *, needs_cleaning: bool) ->
 
 
 def _check_compatible(manifests: Sequence[Manifest]) -> None:
+    """Raise UserInputError unless the runs are distinct, and all have tested the same thing."""
     names = [manifest.run for manifest in manifests]
     if not names:
         raise UserInputError(ASKED_BY, "no run", "at least one run's folder", "name the runs")
@@ -355,7 +356,7 @@ class MergedRuns:
 
     def find_missing(self) -> tuple[list[Deselected], list[Gap]]:
         """Return the tests that the merge lists as deselected, and all its gaps."""
-        left_out, not_run = self._find_deselected()
+        deselected, not_run = self._find_deselected()
         inherited = list(self._find_inherited())
         present_shards = [manifest.shard for manifest in self._manifests if manifest.shard]
 
@@ -367,7 +368,7 @@ class MergedRuns:
         for manifest in self._manifests:
             if unexplained_exit := describe_unexplained_exit(manifest):
                 gaps.append(Gap(unexplained_exit))
-        return left_out, list(dict.fromkeys(gaps))
+        return deselected, list(dict.fromkeys(gaps))
 
     def _find_deselected(self) -> tuple[list[Deselected], list[Gap]]:
         """Return the tests that the merge lists as deselected, and a gap for each that should have run.
@@ -384,6 +385,7 @@ class MergedRuns:
                 listed.append(failures[0] if failures else unconfirmed[0])
                 gaps += [self._build_not_run_gap(test) for test in unconfirmed]
             elif nodeid not in self._recorded_tests:
+                # No run has a result, which is a gap unless one of the reasons justifies it.
                 entries = self._list_deselections(nodeid)
                 if excuse := _find_excuse(entries, same_selection=same_selection):
                     listed.append(excuse)
@@ -428,6 +430,7 @@ class MergedRuns:
                 yield self._build_not_run_gap(test)
 
     def _is_accounted_for(self, earlier_merge: Manifest, test: Deselected) -> bool:
+        """Return whether a test that an earlier merge lists as deselected now has a result, or needs none."""
         if test.is_settled:
             return self._is_confirmed(earlier_merge, test)
         if test.nodeid in self._recorded_tests:

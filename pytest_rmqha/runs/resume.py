@@ -24,19 +24,19 @@ OPTION = "--rmq-resume"
 
 @dataclass(frozen=True)
 class Resumed:
-    """What an earlier run leaves to this one, by node id.
-
-    ``settled`` tests are not run again. ``failed`` maps those that failed to their scenario ids. ``pending`` tests were
-    selected but have no verdict; the session must run all of them. ``failures`` are the entries of the failed tests for
-    the manifest. ``losing`` are the ids of the pending tests that lost messages.
-    """
+    """What an earlier run leaves to this one. Tests are named by their node ids."""
 
     run: str
     settled: Mapping[str, Reason] = field(default_factory=dict)
+    """The tests that have a verdict and do not run again, each with the reason to deselect it."""
     failed: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
+    """The scenario ids of each test that failed."""
     pending: frozenset[str] = frozenset()
+    """The tests that were selected but have no verdict. The session must run all of them."""
     failures: tuple[Deselected, ...] = ()
+    """The manifest's entries for the failed tests."""
     losing: tuple[str, ...] = ()
+    """The scenario ids of the pending tests that lost messages."""
 
     def lines(self) -> list[str]:
         """Return a line for each kind of earlier result that this run cannot make up for."""

@@ -83,13 +83,7 @@ WITH_SERVERS = (
 
 @dataclass(frozen=True)
 class Settings:
-    """Validated values, one field per option.
-
-    ``sources`` maps each name to "option", "environment RMQ_X", "ini" or "default". ``upgrade_line`` is the release
-    series of ``upgrade_to``; it is empty until the image has been inspected. ``unknown_series`` is the brokers' real
-    series if it is not a known one; ``version`` is then the series whose expectations are assumed.
-    ``uses_official_image`` is set if the official broker image takes the place of Debian's build.
-    """
+    """The validated values of the options, which ``runs.options`` describes, and a few derived ones."""
 
     topology: str
     version: str
@@ -115,7 +109,9 @@ class Settings:
     lang: str
     plan: bool
     sources: Mapping[str, str]
+    """Where each value came from: "option", "environment RMQ_X", "ini" or "default"."""
     upgrade_line: str = ""
+    """The release series of ``upgrade_to``. It is empty until the image has been inspected."""
     deployment: Path | None = None
     app: Path | None = None
     rollout: bool = False
@@ -133,7 +129,9 @@ class Settings:
     no_reboot: bool = False
     ssh_config: Path | None = None
     unknown_series: str = ""
+    """The brokers' real series if it is not a known one. ``version`` is then the one whose behaviour is assumed."""
     uses_official_image: bool = False
+    """Whether the official broker image takes the place of Debian's build."""
 
     @property
     def broker_series(self) -> str:
@@ -168,8 +166,8 @@ class Settings:
 
     def refuse_other_store(self) -> None:
         """Raise UserInputError if the release series does not support the requested metadata store."""
-        line = Line(self.version)
-        if not self.store or self.store in line.stores:
+        series = Line(self.version)
+        if not self.store or self.store in series.stores:
             return
 
         source = self.sources["store"]
@@ -177,8 +175,8 @@ class Settings:
         series_with_both = format_series([name for name in SERIES if len(Line(name).stores) > 1])
         raise UserInputError(
             labels.get(source, source),
-            f"{self.store} with RabbitMQ {line.name}",
-            f"{line.store}, the only metadata store of that series",
+            f"{self.store} with RabbitMQ {series.name}",
+            f"{series.store}, the only metadata store of that series",
             f"omit the option, or use a series that supports both stores ({series_with_both})",
         )
 
@@ -359,7 +357,8 @@ def _check_server_options(values: Mapping[str, Any], sources: Mapping[str, str])
             raise UserInputError(option.option, f"it from {source}", "consent on the command line", "type it there")
         if option.name in ONLY_WITH_SERVERS and not values["servers"]:
             raise UserInputError(option.option, "no --rmq-servers", "a test of servers", "use rmqha accept, or omit it")
-        if values["servers"] and option.name not in WITH_SERVERS and str(value) != option.default:
+        needs_copy = option.name not in WITH_SERVERS and str(value) != option.default
+        if values["servers"] and needs_copy:
             raise UserInputError("--rmq-servers", f"{option.option} as well", "no option that needs a copy", "omit it")
 
 

@@ -30,23 +30,23 @@ class CleanStop:
     """
 
     def __init__(self, grace: float = GRACE) -> None:
-        self.seen = 0  # the number of signals so far
+        self.signal_count = 0
         self.defers = False  # whether the first signal waits for a safe point
         self._grace = grace
         self._previous_handlers: dict[int, Any] = {}
-        self._pending: str | None = None
-        self._is_forced = False
+        self._pending: str | None = None  # the message of the deferred interrupt
+        self._is_forced = False  # the grace period is over, so the next signal raises the deferred interrupt
         self._deadline: threading.Timer | None = None
         self._on_stop: Callable[[str], None] = lambda _: None
-        self.ended_by = ""
-        self.is_impatient = False
+        self.ended_by = ""  # the reason that was passed to ``request``; empty after a real signal
+        self.is_impatient = False  # the teardown should not wait for the workers
 
     def install(self) -> None:
         if threading.current_thread() is not threading.main_thread():
             return
         for number in SIGNALS:
             if signal.getsignal(number) is not signal.SIG_IGN:  # shells ignore SIGINT in background jobs
-                self._previous_handlers[number] = signal.signal(number, self._stop)
+                self._previous_handlers[number] = signal.signal(number, self._handle_signal)
         waiting.set_interrupt_check(self.check)
 
     def restore(self) -> None:
@@ -79,38 +79,42 @@ class CleanStop:
 
     def request(self, reason: str) -> None:
         """Interrupt the session from any thread and set ``ended_by``, unless it has been interrupted already."""
-        if self.seen == 0:
+        if self.signal_count == 0:
             self.ended_by = reason
             _signal_main_thread()
 
     def check(self) -> None:
         """Raise a deferred interrupt. Call this at safe points; it does nothing outside the main thread."""
         if self._pending is not None and threading.current_thread() is threading.main_thread():
-            self._raise()
+            self._raise_pending()
 
-    def _raise(self) -> None:
+    def _raise_pending(self) -> None:
         name = self._pending
         self._pending = None
         self._is_forced = False
         raise KeyboardInterrupt(name)
 
-    def _stop(self, number: int, _frame: FrameType | None) -> None:
+    def _handle_signal(self, number: int, _frame: FrameType | None) -> None:
         name = self.ended_by or signal.Signals(number).name
         if self._is_forced and self._pending is not None:
-            self._raise()
-        self.seen += 1
-        if self.seen == 1 and self.defers:
-            self._pending = name
-            timer = threading.Timer(self._grace, self._force)
-            timer.daemon = True
-            timer.start()
-            self._on_stop(name)
-        elif self.seen == 1 or number == signal.SIGINT:
+            self._raise_pending()
+        self.signal_count += 1
+        if self.signal_count == 1 and self.defers:
+            self._defer(name)
+        elif self.signal_count == 1 or number == signal.SIGINT:
             self._pending = None
-            self.is_impatient = self.seen > 1
+            self.is_impatient = self.signal_count > 1
             raise KeyboardInterrupt(name)
         else:
             print(f"rmqha: {name} again: already cleaning up", file=sys.stderr)
+
+    def _defer(self, name: str) -> None:
+        """Keep the interrupt for the next safe point, and start the grace period."""
+        self._pending = name
+        timer = threading.Timer(self._grace, self._force)
+        timer.daemon = True
+        timer.start()
+        self._on_stop(name)
 
     def _force(self) -> None:
         """Interrupt the main thread, because it has not reached a safe point within the grace period."""

@@ -41,17 +41,19 @@ from pytest_rmqha.topology import Topology
 
 
 def get_user_scenarios(config: pytest.Config) -> dict[str, Scenario]:
+    """Return the scenarios that conftest files and other plugins define, by id."""
     scenarios = {}
-    for of_plugin in config.hook.pytest_rmqha_scenarios(config=config):
-        for scenario in of_plugin:
+    for hook_result in config.hook.pytest_rmqha_scenarios(config=config):
+        for scenario in hook_result:
             scenarios[scenario.id] = scenario
     return scenarios
 
 
 def get_user_capabilities(config: pytest.Config) -> dict[str, Lack]:
+    """Return the capabilities that conftest files and other plugins define, by name."""
     capabilities: dict[str, Lack] = {}
-    for of_plugin in config.hook.pytest_rmqha_capabilities(config=config):
-        capabilities.update(of_plugin)
+    for hook_result in config.hook.pytest_rmqha_capabilities(config=config):
+        capabilities.update(hook_result)
     return capabilities
 
 
@@ -93,15 +95,15 @@ def settle(config: pytest.Config, items: list[pytest.Item]) -> None:
         resumed = resumed_run.load_settled(config)
         settings = config.stash[SETTINGS]
         chosen = selection.select(scenarios, settings, files, capabilities, resumed.settled, may_idle=is_worker)
-        selection.refuse_conflicting_markers(chosen.runs)
-        resumed_run.refuse_partial_selection(config, chosen.runs)
-        _check_machine(config, chosen.runs)
+        selection.refuse_conflicting_markers(chosen.selected)
+        resumed_run.refuse_partial_selection(config, chosen.selected)
+        _check_machine(config, chosen.selected)
 
     _record_deselected(config, chosen, resumed, capabilities)
     _record_facts(config, chosen)
-    selection.put_back(items, scenarios, order.of_session(config, chosen.runs))
-    if chosen.out:
-        config.hook.pytest_deselected(items=chosen.out)
+    selection.replace_scenarios(items, scenarios, order.sort_for_session(config, chosen.selected))
+    if chosen.deselected:
+        config.hook.pytest_deselected(items=chosen.deselected)
     config.stash[ACCEPTED] = True
 
 
@@ -205,15 +207,15 @@ def _check_machine(config: pytest.Config, items: Sequence[pytest.Item]) -> None:
     try:
         backend.validate_machine(settings, config.stash[TOPOLOGY])
     except ConsentRequired as proposal:
-        proposal.summary += "\n\n" + plan.format_duration(group_by_experiment(items), ending.estimates(config))
+        proposal.summary += "\n\n" + plan.format_duration(group_by_experiment(items), ending.load_estimates(config))
         raise
 
 
 def note_not_chosen(items: list[pytest.Item]) -> None:
     """Record the scenarios that -k, -m or --deselect removed, so that reports list them."""
     for item in items:
-        left_out = item.config.stash[LEFT_OUT]
+        deselected = item.config.stash[LEFT_OUT]
         marks, _ = read(item, get_user_scenarios(item.config))
-        if marks.ids and item.nodeid not in {test.nodeid for test in left_out}:
-            left_out.append(Deselected.because(runs_records.NOT_CHOSEN, item.nodeid, marks.ids, marks.kind))
+        if marks.ids and item.nodeid not in {test.nodeid for test in deselected}:
+            deselected.append(Deselected.because(runs_records.NOT_CHOSEN, item.nodeid, marks.ids, marks.kind))
             item.config.stash[NOT_CHOSEN][item.nodeid] = marks

@@ -27,9 +27,9 @@ CHANGES: pytest.StashKey[list[FileChange]] = pytest.StashKey()
 MAX_LINES = 200
 EVERYTHING = "everything"
 """Stands in for the name of the changed file if the deployed files cannot be read."""
-QUEUES = frozenset({0, 2})
+DEFINITION_CHAPTERS = frozenset({0, 2})
 """The chapters that test the definitions."""
-BROKERS = frozenset({1, 3, 4, 5})
+BROKER_CHAPTERS = frozenset({1, 3, 4, 5})
 """The chapters that test the brokers."""
 
 
@@ -88,13 +88,18 @@ def explain_untested_rollout(settings: Settings, files: Configuration) -> str:
         obstacles = list_obstacles(read_deployed(settings, files), files) if settings.rollout else []
     except UserInputError:
         return ""
-    return f"a running test stack cannot follow a change of {'; '.join(obstacles)}" if obstacles else ""
+    if not obstacles:
+        return ""
+    return "a running test stack cannot follow a change of " + "; ".join(obstacles)
 
 
 def list_rollout_notes(settings: Settings, files: Configuration) -> list[Note]:
+    """Return a note if the requested rollout cannot be tested."""
     reason = explain_untested_rollout(settings, files)
+    if not reason:
+        return []
     text = f"the rollout and the rollback, because {reason}. The result covers only a fresh boot of the new files"
-    return [Note(NOT_TESTED, text)] if reason else []
+    return [Note(NOT_TESTED, text)]
 
 
 def _find_changes(settings: Settings, files: Configuration) -> list[FileChange]:
@@ -139,7 +144,7 @@ class Relevance:
 def _find_chapters(change: FileChange, balancers: Mapping[str, object]) -> frozenset[int]:
     if set(change.members) & balancers.keys():
         return frozenset({BALANCERS})
-    return QUEUES if change.name.endswith(".json") else BROKERS
+    return DEFINITION_CHAPTERS if change.name.endswith(".json") else BROKER_CHAPTERS
 
 
 def format_header(config: pytest.Config) -> list[str]:

@@ -29,7 +29,7 @@ from pytest_rmqha.session.stash import (
 from pytest_rmqha.session.uncollected import list_collection_errors
 
 
-def estimates(config: pytest.Config) -> Estimates:
+def load_estimates(config: pytest.Config) -> Estimates:
     """Return the durations of earlier runs of this stack."""
     settings = config.stash[SETTINGS]
     return Estimates(newest_first(settings.reports), topology=settings.subject, version=settings.version)

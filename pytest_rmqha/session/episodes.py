@@ -63,14 +63,14 @@ class Episodes:
         settings = item.config.stash[SETTINGS]
         self.repertoire = Repertoire.of(stack.topology, with_disks=settings.campaign_disks or bool(settings.replay))
         self.problems: list[Verdict] = []
-        self._passed: dict[str, Verdict] = {}
+        self._worst_passes: dict[str, Verdict] = {}
         self._folder = item.config.stash[RUN].folder
         self._began = time.monotonic()
         self._notes: list[Note] = []
         self._pairs: Counter[tuple[str, str]] = Counter()
         self._result = CampaignResult(offered=self.repertoire.faults)
-        self._shown: Observed | None = None
-        self._shown_rank: EpisodeRank | None = None
+        self._charted: Observed | None = None
+        self._charted_rank: EpisodeRank | None = None
         self._lost = 0
 
     @property
@@ -79,10 +79,15 @@ class Episodes:
 
     @property
     def is_full(self) -> bool:
+        """Whether so many episodes were unsuccessful that the campaign must end."""
         return len(self._result.unsuccessful) >= MAX_UNSUCCESSFUL
 
     def run(self, name: str, schedule: Schedule, *, is_trial: bool = False) -> Episode:
-        """Run a schedule. A trial of shrinking leaves no verdict or file, unless it fails a further safety check."""
+        """Run a schedule under a new lease.
+
+        ``is_trial`` marks an attempt to shrink a schedule. It leaves no verdict or file, unless it fails a safety check
+        that no earlier episode has failed.
+        """
         episode = Episode(name, schedule)
         load = self.item.config.stash[AGREEMENT].load
         policy = self.stack.dump_policy
@@ -113,7 +118,8 @@ class Episodes:
         """Make the test undecided and return False if the episode passed without the check that its schedule names."""
         check = episode.schedule.check
         names = sorted({name_check(verdict) for verdict in episode.verdicts} | {RECOVERS, LOGS})
-        if not check or check in names or episode.problems:
+        is_missing = bool(check) and check not in names
+        if not is_missing or episode.problems:
             return True
         self.leave_undecided(f"the schedule names the check {check}, but only these were made: {', '.join(names)}")
         return False
@@ -134,6 +140,7 @@ class Episodes:
         return file
 
     def add_result(self, **fields: object) -> None:
+        """Set fields of the ``CampaignResult``."""
         self._result = replace(self._result, **fields)  # type: ignore[arg-type]
 
     @contextlib.contextmanager
@@ -151,18 +158,19 @@ class Episodes:
         self._store_result()
         self._note_unjudged_metrics()
         add_notes(self.item, *self._notes)
-        judge(*self.problems, *self._passed.values())
+        judge(*self.problems, *self._worst_passes.values())
 
     def _store_result(self) -> None:
         pairs = tuple(FaultPair(*pair, count) for pair, count in sorted(self._pairs.items()))
         seconds = round(time.monotonic() - self._began, 1)
         self.item.stash[CAMPAIGN] = replace(self._result, pairs=pairs, seconds=seconds)
-        if self._shown:
-            show(self.item, self._shown)
+        if self._charted:
+            show(self.item, self._charted)
             self.item.stash[MEASURED] = replace(self.item.stash.get(MEASURED, Measured()), lost=self._lost)
 
     def _note_unjudged_metrics(self) -> None:
-        judged = {*self._passed, *(verdict.checker for verdict in self.problems)}
+        """Add a note that lists the measures of availability which no episode could judge."""
+        judged = {*self._worst_passes, *(verdict.checker for verdict in self.problems)}
         unjudged = tuple(metric for metric in METRICS if f"{SERVED}({metric})" not in judged)
         if unjudged:
             text = (
@@ -172,6 +180,7 @@ class Episodes:
             self._notes.append(Note(NOT_TESTED, text, unjudged))
 
     def _count(self, episode: Episode) -> None:
+        """Add the episode's faults, pairs of faults and notes to the totals."""
         self._pairs.update(list_pairs(episode.injections))
         self._notes = merge_notes([*self._notes, *episode.notes])
         faults = len([injection for injection in episode.injections if not injection.is_masked])
@@ -184,6 +193,7 @@ class Episodes:
         return any(not is_timed(verdict) and verdict.checker not in known for verdict in failed)
 
     def _record(self, episode: Episode, observed: Observed) -> None:
+        """Keep the episode's verdicts, save its evidence if it has problems, and consider it for the chart."""
         self._keep_worst_passes(episode)
         if episode.problems:
             error = InvariantNotUpheld("\n".join(map(str, episode.problems)))
@@ -198,16 +208,17 @@ class Episodes:
             longest_outage=max((gap.seconds for gap in history.gaps), default=0.0),
         )
         self._lost += rank.lost
-        if self._shown_rank is None or rank > self._shown_rank:
-            self._shown = observed
-            self._shown_rank = rank
+        if self._charted_rank is None or rank > self._charted_rank:
+            self._charted = observed
+            self._charted_rank = rank
 
     def _keep_worst_passes(self, episode: Episode) -> None:
+        """Keep, for each check, the passed or accepted verdict with the highest measurement."""
         for verdict in episode.verdicts:
-            worst = self._passed.get(verdict.checker)
+            worst = self._worst_passes.get(verdict.checker)
             is_worse = worst is None or (verdict.measured or 0) > (worst.measured or 0)
             if is_worse and (verdict.outcome is Outcome.HELD or is_accepted(verdict)):
-                self._passed[verdict.checker] = replace(verdict, reason=f"{episode.name}: {verdict.reason}")
+                self._worst_passes[verdict.checker] = replace(verdict, reason=f"{episode.name}: {verdict.reason}")
 
     def _report(self, episode: Episode, bugs: tuple[str, ...] = ()) -> None:
         """Keep the episode's problems, and save its schedule. ``bugs`` are those of RabbitMQ that its logs show."""

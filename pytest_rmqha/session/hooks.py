@@ -158,6 +158,7 @@ def pytest_report_header(config: pytest.Config) -> list[str]:
 
 @pytest.hookimpl(specname="pytest_report_collectionfinish")
 def pytest_report_late_header(config: pytest.Config) -> list[str]:
+    """Print the header after collection if the plugin was activated too late for pytest's own."""
     is_wanted = config.get_verbosity() >= 0 and not config.getoption("no_header", False)
     return pytest_report_header(config) if config.stash[IS_LATE] and is_wanted else []
 
@@ -208,8 +209,10 @@ def pytest_collection(session: pytest.Session) -> None:
 def pytest_itemcollected(item: pytest.Item) -> None:
     """Let -k and --deselect match a renamed test by its former name."""
     if former := find_former_nodeid(item.nodeid):
-        item.extra_keyword_matches.add(former.partition("::")[2])
-        if former.startswith(tuple(item.config.option.deselect or ())):
+        _, _, former_name = former.partition("::")
+        item.extra_keyword_matches.add(former_name)
+        deselected_prefixes = tuple(item.config.option.deselect or ())
+        if former.startswith(deselected_prefixes):
             item.config.option.deselect.append(item.nodeid)
 
 
@@ -239,7 +242,7 @@ def pytest_collection_finish(session: pytest.Session) -> None:
 
     is_serial = not config.pluginmanager.hasplugin("dsession")
     if is_serial:
-        live.begin(config, chosen, ending.estimates(config))
+        live.begin(config, chosen, ending.load_estimates(config))
     config.stash[RUN].facts["narrowed"] = narrowed(config)
     if ACCEPTED not in config.stash:
         return
@@ -290,17 +293,25 @@ def pytest_runtest_makereport(
     item: pytest.Item, call: pytest.CallInfo[None]
 ) -> Generator[None, pytest.TestReport, pytest.TestReport]:
     """Save a scenario's record after its teardown, and as soon as an earlier phase has not passed."""
-    record = record_phase(item, call) if is_scenario(item) else None
+    if not is_scenario(item):
+        return (yield)
+
+    final_record = record_phase(item, call)
     report = yield
-    if record is None and is_scenario(item) and is_unsuccessful(item):
+    if final_record is not None:
+        _end_scenario(item, final_record)
+    elif is_unsuccessful(item):
         recorder.save_record(item, build_record(item))
-    if record is not None:
-        recorder.save_record(item, record)
-        allure_view.finish(item, record)
-        item.config.hook.pytest_rmqha_scenario_ended(config=item.config, record=record)
-        if not is_disposable(item.config.stash[SETTINGS]) and _must_spare_servers(item, record):
-            item.session.shouldfail = f"the servers get no further fault after {' '.join(record.ids)}"
     return report
+
+
+def _end_scenario(item: pytest.Item, record: ScenarioRecord) -> None:
+    """Save and publish the record, and stop a run on servers that must get no further fault."""
+    recorder.save_record(item, record)
+    allure_view.finish(item, record)
+    item.config.hook.pytest_rmqha_scenario_ended(config=item.config, record=record)
+    if not is_disposable(item.config.stash[SETTINGS]) and _must_spare_servers(item, record):
+        item.session.shouldfail = f"the servers get no further fault after {' '.join(record.ids)}"
 
 
 def _must_spare_servers(item: pytest.Item, record: ScenarioRecord) -> bool:

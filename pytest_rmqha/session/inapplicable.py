@@ -21,8 +21,8 @@ def deselect(item: pytest.Item, reason: Reason | str) -> NoReturn:
 def list_as_deselected(item: pytest.Item, record: ScenarioRecord) -> bool:
     """List the test and return True if ``deselect`` ended it. A test with any other problem keeps its record."""
     is_deselected = REASON in item.stash and record.outcome == SKIPPED
-    left_out = item.config.stash[LEFT_OUT]
-    left_out[:] = [test for test in left_out if test.nodeid != item.nodeid]
+    deselected_tests = item.config.stash[LEFT_OUT]
+    deselected_tests[:] = [test for test in deselected_tests if test.nodeid != item.nodeid]
     if is_deselected:
-        left_out.append(Deselected.because(item.stash[REASON], item.nodeid, record.ids, record.kind))
+        deselected_tests.append(Deselected.because(item.stash[REASON], item.nodeid, record.ids, record.kind))
     return is_deselected

@@ -25,7 +25,9 @@ from pytest_rmqha.session.config_base import list_rollout_notes
 from pytest_rmqha.session.stash import CONFIGURATION, SETTINGS
 
 _NOTES: pytest.StashKey[list[Note]] = pytest.StashKey()
-_OF_STACK: pytest.StashKey[list[Note]] = pytest.StashKey()
+"""On a test, the notes that it has added. On the config, those of the whole run."""
+_STACK_NOTES: pytest.StashKey[list[Note]] = pytest.StashKey()
+"""The notes that are known only once the stack runs."""
 RUNBOOK: pytest.StashKey[tuple[RunbookStep, ...]] = pytest.StashKey()
 CAMPAIGN: pytest.StashKey[CampaignResult] = pytest.StashKey()
 MIRRORED_RACE = (
@@ -40,7 +42,7 @@ def add_notes(item: pytest.Item, *notes: Note) -> None:
 
 
 def note_untested_power_cuts(config: pytest.Config, obstacle: str) -> None:
-    config.stash[_OF_STACK] = [Note(NOT_TESTED, f"power cuts, because {obstacle}")]
+    config.stash[_STACK_NOTES] = [Note(NOT_TESTED, f"power cuts, because {obstacle}")]
 
 
 def add_runbook(item: pytest.Item, *steps: RunbookStep) -> None:
@@ -52,7 +54,7 @@ def collect_notes(item: pytest.Item) -> tuple[Note, ...]:
     stash = item.config.stash
     if _NOTES not in stash and CONFIGURATION in stash:
         stash[_NOTES] = _list_run_notes(stash[SETTINGS], stash[CONFIGURATION])
-    notes = [*stash.get(_NOTES, []), *stash.get(_OF_STACK, []), *item.stash.get(_NOTES, [])]
+    notes = [*stash.get(_NOTES, []), *stash.get(_STACK_NOTES, []), *item.stash.get(_NOTES, [])]
     return tuple(merge_notes(notes))
 
 
@@ -91,12 +93,12 @@ def describe_series_assumptions(settings: Settings) -> list[str]:
     return []
 
 
-def known_risks(configuration: Configuration, line: Line) -> list[Note]:
+def known_risks(configuration: Configuration, series: Line) -> list[Note]:
     """Return the risks that no scenario of the gate covers: skipped set-up steps, and the race of mirrored queues."""
     risks = []
     if configuration.deployment and configuration.deployment.skipped_setup:
         risks.append(Note(KNOWN_RISK, NOT_APPLIED, configuration.deployment.skipped_setup))
-    if not line.has_mirrors or len(configuration.brokers) < 3:  # a partial partition takes three brokers
+    if not series.has_mirrors or len(configuration.brokers) < 3:  # a partial partition takes three brokers
         return risks
 
     for file in configuration.definitions:

@@ -226,20 +226,24 @@ def build_record(item: pytest.Item, phases: Phases | None = None) -> ScenarioRec
         former_nodeid=find_former_nodeid(item.nodeid),
     )
     with contextlib.suppress(Exception):  # the record stands without a diagnosis
-        return _add_fallback(item, record, phases)
+        return _add_fallback_locations(item, record, phases)
     return record
 
 
-def _add_fallback(item: pytest.Item, record: ScenarioRecord, phases: Phases) -> ScenarioRecord:
+def _add_fallback_locations(item: pytest.Item, record: ScenarioRecord, phases: Phases) -> ScenarioRecord:
     """Give a failure without suspects or advice the files that it concerns.
 
     This comes last, because a failure is attributed to a known RabbitMQ bug only if it has no suspects.
     """
     error = record.exception
     marks = item.stash[MARKS]
-    if record.outcome != FAILED or error is None or error.known_defects or "app" in marks.requires:
+    if record.outcome != FAILED or error is None:
         return record
-    if record.locations or any(check.fix for check in record.checks) or item.config.stash[SETTINGS].own_files is None:
+    has_other_cause = error.known_defects or "app" in marks.requires
+    has_advice = record.locations or any(check.fix for check in record.checks)
+    if has_other_cause or has_advice:
+        return record
+    if item.config.stash[SETTINGS].own_files is None:  # the user has no files to correct
         return record
 
     symptoms = list(phases.symptoms)
@@ -271,10 +275,10 @@ def properties(record: ScenarioRecord) -> list[tuple[str, object]]:
 
 def build_manifest(config: pytest.Config, selected: Sequence[str], exit_status: int | None) -> Manifest:
     records = config.stash[RECORDS]
-    left_out = config.stash[LEFT_OUT]
-    deselected = {test.nodeid for test in left_out}
+    deselected_tests = config.stash[LEFT_OUT]
+    deselected = {test.nodeid for test in deselected_tests}
     selected = [nodeid for nodeid in selected if nodeid not in deselected]
-    return manifest.build(config.stash[RUN], config.stash[SETTINGS], records, left_out, selected, exit_status)
+    return manifest.build(config.stash[RUN], config.stash[SETTINGS], records, deselected_tests, selected, exit_status)
 
 
 def write_progress(config: pytest.Config, selected: Sequence[str], exit_status: int | None = None) -> None:

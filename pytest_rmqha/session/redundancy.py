@@ -19,8 +19,8 @@ NOT_HIGHLY_AVAILABLE = f"the topology {SINGLE_BROKER} has one broker by design, 
 
 def check_session(config: pytest.Config) -> Verdict:
     stash = config.stash
-    line = replace(stash[SETTINGS].line, may_mirror=declares_mirroring(stash[CONFIGURATION]))
-    return check_redundancy(stash[CONFIGURATION], line, stash[AGREEMENT].lossy_queues)
+    series = replace(stash[SETTINGS].line, may_mirror=declares_mirroring(stash[CONFIGURATION]))
+    return check_redundancy(stash[CONFIGURATION], series, stash[AGREEMENT].lossy_queues)
 
 
 def predict_failure(config: pytest.Config) -> str:

@@ -19,6 +19,7 @@ from pytest_rmqha.session.config_base import read_deployed
 from pytest_rmqha.session.stash import CONFIGURATION, RUN, SETTINGS, TOPOLOGY
 
 EARLIER: pytest.StashKey[Manifest | None] = pytest.StashKey()
+"""The manifest of the run to resume, or None without ``--rmq-resume``."""
 RESUMED: pytest.StashKey[Resumed] = pytest.StashKey()
 ALL_PENDING = "a session that selects every test without a verdict in that run"
 SAME_SELECTION = "use the same paths, -k, -m and --rmq-shard as that run"
@@ -46,7 +47,7 @@ def load_settled(config: pytest.Config) -> Resumed:
     facts = config.stash[RUN].facts
     facts |= {"config_digest": digest, "code_sha256": code, "images_asked": images}
 
-    resumed = Resumed("")
+    resumed = Resumed(run="")  # without an earlier run, nothing is settled
     if earlier is not None:
         resumed = resume.resume(earlier, settings, digest, code, images)
         facts["settled_on"] = identity.inherited_stack(earlier)
@@ -93,5 +94,6 @@ def refuse_partial_selection(config: pytest.Config, runs: Sequence[pytest.Item])
         raise UserInputError(resume.OPTION, got, ALL_PENDING, SAME_SELECTION)
 
 
-def lines(config: pytest.Config) -> list[str]:
+def format_earlier_problems(config: pytest.Config) -> list[str]:
+    """Return the summary's lines about the failures and losses of the earlier run."""
     return config.stash[RESUMED].lines() if RESUMED in config.stash else []

@@ -29,8 +29,8 @@ from pytest_rmqha.session.notes import add_notes
 from pytest_rmqha.session.stash import AGREEMENT, SETTINGS
 from pytest_rmqha.waiting import await_match, seconds
 
-BATCH = 50
-TIMEOUT = 30
+QUEUES_PER_BATCH = 50
+API_TIMEOUT = 30
 
 
 def reduce_queues(item: pytest.Item, stack: ManagedStack) -> None:
@@ -40,7 +40,10 @@ def reduce_queues(item: pytest.Item, stack: ManagedStack) -> None:
     """
     cores = machine.count_cores()
     limit = MANY_QUEUES * cores
-    if stack.steady.queue_count <= limit or stack.leases or _outlives_run(item.config.stash[SETTINGS]):
+    if stack.steady.queue_count <= limit:
+        return
+    has_been_used = bool(stack.leases)
+    if has_been_used or _outlives_run(item.config.stash[SETTINGS]):
         return
 
     api = stack.cluster.any_answering().api
@@ -70,8 +73,8 @@ def _outlives_run(settings: Settings) -> bool:
 
 
 def _delete_queues(stack: ManagedStack, api: BrokerApi, queues: Sequence[Queue]) -> None:
-    for first in range(0, len(queues), BATCH):
-        batch = queues[first : first + BATCH]
+    for first in range(0, len(queues), QUEUES_PER_BATCH):
+        batch = queues[first : first + QUEUES_PER_BATCH]
         with stack.timeline.waiting(f"deleting surplus queues {first + 1} to {first + len(batch)} of {len(queues)}"):
             for queue in batch:
                 api.delete_queue(queue.vhost, queue.name)
@@ -82,15 +85,15 @@ def _read_inventory(api: BrokerApi) -> Inventory:
         api.queues,
         lambda queues: all(EFFECTIVE_POLICY in entry for entry in queues),
         what="the policies of each queue in the API",
-        within=seconds(TIMEOUT),
+        within=seconds(API_TIMEOUT),
         every=2,
         ignore=(HarnessError,),
     )
     return Inventory(
         queues=[Queue.from_api(entry) for entry in entries],
-        exchanges=api.get("exchanges", TIMEOUT),
-        bindings=api.get("bindings", TIMEOUT),
-        policies=api.get("policies", TIMEOUT),
-        parameters=api.get("parameters", TIMEOUT),
+        exchanges=api.get("exchanges", API_TIMEOUT),
+        bindings=api.get("bindings", API_TIMEOUT),
+        policies=api.get("policies", API_TIMEOUT),
+        parameters=api.get("parameters", API_TIMEOUT),
         consumed={Queue.from_api(entry) for entry in entries if entry.get("consumers")},
     )

@@ -1,4 +1,8 @@
-"""Selects and orders the collected scenarios, and rejects invalid combinations before the stack starts."""
+"""Selects and orders the collected scenarios, and rejects invalid combinations before the stack starts.
+
+Each ``_check_*`` function returns the reason to deselect a test, or "" to keep it. A reason that is a plain string
+means that the test does not apply to the stack; any other kind is a ``Reason`` with its code.
+"""
 
 from __future__ import annotations
 
@@ -33,19 +37,23 @@ from pytest_rmqha.session.redundancy import NOT_HIGHLY_AVAILABLE, REDUNDANCY
 NOT_NAMED = Reason("not chosen on the command line (--rmq-scenario)", NOT_CHOSEN.code)
 MAX_MARKER_ERRORS = 20
 RERUN_OPTIONS = ("reruns", "retries", "force_flaky")
+CHECKS_AFTER_FAULTS = "G11"
+"""The promise that checks a stack after its faults."""
+INSTEAD_OF_SKIP = "use rmq_requires or rmq_profile, so that the report lists the reason"
 REFUSED_MARKS = {
     "flaky": "a verdict is never retried",
     "xfail": "an expected failure is written as a demonstration, which asserts the damage and passes",
-    **dict.fromkeys(("skip", "skipif"), "use rmq_requires or rmq_profile, so that the report lists the reason"),
+    "skip": INSTEAD_OF_SKIP,
+    "skipif": INSTEAD_OF_SKIP,
 }
 
 
 def read_marks(
-    items: Sequence[pytest.Item], scenarios: Mapping[str, Scenario], more: Mapping[str, Lack]
+    items: Sequence[pytest.Item], scenarios: Mapping[str, Scenario], user_capabilities: Mapping[str, Lack]
 ) -> list[pytest.Item]:
     """Store ``Marks`` on every item and return the scenarios. Raise UsageError with all marker errors."""
     errors: list[str] = []
-    known = tuple({**CAPABILITIES, **more})
+    known = tuple({**CAPABILITIES, **user_capabilities})
     for item in items:
         item.stash[MARKS], item_errors = read(item, scenarios, known)
         errors += dict.fromkeys(item_errors)
@@ -68,7 +76,7 @@ def read_marks(
 def refuse_repeats(config: pytest.Config) -> None:
     """Raise UsageError if another plugin would rerun failed scenarios."""
     for name in RERUN_OPTIONS:
-        value = config.getoption(name, None) or _ini(config, name)
+        value = config.getoption(name, None) or _read_ini(config, name)
         if value and str(value) not in ("0", "False"):
             option = "--" + name.replace("_", "-")
             expected = "0, because a verdict is never retried: a stack that loses messages occasionally is not safe"
@@ -76,7 +84,7 @@ def refuse_repeats(config: pytest.Config) -> None:
             raise pytest.UsageError(str(error))
 
 
-def _ini(config: pytest.Config, name: str) -> object:
+def _read_ini(config: pytest.Config, name: str) -> object:
     try:
         return config.getini(name)
     except (KeyError, ValueError):
@@ -84,13 +92,13 @@ def _ini(config: pytest.Config, name: str) -> object:
 
 
 def explain_deselection(
-    marks: Marks, settings: Settings, files: Configuration, more: Mapping[str, Lack]
+    marks: Marks, settings: Settings, files: Configuration, user_capabilities: Mapping[str, Lack]
 ) -> Reason | str:
     """Return why the test is deselected, or "" if it runs."""
     for name, option in (("campaign", settings.campaign), ("replay", settings.replay)):
         if name in marks.requires and option is None:
             return f"requires --rmq-{name}"
-    if reason := _explain_inapplicable(marks, settings, files, more):
+    if reason := _explain_inapplicable(marks, settings, files, user_capabilities):
         return reason
     if (settings.campaign or settings.replay) and not marks.schedule_option:
         return ONLY_SCHEDULES
@@ -98,7 +106,7 @@ def explain_deselection(
 
 
 def _explain_inapplicable(
-    marks: Marks, settings: Settings, files: Configuration, more: Mapping[str, Lack]
+    marks: Marks, settings: Settings, files: Configuration, user_capabilities: Mapping[str, Lack]
 ) -> Reason | str:
     """Return the first reason why the test does not apply, or "". Each check returns its reason in the same way."""
     if REDUNDANCY in marks.ids and settings.subject == SINGLE_BROKER:
@@ -111,7 +119,7 @@ def _explain_inapplicable(
         or _check_proxied_services(marks, files)
         or _check_variant(marks, settings)
         or _check_backend(marks, settings)
-        or explain_missing(marks.requires, files.topology, settings.line, more)
+        or explain_missing(marks.requires, files.topology, settings.line, user_capabilities)
         or _check_mirroring(marks, files)
     )
 
@@ -199,10 +207,10 @@ def _check_mirroring(marks: Marks, files: Configuration) -> str:
 
 
 def refine_reason(
-    test: Deselected, marks: Marks, settings: Settings, files: Configuration, more: Mapping[str, Lack]
+    test: Deselected, marks: Marks, settings: Settings, files: Configuration, user_capabilities: Mapping[str, Lack]
 ) -> Deselected:
     """Prefer a reason from the stack or profile to the less informative "deselected on the command line"."""
-    reason = explain_deselection(marks, settings, files, more) if test.code == NOT_CHOSEN.code else ""
+    reason = explain_deselection(marks, settings, files, user_capabilities) if test.code == NOT_CHOSEN.code else ""
     return Deselected.because(reason, test.nodeid, test.ids, test.kind) if reason else test
 
 
@@ -210,30 +218,30 @@ def refine_reason(
 class Selection:
     """The selected and deselected tests. ``all_shards`` holds the node ids that run in any shard."""
 
-    runs: list[pytest.Item]
-    out: list[pytest.Item] = field(default_factory=list)
+    selected: list[pytest.Item]
+    deselected: list[pytest.Item] = field(default_factory=list)
     reasons: list[Deselected] = field(default_factory=list)
     all_shards: tuple[str, ...] = ()
 
-    def leave_out(self, why: Callable[[pytest.Item], Reason | str]) -> None:
-        """Deselect every test for which ``why`` returns a reason."""
+    def deselect(self, find_reason: Callable[[pytest.Item], Reason | str]) -> None:
+        """Deselect every test for which ``find_reason`` returns a reason."""
         kept = []
-        for item in self.runs:
-            reason = why(item)
+        for item in self.selected:
+            reason = find_reason(item)
             if reason:
-                self.out.append(item)
+                self.deselected.append(item)
                 marks = item.stash[MARKS]
                 self.reasons.append(Deselected.because(reason, item.nodeid, marks.ids, marks.kind))
             else:
                 kept.append(item)
-        self.runs = kept
+        self.selected = kept
 
 
 def select(
     items: Sequence[pytest.Item],
     settings: Settings,
     files: Configuration,
-    more: Mapping[str, Lack],
+    user_capabilities: Mapping[str, Lack],
     settled: Mapping[str, Reason] | None = None,
     *,
     may_idle: bool = False,
@@ -244,17 +252,20 @@ def select(
     empty.
     """
     selection = Selection(list(items))
-    selection.leave_out(_build_scenario_filter(items, settings, files, more))
-    selection.all_shards = tuple(item.nodeid for item in selection.runs)
-    if settings.shard is not None and selection.runs:
-        selection.leave_out(_build_shard_filter(in_order(selection.runs), settings.shard, may_idle))
+    selection.deselect(_build_scenario_filter(items, settings, files, user_capabilities))
+    selection.all_shards = tuple(item.nodeid for item in selection.selected)
+    if settings.shard is not None and selection.selected:
+        selection.deselect(_build_shard_filter(sort_by_chapter(selection.selected), settings.shard, may_idle))
     if settled:
-        selection.leave_out(lambda item: settled.get(item.nodeid, ""))
+        selection.deselect(lambda item: settled.get(item.nodeid, ""))
     return selection
 
 
-def _split_ids(settings: Settings) -> set[str]:
-    return {name.strip().upper() for name in settings.scenario.split(",")} if settings.scenario else set()
+def _parse_named_ids(settings: Settings) -> set[str]:
+    """Return the ids in ``--rmq-scenario``, in upper case."""
+    if not settings.scenario:
+        return set()
+    return {name.strip().upper() for name in settings.scenario.split(",")}
 
 
 def _get_upper_ids(item: pytest.Item) -> set[str]:
@@ -264,7 +275,7 @@ def _get_upper_ids(item: pytest.Item) -> set[str]:
 def refuse_unknown_ids(settings: Settings, collected: Collection[str]) -> None:
     """Raise UserInputError if ``--rmq-scenario`` names an id that no collected test has."""
     known = {name.upper() for name in collected}
-    if unknown := sorted(_split_ids(settings) - known):
+    if unknown := sorted(_parse_named_ids(settings) - known):
         close = difflib.get_close_matches(unknown[0], known, n=3)
         remedy = f"write {' or '.join(close)}" if close else "copy the ids from a report, separated by commas"
         got = ", ".join(map(repr, unknown))
@@ -272,28 +283,32 @@ def refuse_unknown_ids(settings: Settings, collected: Collection[str]) -> None:
 
 
 def _build_scenario_filter(
-    items: Sequence[pytest.Item], settings: Settings, files: Configuration, more: Mapping[str, Lack]
+    items: Sequence[pytest.Item], settings: Settings, files: Configuration, user_capabilities: Mapping[str, Lack]
 ) -> Callable[[pytest.Item], Reason | str]:
     """Return a function that gives the reason for deselecting a test that does not apply or is not named.
 
-    A named id runs as in the profile. If it has no test there, its tests of the larger profiles run.
+    An id in ``--rmq-scenario`` selects its tests in the current profile. If it has none there, it selects those of the
+    larger profiles.
     """
-    named = _split_ids(settings)
-    reasons = {item: explain_deselection(item.stash[MARKS], settings, files, more) for item in items}
+    named = _parse_named_ids(settings)
+    reasons = {item: explain_deselection(item.stash[MARKS], settings, files, user_capabilities) for item in items}
     named_without_test = set(named)
     for item in items:
         if not reasons[item]:
             named_without_test -= _get_upper_ids(item)
 
-    def why(item: pytest.Item) -> Reason | str:
+    def find_reason(item: pytest.Item) -> Reason | str:
         ids = _get_upper_ids(item)
         if ids & named_without_test:
-            return explain_deselection(item.stash[MARKS], replace(settings, profile=PROFILES[-1]), files, more)
+            with_largest_profile = replace(settings, profile=PROFILES[-1])
+            return explain_deselection(item.stash[MARKS], with_largest_profile, files, user_capabilities)
         if reasons[item]:
             return reasons[item]
-        return NOT_NAMED if named and not ids & named else ""
+        if named and ids.isdisjoint(named):
+            return NOT_NAMED
+        return ""
 
-    return why
+    return find_reason
 
 
 def _build_shard_filter(
@@ -304,7 +319,7 @@ def _build_shard_filter(
     Raise UserInputError if a shard would be empty, unless it ``may_idle``. Tests of ``shards.ON_EVERY_STACK`` are not
     assigned to one shard.
     """
-    assignable = [item for item in items if not set(item.stash[MARKS].ids) <= shards.ON_EVERY_STACK]
+    assignable = [item for item in items if not shards.ON_EVERY_STACK.issuperset(item.stash[MARKS].ids)]
     experiments = group_by_experiment(assignable or items)
     if may_idle:
         shard = ShardSelection(shard.index, min(shard.count, len(experiments)))
@@ -319,20 +334,23 @@ def _build_shard_filter(
     def find_shards(item: pytest.Item) -> Collection[int]:
         if item.nodeid in shard_of:
             return (shard_of[item.nodeid],)
-        struck_before = [shard_of[nodeid] for nodeid in fault_tests if position[nodeid] < position[item.nodeid]]
-        return shards.find_shards_for_check(shard.count, struck_before, after_faults="G11" in item.stash[MARKS].ids)
+        shards_with_earlier_fault = [
+            shard_of[nodeid] for nodeid in fault_tests if position[nodeid] < position[item.nodeid]
+        ]
+        after_faults = CHECKS_AFTER_FAULTS in item.stash[MARKS].ids
+        return shards.find_shards_for_check(shard.count, shards_with_earlier_fault, after_faults=after_faults)
 
-    def why(item: pytest.Item) -> Reason | str:
+    def find_reason(item: pytest.Item) -> Reason | str:
         own_shards = find_shards(item)
         return "" if shard.index in own_shards else shards.why_elsewhere(min(own_shards), shard.count)
 
-    return why
+    return find_reason
 
 
 def _assign_tests(experiments: Sequence[ExperimentGroup], count: int) -> dict[str, int]:
     """Return the shard of each test. The tests of an experiment go where its first test goes."""
     costs = {experiment.nodeids[0]: experiment.estimate.seconds for experiment in experiments}
-    shard_of_first = shards.assign_shards(costs, count, _fill_idle_wait(experiments, count))
+    shard_of_first = shards.assign_shards(costs, count, _group_with_idle_clients(experiments, count))
     shard_of = {}
     for experiment in experiments:
         for nodeid in experiment.nodeids:
@@ -340,7 +358,7 @@ def _assign_tests(experiments: Sequence[ExperimentGroup], count: int) -> dict[st
     return shard_of
 
 
-def _fill_idle_wait(experiments: Sequence[ExperimentGroup], count: int) -> list[str]:
+def _group_with_idle_clients(experiments: Sequence[ExperimentGroup], count: int) -> list[str]:
     """Return the first tests of the experiments that share a shard with the idle clients.
 
     These must leave some clients connected. After a restart of the cluster or a balancer fault, the clients' wait
@@ -366,7 +384,7 @@ def _sum_seconds(experiments: Sequence[ExperimentGroup]) -> float:
     return sum(experiment.estimate.seconds for experiment in experiments)
 
 
-def in_order(items: Sequence[pytest.Item]) -> list[pytest.Item]:
+def sort_by_chapter(items: Sequence[pytest.Item]) -> list[pytest.Item]:
     """Sort by variant (the plain configuration first) and then by chapter, with fresh clusters last.
 
     A fresh cluster is built with its variant, so switching variants costs nothing there.
@@ -380,7 +398,9 @@ def in_order(items: Sequence[pytest.Item]) -> list[pytest.Item]:
     return sorted(items, key=key)
 
 
-def put_back(items: list[pytest.Item], scenarios: Sequence[pytest.Item], ordered: Sequence[pytest.Item]) -> None:
+def replace_scenarios(
+    items: list[pytest.Item], scenarios: Sequence[pytest.Item], ordered: Sequence[pytest.Item]
+) -> None:
     """Replace ``scenarios`` in ``items`` with ``ordered``, leaving other tests in place."""
     replaced = set(scenarios)
     waiting = deque(ordered)

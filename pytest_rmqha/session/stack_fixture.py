@@ -42,12 +42,12 @@ MAX_LINT_FINDINGS = 2
 STACK: pytest.StashKey[ManagedStack] = pytest.StashKey()
 """Set once the stack has reached steady state."""
 CPU: pytest.StashKey[CpuMonitor] = pytest.StashKey()
-"""Measures from that moment on."""
+"""Measures the load of the machine since the stack reached steady state."""
 
 
 @pytest.fixture(scope="session", name="_rmq_stack")
 def rmq_stack(request: pytest.FixtureRequest, rmq_settings: Settings, rmq_topology: Topology) -> Iterator[ManagedStack]:
-    """Implement the fixture of this name in ``fixtures``."""
+    """Start the stack, and tear it down at the end of the session. ``fixtures.rmq_stack`` delegates to this."""
     config = request.config
     run = config.stash[RUN]
     try:
@@ -97,7 +97,7 @@ def _print_progress(text: str) -> None:
 def _bring_up(config: pytest.Config, stack: ManagedStack, settings: Settings, began: float) -> None:
     """Start the stack, and record in the manifest what it consists of."""
     rates = LoadRates()
-    stack.follow_load(rates.counted)
+    stack.follow_load(rates.record)
     live.follow(config, stack.timeline, rates)
 
     run = config.stash[RUN]
@@ -132,6 +132,7 @@ def _explain_not_up(stack: ManagedStack, settings: Settings, error: StackNotUp, 
 
 
 def _tear_down(request: pytest.FixtureRequest, stack: ManagedStack, settings: Settings, journal: Journal) -> None:
+    """Save the timeline, and remove or keep the stack."""
     config = request.config
     run = config.stash[RUN]
     interrupts = config.stash.get(CLEAN_STOP, None)
@@ -156,44 +157,57 @@ def _tear_down(request: pytest.FixtureRequest, stack: ManagedStack, settings: Se
 
 @pytest.hookimpl(tryfirst=True)
 def pytest_runtest_setup(item: pytest.Item) -> None:
-    """List the adaptations in every record, so that no selection, shard or merge drops them."""
+    """Note on every test how the files were adapted, so that no selection, shard or merge drops these notes."""
     if CONFIGURATION in item.config.stash and is_disposable(item.config.stash[SETTINGS]):
         add_notes(item, *item.config.stash[CONFIGURATION].site.notes)
 
 
 def blame_configuration(error: StackNotUp, findings: Sequence[Finding], diagnosis: Diagnosis) -> InvariantNotUpheld:
-    """Turn a failed bring-up into a failure of the user's configuration.
-
-    The suspect lines come first, as lint findings where there are any for them. Other lint findings come last, because
-    they may be unrelated.
-    """
-    findings = [finding for finding in findings if finding.file not in diagnosis.cleared]
-    named = {location.position for location in error.locations}
-    suspects = [location for location in diagnosis.locations if location.position not in named]
-    related = [finding for finding in findings if _find_suspect_at(finding, suspects)][:MAX_LINT_FINDINGS]
-    others = [finding for finding in findings if finding not in related]
-    others.sort(key=lambda finding: finding.severity == UNCHECKED)
-
-    locations = [_locate(finding, suspects) for finding in related]
-    locations += error.locations
-    for suspect in suspects:
-        if not any(_is_at(finding, suspect) for finding in related):
-            locations.append(suspect)
-    room = MAX_LINT_FINDINGS - len(related)
-    locations += [_locate(finding, ()) for finding in others[:room]]
+    """Turn a failed bring-up into a failure of the user's configuration."""
+    lint_findings = [finding for finding in findings if finding.file not in diagnosis.cleared]
+    error_positions = {location.position for location in error.locations}
+    suspects = [location for location in diagnosis.locations if location.position not in error_positions]
 
     failure = InvariantNotUpheld(f"this configuration does not come up: {error.args[0]}")
     failure.findings = diagnosis.findings
     failure.stack_not_up = True
-    failure.locations = tuple(locations)
+    failure.locations = tuple(_rank_locations(error, suspects, lint_findings))
     return failure
+
+
+def _rank_locations(error: StackNotUp, suspects: Sequence[Location], findings: Sequence[Finding]) -> Iterator[Location]:
+    """Yield the lines to look at, the most likely cause first, with at most ``MAX_LINT_FINDINGS`` from the linter."""
+    # First the lines on which the linter and the diagnosis agree.
+    confirmed = [finding for finding in findings if _find_suspect_at(finding, suspects)]
+    confirmed = confirmed[:MAX_LINT_FINDINGS]
+    for finding in confirmed:
+        yield _locate(finding, suspects)
+
+    # Then the lines that the error names, and the rest of the diagnosis.
+    yield from error.locations
+    for suspect in suspects:
+        if not any(_is_at(finding, suspect) for finding in confirmed):
+            yield suspect
+
+    # Last the other findings of the linter, which may be unrelated.
+    others = _put_unchecked_last([finding for finding in findings if finding not in confirmed])
+    room = MAX_LINT_FINDINGS - len(confirmed)
+    for finding in others[:room]:
+        yield _locate(finding, suspects=())
+
+
+def _put_unchecked_last(findings: Sequence[Finding]) -> list[Finding]:
+    checked = [finding for finding in findings if finding.severity != UNCHECKED]
+    unchecked = [finding for finding in findings if finding.severity == UNCHECKED]
+    return checked + unchecked
 
 
 def _locate(finding: Finding, suspects: Sequence[Location]) -> Location:
     """Return a finding as a suspect line, with the advice of the suspect on the same line, if there is one."""
     suspect = _find_suspect_at(finding, suspects)
+    _, _, short_path = finding.file.rpartition("/config/")
     return Location(
-        file=finding.file.rpartition("/config/")[2],
+        file=short_path,
         line=finding.line or None,
         text=finding.text,
         fix=suspect.fix if suspect else CORRECT,
@@ -209,4 +223,7 @@ def _find_suspect_at(finding: Finding, suspects: Sequence[Location]) -> Location
 
 
 def _is_at(finding: Finding, location: Location) -> bool:
-    return f"/{finding.file}".endswith(f"/{location.file}") and finding.line == (location.line or 0)
+    """Return whether both name the same line. The location may have only the end of the path."""
+    is_same_file = f"/{finding.file}".endswith(f"/{location.file}")
+    line = location.line or 0  # a finding about a whole file has line 0
+    return is_same_file and finding.line == line

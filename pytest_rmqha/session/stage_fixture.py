@@ -38,7 +38,7 @@ from pytest_rmqha.session.markers import MARKS, Marks
 from pytest_rmqha.session.mirroring import may_mirror
 from pytest_rmqha.session.notes import CAMPAIGN, note_untested_power_cuts
 from pytest_rmqha.session.output import allure_view, failure_evidence
-from pytest_rmqha.session.recorder import PHASES, Phases, add_verdicts, classify, save_failures
+from pytest_rmqha.session.recorder import PHASES, Phases, add_verdicts, classify, is_scenario, save_failures
 from pytest_rmqha.session.sampling import reduce_queues
 from pytest_rmqha.session.stack_fixture import CPU, STACK
 from pytest_rmqha.session.stash import AGREEMENT, MEASURED, RUN, SETTINGS
@@ -50,10 +50,11 @@ STAGE: pytest.StashKey[Stage] = pytest.StashKey()
 """The stage of a test that has a lease of its own."""
 _LEASE: pytest.StashKey[contextlib.AbstractContextManager[Stage]] = pytest.StashKey()
 """That lease. The fixture enters it, and the test's call phase ends it."""
-LEFT: pytest.StashKey[bool] = pytest.StashKey()
+CALL_ENDS_LEASE: pytest.StashKey[bool] = pytest.StashKey()
 """Set once the call phase has taken charge of ending the lease."""
 OBSERVED: pytest.StashKey[Observed] = pytest.StashKey()
-_LATEST: pytest.StashKey[Stage] = pytest.StashKey()
+"""The observation of the test's own lease, or of the last experiment that it observed."""
+_LATEST_STAGE: pytest.StashKey[Stage] = pytest.StashKey()
 """The stage that was last leased for the test, even if an interrupt has prevented its observation."""
 _SAFETY: pytest.StashKey[list[Verdict]] = pytest.StashKey()
 """The safety checks that did not pass in the experiments that the test observes."""
@@ -61,7 +62,7 @@ _SAFETY: pytest.StashKey[list[Verdict]] = pytest.StashKey()
 
 @pytest.fixture(name="_rmq_stage")
 def rmq_stage(request: pytest.FixtureRequest, rmq_stack: ManagedStack) -> Stage:
-    """Implement the fixture of this name in ``fixtures``."""
+    """Lease the stack to one test. ``fixtures.rmq_stage`` delegates to this."""
     item = request.node
     _require_disks(item, rmq_stack)
     load = _get_load(item, item.function)
@@ -83,16 +84,17 @@ def _require_disks(item: pytest.Item, stack: ManagedStack) -> None:
 
 
 def _get_load(item: pytest.Item, function: object) -> Load | None:
+    """Return the agreement's load if this test or experiment is declared to run under it."""
     return item.config.stash[AGREEMENT].load if get_declaration(function).under_load else None
 
 
 def _leave_uncalled(request: pytest.FixtureRequest, leased: contextlib.AbstractContextManager[Stage]) -> None:
     """End the lease of a test that was never called, because another fixture failed or the session is ending."""
-    if LEFT in request.node.stash:
+    if CALL_ENDS_LEASE in request.node.stash:
         return
     stop = request.config.stash.get(CLEAN_STOP, None)
     request.node.stash[STAGE].is_broken_off = True
-    if stop is not None and stop.seen:
+    if stop is not None and stop.signal_count:
         leased.__exit__(KeyboardInterrupt, KeyboardInterrupt("the session ends"), None)
     else:
         leased.__exit__(None, None, None)
@@ -101,10 +103,10 @@ def _leave_uncalled(request: pytest.FixtureRequest, leased: contextlib.AbstractC
 @pytest.hookimpl(wrapper=True)
 def pytest_pyfunc_call(pyfuncitem: pytest.Function) -> Generator[None, object, object]:
     """End the lease within the call phase, so that a stack that does not recover fails the scenario itself."""
-    if MARKS in pyfuncitem.stash and pyfuncitem.stash[MARKS].ids:
+    if is_scenario(pyfuncitem):
         allure_view.begin(pyfuncitem)
     with _judging_safety(pyfuncitem):
-        return (yield from _call(pyfuncitem))
+        return (yield from _run_test(pyfuncitem))
 
 
 @contextlib.contextmanager
@@ -115,40 +117,52 @@ def _judging_safety(item: pytest.Item) -> Iterator[None]:
     """
     if MARKS not in item.stash or not item.stash[MARKS].safety_checks:
         yield
-        # Without the marker too, no time that the test has judged can be trusted once a clock has stepped.
         if MARKS in item.stash:
-            _raise_safety(item, [verdict for verdict in _list_safety(item) if verdict.checker == CLOCKS])
+            _judge_clocks(item)
         return
 
     try:
         yield
     except (*ENDS_THE_SESSION, pytest.exit.Exception):
-        verdicts = _list_safety(item)
-        if _LATEST in item.stash:
-            verdicts += [verdict for verdict in item.stash[_LATEST].safety if verdict not in verdicts]
-        save_failures(item, verdicts)
+        _save_safety_failures(item)
         raise
     except BaseException as error:  # pytest.fail does not derive from Exception
         broken = [verdict for verdict in _find_unreported(item) if verdict.outcome is Outcome.BROKEN]
         if classify(error) != FAILED:
-            _raise_safety(item, broken, error)
+            _judge_safety_verdicts(item, broken, error)
         add_verdicts(item, broken)
         for verdict in broken:
             error.add_note(f"Also: {verdict}")
         raise
-    _raise_safety(item, _find_unreported(item))
+    _judge_safety_verdicts(item, _find_unreported(item))
 
 
-def _list_safety(item: pytest.Item) -> list[Verdict]:
+def _judge_clocks(item: pytest.Item) -> None:
+    """Make the test undecided if a clock has stepped, because no time that it has judged can then be trusted."""
+    verdicts = [verdict for verdict in _list_safety_verdicts(item) if verdict.checker == CLOCKS]
+    _judge_safety_verdicts(item, verdicts)
+
+
+def _save_safety_failures(item: pytest.Item) -> None:
+    """Save the failed safety checks of an interrupted test, so that they still count."""
+    verdicts = _list_safety_verdicts(item)
+    if _LATEST_STAGE in item.stash:
+        verdicts += [verdict for verdict in item.stash[_LATEST_STAGE].safety if verdict not in verdicts]
+    save_failures(item, verdicts)
+
+
+def _list_safety_verdicts(item: pytest.Item) -> list[Verdict]:
+    """Return the safety checks that did not pass, in the test's own lease or in the experiments that it observes."""
     own = item.stash[STAGE].safety if STAGE in item.stash else ()
     return [*own, *item.stash.get(_SAFETY, ())]
 
 
 def _find_unreported(item: pytest.Item) -> list[Verdict]:
-    return find_unreported(_list_safety(item), item.stash.get(PHASES, Phases()).verdicts)
+    return find_unreported(_list_safety_verdicts(item), item.stash.get(PHASES, Phases()).verdicts)
 
 
-def _raise_safety(item: pytest.Item, verdicts: Sequence[Verdict], cause: BaseException | None = None) -> None:
+def _judge_safety_verdicts(item: pytest.Item, verdicts: Sequence[Verdict], cause: BaseException | None = None) -> None:
+    """Record the verdicts on the test. Unless they pass, save the evidence and raise their error."""
     if not verdicts:
         return
     add_verdicts(item, verdicts)
@@ -161,7 +175,7 @@ def _raise_safety(item: pytest.Item, verdicts: Sequence[Verdict], cause: BaseExc
         raise error from cause
 
 
-def _call(item: pytest.Function) -> Generator[None, object, object]:
+def _run_test(item: pytest.Function) -> Generator[None, object, object]:
     """Run the test and end its lease. Deselect it if its fault was withheld, and save the evidence if it fails."""
     try:
         with _ending_lease(item), excuse_time_limits(lambda: _describe_overload(item)):
@@ -209,14 +223,15 @@ class _LeaseEnding:
 def _ending_lease(item: pytest.Function) -> Iterator[None]:
     """End the test's own lease, if it has one, and give the test the result that a shared experiment would.
 
-    There, the lease has ended before the first check. So a check that did not pass is deferred here.
+    A shared experiment is audited before its tests check anything. To match that, a check that does not pass is held
+    back until the lease has ended.
     """
     if _LEASE not in item.stash:
         yield
         return
 
     stage = item.stash[STAGE]
-    item.stash[LEFT] = True
+    item.stash[CALL_ENDS_LEASE] = True
     ending = _LeaseEnding(may_defer=item.stash[MARKS].safety_checks or stage.load is not None)
     try:
         with contextlib.ExitStack() as leaving:
@@ -225,7 +240,8 @@ def _ending_lease(item: pytest.Function) -> Iterator[None]:
                 yield
             except DiagnosedError as error:
                 is_aborted = any(history.is_broken_off for history in stage.histories)
-                if not ending.may_defer or not error.verdicts or is_aborted:
+                is_finished_check = bool(error.verdicts) and not is_aborted
+                if not (ending.may_defer and is_finished_check):
                     raise
                 ending.deferred = error
             ending.is_over = True
@@ -243,12 +259,13 @@ def _observe_own_lease(item: pytest.Item, stage: Stage, ending: _LeaseEnding) ->
     """Present what happened under the lease, discard checks that prove nothing, and judge the stated load."""
     phases = item.stash.setdefault(PHASES, Phases())
     # A test that reached a verdict has got past its workload.
-    observed = Observed.of(stage, None, None, is_over=ending.is_over or bool(phases.verdicts))
+    observed = Observed.of(stage, result=None, error=None, is_over=ending.is_over or bool(phases.verdicts))
     item.stash[OBSERVED] = observed
     show(item, observed)
 
     load_fell_short = stage.load and stage.load.problem
-    if ending.may_defer and (stage.chaos.missed or stage.is_timeline_incomplete or load_fell_short):
+    checks_prove_nothing = stage.chaos.missed or stage.is_timeline_incomplete or load_fell_short
+    if ending.may_defer and checks_prove_nothing:
         # The safety checks of the lease, or the stated load, still report a loss.
         phases.verdicts = ()
         phases.outcomes = []
@@ -311,7 +328,7 @@ def _rmq_observations() -> Observations:
 def rmq_observe(
     request: pytest.FixtureRequest, rmq_stack: ManagedStack, _rmq_observations: Observations
 ) -> Callable[[Callable[[Stage], Any]], Any]:
-    """Implement the fixture of this name in ``fixtures``."""
+    """Return a function that runs each experiment once per session. ``fixtures.rmq_observe`` delegates to this."""
 
     def observe(play: Callable[[Stage], Any]) -> Any:
         _require_disks(request.node, rmq_stack)
@@ -337,7 +354,7 @@ def open_lease(item: pytest.Item, stack: ManagedStack, name: str, load: Load | N
         make_ready(stack, marks)
         reduce_queues(item, stack)
     with open_stage(stack, config.stash[SETTINGS], name, marks.allowed_logs, is_loaded=load is not None) as stage:
-        item.stash[_LATEST] = stage
+        item.stash[_LATEST_STAGE] = stage
         stage.objectives = get_objectives(config)
         stage.lossy_queues = config.stash[AGREEMENT].lossy_queues
         stage.recovery_points = config.stash[AGREEMENT].recovery_points

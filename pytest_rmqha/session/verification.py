@@ -91,13 +91,15 @@ def pytest_collection_finish(session: pytest.Session) -> None:
 
 @pytest.hookimpl(trylast=True)
 def pytest_configure(config: pytest.Config) -> None:
+    """Record the ``rmqha`` command that repeats the run, and shorten the paths that pytest prints."""
     words = [str(argument) for argument in config.invocation_params.args]
     # The command puts the user's arguments after "-p" and the name of this module.
-    user_words = words[words.index(__name__) + 1 :] if __name__ in words else words
+    first_user_word = words.index(__name__) + 1 if __name__ in words else 0
+    user_words = words[first_user_word:]
     program = VERIFY
     if user_words and user_words[0].startswith("--rmq-servers="):  # this is how rmqha accept passes its folder
         program = ACCEPT
-        user_words[0] = user_words[0].partition("=")[2]
+        user_words[0] = user_words[0].removeprefix("--rmq-servers=")
     config.stash[RUN].rerun = config.stash[SETTINGS].rerun_command(user_words, program)
 
     # pytest shows paths relative to the current directory, from which an installed suite is ../../site-packages/...

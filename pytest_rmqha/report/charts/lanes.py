@@ -108,12 +108,12 @@ VIP_STYLE = _StateStyle(normal="not held", notable="held", normal_colour=svg.BAN
 def all_lanes(events: Sequence[Event], axis: svg.Axis) -> list[Lane]:
     """Return the lanes that follow from the events alone, from top to bottom. See also ``phase_lanes``."""
     return [
-        *_fault_lanes(events, axis),
-        *_peer_lanes(events, axis),
-        *_leader_lanes(events, axis),
-        *_vip_lanes(events, axis),
-        *_backend_lanes(events, axis),
-        *_client_lanes(events, axis),
+        *_build_fault_lanes(events, axis),
+        *_build_peer_lanes(events, axis),
+        *_build_leader_lanes(events, axis),
+        *_build_vip_lanes(events, axis),
+        *_build_backend_lanes(events, axis),
+        *_build_client_lanes(events, axis),
     ]
 
 
@@ -144,7 +144,7 @@ def _draw_row(draw: Callable[[T, svg.Axis, float], list[str]], row: list[T], axi
     return shapes
 
 
-def _fault_lanes(events: Sequence[Event], axis: svg.Axis) -> Iterator[Lane]:
+def _build_fault_lanes(events: Sequence[Event], axis: svg.Axis) -> Iterator[Lane]:
     """Yield as many lanes as the faults and their labels need to stay apart."""
 
     def can_follow(previous: FaultInterval, fault: FaultInterval) -> bool:
@@ -218,7 +218,7 @@ def _draw_unknown_start(segments: Sequence[LaneSegment], axis: svg.Axis, top: fl
     return [svg.line(axis.left, middle, axis.x(segments[0].start), middle, svg.BAND, dash="1 4", width=2)]
 
 
-def _peer_lanes(events: Sequence[Event], axis: svg.Axis) -> Iterator[Lane]:
+def _build_peer_lanes(events: Sequence[Event], axis: svg.Axis) -> Iterator[Lane]:
     """Yield a lane for each peer that a broker reported down. Subjects look like ``rmq1/rabbit@rmq2``."""
     for subject, reports in _group_events(events, EventKind.PEER).items():
         if not any(is_peer_down(event) and event.at >= axis.start for event in reports):
@@ -229,7 +229,7 @@ def _peer_lanes(events: Sequence[Event], axis: svg.Axis) -> Iterator[Lane]:
         yield Lane(LaneGroup.PEERS, label, partial(_draw_states, segments, axis, PEER_STYLE))
 
 
-def _leader_lanes(events: Sequence[Event], axis: svg.Axis) -> Iterator[Lane]:
+def _build_leader_lanes(events: Sequence[Event], axis: svg.Axis) -> Iterator[Lane]:
     """Yield a lane for the leader of each queue."""
     # A queue of the same name in an earlier scenario was in another vhost.
     recent = [event for event in events if event.at >= axis.start]
@@ -251,7 +251,7 @@ def _draw_leaders(segments: Sequence[LaneSegment], axis: svg.Axis, top: float) -
     return shapes
 
 
-def _vip_lanes(events: Sequence[Event], axis: svg.Axis) -> Iterator[Lane]:
+def _build_vip_lanes(events: Sequence[Event], axis: svg.Axis) -> Iterator[Lane]:
     """Yield a lane for each balancer and VIP. The address is named only if there are several."""
     addresses = {event.subject for event in events if event.kind == EventKind.VIP}
 
@@ -270,7 +270,7 @@ def _read_vip_state(event: Event) -> str:
     return UNANSWERED if event.text == UNANSWERED else "not held"
 
 
-def _backend_lanes(events: Sequence[Event], axis: svg.Axis) -> Iterator[Lane]:
+def _build_backend_lanes(events: Sequence[Event], axis: svg.Axis) -> Iterator[Lane]:
     """Yield a lane for each server. Those of management and statistics proxies appear only if there are no others."""
     backends = _group_events(events, EventKind.BACKEND)
     if any(carries_load(name) for name in backends):
@@ -304,7 +304,7 @@ def _draw_states(segments: Sequence[LaneSegment], axis: svg.Axis, style: _StateS
     return shapes
 
 
-def _client_lanes(events: Sequence[Event], axis: svg.Axis) -> Iterator[Lane]:
+def _build_client_lanes(events: Sequence[Event], axis: svg.Axis) -> Iterator[Lane]:
     """Yield a lane for each client that was disconnected or cancelled."""
     recent = [event for event in events if event.at >= axis.start]
     clients = _group_events(recent, EventKind.CLIENT)

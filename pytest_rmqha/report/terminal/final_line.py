@@ -68,16 +68,22 @@ def _describe_subject(manifest: Manifest) -> list[str]:
 
     topology = manifest.setting("topology")
     if config := manifest.setting("config"):
-        return [f"Tested: the configuration folder {config}, on the topology {topology}.", *_describe_default(manifest)]
+        return [
+            f"Tested: the configuration folder {config}, on the topology {topology}.",
+            *_describe_assumed_series(manifest),
+        ]
     if not topology:
         return []
     is_own_file = PurePath(topology).name != topology
     if is_own_file:
-        return [f"Tested: the reference configuration, on the topology {topology}.", *_describe_default(manifest)]
+        return [
+            f"Tested: the reference configuration, on the topology {topology}.",
+            *_describe_assumed_series(manifest),
+        ]
     return [f"Tested: the reference stack ({topology})."]
 
 
-def _describe_default(manifest: Manifest) -> list[str]:
+def _describe_assumed_series(manifest: Manifest) -> list[str]:
     """Return the sentence that names the release series, if nothing stated it."""
     version = manifest.settings.get("version")
     if version is None or version.source != "default":
@@ -142,7 +148,9 @@ def _suggest_resume(manifest: Manifest, result: OverallResult) -> str:
 def _can_resume_help(manifest: Manifest) -> bool:
     """Return whether the same input can still become SAFE. A run cannot be resumed with corrected files or tests."""
     needs_edit = manifest.untestable or manifest.uncollected or manifest.refused or manifest.exit_status == WRONG_USE
-    if needs_edit or manifest.merged or manifest.cluster:
+    if needs_edit:
+        return False
+    if manifest.merged or manifest.cluster:
         return False
     if any(test.has_failed for test in manifest.left_out):
         return False

@@ -122,12 +122,12 @@ def _format_faults(experiments: Sequence[Experiment], width: int) -> list[str]:
     if not shown:
         return []
 
-    heads = ["lost", "outage", "result"]
+    headings = ["lost", "outage", "result"]
     figures = [_format_figures(experiment) for experiment in shown]
-    figures_width = sum(measure_columns([heads, *figures])) + len(heads) * len(COLUMN_SEPARATOR)
+    figures_width = sum(measure_columns([headings, *figures])) + len(headings) * len(COLUMN_SEPARATOR)
     title_width = max(width - figures_width, MIN_TITLE_WIDTH)
 
-    rows = [["fault", *heads]]
+    rows = [["fault", *headings]]
     for experiment, cells in zip(shown, figures, strict=True):
         first_line, *more_lines = _format_title(experiment, title_width)
         rows.append([first_line, *cells])
@@ -376,20 +376,20 @@ def _list_counts(manifest: Manifest, verbose: bool) -> Iterator[str]:
         yield describe_counts(ENGLISH, manifest.scenarios)
 
 
-def count_deselected(left_out: Sequence[Deselected]) -> list[str]:
+def count_deselected(deselected: Sequence[Deselected]) -> list[str]:
     """Return one line that counts the tests by the kind of reason, or none without such tests."""
-    if not left_out:
+    if not deselected:
         return []
-    total = format_count(len(left_out), "test")
-    reasons = Counter(DESELECTED.get(test.code, "not applicable") for test in left_out)
+    total = format_count(len(deselected), "test")
+    reasons = Counter(DESELECTED.get(test.code, "not applicable") for test in deselected)
     counts = ", ".join(f"{number} {reason}" for reason, number in reasons.most_common())
     return [f"{total} deselected (see -v): {counts}"]
 
 
-def format_deselected(left_out: Sequence[Deselected]) -> list[str]:
+def format_deselected(deselected: Sequence[Deselected]) -> list[str]:
     """Return a line for each reason, the most frequent first."""
     tests_by_reason: dict[str, list[Deselected]] = defaultdict(list)
-    for test in left_out:
+    for test in deselected:
         tests_by_reason[test.reason].append(test)
 
     lines = []

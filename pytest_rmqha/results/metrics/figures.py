@@ -19,13 +19,7 @@ from pytest_rmqha.workload.history import History, TrafficKind
 
 @dataclass(frozen=True)
 class Figures:
-    """The message counts and outages of one workload.
-
-    ``longest_*`` is the longest stall of any client (a lower bound if it had not ended), and ``*_total`` the time in
-    which at least one client stalled. Both are None if no such client ran. ``undecided`` counts confirmed messages that
-    neither arrived nor were searched for, for the reason in ``why_undecided``. ``resent`` counts the duplicates that
-    the publisher sent itself.
-    """
+    """The message counts and outages of one workload. A time is None if no client of its kind ran."""
 
     attempted: int
     confirmed: int
@@ -34,16 +28,22 @@ class Figures:
     delivered: int
     lost: int
     undecided: int
+    """The confirmed messages that neither arrived nor were searched for, for the reason in ``why_undecided``."""
     recovered: int
     duplicated: int
     resent: int
+    """The duplicates that the publisher sent itself."""
     unexpected: int
     connects: int
     failed_connects: int
     longest_outage: float | None
+    """The longest stall of any publisher. It is a lower bound if the stall had not ended."""
     longest_delivery_gap: float | None
+    """The same for consumers."""
     outage_total: float | None
+    """The time in which at least one publisher stalled."""
     delivery_gap_total: float | None
+    """The same for consumers."""
     outages: tuple[OutageMilestones, ...]
     why_undecided: str = ""
 

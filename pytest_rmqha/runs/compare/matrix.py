@@ -20,21 +20,21 @@ from pytest_rmqha.runs.merge import merge
 
 @dataclass(frozen=True)
 class Column:
-    """The results on one release series.
-
-    ``name`` is the series, with the metadata store if there is a choice. ``version`` is as RabbitMQ reported it.
-    ``runs`` has several entries for shards; if it is empty, ``missing`` says why. ``has_failed`` is also set if pytest
-    exited with an error.
-    """
+    """The results on one release series."""
 
     name: str
+    """The series, with the metadata store if there is a choice."""
     runs: tuple[RunFolder, ...] = ()
+    """One run, or its shards."""
     results: Mapping[str, Result] = field(default_factory=dict)
     results_per_run: tuple[Mapping[str, Result], ...] = ()
     overall: OverallResult | None = None
     version: str = ""
+    """The version as RabbitMQ reported it."""
     has_failed: bool = True
+    """Whether a promise failed or pytest exited with an error."""
     missing: str = ""
+    """Why there is no run, if ``runs`` is empty."""
 
     def result(self, name: str) -> Result:
         if not self.runs:

@@ -17,18 +17,22 @@ from pytest_rmqha.runs.estimates import Estimates
 from pytest_rmqha.session.experiments import group_by_experiment
 from pytest_rmqha.session.markers import MARKS
 from pytest_rmqha.session.output.causes import CausePrinter
-from pytest_rmqha.session.output.status import PlannedTest, Status, WorkerProgress, WorkersStatus
+from pytest_rmqha.session.output.status import MessageRates, PlannedTest, Status, WorkerProgress, WorkersStatus
 from pytest_rmqha.timeline import Timeline
 
 REDRAW_INTERVAL = 0.5
-HEARTBEAT = 30.0
+HEARTBEAT = 30.0  # seconds between two lines if the output is not a terminal
 RELAY_INTERVAL = 1.0
 DEFAULT_COLUMNS = 80
+QUIET = -1  # the verbosity of -q
+NO_FD = -1
+
 MAKE_ROOM = "\x1bD\x1b[A"  # scroll by one line if necessary, keeping the cursor position
 DRAW = MAKE_ROOM + "\x1b7\r\n{}\x1b[K\x1b8"  # write below the reporter's line, then restore the cursor
-WIPE = "\x1b[J"
+WIPE = "\x1b[J"  # erase from the cursor to the end of the screen
 
 OUTPUT: pytest.StashKey[int] = pytest.StashKey()
+"""A file descriptor of the real standard output, which pytest does not capture."""
 LIVE: pytest.StashKey[Display] = pytest.StashKey()
 
 
@@ -42,7 +46,7 @@ def begin(config: pytest.Config, items: Sequence[pytest.Item], estimates: Estima
     """Start the display, unless there is no terminal reporter or -qq is given."""
     if _is_wanted(config) and items:
         fd = config.stash[OUTPUT]
-        status = Status(_build_steps(items, estimates), estimates.bring_up().seconds)
+        status = Status(_plan_tests(items, estimates), estimates.bring_up().seconds)
         _start(config, Display(status, fd, terminal=is_terminal(fd, config, os.environ)))
 
 
@@ -58,14 +62,13 @@ def relay(
 ) -> None:
     """Pass a worker's status line and its remaining seconds to ``send``, instead of displaying them."""
     if items:
-        status = Status(_build_steps(items, estimates), estimates.bring_up().seconds)
+        status = Status(_plan_tests(items, estimates), estimates.bring_up().seconds)
         _start(config, StatusSender(status, send))
 
 
 def _is_wanted(config: pytest.Config) -> bool:
-    return (
-        config.pluginmanager.hasplugin("terminalreporter") and config.get_verbosity() >= -1 and OUTPUT in config.stash
-    )
+    can_write = config.pluginmanager.hasplugin("terminalreporter") and OUTPUT in config.stash
+    return can_write and config.get_verbosity() >= QUIET
 
 
 def _start(config: pytest.Config, display: Display) -> None:
@@ -81,7 +84,7 @@ def hidden(config: pytest.Config) -> contextlib.AbstractContextManager[None]:
     return config.stash[LIVE].hidden() if LIVE in config.stash else contextlib.nullcontext()
 
 
-def follow(config: pytest.Config, timeline: Timeline, rates: Callable[[], str]) -> None:
+def follow(config: pytest.Config, timeline: Timeline, rates: Callable[[], MessageRates | None]) -> None:
     """Show the phases of this timeline. The display thread calls ``rates`` twice a second, so it must not block."""
     if LIVE in config.stash:
         timeline.subscribe(config.stash[LIVE].status.on_event)
@@ -97,28 +100,30 @@ def end(config: pytest.Config) -> None:
         del config.stash[OUTPUT]
 
 
-def _build_steps(items: Sequence[pytest.Item], estimates: Estimates) -> list[PlannedTest]:
-    steps = {}
+def _plan_tests(items: Sequence[pytest.Item], estimates: Estimates) -> list[PlannedTest]:
+    planned = {}
     for experiment in group_by_experiment(items):
         seconds = estimates.of(experiment.nodeids, experiment.estimate).seconds
         for item in experiment.items:
             label = " ".join(item.stash[MARKS].ids)
-            steps[item] = PlannedTest(
+            planned[item] = PlannedTest(
                 nodeid=item.nodeid, label=label, experiment=experiment.nodeids[0], seconds=seconds
             )
-    return [steps[item] for item in items]
+    return [planned[item] for item in items]
 
 
 def is_terminal(fd: int, config: pytest.Config, environment: Mapping[str, str]) -> bool:
     """Return whether the line can be redrawn in place, which it cannot if tests or logging write to the terminal."""
-    if config.getoption("capture", "fd") == "no" or config.getoption("log_cli_level", None) or _log_cli(config):
+    if config.getoption("capture", "fd") == "no":
+        return False
+    if config.getoption("log_cli_level", None) or _is_log_cli_enabled(config):
         return False
     is_dumb = environment.get("TERM", "dumb") in ("", "dumb")
     is_ci = environment.get("CI", "") not in ("", "0", "false")
     return os.isatty(fd) and not is_dumb and not is_ci
 
 
-def _log_cli(config: pytest.Config) -> bool:
+def _is_log_cli_enabled(config: pytest.Config) -> bool:
     try:
         return bool(config.getini("log_cli"))
     except (KeyError, ValueError):
@@ -131,12 +136,12 @@ class Display:
     def __init__(self, status: Status, fd: int, *, terminal: bool, every: float | None = None) -> None:
         self.status = status
         self._fd = fd
-        self._terminal = terminal
-        self._every = every or (REDRAW_INTERVAL if terminal else HEARTBEAT)
+        self._is_terminal = terminal
+        self._interval = every or (REDRAW_INTERVAL if terminal else HEARTBEAT)
         self._lock = threading.Lock()
         self._showing = 0  # the number of blocks that allow drawing
         self._hiding = 0  # the number of blocks that forbid it, which take precedence
-        self._drawn = False
+        self._is_drawn = False
         self._at_line_start = False
         self._stopped = threading.Event()
         self._thread = threading.Thread(target=self._run, name="rmqha-display", daemon=True)
@@ -150,22 +155,24 @@ class Display:
             self._thread.join(timeout=2)
         with self._lock:
             self._wipe()
-            self._fd = -1
+            self._fd = NO_FD
 
     def _run(self) -> None:
-        due = now() + self._every
-        while not self._stopped.wait(min(self._every, REDRAW_INTERVAL)):
+        due = now() + self._interval
+        while not self._stopped.wait(min(self._interval, REDRAW_INTERVAL)):
             if now() >= due and self._show():
-                due = now() + self._every
+                due = now() + self._interval
 
     def _show(self) -> bool:
         """Draw the status; return False if it must not be shown at the moment."""
-        line = clean(self.status.line(self._columns() - 1 if self._terminal else None))
+        width = self._count_columns() - 1 if self._is_terminal else None  # a full line would wrap
+        line = clean(self.status.line(width))
         with self._lock:
-            if self._showing <= 0 or self._hiding > 0 or self._fd < 0:
+            may_draw = self._showing > 0 and self._hiding <= 0
+            if not may_draw or self._fd == NO_FD:
                 return False
-            self._write(DRAW.format(self._cut(line)) if self._terminal else self._format_heartbeat(line))
-            self._drawn = self._terminal
+            self._write(DRAW.format(self._cut(line)) if self._is_terminal else self._format_heartbeat(line))
+            self._is_drawn = self._is_terminal
         return True
 
     def _format_heartbeat(self, line: str) -> str:
@@ -174,14 +181,14 @@ class Display:
         self._at_line_start = True
         return f"{begin}rmqha {datetime.now(UTC):%H:%M:%S}Z {line}\n"
 
-    def _columns(self) -> int:
+    def _count_columns(self) -> int:
         try:
             return os.get_terminal_size(self._fd).columns or DEFAULT_COLUMNS
         except OSError:
             return DEFAULT_COLUMNS
 
     def _cut(self, line: str) -> str:
-        columns = self._columns()
+        columns = self._count_columns()
         return line if len(line) < columns else line[: max(columns - 2, 1)] + "…"
 
     def _write(self, text: str) -> None:
@@ -215,9 +222,9 @@ class Display:
                 self._at_line_start = False
 
     def _wipe(self) -> None:
-        if self._drawn and self._fd >= 0:
+        if self._is_drawn and self._fd != NO_FD:
             self._write(WIPE)
-        self._drawn = False
+        self._is_drawn = False
 
     @pytest.hookimpl(wrapper=True, tryfirst=True)
     def pytest_runtest_protocol(self, item: pytest.Item) -> Generator[None, object, object]:
@@ -264,7 +271,7 @@ class StatusSender(Display):
     """Sends a worker's status to the controller."""
 
     def __init__(self, status: Status, send: Callable[[str, float], None]) -> None:
-        super().__init__(status, -1, terminal=False, every=RELAY_INTERVAL)
+        super().__init__(status, NO_FD, terminal=False, every=RELAY_INTERVAL)
         self._send = send
 
     def _show(self) -> bool:

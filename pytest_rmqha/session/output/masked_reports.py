@@ -13,7 +13,7 @@ import pytest
 from pytest_rmqha.adapters import allure
 from pytest_rmqha.masking.known import learn_environment, mask_within, masked
 
-OF_PYTEST = "_pytest."
+PYTEST_MODULES = "_pytest."
 Report = TypeVar("Report", pytest.TestReport, pytest.CollectReport)
 
 
@@ -30,36 +30,36 @@ def pytest_unconfigure() -> None:
 
 @pytest.hookimpl(wrapper=True, trylast=True)
 def pytest_runtest_makereport() -> Generator[None, pytest.TestReport, pytest.TestReport]:
-    return _masked((yield))
+    return _mask_report((yield))
 
 
 @pytest.hookimpl(wrapper=True, trylast=True)
 def pytest_make_collect_report() -> Generator[None, pytest.CollectReport, pytest.CollectReport]:
-    return _masked((yield))
+    return _mask_report((yield))
 
 
 @pytest.hookimpl(tryfirst=True)
 def pytest_internalerror(excrepr: Any) -> None:
-    mask_within(excrepr, OF_PYTEST)
+    mask_within(excrepr, PYTEST_MODULES)
 
 
 @pytest.hookimpl(tryfirst=True)
 def pytest_keyboard_interrupt(excinfo: pytest.ExceptionInfo[BaseException]) -> None:
-    excinfo.value.args = tuple(mask_within(excinfo.value.args, OF_PYTEST))
+    excinfo.value.args = tuple(mask_within(excinfo.value.args, PYTEST_MODULES))
 
 
 @pytest.hookimpl(tryfirst=True)
 def pytest_warning_recorded(warning_message: warnings.WarningMessage) -> None:
     if isinstance(warning_message.message, Warning):
-        warning_message.message.args = tuple(mask_within(warning_message.message.args, OF_PYTEST))
+        warning_message.message.args = tuple(mask_within(warning_message.message.args, PYTEST_MODULES))
     line = warning_message.line or linecache.getline(warning_message.filename, warning_message.lineno)
     warning_message.line = masked(line)
 
 
-def _masked(report: Report) -> Report:
+def _mask_report(report: Report) -> Report:
     """Mask known values only. A traceback quotes code, in which ``password=`` need not precede a secret."""
-    report.longrepr = mask_within(report.longrepr, OF_PYTEST)
+    report.longrepr = mask_within(report.longrepr, PYTEST_MODULES)
     report.sections = [(name, masked(text)) for name, text in report.sections]
     if isinstance(report, pytest.TestReport):
-        report.user_properties = [(name, mask_within(value, OF_PYTEST)) for name, value in report.user_properties]
+        report.user_properties = [(name, mask_within(value, PYTEST_MODULES)) for name, value in report.user_properties]
     return report

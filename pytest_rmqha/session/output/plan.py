@@ -22,7 +22,7 @@ from pytest_rmqha.session.experiments import ExperimentGroup
 from pytest_rmqha.session.markers import MARKS
 
 
-def plan_lines(
+def format_plan(
     experiments: Sequence[ExperimentGroup], settings: Settings, estimates: Estimates, *, verbose: bool = True
 ) -> list[str]:
     """Format the plan, without the deselected tests."""
@@ -46,7 +46,8 @@ def format_duration(experiments: Sequence[ExperimentGroup], estimates: Estimates
     total = minutes(sum(duration.seconds for duration in durations) + estimates.bring_up().seconds)
     ids = list(_count_tests_per_id(experiments))
     lines = [f"Duration: {total} if no fault is left out, plus what your hosts need to boot."]
-    return "\n".join([*lines, *wrap(f"Scenarios: {' '.join(ids)}", get_width())])
+    lines += wrap("Scenarios: " + " ".join(ids), get_width())
+    return "\n".join(lines)
 
 
 def _count_tests_per_id(experiments: Sequence[ExperimentGroup]) -> Counter[str]:

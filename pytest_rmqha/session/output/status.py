@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import re
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from threading import Lock
@@ -23,8 +22,9 @@ FAULT_PHASES: dict[str, str] = {
 }
 STALE_AFTER = 10.0  # seconds after the last sample, at which the rates disappear
 MIN_SAMPLE_INTERVAL = 1.0
-MIN_CHARACTERS = 9
-RATE_WORDS = re.compile(" confirmed| delivered")  # in "298/s confirmed, 301/s delivered"
+MIN_CHARACTERS = 9  # that remain of a shortened text
+SHOW_MINUTES_FROM = 90  # seconds
+ELLIPSIS = "…"
 WORKER_SEPARATOR = " || "
 
 
@@ -46,6 +46,43 @@ class WorkerProgress(NamedTuple):
     seconds_left: float
 
 
+class MessageRates(NamedTuple):
+    """The messages per second of the running workload."""
+
+    confirmed: float
+    delivered: float
+
+    def format(self) -> str:
+        return f"{self.confirmed:.0f}/s confirmed, {self.delivered:.0f}/s delivered"
+
+    def format_briefly(self) -> str:
+        return f"{self.confirmed:.0f}/s, {self.delivered:.0f}/s"
+
+
+@dataclass
+class _LineParts:
+    """The texts of a status line, from left to right. Empty rates and an empty time are omitted."""
+
+    position: str
+    phase: str
+    awaited: str
+    wait_seconds_left: float | None  # None if nothing is awaited
+    rates: str
+    time_left: str
+
+    def join(self) -> str:
+        parts = [f"[{self.position}] {self.phase}"]
+        if self.wait_seconds_left is not None:
+            parts.append(f"awaiting {self.awaited}, {self.wait_seconds_left:.0f} s left")
+        parts += [self.rates, self.time_left]
+        return " | ".join(_make_printable(part) for part in parts if part)
+
+    def shorten_to(self, width: int) -> None:
+        """Shorten the name of the wait and, if that is not enough, the phase."""
+        self.awaited = _cut(self.awaited, excess=len(self.join()) - width)
+        self.phase = _cut(self.phase, excess=len(self.join()) - width)
+
+
 class _LoadTotals(NamedTuple):
     at: float
     confirmed: int
@@ -59,7 +96,7 @@ class LoadRates:
         self._clock = clock
         self._samples: list[_LoadTotals] = []  # the last two; always replaced whole, as another thread reads it
 
-    def counted(self, at: float, confirmed: int, delivered: int) -> None:
+    def record(self, at: float, confirmed: int, delivered: int) -> None:
         """Record the totals at a monotonic time, from any thread. Lower totals mean that a new workload has begun."""
         sample = _LoadTotals(at, confirmed, delivered)
         previous = self._samples[-1] if self._samples else None
@@ -68,18 +105,18 @@ class LoadRates:
         elif at - previous.at >= MIN_SAMPLE_INTERVAL:
             self._samples = [previous, sample]
 
-    def __call__(self) -> str:
-        """Return ``298/s confirmed, 301/s delivered``, or "" without recent samples."""
+    def __call__(self) -> MessageRates | None:
+        """Return the current rates, or None without recent samples."""
         samples = self._samples
         if len(samples) < 2:
-            return ""
+            return None
         previous, latest = samples
         span = latest.at - previous.at
         if self._clock() - latest.at > STALE_AFTER or span <= 0:
-            return ""
+            return None
         confirmed = (latest.confirmed - previous.confirmed) / span
         delivered = (latest.delivered - previous.delivered) / span
-        return f"{confirmed:.0f}/s confirmed, {delivered:.0f}/s delivered"
+        return MessageRates(confirmed, delivered)
 
 
 class Status:
@@ -87,19 +124,19 @@ class Status:
 
     def __init__(
         self,
-        steps: Sequence[PlannedTest],
+        tests: Sequence[PlannedTest],
         bring_up: float,
         *,
-        rates: Callable[[], str] = lambda: "",
+        rates: Callable[[], MessageRates | None] = lambda: None,
         awaits: Callable[[], ActiveWait | None] = get_current_wait,
         clock: Callable[[], float] = now,
     ) -> None:
         self.rates = rates
-        self._steps = {step.nodeid: step for step in steps}
-        self._numbers = {step.nodeid: number for number, step in enumerate(steps, 1)}
-        self._costs = {step.experiment: step.seconds for step in steps}
-        self._bring_up = bring_up
-        self._awaits = awaits
+        self._tests = {test.nodeid: test for test in tests}
+        self._numbers = {test.nodeid: number for number, test in enumerate(tests, 1)}
+        self._costs = {test.experiment: test.seconds for test in tests}
+        self._bring_up_seconds = bring_up
+        self._get_wait = awaits
         self._clock = clock
         self._lock = Lock()
         self._began = self._current_began = clock()
@@ -111,10 +148,10 @@ class Status:
 
     def begin(self, nodeid: str) -> None:
         """Note the start of a test. Tests that are not scenarios are ignored."""
-        if nodeid not in self._steps:
+        if nodeid not in self._tests:
             return
         with self._lock:
-            self._current = self._steps[nodeid]
+            self._current = self._tests[nodeid]
             self._current_began = self._clock()
             self._has_leased = False
             if self._is_up:
@@ -155,7 +192,7 @@ class Status:
                 spent = moment - self._current_began
                 return ahead + max(0.0, current_cost - spent)
             spent = moment - self._began
-            return ahead + current_cost + max(0.0, self._bring_up - spent)
+            return ahead + current_cost + max(0.0, self._bring_up_seconds - spent)
 
     def _is_overdue(self) -> bool:
         with self._lock:
@@ -167,40 +204,41 @@ class Status:
     def line(self, width: int | None = None, *, with_left: bool = True) -> str:
         """Format the scenario, the phase, the current wait, the rates and the remaining time.
 
-        To fit ``width``, the phase and the wait are shortened first, so that all numbers remain visible at 80 columns.
+        To fit ``width``, only words are dropped or shortened, so that all numbers remain visible at 80 columns.
         """
         with self._lock:
-            step = self._current
+            test = self._current
             phase = self._phase
-        if step:
-            where = f"{self._numbers[step.nodeid]}/{len(self._steps)} {step.label}"
-        else:
-            where = format_count(len(self._steps), "test")
-        wait = self._awaits()
+        wait = self._get_wait()
         rates = self._read_rates()
-        estimate = "at least" if self._is_overdue() else "about"
-        left = f"session: {estimate} {_format_duration(self.left())} left" if with_left else ""
+        qualifier = "at least" if self._is_overdue() else "about"
+        time_left = f"{_format_duration(self.left())} left" if with_left else ""
 
-        def join(phase: str, what: str, rates: str, left: str) -> str:
-            awaiting = f"awaiting {what}, {wait.left:.0f} s left" if wait is not None else ""
-            parts = [f"[{where}] {phase}", awaiting, rates, left]
-            return " | ".join(_printable(part) for part in parts if part)
+        parts = _LineParts(
+            position=self._format_position(test),
+            phase=phase,
+            awaited=wait.what if wait else "",
+            wait_seconds_left=wait.left if wait else None,
+            rates=rates.format() if rates else "",
+            time_left=f"session: {qualifier} {time_left}" if with_left else "",
+        )
+        if width is not None and len(parts.join()) > width:
+            parts.rates = rates.format_briefly() if rates else ""
+            parts.time_left = time_left
+            parts.shorten_to(width)
+        return parts.join()
 
-        what = wait.what if wait is not None else ""
-        if width is None or len(join(phase, what, rates, left)) <= width:
-            return join(phase, what, rates, left)
+    def _format_position(self, test: PlannedTest | None) -> str:
+        """Return a text such as "3/12 N1" or, while no test runs, "12 tests"."""
+        if test is None:
+            return format_count(len(self._tests), "test")
+        return f"{self._numbers[test.nodeid]}/{len(self._tests)} {test.label}"
 
-        rates = RATE_WORDS.sub("", rates)
-        left = left.removeprefix(f"session: {estimate} ")
-        what = _cut(what, len(join(phase, what, rates, left)) - width)
-        phase = _cut(phase, len(join(phase, what, rates, left)) - width)
-        return join(phase, what, rates, left)
-
-    def _read_rates(self) -> str:
+    def _read_rates(self) -> MessageRates | None:
         try:
             return self.rates()
         except Exception:  # the status line must never break the run
-            return ""
+            return None
 
 
 class WorkersStatus(Status):
@@ -217,7 +255,7 @@ class WorkersStatus(Status):
         longest = max(seconds_left for _, _, seconds_left in workers)
         left = f"about {_format_duration(longest)} left" if with_left else ""
 
-        parts = [_printable(f"{name} {line}") for name, line, _ in workers]
+        parts = [_make_printable(f"{name} {line}") for name, line, _ in workers]
         if width is not None:
             share = (width - len(left)) // len(parts) - len(WORKER_SEPARATOR)
             parts = [_cut(part, len(part) - share) for part in parts]
@@ -226,7 +264,7 @@ class WorkersStatus(Status):
         return WORKER_SEPARATOR.join(parts)
 
 
-def _printable(text: str) -> str:
+def _make_printable(text: str) -> str:
     """Return the text as one line without control characters."""
     visible = "".join(character if character.isprintable() else " " for character in text)
     return " ".join(visible.split())
@@ -234,9 +272,11 @@ def _printable(text: str) -> str:
 
 def _cut(text: str, excess: int) -> str:
     """Shorten the text by ``excess`` characters, but keep a readable minimum."""
-    keep = max(len(text) - excess - 1, MIN_CHARACTERS)
-    return text if excess <= 0 or keep + 1 >= len(text) else f"{text[:keep].rstrip()}…"
+    keep = max(len(text) - excess - len(ELLIPSIS), MIN_CHARACTERS)
+    if excess <= 0 or keep + len(ELLIPSIS) >= len(text):
+        return text
+    return text[:keep].rstrip() + ELLIPSIS
 
 
 def _format_duration(seconds: float) -> str:
-    return f"{seconds / 60:.0f} min" if seconds >= 90 else f"{seconds:.0f} s"
+    return f"{seconds / 60:.0f} min" if seconds >= SHOW_MINUTES_FROM else f"{seconds:.0f} s"

@@ -37,18 +37,27 @@ EXPLAINED = "rmqha_is_explained"
 def pytest_runtest_makereport(
     item: pytest.Item, call: pytest.CallInfo[None]
 ) -> Generator[None, pytest.TestReport, pytest.TestReport]:
-    """Attach the causes of a failure, and note a verdict that ends a scenario.
-
-    The record has one line of a test's first error; any more needs the traceback.
-    """
+    """Attach the causes of a failure to a scenario's report, and mark whether the summary explains its error."""
     report = yield
-    if PHASES in item.stash and is_unsuccessful(item) and inapplicable.REASON not in item.stash:
+    if PHASES not in item.stash:
+        return report
+
+    is_deselected = inapplicable.REASON in item.stash
+    if is_unsuccessful(item) and not is_deselected:
         attach_causes(report, build_record(item))
-    error = call.excinfo.value if call.excinfo and PHASES in item.stash else None
+    error = call.excinfo.value if call.excinfo else None
     if isinstance(error, InvariantNotUpheld | NoVerdict):
-        has_more = hasattr(error, "__notes__") or (not error.verdicts and "\n" in str(error).strip())
-        setattr(report, EXPLAINED, not has_more and to_error(error) == item.stash[PHASES].error)
+        setattr(report, EXPLAINED, _is_fully_recorded(item, error))
     return report
+
+
+def _is_fully_recorded(item: pytest.Item, error: InvariantNotUpheld | NoVerdict) -> bool:
+    """Return whether the traceback would add nothing. The record has the verdicts, and one line of the first error."""
+    if hasattr(error, "__notes__"):
+        return False
+    if not error.verdicts and "\n" in str(error).strip():
+        return False
+    return to_error(error) == item.stash[PHASES].error
 
 
 @pytest.hookimpl(wrapper=True, tryfirst=True)
@@ -60,15 +69,15 @@ def pytest_terminal_summary(
     The reports themselves are not changed, so JUnit and Allure keep the traceback. pytest counts them afterwards.
     """
     stats = terminalreporter.stats
-    complete: dict[str, list[object]] = {}
+    all_reports: dict[str, list[object]] = {}
     if MANIFEST in config.stash and not _wants_details(config):
-        complete = {outcome: stats[outcome] for outcome in ("failed", "error") if outcome in stats}
-    for outcome, reports in complete.items():
+        all_reports = {outcome: stats[outcome] for outcome in ("failed", "error") if outcome in stats}
+    for outcome, reports in all_reports.items():
         stats[outcome] = [report for report in reports if not getattr(report, EXPLAINED, False)]
     try:
         yield
     finally:
-        stats.update(complete)
+        stats.update(all_reports)
     _write(terminalreporter, config)
 
 
@@ -80,14 +89,14 @@ def _wants_details(config: pytest.Config) -> bool:
 
 def _write(reporter: pytest.TerminalReporter, config: pytest.Config) -> None:
     chosen = config.stash.get(CHOSEN, [])
-    left_out = config.stash[LEFT_OUT]
+    deselected = config.stash[LEFT_OUT]
     is_refused = chosen and ACCEPTED not in config.stash  # pytest prints why
-    if is_refused or not (chosen or left_out):
+    if is_refused or not (chosen or deselected):
         return
 
     reporter.section("RabbitMQ HA plan" if is_dry_run(config) else "RabbitMQ HA verdict")
     if manifest := config.stash.get(MANIFEST, None):
-        lines = resumed_run.lines(config) + _format_run(config, manifest)
+        lines = resumed_run.format_earlier_problems(config) + _format_run(config, manifest)
         colour = COLOURS[overall_result(manifest).verdict] if format_final_lines(manifest) else None
     else:
         lines = _format_plan(config)
@@ -105,17 +114,17 @@ def _format_plan(config: pytest.Config) -> list[str]:
     stash = config.stash
     chosen = stash.get(CHOSEN, [])
     findings = stash.get(FINDINGS, [])
-    left_out = stash[LEFT_OUT]
+    deselected = stash[LEFT_OUT]
     verbose = config.get_verbosity() > 0
     planned = group_by_experiment(chosen) if is_dry_run(config) else []
 
     lines = plan.format_problems(findings, verbose=verbose)
-    lines += plan.plan_lines(planned, stash[SETTINGS], ending.estimates(config), verbose=verbose)
-    lines += resumed_run.lines(config)
+    lines += plan.format_plan(planned, stash[SETTINGS], ending.load_estimates(config), verbose=verbose)
+    lines += resumed_run.format_earlier_problems(config)
     if verbose or not planned:
-        lines += format_deselected(left_out)
+        lines += format_deselected(deselected)
     else:
-        lines += count_deselected(left_out)
+        lines += count_deselected(deselected)
     return lines
 
 

@@ -49,14 +49,14 @@ def register(config: pytest.Config) -> None:
     if is_dry_run(config):
         config.option.dist = "no"
         return
-    is_known = is_scenario_run(config, settings)
-    if is_known:
+    expects_scenarios = is_scenario_run(config, settings)
+    if expects_scenarios:
         _refuse_options(config, settings)
         if config.option.dist == "no":  # --tx alone has no effect
             config.option.dist = "load"
         config.pluginmanager.register(remote.Launcher(config), "rmqha-launcher")
     if config.option.dist != "no":
-        config.pluginmanager.register(Controller(config, is_known=is_known), "rmqha-controller")
+        config.pluginmanager.register(Controller(config, expects_scenarios=expects_scenarios), "rmqha-controller")
 
 
 def take_over(
@@ -70,7 +70,7 @@ def take_over(
     if is_dry_run(config):
         session.perform_collect()
         pytest.exit("a plan runs no tests", returncode=pytest.ExitCode.OK)
-    controller = Controller(config, is_known=False)
+    controller = Controller(config, expects_scenarios=False)
     config.pluginmanager.register(controller, "rmqha-controller")
     controller.pytest_sessionstart(session)
     controller.pytest_xdist_setupnodes(specs)
@@ -101,17 +101,20 @@ def _refuse_options(config: pytest.Config, settings: Settings) -> None:
 class Controller:
     """Gives each worker a shard, checks that all test the same thing, and gathers their results.
 
-    ``is_known`` means that the command line shows this to be a scenario run. A ``node`` is pytest-xdist's handle of a
-    worker.
+    It works in three steps: ``_collect`` finds the scenarios, ``_begin`` checks the workers and assigns their tests,
+    and ``_finish_run`` gathers the results.
+
+    ``expects_scenarios`` means that the command line shows this to be a scenario run. A ``node`` is pytest-xdist's
+    handle of a worker.
     """
 
-    def __init__(self, config: pytest.Config, *, is_known: bool) -> None:
+    def __init__(self, config: pytest.Config, *, expects_scenarios: bool) -> None:
         self._config = config
-        self._is_known = is_known
+        self._expects_scenarios = expects_scenarios
         self._peers: dict[Any, Peer] = {}
         self._collections: dict[Any, Sequence[str]] = {}
-        self._workers = 0
-        self._stacks = 0  # fewer than the workers if the machine is too small
+        self._worker_count = 0
+        self._stack_count = 0  # fewer than the workers if the machine is too small
         self._has_collected = False
         self._is_active = False  # it has collected scenarios, so it schedules the tests
         self._has_begun = False  # the workers have been checked and given their tests
@@ -128,28 +131,29 @@ class Controller:
         self._session = session
 
     def pytest_xdist_setupnodes(self, specs: Sequence[Any]) -> None:
-        self._workers = len(specs)
-        self._stacks = min(len(specs), self._config.stash.get(CAPACITY, len(specs)))
+        self._worker_count = len(specs)
+        self._stack_count = min(len(specs), self._config.stash.get(CAPACITY, len(specs)))
 
     def pytest_configure_node(self, node: Any) -> None:
+        """Give a new worker its shard, and a channel for its messages."""
         config = self._config
         run = self._config.stash[RUN]
         peer = Peer(node, len(self._peers) + 1, run, config.getoption("allure_report_dir", None))
         self._peers[node] = peer
         node.workerinput[ORDERS] = {
             "channel": peer.channel,
-            "shard": (peer.index, self._stacks),
+            "shard": (peer.index, self._stack_count),
             "seed": config.stash[SETTINGS].seed,
-            "run": peer.run,
+            "run": peer.run_name,
             "started": run.started,
             "rerun": run.rerun,
-            "folder": peer.own_folder,
+            "folder": peer.folder_on_worker,
             "is_remote": peer.is_remote,
         }
 
     @pytest.hookimpl(wrapper=True)
     def pytest_collection(self) -> Generator[None, object, object]:
-        if self._is_known:
+        if self._expects_scenarios:
             self._collect()
         return (yield)
 
@@ -158,6 +162,7 @@ class Controller:
         return self._make_scheduler([]) if self._is_active else None
 
     def pytest_xdist_node_collection_finished(self, node: Any, ids: Sequence[str]) -> None:
+        """Replace pytest-xdist's scheduler if a worker has found scenarios that the controller did not expect."""
         self._collections[node] = ids
         if self._peers[node].announced and not self._has_collected:
             self._collect()
@@ -168,7 +173,7 @@ class Controller:
         return ShardScheduling(
             config=self._config,
             nodes=list(nodes),
-            count=self._workers,
+            count=self._worker_count,
             collections=self._collections,
             begin=self._begin,
         )
@@ -182,7 +187,7 @@ class Controller:
         stops_at_errors = not config.getoption("continue_on_collection_errors")
         if not (session.testsfailed and stops_at_errors):  # a worker has reported the errors already
             # Tests may be parametrised by the number of shards.
-            config.stash[SETTINGS] = replace(config.stash[SETTINGS], shard=ShardSelection(1, self._stacks))
+            config.stash[SETTINGS] = replace(config.stash[SETTINGS], shard=ShardSelection(1, self._stack_count))
             session.perform_collect()
         if session.testsfailed and stops_at_errors:
             raise session.Interrupted("errors during collection")
@@ -226,7 +231,8 @@ class Controller:
                 peer.refuse()
             differences = merge.compare_with_worker(own, peer.announced)
             shard = peer.announced.shard
-            if not differences and (shard is None or shard.of != shards.digest(self._chosen)):
+            has_same_scenarios = shard is not None and shard.of == shards.digest(self._chosen)
+            if not differences and not has_same_scenarios:
                 differences = ["other scenarios"]
             if differences:
                 expected = "the same package, files and settings as on this machine"
@@ -238,11 +244,16 @@ class Controller:
         return [index for index, nodeid in enumerate(self._collections[node]) if is_first or nodeid in self._chosen]
 
     def _list_progress(self) -> list[WorkerProgress]:
-        return [WorkerProgress(peer.id, peer.line, peer.left) for peer in self._peers.values() if peer.line]
+        progress = []
+        for peer in self._peers.values():
+            if peer.status_line:
+                progress.append(WorkerProgress(peer.id, peer.status_line, peer.seconds_left))
+        return progress
 
     def _write(self, line: str, *, is_detail: bool = False) -> None:
         reporter = self._config.pluginmanager.get_plugin("terminalreporter")
-        if reporter and not (is_detail and self._config.get_verbosity() < 0):
+        is_suppressed = is_detail and self._config.get_verbosity() < 0
+        if reporter and not is_suppressed:
             with live.hidden(self._config):
                 reporter.write_line(clean(line), red=not is_detail)
 
@@ -256,7 +267,7 @@ class Controller:
     def pytest_runtest_logreport(self, report: pytest.TestReport) -> None:
         """Save a failure at once, so that it counts even if this process is killed."""
         if self._has_begun and report.failed:
-            self._gather()
+            self._adopt_results()
             recorder.write_progress(self._config, self._chosen)
 
     def pytest_runtest_logfinish(self) -> None:
@@ -265,15 +276,19 @@ class Controller:
 
     @pytest.hookimpl(tryfirst=True)
     def pytest_testnodedown(self, node: Any, error: object) -> None:
+        """Handle a worker that ended before the run began, died, or was interrupted."""
         peer = self._peers[node]
-        if self._is_active and not self._has_begun:
-            peer.refuse(error)
-        elif self._has_begun and peer.status is None:
+        if not self._has_begun:
+            if self._is_active:
+                peer.refuse(error)
+            return
+
+        if peer.exit_status is None:
             self._write(f"rmqha: {peer.name} died; its remaining tests are not run")
             peer.remove_stack()  # the other stacks need the cores; a failure is reported at the second attempt
-        elif self._has_begun and peer.reason and not self._is_stopping:
+        elif peer.interrupt_reason and not self._is_stopping:
             self._interrupted = peer
-            self._stop(peer.reason)
+            self._stop(peer.interrupt_reason)
 
     @pytest.hookimpl(wrapper=True)
     def pytest_runtestloop(self, session: pytest.Session) -> Generator[None, object, object]:
@@ -293,7 +308,7 @@ class Controller:
         if self._has_begun:
             self._config.stash[CLEAN_STOP].check()
             if self._interrupted:
-                pytest.exit(self._interrupted.reason, returncode=self._interrupted.status)
+                pytest.exit(self._interrupted.interrupt_reason, returncode=self._interrupted.exit_status)
             if session.shouldfail:
                 raise session.Failed(session.shouldfail)
 
@@ -308,12 +323,12 @@ class Controller:
         if self._has_begun:
             self._finish_run(session)
         elif session.exitstatus == pytest.ExitCode.USAGE_ERROR and ACCEPTED in config.stash:
-            del config.stash[ACCEPTED]
+            del config.stash[ACCEPTED]  # a refused run writes no manifest
 
     def _finish_run(self, session: pytest.Session) -> None:
         run = self._config.stash[RUN]
         peers = self._peers.values()
-        dead = [peer for peer in peers if peer.status is None]
+        dead = [peer for peer in peers if peer.exit_status is None]
         # A second removal, because a command that the worker had started may have outlived it.
         warnings = [peer.remove_stack() for peer in dead]
         for warning in warnings:
@@ -326,14 +341,14 @@ class Controller:
             run.facts["ended_by"] = f"{names} died"
         if gaps:
             run.facts |= {"gaps": [Gap(text) for text in gaps], "lacking": gaps}
-        if any(peer.status == pytest.ExitCode.INTERNAL_ERROR for peer in peers):
+        if any(peer.exit_status == pytest.ExitCode.INTERNAL_ERROR for peer in peers):
             session.exitstatus = pytest.ExitCode.INTERNAL_ERROR
         elif dead or gaps or self._has_unreached():
             ending.fail_if_successful(session)
 
     def _gather_evidence(self) -> list[str]:
         """Adopt the workers' results, and move their files to the run's folder. Return what is missing or differs."""
-        gaps = list(self._gather())
+        gaps = list(self._adopt_results())
         for peer in self._peers.values():
             gaps += peer.problems
         try:
@@ -343,6 +358,7 @@ class Controller:
         return gaps
 
     def _has_unreached(self) -> bool:
+        """Return whether a selected test has neither a record nor a reason for its deselection."""
         stash = self._config.stash
         done = {record.nodeid for record in stash[RECORDS]} | {test.nodeid for test in stash[LEFT_OUT]}
         return not done.issuperset(self._chosen)
@@ -350,11 +366,12 @@ class Controller:
     def _await_workers(self) -> None:
         """Stop the workers that still run, as after an error. A second Ctrl-C has asked not to wait for them."""
         self._stop("the controller has ended")
-        deadline = now() + (0 if self._config.stash[CLEAN_STOP].is_impatient else STOP_TIMEOUT)
+        timeout = 0 if self._config.stash[CLEAN_STOP].is_impatient else STOP_TIMEOUT
+        deadline = now() + timeout
         for peer in self._peers.values():
             peer.await_end(max(0.0, deadline - now()))
 
-    def _gather(self) -> list[str]:
+    def _adopt_results(self) -> list[str]:
         """Adopt the workers' records and facts. Return the ways in which their stacks differ."""
         stash = self._config.stash
         chosen = self._chosen
@@ -376,11 +393,7 @@ class Controller:
 
 
 class Peer:
-    """A worker as the controller sees it. Its messages are received in a thread of execnet.
-
-    ``announced`` is its manifest before the first test, if it has collected scenarios. ``status`` stays None if it
-    dies. ``problems`` are the ways in which its evidence is incomplete.
-    """
+    """A worker as the controller sees it. Its messages are received in a thread of execnet."""
 
     def __init__(self, node: Any, index: int, run: Run, allure_folder: str | None) -> None:
         self.node = node
@@ -392,17 +405,17 @@ class Peer:
             host = spec.ssh.split()[-1]
             self.name += f" ({host})"
         self.is_remote = remote.is_remote(spec)
-        self.run = f"{run.name}-w{index}"
+        self.run_name = f"{run.name}-w{index}"
         self.folder = run.folder / WORKERS / str(index)
-        self.own_folder = f".rmqha-{self.run}" if self.is_remote else str(self.folder)
+        self.folder_on_worker = f".rmqha-{self.run_name}" if self.is_remote else str(self.folder)
 
-        self.announced: Manifest | None = None
-        self.status: int | None = None
-        self.reason = ""  # why it was interrupted
-        self.line = ""  # its status line
-        self.left = 0.0  # the seconds that it still needs
+        self.announced: Manifest | None = None  # its manifest before the first test, if it has collected scenarios
+        self.exit_status: int | None = None  # stays None if it dies
+        self.interrupt_reason = ""
+        self.status_line = ""  # empty while it is idle
+        self.seconds_left = 0.0
         self.has_stack = False
-        self.problems: list[str] = []
+        self.problems: list[str] = []  # the ways in which its evidence is incomplete
 
         folders = {RESULTS: self.folder}
         if allure_folder:
@@ -419,17 +432,17 @@ class Peer:
                 case "secrets", values:
                     learn(values)
                 case "status", line, left:
-                    self.line = line
-                    self.left = left
+                    self.status_line = line
+                    self.seconds_left = left
                 case ("stack",):
                     self.has_stack = True
                 case "file", name, offset, content:
                     self._receiver.apply(name, offset, content)
                 case "end", status, reason:
-                    self.status = status
-                    self.reason = reason
-                    self.line = ""
-                    self.left = 0.0
+                    self.exit_status = status
+                    self.interrupt_reason = reason
+                    self.status_line = ""
+                    self.seconds_left = 0.0
         except Exception as error:  # execnet would close the channel, and the worker could not be stopped
             if not self.problems:
                 self.problems = [f"the evidence of {self.name} is incomplete: {error}"]
@@ -461,13 +474,13 @@ class Peer:
 
     def remove_stack(self) -> str:
         """Remove what a dead worker has left. Return a warning if that fails."""
-        self.line = ""
-        self.left = 0.0
+        self.status_line = ""
+        self.seconds_left = 0.0
         try:
             if self.is_remote:
-                remote.clean_up(self.node, self.run if self.has_stack else "", self.own_folder)
+                remote.clean_up(self.node, self.run_name if self.has_stack else "", self.folder_on_worker)
             elif self.has_stack:
-                remove_worker_stack(self.run)
+                remove_worker_stack(self.run_name)
         except Exception as error:
             problem = remote.describe_error(error)
             return f"the stack of {self.name} could not be removed ({problem}); run rmqha clean on its machine"

@@ -36,8 +36,8 @@ def choose_workers(config: pytest.Config, settings: Settings) -> int | None:
     if os.environ.get("PYTEST_XDIST_AUTO_NUM_WORKERS"):
         return None
     machine = None
-    is_known = is_scenario_run(config, settings)
-    if is_known:
+    expects_scenarios = is_scenario_run(config, settings)
+    if expects_scenarios:
         backend = get_backend(settings)
         with contextlib.suppress(UserInputError, HarnessError):  # collection reports it
             settings = backend.resolve_series(settings, backend.preview_topology(settings))
@@ -45,7 +45,7 @@ def choose_workers(config: pytest.Config, settings: Settings) -> int | None:
 
     cores, memory = find_resources(machine)
     config.stash[CAPACITY] = count_stacks(settings.version, cores, memory)
-    return config.stash[CAPACITY] if is_known else None
+    return config.stash[CAPACITY] if expects_scenarios else None
 
 
 def count_stacks(series: str, cores: int, memory: int | None) -> int:

@@ -65,7 +65,7 @@ class Worker:
         self._sender = mirror.Sender(self._folder) if orders["is_remote"] else None
         self._is_active = False  # it has scenarios to run
         self._is_ending = False
-        self._reason = ""  # why it was interrupted
+        self._interrupt_reason = ""
         if self._sender and config.getoption("allure_report_dir", None):
             config.option.allure_report_dir = str(self._folder / ALLURE)
         config.option.clean_alluredir = False
@@ -105,7 +105,7 @@ class Worker:
         if self._is_active:
             config.stash[CLEAN_STOP] = CleanStop()
             config.stash[CLEAN_STOP].install()
-            live.relay(config, chosen, ending.estimates(config), lambda *status: self._send("status", *status))
+            live.relay(config, chosen, ending.load_estimates(config), lambda *status: self._send("status", *status))
             self._orders["channel"].setcallback(self._stop, endmarker="the controller has gone")
 
     @pytest.hookimpl(tryfirst=True)
@@ -128,7 +128,7 @@ class Worker:
             self.send_evidence()
 
     def pytest_keyboard_interrupt(self, excinfo: pytest.ExceptionInfo[BaseException]) -> None:
-        self._reason = clean(str(excinfo.value)) or "interrupted"
+        self._interrupt_reason = clean(str(excinfo.value)) or "interrupted"
 
     @pytest.hookimpl(wrapper=True, trylast=True)
     def pytest_sessionfinish(self, session: pytest.Session) -> Generator[None, None, None]:
@@ -140,9 +140,9 @@ class Worker:
         if self._is_active:
             if config.stash[RUN].folder.exists():
                 recorder.write_progress(config, [item.nodeid for item in config.stash[CHOSEN]], status)
-            if self._reason:  # pytest-xdist would treat an interrupt as a crash
+            if self._interrupt_reason:  # pytest-xdist would treat an interrupt as a crash
                 getattr(config, "workeroutput", {})["exitstatus"] = 0
         self.send_evidence()
-        self._send("end", status, self._reason)
+        self._send("end", status, self._interrupt_reason)
         if self._sender and not self._orders["channel"].isclosed():
             shutil.rmtree(self._folder, ignore_errors=True)

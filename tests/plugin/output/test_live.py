@@ -15,6 +15,7 @@ from tests.plugin.conftest import Session, installed
 SLOW = '''
 import time
 from pytest_rmqha.session.output import live
+from pytest_rmqha.session.output.status import MessageRates
 from pytest_rmqha.timeline import Timeline
 from pytest_rmqha.waiting import await_match, seconds
 
@@ -25,7 +26,7 @@ def test_it(request, monkeypatch):
     monkeypatch.setattr(live.Display, "_write", lambda self, text: (write(self, text), shown.append(text)))
     shows = request.config.pluginmanager.hasplugin("rmqha-display")
     timeline = Timeline()
-    live.follow(request.config, timeline, lambda: "300/s confirmed")
+    live.follow(request.config, timeline, lambda: MessageRates(300, 290))
     timeline.add("fault.seen", "SIGKILL rmq3")
     print("said by the test")
     until = time.monotonic() + 1.2
@@ -56,8 +57,9 @@ def test_pipe_gets_plain_status_lines(fast: Session, capture: str) -> None:
 
     assert result.ret == pytest.ExitCode.OK
     phase = r"rmqha \d\d:\d\d:\d\dZ \[1/2 N1\] fault in effect: SIGKILL rmq3"
+    rates = "300/s confirmed, 290/s delivered"
     result.stdout.re_match_lines(
-        [rf"{phase} \| awaiting a leader, \d+ s left \| 300/s confirmed \| session: about \d+ (s|min) left$"]
+        [rf"{phase} \| awaiting a leader, \d+ s left \| {rates} \| session: about \d+ (s|min) left$"]
     )
     text = "\n".join(result.outlines)
     assert "\r" not in text and "\x1b" not in text

@@ -98,7 +98,7 @@ def test_ignored_sigint_stays_ignored() -> None:
     finally:
         stop.restore()
         signal.signal(signal.SIGINT, before)
-    assert stop.seen == 0
+    assert stop.signal_count == 0
 
 
 def test_previous_signal_handlers_are_restored() -> None:
@@ -126,7 +126,7 @@ def test_cancelled_deadline_does_not_interrupt(stop: CleanStop) -> None:
     stop._deadline.join(WAIT_TIMEOUT)
 
     assert not stop._deadline.is_alive()
-    assert (stop.seen, stop.ended_by) == (0, "")
+    assert (stop.signal_count, stop.ended_by) == (0, "")
 
 
 def test_deadline_does_not_interrupt_the_teardown_after_a_signal(stop: CleanStop) -> None:
@@ -136,4 +136,4 @@ def test_deadline_does_not_interrupt_the_teardown_after_a_signal(stop: CleanStop
     assert stop._deadline
     stop._deadline.function(*stop._deadline.args)  # it passes now
 
-    assert (stop.seen, stop.ended_by) == (1, "")
+    assert (stop.signal_count, stop.ended_by) == (1, "")

@@ -10,7 +10,7 @@ import pytest
 from pytest_rmqha.execution.leasing import lease
 from pytest_rmqha.faults.chaos import Chaos
 from pytest_rmqha.session.clean_stop import CLEAN_STOP, CleanStop
-from pytest_rmqha.session.stage_fixture import LEFT, STAGE, _leave_uncalled
+from pytest_rmqha.session.stage_fixture import CALL_ENDS_LEASE, STAGE, _leave_uncalled
 from tests.support.fakes import FakeStack, World
 
 
@@ -27,7 +27,7 @@ def make_request(signals: int | None) -> Any:
     stash = pytest.Stash()
     if signals is not None:
         stash[CLEAN_STOP] = CleanStop()
-        stash[CLEAN_STOP].seen = signals
+        stash[CLEAN_STOP].signal_count = signals
     node = SimpleNamespace(stash=pytest.Stash())
     node.stash[STAGE] = SimpleNamespace(is_broken_off=False)
     return SimpleNamespace(node=node, config=SimpleNamespace(stash=stash))
@@ -52,7 +52,7 @@ def test_session_end_releases_the_lease_like_an_interrupt() -> None:
 @pytest.mark.parametrize("signals", [0, 1])
 def test_lease_is_not_released_twice(signals: int) -> None:
     request, leased = make_request(signals), Leased()
-    request.node.stash[LEFT] = True
+    request.node.stash[CALL_ENDS_LEASE] = True
     _leave_uncalled(request, leased)
     assert leased.left == []
 

@@ -7,7 +7,7 @@ import threading
 import pytest
 
 from pytest_rmqha.errors import BudgetSpent
-from pytest_rmqha.session.output.status import LoadRates, PlannedTest, Status
+from pytest_rmqha.session.output.status import LoadRates, MessageRates, PlannedTest, Status
 from pytest_rmqha.timeline import Event, Timeline
 from pytest_rmqha.waiting import ActiveWait, await_match, get_current_wait, seconds
 
@@ -70,7 +70,7 @@ def test_status_shows_the_current_wait_and_its_remaining_time() -> None:
 def test_a_narrow_terminal_cuts_words_and_no_number() -> None:
     fake_clock = ManualClock()
     wait = ActiveWait("messages that a dead session holds", fake_clock.at + 52, fake_clock)
-    one = status(fake_clock, wait, rates=lambda: "298/s confirmed, 301/s delivered")
+    one = status(fake_clock, wait, rates=lambda: MessageRates(298, 301))
     one.begin("a")
     send_event(one, fake_clock, "fault.gone", "keepalived stopped on the balancer lb1")
 
@@ -110,9 +110,9 @@ def test_only_recent_rates_are_shown() -> None:
     rates = LoadRates(fake_clock)
     one = status(fake_clock, rates=rates)
     assert "/s" not in one.line()
-    rates.counted(1000, 100, 90)
-    rates.counted(1000.2, 900, 900)  # too soon to make a rate of
-    rates.counted(1002, 700, 690)
+    rates.record(1000, 100, 90)
+    rates.record(1000.2, 900, 900)  # too soon to make a rate of
+    rates.record(1002, 700, 690)
     fake_clock.at = 1003
     assert "300/s confirmed, 300/s delivered" in one.line()
     fake_clock.at = 1013
@@ -122,17 +122,17 @@ def test_only_recent_rates_are_shown() -> None:
 def test_a_new_load_begins_from_its_own_totals() -> None:
     fake_clock = ManualClock()
     rates = LoadRates(fake_clock)
-    rates.counted(1000, 500, 500)
-    rates.counted(1002, 10, 10)
-    assert rates() == ""
-    rates.counted(1004, 30, 30)
+    rates.record(1000, 500, 500)
+    rates.record(1002, 10, 10)
+    assert rates() is None
+    rates.record(1004, 30, 30)
     fake_clock.at = 1004
-    assert rates() == "10/s confirmed, 10/s delivered"
+    assert rates() == MessageRates(confirmed=10, delivered=10)
 
 
 def test_rate_errors_and_control_characters_are_tolerated() -> None:
     fake_clock = ManualClock()
-    one = status(fake_clock, rates=lambda: str(1 / 0))
+    one = status(fake_clock, rates=lambda: MessageRates(1 / 0, 0))
     send_event(one, fake_clock, "fault.seen", "\x1b[31mred\r\nfault")
     assert "fault in effect: [31mred fault |" in one.line()
 

@@ -131,6 +131,8 @@ def expecting_syntax(what: str, file: Path) -> Iterator[None]:
 def expand_service(declared: Tree, folder: Path) -> Tree:
     """Return a service with the long syntax and absolute paths, so that it can be merged with one of another folder."""
     body = {key: _expand_value(key, value) for key, value in declared.items() if value is not None}
+    if "extra_hosts" in body:
+        _require_host_addresses(body["extra_hosts"])
     if "volumes" in body:
         body["volumes"] = [_expand_mount(mount, folder) for mount in body["volumes"]]
     if "env_file" in body:
@@ -153,7 +155,7 @@ def _expand_value(key: str, value: Any) -> Any:
         case "deploy" | "healthcheck" | "ulimits":
             return dict(value.items())  # fails for anything but a mapping
         case "networks":
-            return _expand_named_entries(value, defaults={})
+            return _expand_networks(value)
         case "depends_on":
             return _expand_named_entries(value, defaults={"condition": "service_started"})
         case "configs":
@@ -162,6 +164,25 @@ def _expand_value(key: str, value: Any) -> Any:
             return [_expand_file_reference(entry, default_folder="") for entry in value]
         case _:
             return value
+
+
+def _require_host_addresses(extra_hosts: Any) -> None:
+    """Raise ValueError unless this is a mapping of names to addresses, or a list of ``NAME=IP`` or ``NAME:IP``."""
+    if isinstance(extra_hosts, dict):
+        has_addresses = None not in extra_hosts.values()
+    else:
+        has_addresses = all("=" in entry or ":" in entry for entry in extra_hosts)
+    if not has_addresses:
+        raise ValueError("an entry of extra_hosts has no address")
+
+
+def _expand_networks(declared: Any) -> Tree:
+    networks = _expand_named_entries(declared, defaults={})
+    for options in networks.values():
+        aliases = options.get("aliases")
+        if aliases is not None and not isinstance(aliases, list):
+            raise TypeError("aliases is not a list")
+    return networks
 
 
 def _expand_named_entries(value: Any, defaults: Tree) -> Tree:

@@ -116,3 +116,40 @@ BOMB = "a0: &a0 [x]\n" + "".join(f"a{n + 1}: &a{n + 1} [{', '.join([f'*a{n}'] * 
 def test_an_unusable_file_is_refused_with_its_cause(tmp_path: Path, text: str, message: str) -> None:
     with pytest.raises(UserInputError, match=message):
         read(tmp_path, {"c.yml": text})
+
+
+@pytest.mark.parametrize(
+    "setting",
+    [
+        "extra_hosts: [mq2]",
+        "extra_hosts: ['mq3:192.0.2.3', mq2]",
+        "extra_hosts: {mq2: null}",
+        "extra_hosts: 'mq2:192.0.2.2'",
+        "networks: {stack: {aliases: abc}}",
+        "networks: {stack: {aliases: 1}}",
+    ],
+)
+def test_malformed_extra_hosts_and_aliases_are_refused(tmp_path: Path, setting: str) -> None:
+    file = tmp_path / "compose.yaml"
+    file.write_text(f"services:\n  mq1:\n    {setting}\n")
+
+    with pytest.raises(UserInputError, match="service mq1 in Compose file") as raised:
+        read_project([file], strict=False)
+
+    assert (raised.value.got, raised.value.allowed) == ("a malformed value", "Compose syntax")
+
+
+@pytest.mark.parametrize(
+    "setting",
+    [
+        "extra_hosts: ['mq2:192.0.2.2', 'mq3=192.0.2.3']",
+        "extra_hosts: {mq2: 192.0.2.2}",
+        "networks: {stack: {aliases: [abc]}}",
+        "networks: {stack: {aliases: null}}",
+    ],
+)
+def test_well_formed_extra_hosts_and_aliases_are_accepted(tmp_path: Path, setting: str) -> None:
+    file = tmp_path / "compose.yaml"
+    file.write_text(f"services:\n  mq1:\n    {setting}\n")
+
+    assert "mq1" in read_project([file], strict=False)["services"]

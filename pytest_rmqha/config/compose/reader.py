@@ -1,4 +1,7 @@
-"""Builds a topology from the output of ``docker compose config --format json``, and rejects anything ambiguous."""
+"""Builds a topology from the output of ``docker compose config --format json``, and rejects anything ambiguous.
+
+Throughout, ``name`` is the topology's name, which errors quote, and ``body`` is the definition of a service.
+"""
 
 from __future__ import annotations
 

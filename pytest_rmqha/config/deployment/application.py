@@ -82,6 +82,7 @@ class ApplicationFile:
 
     services: Mapping[str, Service]
     judged: tuple[str, ...]
+    """The services whose behaviour is checked: those with the label ``rmqha.role: app``."""
     patterns: Mapping[tuple[str, str], re.Pattern[str]]
     """The patterns that find message ids in the output, by service and by "sent" or "received"."""
     names: Mapping[str, tuple[str, ...]]
@@ -134,10 +135,7 @@ class _ApplicationReader:
             with self.problems.collecting():
                 self._copy_replicas(name)
             self._add_patterns(name, labels[name])
-        directions = {direction for _, direction in self.patterns}
-        if len(directions) == 1:
-            [direction] = directions
-            self.notes.assume(f"message loss is not measured, because only rmqha.{direction} is set.")
+        self._note_unpaired_pattern()
         self.problems.raise_if_any()
 
         vhosts = [labels[name][VHOST_LABEL] for name in judged if VHOST_LABEL in labels[name]]
@@ -190,6 +188,12 @@ class _ApplicationReader:
                 self.notes.assume("not started, because it has 0 replicas.", name)
             elif unused_keys:
                 self.notes.substitute(f"the copy ignores {', '.join(unused_keys)}.", name)
+
+    def _note_unpaired_pattern(self) -> None:
+        directions = {direction for _, direction in self.patterns}
+        if len(directions) == 1:
+            [direction] = directions
+            self.notes.assume(f"message loss is not measured, because only rmqha.{direction} is set.")
 
     def _explain_missing_role(self) -> UserInputError:
         names = [name for name in self.project["services"] if name in self.brokers or self.replicas[name]]

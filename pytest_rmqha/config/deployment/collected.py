@@ -258,6 +258,7 @@ class _RecordReader(YamlReader):
         place = tuple(key for key in problem["loc"] if key != "[key]")
         if problem["type"] in ("missing", "too_short"):
             return self._reject(place, "nothing", "a value")
+        # Of "Input should be a valid integer, unable to parse ...", keep only "a valid integer".
         expected = _get_message(problem).removeprefix("Input should be ").partition(", unable to")[0]
         return self._reject(place, repr(problem["input"]), expected)
 
@@ -269,13 +270,16 @@ def _has_shape_of_record(root: yaml.Node | None) -> bool:
     """Tell whether the top level has ``hosts`` and another key of a record, and a host has ``ssh`` and ``address``."""
     top_level = _list_entries(root)
     record_keys = {key for key, _ in top_level if key in Collected.model_fields}
-    if not record_keys - {"hosts"}:
+    has_other_key = any(key != "hosts" for key in record_keys)
+    if not has_other_key:
         return False
     for key, hosts in top_level:
-        if key == "hosts":
-            for _, host in _list_entries(hosts):
-                if {"ssh", "address"} <= dict(_list_entries(host)).keys():
-                    return True
+        if key != "hosts":
+            continue
+        for _, host in _list_entries(hosts):
+            settings = dict(_list_entries(host))
+            if "ssh" in settings and "address" in settings:
+                return True
     return False
 
 

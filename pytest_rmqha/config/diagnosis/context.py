@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from functools import cached_property
 from typing import NamedTuple
 
-from pytest_rmqha.config.haproxy.binds import WILDCARD_HOSTS, binds, is_open, read_binds
+from pytest_rmqha.config.haproxy.binds import WILDCARD_HOSTS, binds_port, is_open, read_binds
 from pytest_rmqha.config.haproxy.parser import (
     PROXIES,
     BackendServer,
@@ -80,6 +80,7 @@ class StackContext:
 
     @cached_property
     def management(self) -> tuple[int, ...]:
+        """The ports on which the brokers serve the management API."""
         return management_ports(self.members)
 
     @cached_property
@@ -129,7 +130,7 @@ class StackContext:
                 return min(bound_vips)
         return None
 
-    def amqp_lines(self, files: Files) -> list[list[str]]:
+    def _list_amqp_lines(self, files: Files) -> list[list[str]]:
         """Return the words of each line with which a member's HAProxy serves AMQP."""
         directives = []
         for config in join_haproxy_configs(files):
@@ -147,7 +148,7 @@ class StackContext:
         """Whether every balancer sends the PROXY protocol to every broker."""
         has_servers = False
         for files in self.members:
-            lines = self.amqp_lines(files)
+            lines = self._list_amqp_lines(files)
             servers = [words for words in lines if words[0] == "server"]
             by_default = any(words[0] == "default-server" and _has_send_proxy(words) for words in lines)
             if not by_default and not all(_has_send_proxy(server) for server in servers):
@@ -187,11 +188,11 @@ class StackContext:
     @cached_property
     def has_guest(self) -> bool:
         """Whether a broker may have the user guest."""
-        is_defined = any(user.get("name") == GUEST for user in self.defined.every("users"))
+        is_defined = any(user.get("name") == GUEST for user in self.definitions.every("users"))
         return is_defined or any(_find_default_user(files) == GUEST for files in self._broker_files)
 
     @cached_property
-    def defined(self) -> Definitions:
+    def definitions(self) -> Definitions:
         """All definitions. The default queue type counts only if the brokers agree on it, as any of them may import."""
         files: set[ConfigFile] = set()
         for member in self.members:
@@ -239,33 +240,36 @@ class Context:
     @cached_property
     def client_sections(self) -> list[Section]:
         """The HAProxy sections that the test clients pass through. They connect by address, to one port of the VIP."""
-        fronts = [section for section in self.sections if section.kind in PROXIES and is_open(section)]
-        entries = [front for front in fronts if binds(front, self.stack.amqp_at_vip)]
+        frontends = [section for section in self.sections if section.kind in PROXIES and is_open(section)]
+        entries = [frontend for frontend in frontends if binds_port(frontend, self.stack.amqp_at_vip)]
         if not entries:
             return self.sections
 
         used_backends = collect_backends(entries)
-        other_fronts = [front for front in fronts if front not in entries and front.name not in used_backends]
-        other_backends = collect_backends(other_fronts) - used_backends
-        return [
-            section for section in self.sections if section not in other_fronts and section.name not in other_backends
-        ]
+        non_entries = [frontend for frontend in frontends if frontend not in entries]
+        # A listen section may also be the backend of an entry.
+        other_frontends = [frontend for frontend in non_entries if frontend.name not in used_backends]
+        other_backends = collect_backends(other_frontends) - used_backends
+
+        remaining = [section for section in self.sections if section not in other_frontends]
+        return [section for section in remaining if section.name not in other_backends]
 
     @cached_property
-    def _serving(self) -> list[Section]:
-        """The sections that serve AMQP to the test clients."""
-        serving = find_amqp_sections(self.sections, self.stack.amqp)
-        return [section for section in serving if section in self.client_sections] or serving
+    def _amqp_sections(self) -> list[Section]:
+        """The sections that serve AMQP to the test clients, or else to any client."""
+        amqp_sections = find_amqp_sections(self.sections, self.stack.amqp)
+        for_test_clients = [section for section in amqp_sections if section in self.client_sections]
+        return for_test_clients or amqp_sections
 
     @cached_property
     def haproxy_lines(self) -> Lines:
         """All of HAProxy's lines, normalised."""
-        return _normalise(select_effective_lines((), self.sections))
+        return _normalise(select_effective_lines(serving=(), sections=self.sections))
 
     @cached_property
     def haproxy_amqp_lines(self) -> Lines:
         """The normalised lines with which HAProxy serves AMQP to the test clients."""
-        return _normalise(select_effective_lines(self._serving, self.sections))
+        return _normalise(select_effective_lines(self._amqp_sections, self.sections))
 
     @cached_property
     def expects_a_reply(self) -> bool:
@@ -277,7 +281,7 @@ class Context:
     def amqp_servers(self) -> list[BackendServer]:
         """HAProxy's AMQP servers, or all its servers if those cannot be determined."""
         servers = []
-        for section in self._serving or self.sections:
+        for section in self._amqp_sections or self.sections:
             servers += section.servers
         return servers
 
@@ -332,7 +336,7 @@ class Context:
                 settings[statement.keyword] = statement
         return [_compute_detection_time(settings.values()) for settings in checks.values()]
 
-    def partners(self, instance: VrrpInstance) -> list[tuple[VrrpInstance, MemberFiles]]:
+    def find_partners(self, instance: VrrpInstance) -> list[tuple[VrrpInstance, MemberFiles]]:
         """Return the instances of other balancers that share a VIP with it, or its name if it has no VIP."""
         partners = []
         for other, files in self.stack.instances:

@@ -26,9 +26,9 @@ MAX_CANDIDATES = 50
 MAX_COMPARED_LENGTH = 1000
 
 _MAIN_FILES = ("rabbitmq.conf", "haproxy.cfg", "keepalived.conf")
-_COMPARED = (".conf", ".cfg", ".config", ".json", "enabled_plugins")
+_COMPARED_SUFFIXES = (".conf", ".cfg", ".config", ".json", "enabled_plugins")
 """Scripts are compared too. Keys, certificates and password files are never quoted."""
-_EXPECTED = re.compile(r"(router_id|priority|state) \S+|[{}]")
+_EXPECTED_TO_DIFFER = re.compile(r"(router_id|priority|state) \S+|[{}]")
 """Matches the lines that are not compared, such as ``priority 150`` and a lone brace."""
 _KEYWORD_END = re.compile(r"[\s=,:]")
 """Matches what follows the keyword in ``maxconn 100``, ``heartbeat=10``, ``{heartbeat, 10}`` and ``"name": "a"``."""
@@ -57,7 +57,7 @@ def compare(members: Members, host: str, partner: str) -> list[FileDifference]:
     Comments, spacing, the order of lines, each host's own name and address, and keepalived's ``router_id``,
     ``priority`` and ``state`` are ignored.
     """
-    return list(_Comparison(members, host, partner).differences())
+    return list(_Comparison(members, host, partner).find_differences())
 
 
 def find_outlier(members: Members) -> list[FileDifference]:
@@ -84,16 +84,16 @@ class _Comparison:
         self.own = get_member(members[host])
         self.other = get_member(members[partner])
         self.partner = partner
-        self.swapped: dict[str, str] = {}
+        self.swapped: dict[str, str] = {}  # maps each name or address of one host to that of the other
         pairs = ((host, partner), (self.own.host, self.other.host), (self.own.address, self.other.address))
         for own_name, other_name in pairs:
             if own_name and other_name:
                 self.swapped[own_name] = other_name
                 self.swapped[other_name] = own_name
 
-    def differences(self) -> Iterator[FileDifference]:
-        own_files = _select(self.own)
-        other_files = _select(self.other)
+    def find_differences(self) -> Iterator[FileDifference]:
+        own_files = _select_compared_files(self.own)
+        other_files = _select_compared_files(self.other)
         for target, file in own_files.items():
             yield from self._compare_file(file, other_files.get(target))
         for target in sorted(other_files.keys() - own_files.keys()):
@@ -109,8 +109,8 @@ class _Comparison:
             location = locate(file, 1, "not executable", f"executable on {self.partner}", "Make the script executable.")
             yield FileDifference(location, file.target)
         if twin != file or "/keepalived/" in file.target:  # a shared keepalived.conf can have @host conditions
-            twin_lines = _read(twin, self.other) if twin else []
-            yield from self._compare_lines(file, _read(file, self.own), twin_lines)
+            twin_lines = _read_lines(twin, self.other) if twin else []
+            yield from self._compare_lines(file, _read_lines(file, self.own), twin_lines)
 
     def _compare_lines(
         self, file: ConfigFile, own: Sequence[_ComparedLine], other: Sequence[_ComparedLine]
@@ -124,7 +124,7 @@ class _Comparison:
                 _remove_first(missing, counterpart)
             yield self._report_extra(file, line, counterpart)
 
-        gaps: dict[int, list[str]] = {}
+        gaps: dict[int, list[str]] = {}  # consecutive missing lines are reported together
         for line in missing:
             gaps.setdefault(line.number, []).append(line.text)
         for number, texts in gaps.items():
@@ -147,8 +147,8 @@ class _Comparison:
         for line in unmatched:
             if _remove_first(missing, line.text):
                 continue  # the line was only moved
-            if _remove_first(missing, self._mirror(line.text)):
-                continue
+            if _remove_first(missing, self._swap_hosts(line.text)):
+                continue  # the line differs only in the host that it names
             extra.append(line)
         return extra, missing
 
@@ -168,7 +168,7 @@ class _Comparison:
         fix = f"Copy it from {self.partner}."
         return FileDifference(locate(file, number, f"{what} is missing", why, fix), file.target, is_missing=True)
 
-    def _mirror(self, text: str) -> str:
+    def _swap_hosts(self, text: str) -> str:
         """Return the line as the partner would write it, with the names and addresses of the two hosts swapped."""
         longest_first = sorted(self.swapped, key=len, reverse=True)
         names = "|".join(re.escape(name) for name in longest_first)
@@ -181,8 +181,8 @@ class _Comparison:
         return truncate(text, MAX_QUOTE)
 
 
-def _select(files: Sequence[ConfigFile]) -> dict[str, ConfigFile]:
-    return {file.target: file for file in files if file.is_script or file.name.endswith(_COMPARED)}
+def _select_compared_files(files: Sequence[ConfigFile]) -> dict[str, ConfigFile]:
+    return {file.target: file for file in files if file.is_script or file.name.endswith(_COMPARED_SUFFIXES)}
 
 
 def _find_main_file(files: Iterable[ConfigFile], target: str) -> ConfigFile | None:
@@ -193,14 +193,14 @@ def _find_main_file(files: Iterable[ConfigFile], target: str) -> ConfigFile | No
     return None
 
 
-def _read(file: ConfigFile, files: Sequence[ConfigFile]) -> list[_ComparedLine]:
+def _read_lines(file: ConfigFile, files: Sequence[ConfigFile]) -> list[_ComparedLine]:
     """Return the numbered lines that are in force on the host that has ``files``."""
     keepalived = read(files, get_member(files).host)
     lines = file.bare_lines
     if file in keepalived.files:
         lines = [(line.number, line.text) for line in (*keepalived.lines, *keepalived.elsewhere) if line.file == file]
     normalised = [_ComparedLine(number, " ".join(text.split())) for number, text in sorted(lines)]
-    return [line for line in normalised if line.text and not _EXPECTED.fullmatch(line.text)]
+    return [line for line in normalised if line.text and not _EXPECTED_TO_DIFFER.fullmatch(line.text)]
 
 
 def _get_previous_number(lines: Sequence[_ComparedLine], index: int) -> int:

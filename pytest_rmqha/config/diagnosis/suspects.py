@@ -68,7 +68,7 @@ def find_suspects(
     distinct: dict[tuple[str, str], Location] = {}
     for rule in rules:
         for context in contexts:
-            for location in _apply(rule, context):
+            for location in _apply_rule(rule, context):
                 distinct.setdefault((location.position, location.text), location)
     return list(distinct.values())
 
@@ -86,17 +86,17 @@ def find_searched_files(kind: str, members: Sequence[Files]) -> list[ConfigFile]
 def _select_lines(rule: Rule, context: Context) -> Mapping[ConfigFile, Lines]:
     """Return the member's lines that the rule searches, by file and without comments."""
     if rule.file == "keepalived.conf":
-        return {file: _keepalived_lines(file, context) for file in context.keepalived.files}
+        return {file: _list_keepalived_lines(file, context) for file in context.keepalived.files}
     if rule.file == "definitions.json":
-        return {file: _definition_lines(file, rule, context) for file in find_imported_definitions(context.own)}
+        return {file: _list_definition_lines(file, rule, context) for file in find_imported_definitions(context.own)}
     if rule.file == "rabbitmq.conf":
-        return {file: _setting_lines(file, context) for file in context.settings.files}
+        return {file: _list_setting_lines(file, context) for file in context.settings.files}
     if rule.file == "haproxy.cfg" and not get_member(context.own).is_broker:
         if context.haproxy is None:
             return {}
         lines = context.haproxy_lines if rule.all_sections else context.haproxy_amqp_lines
         return {context.haproxy: lines}
-    return {file: _code_lines(file) for file in context.own if _is_of_kind(file, rule.file, context)}
+    return {file: _list_code_lines(file) for file in context.own if _is_of_kind(file, rule.file, context)}
 
 
 def _is_of_kind(file: ConfigFile, kind: str, context: Context) -> bool:
@@ -110,16 +110,16 @@ def _is_of_kind(file: ConfigFile, kind: str, context: Context) -> bool:
     return file.name == kind
 
 
-def _setting_lines(file: ConfigFile, context: Context) -> Lines:
+def _list_setting_lines(file: ConfigFile, context: Context) -> Lines:
     """Return the file's effective settings in the notation of rabbitmq.conf."""
     settings = context.settings.values.values()
     return [(setting.line, f"{setting.key} = {setting.value}") for setting in settings if setting.file == file]
 
 
-def _definition_lines(file: ConfigFile, rule: Rule, context: Context) -> Lines:
+def _list_definition_lines(file: ConfigFile, rule: Rule, context: Context) -> Lines:
     """Return every line, or else each key and value of the entries that the rule selects."""
     if rule.entries is None:
-        return _code_lines(file)
+        return _list_code_lines(file)
     section, is_selected = rule.entries
     lines = []
     for entry in read_definitions(file).get(section, []):
@@ -130,7 +130,7 @@ def _definition_lines(file: ConfigFile, rule: Rule, context: Context) -> Lines:
     return lines
 
 
-def _keepalived_lines(file: ConfigFile, context: Context) -> Lines:
+def _list_keepalived_lines(file: ConfigFile, context: Context) -> Lines:
     """Return the lines, with each address block also appended to its heading, so that a rule sees the addresses."""
     lines: list[tuple[int, str]] = []
     heading_index: int | None = None
@@ -172,7 +172,7 @@ def _is_notify_script(script: ConfigFile, context: Context) -> bool:
     return any(keyword.startswith("notify") and keyword != "notify_stop" for keyword in _find_calls(script, context))
 
 
-def _code_lines(file: ConfigFile) -> Lines:
+def _list_code_lines(file: ConfigFile) -> Lines:
     return [(number, line) for number, line in file.bare_lines if line.strip()]
 
 
@@ -192,7 +192,7 @@ def locate(file: ConfigFile, line: int, text: str, why: str, fix: str, rule: str
     return Location(file=source.short_origin, line=number or None, text=text, why=why, fix=fix, rule=rule)
 
 
-def _apply(rule: Rule, context: Context) -> Iterator[Location]:
+def _apply_rule(rule: Rule, context: Context) -> Iterator[Location]:
     """Yield the rule's suspects in one member's files."""
     lines_by_file = _select_lines(rule, context)
     may_run_on_defaults = rule.file == "rabbitmq.conf" and get_member(context.own).is_broker
@@ -212,6 +212,7 @@ def _apply(rule: Rule, context: Context) -> Iterator[Location]:
 
 
 def _meets_conditions(rule: Rule, lines: Lines, context: Context) -> bool:
+    """Return whether the lines satisfy the rule's ``only_if`` and ``unless``."""
     if not rule.only_if and not rule.unless:
         return True
     cancelled = _find_cancelled_lines(context)
@@ -222,6 +223,7 @@ def _meets_conditions(rule: Rule, lines: Lines, context: Context) -> bool:
 
 
 def _lacks_required_setting(rule: Rule, lines: Lines, context: Context) -> bool:
+    """Return whether the setting is missing, and has no default that the rule accepts."""
     if not rule.required or _any_matches(rule.required, lines):
         return False
     return not rule.default or _is_suspect(rule, rule.default, context)
@@ -273,12 +275,12 @@ def find_symptoms(name: str, line: str) -> frozenset[str]:
 
     symptoms = set()
     for symptom, rules in RULES.items():
-        if any(_searches(rule, file) and _line_matches(rule, text) for rule in rules):
+        if any(_searches_file(rule, file) and _line_matches(rule, text) for rule in rules):
             symptoms.add(symptom)
     return frozenset(symptoms)
 
 
-def _searches(rule: Rule, name: str) -> bool:
+def _searches_file(rule: Rule, name: str) -> bool:
     """Return whether the rule searches a file of this name. Definitions and drop-ins can have any name."""
     if rule.file == "definitions.json":
         return name.endswith(".json")

@@ -35,11 +35,7 @@ MANAGEMENT_PORT = 15672
 
 @dataclass(frozen=True)
 class Bind:
-    """An address that HAProxy binds. ``servers`` holds (port, uses TLS); a port is None if it is unknown.
-
-    ``by_request`` is set if more servers are selected by a host name or path that the test clients do not use.
-    ``redirects`` is set if the test clients are redirected to HTTPS.
-    """
+    """An address that HAProxy binds."""
 
     file: ConfigFile
     line: int
@@ -47,8 +43,11 @@ class Bind:
     port: int | None
     options: tuple[str, ...]
     servers: tuple[tuple[int | None, bool], ...]
+    """The port of each server behind it, or None if unknown, and whether HAProxy connects to it with TLS."""
     by_request: bool = False
+    """Whether more servers are selected by a host name or path that the test clients do not use."""
     redirects: bool = False
+    """Whether the test clients are redirected to HTTPS."""
 
     def describe(self, with_host: bool) -> str:
         host = f" of {self.host}" if with_host else ""
@@ -78,7 +77,8 @@ class Bind:
 
         A default port counts for its service even if no broker listens on it, so that the scenarios find the mistake.
         """
-        if self.port is None or (self.redirects and not self.terminates_tls):
+        only_redirects = self.redirects and not self.terminates_tls
+        if self.port is None or only_redirects:
             return None
 
         listeners_by_port = {listener.port: listener for listener in listeners}
@@ -106,6 +106,8 @@ class BindAddress(NamedTuple):
 
 @dataclass(frozen=True)
 class _BindLine:
+    """One address of a ``bind`` line. It is called a link if a server of the same HAProxy points to it."""
+
     section: Section
     line: int
     address: str
@@ -179,7 +181,7 @@ def _find_reachable_backends(section: Section, port: int | None) -> set[str]:
         if len(words) < 2:
             continue
         is_used = is_met(words, section, ClientTraits(port=port))
-        if is_used is not False:
+        if is_used is not False:  # None means that the condition cannot be evaluated
             names.add(words[1])
         if is_used:
             return names
@@ -190,25 +192,25 @@ def _find_reachable_backends(section: Section, port: int | None) -> set[str]:
     return names
 
 
-def _redirects(section: Section, port: int | None) -> bool:
+def _may_redirect(section: Section, port: int | None) -> bool:
     """Return whether the section may redirect the test clients from HTTP to HTTPS."""
     rules = [*section.find_all("redirect"), *section.find_all("http-request", "redirect")]
     to_tls = [words for _, words in rules if _TO_TLS.search(" ".join(words))]
     return any(is_met(words, section, ClientTraits(tls=False, port=port)) is not False for words in to_tls)
 
 
-def _follow_chain(front: Section, port: int | None, sections: Sequence[Section]) -> _Chain:
+def _follow_chain(frontend: Section, port: int | None, sections: Sequence[Section]) -> _Chain:
     """Collect the servers behind a frontend, following those that point to another bind of the same HAProxy."""
-    reachable = _find_reachable_backends(front, port)
+    reachable = _find_reachable_backends(frontend, port)
     backends = [section for section in sections if section.is_backend and section.name in reachable]
-    proxies = [front, *backends]
+    proxies = [frontend, *backends]
     chain = _Chain(
         servers=[],
-        by_request=reachable != set(list_backends(front)),
-        redirects=any(proxy.is_http and _redirects(proxy, port) for proxy in proxies),
+        by_request=reachable != set(list_backends(frontend)),
+        redirects=any(proxy.is_http and _may_redirect(proxy, port) for proxy in proxies),
     )
 
-    unvisited = [section for section in sections if section is not front]  # prevents endless loops
+    unvisited = [section for section in sections if section is not frontend]  # prevents endless loops
     for proxy in proxies:
         for server in proxy.servers:
             uses_tls = server.find_last("ssl", "no-ssl") == "ssl"
@@ -221,19 +223,20 @@ def _follow_chain(front: Section, port: int | None, sections: Sequence[Section])
     return chain
 
 
-def list_destinations(front: Section, sections: Sequence[Section]) -> list[Section]:
+def list_destinations(frontend: Section, sections: Sequence[Section]) -> list[Section]:
     """Return the sections with servers to which a frontend may send any client, also through other binds of HAProxy."""
-    unvisited = [section for section in sections if section is not front]  # prevents endless loops
+    unvisited = [section for section in sections if section is not frontend]  # prevents endless loops
     backends = [section for section in unvisited if section.is_backend]
-    names = list_backends(front)
+    names = list_backends(frontend)
     is_dynamic = any("%[" in name for name in names)
     if not is_dynamic:
         backends = [backend for backend in backends if backend.name in names]
 
     destinations = []
-    for proxy in (front, *backends):
+    for proxy in (frontend, *backends):
         links = [_find_link(server.address, unvisited) for server in proxy.servers]
-        if None in links:
+        has_outside_server = None in links
+        if has_outside_server:
             destinations.append(proxy)
         for link in links:
             if link is not None:
@@ -302,15 +305,14 @@ def _parse_port_range(address: str) -> tuple[int, int] | None:
 
 @dataclass(frozen=True)
 class ListeningPorts:
-    """The ports that HAProxy listens on.
-
-    ``ports`` holds only the first 100 ports of each of the ``ranges``, to limit probing. ``unparsed`` holds
-    ``FILE:LINE: TEXT`` for lines whose port is unknown, for example because of a variable.
-    """
+    """The ports that HAProxy listens on."""
 
     ports: frozenset[int]
+    """The ports to probe: at most ``MAX_PORTS_PER_RANGE`` of each range."""
     unparsed: tuple[str, ...]
+    """``FILE:LINE: TEXT`` for each line whose port is unknown, for example because of a variable."""
     ranges: tuple[tuple[int, int], ...] = ()
+    """The first and the last port of each range."""
 
     def lacks(self, port: int) -> bool:
         """Return whether the port is certainly unused. Any unparsed line might bind it."""
@@ -348,7 +350,7 @@ def is_open(section: Section) -> bool:
     return any(not bind.address.startswith(LOOPBACK) for bind in _list_tcp_addresses(section))
 
 
-def binds(section: Section, port: int | None) -> bool:
+def binds_port(section: Section, port: int | None) -> bool:
     """Return whether the section certainly listens on this TCP port."""
     if port is None:
         return False

@@ -21,7 +21,7 @@ _PIECE = re.compile(r"\"((?:\\.|[^\"\\])*)\"|'([^']*)'|(\\x[0-9A-Fa-f]{2}|\\.)|(
 r"""Matches the special parts of a word, with a group for each: ``"a"``, ``'a'``, an escape like ``\x41``, ``$``."""
 _ESCAPED = re.compile(r"\\(x[0-9A-Fa-f]{2}|[\\\"'$# nrt])")
 r"""Matches the escapes that HAProxy knows, such as ``\x41``, ``\#`` and ``\n``."""
-_CONTROL = {"n": "\n", "r": "\r", "t": "\t"}
+_CONTROL_CHARACTERS = {"n": "\n", "r": "\r", "t": "\t"}
 _ESCAPES = str.maketrans({"\\": r"\\", '"': r"\"", "\n": r"\n", "\r": r"\r", "\t": r"\t"})
 _PLAIN_DOLLAR = "\ue000"
 """A placeholder for a ``$`` that is escaped or outside double quotes. It starts a variable only in an address."""
@@ -46,6 +46,7 @@ _OLD_NAMES: Mapping[str, tuple[str, ...]] = {
 Lines = Sequence[tuple[int, str]]
 """The number and text of each line."""
 SECONDS = {"us": 1e-6, "ms": 1e-3, "": 1e-3, "s": 1.0, "m": 60.0, "h": 3600.0, "d": 86400.0}
+"""The seconds in each unit of time. A duration without a unit is in milliseconds."""
 DEFAULT_AMQP_PORTS = (5671, 5672)
 PROXIES = ("frontend", "backend", "listen")
 _HEADING = re.compile(
@@ -59,25 +60,37 @@ MAX_TEMPLATE_SERVERS = 10_000
 
 _SWITCHES = ("no", "default")
 """Prefixes that disable or reset a setting, as in ``no option redispatch``."""
-_NAMED = ("timeout", "option")
+_TWO_WORD_SETTINGS = ("timeout", "option")
 """Keywords whose setting is identified by the next word."""
-_IGNORED_BY: Mapping[tuple[str, ...], str] = {
-    **{("timeout", side): "backend" for side in ("client", "client-fin", "client-hs")},
-    **{("timeout", side): "frontend" for side in ("server", "server-fin", "connect", "check", "queue", "tunnel")},
-    **{("option", name): "frontend" for name in ("redispatch", "httpchk", "tcp-check")},
-    **{(word,): "frontend" for word in ("balance", "retries", "fullconn")},
-    ("maxconn",): "backend",
+_ONE_WORD_SETTINGS = ("mode", "balance", "retries", "maxconn", "fullconn")
+_IGNORED_DEFAULTS: Mapping[str, Collection[tuple[str, ...]]] = {
+    "backend": {("maxconn",), ("timeout", "client"), ("timeout", "client-fin"), ("timeout", "client-hs")},
+    "frontend": {
+        ("balance",),
+        ("fullconn",),
+        ("retries",),
+        ("option", "httpchk"),
+        ("option", "redispatch"),
+        ("option", "tcp-check"),
+        ("timeout", "check"),
+        ("timeout", "connect"),
+        ("timeout", "queue"),
+        ("timeout", "server"),
+        ("timeout", "server-fin"),
+        ("timeout", "tunnel"),
+    },
 }
-"""The side of a proxy that ignores each of these defaults (HAProxy manual, 4.1)."""
+"""The defaults that each side of a proxy ignores (HAProxy manual, 4.1)."""
 
 
 def split_words(line: str) -> list[str]:
     """Split a line into words, removing quotes, escapes and the comment, and translating legacy keywords."""
-    return [word.replace(_PLAIN_DOLLAR, "$") for word in _split(line)]
+    return [word.replace(_PLAIN_DOLLAR, "$") for word in _tokenise(line)]
 
 
 @lru_cache(4096)  # the same files are parsed for every query
-def _split(line: str) -> tuple[str, ...]:
+def _tokenise(line: str) -> tuple[str, ...]:
+    """Split a line as ``split_words`` does, but keep the ``_PLAIN_DOLLAR`` placeholders."""
     words = [_PIECE.sub(_unquote, word) for word in _WORD.findall(strip_haproxy_comment(line))]
     if words and words[0] in _OLD_NAMES:
         return (*_OLD_NAMES[words[0]], *words[1:])
@@ -114,7 +127,7 @@ def _decode_escape(escaped: re.Match[str]) -> str:
     code = escaped[1]
     if code.startswith("x"):
         return chr(int(code[1:], 16))
-    return _PLAIN_DOLLAR if code == "$" else _CONTROL.get(code, code)
+    return _PLAIN_DOLLAR if code == "$" else _CONTROL_CHARACTERS.get(code, code)
 
 
 def join_words(words: Iterable[str]) -> str:
@@ -142,7 +155,7 @@ def expand_variables(word: str, environment: Mapping[str, str]) -> str:
 
 def has_unexpanded_variable(line: str) -> bool:
     """Return whether a ``${NAME}`` stays unexpanded because it is neither in double quotes nor in an address."""
-    words = _split(line)
+    words = _tokenise(line)
     return any(_UNEXPANDED.search(word) and not _is_address(words, index) for index, word in enumerate(words))
 
 
@@ -152,12 +165,13 @@ def expand_words(line: str, environment: Mapping[str, str]) -> list[str]:
     Variables are expanded in double quotes, and always in an address (env_expand in src/tools.c).
     """
     expanded: list[str] = []
-    words = _split(line)
+    words = _tokenise(line)
     for index, word in enumerate(words):
         if _is_address(words, index):
             word = word.replace(_PLAIN_DOLLAR, "$")
         value = expand_variables(word, environment).replace(_PLAIN_DOLLAR, "$")
-        if "[*]" in word and "[*]" not in value:
+        is_expanded_list = "[*]" in word and "[*]" not in value
+        if is_expanded_list:
             expanded += value.split()
         else:
             expanded.append(value)
@@ -222,7 +236,7 @@ class BackendServer:
         """Return the server names. ``server-template PREFIX 3`` creates PREFIX1 to PREFIX3."""
         if self.words[0] == "server":
             return [self.words[1]]
-        first, _, last = self.words[2].rpartition("-")
+        first, _, last = self.words[2].rpartition("-")  # "3", or a range such as "2-5"
         first = first or "1"
         if not (first.isdecimal() and last.isdecimal()):
             return []
@@ -232,7 +246,8 @@ class BackendServer:
 
     @property
     def is_checked(self) -> bool:
-        return self.find_last("check", "no-check") == "check" or bool(self.find_last("track", "agent-check"))
+        has_own_check = self.find_last("check", "no-check") == "check"
+        return has_own_check or "track" in self.options or "agent-check" in self.options
 
     @property
     def is_backup(self) -> bool:
@@ -297,8 +312,13 @@ class Section:
     @property
     def side(self) -> str:
         """Return the kind, but "frontend" for a ``listen`` section that passes every client to a backend."""
-        forwards = self.find_last("default_backend") or (self.find_last("use_backend") and not self.servers)
-        return "frontend" if self.kind == "listen" and forwards else self.kind
+        if self.kind != "listen":
+            return self.kind
+        if self.find_last("default_backend"):
+            return "frontend"
+        if self.find_last("use_backend") and not self.servers:
+            return "frontend"
+        return "listen"
 
     @property
     def is_http(self) -> bool:
@@ -386,7 +406,10 @@ def find_amqp_sections(sections: Iterable[Section], ports: Collection[int] = DEF
     for section in with_port:
         backends = list_backends(section)
         # If one frontend serves both AMQP and the management API, keep only its backends with an AMQP port.
-        used_backends.update(backends_with_port.intersection(backends) or backends)
+        if amqp_backends := backends_with_port.intersection(backends):
+            used_backends.update(amqp_backends)
+        else:
+            used_backends.update(backends)
         used_checks.update(_list_health_checks(section))
 
     def serves_amqp(section: Section) -> bool:
@@ -410,7 +433,8 @@ def find_unused_backends(sections: Sequence[Section]) -> list[Section]:
     """Return the backends that no frontend refers to, or nothing if a backend is chosen dynamically."""
     frontends = [section for section in sections if section.is_frontend]
     used_names = collect_backends(frontends)
-    if not frontends or any(name.startswith(("%[", "$")) for name in used_names):
+    is_dynamic = any(name.startswith(("%[", "$")) for name in used_names)  # %[req.hdr(host)] or $BACKEND
+    if not frontends or is_dynamic:
         return []
     return [section for section in sections if section.kind == "backend" and section.name not in used_names]
 
@@ -450,17 +474,17 @@ def select_effective_lines(serving: Sequence[Section], sections: Sequence[Sectio
     for defaults in defaults_sections:
         children = [section for section in serving if defaults in section.ancestors()]
         for line in defaults.lines:
-            if any(not _overrides(child, line.words, defaults) for child in children):
+            if any(not _ignores_default(child, line.words, defaults) for child in children):
                 effective.append(Directive(line.number, line.words))
     return sorted(effective)
 
 
-def _overrides(child: Section, words: Sequence[str], defaults: Section) -> bool:
+def _ignores_default(child: Section, words: Sequence[str], defaults: Section) -> bool:
     """Return whether a default is irrelevant to the section, or is overridden by it or by intermediate defaults."""
     key = _get_setting_key(words)
     if not key:
         return False
-    if child.side == _IGNORED_BY.get(key):
+    if key in _IGNORED_DEFAULTS.get(child.side, ()):
         return True
     for section in (child, *child.ancestors()):
         if section is defaults:
@@ -475,9 +499,9 @@ def _get_setting_key(words: Sequence[str]) -> tuple[str, ...]:
     if get_word(words, 0) in _SWITCHES:
         words = words[1:]
     keyword = get_word(words, 0)
-    if keyword in _NAMED:
+    if keyword in _TWO_WORD_SETTINGS:
         return tuple(words[:2])
-    if keyword in ("mode", "balance", "retries", "maxconn", "fullconn"):
+    if keyword in _ONE_WORD_SETTINGS:
         return (keyword,)
     return ()
 

@@ -76,18 +76,18 @@ class Statement:
 
 @dataclass
 class LoadedFiles:
-    """The files and lines that keepalived reads, in order.
-
-    ``unparsed`` holds lines that could not be parsed, ``skipped`` the includes that keepalived ignores (with the
-    reason), ``elsewhere`` the includes that are not in the folder, and ``included`` each include with its path.
-    """
+    """The files and lines that keepalived reads, in order."""
 
     files: list[ConfigFile] = field(default_factory=list)
     lines: list[ReadLine] = field(default_factory=list)
     unparsed: list[ReadLine] = field(default_factory=list)
+    """The lines that could not be parsed."""
     skipped: list[tuple[ReadLine, str]] = field(default_factory=list)
+    """The includes that keepalived ignores, each with the reason."""
     elsewhere: list[ReadLine] = field(default_factory=list)
+    """The includes of files that are not in the folder, but may be in the image."""
     included: list[tuple[ReadLine, str]] = field(default_factory=list)
+    """Each include, with a path that it names."""
 
     @property
     def is_complete(self) -> bool:

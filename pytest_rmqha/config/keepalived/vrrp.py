@@ -32,15 +32,14 @@ class VrrpSetting(NamedTuple):
 
 @dataclass(frozen=True)
 class TrackedChecks:
-    """The checks that an instance tracks, by name.
-
-    ``weights`` holds (line, weight). ``left_out`` holds (line, reason) for checks that keepalived ignores because of
-    their weight. ``unknown`` holds the line of checks that are tracked before they are defined.
-    """
+    """The checks that an instance tracks, by name."""
 
     weights: Mapping[str, tuple[ReadLine, int]] = field(default_factory=dict)
-    left_out: Mapping[str, tuple[ReadLine, str]] = field(default_factory=dict)
+    """The line that sets the weight of each check, and that weight."""
+    ignored: Mapping[str, tuple[ReadLine, str]] = field(default_factory=dict)
+    """The checks that keepalived ignores because of their weight, each with its line and the reason."""
     unknown: Mapping[str, ReadLine] = field(default_factory=dict)
+    """The checks that are tracked before they are defined, each with the line that tracks it."""
 
 
 @dataclass(frozen=True)
@@ -70,9 +69,14 @@ class VrrpInstance:
         """Return the ``unicast_src_ip``, or "" if it is not set."""
         return normalise_address(self.get_value("unicast_src_ip"))
 
-    def expected_source(self, own: str, others: Collection[str]) -> str:
-        """Return the source address that peers should expect: ``own``, unless one outside ``others`` is configured."""
-        return self.source if self.source and self.source not in others else own
+    def expected_source(self, own_address: str, taken_addresses: Collection[str]) -> str:
+        """Return the address from which peers should expect advertisements.
+
+        That is the ``unicast_src_ip``, unless it is missing or already belongs to a balancer.
+        """
+        if self.source and self.source not in taken_addresses:
+            return self.source
+        return own_address
 
     @property
     def never_preempts(self) -> bool:
@@ -95,18 +99,19 @@ class VrrpInstance:
 
 @dataclass(frozen=True)
 class Vrrp:
-    """A balancer's VRRP configuration. ``security`` is the line that enables script security, if any.
-
-    ``unparsed`` holds lines that could not be parsed, ``skipped`` those that keepalived ignores (with the reason),
-    and ``unused`` the lines of checks that no instance tracks.
-    """
+    """A balancer's VRRP configuration."""
 
     security: ReadLine | None
+    """The line that enables script security, if any."""
     script_user: bool
+    """Whether a user is set for any script."""
     instances: tuple[VrrpInstance, ...]
     unparsed: tuple[ReadLine, ...]
+    """The lines that could not be parsed."""
     skipped: tuple[tuple[ReadLine, str], ...] = ()
+    """The lines that keepalived ignores, each with the reason."""
     unused: frozenset[ReadLine] = frozenset()
+    """The lines of checks that no instance tracks."""
 
 
 def read_vrrp(files: Sequence[ConfigFile], host: str | None = None) -> Vrrp | None:
@@ -263,13 +268,13 @@ def _find_tracked_checks(
     reason = _explain_ignored_weights(name, body, group)
 
     weights = _find_weights(group, statements, skip=unknown)
-    left_out = {}
+    ignored = {}
     for check, (line, weight) in _find_weights(body, statements, skip=unknown).items():
         if weight and reason:
-            left_out[check] = (line, reason)
+            ignored[check] = (line, reason)
         else:
             weights[check] = (line, weight)
-    return TrackedChecks(weights, left_out, unknown)
+    return TrackedChecks(weights, ignored, unknown)
 
 
 def _explain_ignored_weights(name: str, body: Sequence[Statement], group: Sequence[Statement]) -> str:

@@ -43,8 +43,8 @@ _NUMBER = re.compile(r"\d+(\.\d*)?", re.ASCII)
 _PORT_KEYS = ("distribution.listener.port_range.min", "distribution.listener.port_range.max")
 
 DEFAULT_HEARTBEAT = "60"
-HEARTBEATS = "rabbitmq.com/docs/heartbeats"
-KEEPALIVED = "keepalived.conf(5)"
+_HEARTBEATS_MANUAL = "rabbitmq.com/docs/heartbeats"
+_KEEPALIVED_MANUAL = "keepalived.conf(5)"
 SHARED_DEFAULTS: Mapping[str, str] = {"virtual_router_id": "", "advert_int": "1", "auth_type": "none", "auth_pass": ""}
 """The settings on which all instances of a VIP must agree, with their defaults."""
 VRRP_2_ONLY = ("advert_int", "auth_type", "auth_pass")
@@ -60,7 +60,7 @@ def check_heartbeats(broker: Files, balancer: Files) -> Iterator[Finding]:
     heartbeat = int(value)
     if setting and heartbeat == 0:
         text = "heartbeat is 0, so dead connections are not detected"
-        yield make_finding(setting.file, setting.line, text, HEARTBEATS)
+        yield make_finding(setting.file, setting.line, text, _HEARTBEATS_MANUAL)
         return
 
     haproxy = find_haproxy_config(balancer)
@@ -72,7 +72,7 @@ def check_heartbeats(broker: Files, balancer: Files) -> Iterator[Finding]:
                 f"timeout {timeout.name} of {timeout.seconds:g} s is shorter than two heartbeats of {heartbeat} s, "
                 "so a late heartbeat disconnects an idle client"
             )
-            yield make_finding(haproxy, timeout.line, text, HEARTBEATS)
+            yield make_finding(haproxy, timeout.line, text, _HEARTBEATS_MANUAL)
 
 
 def check_node_type(broker: Files, series: str) -> Iterator[Finding]:
@@ -87,12 +87,12 @@ def check_settings(broker: Files) -> Iterator[Finding]:
     """Report settings that could not be checked, and files that RabbitMQ ignores."""
     settings = read_settings(broker)
     for file, number, reason in (*settings.unparsed, *find_unevaluated(broker)):
-        yield make_finding(file, number, reason, "", UNCHECKED)
+        yield _report_unchecked(file, number, reason)
     for file, number, reason in settings.skipped:
         yield make_finding(file, number, reason, "cuttlefish_conf.erl")
     if address := settings.values.get("definitions.https.url"):
         text = "remote definitions are not checked and may be unreachable in a run; use load_definitions with a file"
-        yield make_finding(address.file, address.line, text, "", UNCHECKED)
+        yield _report_unchecked(address.file, address.line, text)
     yield from _check_settings_paths(broker)
     yield from _check_replaced_files(broker)
 
@@ -102,7 +102,7 @@ def _check_settings_paths(broker: Files) -> Iterator[Finding]:
         for number, line in env_conf.bare_lines:
             for path in _SETTINGS_ELSEWHERE.findall(line):
                 text = f"the settings in {path} are not checked; use the standard file name in /etc/rabbitmq"
-                yield make_finding(env_conf, number, text, "", UNCHECKED)
+                yield _report_unchecked(env_conf, number, text)
 
 
 def _check_replaced_files(broker: Files) -> Iterator[Finding]:
@@ -125,16 +125,16 @@ def check_vrrp(
     findings: list[Finding] = []
     configs = read_balancers(balancers, hosts)
     for name, vrrp in configs.items():
-        peers = {other: config for other, config in configs.items() if other != name}
+        peers = {peer_name: config for peer_name, config in configs.items() if peer_name != name}
         findings += _check_balancer(vrrp, vip, peers.values())
         findings += _check_vip_is_listed(name, vrrp, vip)
         findings += _check_source_addresses(name, vrrp, addresses)
-        for other, peer_vrrp in peers.items():
+        for peer_name, peer_vrrp in peers.items():
             for local, peer in _pair_instances(vrrp, peer_vrrp):
-                if name < other:  # a difference is reported on one side only
-                    findings += _compare_settings(local, peer, other)
-                    findings += _compare_addresses(local, peer, other)
-                findings += _check_unicast_peer(local, peer, other, addresses)
+                if name < peer_name:  # a difference is reported on one side only
+                    findings += _compare_settings(local, peer, peer_name)
+                    findings += _compare_addresses(local, peer, peer_name)
+                findings += _check_unicast_peer(local, peer, peer_name, addresses)
     return findings
 
 
@@ -154,7 +154,7 @@ def _check_vip_is_listed(name: str, vrrp: Vrrp, vip: str) -> Iterator[Finding]:
 
 
 def _check_source_addresses(name: str, vrrp: Vrrp, addresses: Mapping[str, str]) -> Iterator[Finding]:
-    peers_by_address = {address: other for other, address in addresses.items() if other != name}
+    peers_by_address = {address: peer_name for peer_name, address in addresses.items() if peer_name != name}
     for instance in vrrp.instances:
         if instance.source in peers_by_address:
             owner = peers_by_address[instance.source]
@@ -163,28 +163,29 @@ def _check_source_addresses(name: str, vrrp: Vrrp, addresses: Mapping[str, str])
 
 
 def _check_unicast_peer(
-    local: VrrpInstance, peer: VrrpInstance, other: str, addresses: Mapping[str, str]
+    local: VrrpInstance, peer: VrrpInstance, peer_name: str, addresses: Mapping[str, str]
 ) -> Iterator[Finding]:
     uses_unicast = bool(local.peers or peer.peers)
-    source = peer.expected_source(addresses.get(other, ""), addresses.values())
+    source = peer.expected_source(addresses.get(peer_name, ""), addresses.values())
     if uses_unicast and source not in local.peers:
-        text = f"unicast_peer of {local.name} does not list {source} ({other})"
+        text = f"unicast_peer of {local.name} does not list {source} ({peer_name})"
         yield _warn_at(local.line, f"{text}, so both balancers will hold the VIP")
 
 
 def _check_balancer(vrrp: Vrrp, vip: str, peers: Collection[Vrrp]) -> Iterator[Finding]:
+    """Report the problems within one balancer's keepalived files."""
     if vrrp.security and not vrrp.script_user:
         text = "enable_script_security is set without script_user, so scripts run as keepalived_script or not at all"
         yield _warn_at(vrrp.security, text)
     for line in vrrp.unparsed:
-        yield make_finding(line.file, line.number, f"could not be parsed: {line.text}", "", UNCHECKED)
+        yield _report_unchecked(line.file, line.number, f"could not be parsed: {line.text}")
     for line, reason in vrrp.skipped:
         yield _warn_at(line, reason)
 
     for instance in vrrp.instances:
         partners = []
         for peer in peers:
-            partners += [other for other in peer.instances if other.vips & instance.vips]
+            partners += [partner for partner in peer.instances if partner.vips & instance.vips]
         yield from _check_tracking(instance, partners)
         yield from _check_vips(instance, vip)
 
@@ -196,7 +197,7 @@ def _check_tracking(instance: VrrpInstance, partners: Sequence[VrrpInstance]) ->
             if weight:
                 text = f"weight {weight} of {check} cannot move the VIP because {instance.name} uses nopreempt"
                 yield _warn_at(line, f"{text}; remove the weight so that a failed check releases the VIP")
-    for check, (line, reason) in instance.tracked.left_out.items():
+    for check, (line, reason) in instance.tracked.ignored.items():
         yield _report_ignored_check(line, check, reason)
     for check, line in instance.tracked.unknown.items():
         yield _report_ignored_check(line, check, "it is not defined earlier")
@@ -214,10 +215,11 @@ def _check_vips(instance: VrrpInstance, tested_vip: str) -> Iterator[Finding]:
     unmonitored = sorted(address for address in instance.vips if not is_ipv4(address))
     if tested_vip and unmonitored:
         text = f"{', '.join(unmonitored)} of {instance.name} is not monitored, because only IPv4 is supported"
-        yield make_finding(instance.line.file, instance.line.number, text, "", UNCHECKED)
+        yield _report_unchecked(instance.line.file, instance.line.number, text)
 
 
-def _compare_settings(local: VrrpInstance, peer: VrrpInstance, other: str) -> Iterator[Finding]:
+def _compare_settings(local: VrrpInstance, peer: VrrpInstance, peer_name: str) -> Iterator[Finding]:
+    """Report each setting that two instances of one VIP must share, but do not."""
     local_settings = _get_shared_settings(local)
     peer_settings = _get_shared_settings(peer)
     both_use_vrrp_3 = local.version == peer.version == "3"
@@ -234,14 +236,14 @@ def _compare_settings(local: VrrpInstance, peer: VrrpInstance, other: str) -> It
                 # Worded so that masking does not take the word after auth_pass for a password.
                 yield _warn_at(line, f"the passwords differ (auth_pass; {instances}), {effect}")
         elif _normalise_number(value) != _normalise_number(peer_value):
-            yield _warn_at(line, f"{key} {value} here, {peer_value} on {other} ({instances}), {effect}")
+            yield _warn_at(line, f"{key} {value} here, {peer_value} on {peer_name} ({instances}), {effect}")
 
 
-def _compare_addresses(local: VrrpInstance, peer: VrrpInstance, other: str) -> Iterator[Finding]:
+def _compare_addresses(local: VrrpInstance, peer: VrrpInstance, peer_name: str) -> Iterator[Finding]:
     """Report differing VIP lists. keepalived 2.2 drops such advertisements (vrrp_in_chk); later versions only warn."""
     differing = sorted(filter(is_ipv4, local.advertised ^ peer.advertised))
     if differing:
-        text = f"virtual_ipaddress of {local.name} and of {other} differ in {', '.join(differing)}"
+        text = f"virtual_ipaddress of {local.name} and of {peer_name} differ in {', '.join(differing)}"
         yield _warn_at(local.line, f"{text}: keepalived 2.2 ignores such a peer, so both balancers will hold the VIP")
 
 
@@ -270,8 +272,13 @@ def _normalise_number(text: str) -> float | str:
     return float(text) if _NUMBER.fullmatch(text) else text
 
 
+def _report_unchecked(file: ConfigFile, line: int, text: str) -> Finding:
+    """Return the finding for a line that could not be checked. It cites no manual."""
+    return make_finding(file, line, text, "", UNCHECKED)
+
+
 def _warn_at(line: ReadLine, text: str) -> Finding:
-    return make_finding(line.file, line.number, text, KEEPALIVED)
+    return make_finding(line.file, line.number, text, _KEEPALIVED_MANUAL)
 
 
 def check_ignored_text(haproxy: ConfigFile) -> Iterator[Finding]:
@@ -280,7 +287,7 @@ def check_ignored_text(haproxy: ConfigFile) -> Iterator[Finding]:
         for line in section.lines:
             if line.starts_with(".if"):
                 text = f"{line.text.strip()} is not evaluated; all lines up to its .endif are assumed to apply"
-                yield make_finding(haproxy, line.number, text, "", UNCHECKED)
+                yield _report_unchecked(haproxy, line.number, text)
             if has_unexpanded_variable(line.text):
                 text = "a variable outside double quotes is not expanded; put the word in double quotes"
                 yield make_finding(haproxy, line.number, text, "HAProxy manual, 2.3")

@@ -36,6 +36,7 @@ from pytest_rmqha.topology import AMQP, MANAGEMENT, ServiceEndpoint, Services
 
 MAX_SHOWN = 4
 Files = Mapping[str, Sequence[ConfigFile]]
+"""The files of each member, by its service name."""
 
 
 def find_services(
@@ -149,9 +150,14 @@ class _EntryBinds:
 
     def _list_drawbacks(self, endpoint: ServiceEndpoint, bind: Bind, default_ports: Sequence[int]) -> list[bool]:
         """Return a sort key with the worst drawback first."""
-        is_unreachable = bind.host not in (*WILDCARD_HOSTS, self.vip) if self.vip else bind.host.startswith(LOOPBACK)
+        is_unreachable = not self._is_reachable(bind)
         has_unusual_port = endpoint.port not in default_ports
         return [bind.expects_proxy, bind.requires_certificate, is_unreachable, endpoint.tls, has_unusual_port]
+
+    def _is_reachable(self, bind: Bind) -> bool:
+        if self.vip:
+            return bind.host in (*WILDCARD_HOSTS, self.vip)
+        return not bind.host.startswith(LOOPBACK)
 
     def reject_amqp_on_other_vip(self, amqp: Sequence[ServiceEndpoint]) -> None:
         for bind in self.on_other_vips:

@@ -28,7 +28,7 @@ _NAMESERVER = re.compile(r"(?:dgram\+)?(?:(?:udp4?|ipv4)@)?(?P<host>\d+(?:\.\d+)
 _CERTIFICATE_FETCH = re.compile(r"ssl_c_(s_dn|i_dn|sha1|serial)")
 """Matches a fetch that identifies a client certificate, as in ``ssl_c_s_dn(CN) orders``."""
 
-_ADAPTED = {
+_NOTE_BY_KEY_PATTERN = {
     r"default_queue_type": "the run's own virtual hosts state a queue type instead of taking this default",
     r"credential_validator\.validation_backend": (
         "the run's own users get a password hash, which these rules do not check"
@@ -36,14 +36,18 @@ _ADAPTED = {
     r"default_(limits|policies)\..*": "these defaults are removed from the run's own virtual hosts; yours keep them",
 }
 """The note for each broker setting that a run works around, by the pattern of its key."""
-_RAISED = "the copy raises this limit to make room for the run's own objects; yours must still fit it"
-_DIRECT = "test clients that connect straight to a broker send the PROXY protocol's header, as a balancer would"
-_UPSTREAM = "test clients send the PROXY protocol's header, in place of the proxy that is assumed in front of this one"
-_TRUST = (
+_RAISED_LIMIT_NOTE = "the copy raises this limit to make room for the run's own objects; yours must still fit it"
+_BROKER_HEADER_NOTE = (
+    "test clients that connect straight to a broker send the PROXY protocol's header, as a balancer would"
+)
+_BALANCER_HEADER_NOTE = (
+    "test clients send the PROXY protocol's header, in place of the proxy that is assumed in front of this one"
+)
+_TRUST_NOTE = (
     "the copy also trusts a throw-away CA, which signed the test clients' certificate; your clients' are not tested"
 )
-_DNS = "the copy answers in place of this name server, with the addresses of the stack's own hosts"
-_MATCHED_NAME = "this name is taken to mean the broker whose host name it starts with"
+_DNS_NOTE = "the copy answers in place of this name server, with the addresses of the stack's own hosts"
+_MATCHED_NAME_NOTE = "this name is taken to mean the broker whose host name it starts with"
 _PROVIDE_FILE = "Put this file into the folder, as a regular file."
 
 
@@ -71,6 +75,7 @@ class SiteSettings:
     limits: dict[str, list[BrokerSetting]] = field(default_factory=dict)
     """By service, the settings that ``HEADROOM`` lists."""
     default_queue_type: str = ""
+    """The brokers' default queue type if it is a replicated one, and otherwise empty."""
     notes: list[Note] = field(default_factory=list)
     obstacles: list[Location] = field(default_factory=list)
     """The lines that a run cannot adapt to."""
@@ -139,13 +144,13 @@ def read_site_settings(
     if not needs_certificate:  # the clients then present none, so nothing has to trust one
         site.trust_files.clear()
     for file in itertools.chain.from_iterable(site.trust_files.values()):
-        site.add_note(_TRUST, file.location.position)
+        site.add_note(_TRUST_NOTE, file.location.position)
     site.obstacles = list(dict.fromkeys(site.obstacles))
     return site
 
 
 def _read_cluster_defaults(site: SiteSettings, brokers: Mapping[str, Files]) -> None:
-    for pattern, text in _ADAPTED.items():
+    for pattern, text in _NOTE_BY_KEY_PATTERN.items():
         for setting in find_settings(brokers, pattern):
             site.add_note(text, _format_position(setting.file, setting.line))
     for setting in find_settings(brokers, "default_queue_type"):
@@ -166,11 +171,12 @@ def _read_broker(site: SiteSettings, broker: BrokerSpec, files: Files) -> None:
     proxy = values.get("proxy_protocol")
     if proxy and proxy.value == "true":
         site.expect_proxy.update((broker.address, listener.port) for listener in read_listeners(files).amqp)
-        site.add_note(_DIRECT, _format_position(proxy.file, proxy.line))
+        site.add_note(_BROKER_HEADER_NOTE, _format_position(proxy.file, proxy.line))
 
-    site.limits[broker.service] = [values[key] for key in HEADROOM if key in values and values[key].value.isdecimal()]
+    stated_limits = [values[key] for key in HEADROOM if key in values]
+    site.limits[broker.service] = [limit for limit in stated_limits if limit.value.isdecimal()]
     for limit in filter(is_raised, site.limits[broker.service]):
-        site.add_note(_RAISED, _format_position(limit.file, limit.line))
+        site.add_note(_RAISED_LIMIT_NOTE, _format_position(limit.file, limit.line))
 
 
 def _read_broker_tls(site: SiteSettings, broker: BrokerSpec, files: Files, binds: Sequence[Bind]) -> bool:
@@ -210,7 +216,7 @@ def _read_proxy_protocol(site: SiteSettings, binds: Sequence[Bind], addresses: S
         for address in addresses:
             if bind.host == address or bind.host in WILDCARD_HOSTS:
                 site.expect_proxy.add((address, bind.port))
-        site.add_note(_UPSTREAM, _format_position(bind.file, bind.line))
+        site.add_note(_BALANCER_HEADER_NOTE, _format_position(bind.file, bind.line))
 
 
 class _HaproxySiteReader:
@@ -263,7 +269,7 @@ class _HaproxySiteReader:
             if match["host"] != RESOLVER:
                 address = (match["host"], int(match["port"] or DNS_PORT))
                 self.site.nameservers.setdefault(self.balancer.service, []).append(address)
-                self.site.add_note(_DNS, _format_position(self.config, number))
+                self.site.add_note(_DNS_NOTE, _format_position(self.config, number))
 
         if directives and not has_usable_server and not resolvers.find_last("parse-resolv-conf"):
             why = "the copy can stand in only for a name server with an IPv4 address that is asked over UDP"
@@ -294,7 +300,7 @@ class _HaproxySiteReader:
                 address = addresses_by_label.get(_get_first_label(name))
                 if address and name not in known_names:
                     self.site.names[name] = address
-                    self.site.add_note(_MATCHED_NAME, _format_position(self.config, line))
+                    self.site.add_note(_MATCHED_NAME_NOTE, _format_position(self.config, line))
                 elif section in self.amqp_sections and not knows_any:
                     why = "only your name servers know which brokers this name stands for"
                     fix = "Write one server line for each broker, with its host name, for this run."

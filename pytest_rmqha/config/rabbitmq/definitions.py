@@ -47,8 +47,9 @@ CLASSIC = (None, "undefined", "classic", "rabbit_classic_queue")
 """The names of the classic queue type. The last is used in Erlang terms (rabbit.schema)."""
 Entry = Mapping[str, Any]
 """One queue, policy, user or other object in a definitions file."""
+_ENTRY_START = ""
 Keys = dict[str, int]
-"""The line of each key in an entry, including nested keys. The empty key marks the start of the entry."""
+"""The line of each key in an entry, including nested keys. ``_ENTRY_START`` marks the start of the entry."""
 
 
 def parse_definitions(file: ConfigFile) -> Any:
@@ -153,7 +154,8 @@ def _drop_comma(match: re.Match[str]) -> str:
 def find_entry_line(file: ConfigFile, section: str, entry: Mapping[str, Any], key: str = "name") -> int:
     """Return the line of the entry's key, or else of the entry's start, or 0 if the entry is not in the file."""
     keys = _index_entries(file).get((section, json.dumps(entry)), {})
-    return keys.get(key, keys.get("", 0))
+    start_line = keys.get(_ENTRY_START, 0)
+    return keys.get(key, start_line)
 
 
 @lru_cache(maxsize=8)
@@ -183,7 +185,7 @@ def _scan_sections(text: str) -> Mapping[str, list[Keys]]:
         elif lexeme in ("{", "["):
             open_brackets.append(lexeme)
             if open_brackets == _IN_AN_ENTRY:
-                sections[section].append({"": line})
+                sections[section].append({_ENTRY_START: line})
         elif lexeme in ("}", "]") and open_brackets:
             open_brackets.pop()
         elif lexeme == ":" and len(open_brackets) == 1:

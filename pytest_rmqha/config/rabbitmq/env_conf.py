@@ -24,6 +24,7 @@ _FILE_TEST = re.compile(r"(?:\[|test) -[efr] (\S+)(?: \])?")
 _HERE_DOCUMENT = re.compile(r"(?<!<)<<-?\s*[\"'\\]?([A-Za-z_]\w*)")
 """Matches ``<<EOF`` and ``<<-'EOF'``, but not the here-string ``<<<text``."""
 _CLOSING_WORDS = {"if": "fi", "case": "esac", "for": "done", "while": "done", "until": "done", "{": "}"}
+"""The word that closes a block, by the word that opens it."""
 _KEYWORDS = {*_CLOSING_WORDS, *_CLOSING_WORDS.values(), "then", "elif", "else", "do"}
 
 LITERAL = "\ue000"
@@ -110,7 +111,7 @@ class _Flow:
     open_blocks: list[_ShellBlock] = field(default_factory=list)
     succeeded: bool = False
     """Whether the previous command is certain to have run and succeeded."""
-    may_have_left: bool = False
+    may_be_unreachable: bool = False
     """Whether the shell may never get here, as after a ``return``."""
     pending_operator: str = ""
     """An operator at the end of a line, which applies to the next command."""
@@ -123,7 +124,7 @@ class _Flow:
         continues_on_next_line = not command.words and operator in ("&&", "||", "|")
         self.pending_operator = operator if continues_on_next_line else ""
 
-        is_reached = self.succeeded if operator == "&&" else operator not in ("||", "|")
+        is_reached = self._is_reached_after(operator)
         if operator == "(":  # a subshell's assignments do not persist
             self.open_blocks.append(_ShellBlock(")", is_certain=False))
         self._close_block(operator)
@@ -132,17 +133,28 @@ class _Flow:
         while words and words[0] in _KEYWORDS:
             keyword, *words = words
             self._apply_keyword(keyword, is_reached)
-        is_certain = is_reached and not self.may_have_left and all(block.is_certain for block in self.open_blocks)
-        return words, is_certain
+
+        if not is_reached or self.may_be_unreachable:
+            return words, False
+        return words, all(block.is_certain for block in self.open_blocks)
+
+    def _is_reached_after(self, operator: str) -> bool:
+        """Return whether the operator certainly lets the next command run in this shell."""
+        if operator == "&&":
+            return self.succeeded
+        return operator not in ("||", "|")
 
     def _apply_keyword(self, keyword: str, is_reached: bool) -> None:
+        """Open or close a block. Only the condition of an ``if``, and ``then`` after a true one, count as certain."""
         self._close_block(keyword)
         if keyword in _CLOSING_WORDS:
-            self.open_blocks.append(_ShellBlock(_CLOSING_WORDS[keyword], is_certain=keyword == "if" and is_reached))
+            is_certain = keyword == "if" and is_reached
+            self.open_blocks.append(_ShellBlock(_CLOSING_WORDS[keyword], is_certain))
         elif keyword in ("then", "elif", "else"):
             if self.open_blocks:
                 self.open_blocks.pop()
-            self.open_blocks.append(_ShellBlock("fi", is_certain=keyword == "then" and self.succeeded))
+            is_certain = keyword == "then" and self.succeeded
+            self.open_blocks.append(_ShellBlock("fi", is_certain))
 
     def _close_block(self, word: str) -> None:
         if self.open_blocks and self.open_blocks[-1].closing_word == word:
@@ -161,7 +173,7 @@ class _EnvConfReader:
     def read(self, file: ConfigFile, is_certain: bool = True) -> None:
         self.open_files.append(file)
         self.result.files[file.target] = file
-        flow = _Flow(may_have_left=not is_certain)
+        flow = _Flow(may_be_unreachable=not is_certain)
         for line, text in join_logical_lines(file.lines):
             if not flow.here_document_end:
                 self._read_line(file, line, text, flow)
@@ -179,7 +191,7 @@ class _EnvConfReader:
 
             flow.succeeded = is_certain and self._must_succeed(words)
             if words[0] == "return":
-                flow.may_have_left = True
+                flow.may_be_unreachable = True
             if any(word.startswith("<<") for word in words):
                 here_document = _HERE_DOCUMENT.search(text)
                 if here_document:
@@ -194,6 +206,7 @@ class _EnvConfReader:
         return bool(_find_assignments(words)) and not runs_a_program
 
     def _record(self, words: list[str], file: ConfigFile, line: int, is_certain: bool) -> None:
+        """Add a command's assignments to the result, including those of a file that it sources."""
         program = words[0]
         exports_computed_names = program == "export" and any(word.startswith(("$", "`")) for word in words)
         if program in (".", "source") and len(words) > 1:

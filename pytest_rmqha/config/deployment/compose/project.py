@@ -95,13 +95,16 @@ class _Importer:
         self.absolute_folder = Path(project[FOLDER])
         self.paths = list(list_near_top(self.absolute_folder))
         self.stand_in_notes: dict[str, list[str]] = defaultdict(list)  # by service; shown only if it runs
-        self.candidates = [self._add_local_build(self._mend_mounts(service)) for service in list_candidates(project)]
+        self.candidates: list[Candidate] = []
+        for declared in list_candidates(project):
+            service = self._replace_missing_mounts(declared)
+            self.candidates.append(self._add_local_build(service))
         self.inactive = list_inactive(project)
 
         self.brokers: list[Candidate] = []
-        self.broker_image = ""
+        self.broker_image = ""  # stays empty if the brokers use the shipped image
         self.version = ""
-        self.joined_by = ""
+        self.joined_by = ""  # how the cluster forms, once that is known
 
         self.proxies: list[Candidate] = []
         self.recognised_proxies: list[Candidate] = []  # also those that could not be copied
@@ -133,7 +136,7 @@ class _Importer:
         assert network is not None
         return self._build_deployment(self._build_topology(network), definitions)
 
-    def _mend_mounts(self, service: Candidate) -> Candidate:
+    def _replace_missing_mounts(self, service: Candidate) -> Candidate:
         """Return the service with stand-ins for the mounted files that are missing."""
         if not service.missing_mounts:
             return service
@@ -225,11 +228,9 @@ class _Importer:
     def _add_proxies(self) -> None:
         amqp_ports = list_amqp_ports(self._list_copied_brokers(), self.services)
         roles = {service.name: read_stated_role(service, self.overrides.roles) for service in self.candidates}
-        eligible = [
-            service
-            for service in self.candidates
-            if service not in self.brokers and roles[service.name] in ("", StatedRole.PROXY)
-        ]
+        non_brokers = [service for service in self.candidates if service not in self.brokers]
+        proxy_or_unstated = (StatedRole.PROXY, "")
+        eligible = [service for service in non_brokers if roles[service.name] in proxy_or_unstated]
         for service in eligible:
             is_stated = roles[service.name] == StatedRole.PROXY
             with self.problems.collecting():
@@ -366,7 +367,7 @@ class _Importer:
         return tuple(variables.items())
 
     def _choose_entry_port(self) -> int | None:
-        """Return the AMQP port of an opaque proxy. That of HAProxy is read from its files later."""
+        """Return the AMQP port of a proxy other than HAProxy, whose port is read from its files later."""
         if self.overrides.entry_port:
             return self.overrides.entry_port
         for proxy in self.proxies:

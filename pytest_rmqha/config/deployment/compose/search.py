@@ -75,7 +75,7 @@ class _Project:
     @property
     def size(self) -> int:
         """Return the least number of brokers that the files describe."""
-        replicated = [broker for broker in self.brokers if broker.replicas != "1"]
+        replicated = [broker for broker in self.brokers if broker.replicas != "1"]  # each counts as two
         return len(self.brokers) + len(replicated) + len(self.absent_peers)
 
     @property
@@ -83,7 +83,7 @@ class _Project:
         """Return whether there is a broker. A project that cannot be read counts if it mentions RabbitMQ."""
         if self.is_readable:
             return bool(self.brokers)
-        return any(not os.access(file, os.R_OK) or "rabbit" in read_head(file).lower() for file in self.files)
+        return any(_may_mention_rabbitmq(file) for file in self.files)
 
     @property
     def member_definitions(self) -> dict[str, object]:
@@ -112,6 +112,12 @@ class _Project:
         if self.absent_peers:
             description += f" without the peers {', '.join(self.absent_peers)}"
         return description
+
+
+def _may_mention_rabbitmq(file: Path) -> bool:
+    if not os.access(file, os.R_OK):
+        return True
+    return "rabbit" in read_head(file).lower()
 
 
 def _inspect(files: tuple[Path, ...], overrides: Overrides) -> _Project:
@@ -174,7 +180,8 @@ def _list_server_files(file: Path, overrides: Overrides) -> tuple[Path, ...]:
     brokers = [project.brokers[0] for project in projects if project.brokers]
     names = {broker.name for broker in brokers}
     tags = {split_image(broker.image).tag for broker in brokers}  # if they differ, the number is a version
-    is_one_cluster = len(brokers) > 1 and len(names) == len(brokers) and len(tags) == 1
+    has_distinct_names = len(names) == len(brokers)
+    is_one_cluster = len(brokers) > 1 and has_distinct_names and len(tags) == 1
     return tuple(files) if is_one_cluster else ()
 
 
@@ -258,6 +265,7 @@ def _read_files_from_env(folder: Path, overrides: Overrides) -> tuple[Path, ...]
 
 
 def _search_for_files(folder: Path, overrides: Overrides, notes: Notes) -> tuple[Path, ...]:
+    """Return the files of the obvious project below the folder, and note which others are not tested."""
     paths, is_complete = search_folder(folder)
     projects = _list_projects(paths, overrides)
     if not projects:  # try what the search left out, such as the files that Git ignores

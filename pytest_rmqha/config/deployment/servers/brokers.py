@@ -40,12 +40,14 @@ def add_brokers(members: Members) -> None:
     servers_by_proxy = {proxy.name: list_amqp_servers(proxy, amqp_ports(file_sets)) for proxy in members.proxies}
     amqp_servers = _merge_distinct(servers_by_proxy.values())
     other_servers = list_servers_on_ports(members.proxies, DEFAULT_MANAGEMENT_PORTS)
-    if not (folders or peers or amqp_servers or other_servers):
+    if not (folders or peers or amqp_servers or other_servers):  # as a last resort, any port of a plugin counts
         other_servers = list_servers_on_ports(members.proxies, {*management_ports(file_sets), *plugin_ports(file_sets)})
 
     if len(folders) == 1 and _stands_for_all(members.brokers[0], peers, amqp_servers, other_servers):
         _share_folder(members, folders[0])
     _match_peers(members, peers)
+
+    # A proxy's server adds a broker only if no better source lists the whole cluster.
     has_peer_list = len(peers) > 1
     _match_servers(members, amqp_servers, other_servers, may_add=not has_peer_list)
     _match_servers(members, other_servers, [], may_add=not has_peer_list and not amqp_servers)
@@ -97,7 +99,8 @@ def _read_identity(members: Members, broker: DraftMember) -> None:
     """Take a further name and the address from the broker's node name and listeners."""
     node_name, _ = get_variable("NODENAME", broker.files, broker.files.environment)
     _, _, node_host = node_name.partition("@")
-    if HOST_NAME.fullmatch(node_host) and not node_host.startswith(LOOPBACK) and not members.find_broker(node_host):
+    is_usable_name = HOST_NAME.fullmatch(node_host) and not node_host.startswith(LOOPBACK)
+    if is_usable_name and not members.find_broker(node_host):
         broker.aliases.append(node_host)
 
     addresses = [members.resolve(node_host)]
@@ -179,14 +182,16 @@ def _match_servers(
     unmatched = {server.host: server for server in servers if not members.find_broker(server.host)}
     has_addresses = any(is_ipv4(members.resolve(host)) for host in unmatched)
     free_brokers = _list_free_brokers(members, matched_brokers, for_addresses=has_addresses)
-    if len(free_brokers) != len(unmatched):  # one that only another backend names is a further broker
+    if len(free_brokers) != len(unmatched):
+        # A broker that only another backend names is an additional one, and so is none of these servers.
         further_names = {server.host for server in other_servers}.difference(members.places)
         free_brokers = [broker for broker in free_brokers if broker.name not in further_names]
 
     for host, server in unmatched.items():
         if _match_by_name(members, server):  # an earlier server may have supplied the missing name
             continue
-        if free_brokers and (has_addresses or len(unmatched) == len(members.brokers)):
+        may_match_by_order = has_addresses or len(unmatched) == len(members.brokers)
+        if free_brokers and may_match_by_order:
             _match_by_order(members, free_brokers.pop(0), host, "the proxy's servers")
         elif may_add and not members.find_broker(server.label):
             _add_broker_for_server(members, server)

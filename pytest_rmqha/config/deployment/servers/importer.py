@@ -40,6 +40,7 @@ from pytest_rmqha.topology import (
     BalancerSpec,
     BrokerSpec,
     HostSpec,
+    ServiceEndpoint,
     Topology,
 )
 
@@ -233,8 +234,12 @@ def _choose_nginx_port(members: Members) -> int:
         return members.overrides.entry_port
     listeners = members.list_amqp_listeners()
     endpoints = [endpoint for proxy in members.proxies for endpoint in find_forwarded(proxy.files, listeners)]
-    preferred = min(endpoints, key=lambda endpoint: (endpoint.port != AMQP.port, endpoint.tls), default=AMQP)
-    return preferred.port
+    return min(endpoints, key=_rank_endpoint, default=AMQP).port
+
+
+def _rank_endpoint(endpoint: ServiceEndpoint) -> tuple[bool, bool]:
+    """Sort the default port first, and then ports without TLS."""
+    return endpoint.port != AMQP.port, endpoint.tls
 
 
 def _has_discovery(brokers: Sequence[DraftMember]) -> bool:

@@ -21,9 +21,9 @@ HAPROXY_CFG = "haproxy.cfg"
 KEEPALIVED_CONF = "keepalived.conf"
 NGINX_CONF = "nginx.conf"
 DROP_IN = "conf.d"
-MAIN_FILES = {**BROKER_TARGETS, **BALANCER_TARGETS, NGINX_CONF: "/etc/nginx/nginx.conf"}
-"""The standard path of each kind."""
-del MAIN_FILES["definitions.json"]  # a broker reads it only if a setting names it
+_STANDARD_PATHS = {**BROKER_TARGETS, **BALANCER_TARGETS, NGINX_CONF: "/etc/nginx/nginx.conf"}
+MAIN_FILES = {name: path for name, path in _STANDARD_PATHS.items() if name != "definitions.json"}
+"""The standard path of each kind. A broker reads definitions.json only if a setting names it."""
 BROKER_KINDS = frozenset({*BROKER_TARGETS, DROP_IN})
 PROXY_KINDS = frozenset({HAPROXY_CFG, KEEPALIVED_CONF, NGINX_CONF})
 PROGRAMS = ("rabbitmq", "haproxy", "keepalived", "nginx")
@@ -197,7 +197,9 @@ def _add_root(
         place = layout.hosts.setdefault(host, Place()) if host else root_place
         first_path = place.main.setdefault(file.kind, file.path)
         is_ignored = (host or root_name) in ignored
-        if file.kind != DROP_IN and not is_ignored and read_head(first_path) != read_head(file.path):
+        if file.kind == DROP_IN or is_ignored:
+            continue
+        if read_head(first_path) != read_head(file.path):
             got = f"{first_path.relative_to(folder)} and {file.name}"
             remedy = "name the folder of one environment, with a sub-folder for each host"
             problems.add(UserInputError(f"{file.kind} in {folder}", got, "one for each host", remedy))
@@ -230,7 +232,8 @@ def _find_etc_copies(listing: Listing) -> tuple[str, ...]:
         *folders, file_name = name.split("/")
         parent_prefix = name.removesuffix(file_name)
         if "etc" in folders:
-            prefixes.add("/".join(folders[: folders.index("etc") + 1]) + "/")
+            parents = folders[: folders.index("etc")]
+            prefixes.add("/".join([*parents, "etc/"]))
         elif file_name in _SIGNS_OF_ETC and f"{parent_prefix}group" in listing.files:
             prefixes.add(parent_prefix)
 
@@ -280,7 +283,9 @@ def _parse_tagged_name(file_name: str) -> tuple[str, str]:
 
 
 def _has_typical_content(path: Path, kind: str) -> bool:
-    return kind in _TYPICAL_CONTENT and re.search(_TYPICAL_CONTENT[kind], read_head(path), re.MULTILINE) is not None
+    if kind not in _TYPICAL_CONTENT:
+        return False
+    return re.search(_TYPICAL_CONTENT[kind], read_head(path), re.MULTILINE) is not None
 
 
 def _find_root(folders: Sequence[str]) -> str:

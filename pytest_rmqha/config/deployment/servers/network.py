@@ -52,7 +52,7 @@ class ServerNetwork:
         self.gateway = self.pool.take(GATEWAY_OCTET)
         self._allocate_missing_addresses()
 
-    def _list_bound(self, proxy: DraftMember, *, only_amqp: bool = False) -> list[str]:
+    def _list_bound_hosts(self, proxy: DraftMember, *, only_amqp: bool = False) -> list[str]:
         """Return the addresses that HAProxy binds, and the names that it binds and no hosts file resolves."""
         listeners = self.members.list_amqp_listeners()
         binds = list(read_binds(proxy.files, proxy.files.environment))
@@ -66,7 +66,7 @@ class ServerNetwork:
         self._check_vips(usable_vips)
         amqp_addresses = set()
         for proxy in self.members.proxies:
-            amqp_addresses.update(self._list_bound(proxy, only_amqp=True))
+            amqp_addresses.update(self._list_bound_hosts(proxy, only_amqp=True))
 
         if not usable_vips:
             return None
@@ -117,13 +117,13 @@ class ServerNetwork:
         for partner in partners:
             partners_peers += _list_unicast_peers(partner)
             foreign_addresses.add(partner.address)
-            foreign_addresses.update(self._list_bound(partner))
+            foreign_addresses.update(self._list_bound_hosts(partner))
 
         # A host is normally a peer of its partners, but not of itself.
         addresses = [peer for peer in partners_peers if peer not in own_peers]
         if not self._vips:  # then it can only accept clients on its own address
-            addresses += self._list_bound(proxy, only_amqp=True)
-        addresses += [address for address in self._list_bound(proxy) if address not in foreign_addresses]
+            addresses += self._list_bound_hosts(proxy, only_amqp=True)
+        addresses += [address for address in self._list_bound_hosts(proxy) if address not in foreign_addresses]
         if len(set(partners_peers)) == len(self.members.proxies):  # each file may list all hosts
             addresses += [peer for peer in partners_peers if peer in own_peers]
         return addresses
@@ -138,7 +138,7 @@ class ServerNetwork:
         mentioned = list(self.members.addresses.values())
         for proxy in self.members.proxies:
             mentioned += _list_unicast_peers(proxy)
-            mentioned += self._list_bound(proxy)
+            mentioned += self._list_bound_hosts(proxy)
             for section in proxy.sections:
                 mentioned += [_get_host(server.address) for server in section.servers]
         return AddressPool(prefix_lengths, mentioned)
@@ -209,7 +209,7 @@ class ServerNetwork:
         text = "".join(f"{line}\n" for line in file.lines) if file else ""
         if unknown_names and not text:
             text = _DEFAULT_HOSTS_FILE
-        bound = self._list_bound(proxy)
+        bound = self._list_bound_hosts(proxy)
         for name in unknown_names:
             if name in text.split():
                 continue
@@ -232,7 +232,7 @@ class ServerNetwork:
         possible_vips = set(self._vips)
         if self.vip:  # an unknown name that HAProxy binds is taken for the VIP's
             possible_vips.update(unknown_names)
-        if possible_vips.isdisjoint(self._list_bound(proxy)):
+        if possible_vips.isdisjoint(self._list_bound_hosts(proxy)):
             return ""
         self.notes.assume(f"{NONLOCAL_BIND} is 1, because HAProxy binds the VIP and there is no sysctl file.")
         return "1"

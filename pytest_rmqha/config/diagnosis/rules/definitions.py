@@ -80,8 +80,8 @@ rule(
     message="a quorum queue needs three members to survive the loss of one",
     fix="Set it to at least 3, or remove it.",
 )
-def has_few_members(entry: str, _: Context) -> bool:
-    value = _parse(entry).value
+def has_few_members(text: str, _: Context) -> bool:
+    value = _parse_member(text).value
     return not isinstance(value, int) or value < MIN_QUORUM_MEMBERS
 
 
@@ -92,8 +92,8 @@ def has_few_members(entry: str, _: Context) -> bool:
     message="the first broker declares this queue before the others have joined",
     fix="Set cluster_formation.target_cluster_size_hint to the number of brokers.",
 )
-def is_declared_alone(entry: str, context: Context) -> bool:
-    if not find_boot_definitions(context.own) or _parse(entry).value not in RAFT:
+def is_declared_alone(text: str, context: Context) -> bool:
+    if not find_boot_definitions(context.own) or _parse_member(text).value not in RAFT:
         return False
     brokers = context.stack.brokers
     return any(declares_alone(broker, len(brokers)) for broker in brokers)
@@ -108,8 +108,8 @@ def is_declared_alone(entry: str, context: Context) -> bool:
     message="can leave a queue without a mirror",
     fix='Use "ha-mode": "all", or "exactly" with at least 2 replicas.',
 )
-def keeps_one_copy(entry: str, _: Context) -> bool:
-    key, value = _parse(entry)
+def keeps_one_copy(text: str, _: Context) -> bool:
+    key, value = _parse_member(text)
     if key == "ha-mode":
         return value not in ("all", "exactly")
     return not isinstance(value, int) or value < MIN_MIRRORED_COPIES
@@ -128,11 +128,11 @@ rule(
 
 def is_in_another_vhost(policy: Entry, context: Context) -> bool:
     """Return whether the policy would mirror an unmirrored queue of a vhost that has no mirroring policy."""
-    defined = context.stack.defined
-    if not defined.unmirrored or not is_mirroring_policy(policy):
+    definitions = context.stack.definitions
+    if not definitions.unmirrored or not is_mirroring_policy(policy):
         return False
-    mirrored_vhosts = {str(other.get("vhost")) for other in defined.policies if is_mirroring_policy(other)}
-    for queue, _ in defined.unmirrored:
+    mirrored_vhosts = {str(other.get("vhost")) for other in definitions.policies if is_mirroring_policy(other)}
+    for queue, _ in definitions.unmirrored:
         vhost = queue.get("vhost")
         moved_policy = {**policy, "vhost": vhost}
         if str(vhost) not in mirrored_vhosts and matches_queue(moved_policy, queue):
@@ -160,11 +160,11 @@ rule(
     message="leaves a queue without a mirroring policy",
     fix='Make sure that the highest-priority policy for each durable classic queue has "ha-mode".',
 )
-def misses_a_queue(entry: str, context: Context) -> bool:
+def misses_a_queue(text: str, context: Context) -> bool:
     """Return whether a mirroring policy misses a queue, or another policy takes precedence over it."""
-    key, value = _parse(entry)
-    policies = [policy for policy in context.stack.defined.policies if policy.get(key) == value]
-    unmirrored = context.stack.defined.unmirrored
+    key, value = _parse_member(text)
+    policies = [policy for policy in context.stack.definitions.policies if policy.get(key) == value]
+    unmirrored = context.stack.definitions.unmirrored
     if value is not None and not policies:  # an operator policy, which has no effect on mirroring
         return False
     if key == "apply-to":
@@ -190,8 +190,8 @@ def misses_a_queue(entry: str, context: Context) -> bool:
     message="drops messages before a consumer can reconnect",
     fix="Raise or remove the limit, or dead-letter to a durable queue.",
 )
-def drops_early(entry: str, _: Context) -> bool:
-    key, value = _parse(entry)
+def drops_early(text: str, _: Context) -> bool:
+    key, value = _parse_member(text)
     length_limits = {"max-length": MIN_LENGTH, "max-length-bytes": MIN_LENGTH_BYTES}
     minimum = length_limits.get(key.removeprefix("x-"), MIN_TTL_MILLISECONDS)
     return not isinstance(value, int) or value < minimum
@@ -224,7 +224,7 @@ rule(
     fix="Grant your application's user permissions on its vhost.",
 )
 def permits_only_guest(_: str, context: Context) -> bool:
-    return all(permission.get("user") == GUEST for permission in context.stack.defined.every("permissions"))
+    return all(permission.get("user") == GUEST for permission in context.stack.definitions.every("permissions"))
 
 
 class _JsonMember(NamedTuple):
@@ -232,10 +232,10 @@ class _JsonMember(NamedTuple):
     value: Any
 
 
-def _parse(entry: str) -> _JsonMember:
+def _parse_member(text: str) -> _JsonMember:
     """Parse text such as ``"ha-params": 2``. The value is None for a list or an object."""
     try:
-        [(key, value)] = parse_lenient_json("{" + entry + "}").items()
+        [(key, value)] = parse_lenient_json("{" + text + "}").items()
     except ValueError:
-        return _JsonMember(entry.strip('" :'), None)
+        return _JsonMember(text.strip('" :'), None)
     return _JsonMember(key, value)

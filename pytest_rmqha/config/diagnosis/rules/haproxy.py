@@ -1,4 +1,7 @@
-"""Diagnosis rules for HAProxy."""
+"""Diagnosis rules for HAProxy.
+
+A rule that decorates a function reports a matching line only if the function returns True.
+"""
 
 from __future__ import annotations
 
@@ -100,9 +103,9 @@ def misses_the_amqp_port(line: str, context: Context) -> bool:
     fix="Use a port on which the brokers listen.",
 )
 def uses_a_closed_port(line: str, context: Context) -> bool:
-    for server in _broker_servers(line, context):
+    for server in _find_broker_servers(line, context):
         checked_port = server.value_of("port") or server.address.rpartition(":")[2]
-        if checked_port.isdecimal() and not _is_open(int(checked_port), context):
+        if checked_port.isdecimal() and not _is_broker_port(int(checked_port), context):
             return True
     return False
 
@@ -115,7 +118,7 @@ def uses_a_closed_port(line: str, context: Context) -> bool:
     fix="Check the brokers' AMQP port.",
 )
 def checks_a_closed_port(line: str, context: Context) -> bool:
-    return any(not _is_open(port, context) for port in _check_ports(line))
+    return any(not _is_broker_port(port, context) for port in _parse_check_ports(line))
 
 
 @rule(
@@ -186,7 +189,9 @@ rule(
 )
 def keeps_sessions(line: str, context: Context) -> bool:
     server = context.find_server(line)
-    return server is not None and server.value_of("on-marked-down") != "shutdown-sessions" and _is_remote(line)
+    if server is None:
+        return False
+    return server.value_of("on-marked-down") != "shutdown-sessions" and _is_remote(line)
 
 
 @rule(
@@ -249,11 +254,15 @@ def has_uneven_weight(line: str, context: Context) -> bool:
     own = context.find_server(line)
     if own is None or own.is_backup:
         return False
-    own_weight = _weight(own)
-    weights = [_weight(server) for server in context.amqp_servers if not server.is_backup and _weight(server) > 0]
+    own_weight = _read_weight(own)
+    all_weights = [_read_weight(server) for server in context.amqp_servers if not server.is_backup]
+    weights = [weight for weight in all_weights if weight > 0]
     if not weights:
         return False
-    return own_weight > 2 * statistics.median_low(weights) or 2 * own_weight < statistics.median_high(weights)
+
+    is_too_high = own_weight > 2 * statistics.median_low(weights)
+    is_too_low = 2 * own_weight < statistics.median_high(weights)
+    return is_too_high or is_too_low
 
 
 rule(
@@ -293,7 +302,7 @@ def is_unchecked_amqp_server(line: str, context: Context) -> bool:
     fix="Add check to the server.",
 )
 def is_unchecked(line: str, context: Context) -> bool:
-    return any(not server.is_checked for server in _broker_servers(line, context))
+    return any(not server.is_checked for server in _find_broker_servers(line, context))
 
 
 @rule(
@@ -330,8 +339,10 @@ def _expects_a_reply(section: Section) -> bool:
 )
 def checks_another_service(line: str, context: Context) -> bool:
     """Return False if the check expects a reply from another service of the broker, which also proves that it runs."""
-    ports = _check_ports(line)
-    return not (context.expects_a_reply and ports and ports <= context.stack.other_ports)
+    ports = _parse_check_ports(line)
+    if not context.expects_a_reply or not ports:
+        return True
+    return not ports.issubset(context.stack.other_ports)
 
 
 rule(
@@ -368,7 +379,8 @@ def falls_slowly(line: str, _: Context) -> bool:
     fall = options.get("fall", str(DEFAULT_FALL))
     if inter is None or fast is None or not fall.isdecimal():
         return True
-    return inter + fast * (int(fall) - 1) > DEFAULT_INTER * DEFAULT_FALL
+    fall_time = inter + fast * (int(fall) - 1)  # fastinter applies after the first failure
+    return fall_time > DEFAULT_INTER * DEFAULT_FALL
 
 
 @rule(
@@ -398,7 +410,9 @@ def rises_slowly(line: str, _: Context) -> bool:
     stated_interval = options.get("downinter") or options.get("inter")
     interval = parse_duration(stated_interval) if stated_interval else DEFAULT_INTER
     rise = options.get("rise", str(DEFAULT_RISE))
-    return interval is not None and rise.isdecimal() and interval * int(rise) > MAX_RISE_TIME
+    if interval is None or not rise.isdecimal():
+        return False
+    return interval * int(rise) > MAX_RISE_TIME
 
 
 @rule(
@@ -430,7 +444,7 @@ def _is_protected(section: Section) -> bool:
     return bool(addresses) and all(address.startswith(LOOPBACK) for address in addresses)
 
 
-def _broker_servers(line: str, context: Context) -> list[BackendServer]:
+def _find_broker_servers(line: str, context: Context) -> list[BackendServer]:
     """Return the servers that the line declares, except those of services other than RabbitMQ."""
     words = split_words(line)
     servers = []
@@ -449,15 +463,15 @@ def _is_remote(line: str) -> bool:
     return not address.startswith(LOOPBACK) and not NO_TCP_PORT.match(address)
 
 
-def _is_open(port: int, context: Context) -> bool:
+def _is_broker_port(port: int, context: Context) -> bool:
     return port in context.stack.amqp or port in context.stack.other_ports
 
 
-def _check_ports(line: str) -> set[int]:
+def _parse_check_ports(line: str) -> set[int]:
     return {int(port) for port in _CHECK_PORT.findall(line)}
 
 
-def _weight(server: BackendServer) -> int:
+def _read_weight(server: BackendServer) -> int:
     value = server.value_of("weight")
     return int(value) if value.isdecimal() else DEFAULT_WEIGHT
 

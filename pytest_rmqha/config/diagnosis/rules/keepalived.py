@@ -15,6 +15,7 @@ from pytest_rmqha.expectations.problems import Symptom
 MAX_DETECTION_TIME = 10.0
 """Seconds: the default ``failover`` objective for a balancer."""
 DEFAULT_PRIORITY = 100
+DEFAULT_ADVERT_INTERVAL = "1"
 MAX_ROUTER_ID_DIGITS = 3
 
 _FINDS_A_PROCESS = (
@@ -91,7 +92,7 @@ def is_not_executable(line: str, context: Context) -> bool:
 )
 def disables_a_check(line: str, context: Context) -> bool:
     for instance in context.instances:
-        if any(weight_line.text == line for weight_line, _ in instance.tracked.left_out.values()):
+        if any(weight_line.text == line for weight_line, _ in instance.tracked.ignored.values()):
             return True
     return False
 
@@ -119,10 +120,14 @@ def tracks_an_unknown_check(line: str, context: Context) -> bool:
     fix="Remove the weight, or make it larger than the gap.",
 )
 def is_too_small(line: str, context: Context) -> bool:
-    instances = [instance for instance in _weighted_by(line, context) if _can_lose_by_weight(instance, context)]
+    """Return whether the weight fails to bridge the gap between the priorities. An unknown gap is suspect too."""
+    weighted = _find_weighted_instances(line, context)
+    instances = [instance for instance in weighted if _can_lose_by_weight(instance, context)]
     if not instances:
         return False
-    gaps = [abs(_priority(pair.local) - _priority(pair.peer)) for pair in _pair_with_partners(instances, context)]
+
+    pairs = _pair_with_partners(instances, context)
+    gaps = [abs(_read_priority(pair.local) - _read_priority(pair.peer)) for pair in pairs]
     weight = _WEIGHT_VALUE.search(line)
     if not gaps or weight is None:
         return True
@@ -137,10 +142,11 @@ def is_too_small(line: str, context: Context) -> bool:
     fix="Remove the weight, so that a failed check releases the VIP.",
 )
 def has_no_effect(line: str, context: Context) -> bool:
-    return any(instance.keeps_the_vip(_list_partners(instance, context)) for instance in _weighted_by(line, context))
+    instances = _find_weighted_instances(line, context)
+    return any(instance.keeps_the_vip(_list_partners(instance, context)) for instance in instances)
 
 
-def _weighted_by(line: str, context: Context) -> Iterator[VrrpInstance]:
+def _find_weighted_instances(line: str, context: Context) -> Iterator[VrrpInstance]:
     """Yield the instances that track a check whose weight this line sets."""
     for instance in context.instances:
         if any(weight_line.text == line for weight_line, _ in instance.tracked.weights.values()):
@@ -158,23 +164,24 @@ class _InstancePair(NamedTuple):
 def _pair_with_partners(instances: Iterable[VrrpInstance], context: Context) -> list[_InstancePair]:
     pairs = []
     for instance in instances:
-        for peer, files in context.partners(instance):
+        for peer, files in context.find_partners(instance):
             pairs.append(_InstancePair(instance, peer, normalise_address(files.address)))
     return pairs
 
 
 def _list_partners(instance: VrrpInstance, context: Context) -> list[VrrpInstance]:
-    return [partner for partner, _ in context.partners(instance)]
+    return [partner for partner, _ in context.find_partners(instance)]
 
 
 def _can_lose_by_weight(instance: VrrpInstance, context: Context) -> bool:
     """Return whether a larger weight would help. A lower-priority instance with nopreempt has no VIP to lose."""
     partners = _list_partners(instance, context)
-    is_second = instance.never_preempts and any(_priority(other) > _priority(instance) for other in partners)
-    return not is_second and not instance.keeps_the_vip(partners)
+    if instance.never_preempts and any(_read_priority(partner) > _read_priority(instance) for partner in partners):
+        return False
+    return not instance.keeps_the_vip(partners)
 
 
-def _priority(instance: VrrpInstance) -> int:
+def _read_priority(instance: VrrpInstance) -> int:
     value = instance.get_value("priority")
     return int(value) if value.isdecimal() else DEFAULT_PRIORITY
 
@@ -227,7 +234,7 @@ def only_finds_a_process(line: str, context: Context) -> bool:
     has_alternative = "||" in _OR_EXIT.sub("", line)  # "curl ... || pidof haproxy" passes without an answer
     if _SENDS_A_REQUEST.search(line) and not has_alternative:
         return False
-    other_lines = [text for text in _script_lines(line, context) if not re.search(_FINDS_A_PROCESS, text)]
+    other_lines = [text for text in _list_script_lines(line, context) if not re.search(_FINDS_A_PROCESS, text)]
     return not any(_SENDS_A_REQUEST.search(text) for text in other_lines)
 
 
@@ -247,11 +254,11 @@ def only_finds_a_process(line: str, context: Context) -> bool:
     fix="Request HAProxy's monitor-uri, for example with curl --max-time 1.",
 )
 def only_connects(line: str, context: Context) -> bool:
-    lines = (line, *_script_lines(line, context))
+    lines = (line, *_list_script_lines(line, context))
     return not any(_SENDS_A_REQUEST.search(text) or _READS_A_REPLY.search(text) for text in lines)
 
 
-def _script_lines(line: str, context: Context) -> list[str]:
+def _list_script_lines(line: str, context: Context) -> list[str]:
     """Return all lines of the scripts that contain this line."""
     lines = []
     for file in context.own:
@@ -296,7 +303,7 @@ rule(
 )
 def has_no_backup(line: str, context: Context) -> bool:
     addresses = _parse_addresses(line)
-    without_partner = [instance for instance in context.instances if not context.partners(instance)]
+    without_partner = [instance for instance in context.instances if not context.find_partners(instance)]
     return len(context.stack.balancers) > 1 and any(instance.vips & addresses for instance in without_partner)
 
 
@@ -363,13 +370,16 @@ def advertises_differently(line: str, context: Context) -> bool:
     """Return whether the interval differs from a peer's. The side with the default of 1 is not the suspect."""
     instances = [instance for instance in context.instances if _has_line(instance, "advert_int", line)]
     for pair in _pair_with_partners(instances, context):
-        if pair.local.version == "2" and _advert_interval(pair.local) not in ("1", _advert_interval(pair.peer)):
+        if pair.local.version != "2":
+            continue
+        interval = _read_advert_interval(pair.local)
+        if interval != DEFAULT_ADVERT_INTERVAL and interval != _read_advert_interval(pair.peer):
             return True
     return False
 
 
-def _advert_interval(instance: VrrpInstance) -> str:
-    return _REDUNDANT_ZEROS.sub("", instance.get_value("advert_int", default="1"))
+def _read_advert_interval(instance: VrrpInstance) -> str:
+    return _REDUNDANT_ZEROS.sub("", instance.get_value("advert_int", default=DEFAULT_ADVERT_INTERVAL))
 
 
 rule(

@@ -21,8 +21,9 @@ TABLE_LOADING_DEFAULTS = {"mnesia_table_loading_retry_limit": 10, "mnesia_table_
 FREE_DISK = 4 * 2**30
 """Bytes. A run requires 5 GiB of free disk (``rmqha doctor``) and uses less than one."""
 MIN_MEMORY = 256 * 2**20
+"""Bytes that an idle broker may use."""
 MIN_MEMORY_SHARE = 0.1
-"""What an idle broker may use, in bytes and as a share of the smallest supported machine (4 GiB)."""
+"""What an idle broker may use, as a share of the smallest supported machine (4 GiB)."""
 
 _HEARTBEAT = r"\s*heartbeat\s*="  # heartbeat = 10
 _STRATEGY = r"\s*cluster_partition_handling\b"  # cluster_partition_handling = autoheal
@@ -51,7 +52,7 @@ rule(
     fix="Set heartbeat to between 5 and 20 seconds.",
 )
 def disconnects_idle_clients(line: str, context: Context) -> bool:
-    interval = _number(line)
+    interval = _parse_number(line)
     return interval is None or interval < MIN_HEARTBEAT or context.stack.idle_limit < 2 * interval
 
 
@@ -65,7 +66,7 @@ def disconnects_idle_clients(line: str, context: Context) -> bool:
     fix="Set heartbeat to between 5 and 20 seconds.",
 )
 def notices_dead_clients_late(line: str, _: Context) -> bool:
-    interval = _number(line)
+    interval = _parse_number(line)
     return interval is None or not 0 < interval <= MAX_HEARTBEAT
 
 
@@ -88,7 +89,7 @@ rule(
 def listens_elsewhere(line: str, context: Context) -> bool:
     if _is_extra_loopback_listener(line, context):
         return False
-    host = _value(line)
+    host = _parse_value(line)
     if not line.startswith("management"):  # an AMQP listener is [HOST:]PORT
         host = host.rpartition(":")[0]
     return host.strip("[]") not in ("", "0.0.0.0", "::", get_member(context.own).address)  # noqa: S104 - never bound
@@ -107,15 +108,15 @@ def uses_another_port(line: str, context: Context) -> bool:
     others = [files for files in context.stack.members if files is not context.own]
     if not others:
         return True
-    port = _int(_value(line).rpartition(":")[2])
+    port = _to_integer(_parse_value(line).rpartition(":")[2])
     find_ports = management_ports if line.lstrip().startswith("management.") else amqp_ports
     return any(port not in find_ports([files]) for files in others)
 
 
 def _is_extra_loopback_listener(line: str, context: Context) -> bool:
     """Return whether the line adds a loopback listener beside one that other hosts can reach."""
-    kind = _key(line).rpartition(".")[0]
-    if kind not in ("listeners.tcp", "listeners.ssl") or not _value(line).startswith(LOOPBACK):
+    kind = _parse_key(line).rpartition(".")[0]
+    if kind not in ("listeners.tcp", "listeners.ssl") or not _parse_value(line).startswith(LOOPBACK):
         return False
 
     listeners = []
@@ -151,7 +152,7 @@ def lacks_proxy_header(_: str, context: Context) -> bool:
     fix="Use pause_minority with at least three brokers.",
 )
 def mishandles_partitions(line: str, context: Context) -> bool:
-    return _value(line) != "pause_minority" or len(context.stack.brokers) == 2  # of two brokers, both pause
+    return _parse_value(line) != "pause_minority" or len(context.stack.brokers) == 2  # of two brokers, both pause
 
 
 @rule(
@@ -162,7 +163,7 @@ def mishandles_partitions(line: str, context: Context) -> bool:
     fix="Lower net_ticktime to about 10 on every broker.",
 )
 def detects_partitions_late(line: str, _: Context) -> bool:
-    seconds = _number(line)
+    seconds = _parse_number(line)
     return seconds is None or seconds > SHORT_TICK
 
 
@@ -185,7 +186,7 @@ rule(
     fix="Lower classic_queue_shutdown_timeout to a few seconds.",
 )
 def pauses_slowly(line: str, _: Context) -> bool:
-    milliseconds = _number(line)
+    milliseconds = _parse_number(line)
     return milliseconds is None or milliseconds > SHORT_TICK * 1000
 
 
@@ -198,19 +199,19 @@ def pauses_slowly(line: str, _: Context) -> bool:
 )
 def gives_up_early(line: str, context: Context) -> bool:
     """Return whether the line lowers its setting, and the other setting does not make up for it."""
-    own_value = _number(line)
+    own_value = _parse_number(line)
     if own_value is None:
         return True
 
     total_wait = 1
     for key, default in TABLE_LOADING_DEFAULTS.items():
         setting = context.settings.values.get(key)
-        factor = _int(setting.value) if setting else default
+        factor = _to_integer(setting.value) if setting else default
         if factor is None:
             return True
         total_wait *= factor
 
-    is_lowered = own_value < TABLE_LOADING_DEFAULTS.get(_key(line), math.inf)
+    is_lowered = own_value < TABLE_LOADING_DEFAULTS.get(_parse_key(line), math.inf)
     return is_lowered and total_wait < math.prod(TABLE_LOADING_DEFAULTS.values())
 
 
@@ -259,8 +260,8 @@ rule(
     fix="List the brokers' exact node names.",
 )
 def misses_peers(line: str, context: Context) -> bool:
-    key = _key(line)
-    value = _value(line)
+    key = _parse_key(line)
+    value = _parse_value(line)
     if ".nodes." in key:
         return value not in context.stack.node_names
     if key.endswith(".peer_discovery_backend"):
@@ -305,8 +306,8 @@ rule(
     fix="Restrict guest to loopback, or replace it with a user of your own.",
 )
 def allows_remote_guest(line: str, context: Context) -> bool:
-    unsafe = ("none", "false") if _key(line).startswith("loopback_users") else (GUEST,)
-    return context.stack.has_guest and _value(line) in unsafe
+    unsafe = ("none", "false") if _parse_key(line).startswith("loopback_users") else (GUEST,)
+    return context.stack.has_guest and _parse_value(line) in unsafe
 
 
 @rule(
@@ -317,8 +318,8 @@ def allows_remote_guest(line: str, context: Context) -> bool:
     fix="Raise the watermark to at least 256MiB.",
 )
 def allows_little_memory(line: str, _: Context) -> bool:
-    value = _value(line)
-    if _key(line).endswith("relative"):
+    value = _parse_value(line)
+    if _parse_key(line).endswith("relative"):
         return not _DECIMAL.fullmatch(value) or float(value) < MIN_MEMORY_SHARE
     size = _parse_size(value)
     return size is None or size < MIN_MEMORY
@@ -332,8 +333,10 @@ def allows_little_memory(line: str, _: Context) -> bool:
     fix="Lower the limit, or test on a machine with more free disk space.",
 )
 def requires_much_disk(line: str, _: Context) -> bool:
-    size = _parse_size(_value(line))
-    return _key(line).endswith("relative") or size is None or size > FREE_DISK  # the machine's memory is unknown here
+    size = _parse_size(_parse_value(line))
+    if _parse_key(line).endswith("relative"):
+        return True  # a multiple of the machine's memory, which is unknown here
+    return size is None or size > FREE_DISK
 
 
 def _parse_size(text: str) -> int | None:
@@ -349,17 +352,18 @@ def _parse_size(text: str) -> int | None:
     return int(amount) * multiple
 
 
-def _key(line: str) -> str:
+def _parse_key(line: str) -> str:
     return line.partition("=")[0].strip()
 
 
-def _value(line: str) -> str:
+def _parse_value(line: str) -> str:
     return line.partition("=")[2].strip()
 
 
-def _int(text: str) -> int | None:
+def _to_integer(text: str) -> int | None:
     return int(text) if text.isdecimal() else None
 
 
-def _number(line: str) -> int | None:
-    return _int(_value(line))
+def _parse_number(line: str) -> int | None:
+    """Return the value in ``KEY = VALUE``, or None if it is not a whole number."""
+    return _to_integer(_parse_value(line))

@@ -77,7 +77,7 @@ def test_a_weighted_check_is_left_out_in_a_sync_group(
     tracked = read(text).tracked
 
     assert {check: weight for check, (_, weight) in tracked.weights.items()} == weights
-    assert {check: why for check, (_, why) in tracked.left_out.items()} == left_out
+    assert {check: why for check, (_, why) in tracked.ignored.items()} == left_out
     assert list(tracked.unknown) == ["chk"] * ("vrrp_script check" in text)
 
 

@@ -126,11 +126,11 @@ def open_blocking(
             connection = pika.BlockingConnection(endpoint.parameters(role, handshake))
         except Exception as error:
             if untried:
-                meter.waited(role, began)  # another address may have been ready all along
+                meter.record_timer_wait(role, began)  # another address may have been ready all along
                 continue
-            meter.connected(role, began, ok=False, error=format_error(error), peer=endpoint.peer)
+            meter.record_attempt(role, began, ok=False, error=format_error(error), peer=endpoint.peer)
             raise
-        meter.connected(role, began, ok=True, error="", peer=endpoint.peer)
+        meter.record_attempt(role, began, ok=True, error="", peer=endpoint.peer)
         return connection
 
 

@@ -52,13 +52,13 @@ class Consumer(Client):
     """A consumer that records each delivery in the ledger before acknowledging it, in one batch per poll.
 
     It reconnects if its queue confirms messages for 15 s but delivers none, because the broker may consider it served.
-    If it subscribes to a stream with an offset, it resubscribes at the offset after its last message. When it stops,
-    its unacknowledged messages are requeued.
+    If it subscribes to a stream queue with an offset, it resubscribes at the offset after its last message. When it
+    stops, its unacknowledged messages are requeued.
 
     ``hold``: it acknowledges nothing until ``release``.
     ``follow``: its queue may also receive messages that were published to other queues.
     ``timed``: its waits count as stalls.
-    ``resume``: it reads a stream from where this workload's last consumer stopped, and skips what others have left.
+    ``resume``: it reads a stream queue from where this workload's last consumer stopped, and skips older messages.
     """
 
     def __init__(
@@ -159,7 +159,7 @@ class Consumer(Client):
         if self.held:
             channel.basic_qos(prefetch_count=self.prefetch)
             with self.lock:
-                self.ledger.acknowledged(self._session)
+                self.ledger.acknowledge_held(self._session)
             channel.basic_ack(self._last_held_tag, multiple=True)
             self.held = 0
 
@@ -228,7 +228,7 @@ class Consumer(Client):
         """Mark the held messages as owed, unless the workload is over and no consumer is left to receive them."""
         if not self._is_workload_over:
             with self.lock:
-                self.ledger.died(self._session)
+                self.ledger.end_session(self._session)
 
     def _on_cancel(self, _frame: Any) -> None:
         """Resubscribe after the broker cancelled the subscription, because the queue moved or was deleted."""
@@ -244,8 +244,14 @@ class Consumer(Client):
         if OFFSET in self.arguments:
             self._advance_offset(properties.headers or {})
 
-        is_old = self.resume and self.ledger.is_old((self.target.vhost, self.queue), message.parse(body).load)
-        if is_old or (self.follow and self._record_foreign(body, properties.headers or {})):
+        if self.resume:
+            load = message.parse(body).load
+            if load == self.ledger.load:
+                self.ledger.caught_up.add((self.target.vhost, self.queue))
+            elif self._is_left_over(load):
+                channel.basic_ack(method.delivery_tag)
+                return
+        if self.follow and self._record_foreign(body, properties.headers or {}):
             channel.basic_ack(method.delivery_tag)
             return
 
@@ -260,8 +266,15 @@ class Consumer(Client):
         elif self.ack:
             self._tag_to_ack = method.delivery_tag
 
+    def _is_left_over(self, other_load: str) -> bool:
+        """Return whether to skip a message that is not this workload's, because a stream queue cannot be purged.
+
+        ``other_load`` is its workload's token. A message without one is skipped only if it precedes this workload's.
+        """
+        return bool(other_load) or (self.target.vhost, self.queue) not in self.ledger.caught_up
+
     def _advance_offset(self, headers: dict[str, Any]) -> None:
-        """Make the next subscription to the stream begin after the message with these headers."""
+        """Make the next subscription to the stream queue begin after the message with these headers."""
         if OFFSET in headers:
             next_offset = int(headers[OFFSET]) + 1
             self.arguments[OFFSET] = next_offset
@@ -280,9 +293,9 @@ class Consumer(Client):
         if not self.timed:
             return
         if self.hold:
-            self.meter.took("deliver", latencies)
+            self.meter.record_latencies("deliver", latencies)
         else:
-            self.meter.moved(self._role, "deliver", 1, latencies)
+            self.meter.record_progress(self._role, "deliver", 1, latencies)
 
     def _record_foreign(self, body: bytes, headers: dict[str, Any]) -> bool:
         """Record a message that was dead-lettered from its queue as found. Return False for an ordinary delivery.
@@ -296,7 +309,7 @@ class Consumer(Client):
             return False
         if origin == stream.queue:
             with self.lock:
-                self.ledger.swept(name, number, body, load)
+                self.ledger.record_swept(name, number, body, load)
         return origin is not None or stream.queue != self.queue
 
     def _acknowledge_batch(self, channel: Any) -> None:

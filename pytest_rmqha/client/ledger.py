@@ -2,6 +2,8 @@
 
 It uses only the standard library, because it runs in the load client. With one bit per message and state, ten million
 messages take a few megabytes. A delivery is recorded before it is acknowledged.
+
+A *stream* is the numbered messages of one publisher. RabbitMQ's queue type of that name is called a *stream queue*.
 """
 
 from __future__ import annotations
@@ -65,13 +67,13 @@ class Bitmap:
         return int.from_bytes(self._bits, "little")
 
     @classmethod
-    def _of_int(cls, value: int) -> Bitmap:
+    def _from_int(cls, value: int) -> Bitmap:
         return cls(value.to_bytes((value.bit_length() + 7) // 8, "little"))
 
     @classmethod
     def first(cls, count: int) -> Bitmap:
         """Return the set of all numbers below ``count``."""
-        return cls._of_int((1 << count) - 1)
+        return cls._from_int((1 << count) - 1)
 
     @classmethod
     def of(cls, *numbers: int) -> Bitmap:
@@ -81,13 +83,13 @@ class Bitmap:
         return bitmap
 
     def __and__(self, other: Bitmap) -> Bitmap:
-        return self._of_int(self._as_int() & other._as_int())
+        return self._from_int(self._as_int() & other._as_int())
 
     def __or__(self, other: Bitmap) -> Bitmap:
-        return self._of_int(self._as_int() | other._as_int())
+        return self._from_int(self._as_int() | other._as_int())
 
     def __sub__(self, other: Bitmap) -> Bitmap:
-        return self._of_int(self._as_int() & ~other._as_int())
+        return self._from_int(self._as_int() & ~other._as_int())
 
     def __eq__(self, other: object) -> bool:
         return isinstance(other, Bitmap) and self._as_int() == other._as_int()
@@ -149,7 +151,7 @@ class StreamLedger:
         self.unflagged = SampledCount()
         self.out_of_order = SampledCount()
         self.counts = {"confirmed": 0, "nacked": 0, "returned": 0, "delivered": 0}
-        self._highest_fresh: dict[tuple[str, int], int] = {}  # the highest number, by consumer and publishing channel
+        self._highest_new: dict[tuple[str, int], int] = {}  # the highest number, by consumer and publishing channel
         self._channel_starts: list[int] = []  # the first number that each channel published
 
     def attempt(self) -> int:
@@ -181,6 +183,7 @@ class StreamLedger:
         self.republished.set(number)
 
     def new_channel(self) -> None:
+        """Record that the following messages are published on a new channel."""
         self._channel_starts.append(self.attempted)
 
     def deliver(self, number: int, redelivered: bool, consumer: str = "") -> bool | None:
@@ -191,21 +194,21 @@ class StreamLedger:
         """
         if number >= self.attempted:
             return None
-        is_fresh = not redelivered and not self.republished.test(number)
+        claims_to_be_new = not redelivered and not self.republished.test(number)
         is_first = self.delivered.add(number)
         if is_first:
             self.counts["delivered"] += 1
         else:
             self.repeated.set(number)
             self.owed.clear(number)
-            if is_fresh:
+            if claims_to_be_new:
                 self.unflagged.add(number)
 
-        if is_fresh:
+        if claims_to_be_new:
             channel = bisect_right(self._channel_starts, number)
             path = (consumer, channel)
-            if number >= self._highest_fresh.get(path, -1):
-                self._highest_fresh[path] = number
+            if number >= self._highest_new.get(path, -1):
+                self._highest_new[path] = number
             else:
                 self.out_of_order.add(number)
         return is_first
@@ -221,6 +224,7 @@ class StreamLedger:
         return True
 
     def unanswered(self) -> Bitmap:
+        """Return the messages that the broker has neither confirmed, nacked nor returned."""
         return Bitmap.first(self.attempted) - self.confirmed - self.nacked - self.returned
 
     def missing(self) -> Bitmap:
@@ -251,12 +255,15 @@ class Ledger:
         self.streams: dict[str, StreamLedger] = {}
         self.unexpected = SampledCount()
         self.left_over = 0
-        self.offsets: dict[tuple[str, str], int] = {}  # the next offset to read, by vhost and stream
-        self._reached_streams: set[tuple[str, str]] = set()  # those in which this workload's messages have begun
+        self.offsets: dict[tuple[str, str], int] = {}
+        """The next offset to read in each stream queue, by vhost and name."""
+        self.caught_up: set[tuple[str, str]] = set()
+        """The stream queues in which a consumer has reached this workload's messages, by vhost and name."""
         self._holders: dict[tuple[str, int], str] = {}  # the session that holds each unacknowledged message
-        self._never_taken: set[tuple[str, int]] = set()  # the messages that only holding consumers have received
+        self._only_held: set[tuple[str, int]] = set()  # the messages that only holding consumers have received
 
     def stream(self, name: str, queue: str) -> StreamLedger:
+        """Return the ledger of this stream, and create it if it is new."""
         if name not in self.streams:
             self.streams[name] = StreamLedger(name, queue, self.load)
         return self.streams[name]
@@ -271,48 +278,38 @@ class Ledger:
                 delivered += stream.counts["delivered"]
         return confirmed, delivered
 
-    def is_old(self, queue: tuple[str, str], load: str) -> bool:
-        """Return whether a message in a stream, which cannot be purged, is another workload's or precedes this one's.
-
-        ``queue`` is the stream's vhost and name. ``load`` is the message's token, which a foreign message lacks.
-        """
-        if load == self.load:
-            self._reached_streams.add(queue)
-            return False
-        return bool(load) or queue not in self._reached_streams
-
     def hold(self, stream: str, number: int, session: str, *, is_first: bool = True) -> None:
         """Record that this session holds the message unacknowledged, so that it is owed if the session dies.
 
         A message that another consumer has taken is exempt: a busy client may read its copy after the redelivery.
         """
         if is_first:
-            self._never_taken.add((stream, number))
-        if (stream, number) in self._never_taken:
+            self._only_held.add((stream, number))
+        if (stream, number) in self._only_held:
             self._holders[stream, number] = session
 
     def take(self, stream: str, number: int) -> None:
         """Record that a consumer which acknowledges has received the message."""
-        self._never_taken.discard((stream, number))
+        self._only_held.discard((stream, number))
 
     def owe(self, session: str) -> None:
         """Mark the messages that only this session holds as owed, until they are acknowledged or redelivered."""
-        for stream, number in self._held_by(session):
+        for stream, number in self._list_held_by(session):
             self.streams[stream].owed.set(number)
 
-    def acknowledged(self, session: str) -> None:
+    def acknowledge_held(self, session: str) -> None:
         """Record that the session is alive and has acknowledged everything it held."""
-        for stream, number in self._held_by(session):
+        for stream, number in self._list_held_by(session):
             self.streams[stream].owed.clear(number)
             del self._holders[stream, number]
 
-    def died(self, session: str) -> None:
+    def end_session(self, session: str) -> None:
         """Record that the session has ended, so that the broker owes the messages that it held."""
         self.owe(session)
-        for message in self._held_by(session):
+        for message in self._list_held_by(session):
             del self._holders[message]
 
-    def _held_by(self, session: str) -> list[tuple[str, int]]:
+    def _list_held_by(self, session: str) -> list[tuple[str, int]]:
         return [
             (stream, number)
             for (stream, number), holder in self._holders.items()
@@ -343,7 +340,7 @@ class Ledger:
         self._record_unexpected(text)
         return False
 
-    def swept(self, stream: str, number: int, text: bytes, load: str = "") -> None:
+    def record_swept(self, stream: str, number: int, text: bytes, load: str = "") -> None:
         """Record a message that was found in a queue, instead of being delivered to its consumer."""
         if load != self.load and load in self.earlier:
             self.left_over += 1

@@ -130,7 +130,7 @@ class Meter:
             if self.started is None:
                 self.started = now
 
-    def moved(self, role: str, kind: str, count: int = 1, waits: Iterable[float] = ()) -> None:
+    def record_progress(self, role: str, kind: str, count: int = 1, waits: Iterable[float] = ()) -> None:
         """Record ``count`` confirms or deliveries. ``waits`` are their latencies in seconds, measured from sending."""
         now = time.monotonic()
         with self._lock:
@@ -168,21 +168,21 @@ class Meter:
                 last = self._last_progress.pop((role, kind))
                 self.ended = max(last, self.ended or 0.0)
 
-    def took(self, kind: str, waits: Iterable[float]) -> None:
+    def record_latencies(self, kind: str, waits: Iterable[float]) -> None:
         """Record latencies without counting them as progress."""
         now = time.monotonic()
         with self._lock:
             for seconds in waits:
                 self.latencies[kind].add(now, seconds)
 
-    def waited(self, role: str, since: float) -> None:
+    def record_timer_wait(self, role: str, since: float) -> None:
         """Record that a client has been waiting for its own timers ``since`` then, and will connect again."""
         with self._lock:
             if role in self._timers:
                 since, _ = self._timers[role]  # the same wait continues
             self._timers[role] = (since, time.monotonic())
 
-    def connected(self, role: str, at: float, ok: bool, error: str, peer: str) -> None:
+    def record_attempt(self, role: str, at: float, ok: bool, error: str, peer: str) -> None:
         """Record an attempt.
 
         The time between the last sign of an outage and a successful attempt is a ``timer`` span.

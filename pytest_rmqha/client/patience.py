@@ -1,10 +1,18 @@
 """The idle connection test: a separate process that keeps connections without traffic open and logs how they end.
 
-Run it as ``python3 -m rmqha_client.patience SETTINGS LOG``. SETTINGS is a JSON file with host, port, tls, user,
-password, vhost, the numbers of ``idle`` and ``silent`` clients, and ``give_up``, the seconds after which a silent
-client disconnects. With ``heartbeat``, the clients ask for that timeout instead of the broker's, connect only once, and
-all give up. LOG receives JSON lines with kind, name, opened, cut (monotonic seconds, or null while open), heartbeat,
-proposed and why.
+Run it as ``python3 -m rmqha_client.patience SETTINGS LOG``. SETTINGS is a JSON file with these keys:
+
+- ``host``, ``port``, ``tls``, ``user``, ``password``, ``vhost``: where to connect.
+- ``idle``, ``silent``: the number of clients of each kind.
+- ``give_up``: the seconds after which a silent client disconnects.
+- ``heartbeat`` (optional): a timeout to ask for instead of the broker's. Each client then connects once, and gives up.
+
+LOG receives JSON lines with these keys:
+
+- ``kind``, ``name``: the client.
+- ``opened``, ``cut``: when the connection began and ended, in monotonic seconds. ``cut`` is null while it is open.
+- ``heartbeat``, ``proposed``: the timeout in use, and the one that the broker proposed.
+- ``why``: how the connection ended.
 
 An idle client accepts the broker's heartbeat timeout and sends heartbeats at half that interval. A silent client sends
 nothing after the handshake, like a host that has lost power. Both reconnect when they are disconnected. They use a
@@ -58,24 +66,24 @@ class HandshakeFailed(Exception):
     """The AMQP handshake failed."""
 
 
-def send_method(wire: socket.socket, method: Any) -> None:
-    wire.sendall(frame.Method(0, method).marshal())
+def send_method(connection: socket.socket, method: Any) -> None:
+    connection.sendall(frame.Method(0, method).marshal())
 
 
-def read_exactly(wire: socket.socket, size: int) -> bytes:
+def read_exactly(connection: socket.socket, size: int) -> bytes:
     data = b""
     while len(data) < size:
-        part = wire.recv(size - len(data))
+        part = connection.recv(size - len(data))
         if not part:
             raise HandshakeFailed("the connection was closed")
         data += part
     return data
 
 
-def read_method(wire: socket.socket, wanted: int) -> bytes:
+def read_method(connection: socket.socket, wanted: int) -> bytes:
     """Read the next frame, which must be the ``wanted`` method, and return its arguments."""
-    frame_type, _channel, size = FRAME_HEADER.unpack(read_exactly(wire, FRAME_HEADER.size))
-    payload = read_exactly(wire, size + spec.FRAME_END_SIZE)[:size]
+    frame_type, _channel, size = FRAME_HEADER.unpack(read_exactly(connection, FRAME_HEADER.size))
+    payload = read_exactly(connection, size + spec.FRAME_END_SIZE)[:size]
     arguments = payload[METHOD_HEADER.size :]
     if frame_type == spec.FRAME_METHOD:
         class_id, method_id = METHOD_HEADER.unpack_from(payload)
@@ -93,51 +101,51 @@ def opened(settings: dict[str, Any], name: str) -> tuple[socket.socket, int]:
     """Open a connection, and return it with the broker's heartbeat timeout. Comma-separated hosts are used in turn."""
     hosts = settings["host"].split(",")
     host = hosts[next(TURNS) % len(hosts)]
-    wire = proxy_header.connect(host, settings["port"], HANDSHAKE)
+    connection = proxy_header.connect(host, settings["port"], HANDSHAKE)
     try:
         if settings.get("tls"):
-            wire = create_unverified_context().wrap_socket(wire)
-        proposed_heartbeat = _shake_hands(wire, settings, name)
+            connection = create_unverified_context().wrap_socket(connection)
+        proposed_heartbeat = _shake_hands(connection, settings, name)
     except BaseException:
-        wire.close()
+        connection.close()
         raise
-    return wire, proposed_heartbeat
+    return connection, proposed_heartbeat
 
 
-def _shake_hands(wire: socket.socket, settings: dict[str, Any], name: str) -> int:
+def _shake_hands(connection: socket.socket, settings: dict[str, Any], name: str) -> int:
     """Log in and open the vhost. Return the heartbeat timeout that the broker proposed."""
-    wire.sendall(PROTOCOL_HEADER)
-    read_method(wire, START)
+    connection.sendall(PROTOCOL_HEADER)
+    read_method(connection, START)
     login = f"\0{settings['user']}\0{settings['password']}"
     properties = {"capabilities": CAPABILITIES, "connection_name": name}
-    send_method(wire, spec.Connection.StartOk(properties, "PLAIN", login))
+    send_method(connection, spec.Connection.StartOk(properties, "PLAIN", login))
 
-    channel_max, frame_max, proposed_heartbeat = TUNE_ARGUMENTS.unpack_from(read_method(wire, TUNE))
+    channel_max, frame_max, proposed_heartbeat = TUNE_ARGUMENTS.unpack_from(read_method(connection, TUNE))
     heartbeat = settings.get("heartbeat", proposed_heartbeat)
-    send_method(wire, spec.Connection.TuneOk(channel_max, frame_max, heartbeat))
+    send_method(connection, spec.Connection.TuneOk(channel_max, frame_max, heartbeat))
 
-    send_method(wire, spec.Connection.Open(settings["vhost"]))
-    read_method(wire, OPEN_OK)
+    send_method(connection, spec.Connection.Open(settings["vhost"]))
+    read_method(connection, OPEN_OK)
     return int(proposed_heartbeat)
 
 
-def read_until_closed(wire: socket.socket, every: float | None, at_most: float | None = None) -> str:
+def read_until_closed(connection: socket.socket, every: float | None, at_most: float | None = None) -> str:
     """Read until the connection ends, and return how it ended.
 
     Send a heartbeat at intervals of ``every`` seconds, if given. Give up after ``at_most`` seconds, because a client
     that never sends does not notice that the VIP has moved.
     """
-    wire.settimeout(POLL_INTERVAL)
+    connection.settimeout(POLL_INTERVAL)
     deadline = time.monotonic() + (at_most or math.inf)
     interval = every or math.inf
     next_heartbeat = time.monotonic() + interval
     try:
         while time.monotonic() < deadline:
             if time.monotonic() >= next_heartbeat:
-                wire.sendall(HEARTBEAT)
+                connection.sendall(HEARTBEAT)
                 next_heartbeat += interval
             try:
-                if not wire.recv(4096):
+                if not connection.recv(4096):
                     return "closed by the peer"
             except TimeoutError:
                 continue
@@ -145,7 +153,7 @@ def read_until_closed(wire: socket.socket, every: float | None, at_most: float |
     except OSError as error:
         return f"{type(error).__name__} {error}"
     finally:
-        wire.close()
+        connection.close()
 
 
 class Log:
@@ -161,19 +169,19 @@ class Log:
             file.write(json.dumps(line) + "\n")
 
 
-def wait(kind: str, number: int, settings: dict[str, Any], log: Log) -> None:
+def run_client(kind: str, number: int, settings: dict[str, Any], log: Log) -> None:
     """Run one client, reconnecting until the process is terminated."""
     for generation in itertools.count():
-        hold(kind, f"patience.{kind}.{number}.{generation}", settings, log)
+        hold_connection(kind, f"patience.{kind}.{number}.{generation}", settings, log)
         if "heartbeat" in settings:
             return
         time.sleep(BACK_OFF)
 
 
-def hold(kind: str, name: str, settings: dict[str, Any], log: Log) -> None:
+def hold_connection(kind: str, name: str, settings: dict[str, Any], log: Log) -> None:
     """Keep one connection until it ends. A connection that cannot be opened is not logged."""
     try:
-        wire, proposed = opened(settings, name)
+        connection, proposed = opened(settings, name)
     except (OSError, HandshakeFailed, struct.error):
         return
     heartbeat = settings.get("heartbeat", proposed)
@@ -183,7 +191,7 @@ def hold(kind: str, name: str, settings: dict[str, Any], log: Log) -> None:
     every = heartbeat / 2 if kind == IDLE and heartbeat else None
     is_limited = kind == SILENT or "heartbeat" in settings
     at_most = float(settings["give_up"]) if is_limited else None
-    why = read_until_closed(wire, every, at_most)
+    why = read_until_closed(connection, every, at_most)
     log.write(**record, cut=time.monotonic(), why=why)
 
 
@@ -194,7 +202,7 @@ def main(settings_path: str, log_path: str) -> None:
     log = Log(Path(log_path))
     for kind in (IDLE, SILENT):
         for number in range(int(settings[kind])):
-            threading.Thread(target=wait, args=(kind, number, settings, log)).start()
+            threading.Thread(target=run_client, args=(kind, number, settings, log)).start()
 
 
 if __name__ == "__main__":

@@ -59,7 +59,7 @@ class Publisher(Client):
         self.reconnect = bool(options.get("reconnect", True))
         self.patience = float(options.get("patience") or CONFIRM_TIMEOUT)
         self.size = int(options.get("body", 64))
-        self.again: list[int] = list(options.get("again", ()))  # the numbers of messages to republish first
+        self.to_republish: list[int] = list(options.get("again", ()))  # message numbers, sent before new ones
 
         # These are needed for every message, so they are computed once.
         self._role = ledger.name
@@ -95,23 +95,23 @@ class Publisher(Client):
 
     @property
     def finished(self) -> bool:
-        return not self.again and self._sent >= self.limit
+        return not self.to_republish and self._sent >= self.limit
 
     def run(self) -> None:
         self.meter.begin(self.name, "publish")
-        tries = 0
+        failures = 0
         answered = True
         while self._should_run():
-            came_up = self._run_connection()
+            became_ready = self._run_connection()
             self.connected = False
             answered = not self._waiting
             self._waiting.clear()
-            if not self.reconnect and (came_up or self._was_connected):
+            if not self.reconnect and (became_ready or self._was_connected):
                 break
-            tries = 0 if came_up else tries + 1
+            failures = 0 if became_ready else failures + 1
             if self.finished:
                 break
-            self.stopping.wait(back_off(tries))
+            self.stopping.wait(back_off(failures))
 
         # If answers are missing, the stall has lasted beyond the request to stop.
         ended_at = self._stopped_at if answered else None
@@ -158,11 +158,11 @@ class Publisher(Client):
         opened = threading.Event()
 
         def on_open_error(connection: Any, error: Any) -> None:
-            self.meter.connected(self.name, began, ok=False, error=format_error(error), peer=target.peer)
+            self.meter.record_attempt(self.name, began, ok=False, error=format_error(error), peer=target.peer)
             connection.ioloop.stop()
 
         def on_open(connection: Any) -> None:
-            self.meter.connected(self.name, began, ok=True, error="", peer=target.peer)
+            self.meter.record_attempt(self.name, began, ok=True, error="", peer=target.peer)
             self._watchdog = Watchdog(connection, self.name, self.meter, is_armed=self.reconnect)
             connection.add_on_connection_blocked_callback(lambda *_: self._set_blocked(True))
             connection.add_on_connection_unblocked_callback(lambda *_: self._set_blocked(False))
@@ -183,7 +183,7 @@ class Publisher(Client):
             )
             self._connection.ioloop.start()
         except Exception as error:
-            self.meter.connected(self.name, began, ok=False, error=format_error(error), peer=target.peer)
+            self.meter.record_attempt(self.name, began, ok=False, error=format_error(error), peer=target.peer)
         self._stop_watchdog()
         with contextlib.suppress(Exception):
             self._connection.ioloop.close()
@@ -275,8 +275,8 @@ class Publisher(Client):
         if self._channel is None or not self._channel.is_open:
             return
         for _ in range(self._count_sendable()):
-            if self.again:
-                number = self.again.pop(0)
+            if self.to_republish:
+                number = self.to_republish.pop(0)
                 self.ledger.republish(number)
             elif self._sent < self.limit:
                 number = self.ledger.attempt()
@@ -321,7 +321,7 @@ class Publisher(Client):
 
         if latencies:
             self._refused_since = None
-            self.meter.moved(self._role, "publish", len(latencies), latencies)
+            self.meter.record_progress(self._role, "publish", len(latencies), latencies)
             sabotage.after_confirms(self.ledger.counts["confirmed"])
             if self._first_confirm_due:
                 self._first_confirm_due = False

@@ -45,7 +45,10 @@ class InvalidRequest(Exception):
 
 
 class Session:
-    """Runs one workload at a time. ``reset`` ends it and starts an empty one."""
+    """Runs one workload at a time. ``reset`` ends it and starts an empty one.
+
+    Requests name a publisher by its ``stream``, and any other client by its ``role``.
+    """
 
     def __init__(self) -> None:
         self.target: ConnectionTarget | None = None
@@ -98,6 +101,7 @@ class Session:
         return replace(self.target.at(request.get("host")), vhost=request.get("vhost", self.target.vhost))
 
     def _open(self, request: Request) -> None:
+        """Set the endpoint and the credentials for all later connections."""
         direct = None
         if request.get("direct"):
             port, tls = request["direct"]
@@ -157,12 +161,14 @@ class Session:
         self._start(Consumer(str(request["role"]), self.ledger, self.lock, target, self.meter, options=request))
 
     def _release(self, request: Request) -> Response:
+        """Make a holding consumer acknowledge its messages."""
         consumer = self.roles.get(str(request["role"]))
         if not isinstance(consumer, Consumer):
             raise InvalidRequest(f"no consumer {request['role']!r}; known roles: {_format_names(self.roles)}")
         return {"released": consumer.release()}
 
     def _idle(self, request: Request) -> None:
+        """Start a client that connects and sends only heartbeats."""
         self._start(Idle(str(request["role"]), self._choose_target(request), self.meter))
 
     def _probe(self, request: Request) -> None:
@@ -171,9 +177,11 @@ class Session:
         self._start(Prober(str(request["role"]), self._choose_target(request), self.meter, every, timeout))
 
     def _crowd(self, request: Request) -> None:
+        """Start ``count`` idle clients in one thread."""
         self._start(Crowd(str(request["role"]), self._choose_target(request), int(request["count"])))
 
     def _census(self, request: Request) -> Response:
+        """Return the names of a crowd's open connections, and its last error."""
         crowd = self.roles.get(str(request["role"]))
         if not isinstance(crowd, Crowd):
             raise InvalidRequest(f"no crowd {request['role']!r}; known roles: {_format_names(self.roles)}")
@@ -320,7 +328,7 @@ class Session:
                 fetched += 1
                 stream, number, load, _ = message.parse(body)
                 with self.lock:
-                    self.ledger.swept(stream, number, body, load)
+                    self.ledger.record_swept(stream, number, body, load)
                 channel.basic_ack(method.delivery_tag)
         finally:
             close_quietly(connection)

@@ -86,7 +86,7 @@ class Watchdog(threading.Thread):
 
     def _abort(self, silent_since: float) -> None:
         """Wake the client, and discard unsent data, which would otherwise arrive after that of the next connection."""
-        self._meter.waited(self._role, silent_since)
+        self._meter.record_timer_wait(self._role, silent_since)
         self._socket.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, RESET_ON_CLOSE)
         # SSLSocket's own method would unwrap the socket under the reader.
         socket.socket.shutdown(self._socket, socket.SHUT_RDWR)
@@ -99,7 +99,7 @@ class Watchdog(threading.Thread):
         """Stop watching a connection that has ended, with ``error`` if it failed."""
         self._stopping.set()
         silent_since = self._heard_at if isinstance(error, AMQPHeartbeatTimeout) else time.monotonic()
-        self._meter.waited(self._role, silent_since)
+        self._meter.record_timer_wait(self._role, silent_since)
 
 
 def read_tcp_state(connection: socket.socket) -> TcpState:

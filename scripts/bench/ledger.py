@@ -80,7 +80,7 @@ def fill(file: Path, case: str, messages: int = MESSAGES) -> dict[str, Any]:
     meter = Meter()
     meter.begin("p.bench.0", "publish")
     ledger = none_lost(messages, STREAMS) if case == NONE_LOST else half_lost(messages)
-    meter.moved("p.bench.0", "publish", messages)
+    meter.record_progress("p.bench.0", "publish", messages)
     time.sleep(0.01)
     meter.end("p.bench.0", "publish")
     fill_seconds = time.monotonic() - began

@@ -26,8 +26,8 @@ def test_no_time_of_a_dump_is_left_unconverted(monkeypatch):
         patch.setattr(time, "monotonic", lambda: next(ticks))
         meter = Meter()
         meter.begin("p", "publish")
-        meter.connected("p", 10**8, True, "", "")
-        meter.moved("p", "publish", waits=[0.01])
+        meter.record_attempt("p", 10**8, True, "", "")
+        meter.record_progress("p", "publish", waits=[0.01])
         dump = meter.dump()
 
     assert all(dump[key] for key in dump.keys() - {"connects_unwritten"})

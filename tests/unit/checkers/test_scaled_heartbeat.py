@@ -48,7 +48,7 @@ def test_a_proposal_to_an_earlier_connection_counts():
 def test_client_asks_for_its_own_heartbeat_and_connects_once(tmp_path):
     broker = HandshakeBroker(heartbeat=60)
 
-    patience.wait("silent", 0, broker.asked(heartbeat=1, give_up=5), patience.Log(tmp_path / "log"))
+    patience.run_client("silent", 0, broker.asked(heartbeat=1, give_up=5), patience.Log(tmp_path / "log"))
 
     last = Wait(**json.loads((tmp_path / "log").read_text().splitlines()[-1]))
     assert (last.heartbeat, last.proposed, last.why) == (1, 60, "closed by the peer")

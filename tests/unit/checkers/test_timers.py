@@ -80,8 +80,8 @@ def test_a_failed_attempt_shows_an_outage_until_it_was_last_answered(monkeypatch
     monkeypatch.setattr("pytest_rmqha.client.meter.time", type("Clock", (), {"monotonic": lambda: 9}))
     meter = Meter()
 
-    meter.waited("p", 1)
-    meter.connected("p", 5, False, error, "")
-    meter.connected("p", 10, True, "", "")
+    meter.record_timer_wait("p", 1)
+    meter.record_attempt("p", 5, False, error, "")
+    meter.record_attempt("p", 10, True, "", "")
 
     assert meter.dump()["activity"] == [["p", "timer", since, 10]]

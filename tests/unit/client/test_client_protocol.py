@@ -278,7 +278,7 @@ def test_publisher_stops_at_its_limit_and_republishes_under_the_same_number() ->
     publisher._pump()
     assert publisher.finished
 
-    publisher.again = [1]
+    publisher.to_republish = [1]
     publisher._pump()
     assert publisher.ledger.attempted == 2
     assert list(publisher.ledger.republished.ones()) == [1]

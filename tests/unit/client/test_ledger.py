@@ -72,9 +72,9 @@ def test_owed_message_is_lost_unless_redelivered_or_swept() -> None:
         stream.confirm(number)
         ledger.arrive("p", number, False, b"", "held", "now")
         ledger.hold("p", number, "held#1")
-    ledger.died("held#1")
+    ledger.end_session("held#1")
     ledger.arrive("p", 1, True, b"", "c", "now")
-    ledger.swept("p", 2, b"", "now")
+    ledger.record_swept("p", 2, b"", "now")
 
     recorded = dumped(ledger).streams[0]
     assert list(recorded.owed.ones()) == [0, 2]
@@ -100,11 +100,11 @@ def test_held_copy_of_a_consumed_message_is_not_owed() -> None:
     for number in (0, 1, 2):
         kept(number, "held#1", again=False)
     taken(3, again=False)
-    ledger.died("held#1")
+    ledger.end_session("held#1")
     taken(0, again=True)
     for number in (0, 1, 3):
         kept(number, "held#2", again=True)
-    ledger.died("held#2")
+    ledger.end_session("held#2")
 
     assert list(dumped(ledger).streams[0].lost.ones()) == [1, 2]
 
@@ -115,7 +115,7 @@ def test_message_of_an_earlier_load_is_ignored_and_a_foreign_one_is_a_phantom() 
     stream.attempt()
     stream.confirm(0)
     assert not ledger.arrive("p", 0, False, b"p:0:1:before:", "c", "before")
-    ledger.swept("p", 0, b"p:0:1:before:", "before")
+    ledger.record_swept("p", 0, b"p:0:1:before:", "before")
     recorded = dumped(ledger)
     assert (recorded.left_over, recorded.unexpected.count, recorded.streams[0].lost.count()) == (2, 0, 1)
 
@@ -254,8 +254,8 @@ def test_swept_message_counts_as_late_and_not_as_delivered() -> None:
     ledger = Ledger()
     stream = ledger.stream("p", "q")
     stream.attempt()
-    ledger.swept("p", 0, b"p:0:")
-    ledger.swept("p", 1, b"p:1:")
+    ledger.record_swept("p", 0, b"p:0:")
+    ledger.record_swept("p", 1, b"p:1:")
 
     assert list(stream.late.ones()) == [0]
     assert stream.delivered.count() == 0

@@ -38,7 +38,7 @@ def make_load() -> Ledger:
     stream.confirm(3)
     ledger.arrive("p.q", 0, False, b"")
     ledger.arrive("p.q", 4, False, b"")
-    ledger.swept("p.q", 6, b"")
+    ledger.record_swept("p.q", 6, b"")
     return ledger
 
 
@@ -70,12 +70,12 @@ def test_history_includes_the_measurements_of_the_meter(monkeypatch: pytest.Monk
     meter = Meter()
     meter.begin("p.q", "publish")
     now[0] = 100.1
-    meter.moved("p.q", "publish", 5)
-    meter.took("publish", [0.001])
-    meter.took("deliver", [0.003])
+    meter.record_progress("p.q", "publish", 5)
+    meter.record_latencies("publish", [0.001])
+    meter.record_latencies("deliver", [0.003])
     now[0] = 101.1
-    meter.moved("p.q", "publish", 1)
-    meter.connected("prober", 101.0, False, "Refused", "10.0.0.1:5672")
+    meter.record_progress("p.q", "publish", 1)
+    meter.record_attempt("prober", 101.0, False, "Refused", "10.0.0.1:5672")
     now[0] = 101.2
     meter.end("p.q", "publish")
     history = History.from_dump(dumped(Ledger(), meter))
@@ -136,7 +136,7 @@ def test_silence_after_everything_has_arrived_is_no_gap(clock: list[float]) -> N
     meter = Meter()
     meter.begin("c", "deliver")
     clock[0] = 50.1
-    meter.moved("c", "deliver")
+    meter.record_progress("c", "deliver")
     clock[0] = 55.0
     meter.settle("deliver")
     meter.end("c", "deliver")
@@ -150,7 +150,7 @@ def test_short_pauses_are_not_gaps(clock: list[float]) -> None:
     meter.begin("c", "deliver")
     for _ in range(10):
         clock[0] += 0.24
-        meter.moved("c", "deliver")
+        meter.record_progress("c", "deliver")
 
     assert meter.gaps == []
     assert sum(meter.rates["deliver"].values()) == 10

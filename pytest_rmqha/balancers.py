@@ -45,15 +45,17 @@ DEFAULT_COMMANDS = {
 
 @dataclass(frozen=True)
 class Balancer(Member):
-    """One balancer host. ``elsewhere`` lists other services' "backend/server" names, which a run ignores."""
+    """One balancer host."""
 
     service: str
     hostname: str
     address: str
     containers: ServiceControl = field(repr=False, compare=False)
     page: BackendStates = field(repr=False, compare=False)
+    """HAProxy's statistics."""
     filter: Filter = field(repr=False, compare=False)
     elsewhere: frozenset[str] = field(default=frozenset(), repr=False, compare=False)
+    """The "backend/server" names of other services, which a run ignores."""
     hosts: Hosts | None = field(default=None, repr=False, compare=False)
 
     def __str__(self) -> str:

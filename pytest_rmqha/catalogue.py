@@ -31,24 +31,25 @@ PREFIX_AND_NUMBER = re.compile(r"(\D*)(\d*)")  # N13
 
 @dataclass(frozen=True)
 class Scenario:
-    """A scenario id and its description.
-
-    ``chapter``: a key of ``CHAPTERS``, or 10 and above for user-defined scenarios.
-    ``title``, ``title_zh``: what is promised or demonstrated, in English and Chinese.
-    ``runs_with``: the chapter with which the scenario runs, if not its own.
-    ``profile``: the smallest profile in which a shipped test checks it as a promise, or None if there is no such test.
-    A run of that profile without the scenario is INCOMPLETE. Tests are selected by their ``rmq_profile`` marker.
-    ``situation``: the fault in at most 45 characters, worded so that it can follow "with".
-    """
+    """A scenario id and its description."""
 
     id: str
     chapter: int
+    """A key of ``CHAPTERS``, or 10 and above for user-defined scenarios."""
     title: str
+    """What is promised or demonstrated."""
     kind: str = PROMISE
     runs_with: int | None = None
+    """The chapter with which the scenario runs, if not its own."""
     profile: str | None = None
+    """The smallest profile in which a shipped test checks it as a promise, or None if there is no such test.
+
+    A run of that profile without the scenario is INCOMPLETE. Tests are selected by their ``rmq_profile`` marker.
+    """
     situation: str = ""
+    """The fault in at most 45 characters, worded so that it can follow "with"."""
     title_zh: str = ""
+    """The title in Chinese."""
 
     @property
     def turn(self) -> int:

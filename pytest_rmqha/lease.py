@@ -61,7 +61,7 @@ class Guard(Protocol):
 
 
 class LeasedStack(Protocol):
-    """The part of the stack that a lease uses. ``worn`` means that it is unhealthy and needs a rebuild."""
+    """The part of the stack that a lease uses."""
 
     cluster: Cluster
     balancers: tuple[Balancer, ...]
@@ -72,6 +72,7 @@ class LeasedStack(Protocol):
     timeline: Timeline
     leases: int
     worn: bool
+    """Whether the stack is unhealthy and needs a rebuild."""
     topology: Topology
     config_files: Mapping[str, list[ConfigFile]]
     deleted_queues: set[tuple[str, str]]
@@ -118,12 +119,7 @@ class LeasedStack(Protocol):
 
 @dataclass
 class Stage:
-    """The stack as one scenario sees it.
-
-    ``allowed_logs`` matches the log lines that the scenario causes on purpose. ``is_broken_off`` is set if it was
-    aborted, and ``is_used_up`` if the stack must be rebuilt afterwards even when healthy. ``demonstrates`` enables
-    demonstrations of unsafe settings, which only run on the reference configuration.
-    """
+    """The stack as one scenario sees it."""
 
     name: str
     stack: LeasedStack
@@ -131,17 +127,21 @@ class Stage:
     chaos: Chaos
     started: float
     allowed_logs: tuple[AllowedLog, ...] = ()
+    """The log lines that the scenario causes on purpose."""
     workloads: list[Workload] = field(default_factory=list)
     is_broken_off: bool = False
+    """Whether the scenario was aborted."""
     is_used_up: bool = False
+    """Whether the stack must be rebuilt afterwards, even if it is healthy."""
     demonstrates: bool = True
+    """Whether demonstrations of unsafe settings run. They do only on the reference configuration."""
     lossy_queues: tuple[LossyQueues, ...] = ()
     judges_classic_queues: bool = True
     """If false, a classic queue that does not recover causes a rebuild instead of a failure."""
     overload: str = ""
-    """After the scenario, this explains why the machine was too slow for its time limits to count, if it was."""
+    """Why the machine was too slow for time limits to count, or empty if it was not. Set after the scenario."""
     measure_overload: Callable[[], str] = str
-    """Returns the same during the scenario."""
+    """Returns the same during the scenario. The default returns an empty string."""
     is_timeline_incomplete: bool = False
     """Set after the scenario, if a watcher of the VIP or of the balancers' servers had stopped."""
     objectives: Objectives = field(default_factory=Objectives)
@@ -156,7 +156,9 @@ class Stage:
     may_mirror: bool = True
     """If false, the stack's policies mirror nothing, and ``line.has_mirrors`` is false for every release series."""
     expected_losses: list[str] = field(default_factory=list)
+    """The stream names that were passed to ``expect_loss``."""
     expected_splits: list[str] = field(default_factory=list)
+    """The titles of the faults that were passed to ``expect_two_holders``."""
     safety: tuple[Verdict, ...] = ()
     """After the scenario, these are the lease's safety checks that did not pass."""
     recovery_points: tuple[RecoveryPoint, ...] = ()
@@ -304,8 +306,11 @@ class Stage:
     def _build_access(self, host: str | None) -> Access:
         front = self.stack.front
         if self.services.amqp_at_vip and any(node.address == front for node in self.cluster.nodes):
-            front = f"{front},{front}"  # the proxy shares a broker's host, whose bare address must mean the broker
-        endpoint = self.services.amqp if host and host != front else self.services.front
+            # The proxy shares a broker's host, and the bare address must mean the broker. As a list of addresses,
+            # the entry point leads to the same host, but no longer compares equal to it.
+            front = f"{front},{front}"
+        is_direct = bool(host) and host != front
+        endpoint = self.services.amqp if is_direct else self.services.front
         return Access(
             host=host or front,
             user=LOAD_USER,
@@ -422,8 +427,8 @@ class Stage:
         }
         self.cluster.policy(f"for-{name}", f"^{re.escape(name)}$", **definition)
         self.cluster.declare(name, home=home)
-        default = len(self.cluster.nodes) if definition["ha_mode"] == "all" else definition.get("ha_params", 1)
-        self.cluster.await_synced(name, copies=copies or int(default))
+        policy_copies = len(self.cluster.nodes) if definition["ha_mode"] == "all" else definition.get("ha_params", 1)
+        self.cluster.await_synced(name, copies=copies or int(policy_copies))
         return name
 
     def replicated(self, name: str, *, home: Node | None = None) -> str:

@@ -105,19 +105,22 @@ CONNECTION_AND_NODE = re.compile(r'"([^"\s]*) ([^"\s]+)"')  # "aWRsZQ== rabbit@r
 
 @dataclass(frozen=True)
 class Node(Member):
-    """One broker. ``service`` is its Compose service; ``called`` overrides the node name ``rabbit@<hostname>``.
+    """One broker.
 
     After ``kill`` or ``stop`` its host stays up and refuses connections. ``kill_host`` removes the host too.
     """
 
     service: str
+    """The name of its Compose service."""
     hostname: str
     address: str
     api: BrokerApi = field(repr=False, compare=False)
     containers: ServiceControl = field(repr=False, compare=False)
     hosts: Hosts | None = field(default=None, repr=False, compare=False)
     called: str = ""
+    """The Erlang node name, or empty for ``rabbit@<hostname>``."""
     services: Services = field(default=DEFAULT_SERVICES, repr=False, compare=False)
+    """Its AMQP and management endpoints."""
     has_start_script: bool = field(default=False, repr=False, compare=False)
     disks: Disks | None = field(default=None, repr=False, compare=False)
     epmd_port: int = field(default=EPMD, repr=False, compare=False)

@@ -40,12 +40,7 @@ Probe = Callable[[], list[Problem]]
 
 @dataclass(frozen=True)
 class SteadyState:
-    """The health checks of a stack. ``vip`` and ``links`` are None if the topology has none.
-
-    ``broken_off`` is the vhost of an aborted scenario. Its manually synchronised mirrors may be unsynchronised, because
-    the scenario never got to synchronise them. ``queue_count`` extends the waits on a stack with many queues.
-    ``opaque_proxies`` do not run HAProxy, so they are only checked by connecting through them.
-    """
+    """The health checks of a stack. ``vip`` and ``links`` are None if the topology has none."""
 
     cluster: Cluster
     balancers: tuple[Balancer, ...]
@@ -53,9 +48,13 @@ class SteadyState:
     links: Links | None
     other_vips: tuple[Vip, ...] = ()
     broken_off: str = ""
+    """The vhost of an aborted scenario, or empty. Its mirrors may still await a manual synchronisation."""
     with_classic_queues: bool = True
+    """Whether classic queues are checked."""
     queue_count: int = 0
+    """Extends the waits on a stack with many queues."""
     opaque_proxies: tuple[Balancer, ...] = ()
+    """The proxies that do not run HAProxy, and so are only checked by connecting through them."""
 
     def problems(self, *, metadata: bool = True) -> list[Problem]:
         """Return the current problems. Pass ``metadata=False`` for mixed versions, whose exports differ."""

@@ -21,20 +21,19 @@ BY_OPERATOR = "join_cluster"
 
 @dataclass(frozen=True)
 class HostSpec:
-    """A host. Every member with its address runs on it.
-
-    ``aliases`` are further names by which other hosts know it. ``hosts_file`` is its own ``/etc/hosts``, to which the
-    run appends the names that are missing. ``sysctls`` holds its ``net.*`` settings. Without ``nameservers`` it
-    resolves only the names of the stack.
-    """
+    """A host. Every member with its address runs on it."""
 
     name: str
     address: str
     interface: str = "eth0"
     aliases: tuple[str, ...] = ()
+    """Further names by which other hosts know it."""
     hosts_file: str = ""
+    """Its own ``/etc/hosts``, to which the run appends the names that are missing."""
     sysctls: Pairs = ()
+    """Its ``net.*`` settings."""
     nameservers: tuple[str, ...] = ()
+    """Without any, it resolves only the names of the stack."""
 
 
 @dataclass(frozen=True)
@@ -70,26 +69,27 @@ class BalancerSpec:
 
 @dataclass(frozen=True)
 class Topology:
-    """The members of a stack. ``network`` is the Compose key of the network that they share.
-
-    ``images`` holds (role, image) pairs for custom images; ``rmqha/…`` stands for the release series' default.
-    ``subnet`` holds the VIP, the gateway and the harness's own addresses; hosts in ``other_subnets`` share the same
-    link. ``entry_port`` is the AMQP port of an opaque proxy. The machine has no route to a stack that ``is_sealed``.
-    """
+    """The members of a stack, and the network that they share."""
 
     name: str
     brokers: tuple[BrokerSpec, ...]
     balancers: tuple[BalancerSpec, ...]
     vip: str | None
     subnet: str
+    """Holds the VIP, the gateway and the harness's own addresses."""
     gateway: str
     network: str
+    """The Compose key of the network."""
     images: tuple[tuple[str, str], ...] = ()
+    """The (role, image) pairs of custom images. ``rmqha/…`` stands for the release series' default."""
     declared_hosts: tuple[HostSpec, ...] = field(default=(), compare=False)
     other_subnets: tuple[str, ...] = ()
+    """Further subnets on the same link."""
     joined_by: str = BY_DISCOVERY
     entry_port: int | None = None
+    """The AMQP port of a proxy other than HAProxy."""
     is_sealed: bool = False
+    """Whether the machine has no route to the stack."""
 
     @property
     def hosts(self) -> tuple[HostSpec, ...]:

@@ -49,6 +49,7 @@ class ApplicationContainers(Protocol):
     """The containers of one instance, addressed by the service names in the user's file."""
 
     judged: tuple[str, ...]
+    """The services that are under test."""
     notes: tuple[str, ...]
     ledger: OutputLedger
 
@@ -95,7 +96,9 @@ class Application:
         connections = [counter.connection for counter in activity.counters if counter.kind == PUBLISH]
         connections.extend(activity.connections)
         if not connections:
-            raise NoVerdict(self._with_logs("the application is not connected to any broker", self.containers.judged))
+            raise NoVerdict(
+                self._format_with_logs("the application is not connected to any broker", self.containers.judged)
+            )
         return self.cluster.node(connections[0].node)
 
     def start(self) -> None:
@@ -132,7 +135,7 @@ class Application:
                 f"the application neither published steadily nor consumed from a lasting queue in {LONGEST_WATCH}, "
                 "so no fault could affect it"
             )
-            raise NoVerdict(self._with_logs(message, judged))
+            raise NoVerdict(self._format_with_logs(message, judged))
 
         subscribers = {duty.service for duty in self.profile.duties if duty.kind == SUBSCRIBE}
         self.containers.ledger.learn_fan_out(subscribers)
@@ -280,18 +283,19 @@ class Application:
         absent = list(self.containers.judged)
 
         def have_connected() -> bool:
+            nonlocal absent
             connected = {connection.service for connection in self.read().connections}
             has_own_users = any(name.startswith(OWN_USER) for name in connected)
-            absent[:] = [service for service in absent if service not in connected]
+            absent = [service for service in absent if service not in connected]
             if has_own_users:  # a service with credentials of its own is recognised by its sockets
-                absent[:] = [service for service in absent if not self.containers.count_sockets(service)]
+                absent = [service for service in absent if not self.containers.count_sockets(service)]
             return not absent or bool(self._list_ended())
 
         self._poll(have_connected, "the application to connect", CONNECT_WITHIN)
         self._require_running()
         if absent:
             raise NoVerdict(
-                self._with_logs(f"{', '.join(absent)} did not connect within {CONNECT_WITHIN}. {REMEDY}", absent)
+                self._format_with_logs(f"{', '.join(absent)} did not connect within {CONNECT_WITHIN}. {REMEDY}", absent)
             )
 
     def _has_begun(self) -> bool:
@@ -315,13 +319,15 @@ class Application:
 
     def _require_running(self) -> None:
         if ended := self._list_ended():
-            raise NoVerdict(self._with_logs(f"{', '.join(ended)} ended before any fault. {REMEDY}", ended))
+            raise NoVerdict(self._format_with_logs(f"{', '.join(ended)} ended before any fault. {REMEDY}", ended))
 
     def _find_silent(self, senders: Collection[str]) -> list[str]:
         """Return the steady publishers that log no further id. Their ids from during the fault may be unknown too."""
         counts = self.containers.ledger.counts
         publishers = self.profile.publishers
-        is_anonymous = set(senders).isdisjoint(publishers) and any(name.startswith(OWN_USER) for name in publishers)
+        # The brokers know a service with credentials of its own only by its user name.
+        has_own_users = any(name.startswith(OWN_USER) for name in publishers)
+        is_anonymous = has_own_users and set(senders).isdisjoint(publishers)
         before = {name: counts[name, "sent"] for name in senders if name in publishers or is_anonymous}
 
         def list_silent() -> list[str]:
@@ -339,20 +345,25 @@ class Application:
         queued_counts: list[int] = []
         api = self.cluster.any_answering().api
 
+        def count_ready(queue: QueueName) -> int:
+            ready, _consumers = api.counts(*queue)
+            return ready
+
         def is_settled() -> bool:
             missing = self.containers.ledger.find_missing(sent)
             if not missing:
                 return True
             if now() - began > STATISTICS_LAG:
                 # Without consumers the backlog grows, and the statistics lag behind it.
-                ready = 0 if is_working else sum(api.counts(*name)[0] for name in self.profile.queues)
+                ready = 0 if is_working else sum(count_ready(queue) for queue in self.profile.queues)
                 queued_counts.append(max(ready, self._count_queued()))
             if is_working:
-                return 0 in queued_counts and not missing.trailing
+                were_queues_empty = 0 in queued_counts
+                return were_queues_empty and not missing.trailing
             return bool(queued_counts)
 
         self._poll(is_settled, "the application's messages to arrive", DRAINED_WITHIN)
-        return min(queued_counts, default=1)
+        return min(queued_counts, default=1)  # without a count, the queues must not be taken for empty
 
     def _read_lasting_queues(self, activity: Activity) -> Mapping[QueueName, int]:
         """Return the number of replicas of each queue in use that outlives its consumer."""
@@ -395,7 +406,7 @@ class Application:
             with self.cluster.timeline.waiting(what):
                 await_match(condition, bool, what=what, within=within, every=POLL_INTERVAL, ignore=(ToolFailed,))
         except BudgetSpent:
-            condition()
+            condition()  # this time, ToolFailed is not ignored
 
     def _attach_logs(self, verdict: Verdict, *services: str) -> Verdict:
         """Attach the last log lines of these services to a verdict that has not passed."""
@@ -412,6 +423,6 @@ class Application:
         findings = tuple(ledger.format_log(service) for service in quoted)
         return replace(verdict, evidence=tuple(lines), findings=findings)
 
-    def _with_logs(self, message: str, services: Collection[str]) -> str:
+    def _format_with_logs(self, message: str, services: Collection[str]) -> str:
         logs = [self.containers.ledger.format_log(service) for service in services]
         return "; ".join([message, *logs])

@@ -35,15 +35,14 @@ KINDS = {"sent": TrafficKind.PUBLISH, "received": TrafficKind.DELIVER}
 
 @dataclass(frozen=True)
 class Missing:
-    """The numbers of sent messages that are not accounted for.
-
-    One is ``overtaken`` if every receiver has logged a later one, and otherwise ``trailing``. One is ``partial`` if it
-    has been received, but less often than it was sent, or not by every receiver of a fan-out.
-    """
+    """The numbers of sent messages that are not accounted for."""
 
     overtaken: tuple[int, ...] = ()
+    """Not received, although every receiver has logged a later message."""
     trailing: tuple[int, ...] = ()
+    """Not received, and not overtaken."""
     partial: tuple[int, ...] = ()
+    """Received less often than sent, or not by every receiver of a fan-out."""
 
     def __len__(self) -> int:
         return len(self.overtaken) + len(self.trailing) + len(self.partial)
@@ -63,13 +62,14 @@ class OutputLedger:
         self._lines: dict[str, deque[str]] = defaultdict(lambda: deque(maxlen=KEPT_LINES))
         self._sent: Counter[str] = Counter()
         self._received: dict[str, Counter[str]] = defaultdict(Counter)
-        self._fanned_out: list[str] = []
+        self._fan_out_receivers: list[str] = []
         self._rates: dict[str, Counter[int]] = {kind: Counter() for kind in KINDS.values()}
         self._last_logged_at: dict[tuple[str, str], float] = {}
         self._gaps: list[TrafficGap] = []
 
     @property
     def measures_loss(self) -> bool:
+        """Whether there are expressions for both sent and received messages."""
         return {label for _, label in self.patterns} == KINDS.keys()
 
     @property
@@ -78,6 +78,7 @@ class OutputLedger:
             return self._sent.total() - len(self._sent)
 
     def add(self, service: str, line: str, at: float) -> None:
+        """Record a line of output, and the message ids in it."""
         line = COLOUR.sub("", line)
         with self._lock:
             self._lines[service].append(line[:KEPT_LENGTH])
@@ -121,12 +122,18 @@ class OutputLedger:
         """Remember which of these services have so far missed no message, although others got the same ones."""
         with self._lock:
             for service in self._received.keys() & services:
-                received = self._received[service]
-                numbers = [number for number, identifier in enumerate(self._sent) if identifier in received]
-                shared = [identifier for identifier in received if len(self._count_receipts(identifier)) > 1]
-                is_consecutive = bool(numbers) and numbers[-1] - numbers[0] < len(numbers)
-                if is_consecutive and len(shared) >= FEWEST_SHARED:
-                    self._fanned_out.append(service)
+                if self._gets_every_message(service):
+                    self._fan_out_receivers.append(service)
+
+    def _gets_every_message(self, service: str) -> bool:
+        """Return whether the service has received an unbroken run of messages, some of which others got too."""
+        received = self._received[service]
+        numbers = [number for number, identifier in enumerate(self._sent) if identifier in received]
+        if not numbers:
+            return False
+        is_consecutive = len(numbers) == numbers[-1] - numbers[0] + 1
+        shared = [identifier for identifier in received if len(self._count_receipts(identifier)) > 1]
+        return is_consecutive and len(shared) >= FEWEST_SHARED
 
     def count_sent(self) -> list[int]:
         """Return how often each id has been logged as sent. A message's number is its index."""
@@ -142,7 +149,7 @@ class OutputLedger:
             for number, identifier in enumerate(self._sent):
                 receipts = self._count_receipts(identifier)
                 newest |= dict.fromkeys(receipts, number)
-                if number >= len(sent):
+                if number >= len(sent):  # sent since the count, so it may still be in transit
                     continue
                 if not receipts:
                     absent.append(number)
@@ -161,7 +168,7 @@ class OutputLedger:
 
         It is owed nothing from before its first message, when its queue may not have existed.
         """
-        return any(service in started and service not in receipts for service in self._fanned_out)
+        return any(service in started and service not in receipts for service in self._fan_out_receivers)
 
     def _count_receipts(self, identifier: str) -> dict[str, int]:
         """Return how often each service has logged this id as received."""
@@ -196,7 +203,7 @@ class OutputLedger:
     def _count_deliveries(self, identifier: str) -> int:
         counts = self._count_receipts(identifier).values()
         # Where services get a copy each, only a repetition within one of them is a duplicate.
-        return max(counts, default=0) if self._fanned_out else sum(counts)
+        return max(counts, default=0) if self._fan_out_receivers else sum(counts)
 
     def _list_gaps(self, until: float) -> tuple[TrafficGap, ...]:
         """Return the recorded gaps, and those that are still open at ``until``."""

@@ -31,9 +31,9 @@ BUSY_EVERY = 2.0
 class DutyKind(StrEnum):
     """The kinds of duty for which the brokers have no counter. Any other duty has a ``CounterKind``."""
 
-    PROCESS = "process"
-    SUBSCRIBE = "subscribe"
-    LISTEN = "listen"
+    PROCESS = "process"  # log a received message
+    SUBSCRIBE = "subscribe"  # subscribe to a lasting queue
+    LISTEN = "listen"  # subscribe to any temporary queue
 
 
 PROCESS = DutyKind.PROCESS
@@ -65,7 +65,8 @@ class Duty:
 
     @property
     def action(self) -> str:
-        return ACTIONS[self.kind].format(self.queue[1])
+        _vhost, queue_name = self.queue
+        return ACTIONS[self.kind].format(queue_name)
 
     @property
     def is_publishing(self) -> bool:
@@ -125,6 +126,7 @@ class Profile:
         yield from _make_notes(NOT_TESTED, self._find_unchecked(judged))
 
     def _find_risks(self) -> dict[str, set[str]]:
+        """Map the text of each risk to the services or queues that have it."""
         activity = self.activity
         confirming = {counter.channel for counter in activity.counters if counter.kind == CONFIRM}
         publishes = [counter for counter in activity.counters if counter.kind == PUBLISH]
@@ -143,6 +145,7 @@ class Profile:
         }
 
     def _find_unchecked(self, judged: Collection[str]) -> dict[str, set[str]]:
+        """Map the text of each gap in the checks to the services or queues that it concerns."""
         busy = {(duty.service, duty.queue) for duty in self.duties if duty.kind in (ACK, AUTO_ACK)}
         quiet = set()
         for duty in self.duties:
@@ -249,16 +252,19 @@ def build_profile(
     """
     activity = samples[-1].activity.select(lambda connection: is_judged(connection.service, judged))
     work = _find_lasting_work(samples, activity, queues)
-    destinations = Counter(duty.service for duty in _index_work(samples) if duty.kind == ROUTED and not duty.connection)
+    routed_duties = [duty for duty in _index_work(samples) if duty.kind == ROUTED and not duty.connection]
+    destinations = Counter(duty.service for duty in routed_duties)
 
     duties = {}
     suppliers = {}
     for duty, share in work.items():
         if duty.connection:
             continue
-        # With one destination, PUBLISH covers it. A queue without replicas takes no messages while its node is down.
-        if duty.kind == ROUTED and (destinations[duty.service] < 2 or queues[duty.queue] < 2):
-            continue
+        if duty.kind == ROUTED:
+            if destinations[duty.service] < 2:  # PUBLISH covers the only destination
+                continue
+            if queues[duty.queue] < 2:  # a queue with one replica takes no messages while its node is down
+                continue
         if is_judged(duty.service, judged):
             duties[duty] = share.slack
         elif duty.kind == PUBLISH:
@@ -296,6 +302,7 @@ def _find_shared_duties(
 
 
 def _find_steady_work(samples: Sequence[ActivitySample]) -> Iterator[tuple[Duty, Share]]:
+    """Yield each duty that can be expected to continue, with its rate and its slack."""
     work = count_work(samples)
     for duty, indexes in _index_work(samples).items():
         if _is_steady(duty, samples, indexes):
@@ -307,7 +314,8 @@ def _find_steady_work(samples: Sequence[ActivitySample]) -> Iterator[tuple[Duty,
 
 def _is_steady(duty: Duty, samples: Sequence[ActivitySample], indexes: Sequence[int]) -> bool:
     """Return whether a duty that advanced in the samples with these indexes can be expected to continue."""
-    if duty.kind == ROUTED and _find_longest_pause(samples, [0, *indexes, len(samples)]) >= BUSY_EVERY:
+    with_both_ends = [0, *indexes, len(samples)]  # so that a pause at the start or the end counts too
+    if duty.kind == ROUTED and _find_longest_pause(samples, with_both_ends) >= BUSY_EVERY:
         return False
     if _measure_span(samples, indexes) >= STEADY_FOR:
         return True
@@ -320,6 +328,7 @@ def _measure_span(samples: Sequence[ActivitySample], indexes: Sequence[int]) -> 
 
 
 def _find_longest_pause(samples: Sequence[ActivitySample], indexes: Sequence[int]) -> float:
+    """Return the longest time between two of these samples in which the duty certainly did not advance."""
     return max(samples[later - 1].at - samples[earlier].at for earlier, later in pairwise(indexes))
 
 

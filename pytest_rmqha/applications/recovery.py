@@ -1,4 +1,8 @@
-"""Measures from samples how long an application took to do again what it did before a fault."""
+"""Measures from samples how long an application took to do again what it did before a fault.
+
+A *duty* is one thing that a service does, such as publishing. A *share* is one connection's part in it. Its *slack* is
+the seconds that its usual pauses may add to a measurement. ``profile`` derives all three.
+"""
 
 from __future__ import annotations
 
@@ -24,8 +28,9 @@ from pytest_rmqha.checkers.verdict import Outcome, Verdict
 from pytest_rmqha.waiting import Budget, with_grace
 
 FEWEST_SAMPLES = 4
+"""A duty is not overdue before this many samples have been taken."""
 MARGIN = 2.0
-"""A duty is given up only after this many samples, and these seconds past its limit: it takes time to see it twice."""
+"""Seconds to wait past a duty's limit, because it takes time to see the duty twice."""
 NOISE = 0.05
 """The fraction by which two measurements of the same rate may differ."""
 SAMPLING_ALLOWANCE = 10
@@ -93,11 +98,13 @@ class Recovery:
 
         late_suppliers = [duty for duty in sorted(self.profile.suppliers) if took[duty] >= self.publishing.seconds]
         publishing_times = [verdict.measured for duty, verdict in verdicts.items() if duty.is_publishing]
-        has_supply = not late_suppliers and all(seconds not in (math.inf, None) for seconds in publishing_times)
+        has_publishing_resumed = all(seconds not in (math.inf, None) for seconds in publishing_times)
+        has_supply = has_publishing_resumed and not late_suppliers
 
         results = []
         for duty, verdict in verdicts.items():
-            if has_supply or duty.is_publishing or duty.kind in (SUBSCRIBE, LISTEN):
+            needs_supply = not duty.is_publishing and duty.kind not in (SUBSCRIBE, LISTEN)
+            if has_supply or not needs_supply:
                 results.append((duty.service, verdict))
         for duty in late_suppliers:
             reason = (
@@ -131,7 +138,7 @@ class Recovery:
         for (previous, sample), work in zip(pairwise(samples), count_work(samples), strict=True):
             done = set(work)
             subscribed = list_subscriptions(sample.activity, lasting_queues)
-            for duty in done | subscribed | _list_excused(sample.activity, done):
+            for duty in done | subscribed | _list_standby_duties(sample.activity, done):
                 sightings[duty].append(previous.at)
 
             cancelled = [duty for duty in sightings if duty.kind in (SUBSCRIBE, LISTEN) and duty not in subscribed]
@@ -165,7 +172,8 @@ class Recovery:
         deadline = self.since + limit + max(share.slack for share in shares)
         working = resumption.count_connections(duty, before=deadline)
         detail = f"; {working} of its {len(shares)} connections did in time"
-        if duty.kind == LISTEN or Duty(duty.service, SUBSCRIBE, duty.queue) in self.profile.duties:
+        subscription = Duty(duty.service, SUBSCRIBE, duty.queue)
+        if duty.kind == LISTEN or subscription in self.profile.duties:
             return replace(verdict, reason=verdict.reason + detail)
 
         rate = _measure_rate(duty, samples, resumed_at=self.since + took)
@@ -186,8 +194,8 @@ class Recovery:
         return replace(verdict, reason=verdict.reason + detail)
 
     def _get_longest_slack(self, duty: Duty) -> float:
-        of_connections = [share.slack for share in self.profile.shares.get(duty, ())]
-        return max([self._slack[duty], *of_connections])
+        connection_slacks = [share.slack for share in self.profile.shares.get(duty, ())]
+        return max([self._slack[duty], *connection_slacks])
 
     @property
     def _slack(self) -> Mapping[Duty, float]:
@@ -208,7 +216,7 @@ class Recovery:
         return replace(verdict, measured=round(took, 3), budget=limit.seconds, measure=limit.measure, unit="s")
 
 
-def _list_excused(activity: Activity, done: set[Duty]) -> set[Duty]:
+def _list_standby_duties(activity: Activity, done: set[Duty]) -> set[Duty]:
     """Return the duties of standby consumers, which get no messages, on queues whose single active consumer works."""
     served_queues = {duty.queue for duty in done if duty.kind in (ACK, AUTO_ACK)}
     excused = set()

@@ -112,7 +112,7 @@ def run(arguments: argparse.Namespace, command: str = VERIFY) -> int:
     try:
         words = name_deployment(expand_short_options(words), _list_fixed_options())
         settings = parse_settings(words)
-        is_run = not (settings.plan or INFO_OPTIONS & set(words))
+        is_run = not settings.plan and INFO_OPTIONS.isdisjoint(words)
         lacks_consent = settings.servers is not None and settings.confirm is None
         writes_reports = is_run and not lacks_consent
         if is_run:

@@ -27,7 +27,8 @@ def expand_short_options(words: Sequence[str]) -> list[str]:
         word = remaining.pop(0)
         name, equals, value = word.partition("=")
         option = SHORT.get(name.replace("--rmq-", "--", 1))
-        if option is None or (word == "--version" and not _starts_with_series(remaining)):
+        asks_pytest_version = word == "--version" and not _starts_with_series(remaining)
+        if option is None or asks_pytest_version:
             expanded.append(word)
             continue
 
@@ -51,11 +52,15 @@ def name_deployment(words: Sequence[str], pytest_options: Sequence[str]) -> list
     ``words`` have been expanded. ``pytest_options`` precede them when pytest runs. Raise UserInputError if a path is
     missing or ambiguous.
     """
-    if {"--pyargs", "--version", "-V"} & set(words) or all(word.startswith("-") for word in words):
+    ignores_paths = any(word in ("--pyargs", "--version", "-V") for word in words)
+    has_only_options = all(word.startswith("-") for word in words)
+    if ignores_paths or has_only_options:
         return list(words)
-    has_subject = any(word.partition("=")[0] in SUBJECTS for word in words) or bool(os.getenv("RMQ_DEPLOYMENT"))
+
+    has_stack_option = any(word.partition("=")[0] in SUBJECTS for word in words)
+    is_stack_named = has_stack_option or bool(os.getenv("RMQ_DEPLOYMENT"))
     path_positions = _find_paths(words, pytest_options)
-    positions = [position for position in path_positions if _is_deployment(words[position], has_subject)]
+    positions = [position for position in path_positions if _is_deployment(words[position], is_stack_named)]
     if not positions:
         return list(words)
 
@@ -70,28 +75,29 @@ def name_deployment(words: Sequence[str], pytest_options: Sequence[str]) -> list
     return [f"--rmq-deployment={deployment}", *other_words]
 
 
-def _is_deployment(word: str, has_subject: bool) -> bool:
-    """Return whether a path is a deployment, and not tests. ``has_subject`` says that the stack is already named."""
+def _is_deployment(word: str, is_stack_named: bool) -> bool:
+    """Return whether a path is a deployment, and not tests."""
     path = Path(word.partition("::")[0]).expanduser()
     if not word.strip() or not path.exists():
         expected = "a deployment (a folder or a Compose file), or a path of tests"
         raise UserInputError("path", f"{word!r}, which does not exist", expected, "correct the path")
     if not path.is_dir():
         return "::" not in word and path.suffix not in (".py", ".txt", ".rst")
-    has_tests = paths.has_tests(path)
-    if has_tests and not has_subject and paths.has_deployment(path):
-        if not paths.has_plugin_tests(path):
-            return True
-        remedy = f"write --deployment={word} to test it; to run its tests, name their files or add --topology=3node"
-        raise UserInputError("path", f"{word}, with both tests and a deployment's files", "one of the two", remedy)
-    return not has_tests
+    if not paths.has_tests(path):
+        return True
+    if is_stack_named or not paths.has_deployment(path):
+        return False
+    if not paths.has_plugin_tests(path):  # the deployment has unrelated tests
+        return True
+    remedy = f"write --deployment={word} to test it; to run its tests, name their files or add --topology=3node"
+    raise UserInputError("path", f"{word}, with both tests and a deployment's files", "one of the two", remedy)
 
 
 class _Word(str):
     """A word that keeps its identity in pytest's parser, even beside an equal one."""
 
 
-class _Parsed(BaseException):
+class _ParsingFinished(BaseException):
     """Ends pytest as soon as its parser knows the options of all installed plugins."""
 
     def __init__(self, *, unknown: Sequence[str], operands: Sequence[str] = ()) -> None:
@@ -109,18 +115,18 @@ def _find_paths(words: Sequence[str], pytest_options: Sequence[str]) -> list[int
         def pytest_load_initial_conftests(self, parser: pytest.Parser) -> Generator[None, None, None]:
             parsed, unknown = parser.parse_known_and_unknown_args(marked)
             unknown_operands = [word for word in unknown if not word.startswith("-")]
-            raise _Parsed(unknown=unknown, operands=[*parsed.file_or_dir, *unknown_operands])
+            raise _ParsingFinished(unknown=unknown, operands=[*parsed.file_or_dir, *unknown_operands])
             yield  # never reached, but a hook wrapper must be a generator
 
     marked = [_Word(word) for word in words]
     try:
         pytest.main([*pytest_options, "--assert=plain", *words], [PathProbe()])
-    except _Parsed as parsed:
+    except _ParsingFinished as parsed:
         return _locate_operands(marked, parsed)
     raise _describe_rejection()
 
 
-def _locate_operands(words: Sequence[_Word], parsed: _Parsed) -> list[int]:
+def _locate_operands(words: Sequence[_Word], parsed: _ParsingFinished) -> list[int]:
     """Return the positions of the operands, except for one after an unknown option.
 
     That option may be one of a conftest.py, and the word its value.
@@ -152,11 +158,11 @@ def refuse_unknown_options(words: Sequence[str], pytest_arguments: Sequence[str]
         def pytest_load_initial_conftests(self, parser: pytest.Parser, args: list[str]) -> Generator[None, None, None]:
             if _list_unknown_options(parser, args):
                 yield  # pytest loads the conftest.py files, which may add these options
-            raise _Parsed(unknown=_list_unknown_options(parser, args))
+            raise _ParsingFinished(unknown=_list_unknown_options(parser, args))
 
     try:
         pytest.main([*pytest_arguments, "--assert=plain", *words], [OptionProbe()])
-    except _Parsed as parsed:
+    except _ParsingFinished as parsed:
         unknown = parsed.unknown
     else:
         raise _describe_rejection()

@@ -18,17 +18,18 @@ MAX_SHOVELS = 20
 
 @dataclass(frozen=True)
 class Trail:
-    """The way of one copy of a message. ``vhost`` and ``route`` are those with which it was last published.
-
-    ``sources`` are the queues from which the ``shovels`` took it. ``end`` is None if it is routed to no queue.
-    """
+    """The path of one copy of a message. ``vhost`` and ``route`` are those with which it was last published."""
 
     vhost: str
     route: Route
     shovels: tuple[Shovel, ...] = ()
+    """The shovels that it has passed, in order."""
     sources: tuple[Queue, ...] = ()
+    """The queues from which they took it."""
     end: Queue | None = None
+    """The queue in which it stays, or None if it is routed to no queue."""
     is_cycle: bool = False
+    """Whether it returns to a shovel that it has passed."""
 
     @property
     def queues(self) -> tuple[Queue, ...]:
@@ -98,8 +99,9 @@ class ShovelRouter:
         """Choose a passage through each shovel, or note why there is none."""
         plan = ShovelPlan()
         for shovel in self.shovels:
-            if reason := self._add_passage(plan, shovel, lossy):
-                plan.notes.append(Note(NOT_TESTED, reason, (str(shovel),)))
+            obstacle = self._add_passage(plan, shovel, lossy)
+            if obstacle:
+                plan.notes.append(Note(NOT_TESTED, obstacle, (str(shovel),)))
         return plan
 
     def list_needed_queues(self) -> set[Queue]:
@@ -172,18 +174,24 @@ class ShovelRouter:
         source = self._sources[shovel]
         router = self._routers[source.vhost]
         routes = list(router.routes_to(source))
-        exchanges = sorted({route.exchange for route in routes})
         if shovel.key is None:
-            for onward in self._routers[shovel.destination_vhost or ""].list_routes():
-                for exchange in exchanges:
-                    route = replace(onward, exchange=exchange)
-                    if shovel.forward(route) == onward and source in router.reach(route).queues:
-                        routes.append(route)
+            exchanges = sorted({route.exchange for route in routes})
+            routes.extend(self._try_destination_keys(shovel, exchanges))
 
         replaces_route = shovel.exchange is not None and shovel.key is not None
         if source not in self._temporary and (replaces_route or not routes):
             routes.append(Route("", source.name))
         return list(dict.fromkeys(routes))
+
+    def _try_destination_keys(self, shovel: Shovel, exchanges: Sequence[str]) -> Iterator[Route]:
+        """Yield the routes from these exchanges to the shovel's source that use a key of its destination."""
+        source = self._sources[shovel]
+        router = self._routers[source.vhost]
+        for onward in self._routers[shovel.destination_vhost or ""].list_routes():
+            for exchange in exchanges:
+                route = replace(onward, exchange=exchange)
+                if shovel.forward(route) == onward and source in router.reach(route).queues:
+                    yield route
 
     def _list_passages(self, shovel: Shovel) -> Iterator[Passage]:
         for route in self._list_routes(shovel):
@@ -204,8 +212,9 @@ class ShovelRouter:
             return "the workload cannot publish to its source"
 
         # A destination that takes only some keys may be a deliberate filter.
-        candidates = [passage for passage in passages if passage.trail.end] or passages
-        candidates.sort(key=lambda passage: (bool(passage.failover_obstacle), len(passage.affected_queues)))
+        routed = [passage for passage in passages if passage.trail.end]
+        candidates = routed or passages
+        candidates.sort(key=_rank_passage)
         for candidate in candidates:
             if not self._find_obstacle(candidate, lossy):
                 plan.passages.append(candidate)
@@ -246,11 +255,12 @@ class ShovelRouter:
             return obstacle
 
         if trail.end is None:
-            return self._excuse_dead_end(passage)
+            return self._explain_dead_end(passage)
         if trail.end in self._consumed:
             return f"another consumer takes its messages from {trail.end}"
         for copy in copies:
-            if copy.end and copy.end.name == trail.end.name and passage.shovel not in copy.shovels:
+            has_same_name = copy.end is not None and copy.end.name == trail.end.name
+            if has_same_name and passage.shovel not in copy.shovels:
                 return f"its messages cannot be distinguished from the copies that reach {copy.end} without it"
         return ""
 
@@ -269,7 +279,7 @@ class ShovelRouter:
                 return "its messages pass through an exchange whose type comes from a plugin"
         return ""
 
-    def _excuse_dead_end(self, passage: Passage) -> str:
+    def _explain_dead_end(self, passage: Passage) -> str:
         """Return why real messages may be routed although the test message is not, or an empty string."""
         trail = passage.trail
         router = self._routers[trail.vhost]
@@ -291,16 +301,24 @@ class ShovelRouter:
         exchanges = self._routers[source.vhost].exchanges
         for binding in self._bindings:
             destination = (binding["vhost"], binding["destination_type"], binding["destination"])
-            if destination == (source.vhost, "queue", source.name) and binding["routing_key"] == passage.route.key:
-                kind = exchanges.get(binding["source"], {}).get("type")
-                has_wildcard = WILDCARDS.intersection(passage.route.key.split("."))
-                if binding["source"] and kind in ("direct", "topic") and not has_wildcard:
-                    return True
+            if destination != (source.vhost, "queue", source.name) or binding["routing_key"] != passage.route.key:
+                continue
+            if not binding["source"]:  # the default exchange binds every queue by itself
+                continue
+            exchange_type = exchanges.get(binding["source"], {}).get("type")
+            has_wildcard = not WILDCARDS.isdisjoint(passage.route.key.split("."))
+            if exchange_type in ("direct", "topic") and not has_wildcard:
+                return True
         return False
 
     def _list_exchange_types(self, vhost: str, route: Route) -> set[str]:
         router = self._routers[vhost]
         return {router.exchanges[name]["type"] for name in router.reach(route).exchanges}
+
+
+def _rank_passage(passage: Passage) -> tuple[bool, int]:
+    """Return a sort key that prefers a passage that must survive a failover, and then one with few copies."""
+    return bool(passage.failover_obstacle), len(passage.affected_queues)
 
 
 def _find_queue_obstacle(queues: Sequence[Queue], lossy: Sequence[LossyQueues]) -> str:

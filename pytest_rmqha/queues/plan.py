@@ -93,15 +93,13 @@ class Target:
 
 @dataclass(frozen=True)
 class Plan:
-    """The queues to load, and notes on the others.
-
-    ``kinds`` are groups of equivalent queues, of which one each is loaded. ``excess`` are the queues beyond
-    ``MAX_KINDS``.
-    """
+    """The queues to load, and notes on the others."""
 
     inventory: Inventory
     kinds: tuple[tuple[Target, ...], ...]
+    """Groups of equivalent queues. One queue of each group is loaded."""
     excess: tuple[Target, ...]
+    """The queues of the groups beyond ``MAX_KINDS``."""
     notes: tuple[Note, ...]
 
     @property
@@ -213,19 +211,26 @@ def _choose_route(queue: Queue, router: Router) -> Route:
     """
 
     def is_usable(route: Route) -> bool:
-        # A confirm waits for every queue that gets a copy: another queue's outage must not count against this one.
         reach = router.reach(route)
-        return (
-            len(reach.queues) <= MAX_FAN_OUT
-            and all(router.exchanges[name]["type"] in BUILT_IN for name in reach.exchanges)
-            and all(len(other.replicas.members) > 1 and not other.rejects_publishes for other in reach.queues - {queue})
-        )
+        if len(reach.queues) > MAX_FAN_OUT:
+            return False
+        if any(router.exchanges[name]["type"] not in BUILT_IN for name in reach.exchanges):
+            return False
+        # A confirm waits for every queue that gets a copy: another queue's outage must not count against this one.
+        return all(_keeps_confirming(other) for other in reach.queues - {queue})
 
-    return min(
-        filter(is_usable, router.routes_to(queue)),
-        key=lambda route: (bool(router.dead_letter_hops(queue, route)), len(router.reach(route).queues)),
-        default=Route("", queue.name),
-    )
+    def rank(route: Route) -> tuple[bool, int]:
+        keeps_dead_letters = bool(router.dead_letter_hops(queue, route))
+        copies = len(router.reach(route).queues)
+        return keeps_dead_letters, copies
+
+    usable_routes = filter(is_usable, router.routes_to(queue))
+    return min(usable_routes, key=rank, default=Route("", queue.name))
+
+
+def _keeps_confirming(queue: Queue) -> bool:
+    """Return whether the queue accepts messages after the loss of a broker, and when it is full."""
+    return len(queue.replicas.members) > 1 and not queue.rejects_publishes
 
 
 def _find_obstacle(target: Target, consumed: Collection[Queue]) -> str:
@@ -239,14 +244,15 @@ def _find_obstacle(target: Target, consumed: Collection[Queue]) -> str:
     if queue in consumed:
         return "a shovel or federation link consumes from it"
 
-    absence = Objectives().longest_absence[0]
+    absence, _situation = Objectives().longest_absence
     limits = set(limits_in_reach(queue, absence))
     if not limits or limits & {"auto_delete", "expires"}:  # no dead-letter route can change the result
         return ""
     if any(other in consumed or other.type == "stream" for other in target.dead_letter_queues):
         return "it dead-letters to a stream or a shovel, where messages cannot be counted"
-    is_guess = not target.route.exchange and router.is_bound(queue) and router.dead_letters_by_published_key(queue)
-    if is_guess and not target.dead_letter_queues:
+    bypasses_bindings = not target.route.exchange and router.is_bound(queue)
+    uses_wrong_key = bypasses_bindings and router.dead_letters_by_published_key(queue)
+    if uses_wrong_key and not target.dead_letter_queues:
         return "its dead-letter route depends on a routing key that the workload cannot publish with"
     return ""
 
@@ -260,12 +266,15 @@ def _describe_kind(target: Target) -> str:
 def _describe_behaviour(queue: Queue) -> str:
     """Return everything about a queue but names. Unknown arguments count, so that none of them is a blind spot."""
 
-    def normalised(key: str, value: object) -> object:
+    def normalise(key: str, value: object) -> object:
+        """Replace a value with "set" where only its presence matters."""
         key = key.removeprefix("x-")
-        is_high = key in ("message-ttl", "expires", *COUNT_LIMITS) and key not in limits_in_reach(queue)
-        return "set" if is_high or key in ("dead-letter-exchange", "dead-letter-routing-key") else value
+        is_name = key in ("dead-letter-exchange", "dead-letter-routing-key")
+        is_high_limit = key in ("message-ttl", "expires", *COUNT_LIMITS) and key not in limits_in_reach(queue)
+        return "set" if is_name or is_high_limit else value
 
-    settings = {key: normalised(key, value) for key, value in {**queue.effective_policy, **queue.arguments}.items()}
+    declared = {**queue.effective_policy, **queue.arguments}
+    settings = {key: normalise(key, value) for key, value in declared.items()}
     settings["x-queue-type"] = queue.type
     return json.dumps([queue.durable, queue.auto_delete, len(queue.replicas.members), settings], sort_keys=True)
 

@@ -15,8 +15,9 @@ from pytest_rmqha.queues.queue import Queue
 Entry = Mapping[str, Any]
 BUILT_IN = ("direct", "topic", "fanout", "headers")
 WILDCARDS = frozenset({"*", "#"})
-ANY_WORD = "rmqha"
-UNBOUND_KEY = "rmqha-unbound"
+DEFAULT_EXCHANGE = ""
+ANY_WORD = "rmqha"  # takes the place of a wildcard in a routing key
+UNBOUND_KEY = "rmqha-unbound"  # a routing key that no binding names
 
 
 @dataclass(frozen=True)
@@ -91,7 +92,7 @@ class Router:
                 routes.append(Route(name, UNBOUND_KEY))
 
         if self.queues:
-            routes.append(Route("", min(self.queues)))
+            routes.append(Route(DEFAULT_EXCHANGE, min(self.queues)))
         return list(dict.fromkeys(routes))
 
     def reach(self, route: Route) -> Reach:
@@ -103,8 +104,10 @@ class Router:
     def dead_letters_by_published_key(self, queue: Queue) -> bool:
         """Return whether the key that a message was published with decides where it is dead-lettered to."""
         exchange = queue.setting("dead-letter-exchange")
-        is_usable = exchange == "" or (exchange is not None and self.has_bindings(exchange))
-        return is_usable and queue.setting("dead-letter-routing-key") is None
+        if exchange is None:
+            return False
+        can_route = exchange == DEFAULT_EXCHANGE or self.has_bindings(exchange)
+        return can_route and queue.setting("dead-letter-routing-key") is None
 
     def depends_on_chosen_key(self, queue: Queue, route: Route) -> bool:
         """Return whether the queue's bindings also accept keys that its dead-letter exchange does not route."""
@@ -120,7 +123,8 @@ class Router:
         if exchange is None:
             return {}
         onward = replace(route, exchange=exchange, key=route.key if key is None else key)
-        return {other: onward for other in sorted(self.reach(onward).queues - {queue}, key=str) if other.durable}
+        receivers = sorted(self.reach(onward).queues - {queue}, key=str)
+        return {other: onward for other in receivers if other.durable}
 
     def dead_letter_queues(self, queue: Queue, route: Route) -> tuple[Queue, ...]:
         """Return every queue that a message can be moved to, over any number of hops."""
@@ -207,7 +211,7 @@ class Router:
     def _list_examples(self, exchange: str) -> Iterator[Route]:
         """Return a route for each binding of an exchange. The default exchange has one to every queue."""
         if not exchange:
-            return (Route("", name) for name in self.queues)
+            return (Route(DEFAULT_EXCHANGE, name) for name in self.queues)
         return (self._make_example(binding) for binding in self._by_source[exchange])
 
     def _make_example(self, binding: Entry) -> Route:
@@ -216,7 +220,7 @@ class Router:
         kind = self._get_exchange_type(binding)
         if kind == "topic":
             key = ".".join(ANY_WORD if word in WILDCARDS else word for word in key.split("."))
-        required = _required_headers(binding) if kind == "headers" else {}
+        required = _get_required_headers(binding) if kind == "headers" else {}
         headers = tuple((name, value) for name, value in required.items() if isinstance(value, str | int))
         return Route(binding["source"], key, headers)
 
@@ -239,7 +243,7 @@ class Router:
             words = route.key.split(".") if route.key else []
             return _matches_topic(binding["routing_key"].split("."), words)
         if kind == "headers":
-            matches = [header in route.headers for header in _required_headers(binding).items()]
+            matches = [header in route.headers for header in _get_required_headers(binding).items()]
             mode = str(_get_arguments(binding).get("x-match"))
             return any(matches) if mode.startswith("any") else all(matches)
         return True
@@ -249,7 +253,8 @@ def _get_arguments(entry: Entry) -> Entry:
     return entry.get("arguments") or {}
 
 
-def _required_headers(binding: Entry) -> dict[str, Any]:
+def _get_required_headers(binding: Entry) -> dict[str, Any]:
+    """Return the headers that a binding compares. Those named ``x-…`` count only with an x-match of ``…-with-x``."""
     arguments = dict(_get_arguments(binding))
     with_x = str(arguments.pop("x-match", "")).endswith("-with-x")
     return {key: value for key, value in arguments.items() if with_x or not key.startswith("x-")}

@@ -22,10 +22,6 @@ class Shovel:
     """Where a shovel takes messages from, and where it republishes them.
 
     The vhost of an end is None unless all of its URIs lead to the same vhost of this cluster.
-
-    A message keeps its exchange if ``exchange`` is None, and its routing key if ``key`` is None. ``obstacle`` says why
-    no message can be followed through the shovel, and ``risk`` why it is not expected to carry all of them through a
-    failover.
     """
 
     vhost: str
@@ -36,9 +32,13 @@ class Shovel:
     source_key: str
     destination_vhost: str | None
     exchange: str | None
+    """The exchange to which it republishes, or None if a message keeps its own."""
     key: str | None
+    """The routing key with which it republishes, or None if a message keeps its own."""
     obstacle: str
+    """Why no message can be followed through the shovel, or empty."""
     risk: str
+    """Why it is not expected to carry all messages through a failover, or empty."""
 
     @property
     def is_internal(self) -> bool:

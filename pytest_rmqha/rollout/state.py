@@ -19,7 +19,10 @@ from pytest_rmqha.waiting import truncate
 
 Entry = Mapping[str, Any]
 State = Mapping[str, Entry]
-"""The attributes of everything in the stack, by its description."""
+"""The attributes of everything in the stack, by its description.
+
+An object from the definitions has the extra attribute ``section``, and a broker's setting has ``broker``.
+"""
 
 NAMES = {
     "vhosts": "vhost {name}",
@@ -96,17 +99,20 @@ class StateDifference:
 
 @dataclass(frozen=True)
 class StateComparison:
-    """The descriptions of what was compared with a fresh boot, and the result.
-
-    ``varying`` are settings that differ on every boot, and ``unread`` the brokers whose settings could not be read.
-    """
+    """The result of a comparison with a fresh boot. Settings and objects are listed by their descriptions."""
 
     changed: tuple[str, ...]
+    """What the new files change."""
     same_settings: tuple[str, ...]
+    """The settings that they leave alone."""
     same_objects: tuple[str, ...]
+    """The objects that they leave alone."""
     differences: tuple[StateDifference, ...]
+    """What is not as after a fresh boot."""
     varying: tuple[str, ...]
+    """The settings that differ on every boot, which were not compared."""
     unread: tuple[str, ...]
+    """The brokers whose settings could not be read."""
 
 
 def read_state(cluster: Cluster, balancers: Sequence[Balancer]) -> State:
@@ -157,12 +163,12 @@ def compare_states(
     Settings are compared on the ``restarted`` brokers. ``temporary`` objects may be missing. ``restored`` is the state
     after a return to the files of ``before``, which tells a wrong setting from one that differs on every boot.
     """
-    readable = set(restarted)
+    readable_brokers = set(restarted)
     for state in (before, wanted, found):
-        readable &= {entry.get("broker") for entry in state.values()}
+        readable_brokers &= {entry.get("broker") for entry in state.values()}
 
     entries = {**before, **wanted}
-    settings = {name for name, entry in entries.items() if entry.get("broker") in readable}
+    settings = {name for name, entry in entries.items() if entry.get("broker") in readable_brokers}
     expired = {name for name in temporary if name not in found}
     objects = {name for name, entry in entries.items() if "broker" not in entry} - expired
 
@@ -174,7 +180,8 @@ def compare_states(
     differences = []
     for name in compared:
         # A restart may fill in the defaults of an unchanged object, so it only has to exist.
-        if name in objects and name not in changed and name in found:
+        is_unchanged_object = name in objects and name not in changed
+        if is_unchanged_object and name in found:
             continue
         if found.get(name) != wanted.get(name):
             differences.append(StateDifference(name, found.get(name), wanted.get(name)))
@@ -185,7 +192,7 @@ def compare_states(
         same_objects=tuple(sorted(objects - changed)),
         differences=tuple(differences),
         varying=tuple(sorted(varying)),
-        unread=tuple(sorted(set(restarted) - readable)),
+        unread=tuple(sorted(set(restarted) - readable_brokers)),
     )
 
 
@@ -213,8 +220,10 @@ def find_temporary(states: Sequence[State], age: float, deleted: Collection[tupl
         )
 
     temporary = {name for name, entry in objects if is_removed_queue(entry) or _deletes_itself(entry)}
-    bindings = {name for name, entry in objects if entry["section"] == "bindings" and _list_ends(entry) & temporary}
-    return temporary | bindings
+    # A binding disappears with either of its ends.
+    bindings = [(name, entry) for name, entry in objects if entry["section"] == "bindings"]
+    temporary_bindings = {name for name, binding in bindings if _list_ends(binding) & temporary}
+    return temporary | temporary_bindings
 
 
 def _list_policies(entries: Sequence[Entry]) -> list[Entry]:

@@ -34,21 +34,23 @@ REVISE_CHANGE = "Correct or revert this change. If it is right, apply it in a ma
 
 @dataclass(frozen=True)
 class RolloutStep:
-    """One step of a rollout. An import of definitions has no ``member``.
-
-    ``files`` are copied and the paths in ``removed`` deleted. Then the programs in ``reloads`` are reloaded; without
-    any, the member is restarted, in a new container if the step ``recreates`` it. ``locations`` are the first changed
-    lines.
-    """
+    """One step of a rollout."""
 
     phase: RolloutPhase
     member: str
+    """Empty for an import of definitions."""
     commands: tuple[str, ...]
+    """The commands with which an operator takes this step."""
     files: tuple[ConfigFile, ...] = ()
+    """The files to copy."""
     removed: tuple[str, ...] = ()
+    """The paths to delete."""
     reloads: tuple[str, ...] = ()
+    """The programs to reload afterwards. Without any, the member is restarted."""
     recreates: bool = False
+    """Whether the restart needs a new container."""
     locations: tuple[Location, ...] = ()
+    """The first changed line of each file."""
 
     def __str__(self) -> str:
         if self.phase == DEFINITIONS:
@@ -165,7 +167,8 @@ def _plan_proxy(old: Configuration, new: Configuration, proxy: BalancerSpec) -> 
     files = [*old.members[proxy.service], *new.members[proxy.service]]
     paths = [file.target for file in step.files] + list(step.removed)
     readers = [_find_readers(path, files) for path in paths]
-    if step.recreates or not all(readers) or not _can_reload(old, proxy):
+    reload_suffices = all(readers) and not step.recreates
+    if not reload_suffices or not _can_reload(old, proxy):
         return replace(step, commands=(_format_restart(new, step, _list_units(new, proxy)),))
 
     reloads = tuple(sorted(set().union(*readers)))
@@ -195,9 +198,11 @@ def _find_readers(path: str, files: Sequence[ConfigFile]) -> set[str]:
 def _can_reload(configuration: Configuration, proxy: BalancerSpec) -> bool:
     """Return whether HAProxy runs in master-worker mode, as it does under the entrypoints of its images."""
     settings = _get_service(configuration, proxy.service).settings
-    entrypoint = settings.get("entrypoint", ["-W"]) or ()
+    entrypoint = settings.get("entrypoint", ["-W"]) or ()  # the image's own entrypoint adds -W
     command = settings.get("command") or ()
-    return proxy.program == HAPROXY and any(word.startswith("-W") for word in (*entrypoint, *command))
+    if proxy.program != HAPROXY:
+        return False
+    return any(word.startswith("-W") for word in (*entrypoint, *command))
 
 
 def _is_container(configuration: Configuration, member: str) -> bool:

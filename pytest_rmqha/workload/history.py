@@ -148,22 +148,23 @@ class Connect:
 
 @dataclass(frozen=True)
 class History:
-    """The record of one workload.
-
-    ``rates`` and ``latencies`` have an entry for each kind, ``publish`` and ``deliver``. A message without a confirm or
-    delivery has no latency. ``connects_unwritten`` counts the attempts that were not recorded, and ``left_over`` the
-    deliveries of messages from an earlier workload.
-    """
+    """The record of one workload."""
 
     streams: tuple[Stream, ...]
     unexpected: Sample = Sample()
+    """The deliveries of messages that were never published."""
     left_over: int = 0
+    """The number of deliveries of messages from an earlier workload."""
     gaps: tuple[TrafficGap, ...] = ()
     connects: tuple[Connect, ...] = ()
     connects_unwritten: int = 0
+    """The number of attempts beyond those recorded in ``connects``."""
     rates: Mapping[str, RateBuckets] = field(default_factory=dict)
+    """The rates of each ``TrafficKind``."""
     window: tuple[float, float] = (0.0, 0.0)
+    """The monotonic times at which the measurement began and ended."""
     latencies: Mapping[str, LatenciesBySecond] = field(default_factory=dict)
+    """The latencies of each ``TrafficKind``. A message without a confirm or delivery has none."""
     is_broken_off: bool = False
     """Whether the workload was aborted, so that the queues were not searched for missing messages."""
     activity: tuple[Interval, ...] = ()

@@ -48,27 +48,21 @@ class Access:
 
 @dataclass(frozen=True)
 class Batch:
-    """What a workload published between two resets of its ledger. ``history`` is None if it was never collected.
-
-    ``vhosts`` has the virtual host of each stream that asked for confirms, and ``swept`` the queues that were seen
-    empty.
-    """
+    """What a workload published between two resets of its ledger."""
 
     history: History | None
+    """None if it was never collected."""
     vhosts: Mapping[str, str]
+    """The virtual host of each stream that asked for confirms."""
     swept: frozenset[str]
+    """The queues that were seen empty."""
 
 
 @dataclass
 class Workload:
-    """One publisher and one consumer for each of the declared ``queues``, at ``rate`` messages per second and queue.
+    """One publisher and one consumer for each of the declared ``queues``.
 
-    A publisher reconnects when its oldest confirm is ``patience`` seconds overdue (default: 8). ``history`` is
-    available once the workload has ended.
-
-    ``pending(more)`` returns the number of messages in ``queues`` and ``more``, from statistics that lag.
-    ``holds(queues)`` returns whether the broker still has messages for their consumers, ready or held by a dead
-    session. ``broker()`` returns the address of a running broker, for bypassing the balancers.
+    ``history`` is available once the workload has ended.
     """
 
     wire: ClientWire
@@ -76,12 +70,19 @@ class Workload:
     access: Access
     queues: tuple[str, ...]
     rate: int = RATE
+    """Messages per second and queue."""
     quiet_clients: bool = True
+    """Whether the three background clients run."""
     window: int = 500
+    """The most unanswered messages of a publisher."""
     patience: float | None = None
+    """The seconds after which a publisher without a confirm reconnects. None means 8."""
     pending: Callable[[Sequence[str]], int] = lambda _more: 0
+    """Counts the messages in ``queues`` and in the given queues, from statistics that lag."""
     holds: Callable[[Sequence[str]], bool] = lambda _queues: False
+    """Returns whether the given queues still have messages, ready or held by a dead session."""
     broker: Callable[[], str] | None = None
+    """Returns the address of a running broker, for bypassing the balancers."""
     _history: History | None = None
     _is_prepared: bool = False
     _was_served: bool = False  # whether it has made progress, so that a later stall is a failure of the stack

@@ -30,7 +30,7 @@ RESERVED = {"stop": STOP_TIME + RESPONSE_TIME, "republish": RESPONSE_TIME, "get"
 """The verbs that block, each with the seconds that the client needs after it has given up waiting."""
 
 SERVICE = "rmqha-client"
-READINGS = 5  # of the client's clocks in a row; the quickest exchange decides the accuracy
+CLOCK_READINGS = 5  # of the client's clocks in a row; the quickest exchange decides the accuracy
 KEPT_STDERR_FRAMES = 200
 
 
@@ -66,7 +66,7 @@ class LoadClient:
 
     def _read_clocks(self) -> None:
         with contextlib.suppress(ToolFailed):  # the next request reports a client that is gone
-            for _ in range(READINGS):
+            for _ in range(CLOCK_READINGS):
                 if self.wire is not None:
                     self.wire.ask("hello", within=RESPONSE_TIME)
 
@@ -82,7 +82,8 @@ class LoadClient:
         if event["event"] == "load":
             self.on_load(float(event["at"]), int(event["confirmed"]), int(event["delivered"]))
             return
-        if PREFIX in str(event.get("role")):  # experiments read the timeline as a record of their own clients
+        is_background_load = PREFIX in str(event.get("role"))
+        if is_background_load:  # experiments read the timeline as a record of their own clients
             return
         details = {key: value for key, value in event.items() if key not in ("event", "at", "role")}
         role = str(event.get("role", "client"))

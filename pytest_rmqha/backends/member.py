@@ -48,8 +48,13 @@ class Member:
     def read_log(self, since: float) -> tuple[str, ...]:
         """Return the lines logged since a time of the run's clock, without time stamps, out of the last 20,000."""
         begin = self.clock.to_utc(since).strftime(STAMP)
-        lines = self.containers.logs(self.service, MAX_LOG_LINES).splitlines()
-        return tuple(line.partition(" ")[2] for line in lines if line[: len(begin)] >= begin)
+        messages = []
+        for line in self.containers.logs(self.service, MAX_LOG_LINES).splitlines():
+            logged_at = line[: len(begin)]
+            if logged_at >= begin:  # these time stamps sort as text
+                _stamp, _, message = line.partition(" ")
+                messages.append(message)
+        return tuple(messages)
 
     def read_whole_log(self) -> str:
         """Return the log however long it is, with time stamps."""

@@ -18,12 +18,14 @@ SECRETS_FILE = "/run/rmqha/secrets.json"
 
 @dataclass(frozen=True)
 class Secrets:
+    """The Erlang cookie and the passwords of one run."""
+
     cookie: str = field(default_factory=lambda: secrets.token_hex(16), repr=False)
     admin: str = field(default_factory=lambda: secrets.token_urlsafe(16), repr=False)
-    statistics: str = field(default_factory=lambda: secrets.token_urlsafe(12), repr=False)
-    vrrp: str = field(default_factory=lambda: secrets.token_hex(4), repr=False)
-    load: str = field(default_factory=lambda: secrets.token_urlsafe(16), repr=False)
-    check: str = field(default_factory=lambda: secrets.token_urlsafe(16), repr=False)
+    statistics: str = field(default_factory=lambda: secrets.token_urlsafe(12), repr=False)  # for HAProxy's page
+    vrrp: str = field(default_factory=lambda: secrets.token_hex(4), repr=False)  # keepalived's auth_pass
+    load: str = field(default_factory=lambda: secrets.token_urlsafe(16), repr=False)  # of the load client's user
+    check: str = field(default_factory=lambda: secrets.token_urlsafe(16), repr=False)  # of CHECK_USER
 
     @property
     def basic_check(self) -> str:

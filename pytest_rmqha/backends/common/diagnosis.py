@@ -79,39 +79,45 @@ def _format_quote(label: str, line: str) -> str:
 class _Case:
     """The hosts of one failure. A host counts as healthy only if another host with its role is suspected."""
 
-    def __init__(self, stack: Diagnosed, symptoms: Sequence[str], named: set[str], since: float) -> None:
+    def __init__(self, stack: Diagnosed, symptoms: Sequence[str], misbehaving_hosts: set[str], since: float) -> None:
         self.stack = stack
         self.symptoms = symptoms
         self.since = since
-        self.programs: set[_SuspectProgram] = set()
+        self.programs: set[_SuspectProgram] = set()  # those whose settings can cause the symptoms
         for symptom in symptoms:
-            self.programs.update(_program_of(rule.file) for rule in RULES[symptom])
+            self.programs.update(_identify_program(rule.file) for rule in RULES[symptom])
 
         self.brokers = [node.service for node in stack.nodes]
         self.balancers: dict[str, BalancerState] = {}
         for balancer in stack.balancers:
             self.balancers[balancer.service] = BalancerState.read(balancer, self._read_log(balancer.service, 0))
 
-        self.suspects = [host for host in self.brokers if host in named] + self._choose_balancers(named)
+        self.suspects = [host for host in self.brokers if host in misbehaving_hosts]
+        self.suspects += self._choose_balancers(misbehaving_hosts)
         self.healthy: set[str] = set()
         for host in self.suspects:
-            self.healthy.update(peer for peer in self._peers(host) if peer not in self.suspects)
+            self.healthy.update(peer for peer in self._list_peers(host) if peer not in self.suspects)
 
-    def _choose_balancers(self, named: set[str]) -> list[str]:
+    def _choose_balancers(self, misbehaving_hosts: set[str]) -> list[str]:
         """Return the suspect balancers. A visibly broken one is preferred, as it can make its partner look wrong."""
-        hosts = [host for host in self.balancers if host in named]
-        if not hosts and (named or self.symptoms):
+        hosts = [host for host in self.balancers if host in misbehaving_hosts]
+        has_lead = bool(misbehaving_hosts or self.symptoms)
+        if has_lead and not hosts:
             return []
         if len(hosts) == 1:
             return [self._choose_culprit(hosts[0])]
-        if self.programs - {_SuspectProgram.KEEPALIVED}:
+        other_programs = self.programs - {_SuspectProgram.KEEPALIVED}
+        if other_programs:
             return hosts
 
-        broken = [host for host, state in self.balancers.items() if state.check_never_passed or self._closed_port(host)]
+        broken = [host for host in self.balancers if self._is_visibly_broken(host)]
         if broken:
             return broken
         misdirected = [host for host in hosts if self._has_unknown_address(host)]
         return misdirected or hosts
+
+    def _is_visibly_broken(self, balancer: str) -> bool:
+        return self.balancers[balancer].check_never_passed or bool(self._find_closed_port(balancer))
 
     def _choose_culprit(self, misbehaving: str) -> str:
         """Return the one balancer whose defect explains what ``misbehaving`` did, or else that balancer itself."""
@@ -122,7 +128,7 @@ class _Case:
             culprits = [host for host, state in self.balancers.items() if state.check_never_passed]
         return culprits[0] if len(culprits) == 1 else misbehaving
 
-    def _closed_port(self, host: str) -> str:
+    def _find_closed_port(self, host: str) -> str:
         """Return the first ``VIP:port`` on which the balancer should listen but does not, or an empty string."""
         vip = self.stack.topology.vip
         for endpoint in (self.stack.services.amqp_at_vip, self.stack.services.management_at_vip):
@@ -133,21 +139,21 @@ class _Case:
     def _has_unknown_address(self, host: str) -> bool:
         """Return whether keepalived's files differ from a partner's by an address that the topology does not have."""
         known = {self.stack.topology.vip, *(member.address for member in self.stack.topology.members)}
-        for peer in self._peers(host):
+        for peer in self._list_peers(host):
             for difference in compare(self.stack.config_files, host, peer):
-                if _program_of(difference.target) is not _SuspectProgram.KEEPALIVED or difference.is_missing:
+                if _identify_program(difference.target) is not _SuspectProgram.KEEPALIVED or difference.is_missing:
                     continue
                 if not known.issuperset(_ADDRESS.findall(difference.location.text)):
                     return True
         return False
 
-    def _peers(self, host: str) -> list[str]:
+    def _list_peers(self, host: str) -> list[str]:
         same_role = self.brokers if host in self.brokers else self.balancers
         return [peer for peer in same_role if peer != host]
 
-    def _partner(self, host: str) -> str | None:
+    def _find_healthy_partner(self, host: str) -> str | None:
         """Return the first healthy host with the same role."""
-        for peer in self._peers(host):
+        for peer in self._list_peers(host):
             if peer in self.healthy:
                 return peer
         return None
@@ -160,7 +166,7 @@ class _Case:
 
     def quote(self, host: str) -> Sequence[Quote]:
         """Return what a suspect has reported, and its healthy partner has not."""
-        partner = self._partner(host)
+        partner = self._find_healthy_partner(host)
         if host in self.brokers:
             healthy_log = self._read_log(partner, self.since) if partner else ""
             return quote_broker(self._read_log(host, self.since), healthy_log)
@@ -173,7 +179,7 @@ class _Case:
         concerns_keepalived = not self.programs or _SuspectProgram.KEEPALIVED in self.programs
 
         quotes: list[Quote] = []
-        closed_port = self._closed_port(host)
+        closed_port = self._find_closed_port(host)
         if haproxy_answers and closed_port:
             quotes.append((f"nothing listens on {closed_port}", ""))
         if not haproxy_answers or not only_keepalived_is_suspect:
@@ -193,24 +199,43 @@ class _Case:
 
     def find_locations(self) -> tuple[Location, ...]:
         """Return the suspect lines. What sets a suspect apart from its partner comes first."""
+        by_rule, only_on_suspects = self._apply_rules()
+        differing, differing_in_suspect_programs = self._locate_differences(by_rule)
+        most_likely_first = [
+            *self._locate_failing_checks(),
+            *only_on_suspects,
+            *differing_in_suspect_programs,
+            *by_rule,
+            *differing,
+        ]
+        return tuple(dict.fromkeys(most_likely_first))  # a line that is in two groups keeps its first place
+
+    def _apply_rules(self) -> tuple[list[Location], list[Location]]:
+        """Return the lines that the symptoms' rules blame, and those of them that no healthy host has too."""
         stack = self.stack
-        healthy = [files for host, files in stack.config_files.items() if host in self.healthy]
-        others = [files for host, files in stack.config_files.items() if host not in self.healthy]
+        healthy_files = [files for host, files in stack.config_files.items() if host in self.healthy]
+        other_files = [files for host, files in stack.config_files.items() if host not in self.healthy]
         if stack.imported:
-            others.append([stack.imported])
+            other_files.append([stack.imported])
 
-        by_rule = find_suspects(self.symptoms, others, stack.line, beside=healthy)
-        on_healthy = find_suspects(self.symptoms, healthy, stack.line, beside=others)
-        shared = {(location.text, location.why) for location in on_healthy}
-        taken = {location.position for location in by_rule}
-        differences = [change for change in self._compare(by_rule) if change.location.position not in taken]
+        blamed = find_suspects(self.symptoms, other_files, stack.line, beside=healthy_files)
+        blamed_on_healthy = find_suspects(self.symptoms, healthy_files, stack.line, beside=other_files)
+        shared = {(location.text, location.why) for location in blamed_on_healthy}
+        only_on_suspects = [location for location in blamed if (location.text, location.why) not in shared]
+        return blamed, only_on_suspects
 
-        ordered = self._locate_failing_checks()
-        ordered += [location for location in by_rule if (location.text, location.why) not in shared]
-        ordered += [change.location for change in differences if _program_of(change.target) in self.programs]
-        ordered += by_rule
-        ordered += [change.location for change in differences]
-        return tuple(dict.fromkeys(ordered))
+    def _locate_differences(self, by_rule: Sequence[Location]) -> tuple[list[Location], list[Location]]:
+        """Return the differing lines that no rule blames, and those of them in the files of a suspect program."""
+        blamed_positions = {location.position for location in by_rule}
+        differing = []
+        in_suspect_programs = []
+        for difference in self._compare(by_rule):
+            if difference.location.position in blamed_positions:
+                continue
+            differing.append(difference.location)
+            if _identify_program(difference.target) in self.programs:
+                in_suspect_programs.append(difference.location)
+        return differing, in_suspect_programs
 
     def _locate_failing_checks(self) -> list[Location]:
         """Return the check scripts if they pass on no balancer. If they pass on one, the differences explain more."""
@@ -226,8 +251,8 @@ class _Case:
         files = self.stack.config_files
         has_no_lead = not by_rule and not self.healthy
         for host in self.suspects:
-            peers = self._peers(host)
-            if partner := self._partner(host):
+            peers = self._list_peers(host)
+            if partner := self._find_healthy_partner(host):
                 yield from compare(files, host, partner)
             elif has_no_lead and host in self.balancers and peers:  # either one may be wrong
                 yield from compare(files, host, peers[0])
@@ -235,7 +260,7 @@ class _Case:
             yield from find_outlier(files)
 
 
-def _program_of(path: str) -> _SuspectProgram:
+def _identify_program(path: str) -> _SuspectProgram:
     if "keepalived" in path or path.endswith(".sh"):
         return _SuspectProgram.KEEPALIVED
     return _SuspectProgram.HAPROXY if "haproxy" in path else _SuspectProgram.RABBITMQ

@@ -14,9 +14,9 @@ from pytest_rmqha.outside import ServiceControl
 from pytest_rmqha.timeline import EventKind, Timeline
 from pytest_rmqha.topology import Topology
 
-SECOND = len("2026-01-31T23:59:59")
+WHOLE_SECONDS_LENGTH = len("2026-01-31T23:59:59")
 # "2026-01-31T23:59:59.123456789Z "
-LOGGED = re.compile(r"^(?P<at>\S+?)(?P<us>\.\d{1,6})?\d*Z ")
+TIME_STAMP = re.compile(r"^(?P<at>\S+?)(?P<us>\.\d{1,6})?\d*Z ")
 # "queue 'orders' in vhost '/': detected a new leader {'%2F_orders',rabbit@rmq2} in term 3"
 ELECTED = re.compile(
     r"queue '(?P<queue>[^']+)' in vhost '(?P<vhost>[^']+)': detected a new leader \{'?[^',]+'?,'?(?P<node>[^}']+)'?\} "
@@ -102,9 +102,9 @@ class MemberLogs:
 
 def between(log: str, since: datetime, until: datetime | None = None) -> str:
     """Return the lines of a timestamped log that fall in this period, to the second."""
-    first = since.isoformat()[:SECOND]
-    last = until.isoformat()[:SECOND] if until else "9"  # sorts after every time stamp
-    return "".join(line for line in log.splitlines(keepends=True) if first <= line[:SECOND] <= last)
+    first = since.isoformat()[:WHOLE_SECONDS_LENGTH]
+    last = until.isoformat()[:WHOLE_SECONDS_LENGTH] if until else "9"  # sorts after every time stamp
+    return "".join(line for line in log.splitlines(keepends=True) if first <= line[:WHOLE_SECONDS_LENGTH] <= last)
 
 
 @dataclass(frozen=True)
@@ -127,7 +127,7 @@ def leader_changes(log: str) -> Iterator[LeaderChange]:
         if "queue '" not in line:  # much faster than the patterns
             continue
         change = ELECTED.search(line) or PROMOTED.search(line)
-        stamp = LOGGED.match(line)
+        stamp = TIME_STAMP.match(line)
         if change and stamp:
             term = change.groupdict().get("term")
             yield LeaderChange(

@@ -42,30 +42,30 @@ from pytest_rmqha.vip import Vip
 class RunningStack:
     """The base of both back ends' stacks, which set these attributes."""
 
-    run: str
+    run: str  # the run's name
     reports: Path
     topology: Topology
     configuration: Configuration
-    config_files: Mapping[str, list[ConfigFile]]
-    imported: ConfigFile | None
-    line: Line
+    config_files: Mapping[str, list[ConfigFile]]  # by service
+    imported: ConfigFile | None  # the definitions that are imported through the API, if any
+    line: Line  # RabbitMQ's release series
     secrets: Secrets
-    dump_policy: str
+    dump_policy: str  # the value of --rmq-dump
     timeline: Timeline
     engine: ServiceControl
     load_client: LoadClient
     nodes: tuple[Node, ...]
     cluster: Cluster
-    balancers: tuple[Balancer, ...]
-    entry_proxies: tuple[Balancer, ...]
+    balancers: tuple[Balancer, ...]  # the proxies that are HAProxy
+    entry_proxies: tuple[Balancer, ...]  # all proxies, whatever their program
     vip: Vip | None
     other_vips: tuple[Vip, ...]
     links: Links | None
     steady: SteadyState
     watchers: Watchers
     logs: MemberLogs
-    deleted_queues: set[tuple[str, str]]
-    guard: Guard | None = None
+    deleted_queues: set[tuple[str, str]]  # (vhost, name) of the user's queues that the run has deleted
+    guard: Guard | None = None  # only servers have one
 
     @property
     def services(self) -> Services:

@@ -40,7 +40,7 @@ class Watchers:
     def start(self) -> None:
         watches = []
         for balancer in self.balancers:
-            probe = functools.partial(_backends, balancer)
+            probe = functools.partial(_read_backend_states, balancer)
             watches.append(Watch(balancer.service, self.timeline, EventKind.BACKEND, probe))
         if self.vip is not None:
             watches += self._make_vip_watches(self.vip, VIP_INTERVAL)
@@ -52,7 +52,7 @@ class Watchers:
         self.running = watches
 
     def _make_vip_watches(self, vip: Vip, every: float) -> list[Watch]:
-        probes = [functools.partial(_holds, vip, balancer) for balancer in vip.balancers]
+        probes = [functools.partial(_read_vip_state, vip, balancer) for balancer in vip.balancers]
         return [Watch(vip.address, self.timeline, EventKind.VIP, probe, every) for probe in probes]
 
     def replace_stalled(self) -> tuple[str, ...]:
@@ -69,11 +69,11 @@ class Watchers:
         self.running.clear()
 
 
-def _backends(balancer: Balancer) -> Mapping[str, str]:
+def _read_backend_states(balancer: Balancer) -> Mapping[str, str]:
     return {f"{balancer}/{server}": state for server, state in balancer.backends().items()}
 
 
-def _holds(vip: Vip, balancer: Balancer) -> Mapping[str, str]:
+def _read_vip_state(vip: Vip, balancer: Balancer) -> Mapping[str, str]:
     return {str(balancer): HELD if vip.held_by(balancer) else NOT_HELD}
 
 
@@ -88,8 +88,8 @@ class Watch:
         self._kind = kind
         self._probe = probe
         self._every = every
-        self.last: dict[str, str] = {}
-        self._probing_since: float | None = None
+        self.last: dict[str, str] = {}  # the last recorded state of each subject
+        self._probing_since: float | None = None  # None between two probes
         self._stop = threading.Event()
         self._thread = threading.Thread(target=self._watch, name=f"rmqha-watch-{name}", daemon=True)
 

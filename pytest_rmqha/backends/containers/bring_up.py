@@ -146,7 +146,7 @@ def copy_files(stack: Parts, only: Collection[str] | None = None) -> None:
             copy_broker_files(stack, member.service, files)
         else:
             secrets = _list_balancer_secrets(stack, member) if member.program == HAPROXY else []
-            _copy(stack, member, secrets, files)
+            _copy_member_files(stack, member, secrets, files)
 
     members = [member for member in stack.topology.members if only is None or member.service in only]
     with ThreadPoolExecutor(max_workers=len(stack.topology.members)) as pool:
@@ -154,6 +154,7 @@ def copy_files(stack: Parts, only: Collection[str] | None = None) -> None:
 
 
 def _list_balancer_secrets(stack: Parts, balancer: BalancerSpec) -> list[FileToPut]:
+    """Return the files with the run's passwords for VRRP, the statistics page and the health check."""
     secrets = stack.secrets
     variables = {"STATS_USER": "stats", "STATS_PASSWORD": secrets.statistics, "BROKER_CHECK": secrets.basic_check}
     if stack.configuration.deployment is not None:
@@ -184,7 +185,7 @@ def copy_broker_files(stack: Parts, service: str, files: Sequence[ConfigFile]) -
     if cookie:
         secrets.append(FileToPut(DATA + COOKIE_SUFFIX, cookie.encode(), mode=0o400, uid=uid, gid=gid))
 
-    _copy(stack, member, secrets, other_files)
+    _copy_member_files(stack, member, secrets, other_files)
     adaptation.restore_upstream_default(stack, service, files)
 
 
@@ -207,7 +208,7 @@ def read_broker_ids(stack: Parts, service: str) -> tuple[int, int]:
     return uid, gid
 
 
-def _copy(stack: Parts, member: Member, secrets: Sequence[FileToPut], files: Sequence[ConfigFile]) -> None:
+def _copy_member_files(stack: Parts, member: Member, secrets: Sequence[FileToPut], files: Sequence[ConfigFile]) -> None:
     service = member.service
     engine = stack.engine
     uid, gid = read_owner(engine, service)
@@ -265,9 +266,9 @@ def _start_in_turn(stack: Parts, joining: Sequence[Node]) -> None:
     first_services = [node.service for node in stack.nodes if node not in delayed]
     stack.project.start(*first_services)
     for previous, node in itertools.pairwise(joining):
-        has_joined = functools.partial(_has_joined, stack, previous)
+        is_done = functools.partial(_is_done_joining, stack, previous)
         with contextlib.suppress(StackNotUp):  # it may be waiting for this one; the wait for all brokers decides
-            _await(has_joined, bool, f"the start script of {previous}", seconds(90))
+            _await(is_done, bool, f"the start script of {previous}", seconds(90))
         stack.project.start(node.service)
 
 
@@ -277,12 +278,12 @@ def _joins_by_script(service: Service) -> bool:
     return any("join_cluster" in text for text in commands + scripts)
 
 
-def _has_joined(stack: Parts, node: Node) -> bool:
+def _is_done_joining(stack: Parts, node: Node) -> bool:
+    """Return whether the broker listens and its start script has finished, or it has stopped and never will."""
     if node.state() != ServiceState.RUNNING:
         return True
-    return (
-        dialling.probe(node.address, stack.services.amqp.port, 0.5) == PortState.OPEN and not node.runs_start_script()
-    )
+    is_listening = dialling.probe(node.address, stack.services.amqp.port, 0.5) == PortState.OPEN
+    return is_listening and not node.runs_start_script()
 
 
 def record_restarts(stack: Parts) -> None:
@@ -452,7 +453,9 @@ def _delete_default_guest(stack: Parts) -> None:
     """Delete the guest user that the reference rabbitmq.conf creates: the export decides whether it exists."""
     settings = find_file(stack.config_files[stack.nodes[0].service], CONF)
     own = stack.configuration.own
-    if own is not None and settings is not None and not is_user_supplied(settings, own):
+    if own is None or settings is None:
+        return
+    if not is_user_supplied(settings, own):
         _delete_guest(stack)
 
 
@@ -471,7 +474,8 @@ def select_metadata_store(stack: Parts) -> None:
     series = stack.line
     if len(series.stores) == 1:
         return
-    if series.store == KHEPRI and not series.store_is_by_default and _read_stores(stack) != {KHEPRI}:
+    needs_khepri_flag = series.store == KHEPRI and not series.store_is_by_default
+    if needs_khepri_flag and _read_stores(stack) != {KHEPRI}:
         first = stack.nodes[0].service
         stack.engine.must(first, "rabbitmqctl", "enable_feature_flag", "--experimental", KHEPRI_FLAG)
 

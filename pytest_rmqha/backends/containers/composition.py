@@ -42,10 +42,8 @@ class Composition:
         without_address = [name for name, address in other_services.items() if not address]
         taken = [*self.configuration.other_vips, *other_services.values()]
         self.addresses = allocate(topology, taken, without_address)
-        self.on_uplink = {
-            **other_services,
-            **self.addresses.others,
-        }  # the addresses of the services that are no members
+        # The address of each service that is not a member. These stay on a Docker network, the uplink.
+        self.on_uplink = {**other_services, **self.addresses.others}
         self.names = list_names(topology, self.configuration.node_names)
 
         hosts = [self._plan_host(spec) for spec in topology.hosts]

@@ -26,9 +26,9 @@ from pytest_rmqha.workload.workload import Access, Workload
 VHOST = f"{VHOST_PREFIX}control"
 QUEUE_TYPES = ("classic", "quorum")
 OWN_VHOSTS = 3
-"""Those of the idle clients, of a scenario and of the agreement's load exist at the same time."""
+"""The number of vhosts that a run needs at once: for the idle clients, a scenario and the agreement's load."""
 WITHIN = seconds(5)
-COUNTED = dict(zip(HEADROOM, ("vhosts", "queues", "exchanges"), strict=True))
+COLLECTION_OF_LIMIT = dict(zip(HEADROOM, ("vhosts", "queues", "exchanges"), strict=True))
 """Maps each limit in rabbitmq.conf to the collection of the management API that it restricts."""
 
 # The keys of rabbitmq.conf that may explain each failure.
@@ -73,7 +73,7 @@ def run_control(stack: Parts) -> None:
 def _check_limits(stack: Parts) -> None:
     """Fail if the user's own objects fit only because the copy has raised a limit, or if the run's do not fit."""
     for limit in stack.configuration.site.limits.get(stack.nodes[0].service, ()):
-        kind = COUNTED[limit.key]
+        kind = COLLECTION_OF_LIMIT[limit.key]
         count = len(stack.nodes[0].api.get(kind, 30))
         if count > int(limit.value):
             error = StackNotUp(f"it has {count} {kind}, but {limit.key} allows {limit.value}")
@@ -97,7 +97,7 @@ def _check_logs(stack: Parts) -> None:
             f"an error that was logged on {', '.join(silent)} did not reach the console, where the run reads the logs. "
             "Use the log level error or a more detailed one, and run rabbitmq-server in the foreground"
         )
-        raise UnsupportedSetting(message, _locate(stack, _LOG_KEYS))
+        raise UnsupportedSetting(message, _locate_settings(stack, _LOG_KEYS))
 
 
 def _check_upstream_default(stack: Parts) -> None:
@@ -116,29 +116,30 @@ def _check_upstream_default(stack: Parts) -> None:
 
 def _create_objects(stack: Parts) -> None:
     api = stack.nodes[0].api
-    with _explaining(stack, "a virtual host", _VHOST_KEYS):
+    with _explain_refusal(stack, "a virtual host", _VHOST_KEYS):
         api.put_vhost(VHOST)
         for user in (ADMIN, LOAD_USER):
             api.put_permissions(VHOST, user)
     for queue_type in QUEUE_TYPES:
-        with _explaining(stack, f"a {queue_type} queue", _QUEUE_KEYS):
+        with _explain_refusal(stack, f"a {queue_type} queue", _QUEUE_KEYS):
             arguments = {} if queue_type == "classic" else {"x-queue-type": queue_type}  # as the scenarios do
             api.put_queue(VHOST, queue_type, arguments)
         actual_type = api.queue(VHOST, queue_type).get("type", queue_type)
         if actual_type != queue_type:
             raise UnsupportedSetting(
-                f"the run declared a {queue_type} queue and got a {actual_type} queue", _locate(stack, _QUEUE_KEYS)
+                f"the run declared a {queue_type} queue and got a {actual_type} queue",
+                _locate_settings(stack, _QUEUE_KEYS),
             )
 
 
 @contextlib.contextmanager
-def _explaining(stack: Parts, what: str, keys: str) -> Iterator[None]:
+def _explain_refusal(stack: Parts, what: str, keys: str) -> Iterator[None]:
     """Turn a broker's refusal to create ``what`` into an error that points at the settings which match ``keys``."""
     try:
         yield
     except Rejected as error:
         message = f"the broker refuses to create {what} for the run: {error.reason or error}"
-        raise UnsupportedSetting(message, _locate(stack, keys)) from None
+        raise UnsupportedSetting(message, _locate_settings(stack, keys)) from None
 
 
 def _exchange_messages(stack: Parts) -> None:
@@ -161,7 +162,7 @@ def _exchange_messages(stack: Parts) -> None:
             failures.append(f"{node}: {extract_words(str(error))}")
     stack.wire.ask("reset", within=30)
 
-    suspects = _locate(stack, f"{_CLIENT_KEYS}|{_TLS_KEYS}" if endpoint.tls else _CLIENT_KEYS)
+    suspects = _locate_settings(stack, f"{_CLIENT_KEYS}|{_TLS_KEYS}" if endpoint.tls else _CLIENT_KEYS)
     if len(failures) == len(stack.nodes) and suspects:
         raise UnsupportedSetting(f"the test clients cannot pass a message through any broker ({failures[0]})", suspects)
     if failures:
@@ -182,7 +183,7 @@ def _all_have_confirms(progress: Mapping[str, tuple[int, int]]) -> bool:
     return all(confirmed for confirmed, _delivered in progress.values())
 
 
-def _locate(stack: Parts, keys: str) -> list[Location]:
+def _locate_settings(stack: Parts, keys: str) -> list[Location]:
     settings = find_settings(stack.configuration.brokers, keys)
     fix = "Remove or relax this setting for this run."
     return [locate_line(setting.file, setting.line, fix=fix) for setting in settings]

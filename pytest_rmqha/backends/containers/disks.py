@@ -24,7 +24,7 @@ UNCONSUMED_SECONDS = 120
 
 HIGHEST_LIMIT = "lists:max([rpc:call(N, rabbit_disk_monitor, get_disk_free_limit, []) || N <- [node() | nodes()]])."
 """Erlang that returns the highest ``disk_free_limit`` in the cluster, in bytes."""
-ELSEWHERE = (
+LIST_STRAY_FOLDERS = (
     "Device = fun(Path) -> case file:read_file_info(Path) of {ok, I} -> element(10, I); _ -> none end end, "
     "[rabbit_data_coercion:to_list(Folder) || {App, Key} <- [{mnesia, dir}, {rabbit, data_dir}, {ra, data_dir}, "
     "{ra, wal_data_dir}, {osiris, data_dir}], {ok, Folder} <- [application:get_env(App, Key)], "
@@ -130,7 +130,7 @@ def find_stray_data(nodes: Sequence[Node], disks: LoopDisks) -> str:
 def _describe_stray_data(node: Node, mount_point: str) -> str:
     marker_path = f"{mount_point}/{SYNCED}"
     marker_bytes = ",".join(str(byte) for byte in marker_path.encode())  # as numbers, a path needs no quoting
-    answer = node.evaluate(ELSEWHERE.replace("MARKER", marker_bytes)).strip()
+    answer = node.evaluate(LIST_STRAY_FOLDERS.replace("MARKER", marker_bytes)).strip()
     if answer == "[]":
         return ""
     distinct_folders = dict.fromkeys(QUOTED_FOLDER.findall(answer))

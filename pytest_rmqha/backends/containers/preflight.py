@@ -90,12 +90,12 @@ def preflight(
 def _select_distinct_members(topology: Topology, files: Mapping[str, Files]) -> Iterator[tuple[str, Member]]:
     """Yield the members to check, each with its role. There are no checks for proxies other than HAProxy."""
     haproxies = [balancer for balancer in topology.balancers if balancer.program == HAPROXY]
-    identities = set()
+    checked_keys = set()
     for role, members in (("broker", topology.brokers), ("balancer", haproxies)):
         for member in members:
-            identity = _identity(role, member, files[member.service])
-            if identity not in identities:
-                identities.add(identity)
+            check_key = _make_check_key(role, member, files[member.service])
+            if check_key not in checked_keys:
+                checked_keys.add(check_key)
                 yield role, member
 
 
@@ -122,7 +122,7 @@ def _check_member(container: PreflightContainer, role: str, files: Files) -> lis
     return findings + [certificate.finding for certificate in certificates]
 
 
-def _identity(role: str, member: Member, files: Files) -> object:
+def _make_check_key(role: str, member: Member, files: Files) -> object:
     """Return a key that is equal for two members whose checks would give the same result."""
     # keepalived compares ``@host`` with the host name, and other files may use it as a variable.
     short_name, _, _ = member.hostname.partition(".")
@@ -174,6 +174,7 @@ def _report_incomplete(member: str, name: str, check: CheckOutput) -> Finding:
 
 def _parse_check(name: str, check: CheckOutput, files: Files, keepalived_version: str) -> list[Finding]:
     if check.code is None or name == "paths":
+        # Each row about a path has two fields: its state, and the path.
         path_rows = [row for row in check.rows if len(row) == 2]
         return check_paths(files, {path: state for state, path in path_rows})
     if name == "scripts":
@@ -231,7 +232,7 @@ def list_files(role: str, files: Files) -> list[FileToPut]:
 
 
 def sections(output: str) -> Mapping[str, CheckOutput]:
-    """Split the script's output by the name of the check."""
+    """Split the script's output by check. Each stands between ``MARK begin NAME`` and ``MARK end NAME CODE``."""
     checks: dict[str, CheckOutput] = {}
     current: str | None = None
     for line in output.splitlines():

@@ -112,7 +112,10 @@ class Stack(Parts):
         return list(kept.keep(self))
 
     def read_proc(self, name: str) -> str:
-        """Read through the switch: with Docker Desktop or a remote engine, the machine is not that of this process."""
+        """Return a file in /proc of the engine's machine, or an empty string if it cannot be read.
+
+        A container reads it, because with Docker Desktop or a remote engine this process runs on another machine.
+        """
         with suppress(ToolFailed, *ENGINE_ERRORS):
             return self.engine.exec_often(SWITCH, "cat", f"/proc/{name}").out
         return ""
@@ -139,7 +142,8 @@ class Stack(Parts):
         bring_up.copy_broker_files(self, service, self.next_version.members[service])
         owner = bring_up.read_broker_ids(self, service)
         if owner != previous_owner:  # UIDs differ between images
-            self.engine.on_host_of(service, "chown", "-R", f"{owner[0]}:{owner[1]}", project.DATA)
+            uid, gid = owner
+            self.engine.on_host_of(service, "chown", "-R", f"{uid}:{gid}", project.DATA)
 
     @property
     def upgrade_line(self) -> Line | None:
@@ -158,7 +162,7 @@ class Stack(Parts):
         """Replace the stack with a new one of ``release``, by default the tested one."""
         self.timeline.add(EventKind.NOTE, "stack", "taken down for a rebuild")
         self.worn = True
-        self.failed_rebuilds += 1
+        self.failed_rebuilds += 1  # it counts as failed until the new stack is up
         self.down()
         self.engine.forget()
 

@@ -104,7 +104,7 @@ def _inspect(settings: Settings, files: Configuration, closing: contextlib.ExitS
     survey.require_one_cluster(hosts)
     _require_load_host(load_host, hosts)
     survey.on_each(hosts, _require_identified, "correct that, or test a copy with rmqha verify. Nothing was changed")
-    servers = _match(hosts, files.topology, settings)
+    servers = _match_members(hosts, files.topology, settings)
     _require_same_files(hosts, settings.servers)
     return inspect_servers(servers, load_host, files, settings)
 
@@ -122,6 +122,7 @@ def _require_load_host(load_host: LoadHost, hosts: Sequence[survey.Survey]) -> N
 
 
 def _require_identified(host: survey.Survey) -> None:
+    """Raise ToolFailed unless each of the host's programs runs in a unit that a fault may strike."""
     obstacles = [program.obstacle for program in host.programs.values() if program.obstacle]
     obstacles += [
         f"{program} is configured, but not running, so this host cannot hold the VIP" for program in host.stopped
@@ -130,7 +131,7 @@ def _require_identified(host: survey.Survey) -> None:
         raise ToolFailed(f"{host.name}: {'; '.join(obstacles)}")
 
 
-def _match(hosts: Sequence[survey.Survey], topology: Topology, settings: Settings) -> dict[str, Server]:
+def _match_members(hosts: Sequence[survey.Survey], topology: Topology, settings: Settings) -> dict[str, Server]:
     """Return the server of each member. Raise UserInputError if the folder describes other hosts or programs."""
     changes: list[ServerChange] = []
     by_address = {}
@@ -139,7 +140,7 @@ def _match(hosts: Sequence[survey.Survey], topology: Topology, settings: Setting
         for address in host.addresses:
             by_address[address] = server
 
-    def check(service: str) -> Server:
+    def find_server(service: str) -> Server:
         member = topology.member(service)
         needed = [survey.RABBITMQ]
         if member not in topology.brokers:
@@ -158,7 +159,7 @@ def _match(hosts: Sequence[survey.Survey], topology: Topology, settings: Setting
         return server
 
     services = [member.service for member in topology.members]
-    servers = survey.on_each(services, check, "start it, or collect the servers again")
+    servers = survey.on_each(services, find_server, "start it, or collect the servers again")
     return dict(zip(services, servers, strict=True))
 
 

@@ -108,17 +108,13 @@ def _list_addresses(backend: Section, resolved: Mapping[str, str]) -> list[str]:
 
 @dataclass(frozen=True, kw_only=True)
 class VirtualRouters:
-    """What keepalived manages on one host.
+    """What keepalived manages on one host."""
 
-    ``coupled`` names the ``others`` that change state with the stack's own instance, or that share its router id.
-    ``tracking`` names those that a check can move, directly or through a sync group.
-    """
-
-    own: VrrpInstance
-    router_id: int
+    own: VrrpInstance  # the instance with the stack's VIP
+    router_id: int  # its virtual_router_id
     others: tuple[VrrpInstance, ...]
-    coupled: frozenset[str]
-    tracking: frozenset[str]
+    coupled: frozenset[str]  # the names of the other instances that change state with it, or share its router id
+    tracking: frozenset[str]  # the names of the other instances that a check can move, also through a sync group
     virtual_servers: tuple[str, ...]
     static_addresses: tuple[str, ...]
 

@@ -43,17 +43,14 @@ START_TOLERANCE = 2
 
 @dataclass
 class CollectedFolder:
-    """The servers as a folder: its files by relative path, its ``servers.yaml``, and what the user should know.
+    """The content of a deployment folder, as it was read from the servers."""
 
-    ``unloaded`` describes the files that are newer than the start or reload of their program. ``unread`` are the files
-    that the stack's files mention, but that stayed on their hosts.
-    """
-
-    record: Collected
-    files: dict[str, RemoteFile] = field(default_factory=dict)
+    record: Collected  # the content of servers.yaml
+    files: dict[str, RemoteFile] = field(default_factory=dict)  # by path within the folder
     warnings: list[str] = field(default_factory=list)
     unloaded: list[str] = field(default_factory=list)
-    unread: set[str] = field(default_factory=set)
+    """The warnings about files that are newer than the start or reload of their program."""
+    unread: set[str] = field(default_factory=set)  # mentioned by the stack's files, but left on their hosts
 
 
 def read_servers(hosts: Sequence[Survey], ssh_config: str) -> CollectedFolder:
@@ -94,13 +91,15 @@ def _build_record(hosts: Sequence[Survey], broker: Survey, addresses: Mapping[st
         access = {name: getattr(host.ssh.access, name) for name in SshAccess.model_fields}
         address = addresses[host.name]
         records[host.name] = CollectedHost(**access, address=address, system=host.system, versions=host.versions)
-    flags = dict.fromkeys(broker.broker["enabled"], True) | dict.fromkeys(broker.broker["disabled"], False)
+
+    facts = broker.broker
+    flags = dict.fromkeys(facts["enabled"], True) | dict.fromkeys(facts["disabled"], False)
     return Collected(
         cluster=broker.cluster,
-        members=sorted(broker.broker["members"]),
+        members=sorted(facts["members"]),
         ssh_config=ssh_config,
         hosts=records,
-        store="khepri" if broker.broker["khepri"] else "mnesia",
+        store="khepri" if facts["khepri"] else "mnesia",
         feature_flags=dict(sorted(flags.items())),
     )
 
@@ -192,16 +191,27 @@ def _describe_substitutes(
 
 
 def _list_unloaded(host: Survey, files: Mapping[str, RemoteFile]) -> Iterator[str]:
-    """Describe the files that are newer than their program: those in its folder, and those that these name."""
-    own = {name.removeprefix(host.name): file for name, file in files.items() if name.startswith(f"{host.name}/")}
+    """Yield a warning for each file that has changed since its program loaded it."""
+    files_on_host = {}
+    for name, file in files.items():
+        if name.startswith(f"{host.name}/"):
+            files_on_host[name.removeprefix(host.name)] = file
+
     for program, process in host.programs.items():
-        in_program_folder = {path for path in own if program in path.split("/")}
-        text = b"\n".join(own[path].content or b"" for path in in_program_folder).decode(errors="replace")
-        named = {*find_paths(text), *_list_certificates(text)} - {host_files.HOSTS}
-        for path in sorted(in_program_folder | (named & own.keys())):
-            is_newer = own[path].changed > process.started + START_TOLERANCE
-            if is_newer and _is_read_once(program, path, own[path].content or b""):
+        for path in _list_program_files(program, files_on_host):
+            file = files_on_host[path]
+            is_newer = file.changed > process.started + START_TOLERANCE
+            if is_newer and _is_read_once(program, path, file.content or b""):
                 yield f"{host.name}{path} was changed after {program} had started, which may not have loaded it"
+
+
+def _list_program_files(program: str, files: Mapping[str, RemoteFile]) -> list[str]:
+    """Return the paths of the files in the program's folder, and of the files that they name."""
+    in_program_folder = {path for path in files if program in path.split("/")}
+    contents = [files[path].content or b"" for path in in_program_folder]
+    text = b"\n".join(contents).decode(errors="replace")
+    named = {*find_paths(text), *_list_certificates(text)} - {host_files.HOSTS}
+    return sorted(in_program_folder | named.intersection(files))
 
 
 def _is_read_once(program: str, path: str, content: bytes) -> bool:

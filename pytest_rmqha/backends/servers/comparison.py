@@ -54,7 +54,7 @@ def compare(before: ForeignState, after: ForeignState, expected: Expectations) -
     return sorted(differences, key=lambda difference: difference.is_expected)
 
 
-def _expected(text: str) -> ServerDifference:
+def _make_expected(text: str) -> ServerDifference:
     return ServerDifference(text, is_expected=True)
 
 
@@ -71,17 +71,17 @@ def _compare_definitions(
         is_of_temporary_queue = _belongs_to_queues(key, entry, temporary)
         if key not in later:
             if is_of_temporary_queue:
-                yield _expected(f"{key} is gone, as its queue is temporary")
+                yield _make_expected(f"{key} is gone, as its queue is temporary")
             else:
                 yield ServerDifference(f"{key} is gone", restore)
         elif key not in earlier:
             may_be_from_client = expected.has_clients and key.section in DECLARED_BY_CLIENTS
             if is_of_temporary_queue or may_be_from_client:
-                yield _expected(f"{key} is new")
+                yield _make_expected(f"{key} is new")
             else:
                 yield ServerDifference(f"{key} is new", "delete it, unless you have added it")
         elif _is_salted_again(key, earlier[key], later[key], expected.boot_files):
-            yield _expected(f"{key} has a new hash of the same password, from the definitions that a boot imports")
+            yield _make_expected(f"{key} has a new hash of the same password, from the definitions that a boot imports")
         elif changes := _describe_changes(key, earlier[key], later[key]):
             yield ServerDifference(f"{key} has changed: {changes}", restore)
 
@@ -133,7 +133,7 @@ def _compare_replicas(before: ForeignState, after: ForeignState) -> Iterator[Ser
         text = f"{key} had {_describe_replicas(was)} and has {_describe_replicas(now)}"
         has_same_counts = len(was.members) == len(now.members) and len(was.in_sync) <= len(now.in_sync)
         if queue["type"] == "classic" and has_same_counts:  # a policy that asks for a number places them anywhere
-            yield _expected(text)
+            yield _make_expected(text)
         else:
             yield ServerDifference(text, _advise_on_replicas(key, queue["type"], was, now))
 
@@ -150,7 +150,7 @@ def _compare_messages(before: ForeignState, after: ForeignState) -> Iterator[Ser
             left = "no count" if now is None else now
             text = f"the {queue} had {format_count(was, 'message')} and has {left}"
             if queue.limit("message-ttl") < math.inf:
-                yield _expected(f"{text}; it has a message TTL")
+                yield _make_expected(f"{text}; it has a message TTL")
             else:
                 yield ServerDifference(text, "publish them again, unless they had a TTL of their own")
 
@@ -196,7 +196,7 @@ def _compare_addresses(
         later = " and ".join(now) or "no host"
         text = f"the address {address} was on {earlier} and is on {later}"
         if address in movable and len(now) == 1:
-            yield _expected(text)
+            yield _make_expected(text)
         elif not was:
             yield ServerDifference(text, f"remove it from {later}, unless you have added it")
         else:
@@ -226,7 +226,7 @@ def _compare_units(host: str, before: Mapping[str, Unit], after: Mapping[str, Un
             text = f"on {host}, {name} has started"
             command = "stop"
         if unit.starts_on_demand:
-            yield _expected(f"{text}; it runs on demand")
+            yield _make_expected(f"{text}; it runs on demand")
         else:
             yield ServerDifference(text, f"run there: systemctl {command} {shlex.quote(name)}")
 
@@ -238,7 +238,7 @@ def _compare_firewall(host: str, before: Firewall, after: Firewall) -> Iterator[
     changed = [chain for chain in sorted(before.keys() | after.keys()) if before.get(chain) != after.get(chain)]
     if not changed:
         if has_changed:
-            yield _expected(f"the firewall of {host} bans other addresses")
+            yield _make_expected(f"the firewall of {host} bans other addresses")
         return
 
     removed = _list_only_in(before, after, changed)

@@ -60,7 +60,7 @@ SYSTEM_PORTS = frozenset({22, 111, 4369})
 MANAGERS = {"pacemakerd": "pacemaker", "monit": "monit"}
 """The programs that supervise other services, by the name of their process."""
 BROKER_HELPERS = frozenset({LAUNCHER, "epmd", "erl_child_setup"})
-LONGEST_SCRIPT = 30
+MAX_SCRIPT_AGE = 30
 """Seconds after which a child of HAProxy or keepalived no longer counts as one of its checks or notifications."""
 TOOL_NODE = re.compile(r"rabbitmqcli|rabbitmq_?prelaunch|c\d+$|epmd-starter")
 """Matches the short-lived Erlang nodes of RabbitMQ's own tools, such as ``rabbitmqcli-512-rabbit``."""
@@ -73,7 +73,10 @@ while read -r address; do
     /etc/systemd/network /run/systemd/network /etc/NetworkManager /etc/sysconfig/network* || echo "$address"
 done
 """
-"""Prints the further addresses of an interface that neither DHCP nor a file of the network configuration has added."""
+"""Prints the further addresses of an interface that neither DHCP nor a file of the network configuration has added.
+
+awk skips each interface's first address, and the dynamic ones. grep then looks for the whole address, outside comments.
+"""
 
 
 @dataclass(frozen=True, order=True)
@@ -102,10 +105,11 @@ class FootprintReader:
     server: Server
     files: Configuration
     balancer: str
-    """The host's service among the balancers, or ""."""
+    """The host's service among the balancers. It is empty if the host is not a balancer."""
     brokers: BrokerEndpoints
 
     def read_routers(self) -> VirtualRouters | None:
+        """Return what keepalived manages, or None unless the host is a balancer of a stack with a VIP."""
         vip = self.files.topology.vip
         if not (self.balancer and vip):
             return None
@@ -141,41 +145,48 @@ class FootprintReader:
         footprint = {kind: affected | managers for kind, affected in footprint.items()}
 
         # A fault of the whole host reaches all of the above, and everything else that runs there.
-        on_host = {*self._list_services(processes, listeners), *_list_containers(processes)}
-        on_host.update(self._list_manually_started(processes))
-        for address in self.list_unexplained_addresses():
-            on_host.add(name_address(address, "an address that no file explains"))
-        everything = frozenset(on_host.union(*footprint.values()))
+        everything = self._read_rest_of_host(processes, listeners).union(*footprint.values())
         footprint[FaultKind.HOST] = everything
         footprint[FaultKind.REBOOT] = everything
         return footprint
+
+    def _read_rest_of_host(self, processes: Processes, listeners: Sequence[Socket]) -> frozenset[Affected]:
+        """Return the host's other services, its containers and its unexplained addresses."""
+        affected = set(self._list_services(processes, listeners))
+        affected.update(_list_containers(processes))
+        affected.update(self._list_manually_started(processes))
+        for address in self.list_unexplained_addresses():
+            affected.add(name_address(address, "an address that no file explains"))
+        return frozenset(affected)
 
     def _read_balancer(self, processes: Processes, listeners: Sequence[Socket]) -> Footprint:
         """Return what the faults of HAProxy, keepalived and VRRP would reach."""
         haproxy = self.server.haproxy
         files = self.files.members[self.balancer]
         frontends = find_foreign_frontends(haproxy.read_frontends(), files, haproxy.addresses(), self.brokers)
-        with_haproxy = {_name_frontend(frontend) for frontend in frontends}
-        with_haproxy.update(self._list_in_unit(HAPROXY, processes))
+        haproxy_footprint = {_name_frontend(frontend) for frontend in frontends}
+        haproxy_footprint.update(self._list_in_unit(HAPROXY, processes))
         routers = self.read_routers()
         if routers is None:
-            return {FaultKind.HAPROXY: frozenset(with_haproxy)}
+            return {FaultKind.HAPROXY: frozenset(haproxy_footprint)}
 
-        with_vip = self._read_vip_footprint(routers, frontends, processes, listeners)
-        with_keepalived = with_vip.union(_list_managed(routers), self._list_in_unit(KEEPALIVED, processes))
+        vip_footprint = self._read_vip_footprint(routers, frontends, processes, listeners)
+        keepalived_footprint = vip_footprint.union(
+            _list_managed_by_keepalived(routers), self._list_in_unit(KEEPALIVED, processes)
+        )
 
         # keepalived may react to the loss of HAProxy, or stop with it.
-        with_haproxy |= with_vip
+        haproxy_footprint |= vip_footprint
         for other in routers.others:
             if other.name in routers.tracking:  # what a script checks cannot be known
-                with_haproxy.add(name_instance(other))
+                haproxy_footprint.add(name_instance(other))
         programs = self.server.survey.programs
         if programs[KEEPALIVED].unit in list_dependents(self.server.ssh, programs[HAPROXY].unit):
-            with_haproxy |= with_keepalived
+            haproxy_footprint |= keepalived_footprint
         return {
-            FaultKind.HAPROXY: frozenset(with_haproxy),
-            FaultKind.KEEPALIVED: frozenset(with_keepalived),
-            FaultKind.VRRP: frozenset(with_vip),
+            FaultKind.HAPROXY: frozenset(haproxy_footprint),
+            FaultKind.KEEPALIVED: frozenset(keepalived_footprint),
+            FaultKind.VRRP: frozenset(vip_footprint),
         }
 
     def _read_vip_footprint(
@@ -243,11 +254,12 @@ class FootprintReader:
                 yield _make_affected("port", str(listener.port), "a socket of systemd or the kernel")
 
     def _list_manually_started(self, processes: Processes) -> Iterator[Affected]:
-        """Yield the services that would not run again after a reboot. For the stack's own, that is what H2 tests."""
+        """Yield the services that would not run again after a reboot. A scenario tests the stack's own."""
         own_units = {program.unit for program in self.server.survey.programs.values()}
         running = {process.unit for process in processes.values() if process.unit.endswith(".service")}
         for unit in read_units(self.server.ssh, running - own_units):
-            if not (unit.starts_at_boot or unit.starts_on_demand or unit.name.startswith(TIMER)):
+            starts_by_itself = unit.starts_at_boot or unit.starts_on_demand
+            if not starts_by_itself and not unit.name.startswith(TIMER):
                 yield _make_affected("service", unit.name.removesuffix(".service"), "does not start at boot")
 
     def _list_own_programs(self) -> list[str]:
@@ -265,12 +277,14 @@ def _may_serve_at(vip: str, frontend: Frontend, routers: VirtualRouters, used_po
     """Return whether clients may reach the frontend through the VIP, so that its move would disconnect them."""
     for host, port in frontend.binds:
         if host in WILDCARD_HOSTS:
-            # If the host has another VIP and nobody is connected through ours, the clients are taken to use the other.
-            if not routers.others or not port.isdecimal() or int(port) in used_ports:
+            if not routers.others:
+                return True
+            # The host has another VIP. If nobody is connected through ours, the clients are taken to use the other.
+            if not port.isdecimal() or int(port) in used_ports:
                 return True
         elif host == vip or not is_ipv4(host):  # a name may resolve to the VIP
             return True
-    return not frontend.binds
+    return not frontend.binds  # without known addresses, it may listen anywhere
 
 
 def _belongs_to(program: str, process: Process, processes: Processes) -> bool:
@@ -282,7 +296,7 @@ def _belongs_to(program: str, process: Process, processes: Processes) -> bool:
         is_port_program = any(ancestor.name == "erl_child_setup" for ancestor in ancestors)
         is_start_script = process.name in ("sh", "su", "runuser") and _has_broker_below(process, processes)
         return process.name in BROKER_HELPERS or is_port_program or is_start_script
-    return process.age < LONGEST_SCRIPT and any(is_instance(ancestor, program) for ancestor in ancestors)
+    return process.age < MAX_SCRIPT_AGE and any(is_instance(ancestor, program) for ancestor in ancestors)
 
 
 def _has_broker_below(process: Process, processes: Processes) -> bool:
@@ -314,7 +328,7 @@ def _list_managers(processes: Processes) -> Iterator[Affected]:
             yield _make_affected("manager", MANAGERS[process.name], "may react to any fault on its host")
 
 
-def _list_managed(routers: VirtualRouters) -> Iterator[Affected]:
+def _list_managed_by_keepalived(routers: VirtualRouters) -> Iterator[Affected]:
     for other in routers.others:
         yield name_instance(other)
     for virtual_server in routers.virtual_servers:

@@ -42,6 +42,9 @@ find -L "$@" -maxdepth 0 -type f -size -2048k -exec sh -c '
 
 A binary file may be a key store, so it stays on its server and has "-" for its text. The time is that of the inode or
 of its link, because a file that was moved into place keeps its modification time.
+
+``$1`` is the script that redacts a file, and the paths follow. The Erlang cookie, links to it, and files of 2 MiB or
+more are skipped.
 """
 LIST_SCRIPT = r"""
 IFS=
@@ -93,27 +96,20 @@ class RemoteFile:
 
 @dataclass
 class FetchedFiles:
-    """The files that were read, by path.
-
-    ``withheld`` are the files that a script or a setting mentions, but that are not the stack's. ``unread`` also has
-    the other files in the folders that they mention, and those that a data file mentions.
-    """
+    """The files of one host that were read, and those that were left there."""
 
     files: dict[str, RemoteFile] = field(default_factory=dict)
-    withheld: set[str] = field(default_factory=set)
+    withheld: set[str] = field(default_factory=set)  # mentioned by a script or a setting, but not the stack's
     unread: set[str] = field(default_factory=set)
+    """The withheld files, the other files in mentioned folders, and those that a data file mentions."""
 
 
 def read_host_files(host: Survey) -> FetchedFiles:
     """Read the settings of the host's programs, running or not, and what these name."""
     fetcher = _FileFetcher(host)
     result = fetcher.read()
-    for program, main in MAIN_FILES.items():  # the copy starts each program with its standard file
-        parts = [result.files[path] for path in fetcher.settings.get(program, ()) if path in result.files]
-        started_with = _list_started_with(host, program)
-        if parts and started_with and not started_with[0].startswith(main):
-            content = b"\n".join(part.content or b"" for part in parts)
-            result.files[main] = RemoteFile(content, changed=max(part.changed for part in parts))
+    for program in MAIN_FILES:
+        _join_into_main_file(host, program, fetcher.settings.get(program, ()), result.files)
 
     result.files[HOSTNAME] = RemoteFile(f"{host.hostname}\n".encode())
     if HAPROXY in host.programs:
@@ -124,7 +120,19 @@ def read_host_files(host: Survey) -> FetchedFiles:
     return result
 
 
-def _list_started_with(host: Survey, program: str) -> list[str]:
+def _join_into_main_file(host: Survey, program: str, settings: Sequence[str], files: dict[str, RemoteFile]) -> None:
+    """If a program was started with other files, add their content under its standard path, which a copy reads."""
+    main = MAIN_FILES[program]
+    started_with = _list_command_line_settings(host, program)
+    if not started_with or started_with[0].startswith(main):
+        return
+    parts = [files[path] for path in settings if path in files]
+    if parts:
+        content = b"\n".join(part.content or b"" for part in parts)
+        files[main] = RemoteFile(content, changed=max(part.changed for part in parts))
+
+
+def _list_command_line_settings(host: Survey, program: str) -> list[str]:
     """Return the files and folders of settings on the command line of HAProxy or keepalived."""
     arguments = host.programs[program].arguments if program in host.programs else ()
     paths = []
@@ -137,20 +145,17 @@ def _list_started_with(host: Survey, program: str) -> list[str]:
 
 
 class _FileFetcher:
-    """Reads a host's files in rounds, until they name no further one.
-
-    ``settings`` has the files that each program starts with.
-    """
+    """Reads a host's files in rounds, until they name no further one."""
 
     def __init__(self, host: Survey) -> None:
         self.host = host
-        self.settings: dict[str, list[str]] = {}
-        self._files: dict[str, RemoteFile] = {}
-        self._requested: set[str] = set()
-        self._included: dict[str, set[str]] = {RABBITMQ: set(), KEEPALIVED: set()}
-        self._scripts: set[str] = set()
-        self._examined: set[str] = set()
-        self._listings: dict[frozenset[str], list[str]] = {}
+        self.settings: dict[str, list[str]] = {}  # the files that each program starts with
+        self._files: dict[str, RemoteFile] = {}  # what has been read, by path
+        self._requested: set[str] = set()  # the paths that were asked for, even if they do not exist
+        self._included: dict[str, set[str]] = {RABBITMQ: set(), KEEPALIVED: set()}  # what the settings include
+        self._scripts: set[str] = set()  # the paths that are known to be scripts
+        self._examined: set[str] = set()  # the paths that SCRIPTS_SCRIPT has tested
+        self._listings: dict[frozenset[str], list[str]] = {}  # caches the files for each set of patterns
 
     def read(self) -> FetchedFiles:
         wanted = self._list_first_files()
@@ -185,16 +190,16 @@ class _FileFetcher:
         paths = {HOSTS}
         if RABBITMQ in programs:
             reported = [path for path in self.host.broker.get("files", ()) if path.startswith("/")]
-            standard = [*BROKER_TARGETS.values(), *reported, *self._list_standard(DROP_INS["broker"])]
+            standard = [*BROKER_TARGETS.values(), *reported, *self._list_matching(DROP_INS["broker"])]
             self.settings[RABBITMQ] = [path for path in standard if not path.endswith(".json")]
             paths.update(standard)
         if HAPROXY in programs:
             self.settings[HAPROXY] = []
-            for path in _list_started_with(self.host, HAPROXY) or [MAIN_FILES[HAPROXY]]:
-                self.settings[HAPROXY] += [path, *self._list_standard(f"{path}/*.cfg")]
-            paths.update(HAPROXY_VARIABLES, self._list_standard(DROP_INS["balancer"]))
+            for path in _list_command_line_settings(self.host, HAPROXY) or [MAIN_FILES[HAPROXY]]:
+                self.settings[HAPROXY] += [path, *self._list_matching(f"{path}/*.cfg")]
+            paths.update(HAPROXY_VARIABLES, self._list_matching(DROP_INS["balancer"]))
         if KEEPALIVED in programs:
-            started_with = _list_started_with(self.host, KEEPALIVED)
+            started_with = _list_command_line_settings(self.host, KEEPALIVED)
             main = started_with[-1] if started_with else MAIN_FILES[KEEPALIVED]  # the last option wins
             self.settings[KEEPALIVED] = [main]
         return paths.union(*self.settings.values())
@@ -246,7 +251,7 @@ class _FileFetcher:
                 paths |= named_files.find_paths(file.content.decode(errors="replace"))
         return self._expand(paths)
 
-    def _list_standard(self, pattern: str) -> list[str]:
+    def _list_matching(self, pattern: str) -> list[str]:
         return sorted(self.host.ssh.must(LIST_SCRIPT, pattern).splitlines())
 
     def _expand(self, patterns: Collection[str]) -> list[str]:

@@ -14,7 +14,7 @@ from pathlib import Path
 from typing import IO
 
 from pytest_rmqha.adapters.commands import ExecResult
-from pytest_rmqha.adapters.frames import FRAME_HEADER
+from pytest_rmqha.adapters.frames import FRAME_HEADER, STDERR, STDOUT
 from pytest_rmqha.backends.common.client_files import read_client_files
 from pytest_rmqha.backends.servers.ssh import Process, SshConnection
 from pytest_rmqha.clock import RemoteClock
@@ -32,8 +32,6 @@ That input also ends if this process is killed.
 """
 VERSION_CHECK = "import sys; sys.exit(sys.version_info < (3, 10))"
 """A Python program that fails if its interpreter is too old for the client."""
-STDOUT = 1
-STDERR = 2
 CHUNK_SIZE = 65536
 
 

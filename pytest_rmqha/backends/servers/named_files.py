@@ -57,16 +57,12 @@ BROKER_FOLDER = "/etc/rabbitmq/"
 
 @dataclass
 class Named:
-    """The paths and patterns that some files name.
+    """The paths and patterns that some files name."""
 
-    The ``settings`` and ``scripts`` may name further files; ``data``, such as a certificate, may not. ``mentioned`` is
-    every other path.
-    """
-
-    settings: set[str] = field(default_factory=set)
-    data: set[str] = field(default_factory=set)
-    scripts: set[str] = field(default_factory=set)
-    mentioned: set[str] = field(default_factory=set)
+    settings: set[str] = field(default_factory=set)  # configuration files, which may name further files
+    data: set[str] = field(default_factory=set)  # such as certificates; paths in them are not followed
+    scripts: set[str] = field(default_factory=set)  # programs that are run, which may name further files
+    mentioned: set[str] = field(default_factory=set)  # every other path
 
 
 def find_paths(text: str) -> set[str]:

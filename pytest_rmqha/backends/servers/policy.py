@@ -49,10 +49,10 @@ class FaultPolicy:
 
         # read_hosts and read_cluster fill these.
         self.footprints: dict[Server, Footprint] = {}
-        self.runtime_states: dict[Server, list[str]] = {}
-        self.queues: Sequence[Entry] = ()
-        self.strategy = ""
-        self._backends: dict[Server, set[str]] = {}
+        self.runtime_states: dict[Server, list[str]] = {}  # the settings that a restart of HAProxy would lose
+        self.queues: Sequence[Entry] = ()  # those that are not the run's
+        self.strategy = ""  # cluster_partition_handling; empty if the release series has none
+        self._backends: dict[Server, set[str]] = {}  # the addresses to which each balancer sends AMQP clients
 
         self.readers = self._make_readers(files)
 
@@ -89,7 +89,10 @@ class FaultPolicy:
             self._backends = {balancer: self._read_backends(balancer) for balancer in self.balancers}
 
     def _read_backends(self, balancer: Server) -> set[str]:
-        """Return the addresses of the AMQP servers that are UP. Each is "" if HAProxy's socket has a low level."""
+        """Return the addresses of the AMQP servers that are UP.
+
+        A socket with too low a privilege level hides the addresses. They are then empty, and match no broker.
+        """
         addresses = balancer.haproxy.addresses()
         amqp_ports: set[str] = set()
         for broker in self.brokers:
@@ -98,7 +101,8 @@ class FaultPolicy:
         backends = set()
         for name, state in balancer.haproxy.states().items():
             host, _, port = addresses.get(name, "").rpartition(":")
-            if state in ("UP", NO_CHECK) and (port in amqp_ports or not host):
+            may_be_amqp = port in amqp_ports or not host
+            if may_be_amqp and state in ("UP", NO_CHECK):
                 backends.add(host)
         return backends
 
@@ -219,9 +223,10 @@ class FaultPolicy:
         is_in_use = self.settings.allow_clients
         dangers = []
         for queue in self.queues:
-            # In a partition, the brokers decide which of them pause or restart. Raft needs only the named ones.
-            may_pause = stops_all or (FaultKind.LINKS in kinds and queue["type"] == "classic")
-            unavailable = self.brokers if may_pause else stopped
+            # In a partition, the brokers decide which of them pause or restart.
+            # A quorum queue or a stream loses only the brokers that are cut off.
+            is_classic_in_partition = FaultKind.LINKS in kinds and queue["type"] == "classic"
+            unavailable = self.brokers if stops_all or is_classic_in_partition else stopped
             nodes = [broker.survey.node for broker in unavailable]
             if danger := explain_danger(queue, nodes, is_in_use=is_in_use, limits_deliveries=limits_deliveries):
                 dangers.append(f"{describe('queue', queue['vhost'], queue['name'])} {danger}")

@@ -60,6 +60,7 @@ def identify(ssh: SshConnection, program: str, processes: Processes) -> Program 
     if not instances:
         return None
 
+    # Those outside containers come first, and among them the oldest.
     instances.sort(key=lambda process: (process.is_in_container, -process.age, process.pid))
     names = {process.unit for process in instances if PLAIN_UNIT.fullmatch(process.unit)}
     own_units = [unit for unit in read_units(ssh, names) if _is_main_process(program, unit, processes)]

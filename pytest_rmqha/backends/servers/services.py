@@ -33,7 +33,7 @@ BROKER_SOCKETS_SCRIPT = "cat /proc/net/tcp /proc/net/tcp6 | awk -v uid=$1 'NR ==
 
 @dataclass
 class ServerServices:
-    """Implements ``ServiceControl``, ``Hosts`` and ``ServiceManager``. ``programs`` has those of each service.
+    """Implements ``ServiceControl``, ``Hosts`` and ``ServiceManager``. All mappings are keyed by service.
 
     Logs carry the times of this process, so ``clock`` converts nothing.
     """
@@ -57,7 +57,7 @@ class ServerServices:
             if server.left_boot:
                 return ServiceState.STOPPED
             raise
-        if self.programs[service] != (RABBITMQ,):  # a balancer is its host, whose programs are asked one by one
+        if self.programs[service] != (RABBITMQ,):  # a balancer counts as running while its host answers
             return ServiceState.RUNNING
         if status.is_frozen:
             return ServiceState.FROZEN
@@ -163,7 +163,9 @@ class ServerServices:
 
         lines = []
         for time, text in entries[-max_lines:]:
-            if (since and time < since) or (until and time > until):
+            if since and time < since:
+                continue
+            if until and time > until:
                 continue
             lines.append(f"{time:%Y-%m-%dT%H:%M:%S.%f}Z {text}\n")
         return "".join(lines)
@@ -185,6 +187,7 @@ class ServerServices:
         return PortState.UNKNOWN
 
     def list_beside(self, service: str) -> tuple[str, ...]:
+        """Return the services on the host of this one, including itself."""
         return tuple(other for other, server in self.servers.items() if server is self.servers[service])
 
     def list_programs(self, service: str) -> tuple[str, ...]:

@@ -72,7 +72,7 @@ END_LENGTH = 60  # no end token is longer
 CONNECT_LIMIT = 45.0
 RETRY_AFTER = 0.5
 RETRY_FURTHER_AFTER = 30.0  # the period in which "ufw limit" counts connections
-TURN_LIMIT = 200.0  # longer than the slowest command may take
+SHELL_WAIT_LIMIT = 200.0  # longer than the slowest command may take
 ANSWER_MARGIN = 5  # seconds for a shell to answer after its command's time limit
 EXIT_KILLED = 137  # the exit code after SIGKILL
 
@@ -89,14 +89,14 @@ class _NoFreeSession(Unreachable):
 
 @dataclass(eq=False)
 class _Master:
-    """A connection that sessions share. ``requests`` counts those that were asked for, besides its own."""
+    """A connection that sessions share."""
 
     process: Process
-    folder: str
-    requests: int = 0
+    folder: str  # holds the control socket
+    requests: int = 0  # the sessions that were asked for, besides its own
 
     def close(self) -> None:
-        _end(self.process)
+        _terminate(self.process)
         shutil.rmtree(self.folder, ignore_errors=True)
 
 
@@ -119,9 +119,9 @@ class SshConnection:
 
         self._connecting = threading.Lock()  # a lock of its own, so that a slow login delays no open shell
         self._masters: list[_Master] = []
-        self._failure = ""
-        self._retry_first_at = 0.0
-        self._retry_further_at = 0.0
+        self._failure = ""  # why the last attempt to connect failed
+        self._retry_first_at = 0.0  # the earliest next attempt while there is no connection
+        self._retry_further_at = 0.0  # the earliest next attempt to open an additional one
 
     def __str__(self) -> str:
         return self.access.ssh if self.access else "this machine"
@@ -142,7 +142,7 @@ class SshConnection:
             try:
                 result = self._execute(shell, line, limit + ANSWER_MARGIN)
             except BaseException:
-                _end(shell)
+                _terminate(shell)
                 raise
             finally:
                 self._return_shell(shell)
@@ -164,7 +164,7 @@ class SshConnection:
     def close(self) -> None:
         with self._shells_changed:
             for shell in self._idle:
-                _end(shell)
+                _terminate(shell)
             self._idle = []
         with self._connecting:
             for master in self._masters:
@@ -173,7 +173,7 @@ class SshConnection:
 
     def _take_shell(self, within: float) -> Process:
         """Return an idle shell or a new one. If the host allows no more, wait for one that is in use."""
-        deadline = now() + TURN_LIMIT
+        deadline = now() + SHELL_WAIT_LIMIT
         while (shell := self._take_idle_shell()) is None:
             try:
                 return self._open_shell(within)
@@ -184,7 +184,9 @@ class SshConnection:
                     # Another thread may have been granted the last session, and be about to use it.
                     patience = deadline - now() if self._busy else within
                     was_notified = self._shells_changed.wait(patience)
-                    if now() >= deadline or not (was_notified or self._busy):
+                    if now() >= deadline:
+                        raise
+                    if not was_notified and not self._busy:  # no shell is in use, so none will be returned
                         raise
         return shell
 
@@ -209,7 +211,7 @@ class SshConnection:
         try:
             self._execute(shell, PROLOGUE, within)
         except BaseException:
-            _end(shell)
+            _terminate(shell)
             raise
         with self._shells_changed:
             self._busy.add(shell)
@@ -218,18 +220,18 @@ class SshConnection:
     def _open_session(self, script: str, within: float) -> Process:
         """Start a script on the first connection that has room for it. A refused session has run nothing."""
         if self.access is None:
-            return self._begin(_spawn(["sh"]), script, within)
+            return self._hand_over(_spawn(["sh"]), script, within)
         full: list[_Master] = []
         while True:
             master = self._choose_master(self.access, full)
             # Without the master, the client would silently open a connection of its own.
-            process = self._ssh(self.access, master.folder, ["-oControlMaster=no", "-oProxyCommand=false"])
+            process = self._spawn_client(self.access, master.folder, ["-oControlMaster=no", "-oProxyCommand=false"])
             try:
-                return self._begin(process, script, within)
+                return self._hand_over(process, script, within)
             except Unreachable as error:
                 if SESSION_REFUSED not in str(error):
                     raise
-            if master.requests == 1:
+            if master.requests == 1:  # even the first request was refused
                 master.close()
                 raise Unreachable(f"{self}: sshd allows only one session on a connection; set MaxSessions to 2 or more")
             full.append(master)
@@ -269,8 +271,8 @@ class SshConnection:
         with contextlib.ExitStack() as on_failure:
             folder = tempfile.mkdtemp(prefix="rmqha-ssh-", dir="/tmp")  # a socket's path must be short
             on_failure.callback(shutil.rmtree, folder, ignore_errors=True)
-            process = self._ssh(access, folder, ["-oControlMaster=yes", *_list_login_options(access)])
-            on_failure.callback(_end, process)
+            process = self._spawn_client(access, folder, ["-oControlMaster=yes", *_list_login_options(access)])
+            on_failure.callback(_terminate, process)
             endpoints = self._execute(process, 'echo "$SSH_CONNECTION"', CONNECT_LIMIT).out.split()
             on_failure.pop_all()
         if len(endpoints) == 4 and endpoints[3].isdecimal():  # the client's address and port, then the server's
@@ -278,7 +280,7 @@ class SshConnection:
             self.port = int(endpoints[3])
         return _Master(process, folder)
 
-    def _ssh(self, access: SshAccess, folder: str, options: Sequence[str]) -> Process:
+    def _spawn_client(self, access: SshAccess, folder: str, options: Sequence[str]) -> Process:
         command = ["ssh"]
         config = self._config or access.ssh_config
         if config:
@@ -286,7 +288,7 @@ class SshConnection:
         command += [f"-o{option}" for option in OPTIONS]
         return _spawn([*command, "-S", f"{folder}/s", *options, "--", access.ssh, "sh"])
 
-    def _begin(self, shell: Process, script: str, within: float) -> Process:
+    def _hand_over(self, shell: Process, script: str, within: float) -> Process:
         """Replace a new shell with a script, and discard all that was printed before it."""
         token = secrets.token_hex(8)
         # The braces make the shell read the whole request before it answers, so it consumes none of the script's input.
@@ -294,7 +296,7 @@ class SshConnection:
         try:
             self._exchange(shell, request, re.compile(f"{token}\n".encode()), within, read_size=1)
         except BaseException:
-            _end(shell)
+            _terminate(shell)
             raise
         return shell
 
@@ -344,7 +346,7 @@ class SshConnection:
                         selector.unregister(stream.fileobj)
 
         error_output = _decode_after(start, err)
-        if complete_streams < 2:
+        if complete_streams < 2:  # both standard output and standard error must reach the end token
             fallback = f"no answer within {within:g} s" if now() >= deadline else "the connection ended"
             error_tail = " ".join(error_output.split())[-300:]
             raise Unreachable(f"{self}: {error_tail or fallback}")
@@ -381,7 +383,7 @@ def _spawn(command: Sequence[str]) -> Process:
         raise Unreachable(f"{command[0]} could not be started ({error.strerror}); install the OpenSSH client") from None
 
 
-def _end(process: Process) -> None:
+def _terminate(process: Process) -> None:
     process.terminate()
     with contextlib.suppress(OSError, ValueError, subprocess.TimeoutExpired):
         process.communicate(timeout=2)

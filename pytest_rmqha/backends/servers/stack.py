@@ -93,7 +93,7 @@ class ServerStack(RunningStack):
         self.hosts = inspection.hosts
         self.traces: list[str] | None = None
         self.differences: list[ServerDifference] = []
-        self._leaving = contextlib.ExitStack()
+        self._cleanup_steps = contextlib.ExitStack()
 
         programs: dict[str, tuple[str, ...]] = {}
         balancing = (HAPROXY, KEEPALIVED) if self.topology.vip else (HAPROXY,)
@@ -161,10 +161,11 @@ class ServerStack(RunningStack):
         for source, target in itertools.permutations(self.nodes, 2):
             name = f"{source}>{target}"
             paths[name] = make_path(servers[source.service], servers[target.service], target.address)
-            links.append(Link(source, target, (name,), firewall, partial(_answers, paths[name])))
+            links.append(Link(source, target, (name,), firewall, partial(_is_link_open, paths[name])))
         return Links(tuple(links)) if links else None
 
     def _stop_faults(self) -> None:
+        """Mark the stack as needing a rebuild. Servers cannot have one, so no further scenario runs."""
         self.worn = True
 
     @property
@@ -172,7 +173,10 @@ class ServerStack(RunningStack):
         return self.engine.load_host.clock
 
     def read_proc(self, name: str) -> str:
-        """Read the load client's host. The servers' hardware is being accepted, so its load excuses nothing."""
+        """Return a file in /proc of the load client's host, or an empty string if it cannot be read.
+
+        The servers are not read: their hardware is under test, so an overload there does not excuse a failure.
+        """
         with contextlib.suppress(ToolFailed):
             return self.engine.load_host.run("cat", f"/proc/{name}").out
         return ""
@@ -207,7 +211,7 @@ class ServerStack(RunningStack):
 
         assert self.settings.servers is not None
         cleaning.mark(self.settings.servers, self.run, self.settings.ssh_config)
-        self._leaving.callback(self._clean_up, self.settings.servers)
+        self._cleanup_steps.callback(self._clean_up, self.settings.servers)
         self._add_admin()
         try:
             self.steady.wait(within=seconds(30), error=ToolFailed, what="a healthy stack", when="before any fault")
@@ -226,9 +230,9 @@ class ServerStack(RunningStack):
         load_host.install()
         load_host.write_file(ENDPOINTS_FILE, json.dumps(sorted(self.configuration.site.expect_proxy)).encode())
         relay = tunnel.Tunnel(load_host.open_streams(*tunnel.COMMAND))
-        self._leaving.callback(relay.close)
+        self._cleanup_steps.callback(relay.close)
         dialling.use_tunnel(relay.locate)
-        self._leaving.callback(dialling.use_tunnel, None)
+        self._cleanup_steps.callback(dialling.use_tunnel, None)
 
     def _add_admin(self) -> None:
         server = self.engine.servers[self.nodes[0].service]
@@ -238,6 +242,7 @@ class ServerStack(RunningStack):
         server.change(f"rabbitmqctl eval <<'END'\n{expression}\nEND\n", shown=shown)
 
     def _require_routes(self) -> None:
+        """Raise UserInputError unless the load client's host can connect to each broker and to the entry point."""
         wanted = []
         for node in self.nodes:
             wanted.append((node.address, self.services.amqp.port))
@@ -255,14 +260,16 @@ class ServerStack(RunningStack):
             raise UserInputError("host of the load client", got, expected, f"{remedy}. Nothing was changed")
 
     def _clean_up(self, folder: Path) -> None:
+        """Undo every fault, delete the run's objects, and record what still differs from the state before the run."""
         for server in self.hosts:
             with contextlib.suppress(HarnessError):  # the audit reports what is left
                 server.undo_all()
         with contextlib.suppress(HarnessError):
             self.engine.start_stopped_units()
         with contextlib.suppress(HarnessError):
-            first = self.inspection.policy.brokers[0].survey
-            cleaning.remove_own_objects(self.inspection.policy.brokers, first.cluster, first.broker["members"])
+            brokers = self.inspection.policy.brokers
+            survey = brokers[0].survey
+            cleaning.remove_own_objects(brokers, survey.cluster, survey.broker["members"])
         traces = cleaning.audit(self.hosts)
         if not traces:
             cleaning.get_marker(folder).unlink(missing_ok=True)
@@ -272,7 +279,7 @@ class ServerStack(RunningStack):
     def _compare(self) -> list[ServerDifference]:
         """Return the differences that do not disappear soon. Mirrors may be synchronising, and a VIP moving back."""
 
-        def look() -> list[ServerDifference]:
+        def list_differences() -> list[ServerDifference]:
             try:
                 return compare(self.inspection.state, read_foreign_state(self.hosts), self.inspection.expectations)
             except (UserInputError, HarnessError) as error:
@@ -285,7 +292,9 @@ class ServerStack(RunningStack):
         def are_expected(differences: list[ServerDifference]) -> bool:
             return all(difference.is_expected for difference in differences)
 
-        return poll_until(look, are_expected, what="the earlier state of the servers", within=SETTLED_WITHIN, every=3)
+        return poll_until(
+            list_differences, are_expected, what="the earlier state of the servers", within=SETTLED_WITHIN, every=3
+        )
 
     def disconnect(self) -> None:
         machine.use(None)
@@ -295,16 +304,16 @@ class ServerStack(RunningStack):
     def down(self) -> None:
         """Clean up in a thread that no interrupt reaches, because an administrator must not stay behind."""
         with defer_signals(), ThreadPoolExecutor(max_workers=1) as pool:
-            pool.submit(self._leave).result()
+            pool.submit(self._run_cleanup_steps).result()
 
-    def _leave(self) -> None:
+    def _run_cleanup_steps(self) -> None:
         """Run every step of the clean-up, from the last line to the first, even if one of them fails."""
         with contextlib.ExitStack() as ending:
             for server in self.hosts:
                 ending.callback(server.ssh.close)
             ending.callback(self._restrict_evidence)
             ending.callback(self.engine.load_host.remove)
-            ending.enter_context(self._leaving)
+            ending.enter_context(self._cleanup_steps)
             self.disconnect()
 
     def _restrict_evidence(self) -> None:
@@ -348,5 +357,5 @@ class ServerStack(RunningStack):
     upgrade = detour = prepare_application = start_rollout = rebuild
 
 
-def _answers(path: LinkPath, timeout: float) -> bool:
+def _is_link_open(path: LinkPath, timeout: float) -> bool:
     return path.source.dial(path.address, path.distribution_port, timeout) == dialling.PortState.OPEN

@@ -36,7 +36,12 @@ dpkg-query -W -f '${db:Status-Status} ${Maintainer}' rabbitmq-server 2>/dev/null
 [ -f /etc/keepalived/keepalived.conf ] && grep -Rqs '^[^#!]*vrrp_instance' /etc/keepalived --include='*.conf'\
  && echo vrrp
 """
-"""Prints one fact about the host per line, named by its first word. The arguments are the tools to look for."""
+"""Prints one fact about the host per line, named by its first word. The arguments are the tools to look for.
+
+"debian" means that the installed package of RabbitMQ has a maintainer at Debian or Ubuntu. "vrrp" means that one of
+keepalived's files has a ``vrrp_instance`` outside a comment.
+"""
+
 BROKER_FACTS = """
 Text = fun(L) -> [unicode:characters_to_binary(if is_atom(X) -> atom_to_list(X); true -> X end) || X <- L] end,
 Try = fun(M, F, A) -> try apply(M, F, A) of L when is_list(L) -> L; _ -> [] catch _:_ -> [] end end,
@@ -70,10 +75,19 @@ Names = case catch erl_epmd:names() of {ok, Registered} -> [N || {N, _} <- Regis
 """
 """Erlang that reports a broker's view of itself and of its cluster, as the map at its end.
 
-``identity`` has the node, the cluster's name, and the versions of RabbitMQ and Erlang. ``cluster_ports`` has the ports
-of epmd and of the distribution. ``clients`` describes each connection; one that has no user yet counts only if it is
-still open after two seconds. ``Try`` gives an empty list for a function that this release lacks.
+Its variables:
+
+- ``Text`` converts a list of atoms and strings to binaries, which JSON can hold.
+- ``Try`` calls a function, and gives an empty list if this release lacks it.
+- ``Seen`` has "USER from HOST" for each AMQP connection, or its process if it has no user yet.
+- ``Amqp`` omits those of the processes that end within two seconds.
+- ``Other`` has the direct connections, and those of other protocols.
+- ``Names`` are the Erlang nodes that are registered with the host's epmd.
+
+In the map, ``identity`` has the node, the cluster's name, and the versions of RabbitMQ and Erlang. ``cluster_ports``
+has the ports of epmd and of the distribution. ``clients`` describes each connection.
 """
+
 MAX_PARALLEL_HOSTS = 16
 TOOLS = ("systemctl", "ip", "pgrep", "ps", "base64", "find", "sed", "grep", "getent")
 HOST_NAME = re.compile(r"[A-Za-z0-9][\w.-]{0,200}", re.ASCII)
@@ -89,21 +103,17 @@ REMEDY = (
 
 @dataclass
 class Survey:
-    """What one host reported.
-
-    ``addresses`` maps each IPv4 address to its interface. ``broker`` is the result of ``BROKER_FACTS``, and is empty if
-    no broker runs there.
-    """
+    """What one host reported."""
 
     ssh: SshConnection
     hostname: str = ""
-    system: str = ""
-    addresses: dict[str, str] = field(default_factory=dict)
-    programs: dict[str, Program] = field(default_factory=dict)
+    system: str = ""  # the distribution, the kernel and the version of systemd
+    addresses: dict[str, str] = field(default_factory=dict)  # the interface of each IPv4 address
+    programs: dict[str, Program] = field(default_factory=dict)  # those that are running, by name
     versions: dict[str, str] = field(default_factory=dict)
-    broker: Mapping[str, Any] = field(default_factory=dict)
-    node: str = ""
-    cluster: str = ""
+    broker: Mapping[str, Any] = field(default_factory=dict)  # the result of BROKER_FACTS; empty without a broker
+    node: str = ""  # the name of the broker, such as rabbit@mq1
+    cluster: str = ""  # the cluster's name, as this broker reports it
     stopped: list[str] = field(default_factory=list)
     """The programs that are configured on the host, but not running."""
     ipv6_addresses: list[str] = field(default_factory=list)
@@ -200,7 +210,8 @@ def _add_programs(host: Survey) -> None:
         host.broker = read_broker_facts(host.ssh)
         host.node, host.cluster, host.versions[RABBITMQ], host.versions["erlang"] = host.broker["identity"]
         answering = processes.get(host.broker["pid"])
-        if not broker.obstacle and (answering is None or answering.unit != broker.unit):
+        is_in_unit = answering is not None and answering.unit == broker.unit
+        if not broker.obstacle and not is_in_unit:
             obstacle = f"rabbitmqctl reaches {host.node}, which does not run in {broker.unit}"
             host.programs[RABBITMQ] = replace(broker, obstacle=obstacle)
 

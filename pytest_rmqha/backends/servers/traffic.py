@@ -30,6 +30,9 @@ Setting = fun(N, App, Key, Default) -> Call(N, application, get_env, [App, Key, 
 """.replace("PREFIX", VHOST_PREFIX)
 """Erlang that reads the message counters of each node.
 
+``Call`` asks a node, and gives ``Otherwise`` if that fails. ``Vhosts`` has the management plugin's latest samples for
+the virtual hosts that are not the run's. ``Protocols`` has the received and delivered messages of each other protocol.
+
 ``counters`` has rows of what is counted, where, and the count. A sum over the cluster would fall with each restart, and
 hide an increase. ``interval`` is the milliseconds between a channel's reports, and ``blind`` lists the nodes that
 collect no statistics.

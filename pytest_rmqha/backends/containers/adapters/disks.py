@@ -72,10 +72,10 @@ class LoopDisks:
         self._image = image
         self.folders = folders
         self.obstacle = obstacle
-        self._tokens: dict[str, str] = {}
-        self._load_markers: dict[str, LoadMarker] = {}
-        self._marker_errors: dict[str, ToolFailed] = {}
-        self._stalls: dict[str, Container] = {}
+        self._cut_tokens: dict[str, str] = {}  # what each service's last cut wrote into SYNCED and UNSYNCED
+        self._load_markers: dict[str, LoadMarker] = {}  # only those that must still be in the cache
+        self._marker_errors: dict[str, ToolFailed] = {}  # raised by the service's next cut
+        self._stalls: dict[str, Container] = {}  # the helper that keeps each service's disk frozen
 
     def name(self, service: str) -> str:
         """Return the name of the service's volume, which is also that of the file behind it."""
@@ -164,13 +164,13 @@ class LoopDisks:
     def cut(self, services: Sequence[str], halt: Callable[[], object]) -> None:
         """Cut the power of the services' disks, so that unsynced writes are lost. ``halt`` stops their processes."""
         token = secrets.token_hex(16)
-        self._tokens |= dict.fromkeys(services, token)
+        self._cut_tokens |= dict.fromkeys(services, token)
         with ThreadPoolExecutor() as pool:
             list(pool.map(self._mark_cut, services))
-        with self._helper("cut", services, token) as helper:
+        with self._run_helper("cut", services, token) as helper:
             _await_report(helper)
             halt()
-            helper.kill("SIGUSR1")
+            helper.kill("SIGUSR1")  # tells the helper that the processes have halted
         for service in services:
             marker = self._load_markers.get(service)
             if marker is not None and marker.expires_at <= now():
@@ -182,27 +182,31 @@ class LoopDisks:
         marker = self._load_markers.get(service)
         if marker is not None and marker.container_started_at != self._read_start_time(service):
             del self._load_markers[service]
-        self._write_markers(service, self._tokens[service], UNSYNCED)
+        self._write_markers(service, self._cut_tokens[service], UNSYNCED)
 
     def has_lost_unsynced(self, service: str) -> bool:
-        """Read the markers from the stopped container, for which the engine mounts the disk again."""
-        token = self._tokens.get(service)
+        """Return whether the last cut kept the synced marker and lost the unsynced ones.
+
+        They are read from the stopped container, for which the engine mounts the disk again.
+        """
+        token = self._cut_tokens.get(service)
         if token is None:
             return False
-        if not self._has_kept(service, SYNCED, token) or self._has_kept(service, UNSYNCED, token):
+        if not self._marker_has_token(service, SYNCED, token) or self._marker_has_token(service, UNSYNCED, token):
             return False
         marker = self._load_markers.get(service)
-        return marker is None or not self._has_kept(service, LOAD, marker.token)
+        return marker is None or not self._marker_has_token(service, LOAD, marker.token)
 
-    def _has_kept(self, service: str, name: str, token: str) -> bool:
+    def _marker_has_token(self, service: str, name: str, token: str) -> bool:
         return self._engine.read(service, f"{self.folders[service]}/{name}").startswith(token.encode())
 
     def fill(self, service: str, leave: int | None) -> None:
+        """Fill the disk until ``leave`` bytes are free. With None, release that space again."""
         self._load_markers.pop(service, None)  # ext4 writes its cache back when space runs out
         self._run("fill", [service], "" if leave is None else leave)
 
     def measure_free(self, service: str) -> int:
-        with self._helper("probe", [service]) as helper:
+        with self._run_helper("probe", [service]) as helper:
             return int(_await_report(helper)["free"])
 
     def stall(self, service: str, longest: float) -> None:
@@ -226,11 +230,12 @@ class LoopDisks:
                 helper.remove(force=True)
 
     def _run(self, action: str, services: Sequence[str], argument: object = "") -> None:
-        with self._helper(action, services, argument):
+        """Run an action of ``client/disk`` to its end. An empty ``argument`` stands for none."""
+        with self._run_helper(action, services, argument):
             pass
 
     @contextlib.contextmanager
-    def _helper(self, action: str, services: Sequence[str], argument: object = "") -> Iterator[Container]:
+    def _run_helper(self, action: str, services: Sequence[str], argument: object = "") -> Iterator[Container]:
         """Run an action during the block, then wait for it to succeed."""
         with as_tool_failure(f"{action} on the disk of {', '.join(services)}"):
             helper = self._start_helper(action, services, argument, "helper")

@@ -41,18 +41,14 @@ FIRST_PORT_INDEX = 100
 
 @dataclass(frozen=True)
 class Host:
-    """A host with its complete ``/etc/hosts``. ``redirects`` maps an (address, port) that it dials to another address.
-
-    Its attempts to connect to ``counted_ports`` are counted in the nftables table ``rmqha_attempts``. Its own resolver
-    answers the queries that it sends to ``replaced_nameservers``.
-    """
+    """The plan of one host."""
 
     spec: HostSpec
     services: tuple[str, ...]
-    hosts_file: str
-    redirects: Mapping[tuple[str, int], str] = field(default_factory=dict)
-    counted_ports: tuple[int, ...] = ()
-    replaced_nameservers: tuple[tuple[str, int], ...] = ()
+    hosts_file: str  # the complete text of /etc/hosts
+    redirects: Mapping[tuple[str, int], str] = field(default_factory=dict)  # the new address for an (address, port)
+    counted_ports: tuple[int, ...] = ()  # attempts to connect to these are counted in the table rmqha_attempts
+    replaced_nameservers: tuple[tuple[str, int], ...] = ()  # the host's own resolver answers in their place
 
     @property
     def holder(self) -> str:

@@ -45,7 +45,7 @@ def _engine(timeout: int) -> docker.DockerClient:
 
 
 @contextlib.contextmanager
-def _reporting(failure: str) -> Iterator[None]:
+def _report_errors(failure: str) -> Iterator[None]:
     """Turn an error of the engine into a ToolFailed that begins with ``failure``."""
     try:
         yield
@@ -54,7 +54,7 @@ def _reporting(failure: str) -> Iterator[None]:
 
 
 def _exists(client: docker.DockerClient, tag: str) -> bool:
-    with _reporting(f"could not inspect image {tag}"), contextlib.suppress(docker.errors.NotFound):
+    with _report_errors(f"could not inspect image {tag}"), contextlib.suppress(docker.errors.NotFound):
         client.images.get(tag)
         return True
     return False
@@ -110,7 +110,7 @@ def detect_version(image: str) -> str:
 
 
 def _read_declared_version(client: docker.DockerClient, image: str) -> str:
-    with _reporting(f"could not inspect image {image}"):
+    with _report_errors(f"could not inspect image {image}"):
         config = client.images.get(image).attrs.get("Config") or {}
     environment: dict[str, str] = {}
     for assignment in config.get("Env") or []:
@@ -129,8 +129,10 @@ def require_series(image: str, version_found: str, series: str) -> None:
 
     For compatibility, the nearest older series that has packages is also accepted.
     """
+    if not version_found:
+        return
     image_series = find_series(version_found)
-    if version_found and image_series is None:
+    if image_series is None:
         expected = f"one of the release series {', '.join(SERIES)}"
         remedy = (
             "upgrade the brokers. To test the same files on a supported series, name its image with --rmq-image, or "
@@ -140,7 +142,7 @@ def require_series(image: str, version_found: str, series: str) -> None:
             f"RabbitMQ version of {image}", f"{version_found}, which is not supported", expected, remedy
         )
     accepted = (image_series, find_unknown_series(version_found), find_newest_series(PACKAGED, version_found))
-    if version_found and series not in accepted:
+    if series not in accepted:
         raise UserInputError(
             "RabbitMQ release series",
             f"{series}, but {image} contains {version_found}",
@@ -193,7 +195,7 @@ def _build_broker(client: docker.DockerClient, spec: ImageSpec, puller: Puller, 
         _build_from_debian(client, spec, puller, say)
         check_programs([spec])
     except ToolFailed as error:
-        with _reporting(f"the unusable image {spec.tag} could not be removed"):
+        with _report_errors(f"the unusable image {spec.tag} could not be removed"):
             if _exists(client, spec.tag):
                 client.images.remove(spec.tag, force=True)
         problem = f"Debian {spec.suite} did not provide RabbitMQ {spec.line}"
@@ -226,7 +228,7 @@ def _pull_and_tag(client: docker.DockerClient, spec: ImageSpec, puller: Puller) 
             "check its name, or load it with 'docker load'",
         )
     if pulled != spec.tag:
-        with _reporting(f"could not tag {pulled} as {spec.tag}"):
+        with _report_errors(f"could not tag {pulled} as {spec.tag}"):
             client.images.get(pulled).tag(spec.tag)
 
 
@@ -263,7 +265,7 @@ def check_programs(specs: Sequence[ImageSpec]) -> Mapping[str, str]:
         text = " / ".join(line.strip() for line in output.split("\n") if line.strip())
         if code != 0:
             raise ToolFailed(f"{spec.tag}: the version check exited with code {code}: {text[-300:]}")
-        if spec.version and f" {spec.version}" not in f" {text}":
+        if spec.version and f" {spec.version}" not in f" {text}":  # it must begin a word
             raise ToolFailed(f"{spec.tag}: expected version {spec.version.rstrip('.')}, found {text[:200]}")
         versions[spec.role] = text
     return versions
@@ -273,5 +275,5 @@ def _run(client: docker.DockerClient, spec: ImageSpec, command: list[str]) -> tu
     """Run a command in a temporary container without a network, and return its exit code and output."""
     program, *arguments = command
     labels = {"rmqha.image": spec.role}
-    with _reporting(f"{spec.tag}: could not run its programs"):
+    with _report_errors(f"{spec.tag}: could not run its programs"):
         return run_once(client, spec.tag, within=RUN_TIMEOUT, entrypoint=[program], command=arguments, labels=labels)

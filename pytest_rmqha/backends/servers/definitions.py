@@ -67,11 +67,18 @@ def omit_transient_queues(definitions: Definitions) -> Definitions:
         if queue.get("auto_delete") or not queue.get("durable", True):
             transient.add((queue.get("vhost"), queue.get("name")))
 
+    def is_transient(queue: Entry) -> bool:
+        return (queue.get("vhost"), queue.get("name")) in transient
+
+    def binds_transient_queue(binding: Entry) -> bool:
+        is_to_exchange = binding.get("destination_type") == "exchange"
+        return not is_to_exchange and (binding.get("vhost"), binding.get("destination")) in transient
+
     lasting = dict(definitions)
-    for section, field in (("queues", "name"), ("bindings", "destination")):
-        if section in lasting:
-            entries = lasting[section]
-            lasting[section] = [entry for entry in entries if (entry.get("vhost"), entry.get(field)) not in transient]
+    if "queues" in lasting:
+        lasting["queues"] = [queue for queue in lasting["queues"] if not is_transient(queue)]
+    if "bindings" in lasting:
+        lasting["bindings"] = [binding for binding in lasting["bindings"] if not binds_transient_queue(binding)]
     return lasting
 
 

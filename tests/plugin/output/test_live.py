@@ -71,12 +71,15 @@ def test_output_of_a_test_is_still_captured(fast: Session) -> None:
     result = fast(body, "--tb=short")
     result.stdout.fnmatch_lines(["*Captured stdout call*", "said by the test"])
     captured = result.stdout.str().split("Captured stdout call")[1].split("RabbitMQ HA verdict")[0]
-    assert "awaits" not in captured
+    assert "awaiting" not in captured
 
 
 @pytest.mark.parametrize("options", [["-p", "no:terminal"], ["-qq"], ["--rmq-plan"]])
 def test_status_is_omitted_in_quiet_sessions_and_plans(fast: Session, options: list[str]) -> None:
-    assert "awaits" not in fast(SLOW, *options).stdout.str()
+    result = fast(SLOW, *options)
+
+    assert result.ret == pytest.ExitCode.OK
+    assert "awaiting" not in result.stdout.str()
 
 
 def test_the_controller_shows_the_status_of_its_workers(fast: Session, pytester: pytest.Pytester) -> None:

@@ -108,6 +108,8 @@ _SYNTAXES = (
     _SecretSyntax(r"\bBearer(?:\\?\s)+([\w.~+/-]{16,}=*)", hints=["bearer"]),
     # Erlang's command line: -setcookie SECRET
     _SecretSyntax(rf"-setcookie\s+{_VALUE}", hints=["cookie"]),
+    # RabbitMQ's tools: --erlang-cookie SECRET
+    _SecretSyntax(rf"--erlang-cookie[\s=]+{_VALUE}", hints=["cookie"]),
 )
 _HINTS = frozenset(itertools.chain.from_iterable(syntax.hints for syntax in _SYNTAXES))
 

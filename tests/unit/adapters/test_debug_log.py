@@ -138,3 +138,11 @@ def test_compose_command_is_logged_without_the_project(caplog, monkeypatch, tmp_
     ComposeProject("rmqha-run", tmp_path, lambda: {"name": UNKNOWN_SECRET}).build()
 
     assert caplog.messages == ["command on rmqha-run: docker compose -f - build"]
+
+
+@pytest.mark.parametrize("options", [["--erlang-cookie", UNKNOWN_SECRET], [f"--erlang-cookie={UNKNOWN_SECRET}"]])
+def test_cookie_on_the_command_line_is_masked(caplog, options):
+    log_command("mq1", ["rabbitmqctl", *options, "status"])
+
+    assert "***" in caplog.text
+    assert UNKNOWN_SECRET not in caplog.text

@@ -43,8 +43,9 @@ def locate_connections(profile: Profile, activity: Activity) -> dict[str, str]:
         if counter.kind == PUBLISH:
             nodes.setdefault(f"the publisher of {counter.connection.service}", counter.connection.node)
 
-    acknowledging_first = sorted(activity.consumers, key=lambda consumer: not consumer.acknowledges)
-    for consumer in acknowledging_first:
+    acknowledging = [consumer for consumer in activity.consumers if consumer.acknowledges]
+    others = [consumer for consumer in activity.consumers if not consumer.acknowledges]
+    for consumer in (*acknowledging, *others):
         nodes.setdefault(f"the consumer of {consumer.connection.service}", consumer.connection.node)
 
     for connection in profile.activity.working:
@@ -102,7 +103,11 @@ def check_recovery(
     avoiding: Node | None = None,
     severed: Collection[str] = (),
 ) -> list[Verdict]:
-    """Check that the application publishes and consumes again within the limits of the situation."""
+    """Check that the application publishes and consumes again within the limits of the situation.
+
+    ``situation`` selects the limits, as ``COLD_START`` does. ``when`` is for messages: "after the fault was healed".
+    The time counts from ``since``, or else from the latest fault.
+    """
     budgets = Budgets(objectives=stage.objectives)
     if not since:
         # With every broker down, the recovery cannot begin before the heal.
@@ -116,7 +121,7 @@ def check_recovery(
 def finish_checks(
     stage: Stage, application: Application, verdicts: list[Verdict], heal_situation: str | None = None
 ) -> list[Verdict]:
-    """Add the checks for leaks and loss.
+    """Append the checks for leaks and loss to ``verdicts``, and return that list.
 
     Given a ``heal_situation``, the application must also recover from the heal, within that situation's limits.
     """
@@ -131,10 +136,11 @@ def finish_checks(
 
 def shows_recovery(verdicts: Collection[Verdict]) -> bool:
     """Return whether the application works. It may have been late, which an agreement can accept."""
-    return all(verdict.outcome is Outcome.HELD or _has_finite_measurement(verdict) for verdict in verdicts)
+    return all(verdict.outcome is Outcome.HELD or _recovered_eventually(verdict) for verdict in verdicts)
 
 
-def _has_finite_measurement(verdict: Verdict) -> bool:
+def _recovered_eventually(verdict: Verdict) -> bool:
+    """Return whether the verdict has a recovery time. That time is infinite if the application never recovered."""
     return verdict.measured is not None and 0 < verdict.measured < math.inf
 
 

@@ -7,6 +7,7 @@ import math
 import re
 from collections.abc import Iterator
 from dataclasses import replace
+from typing import NamedTuple
 
 from queue_checks import QueueChecks
 
@@ -19,6 +20,7 @@ from pytest_rmqha.campaign.schedule import DISK_FAULTS, Repertoire, Schedule
 from pytest_rmqha.checkers.vip import TRANSITION
 from pytest_rmqha.execution.episode import RAN, RECOVERS, Episode
 from pytest_rmqha.faults.node import all_nodes_joined
+from pytest_rmqha.queues.plan import Target
 from pytest_rmqha.queues.size import extend_for_queues, slow_down_for_queues
 from pytest_rmqha.testing import (
     BROKER_KILL,
@@ -28,6 +30,7 @@ from pytest_rmqha.testing import (
     Budget,
     Budgets,
     Diagnosis,
+    Fault,
     HarnessError,
     InvariantNotUpheld,
     Node,
@@ -57,6 +60,14 @@ RAM_NODE_WAITS = AllowedLog(BROKER_CRASH, "a RAM node cannot boot without a peer
 FULL_DISK = AllowedLog(BROKER_CRASH, "a broker may crash on a full disk")
 
 
+class OngoingStep(NamedTuple):
+    """A step whose fault has been injected, and not healed yet."""
+
+    fault: Fault
+    began: float
+    is_masked: bool
+
+
 def run_episode(stage: Stage, episode: Episode, repertoire: Repertoire) -> None:
     """Run the episode's schedule, and add the observations to it as they are made, so that an abort keeps them."""
     budgets = Budgets(objectives=stage.objectives)
@@ -71,12 +82,15 @@ def run_episode(stage: Stage, episode: Episode, repertoire: Repertoire) -> None:
             _inject(stage, faults, episode.schedule, episode.injections)
         except HarnessError:  # the steps before it may have lost messages
             stage.chaos.heal_all()
-            _await_recovery(stage, load, _get_recovery_limit(stage, budgets, has_served=False))
+            _await_recovery(stage, load, _get_cold_start_limit(stage, budgets))
             episode.verdicts += _check_messages(stage, load)
             raise
 
-        has_served = leaves_service(episode.schedule.steps, repertoire)
-        recovery = _await_recovery(stage, load, _get_recovery_limit(stage, budgets, has_served=has_served))
+        if leaves_service(episode.schedule.steps, repertoire):
+            limit = _get_rejoin_limit(stage, budgets)
+        else:
+            limit = _get_cold_start_limit(stage, budgets)
+        recovery = _await_recovery(stage, load, limit)
         ended = clock.now()
         episode.verdicts.append(recovery)
         if recovery.outcome is not Outcome.HELD:
@@ -110,7 +124,7 @@ def _check_live_traffic(
     history = load.workload.history.only(lambda name: name == standard_stream)
     episode.verdicts += [checker(history) for checker in INTEGRITY_CHECKERS]
 
-    rejoin_limit = _get_recovery_limit(stage, budgets, has_served=True).seconds
+    rejoin_limit = _get_rejoin_limit(stage, budgets).seconds
     periods = list(list_periods(episode.injections, ended, repertoire, rejoin_limit))
     for metric in METRICS:
         if availability := check_availability(history, periods, budgets, metric):
@@ -130,34 +144,47 @@ def _check_single_holder(stage: Stage, began: float, ended: float) -> Verdict:
 def _run_load(stage: Stage, episode: Episode) -> Iterator[tuple[QueueLoad, Node]]:
     """Load a test queue through the entry point, and fill the user's queues, which are read only after recovery.
 
-    The backlog exposes replicas that do not catch up. Publishers on every broker expose a side that confirms on its
-    own. Yield the load, and the node that leads the test queues.
+    The backlog exposes replicas that do not catch up. Publishers on every broker expose a minority that still confirms
+    during a partition. Yield the load, and the node that leads the test queues.
     """
     cluster = stage.cluster
     with user_queues(stage) as reported:
         user_targets = choose_lasting(stage, reported.queues)
         episode.notes += [*reported.notes, *list_coverage(reported.queues, user_targets, "the schedules")]
-        leader = cluster.node(str(user_targets[0].queue.replicas.leader)) if user_targets else cluster.nodes[-1]
+        leader = _choose_leader(stage, user_targets)
 
         live = stage.quorum("quorum.load", home=leader)
         backlog = stage.quorum("quorum.backlog", home=leader)
         cluster.await_written(backlog)
         if any(step.fault in DISK_FAULTS for step in episode.schedule.steps):
-            leader.get_disks().sync()
+            leader.get_disks().sync()  # a disk fault must not lose the declarations
         live_target = to_target(leader.api.queue(cluster.vhost, live))
         backlog_target = to_target(leader.api.queue(cluster.vhost, backlog))
         filled = [*user_targets, backlog_target]
 
         with load_access(stage, collect_affected_queues(user_targets)):
             load = QueueLoad(stage, [*filled, live_target], [live])
-            workload = load.workload.shorten_heartbeats()
-            workload.open()
-            workload.consume(live)
-            workload.publish(live, rate=workload.rate)
-            load.fill(filled, through=cluster.nodes)
-            if not load.is_publishing(seconds(20)):
-                raise NoVerdict("no fault was injected, because not every publisher was served beforehand")
+            _start_clients(stage, load, live, filled)
             yield load, leader
+
+
+def _choose_leader(stage: Stage, user_targets: list[Target]) -> Node:
+    """Return the leader for the test queues. If possible it also leads a user's queue, so that one fault hits both."""
+    if not user_targets:
+        return stage.cluster.nodes[-1]
+    first_queue = user_targets[0].queue
+    return stage.cluster.node(str(first_queue.replicas.leader))
+
+
+def _start_clients(stage: Stage, load: QueueLoad, live_queue: str, filled: list[Target]) -> None:
+    """Start the live traffic and fill the other queues. Raise NoVerdict unless every publisher is served."""
+    workload = load.workload.shorten_heartbeats()
+    workload.open()
+    workload.consume(live_queue)
+    workload.publish(live_queue, rate=workload.rate)
+    load.fill(filled, through=stage.cluster.nodes)
+    if not load.is_publishing(seconds(20)):
+        raise NoVerdict("no fault was injected, because not every publisher was served beforehand")
 
 
 def _inject(stage: Stage, faults: StepFaults, schedule: Schedule, injections: list[Injection]) -> None:
@@ -165,7 +192,7 @@ def _inject(stage: Stage, faults: StepFaults, schedule: Schedule, injections: li
 
     The schedule's clock stands still while a fault is being confirmed, so a slow machine cannot reorder the steps.
     """
-    active = {}
+    ongoing_steps: dict[int, OngoingStep] = {}  # by their number in the schedule
     schedule_time = 0.0
     with contextlib.ExitStack() as heals:
         for action in schedule.list_actions():
@@ -176,16 +203,25 @@ def _inject(stage: Stage, faults: StepFaults, schedule: Schedule, injections: li
                 began = clock.now()
                 is_masked = faults.is_masked(step)
                 fault = heals.enter_context(stage.chaos.inject(faults.build(step)))
-                active[action.number] = fault, Injection(step=step, began=began, healed=math.inf, is_masked=is_masked)
+                ongoing_steps[action.number] = OngoingStep(fault, began, is_masked)
             else:
-                fault, injection = active.pop(action.number)
+                fault, began, is_masked = ongoing_steps.pop(action.number)
                 stage.chaos.heal(fault)
-                injections.append(replace(injection, healed=clock.now()))
+                injections.append(Injection(step=step, began=began, healed=clock.now(), is_masked=is_masked))
 
 
-def _get_recovery_limit(stage: Stage, budgets: Budgets, *, has_served: bool) -> Budget:
-    """Return the time allowed for a rejoin or, unless the cluster ``has_served`` throughout, for a cold start."""
-    limit = budgets.of(REJOIN, "recovery") if has_served else budgets.of(COLD_START, "boot")
+def _get_rejoin_limit(stage: Stage, budgets: Budgets) -> Budget:
+    """Return the time allowed for recovery if the cluster could serve clients throughout the schedule."""
+    return _extend_for_stack(stage, budgets.of(REJOIN, "recovery"))
+
+
+def _get_cold_start_limit(stage: Stage, budgets: Budgets) -> Budget:
+    """Return the time allowed for recovery if the schedule may have stopped the entire service."""
+    return _extend_for_stack(stage, budgets.of(COLD_START, "boot"))
+
+
+def _extend_for_stack(stage: Stage, limit: Budget) -> Budget:
+    """Add the time that this stack needs for its start scripts and its number of queues."""
     script = START_SCRIPT_SECONDS if any(node.has_start_script for node in stage.cluster.nodes) else 0
     return extend_for_queues(seconds(limit.stated + script), stage.stack.steady.queue_count)
 
@@ -206,10 +242,10 @@ def _await_recovery(stage: Stage, load: QueueLoad, limit: Budget) -> Verdict:
     if recovered:
         verdict = check(RECOVERS, True, f"the stack took {took:.1f} s to recover after the last heal (limit {limit})")
         return replace(verdict, measured=round(took, 3), budget=limit.seconds, unit="s")
-    return _report_no_recovery(stage, limit)
+    return _diagnose_failed_recovery(stage, limit)
 
 
-def _report_no_recovery(stage: Stage, limit: Budget) -> Verdict:
+def _diagnose_failed_recovery(stage: Stage, limit: Budget) -> Verdict:
     """Return a failed verdict that names the remaining problems and their suspect lines."""
     problems = stage.stack.steady.problems()
     cause = "; ".join(problems[:PROBLEMS_SHOWN]) or "the brokers are healthy, but not every publisher receives confirms"

@@ -51,7 +51,7 @@ def read_notices(balancer: Balancer, since: float) -> tuple[Notice, ...]:
             logged_at = balancer.clock.from_utc(datetime.fromisoformat(match["at"]))
             state = match["state"]
         else:
-            logged_at = clock.now()
+            logged_at = clock.now()  # a malformed line has no time, and must not be dropped as too old
             state = ""
         if logged_at >= since:
             notices.append(Notice(clock.utc(logged_at), state, line))
@@ -167,9 +167,10 @@ def parse_sessions(lines: Sequence[str], engine_clock: RemoteClock | None = None
 
 
 def find_unmatched(sessions: Sequence[Connect], lines: Sequence[LoggedSession]) -> tuple[Connect, ...]:
-    """Return the sessions that have no log line under a maximum matching.
+    """Return the sessions that have no log line, after pairing as many sessions with lines as possible.
 
-    Each line, in time order, is assigned to the candidate session that ends first. This greedy choice is optimal.
+    Connection attempts overlap, so a line may fit several. It goes to the attempt that ends first, because the others
+    may still fit a later line: given attempts at 0-9 s and 1-2 s, a line at 1.5 s goes to the second.
     """
     ordered = sorted(sessions, key=lambda session: session.at)
     unmatched = dict(enumerate(ordered))

@@ -2,7 +2,7 @@
 
 Each step checks the management API behind the VIP (V19), the statistics pages (V20), the keepalived notify log (V21),
 the HAProxy log (V23) and the distribution of connections (V18). Without two balancers that share a VIP, only the
-broker is killed, and only V18 and V20 apply.
+broker is killed, and only V18 and V20 apply. docs/scenarios.md lists these scenarios.
 """
 
 import math
@@ -10,6 +10,7 @@ import re
 from collections import Counter
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
+from typing import NamedTuple
 
 from experiments.balancers import balancer_logs as logs
 from experiments.balancers.failover import takeover_time
@@ -57,6 +58,16 @@ Transitions = dict[str, dict[str, tuple[str, ...]]]  # balancer -> server -> its
 Pages = dict[str, dict[str, frozenset[str]]]  # balancer -> broker -> states on the statistics page
 
 
+class PageComparison(NamedTuple):
+    """What the statistics pages show, beside what the brokers do."""
+
+    pages: Pages
+    serving: dict[str, bool]  # broker -> whether its ports accept connections
+
+    def agrees(self) -> bool:
+        return all(page == expected_page(self.serving) for page in self.pages.values())
+
+
 @dataclass(frozen=True)
 class Snapshot:
     """The monitoring interfaces at one step. The last poll is kept, even if pages and brokers disagree."""
@@ -93,6 +104,28 @@ class MonitoringResult:
     logs: BalancerLogs | None  # None without a VIP failover
 
 
+class SnapshotRecorder:
+    """Takes a snapshot of the monitoring interfaces at each step of the experiment."""
+
+    def __init__(self, stage: Stage) -> None:
+        self._stage = stage
+        self.by_step: dict[str, Snapshot] = {}
+
+    def take(self, step: str, balancers: Sequence[Balancer], *, since: float) -> None:
+        """Log in through the VIP, then wait until these balancers' pages match the brokers. Timeouts do not raise."""
+        login = self._log_in(since)
+        pages, serving = _await_pages(self._stage, balancers)
+        self.by_step[step] = Snapshot(login, pages, serving)
+
+    def _log_in(self, since: float) -> Login:
+        if not _has_vip_pair(self._stage):
+            return Login(math.inf, why="no VIP can fail over")
+        first = self.by_step.get(BEFORE)
+        if first is not None and not first.login.worked:
+            return first.login  # it fails even without a fault, so another attempt would only cost time
+        return probe_login(self._stage, since)
+
+
 @experiment(seconds=25, symptoms=[Symptom.CONNECTIONS_SERVED, Symptom.CONNECTIONS_SPREAD, Symptom.MARKED_DOWN])
 def kill_broker_then_haproxy(stage: Stage) -> MonitoringResult:
     """Inject both faults under load, and take a snapshot of the monitoring interfaces at each step."""
@@ -101,17 +134,17 @@ def kill_broker_then_haproxy(stage: Stage) -> MonitoringResult:
     holder = stage.vip.holder() if _has_vip_pair(stage) else None
     ramp = slowstart(_list_balancer_lines(stage))
     has_backups = bool(backup_brokers(stage))
-    snapshots: dict[str, Snapshot] = {}
+    snapshots = SnapshotRecorder(stage)
     shares: dict[str, dict[str, int]] = {}
 
     with workload.running():
-        snapshots[BEFORE] = _take_snapshot(stage, snapshots, stage.balancers, clock.now())
+        snapshots.take(BEFORE, stage.balancers, since=clock.now())
         shares[BEFORE] = _open_connections(stage, workload, BEFORE)
         with stage.chaos.inject(node_faults.killed(stage.cluster, victim)):
-            snapshots[DEAD] = _take_snapshot(stage, snapshots, stage.balancers, _find_injection_time(stage))
+            snapshots.take(DEAD, stage.balancers, since=_find_injection_time(stage))
 
         _await_open_ports(stage)
-        snapshots[BACK] = _take_snapshot(stage, snapshots, stage.balancers, clock.now())
+        snapshots.take(BACK, stage.balancers, since=clock.now())
         _await_slowstart(stage, ramp)
         shares[BACK] = _open_connections(stage, workload, BACK)
         lasting = _count_connections(stage, BEFORE)
@@ -123,7 +156,7 @@ def kill_broker_then_haproxy(stage: Stage) -> MonitoringResult:
         history=workload.history,
         victim=victim,
         cluster_names=frozenset(str(node.api.get("cluster-name")["name"]) for node in stage.cluster.nodes),
-        snapshots=snapshots,
+        snapshots=snapshots.by_step,
         shares=shares,
         lasting=lasting,
         slowstart=ramp,
@@ -156,14 +189,14 @@ def _await_slowstart(stage: Stage, ramp: float) -> None:
             watch_for(ramp, what)
 
 
-def _kill_haproxy(stage: Stage, workload: Workload, holder: Balancer, snapshots: dict[str, Snapshot]) -> None:
-    """Kill HAProxy on the holder, and add the snapshots during and after that fault to ``snapshots``."""
+def _kill_haproxy(stage: Stage, workload: Workload, holder: Balancer, snapshots: SnapshotRecorder) -> None:
+    """Kill HAProxy on the holder, and take a snapshot during and after that fault."""
     other = stage.vip.other(holder)
     with stage.chaos.inject(haproxy_killed(holder, stage.vip)):
-        snapshots[MOVED] = _take_snapshot(stage, snapshots, (other,), _find_injection_time(stage))
+        snapshots.take(MOVED, (other,), since=_find_injection_time(stage))
         stage.vip.await_holder(other, within=seconds(15))
         workload.await_progress(within=seconds(15))
-    snapshots[AFTER] = _take_snapshot(stage, snapshots, stage.balancers, clock.now())
+    snapshots.take(AFTER, stage.balancers, since=clock.now())
     workload.await_progress(within=seconds(15))
 
 
@@ -174,6 +207,8 @@ def _read_logs(stage: Stage, history: History, holder: Balancer, undisturbed_unt
     injection = find_last_injection(stage.events)
     killed_at = get_end_time(injection)
     events_before = tuple(event for event in stage.events if event.at < undisturbed_until)
+
+    # The holder cannot log sessions that were open when it was killed. The successor serves those that began later.
     holder_sessions = logs.sessions_ended_before(history, address, undisturbed_until)
     successor_sessions = [session for session in logs.sessions_through(history, address) if session.at > killed_at]
     return BalancerLogs(
@@ -207,37 +242,18 @@ def slowstart(lines: Iterable[str]) -> float:
     return longest
 
 
-def _take_snapshot(stage: Stage, earlier: dict[str, Snapshot], balancers: Sequence[Balancer], since: float) -> Snapshot:
-    """Log in through the VIP, then wait until the statistics pages match the brokers. Timeouts do not raise.
-
-    If the login failed before the first fault it is not retried, because that would delay the other scenarios.
-    """
-    if not _has_vip_pair(stage):
-        login = Login(math.inf, why="no VIP can fail over")
-    elif BEFORE in earlier and not earlier[BEFORE].login.worked:
-        login = earlier[BEFORE].login
-    else:
-        login = probe_login(stage, since)
-    pages, serving = _await_pages(stage, balancers)
-    return Snapshot(login, pages, serving)
-
-
-def _await_pages(stage: Stage, balancers: Sequence[Balancer]) -> tuple[Pages, dict[str, bool]]:
+def _await_pages(stage: Stage, balancers: Sequence[Balancer]) -> PageComparison:
     """Return the statistics pages and which brokers serve, as soon as they agree or the time is up."""
 
-    def read_states() -> tuple[Pages, dict[str, bool]]:
+    def read_states() -> PageComparison:
         serving = {str(node): _serves(node) for node in stage.cluster.nodes}
         pages = {}
         for balancer in balancers:
             pages[str(balancer)] = {str(node): balancer.sees(node) for node in stage.cluster.nodes}
-        return pages, serving
-
-    def agree(states: tuple[Pages, dict[str, bool]]) -> bool:
-        pages, serving = states
-        return all(page == expected_page(serving) for page in pages.values())
+        return PageComparison(pages, serving)
 
     what = "the statistics pages to show the state of each broker"
-    return poll_until(read_states, agree, what=what, within=REPORTED_WITHIN)
+    return poll_until(read_states, PageComparison.agrees, what=what, within=REPORTED_WITHIN)
 
 
 def expected_page(serving: dict[str, bool]) -> dict[str, frozenset[str]]:
@@ -251,12 +267,12 @@ def _serves(node: Node) -> bool:
     return all(dialling.probe(node.address, port, 0.5) == PortState.OPEN for port in ports)
 
 
-def _open_connections(stage: Stage, workload: Workload, when: str) -> dict[str, int]:
+def _open_connections(stage: Stage, workload: Workload, step: str) -> dict[str, int]:
     """Open ``NEW_CONNECTIONS`` through the entry point in sequence. Return how many each node received."""
     for number in range(NEW_CONNECTIONS):
-        workload.idle(f"{when}.{number}")
+        workload.idle(f"{step}.{number}")
     return await_match(
-        lambda: _count_connections(stage, when),
+        lambda: _count_connections(stage, step),
         lambda counts: sum(counts.values()) == NEW_CONNECTIONS,
         what=f"{NEW_CONNECTIONS} new connections in the API",
         within=seconds(20),
@@ -264,15 +280,17 @@ def _open_connections(stage: Stage, workload: Workload, when: str) -> dict[str, 
     )
 
 
-def _count_connections(stage: Stage, when: str) -> dict[str, int]:
-    """Return how many of the connections opened at step ``when`` each node has."""
+def _count_connections(stage: Stage, step: str) -> dict[str, int]:
+    """Return how many of the connections opened at this step each node has."""
     counts = Counter({node.name: 0 for node in stage.cluster.nodes})
-    counts.update(node for name, node in stage.cluster.clients().items() if name.startswith(f"{when}."))
+    counts.update(node for name, node in stage.cluster.clients().items() if name.startswith(f"{step}."))
     return dict(counts)
 
 
-def describe_imbalance(shares: dict[str, int], lasting: dict[str, int], back: str) -> str:
-    """Describe how connections are unbalanced after the node ``back`` has restarted, or return "".
+def describe_imbalance(shares: dict[str, int], lasting: dict[str, int], restarted: str) -> str:
+    """Describe how connections are unbalanced after a node has been ``restarted``, or return "" if they are not.
+
+    ``shares`` counts the new connections of each node, and ``lasting`` those from before the restart.
 
     ``roundrobin`` balances the new connections, and ``leastconn`` the old and new ones together. Both are accepted,
     provided that every broker receives some.
@@ -281,10 +299,9 @@ def describe_imbalance(shares: dict[str, int], lasting: dict[str, int], back: st
     unused = [node for node, count in shares.items() if not count]
     if unused:
         return f"{', '.join(unused)} received none of the new connections"
-    if shares[back] < MINIMUM_SHARE:
-        return (
-            f"the restarted node {back} received {shares[back]} of the new connections; the minimum is {MINIMUM_SHARE}"
-        )
+    share = shares[restarted]
+    if share < MINIMUM_SHARE:
+        return f"the restarted node {restarted} received {share} of the new connections; the minimum is {MINIMUM_SHARE}"
 
     are_new_uneven = min(shares.values()) < MINIMUM_SHARE
     is_total_uneven = min(total.values()) < sum(total.values()) // SHARE_DIVISOR

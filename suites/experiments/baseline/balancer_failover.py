@@ -3,6 +3,7 @@
 All faults are silent, because a clean shutdown would hide slow timers and checks that only test for a process.
 Heartbeats are short, so that the broker soon requeues the messages of abandoned consumer connections.
 
+*Preemption* is a restarted balancer taking the VIP back, which interrupts clients a second time.
 The keepalived configuration determines only how long to watch for preemption, never the limits. Delays in user scripts
 are not detected, and a preemption that is due later than ``LONGEST_WATCH`` is not observed.
 """
@@ -44,6 +45,7 @@ TAKEN_WITHIN = seconds(10)
 BETWEEN_FAULTS = 6.0  # seconds; connection failures less than 5 s apart would count as one outage
 SHORTEST_WATCH = 12.0  # seconds for three 2 s advertisements, the skew time and a script's first results
 LONGEST_WATCH = 90.0
+# Seconds added to the time that keepalived's timers need for an election.
 SLACK = 5.0
 ADVERTISEMENTS = 4  # three missed advertisements, and the skew time, which is less than one more
 

@@ -1,6 +1,10 @@
 """Keeps idle and silent clients connected in the background for the entire session.
 
 An idle client sends only heartbeats, and must stay connected. A silent one sends nothing, and must be disconnected.
+
+Each connection is recorded as a ``Wait``: when it was opened and, if at all, when it was cut. If none has lasted long
+enough for a verdict, a *short run* with a 1 s heartbeat is scaled up to the real timeout. Only a pass is accepted from
+it; otherwise the full time is waited for.
 """
 
 from __future__ import annotations

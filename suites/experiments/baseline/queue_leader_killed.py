@@ -3,6 +3,13 @@
 Quorum queue leaders are first moved to one broker. Classic queues and streams are not moved, so each other broker that
 leads one is killed in a separate round. The broker returns to a backlog, which exposes mirrors that do not synchronise.
 The brokers that run shovels are killed last, in rounds of their own.
+
+One round (``_run_round``) has four steps:
+
+1. Start live traffic on the queues that the *victim* leads, and kill it.
+2. Wait for new leaders, and open a *crowd* of new connections, which the remaining brokers must serve.
+3. Stop the consumers, leave a backlog in each queue, and restart the victim.
+4. Wait for its replicas, and read everything back once the consumers have been away for ``ABSENCE`` seconds.
 """
 
 from __future__ import annotations

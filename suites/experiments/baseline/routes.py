@@ -60,16 +60,21 @@ class RouteResult:
 
     @property
     def failures(self) -> dict[str, str]:
-        """Return the brokers that failed, with their answers.
+        """Return the brokers that failed, with their answers."""
+        allowed = (ROUTED,) if self._must_be_routed() else (ROUTED, RETURNED)
+        return {broker: answer for broker, answer in self.answers.items() if answer not in allowed}
 
-        A returned message is no failure if a plugin's exchange or a queue's expiry can explain it.
+    def _must_be_routed(self) -> bool:
+        """Return whether one broker routed the message, and nothing would explain why another returned it.
+
+        A plugin's exchange may route by rules of its own, and a temporary queue may have been deleted meanwhile.
         """
         reach = self.router.reach(self.route)
-        is_built_in = all(self.router.exchanges[name]["type"] in BUILT_IN for name in reach.exchanges)
-        is_lasting = any(not (queue.auto_delete or queue.setting("expires")) for queue in reach.queues)
-        must_route = is_built_in and is_lasting and ROUTED in self.answers.values()
-        allowed = (ROUTED,) if must_route else (ROUTED, RETURNED)
-        return {broker: answer for broker, answer in self.answers.items() if answer not in allowed}
+        uses_plugin = any(self.router.exchanges[name]["type"] not in BUILT_IN for name in reach.exchanges)
+        has_only_temporary_queues = all(queue.auto_delete or queue.setting("expires") for queue in reach.queues)
+        if uses_plugin or has_only_temporary_queues:
+            return False
+        return ROUTED in self.answers.values()
 
     def __str__(self) -> str:
         exchange = describe("exchange", self.vhost, self.route.exchange or "amq.default")
@@ -113,7 +118,10 @@ def is_unroutable(stage: Stage, inventory: Inventory, vhost: str, route: Route) 
 
 
 def _order_routes(routers: Mapping[str, Router]) -> list[tuple[str, Route]]:
-    """Return the vhost and route of all routes, with the first of each exchange before any second one."""
+    """Return the vhost and route of all routes, with the first of each exchange before any second one.
+
+    The first ``MAX_ROUTES`` then cover as many exchanges as possible.
+    """
     counts: Counter[tuple[str, str]] = Counter()
     ranks = {}
     for vhost, router in routers.items():
@@ -205,10 +213,10 @@ def check_routes(results: Sequence[RouteResult]) -> Verdict:
     """Check that no route fails through one broker while it works through another."""
     name = "every_broker_routes_alike"
     failed = [result for result in results if result.failures]
-    differing = [result for result in failed if len(result.failures) < len(result.answers)]
-    count = Count(len(differing), "routes")
-    if differing:
-        return check(name, False, _describe_failures(differing), count=count)
+    failed_on_some_brokers = [result for result in failed if len(result.failures) < len(result.answers)]
+    count = Count(len(failed_on_some_brokers), "routes")
+    if failed_on_some_brokers:
+        return check(name, False, _describe_failures(failed_on_some_brokers), count=count)
     if failed:  # on every broker, so the test message may be at fault
         return Verdict(Outcome.UNDECIDED, name, _describe_failures(failed))
     if not any(result.is_routed for result in results):
@@ -229,8 +237,13 @@ def check_exchange_types(missing: Mapping[str, Sequence[str]], stack: LeasedStac
     """Check that no broker lacks an exchange type. ``missing`` is the result of ``find_missing_types``."""
     problems = [f"{broker} lacks the exchange type {format_list(types)}" for broker, types in missing.items()]
     reason = "; ".join(problems) or "every broker has the type of every exchange"
-    files = (find_file(stack.config_files[broker], "enabled_plugins") for broker in missing)
-    diagnosis = Diagnosis(tuple(_locate_plugins(file) for file in files if file))
+
+    locations = []
+    for broker in missing:
+        plugins_file = find_file(stack.config_files[broker], "enabled_plugins")
+        if plugins_file:
+            locations.append(_locate_plugins(plugins_file))
+    diagnosis = Diagnosis(tuple(locations))
     return check("every_broker_has_the_exchange_types", not problems, reason, diagnosis)
 
 

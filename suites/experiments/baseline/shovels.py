@@ -1,4 +1,8 @@
-"""Follows messages through the user's shovels: without a fault, then while the broker that runs each is killed."""
+"""Follows messages through the user's shovels: without a fault, then while the broker that runs each is killed.
+
+A *passage* is a route into a shovel, together with the *trail* that its messages should take to their final queue.
+An *obstacle* is the reason why a shovel cannot be tested, and is empty if there is none.
+"""
 
 from __future__ import annotations
 
@@ -41,6 +45,7 @@ from pytest_rmqha.testing import (
     seconds,
 )
 
+# The load on each shovel: a number of messages without a fault, and messages per second during a kill.
 MESSAGES = 20
 RATE = 12
 STARTED_WITHIN = seconds(15)
@@ -48,6 +53,7 @@ MOVED_WITHIN = seconds(15)
 TAKEN_OVER_WITHIN = seconds(40)
 RECOVERED_WITHIN = seconds(75)
 NOT_RUNNING = "it is not running; check its URIs and login, and that the plugin rabbitmq_shovel is enabled"
+# Erlang that prints base64-encoded JSON, with one row per shovel: [vhost, name].
 LIST_RUNNING_SHOVELS = (
     "base64:encode(iolist_to_binary(rabbit_json:encode([[V, N] || is_pid(whereis(rabbit_shovel_status)), "
     "S <- rabbit_shovel_status:status(), {V, N} <- [element(1, S)], {running, _} <- [element(3, S)]])))."

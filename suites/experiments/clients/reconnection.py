@@ -1,9 +1,11 @@
 """Times how clients reconnect after a kill: through a broker list, a DNS name with a short TTL, and the entry point.
 
-Both names are entries in the load client's /etc/hosts. The list has every broker's address, the victim's first. The
-single name is repointed when the balancers mark the victim DOWN, as a monitor with the same checks would do, or after
-8 s at the latest: V11 judges slow balancers, and their delay must not be attributed to the clients. Without HAProxy, it
-is repointed once a surviving broker has noticed the kill.
+DNS is imitated by two names in the load client's /etc/hosts:
+
+- ``LIST_HOST`` resolves to three brokers, of which the first is the one that is killed.
+- ``SINGLE_HOST`` resolves to that broker alone. It is repointed when the balancers mark the broker DOWN, as a DNS
+  monitor would do. That happens after 8 s at the latest, so that a slow balancer is not blamed on the clients. Without
+  HAProxy, it is repointed once a surviving broker has noticed the kill.
 """
 
 from __future__ import annotations
@@ -42,12 +44,6 @@ MAX_CONSUMERS = 12
 REPOINTED_WITHIN = seconds(8)
 QUEUE = "ha.consumed"
 
-# A broker counts the subscriptions of stale sessions until their heartbeats expire.
-COUNTED_WITHIN = seconds(10)
-STABLE_FOR = SHORT_HEARTBEAT  # seconds in which every client detects the move
-# Two missed heartbeats, the check that detects them, and the time that the count must then be stable.
-GONE_WITHIN = seconds(3 * SHORT_HEARTBEAT + 10 + STABLE_FOR)
-
 
 @dataclass(frozen=True)
 class Reconnections:
@@ -56,7 +52,7 @@ class Reconnections:
     history: History
     back_after: dict[str, float]  # connection method -> first confirm on the new connection
     name_changed_after: float  # when the DNS name was repointed
-    on_victim_before: dict[str, bool]
+    on_victim_before: dict[str, bool]  # connection method -> whether its publisher was on the killed broker
     returned: str  # the consumer that was on the killed broker
     wanted: int  # the true number of consumers
     consumers_before: int  # as counted by the broker
@@ -69,38 +65,40 @@ def kill_broker_of_clients(stage: Stage) -> Reconnections:
     """Kill a broker that serves a consumer, and a publisher for each method of connecting."""
     keeper, victim, third, *_ = stage.cluster.nodes
     cluster = stage.cluster
-    elsewhere = stage.replicated("ha.load", home=keeper)
-    consumed = stage.replicated(QUEUE, home=keeper)
-    workload = stage.workload(elsewhere, consumed)
+    publishers_queue = stage.replicated("ha.load", home=keeper)
+    consumers_queue = stage.replicated(QUEUE, home=keeper)
+    workload = stage.workload(publishers_queue, consumers_queue)
     try:
         _write_hosts(stage, {LIST_HOST: (victim, keeper, third), SINGLE_HOST: (victim,)})
         with workload.running():
             streams = _start_publishers(stage, workload, victim)
             client_nodes = cluster.clients()
             on_victim = {method: client_nodes.get(stream) == victim.name for method, stream in streams.items()}
-            consumer, wanted = _place_consumer(victim, workload, cluster)
-            before = _await_consumers(cluster, wanted)
+            consumer, consumer_count = _place_consumer(victim, workload, cluster)
+            consumers_before = _await_consumers(cluster, consumer_count)
+
             with stage.chaos.inject(killed(cluster, victim)):
                 killed_at = find_injection_time(stage.events)
                 _await_down(stage, victim)
                 _write_hosts(stage, {LIST_HOST: (victim, keeper, third), SINGLE_HOST: (keeper,)})
-                changed_at = clock.now()
+                repointed_at = clock.now()
                 confirmed_at = _await_events(stage, "first_confirm", tuple(streams.values()), killed_at)
                 delivered_at = _await_events(stage, "first_delivery", (consumer,), killed_at)
+
             workload.await_progress(within=seconds(15))
-            after = _await_consumers(cluster, wanted)
+            consumers_after = _await_consumers(cluster, consumer_count)
     finally:
         _write_hosts(stage, {})
 
     return Reconnections(
         history=workload.history,
         back_after={method: confirmed_at[stream] - killed_at for method, stream in streams.items()},
-        name_changed_after=changed_at - killed_at,
+        name_changed_after=repointed_at - killed_at,
         on_victim_before=on_victim,
         returned=consumer,
-        wanted=wanted,
-        consumers_before=before,
-        consumers_after=after,
+        wanted=consumer_count,
+        consumers_before=consumers_before,
+        consumers_after=consumers_after,
         delivered_again_after=delivered_at[consumer] - killed_at,
     )
 
@@ -147,16 +145,19 @@ def _await_connected(cluster: Cluster, client: str) -> str:
 def _place_consumer(victim: Node, workload: Workload, cluster: Cluster) -> tuple[str, int]:
     """Return a consumer on the victim, and the queue's number of consumers.
 
-    They connect in batches of one per broker. Singly, in step with the prober, all could be routed to one broker.
+    Consumers connect in batches of one per broker. If they alternated with the workload's connection probes, round
+    robin could send them all to the same broker.
     """
     brokers = len(cluster.nodes)
+    consumer_count = 1  # the workload's own
     for first in range(0, MAX_CONSUMERS, brokers):
         roles = [f"c.again.{first + number}" for number in range(brokers)]
         for role in roles:
             workload.consume(QUEUE, role=role)
+            consumer_count += 1
         for role in roles:
             if _await_connected(cluster, role) == victim.name:
-                return role, first + brokers + 1  # plus the workload's own consumer
+                return role, consumer_count
     raise NoVerdict(f"none of {MAX_CONSUMERS} consumers was routed to {victim}")
 
 
@@ -200,6 +201,14 @@ def _await_events(stage: Stage, kind: str, clients: tuple[str, ...], since: floa
     return {client: times.get(client, math.inf) for client in clients}
 
 
+# The functions below count subscriptions after clients have reconnected. A broker includes those of abandoned
+# connections until their heartbeats expire, so the count first rises and then falls back.
+COUNTED_WITHIN = seconds(10)
+STABLE_FOR = SHORT_HEARTBEAT  # seconds in which every client notices that its connection is dead
+# Two missed heartbeats, the check that detects them, and the time that the count must then be stable.
+GONE_WITHIN = seconds(3 * SHORT_HEARTBEAT + 10 + STABLE_FOR)
+
+
 def await_more_subscriptions(cluster: Cluster, queues: Sequence[str], *, than: int) -> int:
     """Return the number of subscriptions to the queues once it exceeds ``than``, or on a timeout."""
     return _poll_count(cluster, queues, lambda count: count > than, COUNTED_WITHIN)
@@ -221,8 +230,8 @@ def await_stable_subscriptions(cluster: Cluster, queues: Sequence[str], wanted: 
     return _poll_count(cluster, queues, has_settled, GONE_WITHIN)
 
 
-def _poll_count(cluster: Cluster, queues: Sequence[str], wanted: Callable[[int], bool], within: Budget) -> int:
-    """Return the first count that satisfies ``wanted``, the last one on a timeout, or 0 if no broker answered."""
+def _poll_count(cluster: Cluster, queues: Sequence[str], is_expected: Callable[[int], bool], within: Budget) -> int:
+    """Return the first count that ``is_expected``, the last one on a timeout, or 0 if no broker answered."""
     last_count = 0
 
     def poll() -> int:
@@ -232,5 +241,5 @@ def _poll_count(cluster: Cluster, queues: Sequence[str], wanted: Callable[[int],
         return last_count
 
     what = "the expected number of subscriptions"
-    matches_in_time(poll, wanted, what=what, within=within, every=0.5, ignore=(ToolFailed, KeyError))
+    matches_in_time(poll, is_expected, what=what, within=within, every=0.5, ignore=(ToolFailed, KeyError))
     return last_count

@@ -1,6 +1,9 @@
 """Applies a change to the deployed stack under load, one host at a time, then rolls it back.
 
 As an operator would, the rollout stops at the first step that leaves the stack unhealthy, and undoes the steps so far.
+
+A *pass* is one direction: the rollout from the deployed files to the tested ones, or the rollback. Between its steps
+the stack is in a *mixed state*, in which some hosts have the old files and others the new ones.
 """
 
 from __future__ import annotations
@@ -68,7 +71,7 @@ class StepResult:
     step: RolloutStep
     window: tuple[float, float]  # when it began and ended
     timers: float  # seconds that the slowest timer needs to react to the mix of old and new files
-    problem: str  # why it failed; empty if it did not
+    problem: str = ""  # why it failed; empty if it did not
 
     @property
     def held(self) -> float:
@@ -82,6 +85,10 @@ class Pass:
 
     results: tuple[StepResult, ...]
     state: State | None
+
+    @property
+    def has_stopped_early(self) -> bool:
+        return self.state is None
 
     def describe_stop(self, name: str) -> str:
         """Describe the step at which the pass stopped, or return "" if it was completed."""
@@ -149,18 +156,17 @@ def roll_out_and_back(stage: Stage) -> RolloutAndRollback:
         standard_streams = tuple(load.workload.stream_of(queue) for queue in load.workload.queues)
         steps = plan_steps(rollout.deployed.configuration, rollout.tested.configuration)
         forward = _run_pass(stage, load, _put_standby_first(stage, steps), rollout.tested)
-        queues_after_rollout = _read_queues(stage, traffic.filled, may_fail=forward.state is None)
+        queues_after_rollout = _read_queues(stage, traffic.filled, may_fail=forward.has_stopped_early)
 
         back = _run_pass(stage, load, _plan_rollback(stage, forward), rollout.deployed)
-        if back.state is None and stage.stack.steady.problems():  # the queues cannot be read back
+        if back.has_stopped_early and stage.stack.steady.problems():  # the queues cannot be read back
             stops = [forward.describe_stop("rollout"), back.describe_stop("rollback")]
             raise InvariantNotUpheld("; ".join(stop for stop in stops if stop))
 
-    boot_states = (rollout.deployed_state, rollout.tested_state)
-    temporary = find_temporary(boot_states, clock.now() - rollout.booted_at, stage.stack.deleted_queues)
-    vanished = [target.queue for target in traffic.filled if target.queue not in queues_after_rollout]
-    expired = [queue for queue in vanished if str(queue) in temporary]
-    assessment = assess_backlogs(load, traffic.filled, queues_after_rollout, expired, clock.now() - traffic.began)
+    temporary = _find_temporary_objects(stage)
+    expired = _find_expired_queues(traffic.filled, queues_after_rollout, temporary)
+    backlog_age = clock.now() - traffic.began
+    assessment = assess_backlogs(load, traffic.filled, queues_after_rollout, expired, backlog_age)
     _excuse_queue_limits(stage, load, assessment)
 
     return RolloutAndRollback(
@@ -171,17 +177,37 @@ def roll_out_and_back(stage: Stage) -> RolloutAndRollback:
         events=tuple(stage.timeline.events),
         notes=_list_notes(traffic, assessment),
         backlogs=assessment.backlogs,
-        applied=_compare(forward, rollout.deployed_state, rollout.tested_state, back.state, temporary),
-        restored=_compare(back, rollout.tested_state, rollout.deployed_state, forward.state, temporary),
+        applied=_compare(
+            forward, before=rollout.deployed_state, wanted=rollout.tested_state, opposite=back, temporary=temporary
+        ),
+        restored=_compare(
+            back, before=rollout.tested_state, wanted=rollout.deployed_state, opposite=forward, temporary=temporary
+        ),
     )
+
+
+def _find_temporary_objects(stage: Stage) -> set[str]:
+    """Return the objects whose absence is not the rollout's fault, such as a queue whose ``x-expires`` has passed."""
+    rollout = stage.rollout
+    boot_states = (rollout.deployed_state, rollout.tested_state)
+    uptime = clock.now() - rollout.booted_at
+    return find_temporary(boot_states, uptime, stage.stack.deleted_queues)
+
+
+def _find_expired_queues(filled: Sequence[Target], remaining: Sequence[Queue], temporary: set[str]) -> list[Queue]:
+    """Return the filled queues that have disappeared, and were allowed to."""
+    vanished = [target.queue for target in filled if target.queue not in remaining]
+    return [queue for queue in vanished if str(queue) in temporary]
 
 
 def _plan_rollback(stage: Stage, forward: Pass) -> list[RolloutStep]:
     """Return the steps that undo the rollout in reverse, so that the rollback passes through the same states."""
     steps = plan_steps(stage.rollout.tested.configuration, stage.rollout.deployed.configuration)
-    if forward.state is not None:
-        return sorted(_put_standby_first(stage, steps), key=lambda step: -step.phase)
+    if not forward.has_stopped_early:
+        # The sort is stable, so the VIP's holder still comes last within its phase.
+        return sorted(_put_standby_first(stage, steps), key=lambda step: step.phase, reverse=True)
 
+    # Only the members that the rollout has reached are rolled back.
     needed = []
     for result in reversed(forward.results):
         needed += [step for step in steps if step.member == result.step.member]
@@ -257,11 +283,16 @@ def choose_filled(kinds: Sequence[Sequence[Target]]) -> list[Target]:
 
 
 def assess_backlogs(
-    load: QueueLoad, filled: Sequence[Target], changed: Sequence[Queue], expired: Collection[Queue], duration: float
+    load: QueueLoad,
+    filled: Sequence[Target],
+    after_rollout: Sequence[Queue],
+    expired: Collection[Queue],
+    duration: float,
 ) -> BacklogAssessment:
     """Separate what must be judged from what a queue's own limits explain.
 
-    ``changed`` are the filled queues under their new policies. ``duration`` is the longest that a message has waited.
+    ``after_rollout`` holds the filled queues under their new policies.
+    ``duration`` is the longest that a message has waited.
     """
     history = load.workload.history
     backlogs = []
@@ -269,10 +300,10 @@ def assess_backlogs(
     for target in filled:
         queue = target.queue
         # Queues compare by name, so these are the same queue under its old and its new policy.
-        versions = [queue] + [version for version in changed if version == queue]
-        sources = [source for source in filled if queue in source.affected_queues]
-        offered = sum(stream.attempted for stream in _find_streams(load, sources))
-        if queue in expired or any(may_drop(version, duration, offered) for version in versions):
+        versions = [queue] + [version for version in after_rollout if version == queue]
+        offered = _count_offered(load, filled, queue)
+        may_have_dropped = queue in expired or any(may_drop(version, duration, offered) for version in versions)
+        if may_have_dropped:
             exempt.append(target)
             continue
 
@@ -286,6 +317,12 @@ def assess_backlogs(
     return BacklogAssessment(history, tuple(backlogs), exempt)
 
 
+def _count_offered(load: QueueLoad, filled: Sequence[Target], queue: Queue) -> int:
+    """Count the messages that may have reached the queue, including those that were meant for other queues."""
+    sources = [target for target in filled if queue in target.affected_queues]
+    return sum(stream.attempted for stream in _find_streams(load, sources))
+
+
 def _find_streams(load: QueueLoad, targets: Sequence[Target]) -> list[Stream]:
     names = load.list_streams(targets)
     return [stream for stream in load.workload.history.streams if stream.name in names]
@@ -295,9 +332,10 @@ def _count_backlog(queue: Queue, streams: Sequence[Stream]) -> Backlog:
     """Count the confirmed backlog. A queue with a low length limit need only have been half full."""
     half_full = max(1, queue.capacity(MESSAGE_BYTES) / 2)
     required = int(min(FILLING, half_full))
-    # The slow publisher competes for the room in a short queue, so its messages count there.
+    # In a short queue, the live traffic takes room from the backlog, so its messages count too.
     is_short = required < FILLING
-    counted = [stream for stream in streams if is_short or stream.name.startswith("backlog.")]
+    backlog_streams = [stream for stream in streams if stream.name.startswith("backlog.")]
+    counted = streams if is_short else backlog_streams
     confirmed = sum(stream.confirmed.count() for stream in counted)
     return Backlog(queue, confirmed, required)
 
@@ -314,14 +352,12 @@ def _read_queues(stage: Stage, targets: Sequence[Target], *, may_fail: bool) -> 
         raise
 
 
-def _compare(
-    run: Pass, before: State, wanted: State, restored: State | None, temporary: set[str]
-) -> StateComparison | None:
+def _compare(run: Pass, *, before: State, wanted: State, opposite: Pass, temporary: set[str]) -> StateComparison | None:
     """Compare the state at the end of a pass with the ``wanted`` one. Return None if the pass stopped before."""
     if run.state is None:
         return None
     restarted = [result.step.member for result in run.results if result.step.phase == BROKERS]
-    return compare_states(before, wanted, run.state, restarted=restarted, temporary=temporary, restored=restored)
+    return compare_states(before, wanted, run.state, restarted=restarted, temporary=temporary, restored=opposite.state)
 
 
 def _put_standby_first(stage: Stage, steps: Sequence[RolloutStep]) -> list[RolloutStep]:
@@ -334,24 +370,30 @@ def _run_pass(stage: Stage, load: QueueLoad, steps: Sequence[RolloutStep], relea
     """Apply the steps in turn, and stop at the first that leaves the stack unhealthy."""
     results = []
     for step in steps:
-        began = clock.now()
-        timers = 0.0
-        problem = ""
-        if step.member and _get_member(stage, step).state() != ServiceState.RUNNING:
-            step = plan_start(step, release.configuration)
-        try:
-            _apply(stage, step, release)
-            timers = _time_reaction(stage, step)
-            with stage.timeline.waiting(f"the timers after the step “{step}”"):
-                watch_for(min(timers, MAX_HOLD), "the timers of the mixed state")
-            stage.stack.steady.wait(within=HEALTHY_WITHIN[step.phase], error=InvariantNotUpheld, what="a healthy stack")
-            load.workload.await_progress(within=seconds(30))
-        except InvariantNotUpheld as error:
-            problem = str(error.args[0])
-        results.append(StepResult(step=step, window=(began, clock.now()), timers=timers, problem=problem))
-        if problem:
-            return Pass(tuple(results), None)
-    return Pass(tuple(results), stage.stack.read_state())
+        result = _run_step(stage, load, step, release)
+        results.append(result)
+        if result.problem:
+            return Pass(tuple(results), state=None)
+    return Pass(tuple(results), state=stage.stack.read_state())
+
+
+def _run_step(stage: Stage, load: QueueLoad, step: RolloutStep, release: Release) -> StepResult:
+    """Apply a step, hold the mixed state until its timers have fired, and check that the stack still works."""
+    began = clock.now()
+    if step.member and _get_member(stage, step).state() != ServiceState.RUNNING:
+        step = plan_start(step, release.configuration)  # a member that has exited cannot be reloaded
+
+    timers = 0.0  # nothing is held if the step cannot be applied
+    try:
+        _apply(stage, step, release)
+        timers = _time_reaction(stage, step)
+        with stage.timeline.waiting(f"the timers after the step “{step}”"):
+            watch_for(min(timers, MAX_HOLD), "the timers of the mixed state")
+        stage.stack.steady.wait(within=HEALTHY_WITHIN[step.phase], error=InvariantNotUpheld, what="a healthy stack")
+        load.workload.await_progress(within=seconds(30))
+    except InvariantNotUpheld as error:
+        return StepResult(step=step, window=(began, clock.now()), timers=timers, problem=str(error.args[0]))
+    return StepResult(step=step, window=(began, clock.now()), timers=timers)
 
 
 def _get_member(stage: Stage, step: RolloutStep) -> Balancer | Node:
@@ -367,6 +409,8 @@ def _apply(stage: Stage, step: RolloutStep, release: Release) -> None:
     if step.phase == DEFINITIONS:
         _import_definitions(stage, release)
         return
+
+    # A restart is a fault: its injection stops the member, and its heal starts it with the new files.
     member = _get_member(stage, step)
     stop = drained_and_stopped(stage.cluster, member) if isinstance(member, Node) else proxy_stopped(member)
     if member.state() != ServiceState.RUNNING:
@@ -378,13 +422,22 @@ def _apply(stage: Stage, step: RolloutStep, release: Release) -> None:
         await_quorum_without(stage, member)
     rollout.install(step)
     if step.reloads and isinstance(member, Balancer):
-        reloads = [haproxy_reloaded if program == HAPROXY else keepalived_reloaded for program in step.reloads]
-        faults = [reload(member) for reload in reloads]
-        with stage.chaos.inject(together(*faults)):
-            pass  # a reload is complete once it is in effect
+        _reload(stage, member, step.reloads)
     else:
         with stage.chaos.inject(stop):
             rollout.prepare_start(step, release)
+
+
+def _reload(stage: Stage, balancer: Balancer, programs: Sequence[str]) -> None:
+    """Reload HAProxy, keepalived or both."""
+    faults = []
+    for program in programs:
+        if program == HAPROXY:
+            faults.append(haproxy_reloaded(balancer))
+        else:
+            faults.append(keepalived_reloaded(balancer))
+    with stage.chaos.inject(together(*faults)):
+        pass  # a reload is complete once it is in effect
 
 
 def _kept_down(stop: Fault, member: Balancer | Node) -> Fault:
@@ -396,10 +449,11 @@ def _kept_down(stop: Fault, member: Balancer | Node) -> Fault:
         member.stop_service()
         is_stopped = True
 
+    def is_down() -> bool:
+        return is_stopped and member.state() != ServiceState.RUNNING
+
     title = f"{member} started after it had exited"
-    return replace(
-        stop, title=title, inject=keep_down, in_effect=lambda: is_stopped and member.state() != ServiceState.RUNNING
-    )
+    return replace(stop, title=title, inject=keep_down, in_effect=is_down)
 
 
 def _import_definitions(stage: Stage, release: Release) -> None:
@@ -432,5 +486,7 @@ def _time_reaction(stage: Stage, step: RolloutStep) -> float:
     if step.phase == BROKERS:
         tick_times = {node.tick_time() for node in stage.cluster.nodes}
         if len(tick_times) > 1:
-            timers.append(LATEST * min(tick_times))  # a peer with a longer tick time may seem silent by then
+            # The broker with the shortest net_ticktime may take a peer that ticks less often for dead.
+            latest_detection = LATEST * min(tick_times)
+            timers.append(latest_detection)
     return max(timers)

@@ -1,7 +1,13 @@
 """Kills the node that leads the loaded queues, and restarts it.
 
-It also hosts an unreplicated queue, a mirror of a two-replica queue and a flooding publisher. N1, N5, N15, S10, V11,
-C9, K1 and K12 share this experiment.
+The scenarios N1, N5, N15, S10, V11, C9, K1 and K12 (docs/scenarios.md) share this one kill, so it has a queue for each
+question. The ``victim`` is the node that is killed, and the ``keeper`` is one that stays up.
+
+- ``ha.load`` and ``quorum.load`` are led by the victim, and must get new leaders.
+- ``ha.elsewhere`` is led by the keeper. Its clients on the victim must reconnect.
+- ``ha.flooded`` is published to at full speed through the victim, so that confirms are outstanding at the kill.
+- ``ha.two.*`` has its only mirror on the victim, and must get a new one. It exists only where mirroring does.
+- ``plain.durable`` exists only on the victim, and must return with its messages.
 """
 
 from __future__ import annotations

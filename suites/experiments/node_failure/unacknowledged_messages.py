@@ -1,8 +1,10 @@
 """Fails the leader's node with messages in every state: just confirmed, unacknowledged, acknowledged and purged.
 
 Messages that must not reappear are published without confirms, ahead of confirmed ones in the same queue. Any that
-another replica restored would therefore be delivered first. The node also hosts unreplicated queues. N4, N7, N15, N18,
-S13 and S14 share the kill, and N14 and N15 share ``stop_app``.
+another replica restored would therefore be delivered first. The node also hosts unreplicated queues.
+
+The ``victim`` is the node that fails and the ``keeper`` is one that stays up. The scenarios N4, N7,
+N15, N18, S13 and S14 (docs/scenarios.md) share the kill, and N14 and N15 share ``stop_app``.
 """
 
 from __future__ import annotations
@@ -34,10 +36,10 @@ from pytest_rmqha.testing import (
     seconds,
 )
 
-HALVED = "ha.halved"  # a queue of which the first half is acknowledged before the kill
-HALF = 100
+HALF_ACKED_QUEUE = "ha.halved"  # a queue of which the first half is acknowledged before the kill
+HALF = 100  # the messages in each half
 
-PURGED = "ha.purged"  # a queue that is purged before the kill
+PURGED_QUEUE = "ha.purged"  # a queue that is purged before the kill
 TO_PURGE = 200
 SENT_AFTER_PURGE = 20  # the messages that it gets after the kill
 
@@ -48,7 +50,7 @@ SINGLE_MESSAGE_QUEUES = ("ha.one", "quorum.one")  # queues that confirm a single
 BATCH_QUEUES = ("ha.batch", "quorum.batch")  # queues whose consumer holds a batch without acknowledging it
 BATCH = 50
 
-IN_LINE = "quorum.in-line"  # the queue with a single active consumer
+IN_LINE = "quorum.in-line"  # a queue with a single active consumer, and a second one waiting in line
 IN_LINE_MESSAGES = 20
 
 
@@ -79,64 +81,68 @@ class UnsettledMessages:
     misnamed: MisnamedQueue | None  # None if the release series has no mirroring
 
 
+@dataclass
+class KillRecord:
+    """The time of a kill, which the fault records when it is injected."""
+
+    down_at: float = dataclasses.field(init=False)
+
+
 @experiment(seconds=28)
 def kill_leader_with_unsettled_messages(stage: Stage) -> UnsettledMessages:
     """Bring messages into each state, kill their queues' leader, and observe what the new leaders deliver."""
     cluster = stage.cluster
     keeper, victim, *_ = cluster.nodes
     workload = stage.workload_led_by(victim)
-    for queue in ("ha.one", "ha.batch"):
-        stage.replicated(queue, home=victim)
-    for queue in ("quorum.one", "quorum.batch"):
-        stage.quorum(queue, home=victim)
+    _declare_queues(stage, victim)
     misnamed = MisnamedQueue(cluster, victim) if stage.line.has_mirrors else None
 
     workload.prepare()
     unreplicated = UnreplicatedQueues(stage, workload, victim)
     unreplicated.fill()
     acked = _acknowledge_and_purge(stage, workload, victim)
-    hold_a_batch(workload, "ha.batch", keeper)
-    hold_a_batch(workload, "quorum.batch", victim, reconnect=False)
+    hold_a_batch(workload, "ha.batch", on=keeper)  # this consumer outlives the leader
+    hold_a_batch(workload, "quorum.batch", on=victim, reconnect=False)  # this one is lost with it
     delivered_to_active = start_single_active_consumers(stage, workload, victim, keeper)
     consumer_timeout = keeper.gives_up_consumers_after()
 
-    dead_at: list[float] = []  # the fault adds the time at which the node was down
+    kill = KillRecord()
     with workload.running():
-        with stage.chaos.inject(_kill_after_confirm(cluster, victim, workload, dead_at)):
-            leaders = {}
-            for queue in (*workload.queues, *SINGLE_MESSAGE_QUEUES, *BATCH_QUEUES):
-                leaders[queue] = cluster.await_leader(queue, other_than=victim, within=seconds(15)).name
-
+        with stage.chaos.inject(_kill_after_confirm(cluster, victim, workload, kill)):
+            leaders = _await_new_leaders(cluster, workload, victim)
             single_deliveries = _consume_single_messages(workload)
             _await_takeover(workload, consumer_timeout)
-            taken_over_after = clock.now() - dead_at[0]
-            counts = read_delivery_counts(cluster, "quorum.batch", keeper, consumer_timeout)
-            remaining = _consume_remaining(workload)
+            taken_over_after = clock.now() - kill.down_at
+
+            delivery_counts = read_delivery_counts(cluster, "quorum.batch", keeper, consumer_timeout)
+            remaining_delivered = _consume_remaining(workload)
             redelivered = count_redelivered(stage, workload, "ha.batch")
+
             unreplicated.probe_during_outage()
             if misnamed is not None:
                 misnamed.probe_during_outage(workload)
             workload.await_progress(within=seconds(15))
+
         for queue in BATCH_QUEUES:
             release_batch(workload, queue)
         unreplicated.probe_after_outage()
 
     unreplicated.count_deliveries()
-    settled = [stream for stream in workload.history.streams if stream.name in SETTLED_STREAMS]
-    came_back = {stream.name: stream.delivered.count() for stream in settled}
+    came_back = _count_settled_deliveries(workload)
+    # The common checks must not judge messages that were removed on purpose, or consumers that were idle on purpose.
     workload.leave_out(lambda stream: stream in SETTLED_STREAMS)
     history = workload.history.without_waits_of("in-line.first", "in-line.next")
     return UnsettledMessages(
         history=history,
         victim=victim.name,
         leaders=leaders,
-        killed_after=dead_at[0] - _find_last_single_confirm(stage),
+        killed_after=kill.down_at - _find_last_single_confirm(stage),
         single_deliveries=single_deliveries,
         redelivered=redelivered,
-        delivery_counts=counts,
+        delivery_counts=delivery_counts,
         batches={stream.queue: stream for stream in history.streams if stream.queue in BATCH_QUEUES},
         acked=acked,
-        remaining_delivered=remaining,
+        remaining_delivered=remaining_delivered,
         came_back=came_back,
         delivered_to_active=delivered_to_active,
         taken_over_after=taken_over_after,
@@ -193,29 +199,51 @@ def the_leaders_app_is_stopped(stage: Stage) -> AppStopped:
     )
 
 
+def _declare_queues(stage: Stage, home: Node) -> None:
+    """Declare ``SINGLE_MESSAGE_QUEUES`` and ``BATCH_QUEUES``, with their leaders on ``home``."""
+    stage.replicated("ha.one", home=home)
+    stage.replicated("ha.batch", home=home)
+    stage.quorum("quorum.one", home=home)
+    stage.quorum("quorum.batch", home=home)
+
+
+def _await_new_leaders(cluster: Cluster, workload: Workload, victim: Node) -> dict[str, str]:
+    """Wait until other nodes lead the victim's queues, and return their names by queue."""
+    leaders = {}
+    for queue in (*workload.queues, *SINGLE_MESSAGE_QUEUES, *BATCH_QUEUES):
+        leaders[queue] = cluster.await_leader(queue, other_than=victim, within=seconds(15)).name
+    return leaders
+
+
+def _count_settled_deliveries(workload: Workload) -> dict[str, int]:
+    """Return how many of the acknowledged and the purged messages reappeared, by stream."""
+    settled = [stream for stream in workload.history.streams if stream.name in SETTLED_STREAMS]
+    return {stream.name: stream.delivered.count() for stream in settled}
+
+
 def _acknowledge_and_purge(stage: Stage, workload: Workload, home: Node) -> int:
     """Fill two replicated queues, acknowledge half of one and purge the other. Return the number acknowledged."""
     cluster = stage.cluster
-    for queue in (HALVED, PURGED):
+    for queue in (HALF_ACKED_QUEUE, PURGED_QUEUE):
         stage.replicated(queue, home=home)
-    publish_unconfirmed(workload, HALVED, HALF, stream="halved.acked")
-    publish_unconfirmed(workload, PURGED, TO_PURGE, stream="purged.before")
-    cluster.await_messages(HALVED, HALF)
-    workload.publish_some(HALVED, HALF, stream="halved.kept")
-    cluster.await_messages(PURGED, TO_PURGE)
+    publish_unconfirmed(workload, HALF_ACKED_QUEUE, HALF, stream="halved.acked")
+    publish_unconfirmed(workload, PURGED_QUEUE, TO_PURGE, stream="purged.before")
+    cluster.await_messages(HALF_ACKED_QUEUE, HALF)
+    workload.publish_some(HALF_ACKED_QUEUE, HALF, stream="halved.kept")
+    cluster.await_messages(PURGED_QUEUE, TO_PURGE)
 
-    acked = workload.get(HALVED, limit=HALF)
-    cluster.any_answering().api.ask("DELETE", f"queues/{cluster.vhost}/{PURGED}/contents", timeout=15)
-    cluster.await_messages(HALVED, HALF)
-    cluster.await_messages(PURGED, 0)
+    acked = workload.get(HALF_ACKED_QUEUE, limit=HALF)
+    cluster.any_answering().api.ask("DELETE", f"queues/{cluster.vhost}/{PURGED_QUEUE}/contents", timeout=15)
+    cluster.await_messages(HALF_ACKED_QUEUE, HALF)
+    cluster.await_messages(PURGED_QUEUE, 0)
     return acked
 
 
 def _consume_remaining(workload: Workload) -> tuple[int, ...]:
     """Return how many of the remaining half, and of the messages sent after the purge, the new leaders deliver."""
-    for queue in (HALVED, PURGED):
+    for queue in (HALF_ACKED_QUEUE, PURGED_QUEUE):
         workload.consume(queue)
-    workload.publish_some(PURGED, SENT_AFTER_PURGE, stream="purged.after")
+    workload.publish_some(PURGED_QUEUE, SENT_AFTER_PURGE, stream="purged.after")
     return await_match(
         lambda: tuple(count_delivered(workload, stream) for stream in ("halved.kept", "purged.after")),
         lambda delivered: delivered == (HALF, SENT_AFTER_PURGE),
@@ -225,10 +253,10 @@ def _consume_remaining(workload: Workload) -> tuple[int, ...]:
     )
 
 
-def _kill_after_confirm(cluster: Cluster, victim: Node, workload: Workload, dead_at: list[float]) -> Fault:
+def _kill_after_confirm(cluster: Cluster, victim: Node, workload: Workload, kill: KillRecord) -> Fault:
     """Publish one message to each of two queues, and kill the node as soon as both are confirmed.
 
-    The time at which the node was down is appended to ``dead_at``.
+    The time at which the node was down is recorded in ``kill``.
     """
 
     def inject() -> None:
@@ -236,13 +264,13 @@ def _kill_after_confirm(cluster: Cluster, victim: Node, workload: Workload, dead
             workload.publish(queue, stream=f"one.{queue}", limit=1)
         await_match(
             lambda: [read_counter(workload, f"one.{queue}", "confirmed") for queue in SINGLE_MESSAGE_QUEUES],
-            lambda confirmed: confirmed == [1] * len(SINGLE_MESSAGE_QUEUES),
+            lambda confirmed: all(count == 1 for count in confirmed),
             what="one confirm from each queue",
             within=seconds(10),
             every=0.005,
         )
         victim.kill()
-        dead_at.append(clock.now())
+        kill.down_at = clock.now()
 
     fault = killed(cluster, victim)
     return dataclasses.replace(fault, title=f"{fault.title} right after a confirm", inject=inject)
@@ -267,12 +295,12 @@ def _consume_single_messages(workload: Workload) -> dict[str, int]:
     )
 
 
-def start_single_active_consumers(stage: Stage, workload: Workload, lost: Node, keeper: Node) -> int:
-    """Start the active consumer on ``lost`` and a waiting one on the leader. Return the first one's deliveries."""
+def start_single_active_consumers(stage: Stage, workload: Workload, victim: Node, keeper: Node) -> int:
+    """Start the active consumer on the victim and a waiting one on the keeper. Return the first one's deliveries."""
     stage.cluster.declare(IN_LINE, home=keeper, x_queue_type="quorum", x_single_active_consumer=True)
     stage.cluster.await_synced(IN_LINE, copies=min(len(stage.cluster.nodes), QUORUM_MEMBERS))
 
-    workload.consume(IN_LINE, role="in-line.first", host=lost.address, reconnect=False)
+    workload.consume(IN_LINE, role="in-line.first", host=victim.address, reconnect=False)
     await_connected(workload, "in-line.first")
     workload.consume(IN_LINE, role="in-line.next", host=keeper.address, reconnect=True)
     await_connected(workload, "in-line.next")
@@ -349,4 +377,6 @@ def release_batch(workload: Workload, queue: str) -> None:
 def _get_delivery_count(message: dict[str, object]) -> int:
     properties = message.get("properties")
     headers = properties.get("headers", {}) if isinstance(properties, dict) else {}
-    return int(headers.get("x-acquired-count", headers.get("x-delivery-count", 0)))  # renamed in 4.3
+    if "x-acquired-count" in headers:  # the header's name from 4.3 on
+        return int(headers["x-acquired-count"])
+    return int(headers.get("x-delivery-count", 0))

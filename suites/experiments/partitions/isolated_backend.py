@@ -2,6 +2,10 @@
 
 With Khepri no broker pauses. The isolated one keeps listening, and its publishers wait for confirms that never arrive.
 Only the balancers can keep clients away from it.
+
+Three groups of publishers are observed. The *pinned* one connects directly to the isolated broker. The *held* ones had
+reached it through the entry point before the cut. The *newcomers* connect once the balancers should have marked it
+DOWN, which is called *drained* here.
 """
 
 from __future__ import annotations

@@ -1,4 +1,8 @@
-"""Lists the AMQP ports of the entry point and of a standby balancer, and logs in at them while a broker is down."""
+"""Lists the AMQP ports of the entry point and of a standby balancer, and logs in at them while a broker is down.
+
+The *main* port is the one that the test load uses. A configuration may have further ones, such as 5671 beside 5672.
+A *standby* is a balancer that does not hold the VIP, and is therefore dialled at its own address.
+"""
 
 from __future__ import annotations
 
@@ -49,7 +53,7 @@ class AmqpPort:
     name: str  # of its owner, as messages show it
     host: str  # may list several addresses, which clients try in turn
     endpoint: ServiceEndpoint
-    may_refuse: bool = field(default=False, compare=False)  # it selects its clients, and may turn ours away
+    may_refuse: bool = field(default=False, compare=False)  # an access rule may turn the test client away
     locations: tuple[Location, ...] = field(default=(), compare=False)  # its bind lines
 
     def __str__(self) -> str:
@@ -81,13 +85,23 @@ def list_amqp_ports(stage: Stage) -> tuple[list[AmqpPort], list[Note]]:
     other_proxies = [proxy for proxy in stage.entry_proxies if proxy not in stage.balancers]
     for proxy in other_proxies:
         forwarded = list(find_forwarded(stack.config_files[proxy.service], listeners))
-        for endpoint in forwarded:
-            if endpoint.port != stage.services.front.port:
-                # Its access rules are not read, so a further port that never serves the test client is not blamed.
-                ports.append(AmqpPort(name="the entry point", host=stack.front, endpoint=endpoint, may_refuse=True))
-        if not forwarded:
+        if forwarded:
+            ports += _list_further_ports(stage, forwarded)
+        else:
             notes.append(Note(NOT_TESTED, "any further AMQP ports, because its files were not read", (str(proxy),)))
     return list(dict.fromkeys(ports)), notes
+
+
+def _list_further_ports(stage: Stage, forwarded: Sequence[ServiceEndpoint]) -> list[AmqpPort]:
+    """Return the ports that a proxy other than HAProxy forwards, except the main one.
+
+    Its access rules are not read, so any of these ports may rightly refuse the test client.
+    """
+    ports = []
+    for endpoint in forwarded:
+        if endpoint.port != stage.services.front.port:
+            ports.append(AmqpPort(name="the entry point", host=stage.stack.front, endpoint=endpoint, may_refuse=True))
+    return ports
 
 
 def _list_broker_ports(stage: Stage, listeners: Sequence[ServiceEndpoint]) -> list[AmqpPort]:
@@ -113,12 +127,12 @@ def _list_haproxy_ports(stage: Stage, listeners: Sequence[ServiceEndpoint]) -> t
     notes = []
     for (host, endpoint), group in groups.items():
         is_main = host == stack.front and endpoint == stage.services.front
-        selects_clients = any(_selects_clients(bind) for bind in group)
+        has_access_rules = any(_has_access_rules(bind) for bind in group)
         entry_port = AmqpPort(
             name="the entry point" if host == stack.front else host,
             host=host,
             endpoint=endpoint,
-            may_refuse=selects_clients and not is_main,
+            may_refuse=has_access_rules and not is_main,
             locations=_locate(group),
         )
         ports.append(entry_port)
@@ -129,15 +143,22 @@ def _list_haproxy_ports(stage: Stage, listeners: Sequence[ServiceEndpoint]) -> t
                 name=f"the standby {standby}",
                 host=standby.address,
                 endpoint=endpoint,
-                may_refuse=selects_clients,
+                may_refuse=has_access_rules,
                 locations=_locate(standby_binds or group),
             )
-            if not standby_binds or any(bind.host in WILDCARD_HOSTS for bind in standby_binds):
+            if _should_dial_standby(standby_binds):
                 ports.append(standby_port)
-            elif not is_main:  # G7 moves the VIP and uses the main port
+            elif not is_main:  # the failover scenario (G7) tests the standby's main port
                 reason = "it is bound only to a VIP that the balancer does not hold"
                 notes.append(Note(NOT_TESTED, reason, (str(standby_port),)))
     return ports, notes
+
+
+def _should_dial_standby(binds: Sequence[Bind]) -> bool:
+    """Return whether to test a port at a standby's own address, given the standby's bind lines for that port."""
+    if not binds:
+        return True  # the standby lacks the port, which the failed login then shows
+    return any(bind.host in WILDCARD_HOSTS for bind in binds)
 
 
 def _group_amqp_binds(
@@ -169,11 +190,12 @@ def _checks_revocation(stack: LeasedStack) -> bool:
 
 
 def _is_public(stage: Stage, port: int) -> bool:
+    """Return whether a broker listens on the port at an address other than loopback."""
     listeners = stage.cluster.any_answering().api.get("overview", 30)["listeners"]
     return any(listener["port"] == port and not listener["ip_address"].startswith(LOOPBACK) for listener in listeners)
 
 
-def _selects_clients(bind: Bind) -> bool:
+def _has_access_rules(bind: Bind) -> bool:
     """Return whether a rule may turn clients away. Those of another public frontend do not apply to this one."""
     if bind.by_request or "strict-sni" in bind.options:
         return True
@@ -183,6 +205,7 @@ def _selects_clients(bind: Bind) -> bool:
 
 
 def _find_lines_of_other_frontends(bind: Bind) -> set[int]:
+    """Return the line numbers of the public frontends that this bind's clients do not pass through."""
     sections = read_sections(bind.file)
     backends: set[str] = set()
     for section in sections:
@@ -210,15 +233,18 @@ def find_unserved_without(
 ) -> list[AmqpPort]:
     """Return the ports that serve no clients while this broker is down.
 
-    Closing the broker's ports is quick. It is killed instead where that is not known to be the same to the proxies.
+    Closing the broker's ports is quicker than killing it, so that is tried first. The broker is killed if a port fails
+    while HAProxy's health checks have not noticed, or if there is another proxy, whose checks cannot be read.
     """
     has_only_haproxy = len(stage.entry_proxies) == len(stage.balancers)
     if has_only_haproxy:
         with stage.chaos.inject(ports_closed(node)):
             is_noticed = _await_health_checks(stage, node)
             unserved = [port for port in ports if not is_served(stage, workload, port, within)]
-        if is_noticed or not unserved:
+        is_conclusive = is_noticed or not unserved
+        if is_conclusive:
             return unserved
+
     with stage.chaos.inject(killed(stage.cluster, node)):
         _await_health_checks(stage, node)
         return [port for port in ports if not is_served(stage, workload, port, within)]
@@ -233,11 +259,11 @@ def _await_health_checks(stage: Stage, down: Node) -> bool:
     def is_settled() -> bool:
         for balancer in stage.balancers:
             states = balancer.in_service()
-            gone = balancer.servers_of(down)
+            victim_servers = balancer.servers_of(down)
             up = {server for server, state in states.items() if state.startswith("UP")}
             checked = {server for server, state in states.items() if state != "no check"}
-            wrongly_up = up & gone
-            wrongly_down = checked - gone - up
+            wrongly_up = up & victim_servers
+            wrongly_down = checked - victim_servers - up
             if wrongly_up or wrongly_down:
                 return False
         return True
@@ -248,14 +274,17 @@ def _await_health_checks(stage: Stage, down: Node) -> bool:
 
 
 def is_served(stage: Stage, workload: Workload, port: AmqpPort, within: Budget) -> bool:
-    """Return whether one login per broker succeeds in a row. A single one could miss the broker that is down."""
+    """Return whether one login per broker succeeds in a row. A single one could miss the broker that is down.
+
+    The workload is redirected to the port, and stays there.
+    """
     workload.access = replace(workload.access, host=port.host, port=port.endpoint.port, tls=port.endpoint.tls)
     workload.open()
 
     def log_in() -> bool:
         try:
             for _ in stage.cluster.nodes:
-                workload.declare([], within=60)
+                workload.declare([], within=60)  # logs in, and declares nothing
         except ToolFailed:
             workload.status()  # raises if the load client has failed, and not the login
             return False
@@ -281,8 +310,11 @@ def check_ports(
         problems.append(f"{port} did not serve clients within {within} while {names} was down")
         locations += port.locations
 
-    reason = format_list(problems, separator="; ") or f"{format_list(ports)} served clients while each broker was down"
+    if problems:
+        reason = format_list(problems, separator="; ")
+    else:
+        reason = f"{format_list(ports)} served clients while each broker was down"
     diagnosis = Diagnosis(tuple(dict.fromkeys(locations)))
     # A slow machine does not explain a port that fails beside one that served its clients throughout.
-    has_control = any(port not in unserved for port in ports)
-    return check("every_port_outlives_each_broker", not problems, reason, diagnosis, timed=not has_control)
+    has_working_port = any(port not in unserved for port in ports)
+    return check("every_port_outlives_each_broker", not problems, reason, diagnosis, timed=not has_working_port)

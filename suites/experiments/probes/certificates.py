@@ -136,6 +136,8 @@ def _fetch_chain(address: str, port: int) -> list[Certificate]:
         return []
 
 
+# A certificate is attributed to a file so that a failure can name it. A file that the configuration names wins;
+# otherwise it is the first file that has the certificate. A chain begins with its leaf.
 def _build_port(
     member: str, port: int, served: Sequence[Certificate], files: Sequence[ConfigFile], named: Sequence[str]
 ) -> TlsPort:

@@ -98,18 +98,25 @@ def _lose_last_broker(cluster: Cluster, survivors: tuple[Node, Node], lost: Node
         lost.kill()
         lost.offline("sh", "-c", WIPE)
 
+    def record_survivors() -> None:
+        state.members = {str(node): frozenset(node.view()) for node in survivors}
+        state.left = {queue: cluster.count_remaining(queue, second) for queue in (MIRRORED, PLAIN)}
+        state.led_by = cluster.replicas(MIRRORED, second).leader
+
     def heal() -> None:
+        # Each step is skipped if its broker already runs, so that the heal can be repeated.
         if second.state() != ServiceState.RUNNING:
             second.offline("rabbitmqctl", "forget_cluster_node", "--offline", lost.name)
-            state.alone = watch_solo_start(second, start_timed(second))
+            started_at = start_timed(second)
+            state.alone = watch_solo_start(second, started_at)
+
         if lost.state() != ServiceState.RUNNING:
             start_in_order((first,))
             await_clustered(survivors, within=seconds(90))
-            state.members = {str(node): frozenset(node.view()) for node in survivors}
-            state.left = {queue: cluster.count_remaining(queue, second) for queue in (MIRRORED, PLAIN)}
-            state.led_by = cluster.replicas(MIRRORED, second).leader
+            record_survivors()
             second.run("rabbitmq-queues", "shrink", lost.name)
             start_in_order((lost,))
+
         cluster.await_rejoined(lost, within=seconds(90))
         grow_replicas(lost, second)
 

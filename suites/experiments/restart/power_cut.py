@@ -1,6 +1,10 @@
 """Cuts the power under load, and checks which messages were lost and how long before the cut they were published.
 
 No consumer runs before the cut, because a message that was delivered at once would hide that it never reached a disk.
+
+Messages are numbered, and are dated by sampling the publishers' counters. If a stream had published 80 messages 2 s
+before the cut, and its first lost message is number 83, the loss reaches back at most 2 s: its *recovery point*.
+The user's ``--rmq-agreement`` file may accept a recovery point for a queue.
 """
 
 from __future__ import annotations
@@ -11,6 +15,7 @@ import threading
 from collections.abc import Iterator, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, replace
+from typing import NamedTuple
 
 from experiments.events import find_last_injection
 from experiments.restart.whole_cluster import seconds_since_heal
@@ -72,15 +77,21 @@ class CounterSample:
         return {name: counters["confirmed"] for name, counters in self.streams.items()}
 
 
+class PublishedSoFar(NamedTuple):
+    """How many messages each stream had published at one moment before the cut."""
+
+    seconds_before_cut: float
+    by_stream: Mapping[str, int]
+
+
 @dataclass(frozen=True, kw_only=True)
 class PowerCut:
     """Observations of a power cut."""
 
     history: History
     targets: Mapping[str, Target]  # by the name of the stream of messages
-    attempts: Sequence[tuple[float, Mapping[str, int]]]
-    """For each sample, its seconds before the cut and how many messages each stream had published by then."""
-    attempted: Mapping[str, int]  # how many messages each stream had published at the cut
+    progress: Sequence[PublishedSoFar]  # from the start of the load until the cut
+    published_at_cut: Mapping[str, int]  # messages by stream
     idle: Sequence[str] = ()  # the queues that confirmed nothing just before the cut
     has_spent_load: bool = False  # whether a publisher ran out of messages, so that its recovery cannot be seen
     problems: Sequence[str] = ()  # why the stack did not become healthy
@@ -89,22 +100,25 @@ class PowerCut:
 
     def measure_age(self, stream: Stream) -> float:
         """Return at most how many seconds before the cut the oldest lost message was published."""
-        first_lost_number = next(stream.lost.ones())
+        first_lost_number = min(stream.lost.ones())
         ages = []  # of the samples that were taken before that message was published
-        for seconds_before_cut, published in self.attempts:
+        for seconds_before_cut, published in self.progress:
             if published.get(stream.name, 0) <= first_lost_number:
                 ages.append(seconds_before_cut)
         return min(ages)
 
     def has_recovery_point(self, stream: Stream) -> bool:
         """Return whether the loss is bounded: an older message survived, and so did all that followed the cut."""
-        lost = list(stream.lost.ones())
-        first_confirmed = next(stream.confirmed.ones())
-        return first_confirmed < lost[0] and lost[-1] < self.attempted[stream.name]
+        has_older_survivor = min(stream.confirmed.ones()) < min(stream.lost.ones())
+        return has_older_survivor and not self._has_loss_after_cut(stream)
+
+    def _has_loss_after_cut(self, stream: Stream) -> bool:
+        last_lost_number = max(stream.lost.ones())
+        return last_lost_number >= self.published_at_cut[stream.name]
 
     def describe_loss(self, stream: Stream) -> str:
         loss = f"{self.targets[stream.name].queue} lost {stream.lost.count()} of {stream.confirmed.count()} messages"
-        if max(stream.lost.ones()) >= self.attempted[stream.name]:
+        if self._has_loss_after_cut(stream):
             return f"{loss}, including some that were published after the cut"
         age = f"{self.measure_age(stream):.1f} s before the cut"
         if self.has_recovery_point(stream):
@@ -118,41 +132,58 @@ def cut_power_under_load(
     """Publish to the queues, cut the power, boot the hosts, and read the queues back."""
     has_survivors = any(node.service not in fault.targets for node in stage.cluster.nodes)
     with load_access(stage, collect_affected_queues(targets)):
-        _write_declarations(stage, targets)
+        _flush_declarations_to_disk(stage, targets)
         load = QueueLoad(stage, targets)
         began = clock.now()
         targets_by_stream = load.publish_steadily(MAX_MESSAGES)
 
-        # The sampling ends once the fault is injected, while the outage goes on.
-        with contextlib.ExitStack() as outage:
-            with _sampling(load) as samples:
-                if not _await_confirms(load):
-                    raise NoVerdict("the power was not cut, because not every publisher was served beforehand")
-                await_exposure(stage, targets)
-                outage.enter_context(stage.chaos.inject(fault))
+        with _cut_power(stage, load, fault, targets) as samples:
             cut_at = find_last_injection(stage.events).at
             if has_survivors:
                 _await_confirms(load)  # new leaders confirm messages that the returning broker must catch up with
 
         problems = _await_healthy(stage, healthy_within)
         healthy_after = seconds_since_heal(stage.events)
-        is_served = not problems and _await_confirms(load)
+        is_served = False
+        if not problems:
+            is_served = _await_confirms(load)
         has_spent_load = max(_take_sample(load).attempted.values()) >= MAX_MESSAGES
         history = _read_back(load, problems)
 
-    attempts = [(cut_at - sample.at, sample.attempted) for sample in samples if sample.at <= cut_at]
+    # Surviving brokers keep the counters rising after the cut. Without any, the last sample is the most exact.
     sample_at_cut = _find_sample_after(samples, cut_at + FREEZE_DELAY) if has_survivors else samples[-1]
     return PowerCut(
         history=history,
         targets=targets_by_stream,
-        attempts=[(cut_at - began, {}), *attempts],
-        attempted=sample_at_cut.attempted,
+        progress=_list_progress(samples, began, cut_at),
+        published_at_cut=sample_at_cut.attempted,
         has_spent_load=has_spent_load,
         idle=_find_idle_queues(targets_by_stream, samples, cut_at),
         problems=problems,
         healthy_after=healthy_after,
         is_served=is_served,
     )
+
+
+@contextlib.contextmanager
+def _cut_power(stage: Stage, load: QueueLoad, fault: Fault, targets: Sequence[Target]) -> Iterator[list[CounterSample]]:
+    """Sample the load until the power is cut, and yield the samples. The power returns at the end of the block."""
+    with contextlib.ExitStack() as outage:
+        with _sampling(load) as samples:
+            if not _await_confirms(load):
+                raise NoVerdict("the power was not cut, because not every publisher was served beforehand")
+            await_exposure(stage, targets)
+            outage.enter_context(stage.chaos.inject(fault))  # the outage outlasts the sampling
+        yield samples
+
+
+def _list_progress(samples: Sequence[CounterSample], began: float, cut_at: float) -> list[PublishedSoFar]:
+    """Return the publishers' progress up to the cut, starting with nothing published when the load ``began``."""
+    progress = [PublishedSoFar(cut_at - began, by_stream={})]
+    for sample in samples:
+        if sample.at <= cut_at:
+            progress.append(PublishedSoFar(cut_at - sample.at, by_stream=sample.attempted))
+    return progress
 
 
 def _await_healthy(stage: Stage, limit: Budget) -> Sequence[str]:
@@ -185,24 +216,29 @@ def _find_sample_after(samples: Sequence[CounterSample], moment: float) -> Count
 def _find_idle_queues(targets: Mapping[str, Target], samples: Sequence[CounterSample], cut_at: float) -> list[str]:
     """Return the queues that confirmed nothing in the last ``MIN_LOAD_TIME`` seconds before the cut."""
     early_samples = [sample for sample in samples if sample.at <= cut_at - MIN_LOAD_TIME]
-    before = early_samples[-1].confirmed if early_samples else {}
-    after = _find_sample_after(samples, cut_at).confirmed
-    return [str(target.queue) for stream, target in targets.items() if after[stream] == before.get(stream, 0)]
+    confirmed_earlier = early_samples[-1].confirmed if early_samples else {}
+    confirmed_at_cut = _find_sample_after(samples, cut_at).confirmed
+
+    idle = []
+    for stream, target in targets.items():
+        if confirmed_at_cut[stream] == confirmed_earlier.get(stream, 0):
+            idle.append(str(target.queue))
+    return idle
 
 
 def await_exposure(stage: Stage, targets: Sequence[Target]) -> None:
     """Let the load run for longer than an agreed recovery point, or a loss could never exceed it.
 
-    The engine's kernel may cache data for minutes, whereas a server writes it within ``WRITEBACK`` seconds. If the
+    The Docker host may cache data for minutes, whereas a server writes it within ``WRITEBACK`` seconds. If the
     agreed recovery point is at least that long, the disks are therefore synced that many seconds before the cut.
     """
     points = [_find_agreed_point(stage, target) for target in targets]
-    agreed = max((point.seconds for point in points if point), default=0)
+    longest_agreed = max((point.seconds for point in points if point), default=0)
     watch_for(MIN_LOAD_TIME, "the load before the power cut")
-    if agreed >= WRITEBACK:
+    if longest_agreed >= WRITEBACK:
         stage.cluster.nodes[0].get_disks().sync()
-    if agreed:
-        watch_for(min(agreed, WRITEBACK), "the load within the agreed recovery point")
+    if longest_agreed:
+        watch_for(min(longest_agreed, WRITEBACK), "the load within the agreed recovery point")
 
 
 @contextlib.contextmanager
@@ -212,11 +248,9 @@ def _sampling(load: QueueLoad) -> Iterator[list[CounterSample]]:
     is_over = threading.Event()
 
     def record() -> None:
-        while True:
-            is_last = is_over.wait(SAMPLE_INTERVAL)
+        while not is_over.wait(SAMPLE_INTERVAL):
             samples.append(_take_sample(load))
-            if is_last:
-                return
+        samples.append(_take_sample(load))
 
     with ThreadPoolExecutor(max_workers=1) as pool:
         recording = pool.submit(record)
@@ -231,7 +265,7 @@ def _take_sample(load: QueueLoad) -> CounterSample:
     return CounterSample(clock.now(), load.workload.status()["streams"])
 
 
-def _write_declarations(stage: Stage, targets: Sequence[Target]) -> None:
+def _flush_declarations_to_disk(stage: Stage, targets: Sequence[Target]) -> None:
     """Imitate a cluster that has run for some time: only the load is still cached when the power fails."""
     quorum = [target.queue for target in targets if target.queue.type == "quorum"]
     if quorum:
@@ -248,7 +282,8 @@ def _await_confirms(load: QueueLoad) -> bool:
     def has_advanced() -> bool:
         for name, counters in load.workload.status()["streams"].items():
             confirmed_before, _ = before[name]
-            if counters["confirmed"] <= confirmed_before and counters["attempted"] < MAX_MESSAGES:
+            is_stalled = counters["confirmed"] <= confirmed_before
+            if is_stalled and counters["attempted"] < MAX_MESSAGES:
                 return False
         return True
 

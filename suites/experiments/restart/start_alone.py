@@ -1,8 +1,11 @@
 """Watches a broker that is started without its peers.
 
-A broker counts as waiting if it logs so and serves nothing for 5 s: every boot logs the line, and one that continues
-serves 0.7 to 1.3 s later (3.10.8). At any log level, it also counts as waiting if only its distribution port listens
-for 70 s. A normal boot serves within 15 s, and one that continues alone first dials its dead peers for 40 s.
+A broker counts as waiting for its peers if it serves no clients and either of these is true:
+
+- It reported at least 5 s ago that it waits. The report alone proves nothing, because every boot logs it. A boot that
+  continues serves clients 0.7 to 1.3 s later (3.10.8).
+- It has been *silent* for 70 s: only its distribution port listens. This works at any log level. A normal boot serves
+  within 15 s, and one that continues alone first dials its dead peers for 40 s.
 
 The broker that was stopped last normally starts alone. However, Mnesia blocks its start while only a stopped peer knows
 the outcome of a transaction (``max_wait_for_decision``, infinity by default). The operator must then start that peer,
@@ -46,8 +49,10 @@ EPMD = 4369
 DISTRIBUTION = 25672
 EPHEMERAL = 32768  # the start of the kernel's default ip_local_port_range
 
+# The seconds of evidence that prove a wait, as explained above.
 MIN_REPORTED_WAIT = 5.0
 MIN_SILENT_WAIT = 70.0
+# The seconds of watching that a scenario's time limit already includes.
 USUAL_WATCH = 45.0
 MAX_WATCH = seconds(90)
 EXCLUDED_FOR = 35.0
@@ -59,6 +64,7 @@ time, whereas a peer that refuses the cookie answers at once.
 
 # A row of /proc/net/tcp in the state LISTEN (0A), with its address and port: "0: 00000000:1628 00000000:0000 0A ..."
 LISTENING = re.compile(r"^\s*\d+:\s+([0-9A-F]+):([0-9A-F]{4})\s+\S+\s+0A\s", re.MULTILINE)
+# Addresses in that table are hexadecimal. These are the length of an IPv4 address, "::ffff:" and "::1".
 IPV4_DIGITS = 8
 IPV4_MAPPED_PREFIX = "0" * 16 + "FFFF0000"
 IPV6_LOOPBACK = "0" * 24 + "01000000"

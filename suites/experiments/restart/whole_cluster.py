@@ -1,6 +1,8 @@
 """Restarts the entire cluster under load, and observes which queues, exchanges, bindings and messages survive.
 
-Queues without consumers hold a known number of messages, so that the survivors can be counted.
+A *parked* queue has no consumer and holds a known number of messages, so that the survivors can be counted.
+There are three experiments: a restart in the documented order, a kill after which one broker starts alone, and a
+simultaneous restart that compares durable with non-durable resources.
 """
 
 from __future__ import annotations
@@ -56,20 +58,6 @@ TRANSIENT = 40
 
 # Base64 in an Erlang binary: <<"cHJvZA==">>, or <<>> if it is empty.
 ERLANG_BINARY = re.compile(r'<<(?:"([A-Za-z0-9+/=]*)")?>>')
-
-DURABLE = "durable"
-NON_DURABLE = "nondurable"
-KEPT = frozenset({"durable.queue", "durable.exchange", "durable.exchange→durable.queue"})
-MAY_BE_LOST = ("transient.durable", "persistent.nondurable")
-SURVIVING = {
-    "persistent.durable": PERSISTENT,
-    "transient.durable": 0,
-    "persistent.quorum": PERSISTENT,
-    "transient.quorum": TRANSIENT,
-}
-"""Messages by stream that a restart keeps. Those of the non-durable queue disappear with it."""
-
-Objects = frozenset[str]  # the names of queues, exchanges and bindings
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -262,7 +250,8 @@ def kill_all_nodes_and_start_one(stage: Stage) -> OneAlone:
     with workload.running():
         stage.cluster.await_written("quorum.load")
         with stage.chaos.inject(_kill_all(stage.cluster, first)):
-            wait = watch_waiting(first, start_timed(first), stage.line)
+            started_at = start_timed(first)
+            wait = watch_waiting(first, started_at, stage.line)
         healthy_after = seconds_since_heal(stage.events)
     return OneAlone(history=workload.history, peer_wait=wait, healthy_after=healthy_after)
 
@@ -277,6 +266,27 @@ def _kill_all(cluster: Cluster, first: Node) -> Fault:
     return replace(killed_whole(cluster), title=f"every broker killed, {first} first", inject=inject)
 
 
+# The rest of this module compares durable with non-durable resources. Each is named after its kind: "durable.queue".
+DURABLE = "durable"
+NON_DURABLE = "nondurable"
+
+Objects = frozenset[str]  # the names of queues, exchanges and bindings
+KEPT = frozenset({"durable.queue", "durable.exchange", "durable.exchange→durable.queue"})  # by every release series
+
+# A stream is named after its messages and then its queue: "transient.durable" is transient messages in a durable queue.
+STREAMS_THAT_MAY_BE_LOST = ("transient.durable", "persistent.nondurable")
+SURVIVING_MESSAGES = {
+    "persistent.durable": PERSISTENT,
+    "transient.durable": 0,
+    "persistent.quorum": PERSISTENT,
+    "transient.quorum": TRANSIENT,  # a quorum queue writes every message to disk
+}
+
+# The states of a queue. The management API reports none for a quorum queue without a leader (docs/known-behaviour.md).
+RUNNING = "running"
+NO_STATE = ""
+
+
 @dataclass(frozen=True, kw_only=True)
 class Durability:
     """Resources and messages before and after a restart."""
@@ -284,7 +294,7 @@ class Durability:
     history: History
     healthy_after: float  # seconds from the start until the cluster was healthy
     durable: frozenset[str]  # the queues that must survive
-    states: dict[str, str]  # queue -> state after the restart, or "" if it reported none
+    states: dict[str, str]  # queue -> state after the restart; empty if no broker answered
     confirmed: dict[str, int]  # by stream, before the restart
     delivered: dict[str, int]  # by stream, after it
     objects_before: dict[str, Objects]  # by node
@@ -299,23 +309,28 @@ class Durability:
         count = exchanges + queues + bindings
         for node, before in self.objects_before.items():
             reason = f"expected {count} objects before the fault, found {format_names(before)} on {node}"
-            require(len(before) == count and before > KEPT, reason)
+            has_both_kinds = before > KEPT  # a proper superset
+            require(len(before) == count and has_both_kinds, reason)
 
     def check_queues_run(self, name: str, diagnosis: Diagnosis | None = None) -> Verdict:
         """Check that every durable queue is running after the restart."""
-        running = {queue for queue, state in self.states.items() if state == "running"}
+        running = {queue for queue, state in self.states.items() if state == RUNNING}
         other_states = {queue: state or "unknown" for queue, state in self.states.items() if queue not in running}
         missing = self.durable - running
         reason = f"every durable queue must be running; not running: {format_names(missing)}"
         if other_states:
             reason += f" (states: {format_names(other_states)})"
-        all_exist = not self.states or self.durable <= set(self.states)  # there are no states if no broker answered
-        return check(name, not missing, reason, diagnosis, timed=all_exist)
+
+        # A slow machine can explain a queue that is not running yet, but not one that has disappeared.
+        has_broker_answered = bool(self.states)
+        has_lost_queue = has_broker_answered and not self.durable.issubset(self.states)
+        return check(name, not missing, reason, diagnosis, timed=not has_lost_queue)
 
     def check_messages(self, name: str) -> Verdict:
         """Check that the persistent messages survived, and the transient ones only in the quorum queue."""
-        left = {stream: self.delivered[stream] for stream in SURVIVING}
-        return check(name, left == SURVIVING, f"delivered: {format_names(left)}; expected {format_names(SURVIVING)}")
+        delivered = {stream: self.delivered[stream] for stream in SURVIVING_MESSAGES}
+        reason = f"delivered: {format_names(delivered)}; expected {format_names(SURVIVING_MESSAGES)}"
+        return check(name, delivered == SURVIVING_MESSAGES, reason)
 
 
 @experiment(seconds=27, symptoms=[Symptom.FORMED])
@@ -338,7 +353,7 @@ def restart_with_both_kinds(
 ) -> Durability:
     """Declare and fill durable and non-durable resources, then inject and heal the fault under load.
 
-    Set ``sudden`` if the fault leaves the brokers no time to write. A graceful stop flushes Ra's file.
+    Set ``sudden`` if the fault leaves the brokers no time to write. The quorum queue is then written to disk first.
     """
     cluster = stage.cluster
     declare_both_kinds(cluster, home, non_durable_queue)
@@ -351,7 +366,7 @@ def restart_with_both_kinds(
 
     with workload.running():
         with stage.chaos.inject(make_fault(cluster)):
-            pass
+            pass  # the heal starts the brokers again
         healthy_after = seconds_since_heal(stage.events)
         states = await_queue_states(cluster)
         after = {str(node): objects_of(node, cluster.vhost) for node in cluster.nodes}
@@ -359,7 +374,7 @@ def restart_with_both_kinds(
             workload.consume(queue)
 
     streams = workload.history.streams
-    workload.leave_out(lambda stream: stream in MAY_BE_LOST)
+    workload.leave_out(lambda stream: stream in STREAMS_THAT_MAY_BE_LOST)
     return Durability(
         history=workload.history,
         healthy_after=healthy_after,
@@ -375,7 +390,7 @@ def restart_with_both_kinds(
 
 def _publish_both_kinds(stage: Stage, workload: Workload, quorum_queue: str, *, non_durable_queue: bool) -> None:
     """Leave persistent and transient messages in the queues."""
-    stage.expect_loss(*MAY_BE_LOST, reason="they or their queue are transient")
+    stage.expect_loss(*STREAMS_THAT_MAY_BE_LOST, reason="they or their queue are transient")
     workload.publish_some("durable.queue", PERSISTENT, stream="persistent.durable")
     workload.publish_some("durable.queue", TRANSIENT, stream="transient.durable", persistent=False)
     if non_durable_queue:
@@ -394,14 +409,14 @@ def kept_by(line: Line) -> Objects:
 def declare_both_kinds(cluster: Cluster, home: Node | None = None, non_durable_queue: bool = True) -> None:
     """Declare a durable and a non-durable exchange and queue, and bind each exchange to each queue."""
     via = home or cluster.any_answering()
-    queues = (DURABLE, NON_DURABLE) if non_durable_queue else (DURABLE,)
-    for kind in queues:
+    queue_kinds = (DURABLE, NON_DURABLE) if non_durable_queue else (DURABLE,)
+    for kind in queue_kinds:
         cluster.declare(f"{kind}.queue", home=home, durable=kind == DURABLE)
     for kind in (DURABLE, NON_DURABLE):
         body = {"type": "direct", "durable": kind == DURABLE}
         via.api.ask("PUT", f"exchanges/{cluster.vhost}/{kind}.exchange", body, timeout=15)
-        for queue in queues:
-            via.api.put_binding(cluster.vhost, f"{kind}.exchange", f"{queue}.queue", "key")
+        for queue_kind in queue_kinds:
+            via.api.put_binding(cluster.vhost, f"{kind}.exchange", f"{queue_kind}.queue", "key")
 
 
 def objects_of(node: Node, vhost: str) -> Objects:
@@ -409,29 +424,23 @@ def objects_of(node: Node, vhost: str) -> Objects:
     names = [str(queue["name"]) for queue in node.api.queues(vhost)]
     names += [str(exchange["name"]) for exchange in node.api.get(f"exchanges/{vhost}")]
     for binding in node.api.get(f"bindings/{vhost}"):
-        if binding["source"]:
+        if binding["source"]:  # the default exchange has no name, and is bound to every queue
             names.append(f"{binding['source']}→{binding['destination']}")
     return frozenset(name for name in names if name.startswith((DURABLE, NON_DURABLE)))
 
 
 def await_queue_states(cluster: Cluster) -> dict[str, str]:
-    """Return the state of each queue once all are running, or after 30 s. The result is empty if no broker answered.
-
-    A queue that answers a client counts as running even if the API lags. A leaderless quorum queue reports no state and
-    maps to "" (docs/known-behaviour.md).
-    """
+    """Return the state of each queue once all are running, or after 30 s. The result is empty if no broker answered."""
     states: dict[str, str] = {}
 
     def poll() -> dict[str, str]:
         nonlocal states
-        api = cluster.any_answering().api
-        reported = {str(queue["name"]): str(queue.get("state") or "") for queue in api.queues(cluster.vhost)}
-        states = {name: state or _probe_state(api, cluster.vhost, name) for name, state in reported.items()}
+        states = _read_queue_states(cluster)
         return states
 
     matches_in_time(
         poll,
-        lambda current: set(current.values()) == {"running"},
+        lambda current: set(current.values()) == {RUNNING},
         what="every queue to be running",
         within=seconds(30),
         ignore=(ToolFailed, KeyError),
@@ -439,10 +448,23 @@ def await_queue_states(cluster: Cluster) -> dict[str, str]:
     return states
 
 
+def _read_queue_states(cluster: Cluster) -> dict[str, str]:
+    """Return the state of each queue. The API may lag, so a queue without a state is asked directly."""
+    api = cluster.any_answering().api
+    states = {}
+    for queue in api.queues(cluster.vhost):
+        name = str(queue["name"])
+        if queue.get("state"):
+            states[name] = str(queue["state"])
+        else:
+            states[name] = _probe_state(api, cluster.vhost, name)
+    return states
+
+
 def _probe_state(api: BrokerApi, vhost: str, queue: str) -> str:
-    """Return "running" if the queue answers, and "" otherwise."""
+    """Return ``RUNNING`` if the queue answers a client, and ``NO_STATE`` otherwise."""
     try:
         api.counts(vhost, queue)
     except (ToolFailed, KeyError):
-        return ""
-    return "running"
+        return NO_STATE
+    return RUNNING

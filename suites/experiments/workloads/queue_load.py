@@ -1,4 +1,14 @@
-"""Loads the user's own queues: live traffic, unacknowledged messages and a backlog, all accounted for."""
+"""Loads the user's own queues: live traffic, unacknowledged messages and a backlog, all accounted for.
+
+A *target* is a queue and the route to it. Each client is named after its role and a number, as in ``live.0``:
+
+- ``live`` publishes continuously, ``backlog`` a fixed number of messages, and ``end`` one last message.
+- ``consumer`` receives the live traffic, and ``reader`` drains a queue at the end.
+- ``held`` and ``stalled`` receive messages without acknowledging them, from the live traffic and from the backlog.
+
+A ``Stream`` is the numbered messages of one publisher. It is unrelated to RabbitMQ's queue type "stream", which
+``_omit_streams`` and ``read_back`` treat specially because consuming does not empty such a queue.
+"""
 
 from __future__ import annotations
 

@@ -1,6 +1,9 @@
 """Publishes messages before the user's shovels, and consumes them behind the shovels.
 
 Only loss is checked. A shovel that restarts sends messages again, out of order and without the redelivered flag.
+
+A *passage* is a route into a shovel. Its *trail* lists the shovels and queues that a message should pass through.
+``trail.end`` is the queue in which it should stay, or None if the last shovel's destination routes it nowhere.
 """
 
 from __future__ import annotations

@@ -1,4 +1,13 @@
-"""Gives access to the user's queues, and restores their declared state after an experiment."""
+"""Gives access to the user's queues, and restores their declared state after an experiment.
+
+An experiment may load three sorts of queue:
+
+- The user's own queues, if the stack is a disposable copy in containers.
+- *Look-alikes*, on servers. They imitate the user's queues in test vhosts, so that real queues get no test messages.
+- *Assumed* queues, where the user declares no queue that can be tested. They stand in for those of an application.
+
+A queue is *lossy* if the user's ``--rmq-agreement`` file allows it to lose messages.
+"""
 
 from __future__ import annotations
 
@@ -27,6 +36,7 @@ TIMEOUT = 30
 Entry = Mapping[str, Any]  # an object of the management API or of a definitions file
 
 EFFECTIVE_POLICY = "effective_policy_definition"
+# Erlang that prints base64-encoded JSON, with one row per quorum queue: [vhost, name, policy name, policy definition].
 POLICIES = (
     "base64:encode(iolist_to_binary(rabbit_json:encode([[V, N, "
     "case rabbit_policy:name(Q) of P when is_binary(P) -> P; _ -> null end, "

@@ -45,8 +45,8 @@ def observe(**lost):
     return module().PowerCut(
         history=History(tuple(streams)),
         targets=TARGETS,
-        attempts=[(10.0 - second, dict.fromkeys(TARGETS, 10 * second)) for second in range(10)],
-        attempted=dict.fromkeys(TARGETS, 100),
+        progress=[module().PublishedSoFar(10.0 - second, dict.fromkeys(TARGETS, 10 * second)) for second in range(10)],
+        published_at_cut=dict.fromkeys(TARGETS, 100),
         healthy_after=1,
         is_served=True,
     )

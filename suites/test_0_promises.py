@@ -1,4 +1,9 @@
-"""Promises that apply to any configuration. Their limits do not depend on its settings."""
+"""Promises that apply to any configuration. Their limits do not depend on its settings.
+
+``rmq_observe`` runs an experiment once and shares its result, so several tests judge the same fault. Queues of one
+*kind* are defined alike, and one of them stands for all. The idle clients connect in the first test, which requests
+their fixture only for that reason, and are judged near the end.
+"""
 
 from __future__ import annotations
 
@@ -269,10 +274,7 @@ def overfill(stage: Stage, fill: Fill) -> Stream:
         stage.expect_loss("dropping.*", reason=f"{fill.target.queue} is defined to drop messages when it is full")
 
     restore_deleted(stage)
-    for queue in fill.target.affected_queues:
-        if queue.setting("expires"):
-            with suppress(ToolFailed):
-                stage.cluster.any_answering().api.counts(queue.vhost, queue.name)  # restarts the timer
+    restart_expiry_timers(stage, fill.target)
 
     with load_access(stage, fill.target.affected_queues):
         load = QueueLoad(stage, [fill.target])
@@ -283,11 +285,19 @@ def overfill(stage: Stage, fill: Fill) -> Stream:
     return stream
 
 
+def restart_expiry_timers(stage: Stage, target: Target) -> None:
+    """Use each affected queue that expires when it is unused, so that it is not deleted while it is filled."""
+    for queue in target.affected_queues:
+        if queue.setting("expires"):
+            with suppress(ToolFailed):
+                stage.cluster.any_answering().api.counts(queue.vhost, queue.name)
+
+
 def list_fill_coverage(
     bounded: Sequence[Target], filled: Sequence[tuple[Fill, Stream]], consumed: Collection[Queue]
 ) -> Iterator[Note]:
     """Yield notes on which queues were filled to their length limit, and on those whose limit no scenario reaches."""
-    covered_queues = set()
+    covered_queues = set()  # a queue that overflowed covers every queue of its kind
     for fill, stream in filled:
         overflow = stream.nacked | stream.lost | stream.late
         if overflow.count():
@@ -296,7 +306,7 @@ def list_fill_coverage(
 
     for target in bounded:
         queue = target.queue
-        has_low_limit = not set(LENGTH_LIMITS).isdisjoint(limits_in_reach(queue))
+        has_low_limit = any(limit in LENGTH_LIMITS for limit in limits_in_reach(queue))
         is_filled_by_failover = has_low_limit and queue not in consumed
         if queue not in covered_queues and not is_filled_by_failover:
             yield Note(NOT_TESTED, "what happens at its length limit, which the workload does not reach", (str(queue),))
@@ -310,23 +320,25 @@ def test_every_amqp_port_serves_clients_while_each_broker_is_down(rmq_stage, rmq
     within = seconds(rmq_stage.objectives(BROKER_KILL, "connecting"))
     workload.prepare()
     ports, notes = list_amqp_ports(rmq_stage)
-    dead = []
-    for port in ports:
-        patience = WATCH_SELECTIVE_PORT if port.may_refuse else within
-        if not is_served(rmq_stage, workload, port, patience):
-            dead.append(port)
-    working = [port for port in ports if port not in dead]
 
-    unserved = defaultdict(list)
+    # First without a fault: a port that fails now says nothing about failover.
+    unreachable = []
+    for port in ports:
+        timeout = WATCH_SELECTIVE_PORT if port.may_refuse else within
+        if not is_served(rmq_stage, workload, port, timeout):
+            unreachable.append(port)
+    working = [port for port in ports if port not in unreachable]
+
+    needed_brokers = defaultdict(list)  # by port, the brokers without which it serves no client
     for node in rmq_stage.cluster.nodes:
         for port in find_unserved_without(rmq_stage, node, workload, working, within):
-            unserved[port].append(str(node))
+            needed_brokers[port].append(str(node))
 
-    notes += [Note(NOT_TESTED, REFUSAL_NOTE, (str(port),)) for port in dead if port.may_refuse]
+    notes += [Note(NOT_TESTED, REFUSAL_NOTE, (str(port),)) for port in unreachable if port.may_refuse]
     notes += [Note(TESTED, "tried while each broker was down", (str(port),)) for port in working]
     rmq_note(*notes)
-    broken = [port for port in dead if not port.may_refuse]
-    judge(check_ports(working, broken, unserved, within))
+    broken = [port for port in unreachable if not port.may_refuse]
+    judge(check_ports(working, broken, needed_brokers, within))
 
 
 @pytest.mark.rmq_scenario("G4")
@@ -479,28 +491,37 @@ def kill_proxy_and_check(stage: Stage, workload: Workload, proxy: Balancer) -> V
     newcomers = [f"without.{proxy}.{number}" for number in range(len(stage.entry_addresses))]
     streams = (workload.stream_of(workload.queue), *newcomers)
 
-    def count_confirms() -> list[int]:
-        confirms = {stream: confirmed for stream, (confirmed, _) in workload.progress().items()}
-        return [confirms.get(stream, 0) for stream in streams]
-
     def listens() -> bool:
         return dialling.probe(address, stage.services.front.port) == PortState.OPEN
 
     with stage.chaos.inject(proxy_killed(proxy, listens)):
-        before = count_confirms()
-        for stream in newcomers:
-            workload.publish(workload.queue, stream=stream, rate=5, window=10, patience=CONFIRM_TIMEOUT)
-        with stage.timeline.waiting(f"clients to be served without {proxy}"):
-            is_served = matches_in_time(
-                count_confirms,
-                lambda counts: all(now > then for now, then in zip(counts, before, strict=True)),
-                what=f"a confirm for every publisher while {proxy} is down",
-                within=within,
-            )
+        is_served = start_and_await_publishers(stage, workload, proxy, newcomers, within)
     # An outage is the proxy's only if the same clients are served once it is back.
     workload.await_progress(within=RESUMED_WITHIN, deliveries=False, streams=streams)
     stage.stack.steady.wait(within=seconds(60), error=NoVerdict, what=f"a healthy stack after the return of {proxy}")
     return _check_service(proxy, within, is_served=is_served, is_alone=is_alone)
+
+
+def start_and_await_publishers(
+    stage: Stage, workload: Workload, dead_proxy: Balancer, newcomers: Sequence[str], within: Budget
+) -> bool:
+    """Start the new publishers. Return whether each of them, and the running one, received a confirm in time."""
+    streams = (workload.stream_of(workload.queue), *newcomers)
+
+    def count_confirms() -> list[int]:
+        confirms = {stream: confirmed for stream, (confirmed, _) in workload.progress().items()}
+        return [confirms.get(stream, 0) for stream in streams]
+
+    before = count_confirms()
+    for stream in newcomers:
+        workload.publish(workload.queue, stream=stream, rate=5, window=10, patience=CONFIRM_TIMEOUT)
+    with stage.timeline.waiting(f"clients to be served without {dead_proxy}"):
+        return matches_in_time(
+            count_confirms,
+            lambda counts: all(now > then for now, then in zip(counts, before, strict=True)),
+            what=f"a confirm for every publisher while {dead_proxy} is down",
+            within=within,
+        )
 
 
 def _check_service(proxy: Balancer, within: Budget, *, is_served: bool, is_alone: bool) -> Verdict:
@@ -518,6 +539,7 @@ def _check_service(proxy: Balancer, within: Budget, *, is_served: bool, is_alone
     deviation = f"scenario: G13, measure: failover, seconds: {within.stated:g}"
     fix = f"{remedy}. To accept the risk, add a deviation to the agreement ({deviation})."
     verdict = check(name, False, reason, timed=not is_alone)
+    # The outage lasted at least as long as it was watched, and none is allowed without a deviation.
     return replace(verdict, measured=within.seconds, budget=0, measure="failover", unit="s", fix=fix)
 
 

@@ -76,7 +76,7 @@ def test_without_a_majority_nothing_is_confirmed_and_nothing_is_lost(rmq_stage, 
             confirmed = workload.count_confirms_within(3, after=1)
             attempted_after, _ = workload.count_messages("pinned")
             is_paused = str(survivor) in cluster.find_paused()
-            started_at = clock.now()
+            started_at = clock.now()  # leaving the block starts the brokers
         workload.await_progress(within=seconds(60))
         cluster.settled_messages(BACKLOG, survivor)
         workload.consume(BACKLOG)
@@ -135,7 +135,7 @@ def test_a_leader_frozen_beyond_the_tick_time_is_replaced_and_rejoins(rmq_stage,
             text = f"not rejoined {WATCH_ON_MNESIA} after the freeze; it is restarted"
             rmq_stage.timeline.add(EventKind.NOTE, str(victim), text)
             with rmq_stage.chaos.inject(killed(cluster, victim)):
-                restarted_at = clock.now()
+                restarted_at = clock.now()  # leaving the block starts the broker
             rejoined_after = _time_rejoin(rmq_stage, restarted_at, seconds(30))
 
     judge(check_rejoin(str(victim), rejoined_after, rmq_budget.of(REJOIN, "recovery"), needs_restart))

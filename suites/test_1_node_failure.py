@@ -1,4 +1,10 @@
-"""Chapter 1, node failure: the effect on queues and clients when one broker is killed, stopped or frozen."""
+"""Chapter 1, node failure: the effect on queues and clients when one broker is killed, stopped or frozen.
+
+The *victim* is the broker that fails, and the *keeper* one that keeps running. A queue's *home* is the broker on which
+it is declared. The standard workload uses two queues, ``ha.load`` and ``quorum.load``.
+"""
+
+from collections.abc import Sequence
 
 import pytest
 from experiments.node_failure.failover import await_failover, check_new_leaders
@@ -21,10 +27,12 @@ from pytest_rmqha.testing import (
     BROKER_FREEZE,
     BROKER_KILL,
     Count,
+    Event,
     EventKind,
     Line,
     Node,
     ServiceState,
+    Stage,
     Symptom,
     Verdict,
     Workload,
@@ -99,10 +107,7 @@ def test_stopping_the_leader_hands_its_queues_over_without_loss(rmq_stage, rmq_b
 @experiment(seconds=19)
 def test_leader_is_replaced_when_its_host_is_killed(rmq_stage, rmq_budget, rmq_diagnose):
     """The host of both queue leaders is killed, so peers, balancers and clients time out instead of being refused."""
-    proxy_addresses = [proxy.address for proxy in rmq_stage.entry_proxies]
-    # Spare the host of an only proxy: G13 covers its loss.
-    candidates = [node for node in rmq_stage.cluster.nodes if proxy_addresses != [node.address]]
-    victim = candidates[-1]
+    victim = choose_host_to_kill(rmq_stage)
     workload = rmq_stage.workload_led_by(victim)
     in_sync = rmq_stage.cluster.replicas("ha.load").in_sync
 
@@ -112,6 +117,15 @@ def test_leader_is_replaced_when_its_host_is_killed(rmq_stage, rmq_budget, rmq_d
 
     judge(*check_new_leaders(failover, rmq_stage.line))
     verify(workload.history, *build_checkers(rmq_budget, BROKER_KILL, rmq_diagnose))
+
+
+def choose_host_to_kill(stage: Stage) -> Node:
+    """Return the last broker that does not share its host with the only proxy. G13 covers the loss of that host."""
+    candidates = list(stage.cluster.nodes)
+    if len(stage.entry_proxies) == 1:
+        (only_proxy,) = stage.entry_proxies
+        candidates = [node for node in candidates if node.address != only_proxy.address]
+    return candidates[-1]
 
 
 @pytest.mark.rmq_scenario("N5")
@@ -191,7 +205,8 @@ def test_queue_serves_clients_through_its_leader_and_through_another_node(rmq_ob
         peers = route.find_peers(kill.history)
         require(peers == {route.through.address}, f"{route} went through {format_names(peers)}")
     elsewhere = [route for route in kill.measurements if not route.is_leader]
-    is_paired = elsewhere and len(elsewhere) * 2 == len(kill.measurements)
+    through_leader = [route for route in kill.measurements if route.is_leader]
+    is_paired = bool(elsewhere) and len(elsewhere) == len(through_leader)
     require(is_paired, "each queue must be measured through its leader and through another node")
 
     works = all(route.confirmed == route.delivered == MESSAGES for route in kill.measurements)
@@ -259,10 +274,10 @@ def test_single_active_consumer_fails_over_when_its_broker_is_killed(rmq_observe
 
     require(kill.delivered_to_active, "the consumer on the killed broker was not the active one")
 
-    after = kill.taken_over_after
+    took = kill.taken_over_after
     timeout = kill.consumer_timeout
     allowed = rmq_budget.of(BROKER_KILL, "delivery").seconds + timeout
-    verdict = check_time("standby_consumer_takes_over", after, allowed, "the standby consumer", "catch up")
+    verdict = check_time("standby_consumer_takes_over", took, allowed, "the standby consumer", "catch up")
     judge(add_cost(verdict, describe_consumer_timeout_cost(timeout)))
 
 
@@ -278,14 +293,11 @@ def test_a_freeze_of_half_the_tick_time_stalls_publishers_and_is_no_partition(rm
     leader_before = cluster.replicas("ha.load").leader
     tick_time = victim.tick_time()
     half_tick = tick_time / 2
-    noticed_after = tick_time * EARLIEST_DETECTION
-    what = "half the tick time to pass"
+    earliest_detection = tick_time * EARLIEST_DETECTION
 
     with workload.running():
-        with rmq_stage.chaos.inject(frozen(cluster, victim)), rmq_stage.timeline.waiting(what):
-            frozen_at = find_injection_time(rmq_stage.events)
-            until = frozen_at + half_tick
-            await_match(clock.now, lambda now: now >= until, what=what, within=seconds(half_tick + 30), every=0.05)
+        with rmq_stage.chaos.inject(frozen(cluster, victim)):
+            frozen_at = hold_freeze(rmq_stage, half_tick)
         workload.await_progress(within=seconds(15))
         leader_after = cluster.replicas("ha.load").leader
         partitions = {str(node): list_partitions(node) for node in cluster.nodes}
@@ -293,8 +305,8 @@ def test_a_freeze_of_half_the_tick_time_stalls_publishers_and_is_no_partition(rm
     resumed_at = read_end_time(find_event(rmq_stage.events, EventKind.FAULT_HEALED))
     frozen_for = resumed_at - frozen_at
     require(
-        half_tick <= frozen_for < noticed_after,
-        f"frozen for {frozen_for:.1f} s, not {half_tick:g} to {noticed_after:g} s",
+        half_tick <= frozen_for < earliest_detection,
+        f"frozen for {frozen_for:.1f} s, not {half_tick:g} to {earliest_detection:g} s",
     )
     require(
         leader_before == victim.name,
@@ -304,7 +316,8 @@ def test_a_freeze_of_half_the_tick_time_stalls_publishers_and_is_no_partition(rm
     stalled = measure_longest_stall(workload, "ha.load", frozen_at, resumed_at)
     # A quorum queue's members may elect another leader within a second or two, which ends the stall.
     was_replaced = leader_after != victim.name and not rmq_stage.line.has_mirrors
-    require(stalled > half_tick / 2 or was_replaced, f"the frozen leader's publisher stalled for only {stalled:.1f} s")
+    felt_the_freeze = stalled > half_tick / 2
+    require(felt_the_freeze or was_replaced, f"the frozen leader's publisher stalled for only {stalled:.1f} s")
 
     if rmq_stage.line.has_mirrors:
         reason = f"the frozen {leader_before} must still lead ha.load; {leader_after or 'no node'} does"
@@ -312,6 +325,17 @@ def test_a_freeze_of_half_the_tick_time_stalls_publishers_and_is_no_partition(rm
     reason = f"the freeze must not cause a partition; partitions by node: {format_groups(partitions)}"
     judge(check("a_short_freeze_is_no_partition", not any(partitions.values()), reason, timed=True))
     verify(workload.history, *build_checkers(rmq_budget, BROKER_FREEZE, rmq_diagnose))
+
+
+def hold_freeze(stage: Stage, half_tick: float) -> float:
+    """Wait until ``half_tick`` seconds after the freeze began, and return when it began."""
+    what = "half the tick time to pass"
+    with stage.timeline.waiting(what):
+        frozen_at = find_injection_time(stage.events)
+        until = frozen_at + half_tick
+        # Poll the clock often: if the freeze lasts too long, the peers give the broker up.
+        await_match(clock.now, lambda now: now >= until, what=what, within=seconds(half_tick + 30), every=0.05)
+    return frozen_at
 
 
 def measure_longest_stall(workload: Workload, queue: str, start: float, end: float) -> float:
@@ -361,27 +385,41 @@ def check_only_persistent_messages_survive(unreplicated: UnreplicatedQueues, ser
     require(is_only_at_home, f"the queues must be on {home} only: {format_groups(before)}")
 
     verdicts = [check_unavailable(response, series) for response in unreplicated.durable_responses]
+    if plain.NON_DURABLE in unreplicated.queues:
+        verdicts.append(check_non_durable_queue_moves(unreplicated))
+    return [*verdicts, *check_durable_queue_returns(unreplicated), check_deliveries_after_outage(unreplicated)]
+
+
+def check_non_durable_queue_moves(unreplicated: UnreplicatedQueues) -> Verdict:
+    """Check that the non-durable queue could be declared on another node while its own was down."""
+    home = unreplicated.home.name
+    response = unreplicated.non_durable_response
+    new_home = unreplicated.non_durable_home
+    reason = f"redeclaration: {response}; the queue is on {new_home or 'no node'}, and must have left {home}"
+    has_moved = response == plain.ACCEPTED and new_home not in (None, home)
+    return check("non_durable_queue_moves", has_moved, reason)
+
+
+def check_durable_queue_returns(unreplicated: UnreplicatedQueues) -> tuple[Verdict, ...]:
+    """Check that the durable queue is back on its own node, and that every node counts its persistent messages."""
+    home = unreplicated.home.name
+    reported_counts = set(unreplicated.counts_after.values())
+    count_reason = f"expected {plain.PERSISTENT} messages: {format_remaining(unreplicated.counts_after)}"
+    node_reason = f"the queue is on {format_names(unreplicated.nodes_after)}; expected only {home}"
+    return (
+        check("persistent_messages_remain", reported_counts == {plain.PERSISTENT}, count_reason),
+        check("durable_queue_stays_on_its_node", unreplicated.nodes_after == {home}, node_reason),
+    )
+
+
+def check_deliveries_after_outage(unreplicated: UnreplicatedQueues) -> Verdict:
+    """Check the deliveries of each stream. A stream is named after its queue and its kind of message."""
     expected = {"durable.persistent": plain.PERSISTENT, "durable.transient": 0}
     if plain.NON_DURABLE in unreplicated.queues:
         expected |= dict.fromkeys(plain.VANISHING, 0)
         expected["nondurable.redeclared"] = plain.AFTER_REDECLARE
-        response = unreplicated.non_durable_response
-        new_home = unreplicated.non_durable_home
-        reason = f"redeclaration: {response}; the queue is on {new_home or 'no node'}, and must have left {home}"
-        has_moved = response == plain.ACCEPTED and new_home not in (None, home)
-        verdicts.append(check("non_durable_queue_moves", has_moved, reason))
-
-    count_reason = f"expected {plain.PERSISTENT} messages: {format_remaining(unreplicated.counts_after)}"
-    node_reason = f"the queue is on {format_names(unreplicated.nodes_after)}; expected only {home}"
-    delivery_reason = f"delivered: {format_names(unreplicated.delivered)}; expected {format_names(expected)}"
-    return [
-        *verdicts,
-        check(
-            "persistent_messages_remain", set(unreplicated.counts_after.values()) == {plain.PERSISTENT}, count_reason
-        ),
-        check("durable_queue_stays_on_its_node", unreplicated.nodes_after == {home}, node_reason),
-        check("only_persistent_messages_survive", unreplicated.delivered == expected, delivery_reason),
-    ]
+    reason = f"delivered: {format_names(unreplicated.delivered)}; expected {format_names(expected)}"
+    return check("only_persistent_messages_survive", unreplicated.delivered == expected, reason)
 
 
 @pytest.mark.rmq_scenario("N15")
@@ -440,18 +478,27 @@ def test_cancel_on_ha_failover_notifies_consumer_which_resubscribes(rmq_stage, r
     with workload.running(consume=False):
         workload.consume(queue, role=opted_in, host=keeper.address, arguments={"x-cancel-on-ha-failover": True})
         workload.consume(queue, role=opted_out, host=keeper.address, arguments={"x-cancel-on-ha-failover": False})
-        await_match(
-            lambda: {event.subject for event in rmq_stage.events if event.text == "first_delivery"},
-            lambda roles: roles >= {opted_in, opted_out},
-            what="a message for each of the two consumers",
-            within=seconds(15),
-        )
+        await_first_deliveries(rmq_stage, {opted_in, opted_out})
         with rmq_stage.chaos.inject(killed(rmq_stage.cluster, victim)):
             killed_at = find_injection_time(rmq_stage.events)
             rmq_stage.cluster.await_leader(queue, other_than=victim, within=seconds(15))
             workload.await_progress(within=seconds(15))
 
-    events = rmq_stage.events
+    judge(*check_cancellations(rmq_stage.events, killed_at, opted_in=opted_in, opted_out=opted_out))
+    verify(workload.history, *build_checkers(rmq_budget, BROKER_KILL, rmq_diagnose))
+
+
+def await_first_deliveries(stage: Stage, consumers: set[str]) -> None:
+    def list_served() -> set[str]:
+        return {event.subject for event in stage.events if event.text == "first_delivery"}
+
+    await_match(list_served, consumers.issubset, what="a message for each of the two consumers", within=seconds(15))
+
+
+def check_cancellations(
+    events: Sequence[Event], killed_at: float, *, opted_in: str, opted_out: str
+) -> tuple[Verdict, ...]:
+    """Check that only the consumer that opted in was cancelled, and that it was served again afterwards."""
     cancelled_roles = [event.subject for event in list_client_events(events, "cancelled", since=killed_at)]
     cancelled = {role: cancelled_roles.count(role) for role in (opted_in, opted_out)}
     reason = f"only a consumer that asks for it must be cancelled; cancellations: {format_names(cancelled)}"
@@ -459,11 +506,10 @@ def test_cancel_on_ha_failover_notifies_consumer_which_resubscribes(rmq_stage, r
     is_served = opted_in in find_clients(events, "first_delivery", since=killed_at)
     outcome = "served" if is_served else "not served"
     served_reason = f"the consumer was {outcome} after it subscribed again"
-    judge(
+    return (
         check("only_opted_in_consumer_is_cancelled", cancelled[opted_in] > 0 and not cancelled[opted_out], reason),
         check("cancelled_consumer_resubscribes", is_served, served_reason, timed=True),
     )
-    verify(workload.history, *build_checkers(rmq_budget, BROKER_KILL, rmq_diagnose))
 
 
 @pytest.mark.rmq_scenario("N8")
@@ -477,22 +523,22 @@ def test_auto_ack_loses_messages_when_the_leader_is_killed(rmq_stage):
     victim = cluster.nodes[1]
     queue = rmq_stage.mirrored("ha.auto-acked", home=victim)
     backlog = 12_000  # enough to outlast the broker
-    flowing = 1_500  # after this many deliveries, the mirrors are informed of each further one
+    warm_up = 1_500  # after this many deliveries, the mirrors are informed of each further one
     workload = rmq_stage.workload(queue, quiet_clients=False)
     rmq_stage.expect_loss(queue, reason="they are acknowledged automatically")
     workload.prepare()
     workload.publish_some(queue, backlog, stream=queue, body=4_000, within=seconds(60))
     workload.consume(queue, role="acknowledges by itself", host=victim.address, ack=False, reconnect=False)
 
-    what = f"{flowing} deliveries from {queue}"
-    await_counter(workload, queue, "delivered", flowing, what=what, within=seconds(15), every=0.02)
+    what = f"{warm_up} deliveries from {queue}"
+    await_counter(workload, queue, "delivered", warm_up, what=what, within=seconds(15), every=0.02)
     with rmq_stage.chaos.inject(frozen(cluster, victim)):
-        taken = read_counter(workload, queue, "delivered")
+        delivered = read_counter(workload, queue, "delivered")
         with rmq_stage.chaos.inject(killed(cluster, victim)):
             cluster.await_leader(queue, other_than=victim, within=seconds(15))
             workload.consume(queue, role="takes the rest")
             cluster.await_messages(queue, 0, within=seconds(60))
     stream = find_stream(workload.collect(), queue)
 
-    require(0 < taken < backlog, f"the consumer had {taken} of {backlog} messages when the leader froze")
-    judge(loss_is_seen(stream, 1))
+    require(0 < delivered < backlog, f"the consumer had {delivered} of {backlog} messages when the leader froze")
+    judge(loss_is_seen(stream, at_least=1))

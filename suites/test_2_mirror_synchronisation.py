@@ -39,13 +39,9 @@ from pytest_rmqha.testing import (
 pytestmark = [pytest.mark.rmq_safety_checks, pytest.mark.rmq_requires("majority")]
 
 FILLED = 500  # messages that are published before the first restart
-MORE = 200  # messages that are published while the first node is down
+ADDED = 200  # messages that are published while the first node is down
 ALWAYS_PROMOTE: dict[str, Any] = {"ha_promote_on_shutdown": "always", "ha_promote_on_failure": "always"}
 UNSAFE = {"ha_mode": "nodes", "ha_sync_mode": "manual", **ALWAYS_PROMOTE}
-POLICY = "replicas"
-OLD = "mirrored.later"  # declared before any policy
-NEW = "mirrored.from-birth"  # declared under the first policy
-FRESH = "mirrored.born-under"  # the prefix of the queues that are declared after each change of the policy
 
 
 @dataclass(frozen=True)
@@ -55,7 +51,7 @@ class ManualSyncRestarts:
     confirmed: dict[str, int]
     left: dict[str, int]  # while the second node was stopped
     unsynced: Stream | None  # None if that queue was not declared
-    unsynced_replicas_before_second: int
+    unsynced_replicas_before_second: int  # mirrors that were still empty after the first restart
     history_of_synced: History
 
 
@@ -65,7 +61,7 @@ def two_restarts_with_and_without_a_sync_between(stage: Stage) -> ManualSyncRest
 
     The queue loses its messages unless it is synchronised between the restarts. Only demonstrations show that loss.
     """
-    _, first, second, *_ = stage.cluster.nodes  # spare the first node, as in experiments.partitions.cuts
+    _, first, second, *_ = stage.cluster.nodes  # spare node 1: G1's idle clients need 90 s without a fault
     cluster = stage.cluster
     queues = ("unsynced", "synced") if stage.demonstrates else ("synced",)
     for queue in queues:
@@ -81,7 +77,9 @@ def two_restarts_with_and_without_a_sync_between(stage: Stage) -> ManualSyncRest
             cluster.await_leader(queue, other_than=first, within=seconds(15))
     for queue in workload.queues:
         cluster.await_members(queue, first)
-    behind = cluster.replicas(queues[0])
+
+    # The restarted node now has empty mirrors. Synchronise only one queue before the other node stops.
+    before_sync = cluster.replicas(queues[0])
     cluster.any_answering().api.queue_action(cluster.vhost, "synced", "sync")
     cluster.await_synced("synced", copies=2)
     with stage.chaos.inject(stopped(cluster, second)):
@@ -95,7 +93,7 @@ def two_restarts_with_and_without_a_sync_between(stage: Stage) -> ManualSyncRest
         confirmed={queue: stream.confirmed.count() for queue, stream in streams.items()},
         left=left,
         unsynced=streams.get("unsynced"),
-        unsynced_replicas_before_second=len(behind.members - behind.in_sync),
+        unsynced_replicas_before_second=len(before_sync.members - before_sync.in_sync),
         history_of_synced=replace(history, streams=(streams["synced"],)),
     )
 
@@ -121,7 +119,7 @@ def test_two_restarts_without_sync_lose_all_messages(rmq_observe):
 
     left = restarts.left["unsynced"]
     judge(check("unsynchronised_queue_is_empty", left == 0, f"{left} of {FILLED} messages remained; expected 0"))
-    judge(loss_is_seen(restarts.unsynced, FILLED))
+    judge(loss_is_seen(restarts.unsynced, at_least=FILLED))
 
 
 @pytest.mark.rmq_scenario("S2")
@@ -150,7 +148,8 @@ def test_killed_mirror_is_replaced_under_ha_mode_exactly(rmq_observe, rmq_budget
     after = kill.two_replicas_during.members
     new = after - before
     in_sync = kill.two_replicas_during.in_sync
-    is_replaced = len(before) == len(after) == 2 and victim in before - after
+    has_left = victim in before and victim not in after
+    is_replaced = has_left and len(before) == len(after) == 2
     replica_reason = (
         f"replicas: {format_names(before)}, then {format_names(after)}; "
         f"expected 2, first with and then without {victim}"
@@ -184,7 +183,7 @@ def test_two_restarts_with_automatic_sync_keep_all_messages(rmq_stage, rmq_budge
         with rmq_stage.chaos.inject(stopped(cluster, first)):
             interim_leader = cluster.await_leader(queue, other_than=first, within=seconds(15))
             in_sync = cluster.replicas(queue, interim_leader).in_sync
-            workload.publish_some(queue, MORE, stream="more")
+            workload.publish_some(queue, ADDED, stream="more")
             workload.await_progress(within=seconds(15))
         what = f"{queue} to synchronise automatically on {first}, {second}"
         await_replicas(cluster, queue, lambda replicas: replicas.in_sync >= set(pair), what, limit=30)
@@ -194,7 +193,7 @@ def test_two_restarts_with_automatic_sync_keep_all_messages(rmq_stage, rmq_budge
             workload.await_progress(within=seconds(15))
 
     confirmed = sum(stream.confirmed.count() for stream in workload.history.streams if stream.queue == queue)
-    require(confirmed == FILLED + MORE, f"{confirmed} of {FILLED + MORE} messages were confirmed")
+    require(confirmed == FILLED + ADDED, f"{confirmed} of {FILLED + ADDED} messages were confirmed")
     require(in_sync == {second.name}, f"{second.name} was not the only synchronised replica")
     require(interim_leader.name == second.name, f"{second.name} did not lead while {first.name} was stopped")
     judge(
@@ -214,10 +213,16 @@ def consume_backlog(workload: Workload, queue: str) -> int:
     workload.consume(queue)
     return poll_until(
         lambda: count_delivered("filled") + count_delivered("more"),
-        lambda count: count == FILLED + MORE,
-        what=f"all {FILLED + MORE} messages of {queue} to be delivered by its remaining node",
+        lambda count: count == FILLED + ADDED,
+        what=f"all {FILLED + ADDED} messages of {queue} to be delivered by its remaining node",
         within=seconds(15),
     )
+
+
+POLICY = "replicas"
+OLDER_QUEUE = "mirrored.later"  # declared before any policy
+NEWER_QUEUE = "mirrored.from-birth"  # declared under the first policy
+FRESH_QUEUE = "mirrored.born-under"  # the prefix of the queues that are declared after each change of the policy
 
 
 @pytest.mark.rmq_scenario("S12")
@@ -227,32 +232,26 @@ def consume_backlog(workload: Workload, queue: str) -> int:
 def test_replicas_follow_a_policy_that_is_set_changed_and_removed_under_load(rmq_stage, rmq_budget, rmq_diagnose):
     """No fault is injected, because removing replicas, including the leader's, is the risk under test."""
     cluster = rmq_stage.cluster
-    home, second, third, *_ = cluster.nodes
-    before = cluster.replicas(cluster.declare(OLD, home=home)).members
-    cluster.policy(POLICY, f"^{NEW}$", ha_mode="exactly", ha_params=2, ha_sync_mode="automatic")
-    cluster.declare(NEW, home=home)
-    new = await_policy(rmq_stage, "policy of exactly 2 before the queue", NEW, has_two_members)
-    workload = rmq_stage.workload(OLD, NEW)
-    placements = {}
-    changes = (
-        PolicyChange("all", {"ha_mode": "all"}, lambda replicas: len(replicas.members) == len(cluster.nodes)),
-        PolicyChange("exactly 2", {"ha_mode": "exactly", "ha_params": 2}, has_two_members),
-        place_on("nodes with the leader", home.name, third.name),
-        place_on("nodes without the leader", second.name, third.name),
-        PolicyChange("removed", None, lambda replicas: replicas.members == {replicas.leader}),
-    )
+    home = cluster.nodes[0]
+    nodes_without_policy = cluster.replicas(cluster.declare(OLDER_QUEUE, home=home)).members
+    cluster.policy(POLICY, f"^{NEWER_QUEUE}$", ha_mode="exactly", ha_params=2, ha_sync_mode="automatic")
+    cluster.declare(NEWER_QUEUE, home=home)
+    initial_replicas = await_policy(rmq_stage, "policy of exactly 2 before the queue", NEWER_QUEUE, has_two_members)
+    workload = rmq_stage.workload(OLDER_QUEUE, NEWER_QUEUE)
+    placements = {}  # the title of a change -> queue -> the nodes of its replicas
+    changes = list_policy_changes(cluster.nodes)
 
     with workload.running():
         for number, change in enumerate(changes):
             placements[change.title] = change_policy(rmq_stage, workload, change, number)
             workload.await_progress(within=seconds(15))
 
-    require(before == {home.name}, f"without a policy the queue was not on {home.name} alone")
+    require(nodes_without_policy == {home.name}, f"without a policy the queue was not on {home.name} alone")
 
-    reason = f"a new queue is on {format_names(new.members)}; expected 2 nodes"
-    judge(check("new_queue_follows_the_policy", len(new.members) == 2, reason))
+    reason = f"a new queue is on {format_names(initial_replicas.members)}; expected 2 nodes"
+    judge(check("new_queue_follows_the_policy", len(initial_replicas.members) == 2, reason))
 
-    for queue in (OLD, NEW, FRESH):
+    for queue in (OLDER_QUEUE, NEWER_QUEUE, FRESH_QUEUE):
         nodes_by_policy = {title: nodes_by_queue[queue] for title, nodes_by_queue in placements.items()}
         judge(check_placements(cluster.nodes, queue, nodes_by_policy))
     verify(workload.history, *build_checkers(rmq_budget, BROKER_KILL, rmq_diagnose))
@@ -270,7 +269,7 @@ def check_placements(nodes: Sequence[Node], queue: str, nodes_by_policy: Mapping
 
     final_nodes = nodes_by_policy["removed"]
     # Removing the policy moves no existing queue, but one that is declared afterwards may be anywhere.
-    is_in_place = queue == FRESH or final_nodes < {second.name, third.name}
+    is_in_place = queue == FRESH_QUEUE or final_nodes < {second.name, third.name}
     follows_removal = len(final_nodes) == 1 and is_in_place
 
     reason = f"replicas of {queue}, by policy: {format_groups(nodes_by_policy)}"
@@ -295,8 +294,20 @@ def place_on(title: str, *names: str) -> PolicyChange:
     return PolicyChange(title, definition, lambda replicas: replicas.members == set(names))
 
 
+def list_policy_changes(nodes: Sequence[Node]) -> tuple[PolicyChange, ...]:
+    """Return the changes in the order in which they are applied to queues that the first node leads."""
+    home, second, third, *_ = nodes
+    return (
+        PolicyChange("all", {"ha_mode": "all"}, lambda replicas: len(replicas.members) == len(nodes)),
+        PolicyChange("exactly 2", {"ha_mode": "exactly", "ha_params": 2}, has_two_members),
+        place_on("nodes with the leader", home.name, third.name),
+        place_on("nodes without the leader", second.name, third.name),
+        PolicyChange("removed", None, lambda replicas: replicas.members == {replicas.leader}),
+    )
+
+
 def change_policy(stage: Stage, workload: Workload, change: PolicyChange, number: int) -> dict[str, frozenset[str]]:
-    """Apply the change. Return the nodes of each loaded queue, and as ``FRESH`` those of a new queue."""
+    """Apply the change. Return the nodes of each loaded queue, and as ``FRESH_QUEUE`` those of a new queue."""
     cluster = stage.cluster
     if change.definition is None:
         cluster.any_answering().api.ask("DELETE", f"policies/{cluster.vhost}/{POLICY}", timeout=15)
@@ -304,8 +315,8 @@ def change_policy(stage: Stage, workload: Workload, change: PolicyChange, number
         cluster.policy(POLICY, r"^mirrored\.", ha_sync_mode="automatic", **change.definition)
     stage.timeline.add(EventKind.NOTE, f"policy: {change.title}")
     nodes = {queue: await_policy(stage, change.title, queue, change.wanted).members for queue in workload.queues}
-    fresh = cluster.declare(f"{FRESH}-{number}")
-    nodes[FRESH] = await_policy(stage, change.title, fresh, change.wanted).members
+    fresh = cluster.declare(f"{FRESH_QUEUE}-{number}")
+    nodes[FRESH_QUEUE] = await_policy(stage, change.title, fresh, change.wanted).members
     # Delete it before the next change: a policy that moves five leaders at once can stall one of the queues.
     cluster.any_answering().api.ask("DELETE", f"queues/{cluster.vhost}/{fresh}", timeout=15)
     return nodes
@@ -327,7 +338,7 @@ def test_a_policy_whose_pattern_matches_nothing_mirrors_nothing(rmq_observe, rmq
     """A policy with ``ha-mode: all`` and the pattern ``^ha-`` matches ``ha-payments``, but misses ``payments.ha``.
     Their node gets SIGKILL. The missed queue must have no mirror, and be reported as down or inaccessible."""
     kill = rmq_observe(unsettled.kill_leader_with_unsettled_messages)
-    pair = kill.misnamed
+    pair = kill.misnamed  # NAMED matches the pattern and serves as the control; MISNAMED does not
 
     require(MISMATCHED_POLICY in pair.policies_in_vhost, f"the vhost has no policy {MISMATCHED_POLICY}")
     require(pair.policy_in_force[NAMED] == MISMATCHED_POLICY, f"{MISMATCHED_POLICY} does not apply to {NAMED}")
@@ -339,10 +350,11 @@ def test_a_policy_whose_pattern_matches_nothing_mirrors_nothing(rmq_observe, rmq
     policy = pair.policy_in_force[MISNAMED]
     nodes = pair.copies[MISNAMED]
     response = pair.passive_response
-    is_unmirrored = not policy and nodes == {kill.victim} and "down or inaccessible" in response
+    is_unmirrored = not policy and nodes == {kill.victim}
+    is_unavailable = "down or inaccessible" in response
     reason = f"{MISNAMED} must be unmirrored, and unavailable while {kill.victim} is down; policy: {policy or 'none'}; "
     reason += f"replicas: {format_names(nodes)}; response: {response}"
-    judge(check("a_policy_that_matches_nothing_mirrors_nothing", is_unmirrored, reason))
+    judge(check("a_policy_that_matches_nothing_mirrors_nothing", is_unmirrored and is_unavailable, reason))
     verify(kill.history, *build_checkers(rmq_budget, BROKER_KILL, rmq_diagnose))
 
 

@@ -23,6 +23,7 @@ from pytest_rmqha.testing import (
     Stream,
     ToolFailed,
     Verdict,
+    Workload,
     await_match,
     check,
     clock,
@@ -46,7 +47,7 @@ pytestmark = [
 
 FILLED = 100  # messages in each queue
 
-# Each queue has a policy of its own.
+# The names of the queues. Each has a policy of its own, with the promotion settings below.
 ALWAYS_ON_FAILURE = "any.may.lead"
 WHEN_SYNCED = "only.in.sync"
 DEFAULTS = "defaults"
@@ -63,7 +64,8 @@ STOP_POLICIES: Policies = {
     CONFLICTING: {"ha_promote_on_shutdown": "always", "ha_promote_on_failure": "when-synced"},
 }
 
-# A leader sends 4,000 batches before it waits for its mirrors. With these values that is 4 MB, which takes 40 s.
+# These values make a synchronisation slow enough to interrupt. A leader sends 4,000 batches before it waits for its
+# mirrors: 4,000 × 2 messages × 500 bytes are 4 MB, which take 40 s at 100 kB/s.
 LARGE_BACKLOG = 12_000  # messages in a queue whose synchronisation is interrupted
 BODY_BYTES = 500
 LINK_BANDWIDTH = 100  # kB/s
@@ -197,13 +199,8 @@ def fail_leader(
     stage.expect_loss(*lossy_streams, reason="an empty mirror is promoted")
     workload.prepare()
 
-    # Each queue is filled before it gets its policy, so that its mirrors start empty.
-    for queue, policy in policies.items():
-        workload.publish_some(queue, LARGE_BACKLOG if is_synchronising else FILLED, body=BODY_BYTES)
-        keys = {"ha_mode": "all", "ha_sync_mode": "manual", "ha_sync_batch_size": SYNC_BATCH_SIZE, **policy}
-        cluster.policy(f"for-{queue}", f"^{re.escape(queue)}$", **keys)
-    for queue in policies:
-        cluster.await_members(queue, *cluster.nodes)
+    messages = LARGE_BACKLOG if is_synchronising else FILLED
+    _fill_then_mirror(cluster, workload, policies, messages)
     in_sync = {queue: cluster.replicas(queue).in_sync - {victim.name} for queue in policies}
 
     with contextlib.ExitStack() as faults:
@@ -215,12 +212,7 @@ def fail_leader(
         new_leaders = {queue: _await_new_leader(cluster, queue, victim) for queue in policies}
         answers = {queue: _probe_queue(cluster, queue, victim) for queue in policies}
 
-    # A mirror under manual synchronisation may stay unsynchronised even if the queue is empty.
-    for queue in policies:
-        cluster.await_members(queue, *cluster.nodes)  # an earlier sync would skip the returning mirror
-        cluster.any_answering().api.queue_action(cluster.vhost, queue, "sync")
-        cluster.await_synced(queue, copies=len(cluster.nodes))
-        workload.consume(queue)
+    _synchronise_and_consume(cluster, workload, policies)
     streams = {stream.queue: stream for stream in workload.collect().streams}
     return {
         queue: Unsynced(
@@ -232,6 +224,26 @@ def fail_leader(
         )
         for queue in policies
     }
+
+
+def _fill_then_mirror(cluster: Cluster, workload: Workload, policies: Policies, messages: int) -> None:
+    """Fill each queue before it gets its policy, so that its mirrors start empty."""
+    for queue, policy in policies.items():
+        workload.publish_some(queue, messages, body=BODY_BYTES)
+        keys = {"ha_mode": "all", "ha_sync_mode": "manual", "ha_sync_batch_size": SYNC_BATCH_SIZE, **policy}
+        cluster.policy(f"for-{queue}", f"^{re.escape(queue)}$", **keys)
+    for queue in policies:
+        cluster.await_members(queue, *cluster.nodes)
+
+
+def _synchronise_and_consume(cluster: Cluster, workload: Workload, queues: Iterable[str]) -> None:
+    """Bring every mirror up to date, and start to read what is left in each queue."""
+    # A mirror under manual synchronisation may stay unsynchronised even if the queue is empty.
+    for queue in queues:
+        cluster.await_members(queue, *cluster.nodes)  # an earlier sync would skip the returning mirror
+        cluster.any_answering().api.queue_action(cluster.vhost, queue, "sync")
+        cluster.await_synced(queue, copies=len(cluster.nodes))
+        workload.consume(queue)
 
 
 def _probe_queue(cluster: Cluster, queue: str, victim: Node) -> str:

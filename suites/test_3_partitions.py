@@ -1,4 +1,8 @@
-"""Chapter 3, partitions: links between brokers are cut cleanly (connections close) or silently (traffic is lost)."""
+"""Chapter 3, partitions: links between brokers are cut cleanly (connections close) or silently (traffic is lost).
+
+A *pinned* publisher connects directly to one broker and stays there. The *victim* is the broker that is cut off, and
+the *keeper* one that stays in the majority. A time of infinity means that the awaited event did not happen.
+"""
 
 import dataclasses
 import math
@@ -81,6 +85,8 @@ pytestmark = [pytest.mark.rmq_safety_checks, pytest.mark.rmq_requires("majority"
 ENOUGH_ATTEMPTS = 200  # publishes that must reach an isolated broker for its confirms to be judged
 ENOUGH_ON_NEW_CHANNEL = 100
 ENOUGH_STATUS_ANSWERS = 6
+BASELINE_CONFIRMS = 400  # 2.7 s at the load's rate
+MAX_ELECTIONS = 1
 MIN_SLOW_CONFIRM = 0.35  # seconds: a confirm waits for a peer, which takes 200 ms in each direction
 TICK_TIME_FACTOR = 1.5  # a silent peer is detected after 0.75 to 1.25 times the tick time
 WATCH_WITHOUT_PAUSE = seconds(8)  # a health check on the metadata store drains one of a disconnected pair after 6 s
@@ -261,7 +267,7 @@ def run_partial_partition(stage: Stage, workload: Workload, budget: Budgets, dia
 
     with workload.running():
         with stage.chaos.inject(pair_cut(cluster, stage.links, second, third)):
-            paused = watch_paused(cluster, WATCH_WITHOUT_PAUSE) if keeps_serving else await_pair_paused(cluster)
+            paused = observe_pauses(cluster, expects_pause=not keeps_serving)
         workload.await_progress(within=seconds(30))
 
     diagnosis = diagnose(Symptom.PARTITION)
@@ -270,13 +276,19 @@ def run_partial_partition(stage: Stage, workload: Workload, budget: Budgets, dia
     if keeps_serving:
         pair_verdict = check("disconnected_pair_keeps_serving", not paused, reason, diagnosis, timed=True)
     else:
-        pair_verdict = check(
-            "disconnected_pair_pauses", paused == {str(second), str(third)}, reason, diagnosis, timed=True
-        )
+        only_pair_paused = paused == {str(second), str(third)}
+        pair_verdict = check("disconnected_pair_pauses", only_pair_paused, reason, diagnosis, timed=True)
     judge(pair_verdict, check_recovery(stage, workload.history, budget.of(CLEAN_PARTITION, "recovery"), diagnosis))
 
     checkers = build_checkers(budget, CLEAN_PARTITION, diagnose) if keeps_serving else build_safety_checkers(diagnose)
     verify(workload.history, *checkers)
+
+
+def observe_pauses(cluster: Cluster, *, expects_pause: bool) -> frozenset[str]:
+    """Return the brokers that pause. An expected pause is awaited; its absence takes a fixed time to observe."""
+    if expects_pause:
+        return await_pair_paused(cluster)
+    return watch_paused(cluster, WATCH_WITHOUT_PAUSE)
 
 
 @pytest.mark.rmq_scenario("P7")
@@ -313,60 +325,148 @@ def test_200_ms_of_latency_on_every_link_is_no_partition_and_no_election_storm(r
     home = cluster.nodes[0]
     workload = rmq_stage.workload_led_by(home)
     first_leader = cluster.replicas("ha.load").leader
-    term = read_raft_term(cluster, home, "quorum.load")
+    first_term = read_raft_term(cluster, home, "quorum.load")
     duration = home.tick_time() * TICK_TIME_FACTOR
 
     with workload.running():
-        await_confirms(workload, 400)  # 2.7 s at the load's rate
+        await_confirms(workload, BASELINE_CONFIRMS)
         fast_until = clock.now()
         with rmq_stage.chaos.inject(slowed(cluster, rmq_stage.links.all, milliseconds=200)):
             slow_from = clock.now()
-            answers, problems = watch_cluster_status(rmq_stage, duration)
+            status = watch_cluster_status(rmq_stage, duration)
             workload.await_progress(within=seconds(15))
             slow_until = clock.now()
         last_leader = cluster.replicas("ha.load").leader
-        elections = read_raft_term(cluster, home, "quorum.load") - term
+        elections = read_raft_term(cluster, home, "quorum.load") - first_term
 
     history = workload.history
     held_for = slow_until - slow_from
     diagnosis = rmq_diagnose(Symptom.PARTITION)
-    normal_latency = measure_median_confirm(history, history.window[0], fast_until)
-    slow_latency = measure_median_confirm(history, slow_from + 1, slow_until)
     require(held_for > duration, f"the latency lasted only {held_for:.1f} s")
+    require_slower_confirms(history, fast_until=fast_until, slow_from=slow_from, slow_until=slow_until)
+    judge(
+        check_no_missing_peer(status, diagnosis),
+        check_leader_stays(first_leader, last_leader, diagnosis),
+        check_few_elections(elections, held_for, diagnosis),
+    )
+    verify(history, *build_checkers(rmq_budget, BROKER_KILL, rmq_diagnose))
+
+
+@dataclasses.dataclass
+class ClusterStatusPolls:
+    """The result of asking every broker repeatedly for its view of the cluster."""
+
+    asked: int = 0
+    answered: int = 0
+    missing_peers: list[str] = dataclasses.field(default_factory=list)  # "rmq1: rabbit@rmq2 not running"
+
+
+def require_slower_confirms(history: History, *, fast_until: float, slow_from: float, slow_until: float) -> None:
+    """Require that the clients felt the latency: confirms were fast before it, and slow while it lasted."""
+    load_started_at, _ = history.window
+    settled_at = slow_from + 1  # skip the confirms that were already under way
+    normal_latency = measure_median_confirm(history, load_started_at, fast_until)
+    slow_latency = measure_median_confirm(history, settled_at, slow_until)
     require(0 < normal_latency < MIN_SLOW_CONFIRM, f"the median confirm took {normal_latency:.3f} s before the latency")
     require(slow_latency > MIN_SLOW_CONFIRM, f"the median confirm took {slow_latency:.3f} s with the latency")
 
-    answered = answers.count(True)
-    require(answered >= ENOUGH_STATUS_ANSWERS, f"only {answered} of {len(answers)} status queries were answered")
 
-    partition_reason = f"{format_count(len(problems), 'report')} of a missing peer (limit 0)"
-    if problems:
-        partition_reason += f": {format_list(problems, 5, '; ')}"
-    leader_reason = (
-        f"ha.load was led by {first_leader or 'no node'}, then by {last_leader or 'no node'}; "
-        "its leader must not change"
+def check_no_missing_peer(status: ClusterStatusPolls, diagnosis: Diagnosis | None) -> Verdict:
+    has_enough_answers = status.answered >= ENOUGH_STATUS_ANSWERS
+    require(has_enough_answers, f"only {status.answered} of {status.asked} status queries were answered")
+
+    reports = status.missing_peers
+    reason = f"{format_count(len(reports), 'report')} of a missing peer (limit 0)"
+    if reports:
+        reason += f": {format_list(reports, 5, '; ')}"
+    return check("latency_is_no_partition", not reports, reason, diagnosis, Count(len(reports), "reports"), timed=True)
+
+
+def check_leader_stays(first: str | None, last: str | None, diagnosis: Diagnosis | None) -> Verdict:
+    reason = f"ha.load was led by {first or 'no node'}, then by {last or 'no node'}; its leader must not change"
+    return check("the_leader_stays", first == last, reason, diagnosis, timed=True)
+
+
+def check_few_elections(elections: int, duration: float, diagnosis: Diagnosis | None) -> Verdict:
+    reason = f"{format_count(elections, 'Raft election')} in {duration:.0f} s (limit {MAX_ELECTIONS})"
+    count = Count(elections, "elections", limit=MAX_ELECTIONS)
+    return check("no_election_storm", elections <= MAX_ELECTIONS, reason, diagnosis, count, timed=True)
+
+
+def await_confirms(workload: Workload, count: int) -> None:
+    """Wait for ``count`` more confirms on every queue, as a baseline for the latency."""
+    wanted = {stream: confirmed + count for stream, (confirmed, _) in workload.progress().items()}
+
+    def has_enough(progress: Mapping[str, tuple[int, int]]) -> bool:
+        confirms = {stream: confirmed for stream, (confirmed, _) in progress.items()}
+        return all(confirms[stream] >= least for stream, least in wanted.items())
+
+    await_match(workload.progress, has_enough, what=f"{count} more confirms on every queue", within=seconds(20))
+
+
+def watch_cluster_status(stage: Stage, duration: float) -> ClusterStatusPolls:
+    """Poll each broker's view of the cluster for ``duration`` seconds."""
+    status = ClusterStatusPolls()
+    until = clock.now() + duration
+    what = "the latency to outlast the tick time"
+
+    def poll() -> float:
+        """Ask each broker once, and return the time."""
+        for node in stage.cluster.nodes:
+            status.asked += 1
+            try:
+                view = node.api.get("nodes", timeout=8)
+            except HarnessError:
+                continue
+            status.answered += 1
+            status.missing_peers.extend(describe_missing_peers(node, view))
+        return clock.now()
+
+    with stage.timeline.waiting(what):
+        await_match(poll, lambda at: at >= until, what=what, within=seconds(duration + 30), every=0.5)
+    return status
+
+
+def describe_missing_peers(node: Node, view: Sequence[Mapping[str, Any]]) -> list[str]:
+    """Describe the members that are down or partitioned, according to the node's ``/api/nodes``."""
+    problems = []
+    for member in view:
+        if not member.get("running"):
+            problems.append(f"{node}: {member['name']} not running")
+    for member in view:
+        if member.get("partitions"):
+            peers = ", ".join(member["partitions"])
+            problems.append(f"{node}: {member['name']} partitioned from {peers}")
+    return problems
+
+
+def read_raft_term(cluster: Cluster, node: Node, queue: str) -> int:
+    """Return the highest Raft term among the queue's members. Each election increases it."""
+    expression = READ_RAFT_TERM.format(vhost=cluster.vhost, queue=queue)
+    return await_match(
+        lambda: int(node.evaluate(expression)),
+        lambda term: term > 0,
+        what=f"a Raft term of {queue} on {node}",
+        within=seconds(15),
+        every=0.5,
+        ignore=(HarnessError, ValueError),
     )
-    election_reason = f"{format_count(elections, 'Raft election')} in {held_for:.0f} s (limit 1)"
-    judge(
-        check(
-            "latency_is_no_partition",
-            not problems,
-            partition_reason,
-            diagnosis,
-            Count(len(problems), "reports"),
-            timed=True,
-        ),
-        check("the_leader_stays", first_leader == last_leader, leader_reason, diagnosis, timed=True),
-        check(
-            "no_election_storm",
-            elections <= 1,
-            election_reason,
-            diagnosis,
-            Count(elections, "elections", 1),
-            timed=True,
-        ),
-    )
-    verify(history, *build_checkers(rmq_budget, BROKER_KILL, rmq_diagnose))
+
+
+def measure_median_confirm(history: History, start: float, end: float) -> float:
+    """Return the median confirm latency over the full seconds between ``start`` and ``end``, or 0."""
+    buckets: list[tuple[float, int]] = []  # a latency in microseconds, and the number of confirms that had it
+    for second, histogram in history.latencies.get("publish", ()):
+        if start <= second and second + 1 <= end:
+            buckets.extend(histogram)
+
+    total = sum(count for _, count in buckets)
+    counted = 0
+    for microseconds, count in sorted(buckets):
+        counted += count
+        if counted >= total / 2:
+            return microseconds / 1e6
+    return 0.0
 
 
 @pytest.mark.rmq_scenario("P14")
@@ -377,18 +477,18 @@ def test_cluster_recovers_from_one_way_partition(rmq_stage, rmq_budget, rmq_diag
     cluster = rmq_stage.cluster
     sender, receiver, third, *_ = cluster.nodes
     workload = rmq_stage.workload_led_by(third)
-    in_time = detection_budget(cluster.tick_time())
+    detection_limit = detection_budget(cluster.tick_time())
 
     with workload.running():
         with rmq_stage.chaos.inject(one_way_cut(cluster, rmq_stage.links, sender, receiver)):
             toxics = read_toxics(rmq_stage, sender, receiver)
-            noticed_after = await_any_pause(cluster, find_injection_time(rmq_stage.events), in_time)
-            paused = watch_paused(cluster, WATCH_AFTER_FIRST_PAUSE) if math.isfinite(noticed_after) else frozenset()
+            noticed_after = await_any_pause(cluster, find_injection_time(rmq_stage.events), detection_limit)
+            paused: frozenset[str] = frozenset()
+            if math.isfinite(noticed_after):
+                paused = watch_paused(cluster, WATCH_AFTER_FIRST_PAUSE)
         workload.await_progress(within=seconds(30))
 
-    for link, drops in toxics.items():
-        require(drops and len(set(drops)) == 1, f"{link} must drop one direction; it drops: {format_names(drops)}")
-    require(len(set(toxics.values())) == 2, f"the links must drop opposite streams: {format_groups(toxics)}")
+    require_one_way_cut(toxics)
 
     diagnosis = rmq_diagnose(Symptom.PARTITION)
     reason = f"paused brokers: {format_names(paused)}; {third} was not cut off and must not pause"
@@ -411,6 +511,17 @@ def read_toxics(stage: Stage, sender: Node, receiver: Node) -> dict[str, tuple[s
             toxics.extend(link.server.toxics(proxy))
         toxics_by_link[str(link)] = tuple(toxics)
     return toxics_by_link
+
+
+def require_one_way_cut(toxics: Mapping[str, tuple[str, ...]]) -> None:
+    """Require that traffic was dropped in one direction only.
+
+    Either broker may have dialled the other, so there are two links. The same direction is upstream on one of them
+    and downstream on the other.
+    """
+    for link, drops in toxics.items():
+        require(len(set(drops)) == 1, f"{link} must drop one direction; it drops: {format_names(drops)}")
+    require(len(set(toxics.values())) == 2, f"the links must drop opposite streams: {format_groups(toxics)}")
 
 
 def judge_isolated_broker(isolation: IsolatedBackend, budget: Budgets, diagnose: Diagnoser) -> None:
@@ -509,7 +620,7 @@ def test_cluster_recovers_from_momentary_disconnection_of_a_broker(rmq_stage, rm
 
     with workload.running():
         with rmq_stage.chaos.inject(drop_peer_connections(rmq_stage, victim)):
-            pass
+            pass  # the fault is over as soon as it has been injected
         workload.await_progress(within=seconds(30))
 
     served = new_connections_are_served_within(rmq_budget.of(CLEAN_PARTITION, "connecting"))
@@ -539,79 +650,3 @@ def drop_peer_connections(stage: Stage, victim: Node) -> Fault:
     return dataclasses.replace(
         cut, title=f"a momentary disconnection between {victim} and its peers", inject=inject, in_effect=is_logged
     )
-
-
-def await_confirms(workload: Workload, count: int) -> None:
-    """Wait for ``count`` more confirms on every queue, as a baseline for the latency."""
-    wanted = {stream: confirmed + count for stream, (confirmed, _) in workload.progress().items()}
-
-    def has_enough(progress: Mapping[str, tuple[int, int]]) -> bool:
-        confirms = {stream: confirmed for stream, (confirmed, _) in progress.items()}
-        return all(confirms[stream] >= least for stream, least in wanted.items())
-
-    await_match(workload.progress, has_enough, what=f"{count} more confirms on every queue", within=seconds(20))
-
-
-def watch_cluster_status(stage: Stage, duration: float) -> tuple[list[bool], list[str]]:
-    """Poll each broker's view of the cluster. Return whether each query was answered, and every missing peer."""
-    answers: list[bool] = []
-    problems: list[str] = []
-    until = clock.now() + duration
-    what = "the latency to outlast the tick time"
-
-    def poll() -> float:
-        for node in stage.cluster.nodes:
-            try:
-                view = node.api.get("nodes", timeout=8)
-            except HarnessError:
-                answers.append(False)
-                continue
-            answers.append(True)
-            problems.extend(describe_missing_peers(node, view))
-        return clock.now()
-
-    with stage.timeline.waiting(what):
-        await_match(poll, lambda at: at >= until, what=what, within=seconds(duration + 30), every=0.5)
-    return answers, problems
-
-
-def describe_missing_peers(node: Node, view: Sequence[Mapping[str, Any]]) -> list[str]:
-    """Describe the members that are down or partitioned, according to the node's ``/api/nodes``."""
-    problems = []
-    for member in view:
-        if not member.get("running"):
-            problems.append(f"{node}: {member['name']} not running")
-    for member in view:
-        if member.get("partitions"):
-            peers = ", ".join(member["partitions"])
-            problems.append(f"{node}: {member['name']} partitioned from {peers}")
-    return problems
-
-
-def read_raft_term(cluster: Cluster, node: Node, queue: str) -> int:
-    """Return the highest Raft term among the queue's members. Each election increases it."""
-    expression = READ_RAFT_TERM.format(vhost=cluster.vhost, queue=queue)
-    return await_match(
-        lambda: int(node.evaluate(expression)),
-        lambda term: term > 0,
-        what=f"a Raft term of {queue} on {node}",
-        within=seconds(15),
-        every=0.5,
-        ignore=(HarnessError, ValueError),
-    )
-
-
-def measure_median_confirm(history: History, start: float, end: float) -> float:
-    """Return the median confirm latency over the full seconds between ``start`` and ``end``, or 0."""
-    buckets: list[tuple[float, int]] = []  # a latency in microseconds, and the number of confirms that had it
-    for second, histogram in history.latencies.get("publish", ()):
-        if start <= second and second + 1 <= end:
-            buckets.extend(histogram)
-
-    total = sum(count for _, count in buckets)
-    counted = 0
-    for microseconds, count in sorted(buckets):
-        counted += count
-        if counted >= total / 2:
-            return microseconds / 1e6
-    return 0.0

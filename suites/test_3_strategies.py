@@ -35,7 +35,7 @@ pytestmark = [
     pytest.mark.rmq_profile("weekly"),
 ]
 
-MORE = 200  # confirms that the losing side must give while the queue has two leaders
+LOSER_CONFIRMS = 200  # confirms that the losing side must give while the queue has two leaders
 WINNER_CLIENTS = 20
 
 
@@ -44,26 +44,30 @@ def confirm_on_both_sides(stage: Stage, cut: Fault, *, loser: Node, winner: Node
 
     Return that publisher's messages. The winner gets more clients, because ``autoheal`` restarts the side with fewer.
     """
-    queue = stage.replicated("ha.pinned", home=loser)
-    load = stage.replicated("ha.load", home=winner)
-    workload = stage.workload(load)
+    pinned_queue = stage.replicated("ha.pinned", home=loser)
+    load_queue = stage.replicated("ha.load", home=winner)
+    workload = stage.workload(load_queue)
     # The balancer may route the standard publisher to either side.
-    stage.expect_loss("pinned", workload.stream_of(load), reason="the losing side of the partition confirms them")
+    stage.expect_loss("pinned", workload.stream_of(load_queue), reason="the losing side of the partition confirms them")
 
     with workload.running():
         for number in range(WINNER_CLIENTS):
-            workload.publish(load, stream=f"with.the.winner.{number}", host=winner.address, rate=5, window=100)
-        workload.pin_publisher(loser, queue)
+            workload.publish(load_queue, stream=f"with.the.winner.{number}", host=winner.address, rate=5, window=100)
+        workload.pin_publisher(loser, pinned_queue)
         with stage.chaos.inject(cut):
-            new_leader = await_leader_on_side(loser, queue, winner, stage.cluster)
-            _, before = workload.count_messages()
-            what = f"{MORE} confirms from the losing side"
-            await_counter(workload, "pinned", "confirmed", before + MORE, what=what, within=seconds(15))
-            _, after = workload.count_messages()
+            new_leader = await_leader_on_side(loser, pinned_queue, winner, stage.cluster)
+            _, confirmed_before = workload.count_messages()
+            what = f"{LOSER_CONFIRMS} confirms from the losing side"
+            await_counter(
+                workload, "pinned", "confirmed", confirmed_before + LOSER_CONFIRMS, what=what, within=seconds(15)
+            )
+            _, confirmed_after = workload.count_messages()
         workload.stop(stream="pinned", within=22)
-        workload.consume(queue, role="c.pinned")
+        workload.consume(pinned_queue, role="c.pinned")
 
-    require(after != before, f"the losing side confirmed nothing while {new_leader} also led the queue")
+    require(
+        confirmed_after != confirmed_before, f"the losing side confirmed nothing while {new_leader} also led the queue"
+    )
     return find_stream(workload.history, "pinned")
 
 
@@ -117,7 +121,7 @@ def test_ignore_strategy_stays_partitioned_and_restart_loses_messages(rmq_stage)
     split = {node: sorted(peers) for node, peers in partitions.items()}
     reason = f"each node must still report a partition after the links are restored: {format_groups(split)}"
     is_still_split = bool(split) and all(split.values())
-    judge(check("cluster_stays_partitioned", is_still_split, reason), loss_is_seen(pinned, 1))
+    judge(check("cluster_stays_partitioned", is_still_split, reason), loss_is_seen(pinned, at_least=1))
 
 
 @pytest.mark.rmq_scenario("P4")
@@ -131,7 +135,7 @@ def test_autoheal_drops_what_the_losing_side_had_confirmed(rmq_stage):
 
     pinned = confirm_on_both_sides(rmq_stage, cut, loser=cut_off, winner=keeper)
 
-    judge(loss_is_seen(pinned, 1))
+    judge(loss_is_seen(pinned, at_least=1))
 
 
 @pytest.mark.rmq_scenario("P5")
@@ -145,7 +149,7 @@ def test_autoheal_lets_a_single_broker_win_that_has_most_clients(rmq_stage):
 
     pinned = confirm_on_both_sides(rmq_stage, cut, loser=keeper, winner=cut_off)
 
-    judge(loss_is_seen(pinned, 1))
+    judge(loss_is_seen(pinned, at_least=1))
 
 
 @pytest.mark.rmq_scenario("P6")

@@ -1,4 +1,7 @@
-"""Chapter 4, power cuts: a host stops at once, and its disk loses every write that was not synced."""
+"""Chapter 4, power cuts: a host stops at once, and its disk loses every write that was not synced.
+
+A *target* is a queue to which the load can publish. Targets of one *kind* are defined alike, so one stands for all.
+"""
 
 from collections.abc import Callable, Sequence
 
@@ -55,17 +58,19 @@ def test_power_cut_on_a_leaders_host_loses_no_confirmed_message(rmq_stage, rmq_b
     """The host that leads the user's queues loses power under load. It must boot and rejoin by itself."""
     with user_queues(rmq_stage) as declared:
         kinds = choose_kinds(rmq_stage, declared, rmq_note)
-        victim, led = choose_victim(rmq_stage, kinds, None)
+        victim, led_by_victim = choose_victim(rmq_stage, kinds, None)
         led_elsewhere = []  # one queue of each kind that the victim does not lead
         for kind in kinds:
-            if not any(target in kind for target in led):
+            if not any(target in kind for target in led_by_victim):
                 led_elsewhere.append(kind[0])
-        on_victim = led if led else [declare_test_queue(rmq_stage, victim)]
+        on_victim = list(led_by_victim)
+        if not on_victim:
+            on_victim.append(declare_test_queue(rmq_stage, victim))
 
         fault = power_cut(rmq_stage.cluster, victim)
         outage = cut_power_under_load(rmq_stage, fault, [*on_victim, *led_elsewhere], rmq_budget.of(COLD_START, "boot"))
 
-    for target in led:
+    for target in led_by_victim:
         rmq_note(Note(TESTED, "its leader's host lost power", (str(target.queue),)))
     for target in led_elsewhere:
         rmq_note(Note(NOT_TESTED, "a power cut on its leader's host alone", (str(target.queue),)))
@@ -79,7 +84,9 @@ def test_power_cut_on_all_hosts_loses_no_confirmed_message(rmq_stage, rmq_budget
     with its definitions."""
     with user_queues(rmq_stage) as declared:
         user_targets = [kind[0] for kind in choose_kinds(rmq_stage, declared, rmq_note)]
-        targets = user_targets if user_targets else [declare_synced_queue(rmq_stage)]
+        targets = list(user_targets)
+        if not targets:
+            targets.append(declare_synced_queue(rmq_stage))
 
         fault = power_cut_everywhere(rmq_stage.cluster, rmq_stage.entry_proxies)
         outage = cut_power_under_load(rmq_stage, fault, targets, rmq_budget.of(COLD_START, "boot"))

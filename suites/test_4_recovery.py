@@ -1,4 +1,8 @@
-"""Chapter 4, manual recovery: what an operator can do if the cluster does not restart by itself, and at what cost."""
+"""Chapter 4, manual recovery: what an operator can do if the cluster does not restart by itself, and at what cost.
+
+Several tests replace the heal of a cluster stop, to start the brokers in their own way. A heal returns nothing, so it
+adds what it observes to a collection of the test. Its ``finally`` clause starts the other brokers whatever happens.
+"""
 
 from collections.abc import Callable, Sequence
 from dataclasses import replace
@@ -112,7 +116,7 @@ def test_brokers_started_in_stop_order_wait_for_the_last_one(rmq_stage, rmq_budg
     """Only the last broker to stop has the latest state, so the first two must serve no client before it starts."""
     first, second, third = rmq_stage.cluster.nodes
     waits = []
-    ports_of_first = []
+    ports_of_first = []  # its open client ports, once the second broker has started too
     stop_all = stopped_whole(rmq_stage.cluster, stop=(first, second, third), start=(first, second, third))
 
     def start_one_by_one() -> None:
@@ -127,8 +131,10 @@ def test_brokers_started_in_stop_order_wait_for_the_last_one(rmq_stage, rmq_budg
     restart = restart_under_load(rmq_stage, replace(stop_all, title=title, heal=start_one_by_one))
 
     reason = f"two brokers must wait for the third: the first {waits[0]}; the second {waits[1]}"
-    waited = all(wait.waited for wait in waits) and not ports_of_first[0]
-    has_served = ports_of_first[0] or any(wait.served for wait in waits)
+    first_has_served = bool(ports_of_first[0])
+    waited = all(wait.waited for wait in waits) and not first_has_served
+    has_served = first_has_served or any(wait.served for wait in waits)
+    # A slow machine can explain a wait that was not observed, but not a broker that served clients.
     judge(check("each_waits_for_the_last_one", waited, reason, rmq_diagnose(Symptom.FORMED), timed=not has_served))
     judge(check_healthy(restart.healthy_after, rmq_budget, rmq_diagnose))
     judge(check_messages_kept(restart, rmq_diagnose))
@@ -167,19 +173,22 @@ def test_force_boot_loses_changes_made_after_the_node_stopped(rmq_stage):
         stop_others = stopped_whole(cluster, stop=(second, third), start=(second, third))
         title = f"{second} and {third} stopped as well, {first} forced to boot before they start"
         with rmq_stage.chaos.inject(replace(stop_others, title=title, heal=force_the_first)):
-            pass
-    left = {queue: cluster.count_remaining(queue, first) for queue in (EARLY, LATE)}
-    workload.read_back(left)
+            pass  # the heal forces the boot
+    remaining = {queue: cluster.count_remaining(queue, first) for queue in (EARLY, LATE)}
+    workload.read_back(remaining)
 
     require_confirmed(confirmed, MESSAGES)
     require(len(informed) == 2, f"the later queue was known only to {format_names(informed)}")
 
-    loss_reason = f"{left[LATE] or 0} of {MESSAGES} messages confirmed after its stop remain; expected 0"
-    survival_reason = f"{left[EARLY] or 0} of {MESSAGES} messages confirmed before its stop remain; all are required"
+    boot = starts[0]
+    late_messages = remaining[LATE] or 0  # the count is None if the queue is gone
+    early_messages = remaining[EARLY] or 0
+    loss_reason = f"{late_messages} of {MESSAGES} messages confirmed after its stop remain; expected 0"
+    survival_reason = f"{early_messages} of {MESSAGES} messages confirmed before its stop remain; all are required"
     judge(
-        check("forced_node_boots_alone", starts[0].after is not None, describe_boot("the forced broker", starts[0])),
-        check("later_queue_is_lost", not left[LATE], loss_reason),
-        check("earlier_queue_is_kept", left[EARLY] == MESSAGES, survival_reason),
+        check("forced_node_boots_alone", boot.after is not None, describe_boot("the forced broker", boot)),
+        check("later_queue_is_lost", late_messages == 0, loss_reason),
+        check("earlier_queue_is_kept", early_messages == MESSAGES, survival_reason),
     )
 
 
@@ -211,6 +220,64 @@ def test_a_broker_killed_while_it_boots_joins_when_it_is_started_again(rmq_stage
     recovery = rmq_budget.of(REJOIN, "recovery")
     judge(check_time("joined_again", healthy_after, recovery, str(victim), "rejoin the cluster"))
     verify(workload.history, *build_checkers(rmq_budget, BROKER_KILL, rmq_diagnose))
+
+
+def interrupt_boot(
+    cluster: Cluster, node: Node, boot_stages: Sequence[BootStage], ports_at_kills: list[Ports]
+) -> Fault:
+    """Kill a broker, then start it and kill it again at each of the given stages of its boot.
+
+    The client ports that were open at each kill are added to ``ports_at_kills``.
+    """
+
+    def inject() -> None:
+        node.kill()
+        for has_reached in boot_stages:
+            ports_at_kills.append(_start_and_kill(node, has_reached))
+
+    title = f"{node} killed, and {len(boot_stages)} times again while it boots"
+    return replace(killed(cluster, node), title=title, inject=inject)
+
+
+def _start_and_kill(node: Node, has_reached: BootStage) -> Ports:
+    """Start the broker and kill it at a boot stage. Return its open client ports: none unless every kill was late."""
+    open_ports: Ports = frozenset()
+    for _ in range(MAX_ATTEMPTS):
+        started = clock.now()
+        node.start()
+        open_ports = _await_boot(node, started, has_reached)
+        node.kill()
+        if not open_ports:
+            break
+    return open_ports
+
+
+def _await_boot(node: Node, since: float, has_reached: BootStage) -> Ports:
+    """Wait for a boot stage. Return the open client ports, which are empty unless the stage was missed."""
+
+    def poll() -> tuple[bool, Ports]:
+        ports = listening_ports(node)
+        is_at_stage = DISTRIBUTION in ports and has_reached(node, since)
+        return is_at_stage, client_ports(ports)
+
+    def is_at_or_past_stage(progress: tuple[bool, Ports]) -> bool:
+        is_at_stage, open_ports = progress
+        return is_at_stage or bool(open_ports)  # client ports open last
+
+    _, open_client_ports = await_match(
+        poll,
+        is_at_or_past_stage,
+        what=f"{node} to reach the middle of its boot",
+        within=seconds(30),
+        every=0.05,
+        ignore=(ToolFailed,),
+    )
+    return open_client_ports
+
+
+def is_reachable(_node: Node, _since: float) -> bool:
+    """Stand for the earliest boot stage. It needs only an open distribution port, which ``_await_boot`` checks."""
+    return True
 
 
 @ALLOW_FAILED_BOOT
@@ -263,61 +330,3 @@ def test_offline_forget_promotes_a_stopped_mirror_with_all_messages(rmq_observe)
     )
     is_promoted = leader in recovery.survivors and left_at_first == left_at_end == MESSAGES
     judge(check("a_stopped_mirror_is_promoted", is_promoted, reason))
-
-
-def interrupt_boot(
-    cluster: Cluster, node: Node, boot_stages: Sequence[BootStage], ports_at_kills: list[Ports]
-) -> Fault:
-    """Kill a broker, then start it and kill it again at each of the given stages of its boot.
-
-    The client ports that were open at each kill are added to ``ports_at_kills``.
-    """
-
-    def inject() -> None:
-        node.kill()
-        for has_reached in boot_stages:
-            ports_at_kills.append(_start_and_kill(node, has_reached))
-
-    title = f"{node} killed, and {len(boot_stages)} times again while it boots"
-    return replace(killed(cluster, node), title=title, inject=inject)
-
-
-def _start_and_kill(node: Node, has_reached: BootStage) -> Ports:
-    """Start the broker and kill it at a boot stage. Return its open client ports: none unless every kill was late."""
-    open_ports: Ports = frozenset()
-    for _ in range(MAX_ATTEMPTS):
-        started = clock.now()
-        node.start()
-        open_ports = _await_boot(node, started, has_reached)
-        node.kill()
-        if not open_ports:
-            break
-    return open_ports
-
-
-def _await_boot(node: Node, since: float, has_reached: BootStage) -> Ports:
-    """Wait for a boot stage. Return the open client ports, which are empty unless the stage was missed."""
-
-    def poll() -> tuple[bool, Ports]:
-        ports = listening_ports(node)
-        is_at_stage = DISTRIBUTION in ports and has_reached(node, since)
-        return is_at_stage, client_ports(ports)
-
-    def is_at_or_past_stage(progress: tuple[bool, Ports]) -> bool:
-        is_at_stage, open_ports = progress
-        return is_at_stage or bool(open_ports)
-
-    _, served = await_match(
-        poll,
-        is_at_or_past_stage,
-        what=f"{node} to reach the middle of its boot",
-        within=seconds(30),
-        every=0.05,
-        ignore=(ToolFailed,),
-    )
-    return served
-
-
-def is_reachable(_node: Node, _since: float) -> bool:
-    """Return True, because the caller has already checked the distribution port."""
-    return True

@@ -60,21 +60,13 @@ from pytest_rmqha.testing import (
 pytestmark = [pytest.mark.rmq_safety_checks, pytest.mark.rmq_requires("majority", "quorum")]
 
 
-UNREPLICATED = "on.one.broker"
-REPLICATED = "on.every.broker"
-MESSAGES = 100
+NO_NAME = ""  # the cluster name that is recorded for the entry point if no login succeeded in time
 NUMBER = re.compile(r"\d+")  # the "2" in what rabbitmqctl eval prints
 REFUSAL = "rejected. Invalid challenge reply"  # what a broker logs about a peer with another cookie
 ALLOW_FAILED_START = pytest.mark.rmq_allows_log(
     r"the broker ended with (1|137) by itself|Crash dump is being written",
     reason="a broker does not start if its cookie file is readable by others; the service manager restarts it",
 )
-
-QUEUE = "ha.load"
-PARKED_MESSAGES = 200
-PARKED = "other-vhost.parked"  # the messages that wait in the second vhost
-DOOMED = "other-vhost.doomed"  # the publisher that is connected when that vhost is deleted
-CONSUMER = "c.other-vhost"
 
 
 @pytest.mark.rmq_scenario("C9")
@@ -128,9 +120,10 @@ def check_cluster_name(renaming: ClusterName) -> Verdict:
     is_one_expected_name = len(set(names)) == 1 and expected.issuperset(names)
     all_agree = all_responded and is_one_expected_name
 
-    # The entry point gives no name if no login succeeded in time.
-    given = set(names) - {""}
-    is_only_late = "" in names and len(given) == 1 and given <= expected
+    # A slow machine may be to blame if a name is missing, but not if one is wrong.
+    given_names = set(names) - {NO_NAME}
+    others_agree = len(given_names) == 1 and given_names <= expected
+    is_only_late = NO_NAME in names and others_agree
 
     reason = f"the cluster name was set to {renaming.set_to}"
     if renaming.configured:
@@ -148,39 +141,37 @@ def test_a_broker_leaves_by_reset_and_joins_again_by_hand_under_load(rmq_stage, 
     """A broker is reset and joined with ``join_cluster``. Members and replicas must be as they were before."""
     cluster = rmq_stage.cluster
     keeper, third, leaver = cluster.nodes
+    can_start_alone = rmq_stage.line.forms_alone_in_time  # otherwise the reset broker cannot be queried
     workload = rmq_stage.workload_led_by(keeper)
     members_before = list_members(cluster.nodes)
-    copies_before = list_replicas(cluster, workload.queues)
+    replicas_before = list_replicas(cluster, workload.queues)
 
     with workload.running():
         with rmq_stage.chaos.inject(left_by_reset(cluster, rmq_stage.links, leaver, through=keeper)):
             workload.await_progress(within=seconds(15))
             members_while_out = list_members((keeper, third))
-            leaver_view = running_by_itself(leaver) if rmq_stage.line.forms_alone_in_time else frozenset()
-            copies_while_out = await_copies(cluster, workload.queues, without=leaver)
-            began = clock.now()
-            join_by_hand(rmq_stage.links, leaver, through=keeper)
-            await_clustered(cluster.nodes, within=seconds(60))
-            grow_replicas(leaver, keeper)
-            await_fully_replicated(cluster, workload.queues)
-            joined_after = clock.now() - began
+            if can_start_alone:
+                leaver_view = running_by_itself(leaver)
+            replicas_while_out = await_replicas_removed(cluster, workload.queues, without=leaver)
+            joined_after = time_manual_join(rmq_stage, leaver, keeper, workload.queues)
         members_after = list_members(cluster.nodes)
-        copies_after = list_replicas(cluster, workload.queues)
+        replicas_after = list_replicas(cluster, workload.queues)
 
     everyone = {node.name for node in cluster.nodes}
     remaining = {keeper.name, third.name}
-    require(all(copies == everyone for copies in copies_before.values()), "a queue had too few replicas at first")
-    if rmq_stage.line.forms_alone_in_time:
+    was_fully_replicated = all(nodes == everyone for nodes in replicas_before.values())
+    require(was_fully_replicated, "a queue had too few replicas at first")
+    if can_start_alone:
         require(
             leaver_view == {leaver.name}, f"before it rejoined, {leaver.name} saw {format_names(leaver_view)} running"
         )
 
     judge(
         check_groups("only_the_reset_node_leaves", "members after the reset", members_while_out, remaining),
-        check_groups("replicas_stay_on_remaining_nodes", "replicas after the reset", copies_while_out, remaining),
+        check_groups("replicas_stay_on_remaining_nodes", "replicas after the reset", replicas_while_out, remaining),
         check_groups("membership_was_complete", "members before the reset", members_before, everyone),
         check_groups("membership_is_restored", "members after the rejoin", members_after, everyone),
-        check_groups("replicas_are_restored", "replicas after the rejoin", copies_after, everyone),
+        check_groups("replicas_are_restored", "replicas after the rejoin", replicas_after, everyone),
     )
 
     limit = rmq_budget.of(REJOIN, "recovery")
@@ -188,10 +179,55 @@ def test_a_broker_leaves_by_reset_and_joins_again_by_hand_under_load(rmq_stage, 
     verify(workload.history, *build_checkers(rmq_budget, BROKER_KILL, rmq_diagnose))
 
 
+def time_manual_join(stage: Stage, joiner: Node, member: Node, queues: tuple[str, ...]) -> float:
+    """Join a blank broker through ``member``. Return the seconds until it had a replica of every queue."""
+    began = clock.now()
+    join_by_hand(stage.links, joiner, through=member)
+    await_clustered(stage.cluster.nodes, within=seconds(60))
+    grow_replicas(joiner, member)
+    await_fully_replicated(stage.cluster, queues)
+    return clock.now() - began
+
+
 def check_groups(name: str, subject: str, groups: Mapping[str, frozenset[str]], expected: set[str]) -> Verdict:
     """Check that every node or queue lists exactly the expected nodes."""
     reason = f"{subject}: {format_groups(groups)}; expected {format_names(expected)} for each"
     return check(name, all(nodes == expected for nodes in groups.values()), reason)
+
+
+def list_members(nodes: tuple[Node, ...]) -> dict[str, frozenset[str]]:
+    return {str(node): frozenset(node.view()) for node in nodes}
+
+
+def list_replicas(cluster: Cluster, queues: tuple[str, ...]) -> dict[str, frozenset[str]]:
+    return {queue: cluster.replicas(queue).members for queue in queues}
+
+
+def await_replicas_removed(cluster: Cluster, queues: tuple[str, ...], *, without: Node) -> dict[str, frozenset[str]]:
+    return await_match(
+        lambda: list_replicas(cluster, queues),
+        lambda by_queue: not any(without.name in members for members in by_queue.values()),
+        what=f"the replicas on {without} to be removed after it left",
+        within=seconds(15),
+        ignore=(ToolFailed, KeyError),
+        error=InvariantNotUpheld,
+    )
+
+
+def await_fully_replicated(cluster: Cluster, queues: tuple[str, ...]) -> None:
+    all_nodes = frozenset(node.name for node in cluster.nodes)
+
+    def is_complete(replicas: Replicas) -> bool:
+        return replicas.members == all_nodes and replicas.in_sync >= all_nodes
+
+    await_match(
+        lambda: {queue: cluster.replicas(queue) for queue in queues},
+        lambda by_queue: all(is_complete(replicas) for replicas in by_queue.values()),
+        what="a synchronised replica of every queue on every node after the manual join",
+        within=seconds(30),
+        ignore=(ToolFailed, KeyError),
+        error=InvariantNotUpheld,
+    )
 
 
 @pytest.mark.rmq_allows_log(
@@ -228,6 +264,23 @@ def test_a_broker_with_another_cookie_is_kept_out_and_its_peers_say_why(rmq_stag
     verify(workload.history, *build_checkers(rmq_budget, BROKER_KILL, rmq_diagnose))
 
 
+def await_refusal(outsider: Node, peers: tuple[Node, ...], since: float) -> None:
+    def read_refusals() -> list[str]:
+        refusals = []
+        for peer in peers:
+            refusals += [line for line in peer.read_log(since) if REFUSAL in line and outsider.name in line]
+        return refusals
+
+    await_match(
+        read_refusals,
+        bool,
+        what=f"a peer to log its refusal of {outsider.name}",
+        within=seconds(40),
+        every=0.5,
+        error=InvariantNotUpheld,
+    )
+
+
 @ALLOW_FAILED_START
 @pytest.mark.rmq_profile("weekly")
 @pytest.mark.rmq_scenario("C15")
@@ -242,10 +295,12 @@ def test_bad_cookie_permissions_and_wrong_cookie_are_reported(rmq_observe, rmq_b
     code = attempts.refused.code
     text = attempts.refused.out + attempts.refused.err
     reason = f"rabbitmqctl with a wrong cookie must fail and say why; it exited with {code}: {to_one_line(text)}"
-    silent = "the broker's log must name the cookie file, but does not"
+
+    # too_open and unreadable hold what the broker logged about each cookie file, if anything.
+    not_logged = "the broker's log must name the cookie file, but does not"
     judge(
-        check("a_broker_says_why_it_does_not_start", attempts.too_open, attempts.too_open or silent),
-        check("a_broker_says_that_it_cannot_read_its_cookie", attempts.unreadable, attempts.unreadable or silent),
+        check("a_broker_says_why_it_does_not_start", attempts.too_open, attempts.too_open or not_logged),
+        check("a_broker_says_that_it_cannot_read_its_cookie", attempts.unreadable, attempts.unreadable or not_logged),
         check("the_command_line_says_why_it_is_refused", code != 0 and REFUSED in text, reason),
     )
     verify(attempts.history, *build_checkers(rmq_budget, BROKER_KILL, rmq_diagnose))
@@ -287,6 +342,11 @@ def test_rabbitmqctl_reports_a_wrong_address_in_etc_hosts(rmq_observe):
     judge(check("a_wrong_address_in_hosts_is_refused_with_a_reason", code != 0 and REFUSED in text, reason))
 
 
+UNREPLICATED = "on.one.broker"
+REPLICATED = "on.every.broker"
+MESSAGES = 100  # in each of these two queues
+
+
 @pytest.mark.rmq_profile("weekly")
 @pytest.mark.rmq_scenario("C10")
 @pytest.mark.rmq_requires("three_nodes", "links", "mnesia", "all_disc", "disposable")
@@ -295,32 +355,60 @@ def test_node_reset_deletes_its_unreplicated_queues(rmq_stage):
     """``rabbitmqctl reset`` deletes a queue that only that broker hosts. A replicated queue keeps its messages."""
     cluster = rmq_stage.cluster
     keeper, _, leaver = cluster.nodes
+    can_start_alone = rmq_stage.line.forms_alone_in_time  # otherwise the reset broker cannot be queried
     queues = cluster.declare(UNREPLICATED, home=leaver), rmq_stage.replicated(REPLICATED, home=leaver)
     workload = rmq_stage.workload(*queues, quiet_clients=False)
     workload.prepare()
     rmq_stage.expect_loss(UNREPLICATED, reason="their only replica is reset")
     confirmed = rmq_stage.fill_queues(workload, queues, MESSAGES)
 
-    before = count_queues_on(leaver)
+    queues_before = count_queues_on(leaver)
     with rmq_stage.chaos.inject(left_by_reset(cluster, rmq_stage.links, leaver, through=keeper)):
-        after = count_queues_on(leaver) if rmq_stage.line.forms_alone_in_time else None  # it cannot start alone
+        if can_start_alone:
+            queues_after = count_queues_on(leaver)
         after_reset = {queue: cluster.count_remaining(queue, keeper) for queue in queues}
     after_rejoin = {queue: cluster.count_remaining(queue, leaver) for queue in queues}
     workload.read_back(after_rejoin)
 
     require_confirmed(confirmed, MESSAGES)
-    require(before >= len(confirmed), f"{leaver} had only {format_count(before, 'queue')} before its reset")
+    require(
+        queues_before >= len(confirmed), f"{leaver} had only {format_count(queues_before, 'queue')} before its reset"
+    )
 
+    if can_start_alone:
+        had = format_count(queues_before, "queue")
+        blank_reason = f"{leaver} had {had} before its reset and {queues_after} after; expected 0"
+        judge(check("the_broker_is_blank", queues_after == 0, blank_reason))
+    judge(*check_queues_after_reset(after_reset, after_rejoin))
+
+
+def check_queues_after_reset(
+    after_reset: Mapping[str, int | None], after_rejoin: Mapping[str, int | None]
+) -> tuple[Verdict, ...]:
+    """Check the message counts of both queues. The count of a queue that does not exist is None."""
     is_deleted = after_reset[UNREPLICATED] is None and after_rejoin[UNREPLICATED] is None
     counts = f"after the reset: {format_remaining(after_reset)}; after the rejoin: {format_remaining(after_rejoin)}"
     kept_reason = f"{REPLICATED} must keep {MESSAGES} messages; {counts}"
-    if after is not None:
-        blank_reason = f"{leaver} had {format_count(before, 'queue')} before its reset and {after} after; expected 0"
-        judge(check("the_broker_is_blank", after == 0, blank_reason))
-    judge(
+    return (
         check("unreplicated_queue_is_deleted", is_deleted, f"{UNREPLICATED} must be gone; {counts}"),
         check("replicated_queue_is_kept", after_reset[REPLICATED] == after_rejoin[REPLICATED] == MESSAGES, kept_reason),
     )
+
+
+def count_queues_on(node: Node) -> int:
+    """Count the queues through ``rabbitmqctl eval``, because a reset broker has no API user."""
+    output = node.evaluate("length(rabbit_amqqueue:list()).")
+    number = NUMBER.search(output)
+    if number is None:
+        raise ToolFailed(f"could not read the number of queues on {node}: {output.strip()[:100]!r}")
+    return int(number[0])
+
+
+QUEUE = "ha.load"  # exists in both vhosts
+PARKED_MESSAGES = 200
+PARKED_STREAM = "other-vhost.parked"  # the messages that wait in the second vhost
+PARKED_CONSUMER = "c.other-vhost"  # the consumer that reads them back
+DOOMED_PUBLISHER = "other-vhost.doomed"  # the publisher that is connected when that vhost is deleted
 
 
 @pytest.mark.rmq_profile("nightly")
@@ -332,45 +420,71 @@ def test_faults_in_one_vhost_do_not_affect_another(rmq_stage, rmq_budget, rmq_di
     Both have a queue of the same name, so that a misrouted message is detected.
     """
     home = rmq_stage.cluster.nodes[0]
-    parked = PARKED_MESSAGES
     api = home.api
     other_vhost = f"{rmq_stage.cluster.vhost}.next"
     workload = rmq_stage.workload(rmq_stage.replicated(QUEUE, home=home), rmq_stage.quorum("quorum.load", home=home))
     workload.prepare()
 
     with second_vhost(api, other_vhost), workload.running():
-        with using_vhost(workload, other_vhost):
-            workload.publish_some(QUEUE, parked, stream=PARKED)
-        workload.await_progress(within=seconds(10))
-        _, misrouted = workload.progress()[PARKED]
+        misrouted = park_messages(workload, other_vhost)
 
         with rmq_stage.chaos.inject(revoke_permissions(api, other_vhost)), using_vhost(workload, other_vhost):
             response = declare_passively(workload)
 
         with using_vhost(workload, other_vhost):
-            arrived = consume_parked(workload)
-            workload.publish(QUEUE, stream=DOOMED, rate=100, confirms=False)
-            await_counter(workload, DOOMED, "attempted", what=f"the first publish of {DOOMED}", within=seconds(10))
-        with rmq_stage.chaos.inject(delete_vhost(api, other_vhost)):
-            was_cut_off = await_cut_off(rmq_stage, DOOMED)
-            workload.await_progress(within=seconds(10))
-        attempted = read_counter(workload, DOOMED, "attempted")
+            delivered = consume_parked(workload)
+            start_doomed_publisher(workload)
+        had_publisher = delete_vhost_under_publisher(rmq_stage, workload, api, other_vhost)
         disconnected = find_disconnected(rmq_stage.events)
-    workload.leave_out(lambda stream: stream == DOOMED)
-    history = without_stalls_of(workload.history, DOOMED)
+    workload.leave_out(lambda stream: stream == DOOMED_PUBLISHER)
+    history = without_stalls_of(workload.history, DOOMED_PUBLISHER)
 
-    require(attempted and was_cut_off, "the other vhost had no publisher when it was deleted")
+    require(had_publisher, "the other vhost had no publisher when it was deleted")
 
-    is_refused = "refused for user" in response.lower() or "access_refused" in response.lower()
-    judge(
-        check("access_is_refused", is_refused, f"a user without permissions must be refused; response: {response}"),
-        check("no_message_crosses_vhosts", misrouted == 0, f"{misrouted} of {parked} messages reached the wrong vhost"),
-        check("other_vhost_delivers", arrived == parked, f"{arrived} of its {parked} messages were delivered"),
-    )
+    judge(check_access_refused(response), *check_parked_messages(misrouted=misrouted, delivered=delivered))
 
     reason = f"changes in another vhost must disconnect no client; disconnected: {format_names(disconnected)}"
     judge(check("other_vhosts_stay_connected", not disconnected, reason, timed=True))
     verify(history, *build_checkers(rmq_budget, FAULT_ELSEWHERE, rmq_diagnose))
+
+
+def park_messages(workload: Workload, vhost: str) -> int:
+    """Publish to ``vhost``, which has no consumer yet. Return how many of the messages were delivered nevertheless."""
+    with using_vhost(workload, vhost):
+        workload.publish_some(QUEUE, PARKED_MESSAGES, stream=PARKED_STREAM)
+    workload.await_progress(within=seconds(10))
+    _, delivered = workload.progress()[PARKED_STREAM]
+    return delivered
+
+
+def start_doomed_publisher(workload: Workload) -> None:
+    workload.publish(QUEUE, stream=DOOMED_PUBLISHER, rate=100, confirms=False)
+    what = f"the first publish of {DOOMED_PUBLISHER}"
+    await_counter(workload, DOOMED_PUBLISHER, "attempted", what=what, within=seconds(10))
+
+
+def delete_vhost_under_publisher(stage: Stage, workload: Workload, api: BrokerApi, vhost: str) -> bool:
+    """Delete the vhost and create it again. Return whether that disconnected an active publisher."""
+    with stage.chaos.inject(delete_vhost(api, vhost)):
+        was_disconnected = await_disconnection(stage, DOOMED_PUBLISHER)
+        workload.await_progress(within=seconds(10))
+    has_published = read_counter(workload, DOOMED_PUBLISHER, "attempted") > 0
+    return has_published and was_disconnected
+
+
+def check_access_refused(response: str) -> Verdict:
+    is_refused = "refused for user" in response.lower() or "access_refused" in response.lower()
+    return check("access_is_refused", is_refused, f"a user without permissions must be refused; response: {response}")
+
+
+def check_parked_messages(*, misrouted: int, delivered: int) -> tuple[Verdict, ...]:
+    """Check that the parked messages were delivered in their own vhost, and only there."""
+    routing_reason = f"{misrouted} of {PARKED_MESSAGES} messages reached the wrong vhost"
+    delivery_reason = f"{delivered} of its {PARKED_MESSAGES} messages were delivered"
+    return (
+        check("no_message_crosses_vhosts", misrouted == 0, routing_reason),
+        check("other_vhost_delivers", delivered == PARKED_MESSAGES, delivery_reason),
+    )
 
 
 @contextlib.contextmanager
@@ -443,14 +557,14 @@ def declare_passively(workload: Workload) -> str:
 
 
 def consume_parked(workload: Workload) -> int:
-    workload.consume(QUEUE, role=CONSUMER)
+    workload.consume(QUEUE, role=PARKED_CONSUMER)
     what = f"the other vhost's consumer to receive its {PARKED_MESSAGES} messages"
-    arrived = await_counter(workload, PARKED, "delivered", PARKED_MESSAGES, what=what, within=seconds(15))
-    workload.stop(role=CONSUMER, within=30)
+    arrived = await_counter(workload, PARKED_STREAM, "delivered", PARKED_MESSAGES, what=what, within=seconds(15))
+    workload.stop(role=PARKED_CONSUMER, within=30)
     return arrived
 
 
-def await_cut_off(stage: Stage, stream: str) -> bool:
+def await_disconnection(stage: Stage, stream: str) -> bool:
     deleted_at = max(event.at for event in stage.events if event.kind == EventKind.FAULT_INJECTED)
     return await_match(
         lambda: stream in find_clients(stage.events, "disconnected", since=deleted_at),
@@ -464,7 +578,7 @@ def find_disconnected(events: Sequence[Event]) -> tuple[str, ...]:
     """Return this vhost's clients that were disconnected since the first fault."""
     injected_at = min(event.at for event in events if event.kind == EventKind.FAULT_INJECTED)
     disconnected = find_clients(events, "disconnected", since=injected_at)
-    return tuple(sorted(disconnected - {PARKED, DOOMED, CONSUMER}))
+    return tuple(sorted(disconnected - {PARKED_STREAM, DOOMED_PUBLISHER, PARKED_CONSUMER}))
 
 
 def without_stalls_of(history: History, role: str) -> History:
@@ -472,64 +586,3 @@ def without_stalls_of(history: History, role: str) -> History:
     gaps = tuple(gap for gap in history.gaps if gap.role != role)
     connects = tuple(connect for connect in history.connects if connect.role != role)
     return replace(history, gaps=gaps, connects=connects)
-
-
-def list_members(nodes: tuple[Node, ...]) -> dict[str, frozenset[str]]:
-    return {str(node): frozenset(node.view()) for node in nodes}
-
-
-def list_replicas(cluster: Cluster, queues: tuple[str, ...]) -> dict[str, frozenset[str]]:
-    return {queue: cluster.replicas(queue).members for queue in queues}
-
-
-def await_copies(cluster: Cluster, queues: tuple[str, ...], *, without: Node) -> dict[str, frozenset[str]]:
-    return await_match(
-        lambda: list_replicas(cluster, queues),
-        lambda by_queue: not any(without.name in members for members in by_queue.values()),
-        what=f"the replicas on {without} to be removed after it left",
-        within=seconds(15),
-        ignore=(ToolFailed, KeyError),
-        error=InvariantNotUpheld,
-    )
-
-
-def await_fully_replicated(cluster: Cluster, queues: tuple[str, ...]) -> None:
-    all_nodes = frozenset(node.name for node in cluster.nodes)
-
-    def is_complete(replicas: Replicas) -> bool:
-        return replicas.members == all_nodes and replicas.in_sync >= all_nodes
-
-    await_match(
-        lambda: {queue: cluster.replicas(queue) for queue in queues},
-        lambda by_queue: all(is_complete(replicas) for replicas in by_queue.values()),
-        what="a synchronised replica of every queue on every node after the manual join",
-        within=seconds(30),
-        ignore=(ToolFailed, KeyError),
-        error=InvariantNotUpheld,
-    )
-
-
-def await_refusal(outsider: Node, peers: tuple[Node, ...], since: float) -> None:
-    def read_refusals() -> list[str]:
-        refusals = []
-        for peer in peers:
-            refusals += [line for line in peer.read_log(since) if REFUSAL in line and outsider.name in line]
-        return refusals
-
-    await_match(
-        read_refusals,
-        bool,
-        what=f"a peer to log its refusal of {outsider.name}",
-        within=seconds(40),
-        every=0.5,
-        error=InvariantNotUpheld,
-    )
-
-
-def count_queues_on(node: Node) -> int:
-    """Count the queues through ``rabbitmqctl eval``, because a reset broker has no API user."""
-    output = node.evaluate("length(rabbit_amqqueue:list()).")
-    number = NUMBER.search(output)
-    if number is None:
-        raise ToolFailed(f"could not read the number of queues on {node}: {output.strip()[:100]!r}")
-    return int(number[0])

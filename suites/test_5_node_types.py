@@ -4,7 +4,7 @@ RAM nodes keep definitions only in memory, so the cluster restarts from what a d
 cannot boot alone. A change of type resets the node.
 """
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Set
 from dataclasses import dataclass, replace
 
 import pytest
@@ -53,13 +53,15 @@ pytestmark = [
 ]
 
 
+NamesByKind = Mapping[str, Set[str]]  # the names of queues, of exchanges and so on
+
 DISC = "disc"
 RAM = "ram"
 UNREPLICATED = "on.one.broker"
 REPLICATED = "on.every.broker"
 # The queues that are declared before and after a disc node is killed.
-EARLY = "before.its.death"
-LATE = "after.its.death"
+EARLY_QUEUE = "before.its.death"
+LATE_QUEUE = "after.its.death"
 MESSAGES = 100
 NO_PEER_ERROR = "failed_to_cluster_with"
 """The boot error of a RAM node without peers (``change_extra_db_nodes`` in rabbit_mnesia.erl, v3.10.8)."""
@@ -74,6 +76,7 @@ ALLOW_FAILED_START = pytest.mark.rmq_allows_log(
 )
 
 
+# The parameter only carries the markers: the same test is another scenario on each topology.
 @pytest.mark.parametrize(
     "_disc_nodes",
     [
@@ -91,7 +94,7 @@ def test_cluster_accepts_declarations_while_a_disc_node_is_down(rmq_stage, rmq_b
     keeper = nodes_of_type(cluster, RAM)[0]
     workload = rmq_stage.workload_led_by(victim)
     declared = {}
-    refused = ""
+    refusal = None
 
     with workload.running():
         cluster.await_written("quorum.load")
@@ -100,20 +103,30 @@ def test_cluster_accepts_declarations_while_a_disc_node_is_down(rmq_stage, rmq_b
             try:
                 declared = declare_everything(cluster, keeper, f"during.{rmq_stage.started:.0f}")
             except ToolFailed as error:
-                refused = str(error)
+                refusal = str(error)
     exports = {str(node): exported_names(node, cluster.vhost) for node in cluster.nodes}
 
+    judge(check_declarations(victim, declared, exports, refusal))
+    verify(workload.history, *build_checkers(rmq_budget, BROKER_KILL, rmq_diagnose))
+
+
+def check_declarations(
+    victim: Node, declared: NamesByKind, exports: Mapping[str, NamesByKind], refusal: str | None
+) -> Verdict:
+    """Check that every node exports what was declared. After a ``refusal``, nothing counts as declared."""
     missing: dict[str, list[str]] = {node: [] for node in exports}
     for node, exported in exports.items():
         for kind, names in declared.items():
             missing[node].extend(names - exported[kind])
 
-    declarations = sum(len(names) for names in declared.values())
-    accepted = f"a RAM node accepted {format_count(declarations, 'declaration')}"
-    outcome = f"a declaration was refused ({refused})" if refused else accepted
+    if refusal:
+        outcome = f"a declaration was refused ({refusal})"
+    else:
+        count = sum(len(names) for names in declared.values())
+        outcome = f"a RAM node accepted {format_count(count, 'declaration')}"
     reason = f"{outcome} while {victim} was down; every node must have them; missing: {format_groups(missing)}"
-    judge(check("declarations_succeed_without_disc_node", bool(declared) and not any(missing.values()), reason))
-    verify(workload.history, *build_checkers(rmq_budget, BROKER_KILL, rmq_diagnose))
+    is_complete = bool(declared) and not any(missing.values())
+    return check("declarations_succeed_without_disc_node", is_complete, reason)
 
 
 @dataclass(frozen=True, kw_only=True)
@@ -122,7 +135,7 @@ class RestartAfterDiscLoss:
 
     ram_alone: FailedBoot  # the RAM node that was started first
     confirmed: dict[str, int]
-    left: dict[str, int | None]  # None if the queue no longer exists
+    remaining: dict[str, int | None]  # messages by queue after the restart; None if the queue no longer exists
 
 
 @experiment(seconds=90)
@@ -132,15 +145,16 @@ def kill_disc_node_then_restart_cluster(stage: Stage) -> RestartAfterDiscLoss:
     first_disc, *other_discs = nodes_of_type(cluster, DISC)
     ram_nodes = nodes_of_type(cluster, RAM)
     home = ram_nodes[0]
-    workload = stage.workload(cluster.declare(EARLY, home=home), quiet_clients=False)
+    workload = stage.workload(cluster.declare(EARLY_QUEUE, home=home), quiet_clients=False)
     if not other_discs:
-        stage.expect_loss(LATE, reason="only RAM nodes know the queue")
+        stage.expect_loss(LATE_QUEUE, reason="only RAM nodes know the queue")
     workload.prepare()
-    stage.fill_queues(workload, [EARLY], MESSAGES)
+    stage.fill_queues(workload, [EARLY_QUEUE], MESSAGES)
     boots: list[FailedBoot] = []
-    last_disc = other_discs[-1] if other_discs else first_disc
+    last_disc = other_discs[-1] if other_discs else first_disc  # the disc node with the latest state
 
     def start_a_ram_node_first() -> None:
+        """Heal the stop: record how the RAM node fails alone, then start all nodes in an order that works."""
         try:
             if home.state() != ServiceState.RUNNING:
                 boots.append(watch_failing_boot(home, start_timed(home), failed=NO_PEER_ERROR, remedy=""))
@@ -150,16 +164,29 @@ def kill_disc_node_then_restart_cluster(stage: Stage) -> RestartAfterDiscLoss:
 
     first_disc.flush_metadata()
     with stage.chaos.inject(killed(cluster, first_disc)):
-        cluster.declare(LATE, home=home)
-        stage.fill_queues(workload, [LATE], MESSAGES)
-        confirmed = {queue: read_counter(workload, queue, "confirmed") for queue in (EARLY, LATE)}
+        cluster.declare(LATE_QUEUE, home=home)
+        stage.fill_queues(workload, [LATE_QUEUE], MESSAGES)
+        confirmed = {queue: read_counter(workload, queue, "confirmed") for queue in (EARLY_QUEUE, LATE_QUEUE)}
         stop_others = stopped_whole(cluster, stop=(*ram_nodes, *other_discs), start=(home,))
         title = f"the remaining brokers stopped, and the RAM node {home} started first"
         with stage.chaos.inject(replace(stop_others, title=title, heal=start_a_ram_node_first)):
-            pass
-    left = {queue: cluster.count_remaining(queue, home) for queue in (EARLY, LATE)}
-    workload.read_back(left)
-    return RestartAfterDiscLoss(ram_alone=boots[0], confirmed=confirmed, left=left)
+            pass  # the observation is made by the heal
+    remaining = {queue: cluster.count_remaining(queue, home) for queue in (EARLY_QUEUE, LATE_QUEUE)}
+    workload.read_back(remaining)
+    return RestartAfterDiscLoss(ram_alone=boots[0], confirmed=confirmed, remaining=remaining)
+
+
+def check_remaining_messages(restart: RestartAfterDiscLoss, *, keeps_late_queue: bool) -> tuple[Verdict, ...]:
+    """Check both queues after a cluster restart. The early one must always keep its messages."""
+    require_confirmed(restart.confirmed, MESSAGES)
+
+    remaining = restart.remaining
+    expected = {EARLY_QUEUE: MESSAGES, LATE_QUEUE: MESSAGES if keeps_late_queue else None}
+    reason = f"messages: {format_remaining(remaining)}; expected {format_remaining(expected)}"
+    early_is_kept = check("queue_known_to_disc_node_is_kept", remaining[EARLY_QUEUE] == MESSAGES, reason)
+    if keeps_late_queue:
+        return early_is_kept, check("later_queue_is_kept", remaining[LATE_QUEUE] == MESSAGES, reason)
+    return early_is_kept, check("later_queue_is_lost", remaining[LATE_QUEUE] is None, reason)
 
 
 @ALLOW_FAILED_START
@@ -170,7 +197,7 @@ def test_restart_loses_queues_declared_while_the_only_disc_node_is_down(rmq_obse
     That queue must be gone, while one that was declared before the kill must keep its 100 messages."""
     restart = rmq_observe(kill_disc_node_then_restart_cluster)
 
-    judge(*check_remaining_messages(restart, late=None))
+    judge(*check_remaining_messages(restart, keeps_late_queue=False))
 
 
 @ALLOW_FAILED_START
@@ -181,7 +208,7 @@ def test_restart_keeps_queues_declared_while_one_of_two_disc_nodes_is_down(rmq_o
     The disc node that stopped last boots before the other. That queue and an older one must keep their messages."""
     restart = rmq_observe(kill_disc_node_then_restart_cluster)
 
-    judge(*check_remaining_messages(restart, late=MESSAGES))
+    judge(*check_remaining_messages(restart, keeps_late_queue=True))
 
 
 @ALLOW_FAILED_START
@@ -205,7 +232,7 @@ class TypeChange:
     types_during: dict[str, str]
     types_after: dict[str, str]
     confirmed: dict[str, int]  # by queue, before the first change
-    left: dict[str, int | None]  # by queue, after it; None if the queue no longer exists
+    remaining: dict[str, int | None]  # by queue, after it; None if the queue no longer exists
 
 
 @experiment(seconds=60)
@@ -223,7 +250,7 @@ def change_ram_node_to_disc_and_back(stage: Stage) -> TypeChange:
     with workload.running():
         with stage.chaos.inject(type_changed(cluster, node, DISC, through=keeper)):
             during = read_node_types(cluster)
-            left = {queue: cluster.count_remaining(queue, keeper) for queue in parked}
+            remaining = {queue: cluster.count_remaining(queue, keeper) for queue in parked}
             workload.await_progress(within=seconds(15))
         workload.consume(REPLICATED)
     workload.leave_out(lambda stream: stream == UNREPLICATED)
@@ -235,7 +262,7 @@ def change_ram_node_to_disc_and_back(stage: Stage) -> TypeChange:
         types_during=during,
         types_after=after,
         confirmed=confirmed,
-        left=left,
+        remaining=remaining,
     )
 
 
@@ -249,13 +276,12 @@ def test_node_type_change_keeps_replicated_messages(rmq_observe, rmq_budget, rmq
     reported = (before[change.changed], change.types_during[change.changed], after[change.changed])
     change_reason = f"{change.changed} was {', then '.join(reported)}; expected {RAM}, then {DISC}, then {RAM}"
     restore_reason = f"node types: {format_names(after)}; expected {format_names(before)}"
-    message_reason = (
-        f"{change.left[REPLICATED] or 0} of {MESSAGES} messages remain in the replicated queue; all are required"
-    )
+    kept = change.remaining[REPLICATED] or 0
+    message_reason = f"{kept} of {MESSAGES} messages remain in the replicated queue; all are required"
     judge(
         check("node_type_changes", reported == (RAM, DISC, RAM), change_reason),
         check("node_types_are_restored", after == before, restore_reason),
-        check("replicated_messages_are_kept", change.left[REPLICATED] == MESSAGES, message_reason),
+        check("replicated_messages_are_kept", kept == MESSAGES, message_reason),
     )
     verify(change.history, *build_checkers(rmq_budget, BROKER_KILL, rmq_diagnose))
 
@@ -269,10 +295,10 @@ def test_node_type_change_deletes_its_unreplicated_queues(rmq_observe):
         change.confirmed[UNREPLICATED] == MESSAGES,
         f"{change.confirmed[UNREPLICATED]} of {MESSAGES} messages were confirmed",
     )
-    reason = (
-        f"{UNREPLICATED} existed only on {change.changed} and must be gone; messages: {format_remaining(change.left)}"
-    )
-    judge(check("unreplicated_queue_is_deleted", change.left[UNREPLICATED] is None, reason))
+
+    counts = format_remaining(change.remaining)
+    reason = f"{UNREPLICATED} existed only on {change.changed} and must be gone; messages: {counts}"
+    judge(check("unreplicated_queue_is_deleted", change.remaining[UNREPLICATED] is None, reason))
 
 
 @pytest.mark.rmq_scenario("C12")
@@ -284,9 +310,9 @@ def test_ram_nodes_serve_clients_and_keep_persistent_messages(rmq_stage, rmq_bud
     rams = nodes_of_type(cluster, RAM)
     if len(rams) < 2:
         raise NoVerdict(f"{rams[0]} is the only RAM node; the scenario needs a second one to serve clients")
-    home, front = rams[:2]
+    home, serving_node = rams[:2]
     queue = cluster.declare("durable.on.ram", home=home)
-    workload = rmq_stage.workload_led_by(front, host=front.address)
+    workload = rmq_stage.workload_led_by(serving_node, host=serving_node.address)
     workload.prepare()
     rmq_stage.expect_loss("transient", reason="they are not written to disk")
     workload.publish_some(queue, PERSISTENT, stream="persistent")
@@ -298,14 +324,16 @@ def test_ram_nodes_serve_clients_and_keep_persistent_messages(rmq_stage, rmq_bud
         served_by = {node for client, node in cluster.clients().items() if client in publishers}
         with rmq_stage.chaos.inject(stopped(cluster, home)):
             workload.await_progress(within=seconds(15))
-        left = cluster.settled_messages(queue, front)
+        remaining = cluster.settled_messages(queue, serving_node)
         workload.consume(queue)
     workload.leave_out(lambda stream: stream == "transient")
 
-    require(served_by == {front.name}, f"{format_names(served_by)} served the load, not {front.name} alone")
+    require(
+        served_by == {serving_node.name}, f"{format_names(served_by)} served the load, not {serving_node.name} alone"
+    )
 
-    reason = f"{left} of {PERSISTENT + TRANSIENT} messages remain; expected the {PERSISTENT} persistent ones"
-    judge(check("a_ram_node_keeps_persistent_messages", left == PERSISTENT, reason))
+    reason = f"{remaining} of {PERSISTENT + TRANSIENT} messages remain; expected the {PERSISTENT} persistent ones"
+    judge(check("a_ram_node_keeps_persistent_messages", remaining == PERSISTENT, reason))
     verify(workload.history, *build_checkers(rmq_budget, BROKER_KILL, rmq_diagnose))
 
 
@@ -316,7 +344,7 @@ def test_last_disc_node_cannot_leave_and_ram_node_accepts_a_join(rmq_stage):
     """The last disc node can neither be reset nor become a RAM node. A reset node can join through a RAM node."""
     cluster = rmq_stage.cluster
     disc = nodes_of_type(cluster, DISC)[0]
-    through, joiner = nodes_of_type(cluster, RAM)[:2]
+    ram_node, joiner = nodes_of_type(cluster, RAM)[:2]
     before = read_node_types(cluster)
 
     with rmq_stage.chaos.inject(app_stopped(cluster, disc)):
@@ -324,14 +352,14 @@ def test_last_disc_node_cannot_leave_and_ram_node_accepts_a_join(rmq_stage):
         results = {command: disc.try_run("rabbitmqctl", *command.split()) for command in commands}
     cluster.await_rejoined(disc, within=seconds(60))
     with rmq_stage.chaos.inject(left_by_reset(cluster, rmq_stage.links, joiner, through=disc, node_type=RAM)):
-        join_by_hand(rmq_stage.links, joiner, through=through, node_type=RAM)
+        join_by_hand(rmq_stage.links, joiner, through=ram_node, node_type=RAM)
         cluster.await_rejoined(joiner, within=seconds(60))
         grow_replicas(joiner, disc)
         after = read_node_types(cluster)
-        members = {str(node): node.running_peers() for node in cluster.nodes}
+        peers_by_node = {str(node): node.running_peers() for node in cluster.nodes}
 
-    is_one_cluster = len(members) == len(before) and all(len(peers) == len(before) for peers in members.values())
-    types = f"node types after joining through {through}: {format_names(after)}; expected {format_names(before)}"
+    is_one_cluster = all(len(peers) == len(cluster.nodes) for peers in peers_by_node.values())
+    types = f"node types after joining through {ram_node}: {format_names(after)}; expected {format_names(before)}"
     judge(
         check_commands_refused(disc, results),
         check("join_through_ram_node_succeeds", is_one_cluster and after == before, f"{types} in one cluster"),
@@ -352,16 +380,6 @@ def check_commands_refused(disc: Node, results: Mapping[str, CommandResult]) -> 
 
     reason = f"{disc} must remain the disc node; {'; '.join(answers)}"
     return check("the_last_disc_node_stays", all_refused, reason)
-
-
-def check_remaining_messages(restart: RestartAfterDiscLoss, late: int | None) -> tuple[Verdict, ...]:
-    """Check both queues after a cluster restart. ``late`` is the expected count of the one declared in the outage."""
-    require_confirmed(restart.confirmed, MESSAGES)
-    reason = f"messages: {format_remaining(restart.left)}; expected {format_remaining({EARLY: MESSAGES, LATE: late})}"
-    return (
-        check("queue_known_to_disc_node_is_kept", restart.left[EARLY] == MESSAGES, reason),
-        check("later_queue_is_lost" if late is None else "later_queue_is_kept", restart.left[LATE] == late, reason),
-    )
 
 
 def read_node_types(cluster: Cluster) -> dict[str, str]:

@@ -10,6 +10,7 @@ from pytest_rmqha import dialling
 from pytest_rmqha.testing import (
     BROKER_KILL,
     REJOIN,
+    Cluster,
     Count,
     EventKind,
     InvariantNotUpheld,
@@ -71,18 +72,9 @@ def test_a_blank_broker_replaces_a_dead_one_and_gets_a_replica_of_every_queue(rm
             workload.await_progress(within=seconds(20))
 
         booted_at = clock.now()
-        if dead.name not in keeper.view():
-            text = "the blank broker did not join by itself, so it is joined by hand"
-            rmq_stage.timeline.add(EventKind.NOTE, str(dead), text)
-            join_by_hand(rmq_stage.links, dead, through=keeper)
+        _join_unless_member(rmq_stage, dead, keeper)
         grow_replicas(dead, keeper)
-        in_sync = poll_until(
-            lambda: {queue: cluster.replicas(queue, keeper).in_sync for queue in queues},
-            lambda by_queue: all(nodes == brokers for nodes in by_queue.values()),
-            what="a synchronised replica of every queue on every broker",
-            within=seconds(30),
-            ignore=(ToolFailed,),
-        )
+        in_sync = _await_replicas(cluster, keeper, queues, brokers)
         complete_after = clock.now() - booted_at
         workload.consume(BACKLOG)
     if not loses_data:
@@ -135,3 +127,23 @@ def _forget(stage: Stage, dead: Node, keeper: Node, queues: tuple[str, ...]) -> 
             ignore=(ToolFailed,),
             error=InvariantNotUpheld,
         )
+
+
+def _join_unless_member(stage: Stage, blank: Node, keeper: Node) -> None:
+    if blank.name not in keeper.view():
+        text = "the blank broker did not join by itself, so it is joined by hand"
+        stage.timeline.add(EventKind.NOTE, str(blank), text)
+        join_by_hand(stage.links, blank, through=keeper)
+
+
+def _await_replicas(
+    cluster: Cluster, keeper: Node, queues: tuple[str, ...], brokers: frozenset[str]
+) -> dict[str, frozenset[str]]:
+    """Return each queue's synchronised replicas, once all brokers have one or the wait has ended."""
+    return poll_until(
+        lambda: {queue: cluster.replicas(queue, keeper).in_sync for queue in queues},
+        lambda by_queue: all(nodes == brokers for nodes in by_queue.values()),
+        what="a synchronised replica of every queue on every broker",
+        within=seconds(30),
+        ignore=(ToolFailed,),
+    )

@@ -38,12 +38,13 @@ from pytest_rmqha.testing import (
 pytestmark = [pytest.mark.rmq_safety_checks, pytest.mark.rmq_requires("majority", "quorum", "mirroring_policy")]
 
 
-BACKLOG = "backlog"
-MESSAGES = 2000
-RATE = 150
+BACKLOG = "backlog"  # the stream of messages that wait in the old queue when the shovel starts
+MESSAGES = 2000  # in that stream
+RATE = 150  # messages per second
 
 OLD = "orders.mirrored"
 NEW = "orders.quorum"
+OLD_CONSUMER = f"c.{OLD}"  # the name that the workload gives to the consumer of that queue
 SHOVEL = "old-to-new"
 PLUGIN = "rabbitmq_shovel"
 IS_PLUGIN_RUNNING = f"lists:keymember({PLUGIN}, 1, application:which_applications())."
@@ -75,23 +76,11 @@ def test_a_mirrored_queue_moves_to_a_quorum_queue_under_load_and_loses_nothing(r
     holder = rmq_stage.find_vip_holder()
 
     with workload.running(), shovel_plugin_enabled(cluster) as plugin_started:
-        workload.publish(OLD, rate=RATE)
-        workload.consume(OLD)
-        workload.await_progress(within=seconds(15), streams=[workload.stream_of(OLD)])
-
-        # Move the consumer, and let the shovel forward what the old queue receives.
+        start_clients_of_old_queue(workload)
         rmq_stage.quorum(NEW, home=other)
-        workload.stop(role=f"c.{OLD}")
-        workload.publish_some(OLD, MESSAGES, stream=BACKLOG)
-        workload.consume(NEW)
-        with shovel_running(cluster):
-            workload.await_progress(within=seconds(30), streams=[workload.stream_of(OLD)])
-            workload.stop(stream=workload.stream_of(OLD))
-            old_depth = await_empty(cluster, OLD)
-
-        # Move the publisher, and delete the old queue.
-        workload.publish(NEW, rate=RATE)
-        workload.await_progress(within=seconds(15), streams=[workload.stream_of(NEW)])
+        move_consumer(workload)
+        old_depth = drain_old_queue(cluster, workload)
+        start_publisher_of_new_queue(workload)
         new_replicas = cluster.replicas(NEW)
         undeleted = delete_old_queue(cluster)
         remaining_streams = [workload.stream_of(queue) for queue in (NEW, *workload.queues)]
@@ -103,7 +92,7 @@ def test_a_mirrored_queue_moves_to_a_quorum_queue_under_load_and_loses_nothing(r
     require(len(old_replicas.members) > 1, reason)
 
     deletion_reason = f"{OLD} and its policy must be deleted; remaining: {format_names(undeleted)}"
-    plugin_verdicts = [check_plugin(plugin_started)] if plugin_started else []
+    plugin_verdicts = [check_plugin(plugin_started)] if plugin_started else []  # none if it was already enabled
     judge(
         *plugin_verdicts,
         check("the_old_queue_is_empty", old_depth == 0, f"{OLD} must be empty; its message count is {old_depth}"),
@@ -113,6 +102,33 @@ def test_a_mirrored_queue_moves_to_a_quorum_queue_under_load_and_loses_nothing(r
         *check_vip_stays(holders, moves),
     )
     verify(workload.history, *build_checkers(rmq_budget, BROKER_KILL, rmq_diagnose))
+
+
+def start_clients_of_old_queue(workload: Workload) -> None:
+    workload.publish(OLD, rate=RATE)
+    workload.consume(OLD)
+    workload.await_progress(within=seconds(15), streams=[workload.stream_of(OLD)])
+
+
+def move_consumer(workload: Workload) -> None:
+    """Move the consumer to the new queue, and leave a backlog in the old one for the shovel."""
+    workload.stop(role=OLD_CONSUMER)
+    workload.publish_some(OLD, MESSAGES, stream=BACKLOG)
+    workload.consume(NEW)
+
+
+def drain_old_queue(cluster: Cluster, workload: Workload) -> int:
+    """Shovel the old queue into the new one, and stop its publisher meanwhile. Return its final message count."""
+    old_publisher = workload.stream_of(OLD)
+    with shovel_running(cluster):
+        workload.await_progress(within=seconds(30), streams=[old_publisher])
+        workload.stop(stream=old_publisher)
+        return await_empty(cluster, OLD)
+
+
+def start_publisher_of_new_queue(workload: Workload) -> None:
+    workload.publish(NEW, rate=RATE)
+    workload.await_progress(within=seconds(15), streams=[workload.stream_of(NEW)])
 
 
 def check_plugin(started: Mapping[str, bool]) -> Verdict:
@@ -248,7 +264,7 @@ def delete_old_queue(cluster: Cluster) -> tuple[str, ...]:
 def _exists_on(node: Node, path: str) -> bool:
     try:
         node.api.get(path)
-    except KeyError:
+    except KeyError:  # HTTP 404
         return False
     return True
 

@@ -1,4 +1,8 @@
-"""Chapter 6, planned maintenance: the rollout of a change to the running stack (``--rmq-rollout``)."""
+"""Chapter 6, planned maintenance: the rollout of a change to the running stack (``--rmq-rollout``).
+
+One experiment makes two passes: ``forward`` applies the new files step by step, and ``back`` restores the old ones.
+Each step is *held* for a while, so that a timer in the new files can expire before the next step begins.
+"""
 
 from collections.abc import Sequence
 from dataclasses import replace
@@ -84,7 +88,8 @@ def test_every_step_of_the_rollback_keeps_the_service(rmq_observe, rmq_budget, r
         differences = tuple(str(difference) for difference in rollout.restored.differences)
         rmq_note(Note(KNOWN_RISK, f"the rollback does not restore this. {BY_HAND}", differences))
 
-    if rollout.forward.state is None:  # the outage of the failed step lasts into its rollback
+    has_stopped_early = rollout.forward.state is None
+    if has_stopped_early:  # the outage of the failed step lasts into its rollback
         rmq_note(Note(NOT_TESTED, "the outages of the rollback, which undid only the steps up to the failed one"))
         judge(check_healthy(rollout.back, "rollback"))
     else:
@@ -104,16 +109,18 @@ def check_backlogs(backlogs: Sequence[Backlog]) -> Verdict:
         for backlog in backlogs
         if not backlog.is_evidence
     ]
-    if shortfalls or not backlogs:
-        if shortfalls:
-            cause = format_list(shortfalls, PROBLEMS_SHOWN, "; ")
-        else:
-            cause = "the limits of every filled queue allowed it to drop messages"
-        advice = "Check the queue's limits and bindings in the deployed files"
-        return leave_undecided(name, f"too few messages were waiting: {cause}. {advice}")
+    if shortfalls:
+        return leave_undecided(name, describe_missing_backlog(format_list(shortfalls, PROBLEMS_SHOWN, "; ")))
+    if not backlogs:
+        cause = "the limits of every filled queue allowed it to drop messages"
+        return leave_undecided(name, describe_missing_backlog(cause))
 
     messages = format_count(sum(backlog.confirmed for backlog in backlogs), "confirmed message")
     return check(name, True, f"{format_count(len(backlogs), 'queue')} held a backlog of {messages}")
+
+
+def describe_missing_backlog(cause: str) -> str:
+    return f"too few messages were waiting: {cause}. Check the queue's limits and bindings in the deployed files"
 
 
 def check_applied(comparison: StateComparison) -> Verdict:
@@ -174,6 +181,7 @@ def check_healthy(run: Pass, name: str) -> Verdict:
 def check_steps(rollout: RolloutAndRollback, run: Pass, budget: Budgets, name: str) -> tuple[Verdict, ...]:
     """Judge each step under the limits of its kind, and return the worst verdict of each check."""
     verdicts_by_step = [check_step(rollout, result, budget) for result in run.results]
+    # Every step makes the same checks in the same order, so the table can be transposed.
     verdicts_by_check = zip(*verdicts_by_step, strict=True)
     worst_verdicts = [find_worst(verdicts) for verdicts in verdicts_by_check]
     return check_healthy(run, name), *worst_verdicts
@@ -189,7 +197,8 @@ def check_step(rollout: RolloutAndRollback, result: StepResult, budget: Budgets)
     situation = BALANCER_FAILOVER if result.step.phase == PROXIES else BROKER_KILL
     history = rollout.history.during(*result.window)
     verdicts = [checker(history) for checker in build_availability_checkers(budget, situation)]
-    if any(event.kind == EventKind.VIP for event in rollout.events):
+    has_vip = any(event.kind == EventKind.VIP for event in rollout.events)
+    if has_vip:
         unheld = budget.of(BALANCER_FAILOVER, "failover")
         verdicts.append(one_holder_outside_transitions(rollout.events, TRANSITION, window=result.window, unheld=unheld))
 

@@ -2,7 +2,7 @@
 
 import math
 from collections.abc import Iterator
-from dataclasses import replace
+from dataclasses import dataclass, replace
 
 import pytest
 
@@ -87,7 +87,7 @@ def test_each_host_serves_again_after_a_reboot(rmq_stage, rmq_budget, rmq_diagno
         workload = load_through_the_entry_point(rmq_stage)
         with workload.running():
             with rmq_stage.chaos.inject(reboot):
-                pass
+                pass  # leaving the block waits for the host to boot
             verdicts = [
                 check_serves_again(rmq_stage, services, limit, "its reboot", AFTER_REBOOT),
                 *check_firewall(rmq_stage, services),
@@ -119,15 +119,20 @@ def test_service_manager_restarts_each_killed_program(rmq_stage, rmq_budget, rmq
         workload = load_through_the_entry_point(rmq_stage)
         with workload.running():
             for program in programs:
-                fault = crashed(manager, member.service, program, limit)
-                if program == "keepalived":  # when killed, it leaves the VIP on its interface
-                    fault = rmq_stage.expect_two_holders(fault)
-                with rmq_stage.chaos.inject(fault):
-                    verdict = check_serves_again(rmq_stage, (member.service,), limit, "its crash", AFTER_CRASH)
-                judge_recovery(rmq_stage, [verdict])
+                crash_and_judge(rmq_stage, member.service, program, limit)
         verify(workload.history, *build_safety_checkers(rmq_diagnose))
 
     permits.require_all()
+
+
+def crash_and_judge(stage: Stage, service: str, program: str, limit: Budget) -> None:
+    """Kill one program, and judge whether its unit brings it back within the limit."""
+    fault = crashed(stage.manager, service, program, limit)
+    if program == "keepalived":  # when killed, it leaves the VIP on its interface
+        fault = stage.expect_two_holders(fault)
+    with stage.chaos.inject(fault):
+        verdict = check_serves_again(stage, (service,), limit, "its crash", AFTER_CRASH)
+    judge_recovery(stage, [verdict])
 
 
 @pytest.mark.rmq_scenario("H3")
@@ -141,10 +146,10 @@ def test_vip_moves_to_each_balancer_through_its_firewall(rmq_stage, rmq_budget, 
     limit = rmq_budget.of(BALANCER_HANDOVER, "failover")
     first_holder = rmq_stage.vip.holder()
     holders = {first_holder}
-    holder_first = sorted(rmq_stage.balancers, key=lambda balancer: balancer != first_holder)
+    standbys = [balancer for balancer in rmq_stage.balancers if balancer != first_holder]
 
     with workload.running():
-        for balancer in holder_first:
+        for balancer in (first_holder, *standbys):
             stop = keepalived_stopped(balancer, rmq_stage.vip)
             with rmq_stage.chaos.inject(stop):
                 successor, took = await_successor(rmq_stage, balancer, limit)
@@ -154,17 +159,20 @@ def test_vip_moves_to_each_balancer_through_its_firewall(rmq_stage, rmq_budget, 
                 judge_recovery(rmq_stage, verdicts)
                 holders.add(successor)
 
-                with rmq_stage.manager.count_vrrp(balancer.service, rmq_stage.vip.router_id) as count_advertisements:
-                    stop.heal()
-                    is_heard = matches_in_time(
-                        count_advertisements, bool, what=f"an advertisement on {balancer}", within=VRRP_WATCH
-                    )
+                is_heard = restart_and_await_advertisement(rmq_stage, balancer, stop)
                 judge_recovery(rmq_stage, [check_vrrp_passes(str(successor), balancer, is_heard=is_heard)])
 
     never_holders = tuple(str(balancer) for balancer in rmq_stage.balancers if balancer not in holders)
     if never_holders:
         rmq_note(Note(NOT_TESTED, "never held the VIP", never_holders))
     verify(workload.history, *build_checkers(rmq_budget, BALANCER_FAILOVER, rmq_diagnose))
+
+
+def restart_and_await_advertisement(stage: Stage, balancer: Balancer, stop: Fault) -> bool:
+    """Start keepalived again by healing ``stop``. Return whether a VRRP advertisement then reached its host."""
+    with stage.manager.count_vrrp(balancer.service, stage.vip.router_id) as count_advertisements:
+        stop.heal()
+        return matches_in_time(count_advertisements, bool, what=f"an advertisement on {balancer}", within=VRRP_WATCH)
 
 
 class Permits:
@@ -195,6 +203,7 @@ class Permits:
 
 
 def load_through_the_entry_point(stage: Stage) -> Workload:
+    """Return a workload on a new replicated queue, once the queue is on disk and would survive a crash."""
     name = f"load.{len(stage.workloads)}"
     home = stage.cluster.nodes[0]
     if len(stage.cluster.nodes) > 2:
@@ -206,6 +215,26 @@ def load_through_the_entry_point(stage: Stage) -> Workload:
     return stage.workload(queue).shorten_heartbeats()
 
 
+@dataclass(frozen=True)
+class HostRecovery:
+    """What still keeps a host from serving."""
+
+    stopped_units: list[str]  # a description of each unit that systemd has given up on
+    problems: list[str]  # why the stack is unhealthy; read only if no unit is stopped
+
+    def is_decided(self) -> bool:
+        """Return whether there is nothing to wait for: a unit will never start, or the stack is healthy."""
+        return bool(self.stopped_units) or not self.problems
+
+
+def read_recovery(stage: Stage, units: list[tuple[str, str]]) -> HostRecovery:
+    """Read the state of the units, each given as its service and program, and then that of the stack."""
+    stopped_units = describe_stopped_units(stage, units)
+    if stopped_units:
+        return HostRecovery(stopped_units, problems=[])
+    return HostRecovery(stopped_units=[], problems=list(stage.stack.steady.problems()))
+
+
 def check_serves_again(stage: Stage, services: tuple[str, ...], limit: Budget, event: str, remedy: str) -> Verdict:
     """Wait until the stack is healthy without any help, or until systemd has given up on one of the host's units."""
     began = clock.now()
@@ -215,28 +244,23 @@ def check_serves_again(stage: Stage, services: tuple[str, ...], limit: Budget, e
     for service in services:
         units += [(service, program) for program in manager.list_programs(service)]
 
-    def find_problems() -> tuple[list[str], list[str]]:
-        """Return the units that are down and, if there are none, the stack's other problems."""
-        down = describe_stopped_units(stage, units)
-        if down:
-            return down, []
-        return [], list(stage.stack.steady.problems())
-
-    def is_decided(findings: tuple[list[str], list[str]]) -> bool:
-        down, problems = findings
-        return bool(down) or not problems
-
     what = f"{host} to serve again by itself"
     with stage.timeline.waiting(what):
-        down, problems = poll_until(
-            find_problems, is_decided, what=what, within=limit, every=0.5, ignore=(HarnessError,)
+        recovery = poll_until(
+            lambda: read_recovery(stage, units),
+            HostRecovery.is_decided,
+            what=what,
+            within=limit,
+            every=0.5,
+            ignore=(HarnessError,),
         )
-    if down:
-        verdict = check("units_start_by_themselves", False, f"on {host}, {' and '.join(down)} after {event}")
+    if recovery.stopped_units:
+        stopped_units = " and ".join(recovery.stopped_units)
+        verdict = check("units_start_by_themselves", False, f"on {host}, {stopped_units} after {event}")
         return add_fix(verdict, f"Correct the unit on {host}: {remedy}.")
 
-    took = math.inf if problems else clock.now() - began
-    detail = "; ".join(problems[:PROBLEMS_SHOWN])
+    took = math.inf if recovery.problems else clock.now() - began
+    detail = "; ".join(recovery.problems[:PROBLEMS_SHOWN])
     return check_time("serves_again", took, limit, host, f"serve again after {event}", detail=detail)
 
 

@@ -39,7 +39,7 @@ pytestmark = [pytest.mark.rmq_safety_checks, pytest.mark.rmq_requires("upgrade",
 
 QUORUM = "upgrade.quorum"
 MIRRORED = "upgrade.mirrored"
-PARKED = "upgrade.parked"
+PARKED = "upgrade.parked"  # an unreplicated queue, whose messages wait there throughout the upgrade
 MESSAGES = 500
 
 
@@ -60,7 +60,7 @@ def test_rolling_upgrade_reaches_the_new_version_without_loss(rmq_stage, rmq_bud
     workload = rmq_stage.workload(*queues)
     workload.prepare()
     workload.publish_some(PARKED, MESSAGES, stream=PARKED)
-    before = {str(node): node.version for node in cluster.nodes}
+    old_versions = {str(node): node.version for node in cluster.nodes}
     holder = rmq_stage.find_vip_holder()
 
     with workload.running():
@@ -72,15 +72,15 @@ def test_rolling_upgrade_reaches_the_new_version_without_loss(rmq_stage, rmq_bud
             await_healthy(rmq_stage)
         home.run("rabbitmqctl", "enable_feature_flag", "all")
         await_healthy(rmq_stage)
-        versions = {str(node): (before[str(node)], node.version) for node in cluster.nodes}
-        parked = cluster.settled_messages(PARKED, home)
+        versions = {str(node): (old_versions[str(node)], node.version) for node in cluster.nodes}
+        remaining = cluster.settled_messages(PARKED, home)
         workload.consume(PARKED)
     moves = rmq_stage.count_vip_moves()
     holders = (holder, rmq_stage.find_vip_holder())
 
     judge(
         check_versions(versions, target.name),
-        check_parked(workload.history, parked),
+        check_parked(workload.history, remaining),
         *check_vip_stays(holders, moves),
     )
     verify(workload.history, *build_checkers(rmq_budget, BROKER_KILL, rmq_diagnose))
@@ -95,11 +95,11 @@ def check_versions(versions: Mapping[str, tuple[str, str]], series: str) -> Verd
     return check("every_broker_runs_the_new_version", are_new and is_target, f"{changes}; expected {series}")
 
 
-def check_parked(history: History, parked: int) -> Verdict:
+def check_parked(history: History, remaining: int) -> Verdict:
     confirmed = count_confirmed(history, PARKED).get(PARKED, 0)
     require(confirmed == MESSAGES, f"{confirmed} of {MESSAGES} messages were confirmed before the upgrade")
-    left = f"{parked} of {MESSAGES} messages in an unreplicated queue survived the upgrade; all are required"
-    return check("unreplicated_queue_keeps_its_messages", parked == MESSAGES, left)
+    reason = f"{remaining} of {MESSAGES} messages in an unreplicated queue survived the upgrade; all are required"
+    return check("unreplicated_queue_keeps_its_messages", remaining == MESSAGES, reason)
 
 
 def _refuse_mirrors(stage: Stage) -> None:

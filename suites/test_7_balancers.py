@@ -1,4 +1,8 @@
-"""Chapter 7, balancers and VIP: the VIP fails over once, to one holder, and health checks follow the brokers."""
+"""Chapter 7, balancers and VIP: the VIP fails over once, to one holder, and health checks follow the brokers.
+
+The *holder* is the balancer that has the VIP. The *master* has the higher VRRP priority, and *preempts* if it takes
+the VIP back on its return. A *server* is a broker's entry in an HAProxy backend. A time of infinity means never.
+"""
 
 import dataclasses
 import math
@@ -43,6 +47,7 @@ from pytest_rmqha.testing import (
     Stage,
     Symptom,
     ToolFailed,
+    Verdict,
     Workload,
     attach_diagnosis,
     balancer_host_killed,
@@ -140,6 +145,8 @@ def describe_preemption(stage: Stage, old: Balancer) -> list[Note]:
     return [Note(KNOWN_RISK, text, (str(old),))] if has_preempted(stage, old) else []
 
 
+# Each failure points to other settings: a second move to the old holder's preemption, a late move to the timers of the
+# slow host, and any other wrong number of holders to VRRP itself.
 def judge_failover(
     stage: Stage, history: History, old_holder: Balancer, budget: Budgets, diagnose: Diagnoser, situation: str
 ) -> None:
@@ -207,14 +214,8 @@ def judge_split_brain_recovery(split: TwoHolders, budget: Budgets, diagnose: Dia
     verdicts = [
         blame(one_holder, diagnosis),
         check("one_holder_is_left", len(split.after) == 1, reason, diagnosis, timed=True),
+        *check_arp_cache(split, diagnose),
     ]
-
-    knows_holder = split.neighbour_is_holder  # None if the client is not on the VIP's network
-    cache_diagnosis = diagnose(Symptom.ONE_HOLDER, host=None if knows_holder else split.after)
-    if knows_holder is not None:
-        points = "points" if knows_holder else "does not point"
-        reason = f"the client's ARP cache {points} to the VIP's holder ({holders})"
-        verdicts.append(check("clients_know_the_holder", knows_holder, reason, cache_diagnosis, timed=True))
 
     took = split.served_again_after
     limit = budget.of(BALANCER_FAILOVER, "recovery")
@@ -228,6 +229,19 @@ def judge_split_brain_recovery(split: TwoHolders, budget: Budgets, diagnose: Dia
     verify(split.history, *build_checkers(budget, BROKER_KILL, diagnose), served)
 
 
+def check_arp_cache(split: TwoHolders, diagnose: Diagnoser) -> list[Verdict]:
+    """Check that the client's ARP cache points to the remaining holder, which is to blame if it does not."""
+    knows_holder = split.neighbour_is_holder
+    blamed_hosts = None if knows_holder else split.after
+    diagnosis = diagnose(Symptom.ONE_HOLDER, host=blamed_hosts)
+    if knows_holder is None:  # the client is not on the VIP's network
+        return []
+
+    points = "points" if knows_holder else "does not point"
+    reason = f"the client's ARP cache {points} to the VIP's holder ({format_names(split.after)})"
+    return [check("clients_know_the_holder", knows_holder, reason, diagnosis, timed=True)]
+
+
 @pytest.mark.rmq_scenario("V11")
 @pytest.mark.rmq_requires("majority", "haproxy", "proxy_amqp")
 @pytest.mark.rmq_on_servers
@@ -235,18 +249,10 @@ def test_a_killed_broker_is_marked_down_and_only_its_own_sessions_break(rmq_obse
     """One node gets SIGKILL under load. Every HAProxy must mark it DOWN in time in every backend, and no other node."""
     kill = rmq_observe(the_leaders_node_is_killed)
 
-    times = kill.backend_down_after
     limit = rmq_budget.of(BROKER_KILL, "noticed")
-    slowest = max(times.values())
-    action = "mark the killed broker DOWN in every backend"
-    diagnosis = rmq_diagnose(Symptom.MARKED_DOWN, host=find_late_hosts(times, limit))
-    how_many = "no" if kill.others_stayed_up else "a"
-    others = f"{how_many} healthy broker was marked DOWN; all must stay UP"
     judge(
-        check_time(
-            "a_killed_broker_is_marked_down", slowest, limit, "HAProxy", action, diagnosis, detail=format_seconds(times)
-        ),
-        check("no_other_is_marked_down", kill.others_stayed_up, others, rmq_diagnose(Symptom.MARKED_DOWN), timed=True),
+        check_killed_broker_is_down(kill.backend_down_after, limit, rmq_diagnose),
+        check_healthy_brokers_stay_up(kill.others_stayed_up, rmq_diagnose),
     )
     require(kill.clients_elsewhere, "every client was on the killed broker")
 
@@ -255,6 +261,25 @@ def test_a_killed_broker_is_marked_down_and_only_its_own_sessions_break(rmq_obse
     diagnosis = rmq_diagnose(Symptom.SESSIONS)
     judge(check("only_its_own_sessions_break", not kill.broken_elsewhere, reason, diagnosis, count, timed=True))
     verify(kill.history, *build_checkers(rmq_budget, BROKER_KILL, rmq_diagnose))
+
+
+def check_killed_broker_is_down(seconds_by_host: Mapping[str, float], limit: Budget, diagnose: Diagnoser) -> Verdict:
+    """Check that even the slowest balancer marked the broker DOWN in time."""
+    return check_time(
+        "a_killed_broker_is_marked_down",
+        max(seconds_by_host.values()),
+        limit,
+        subject="HAProxy",
+        action="mark the killed broker DOWN in every backend",
+        diagnosis=diagnose(Symptom.MARKED_DOWN, host=find_late_hosts(seconds_by_host, limit)),
+        detail=format_seconds(seconds_by_host),
+    )
+
+
+def check_healthy_brokers_stay_up(stayed_up: bool, diagnose: Diagnoser) -> Verdict:
+    subject = "no healthy broker" if stayed_up else "a healthy broker"
+    reason = f"{subject} was marked DOWN; all must stay UP"
+    return check("no_other_is_marked_down", stayed_up, reason, diagnose(Symptom.MARKED_DOWN), timed=True)
 
 
 @pytest.mark.rmq_scenario("V12")
@@ -493,7 +518,7 @@ def test_restarted_master_leaves_the_vip_alone_under_nopreempt(rmq_stage, rmq_bu
     move_vip_to(rmq_stage, master)
     workload = rmq_stage.workload_led_by(*rmq_stage.cluster.nodes[:2]).shorten_heartbeats()
 
-    window = kill_and_restart(rmq_stage, workload, master, takes_over=False)
+    window = kill_and_restart(rmq_stage, workload, master, expects_preemption=False)
 
     moves = count_interruptions(rmq_stage, window)
     took_vip_back = rmq_stage.vip.holder() == master or math.isfinite(measure_preemption(rmq_stage, master))
@@ -526,23 +551,29 @@ def test_restarted_master_preempts_and_interrupts_clients_again(rmq_stage, rmq_b
     move_vip_to(rmq_stage, master)
     workload = rmq_stage.workload_led_by(*rmq_stage.cluster.nodes[:2]).shorten_heartbeats()
 
-    window = kill_and_restart(rmq_stage, workload, master, takes_over=True)
+    window = kill_and_restart(rmq_stage, workload, master, expects_preemption=True)
 
     moves = count_interruptions(rmq_stage, window)
     holder = rmq_stage.vip.holder()
     took = measure_preemption(rmq_stage, master)
-    require_preemption_settings(master, {f"preempt_delay {PREEMPT_DELAY:g}"} if is_delayed else set())
+    expected_settings = {f"preempt_delay {PREEMPT_DELAY:g}"} if is_delayed else set()
+    require_preemption_settings(master, expected_settings)
     judge(check("the_master_preempts", holder == master, f"{master} must take the VIP back; {holder} holds it"))
 
     reason = f"{format_count(moves, 'interruption')}; expected 2: the failover and the return"
     judge(check("a_second_interruption_is_seen", moves == 2, reason))
     require(math.isfinite(took), f"the timeline does not show when {master} took the VIP back")
 
+    judge(check_preemption_time(took, is_delayed=is_delayed))
+    judge_return(rmq_stage, workload.history, window, rmq_budget, rmq_diagnose)
+
+
+def check_preemption_time(took: float, *, is_delayed: bool) -> Verdict:
+    """Check that the master waited before it took the VIP back if, and only if, it has a ``preempt_delay``."""
     bound = "at least" if is_delayed else "under"
     reason = f"preemption took {took:.1f} s; expected {bound} {PREEMPT_DELAY:g} s"
     has_waited = took >= PREEMPT_DELAY
-    judge(check("preemption_follows_preempt_delay", has_waited == is_delayed, reason))
-    judge_return(rmq_stage, workload.history, window, rmq_budget, rmq_diagnose)
+    return check("preemption_follows_preempt_delay", has_waited == is_delayed, reason)
 
 
 def count_interruptions(stage: Stage, window: tuple[float, float]) -> int:
@@ -569,7 +600,9 @@ def move_vip_to(stage: Stage, master: Balancer) -> None:
             stage.vip.await_holder(master, within=seconds(15))
 
 
-def kill_and_restart(stage: Stage, workload: Workload, master: Balancer, *, takes_over: bool) -> tuple[float, float]:
+def kill_and_restart(
+    stage: Stage, workload: Workload, master: Balancer, *, expects_preemption: bool
+) -> tuple[float, float]:
     """Restart the master once its peer serves the load, and wait for the VIP to settle. Return the start and end."""
     other = stage.vip.other(master)
     began = clock.now()
@@ -577,23 +610,28 @@ def kill_and_restart(stage: Stage, workload: Workload, master: Balancer, *, take
         with stage.chaos.inject(balancer_host_killed(master, stage.vip)):
             stage.vip.await_holder(other, within=seconds(15))
             workload.await_progress(within=seconds(15))
-        if takes_over:
+        if expects_preemption:
             with stage.timeline.waiting(f"the VIP to return to {master}"):
                 stage.vip.await_holder(master, within=seconds(40))
         else:
-            with stage.timeline.waiting(f"the VIP to stay on {other}"):
-                await_stable(
-                    stage.vip.holders,
-                    STABLE_FOR,
-                    lambda holders: holders == (other,),
-                    what=f"{other} to be the only VIP holder for {STABLE_FOR:g} s",
-                    within=seconds(30),
-                    every=0.3,
-                    ignore=(ToolFailed,),
-                    error=InvariantNotUpheld,
-                )
+            await_vip_stays_on(stage, other)
         workload.await_progress(within=seconds(15))
     return began, clock.now()
+
+
+def await_vip_stays_on(stage: Stage, holder: Balancer) -> None:
+    """Wait until the balancer has been the only holder for longer than its peer would need to preempt."""
+    with stage.timeline.waiting(f"the VIP to stay on {holder}"):
+        await_stable(
+            stage.vip.holders,
+            STABLE_FOR,
+            lambda holders: holders == (holder,),
+            what=f"{holder} to be the only VIP holder for {STABLE_FOR:g} s",
+            within=seconds(30),
+            every=0.3,
+            ignore=(ToolFailed,),
+            error=InvariantNotUpheld,
+        )
 
 
 def measure_preemption(stage: Stage, master: Balancer) -> float:
@@ -611,6 +649,7 @@ def require_preemption_settings(master: Balancer, expected: set[str]) -> None:
 def judge_return(
     stage: Stage, history: History, window: tuple[float, float], budget: Budgets, diagnose: Diagnoser
 ) -> None:
+    """Check that the VIP had one holder and clients were served, from the master's failure until after its return."""
     judge(one_holder_outside_transitions(tuple(stage.timeline.events), TRANSITION, window=window))
     served = new_connections_are_served_within(budget.of(BALANCER_FAILOVER, "connecting"))
     verify(history, *build_checkers(budget, BALANCER_FAILOVER, diagnose), served)

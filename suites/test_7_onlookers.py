@@ -1,9 +1,13 @@
-"""Chapter 7, monitoring: logins, statistics pages and logs while a broker and then HAProxy are killed and return."""
+"""Chapter 7, monitoring: logins, statistics pages and logs while a broker and then HAProxy are killed and return.
+
+All tests judge one experiment, which takes a snapshot in each phase. Among them are BEFORE any fault, while the broker
+is DEAD, when it is BACK, and when the VIP has MOVED away from the killed HAProxy.
+"""
 
 from collections.abc import Mapping, Sequence
 
 import pytest
-from experiments.balancers.balancer_logs import SessionLogCheck
+from experiments.balancers.balancer_logs import Notice, SessionLogCheck
 from experiments.balancers.monitoring import (
     BACK,
     BEFORE,
@@ -23,6 +27,7 @@ from pytest_rmqha.testing import (
     BROKER_KILL,
     Count,
     Diagnosis,
+    Node,
     Symptom,
     Verdict,
     build_checkers,
@@ -48,6 +53,9 @@ pytestmark = [
 
 WRITTEN_WITHIN = seconds(2)
 ENOUGH_SESSIONS = 6  # on each balancer, for its log to be judged
+SERVERS_PER_BROKER = 2  # in HAProxy: one for AMQP, and one for the management API
+
+StatesByServer = Mapping[str, Sequence[str]]  # "backend/server" -> the states that it went through
 
 
 @pytest.mark.rmq_scenario("V18")
@@ -57,23 +65,24 @@ def test_connections_are_spread_before_and_after_a_broker_restart(rmq_observe, r
     Of 24 more after its restart, it must get at least 4 and every other node some, which allows for ``leastconn``."""
     monitoring = rmq_observe(kill_broker_then_haproxy)
 
-    ramp = f"slowstart takes {monitoring.slowstart:g} s, but the scenario waits at most {LONGEST_RAMP:g} s"
-    require(monitoring.slowstart <= LONGEST_RAMP, ramp)
+    slowstart_reason = f"slowstart takes {monitoring.slowstart:g} s, but the scenario waits at most {LONGEST_RAMP:g} s"
+    require(monitoring.slowstart <= LONGEST_RAMP, slowstart_reason)
     require(
         not monitoring.has_backups, "some brokers are backups, so connections are not spread; G5 and G6 cover backups"
     )
 
-    before = monitoring.shares[BEFORE]
-    back = monitoring.shares[BACK]
-    underused = [node for node, count in before.items() if count < MINIMUM_SHARE]
+    shares_before = monitoring.shares[BEFORE]
+    shares_after = monitoring.shares[BACK]
+    underused = [node for node, count in shares_before.items() if count < MINIMUM_SHARE]
     if underused:
         imbalance = f"{', '.join(underused)} received fewer than {MINIMUM_SHARE} before the fault"
     else:
-        imbalance = describe_imbalance(back, monitoring.lasting, monitoring.victim.name)
+        imbalance = describe_imbalance(shares_after, monitoring.lasting, monitoring.victim.name)
 
     reason = (
-        f"{NEW_CONNECTIONS} new connections must be spread over all brokers: {format_names(before)} before the fault; "
-        f"{format_names(back)} after it (existing: {format_names(monitoring.lasting)})"
+        f"{NEW_CONNECTIONS} new connections must be spread over all brokers: "
+        f"{format_names(shares_before)} before the fault; "
+        f"{format_names(shares_after)} after it (existing: {format_names(monitoring.lasting)})"
     )
     if imbalance:
         reason += f"; {imbalance}"
@@ -175,8 +184,20 @@ def test_notify_script_logs_each_vrrp_transition_in_order(rmq_observe, rmq_budge
     then MASTER on the peer within 2 s of the VIP's move, and then BACKUP on the former holder."""
     monitoring = rmq_observe(kill_broker_then_haproxy)
 
-    old = monitoring.logs.old_holder_notices
-    new = monitoring.logs.new_holder_notices
+    old_holder_notices = monitoring.logs.old_holder_notices
+    new_holder_notices = monitoring.logs.new_holder_notices
+    judge(check_notice_order(old_holder_notices, new_holder_notices))
+
+    master_notice = new_holder_notices[0]
+    offset = master_notice.at - clock.utc(monitoring.logs.taken_at)
+    seconds_apart = abs(offset.total_seconds())
+    reason = f"MASTER was logged {seconds_apart:.1f} s from the VIP's move (limit {WRITTEN_WITHIN})"
+    judge(check("notify_writes_each_transition", seconds_apart < WRITTEN_WITHIN.seconds, reason, timed=True))
+    verify(monitoring.history, *build_checkers(rmq_budget, BROKER_KILL, rmq_diagnose))
+
+
+def check_notice_order(old: Sequence[Notice], new: Sequence[Notice]) -> Verdict:
+    """Check what the notify script wrote on the ``old`` and the ``new`` holder of the VIP."""
     old_states = [notice.state for notice in old]
     new_states = [notice.state for notice in new]
     is_complete = old_states == ["FAULT", "BACKUP"] and new_states == ["MASTER"]
@@ -189,13 +210,7 @@ def test_notify_script_logs_each_vrrp_transition_in_order(rmq_observe, rmq_budge
     old_lines = format_findings([notice.line for notice in old])
     new_lines = format_findings([notice.line for notice in new])
     rule = "the notify script must write FAULT and BACKUP on the old holder, and between them MASTER on the new one"
-    judge(check("transitions_are_notified_in_order", is_ordered, f"{rule}; it wrote: {old_lines} and {new_lines}"))
-
-    offset = new[0].at - clock.utc(monitoring.logs.taken_at)
-    late = abs(offset.total_seconds())
-    reason = f"MASTER was logged {late:.1f} s from the VIP's move (limit {WRITTEN_WITHIN})"
-    judge(check("notify_writes_each_transition", late < WRITTEN_WITHIN.seconds, reason, timed=True))
-    verify(monitoring.history, *build_checkers(rmq_budget, BROKER_KILL, rmq_diagnose))
+    return check("transitions_are_notified_in_order", is_ordered, f"{rule}; it wrote: {old_lines} and {new_lines}")
 
 
 @pytest.mark.rmq_scenario("V23")
@@ -206,20 +221,24 @@ def test_haproxy_logs_broker_transitions_and_client_sessions(rmq_observe, rmq_bu
     monitoring = rmq_observe(kill_broker_then_haproxy)
 
     for balancer, transitions in monitoring.logs.transitions_seen.items():
-        down_and_up = [server for server, states in transitions.items() if states == ("DOWN", "UP")]
-        shown = f"{balancer} showed {format_transitions(transitions)}"
-        require(len(down_and_up) == 2, f"{shown}; expected both servers of {monitoring.victim} to go DOWN and UP")
-
-        only_victim = all(server.endswith(f"/{monitoring.victim}") for server in transitions)
-        judge(check("no_other_is_marked_down", only_victim, f"{shown}; expected only {monitoring.victim}", timed=True))
-
-        written = monitoring.logs.transitions_logged[balancer]
-        reason = f"{shown}; its log must agree, and has {format_transitions(written)}"
-        judge(check("each_transition_is_logged", written == transitions, reason))
+        judge_transitions(balancer, monitoring.victim, transitions, monitoring.logs.transitions_logged[balancer])
     for balancer, logged in monitoring.logs.sessions.items():
         require(logged.made >= ENOUGH_SESSIONS, f"only {format_count(logged.made, 'session')} went through {balancer}")
     judge(*check_session_log(monitoring.logs.sessions))
     verify(monitoring.history, *build_checkers(rmq_budget, BROKER_KILL, rmq_diagnose))
+
+
+def judge_transitions(balancer: str, victim: Node, transitions: StatesByServer, written: StatesByServer) -> None:
+    """Check that the balancer showed ``transitions`` of the victim only, and that they are ``written`` in its log."""
+    down_and_up = [server for server, states in transitions.items() if states == ("DOWN", "UP")]
+    shown = f"{balancer} showed {format_transitions(transitions)}"
+    require(len(down_and_up) == SERVERS_PER_BROKER, f"{shown}; expected both servers of {victim} to go DOWN and UP")
+
+    only_victim = all(server.endswith(f"/{victim}") for server in transitions)
+    judge(check("no_other_is_marked_down", only_victim, f"{shown}; expected only {victim}", timed=True))
+
+    reason = f"{shown}; its log must agree, and has {format_transitions(written)}"
+    judge(check("each_transition_is_logged", written == transitions, reason))
 
 
 def check_session_log(sessions: Mapping[str, SessionLogCheck]) -> tuple[Verdict, ...]:
@@ -242,5 +261,5 @@ def format_findings(findings: Sequence[str]) -> str:
     return format_list(findings, 5, "; ") or "none"
 
 
-def format_transitions(transitions: Mapping[str, Sequence[str]]) -> str:
+def format_transitions(transitions: StatesByServer) -> str:
     return format_names({server: " then ".join(states) for server, states in transitions.items()})

@@ -109,14 +109,15 @@ def test_clients_return_when_one_proxy_does_after_all_were_down(rmq_stage, rmq_b
         with rmq_stage.chaos.inject(together(*kills)):
             confirmed = workload.count_confirms_within(2, after=0.5)
             # Brokers that share the proxies' hosts must boot first, so the return is not timed.
-            took = None if kills_brokers else start_and_time_confirm(rmq_stage, workload, standby)
+            if not kills_brokers:
+                took = start_and_time_confirm(rmq_stage, workload, standby)
         await_healthy(rmq_stage)
 
     history = workload.history
     limit = rmq_budget.of(BALANCER_FAILOVER, "recovery")
-    bypass = f"the clients bypass the proxies: {format_count(confirmed, 'message')} confirmed while all were down"
-    require(not confirmed, bypass)
-    if took is not None:
+    reason = f"the clients bypass the proxies: {format_count(confirmed, 'message')} confirmed while all were down"
+    require(not confirmed, reason)
+    if not kills_brokers:
         action = f"resume once {standby} accepted connections"
         judge(check_time("clients_return_with_one_proxy", took, limit, "the publisher", action, history=history))
     verify(history, *build_safety_checkers(rmq_diagnose))

@@ -2,6 +2,7 @@
 
 import dataclasses
 import math
+from collections.abc import Sequence
 
 import pytest
 from experiments.balancers.failover import await_takeover
@@ -24,6 +25,7 @@ from experiments.partitions.cuts import find_injection_time
 from pytest_rmqha.testing import (
     BALANCER_FAILOVER,
     BROKER_KILL,
+    Cluster,
     Symptom,
     Verdict,
     build_checkers,
@@ -46,6 +48,7 @@ from pytest_rmqha.testing import (
 pytestmark = [pytest.mark.rmq_safety_checks, pytest.mark.rmq_requires("majority", "quorum")]
 
 PUBLISHER = "a publisher with default client settings"
+CONSUMER_PREFIX = "c."  # the workload calls the consumer of ha.load "c.ha.load"
 
 
 @pytest.mark.rmq_scenario("K1")
@@ -55,21 +58,22 @@ def test_unconfirmed_messages_arrive_when_republished_after_broker_kill(rmq_obse
     They are republished through the entry point. All must be confirmed and delivered; duplicates are allowed."""
     kill = rmq_observe(the_leaders_node_is_killed)
 
-    flood = kill.flood
-    unknown = kill.unknown_after_kill
-    require(unknown, "no publish was awaiting its confirm at the kill")
+    stream = kill.flood
+    in_flight = kill.unknown_after_kill
+    require(in_flight, "no publish was awaiting its confirm at the kill")
 
-    republished = flood.republished.count()
-    unanswered = flood.unknown.count()
-    arrived = (flood.republished & flood.delivered).count()
-    twice = (flood.republished & flood.repeated).count()
-    republish_reason = f"{republished} of {unknown} unconfirmed messages were republished; all are required"
+    republished = stream.republished.count()
+    unanswered = stream.unknown.count()
+    # These are sets of message numbers, so & gives the messages that are in both.
+    arrived = (stream.republished & stream.delivered).count()
+    duplicates = (stream.republished & stream.repeated).count()
+    republish_reason = f"{republished} of {in_flight} unconfirmed messages were republished; all are required"
     confirm_reason = f"{format_count(unanswered, 'republished message')} got no confirm (limit 0)"
-    delivery_reason = f"{arrived} of {unknown} republished messages arrived ({twice} twice); all are required"
+    delivery_reason = f"{arrived} of {in_flight} republished messages arrived ({duplicates} twice); all are required"
     judge(
-        check("unconfirmed_messages_are_republished", republished == unknown, republish_reason),
+        check("unconfirmed_messages_are_republished", republished == in_flight, republish_reason),
         check("republished_messages_are_confirmed", not unanswered, confirm_reason),
-        check("republished_messages_arrive", arrived == unknown, delivery_reason),
+        check("republished_messages_arrive", arrived == in_flight, delivery_reason),
     )
     verify(kill.history, *build_checkers(rmq_budget, BROKER_KILL, rmq_diagnose))
 
@@ -86,6 +90,7 @@ def describe_outage(publisher: DefaultPublisherResult) -> str:
 
 def show_in_summary(verdict: Verdict) -> Verdict:
     """Show the verdict's message in the summary, whatever the outcome."""
+    # The summary prints the ``cost`` of a verdict even if the check has passed.
     return dataclasses.replace(verdict, cost=verdict.reason)
 
 
@@ -98,10 +103,15 @@ def test_default_publisher_recovers_after_quorum_leader_kill(rmq_observe, rmq_bu
     limit = rmq_budget.of(BROKER_KILL, "publishing")
     diagnosis = rmq_diagnose(Symptom.SESSIONS)
     recovered = check("default_publisher_recovers", publisher.served_at_last, describe_outage(publisher), timed=True)
-    judge(
-        check_time("default_publisher_resumes_in_time", publisher.outage, limit, PUBLISHER, "get a confirm", diagnosis),
-        show_in_summary(recovered),
+    in_time = check_time(
+        "default_publisher_resumes_in_time",
+        publisher.outage,
+        limit,
+        subject=PUBLISHER,
+        action="get a confirm",
+        diagnosis=diagnosis,
     )
+    judge(in_time, show_in_summary(recovered))
 
 
 @pytest.mark.rmq_scenario("K12", kind="demonstration")
@@ -125,12 +135,16 @@ def test_consumer_resubscribes_after_its_broker_is_killed(rmq_observe, rmq_budge
 
     limit = rmq_budget.of(BROKER_KILL, "recovery")
     reason = f"the broker counts {format_count(kill.consumers_after, 'consumer')}; expected {kill.wanted}"
-    took = kill.delivered_again_after
-    action = "get a delivery again"
-    judge(
-        check_time("deliveries_flow_again", took, limit, kill.returned, action, history=kill.history),
-        check("subscribed_once_again", kill.consumers_after == kill.wanted, reason, timed=True),
+    deliveries_resume = check_time(
+        "deliveries_flow_again",
+        kill.delivered_again_after,
+        limit,
+        subject=kill.returned,
+        action="get a delivery again",
+        history=kill.history,
     )
+    subscribed_once = check("subscribed_once_again", kill.consumers_after == kill.wanted, reason, timed=True)
+    judge(deliveries_resume, subscribed_once)
     verify(kill.history, *build_checkers(rmq_budget, BROKER_KILL, rmq_diagnose))
 
 
@@ -143,28 +157,54 @@ def test_consumers_resubscribe_after_vip_move_and_stale_ones_expire(rmq_stage, r
     cluster = rmq_stage.cluster
     holder = rmq_stage.vip.holder()
     workload = rmq_stage.workload_led_by(cluster.nodes[0], quorum_home=cluster.nodes[1]).shorten_heartbeats()
-    consumers = len(workload.queues) + 1  # one per queue, plus the one that holds messages
+    queue_consumers = len(workload.queues)
+    all_consumers = queue_consumers + 1  # the workload also has a consumer that holds messages
 
     with workload.running():
-        before = await_more_subscriptions(cluster, workload.queues, than=consumers - 1)
+        subscriptions = await_more_subscriptions(cluster, workload.queues, than=queue_consumers)
         with rmq_stage.chaos.inject(keepalived_stopped(holder, rmq_stage.vip)):
             moved_at = find_injection_time(rmq_stage.events)
             if await_takeover(rmq_stage, rmq_stage.vip.other(holder)):
                 workload.await_progress(within=seconds(15))
-            most = await_more_subscriptions(cluster, workload.queues, than=before)
-            after = await_stable_subscriptions(cluster, workload.queues, before)
-            gone_after = clock.now() - moved_at if after == before else math.inf
+            expiry = watch_stale_subscriptions(cluster, workload.queues, expected=subscriptions, since=moved_at)
         workload.await_progress(within=seconds(15))
 
     reconnected = find_clients(rmq_stage.events, "connected", since=moved_at)
-    reconnected_consumers = [name for name in reconnected if name.startswith("c.")]
-    require(before == consumers, f"{before} of {consumers} consumers were subscribed under load")
+    reconnected_consumers = [name for name in reconnected if name.startswith(CONSUMER_PREFIX)]
+    require(subscriptions == all_consumers, f"{subscriptions} of {all_consumers} consumers were subscribed under load")
     require(reconnected_consumers, "no consumer had to subscribe again when the VIP moved")
 
-    left = f"{format_count(after, 'subscription')} {gone_after:.1f} s after the fault"
-    reason = f"{left} (at most {most} meanwhile); expected {before}, as before it"
-    judge(check("no_zombie_consumer", after == before, reason, timed=True))
+    judge(check_no_stale_subscription(expiry, expected=subscriptions))
     verify(workload.history, *build_checkers(rmq_budget, BALANCER_FAILOVER, rmq_diagnose))
+
+
+@dataclasses.dataclass(frozen=True)
+class SubscriptionExpiry:
+    """How many subscriptions the brokers counted after the consumers had reconnected."""
+
+    peak_count: int  # while stale subscriptions existed beside the new ones
+    final_count: int
+    took: float  # seconds until the count was as expected; infinity if it never was
+
+
+def watch_stale_subscriptions(
+    cluster: Cluster, queues: Sequence[str], *, expected: int, since: float
+) -> SubscriptionExpiry:
+    """Wait for the count to rise as the consumers subscribe again, and to fall back as their old sessions expire."""
+    peak_count = await_more_subscriptions(cluster, queues, than=expected)
+    final_count = await_stable_subscriptions(cluster, queues, expected)
+    if final_count != expected:
+        return SubscriptionExpiry(peak_count, final_count, took=math.inf)
+    return SubscriptionExpiry(peak_count, final_count, took=clock.now() - since)
+
+
+def check_no_stale_subscription(expiry: SubscriptionExpiry, *, expected: int) -> Verdict:
+    subscriptions = format_count(expiry.final_count, "subscription")
+    reason = (
+        f"{subscriptions} {expiry.took:.1f} s after the fault (at most {expiry.peak_count} meanwhile); "
+        f"expected {expected}, as before it"
+    )
+    return check("no_zombie_consumer", expiry.final_count == expected, reason, timed=True)
 
 
 @pytest.mark.rmq_profile("nightly")
@@ -176,12 +216,20 @@ def test_clients_reconnect_by_node_list_dns_name_and_entry_point(rmq_observe, rm
 
     for way, was_connected in kill.on_victim_before.items():
         require(was_connected, f"the client that connects {way} was not on the killed broker")
+
     detail = format_seconds({**kill.back_after, "name change": kill.name_changed_after})
     slowest = max(kill.back_after.values())
     limit = rmq_budget.of(BROKER_KILL, "recovery")
-    subject = "the slowest client"
-    action = "get a confirm again"
-    judge(check_time("clients_reconnect_in_time", slowest, limit, subject, action, detail=detail, history=kill.history))
+    in_time = check_time(
+        "clients_reconnect_in_time",
+        slowest,
+        limit,
+        subject="the slowest client",
+        action="get a confirm again",
+        detail=detail,
+        history=kill.history,
+    )
+    judge(in_time)
     verify(kill.history, *build_checkers(rmq_budget, BROKER_KILL, rmq_diagnose))
 
 
@@ -211,7 +259,7 @@ def test_auto_ack_loses_messages_when_the_consumers_node_is_killed(rmq_observe):
         f"the consumer had {kill.taken_before_freeze} of {BACKLOG} messages when the broker froze",
     )
     require(not kill.left, f"the queue still holds {format_count(kill.left, 'message')}")
-    judge(loss_is_seen(kill.auto_acked, 1))
+    judge(loss_is_seen(kill.auto_acked, at_least=1))
 
 
 @pytest.mark.rmq_profile("nightly")
@@ -225,7 +273,7 @@ def test_confirmed_transient_messages_are_lost_in_a_broker_kill(rmq_observe):
         delivered == PERSISTENT_MESSAGES,
         f"the queue was not drained: {delivered} of {PERSISTENT_MESSAGES} persistent messages arrived",
     )
-    judge(loss_is_seen(kill.transient, kill.transient.confirmed.count() or 1))
+    judge(loss_is_seen(kill.transient, at_least=kill.transient.confirmed.count()))
 
 
 @pytest.mark.rmq_profile("nightly")
@@ -236,10 +284,10 @@ def test_exchange_without_bindings_accepts_and_drops_a_message(rmq_observe):
 
     is_unrouted = unroutable.published == {"routed": False}
     outcome = "reported" if is_unrouted else "did not report"
-    routed = f"the broker {outcome} the message as accepted but unrouted"
+    routing_reason = f"the broker {outcome} the message as accepted but unrouted"
     refusal = f"a get from an undeclared queue must be refused as not found; the response was: {unroutable.got}"
     judge(
-        check("message_is_unrouted", is_unrouted, routed),
+        check("message_is_unrouted", is_unrouted, routing_reason),
         check("an_undeclared_queue_is_refused", is_not_found(unroutable.got), refusal),
     )
 

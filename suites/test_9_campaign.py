@@ -77,6 +77,7 @@ def shrink_failure(episodes: Episodes, schedule: Schedule, until: float) -> None
     """Reproduce the failure, then save the shortest schedule that was seen to fail the same check."""
     for attempt in range(1, ATTEMPTS + 1):
         episode = episodes.run(f"replay-{attempt}", schedule)
+        # A saved schedule may name the check that it fails. Otherwise take the first that failed in this replay.
         check = schedule.check
         if not check and episode.failed_checks:
             check = episode.failed_checks[0]

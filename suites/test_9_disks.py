@@ -42,7 +42,7 @@ pytestmark = [
 HEADROOM = 40 * MEGABYTE  # the free space above disk_free_limit
 MESSAGE_BYTES = 64 * 1024
 MAX_MESSAGES = 4000
-PUBLISHER = "p.quorum.backlog"
+PUBLISHER = "p.quorum.backlog"  # the name that the workload gives to the publisher of quorum.backlog
 FULL_FOR = 15  # seconds
 STALLED_FOR = 30  # seconds
 SELF_RECOVERY = seconds(25)  # a broker that has not recovered by then is restarted
@@ -55,7 +55,8 @@ def test_disk_alarm_blocks_publishers_before_the_disk_is_full(rmq_stage, rmq_dia
     leader = rmq_stage.cluster.nodes[0]
     workload = rmq_stage.workload(rmq_stage.quorum("quorum.backlog", home=leader))
     workload.prepare()
-    initial_free = read_own_state(leader)["disk_free_limit"] + HEADROOM
+    free_limit = read_own_state(leader)["disk_free_limit"]
+    initial_free = free_limit + HEADROOM
 
     def has_stopped_publishing() -> bool:
         return was_blocked(rmq_stage) or not workload.status()["streams"][PUBLISHER]["alive"]
@@ -73,7 +74,7 @@ def test_disk_alarm_blocks_publishers_before_the_disk_is_full(rmq_stage, rmq_dia
     workload.consume(workload.queue)
     history = workload.collect()
 
-    is_below_limit = free < initial_free - HEADROOM
+    is_below_limit = free < free_limit
     require(is_blocked or is_below_limit, f"{free // MEGABYTE} MiB stayed free, which is above the limit")
 
     published = confirmed * MESSAGE_BYTES

@@ -20,6 +20,7 @@ from pytest_rmqha.testing import (
     Cluster,
     Count,
     HarnessError,
+    Node,
     Stage,
     Verdict,
     Workload,
@@ -47,7 +48,8 @@ MISSED = 2000  # messages that the killed broker has to catch up on
 WINDOW = 2000  # messages that a client may have in flight
 LIVE = "live"  # a publisher that runs throughout
 LOG_INDEX = re.compile(r'Log Index">>,\s*(\d+)')  # {<<"Last Log Index">>,102003}
-ROLE = "storm"
+
+ROLE = "storm"  # the name under which the workload runs the reconnecting clients
 CLIENTS = 1000
 COUNT_MATCHES = 'cat /proc/net/tcp* | grep -c -e "$1" || true'
 """Counts the kernel's TCP sockets that match the pattern $1. grep exits with 1 if there is none."""
@@ -66,30 +68,13 @@ def test_a_large_backlog_survives_a_leader_kill_and_a_cluster_restart(rmq_stage,
     leader = cluster.nodes[-1]
     workload = rmq_stage.workload(rmq_stage.quorum(QUEUE, home=leader), window=WINDOW)
     workload.prepare()
-    workload.publish_some(QUEUE, MESSAGES, stream="backlog", host=leader.address, within=seconds(120), patience=60)
-    cluster.await_written(QUEUE)
-    require_all_confirmed(workload, "backlog", MESSAGES)
-
-    depth = cluster.settled_messages(QUEUE, leader)
-    require(depth >= MESSAGES, f"{QUEUE} held {depth} of {MESSAGES} messages before the fault")
+    depth = fill_backlog(cluster, workload, leader)
     require(cluster.leader_of(QUEUE) == leader, f"{leader} was not killed, because it no longer leads {QUEUE}")
     workload.publish(QUEUE, stream=LIVE, rate=20)
     workload.await_progress(within=seconds(20), deliveries=False, streams=[LIVE])
 
-    with rmq_stage.chaos.inject(killed(cluster, leader)):
-        successor = cluster.await_leader(QUEUE, other_than=leader, within=seconds(30))
-        workload.publish_some(QUEUE, MISSED, stream="missed", host=successor.address, patience=60)
-        require_all_confirmed(workload, "missed", MISSED)
-        indexes = read_log_indexes(cluster)
-        running = len(cluster.nodes) - 1
-        require(len(indexes) == running, f"the log index of {QUEUE} could not be read on every running broker")
-        started_at = clock.now()
-    synced_after = await_replicas(rmq_stage, max(indexes)) - started_at
-
-    with rmq_stage.chaos.inject(stopped_at_once(cluster)):
-        confirmed = count_confirms(workload, LIVE)
-        started_at = clock.now()
-    booted_after = await_confirm(rmq_stage, workload, confirmed) - started_at
+    synced_after = kill_and_time_catch_up(rmq_stage, workload, leader)
+    booted_after = restart_and_time_confirm(rmq_stage, workload)
     workload.consume(QUEUE, prefetch=WINDOW, timed=False)
     history = workload.collect(settle=seconds(120))
 
@@ -104,6 +89,39 @@ def test_a_large_backlog_survives_a_leader_kill_and_a_cluster_restart(rmq_stage,
             "the_backlog_boots", booted_after, boot_limit, "the cluster", "confirm again", detail=held, history=history
         ),
     )
+
+
+def fill_backlog(cluster: Cluster, workload: Workload, leader: Node) -> int:
+    """Fill the queue through its leader, and return its message count."""
+    workload.publish_some(QUEUE, MESSAGES, stream="backlog", host=leader.address, within=seconds(120), patience=60)
+    cluster.await_written(QUEUE)
+    require_all_confirmed(workload, "backlog", MESSAGES)
+
+    depth = cluster.settled_messages(QUEUE, leader)
+    require(depth >= MESSAGES, f"{QUEUE} held {depth} of {MESSAGES} messages before the fault")
+    return depth
+
+
+def kill_and_time_catch_up(stage: Stage, workload: Workload, leader: Node) -> float:
+    """Kill the leader and publish without it. Return the seconds from its restart until it had caught up."""
+    cluster = stage.cluster
+    with stage.chaos.inject(killed(cluster, leader)):
+        successor = cluster.await_leader(QUEUE, other_than=leader, within=seconds(30))
+        workload.publish_some(QUEUE, MISSED, stream="missed", host=successor.address, patience=60)
+        require_all_confirmed(workload, "missed", MISSED)
+        indexes = read_log_indexes(cluster)
+        running = len(cluster.nodes) - 1
+        require(len(indexes) == running, f"the log index of {QUEUE} could not be read on every running broker")
+        started_at = clock.now()  # leaving the block starts the broker
+    return await_replicas(stage, max(indexes)) - started_at
+
+
+def restart_and_time_confirm(stage: Stage, workload: Workload) -> float:
+    """Stop all brokers. Return the seconds from their restart until the live publisher's next confirm."""
+    with stage.chaos.inject(stopped_at_once(stage.cluster)):
+        confirmed = count_confirms(workload, LIVE)
+        started_at = clock.now()
+    return await_confirm(stage, workload, confirmed) - started_at
 
 
 def read_log_indexes(cluster: Cluster) -> list[int]:
@@ -161,16 +179,13 @@ def test_a_thousand_clients_reconnect_after_the_vip_moves(rmq_stage, rmq_budget,
 
         with rmq_stage.chaos.inject(balancer_host_killed(holder, rmq_stage.vip)):
             rmq_stage.vip.await_holder(successor, within=seconds(10))
+            # The takeover time is infinity if the timeline does not show the move yet.
             moved_at = min(takeover_time(rmq_stage, successor, began), clock.now())
             new_connections = await_clients(workload, stale=old_connections)
-            took = clock.now() - moved_at if len(new_connections) == CLIENTS else math.inf
+            all_returned = len(new_connections) == CLIENTS
+            took = clock.now() - moved_at if all_returned else math.inf
             _, error = workload.census(ROLE)
-            listed = poll_until(
-                lambda: count_listed(rmq_stage.cluster, list_connections(workload) - old_connections),
-                lambda count: count >= len(new_connections),
-                what="the brokers to list the new connections",
-                within=seconds(5),
-            )
+            listed = await_listed(rmq_stage.cluster, workload, stale=old_connections, expected=len(new_connections))
             workload.stop(role=ROLE)
 
     verify(workload.history, *build_safety_checkers(rmq_diagnose))
@@ -181,7 +196,11 @@ def test_a_thousand_clients_reconnect_after_the_vip_moves(rmq_stage, rmq_budget,
 def check_reconnection(
     successor: Balancer, took: float, limit: Budget, *, listed: int, baseline: float, error: str
 ) -> tuple[Verdict, ...]:
-    """Check that all clients returned in time. A late return is undecided if connecting was slow without a fault."""
+    """Check that all clients returned in time. A late return is undecided if connecting was slow without a fault.
+
+    ``took`` is infinity if some client never returned, and ``error`` is the clients' last one. ``listed`` counts the
+    new connections on the brokers. ``baseline`` is the seconds that all clients needed to connect before the fault.
+    """
     subject = f"{CLIENTS} clients"
     action = f"reconnect through {successor}"
     detail = "" if math.isfinite(took) else f"last error: {error or 'none'}"
@@ -189,14 +208,16 @@ def check_reconnection(
     reason = f"the brokers listed a new connection for {listed} of {subject}; all are required"
     count = Count(listed, "connections", CLIENTS, is_minimum=True)
     counted = check("the_brokers_list_every_client", listed == CLIENTS, reason, count=count, timed=True)
-    if baseline < limit.seconds / 2:
+
+    is_machine_fast_enough = baseline < limit.seconds / 2
+    if is_machine_fast_enough:
         return in_time, counted
 
     slow = f"this machine needed {baseline:.1f} s to connect {subject} without a fault"
     excused = excuse_time_limit(in_time, slow)
     if math.isfinite(took):
         return excused, counted
-    return (excused,)
+    return (excused,)  # clients that are still connecting cannot be listed
 
 
 def list_connections(workload: Workload) -> frozenset[str]:
@@ -208,6 +229,16 @@ def list_connections(workload: Workload) -> frozenset[str]:
 def count_listed(cluster: Cluster, connections: frozenset[str]) -> int:
     """Count those of the connections that the brokers list."""
     return len(connections & cluster.clients().keys())
+
+
+def await_listed(cluster: Cluster, workload: Workload, *, stale: frozenset[str], expected: int) -> int:
+    """Return how many new connections the brokers list, once there are enough or the wait has ended."""
+    return poll_until(
+        lambda: count_listed(cluster, list_connections(workload) - stale),
+        lambda count: count >= expected,
+        what="the brokers to list the new connections",
+        within=seconds(5),
+    )
 
 
 def require_clients_through(stage: Stage, workload: Workload, holder: Balancer, connections: frozenset[str]) -> None:

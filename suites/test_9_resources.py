@@ -57,31 +57,32 @@ def test_memory_alarm_blocks_all_publishers_but_no_consumer(rmq_stage, rmq_budge
     workload.publish_some(QUEUE, BACKLOG, stream="backlog")
 
     with workload.running():
-        direct = publish_on_each_broker(rmq_stage, workload, "ha.load", "on")
-        workload.await_progress(within=seconds(10), streams=list(direct))
-        publishers = set(direct) | {workload.stream_of(queue) for queue in workload.queues}
+        direct_streams = publish_on_each_broker(rmq_stage, workload, "ha.load", prefix="on")
+        workload.await_progress(within=seconds(10), streams=list(direct_streams))
+        publishers = set(direct_streams) | {workload.stream_of(queue) for queue in workload.queues}
 
         with rmq_stage.chaos.inject(memory_alarm(rmq_stage.cluster, alarmed)):
             raised_at = find_event(rmq_stage.events, EventKind.FAULT_INJECTED).at
             await_all_notified(rmq_stage, "blocked", publishers, raised_at)
-            before = await_last_confirm(workload)
+            confirms_at_block = await_last_confirm(workload)
             consumed = consume_backlog(workload)
-            confirmed = count_confirms(workload) - before
+            confirmed = count_confirms(workload) - confirms_at_block
 
         cleared_at = find_event(rmq_stage.events, EventKind.FAULT_HEALED).at
-        took = await_all_notified(rmq_stage, "unblocked", publishers, cleared_at) - cleared_at
+        unblocked_at = await_all_notified(rmq_stage, "unblocked", publishers, cleared_at)
         workload.await_progress(within=seconds(15), streams=sorted(publishers), deliveries=False)
 
-    reached = {connect.peer for connect in workload.history.connects if connect.ok and connect.role in direct}
-    require(len(reached) == len(direct), f"the direct publishers reached only {format_names(reached)}")
+    brokers = {connect.peer for connect in workload.history.connects if connect.ok and connect.role in direct_streams}
+    require(len(brokers) == len(direct_streams), f"the direct publishers reached only {format_names(brokers)}")
 
-    confirms = f"{format_count(confirmed, 'message')} confirmed during the alarm; expected 0"
-    deliveries = f"{consumed} of {BACKLOG} messages were consumed during the alarm; all are required"
+    confirm_reason = f"{format_count(confirmed, 'message')} confirmed during the alarm; expected 0"
+    delivery_reason = f"{consumed} of {BACKLOG} messages were consumed during the alarm; all are required"
     judge(
-        check("nothing_is_confirmed_during_the_alarm", confirmed == 0, confirms),
-        check("consumers_continue_during_the_alarm", consumed == BACKLOG, deliveries),
+        check("nothing_is_confirmed_during_the_alarm", confirmed == 0, confirm_reason),
+        check("consumers_continue_during_the_alarm", consumed == BACKLOG, delivery_reason),
     )
 
+    took = unblocked_at - cleared_at
     limit = rmq_budget.of(MEMORY_ALARM, "recovery")
     judge(check_time("publishers_are_let_on", took, limit, "publishers", "resume after the alarm"))
 

@@ -1,4 +1,9 @@
-"""The stage: a scenario's access to the session's stack for the duration of its lease."""
+"""The stage: a scenario's access to the session's stack for the duration of its lease.
+
+Scenarios take turns on one stack; a turn is a *lease*. Through its ``Stage``, a scenario declares queues, starts
+workloads, injects faults and says what damage it expects. When the lease ends, the harness heals the faults, makes the
+safety checks, and reads the stage's flags to decide whether the stack must be rebuilt.
+"""
 
 from __future__ import annotations
 
@@ -40,6 +45,8 @@ from pytest_rmqha.workload.workload import Access, Workload
 LOAD_USER = "rmqha-load"
 MAX_PLACED = 20
 """The number of publishers after which ``place_publishers`` gives up."""
+_ASSUMED_PENDING = 1
+"""The message count of a queue that cannot be queried, so that it is never taken for empty."""
 
 
 class DeclaredFiles(Protocol):
@@ -50,7 +57,7 @@ class DeclaredFiles(Protocol):
 
 
 class Guard(Protocol):
-    """Protects a stack that is not disposable. ``before_fault`` and ``after_scenario`` object with a HarnessError."""
+    """Protects a stack that is not disposable. Its checks raise a HarnessError if it is unsafe to go on."""
 
     @property
     def manager(self) -> ServiceManager: ...
@@ -92,13 +99,19 @@ class LeasedStack(Protocol):
     @property
     def entry_proxies(self) -> tuple[Balancer, ...]: ...
     @property
-    def line(self) -> Line: ...
+    def line(self) -> Line:
+        """Return the RabbitMQ release series."""
+
     @property
     def upgrade_line(self) -> Line | None: ...
     @property
-    def wire(self) -> ClientWire | None: ...
+    def wire(self) -> ClientWire | None:
+        """Return the connection to the load client, or None if the stack never became healthy."""
+
     @property
-    def front(self) -> str: ...
+    def front(self) -> str:
+        """Return the addresses of the entry point, separated by commas."""
+
     @property
     def load_password(self) -> str: ...
     def read_state(self) -> Any: ...
@@ -141,7 +154,7 @@ class Stage:
     overload: str = ""
     """Why the machine was too slow for time limits to count, or empty if it was not. Set after the scenario."""
     measure_overload: Callable[[], str] = str
-    """Returns the same during the scenario. The default returns an empty string."""
+    """Returns what ``overload`` would be now, while the scenario runs. The default, ``str()``, reports none."""
     is_timeline_incomplete: bool = False
     """Set after the scenario, if a watcher of the VIP or of the balancers' servers had stopped."""
     objectives: Objectives = field(default_factory=Objectives)
@@ -294,6 +307,7 @@ class Stage:
         """
         if self.stack.wire is None:
             raise HarnessError("the load client is not connected: the stack never became healthy")
+        # Through these, the workload asks the cluster about its queues. The options can replace them.
         probes: dict[str, Any] = {
             "pending": lambda more=(): self._count_pending(queues, more),
             "holds": self.cluster.holds_messages,
@@ -304,11 +318,8 @@ class Stage:
         return workload
 
     def _build_access(self, host: str | None) -> Access:
-        front = self.stack.front
-        if self.services.amqp_at_vip and any(node.address == front for node in self.cluster.nodes):
-            # The proxy shares a broker's host, and the bare address must mean the broker. As a list of addresses,
-            # the entry point leads to the same host, but no longer compares equal to it.
-            front = f"{front},{front}"
+        """Return how the load client connects: through the entry point, or directly to another ``host``."""
+        front = self._format_entry_point()
         is_direct = bool(host) and host != front
         endpoint = self.services.amqp if is_direct else self.services.front
         return Access(
@@ -321,22 +332,30 @@ class Stage:
             direct=self.services.amqp,
         )
 
-    def _count_pending(self, queues: Sequence[str], optional_queues: Sequence[str]) -> int:
-        """Count the messages in the queues, including unacknowledged ones.
+    def _format_entry_point(self) -> str:
+        """Return the entry point's addresses, separated by commas, in a form that differs from any broker's address.
 
-        A queue that cannot be queried counts as one message. So does a missing one, unless it is optional.
+        If a proxy shares a broker's host, "10.0.0.1" means the broker's own port. The proxy is then written as
+        "10.0.0.1,10.0.0.1", which leads to the same host.
         """
-        total = 0
-        for queue in dict.fromkeys((*queues, *optional_queues)):
-            try:
-                waiting = self.cluster.replicas(queue).messages
-                total += 1 if waiting is None else waiting
-            except HarnessError:
-                total += 1
-            except KeyError:
-                if queue in queues:
-                    total += 1
-        return total
+        front = self.stack.front
+        if self.services.amqp_at_vip and any(node.address == front for node in self.cluster.nodes):
+            return f"{front},{front}"
+        return front
+
+    def _count_pending(self, queues: Sequence[str], optional_queues: Sequence[str]) -> int:
+        """Count the messages in the queues, including unacknowledged ones. Optional queues need not exist."""
+        distinct_queues = dict.fromkeys((*queues, *optional_queues))
+        return sum(self._count_messages(queue, must_exist=queue in queues) for queue in distinct_queues)
+
+    def _count_messages(self, queue: str, *, must_exist: bool) -> int:
+        try:
+            messages = self.cluster.replicas(queue).messages
+        except HarnessError:
+            return _ASSUMED_PENDING
+        except KeyError:  # there is no such queue
+            return _ASSUMED_PENDING if must_exist else 0
+        return _ASSUMED_PENDING if messages is None else messages
 
     def workload_led_by(self, home: Node, quorum_home: Node | None = None, **options: Any) -> Workload:
         """Return the standard workload: a replicated queue and a quorum queue, by default both led by ``home``."""
@@ -349,7 +368,12 @@ class Stage:
         for queue in queues:
             workload.publish_some(queue, count, stream=queue)
             self.cluster.await_messages(queue, count)
-        return {queue: workload.progress()[queue][0] for queue in queues}
+
+        confirm_counts = {}
+        for queue in queues:
+            confirmed, _delivered = workload.progress()[queue]
+            confirm_counts[queue] = confirmed
+        return confirm_counts
 
     def place_publishers(
         self, workload: Workload, queue: str, node: Node, *, patience: float | None = None
@@ -393,7 +417,8 @@ class Stage:
         """Return how often the VIP was interrupted during the scenario, or 0 if there is no VIP."""
         if self.stack.vip is None:
             return 0
-        return interruptions(stretches(self.timeline.events, self.stack.vip.address, (self.started, clock.now())))
+        holders_over_time = stretches(self.timeline.events, self.stack.vip.address, (self.started, clock.now()))
+        return interruptions(holders_over_time)
 
     def create_application(self, file: Path | None = None) -> Application:
         """Create an instance of the application in ``file`` (default: ``--rmq-app``), in place of any earlier one."""
@@ -427,8 +452,10 @@ class Stage:
         }
         self.cluster.policy(f"for-{name}", f"^{re.escape(name)}$", **definition)
         self.cluster.declare(name, home=home)
-        policy_copies = len(self.cluster.nodes) if definition["ha_mode"] == "all" else definition.get("ha_params", 1)
-        self.cluster.await_synced(name, copies=copies or int(policy_copies))
+        if not copies:
+            is_on_every_node = definition["ha_mode"] == "all"
+            copies = len(self.cluster.nodes) if is_on_every_node else int(definition.get("ha_params", 1))
+        self.cluster.await_synced(name, copies=copies)
         return name
 
     def replicated(self, name: str, *, home: Node | None = None) -> str:
@@ -438,7 +465,9 @@ class Stage:
     def quorum(self, name: str, *, home: Node | None = None) -> str:
         """Declare a quorum queue with a member on every node."""
         brokers = len(self.cluster.nodes)
-        arguments: dict[str, Any] = {"x_quorum_initial_group_size": brokers} if brokers > QUORUM_MEMBERS else {}
+        arguments: dict[str, Any] = {}
+        if brokers > QUORUM_MEMBERS:  # RabbitMQ's default size would leave some brokers out
+            arguments["x_quorum_initial_group_size"] = brokers
         self.cluster.declare(name, home=home, x_queue_type="quorum", **arguments)
         self.cluster.await_synced(name, copies=brokers)
         return name
@@ -459,9 +488,10 @@ class Stage:
         servers = balancer.servers_of(broker, broker.services.amqp.port)
         if not servers:
             raise NoVerdict(f"{balancer} has no server at {address}")
-        weak = [server for server in sorted(servers) if not checks.get(server, "").startswith("L7")]
-        if weak:
-            weak_checks = {server: checks.get(server) or "no check" for server in weak}
+
+        server_checks = {server: checks.get(server) or "no check" for server in sorted(servers)}
+        weak_checks = {server: check for server, check in server_checks.items() if not check.startswith("L7")}
+        if weak_checks:
             names = ", ".join(f"{server} ({check})" for server, check in weak_checks.items())
             raise NoVerdict(
                 f"{balancer} has no L7 health check for {names}: an L4 check through a link proxy always succeeds, "

@@ -1,8 +1,8 @@
 """A running broker: queries, and operations that start, stop, kill and freeze it.
 
-Queries use the management API (4 ms) rather than the CLI tools (0.9 s and most of a core). Where the API lags, one node
-evaluates an Erlang expression (0.2 s) that calls its peers. The CLI's list commands are avoided: every broker replies
-to the CLI directly, and not through a link proxy.
+Queries use the management API (4 ms) rather than the CLI tools (0.9 s and most of a core). Where the API's statistics
+lag, one node evaluates an Erlang expression (0.2 s) that asks its peers. Commands such as ``rabbitmqctl list_queues``
+are avoided, because every broker replies to them directly, bypassing the proxies between the brokers.
 """
 
 from __future__ import annotations
@@ -24,7 +24,10 @@ from pytest_rmqha.waiting import truncate
 EVALUATED = "rmqha: evaluated"
 """An expression prints this after its result, as proof that it ran to the end."""
 # Evaluates the Erlang expression $2 on the node $1, with the cookie of the user rabbitmq.
-# A dot in the host part marks a long node name. In official images, erl_call is next to erl but not on the PATH.
+# 1. Find erl_call. In official images, it is next to erl but not on the PATH.
+# 2. Find the home folder, which holds the cookie unless RABBITMQ_ERLANG_COOKIE is set.
+# 3. Choose long or short node names. A dot in the host part marks a long one.
+# 4. Send the expression, and show only what it prints.
 ERL_CALL_SCRIPT = r"""
 call=$(command -v erl_call) || call=$(dirname "$(readlink -f "$(command -v erl)")")/erl_call
 home=$(getent passwd rabbitmq | cut -d: -f6)
@@ -33,18 +36,25 @@ printf '%s\n' "$2" | HOME=${home:-/var/lib/rabbitmq} "$call" -r "$kind" "$1" \
   ${RABBITMQ_ERLANG_COOKIE:+-c "$RABBITMQ_ERLANG_COOKIE"} -fetch_stdout -no_result_term -e
 """
 
-# Prints the uptime, the start time of the container's first process in clock ticks, and then each command line.
-PROCESSES_SCRIPT = r"""
-cut -d' ' -f1 /proc/uptime; cut -d' ' -f22 /proc/1/stat
-for file in /proc/[0-9]*/cmdline; do tr '\0\n' '  ' <$file; echo; done 2>/dev/null
-""".strip().replace("\n", "; ")
+PROCESSES_SCRIPT = (
+    "cut -d' ' -f1 /proc/uptime; "  # the uptime in seconds
+    "cut -d' ' -f22 /proc/1/stat; "  # when the container's first process started, in clock ticks
+    r"for file in /proc/[0-9]*/cmdline; do tr '\0\n' '  ' <$file; echo; done 2>/dev/null"  # a line for each process
+)
 TICKS_PER_SECOND = 100
-# /bin/sh /opt/rabbitmq/sbin/rabbitmqctl join_cluster rabbit@rmq1
-CLI_PROCESS = re.compile(r"^\S*(?:sh|beam\.smp(?: .*)?) \S*/(?:rabbitmqctl|rabbitmq-plugins)\b", re.MULTILINE)
+
+# A start script counts as unfinished while it runs one of these processes, but only for some seconds after the start.
+CLI_PROCESS = re.compile(
+    r"""
+    ^ \S* (?: sh | beam\.smp (?:[ ].*)? )           # /bin/sh, or the Erlang VM with its options
+    [ ] \S* / (?:rabbitmqctl|rabbitmq-plugins) \b   # /opt/rabbitmq/sbin/rabbitmqctl
+    """,
+    re.MULTILINE | re.VERBOSE,
+)
+CLI_COUNTS_FOR = 120
 # sleep 10, but not sleep 3600 or sleep infinity
 SHORT_SLEEP_PROCESS = re.compile(r"^\S*sleep \d\d?(?:\.\d+)?s? $", re.MULTILINE)
-SCRIPT_STEPS = ((CLI_PROCESS, 120), (SHORT_SLEEP_PROCESS, 45))
-"""The processes of a start script that has not finished, each with the seconds after a start for which it counts."""
+SLEEP_COUNTS_FOR = 45
 
 KILLED = 137
 """The exit code of a process that SIGKILL has ended."""
@@ -62,19 +72,25 @@ EPMD = 4369
 DISTRIBUTION = 25672
 
 Evaluate = Callable[[str], str]
+"""Evaluates an Erlang expression on some broker, like ``Node.evaluate``."""
 
 UNACKNOWLEDGED = (
-    "lists:sum([N || Node <- [node() | nodes()], "
+    "lists:sum([N || "
+    "Node <- [node() | nodes()], "
     "Found <- [rpc:call(Node, rabbit_channel, info_local, [[vhost, messages_unacknowledged]])], "
-    "[{vhost, V}, {messages_unacknowledged, N}] <- Found, V =:= <<VHOST>>])."
+    "[{vhost, V}, {messages_unacknowledged, N}] <- Found, "
+    "V =:= <<VHOST>>])."
 )
 """Sums the unacknowledged messages of all channels in VHOST.
 
 Each node lists its own channels: a remote query compares unrelated clocks and times out.
 """
 CONNECTED = (
-    "[binary_to_list(base64:encode(Name)) ++ [32 | atom_to_list(N)] || N <- [node() | nodes()], "
+    "[binary_to_list(base64:encode(Name)) ++ [32 | atom_to_list(N)] || "  # 32 is a space
+    "N <- [node() | nodes()], "
+    # P is each connection of the node N. A node that does not answer within 3 s has none.
     "P <- case rpc:call(N, rabbit_networking, local_connections, [], 3000) of {badrpc, _} -> []; Found -> Found end, "
+    # C is the connection's client properties, which hold its name.
     "[{client_properties, C}] <- [rpc:call(N, rabbit_networking, connection_info, [P, [client_properties]], 3000)], "
     'is_list(C), {<<"connection_name">>, _, Name} <- C].'
 )
@@ -117,11 +133,13 @@ class Node(Member):
     api: BrokerApi = field(repr=False, compare=False)
     containers: ServiceControl = field(repr=False, compare=False)
     hosts: Hosts | None = field(default=None, repr=False, compare=False)
+    """Powers its host off and on and probes its ports, or None if the stack cannot."""
     called: str = ""
     """The Erlang node name, or empty for ``rabbit@<hostname>``."""
     services: Services = field(default=DEFAULT_SERVICES, repr=False, compare=False)
     """Its AMQP and management endpoints."""
     has_start_script: bool = field(default=False, repr=False, compare=False)
+    """Whether the user starts it with a script, such as one that runs ``rabbitmqctl join_cluster``."""
     disks: Disks | None = field(default=None, repr=False, compare=False)
     epmd_port: int = field(default=EPMD, repr=False, compare=False)
     distribution_port: int = field(default=DISTRIBUTION, repr=False, compare=False)
@@ -202,7 +220,10 @@ class Node(Member):
             age = float(uptime) - int(start_ticks) / TICKS_PER_SECOND
         except ValueError:
             raise ToolFailed(f"could not list the processes of {self}: {truncate(result.err.strip(), 200)}") from None
-        return any(age < within and step.search(processes) for step, within in SCRIPT_STEPS)
+
+        runs_cli = age < CLI_COUNTS_FOR and CLI_PROCESS.search(processes) is not None
+        is_sleeping = age < SLEEP_COUNTS_FOR and SHORT_SLEEP_PROCESS.search(processes) is not None
+        return runs_cli or is_sleeping
 
     def dialled(self) -> str:
         """Probe the distribution port from another container, and return its ``PortState``."""

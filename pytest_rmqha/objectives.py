@@ -120,8 +120,12 @@ def delivery_after(publishing: float) -> float:
     """Return the delivery limit for a publishing limit: 5 s longer, and at least 20 s.
 
     A consumer waits 15 s for a delivery before it reconnects, and consumers of a mirrored queue resume after its
-    publishers. Longest measured gaps: 10.7 s with a publishing limit of up to 15 s (V1, N1, P2), 11.2 s with
-    25 s, and 73 s (the same as the publishers) with 120 s.
+    publishers. The longest delivery gaps that were measured support this:
+
+        publishing limit    longest gap
+        up to 15 s          10.7 s (scenarios V1, N1 and P2)
+        25 s                11.2 s
+        120 s               73 s, the same as for the publishers
     """
     return max(publishing, RECONNECT) + LISTENING
 
@@ -154,7 +158,8 @@ class Objectives:
 
         limit = row.reference if self.is_reference else row.seconds
         if situation == COLD_START:
-            limit += ANOTHER_BOOT * max(0, self.brokers - USUAL_BROKERS)
+            extra_brokers = max(0, self.brokers - USUAL_BROKERS)
+            limit += ANOTHER_BOOT * extra_brokers
         return limit
 
     @property
@@ -186,7 +191,8 @@ def describe_consumer_timeout_cost(timeout: float) -> str:
 
 def describe_tick_time_cost(outage: float, tick_time: float) -> str:
     """Describe the cost of a long tick time, given the measured outage in seconds; return "" if it is short."""
-    if tick_time <= SHORT_TICK or not math.isfinite(outage) or outage <= SHORT_TICK * LATEST:
+    outlasts_short_tick = math.isfinite(outage) and outage > SHORT_TICK * LATEST
+    if tick_time <= SHORT_TICK or not outlasts_short_tick:
         return ""
     return (
         f"a silent partition leaves clients without service for {outage:.0f} s; "

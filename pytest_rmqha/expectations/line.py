@@ -85,8 +85,11 @@ def find_series(version: str) -> str | None:
 
 def find_unknown_series(version: str) -> str:
     """Return the series of a version if it is unknown and tested as an older one, or else an empty string."""
-    series = ".".join(map(str, parse_version(version)))
-    return series if find_series(version) and series not in SERIES else ""
+    is_supported = find_series(version) is not None
+    own_series = ".".join(str(part) for part in parse_version(version))
+    if is_supported and own_series not in SERIES:
+        return own_series
+    return ""
 
 
 def format_series(lines: Sequence[str]) -> str:
@@ -117,13 +120,18 @@ class Expectation:
 
 
 class _Value(Generic[T]):
-    """A read-only attribute of ``Line`` that returns the value of the fact of the same name."""
+    """A read-only attribute of ``Line`` that returns the value of the fact of the same name.
+
+    With ``has_mirrors = _Value[bool]()``, ``line.has_mirrors`` is ``line.facts["has_mirrors"].value``, typed as bool.
+    """
 
     def __set_name__(self, owner: type, name: str) -> None:
         self._name = name
 
     def __get__(self, line: Line | None, owner: type) -> T:
-        return cast("T", self if line is None else line.facts[self._name].value)
+        if line is None:  # accessed on the class
+            return cast("T", self)
+        return cast("T", line.facts[self._name].value)
 
 
 @dataclass(frozen=True)

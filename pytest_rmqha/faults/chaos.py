@@ -32,10 +32,9 @@ def _no_step(_act: str, _title: str) -> AbstractContextManager[object]:
 class Chaos:
     """The fault injector of one scenario.
 
-    ``on_step(act, title)`` wraps each ``inject`` or ``heal`` and its wait in a report step. ``unhealed`` lists the
-    faults whose heal failed; the stack cannot be reused while there are any. ``stayed_down`` is set if a fault was
-    undone and the stack did not recover. ``permit`` sees each fault beforehand, with the active ones, and raises a
-    HarnessError to refuse it.
+    - ``on_step(act, title)`` wraps each injection or heal, and the wait for its effect, in a report step.
+    - ``permit(fault, active_faults)`` is called before each injection, and raises a HarnessError to refuse it.
+    - ``queue_count`` extends the time for recovery, which takes longer with many queues.
     """
 
     def __init__(
@@ -48,9 +47,12 @@ class Chaos:
         queue_count: int = 0,
         permit: Callable[[Fault, tuple[Fault, ...]], None] = lambda _fault, _active: None,
     ) -> None:
-        self._permit = permit
         self.unhealed: list[Fault] = []
+        """The faults whose heal failed. The stack cannot be reused while there are any."""
         self.stayed_down = False
+        """Whether a fault was undone and the stack did not recover."""
+
+        self._permit = permit
         self._timeline = timeline
         self._on_step = on_step
         self._clock = clock
@@ -95,7 +97,7 @@ class Chaos:
 
         self._active.append(fault)
         try:
-            self._enter(fault)
+            self._inject_and_confirm(fault)
             yield fault
         except BaseException as error:
             self._heal_after_error(fault, error)
@@ -125,22 +127,27 @@ class Chaos:
                 self._record(EventKind.FAULT_HEALED, fault, at=began, took=self._clock() - began)
                 self._await_recovery(fault)
         except BaseException as error:
-            if fault not in self.unhealed:
-                self.unhealed.append(fault)
-            self._record(EventKind.NOTE, fault, text=f"not healed: {type(error).__name__}")
-
+            self._record_failed_heal(fault, error)
             if isinstance(error, NotHealed) and self._is_undone(fault):
-                self._forget(fault)
-                self.stayed_down = True
-                with blaming(fault.measures):
-                    message = f"the stack did not recover after the fault was removed: {error}"
-                    raise InvariantNotUpheld(message) from error
+                self._raise_no_recovery(fault, error)
             is_interrupt = not isinstance(error, Exception)
             if is_interrupt or isinstance(error, NotHealed | InvariantNotUpheld):
                 raise
             raise NotHealed(f"healing “{fault}” failed: {type(error).__name__}: {error}") from error
         self._forget(fault)
         self._record(EventKind.FAULT_GONE, fault, after=self._clock() - began)
+
+    def _record_failed_heal(self, fault: Fault, error: BaseException) -> None:
+        if fault not in self.unhealed:
+            self.unhealed.append(fault)
+        self._record(EventKind.NOTE, fault, text=f"not healed: {type(error).__name__}")
+
+    def _raise_no_recovery(self, fault: Fault, error: NotHealed) -> None:
+        """Blame the stack instead of the harness: for example, a killed broker runs again but does not rejoin."""
+        self._forget(fault)
+        self.stayed_down = True
+        with blaming(fault.measures):
+            raise InvariantNotUpheld(f"the stack did not recover after the fault was removed: {error}") from error
 
     def _forget(self, fault: Fault) -> None:
         self._active = [active for active in self._active if active is not fault]
@@ -171,18 +178,13 @@ class Chaos:
                 first.add_note(f"Another heal failed: {other}")
             raise first
 
-    def _enter(self, fault: Fault) -> None:
+    def _inject_and_confirm(self, fault: Fault) -> None:
         """Inject the fault and wait until it is in effect. Any failure becomes FaultNotInjected."""
         began = self._clock()
         try:
             with self._on_step("inject", fault.title):
                 reported_at = fault.inject()
-                ended = self._clock()
-                at = began
-                # A time outside the call is from another machine's clock, and cannot be used.
-                if isinstance(reported_at, float) and began <= reported_at <= ended:
-                    at = reported_at
-                self._record(EventKind.FAULT_INJECTED, fault, at=at, took=ended - at, called=at - began)
+                self._record_injection(fault, began, reported_at)
                 self._await_effect(fault)
         except Exception as error:
             self._refused.append(fault)
@@ -192,6 +194,15 @@ class Chaos:
             raise FaultNotInjected(f"injecting “{fault}” failed: {type(error).__name__}: {error}") from error
         self._landed.append(fault)
         self._record(EventKind.FAULT_SEEN, fault, after=self._clock() - began, stops_cluster=fault.stops_cluster)
+
+    def _record_injection(self, fault: Fault, began: float, reported_at: object) -> None:
+        """Record the injection at the time that ``fault.inject`` returned, or else at the start of that call."""
+        ended = self._clock()
+        at = began
+        # A time outside the call is from another machine's clock, and cannot be used.
+        if isinstance(reported_at, float) and began <= reported_at <= ended:
+            at = reported_at
+        self._record(EventKind.FAULT_INJECTED, fault, at=at, took=ended - at, called=at - began)
 
     def _await_effect(self, fault: Fault) -> None:
         what = f"the fault “{fault}” to take effect"

@@ -18,8 +18,11 @@ from pytest_rmqha.waiting import await_match, seconds, truncate
 
 COOKIE = "/var/lib/rabbitmq/.erlang.cookie"
 BACKUP = f"{COOKIE}.kept"
-# Saves the cookie, turns its hexadecimal digits into other letters, and fails if that changed nothing.
-CHANGE_COOKIE_SCRIPT = f"cp -p {COOKIE} {BACKUP} && tr 0-9a-f g-v <{BACKUP} >{COOKIE} && ! cmp -s {COOKIE} {BACKUP}"
+CHANGE_COOKIE_SCRIPT = (
+    f"cp -p {COOKIE} {BACKUP}"
+    f" && tr 0-9a-f g-v <{BACKUP} >{COOKIE}"  # turn the hexadecimal digits into other letters
+    f" && ! cmp -s {COOKIE} {BACKUP}"  # fail if that changed nothing
+)
 RESTORE_COOKIE_SCRIPT = f"cp -p {BACKUP} {COOKIE} && rm {BACKUP}"
 
 # "error: timeout", on a line of its own or in the last column of the table that rabbitmq-queues grow prints

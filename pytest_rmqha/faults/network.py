@@ -22,6 +22,7 @@ from pytest_rmqha.outside import Filter
 from pytest_rmqha.waiting import seconds
 
 EPMD_NAMES_REQUEST = b"\x00\x01n"
+"""Asks epmd, Erlang's port mapper, for its nodes. It answers with lines such as ``name rabbit at port 25672``."""
 LONGEST_ANSWER = 65536  # bytes
 ROUND_TRIP_FACTOR = 1.8
 """A round trip must take this multiple of the added latency: once for each direction, less a tolerance of 10 %."""
@@ -102,6 +103,7 @@ def _cut_both_ways(
     silent = _cut_silently(title, cluster, chosen, Link.swallow, targets)
     if silently:
         return silent
+    # A clean cut differs in how it is made and undone, and in that the brokers notice it at once.
     return replace(
         silent,
         inject=lambda: links.close_at_once(chosen),
@@ -164,7 +166,8 @@ def _round_trip(link: Link) -> float | None:
 
 def shows_latency(round_trip: float | None, milliseconds: int) -> bool:
     """Return whether a round trip, in seconds, is long enough to prove this latency in each direction."""
-    return (round_trip or 0.0) >= ROUND_TRIP_FACTOR * milliseconds / 1000
+    measured = round_trip or 0.0  # None means that there was no answer
+    return measured >= ROUND_TRIP_FACTOR * milliseconds / 1000
 
 
 def _has_toxics_both_ways(link: Link) -> bool:

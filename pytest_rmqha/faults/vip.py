@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import itertools
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import replace
 
 from pytest_rmqha.balancers import Balancer
@@ -221,8 +221,16 @@ def keepalived_killed(balancer: Balancer, vip: Vip) -> Fault:
 
 
 def _drop_vrrp(balancer: Balancer, vip: Vip, title: str, *chains: str) -> Fault:
-    spares_other_routers = vip.router_id is not None
-    matches = match_advertisements(vip.router_id) if spares_other_routers else [f"meta l4proto {VRRP_PROTOCOL}"]
+    """Return a fault that drops VRRP packets in these chains of the balancer's packet filter."""
+    matches: Sequence[str]
+    if vip.router_id is None:
+        # Dropping the whole protocol affects every virtual router of this keepalived.
+        matches = [f"meta l4proto {VRRP_PROTOCOL}"]
+        kind = FaultKind.KEEPALIVED
+    else:
+        matches = match_advertisements(vip.router_id)
+        kind = FaultKind.VRRP
+
     fault = packets_dropped(
         balancer.service,
         balancer.filter,
@@ -231,7 +239,7 @@ def _drop_vrrp(balancer: Balancer, vip: Vip, title: str, *chains: str) -> Fault:
         gone=lambda: _is_healthy(balancer, vip),
         alive=lambda: balancer.runs("keepalived"),
     )
-    return replace(fault, kinds=(FaultKind.VRRP if spares_other_routers else FaultKind.KEEPALIVED,))
+    return replace(fault, kinds=(kind,))
 
 
 def vrrp_dropped(balancer: Balancer, vip: Vip) -> Fault:

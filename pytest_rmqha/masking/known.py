@@ -15,9 +15,12 @@ from pytest_rmqha.masking.words import MASKED, find_secrets_in_data, redact
 
 _LINE_BREAK = r"(?:\s|\\[nr])"  # real, or escaped as in JSON
 _PRIVATE_KEY = re.compile(
-    r"(-----BEGIN [A-Z ]*PRIVATE KEY-----)"
-    rf"(?:{_LINE_BREAK}+[\w+/=]{{16,}})+"  # lines of base64, such as MIIEvQIBADANBgkqhkiG9w0B
-    rf"(?:{_LINE_BREAK}+[\w+/=]+(?={_LINE_BREAK}*-----END))?"  # a shorter last line
+    rf"""
+    ( -----BEGIN[ ] [A-Z ]* PRIVATE[ ]KEY----- )                  # the heading, which stays visible
+    (?: {_LINE_BREAK}+ [\w+/=]{{16,}} )+                          # lines of base64, such as MIIEvQIBADANBgkqhkiG9w0B
+    (?: {_LINE_BREAK}+ [\w+/=]+ (?= {_LINE_BREAK}* -----END ) )?  # a shorter last line
+    """,
+    re.VERBOSE,
 )
 _WHITE_SPACE = re.compile(r"\s")
 
@@ -52,7 +55,10 @@ def _mask_outside_paths(text: str, mask: Callable[[str], str]) -> str:
     exempt_paths = [path for path in damaged_paths if not _is_part_of_secret(path)]
     if not exempt_paths:
         return masked_text
+    return _mask_between(text, exempt_paths, mask)
 
+
+def _mask_between(text: str, exempt_paths: Sequence[str], mask: Callable[[str], str]) -> str:
     whole_path = rf"(?<![\w-])({join_alternatives(exempt_paths)})(?![\w-])"  # /srv/mq in /srv/mq/a, not in /srv/mq-2
     parts = re.split(whole_path, text)  # text, path, text, and so on
     for index in range(0, len(parts), 2):

@@ -11,31 +11,66 @@ from collections.abc import Iterable, Iterator, Mapping
 
 MASKED = "***"
 
-# The parts of the patterns. Only a secret is ever in a capturing group.
+# The parts of the patterns. All are compiled with re.VERBOSE, and only a secret is ever in a capturing group.
 
-# db_password, default_pass, RABBITMQ_ERLANG_COOKIE, api-key
-_NAME = (
-    r"[\w.-]*(?:passw(?:or)?d(?!_hashing)|passphrase|erlang_cookie|secret_key|(?:api|access)[_-]?key)[\w.-]*"
-    r"|[\w.-]*[_-](?:pass|secret|token)\b"
-)
-# Such a name, or a bare "pass", "secret" or "token" before "=" or ":"
-_KEY = rf"(?<![\w.-])(?:{_NAME}|(?:pass|secret|token)(?=[\"']?\s*[=:]))"
-# "SECRET" or 'SECRET'
-_QUOTED = r'"((?:[^"\\]|\\.)*)"' + r"|'([^']*)'"
-# The same, or a SECRET that ends at white space
-_VALUE = rf"(?:{_QUOTED}|(\S+?)(?=[\"']*(?:\s|$)))"
-# Authorization, X-Auth-Token; but not prose such as "its password: ...", or an error about the file .erlang.cookie
-_FIELD = r"(?:[\w-]*authorization|\w+-(?:[\w-]*-)?(?:auth|token|key|secret|password)|api-?key|(?<!\.)cookie)"
-# Authorization, token, password: for places at which only the name of a header can stand
-_HEADER = r"(?:[\w-]*(?:auth(?:orization)?|token|api-?key|secret|passw(?:or)?d)|cookie)"
-# "Basic ", "Bearer\ " or nothing
-_SCHEME = r"(?:(?:Basic|Bearer|Token|Digest|ApiKey)(?:\\?\s)+)?"
-# Basic SECRET, with or without quotes; but not an HAProxy expression such as %[var(txn.token)]
-_CREDENTIALS = rf"""(?!["']?%)(?:"{_SCHEME}([^"]+)"|'{_SCHEME}([^']+)'|{_SCHEME}((?:\\.|[^\s\\"'])+))"""
-# user:SECRET, with or without quotes
-_LOGIN = r"""(?:"[^":]+:([^"]+)"|'[^':]+:([^']+)'|[a-z$][^\s:"'/]*:((?:\\.|[^\s"'\\])+))"""
-# proxy_pass and similar directives, which name an upstream
-_NGINX = r"(?-i:(?:proxy|grpc|fastcgi|uwsgi|scgi|memcached)_pass\s)"
+_NAME = r"""
+    [\w.-]*
+    (?: passw(?:or)?d (?!_hashing)          # db_password, but not password_hashing_module
+      | passphrase
+      | erlang_cookie                       # RABBITMQ_ERLANG_COOKIE
+      | secret_key
+      | (?:api|access) [_-]? key            # api-key
+    )
+    [\w.-]*
+  | [\w.-]* [_-] (?:pass|secret|token) \b   # these words count only as a suffix: default_pass
+"""
+_KEY = rf"""
+    (?<![\w.-])                                       # not in the middle of a name
+    (?: {_NAME}
+      | (?:pass|secret|token) (?= ["']? \s* [=:] )    # a bare word counts only before = or :
+    )
+"""
+_QUOTED = r"""
+    " ( (?: [^"\\] | \\. )* ) "   # "SECRET", with backslash escapes
+  | ' ( [^']* ) '                 # 'SECRET'
+"""
+_VALUE = rf"""
+    (?: {_QUOTED}
+      | (\S+?) (?= ["']* (?:\s|$) )   # up to white space, without the closing quote of an enclosing string
+    )
+"""
+# The name of a header in free text. It is strict, so that prose such as "its password: ..." does not match.
+_HEADER_IN_TEXT = r"""
+    (?: [\w-]* authorization                                   # Proxy-Authorization
+      | \w+- (?:[\w-]*-)? (?:auth|token|key|secret|password)   # X-Auth-Token
+      | api-?key
+      | (?<!\.) cookie                                         # but not the file .erlang.cookie
+    )
+"""
+# The name of a header where nothing else can stand, so that a bare "token" or "password" counts too.
+_HEADER = r"""
+    (?: [\w-]* (?: auth(?:orization)? | token | api-?key | secret | passw(?:or)?d )
+      | cookie
+    )
+"""
+# White space, which HAProxy escapes with a backslash
+_SPACES = r"(?:\\?\s)+"
+_OPTIONAL_SCHEME = r"(?: (?:Basic|Bearer|Token|Digest|ApiKey) (?:\\?\s)+ )?"
+_CREDENTIALS = rf"""
+    (?! ["']? % )                                       # not an HAProxy expression such as %[var(txn.token)]
+    (?: " {_OPTIONAL_SCHEME} ([^"]+) "                  # "Basic SECRET"
+      | ' {_OPTIONAL_SCHEME} ([^']+) '                  # 'Basic SECRET'
+      | {_OPTIONAL_SCHEME} ( (?: \\. | [^\s\\"'] )+ )   # Basic SECRET
+    )
+"""
+_LOGIN = r"""
+    (?: " [^":]+ : ([^"]+) "                             # "user:SECRET"
+      | ' [^':]+ : ([^']+) '                             # 'user:SECRET'
+      | [a-z$] [^\s:"'/]* : ( (?: \\. | [^\s"'\\] )+ )   # user:SECRET, but not the ids 1000:1000
+    )
+"""
+# nginx's proxy_pass and similar directives, in lower case only. They name an upstream, not a password.
+_NGINX_UPSTREAM = r"(?-i: (?:proxy|grpc|fastcgi|uwsgi|scgi|memcached) _pass \s )"
 
 _KEY_HINTS = ("pass", "secret", "token", "cookie", "key")
 
@@ -44,76 +79,130 @@ class _SecretSyntax:
     """One way to write a secret. The pattern is tried only on lines that contain one of the ``hints``, which few do."""
 
     def __init__(self, pattern: str, *, hints: Iterable[str] = _KEY_HINTS) -> None:
-        self.pattern = re.compile(pattern, re.IGNORECASE)
+        self.pattern = re.compile(pattern, re.IGNORECASE | re.VERBOSE)
         self.hints = frozenset(hints)
 
     def find_spans(self, line: str) -> set[tuple[int, int]]:
+        """Return the (start, end) of each secret. Only one group takes part in a match, so it is the last."""
         return {match.span(match.lastindex) for match in self.pattern.finditer(line) if match.lastindex}
 
 
 _SYNTAXES = (
     # rabbitmq.conf, where the value is the rest of the line: default_pass = SECRET
-    _SecretSyntax(rf"{_KEY}(?:\s+=\s*|\s*=\s+)(?:{_QUOTED}|(\S.*?)\s*(?:\s#.*)?$)"),
+    _SecretSyntax(
+        rf"""
+        {_KEY}
+        (?: \s+=\s* | \s*=\s+ )         # unlike in a shell, there is a space on at least one side
+        (?: {_QUOTED}
+          | (\S.*?) \s* (?:\s\#.*)? $   # up to a comment or the end of the line
+        )
+        """,
+    ),
     # Shell: DB_PASSWORD=SECRET
-    _SecretSyntax(rf"{_KEY}[\"']?\s*=\s*{_VALUE}"),
+    _SecretSyntax(rf"{_KEY} [\"']? \s* = \s* {_VALUE}"),
     # JSON: "password": "SECRET"
-    _SecretSyntax(rf"{_KEY}[\"']\s*:\s*(?:{_QUOTED})"),
+    _SecretSyntax(rf"{_KEY} [\"'] \s* : \s* (?:{_QUOTED})"),
     # YAML: - password: SECRET
-    _SecretSyntax(rf"^\s*(?:-\s+)?{_KEY}\s*:\s+{_VALUE}"),
+    _SecretSyntax(rf"^ \s* (?:-\s+)? {_KEY} \s* : \s+ {_VALUE}"),
     # Erlang: {default_pass, <<"SECRET">>}
     _SecretSyntax(
-        rf"(?:{_KEY}|(?<![\w.-])(?:cookie|encrypted|secret|token))[\"']?\s*,\s*(?:<<)?(?:{_QUOTED})",
+        rf"""
+        (?: {_KEY} | (?<![\w.-]) (?:cookie|encrypted|secret|token) )
+        ["']? \s* , \s*   # the key may be quoted
+        (?:<<)?           # the value may be a binary
+        (?:{_QUOTED})
+        """,
         hints=[*_KEY_HINTS, "encrypted"],
     ),
     # HAProxy: user admin insecure-password SECRET
-    _SecretSyntax(rf"(?:^|[{{;]|\buser\s+\S+|\b(?:pre)?setenv)\s*(?!{_NGINX}){_KEY}\s+(?!=){_VALUE}"),
-    # HAProxy: http-request set-header Authorization "Basic SECRET"
-    _SecretSyntax(rf"\b(?:hdr|(?:set|add)-header)\s+{_HEADER}\s+{_CREDENTIALS}", hints=["header", "hdr"]),
-    # HTTP: X-Auth-Token: SECRET
-    _SecretSyntax(rf"(?<![\w-]){_FIELD}:(?:\\?\s)+{_CREDENTIALS}", hints=[*_KEY_HINTS, "auth"]),
-    # keepalived: auth_pass SECRET
-    _SecretSyntax(rf"\bauth_pass\s+{_VALUE}", hints=["auth_pass"]),
-    # Any command: --password SECRET
-    _SecretSyntax(rf"(?=--)(?:{_KEY}|--(?:pass|secret|token))\s+{_VALUE}", hints=["--"]),
-    # HAProxy: stats auth admin:SECRET
-    _SecretSyntax(rf"\bstats\s+auth\s+{_LOGIN}", hints=["stats"]),
-    # curl: -u admin:SECRET
-    _SecretSyntax(rf"(?<!\S)(?:-u\s*|-\w+u\s+|--(?:proxy-)?user[=\s]\s*){_LOGIN}", hints=[" -", "\t-"]),
-    # rabbitmqctl: add_user admin SECRET
-    _SecretSyntax(rf"\b(?:authenticate_user|add_user|change_password)\s+\S+\s+{_VALUE}", hints=["_user", "_password"]),
-    # The management CLI: rabbitmqadmin -p SECRET
-    _SecretSyntax(rf"\brabbitmqadmin\b.*\s-p\s*{_VALUE}", hints=["rabbitmqadmin"]),
-    # MySQL, whose -P is a port: mysqladmin -pSECRET
-    _SecretSyntax(r"\bmysql\w*\b.*?\s-(?-i:p)([^\s\"']+)", hints=["mysql"]),
-    # keepalived, unless it runs rabbitmqctl, whose -p names a vhost: script "/bin/check -p SECRET"
     _SecretSyntax(
-        r"\b(?:script|notify\w*|misc_path)\s(?!.*\brabbitmq(?:ctl|-)).*?\s-p\s+(?![\d/]+\b)([^\s\"']+)",
+        rf"""
+        (?: ^ | [{{;]           # at the start of a statement,
+          | \b user \s+ \S+     # after the name of a user,
+          | \b (?:pre)?setenv   # or as a variable
+        ) \s*
+        (?!{_NGINX_UPSTREAM}) {_KEY} \s+
+        (?!=) {_VALUE}          # assignments are matched above
+        """,
+    ),
+    # HAProxy: http-request set-header Authorization "Basic SECRET"
+    _SecretSyntax(rf"\b (?: hdr | (?:set|add)-header ) \s+ {_HEADER} \s+ {_CREDENTIALS}", hints=["header", "hdr"]),
+    # HTTP: X-Auth-Token: SECRET
+    _SecretSyntax(rf"(?<![\w-]) {_HEADER_IN_TEXT} : {_SPACES} {_CREDENTIALS}", hints=[*_KEY_HINTS, "auth"]),
+    # keepalived: auth_pass SECRET
+    _SecretSyntax(rf"\b auth_pass \s+ {_VALUE}", hints=["auth_pass"]),
+    # Any command: --password SECRET
+    _SecretSyntax(rf"(?=--) (?: {_KEY} | --(?:pass|secret|token) ) \s+ {_VALUE}", hints=["--"]),
+    # HAProxy: stats auth admin:SECRET
+    _SecretSyntax(rf"\b stats \s+ auth \s+ {_LOGIN}", hints=["stats"]),
+    # curl: -u admin:SECRET
+    _SecretSyntax(
+        rf"""
+        (?<!\S)         # at the start of a word
+        (?: -u \s*
+          | -\w+u \s+   # the last of several options: -fsu
+          | --(?:proxy-)?user [=\s] \s*
+        )
+        {_LOGIN}
+        """,
+        hints=[" -", "\t-"],
+    ),
+    # rabbitmqctl: add_user admin SECRET
+    _SecretSyntax(
+        rf"\b (?:authenticate_user|add_user|change_password) \s+ \S+ \s+ {_VALUE}", hints=["_user", "_password"]
+    ),
+    # The management CLI: rabbitmqadmin -p SECRET
+    _SecretSyntax(rf"\b rabbitmqadmin \b .* \s -p \s* {_VALUE}", hints=["rabbitmqadmin"]),
+    # MySQL, whose -P is a port: mysqladmin -pSECRET
+    _SecretSyntax(r"\b mysql\w* \b .*? \s -(?-i:p) ([^\s\"']+)", hints=["mysql"]),
+    # keepalived: script "/bin/check -p SECRET"
+    _SecretSyntax(
+        r"""
+        \b (?:script|notify\w*|misc_path) \s
+        (?! .* \b rabbitmq(?:ctl|-) )   # for RabbitMQ's tools, -p names a vhost
+        .*? \s -p \s+
+        (?! [\d/]+ \b )                 # not a port or a path
+        ([^\s"']+)
+        """,
         hints=["script", "notify", "misc_path"],
     ),
-    # HAProxy conditions, except on a cookie, which usually names a server: hdr(X-Token) -m str SECRET
+    # HAProxy conditions: hdr(X-Token) -m str SECRET
     _SecretSyntax(
-        rf"\b(?:hdr(?:_(?:beg|end|sub))?|urlp)\((?!cookie){_HEADER}\)\s+"
-        rf"(?:-i\s+|-m\s+(?:str|beg|end|sub)\s+)*(?![-}}]){_CREDENTIALS}",
+        rf"""
+        \b (?: hdr (?:_(?:beg|end|sub))? | urlp )        # a header or a parameter of the URL
+        \( (?!cookie) {_HEADER} \) \s+                   # a cookie usually names a server
+        (?: -i \s+ | -m \s+ (?:str|beg|end|sub) \s+ )*   # how to compare
+        (?![-}}])                                        # not another flag, or the end of the condition
+        {_CREDENTIALS}
+        """,
         hints=["hdr(", "hdr_", "urlp("],
     ),
     # HAProxy's health check of Redis: tcp-check send AUTH\ SECRET
-    _SecretSyntax(r"\btcp-check\s+send\s+[\"']?AUTH(?:\\?\s)+([^\s\\\"']+)", hints=["tcp-check"]),
+    _SecretSyntax(rf"\b tcp-check \s+ send \s+ [\"']? AUTH {_SPACES} ([^\s\\\"']+)", hints=["tcp-check"]),
     # A URL: amqp://admin:SECRET@broker
-    _SecretSyntax(r"://[^\s:/@\"']*:([^\s/@\"']+)@", hints=["://"]),
-    # A registry's login, unlike an image's tag and digest: admin:SECRET@registry.example
-    _SecretSyntax(r"(?<![\w/:.@-])[a-z][\w.-]*:([^\s/:@\"']+)@(?!sha\d+:)[\w-]+[.:/]", hints=["@"]),
+    _SecretSyntax(r":// [^\s:/@\"']* : ([^\s/@\"']+) @", hints=["://"]),
+    # A registry's login: admin:SECRET@registry.example
+    _SecretSyntax(
+        r"""
+        (?<![\w/:.@-]) [a-z][\w.-]*   # the user, at the start of a word
+        : ([^\s/:@"']+) @
+        (?! sha\d+: )                 # not an image such as rabbitmq:4.3@sha256:...
+        [\w-]+ [.:/]                  # the start of the host
+        """,
+        hints=["@"],
+    ),
     # HTTP credentials without their header: Basic SECRET
-    _SecretSyntax(r"\bBasic(?:\\?\s)+([\w+/]+=*)", hints=["basic"]),
+    _SecretSyntax(rf"\b Basic {_SPACES} ([\w+/]+=*)", hints=["basic"]),
     # The same for a token: Bearer SECRET-OF-16-OR-MORE
-    _SecretSyntax(r"\bBearer(?:\\?\s)+([\w.~+/-]{16,}=*)", hints=["bearer"]),
+    _SecretSyntax(rf"\b Bearer {_SPACES} ([\w.~+/-]{{16,}}=*)", hints=["bearer"]),
     # Erlang's command line: -setcookie SECRET
-    _SecretSyntax(rf"-setcookie\s+{_VALUE}", hints=["cookie"]),
+    _SecretSyntax(rf"-setcookie \s+ {_VALUE}", hints=["cookie"]),
     # RabbitMQ's tools: --erlang-cookie SECRET
-    _SecretSyntax(rf"--erlang-cookie[\s=]+{_VALUE}", hints=["cookie"]),
+    _SecretSyntax(rf"--erlang-cookie [\s=]+ {_VALUE}", hints=["cookie"]),
 )
 _HINTS = frozenset(itertools.chain.from_iterable(syntax.hints for syntax in _SYNTAXES))
 
-_SECRET_NAME = re.compile(_NAME + "|pass|secret|token|cookie", re.IGNORECASE)  # DB_PASSWORD, token
+_SECRET_NAME = re.compile(_NAME + "|pass|secret|token|cookie", re.IGNORECASE | re.VERBOSE)  # DB_PASSWORD, token
 _PATH_SUFFIX = re.compile(r"[_-](?:file|dir|path|location)$", re.IGNORECASE)  # the end of DB_PASSWORD_FILE
 _CONTROL = re.compile(r"[\x00-\x08\x0b-\x1f\x7f-\x9f\u202a-\u202e\u2066-\u2069\ud800-\udfff\ufffe\uffff]")
 """Control characters, bidirectional overrides and code points that HTML forbids."""

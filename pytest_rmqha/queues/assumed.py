@@ -7,7 +7,7 @@ import re
 from collections.abc import Sequence
 from typing import Any
 
-from pytest_rmqha.queues.routing import ANY_WORD, Entry
+from pytest_rmqha.queues.routing import ANY_WORD, DEFAULT_EXCHANGE, Entry
 
 NAME = "rmqha-application"
 DEAD_LETTERS = "rmqha-dead-letters"
@@ -18,8 +18,23 @@ EXPLANATION = (
 )
 
 # The syntax of a policy's pattern, which has to be replaced to get a name that the pattern matches.
-_NEGATION_OR_FLAG = re.compile(r"\(\?<?!(?:[^()]|\([^()]*\))*\)|\(\?i\)")  # (?!amq\.) or (?i)
-_GROUP = re.compile(r"\((?:\?:)?([^|()]*)[^()]*\)\??")  # (orders|jobs), capturing "orders"
+# For example, ^(orders|jobs)\.\d+$ becomes orders.1.
+_NEGATION_OR_FLAG = re.compile(
+    r"""
+    \( \? <? !                       # a negative look-ahead or look-behind, such as (?!amq\.),
+    (?: [^()] | \( [^()]* \) )* \)   # which may contain one level of groups
+  | \( \?i \)                        # the flag (?i)
+    """,
+    re.VERBOSE,
+)
+_GROUP = re.compile(
+    r"""
+    \( (?: \?: )?   # the start of (orders|jobs) or (?:orders|jobs)
+    ( [^|()]* )     # its first alternative, which is kept
+    [^()]* \) \??   # the rest, and a question mark after the group
+    """,
+    re.VERBOSE,
+)
 _OTHER_ALTERNATIVES = re.compile(r"\|.*")  # |jobs
 _ANY_TEXT = re.compile(r"(?<!\\)\.[*+]\??|\\w[*+]|\[\^[^]]*\][*+]?")  # .* or \w+ or [^.]+
 _DIGIT = re.compile(r"\\d")  # \d
@@ -58,19 +73,20 @@ def assumed_definitions(
         policy_vhost = policy["vhost"]
         definition = policy["definition"]
         if "ha-mode" in definition:
-            queues[policy_vhost, name] = {}  # a classic queue
+            queues[policy_vhost, name] = {}  # no arguments make a classic queue, which the policy mirrors
         else:
             queues.setdefault((policy_vhost, name), QUORUM)
 
         exchange = definition.get("dead-letter-exchange")
         key = definition.get("dead-letter-routing-key", name)
-        if exchange == "":  # the default exchange routes to the queue that the key names
+        if exchange == DEFAULT_EXCHANGE:  # it routes to the queue that the key names
             queues.setdefault((policy_vhost, key), QUORUM)
         elif exchange and (policy_vhost, exchange) not in bound_exchanges:
             new_bindings.append(_define_dead_letter_binding(policy_vhost, exchange, key))
             queues[policy_vhost, DEAD_LETTERS] = QUORUM
 
-    if vhost is not None and all(arguments == QUORUM for arguments in queues.values()):
+    has_mirrored_queue = any(arguments != QUORUM for arguments in queues.values())
+    if vhost is not None and not has_mirrored_queue:
         queues[vhost, NAME] = QUORUM
     return {
         "queues": _define_queues(queues),
@@ -132,6 +148,7 @@ def example_name(pattern: str) -> str:
     for syntax, replacement in _TO_EXAMPLE:
         literal = syntax.sub(replacement, literal)
 
+    # Prefer a name that is recognisably the harness's. RabbitMQ reserves those that start with amq.
     for name in (NAME, literal + NAME, NAME + literal, literal):
         if not name.startswith("amq.") and compiled.search(name):
             return name

@@ -1,4 +1,9 @@
-"""Chooses, for each shovel, where to publish a message and in which queue to look for it."""
+"""Chooses, for each shovel, where to publish a message and in which queue to look for it.
+
+If the shovel ``export`` moves messages from the queue ``outbox`` to the exchange ``orders``, which routes them to
+``billing`` and ``audit``, a message has two *trails*: one that ends in each of these queues. A *passage* is a route to
+``outbox`` together with one of those trails. An *obstacle* is a sentence that says why a passage cannot be tested.
+"""
 
 from __future__ import annotations
 
@@ -10,7 +15,7 @@ from itertools import chain
 from pytest_rmqha.checkers.notes import ASSUMPTION, KNOWN_RISK, NOT_TESTED, Note
 from pytest_rmqha.queues.plan import Inventory, Plan, Target, build_routers, limits_in_reach
 from pytest_rmqha.queues.queue import LossyQueues, Queue, describe
-from pytest_rmqha.queues.routing import BUILT_IN, WILDCARDS, Route, Router
+from pytest_rmqha.queues.routing import BUILT_IN, DEFAULT_EXCHANGE, WILDCARDS, Entry, Route, Router
 from pytest_rmqha.queues.shovel import Shovel
 
 MAX_SHOVELS = 20
@@ -34,6 +39,10 @@ class Trail:
     @property
     def queues(self) -> tuple[Queue, ...]:
         return (*self.sources, self.end) if self.end else self.sources
+
+    def ends_in_queue_named(self, name: str) -> bool:
+        """Return whether the copy stays in a queue of this name, in any vhost."""
+        return self.end is not None and self.end.name == name
 
 
 @dataclass(frozen=True)
@@ -63,6 +72,10 @@ class Passage:
         return ""
 
 
+class _UntestableShovel(Exception):
+    """A shovel has no passage that can be tested. The message is the obstacle."""
+
+
 @dataclass
 class ShovelPlan:
     """The passages to test, and notes on the shovels that are at risk or are not tested."""
@@ -77,31 +90,43 @@ class ShovelRouter:
     def __init__(self, inventory: Inventory, shovels: Sequence[Shovel]) -> None:
         self.shovels = shovels
         self._consumed = inventory.consumed
-        self._sources: dict[Shovel, Queue] = {}
-        self._readers: dict[Queue, list[Shovel]] = defaultdict(list)
-        self._temporary: set[Queue] = set()
+        self._sources: dict[Shovel, Queue] = {}  # the queue that each shovel reads
+        self._readers: dict[Queue, list[Shovel]] = defaultdict(list)  # the shovels that read each queue
+        self._temporary: set[Queue] = set()  # the sources of the shovels that read from an exchange
         self._bindings = list(inventory.bindings)
-        queues = {(queue.vhost, queue.name): queue for queue in inventory.queues}
-        for shovel in shovels:
+        self._register_sources(inventory.queues)
+
+        extended = replace(inventory, queues=[*inventory.queues, *self._temporary], bindings=self._bindings)
+        # A shovel may lead to an empty vhost, which routes nothing.
+        self._routers = defaultdict(lambda: Router(queues=(), exchanges=(), bindings=()), build_routers(extended))
+
+    def _register_sources(self, queues: Sequence[Queue]) -> None:
+        """Record the queue that each shovel reads. One that reads from an exchange gets a temporary queue."""
+        queues_by_name = {(queue.vhost, queue.name): queue for queue in queues}
+        for shovel in self.shovels:
             if not shovel.is_internal:
                 continue
-            source = queues.get((shovel.source_vhost or "", shovel.source_queue or ""))
+            source: Queue | None
             if shovel.source_queue is None and shovel.source_exchange:
                 source = self._add_temporary_queue(shovel)
+            else:
+                source = queues_by_name.get((shovel.source_vhost or "", shovel.source_queue or ""))
             if source:
                 self._sources[shovel] = source
                 self._readers[source].append(shovel)
-
-        extended = replace(inventory, queues=[*inventory.queues, *self._temporary], bindings=self._bindings)
-        self._routers = defaultdict(lambda: Router((), (), ()), build_routers(extended))
 
     def plan(self, lossy: Sequence[LossyQueues] = ()) -> ShovelPlan:
         """Choose a passage through each shovel, or note why there is none."""
         plan = ShovelPlan()
         for shovel in self.shovels:
-            obstacle = self._add_passage(plan, shovel, lossy)
-            if obstacle:
-                plan.notes.append(Note(NOT_TESTED, obstacle, (str(shovel),)))
+            try:
+                passages = self._require_passages(shovel, already_planned=len(plan.passages))
+                chosen = self._choose_passage(passages, lossy)
+            except _UntestableShovel as obstacle:
+                plan.notes.append(Note(NOT_TESTED, str(obstacle), (str(shovel),)))
+            else:
+                plan.passages.append(chosen)
+                plan.notes.extend(self._note_risks(chosen, passages))
         return plan
 
     def list_needed_queues(self) -> set[Queue]:
@@ -117,15 +142,24 @@ class ShovelRouter:
 
         The load client knows queues by name, and would take the copies for duplicates.
         """
+        if not self._has_confusable_copy(target):
+            return target
+
+        direct = replace(target, route=Route(DEFAULT_EXCHANGE, target.queue.name))
+        # The routing key may decide where dead letters go, which matters if the queue can reach a limit.
+        diverts_dead_letters = direct.dead_letter_queues != target.dead_letter_queues
+        if diverts_dead_letters and limits_in_reach(target.queue):
+            return target
+        return direct
+
+    def _has_confusable_copy(self, target: Target) -> bool:
+        """Return whether shovels carry the target's messages in a cycle, or to a queue of the same name."""
         for trail in self._follow(Trail(target.queue.vhost, target.route)):
-            has_same_name = trail.end is not None and trail.end.name == target.queue.name
-            if trail.is_cycle or (trail.shovels and has_same_name):
-                direct = replace(target, route=Route("", target.queue.name))
-                keeps_dead_letters = direct.dead_letter_queues == target.dead_letter_queues
-                if keeps_dead_letters or not limits_in_reach(target.queue):
-                    return direct
-                return target
-        return target
+            if trail.is_cycle:
+                return True
+            if trail.shovels and trail.ends_in_queue_named(target.queue.name):
+                return True
+        return False
 
     def reroute(self, plan: Plan) -> Plan:
         """Apply ``avoid_copies`` to every queue that the plan loads."""
@@ -161,13 +195,17 @@ class ShovelRouter:
                 if shovel in trail.shovels:
                     yield replace(trail, is_cycle=True)
                     return
-                onward = Trail(
-                    vhost=shovel.destination_vhost or "",
-                    route=shovel.forward(trail.route),
-                    shovels=(*trail.shovels, shovel),
-                    sources=trail.sources if queue in self._temporary else (*trail.sources, queue),
-                )
-                yield from self._follow(onward)
+                yield from self._follow(self._extend_trail(trail, queue, shovel))
+
+    def _extend_trail(self, trail: Trail, source: Queue, shovel: Shovel) -> Trail:
+        """Return the trail after the shovel has taken the copy from ``source`` and republished it."""
+        sources = trail.sources if source in self._temporary else (*trail.sources, source)
+        return Trail(
+            vhost=shovel.destination_vhost or "",
+            route=shovel.forward(trail.route),
+            shovels=(*trail.shovels, shovel),
+            sources=sources,
+        )
 
     def _list_routes(self, shovel: Shovel) -> list[Route]:
         """Return routes to the shovel's source. Where a binding leaves the key open, try the destination's keys."""
@@ -178,9 +216,11 @@ class ShovelRouter:
             exchanges = sorted({route.exchange for route in routes})
             routes.extend(self._try_destination_keys(shovel, exchanges))
 
+        # A shovel republishes with the message's own exchange and key, unless it sets both. If it does not, publishing
+        # straight to the source changes where the message goes next, so that is the last resort.
         replaces_route = shovel.exchange is not None and shovel.key is not None
         if source not in self._temporary and (replaces_route or not routes):
-            routes.append(Route("", source.name))
+            routes.append(Route(DEFAULT_EXCHANGE, source.name))
         return list(dict.fromkeys(routes))
 
     def _try_destination_keys(self, shovel: Shovel, exchanges: Sequence[str]) -> Iterator[Route]:
@@ -194,6 +234,7 @@ class ShovelRouter:
                     yield route
 
     def _list_passages(self, shovel: Shovel) -> Iterator[Passage]:
+        """Yield a passage for each route to the shovel's source, and each trail that begins with this shovel."""
         for route in self._list_routes(shovel):
             trails = list(self._follow(Trail(self._sources[shovel].vhost, route)))
             affected = frozenset(chain.from_iterable(trail.queues for trail in trails))
@@ -201,26 +242,26 @@ class ShovelRouter:
                 if trail.shovels and trail.shovels[0] == shovel:
                     yield Passage(shovel=shovel, route=route, trail=trail, affected_queues=affected)
 
-    def _add_passage(self, plan: ShovelPlan, shovel: Shovel, lossy: Sequence[LossyQueues]) -> str:
-        """Add the best passage through the shovel to the plan, or return why there is none."""
+    def _require_passages(self, shovel: Shovel, already_planned: int) -> list[Passage]:
+        """Return at least one passage through the shovel, or raise _UntestableShovel."""
         if shovel.obstacle:
-            return shovel.obstacle
-        if len(plan.passages) == MAX_SHOVELS:
-            return f"at most {MAX_SHOVELS} shovels are followed"
+            raise _UntestableShovel(shovel.obstacle)
+        if already_planned == MAX_SHOVELS:
+            raise _UntestableShovel(f"at most {MAX_SHOVELS} shovels are followed")
         passages = list(self._list_passages(shovel)) if shovel in self._sources else []
         if not passages:
-            return "the workload cannot publish to its source"
+            raise _UntestableShovel("the workload cannot publish to its source")
+        return passages
 
-        # A destination that takes only some keys may be a deliberate filter.
+    def _choose_passage(self, passages: Sequence[Passage], lossy: Sequence[LossyQueues]) -> Passage:
+        """Return the best passage without an obstacle, or raise _UntestableShovel with the obstacle of the best."""
+        # A destination that takes only some keys may be a deliberate filter, so prefer the keys that it takes.
         routed = [passage for passage in passages if passage.trail.end]
-        candidates = routed or passages
-        candidates.sort(key=_rank_passage)
+        candidates = sorted(routed or passages, key=_rank_passage)
         for candidate in candidates:
             if not self._find_obstacle(candidate, lossy):
-                plan.passages.append(candidate)
-                plan.notes.extend(self._note_risks(candidate, passages))
-                return ""
-        return self._find_obstacle(candidates[0], lossy)
+                return candidate
+        raise _UntestableShovel(self._find_obstacle(candidates[0], lossy))
 
     def _note_risks(self, chosen: Passage, passages: Sequence[Passage]) -> Iterator[Note]:
         """Yield the shovel's own risk, and a note for each routing key that its destination drops."""
@@ -244,7 +285,7 @@ class ShovelRouter:
                 yield Note(ASSUMPTION, text, names)
 
     def _find_obstacle(self, passage: Passage, lossy: Sequence[LossyQueues]) -> str:
-        """Return why neither the arrival nor the absence of the passage's messages would prove anything."""
+        """Return why a test of this passage would prove nothing, or an empty string if it can be tested."""
         trail = passage.trail
         copies = list(self._follow(Trail(passage.vhost, passage.route)))
         if any(copy.is_cycle for copy in copies):
@@ -259,8 +300,7 @@ class ShovelRouter:
         if trail.end in self._consumed:
             return f"another consumer takes its messages from {trail.end}"
         for copy in copies:
-            has_same_name = copy.end is not None and copy.end.name == trail.end.name
-            if has_same_name and passage.shovel not in copy.shovels:
+            if copy.ends_in_queue_named(trail.end.name) and passage.shovel not in copy.shovels:
                 return f"its messages cannot be distinguished from the copies that reach {copy.end} without it"
         return ""
 
@@ -285,7 +325,7 @@ class ShovelRouter:
         router = self._routers[trail.vhost]
         if not self._is_key_declared(passage) or "headers" in self._list_exchange_types(trail.vhost, trail.route):
             return "publishers choose the routing key or headers, and its destination routes none that were tried"
-        if not trail.route.exchange:
+        if trail.route.exchange == DEFAULT_EXCHANGE:
             return f"{describe('queue', trail.vhost, trail.route.key)} does not exist; an application may declare it"
         for name in (trail.route.exchange, *sorted(router.reach(trail.route).exchanges)):
             if not router.has_bindings(name):
@@ -298,18 +338,23 @@ class ShovelRouter:
         if any(shovel.key is not None for shovel in passage.trail.shovels):
             return True
         source = self._sources[passage.shovel]
-        exchanges = self._routers[source.vhost].exchanges
+        key = passage.route.key
+        has_wildcard = not WILDCARDS.isdisjoint(key.split("."))
+        if has_wildcard:
+            return False
+        bindings = self._list_bindings_to(source)
+        return any(binding["routing_key"] == key and self._routes_by_key(binding) for binding in bindings)
+
+    def _list_bindings_to(self, queue: Queue) -> Iterator[Entry]:
+        """Yield the queue's bindings, except the implicit one from the default exchange."""
         for binding in self._bindings:
             destination = (binding["vhost"], binding["destination_type"], binding["destination"])
-            if destination != (source.vhost, "queue", source.name) or binding["routing_key"] != passage.route.key:
-                continue
-            if not binding["source"]:  # the default exchange binds every queue by itself
-                continue
-            exchange_type = exchanges.get(binding["source"], {}).get("type")
-            has_wildcard = not WILDCARDS.isdisjoint(passage.route.key.split("."))
-            if exchange_type in ("direct", "topic") and not has_wildcard:
-                return True
-        return False
+            if destination == (queue.vhost, "queue", queue.name) and binding["source"] != DEFAULT_EXCHANGE:
+                yield binding
+
+    def _routes_by_key(self, binding: Entry) -> bool:
+        exchange = self._routers[binding["vhost"]].exchanges.get(binding["source"], {})
+        return exchange.get("type") in ("direct", "topic")
 
     def _list_exchange_types(self, vhost: str, route: Route) -> set[str]:
         router = self._routers[vhost]

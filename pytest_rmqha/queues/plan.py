@@ -1,4 +1,8 @@
-"""Groups the user's queues into kinds, chooses how to publish to each, and accounts for what is not loaded."""
+"""Groups the user's queues into kinds, chooses how to publish to each, and accounts for what is not loaded.
+
+Queues are of one *kind* if they behave alike, such as ``orders.1`` to ``orders.500`` under one policy. To *load* a
+queue is to send test messages through it while its leader fails and its consumers are absent.
+"""
 
 from __future__ import annotations
 
@@ -12,21 +16,22 @@ from itertools import chain
 from pytest_rmqha.checkers.notes import ASSUMPTION, LOSS_BY_DESIGN, NOT_TESTED, TESTED, Note
 from pytest_rmqha.objectives import RECONNECT, Objectives, delivery_after
 from pytest_rmqha.queues.queue import LossyQueues, Queue, describe
-from pytest_rmqha.queues.routing import BUILT_IN, Entry, Route, Router
+from pytest_rmqha.queues.routing import BUILT_IN, DEFAULT_EXCHANGE, Entry, Route, Router
 
 MAX_KINDS = 40
 MAX_FAN_OUT = 10
 ABSENCE = delivery_after(RECONNECT)
 """Seconds without consumers, equal to the default time allowed for a broker failover."""
+ABSENCE_MS = ABSENCE * 1000
 BACKLOG = 100
 """Messages that accumulate during the absence."""
 MAX_BACKLOG = 3000
-"""A length limit below this is filled. It is what 150 messages per second amount to during the absence."""
+"""The experiment overfills a queue whose length limit is below this: 150 messages per second during the absence."""
 MESSAGE_BYTES = 64
 REDELIVERIES = 2
 """How often the experiment can return one message to its queue."""
 LONG_TIMER = 3 * ABSENCE
-"""Seconds from which a timer does not fire during the experiment."""
+"""A TTL or an expiry of at least this many seconds does not run out during the experiment."""
 COUNT_LIMITS = ("max-length", "max-length-bytes", "delivery-limit")
 MESSAGE_MOVERS = ("shovel", "federation-upstream")
 
@@ -75,19 +80,20 @@ class Target:
     @property
     def is_short_lived(self) -> bool:
         """Whether the broker deletes the queue as soon as its consumers are interrupted."""
-        return self.queue.auto_delete or self.queue.limit("expires") < ABSENCE * 1000
+        return self.queue.auto_delete or self.queue.limit("expires") < ABSENCE_MS
 
     @property
     def forwards(self) -> bool:
         """Whether a failover alone can make it dead-letter messages, as a delay or retry queue does."""
         reaches_a_limit = (
-            self.queue.limit("message-ttl") < ABSENCE * 1000
+            self.queue.limit("message-ttl") < ABSENCE_MS
             or self.queue.limit("delivery-limit") < REDELIVERIES
             or self.queue.capacity(MESSAGE_BYTES) < BACKLOG
         )
         return reaches_a_limit and bool(self.dead_letter_queues)
 
     def retention(self, horizon: float) -> float:
+        """Return the seconds for which an unconsumed message is kept in some queue, at most ``horizon``."""
         return self.router.retention(self.queue, self.route, horizon)
 
 
@@ -159,10 +165,9 @@ def make_plan(inventory: Inventory, lossy: Sequence[LossyQueues] = ()) -> Plan:
         if reason := _find_obstacle(target, inventory.consumed):
             notes.append(Note(NOT_TESTED, reason, (str(queue),)))
         else:
-            kinds[_describe_kind(target)].append(target)
+            kinds[_build_kind_key(target)].append(target)
 
-    # Kinds that can drop messages come first, and then the most common ones.
-    ranked = sorted(kinds.values(), key=lambda kind: (not limits_in_reach(kind[0].queue), -len(kind)))
+    ranked = sorted(kinds.values(), key=_rank_kind)
     chosen = tuple(tuple(kind) for kind in ranked[:MAX_KINDS])
     excess = tuple(chain.from_iterable(ranked[MAX_KINDS:]))
     for target in excess:
@@ -170,8 +175,17 @@ def make_plan(inventory: Inventory, lossy: Sequence[LossyQueues] = ()) -> Plan:
     return Plan(inventory=inventory, kinds=chosen, excess=excess, notes=tuple(notes))
 
 
+def _rank_kind(kind: Sequence[Target]) -> tuple[bool, int]:
+    """Return a sort key that puts the kinds that can drop messages first, and then the most common ones."""
+    keeps_every_message = not limits_in_reach(kind[0].queue)
+    return keeps_every_message, -len(kind)
+
+
 def limits_in_reach(queue: Queue, absence: float = LONG_TIMER) -> list[str]:
-    """Return the keys that are low enough to drop messages here. They explain a loss; they never decide a verdict."""
+    """Return the queue's limits that the experiment can reach, such as ``["message-ttl"]`` for a TTL of 5 s.
+
+    ``absence`` is the seconds without consumers. The limits explain a loss; they never decide a verdict.
+    """
     thresholds = {
         "delivery-limit": REDELIVERIES,
         "expires": absence * 1000,
@@ -207,7 +221,7 @@ def build_routers(inventory: Inventory) -> Mapping[str, Router]:
 def _choose_route(queue: Queue, router: Router) -> Route:
     """Return the route on which to publish to the queue, by default through the default exchange.
 
-    A binding whose dead letters go nowhere is preferred, and then the one with the fewest copies.
+    A route whose dead letters go nowhere is preferred, because it exposes a loss; then the one with the fewest copies.
     """
 
     def is_usable(route: Route) -> bool:
@@ -225,7 +239,7 @@ def _choose_route(queue: Queue, router: Router) -> Route:
         return keeps_dead_letters, copies
 
     usable_routes = filter(is_usable, router.routes_to(queue))
-    return min(usable_routes, key=rank, default=Route("", queue.name))
+    return min(usable_routes, key=rank, default=Route(DEFAULT_EXCHANGE, queue.name))
 
 
 def _keeps_confirming(queue: Queue) -> bool:
@@ -236,35 +250,48 @@ def _keeps_confirming(queue: Queue) -> bool:
 def _find_obstacle(target: Target, consumed: Collection[Queue]) -> str:
     """Return why the queue cannot be judged, or an empty string."""
     queue = target.queue
-    router = target.router
     if not queue.durable:
         return "not durable, so its messages are not expected to survive a broker failure"
     if queue.type not in ("classic", "quorum", "stream"):
         return f"the workload cannot consume from a queue of type {queue.type}; only its replicas are checked"
     if queue in consumed:
         return "a shovel or federation link consumes from it"
+    if _depends_on_dead_letters(queue):
+        return _find_dead_letter_obstacle(target, consumed)
+    return ""
 
+
+def _depends_on_dead_letters(queue: Queue) -> bool:
+    """Return whether the queue can reach a limit at which only its dead-letter route saves the messages."""
     absence, _situation = Objectives().longest_absence
-    limits = set(limits_in_reach(queue, absence))
-    if not limits or limits & {"auto_delete", "expires"}:  # no dead-letter route can change the result
-        return ""
+    limits = limits_in_reach(queue, absence)
+    may_be_deleted = "auto_delete" in limits or "expires" in limits  # a deleted queue dead-letters nothing
+    return bool(limits) and not may_be_deleted
+
+
+def _find_dead_letter_obstacle(target: Target, consumed: Collection[Queue]) -> str:
+    """Return why the target's dead letters cannot be followed, or an empty string."""
+    queue = target.queue
+    router = target.router
     if any(other in consumed or other.type == "stream" for other in target.dead_letter_queues):
         return "it dead-letters to a stream or a shovel, where messages cannot be counted"
-    bypasses_bindings = not target.route.exchange and router.is_bound(queue)
+
+    # Through the default exchange, the routing key is the queue's name, and not the key that applications use.
+    bypasses_bindings = target.route.exchange == DEFAULT_EXCHANGE and router.is_bound(queue)
     uses_wrong_key = bypasses_bindings and router.dead_letters_by_published_key(queue)
     if uses_wrong_key and not target.dead_letter_queues:
         return "its dead-letter route depends on a routing key that the workload cannot publish with"
     return ""
 
 
-def _describe_kind(target: Target) -> str:
+def _build_kind_key(target: Target) -> str:
     """Return a key that is equal for queues that behave alike, and whose dead-letter queues do too."""
-    onward = sorted({_describe_behaviour(queue) for queue in target.dead_letter_queues})
-    return json.dumps([_describe_behaviour(target.queue), onward])
+    onward = sorted({_build_behaviour_key(queue) for queue in target.dead_letter_queues})
+    return json.dumps([_build_behaviour_key(target.queue), onward])
 
 
-def _describe_behaviour(queue: Queue) -> str:
-    """Return everything about a queue but names. Unknown arguments count, so that none of them is a blind spot."""
+def _build_behaviour_key(queue: Queue) -> str:
+    """Return the queue's settings as JSON, without names. Unknown arguments are included, since they may matter."""
 
     def normalise(key: str, value: object) -> object:
         """Replace a value with "set" where only its presence matters."""
@@ -280,6 +307,7 @@ def _describe_behaviour(queue: Queue) -> str:
 
 
 def _note_used_exchanges(loaded: Sequence[Target], moved: Sequence[Target]) -> Iterator[Note]:
+    """Yield a note for each exchange that test messages passed, when published or when dead-lettered."""
     routes = [(target, target.route) for target in loaded]
     for target in moved:
         hops = target.router.dead_letter_hops(target.queue, target.route)
@@ -313,5 +341,6 @@ def _note_loaded_kind(target: Target, names: tuple[str, ...], has_moved: bool) -
     if queue.setting("dead-letter-exchange") is not None and not has_moved:
         why = "no message was dead-lettered" if target.dead_letter_queues else "it leads to no durable queue"
         yield Note(NOT_TESTED, f"the dead-letter route: {why}", names)
-    if REDELIVERIES <= queue.limit("delivery-limit") < math.inf:
+    delivery_limit = queue.limit("delivery-limit")
+    if math.isfinite(delivery_limit) and delivery_limit >= REDELIVERIES:
         yield Note(NOT_TESTED, "what happens at its delivery-limit, which the workload does not reach", names)

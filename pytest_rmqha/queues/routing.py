@@ -5,7 +5,7 @@ This decides where to publish and where to look. Whether a message was kept is d
 
 from __future__ import annotations
 
-from collections import defaultdict
+from collections import defaultdict, deque
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from typing import Any
@@ -54,15 +54,23 @@ class Router:
         self.exchanges = {exchange["name"]: exchange for exchange in exchanges}
         self._by_source: dict[str, list[Entry]] = defaultdict(list)
         self._by_destination: dict[tuple[str, str], list[Entry]] = defaultdict(list)
-        # Bindings by exchange and routing key. The key is None for those that need more than a comparison of keys.
-        self._by_key: dict[tuple[str, str | None], list[Entry]] = defaultdict(list)
+        # Bindings that match exactly one key are looked up by exchange and key. The others are tried one by one.
+        self._exact_bindings: dict[tuple[str, str], list[Entry]] = defaultdict(list)
+        self._inexact_bindings: dict[str, list[Entry]] = defaultdict(list)
         self._reach_cache: dict[Route, Reach] = {}
         for binding in bindings:
-            if binding["source"] and binding["source"] in self.exchanges:
-                self._by_source[binding["source"]].append(binding)
-                self._by_destination[binding["destination_type"], binding["destination"]].append(binding)
-                key = binding["routing_key"] if self._is_exact(binding) else None
-                self._by_key[binding["source"], key].append(binding)
+            self._index_binding(binding)
+
+    def _index_binding(self, binding: Entry) -> None:
+        source = binding["source"]
+        if source == DEFAULT_EXCHANGE or source not in self.exchanges:
+            return
+        self._by_source[source].append(binding)
+        self._by_destination[binding["destination_type"], binding["destination"]].append(binding)
+        if self._is_exact(binding):
+            self._exact_bindings[source, binding["routing_key"]].append(binding)
+        else:
+            self._inexact_bindings[source].append(binding)
 
     def is_bound(self, queue: Queue) -> bool:
         return bool(self._by_destination["queue", queue.name])
@@ -84,7 +92,7 @@ class Router:
             routes.extend(self.routes_to(queue))
 
         for name, exchange in self.exchanges.items():
-            if not name or exchange.get("internal"):
+            if name == DEFAULT_EXCHANGE or exchange.get("internal"):
                 continue
             routes.extend(self._make_example(binding) for binding in self._by_source[name])
             is_unused = not self._by_source[name] and not name.startswith("amq.")
@@ -92,7 +100,8 @@ class Router:
                 routes.append(Route(name, UNBOUND_KEY))
 
         if self.queues:
-            routes.append(Route(DEFAULT_EXCHANGE, min(self.queues)))
+            any_queue = min(self.queues)
+            routes.append(Route(DEFAULT_EXCHANGE, any_queue))
         return list(dict.fromkeys(routes))
 
     def reach(self, route: Route) -> Reach:
@@ -110,7 +119,10 @@ class Router:
         return can_route and queue.setting("dead-letter-routing-key") is None
 
     def depends_on_chosen_key(self, queue: Queue, route: Route) -> bool:
-        """Return whether the queue's bindings also accept keys that its dead-letter exchange does not route."""
+        """Return whether the queue's bindings also accept keys that its dead-letter exchange does not route.
+
+        An example is a queue bound with ``order.*`` whose dead-letter exchange routes only ``order.paid``.
+        """
         if not self.dead_letter_hops(queue, route):
             return False
         examples = (self._make_example(binding) for binding in self._by_destination["queue", queue.name])
@@ -129,33 +141,45 @@ class Router:
     def dead_letter_queues(self, queue: Queue, route: Route) -> tuple[Queue, ...]:
         """Return every queue that a message can be moved to, over any number of hops."""
         visited = [(queue, route)]
-        for step in visited:  # breadth-first: the list grows during the loop
-            visited += [hop for hop in self.dead_letter_hops(*step).items() if hop not in visited]
-        return tuple(dict.fromkeys(other for other, _ in visited if other != queue))
+        pending = deque(visited)
+        while pending:
+            current_queue, current_route = pending.popleft()
+            for hop in self.dead_letter_hops(current_queue, current_route).items():
+                if hop not in visited:
+                    visited.append(hop)
+                    pending.append(hop)
+
+        receivers = [receiver for receiver, _route in visited if receiver != queue]
+        return tuple(dict.fromkeys(receivers))
 
     def retention(self, queue: Queue, route: Route, horizon: float) -> float:
         """Return the seconds for which timers leave an unconsumed message in some queue, at most ``horizon``.
 
+        For example, a TTL of 10 s and a dead-letter queue with a TTL of 30 s keep a message for 40 s.
         An expiring queue dead-letters nothing, and the broker drops a message that expires back into an earlier queue.
         """
         longest = 0.0
-        arrivals = [_QueueArrival(queue, route, at=0.0)]
+        arrivals = deque([_QueueArrival(queue, route, at=0.0)])
         visited = {queue}
-        for arrival in arrivals:  # breadth-first: the list grows during the loop
-            deleted_at = arrival.queue.limit("expires") / 1000
-            expired_at = arrival.at + arrival.queue.limit("message-ttl") / 1000
-            longest = max(longest, min(deleted_at, expired_at))
-            if expired_at >= min(deleted_at, horizon):
+        while arrivals:
+            arrival = arrivals.popleft()
+            queue_deleted_at = arrival.queue.limit("expires") / 1000
+            message_expired_at = arrival.at + arrival.queue.limit("message-ttl") / 1000
+            longest = max(longest, min(queue_deleted_at, message_expired_at))
+            if message_expired_at >= min(queue_deleted_at, horizon):
                 continue
             for next_queue, next_route in self.dead_letter_hops(arrival.queue, arrival.route).items():
                 if next_queue not in visited:
                     visited.add(next_queue)
-                    arrivals.append(_QueueArrival(next_queue, next_route, at=expired_at))
+                    arrivals.append(_QueueArrival(next_queue, next_route, at=message_expired_at))
         return min(longest, horizon)
 
     def _trace(self, route: Route) -> Reach:
         """Follow a message through bindings and alternate exchanges."""
-        queue_names = set() if route.exchange else {route.key}
+        queue_names: set[str] = set()
+        if not route.exchange:  # the default exchange routes to the queue that the key names
+            queue_names.add(route.key)
+
         passed: set[str] = set()
         pending = [route.exchange]
         while pending:
@@ -166,7 +190,9 @@ class Router:
 
             bindings = self._list_matching_bindings(exchange, route)
             if not bindings:
-                pending.append(_get_arguments(self.exchanges[exchange]).get("alternate-exchange", ""))
+                alternate = _get_arguments(self.exchanges[exchange]).get("alternate-exchange")
+                if alternate:
+                    pending.append(alternate)
             for binding in bindings:
                 if binding["destination_type"] == "queue":
                     queue_names.add(binding["destination"])
@@ -177,8 +203,8 @@ class Router:
         return Reach(queues, frozenset(passed))
 
     def _list_matching_bindings(self, exchange: str, route: Route) -> list[Entry]:
-        inexact = [binding for binding in self._by_key[exchange, None] if self._matches(binding, route)]
-        return self._by_key[exchange, route.key] + inexact
+        inexact = [binding for binding in self._inexact_bindings[exchange] if self._matches(binding, route)]
+        return self._exact_bindings[exchange, route.key] + inexact
 
     def _choose_route(self, queue: Queue, binding: Entry) -> Route | None:
         """Return a route on which a client can reach the queue through this binding, if there is one."""
@@ -196,14 +222,16 @@ class Router:
     def _list_candidates(self, queue: Queue, binding: Entry) -> Iterator[Route]:
         """Yield routes that may match the binding, beginning with those through an exchange further upstream."""
         direct = self._make_example(binding)
-        upstream_routes = [
-            self._make_example(upstream) for upstream in self._by_destination["exchange", binding["source"]]
-        ]
+        upstream_bindings = self._by_destination["exchange", binding["source"]]
+        upstream_routes = [self._make_example(upstream) for upstream in upstream_bindings]
+
+        # Through two exchanges, one key must match both bindings. Try this binding's key, then the upstream one's.
         for route in upstream_routes:
             yield replace(direct, exchange=route.exchange)
         yield from upstream_routes
         yield direct
 
+        # If the binding accepts several keys, also try those that the dead-letter exchange routes.
         if self.dead_letters_by_published_key(queue) and not self._is_exact(binding):
             for onward in self._list_examples(queue.setting("dead-letter-exchange")):
                 yield Route(direct.exchange, onward.key, onward.headers + direct.headers)
@@ -238,6 +266,7 @@ class Router:
         return kind == "direct"
 
     def _matches(self, binding: Entry, route: Route) -> bool:
+        """Return whether an inexact binding matches. Those of fanout and plugin exchanges always do."""
         kind = self._get_exchange_type(binding)
         if kind == "topic":
             words = route.key.split(".") if route.key else []
@@ -267,7 +296,8 @@ def _matches_topic(pattern: Sequence[str], words: Sequence[str]) -> bool:
         if part == "#":
             positions = set(range(min(positions), len(words) + 1))
         else:
-            positions = {at + 1 for at in positions if at < len(words) and part in ("*", words[at])}
+            unfinished = [position for position in positions if position < len(words)]
+            positions = {position + 1 for position in unfinished if part in ("*", words[position])}
         if not positions:
             return False
     return len(words) in positions

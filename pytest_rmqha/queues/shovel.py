@@ -7,13 +7,22 @@ from collections.abc import Collection, Iterable
 from dataclasses import dataclass
 
 from pytest_rmqha.queues.queue import describe
-from pytest_rmqha.queues.routing import Entry, Route
+from pytest_rmqha.queues.routing import DEFAULT_EXCHANGE, Entry, Route
 
 OWN_HOST = ("", "localhost", "127.0.0.1", "[::1]")
 PROTOCOLS = ("amqp091", "local")
 MAX_RECONNECT_DELAY = 30
-# amqps://user:password@rmq1:5671/shop?heartbeat=5
-URI = re.compile(r"amqps?://(?:[^/?]*@)?(?P<host>\[[^]]*\]|[^:/?]*)(?::\d+)?(?:/(?P<vhost>[^?]*))?(?:\?.*)?")
+URI = re.compile(
+    r"""
+    amqps?://
+    (?: [^/?]* @ )?                      # user:password@
+    (?P<host> \[ [^]]* \] | [^:/?]* )    # [::1], rmq1 or nothing
+    (?: : \d+ )?                         # :5671
+    (?: / (?P<vhost> [^?]* ) )?          # /shop
+    (?: \? .* )?                         # ?heartbeat=5
+    """,
+    re.VERBOSE,
+)
 ESCAPES = re.compile(r"(?:%[0-9a-fA-F]{2})+")  # %2F
 
 
@@ -71,6 +80,13 @@ def _read_shovel(entry: Entry, hosts: Collection[str]) -> Shovel:
         obstacle = "its dest-uri does not lead to one vhost of this cluster"
     else:
         obstacle = _find_obstacle(settings)
+
+    exchange = settings.get("dest-exchange")
+    key = settings.get("dest-exchange-key")
+    if "dest-queue" in settings:
+        exchange = DEFAULT_EXCHANGE
+        key = settings["dest-queue"]
+
     return Shovel(
         vhost=entry["vhost"],
         name=entry["name"],
@@ -79,8 +95,8 @@ def _read_shovel(entry: Entry, hosts: Collection[str]) -> Shovel:
         source_exchange=settings.get("src-exchange"),
         source_key=settings.get("src-exchange-key", ""),
         destination_vhost=destination_vhost,
-        exchange="" if "dest-queue" in settings else settings.get("dest-exchange"),
-        key=settings.get("dest-queue", settings.get("dest-exchange-key")),
+        exchange=exchange,
+        key=key,
         obstacle=obstacle,
         risk=_find_risk(settings),
     )

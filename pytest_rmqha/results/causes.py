@@ -113,6 +113,14 @@ class Change:
     ids: tuple[str, ...]
 
 
+@dataclass(frozen=True)
+class _SuggestedFix:
+    """A fix for one problem, with the ``FILE:LINE`` at which it applies if there is one."""
+
+    text: str
+    position: str | None = None
+
+
 def list_problems(record: ScenarioRecord) -> list[Check | Error]:
     """Return the checks that did not pass, and the exception unless it only repeats one of them."""
     checks = [check for check in record.checks if check.outcome != PASSED and not check.accepted]
@@ -122,6 +130,7 @@ def list_problems(record: ScenarioRecord) -> list[Check | Error]:
     if error is None:
         return list(checks)
 
+    # A failed check ends its test with an exception whose message is the start of the check's own line.
     repeats_a_check = any(clean(line).startswith(error.message) for line in record.verdicts)
     if not repeats_a_check:
         return [*checks, error]
@@ -138,7 +147,12 @@ def rank_causes(records: Iterable[ScenarioRecord]) -> list[Cause]:
     for record in records:
         if record.kind == PROMISE and record.outcome not in SUCCESSFUL:
             causes.extend(Cause(record, problem) for problem in list_problems(record))
-    return sorted(causes, key=lambda cause: (cause.severity, -cause.size, min(map(place, cause.record.ids))))
+    return sorted(causes, key=_rank_cause)
+
+
+def _rank_cause(cause: Cause) -> tuple[object, ...]:
+    catalogue_place = min(place(name) for name in cause.record.ids)
+    return cause.severity, -cause.size, catalogue_place
 
 
 def list_changes(records: Iterable[ScenarioRecord]) -> list[Change]:
@@ -146,11 +160,11 @@ def list_changes(records: Iterable[ScenarioRecord]) -> list[Change]:
     positions_by_fix: dict[str, list[str]] = {}
     ids_by_fix: dict[str, set[str]] = {}
     for cause in rank_causes(records):
-        for fix, position in _list_fixes(cause):
-            ids_by_fix.setdefault(fix, set()).update(cause.record.ids)
-            positions = positions_by_fix.setdefault(fix, [])
-            if position and position not in positions:
-                positions.append(position)
+        for suggestion in _list_fixes(cause):
+            ids_by_fix.setdefault(suggestion.text, set()).update(cause.record.ids)
+            positions = positions_by_fix.setdefault(suggestion.text, [])
+            if suggestion.position and suggestion.position not in positions:
+                positions.append(suggestion.position)
 
     changes = []
     for fix, positions in positions_by_fix.items():
@@ -159,29 +173,29 @@ def list_changes(records: Iterable[ScenarioRecord]) -> list[Change]:
     return changes
 
 
-def _list_fixes(cause: Cause) -> list[tuple[str, str]]:
-    """Return each fix with its position, which may be empty. Every failed test gets at least one."""
+def _list_fixes(cause: Cause) -> list[_SuggestedFix]:
+    """Return the fixes for a problem. Every failed test gets at least one."""
     record = cause.record
     problem = cause.problem
     if record.exception and record.exception.known_defects:
-        return [(UPGRADE, "")]
+        return [_SuggestedFix(UPGRADE)]
     if isinstance(problem, Check) and problem.fix:
         if not problem.locations:
-            return [(problem.fix, "")]
-        return [(problem.fix, location.position) for location in problem.locations]
+            return [_SuggestedFix(problem.fix)]
+        return [_SuggestedFix(problem.fix, location.position) for location in problem.locations]
     if problem.locations:
         return _list_fixes_of_suspects(problem.locations)
 
     has_other_advice = record.locations or any(check.fix for check in record.checks)
     if record.outcome == FAILED and not has_other_advice:
-        return [(READ_EVIDENCE, "")]
+        return [_SuggestedFix(READ_EVIDENCE)]
     return []
 
 
-def _list_fixes_of_suspects(suspects: Sequence[Location]) -> list[tuple[str, str]]:
+def _list_fixes_of_suspects(suspects: Sequence[Location]) -> list[_SuggestedFix]:
     """Return the first few different fixes, with every position at which they apply."""
     fixes = list(dict.fromkeys(suspect.fix for suspect in suspects if suspect.fix))
     if not fixes:
-        return [(REVIEW, suspect.position) for suspect in suspects]
+        return [_SuggestedFix(REVIEW, suspect.position) for suspect in suspects]
     shown_fixes = fixes[:MAX_SHOWN]
-    return [(suspect.fix, suspect.position) for suspect in suspects if suspect.fix in shown_fixes]
+    return [_SuggestedFix(suspect.fix, suspect.position) for suspect in suspects if suspect.fix in shown_fixes]

@@ -1,4 +1,7 @@
-"""Groups test results by experiment. The tests of one experiment share its faults, its outage and its messages."""
+"""Groups test results by experiment. The tests of one experiment share its faults, its outage and its messages.
+
+A test's record stores the name of its experiment as ``measured.play``, which is empty if the test ran its own faults.
+"""
 
 from __future__ import annotations
 
@@ -136,11 +139,7 @@ def _count_lost(records: Sequence[ScenarioRecord]) -> int | None:
     if measured_loss:
         return measured_loss
 
-    # The tests repeat a count, but different checks count different messages.
-    lost_by_check: dict[str, int] = {}
-    for record in records:
-        for name, lost in _count_lost_by_check(record).items():
-            lost_by_check[name] = max(lost, lost_by_check.get(name, 0))
+    lost_by_check = _merge_lost_by_check(records)
     if lost_by_check:
         return sum(lost_by_check.values())
 
@@ -148,6 +147,15 @@ def _count_lost(records: Sequence[ScenarioRecord]) -> int | None:
     if any(_is_decided(record) and record.measured.outage is not None for record in records):
         return 0
     return None
+
+
+def _merge_lost_by_check(records: Sequence[ScenarioRecord]) -> dict[str, int]:
+    """Return each check's highest count. Tests that make the same check count the same messages again."""
+    lost_by_check: dict[str, int] = {}
+    for record in records:
+        for name, lost in _count_lost_by_check(record).items():
+            lost_by_check[name] = max(lost, lost_by_check.get(name, 0))
+    return lost_by_check
 
 
 def _count_lost_by_check(record: ScenarioRecord) -> Counter[str]:

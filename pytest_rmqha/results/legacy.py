@@ -55,10 +55,31 @@ _BUDGET_WITH_UNIT = r"budget {limit} ?(?P<unit>s|ms|%)(?!\w)"
 _LOST = re.compile(r"(?P<lost>\d+) of (?P<total>\d+) confirmed messages were lost")
 """Matches ``3 of 500 confirmed messages were lost``."""
 
-_NEXT_LOCATION = re.compile(r', (?=(?:[^\s,]+|[^,:()"]+/[^\s,:]+):(?:\d+:? | nothing says ))')
+_NEXT_LOCATION = re.compile(
+    r"""
+    ,[ ]
+    (?=
+        (?: [^\s,]+                    # a path without spaces,
+          | [^,:()"]+ / [^\s,:]+       # or one with spaces in its folders
+        ) :
+        (?: \d+ :? [ ]                 # a line number,
+          | [ ]nothing[ ]says[ ]       # or the wording for a missing setting
+        )
+    )
+    """,
+    re.VERBOSE,
+)
 """Matches the comma before ``haproxy.cfg:12: `` or ``rabbitmq.conf: nothing says ``. A quoted line has commas too."""
 _LOCATION = re.compile(
-    r"(?P<file>[^:]+):(?:(?P<line>\d+):?)?(?: +|$)(?P<text>.*?)(?: \((?P<why>.*)\))?(?:, and \d+ more)?", re.DOTALL
+    r"""
+    (?P<file> [^:]+ ) :                # haproxy.cfg:
+    (?: (?P<line> \d+ ) :? )?          # 12:
+    (?: [ ]+ | $ )
+    (?P<text> .*? )                    # timeout client 5s
+    (?: [ ] \( (?P<why> .* ) \) )?     # (too short)
+    (?: ,[ ]and[ ] \d+ [ ]more )?      # , and 2 more
+    """,
+    re.DOTALL | re.VERBOSE,
 )
 """Matches ``haproxy.cfg:12: timeout client 5s (too short), and 2 more``. Only the file is required."""
 _NOT_UP = "this configuration does not come up"
@@ -101,6 +122,7 @@ class _FaultKey(NamedTuple):
 
 def upgrade(data: Mapping[str, object], folder: Path | None = None) -> Manifest:
     """Return an old manifest as today's model. Outages that it lacks are read from the ledgers in ``folder``."""
+    # A null falls back to the default of its field. Only that of exit_status has a meaning: the run is unfinished.
     stated = {key: value for key, value in data.items() if value is not None or key == "exit_status"}
     old = Manifest.model_validate({"promises": _FIRST_PROMISES, **stated, "format": FORMAT})
     parsed: dict[str, object] = {
@@ -240,6 +262,7 @@ def _parse_reason(text: str) -> Reason:
 
 
 def _parse_gap(text: str, left_out: Sequence[Deselected]) -> Gap:
+    """Parse what a merge lacked: a test that no run reached, or ``NODEID: REASON, and no run has it``."""
     if match := _NOT_REACHED.fullmatch(text):
         return Gap(text=text, code="not_reached", nodeid=match["nodeid"], shard=match["shard"] or "")
 
@@ -297,6 +320,7 @@ def parse_ledger(text: str) -> list[FaultOutage]:
 
 
 def _parse_fault(lines: Sequence[str]) -> FaultOutage:
+    """Parse one fault's lines of a ledger: its heading, its milestones and, if clients stalled, the phases."""
     title = _FAULT.sub(r"\g<title>", lines[0])
     lasted = _find_heal_time(lines)
     for number, line in enumerate(lines):

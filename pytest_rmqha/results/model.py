@@ -1,5 +1,8 @@
 """The result of a run as typed data. ``manifest.json`` stores it, and every report is rendered from it.
 
+Start at ``Manifest``, near the end. It has a ``ScenarioRecord`` for each test that ran, with that test's ``Check``
+results, and a ``Deselected`` for each that did not. Field names are the keys of stored runs, so they cannot be renamed.
+
 Fields that hold a sentence (``message``, ``reason``, ``verdicts``, ``error``, ``lacking``) are for display. No code
 parses them. The parts are plain dataclasses; pydantic validates them as fields of ``Manifest``.
 """
@@ -100,7 +103,9 @@ class Check:
     @property
     def counts_lost(self) -> bool:
         """Whether ``value`` is the number of confirmed messages that were lost, out of ``total``."""
-        return self.total is not None and self.unit == "messages" and self.limit == 0 and not self.is_minimum
+        counts_messages = self.total is not None and self.unit == "messages"
+        allows_none = self.limit == 0 and not self.is_minimum
+        return counts_messages and allows_none
 
     @property
     def is_about_recovery_point(self) -> bool:
@@ -525,6 +530,7 @@ class Manifest(StackIdentity):
     versions: dict[str, Any] = Field({}, description="Versions of Python, the kernel and the packages")
     agreement: Agreement = Agreement()
 
+    # The tests and their results
     promises: list[str] = Field([], description="Ids of the promises that a complete run of this profile tests")
     own_scenarios: dict[str, str] = Field({}, description="Id -> title of user-defined scenarios")
     scenarios: list[ScenarioRecord]
@@ -536,6 +542,7 @@ class Manifest(StackIdentity):
     shard: Shard | None = None
     judges_every_loss: bool = Field(False, description="An undeclared loss failed its test, however the test ended")
 
+    # What was tested
     deployment: Description | None = Field(None, description="What was understood of --rmq-deployment")
     servers: ServersReport | None = Field(None, description="Set if the servers themselves were tested, not a copy")
     config_digest: str = Field("", description="SHA-256 of the Compose file, configuration, variants and agreement")
@@ -547,6 +554,7 @@ class Manifest(StackIdentity):
     images_asked: dict[str, str] = Field({}, description="Role -> image tag, known before the stack starts")
     settled_on: StackIdentity | None = Field(None, description="With --rmq-resume, the stack of the earlier run")
 
+    # The start and end of the stack
     preflight: list[str] = Field([], description="Warnings from the checks of the files before the start")
     refused: list[str] = Field([], description="Configuration errors that prevented the start, as lines")
     refused_locations: list[Location] = Field([], description="The same errors as data")
@@ -554,6 +562,7 @@ class Manifest(StackIdentity):
     bring_up_seconds: Number = 0.0
     kept: list[str] | None = Field(None, description="How to access a stack that was left running")
 
+    # For a result that combines several runs
     merged: list[str] = Field([], description="The runs that a merge consists of")
     merged_before: list[str] = Field([], description="The runs within those that were merges themselves")
     of_shards: bool = Field(False, description="At least one of the merged runs was a shard")
@@ -583,7 +592,8 @@ class Manifest(StackIdentity):
         """Whether the run was on servers, and no final audit has shown that it left nothing there."""
         if self.servers is None:
             return bool(self.cluster)
-        return self.servers.traces is None or bool(self.servers.traces)
+        was_audited = self.servers.traces is not None
+        return not was_audited or bool(self.servers.traces)
 
     @property
     def unexpected_differences(self) -> list[ServerDifference]:

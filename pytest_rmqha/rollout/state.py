@@ -21,7 +21,11 @@ Entry = Mapping[str, Any]
 State = Mapping[str, Entry]
 """The attributes of everything in the stack, by its description.
 
-An object from the definitions has the extra attribute ``section``, and a broker's setting has ``broker``.
+There are two kinds of entry. A *setting* belongs to the broker in its attribute ``broker``. Everything else is an
+*object*; one from the definitions names their ``section``:
+
+    "setting rabbit.heartbeat of rmq1": {"broker": "rmq1", "running value": 60}
+    "queue orders in vhost shop": {"section": "queues", "durable": True, ...}
 """
 
 NAMES = {
@@ -39,8 +43,10 @@ NAMES = {
 """The description of an entry in each section of a definitions export."""
 GENERATED = ("internal_cluster_id", "imported_definition_hash_value")
 """These global parameters differ between two boots of the same files, as do salted password hashes."""
-WITHHELD = ("value",)
-"""The value of a parameter or a setting may hold credentials."""
+HIDDEN_VALUE = "value"
+"""Messages never show this attribute of a parameter or a setting, because it may hold credentials."""
+SHOWN_VALUE = "running value"
+"""The attribute of a setting whose value is safe to show."""
 LOGIN = "the login with default_user and default_pass"
 
 # Reads default_user and default_pass, preferring the environment variables that override them, and logs in with them
@@ -54,17 +60,22 @@ CHECK_LOGIN = (
 )
 """A broker applies these settings on its first boot only, so a restart does not make a new login work."""
 
-# Lists the settings of RabbitMQ's applications, the running plugins and the runtime's limits. Other applications, such
-# as mnesia and amqp_client, are left out because they change their environment as they run; so is dist_auto_connect.
-# A string may be a secret, so only numbers and atoms leave the broker; anything else is replaced by its hash.
+# Lists a broker's settings. A is an application, K a key and V its value.
 LIST_SETTINGS = (
+    # Choose the applications. Others, such as mnesia and amqp_client, change their environment as they run.
     'Own = [A || {A, _, _} <- application:which_applications(), lists:prefix("rabbit", atom_to_list(A))], '
     "Apps = Own ++ [kernel, ra, aten, osiris, syslog, sysmon_handler], "
+    # Collect their settings, except dist_auto_connect, which changes too.
     "All = [{A, K, V} || A <- Apps, {K, V} <- application:get_all_env(A), K =/= dist_auto_connect] "
+    # Add the running plugins and the runtime's limits.
     "++ [{plugins, A, running} || A <- rabbit_plugins:active()] "
     "++ [{erlang, K, erlang:system_info(K)} || K <- [process_limit, port_limit, atom_limit, schedulers]], "
-    '[case (is_number(V) or is_atom(V)) and (re:run(atom_to_list(K), "pass|secret|token|key|cookie") =:= nomatch) of '
-    "true -> {A, K, shown, V}; false -> {A, K, hashed, erlang:phash2(V, 1 bsl 32)} end || {A, K, V} <- All]."
+    # No secret may leave the broker: show only numbers and atoms under harmless keys, and hash the rest.
+    "[case (is_number(V) or is_atom(V)) "
+    'and (re:run(atom_to_list(K), "pass|secret|token|key|cookie") =:= nomatch) of '
+    "true -> {A, K, shown, V}; "
+    "false -> {A, K, hashed, erlang:phash2(V, 1 bsl 32)} "
+    "end || {A, K, V} <- All]."
 )
 # {rabbit,heartbeat,shown,60}
 SETTING = re.compile(r"\{(\w+),\s*([^,\s]+),\s*(shown|hashed),\s*([^}]+)\}")
@@ -90,7 +101,7 @@ class StateDifference:
             expected = self.expected.get(key)
             if actual == expected:
                 continue
-            if key in WITHHELD:
+            if key == HIDDEN_VALUE:
                 details.append(f"another {key}")
             else:
                 details.append(f"{key} {_format(actual)} instead of {_format(expected)}")
@@ -120,7 +131,7 @@ def read_state(cluster: Cluster, balancers: Sequence[Balancer]) -> State:
     node = cluster.any_answering()
     state = dict(list_definitions(node.api.definitions()))
     if node.evaluate(CHECK_LOGIN).strip() == "ok":
-        state[LOGIN] = {}
+        state[LOGIN] = {}  # the entry exists only if the login works
     for broker in cluster.nodes:
         with contextlib.suppress(ToolFailed):  # only the comparison depends on them, and it reports their absence
             state |= read_settings(broker)
@@ -158,42 +169,55 @@ def compare_states(
     temporary: Collection[str] = (),
     restored: State | None = None,
 ) -> StateComparison:
-    """Compare ``found`` with ``wanted``, the state after a fresh boot of the files that replaced those of ``before``.
+    """Compare the state after a rollout with the state that the new files should give.
 
-    Settings are compared on the ``restarted`` brokers. ``temporary`` objects may be missing. ``restored`` is the state
-    after a return to the files of ``before``, which tells a wrong setting from one that differs on every boot.
+    - ``before`` is the state with the old files.
+    - ``wanted`` is the state after a fresh boot of the new files.
+    - ``found`` is the state after the rollout.
+    - ``restored`` is the state after a return to the old files. It reveals the settings that differ on every boot.
+
+    Settings are compared only on the ``restarted`` brokers. ``temporary`` objects may be missing.
     """
-    readable_brokers = set(restarted)
-    for state in (before, wanted, found):
-        readable_brokers &= {entry.get("broker") for entry in state.values()}
-
+    readable_brokers = _find_readable_brokers(restarted, (before, wanted, found))
     entries = {**before, **wanted}
     settings = {name for name, entry in entries.items() if entry.get("broker") in readable_brokers}
     expired = {name for name in temporary if name not in found}
     objects = {name for name, entry in entries.items() if "broker" not in entry} - expired
 
-    boots = (before, wanted, found, restored or before)
-    varying = {name for name in settings if _differs_on_every_boot(name, boots)}
-    compared = sorted((settings | objects) - varying)
+    varying: set[str] = set()
+    if restored:
+        varying = {name for name in settings if _differs_on_every_boot(name, (before, wanted, found, restored))}
+    compared = (settings | objects) - varying
     changed = {name for name in compared if before.get(name) != wanted.get(name)}
+    same_settings = settings - varying - changed
+    same_objects = objects - changed
 
-    differences = []
-    for name in compared:
-        # A restart may fill in the defaults of an unchanged object, so it only has to exist.
-        is_unchanged_object = name in objects and name not in changed
-        if is_unchanged_object and name in found:
-            continue
-        if found.get(name) != wanted.get(name):
-            differences.append(StateDifference(name, found.get(name), wanted.get(name)))
+    # A restart may fill in the defaults of an unchanged object, so it only has to exist.
+    surviving_objects = same_objects.intersection(found)
+    differences = _list_differences(compared - surviving_objects, found, wanted)
 
     return StateComparison(
         changed=tuple(sorted(changed)),
-        same_settings=tuple(sorted(settings - varying - changed)),
-        same_objects=tuple(sorted(objects - changed)),
+        same_settings=tuple(sorted(same_settings)),
+        same_objects=tuple(sorted(same_objects)),
         differences=tuple(differences),
         varying=tuple(sorted(varying)),
         unread=tuple(sorted(set(restarted) - readable_brokers)),
     )
+
+
+def _find_readable_brokers(brokers: Collection[str], states: Sequence[State]) -> set[str]:
+    """Return those of the brokers whose settings are in every state."""
+    readable = set(brokers)
+    for state in states:
+        readable &= {entry.get("broker") for entry in state.values()}
+    return readable
+
+
+def _list_differences(names: Collection[str], found: State, wanted: State) -> Iterator[StateDifference]:
+    for name in sorted(names):
+        if found.get(name) != wanted.get(name):
+            yield StateDifference(name, found.get(name), wanted.get(name))
 
 
 def _differs_on_every_boot(name: str, boots: Sequence[State]) -> bool:
@@ -236,6 +260,7 @@ def _list_policies(entries: Sequence[Entry]) -> list[Entry]:
 
 
 def _is_due(milliseconds: object, age: float) -> bool:
+    """Return whether an expiry is set, and runs out within ``age`` seconds."""
     return isinstance(milliseconds, int) and milliseconds <= age * 1000
 
 
@@ -267,7 +292,7 @@ def read_settings(node: Node) -> dict[str, dict[str, Any]]:
     """
     settings = {}
     for application, key, form, text in SETTING.findall(node.evaluate(LIST_SETTINGS)):
-        attribute = "running value" if form == "shown" else "value"  # "value" is WITHHELD from messages
+        attribute = SHOWN_VALUE if form == "shown" else HIDDEN_VALUE
         value = int(text) if text.isdigit() else text
         settings[f"setting {application}.{key} of {node}"] = {"broker": node.service, attribute: value}
     return settings

@@ -77,26 +77,35 @@ def plan_start(step: RolloutStep, configuration: Configuration) -> RolloutStep:
     """Adapt a step to a member that has exited: it cannot reload, and only a new container loses the removed files."""
     step = replace(step, reloads=(), recreates=step.recreates or bool(step.removed))
     proxies = {proxy.service: proxy for proxy in configuration.topology.balancers}
-    units = _list_units(configuration, proxies[step.member]) if step.member in proxies else "rabbitmq-server"
+    units = _format_units(configuration, proxies[step.member]) if step.member in proxies else "rabbitmq-server"
     return replace(step, commands=(_format_restart(configuration, step, units),))
 
 
 def list_obstacles(old: Configuration, new: Configuration) -> list[str]:
     """Return the differences that cannot be rolled out, because the run's hosts and clients depend on them."""
-    if old.topology != replace(new.topology, name=old.topology.name, images=old.topology.images):
+    # The topology's name does not matter, and its images are reported separately below.
+    comparable_topology = replace(new.topology, name=old.topology.name, images=old.topology.images)
+    if old.topology != comparable_topology:
         return ["the members, their addresses or the entry point"]
-    pairs = {
-        "the hosts' names, interfaces or kernel settings": (old.topology.hosts, new.topology.hosts),
-        "the images": (old.topology.images, new.topology.images),
-        "the node names": (old.node_names, new.node_names),
-        "the port that clients connect to": (old.services.front, new.services.front),
-        "the management API's endpoint": (old.services.management, new.services.management),
+
+    before = _collect_fixed_properties(old, new.members)
+    after = _collect_fixed_properties(new, new.members)
+    return [name for name in before if before[name] != after[name]]
+
+
+def _collect_fixed_properties(configuration: Configuration, members: Iterable[str]) -> dict[str, object]:
+    """Return what a rollout cannot change, by its description."""
+    properties: dict[str, object] = {
+        "the hosts' names, interfaces or kernel settings": configuration.topology.hosts,
+        "the images": configuration.topology.images,
+        "the node names": configuration.node_names,
+        "the port that clients connect to": configuration.services.front,
+        "the management API's endpoint": configuration.services.management,
     }
-    for member in new.members:
-        before = _get_service(old, member)
-        after = _get_service(new, member)
-        pairs[f"the volumes of {member}"] = (before.volumes, before.hidden), (after.volumes, after.hidden)
-    return [name for name, (before, after) in pairs.items() if before != after]
+    for member in members:
+        service = _get_service(configuration, member)
+        properties[f"the volumes of {member}"] = (service.volumes, service.hidden)
+    return properties
 
 
 def _get_service(configuration: Configuration, member: str) -> Service:
@@ -112,8 +121,11 @@ def _plan_import(old: Configuration, new: Configuration) -> RolloutStep | None:
     return RolloutStep(phase=DEFINITIONS, member="", commands=commands, files=tuple(files), locations=locations)
 
 
-def _plan_restart(old: Configuration, new: Configuration, member: str, phase: RolloutPhase) -> RolloutStep | None:
-    """Return a restart if the member changes. Definitions do not count, because they are imported."""
+def _plan_changes(old: Configuration, new: Configuration, member: str, phase: RolloutPhase) -> RolloutStep | None:
+    """Return a step with the member's changes but no commands yet, or None if nothing changes.
+
+    Definitions do not count, because they are imported.
+    """
     imported = {file.target for file in (*old.definitions, *new.definitions)}
     before = {file.target: file for file in old.members[member] if file.target not in imported}
     after = {file.target: file for file in new.members[member] if file.target not in imported}
@@ -153,7 +165,7 @@ def _describe_container(service: Service) -> dict[str, object]:
 
 
 def _plan_broker(old: Configuration, new: Configuration, member: str) -> RolloutStep | None:
-    step = _plan_restart(old, new, member, BROKERS)
+    step = _plan_changes(old, new, member, BROKERS)
     if step is None:
         return None
     return replace(step, commands=(*DRAIN, _format_restart(new, step, "rabbitmq-server")))
@@ -161,29 +173,48 @@ def _plan_broker(old: Configuration, new: Configuration, member: str) -> Rollout
 
 def _plan_proxy(old: Configuration, new: Configuration, proxy: BalancerSpec) -> RolloutStep | None:
     """Return a reload if that applies every change to the proxy, and otherwise a restart."""
-    step = _plan_restart(old, new, proxy.service, PROXIES)
+    step = _plan_changes(old, new, proxy.service, PROXIES)
     if step is None:
         return None
-    files = [*old.members[proxy.service], *new.members[proxy.service]]
-    paths = [file.target for file in step.files] + list(step.removed)
-    readers = [_find_readers(path, files) for path in paths]
-    reload_suffices = all(readers) and not step.recreates
-    if not reload_suffices or not _can_reload(old, proxy):
-        return replace(step, commands=(_format_restart(new, step, _list_units(new, proxy)),))
+    programs = _find_programs_to_reload(step, [*old.members[proxy.service], *new.members[proxy.service]])
+    if programs and _can_reload(old, proxy):
+        return replace(step, reloads=programs, commands=_format_reloads(new, step.member, programs))
 
-    reloads = tuple(sorted(set().union(*readers)))
-    if _is_container(new, step.member) and reloads == (HAPROXY,):
-        return replace(step, reloads=reloads, commands=(f"docker compose kill -s USR2 {shlex.quote(step.member)}",))
-    return replace(step, reloads=reloads, commands=tuple(f"systemctl reload {program}" for program in reloads))
+    restart = _format_restart(new, step, _format_units(new, proxy))
+    return replace(step, commands=(restart,))
 
 
-def _list_units(configuration: Configuration, proxy: BalancerSpec) -> str:
+def _find_programs_to_reload(step: RolloutStep, files: Sequence[ConfigFile]) -> tuple[str, ...]:
+    """Return the programs whose reload applies the whole step, or none if any part of it needs a restart."""
+    if step.recreates:
+        return ()
+    changed_paths = [file.target for file in step.files]
+    programs: set[str] = set()
+    for path in (*changed_paths, *step.removed):
+        readers = _find_readers(path, files)
+        if not readers:
+            return ()
+        programs |= readers
+    return tuple(sorted(programs))
+
+
+def _format_reloads(configuration: Configuration, member: str, programs: tuple[str, ...]) -> tuple[str, ...]:
+    if _is_container(configuration, member) and programs == (HAPROXY,):
+        return (f"docker compose kill -s USR2 {shlex.quote(member)}",)  # HAProxy reloads on SIGUSR2
+    return tuple(f"systemctl reload {program}" for program in programs)
+
+
+def _format_units(configuration: Configuration, proxy: BalancerSpec) -> str:
+    """Return the proxy's systemd units as arguments for ``systemctl``."""
     return f"{proxy.program} {KEEPALIVED}" if configuration.topology.vip else proxy.program
 
 
 def _find_readers(path: str, files: Sequence[ConfigFile]) -> set[str]:
-    """Return the programs that read a file when they reload. Without any, only a restart is certain to apply it."""
-    paths = [path]  # and those of the files that refer to it
+    """Return the programs that read a file when they reload.
+
+    A program reads the files in its own folder and those that they name, such as a certificate in haproxy.cfg.
+    """
+    paths = [path]
     for file in files:
         if any(path in line for _, line in file.bare_lines):
             paths.append(file.target)
@@ -197,11 +228,11 @@ def _find_readers(path: str, files: Sequence[ConfigFile]) -> set[str]:
 
 def _can_reload(configuration: Configuration, proxy: BalancerSpec) -> bool:
     """Return whether HAProxy runs in master-worker mode, as it does under the entrypoints of its images."""
+    if proxy.program != HAPROXY:
+        return False
     settings = _get_service(configuration, proxy.service).settings
     entrypoint = settings.get("entrypoint", ["-W"]) or ()  # the image's own entrypoint adds -W
     command = settings.get("command") or ()
-    if proxy.program != HAPROXY:
-        return False
     return any(word.startswith("-W") for word in (*entrypoint, *command))
 
 

@@ -149,7 +149,10 @@ def _build_fault_lanes(events: Sequence[Event], axis: svg.Axis) -> Iterator[Lane
 
     def can_follow(previous: FaultInterval, fault: FaultInterval) -> bool:
         previous_end = max(axis.x(previous.gone), _find_fault_label_end(previous, axis))
-        return previous_end < axis.x(fault.injected) and _find_fault_label_end(fault, axis) <= axis.right
+        starts_after_previous = previous_end < axis.x(fault.injected)
+        # A label that does not fit is moved to the left, where it could cover the previous fault.
+        label_fits = _find_fault_label_end(fault, axis) <= axis.right
+        return starts_after_previous and label_fits
 
     faults = find_fault_intervals(events, axis.start, axis.end)
     for index, row in enumerate(_pack_rows(faults, can_follow)):
@@ -167,6 +170,7 @@ def _find_fault_label_end(fault: FaultInterval, axis: svg.Axis) -> float:
 
 
 def _draw_fault(fault: FaultInterval, axis: svg.Axis, top: float) -> list[str]:
+    """Draw a solid bar from the injection to the heal, and a hatched one until the stack has recovered."""
     injected_x = axis.x(fault.injected)
     healed_x = axis.x(fault.healed)
     gone_x = axis.x(fault.gone)
@@ -212,6 +216,7 @@ def _group_events(
 
 
 def _draw_unknown_start(segments: Sequence[LaneSegment], axis: svg.Axis, top: float) -> list[str]:
+    """Draw a dotted line up to the first known state."""
     if not segments or segments[0].start <= axis.start:
         return []
     middle = top + HEIGHT / 2
@@ -278,6 +283,7 @@ def _build_backend_lanes(events: Sequence[Event], axis: svg.Axis) -> Iterator[La
 
     proxies = {get_proxy(name) for name in backends}
     for name, reports in backends.items():
+        # The name is BALANCER/PROXY/SERVER. The label omits the proxy if there is only one.
         balancer, _, server = name.partition("/")
         if len(proxies) == 1:
             _proxy, _, server = server.rpartition("/")
@@ -323,24 +329,29 @@ def _draw_other_clients(roles: Sequence[str], axis: svg.Axis, top: float) -> lis
 def _draw_client(events: Sequence[Event], axis: svg.Axis, top: float) -> list[str]:
     """Draw a mark for each of a client's events, on top of the times in which it was disconnected."""
     middle = top + HEIGHT / 2
-    background = [svg.line(axis.left, middle, axis.right, middle, svg.RULE)]
-    marks = []
-    down_since: float | None = None
+    shapes = [svg.line(axis.left, middle, axis.right, middle, svg.RULE)]
+    shapes += _draw_downtimes(events, axis, top)
     for event, x in _place_marks(events, axis):
         draw_mark, colour = CLIENT_MARKS[event.text]
         reason = event.data.get("reason", "")
-        marks.append(draw_mark(x, middle, colour, f"{event.subject} {event.text} {reason}".strip()))
+        tooltip = f"{event.subject} {event.text} {reason}".strip()
+        shapes.append(draw_mark(x, middle, colour, tooltip))
+    return shapes
 
+
+def _draw_downtimes(events: Sequence[Event], axis: svg.Axis, top: float) -> Iterator[str]:
+    """Draw a bar from each disconnection of a client to the mark of its next connection."""
+    down_since: float | None = None
+    for event, x in _place_marks(events, axis):
         if event.text in DISCONNECTS and down_since is None:
             down_since = event.at
         elif event.text == ClientEventKind.CONNECTED and down_since is not None:
             tooltip = f"disconnected for {event.at - down_since:.1f} s"
-            background.append(_draw_downtime(axis.x(down_since), x, top, tooltip))
+            yield _draw_downtime(axis.x(down_since), x, top, tooltip)
             down_since = None
 
     if down_since is not None:
-        background.append(_draw_downtime(axis.x(down_since), axis.right, top, "disconnected until the end"))
-    return background + marks
+        yield _draw_downtime(axis.x(down_since), axis.right, top, "disconnected until the end")
 
 
 def _place_marks(events: Sequence[Event], axis: svg.Axis) -> Iterator[tuple[Event, float]]:
@@ -376,6 +387,7 @@ def phase_lanes(outages: Sequence[OutageMilestones], axis: svg.Axis) -> Iterator
 
 
 def _find_edges(outage: OutageMilestones, axis: svg.Axis) -> tuple[float, float]:
+    """Return the left and right edge of an outage's bar. Its stall counts from the injection, ``struck``."""
     since, until = outage.stall or (0.0, 0.0)
     return axis.x(outage.struck + since), axis.x(outage.struck + until)
 
@@ -392,6 +404,7 @@ def _find_outage_label_end(outage: OutageMilestones, axis: svg.Axis) -> float:
 
 
 def _draw_outage(outage: OutageMilestones, axis: svg.Axis, top: float) -> list[str]:
+    """Draw the phases in a frame, with the longest highlighted. The label is on the right if it fits there."""
     shapes = []
     for phase, plain_fill in zip(outage.phases, cycle(PHASE_FILLS)):
         fill = svg.HIGHLIGHT if phase == outage.dominating else plain_fill

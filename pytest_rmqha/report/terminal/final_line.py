@@ -1,4 +1,9 @@
-"""Formats the final line of a run: its result, the most serious cause, where to look, and what was tested."""
+"""Formats the final line of a run: its result, the most serious cause, where to look, and what was tested.
+
+    NOT SAFE: 1 promise failed (G1): 3 confirmed messages were lost (broker killed). See rabbitmq.conf:4. Tested: ...
+
+The functions that explain a result return lists of sentences, which ``format_final_lines`` joins.
+"""
 
 from __future__ import annotations
 
@@ -47,7 +52,8 @@ def format_final_lines(manifest: Manifest, result: OverallResult | None = None) 
         lines.append(f"The run is also incomplete: {gaps}.")
 
     sentences = [
-        f"{name_result(result)}: {_explain_result(manifest, result)}",
+        f"{name_result(result)}:",
+        *_explain_result(manifest, result),
         *_describe_subject(manifest),
         *describe_caveats(ENGLISH, manifest),
     ]
@@ -57,7 +63,7 @@ def format_final_lines(manifest: Manifest, result: OverallResult | None = None) 
 
 def _describe_subject(manifest: Manifest) -> list[str]:
     """Return the sentence that names what was tested, if the run recorded it. On servers, their audit comes first."""
-    if manifest.cluster:
+    if manifest.cluster:  # only a run on servers names a cluster
         return [describe_audit(ENGLISH, manifest), ENGLISH("servers_tested", cluster=manifest.cluster)]
 
     deployment = manifest.setting("deployment")
@@ -91,11 +97,11 @@ def _describe_assumed_series(manifest: Manifest) -> list[str]:
     return [f"RabbitMQ {version.value} was assumed; state your series with --rmq-version."]
 
 
-def _explain_result(manifest: Manifest, result: OverallResult) -> str:
-    """Return the text that follows the verdict."""
+def _explain_result(manifest: Manifest, result: OverallResult) -> list[str]:
+    """Return the sentences that follow the verdict."""
     impact = Impact.of(manifest.scenarios)
     if result.verdict is RunVerdict.SAFE:
-        return f"every promise passed.{_describe_impact(impact)}"
+        return ["every promise passed.", *_describe_impact(impact)]
     if result.verdict is RunVerdict.CONDITIONS:
         return _describe_conditions(manifest.scenarios, impact)
     if result.verdict is RunVerdict.INCOMPLETE:
@@ -106,43 +112,44 @@ def _explain_result(manifest: Manifest, result: OverallResult) -> str:
         return _describe_failure(failed, impact)
     if result.failed:
         earlier_runs = [test.run for test in manifest.left_out if test.has_failed]
-        return f"{_format_ids(result.failed)} already failed in {earlier_runs[0]}, and a failure is never retried."
-    return f"no promise failed, but {_explain_undecided(manifest, result)}"
+        return [f"{_format_ids(result.failed)} already failed in {earlier_runs[0]}, and a failure is never retried."]
+    reason, *advice = _explain_undecided(manifest, result)
+    return [f"no promise failed, but {reason}", *advice]
 
 
-def _explain_incomplete(manifest: Manifest, result: OverallResult) -> str:
+def _explain_incomplete(manifest: Manifest, result: OverallResult) -> list[str]:
     if manifest.refused:
         first_error = manifest.refused[0].rstrip(". ")
-        return f"the configuration was refused before the stack started: {first_error}."
+        return [f"the configuration was refused before the stack started: {first_error}."]
     gaps = _describe_gaps(manifest, result) or "only demonstrations ran"
-    return f"nothing failed, but {gaps}.{_suggest_resume(manifest, result)}"
+    return [f"nothing failed, but {gaps}.", *_suggest_resume(manifest, result)]
 
 
-def _explain_undecided(manifest: Manifest, result: OverallResult) -> str:
-    """Return the most important reason why the run is undecided."""
+def _explain_undecided(manifest: Manifest, result: OverallResult) -> list[str]:
+    """Return the most important reason why the run is undecided, followed by any advice."""
     if unsafe := result.find_open(OpenReason.UNSAFE_DEMONSTRATION):
         checks = [check for record in manifest.scenarios for check in record.safety_failures]
         reason = _format_reason(checks[0].message)
-        return f"a demonstration failed a safety check ({_format_ids(unsafe.ids)}){reason}."
+        return [f"a demonstration failed a safety check ({_format_ids(unsafe.ids)}){reason}."]
     if manifest.untestable:
         error = manifest.untestable[0]
         message = error.message.rstrip(". ")
-        return f"this configuration prevents a verdict: {message}.{_refer_to(error.locations)}"
+        return [f"this configuration prevents a verdict: {message}.", *_refer_to(error.locations)]
     if undecided := result.find_open(OpenReason.UNDECIDED):
         promises = _count_promises(undecided.ids, "undecided")
-        return f"{promises}.{_suggest_resume(manifest, result)}"
+        return [f"{promises}.", *_suggest_resume(manifest, result)]
     if changed := result.find_open(OpenReason.SERVERS_CHANGED):
-        return f"the servers are not as they were: {changed.detail}."
+        return [f"the servers are not as they were: {changed.detail}."]
     if blind := result.find_open(OpenReason.BLIND_DEMONSTRATION):
-        return f"a demonstration did not show its effect ({_format_ids(blind.ids)}), so a loss could go unseen."
-    return "the servers are not known to be clean."
+        return [f"a demonstration did not show its effect ({_format_ids(blind.ids)}), so a loss could go unseen."]
+    return ["the servers are not known to be clean."]
 
 
-def _suggest_resume(manifest: Manifest, result: OverallResult) -> str:
+def _suggest_resume(manifest: Manifest, result: OverallResult) -> list[str]:
     has_tests_to_repeat = result.find_open(OpenReason.UNDECIDED) or result.find_open(OpenReason.NOT_REACHED)
     if has_tests_to_repeat and _can_resume_help(manifest):
-        return f" Continue with --rmq-resume={manifest.run}."
-    return ""
+        return [f"Continue with --rmq-resume={manifest.run}."]
+    return []
 
 
 def _can_resume_help(manifest: Manifest) -> bool:
@@ -200,7 +207,7 @@ def _format_ids(ids: Sequence[str]) -> str:
     return format_list(ids, MAX_IDS, " ")
 
 
-def _describe_conditions(records: Sequence[ScenarioRecord], impact: Impact) -> str:
+def _describe_conditions(records: Sequence[ScenarioRecord], impact: Impact) -> list[str]:
     accepted = [record for record in records if record.outcome == ACCEPTED]
     losing_ids = list_ids(record for record in accepted if _uses_recovery_point(record))
     deviating_ids = list_ids(record for record in accepted if _uses_deviation(record))
@@ -208,12 +215,12 @@ def _describe_conditions(records: Sequence[ScenarioRecord], impact: Impact) -> s
     failures = format_count(len(deviating_ids), "failure")
     deviations = f"{failures} accepted as a deviation ({_format_ids(deviating_ids)})"
     if not losing_ids:
-        return f"{deviations}.{_describe_impact(impact)}"
+        return [f"{deviations}.", *_describe_impact(impact)]
 
     conditions = f"a power cut loses messages within the agreed recovery point ({_format_ids(losing_ids)})"
     if deviating_ids:
         conditions += f"; {deviations}"
-    return f"{conditions}.{_describe_impact(impact, excuse='as agreed')}"
+    return [f"{conditions}.", *_describe_impact(impact, excuse="as agreed")]
 
 
 def _uses_recovery_point(record: ScenarioRecord) -> bool:
@@ -227,17 +234,17 @@ def _uses_deviation(record: ScenarioRecord) -> bool:
     return any(check.accepted and not check.is_about_recovery_point for check in record.checks)
 
 
-def _describe_impact(impact: Impact, excuse: str = "which no promise forbids") -> str:
+def _describe_impact(impact: Impact, excuse: str = "which no promise forbids") -> list[str]:
     """Describe the loss and the longest outage of a safe run, as far as they were measured."""
-    text = ""
+    sentences = []
     if impact.lost is not None or impact.unverified:
-        text += f" {_describe_tolerated_loss(impact, excuse)}."
+        sentences.append(f"{_describe_tolerated_loss(impact, excuse)}.")
     if longest := impact.longest:
         if longest.outage:
-            text += f" Longest outage: {longest.outage:.1f} s ({longest.title})."
+            sentences.append(f"Longest outage: {longest.outage:.1f} s ({longest.title}).")
         else:
-            text += " No outage."
-    return text
+            sentences.append("No outage.")
+    return sentences
 
 
 def _describe_tolerated_loss(impact: Impact, excuse: str) -> str:
@@ -253,7 +260,7 @@ def _describe_tolerated_loss(impact: Impact, excuse: str) -> str:
     return text
 
 
-def _describe_failure(failed: Sequence[ScenarioRecord], impact: Impact) -> str:
+def _describe_failure(failed: Sequence[ScenarioRecord], impact: Impact) -> list[str]:
     """Describe the most serious failure and its first suspect line.
 
     A known RabbitMQ bug is not blamed on the configuration.
@@ -263,21 +270,25 @@ def _describe_failure(failed: Sequence[ScenarioRecord], impact: Impact) -> str:
     blamed = [record for record in failed if not _get_known_defects(record)]
     if not blamed:
         reason = _format_reason("; ".join(_get_known_defects(failed[0])))
-        return f"{summary} because of a bug in this RabbitMQ version, not the configuration{reason}."
+        return [f"{summary} because of a bug in this RabbitMQ version, not the configuration{reason}."]
 
-    losing = [experiment for experiment in impact.experiments if experiment.lost and _select_tests(blamed, experiment)]
-    cause = _find_main_cause(blamed, losing)
-    if losing:
-        text = f"{summary}: {_describe_loss(blamed, losing)}."
+    lossy_experiments = [
+        experiment for experiment in impact.experiments if experiment.lost and _select_tests(blamed, experiment)
+    ]
+    cause = _find_main_cause(blamed, lossy_experiments)
+    if lossy_experiments:
+        text = f"{summary}: {_describe_loss(blamed, lossy_experiments)}."
     elif cause.severity is Severity.NO_START:
         text = "the stack did not start with this configuration."
     else:
-        if len(ids) > len(cause.record.ids):
+        has_other_failures = len(ids) > len(cause.record.ids)
+        if has_other_failures:
             summary += "; the most serious is " + " ".join(cause.record.ids)
         text = f"{summary}{_format_reason(cause.problem.message)}."
 
     # The suspects of another failure would not explain this one.
-    return text + _refer_to(cause.problem.locations or cause.record.locations)
+    suspects = cause.problem.locations or cause.record.locations
+    return [text, *_refer_to(suspects)]
 
 
 def _get_known_defects(record: ScenarioRecord) -> tuple[str, ...]:
@@ -290,34 +301,34 @@ def _select_tests(records: Sequence[ScenarioRecord], experiment: Experiment) -> 
     return [record for record in records if record.nodeid in nodeids]
 
 
-def _find_main_cause(failed: Sequence[ScenarioRecord], losing: Sequence[Experiment]) -> Cause:
+def _find_main_cause(failed: Sequence[ScenarioRecord], lossy_experiments: Sequence[Experiment]) -> Cause:
     """Return the most serious problem. If messages were lost, it is one of the experiment that lost most."""
-    if losing:
-        worst = max(losing, key=lambda experiment: experiment.lost or 0)
+    if lossy_experiments:
+        worst = max(lossy_experiments, key=lambda experiment: experiment.lost or 0)
         failed = _select_tests(failed, worst)
     return rank_causes(failed)[0]
 
 
-def _describe_loss(failed: Sequence[ScenarioRecord], losing: Sequence[Experiment]) -> str:
+def _describe_loss(failed: Sequence[ScenarioRecord], lossy_experiments: Sequence[Experiment]) -> str:
     # An application may log a message as sent that no broker has confirmed.
     checkers = {check.checker for record in failed for check in record.checks}
     noun = "message" if APPLICATION_LOSS in checkers else "confirmed message"
 
-    lost = sum(experiment.lost or 0 for experiment in losing)
+    lost = sum(experiment.lost or 0 for experiment in lossy_experiments)
     clause = _format_clause(lost, noun, "lost")
-    if len(losing) == 1:
-        return f"{clause} ({losing[0].title})"
-    return f"{clause} in {len(losing)} experiments"
+    if len(lossy_experiments) == 1:
+        return f"{clause} ({lossy_experiments[0].title})"
+    return f"{clause} in {len(lossy_experiments)} experiments"
 
 
-def _refer_to(locations: Sequence[Location]) -> str:
+def _refer_to(locations: Sequence[Location]) -> list[str]:
     """Return the sentence that names the first suspect line. A rejected definition comes with its reason and fix."""
     if not locations:
-        return ""
+        return []
     first = locations[0]
     if first.rule == REJECTED_DEFINITION:
-        return f" {first.position}: the broker rejects {first.text}: {first.why}. {first.fix}"
-    return f" See {first.position}."
+        return [f"{first.position}: the broker rejects {first.text}: {first.why}. {first.fix}"]
+    return [f"See {first.position}."]
 
 
 def _format_reason(message: str) -> str:

@@ -55,6 +55,8 @@ DESELECTED = {
 MAX_TITLES = 3
 MAX_PREFLIGHT = 5
 MIN_TITLE_WIDTH = 20
+NUMBER_COLUMNS = (1, 2)
+"""The columns that are aligned to the right in the tables of faults and of rollout steps."""
 
 
 class _SharedProblem(NamedTuple):
@@ -132,7 +134,7 @@ def _format_faults(experiments: Sequence[Experiment], width: int) -> list[str]:
         first_line, *more_lines = _format_title(experiment, title_width)
         rows.append([first_line, *cells])
         rows += [[line, "", "", ""] for line in more_lines]
-    return format_table(rows, right=(1, 2))
+    return format_table(rows, right=NUMBER_COLUMNS)
 
 
 def _combine_faultless(experiments: Sequence[Experiment]) -> list[Experiment]:
@@ -166,6 +168,7 @@ def _format_figures(experiment: Experiment) -> list[str]:
 
 
 def _format_lost(experiment: Experiment) -> str:
+    """Return a cell such as "0", "12 (intended)" or "3, 40 unverified", or "-" if nothing was counted."""
     lost = "-" if experiment.lost is None else str(experiment.lost)
     if experiment.lost and experiment.outcome in SUCCESSFUL:
         lost += " (intended)" if experiment.has_demonstration else " (allowed)"
@@ -176,18 +179,20 @@ def _format_lost(experiment: Experiment) -> str:
 
 
 def _format_outage(seconds: float | None) -> str:
+    """Return a cell such as "4.1 s", "none" if no client stalled, or "-" if nothing was measured."""
     if seconds is None:
         return "-"
     return f"{seconds:.1f} s" if seconds else "none"
 
 
 def _format_runbook(record: ScenarioRecord) -> list[str]:
+    """Return the table of the steps of a rollout, with what each cost the clients."""
     ids = " ".join(record.ids)
     rows = [[f"steps of {ids}", "outage", "dropped", ""]]
     for number, step in enumerate(record.runbook, 1):
         remark = "FAILED" if step.problem else ""
         rows.append([f"{number}. {step.action}", _format_outage(step.outage), str(step.dropped), remark])
-    return format_table(rows, right=(1, 2))
+    return format_table(rows, right=NUMBER_COLUMNS)
 
 
 def _format_campaign(manifest: Manifest, width: int) -> list[str]:
@@ -218,17 +223,23 @@ def _format_failures(manifest: Manifest, width: int, verbose: bool) -> Iterator[
 def _group_by_problem(records: Sequence[ScenarioRecord]) -> dict[_SharedProblem, list[ScenarioRecord]]:
     """Return the tests that have each problem: failures before undecided tests, and both in catalogue order."""
     unsuccessful = [record for record in records if record.outcome not in SUCCESSFUL]
-    unsuccessful.sort(key=lambda record: (record.outcome != FAILED, min(map(place, record.ids))))
+    unsuccessful.sort(key=lambda record: min(place(name) for name in record.ids))
+    failed = [record for record in unsuccessful if record.outcome == FAILED]
+    undecided = [record for record in unsuccessful if record.outcome != FAILED]
 
     groups: dict[_SharedProblem, list[ScenarioRecord]] = {}
-    for record in unsuccessful:
-        keys = []
-        for problem in list_problems(record):
-            diagnosis = Diagnosis(problem.locations, problem.findings)
-            keys.append(_SharedProblem(name_outcome(record.outcome), describe_problem(problem), diagnosis))
-        for key in dict.fromkeys(keys):
-            groups.setdefault(key, []).append(record)
+    for record in failed + undecided:
+        for problem in _list_distinct_problems(record):
+            groups.setdefault(problem, []).append(record)
     return groups
+
+
+def _list_distinct_problems(record: ScenarioRecord) -> list[_SharedProblem]:
+    problems = []
+    for problem in list_problems(record):
+        diagnosis = Diagnosis(problem.locations, problem.findings)
+        problems.append(_SharedProblem(name_outcome(record.outcome), describe_problem(problem), diagnosis))
+    return list(dict.fromkeys(problems))
 
 
 def _format_suspects(locations: Sequence[Location], width: int, verbose: bool) -> list[str]:
@@ -267,10 +278,14 @@ def _list_headings(records: Sequence[ScenarioRecord], result: str, manifest: Man
     for name in ids:
         first_test = next(record for record in records if name in record.ids)
         kind = " (demonstration)" if is_demonstration(first_test) else ""
-        title = CATALOGUE[name].title if name in CATALOGUE else manifest.own_scenarios.get(name)
-        if not title:
-            title = describe_test(first_test.nodeid)
+        title = _find_scenario_title(name, first_test, manifest)
         yield f"{name}{kind} {predicate}: {title}"
+
+
+def _find_scenario_title(name: str, test: ScenarioRecord, manifest: Manifest) -> str:
+    """Return the title of a shipped or user-defined scenario. Without one, derive it from the name of its test."""
+    title = CATALOGUE[name].title if name in CATALOGUE else manifest.own_scenarios.get(name)
+    return title or describe_test(test.nodeid)
 
 
 def _format_changes(records: Sequence[ScenarioRecord], width: int) -> list[str]:
@@ -367,6 +382,7 @@ def _format_servers(manifest: Manifest, width: int, verbose: bool) -> list[str]:
 
 
 def _list_counts(manifest: Manifest, verbose: bool) -> Iterator[str]:
+    """Yield the counts of deselected and executed tests. If no test was left to run, give every reason in full."""
     nothing_to_run = not (manifest.scenarios or manifest.has_withheld or manifest.not_reached)
     if verbose or nothing_to_run:
         yield from format_deselected(manifest.left_out)

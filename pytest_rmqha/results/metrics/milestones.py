@@ -1,4 +1,9 @@
-"""Finds the milestones that followed each fault, in the timeline and at the ends of gaps. None is ever guessed."""
+"""Finds the milestones that followed each fault, such as "new leader", "client reconnected" and "first confirm".
+
+A *gap* is a time in which one client got no confirm or delivery. The *stalls* of a fault are the longest gaps that it
+caused. Every milestone is an event on the timeline or the end of a stall; none is guessed. Those that a stalled client
+waited for divide the outage into phases (see phases.py).
+"""
 
 from __future__ import annotations
 
@@ -45,6 +50,16 @@ class _Observation:
     at: float
     detail: str
     ends_phase: bool = True
+    """False if it is only listed, because no client waited for it."""
+
+
+@dataclass(frozen=True)
+class _WatchedSubject:
+    """Something whose state a watcher reports, such as one VIP on one balancer."""
+
+    kind: str
+    subject: str
+    member: str
 
 
 def outages(history: History, events: Sequence[Event]) -> tuple[OutageMilestones, ...]:
@@ -52,8 +67,7 @@ def outages(history: History, events: Sequence[Event]) -> tuple[OutageMilestones
 
     The client milestones are those of the clients that stalled longest, so an unaffected client cannot shorten an
     outage. The time of a new leader comes from the broker logs, or else from the scenario's own observation (an upper
-    bound). Changes after the fault was gone and the clients had recovered are ignored. A gap belongs to the fault
-    injected nearest to its start.
+    bound). Changes after the fault was gone and the clients had recovered are ignored.
     """
     start = began_at(history, events)
     recent_events = [event for event in changes(events) if event.at >= start]
@@ -74,17 +88,22 @@ def outages(history: History, events: Sequence[Event]) -> tuple[OutageMilestones
 
 def changes(events: Iterable[Event]) -> list[Event]:
     """Return the events in order of time, without the states that a watcher repeats after an interruption."""
-    last_states: dict[object, str] = {}
+    last_states: dict[_WatchedSubject, str] = {}
     kept = []
     for event in sorted(events, key=lambda event: event.at):
-        watched = (event.kind, event.subject, str(event.data.get("member", "")))
-        state = str(event.data.get("state") or event.text or event.data.get("held"))
+        state = _read_state(event)
         if event.kind in WATCHED and state != UNANSWERED:
+            watched = _WatchedSubject(event.kind, event.subject, member=str(event.data.get("member", "")))
             if last_states.get(watched) == state:
                 continue
             last_states[watched] = state
         kept.append(event)
     return kept
+
+
+def _read_state(event: Event) -> str:
+    """Return the state that a watcher reported. The watchers store it in different fields."""
+    return str(event.data.get("state") or event.text or event.data.get("held"))
 
 
 def _find_stalls(history: History, faults: Sequence[FaultInterval], fault: FaultInterval) -> list[TrafficGap]:
@@ -104,6 +123,7 @@ def _find_stalls(history: History, faults: Sequence[FaultInterval], fault: Fault
 
 
 def _find_cause(gap: TrafficGap, faults: Sequence[FaultInterval]) -> FaultInterval | None:
+    """Return the fault that was injected nearest to the gap's start, among those injected before its end."""
     candidates = [fault for fault in faults if fault.injected < gap.end]
     return min(candidates, key=lambda fault: abs(fault.injected - gap.start), default=None)
 
@@ -127,13 +147,14 @@ class _MilestoneFinder:
         stalls_by_kind = {stall.kind: stall for stall in stalls}
         self._publisher_stall = stalls_by_kind.get(TrafficKind.PUBLISH)
         self._consumer_stall = stalls_by_kind.get(TrafficKind.DELIVER)
-        self._stalls_end = max((stall.end for stall in stalls), default=-math.inf)
 
+        # Recovery is complete when the fault is gone or the next one begins, and every stall has ended.
         fault_end = min(fault.gone, next_injection)
-        recovered_at = max(fault_end, self._stalls_end)
-        self._until_gone = [event for event in events if fault.injected < event.at <= fault.gone]
-        self._until_recovery = [event for event in events if fault.injected < event.at <= recovered_at]
-        self._until_next_fault = [event for event in events if fault.injected < event.at < next_injection]
+        stall_ends = [stall.end for stall in stalls]
+        recovered_at = max([fault_end, *stall_ends])
+        self._events_until_gone = [event for event in events if fault.injected < event.at <= fault.gone]
+        self._events_until_recovery = [event for event in events if fault.injected < event.at <= recovered_at]
+        self._events_until_next_fault = [event for event in events if fault.injected < event.at < next_injection]
 
     def build_outage(self) -> OutageMilestones:
         fault = self._fault
@@ -170,7 +191,7 @@ class _MilestoneFinder:
         if not self._stalls:
             return None
         start = min(stall.start for stall in self._stalls) - self._fault.injected
-        end = self._stalls_end - self._fault.injected
+        end = max(stall.end for stall in self._stalls) - self._fault.injected
         return max(start, 0.0), end
 
     def _is_waited_for(self, observation: _Observation, observations: Sequence[_Observation]) -> bool:
@@ -189,30 +210,32 @@ class _MilestoneFinder:
     def _observe_fault(self) -> Iterator[_Observation]:
         fault = self._fault
         probe = find_first(
-            self._until_gone, lambda event: event.kind == EventKind.FAULT_SEEN and event.subject == fault.title
+            self._events_until_gone, lambda event: event.kind == EventKind.FAULT_SEEN and event.subject == fault.title
         )
         if probe:
             yield _Observation(MilestoneKind.FAULT_SEEN, probe.at, fault.title, ends_phase=False)
+        # The time of a step that never happened is infinite.
         if math.isfinite(fault.healed):
             yield _Observation(MilestoneKind.FAULT_HEALED, fault.healed, fault.title)
         if math.isfinite(fault.gone):
             yield _Observation(MilestoneKind.FAULT_GONE, fault.gone, fault.title)
 
     def _observe_stack(self) -> Iterator[_Observation]:
-        if peer := find_first(self._until_recovery, is_peer_down):
+        """Yield the first reaction of the brokers, of HAProxy and of keepalived."""
+        if peer := find_first(self._events_until_recovery, is_peer_down):
             # The subject is OBSERVER/PEER.
             yield _Observation(MilestoneKind.PEER_LOST, peer.at, peer.subject.replace("/", " lost "))
         yield from self._observe_elections()
-        if backend := find_first(self._until_recovery, is_backend_down):
+        if backend := find_first(self._events_until_recovery, is_backend_down):
             yield _Observation(MilestoneKind.BACKEND_DOWN, backend.at, backend.subject)
-        if vip := find_first(self._until_recovery, is_vip_taken):
+        if vip := find_first(self._events_until_recovery, is_vip_taken):
             holder = vip.data.get("member", "?")
             yield _Observation(MilestoneKind.VIP_MOVED, vip.at, f"{vip.subject} to {holder}")
 
     def _observe_elections(self) -> Iterator[_Observation]:
         """Yield the first new leader of each queue. It ends a phase unless only other queues stalled."""
         first_elections: dict[str, Event] = {}
-        for event in self._until_recovery:
+        for event in self._events_until_recovery:
             if event.kind == EventKind.LEADER:
                 first_elections.setdefault(event.subject, event)
 
@@ -237,9 +260,10 @@ class _MilestoneFinder:
         if not self._stalls:
             return
         since = self._fault.healed
-        until = min(self._fault.gone, self._stalls_end)
+        served_again_at = max(stall.end for stall in self._stalls)
+        until = min(self._fault.gone, served_again_at)
 
-        rejoins = [event for event in self._until_recovery if is_peer_up(event) and since < event.at < until]
+        rejoins = [event for event in self._events_until_recovery if is_peer_up(event) and since < event.at < until]
         if rejoins:
             yield _Observation(MilestoneKind.PEER_BACK, rejoins[-1].at, rejoins[-1].subject)
 
@@ -252,7 +276,7 @@ class _MilestoneFinder:
 
     def _observe_cut_off(self) -> Iterator[_Observation]:
         """Yield when the stalled client noticed the fault or, without a stall, when any client did."""
-        events = self._until_recovery
+        events = self._events_until_recovery
         stall = self._publisher_stall or self._consumer_stall
         if stall:
             events = [event for event in events if event.subject == stall.role]
@@ -260,6 +284,7 @@ class _MilestoneFinder:
             yield _Observation(MilestoneKind.CLIENT_CUT_OFF, cut_off.at, cut_off.subject)
 
     def _observe_publisher(self) -> Iterator[_Observation]:
+        """Yield when the stalled publisher reconnected and, if its stall ended, when it got a confirm again."""
         stall = self._publisher_stall
         if stall is None:
             yield from self._observe_without_stall(MilestoneKind.PUBLISHER_RECONNECTED, is_reconnect)
@@ -271,6 +296,7 @@ class _MilestoneFinder:
             yield _Observation(MilestoneKind.FIRST_CONFIRM, stall.end, stall.role)
 
     def _observe_consumer(self) -> Iterator[_Observation]:
+        """Yield when the stalled consumer reconnected, and when it got a delivery or stopped waiting for one."""
         stall = self._consumer_stall
         if stall is None:
             yield from self._observe_without_stall(MilestoneKind.FIRST_DELIVERY, is_first_delivery)
@@ -283,14 +309,14 @@ class _MilestoneFinder:
             yield _Observation(MilestoneKind.FIRST_DELIVERY, stall.end, stall.role)
 
     def _observe_last_reconnect(self, kind: MilestoneKind, stall: TrafficGap) -> Iterator[_Observation]:
-        during_stall = [event for event in self._until_recovery if stall.start < event.at <= stall.end]
+        during_stall = [event for event in self._events_until_recovery if stall.start < event.at <= stall.end]
         reconnects = [event for event in during_stall if is_reconnect(event) and event.subject == stall.role]
         if reconnects:
             yield _Observation(kind, reconnects[-1].at, stall.role)
 
     def _observe_without_stall(self, kind: MilestoneKind, matches: Callable[[Event], bool]) -> Iterator[_Observation]:
         """Yield the first matching event of any client. It is listed, but no client waited for it."""
-        if event := find_first(self._until_next_fault, matches):
+        if event := find_first(self._events_until_next_fault, matches):
             yield _Observation(kind, event.at, event.subject, ends_phase=False)
 
 

@@ -29,11 +29,14 @@ STATISTICS_KEYS = frozenset({"partitions", "mem_alarm", "disk_free_alarm"})
 NO_CHECK = "no"
 """This is the first word of HAProxy's "no check" status."""
 GREETING_TIMEOUT = 2  # seconds
+POLL_INTERVAL = 0.3  # seconds
 MAX_REPORTED = 8
 MAX_QUEUE_PROBLEMS = 5
 """Each suspect queue costs a request, and hundreds of requests would slow down the recovery."""
 VHOST_PREFIX = "rmqha."
 """Every scenario's vhost has this prefix. Problems with its queues are not caused by the user's files."""
+NO_SYMPTOM = ""
+"""The symptom of a problem for which no line of the user's files is suspected."""
 
 Probe = Callable[[], list[Problem]]
 
@@ -107,8 +110,9 @@ class SteadyState:
             problems = _run_probe(self.problems)
             return not problems
 
+        interval = slow_down_for_queues(POLL_INTERVAL, self.queue_count)
         try:
-            await_match(is_healthy, bool, what=what, within=within, every=slow_down_for_queues(0.3, self.queue_count))
+            await_match(is_healthy, bool, what=what, within=within, every=interval)
         except BudgetSpent:
             state = f"did not become healthy within {within}" if within.seconds else "is not healthy"
             summary = f"the stack {state} {when}".rstrip()
@@ -119,11 +123,14 @@ class SteadyState:
     def find_hosts(self, problems: Sequence[Problem]) -> list[str]:
         """Return the services behind these problems, including a broker that every balancer has marked DOWN."""
         hosts = find_misbehaving_hosts(problems)
-        if any(problem.measure == Symptom.UP for problem in problems):
-            down = [node.service for node in self.cluster.nodes if self._is_down_on_all_balancers(node)]
-            if len(down) < len(self.cluster.nodes):
-                return sorted({*hosts, *down})
-        return hosts
+        has_backend_down = any(problem.measure == Symptom.UP for problem in problems)
+        if not has_backend_down:
+            return hosts
+
+        down_brokers = [node.service for node in self.cluster.nodes if self._is_down_on_all_balancers(node)]
+        if len(down_brokers) == len(self.cluster.nodes):  # no broker stands out
+            return hosts
+        return sorted({*hosts, *down_brokers})
 
     def _is_down_on_all_balancers(self, node: Node) -> bool:
         return all("DOWN" in balancer.sees(node) for balancer in self.balancers)
@@ -175,12 +182,12 @@ class SteadyState:
         if unsynchronised and is_quorum_queue:
             unsynchronised -= _find_active_members(node, queue)
         if unsynchronised and not self._awaits_manual_sync(queue):
-            symptom = "" if is_test_queue or is_quorum_queue else Symptom.SYNCHRONISED
+            symptom = NO_SYMPTOM if is_test_queue or is_quorum_queue else Symptom.SYNCHRONISED
             problems.append(Problem(f"{name} is not synchronised on {format_value(unsynchronised)}", symptom))
 
         expected = _count_expected_replicas(queue, len(self.cluster.nodes))
         if len(replicas.members) < expected:
-            symptom = "" if is_test_queue else Symptom.REPLICAS
+            symptom = NO_SYMPTOM if is_test_queue else Symptom.REPLICAS
             actual = format_count(len(replicas.members), "replica")
             problems.append(Problem(f"{name} has {actual} instead of {expected}", symptom))
         return problems
@@ -192,7 +199,8 @@ class SteadyState:
         vhost = str(queue["vhost"])
         is_abandoned = vhost == self.broken_off or vhost.startswith(f"{self.broken_off}.")
         policy = queue.get("effective_policy_definition") or {}
-        return is_abandoned and "ha-mode" in policy and policy.get("ha-sync-mode") != "automatic"
+        has_manual_mirrors = "ha-mode" in policy and policy.get("ha-sync-mode") != "automatic"
+        return is_abandoned and has_manual_mirrors
 
     def _check_definitions(self) -> list[Problem]:
         digests = {str(node): self.cluster.definitions_digest(node) for node in self.cluster.nodes}
@@ -225,7 +233,7 @@ def _check_links(links: Links) -> list[Problem]:
 
 def _check_haproxy(balancer: Balancer) -> list[Problem]:
     """Check the balancer's backends, and attribute any problem or failed query to the balancer."""
-    return _run_probe(partial(_check_backends, balancer), Symptom.HAPROXY, balancer.service)
+    return _run_probe(partial(_check_backends, balancer), symptom_on_error=Symptom.HAPROXY, hosts=(balancer.service,))
 
 
 def _check_backends(balancer: Balancer) -> list[Problem]:
@@ -236,7 +244,7 @@ def _check_backends(balancer: Balancer) -> list[Problem]:
 
     down = sorted(server for server, state in states.items() if state not in ("UP", NO_CHECK, UNRESOLVED))
     unresolved = sorted(server for server, state in states.items() if state == UNRESOLVED)
-    unchecked = balancer.unchecked()
+    check_pending = balancer.unchecked()
     without_check = sorted(server for server, state in states.items() if state == NO_CHECK)
 
     problems = []
@@ -244,8 +252,8 @@ def _check_backends(balancer: Balancer) -> list[Problem]:
         problems.append(Problem(f"{balancer} reports {format_value(down)} as not UP", Symptom.UP))
     if unresolved:
         problems.append(Problem(f"{balancer} cannot resolve the address of {format_value(unresolved)}"))
-    if unchecked:
-        problems.append(Problem(f"{balancer} has not finished its first health check of {format_value(unchecked)}"))
+    if check_pending:
+        problems.append(Problem(f"{balancer} has not finished its first health check of {format_value(check_pending)}"))
     if without_check:
         problems.append(Problem(f"{balancer} has no health check for {format_value(without_check)}", Symptom.CHECKED))
     return problems
@@ -296,16 +304,23 @@ def _check_keepalived(balancer: Balancer) -> list[Problem]:
 def _check_view(node: Node, services: Mapping[str, str]) -> list[Problem]:
     """Return the problems that one broker sees. ``services`` maps node names to services."""
     view = node.view()
-    problems = []
+    return _check_membership(view, services) + _check_partitions_and_alarms(view, services)
 
+
+def _check_membership(view: Mapping[str, Mapping[str, Any]], services: Mapping[str, str]) -> list[Problem]:
     running = {name for name, entry in view.items() if entry.get("running")}
-    if running != services.keys():
-        # A broker in the majority points at the missing ones; one in a minority is itself the suspect.
-        has_majority = 2 * len(running) > len(services)
-        missing = [service for name, service in services.items() if name not in running]
-        text = f"sees {format_value(running)} running instead of {format_value(set(services))}"
-        problems.append(Problem(text, Symptom.FORMED, missing if has_majority else []))
+    if running == services.keys():
+        return []
 
+    # A broker in the majority points at the missing ones; one in a minority is itself the suspect.
+    has_majority = 2 * len(running) > len(services)
+    missing = [service for name, service in services.items() if name not in running]
+    text = f"sees {format_value(running)} running instead of {format_value(set(services))}"
+    return [Problem(text, Symptom.FORMED, missing if has_majority else [])]
+
+
+def _check_partitions_and_alarms(view: Mapping[str, Mapping[str, Any]], services: Mapping[str, str]) -> list[Problem]:
+    problems = []
     for name, entry in view.items():
         hosts = [services[name]] if name in services else []
         if entry.get("running") and not STATISTICS_KEYS.issubset(entry):
@@ -346,9 +361,11 @@ def _format_problems(problems: Sequence[Problem]) -> str:
     return text
 
 
-def _run_probe(probe: Probe, measure: Symptom | str = "", *hosts: str) -> list[Problem]:
+def _run_probe(
+    probe: Probe, *, symptom_on_error: Symptom | str = NO_SYMPTOM, hosts: tuple[str, ...] = ()
+) -> list[Problem]:
     """Run a probe and report its failure as a problem. Problems that name no host are attributed to ``hosts``."""
     try:
         return [Problem(problem, problem.measure, problem.hosts or hosts) for problem in probe()]
     except (HarnessError, KeyError) as error:
-        return [Problem(format_error(error), measure, hosts)]
+        return [Problem(format_error(error), symptom_on_error, hosts)]

@@ -89,7 +89,8 @@ def inherited_stack(manifest: Manifest) -> StackIdentity:
     """
     fields = {}
     for name in STACK_FIELDS:
-        value = getattr(manifest.settled_on, name, None) or getattr(manifest, name)
+        value_of_earlier_run = getattr(manifest.settled_on, name, None)
+        value = value_of_earlier_run or getattr(manifest, name)
         if value:
             fields[name] = value
     return StackIdentity(**fields)
@@ -141,21 +142,26 @@ def compare_stacks(first: StackIdentity, other: StackIdentity) -> list[Aspect]:
 def _compare_images(first: StackIdentity, other: StackIdentity) -> list[Aspect]:
     """Return the tags of the members, and the ids where a tag does not identify the content.
 
-    Members with the same images share an entry.
+    Members with the same images share an entry, such as "the image of rabbit1, rabbit2".
     """
     user_builds = _list_user_builds(first) & _list_user_builds(other)
     with_tags = first.image_tags.keys() & other.image_tags.keys()
     with_ids = first.images.keys() & other.images.keys()
     identified_by_tag = _list_content_tagged(first) & _list_content_tagged(other)
 
-    groups: dict[Aspect, list[str]] = {}
+    services_by_aspect: dict[Aspect, list[str]] = {}
     for service in sorted(with_tags - user_builds):
         tags = Aspect("the image", first.image_tags[service], other.image_tags[service])
-        groups.setdefault(tags, []).append(service)
+        services_by_aspect.setdefault(tags, []).append(service)
     for service in sorted(with_ids - user_builds - identified_by_tag):
         ids = Aspect("the image id", first.images[service], other.images[service])
-        groups.setdefault(ids, []).append(service)
-    return [aspect._replace(what=f"{aspect.what} of {', '.join(services)}") for aspect, services in groups.items()]
+        services_by_aspect.setdefault(ids, []).append(service)
+
+    aspects = []
+    for aspect, services in services_by_aspect.items():
+        names = ", ".join(services)
+        aspects.append(Aspect(f"{aspect.what} of {names}", aspect.first, aspect.other))
+    return aspects
 
 
 def _list_user_builds(stack: StackIdentity) -> set[str]:
@@ -192,12 +198,17 @@ def changed_files(before: Mapping[str, str], now: Mapping[str, str]) -> list[str
     """
     changed = [name for name in before.keys() & now.keys() if before[name] != now[name]]
 
-    common_folders = {PurePosixPath(name).parent for name in before} & {PurePosixPath(name).parent for name in now}
-    for name in before.keys() ^ now.keys():
+    common_folders = _list_folders(before) & _list_folders(now)
+    in_one_run_only = set(before).symmetric_difference(now)
+    for name in in_one_run_only:
         path = PurePosixPath(name)
         if path.name == "conftest.py" and path.parent in common_folders:
             changed.append(name)
     return sorted(changed)
+
+
+def _list_folders(file_names: Iterable[str]) -> set[PurePosixPath]:
+    return {PurePosixPath(name).parent for name in file_names}
 
 
 def _source_folders(modules: Iterable[object]) -> list[Path]:
@@ -207,7 +218,7 @@ def _source_folders(modules: Iterable[object]) -> list[Path]:
 
     folders = set()
     for module in tuple(modules):  # a copy, because an import would change sys.modules
-        name = getattr(module, "__dict__", {}).get("__file__")
+        name = getattr(module, "__dict__", {}).get("__file__")  # plain attribute access could load a lazy module
         # Paths are filtered as strings first, because there are about a thousand.
         if not isinstance(name, str) or not name.endswith(".py") or name.startswith(excluded_prefixes):
             continue

@@ -1,8 +1,13 @@
 """Merges the shards of a run, or a run and those that resumed it, into one manifest.
 
-The worst verdict of a test stands: a later pass does not cancel a failure. A test without a verdict in one run takes
-the verdict of another, unless it lost messages in the first and not in the second, which shows that the loss was not
-intended. A result that no run has is a gap, and a merge with gaps does not pass.
+When several runs have a record of the same test:
+
+- The worst verdict stands. A later pass does not cancel a failure.
+- A verdict replaces an attempt that has none, such as an undecided one.
+- The exception is an attempt that lost messages. A pass without a loss does not replace it, because that pass shows
+  that the test does not lose messages on purpose.
+
+A *gap* is a result that no run has. A merge with gaps does not pass.
 
 A test that ``-k``, ``-m`` or ``--deselect`` excluded is a gap too, unless all runs collected and excluded the same
 tests. Then it is listed as deselected, as in a single run. A test that no run collected cannot be noticed.
@@ -79,6 +84,22 @@ class MergedWorkers(NamedTuple):
     differences: list[str]
 
 
+class _StackKey(NamedTuple):
+    """Identifies the stack behind a result. Only results from the same stack can replace each other."""
+
+    shard_index: int | None = None
+    """None for a run that is not a shard."""
+    merge_name: str | None = None
+    """Set for a result that stands for all the stacks of an earlier merge."""
+
+
+class _CollectedTests(NamedTuple):
+    """The node ids that a run collected, and those of them that its command line deselected."""
+
+    collected: frozenset[str]
+    deselected: frozenset[str]
+
+
 def merge(manifests: Sequence[Manifest], name: str) -> Manifest:
     """Return the merge of several runs. Its ``exit_status`` is 0 only if every test passed and there are no gaps.
 
@@ -127,7 +148,8 @@ def merge_workers(manifests: Sequence[Manifest]) -> MergedWorkers:
     records = []
     for record in _worst_per_test(all_records):
         # A test that runs on every stack has not passed until it has passed on all.
-        if record.outcome not in SUCCESSFUL or record.nodeid not in not_reached:
+        is_partial_pass = record.outcome in SUCCESSFUL and record.nodeid in not_reached
+        if not is_partial_pass:
             records.append(record)
 
     differences = []
@@ -137,17 +159,22 @@ def merge_workers(manifests: Sequence[Manifest]) -> MergedWorkers:
 
 
 def _merge_facts(workers: Sequence[Manifest]) -> dict[str, Any]:
-    """Join the entries of each list or mapping. Any other value is that of the first worker that has one."""
+    """Return the manifest fields that the controller takes from its workers."""
     facts: dict[str, Any] = {}
     for manifest in workers:
         for key, value in manifest.model_dump(exclude_unset=True, exclude=set(CONTROLLER_FIELDS)).items():
-            known = facts.setdefault(key, value)
-            if isinstance(known, dict) and isinstance(value, dict):
-                facts[key] = value | known
-            elif isinstance(known, list) and isinstance(value, list):
-                facts[key] = known + [entry for entry in value if entry not in known]
+            facts[key] = _merge_fact(facts[key], value) if key in facts else value
     facts["outages"] = _merge_outages(workers)
     return facts
+
+
+def _merge_fact(earlier: object, later: object) -> object:
+    """Join two lists or two mappings. In any conflict, the earlier value wins."""
+    if isinstance(earlier, dict) and isinstance(later, dict):
+        return later | earlier
+    if isinstance(earlier, list) and isinstance(later, list):
+        return earlier + [entry for entry in later if entry not in earlier]
+    return earlier
 
 
 def compare_with_worker(own: Manifest, worker: Manifest) -> list[str]:
@@ -181,10 +208,10 @@ def move_evidence(workers: Sequence[Path], into: Path) -> None:
 
 def _merge_records(manifests: Sequence[Manifest]) -> list[ScenarioRecord]:
     """Return one record for each test: choose among the attempts on each stack, then take the worst stack."""
-    records_by_stack: dict[object, list[ScenarioRecord]] = defaultdict(list)
+    records_by_stack: dict[_StackKey, list[ScenarioRecord]] = defaultdict(list)
     for manifest in manifests:
         for record in manifest.scenarios:
-            records_by_stack[stack_key(manifest, record)].append(record)
+            records_by_stack[_get_record_stack(manifest, record)].append(record)
 
     chosen = []
     for records in records_by_stack.values():
@@ -215,7 +242,7 @@ def _choose_attempt(attempts: Sequence[ScenarioRecord]) -> ScenarioRecord:
     if chosen.outcome == FAILED or chosen.measured.lost:
         return chosen
 
-    # Only a failure may hide a loss that has no verdict.
+    # The chosen attempt shows neither a failure nor a loss, so it must not hide the loss of an undecided one.
     for record in attempts:
         if record.measured.lost and record.outcome not in VERDICTS:
             return record
@@ -325,9 +352,11 @@ def _describe_differences(aspects: Iterable[identity.Aspect], first_run: str, ot
 class MergedRuns:
     """Finds the gaps of a merge: results that the runs should have between them, but do not.
 
-    A test that was deselected because an earlier run has its verdict requires that run. An earlier failure is confirmed
-    only by that run's own failure, whatever else has passed the test. An earlier pass is confirmed by that run, or by a
-    later verdict on the same stack; a pass on another stack proves nothing about this one.
+    A resumed run deselects the *settled* tests: those that have a verdict in the run that it resumes. The merge must
+    *confirm* each such verdict, by finding it among its own runs:
+
+    - A failure is confirmed only by that earlier run's own failure.
+    - A pass is confirmed by that run, or by a later verdict on the same stack.
 
     When a merge is merged again, its gaps remain unless they have been closed. A merge does not record its shards, so a
     missing shard remains missing: merge the original runs instead.
@@ -337,7 +366,7 @@ class MergedRuns:
         self._manifests = manifests
         self._run_names: set[str] = set()
         self._recorded_tests: set[str] = set()
-        self._tests_by_stack: dict[object, set[str]] = defaultdict(set)
+        self._tests_by_stack: dict[_StackKey, set[str]] = defaultdict(set)
         self._outcomes_by_run_and_test: dict[tuple[str, str], set[str]] = defaultdict(set)
         self._deselections_by_test: dict[str, list[tuple[Manifest, Deselected]]] = {}
         for manifest in manifests:
@@ -348,7 +377,7 @@ class MergedRuns:
         self._run_names.update(names)
         for record in manifest.scenarios:
             self._recorded_tests.add(record.nodeid)
-            self._tests_by_stack[stack_key(manifest, record)].add(record.nodeid)
+            self._tests_by_stack[_get_record_stack(manifest, record)].add(record.nodeid)
             for name in names:
                 self._outcomes_by_run_and_test[name, record.nodeid].add(record.outcome)
         for test in manifest.left_out:
@@ -360,6 +389,7 @@ class MergedRuns:
         inherited = list(self._find_inherited())
         present_shards = [manifest.shard for manifest in self._manifests if manifest.shard]
 
+        # Gaps are listed by kind, each inherited one after the new ones of its kind.
         gaps = [Gap(text) for text in shards.describe_missing(present_shards)]
         gaps += self._find_not_reached()
         gaps += [gap for gap in inherited if gap.code == "not_reached"]
@@ -377,22 +407,32 @@ class MergedRuns:
         """
         listed = []
         gaps = []
-        same_selection = len({_get_selection(manifest) for manifest in self._manifests}) == 1
-        for nodeid, deselections in self._deselections_by_test.items():
-            unconfirmed = [test for run, test in deselections if test.is_settled and not self._is_confirmed(run, test)]
-            if unconfirmed:
-                failures = [test for test in unconfirmed if test.has_failed]
-                listed.append(failures[0] if failures else unconfirmed[0])
+        selections = {_get_selection(manifest) for manifest in self._manifests}
+        for nodeid in self._deselections_by_test:
+            if unconfirmed := self._list_unconfirmed(nodeid):
+                listed.append(_prefer_failure(unconfirmed))
                 gaps += [self._build_not_run_gap(test) for test in unconfirmed]
-            elif nodeid not in self._recorded_tests:
-                # No run has a result, which is a gap unless one of the reasons justifies it.
-                entries = self._list_deselections(nodeid)
-                if excuse := _find_excuse(entries, same_selection=same_selection):
-                    listed.append(excuse)
-                else:
-                    listed.append(entries[0])
-                    gaps.append(self._build_not_run_gap(entries[0]))
+                continue
+            if nodeid in self._recorded_tests:
+                continue
+
+            # No run has a result, which is a gap unless one of the reasons justifies it.
+            deselections = self._list_deselections(nodeid)
+            justified = _find_justified(deselections, same_selection=len(selections) == 1)
+            if justified:
+                listed.append(justified)
+            else:
+                listed.append(deselections[0])
+                gaps.append(self._build_not_run_gap(deselections[0]))
         return listed, gaps
+
+    def _list_unconfirmed(self, nodeid: str) -> list[Deselected]:
+        """Return the deselections of a test that refer to an earlier verdict which none of the runs has."""
+        unconfirmed = []
+        for manifest, test in self._deselections_by_test[nodeid]:
+            if test.is_settled and not self._is_confirmed(manifest, test):
+                unconfirmed.append(test)
+        return unconfirmed
 
     def _list_deselections(self, nodeid: str) -> list[Deselected]:
         return [test for _, test in self._deselections_by_test.get(nodeid, ())]
@@ -402,20 +442,20 @@ class MergedRuns:
         for manifest in self._manifests:
             if manifest.merged:
                 continue
-            reached = self._tests_by_stack[stack_key(manifest)]
+            reached = self._tests_by_stack[_get_run_stack(manifest)]
             for nodeid in sorted(set(manifest.not_reached) - reached):
                 # Some tests turn out not to apply only when a run reaches them.
                 if not any(test.code == "not_applicable" for test in self._list_deselections(nodeid)):
                     yield _build_not_reached_gap(manifest, nodeid)
 
     def _find_inherited(self) -> Iterator[Gap]:
-        """Yield the gaps of earlier merges that the other runs do not close. Their wording is not compared."""
+        """Yield the gaps of earlier merges that the other runs do not close."""
         for manifest in self._manifests:
             if not manifest.merged:
                 continue
-            closed = {replace(gap, text="") for gap in self._find_closed(manifest)}
+            closed = {_strip_wording(gap) for gap in self._find_closed(manifest)}
             for gap in manifest.gaps:
-                if replace(gap, text="") not in closed:
+                if _strip_wording(gap) not in closed:
                     yield gap
 
     def _find_closed(self, earlier_merge: Manifest) -> Iterator[Gap]:
@@ -423,7 +463,7 @@ class MergedRuns:
         other_runs = [manifest for manifest in self._manifests if manifest is not earlier_merge]
         for manifest in other_runs:
             for record in manifest.scenarios:
-                if stack_key(manifest, record) == stack_key(manifest):
+                if not _covers_all_shards(manifest, record):
                     yield _build_not_reached_gap(manifest, record.nodeid)
         for test in earlier_merge.left_out:
             if self._is_accounted_for(earlier_merge, test):
@@ -444,8 +484,9 @@ class MergedRuns:
             return FAILED in outcomes
         if outcomes:
             return True
-        # The stacks of a merge are unknown.
-        return not manifest.merged and test.nodeid in self._tests_by_stack[stack_key(manifest)]
+        if manifest.merged:  # its stacks are unknown
+            return False
+        return test.nodeid in self._tests_by_stack[_get_run_stack(manifest)]
 
     def _build_not_run_gap(self, test: Deselected) -> Gap:
         is_run_absent = test.is_settled and test.run not in self._run_names
@@ -454,15 +495,19 @@ class MergedRuns:
         return Gap(text=text, code=test.code, nodeid=test.nodeid, shard=test.shard, run=test.run)
 
 
-def stack_key(manifest: Manifest, record: ScenarioRecord | None = None) -> object:
-    """Return what identifies the stack of a run: its shard index, or None for an unsharded run or a merge.
+def _get_run_stack(manifest: Manifest) -> _StackKey:
+    return _StackKey(shard_index=manifest.shard.index) if manifest.shard else _StackKey()
 
-    In a merge of shards, a test that runs on every stack holds the worst of several results. It gets a key of its own,
-    so that no other run replaces that result.
-    """
-    if record is not None and manifest.of_shards and set(record.ids) <= shards.ON_EVERY_STACK:
-        return manifest.run
-    return manifest.shard.index if manifest.shard else None
+
+def _get_record_stack(manifest: Manifest, record: ScenarioRecord) -> _StackKey:
+    if _covers_all_shards(manifest, record):
+        return _StackKey(merge_name=manifest.run)  # a key of its own, so that no other run replaces the result
+    return _get_run_stack(manifest)
+
+
+def _covers_all_shards(manifest: Manifest, record: ScenarioRecord) -> bool:
+    """Return whether the record is a merge's worst result of a test that every shard runs."""
+    return manifest.of_shards and set(record.ids) <= shards.ON_EVERY_STACK
 
 
 def _list_merged_runs(manifest: Manifest) -> list[str]:
@@ -476,7 +521,20 @@ def _build_not_reached_gap(manifest: Manifest, nodeid: str) -> Gap:
     return Gap(text=f"{no_run} reached {nodeid}", code="not_reached", nodeid=nodeid, shard=shard)
 
 
-def _find_excuse(deselections: Sequence[Deselected], *, same_selection: bool) -> Deselected | None:
+def _strip_wording(gap: Gap) -> Gap:
+    """Return a gap in a form for comparisons. Two merges can describe the same gap in different words."""
+    return replace(gap, text="")
+
+
+def _prefer_failure(deselections: Sequence[Deselected]) -> Deselected:
+    """Return the first deselection that refers to an earlier failure, or else the first of all."""
+    for test in deselections:
+        if test.has_failed:
+            return test
+    return deselections[0]
+
+
+def _find_justified(deselections: Sequence[Deselected], *, same_selection: bool) -> Deselected | None:
     """Return the first deselection of a test that justifies that no run has its result."""
     for test in deselections:
         if _is_inapplicable(test) or (same_selection and test.code == "not_selected"):
@@ -489,10 +547,9 @@ def _is_inapplicable(test: Deselected) -> bool:
     return not test.is_settled and test.code not in ("shard", "not_selected", "withheld")
 
 
-def _get_selection(manifest: Manifest) -> tuple[frozenset[str], frozenset[str]]:
-    """Return the node ids that were collected, and those that the command line deselected."""
+def _get_selection(manifest: Manifest) -> _CollectedTests:
     collected = set(manifest.not_reached)
     collected.update(record.nodeid for record in manifest.scenarios)
     collected.update(test.nodeid for test in manifest.left_out)
     deselected = {test.nodeid for test in manifest.left_out if test.code == "not_selected"}
-    return frozenset(collected), frozenset(deselected)
+    return _CollectedTests(frozenset(collected), frozenset(deselected))

@@ -1,5 +1,6 @@
 """Parsers for option values. Each takes the text and a base folder, and raises ``BadValue`` if the text is invalid.
 
+Like ``int``, a parser is named after what it returns. None means that the option is not set.
 Relative paths start from the base: the invocation folder, or the folder of the ini file for ini values.
 """
 
@@ -148,7 +149,8 @@ def series_or_newer(*series: str) -> Reader:
     read_known = one_of(*series)
 
     def read(text: str, base: Path) -> object:
-        is_newer = text.count(".") == 1 and parse_version(text) > parse_version(series[-1])
+        is_major_minor = text.count(".") == 1
+        is_newer = is_major_minor and parse_version(text) > parse_version(series[-1])
         return text if is_newer else read_known(text, base)
 
     return read
@@ -214,21 +216,26 @@ def configuration(text: str, base: Path) -> Path | None:
         raise BadValue(allowed, f"{error.remedy} ({reason})") from None
 
     misnamed = [path for path in unused if _guess_standard_name(path)]
-    if not misnamed and set(files) <= set(unused):
+    if misnamed:
+        raise BadValue(allowed, _describe_unused(misnamed[0], len(unused), directory))
+    if set(files).issubset(unused):
         raise BadValue(allowed, f"{directory} contains none of these files: give the folder that does")
     if unused:
-        example = misnamed[0] if misnamed else unused[0]
-        names = str(example.relative_to(directory))
-        if len(unused) > 1:
-            names += f" and {len(unused) - 1} more"
-        raise BadValue(allowed, f"no program reads {names}, so it would not be tested: {_suggest_for_unused(example)}")
+        raise BadValue(allowed, _describe_unused(unused[0], len(unused), directory))
     return directory
 
 
-def _guess_standard_name(path: Path) -> str:
-    """Return the standard name that a file resembles (rabbitmq.conf.txt, HAProxy.cfg, haproxy.cfg.j2), or ""."""
+def _describe_unused(example: Path, unused_count: int, directory: Path) -> str:
+    names = str(example.relative_to(directory))
+    if unused_count > 1:
+        names += f" and {unused_count - 1} more"
+    return f"no program reads {names}, so it would not be tested: {_suggest_for_unused(example)}"
+
+
+def _guess_standard_name(path: Path) -> str | None:
+    """Return the standard name that a file resembles (rabbitmq.conf.txt, HAProxy.cfg, haproxy.cfg.j2), if any."""
     matches = difflib.get_close_matches(path.name.lower(), CONFIG_FILES, n=1, cutoff=MIN_NAME_SIMILARITY)
-    return matches[0] if matches else ""
+    return matches[0] if matches else None
 
 
 def _suggest_for_unused(path: Path) -> str:

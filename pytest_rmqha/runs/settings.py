@@ -78,7 +78,7 @@ WITH_SERVERS = (
     "plan",
     "disks",
 )
-"""The options that a test of servers accepts. All others need a copy of the stack."""
+"""The options that a test of servers accepts. All others need a copy of the stack in containers."""
 
 
 @dataclass(frozen=True)
@@ -243,10 +243,11 @@ class Settings:
         return ["rmqha: " + ", ".join(entries)]
 
     def _is_in_header(self, name: str) -> bool:
-        subject = "deployment" if self.deployment else "topology"
-        if name in ("seed", subject):
+        if name == "topology":
+            return not self.deployment  # a deployment has its own
+        if name == "seed" or (name == "deployment" and self.deployment):
             return True
-        return name != "topology" and self.sources[name] != DEFAULT
+        return self.sources[name] != DEFAULT
 
     def rerun_command(self, arguments: Sequence[str], program: str = "pytest") -> str:
         """Return a command line that repeats this run, including environment settings and the seed."""
@@ -306,13 +307,19 @@ def resolve(
     if values["servers"]:  # the folder that was collected from them is the deployment
         values["deployment"] = values["servers"]
         sources["deployment"] = sources["servers"]
+    _check_combinations(values, sources)
+    return Settings(**values, sources=sources).with_version(values["version"])
+
+
+def _check_combinations(values: Mapping[str, Any], sources: Mapping[str, str]) -> None:
+    """Refuse options that are valid by themselves, but not together."""
     if values["deployment"] is not None:
         _refuse_beside_deployment(values, sources)
     if values["rollout"]:
         _check_rollout_options(values)
     _check_schedule_options(values)
+    _refuse_mixed_modes(values)
     _check_deadline(values)
-    return Settings(**values, sources=sources).with_version(values["version"])
 
 
 def _find_text(option: Option, from_command_line: Lookup, environment: Mapping[str, str], ini: Lookup) -> _OptionText:
@@ -347,7 +354,7 @@ def refuse_empty(option: str, text: str | None) -> None:
 
 
 def _check_server_options(values: Mapping[str, Any], sources: Mapping[str, str]) -> None:
-    """Refuse the options that do not go with servers, or not without them."""
+    """Refuse consent that was not typed, server options without servers, and container options with them."""
     for option in OPTIONS:
         value = values[option.name]
         source = sources[option.name]
@@ -375,11 +382,17 @@ def _check_schedule_options(values: Mapping[str, Any]) -> None:
     if values["shrink"] and not values["replay"]:
         raise UserInputError("--rmq-shrink", "no --rmq-replay", "a schedule to reduce", "use rmqha shrink FILE")
 
-    if values["campaign_disks"] and (not values["campaign"] or values["disks"] == "off"):
-        got = "--rmq-disks=off" if values["campaign"] else "no --rmq-campaign"
+    if values["campaign_disks"]:
+        expected = "a campaign on a stack with disks"
         remedy = "add the campaign, or omit an option"
-        raise UserInputError("--rmq-campaign-disks", got, "a campaign on a stack with disks", remedy)
+        if not values["campaign"]:
+            raise UserInputError("--rmq-campaign-disks", "no --rmq-campaign", expected, remedy)
+        if values["disks"] == "off":
+            raise UserInputError("--rmq-campaign-disks", "--rmq-disks=off", expected, remedy)
 
+
+def _refuse_mixed_modes(values: Mapping[str, Any]) -> None:
+    """Refuse a campaign or a replay together with any other kind of run."""
     modes = [name for name in ("campaign", "replay", "rollout", "upgrade_to") if values[name]]
     runs_alone = values["campaign"] or values["replay"]
     if runs_alone and len(modes) > 1:
@@ -402,7 +415,10 @@ def _refuse_beside_deployment(values: Mapping[str, object], sources: Mapping[str
     The default topology is tolerated, because ``make verify`` names it.
     """
     for option in OPTIONS:
-        if option.name in ("topology", "config") and str(values[option.name] or "") != option.default:
+        if option.name not in ("topology", "config"):
+            continue
+        value_as_text = str(values[option.name] or "")
+        if value_as_text != option.default:
             expected = "a deployment alone, because it contains its own topology and configuration"
             got = f"{option.option} as well ({sources[option.name]})"
             raise UserInputError("--rmq-deployment", got, expected, "omit one of the two")

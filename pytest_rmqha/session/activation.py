@@ -109,12 +109,15 @@ def activate(config: pytest.Config, *, is_late: bool = False) -> None:
 
 
 def choose_workers(config: pytest.Config) -> int | None:
+    """Return the number of workers for ``-n auto``, or None to leave the choice to pytest-xdist."""
     from pytest_rmqha.errors import UserInputError
     from pytest_rmqha.session.hooks import read_settings
     from pytest_rmqha.session.parallel import sizing
 
+    if hasattr(config, "workerinput"):
+        return None
     try:
-        return None if hasattr(config, "workerinput") else sizing.choose_workers(config, read_settings(config))
+        return sizing.choose_workers(config, read_settings(config))
     except UserInputError:  # activation reports it
         return None
 
@@ -142,6 +145,7 @@ class Standby:
     def _notify(self, _message: object) -> None:
         """Pass a worker's request from execnet's thread to the main one, as an event of pytest-xdist."""
         xdist: Any = self._config.pluginmanager.getplugin("dsession")
+        # For an event named X in its queue, pytest-xdist calls its own method worker_X.
         xdist.worker_rmqha_request = self._take_over
         xdist.queue.put(("rmqha_request", {}))
 
@@ -160,5 +164,5 @@ class Standby:
             self._cleanup.callback(channel.close)
         activate(self._config, is_late=True)
         if IS_AUTO in self._config.stash:
-            choose_workers(self._config)
+            choose_workers(self._config)  # the workers exist already, but this also records how many stacks fit
         self._cleanup.enter_context(controller.take_over(self._session, self._specs, self._channels))

@@ -34,8 +34,8 @@ class CleanStop:
         self.defers = False  # whether the first signal waits for a safe point
         self._grace = grace
         self._previous_handlers: dict[int, Any] = {}
-        self._pending: str | None = None  # the message of the deferred interrupt
-        self._is_forced = False  # the grace period is over, so the next signal raises the deferred interrupt
+        self._deferred_reason: str | None = None  # the message of the deferred interrupt
+        self._is_grace_over = False  # if so, the next signal raises the deferred interrupt
         self._deadline: threading.Timer | None = None
         self._on_stop: Callable[[str], None] = lambda _: None
         self.ended_by = ""  # the reason that was passed to ``request``; empty after a real signal
@@ -85,41 +85,43 @@ class CleanStop:
 
     def check(self) -> None:
         """Raise a deferred interrupt. Call this at safe points; it does nothing outside the main thread."""
-        if self._pending is not None and threading.current_thread() is threading.main_thread():
-            self._raise_pending()
+        if self._deferred_reason is not None and threading.current_thread() is threading.main_thread():
+            self._raise_deferred()
 
-    def _raise_pending(self) -> None:
-        name = self._pending
-        self._pending = None
-        self._is_forced = False
+    def _raise_deferred(self) -> None:
+        name = self._deferred_reason
+        self._deferred_reason = None
+        self._is_grace_over = False
         raise KeyboardInterrupt(name)
 
     def _handle_signal(self, number: int, _frame: FrameType | None) -> None:
         name = self.ended_by or signal.Signals(number).name
-        if self._is_forced and self._pending is not None:
-            self._raise_pending()
+        if self._is_grace_over and self._deferred_reason is not None:
+            self._raise_deferred()
+
         self.signal_count += 1
-        if self.signal_count == 1 and self.defers:
-            self._defer(name)
-        elif self.signal_count == 1 or number == signal.SIGINT:
-            self._pending = None
-            self.is_impatient = self.signal_count > 1
-            raise KeyboardInterrupt(name)
-        else:
+        is_repeated = self.signal_count > 1
+        if is_repeated and number != signal.SIGINT:
             print(f"rmqha: {name} again: already cleaning up", file=sys.stderr)
+        elif not is_repeated and self.defers:
+            self._defer(name)
+        else:
+            self._deferred_reason = None
+            self.is_impatient = is_repeated
+            raise KeyboardInterrupt(name)
 
     def _defer(self, name: str) -> None:
         """Keep the interrupt for the next safe point, and start the grace period."""
-        self._pending = name
-        timer = threading.Timer(self._grace, self._force)
+        self._deferred_reason = name
+        timer = threading.Timer(self._grace, self._end_grace)
         timer.daemon = True
         timer.start()
         self._on_stop(name)
 
-    def _force(self) -> None:
+    def _end_grace(self) -> None:
         """Interrupt the main thread, because it has not reached a safe point within the grace period."""
-        if self._pending is not None:
-            self._is_forced = True
+        if self._deferred_reason is not None:
+            self._is_grace_over = True
             self.is_impatient = True
             _signal_main_thread()
 

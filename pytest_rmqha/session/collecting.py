@@ -80,20 +80,32 @@ def settle(config: pytest.Config, items: list[pytest.Item]) -> None:
     _refuse_unknown_ids(config, scenarios)
 
     is_worker = hasattr(config, "workerinput")
-    if not scenarios and not resumed_run.is_requested(config):
-        if _uses_stack(items) and not is_worker:
-            with _as_usage_error():
-                _load_input(config, items)
-                _check_machine(config, items)
-        return
+    if scenarios or resumed_run.is_requested(config):
+        _select_scenarios(config, items, scenarios, capabilities, is_worker=is_worker)
+    elif _uses_stack(items) and not is_worker:
+        # Only ordinary tests use the stack. There is nothing to select, but the stack must be able to start.
+        with _as_usage_error():
+            _load_input(config, items)
+            _check_machine(config, items)
 
+
+def _select_scenarios(
+    config: pytest.Config,
+    items: list[pytest.Item],
+    scenarios: Sequence[pytest.Item],
+    capabilities: Mapping[str, Lack],
+    *,
+    is_worker: bool,
+) -> None:
+    """Validate the input, apply the selection to ``items``, and mark the run as accepted."""
     selection.refuse_repeats(config)
     with _as_usage_error():
         if not scenarios:
             resumed_run.refuse_empty_selection(config)
         files = _load_input(config, items)
         resumed = resumed_run.load_settled(config)
-        settings = config.stash[SETTINGS]
+
+        settings = config.stash[SETTINGS]  # _load_input has resolved their release series
         chosen = selection.select(scenarios, settings, files, capabilities, resumed.settled, may_idle=is_worker)
         selection.refuse_conflicting_markers(chosen.selected)
         resumed_run.refuse_partial_selection(config, chosen.selected)
@@ -170,7 +182,10 @@ def _uses_stack(items: Sequence[pytest.Item]) -> bool:
 
 
 def _load_input(config: pytest.Config, items: Sequence[pytest.Item]) -> Configuration:
-    """Read and check the agreement, the topology, the configuration, the application and the schedule."""
+    """Read and check the agreement, the topology, the configuration, the application and the schedule.
+
+    The topology, the configuration and the settings with their resolved release series are stored in the stash.
+    """
     agreement.load_session_agreement(config, {**CATALOGUE, **get_user_scenarios(config)})
     topology = config.hook.pytest_rmqha_topology(config=config)
     config.stash[TOPOLOGY] = topology

@@ -69,6 +69,8 @@ def read_deployed(settings: Settings, files: Configuration) -> Configuration:
         )
     if settings.deployment is None:
         return load_unchecked_configuration(replace(settings, config=base), files.topology)
+
+    # If the deployment is given as a Compose file, the deployed one is the file of that name in the base folder.
     path = base / settings.deployment.name if settings.deployment.is_file() else base
     return load_unchecked_configuration(replace(settings, deployment=path), files.topology)
 
@@ -84,9 +86,11 @@ def has_nothing_to_roll_out(settings: Settings, files: Configuration) -> bool:
 
 def explain_untested_rollout(settings: Settings, files: Configuration) -> str:
     """Return why a running test stack cannot follow the change, or "" if it can or no rollout was requested."""
+    if not settings.rollout:
+        return ""
     try:
-        obstacles = list_obstacles(read_deployed(settings, files), files) if settings.rollout else []
-    except UserInputError:
+        obstacles = list_obstacles(read_deployed(settings, files), files)
+    except UserInputError:  # the rollout itself reports unusable files
         return ""
     if not obstacles:
         return ""

@@ -1,5 +1,6 @@
 """Runs schedules on the session's stack, each under a lease of its own, and saves those that do not pass.
 
+A *schedule* lists faults and their times, and an *episode* is one run of a schedule. A campaign has many episodes.
 Only counts, failures and the worst passing verdict of each check stay in memory.
 """
 
@@ -90,8 +91,9 @@ class Episodes:
         """
         episode = Episode(name, schedule)
         load = self.item.config.stash[AGREEMENT].load
-        policy = self.stack.dump_policy
-        self.stack.dump_policy = "never" if is_trial else policy
+        usual_dump_policy = self.stack.dump_policy
+        if is_trial:
+            self.stack.dump_policy = "never"
         try:
             observed = run_experiment(
                 name,
@@ -103,7 +105,7 @@ class Episodes:
                 self._report(episode)
             raise
         finally:
-            self.stack.dump_policy = policy
+            self.stack.dump_policy = usual_dump_policy
 
         if isinstance(observed.error, pytest.exit.Exception):
             raise observed.error
@@ -115,13 +117,20 @@ class Episodes:
         return episode
 
     def require_check(self, episode: Episode) -> bool:
-        """Make the test undecided and return False if the episode passed without the check that its schedule names."""
-        check = episode.schedule.check
-        names = sorted({name_check(verdict) for verdict in episode.verdicts} | {RECOVERS, LOGS})
-        is_missing = bool(check) and check not in names
-        if not is_missing or episode.problems:
+        """Return whether the episode's result counts. If it does not, make the test undecided.
+
+        A saved schedule names the check that it once failed. A pass proves nothing if that check was not made again.
+        """
+        required = episode.schedule.check
+        if not required or episode.problems:
             return True
-        self.leave_undecided(f"the schedule names the check {check}, but only these were made: {', '.join(names)}")
+
+        made = {name_check(verdict) for verdict in episode.verdicts}
+        made |= {RECOVERS, LOGS}  # every lease makes these
+        if required in made:
+            return True
+        names = ", ".join(sorted(made))
+        self.leave_undecided(f"the schedule names the check {required}, but only these were made: {names}")
         return False
 
     def leave_undecided(self, reason: str) -> None:
@@ -200,7 +209,10 @@ class Episodes:
             bugs = save_for_experiment(self.stack, self._folder, episode.name, error, observed.began, observed.ended)
             self._report(episode, bugs)
             present(observed, self._folder)
+        self._measure(episode, observed)
 
+    def _measure(self, episode: Episode, observed: Observed) -> None:
+        """Count the episode's lost messages, and choose it for the chart if it is the worst so far."""
         history = observed.history or History(())
         rank = EpisodeRank(
             lost=sum(stream.lost.count() for stream in history.streams),
@@ -216,13 +228,21 @@ class Episodes:
         """Keep, for each check, the passed or accepted verdict with the highest measurement."""
         for verdict in episode.verdicts:
             worst = self._worst_passes.get(verdict.checker)
-            is_worse = worst is None or (verdict.measured or 0) > (worst.measured or 0)
-            if is_worse and (verdict.outcome is Outcome.HELD or is_accepted(verdict)):
+            if _is_worse(verdict, worst) and _counts_as_pass(verdict):
                 self._worst_passes[verdict.checker] = replace(verdict, reason=f"{episode.name}: {verdict.reason}")
 
     def _report(self, episode: Episode, bugs: tuple[str, ...] = ()) -> None:
-        """Keep the episode's problems, and save its schedule. ``bugs`` are those of RabbitMQ that its logs show."""
-        failed = episode.failed_checks
+        """Record an unsuccessful episode at once, so that it counts even if the process is killed."""
+        self._keep_problems(episode, bugs)
+        file = self._save_for_replay(episode)
+        save_failures(self.item, self.problems)
+        send_evidence(self.item.config)
+        if reporter := self.item.config.pluginmanager.get_plugin("terminalreporter"):
+            outcome = "failed" if episode.failed_checks else "is undecided"
+            reporter.write_line(clean(f"\nrmqha: {episode.name} {outcome}: {file}"))
+
+    def _keep_problems(self, episode: Episode, bugs: tuple[str, ...]) -> None:
+        """Add the episode's problems to the test's. ``bugs`` are the known RabbitMQ bugs that its logs show."""
         name = f"{FOLDER}/{episode.name}.yaml"
         # With several faults, a known bug in a log does not prove that the configuration is sound.
         known = [f"known RabbitMQ behaviour in the log of {bug}" for bug in bugs]
@@ -231,12 +251,21 @@ class Episodes:
             self.problems.append(replace(verdict, reason=f"{name}: {verdict.reason}", findings=findings))
         self.add_result(unsuccessful=(*self._result.unsuccessful, name))
 
+    def _save_for_replay(self, episode: Episode) -> Path:
+        """Save the episode's schedule with the first check that it failed, and its problems as comments."""
+        failed = episode.failed_checks
         reasons = [verdict.reason for verdict in episode.problems]
         roles = episode.roles or "not resolved"
         schedule = replace(episode.schedule, check=failed[0] if failed else "")
-        file = self.save(episode.name, schedule, *reasons, f"Roles: {roles}")
-        save_failures(self.item, self.problems)
-        send_evidence(self.item.config)
-        if reporter := self.item.config.pluginmanager.get_plugin("terminalreporter"):
-            outcome = "failed" if failed else "is undecided"
-            reporter.write_line(clean(f"\nrmqha: {episode.name} {outcome}: {file}"))
+        return self.save(episode.name, schedule, *reasons, f"Roles: {roles}")
+
+
+def _counts_as_pass(verdict: Verdict) -> bool:
+    return verdict.outcome is Outcome.HELD or is_accepted(verdict)
+
+
+def _is_worse(verdict: Verdict, worst_so_far: Verdict | None) -> bool:
+    """Compare the measurements of two verdicts. A missing measurement counts as zero."""
+    if worst_so_far is None:
+        return True
+    return (verdict.measured or 0) > (worst_so_far.measured or 0)

@@ -14,6 +14,7 @@ from dataclasses import dataclass
 from functools import cache
 from pathlib import Path
 from types import CodeType, FunctionType, ModuleType
+from typing import NamedTuple
 
 import pytest
 
@@ -24,8 +25,13 @@ from pytest_rmqha.runs.estimates import REQUESTED, Estimate, estimate_without_hi
 from pytest_rmqha.session.markers import MARKS
 from pytest_rmqha.session.stash import SETTINGS
 
-GroupKey = tuple[FunctionType | str, str | None]
-"""An experiment, or the node id of a test that observes none, and the variant."""
+
+class GroupKey(NamedTuple):
+    """Tests with an equal key share one run of an experiment."""
+
+    experiment: FunctionType | str
+    """The function, or the node id of a test that observes none."""
+    variant: str | None
 
 
 @dataclass(frozen=True)
@@ -71,6 +77,9 @@ class _GrowingGroup:
     items: list[pytest.Item]
     keys: dict[GroupKey, None]
 
+    def shares_experiment_with(self, other: _GrowingGroup) -> bool:
+        return any(key in self.keys for key in other.keys)
+
 
 def group_by_experiment(items: Sequence[pytest.Item]) -> list[ExperimentGroup]:
     """Group the items by experiment and variant, in the order of each group's first item.
@@ -80,7 +89,7 @@ def group_by_experiment(items: Sequence[pytest.Item]) -> list[ExperimentGroup]:
     growing: list[_GrowingGroup] = []
     for item in items:
         merged = _GrowingGroup([item], dict.fromkeys(_list_keys(item)))
-        overlapping = [group for group in growing if group.keys.keys() & merged.keys.keys()]
+        overlapping = [group for group in growing if group.shares_experiment_with(merged)]
         for group in overlapping:
             growing.remove(group)
             merged = _GrowingGroup(group.items + merged.items, group.keys | merged.keys)
@@ -97,16 +106,17 @@ def _list_keys(item: pytest.Item) -> list[GroupKey]:
     variant = item.stash[MARKS].variant
     experiments = find_experiments(item)
     if not experiments:
-        return [(item.nodeid, variant)]
-    return [(experiment, variant) for experiment in experiments]
+        return [GroupKey(item.nodeid, variant)]
+    return [GroupKey(experiment, variant) for experiment in experiments]
 
 
 def _build_group(items: list[pytest.Item], keys: tuple[GroupKey, ...]) -> ExperimentGroup:
-    experiments = [(experiment, variant) for experiment, variant in keys if isinstance(experiment, FunctionType)]
-    if experiments:
-        sources = [experiment for experiment, _ in experiments]
-        first, variant = experiments[0]
-        name = f"{first.__name__} [{variant}]" if variant else first.__name__
+    """Describe a group from its ``sources``: its experiments or, if it has none, its test functions."""
+    sources = [experiment for experiment, _variant in keys if isinstance(experiment, FunctionType)]
+    if sources:
+        name = sources[0].__name__
+        if variant := keys[0].variant:  # all keys of a group have the same one
+            name += f" [{variant}]"
     else:
         functions = [_get_test_function(item) for item in items]
         sources = [function for function in functions if function is not None]
@@ -149,7 +159,8 @@ def find_experiments(item: pytest.Item) -> list[FunctionType]:
     function = _get_test_function(item)
     fixtures = getattr(item, "fixturenames", ())
     # A test with a lease of its own observes nothing. The functions to which it passes its stage are helpers.
-    if function is None or ("rmq_stage" in fixtures and "rmq_observe" not in fixtures):
+    has_only_own_lease = "rmq_stage" in fixtures and "rmq_observe" not in fixtures
+    if function is None or has_only_own_lease:
         return []
     named = _find_reachable(function)
     if hasattr(item, "callspec"):
@@ -164,12 +175,14 @@ def find_faults(function: FunctionType) -> list[FunctionType]:
 
 @cache  # called about thirty times per function in a session
 def is_experiment(function: FunctionType) -> bool:
-    """Return whether a function other than a test has ``@experiment``. Only a user's experiment may lack it."""
+    """Return whether a function has ``@experiment``, or is a user's function that takes only the stage."""
     if function.__name__.startswith("test") or _is_in_package(function):
         return False
-    if any(isinstance(value, Declaration) for value in vars(function).values()):
+    is_decorated = any(isinstance(value, Declaration) for value in vars(function).values())
+    if is_decorated:
         return True
-    return not Path(function.__code__.co_filename).is_relative_to(suites_folder()) and _takes_only_stage(function)
+    is_shipped = Path(function.__code__.co_filename).is_relative_to(suites_folder())
+    return not is_shipped and _takes_only_stage(function)
 
 
 def _takes_only_stage(function: FunctionType) -> bool:
@@ -200,29 +213,30 @@ def _get_test_function(item: pytest.Item) -> FunctionType | None:
 
 def _find_reachable(start: FunctionType) -> list[FunctionType]:
     """Return the functions that ``start`` names, directly or through helpers. Experiments are not entered."""
-    reached: dict[FunctionType, None] = {}
+    reached: dict[FunctionType, None] = {}  # an ordered set
     waiting = [start]
     while waiting:
         for function in _find_named(waiting.pop(0)):
-            is_new = function not in reached and function is not start
-            reached.setdefault(function)
-            if is_new and not _is_in_package(function) and not is_experiment(function):
+            if function in reached:
+                continue
+            reached[function] = None
+            if function is not start and _is_helper(function):
                 waiting.append(function)
     return list(reached)
 
 
+def _is_helper(function: FunctionType) -> bool:
+    return not _is_in_package(function) and not is_experiment(function)
+
+
 def _find_named(function: FunctionType) -> Iterator[FunctionType]:
-    """Yield the plain functions that a function's code names. ``module.name`` is followed by one step."""
-    names: dict[str, None] = {}
-    for code in _walk_code(function.__code__):
-        names |= dict.fromkeys(code.co_names)
+    """Yield the plain functions that a function's code names, as in ``kill(...)`` or ``faults.kill(...)``."""
+    names = _list_global_and_attribute_names(function)
+    closure_names = function.__code__.co_freevars
+    scope = _read_scope(function)
+    values = [scope[name] for name in [*names, *closure_names] if name in scope]
 
-    scope = dict(function.__globals__)
-    for name, cell in zip(function.__code__.co_freevars, function.__closure__ or (), strict=True):
-        with contextlib.suppress(ValueError):  # not set yet
-            scope[name] = cell.cell_contents
-
-    values = [scope[name] for name in [*names, *function.__code__.co_freevars] if name in scope]
+    # The names do not say which attribute belongs to which object, so try each of them on each module.
     modules = [value for value in values if isinstance(value, ModuleType)]
     for module in modules:
         values += [vars(module)[name] for name in names if name in vars(module)]
@@ -231,6 +245,23 @@ def _find_named(function: FunctionType) -> Iterator[FunctionType]:
         plain = inspect.unwrap(value) if callable(value) else value
         if isinstance(plain, FunctionType):
             yield plain
+
+
+def _list_global_and_attribute_names(function: FunctionType) -> list[str]:
+    """Return each such name that the function or a function nested in it uses, once."""
+    names: list[str] = []
+    for code in _walk_code(function.__code__):
+        names += code.co_names
+    return list(dict.fromkeys(names))
+
+
+def _read_scope(function: FunctionType) -> dict[str, object]:
+    """Return the variables that a function sees: those of its module and of its closure."""
+    scope = dict(function.__globals__)
+    for name, cell in zip(function.__code__.co_freevars, function.__closure__ or (), strict=True):
+        with contextlib.suppress(ValueError):  # not set yet
+            scope[name] = cell.cell_contents
+    return scope
 
 
 def _walk_code(code: CodeType) -> Iterator[CodeType]:
@@ -251,4 +282,6 @@ def _returns_fault(function: FunctionType) -> bool:
 
 def _summarise(function: FunctionType) -> str:
     """Return the first paragraph of the docstring; the first line alone may end mid-sentence."""
-    return " ".join((inspect.getdoc(function) or "").partition("\n\n")[0].split())
+    docstring = inspect.getdoc(function) or ""
+    first_paragraph, _, _ = docstring.partition("\n\n")
+    return " ".join(first_paragraph.split())

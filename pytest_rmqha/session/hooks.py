@@ -1,4 +1,8 @@
-"""The hooks of a session that uses the plugin. ``activation`` registers them, and each delegates to another module."""
+"""The hooks of a session that uses the plugin. ``activation`` registers them, and each delegates to another module.
+
+A stack is *disposable* if the run creates it in containers. Otherwise it is the user's servers, which need more care.
+Where one hook has several jobs, each has its own function, and ``specname`` names the hook.
+"""
 
 from __future__ import annotations
 
@@ -80,25 +84,37 @@ def begin(config: pytest.Config, *, is_late: bool) -> None:
     try:
         settings = resumed_run.begin(config, read_settings(config))
         _check_consent(config, settings)
+        _refuse_workers_on_servers(config, settings)
     except UserInputError as error:
         raise pytest.UsageError(str(error)) from None
     if not is_disposable(settings):
         server_reports.begin_private_session(config)
 
-    started = time.time()
-    name = f"{datetime.fromtimestamp(started, UTC):%Y%m%d-%H%M%S}-{secrets.token_hex(2)}"
-    rerun = settings.rerun_command([str(argument) for argument in config.invocation_params.args])
+    run = _create_run(config, settings)
     scale_budgets(settings.budget_scale)
     config.stash[SETTINGS] = settings
-    config.stash[RUN] = Run(name=name, folder=settings.reports / name, started=started, rerun=rerun)
+    config.stash[RUN] = run
     config.stash[RECORDS] = []
     config.stash[LEFT_OUT] = []
     config.stash[NOT_CHOSEN] = {}
     config.stash[IS_LATE] = is_late
 
     _ignore_expected_warnings(config)
-    if not hasattr(config, "workerinput"):
+    if not _is_worker(config):
         _prepare_main_process(config, settings, is_late=is_late)
+
+
+def _create_run(config: pytest.Config, settings: Settings) -> Run:
+    """Return a run that starts now, with a name such as ``20250131-142500-9f3a``."""
+    started = time.time()
+    timestamp = datetime.fromtimestamp(started, UTC).strftime("%Y%m%d-%H%M%S")
+    name = f"{timestamp}-{secrets.token_hex(2)}"
+    rerun = settings.rerun_command([str(argument) for argument in config.invocation_params.args])
+    return Run(name=name, folder=settings.reports / name, started=started, rerun=rerun)
+
+
+def _is_worker(config: pytest.Config) -> bool:
+    return hasattr(config, "workerinput")
 
 
 def _ignore_expected_warnings(config: pytest.Config) -> None:
@@ -121,7 +137,7 @@ def _prepare_main_process(config: pytest.Config, settings: Settings, *, is_late:
         config.stash[CLEAN_STOP].end_after(settings.deadline)
 
     capture = config.pluginmanager.get_plugin("capturemanager")
-    if is_late and capture:
+    if is_late and capture:  # pytest is already capturing, and the status line needs the real terminal
         with capture.global_and_fixture_disabled():
             live.prepare(config)
     else:
@@ -141,7 +157,11 @@ def _check_consent(config: pytest.Config, settings: Settings) -> None:
             raise UserInputError(
                 option.option, "it from a file or a variable", "consent on the command line", "type it there"
             )
-    if not is_disposable(settings) and any(config.getoption(name, None) for name in ("numprocesses", "tx")):
+
+
+def _refuse_workers_on_servers(config: pytest.Config, settings: Settings) -> None:
+    has_workers = config.getoption("numprocesses", None) or config.getoption("tx", None)
+    if has_workers and not is_disposable(settings):
         raise UserInputError("--rmq-servers", "parallel workers", "one session, as there is one cluster", "omit -n")
 
 
@@ -237,14 +257,18 @@ def pytest_collection_finish(session: pytest.Session) -> None:
         server_reports.require_private(config)
     chosen = [item for item in session.items if is_scenario(item)]
     config.stash[CHOSEN] = chosen
-    if not chosen or is_dry_run(config) or hasattr(config, "workerinput"):
-        return
+    if chosen and not is_dry_run(config) and not _is_worker(config):
+        _start_run(config, chosen)
 
+
+def _start_run(config: pytest.Config, chosen: list[pytest.Item]) -> None:
+    """Show the status line and write the first manifest. In a parallel run, the controller does both later."""
+    settings = config.stash[SETTINGS]
     is_serial = not config.pluginmanager.hasplugin("dsession")
     if is_serial:
         live.begin(config, chosen, ending.load_estimates(config))
     config.stash[RUN].facts["narrowed"] = narrowed(config)
-    if ACCEPTED not in config.stash:
+    if ACCEPTED not in config.stash:  # collection has ended with a usage error
         return
 
     if deployment := config.stash[CONFIGURATION].deployment:

@@ -14,7 +14,7 @@ from pytest_rmqha.catalogue import BALANCERS
 from pytest_rmqha.checkers.verdict import Outcome, Verdict, recording
 from pytest_rmqha.config.diagnosis.fallback import BALANCER_FILES, BROKER_FILES, locate_concerned
 from pytest_rmqha.errors import DiagnosedError, HarnessError, InvariantNotUpheld, NoVerdict
-from pytest_rmqha.location import format_locations
+from pytest_rmqha.location import Location, format_locations
 from pytest_rmqha.masking.known import clean
 from pytest_rmqha.results.former_names import find_former_nodeid
 from pytest_rmqha.results.model import (
@@ -50,14 +50,23 @@ OUTCOMES: dict[Outcome, Literal["passed", "failed", "undecided"]] = {
 
 @dataclass
 class Phases:
-    """The results of one test so far. ``watched`` is set once its call has entered ``require_verdict``."""
+    """What the setup, call and teardown of one test have produced so far."""
 
     outcomes: list[str] = field(default_factory=list)
+    """One for each phase and each verdict. The worst is the outcome of the test."""
     seconds: float = 0.0
     error: Error | None = None
+    """The first error."""
     verdicts: tuple[Verdict, ...] = ()
     watched: bool = False
-    symptoms: tuple[str, ...] = ()  # of the error
+    """Whether the test function ran within ``require_verdict``."""
+    symptoms: tuple[str, ...] = ()
+    """The symptoms of ``error``, by which suspect files are found."""
+
+    def keep_first_error(self, error: BaseException) -> None:
+        if self.error is None:
+            self.error = to_error(error)
+            self.symptoms = error.measures if isinstance(error, DiagnosedError) else ()
 
 
 PHASES: pytest.StashKey[Phases] = pytest.StashKey()
@@ -170,12 +179,14 @@ def record_phase(item: pytest.Item, call: pytest.CallInfo[None]) -> ScenarioReco
     """Record one phase, and return the record after the last. JUnit reads the properties of the teardown report."""
     phases = item.stash.setdefault(PHASES, Phases())
     error = call.excinfo.value if call.excinfo else None
-    phases.outcomes.append(classify(error))
+    outcome = classify(error)
+    phases.outcomes.append(outcome)
     phases.seconds += call.duration
-    is_deselection = inapplicable.REASON in item.stash and phases.outcomes[-1] == SKIPPED
-    if error is not None and phases.error is None and not is_deselection:
-        phases.error = to_error(error)
-        phases.symptoms = error.measures if isinstance(error, DiagnosedError) else ()
+
+    # A test that turns out not to apply ends with a skip, which is not an error.
+    is_deselection = outcome == SKIPPED and inapplicable.REASON in item.stash
+    if error is not None and not is_deselection:
+        phases.keep_first_error(error)
     if call.when != "teardown":
         return None
 
@@ -225,9 +236,10 @@ def build_record(item: pytest.Item, phases: Phases | None = None) -> ScenarioRec
         campaign=item.stash.get(CAMPAIGN, None),
         former_nodeid=find_former_nodeid(item.nodeid),
     )
-    with contextlib.suppress(Exception):  # the record stands without a diagnosis
+    try:
         return _add_fallback_locations(item, record, phases)
-    return record
+    except Exception:  # the record stands without a diagnosis
+        return record
 
 
 def _add_fallback_locations(item: pytest.Item, record: ScenarioRecord, phases: Phases) -> ScenarioRecord:
@@ -246,19 +258,23 @@ def _add_fallback_locations(item: pytest.Item, record: ScenarioRecord, phases: P
     if item.config.stash[SETTINGS].own_files is None:  # the user has no files to correct
         return record
 
-    symptoms = list(phases.symptoms)
-    for verdict in phases.verdicts:
-        symptoms += verdict.symptoms
-    tests_balancers = any(scenario.chapter == BALANCERS for scenario in marks.scenarios)
-    default_files = BALANCER_FILES if tests_balancers else (*BROKER_FILES, *BALANCER_FILES)
-    locations = locate_concerned(item.config.stash[CONFIGURATION], symptoms, default_files)
-
+    locations = _locate_concerned_files(item, phases)
     checks = []
     for check in record.checks:
         if check.outcome == FAILED and not check.accepted:
             check = replace(check, locations=locations)
         checks.append(check)
     return replace(record, checks=tuple(checks), exception=replace(error, locations=locations))
+
+
+def _locate_concerned_files(item: pytest.Item, phases: Phases) -> tuple[Location, ...]:
+    """Return the files that can cause the test's symptoms, or else those of the programs that it tests."""
+    symptoms = list(phases.symptoms)
+    for verdict in phases.verdicts:
+        symptoms += verdict.symptoms
+    tests_balancers = any(scenario.chapter == BALANCERS for scenario in item.stash[MARKS].scenarios)
+    default_files = BALANCER_FILES if tests_balancers else (*BROKER_FILES, *BALANCER_FILES)
+    return locate_concerned(item.config.stash[CONFIGURATION], symptoms, default_files)
 
 
 def properties(record: ScenarioRecord) -> list[tuple[str, object]]:

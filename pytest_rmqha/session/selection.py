@@ -1,7 +1,7 @@
 """Selects and orders the collected scenarios, and rejects invalid combinations before the stack starts.
 
-Each ``_check_*`` function returns the reason to deselect a test, or "" to keep it. A reason that is a plain string
-means that the test does not apply to the stack; any other kind is a ``Reason`` with its code.
+A test is *deselected* if it does not apply to the stack, was not asked for, belongs to another shard, or has a verdict
+in a resumed run. Reports list each such test with its reason.
 """
 
 from __future__ import annotations
@@ -33,6 +33,10 @@ from pytest_rmqha.session.config_base import explain_untested_rollout, has_nothi
 from pytest_rmqha.session.experiments import ExperimentGroup, group_by_experiment
 from pytest_rmqha.session.markers import MARKS, SEVERAL, Marks, read
 from pytest_rmqha.session.redundancy import NOT_HIGHLY_AVAILABLE, REDUNDANCY
+
+Objection = Reason | str
+"""Why a test must not run. A plain string is short for a ``Reason`` with the code "not_applicable"."""
+NO_OBJECTION = ""
 
 NOT_NAMED = Reason("not chosen on the command line (--rmq-scenario)", NOT_CHOSEN.code)
 MAX_MARKER_ERRORS = 20
@@ -93,22 +97,23 @@ def _read_ini(config: pytest.Config, name: str) -> object:
 
 def explain_deselection(
     marks: Marks, settings: Settings, files: Configuration, user_capabilities: Mapping[str, Lack]
-) -> Reason | str:
-    """Return why the test is deselected, or "" if it runs."""
-    for name, option in (("campaign", settings.campaign), ("replay", settings.replay)):
-        if name in marks.requires and option is None:
-            return f"requires --rmq-{name}"
+) -> Objection:
+    """Return why the test is deselected, or ``NO_OBJECTION`` if it runs."""
+    if "campaign" in marks.requires and settings.campaign is None:
+        return "requires --rmq-campaign"
+    if "replay" in marks.requires and settings.replay is None:
+        return "requires --rmq-replay"
     if reason := _explain_inapplicable(marks, settings, files, user_capabilities):
         return reason
     if (settings.campaign or settings.replay) and not marks.schedule_option:
         return ONLY_SCHEDULES
-    return ""
+    return NO_OBJECTION
 
 
 def _explain_inapplicable(
     marks: Marks, settings: Settings, files: Configuration, user_capabilities: Mapping[str, Lack]
-) -> Reason | str:
-    """Return the first reason why the test does not apply, or "". Each check returns its reason in the same way."""
+) -> Objection:
+    """Return the first objection that one of the checks has."""
     if REDUNDANCY in marks.ids and settings.subject == SINGLE_BROKER:
         return NOT_HIGHLY_AVAILABLE
     return (
@@ -124,7 +129,7 @@ def _explain_inapplicable(
     )
 
 
-def _check_options(marks: Marks, settings: Settings, files: Configuration) -> str:
+def _check_options(marks: Marks, settings: Settings, files: Configuration) -> Objection:
     if "upgrade" in marks.requires and settings.upgrade_to is None:
         return "requires --rmq-upgrade-to"
     if "rollout" in marks.requires:
@@ -138,39 +143,39 @@ def _check_options(marks: Marks, settings: Settings, files: Configuration) -> st
         return "requires disks, which --rmq-disks=off turns off"
     if "app" in marks.requires and settings.app is None:
         return "requires --rmq-app"
-    return ""
+    return NO_OBJECTION
 
 
-def _check_consent(marks: Marks, settings: Settings) -> Reason | str:
+def _check_consent(marks: Marks, settings: Settings) -> Objection:
     if settings.allow_clients and marks.on_servers == SEVERAL:
         return Reason("strikes several members at once, which --allow-clients rules out", WITHHELD)
     if "reboots" in marks.requires and settings.no_reboot:
         return Reason("reboots the hosts, which --no-reboot rules out", WITHHELD)
-    return ""
+    return NO_OBJECTION
 
 
-def _check_profile(marks: Marks, settings: Settings) -> Reason | str:
+def _check_profile(marks: Marks, settings: Settings) -> Objection:
     """Check the profile. On a stack that is not disposable, ``rmq_on_servers`` takes its place."""
     if not is_disposable(settings):
-        return "" if marks.on_servers else _check_backend(marks, settings)
+        return NO_OBJECTION if marks.on_servers else _check_backend(marks, settings)
     if PROFILES.index(marks.profile) > PROFILES.index(settings.profile):
         return requires_profile(marks.profile)
-    return ""
+    return NO_OBJECTION
 
 
-def _check_reference(marks: Marks, settings: Settings) -> Reason | str:
+def _check_reference(marks: Marks, settings: Settings) -> Objection:
     if settings.is_reference:
-        return ""
+        return NO_OBJECTION
     if marks.kind == catalogue.DEMONSTRATION:
         return Reason("demonstrations run only on the reference stack", "demonstration")
     if "reference" in marks.requires:
         return "requires the reference configuration (its logging or recovery settings)"
-    return ""
+    return NO_OBJECTION
 
 
-def _check_proxied_services(marks: Marks, files: Configuration) -> str:
+def _check_proxied_services(marks: Marks, files: Configuration) -> Objection:
     if not files.topology.balancers:
-        return ""
+        return NO_OBJECTION
     has_vip = bool(files.topology.vip)
     needs_amqp = "proxy_amqp" in marks.requires or (has_vip and "vip_amqp" in marks.requires)
     needs_management = has_vip and "vip_management" in marks.requires
@@ -181,36 +186,42 @@ def _check_proxied_services(marks: Marks, files: Configuration) -> str:
     if needs_management and files.services.management_at_vip is None:
         missing.append("the management API")
     if not missing:
-        return ""
+        return NO_OBJECTION
     entry = "the VIP" if has_vip else "the proxy"
     return f"requires {' and '.join(missing)} behind {entry}, which no haproxy.cfg provides"
 
 
-def _check_variant(marks: Marks, settings: Settings) -> str:
+def _check_variant(marks: Marks, settings: Settings) -> Objection:
     if not marks.variant:
-        return ""
+        return NO_OBJECTION
     if not settings.is_reference:
         return f"variant {marks.variant} applies only to the reference configuration"
-    if settings.line.configured_like != REFERENCE and any(shipped.variant_folder(marks.variant).glob("rabbitmq*")):
+    if settings.line.configured_like != REFERENCE and _replaces_broker_files(marks.variant):
         return f"variant {marks.variant} requires the broker configuration of RabbitMQ {REFERENCE}"
-    return ""
+    return NO_OBJECTION
 
 
-def _check_backend(marks: Marks, settings: Settings) -> str:
+def _replaces_broker_files(variant: str) -> bool:
+    return any(shipped.variant_folder(variant).glob("rabbitmq*"))
+
+
+def _check_backend(marks: Marks, settings: Settings) -> Objection:
     return explain_unsupported(marks.capabilities, get_backend(settings).CAPABILITIES)
 
 
-def _check_mirroring(marks: Marks, files: Configuration) -> str:
+def _check_mirroring(marks: Marks, files: Configuration) -> Objection:
     if "mirroring_policy" in marks.requires and not declares_mirroring(files):
         return "requires a policy that mirrors queues, and this stack has none"
-    return ""
+    return NO_OBJECTION
 
 
 def refine_reason(
     test: Deselected, marks: Marks, settings: Settings, files: Configuration, user_capabilities: Mapping[str, Lack]
 ) -> Deselected:
     """Prefer a reason from the stack or profile to the less informative "deselected on the command line"."""
-    reason = explain_deselection(marks, settings, files, user_capabilities) if test.code == NOT_CHOSEN.code else ""
+    if test.code != NOT_CHOSEN.code:
+        return test
+    reason = explain_deselection(marks, settings, files, user_capabilities)
     return Deselected.because(reason, test.nodeid, test.ids, test.kind) if reason else test
 
 
@@ -223,7 +234,7 @@ class Selection:
     reasons: list[Deselected] = field(default_factory=list)
     all_shards: tuple[str, ...] = ()
 
-    def deselect(self, find_reason: Callable[[pytest.Item], Reason | str]) -> None:
+    def deselect(self, find_reason: Callable[[pytest.Item], Objection]) -> None:
         """Deselect every test for which ``find_reason`` returns a reason."""
         kept = []
         for item in self.selected:
@@ -252,12 +263,12 @@ def select(
     empty.
     """
     selection = Selection(list(items))
-    selection.deselect(_build_scenario_filter(items, settings, files, user_capabilities))
+    _deselect_unwanted(selection, settings, files, user_capabilities)
     selection.all_shards = tuple(item.nodeid for item in selection.selected)
     if settings.shard is not None and selection.selected:
-        selection.deselect(_build_shard_filter(sort_by_chapter(selection.selected), settings.shard, may_idle))
+        _deselect_other_shards(selection, settings.shard, may_idle=may_idle)
     if settled:
-        selection.deselect(lambda item: settled.get(item.nodeid, ""))
+        selection.deselect(lambda item: settled.get(item.nodeid, NO_OBJECTION))
     return selection
 
 
@@ -282,69 +293,73 @@ def refuse_unknown_ids(settings: Settings, collected: Collection[str]) -> None:
         raise UserInputError("--rmq-scenario", got, "the ids of collected scenarios, such as G4,V1", remedy)
 
 
-def _build_scenario_filter(
-    items: Sequence[pytest.Item], settings: Settings, files: Configuration, user_capabilities: Mapping[str, Lack]
-) -> Callable[[pytest.Item], Reason | str]:
-    """Return a function that gives the reason for deselecting a test that does not apply or is not named.
+def _deselect_unwanted(
+    selection: Selection, settings: Settings, files: Configuration, user_capabilities: Mapping[str, Lack]
+) -> None:
+    """Deselect the tests that do not apply, and those that ``--rmq-scenario`` does not name.
 
     An id in ``--rmq-scenario`` selects its tests in the current profile. If it has none there, it selects those of the
     larger profiles.
     """
-    named = _parse_named_ids(settings)
-    reasons = {item: explain_deselection(item.stash[MARKS], settings, files, user_capabilities) for item in items}
-    named_without_test = set(named)
-    for item in items:
-        if not reasons[item]:
-            named_without_test -= _get_upper_ids(item)
+    objections: dict[pytest.Item, Objection] = {}
+    runnable_ids: set[str] = set()
+    for item in selection.selected:
+        objections[item] = explain_deselection(item.stash[MARKS], settings, files, user_capabilities)
+        if not objections[item]:
+            runnable_ids |= _get_upper_ids(item)
 
-    def find_reason(item: pytest.Item) -> Reason | str:
-        ids = _get_upper_ids(item)
-        if ids & named_without_test:
-            with_largest_profile = replace(settings, profile=PROFILES[-1])
-            return explain_deselection(item.stash[MARKS], with_largest_profile, files, user_capabilities)
-        if reasons[item]:
-            return reasons[item]
-        if named and ids.isdisjoint(named):
-            return NOT_NAMED
-        return ""
+    if named_ids := _parse_named_ids(settings):
+        ids_without_test = named_ids - runnable_ids
+        largest_profile = replace(settings, profile=PROFILES[-1])
+        for item in selection.selected:
+            ids = _get_upper_ids(item)
+            if ids & ids_without_test:
+                objections[item] = explain_deselection(item.stash[MARKS], largest_profile, files, user_capabilities)
+            elif ids.isdisjoint(named_ids) and not objections[item]:
+                objections[item] = NOT_NAMED
 
-    return find_reason
+    selection.deselect(lambda item: objections[item])
 
 
-def _build_shard_filter(
-    items: Sequence[pytest.Item], shard: ShardSelection, may_idle: bool
-) -> Callable[[pytest.Item], Reason | str]:
-    """Return a function that gives the reason for deselecting a test of another shard.
-
-    Raise UserInputError if a shard would be empty, unless it ``may_idle``. Tests of ``shards.ON_EVERY_STACK`` are not
-    assigned to one shard.
-    """
+def _deselect_other_shards(selection: Selection, shard: ShardSelection, *, may_idle: bool) -> None:
+    """Divide the experiments among the shards, and deselect the tests that this shard does not run."""
+    items = sort_by_chapter(selection.selected)
+    # The checks of every stack are not divided, unless nothing else is selected.
     assignable = [item for item in items if not shards.ON_EVERY_STACK.issuperset(item.stash[MARKS].ids)]
     experiments = group_by_experiment(assignable or items)
-    if may_idle:
-        shard = ShardSelection(shard.index, min(shard.count, len(experiments)))
-    elif len(experiments) < shard.count:
+    if len(experiments) < shard.count and not may_idle:
         expected = f"at most {format_count(len(experiments), 'shard')}, one per selected experiment"
         raise UserInputError("--rmq-shard", shard, expected, "use fewer shards")
 
-    shard_of = _assign_tests(experiments, shard.count)
+    shard_count = min(shard.count, len(experiments))
+    shards_by_test = _find_shards_by_test(items, experiments, shard_count)
+
+    def find_objection(item: pytest.Item) -> Objection:
+        if shard.index in shards_by_test[item]:
+            return NO_OBJECTION
+        return shards.why_elsewhere(min(shards_by_test[item]), shard_count)
+
+    selection.deselect(find_objection)
+
+
+def _find_shards_by_test(
+    items: Sequence[pytest.Item], experiments: Sequence[ExperimentGroup], shard_count: int
+) -> dict[pytest.Item, Collection[int]]:
+    """Return the shards that run each test: one for a test of the ``experiments``, and possibly more for any other."""
+    shard_of = _assign_tests(experiments, shard_count)
     position = {item.nodeid: number for number, item in enumerate(items)}
     fault_tests = [experiment.nodeids[0] for experiment in experiments if experiment.faults]
 
-    def find_shards(item: pytest.Item) -> Collection[int]:
+    shards_by_test: dict[pytest.Item, Collection[int]] = {}
+    for item in items:
         if item.nodeid in shard_of:
-            return (shard_of[item.nodeid],)
-        shards_with_earlier_fault = [
-            shard_of[nodeid] for nodeid in fault_tests if position[nodeid] < position[item.nodeid]
-        ]
+            shards_by_test[item] = [shard_of[item.nodeid]]
+            continue
+        earlier_fault_tests = [nodeid for nodeid in fault_tests if position[nodeid] < position[item.nodeid]]
+        shards_with_faults = [shard_of[nodeid] for nodeid in earlier_fault_tests]
         after_faults = CHECKS_AFTER_FAULTS in item.stash[MARKS].ids
-        return shards.find_shards_for_check(shard.count, shards_with_earlier_fault, after_faults=after_faults)
-
-    def find_reason(item: pytest.Item) -> Reason | str:
-        own_shards = find_shards(item)
-        return "" if shard.index in own_shards else shards.why_elsewhere(min(own_shards), shard.count)
-
-    return find_reason
+        shards_by_test[item] = shards.find_shards_for_check(shard_count, shards_with_faults, after_faults=after_faults)
+    return shards_by_test
 
 
 def _assign_tests(experiments: Sequence[ExperimentGroup], count: int) -> dict[str, int]:
@@ -361,23 +376,33 @@ def _assign_tests(experiments: Sequence[ExperimentGroup], count: int) -> dict[st
 def _group_with_idle_clients(experiments: Sequence[ExperimentGroup], count: int) -> list[str]:
     """Return the first tests of the experiments that share a shard with the idle clients.
 
-    These must leave some clients connected. After a restart of the cluster or a balancer fault, the clients' wait
-    would begin again and delay the shard.
+    The idle clients only have to stay connected for a long time, so other experiments can run meanwhile. Those must not
+    disconnect all clients, or the wait would begin again and delay the shard.
     """
     chosen = [experiment for experiment in experiments if shards.IDLE_CLIENTS.issuperset(experiment.ids)]
     if not chosen:
         return []
 
-    share = max(shards.IDLE_SECONDS, _sum_seconds(experiments) / count)
+    seconds_to_fill = max(shards.IDLE_SECONDS, _sum_seconds(experiments) / count)
     longest_first = sorted(experiments, key=lambda experiment: (-experiment.estimate.seconds, experiment.nodeids))
     for experiment in longest_first:
-        marks = experiment.items[0].stash[MARKS]
-        keeps_clients = experiment.turn <= PARTITIONS and not (marks.variant or marks.fresh_cluster)
-        if keeps_clients and _sum_seconds([experiment, *chosen]) <= share:
+        fits = _sum_seconds([experiment, *chosen]) <= seconds_to_fill
+        if fits and _keeps_clients_connected(experiment):
             chosen.append(experiment)
 
-    leaves_a_shard_empty = len(experiments) - len(chosen) < count - 1
-    return [] if leaves_a_shard_empty else [experiment.nodeids[0] for experiment in chosen]
+    other_experiments = len(experiments) - len(chosen)
+    other_shards = count - 1
+    if other_experiments < other_shards:  # the group would leave a shard empty
+        return []
+    return [experiment.nodeids[0] for experiment in chosen]
+
+
+def _keeps_clients_connected(experiment: ExperimentGroup) -> bool:
+    """Return whether some connections survive. From the chapter after the partitions on, a fault may end all."""
+    marks = experiment.items[0].stash[MARKS]
+    if marks.variant or marks.fresh_cluster:
+        return False
+    return experiment.turn <= PARTITIONS
 
 
 def _sum_seconds(experiments: Sequence[ExperimentGroup]) -> float:

@@ -52,14 +52,15 @@ def rmq_stack(request: pytest.FixtureRequest, rmq_settings: Settings, rmq_topolo
     run = config.stash[RUN]
     try:
         files = config.stash.get(CONFIGURATION, None) or load_configuration(rmq_settings, rmq_topology)
-        stack = get_backend(rmq_settings).make_stack(rmq_settings, files, run.name, run.folder, _print_progress)
+        backend = get_backend(rmq_settings)
+        stack = backend.make_stack(rmq_settings, files, run.name, run.folder, _print_progress)
     except UserInputError as error:
         pytest.exit(str(error), returncode=pytest.ExitCode.USAGE_ERROR)
 
     if CLEAN_STOP in config.stash:
-        config.stash[CLEAN_STOP].defers = True
+        config.stash[CLEAN_STOP].defers = True  # from now on, Ctrl-C waits for a safe point
     began = time.monotonic()
-    cpu = CpuMonitor(files.queue_count)
+    bring_up_cpu = CpuMonitor(files.queue_count)
     allure.write_categories(config.getoption("allure_report_dir", None))
     journal = Journal(stack.timeline, run.folder)
 
@@ -77,13 +78,15 @@ def rmq_stack(request: pytest.FixtureRequest, rmq_settings: Settings, rmq_topolo
         pytest.exit(str(error), returncode=pytest.ExitCode.USAGE_ERROR)
     except HarnessError as error:
         failure_evidence.save_for_start_up(stack, run.folder, error)
-        if isinstance(error, UnsupportedSetting):  # unlike shouldstop, this gives the exit code of an undecided run
+        if isinstance(error, UnsupportedSetting):
+            # End the session as undecided. Setting shouldstop would report an interrupt instead.
             request.session.shouldfail = "no scenario can run with this setting"
         if isinstance(error, StackNotUp):
-            _explain_not_up(stack, rmq_settings, error, cpu)
+            _explain_not_up(stack, rmq_settings, error, bring_up_cpu)
         raise
     except BaseException as error:
-        if STACK not in config.stash:
+        is_starting = STACK not in config.stash
+        if is_starting:
             failure_evidence.save_for_start_up(stack, run.folder, error)
         raise
     finally:
@@ -110,14 +113,14 @@ def _bring_up(config: pytest.Config, stack: ManagedStack, settings: Settings, be
     allure_view.describe_stack(config)
 
 
-def _explain_not_up(stack: ManagedStack, settings: Settings, error: StackNotUp, cpu: CpuMonitor) -> None:
+def _explain_not_up(stack: ManagedStack, settings: Settings, error: StackNotUp, bring_up_cpu: CpuMonitor) -> None:
     """Raise what a failed bring-up means: no verdict on a starved machine, or a failure of the user's files.
 
     On the reference configuration it remains an error of the harness, which only gets a diagnosis.
     """
     # A program that exits ends bring-up at once, however busy the machine is.
     timed_out = isinstance(error.__context__, BudgetSpent)
-    overload = cpu.describe_overload() if timed_out else ""
+    overload = bring_up_cpu.describe_overload() if timed_out else ""
     if overload:
         raise NoVerdict(explain_overload(overload, error.args[0])) from error
     if settings.is_reference:
@@ -125,7 +128,7 @@ def _explain_not_up(stack: ManagedStack, settings: Settings, error: StackNotUp, 
         return
 
     if isinstance(error, DefinitionsRejected):
-        raise blame_configuration(error, (), Diagnosis()) from None
+        raise blame_configuration(error, findings=(), diagnosis=Diagnosis()) from None
     without_vip = replace(stack.topology, vip=None)
     findings = check_stack(without_vip, stack.config_files, settings.version, stack.imported)
     raise blame_configuration(error, findings, stack.diagnose(error.measures, error.hosts)) from error

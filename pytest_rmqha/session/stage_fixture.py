@@ -1,4 +1,13 @@
-"""The fixtures that lease the stack: ``rmq_stage`` for one test, ``rmq_observe`` for an experiment shared by tests."""
+"""The fixtures that lease the stack: ``rmq_stage`` for one test, ``rmq_observe`` for an experiment shared by tests.
+
+A *lease* lends out the healthy stack as a ``Stage``. When it ends, it heals all faults, audits the stack and makes the
+*safety checks*, such as that no confirmed message was lost. A fixture's teardown is too late to fail a test, so
+``pytest_pyfunc_call`` wraps the test function in three layers. From the inside out:
+
+1. ``_ending_lease`` ends the test's own lease, and chooses between the test's error and the lease's.
+2. ``_run_test`` saves the evidence of a failure, or deselects a test whose fault was withheld.
+3. ``_judging_safety`` adds the safety checks to the result.
+"""
 
 from __future__ import annotations
 
@@ -115,10 +124,11 @@ def _judging_safety(item: pytest.Item) -> Iterator[None]:
 
     The test runs first, because its own checks can name a more exact cause.
     """
-    if MARKS not in item.stash or not item.stash[MARKS].safety_checks:
+    wants_safety_checks = MARKS in item.stash and item.stash[MARKS].safety_checks
+    if not wants_safety_checks:
         yield
         if MARKS in item.stash:
-            _judge_clocks(item)
+            _judge_clocks(item)  # this one check applies even without the marker
         return
 
     try:
@@ -127,14 +137,19 @@ def _judging_safety(item: pytest.Item) -> Iterator[None]:
         _save_safety_failures(item)
         raise
     except BaseException as error:  # pytest.fail does not derive from Exception
-        broken = [verdict for verdict in _find_unreported(item) if verdict.outcome is Outcome.BROKEN]
-        if classify(error) != FAILED:
-            _judge_safety_verdicts(item, broken, error)
-        add_verdicts(item, broken)
-        for verdict in broken:
-            error.add_note(f"Also: {verdict}")
+        _add_safety_failures(item, error)
         raise
     _judge_safety_verdicts(item, _find_unreported(item))
+
+
+def _add_safety_failures(item: pytest.Item, error: BaseException) -> None:
+    """Note the failed safety checks on the test's error. If that error is not a failure, raise them in its place."""
+    failures = [verdict for verdict in _find_unreported(item) if verdict.outcome is Outcome.BROKEN]
+    if classify(error) != FAILED:
+        _judge_safety_verdicts(item, failures, cause=error)
+    add_verdicts(item, failures)
+    for verdict in failures:
+        error.add_note(f"Also: {verdict}")
 
 
 def _judge_clocks(item: pytest.Item) -> None:
@@ -183,15 +198,23 @@ def _run_test(item: pytest.Function) -> Generator[None, object, object]:
     except ENDS_THE_SESSION:
         raise
     except FaultWithheld as withheld:
-        if item.config.stash[STACK].worn or hasattr(withheld, "__notes__"):  # something else has gone wrong too
+        needs_rebuild = item.config.stash[STACK].worn
+        has_further_errors = hasattr(withheld, "__notes__")
+        if needs_rebuild or has_further_errors:
             raise
-        if observed := item.stash.get(OBSERVED, None):  # the chart of outages shows only tests with a result
-            item.config.stash[RUN].facts.get("outages", {}).pop(observed.name, None)
+        _discard_outages(item)
         deselect(item, Reason(withheld.args[0], WITHHELD))
     except BaseException as error:  # pytest.fail does not derive from Exception
         if observed := item.stash.get(OBSERVED, None):
             _explain_failure(item.config, observed, error)
         raise
+
+
+def _discard_outages(item: pytest.Item) -> None:
+    """Remove the test's experiment from the chart of outages, which shows only tests with a result."""
+    if observed := item.stash.get(OBSERVED, None):
+        outages = item.config.stash[RUN].facts.get("outages", {})
+        outages.pop(observed.name, None)
 
 
 def _explain_failure(config: pytest.Config, observed: Observed, error: BaseException) -> None:
@@ -235,13 +258,11 @@ def _ending_lease(item: pytest.Function) -> Iterator[None]:
     ending = _LeaseEnding(may_defer=item.stash[MARKS].safety_checks or stage.load is not None)
     try:
         with contextlib.ExitStack() as leaving:
-            leaving.push(item.stash[_LEASE])
+            leaving.push(item.stash[_LEASE])  # the fixture has entered it, so it is only exited here
             try:
                 yield
             except DiagnosedError as error:
-                is_aborted = any(history.is_broken_off for history in stage.histories)
-                is_finished_check = bool(error.verdicts) and not is_aborted
-                if not (ending.may_defer and is_finished_check):
+                if not (_is_finished_check(error, stage) and ending.may_defer):
                     raise
                 ending.deferred = error
             ending.is_over = True
@@ -255,6 +276,18 @@ def _ending_lease(item: pytest.Function) -> Iterator[None]:
         raise worst
 
 
+def _is_finished_check(error: DiagnosedError, stage: Stage) -> bool:
+    """Return whether the error comes from a check, and has not aborted a workload."""
+    is_aborted = any(history.is_broken_off for history in stage.histories)
+    return bool(error.verdicts) and not is_aborted
+
+
+def _is_experiment_invalid(stage: Stage) -> bool:
+    """Return whether the test's checks prove nothing: a fault missed, events are lacking, or the load fell short."""
+    load_fell_short = stage.load and stage.load.problem
+    return bool(stage.chaos.missed or stage.is_timeline_incomplete or load_fell_short)
+
+
 def _observe_own_lease(item: pytest.Item, stage: Stage, ending: _LeaseEnding) -> None:
     """Present what happened under the lease, discard checks that prove nothing, and judge the stated load."""
     phases = item.stash.setdefault(PHASES, Phases())
@@ -263,10 +296,8 @@ def _observe_own_lease(item: pytest.Item, stage: Stage, ending: _LeaseEnding) ->
     item.stash[OBSERVED] = observed
     show(item, observed)
 
-    load_fell_short = stage.load and stage.load.problem
-    checks_prove_nothing = stage.chaos.missed or stage.is_timeline_incomplete or load_fell_short
-    if ending.may_defer and checks_prove_nothing:
-        # The safety checks of the lease, or the stated load, still report a loss.
+    if _is_experiment_invalid(stage) and ending.may_defer:
+        # Discarding the checks hides no loss: the safety checks or the stated load still report it.
         phases.verdicts = ()
         phases.outcomes = []
         ending.deferred = None
@@ -349,15 +380,16 @@ def open_lease(item: pytest.Item, stack: ManagedStack, name: str, load: Load | N
     """Lease the stack for an experiment of this test, with ``load`` running beside it."""
     config = item.config
     marks = item.stash[MARKS]
-    rollout = _start_rollout(config, stack) if "rollout" in marks.requires else None
-    if rollout is None:
+    if "rollout" in marks.requires:
+        rollout = _start_rollout(config, stack)
+    else:
+        rollout = None
         make_ready(stack, marks)
         reduce_queues(item, stack)
+
     with open_stage(stack, config.stash[SETTINGS], name, marks.allowed_logs, is_loaded=load is not None) as stage:
         item.stash[_LATEST_STAGE] = stage
-        stage.objectives = get_objectives(config)
-        stage.lossy_queues = config.stash[AGREEMENT].lossy_queues
-        stage.recovery_points = config.stash[AGREEMENT].recovery_points
+        _apply_agreement(config, stage)
         stage.may_mirror = "mirrors" in marks.requires or may_mirror(config, stack)
         stage.rollout = rollout
         stage.is_used_up = rollout is not None
@@ -365,13 +397,21 @@ def open_lease(item: pytest.Item, stack: ManagedStack, name: str, load: Load | N
             yield stage
 
 
+def _apply_agreement(config: pytest.Config, stage: Stage) -> None:
+    """Give the stage the time limits and the losses that the user has agreed to."""
+    stage.objectives = get_objectives(config)
+    stage.lossy_queues = config.stash[AGREEMENT].lossy_queues
+    stage.recovery_points = config.stash[AGREEMENT].recovery_points
+
+
 def _describe_overload(item: pytest.Item) -> str:
     """Return why the test's time limits cannot be judged, or "". After a loss, nothing is excused."""
     if observed := item.stash.get(OBSERVED, None):
-        return "" if item.stash.get(MEASURED, Measured()).lost else observed.overload
+        lost_messages = item.stash.get(MEASURED, Measured()).lost
+        return "" if lost_messages else observed.overload
     if stage := item.stash.get(STAGE, None):
         return describe_overload_so_far(stage)
-    # A test without a lease watches the whole run, as G1 does. Episodes are excused one by one.
+    # A test without a lease is exposed to the load of the whole run. A campaign excuses each episode by itself.
     is_watched = CPU in item.config.stash and CAMPAIGN not in item.stash
     return item.config.stash[CPU].describe_overload() if is_watched else ""
 

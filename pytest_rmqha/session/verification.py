@@ -56,13 +56,17 @@ def _spare_previous_reports(config: pytest.Config) -> None:
         if option.verbose <= 0:
             option.verbose = SILENT
     elif option.allure_report_dir:
-        folder = Path(option.allure_report_dir).absolute()
-        if option.clean_alluredir:
-            config.stash[ALLURE_TO_CLEAN] = folder
-        missing = [path for path in (folder, *folder.parents) if not path.exists()]
-        previous_umask = os.umask(0o077)  # Allure may create the reports folder before the plugin is configured
-        config.add_cleanup(lambda: _clean_up(missing, previous_umask))
+        _protect_allure_folder(config, Path(option.allure_report_dir).absolute())
     option.clean_alluredir = False
+
+
+def _protect_allure_folder(config: pytest.Config, folder: Path) -> None:
+    """Postpone emptying the folder until the run is accepted, and make what Allure creates private to this user."""
+    if config.option.clean_alluredir:
+        config.stash[ALLURE_TO_CLEAN] = folder
+    new_folders = [path for path in (folder, *folder.parents) if not path.exists()]
+    previous_umask = os.umask(0o077)  # Allure may create the reports folder before the plugin is configured
+    config.add_cleanup(lambda: _clean_up(new_folders, previous_umask))
 
 
 def _clean_up(new_folders: Sequence[Path], previous_umask: int) -> None:
@@ -91,7 +95,12 @@ def pytest_collection_finish(session: pytest.Session) -> None:
 
 @pytest.hookimpl(trylast=True)
 def pytest_configure(config: pytest.Config) -> None:
-    """Record the ``rmqha`` command that repeats the run, and shorten the paths that pytest prints."""
+    config.stash[RUN].rerun = _format_rerun_command(config)
+    _shorten_printed_paths(config)
+
+
+def _format_rerun_command(config: pytest.Config) -> str:
+    """Return the ``rmqha`` command that repeats the run, rebuilt from the arguments that it gave to pytest."""
     words = [str(argument) for argument in config.invocation_params.args]
     # The command puts the user's arguments after "-p" and the name of this module.
     first_user_word = words.index(__name__) + 1 if __name__ in words else 0
@@ -100,9 +109,11 @@ def pytest_configure(config: pytest.Config) -> None:
     if user_words and user_words[0].startswith("--rmq-servers="):  # this is how rmqha accept passes its folder
         program = ACCEPT
         user_words[0] = user_words[0].removeprefix("--rmq-servers=")
-    config.stash[RUN].rerun = config.stash[SETTINGS].rerun_command(user_words, program)
+    return config.stash[SETTINGS].rerun_command(user_words, program)
 
-    # pytest shows paths relative to the current directory, from which an installed suite is ../../site-packages/...
+
+def _shorten_printed_paths(config: pytest.Config) -> None:
+    """Show tests relative to pytest's root. From the current directory, they would be ../../site-packages/..."""
     config.cwd_relative_nodeid = lambda nodeid: nodeid  # type: ignore[method-assign]
     if reporter := config.pluginmanager.get_plugin("terminalreporter"):
         reporter.startpath = config.rootpath

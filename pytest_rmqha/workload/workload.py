@@ -22,7 +22,7 @@ from pytest_rmqha.topology import ServiceEndpoint
 from pytest_rmqha.waiting import Budget, await_match, seconds, watch_for, with_grace
 from pytest_rmqha.workload.failed_connections import find_unserved_clients
 from pytest_rmqha.workload.history import HELD, IDLE, PROBER, History, Interval
-from pytest_rmqha.workload.outstanding import ANSWER_MARGIN, await_outstanding, sweep
+from pytest_rmqha.workload.outstanding import ANSWER_MARGIN, Queues, await_outstanding, sweep
 
 Counters = Mapping[str, tuple[int, int]]
 """The numbers of confirmed and of delivered messages, by stream."""
@@ -62,7 +62,9 @@ class Batch:
 class Workload:
     """One publisher and one consumer for each of the declared ``queues``.
 
-    ``history`` is available once the workload has ended.
+    The clients run in the load client, a separate process that takes commands over ``wire`` and records every message
+    in its *ledger*. A *stream* is the numbered messages of one publisher, and a *role* is the name of any other client.
+    Once the workload has ended, the ledger is available as ``history``.
     """
 
     wire: ClientWire
@@ -84,13 +86,15 @@ class Workload:
     broker: Callable[[], str] | None = None
     """Returns the address of a running broker, for bypassing the balancers."""
     _history: History | None = None
-    _is_prepared: bool = False
+    _is_prepared: bool = False  # the ledger was reset for the next ``running`` block
     _was_served: bool = False  # whether it has made progress, so that a later stall is a failure of the stack
     _has_holding_consumer: bool = False
     _continuous_streams: set[str] = field(default_factory=set)  # those that must keep publishing until the end
     _prepared_at: float = field(default_factory=now)
-    _vhosts: dict[str, str] = field(default_factory=dict)  # of each stream that asked for confirms
-    _late_vhosts: dict[str, str] = field(default_factory=dict)  # the same, if published to after the last collection
+    _vhost_by_stream: dict[str, str] = field(default_factory=dict)
+    """The virtual host of each stream that asked for confirms."""
+    _uncollected_vhost_by_stream: dict[str, str] = field(default_factory=dict)
+    """The same for the streams that began after the history was collected, and so are missing from it."""
     _opened_vhost: str | None = None
     _swept_queues: frozenset[str] = frozenset()
     _earlier_batches: list[Batch] = field(default_factory=list)
@@ -111,10 +115,10 @@ class Workload:
     def batches(self) -> tuple[Batch, ...]:
         """Return everything that the workload has published, for the safety checks of the lease."""
         batches = list(self._earlier_batches)
-        if self._history or self._vhosts:
-            batches.append(Batch(self._history, dict(self._vhosts), self._swept_queues))
-        if self._late_vhosts:
-            batches.append(Batch(history=None, vhosts=dict(self._late_vhosts), swept=frozenset()))
+        if self._history or self._vhost_by_stream:
+            batches.append(Batch(self._history, dict(self._vhost_by_stream), self._swept_queues))
+        if self._uncollected_vhost_by_stream:
+            batches.append(Batch(history=None, vhosts=dict(self._uncollected_vhost_by_stream), swept=frozenset()))
         return tuple(batches)
 
     @staticmethod
@@ -130,7 +134,7 @@ class Workload:
         """
         if not self._is_prepared:
             self.prepare()
-        self._is_prepared = False
+        self._is_prepared = False  # a later block needs a reset of its own
         self._start_clients(consume=consume)
         self.await_progress(within=min(progress_within, seconds(20)), deliveries=consume)
         self._was_served = True
@@ -173,11 +177,11 @@ class Workload:
         """
         self._earlier_batches = list(self.batches)
         self._history = None
-        self._vhosts = {}
+        self._vhost_by_stream = {}
         self._swept_queues = frozenset()
         self._is_prepared = True
         self._was_served = False
-        self._late_vhosts = {}
+        self._uncollected_vhost_by_stream = {}
         self._prepared_at = now()
         self._continuous_streams.clear()
 
@@ -213,11 +217,18 @@ class Workload:
         """
         name = stream or self.stream_of(queue)
         self.wire.ask("publish", stream=name, queue=queue, **options)
+        self._track_stream(name, options)
+
+    def _track_stream(self, name: str, options: Mapping[str, Any]) -> None:
+        """Note where a new publisher's confirmed messages go, and whether it must still be running at the end."""
         if options.get("confirms", True):
-            self._vhosts[name] = options.get("vhost") or self._opened_vhost or self.access.vhost
+            vhost = options.get("vhost") or self._opened_vhost or self.access.vhost
+            self._vhost_by_stream[name] = vhost
             if self._history is not None:
-                self._late_vhosts[name] = self._vhosts[name]
-        if options.get("limit") or not options.get("reconnect", True):
+                self._uncollected_vhost_by_stream[name] = vhost
+
+        may_end_by_itself = options.get("limit") or not options.get("reconnect", True)
+        if may_end_by_itself:
             self._continuous_streams.discard(name)
         else:
             self._continuous_streams.add(name)
@@ -244,7 +255,7 @@ class Workload:
         return int(counters["attempted"]), int(counters["confirmed"])
 
     def count_confirms_within(self, duration: float, *, after: float) -> int:
-        """Count the confirms in ``duration`` seconds, beginning ``after`` seconds from now, when none is in flight."""
+        """Wait ``after`` seconds for the confirms in flight, then count the further ones for ``duration`` seconds."""
 
         def count() -> int:
             return sum(confirmed for confirmed, _ in self.progress().values())
@@ -265,7 +276,10 @@ class Workload:
         return self
 
     def read_back(self, remaining: Mapping[str, int | None]) -> History:
-        """Consume the queues that still exist (not None) and end the workload, to account for each message."""
+        """Consume the queues that still exist and end the workload, to account for each message.
+
+        ``remaining`` has the number of messages in each queue, or None for a queue that is gone.
+        """
         for queue, count in remaining.items():
             if count is not None:
                 self.consume(queue)
@@ -399,13 +413,19 @@ class Workload:
 
         Raise NoProgress if a publisher had already stopped by itself, as each does after 15 minutes.
         """
-        streams = self.status()["streams"] if self._continuous_streams else {}
-        ended = sorted(name for name in self._continuous_streams if not streams.get(name, {}).get("alive"))
+        ended = self._list_ended_publishers()
         self._history = self._end(drain=True, settle=settle)
         if ended:
             names = ", ".join(ended)
             raise NoProgress(f"{names} stopped publishing before the workload ended and missed later events")
         return self._history
+
+    def _list_ended_publishers(self) -> list[str]:
+        """Return the streams that should still be publishing, but are not."""
+        if not self._continuous_streams:
+            return []
+        alive = {name for name, status in self.status()["streams"].items() if status.get("alive")}
+        return sorted(self._continuous_streams - alive)
 
     def leave_out(self, which: Callable[[str], bool]) -> None:
         """Remove from the history the streams, chosen by name, that no promise covers (transient messages)."""
@@ -426,16 +446,19 @@ class Workload:
             self.wire.ask("release", role=HELD, within=10)
             self._has_holding_consumer = False
         self.wire.ask("stop", stream="*", within=settle.seconds + ANSWER_MARGIN)
-        incomplete = await_outstanding(self.wire, self.timeline, self.holds, settle) if drain else ()
+        incomplete_queues: Queues = ()
+        if drain:
+            incomplete_queues = await_outstanding(self.wire, self.timeline, self.holds, settle)
         self.wire.ask("stop", role="*", within=30)
 
-        if incomplete and self.broker is not None:
-            undrained = sweep(self.wire, incomplete, self.broker)
-            self._swept_queues = frozenset(incomplete) - undrained
+        # Messages that no consumer received may still be queued, so look for them directly on a broker.
+        if incomplete_queues and self.broker is not None:
+            undrained = sweep(self.wire, incomplete_queues, self.broker)
+            self._swept_queues = frozenset(incomplete_queues) - undrained
         else:
             undrained = frozenset()
             self._swept_queues = frozenset()
-        self._late_vhosts.clear()
+        self._uncollected_vhost_by_stream.clear()
 
         history = History.from_dump(self.ledger()).with_more_in(undrained)
         return dataclasses.replace(history, faults=_faults_since(self._prepared_at, self.timeline.events))
@@ -456,6 +479,13 @@ def _describe_stalled(streams: Sequence[str], before: Counters, current: Counter
 
 def _faults_since(start: float, events: Sequence[Event]) -> tuple[Interval, ...]:
     """Return the scenario's faults that were in effect after ``start``, or all if the workload began too late."""
+    faults = _list_scenario_faults(events)
+    later_faults = [fault for fault in faults if fault.end > start]
+    return tuple(later_faults or faults)
+
+
+def _list_scenario_faults(events: Sequence[Event]) -> list[Interval]:
+    """Return the faults of the latest scenario. One that has not been healed lasts forever."""
     faults: list[Interval] = []
     for event in events:
         if event.kind == EventKind.SCENARIO_BEGIN:
@@ -463,12 +493,15 @@ def _faults_since(start: float, events: Sequence[Event]) -> tuple[Interval, ...]
         elif event.kind == EventKind.FAULT_INJECTED:
             faults.append(Interval(name=event.subject, kind="fault", start=event.at, end=math.inf))
         elif event.kind == EventKind.FAULT_HEALED:
-            for index, fault in enumerate(faults):
-                if fault.name == event.subject:
-                    faults[index] = dataclasses.replace(fault, end=min(fault.end, event.at))
+            faults = [_apply_heal(fault, event) for fault in faults]
+    return faults
 
-    later_faults = [fault for fault in faults if fault.end > start]
-    return tuple(later_faults or faults)
+
+def _apply_heal(fault: Interval, heal: Event) -> Interval:
+    """End the fault at the time of the heal, unless it is another fault or has ended already."""
+    if fault.name == heal.subject and heal.at < fault.end:
+        return dataclasses.replace(fault, end=heal.at)
+    return fault
 
 
 def _read_counters(streams: Mapping[str, Mapping[str, Any]]) -> Counters:

@@ -27,8 +27,12 @@ DEFAULT_COLUMNS = 80
 QUIET = -1  # the verbosity of -q
 NO_FD = -1
 
+# ANSI escape sequences. The status is drawn below pytest's current line, so that pytest can continue that line.
 MAKE_ROOM = "\x1bD\x1b[A"  # scroll by one line if necessary, keeping the cursor position
-DRAW = MAKE_ROOM + "\x1b7\r\n{}\x1b[K\x1b8"  # write below the reporter's line, then restore the cursor
+SAVE_CURSOR = "\x1b7"
+RESTORE_CURSOR = "\x1b8"
+ERASE_REST_OF_LINE = "\x1b[K"
+DRAW = MAKE_ROOM + SAVE_CURSOR + "\r\n{}" + ERASE_REST_OF_LINE + RESTORE_CURSOR
 WIPE = "\x1b[J"  # erase from the cursor to the end of the screen
 
 OUTPUT: pytest.StashKey[int] = pytest.StashKey()
@@ -160,7 +164,10 @@ class Display:
     def _run(self) -> None:
         due = now() + self._interval
         while not self._stopped.wait(min(self._interval, REDRAW_INTERVAL)):
-            if now() >= due and self._show():
+            if now() < due:
+                continue
+            was_shown = self._show()
+            if was_shown:  # otherwise it stays due, and is tried again soon
                 due = now() + self._interval
 
     def _show(self) -> bool:
@@ -171,15 +178,18 @@ class Display:
             may_draw = self._showing > 0 and self._hiding <= 0
             if not may_draw or self._fd == NO_FD:
                 return False
-            self._write(DRAW.format(self._cut(line)) if self._is_terminal else self._format_heartbeat(line))
-            self._is_drawn = self._is_terminal
+            if self._is_terminal:
+                self._write(DRAW.format(self._cut(line)))
+                self._is_drawn = True
+            else:
+                self._write_heartbeat(line)
         return True
 
-    def _format_heartbeat(self, line: str) -> str:
-        """Format a heartbeat line. It starts with a newline if the reporter's current line is unfinished."""
+    def _write_heartbeat(self, line: str) -> None:
+        """Print the status as a log line. It starts with a newline if the reporter's current line is unfinished."""
         begin = "" if self._at_line_start else "\n"
         self._at_line_start = True
-        return f"{begin}rmqha {datetime.now(UTC):%H:%M:%S}Z {line}\n"
+        self._write(f"{begin}rmqha {datetime.now(UTC):%H:%M:%S}Z {line}\n")
 
     def _count_columns(self) -> int:
         try:
@@ -189,7 +199,10 @@ class Display:
 
     def _cut(self, line: str) -> str:
         columns = self._count_columns()
-        return line if len(line) < columns else line[: max(columns - 2, 1)] + "…"
+        if len(line) < columns:
+            return line
+        kept = max(columns - 2, 1)  # one column for the ellipsis, and a free one so that the line does not wrap
+        return line[:kept] + "…"
 
     def _write(self, text: str) -> None:
         with contextlib.suppress(OSError):

@@ -134,16 +134,17 @@ class Status:
         self.rates = rates
         self._tests = {test.nodeid: test for test in tests}
         self._numbers = {test.nodeid: number for number, test in enumerate(tests, 1)}
-        self._costs = {test.experiment: test.seconds for test in tests}
+        self._seconds_by_experiment = {test.experiment: test.seconds for test in tests}
         self._bring_up_seconds = bring_up
         self._get_wait = awaits
         self._clock = clock
         self._lock = Lock()
-        self._began = self._current_began = clock()
+        self._session_began = clock()
+        self._current_began = self._session_began
         self._current: PlannedTest | None = None
-        self._has_leased = False
-        self._finished: set[str] = set()
-        self._is_up = False
+        self._has_leased = False  # whether the current test has begun its first experiment
+        self._finished_experiments: set[str] = set()
+        self._is_stack_up = False
         self._phase = "bring-up"
 
     def begin(self, nodeid: str) -> None:
@@ -154,14 +155,14 @@ class Status:
             self._current = self._tests[nodeid]
             self._current_began = self._clock()
             self._has_leased = False
-            if self._is_up:
+            if self._is_stack_up:
                 self._phase = "steady state"
 
     def end(self, nodeid: str) -> None:
         with self._lock:
             if self._current is not None and self._current.nodeid == nodeid:
-                self._finished.add(self._current.experiment)
-                self._is_up = True
+                self._finished_experiments.add(self._current.experiment)
+                self._is_stack_up = True
                 self._current = None
                 self._phase = "between scenarios"
 
@@ -175,31 +176,39 @@ class Status:
             elif event.kind == EventKind.SCENARIO_END:
                 self._phase = "scenario finished"
             elif event.kind == EventKind.SCENARIO_BEGIN:
-                self._phase = "no fault yet"
-                if not self._has_leased:  # a campaign has many leases
-                    self._is_up = True
-                    self._has_leased = True
-                    self._current_began = event.at
+                self._begin_lease(event.at)
+
+    def _begin_lease(self, at: float) -> None:
+        """Time the current test from its first lease, so that bring-up does not count. The caller holds the lock."""
+        self._phase = "no fault yet"
+        if not self._has_leased:  # a campaign has many leases
+            self._is_stack_up = True
+            self._has_leased = True
+            self._current_began = at
 
     def left(self) -> float:
         """Estimate the seconds until the session ends. An overdue experiment counts as zero."""
         with self._lock:
             moment = self._clock()
-            remaining = {name: cost for name, cost in self._costs.items() if name not in self._finished}
-            current_cost = remaining.pop(self._current.experiment, 0.0) if self._current else 0.0
-            ahead = sum(remaining.values())
-            if self._is_up:
+            remaining = {
+                name: estimate
+                for name, estimate in self._seconds_by_experiment.items()
+                if name not in self._finished_experiments
+            }
+            current_estimate = remaining.pop(self._current.experiment, 0.0) if self._current else 0.0
+            later_estimates = sum(remaining.values())
+            if self._is_stack_up:
                 spent = moment - self._current_began
-                return ahead + max(0.0, current_cost - spent)
-            spent = moment - self._began
-            return ahead + current_cost + max(0.0, self._bring_up_seconds - spent)
+                return later_estimates + max(0.0, current_estimate - spent)
+            spent = moment - self._session_began
+            return later_estimates + current_estimate + max(0.0, self._bring_up_seconds - spent)
 
     def _is_overdue(self) -> bool:
         with self._lock:
-            if self._current is None or not self._is_up:
+            if self._current is None or not self._is_stack_up:
                 return False
-            cost = self._costs.get(self._current.experiment, 0.0)
-            return self._clock() - self._current_began > cost + OVERDUE
+            estimate = self._seconds_by_experiment.get(self._current.experiment, 0.0)
+            return self._clock() - self._current_began > estimate + OVERDUE
 
     def line(self, width: int | None = None, *, with_left: bool = True) -> str:
         """Format the scenario, the phase, the current wait, the rates and the remaining time.
@@ -245,7 +254,7 @@ class WorkersStatus(Status):
     """The status of a parallel run. ``read`` returns the progress of each busy worker."""
 
     def __init__(self, read: Callable[[], Sequence[WorkerProgress]]) -> None:
-        super().__init__((), 0.0)
+        super().__init__(tests=(), bring_up=0.0)
         self._read = read
 
     def line(self, width: int | None = None, *, with_left: bool = True) -> str:
@@ -257,8 +266,9 @@ class WorkersStatus(Status):
 
         parts = [_make_printable(f"{name} {line}") for name, line, _ in workers]
         if width is not None:
-            share = (width - len(left)) // len(parts) - len(WORKER_SEPARATOR)
-            parts = [_cut(part, len(part) - share) for part in parts]
+            width_per_worker = (width - len(left)) // len(parts)
+            text_width = width_per_worker - len(WORKER_SEPARATOR)
+            parts = [_cut(part, excess=len(part) - text_width) for part in parts]
         if left:
             parts.append(left)
         return WORKER_SEPARATOR.join(parts)

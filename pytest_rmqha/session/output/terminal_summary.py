@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Generator
+import contextlib
+from collections.abc import Generator, Iterator
 
 import pytest
 
@@ -55,7 +56,8 @@ def _is_fully_recorded(item: pytest.Item, error: InvariantNotUpheld | NoVerdict)
     """Return whether the traceback would add nothing. The record has the verdicts, and one line of the first error."""
     if hasattr(error, "__notes__"):
         return False
-    if not error.verdicts and "\n" in str(error).strip():
+    has_several_lines = "\n" in str(error).strip()
+    if has_several_lines and not error.verdicts:
         return False
     return to_error(error) == item.stash[PHASES].error
 
@@ -68,17 +70,25 @@ def pytest_terminal_summary(
 
     The reports themselves are not changed, so JUnit and Allure keep the traceback. pytest counts them afterwards.
     """
-    stats = terminalreporter.stats
-    all_reports: dict[str, list[object]] = {}
     if MANIFEST in config.stash and not _wants_details(config):
-        all_reports = {outcome: stats[outcome] for outcome in ("failed", "error") if outcome in stats}
+        with _hiding_explained_reports(terminalreporter):
+            yield
+    else:
+        yield
+    _write(terminalreporter, config)
+
+
+@contextlib.contextmanager
+def _hiding_explained_reports(reporter: pytest.TerminalReporter) -> Iterator[None]:
+    stats = reporter.stats
+    all_reports = {outcome: stats[outcome] for outcome in ("failed", "error") if outcome in stats}
     for outcome, reports in all_reports.items():
         stats[outcome] = [report for report in reports if not getattr(report, EXPLAINED, False)]
     try:
         yield
     finally:
-        stats.update(all_reports)
-    _write(terminalreporter, config)
+        for outcome, reports in all_reports.items():
+            stats[outcome] = reports
 
 
 def _wants_details(config: pytest.Config) -> bool:
@@ -103,7 +113,11 @@ def _write(reporter: pytest.TerminalReporter, config: pytest.Config) -> None:
         predictions = _predict_problems(config)
         lines += predictions
         colour = "red" if predictions else None
+    _write_lines(reporter, lines, colour)
 
+
+def _write_lines(reporter: pytest.TerminalReporter, lines: list[str], colour: str | None) -> None:
+    """Write the lines with secrets masked. With a ``colour``, the last one is highlighted as the conclusion."""
     for number, line in enumerate(lines, 1):
         is_last = number == len(lines)
         markup = {"bold": True, colour: True} if colour and is_last else {}

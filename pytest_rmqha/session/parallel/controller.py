@@ -37,7 +37,7 @@ from pytest_rmqha.session.stash import ACCEPTED, CHOSEN, LEFT_OUT, RECORDS, RUN,
 
 STOP_TIMEOUT = 120.0
 """The seconds that interrupted workers have to save their evidence and remove their stacks."""
-SAME_FILES = "install the same pytest-rmqha there, and copy your files to the folder of //chdir="
+SAME_FILES_REMEDY = "install the same pytest-rmqha there, and copy your files to the folder of //chdir="
 WORKERS = "workers"
 
 
@@ -72,6 +72,8 @@ def take_over(
         pytest.exit("a plan runs no tests", returncode=pytest.ExitCode.OK)
     controller = Controller(config, expects_scenarios=False)
     config.pluginmanager.register(controller, "rmqha-controller")
+
+    # Catch up on the hooks that pytest called before the controller existed.
     controller.pytest_sessionstart(session)
     controller.pytest_xdist_setupnodes(specs)
     for node, channel in channels.items():
@@ -83,19 +85,26 @@ def take_over(
 
 def _refuse_options(config: pytest.Config, settings: Settings) -> None:
     """Raise UsageError for a setting that requires a serial run."""
-    has_tx = any(str(word).partition("=")[0] == "--tx" for word in config.invocation_params.args)
-    conflicts = (
-        (settings.shard, "--rmq-shard", "the workers are shards already"),
-        (settings.resume, "--rmq-resume", "the remaining tests are run on one stack"),
-        (settings.reuse, "--rmq-reuse", "each worker starts its own stack"),
-        (settings.keep != "never", "--rmq-keep", "each worker removes its stack"),
-        (has_tx and config.option.numprocesses, "--tx", "-n would replace it; write local workers as --tx 2*popen"),
-    )
-    for is_given, name, reason in conflicts:
-        if is_given:
-            option = "-n" if config.option.numprocesses else "--tx"
-            error = UserInputError(option, f"{name} as well", f"only one of them, because {reason}", f"omit {option}")
-            raise pytest.UsageError(str(error))
+    parallel_option = "-n" if config.option.numprocesses else "--tx"
+
+    def refuse(other_option: str, reason: str) -> NoReturn:
+        expected = f"only one of them, because {reason}"
+        error = UserInputError(parallel_option, f"{other_option} as well", expected, f"omit {parallel_option}")
+        raise pytest.UsageError(str(error))
+
+    if settings.shard:
+        refuse("--rmq-shard", "the workers are shards already")
+    if settings.resume:
+        refuse("--rmq-resume", "the remaining tests are run on one stack")
+    if settings.reuse:
+        refuse("--rmq-reuse", "each worker starts its own stack")
+    if settings.keep != "never":
+        refuse("--rmq-keep", "each worker removes its stack")
+
+    # -n overwrites the parsed value of --tx, so only the command line shows that both were given.
+    typed_options = [str(word).partition("=")[0] for word in config.invocation_params.args]
+    if "--tx" in typed_options and config.option.numprocesses:
+        refuse("--tx", "-n would replace it; write local workers as --tx 2*popen")
 
 
 class Controller:
@@ -116,11 +125,11 @@ class Controller:
         self._worker_count = 0
         self._stack_count = 0  # fewer than the workers if the machine is too small
         self._has_collected = False
-        self._is_active = False  # it has collected scenarios, so it schedules the tests
+        self._has_scenarios = False  # without any, pytest-xdist schedules the tests as usual
         self._has_begun = False  # the workers have been checked and given their tests
         self._is_stopping = False
-        self._interrupted: Peer | None = None
-        self._chosen: list[str] = []
+        self._interrupted_peer: Peer | None = None
+        self._scenario_nodeids: list[str] = []
 
     @property
     def _xdist(self) -> Any:
@@ -159,14 +168,14 @@ class Controller:
 
     @pytest.hookimpl(tryfirst=True)
     def pytest_xdist_make_scheduler(self) -> ShardScheduling | None:
-        return self._make_scheduler([]) if self._is_active else None
+        return self._make_scheduler([]) if self._has_scenarios else None
 
     def pytest_xdist_node_collection_finished(self, node: Any, ids: Sequence[str]) -> None:
         """Replace pytest-xdist's scheduler if a worker has found scenarios that the controller did not expect."""
         self._collections[node] = ids
-        if self._peers[node].announced and not self._has_collected:
+        if self._peers[node].initial_manifest and not self._has_collected:
             self._collect()
-            if self._is_active:
+            if self._has_scenarios:
                 self._xdist.sched = self._make_scheduler(self._xdist.sched.nodes)
 
     def _make_scheduler(self, nodes: Sequence[Any]) -> ShardScheduling:
@@ -181,23 +190,29 @@ class Controller:
     def _collect(self) -> None:
         """Collect and validate like a serial session, and take over if there are scenarios to run."""
         config = self._config
-        session = self._session
         self._has_collected = True
         _refuse_options(config, config.stash[SETTINGS])
-        stops_at_errors = not config.getoption("continue_on_collection_errors")
-        if not (session.testsfailed and stops_at_errors):  # a worker has reported the errors already
-            # Tests may be parametrised by the number of shards.
-            config.stash[SETTINGS] = replace(config.stash[SETTINGS], shard=ShardSelection(1, self._stack_count))
-            session.perform_collect()
-        if session.testsfailed and stops_at_errors:
-            raise session.Interrupted("errors during collection")
+
+        self._stop_at_collection_errors()  # a worker may have reported them already
+        # Tests may be parametrised by the number of shards, so collect as the first shard would.
+        config.stash[SETTINGS] = replace(config.stash[SETTINGS], shard=ShardSelection(1, self._stack_count))
+        self._session.perform_collect()
+        self._stop_at_collection_errors()
+
         if config.stash[CHOSEN]:
-            self._is_active = True
-            # pytest-xdist has no hooks for these. Its status line would count the tests of the first worker only.
-            self._xdist._max_worker_restart = 0
-            self._xdist.terminal = None
-            if reporter := config.pluginmanager.getplugin("terminaldistreporter"):
-                config.pluginmanager.unregister(reporter)
+            self._has_scenarios = True
+            self._disable_xdist_restarts_and_output()
+
+    def _stop_at_collection_errors(self) -> None:
+        if self._session.testsfailed and not self._config.getoption("continue_on_collection_errors"):
+            raise self._session.Interrupted("errors during collection")
+
+    def _disable_xdist_restarts_and_output(self) -> None:
+        """Keep pytest-xdist from replacing dead workers and from printing its status. It has no hooks for either."""
+        self._xdist._max_worker_restart = 0
+        self._xdist.terminal = None  # its status line would count the tests of the first worker only
+        if reporter := self._config.pluginmanager.getplugin("terminaldistreporter"):
+            self._config.pluginmanager.unregister(reporter)
 
     def pytest_collection_modifyitems(self) -> None:
         """Drop the shard that ``_collect`` has set, so that the controller selects the tests of all shards."""
@@ -206,42 +221,48 @@ class Controller:
     def _begin(self) -> dict[Any, list[int]]:
         """Begin the run, and return the indices of the tests that each worker runs."""
         config = self._config
-        self._chosen = [item.nodeid for item in config.stash[CHOSEN]]
+        self._scenario_nodeids = [item.nodeid for item in config.stash[CHOSEN]]
         self._require_same_subject()
         plan = {node: self._choose_tests(node) for node in self._collections}
 
         self._session.testscollected = len(self._session.items)
         self._has_begun = True
-        recorder.write_progress(config, self._chosen)
+        recorder.write_progress(config, self._scenario_nodeids)
 
+        self._print_test_counts(plan)
+        config.stash[CLEAN_STOP].delegate(self._stop, STOP_TIMEOUT)
+        live.begin_for_workers(config, self._list_progress)
+        return plan
+
+    def _print_test_counts(self, plan: Mapping[Any, Sequence[int]]) -> None:
         counts = []
         for peer in self._peers.values():
             count = len(plan[peer.node])
             counts.append(f"{peer.id} {count}" if count else f"{peer.id} idle")
         self._write(f"tests per worker: {', '.join(counts)}", is_detail=True)
-        config.stash[CLEAN_STOP].delegate(self._stop, STOP_TIMEOUT)
-        live.begin_for_workers(config, self._list_progress)
-        return plan
 
     def _require_same_subject(self) -> None:
         """Raise UsageError unless every worker has the controller's package, files, settings and scenarios."""
-        own = recorder.build_manifest(self._config, self._chosen, None)
+        own = recorder.build_manifest(self._config, self._scenario_nodeids, exit_status=None)
         for peer in self._peers.values():
-            if peer.announced is None:
+            if peer.initial_manifest is None:
                 peer.refuse()
-            differences = merge.compare_with_worker(own, peer.announced)
-            shard = peer.announced.shard
-            has_same_scenarios = shard is not None and shard.of == shards.digest(self._chosen)
+            differences = merge.compare_with_worker(own, peer.initial_manifest)
+            shard = peer.initial_manifest.shard
+            has_same_scenarios = shard is not None and shard.of == shards.digest(self._scenario_nodeids)
             if not differences and not has_same_scenarios:
                 differences = ["other scenarios"]
             if differences:
                 expected = "the same package, files and settings as on this machine"
-                raise pytest.UsageError(str(UserInputError(peer.name, "; ".join(differences), expected, SAME_FILES)))
+                error = UserInputError(peer.name, "; ".join(differences), expected, SAME_FILES_REMEDY)
+                raise pytest.UsageError(str(error))
 
     def _choose_tests(self, node: Any) -> list[int]:
         """Return the indices of a worker's scenarios. The first worker also runs the ordinary tests."""
-        is_first = self._peers[node].index == 1
-        return [index for index, nodeid in enumerate(self._collections[node]) if is_first or nodeid in self._chosen]
+        nodeids = self._collections[node]
+        if self._peers[node].index == 1:
+            return list(range(len(nodeids)))
+        return [index for index, nodeid in enumerate(nodeids) if nodeid in self._scenario_nodeids]
 
     def _list_progress(self) -> list[WorkerProgress]:
         progress = []
@@ -268,7 +289,7 @@ class Controller:
         """Save a failure at once, so that it counts even if this process is killed."""
         if self._has_begun and report.failed:
             self._adopt_results()
-            recorder.write_progress(self._config, self._chosen)
+            recorder.write_progress(self._config, self._scenario_nodeids)
 
     def pytest_runtest_logfinish(self) -> None:
         if self._has_begun and self._session.shouldfail:
@@ -279,15 +300,16 @@ class Controller:
         """Handle a worker that ended before the run began, died, or was interrupted."""
         peer = self._peers[node]
         if not self._has_begun:
-            if self._is_active:
+            if self._has_scenarios:
                 peer.refuse(error)
             return
 
         if peer.exit_status is None:
             self._write(f"rmqha: {peer.name} died; its remaining tests are not run")
-            peer.remove_stack()  # the other stacks need the cores; a failure is reported at the second attempt
+            with contextlib.suppress(Exception):  # _remove_stacks_again reports a lasting failure
+                peer.remove_stack()  # at once, because the other stacks need the cores
         elif peer.interrupt_reason and not self._is_stopping:
-            self._interrupted = peer
+            self._interrupted_peer = peer
             self._stop(peer.interrupt_reason)
 
     @pytest.hookimpl(wrapper=True)
@@ -300,15 +322,17 @@ class Controller:
         """End as a serial session would, once the workers have ended."""
         try:
             yield
-        except KeyboardInterrupt:  # with which pytest-xdist also ends a session after -x
-            if not (self._has_begun and session.shouldfail):
+        except KeyboardInterrupt:
+            # pytest-xdist raises this after -x too, where a serial session fails instead.
+            is_stopped_by_failure = self._has_begun and session.shouldfail
+            if not is_stopped_by_failure:
                 raise
         finally:
             live.end(self._config)
         if self._has_begun:
             self._config.stash[CLEAN_STOP].check()
-            if self._interrupted:
-                pytest.exit(self._interrupted.interrupt_reason, returncode=self._interrupted.exit_status)
+            if self._interrupted_peer:
+                pytest.exit(self._interrupted_peer.interrupt_reason, returncode=self._interrupted_peer.exit_status)
             if session.shouldfail:
                 raise session.Failed(session.shouldfail)
 
@@ -326,14 +350,11 @@ class Controller:
             del config.stash[ACCEPTED]  # a refused run writes no manifest
 
     def _finish_run(self, session: pytest.Session) -> None:
+        """Gather the results, and fail the session if a worker died or anything is missing."""
         run = self._config.stash[RUN]
         peers = self._peers.values()
         dead = [peer for peer in peers if peer.exit_status is None]
-        # A second removal, because a command that the worker had started may have outlived it.
-        warnings = [peer.remove_stack() for peer in dead]
-        for warning in warnings:
-            if warning:
-                self._write(f"rmqha: {warning}")
+        self._remove_stacks_again(dead)
 
         gaps = self._gather_evidence()
         if dead:
@@ -341,10 +362,23 @@ class Controller:
             run.facts["ended_by"] = f"{names} died"
         if gaps:
             run.facts |= {"gaps": [Gap(text) for text in gaps], "lacking": gaps}
+
         if any(peer.exit_status == pytest.ExitCode.INTERNAL_ERROR for peer in peers):
             session.exitstatus = pytest.ExitCode.INTERNAL_ERROR
         elif dead or gaps or self._has_unreached():
             ending.fail_if_successful(session)
+
+    def _remove_stacks_again(self, dead_peers: Sequence[Peer]) -> None:
+        """Repeat the removal made when each worker died, because a command that it started may have outlived it."""
+        warnings = []
+        for peer in dead_peers:
+            try:
+                peer.remove_stack()
+            except Exception as error:
+                problem = remote.describe_error(error)
+                warnings.append(f"the stack of {peer.name} could not be removed ({problem})")
+        for warning in warnings:
+            self._write(f"rmqha: {warning}; run rmqha clean on its machine")
 
     def _gather_evidence(self) -> list[str]:
         """Adopt the workers' results, and move their files to the run's folder. Return what is missing or differs."""
@@ -361,7 +395,7 @@ class Controller:
         """Return whether a selected test has neither a record nor a reason for its deselection."""
         stash = self._config.stash
         done = {record.nodeid for record in stash[RECORDS]} | {test.nodeid for test in stash[LEFT_OUT]}
-        return not done.issuperset(self._chosen)
+        return not done.issuperset(self._scenario_nodeids)
 
     def _await_workers(self) -> None:
         """Stop the workers that still run, as after an error. A second Ctrl-C has asked not to wait for them."""
@@ -374,22 +408,25 @@ class Controller:
     def _adopt_results(self) -> list[str]:
         """Adopt the workers' records and facts. Return the ways in which their stacks differ."""
         stash = self._config.stash
-        chosen = self._chosen
+        chosen = self._scenario_nodeids
         manifests = []
         for peer in self._peers.values():
             if manifest := peer.read_manifest():
                 manifests.append(manifest)
         records, facts, differences = merge.merge_workers(manifests)
         stash[RECORDS][:] = sorted(records, key=lambda record: chosen.index(record.nodeid))
-
-        inapplicable = []
-        for manifest in manifests:
-            for test in manifest.left_out:
-                if test.nodeid in chosen and test.code == "not_applicable":
-                    inapplicable.append(test)
-        stash[LEFT_OUT][:] = dict.fromkeys([*stash[LEFT_OUT], *inapplicable])
+        self._adopt_inapplicable_tests(manifests)
         stash[RUN].facts |= cast("Facts", facts)  # with the keys that users' hooks have added
         return differences
+
+    def _adopt_inapplicable_tests(self, manifests: Sequence[Manifest]) -> None:
+        """List as deselected, once each, the tests that turned out not to apply when a worker reached them."""
+        deselected = self._config.stash[LEFT_OUT].copy()
+        for manifest in manifests:
+            for test in manifest.left_out:
+                if test.nodeid in self._scenario_nodeids and test.code == "not_applicable":
+                    deselected.append(test)
+        self._config.stash[LEFT_OUT][:] = dict.fromkeys(deselected)
 
 
 class Peer:
@@ -409,7 +446,7 @@ class Peer:
         self.folder = run.folder / WORKERS / str(index)
         self.folder_on_worker = f".rmqha-{self.run_name}" if self.is_remote else str(self.folder)
 
-        self.announced: Manifest | None = None  # its manifest before the first test, if it has collected scenarios
+        self.initial_manifest: Manifest | None = None  # sent before the first test, if it has collected scenarios
         self.exit_status: int | None = None  # stays None if it dies
         self.interrupt_reason = ""
         self.status_line = ""  # empty while it is idle
@@ -428,7 +465,7 @@ class Peer:
         try:
             match message:
                 case "manifest", text:
-                    self.announced = parse_manifest(json.loads(text))
+                    self.initial_manifest = parse_manifest(json.loads(text))
                 case "secrets", values:
                     learn(values)
                 case "status", line, left:
@@ -441,8 +478,7 @@ class Peer:
                 case "end", status, reason:
                     self.exit_status = status
                     self.interrupt_reason = reason
-                    self.status_line = ""
-                    self.seconds_left = 0.0
+                    self._clear_status()
         except Exception as error:  # execnet would close the channel, and the worker could not be stopped
             if not self.problems:
                 self.problems = [f"the evidence of {self.name} is incomplete: {error}"]
@@ -452,7 +488,7 @@ class Peer:
         try:
             return read_manifest(self.folder, asked_by=self.name, with_ledgers=False)
         except UserInputError:
-            return self.announced
+            return self.initial_manifest
 
     def stop(self, reason: str) -> None:
         """Interrupt the worker as SIGTERM would: it removes its stack and keeps its evidence."""
@@ -466,25 +502,25 @@ class Peer:
 
     def refuse(self, error: object = None) -> NoReturn:
         """Raise UsageError with the reason why the worker has no scenarios."""
-        if not error:
+        if error:
+            problem = remote.describe_error(error)
+        else:
             self.await_end(STOP_TIMEOUT)  # it reports its collection before its usage error
-        reasons = getattr(self.node, "workeroutput", {}).get("usage_error") or ["no scenarios"]
-        problem = remote.describe_error(error) if error else "; ".join(reasons)
+            usage_errors = getattr(self.node, "workeroutput", {}).get("usage_error")
+            problem = "; ".join(usage_errors) if usage_errors else "no scenarios"
         raise pytest.UsageError(clean(f"{self.name} could not start: {problem}"))
 
-    def remove_stack(self) -> str:
-        """Remove what a dead worker has left. Return a warning if that fails."""
+    def remove_stack(self) -> None:
+        """Remove what a dead worker has left: its status line, its stack and, on another machine, its folder."""
+        self._clear_status()
+        if self.is_remote:
+            remote.clean_up(self.node, self.run_name if self.has_stack else "", self.folder_on_worker)
+        elif self.has_stack:
+            remove_worker_stack(self.run_name)
+
+    def _clear_status(self) -> None:
         self.status_line = ""
         self.seconds_left = 0.0
-        try:
-            if self.is_remote:
-                remote.clean_up(self.node, self.run_name if self.has_stack else "", self.folder_on_worker)
-            elif self.has_stack:
-                remove_worker_stack(self.run_name)
-        except Exception as error:
-            problem = remote.describe_error(error)
-            return f"the stack of {self.name} could not be removed ({problem}); run rmqha clean on its machine"
-        return ""
 
 
 @dataclass(eq=False)
@@ -533,5 +569,8 @@ class ShardScheduling:
         """Return the test during which the worker died, if it did."""
         self.nodes = [known for known in self.nodes if known is not node]
         pending = self._pending.pop(node, [])
-        has_died = not hasattr(node, "workeroutput")
-        return self.collections[node][pending[0]] if pending and has_died else None
+        has_ended_normally = hasattr(node, "workeroutput")
+        if has_ended_normally or not pending:
+            return None
+        running_index = pending[0]
+        return self.collections[node][running_index]

@@ -68,50 +68,60 @@ class Launcher:
     """A plugin that gives remote workers the controller's command line and settings, with the paths of their machine.
 
     pytest-xdist would copy pytest into their folder with rsync, and reject every path that it has not copied.
+
+    It starts the workers one by one. For each, it connects, calls ``pytest_xdist_newgateway``, reads the command line
+    for the worker, and calls ``pytest_configure_node``.
     """
 
     def __init__(self, config: pytest.Config) -> None:
         self._config = config
         self._invocation = config.invocation_params
-        self._waiting: list[Any] = []
+        self._unconnected_specs: list[Any] = []
 
     def pytest_xdist_setupnodes(self, specs: Sequence[Any]) -> None:
-        self._config.pluginmanager.getplugin("dsession").nodemanager.roots = []
-        self._waiting = list(specs)
-        self._shield_next()
+        self._config.pluginmanager.getplugin("dsession").nodemanager.roots = []  # nothing for rsync to copy
+        self._unconnected_specs = list(specs)
+        self._block_signals_for_next_ssh()
 
-    def _shield_next(self) -> None:
-        """Let ssh inherit blocked signals. Ctrl-C reaches it too, and the evidence has yet to return through it."""
-        if self._waiting and self._waiting[0].ssh:
+    def _block_signals_for_next_ssh(self) -> None:
+        """Block signals while the next worker's ssh starts, so that it inherits the block.
+
+        Otherwise Ctrl-C would end ssh too, before the worker has sent its evidence through it.
+        """
+        if self._unconnected_specs and self._unconnected_specs[0].ssh:
             signal.pthread_sigmask(signal.SIG_BLOCK, SIGNALS)
 
     def pytest_xdist_newgateway(self, gateway: Any) -> None:
         """Check a remote worker's version, and pass it the arguments and settings through its environment."""
         signal.pthread_sigmask(signal.SIG_UNBLOCK, SIGNALS)
-        self._waiting = self._waiting[1:]
+        self._unconnected_specs = self._unconnected_specs[1:]
         if not is_remote(gateway.spec):
             return
 
         channel = gateway.remote_exec(INSPECT)
-        version, places = channel.receive(TIMEOUT)
+        version, remote_folders = channel.receive(TIMEOUT)
         if version != our_version():
             remedy = "install that version there, and name its interpreter with //python=PATH"
             what = f"{DISTRIBUTION} on worker {gateway.id}"
             raise pytest.UsageError(str(UserInputError(what, version, f"{our_version()}, as here", remedy)))
 
-        channel.send(self._build_environment(places))
+        channel.send(self._build_environment(remote_folders))
         channel.waitclose(TIMEOUT)
+        # The worker has its arguments now. Hide ours from pytest-xdist until pytest_configure_node.
         self._config.invocation_params = replace(self._invocation, args=())
 
-    def _build_environment(self, places: Sequence[str]) -> dict[str, str]:
-        """Return a worker's variables. ``places`` are the folders that ``INSPECT`` has reported."""
-        package, beside_suites, working_directory = places
+    def _build_environment(self, remote_folders: Sequence[str]) -> dict[str, str]:
+        """Return a worker's variables. ``remote_folders`` are the folders that ``INSPECT`` has reported."""
+        package, beside_suites, working_directory = remote_folders
         moved = {  # if two of these are the same folder here, the later one wins
             self._invocation.dir: working_directory,
             shipped.suites_folder().parent: beside_suites,
             Path(pytest_rmqha.__file__).parent: package,
         }
-        variables = {option.environment: translate(os.environ.get(option.environment, ""), moved) for option in OPTIONS}
+        variables = {}
+        for option in OPTIONS:
+            local_value = os.environ.get(option.environment, "")
+            variables[option.environment] = translate(local_value, moved)
 
         words = shlex.split(os.environ.get("PYTEST_ADDOPTS", ""))
         words += [str(argument) for argument in self._invocation.args]
@@ -119,19 +129,21 @@ class Launcher:
         return variables
 
     def pytest_configure_node(self) -> None:
+        """Restore the command line, and prepare for the next worker."""
         self._config.invocation_params = self._invocation
-        self._shield_next()
+        self._block_signals_for_next_ssh()
 
     @pytest.hookimpl(wrapper=True)
     def pytest_sessionstart(self) -> Generator[None, None, None]:
+        """Report a worker that cannot be reached as a usage error."""
         import execnet
 
         try:
             return (yield)
         except (execnet.HostNotFound, EOFError, OSError) as error:
-            if not self._waiting:
+            if not self._unconnected_specs:
                 raise
-            spec = self._waiting[0]
+            spec = self._unconnected_specs[0]
             remedy = "check that ssh logs in without a prompt, and that //python= and //chdir= are right"
             got = f"no answer from {spec.ssh or spec}"
             refusal = UserInputError(f"worker {spec.id}", got, "a Python interpreter", remedy)
@@ -141,7 +153,10 @@ class Launcher:
 
 
 def translate(word: str, moved: dict[Path, str]) -> str:
-    """Return an argument, or ``NAME=PATH``, with the innermost of the ``moved`` folders replaced."""
+    """Rewrite the path in an argument for a worker. ``moved`` maps local folders to the worker's; the innermost wins.
+
+    If /home/me is /srv there, ``--rmq-config=/home/me/conf`` becomes ``--rmq-config=/srv/conf``.
+    """
     prefix = ""
     if "=" in word and not word.startswith("/"):
         prefix = word.partition("=")[0] + "="
@@ -160,7 +175,7 @@ def clean_up(node: Any, run: str, folder: str) -> None:
     def connect_and_remove() -> None:
         try:
             spec = copy.copy(node.gateway.spec)
-            spec.id = None
+            spec.id = None  # let execnet choose an unused one
             channel = node.nodemanager.group.makegateway(spec).remote_exec(CLEAN_UP)
             channel.send((run, folder))
             channel.waitclose()

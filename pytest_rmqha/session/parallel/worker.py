@@ -1,6 +1,13 @@
 """The plugin of a pytest-xdist worker. It runs one shard, and reports to the controller on a channel of its own.
 
 A message is a tuple: its kind, then the arguments. ``controller.Peer`` receives them.
+
+- ``manifest``: what the worker is about to test, as JSON.
+- ``secrets``: the values that the controller must mask.
+- ``status``: the status line, and the seconds left.
+- ``stack``: a stack is starting, and must be removed if the worker dies.
+- ``file``: the name, offset and new content of a remote worker's file.
+- ``end``: the exit status, and the reason for an interrupt if there was one.
 """
 
 from __future__ import annotations
@@ -62,11 +69,11 @@ class Worker:
         self._config = config
         self._orders = orders
         self._folder = Path(orders["folder"]).absolute()
-        self._sender = mirror.Sender(self._folder) if orders["is_remote"] else None
-        self._is_active = False  # it has scenarios to run
+        self._remote_sender = mirror.Sender(self._folder) if orders["is_remote"] else None
+        self._has_scenarios = False
         self._is_ending = False
         self._interrupt_reason = ""
-        if self._sender and config.getoption("allure_report_dir", None):
+        if self._remote_sender and config.getoption("allure_report_dir", None):
             config.option.allure_report_dir = str(self._folder / ALLURE)
         config.option.clean_alluredir = False
 
@@ -76,8 +83,8 @@ class Worker:
 
     def send_evidence(self) -> None:
         self._send("secrets", list_known())
-        if self._sender:
-            for change in self._sender.list_changes():
+        if self._remote_sender:
+            for change in self._remote_sender.list_changes():
                 self._send("file", *change)
 
     def _stop(self, reason: str) -> None:
@@ -89,24 +96,34 @@ class Worker:
         stash = self._config.stash
         orders = self._orders
         stash[SETTINGS] = replace(stash[SETTINGS], seed=orders["seed"], shard=ShardSelection(*orders["shard"]))
-        folder = self._folder / RESULTS if self._sender else self._folder
+        folder = self._folder / RESULTS if self._remote_sender else self._folder
         stash[RUN] = Run(name=orders["run"], folder=folder, started=orders["started"], rerun=orders["rerun"])
 
     @pytest.hookimpl(wrapper=True)
     def pytest_collection_finish(self, session: pytest.Session) -> Generator[None, None, None]:
         """Announce the scenarios before pytest-xdist reports the collection."""
-        config = self._config
         chosen = [item for item in session.items if recorder.is_scenario(item)]
-        if ACCEPTED in config.stash:
-            self._is_active = True
-            data = recorder.build_manifest(config, [item.nodeid for item in chosen], None).as_dict()
-            self._send("manifest", json.dumps(masked_data(data), default=str))
+        if ACCEPTED in self._config.stash:
+            self._has_scenarios = True
+            self._send_manifest(chosen)
         yield
-        if self._is_active:
-            config.stash[CLEAN_STOP] = CleanStop()
-            config.stash[CLEAN_STOP].install()
-            live.relay(config, chosen, ending.load_estimates(config), lambda *status: self._send("status", *status))
-            self._orders["channel"].setcallback(self._stop, endmarker="the controller has gone")
+        if self._has_scenarios:
+            self._begin_run(chosen)
+
+    def _send_manifest(self, chosen: list[pytest.Item]) -> None:
+        manifest = recorder.build_manifest(self._config, [item.nodeid for item in chosen], exit_status=None)
+        self._send("manifest", json.dumps(masked_data(manifest.as_dict()), default=str))
+
+    def _send_status(self, line: str, seconds_left: float) -> None:
+        self._send("status", line, seconds_left)
+
+    def _begin_run(self, chosen: list[pytest.Item]) -> None:
+        """Handle signals, relay the status line, and stop when the controller says so or disappears."""
+        config = self._config
+        config.stash[CLEAN_STOP] = CleanStop()
+        config.stash[CLEAN_STOP].install()
+        live.relay(config, chosen, ending.load_estimates(config), self._send_status)
+        self._orders["channel"].setcallback(self._stop, endmarker="the controller has gone")
 
     @pytest.hookimpl(tryfirst=True)
     def pytest_fixture_setup(self, fixturedef: pytest.FixtureDef[object]) -> None:
@@ -116,15 +133,15 @@ class Worker:
     @pytest.hookimpl(tryfirst=True)
     def pytest_runtest_logreport(self, report: pytest.TestReport) -> None:
         """Send a failure at once, so that it counts even if this worker dies in the teardown."""
-        if self._is_active and report.failed:
+        if self._has_scenarios and report.failed:
             self.send_evidence()
-        elif self._is_active:
+        elif self._has_scenarios:
             self._send("secrets", list_known())
 
     @pytest.hookimpl(wrapper=True, tryfirst=True)
     def pytest_runtest_logfinish(self) -> Generator[None, None, None]:
         yield
-        if self._is_active:
+        if self._has_scenarios:
             self.send_evidence()
 
     def pytest_keyboard_interrupt(self, excinfo: pytest.ExceptionInfo[BaseException]) -> None:
@@ -137,12 +154,12 @@ class Worker:
         status = int(session.exitstatus)
         self._is_ending = True
         yield
-        if self._is_active:
+        if self._has_scenarios:
             if config.stash[RUN].folder.exists():
                 recorder.write_progress(config, [item.nodeid for item in config.stash[CHOSEN]], status)
             if self._interrupt_reason:  # pytest-xdist would treat an interrupt as a crash
                 getattr(config, "workeroutput", {})["exitstatus"] = 0
         self.send_evidence()
         self._send("end", status, self._interrupt_reason)
-        if self._sender and not self._orders["channel"].isclosed():
+        if self._remote_sender and not self._orders["channel"].isclosed():
             shutil.rmtree(self._folder, ignore_errors=True)

@@ -78,7 +78,7 @@ def test_signal_interrupts_once_and_the_teardown_may_poll(impatient: CleanStop) 
     send_signal(signal.SIGTERM)
     assert await_match(lambda: True, bool, what="it", within=seconds(1))
     for timer in [thread for thread in threading.enumerate() if isinstance(thread, threading.Timer)]:
-        if timer.function == impatient._force:
+        if timer.function == impatient._end_grace:
             timer.join()  # the first one's grace is over, and interrupts nothing more
 
 

@@ -79,7 +79,7 @@ def _strip_domain(name: str) -> str:
 def remove_own_objects(brokers: Sequence[Server], cluster: str, members: Collection[str] = ()) -> None:
     """Delete the run's virtual hosts and users through the first broker that answers, as it may have just restarted."""
 
-    def remove() -> bool:
+    def try_each_broker() -> bool:
         for server in brokers:
             try:
                 facts = survey.read_broker_facts(server.ssh)
@@ -88,16 +88,22 @@ def remove_own_objects(brokers: Sequence[Server], cluster: str, members: Collect
             if not is_same_cluster(facts, cluster, members):
                 other = f"{_get_cluster_name(facts)} ({', '.join(facts['members'])})"
                 raise HarnessError(f"{server} belongs to the cluster {other}, not {cluster}, so nothing was deleted")
-            for vhost in facts["vhosts"]:
-                if vhost.startswith(VHOST_PREFIX):
-                    server.change(shlex.join(["rabbitmqctl", "delete_vhost", vhost]), within=60)
-            for user in filter(is_own_user, facts["users"]):
-                server.change(shlex.join(["rabbitmqctl", "delete_user", user]), within=60)
+            _delete_vhosts_and_users(server, facts)
             return True
         return False
 
     what = "a broker to delete the run's users and virtual hosts"
-    await_match(remove, bool, what=what, within=seconds(120), every=2, error=ToolFailed, ignore=(ToolFailed,))
+    await_match(try_each_broker, bool, what=what, within=seconds(120), every=2, error=ToolFailed, ignore=(ToolFailed,))
+
+
+def _delete_vhosts_and_users(server: Server, facts: Mapping[str, Any]) -> None:
+    """Delete those of the broker's virtual hosts and users whose names mark them as a run's."""
+    for vhost in facts["vhosts"]:
+        if vhost.startswith(VHOST_PREFIX):
+            server.change(shlex.join(["rabbitmqctl", "delete_vhost", vhost]), within=60)
+    for user in facts["users"]:
+        if is_own_user(user):
+            server.change(shlex.join(["rabbitmqctl", "delete_user", user]), within=60)
 
 
 def audit(servers: Sequence[Server]) -> list[str]:

@@ -26,11 +26,12 @@ from pytest_rmqha.errors import ToolFailed, UserInputError
 EXPORT = "definitions.json"
 HOST_SETTINGS = (host_files.HOSTS, host_files.HOSTNAME, host_files.SYSCTL, *host_files.HAPROXY_VARIABLES)
 """These files stay in the folder even if no program's settings name them."""
-CERTIFICATE_SETTINGS = (
-    (re.compile(r"(?m)^\s*crt-base\s+(\S+)"), re.compile(r"(?m)^[^#\n]*\s(?:crt|crt-list)\s+(\S+)")),
-    (re.compile(r"(?m)^\s*ca-base\s+(\S+)"), re.compile(r"(?m)^[^#\n]*\s(?:ca-file|crl-file|ca-verify-file)\s+(\S+)")),
-)
-"""Each pair matches a base folder of HAProxy and a path below it: ``crt-base /etc/ssl`` and ``bind :443 crt a.pem``."""
+# HAProxy's base folders, and the paths that may be relative to them
+CRT_BASE = re.compile(r"(?m)^\s*crt-base\s+(\S+)")  # crt-base /etc/ssl/private
+CRT_PATH = re.compile(r"(?m)^[^#\n]*\s(?:crt|crt-list)\s+(\S+)")  # bind :443 ssl crt site.pem
+CA_BASE = re.compile(r"(?m)^\s*ca-base\s+(\S+)")  # ca-base /etc/ssl/certs
+CA_PATH = re.compile(r"(?m)^[^#\n]*\s(?:ca-file|crl-file|ca-verify-file)\s+(\S+)")  # bind :443 ssl ca-file ca.pem
+
 SERVER_ADDRESS = re.compile(rb"(?m)^\s*server\s+\S+\s+([\d.]+)")
 """Matches HAProxy's ``server mq1 192.0.2.11``."""
 ROUTE_SOURCE = re.compile(r" src (\S+)")
@@ -60,13 +61,9 @@ def read_servers(hosts: Sequence[Survey], ssh_config: str) -> CollectedFolder:
     addresses = {host.name: address for host, address in zip(hosts, own_addresses, strict=True)}
     reading = CollectedFolder(_build_record(hosts, brokers[0], addresses, ssh_config))
 
-    withheld = []
-    for host, fetched in zip(hosts, on_each(hosts, host_files.read_host_files), strict=True):
-        reading.files |= {f"{host.name}{path}": file for path, file in fetched.files.items()}
-        reading.unread |= {f"{host.name}{path}" for path in fetched.unread}
-        withheld += [f"{host.name}{path}" for path in sorted(fetched.withheld)]
+    withheld = _add_host_files(reading, hosts)
     reading.files[overrides.FILE_NAME] = RemoteFile(_format_overrides(hosts, brokers, addresses).encode())
-    [definitions] = on_each([brokers[0]], _export_definitions)
+    [definitions] = on_each([brokers[0]], _export_definitions)  # on_each turns a failure into a UserInputError
     reading.files[EXPORT] = RemoteFile(definitions)
 
     binary = [name for name, file in reading.files.items() if file.content is None]
@@ -74,13 +71,30 @@ def read_servers(hosts: Sequence[Survey], ssh_config: str) -> CollectedFolder:
     notes = list(_describe_substitutes(reading.files, binary, withheld))
     reading.record = reading.record.model_copy(update={"substitutes": notes})
 
+    _add_warnings(reading, hosts, brokers, addresses)
+    return reading
+
+
+def _add_host_files(reading: CollectedFolder, hosts: Sequence[Survey]) -> list[str]:
+    """Add each host's files under names such as ``mq1/etc/hosts``. Return the names of those that were withheld."""
+    withheld = []
+    for host, fetched in zip(hosts, on_each(hosts, host_files.read_host_files), strict=True):
+        reading.files |= {f"{host.name}{path}": file for path, file in fetched.files.items()}
+        reading.unread |= {f"{host.name}{path}" for path in fetched.unread}
+        withheld += [f"{host.name}{path}" for path in sorted(fetched.withheld)]
+    return withheld
+
+
+def _add_warnings(
+    reading: CollectedFolder, hosts: Sequence[Survey], brokers: Sequence[Survey], addresses: Mapping[str, str]
+) -> None:
+    """Warn of files that may not be in effect, of brokers on two networks, and of stopped programs."""
     for host in hosts:
         reading.unloaded += _list_unloaded(host, reading.files)
     reading.warnings += reading.unloaded
     reading.warnings += _list_second_networks(brokers, addresses, reading.files)
     for host in hosts:
         reading.warnings += [f"{program} is configured on {host.name}, but not running" for program in host.stopped]
-    return reading
 
 
 def _build_record(hosts: Sequence[Survey], broker: Survey, addresses: Mapping[str, str], ssh_config: str) -> Collected:
@@ -143,7 +157,7 @@ def _find_address(host: Survey, brokers: Sequence[Survey]) -> str:
 
 def _list_certificates(text: str) -> Iterator[str]:
     """Yield the files and folders that HAProxy's settings name, which may be relative to a base folder."""
-    for base_pattern, path_pattern in CERTIFICATE_SETTINGS:
+    for base_pattern, path_pattern in ((CRT_BASE, CRT_PATH), (CA_BASE, CA_PATH)):
         base = base_pattern.search(text)
         folder = base[1] if base else ""
         for path in path_pattern.findall(text):
@@ -157,7 +171,10 @@ def _export_definitions(host: Survey) -> bytes:
 
 
 def _keep_used_files(reading: CollectedFolder, hosts: Sequence[Survey]) -> None:
-    """Drop the binary files, and those that the importer does not read."""
+    """Drop the binary files, and those that the importer does not read.
+
+    A trial import in a temporary folder shows which it reads. If that fails, add a warning and keep every text file.
+    """
     used = {overrides.FILE_NAME, EXPORT}
     for host in hosts:
         used.update(f"{host.name}{path}" for path in HOST_SETTINGS)
@@ -278,7 +295,11 @@ def list_drift(reading: CollectedFolder, folder: Path) -> Iterator[str]:
     """Yield each difference between the servers and the folder. It quotes no content, which may be secret."""
     known = collected.require_collected(folder)
     yield from _compare_records(known, reading.record)
+    yield from _list_surplus_files(reading, known, folder)
+    yield from _list_changed_files(reading, folder)
 
+
+def _list_surplus_files(reading: CollectedFolder, known: Collected, folder: Path) -> Iterator[str]:
     stored: set[str] = set()
     for host in known.hosts:
         stored.update(str(path.relative_to(folder)) for path in (folder / host).rglob("*") if path.is_file())
@@ -286,6 +307,8 @@ def list_drift(reading: CollectedFolder, folder: Path) -> Iterator[str]:
     for name in sorted(surplus - _find_foreign_files(surplus, reading.unread, folder)):
         yield f"{name}: only in the folder"
 
+
+def _list_changed_files(reading: CollectedFolder, folder: Path) -> Iterator[str]:
     for name, file in sorted(reading.files.items()):
         if not (folder / name).is_file():
             yield f"{name}: only on the servers"
@@ -296,6 +319,7 @@ def list_drift(reading: CollectedFolder, folder: Path) -> Iterator[str]:
 
 
 def _compare_records(known: Collected, live: Collected) -> Iterator[str]:
+    # Without a cluster_name, the name depends on which broker was asked.
     is_unnamed = _is_default_name(known.cluster, live) and _is_default_name(live.cluster, live)
     if known.cluster != live.cluster and not is_unnamed:
         yield f"{collected.FILE_NAME}: cluster differs"
@@ -313,7 +337,7 @@ def _compare_records(known: Collected, live: Collected) -> Iterator[str]:
 
 
 def _is_default_name(cluster: str, record: Collected) -> bool:
-    """Return whether a member could report this name by default: its own, with the full name of its host."""
+    """Return whether this is a default cluster name, as ``rabbit@mq1.example.org`` is for the node ``rabbit@mq1``."""
     prefix, _, domain_name = cluster.partition("@")
     host = domain_name.partition(".")[0].lower()
     for member in record.members:
@@ -325,9 +349,9 @@ def _is_default_name(cluster: str, record: Collected) -> bool:
 
 
 def _find_foreign_files(stored: set[str], unread: set[str], folder: Path) -> set[str]:
-    """Return the stored files that stay on their hosts now, and the stored files that only those name.
+    """Return the stored files that are ``unread`` on purpose, and those that they name, directly or indirectly.
 
-    An earlier version collected them, or the user has added one that the copy needs.
+    They are no sign of drift: an earlier version collected them, or the user has added one that the copy needs.
     """
     foreign = stored & unread
     pending = list(foreign)

@@ -145,14 +145,18 @@ def _compare_messages(before: ForeignState, after: ForeignState) -> Iterator[Ser
         queue = Queue.from_api(entry)
         was = entry.get("messages", 0)
         now = counts.get((queue.vhost, queue.name), was)  # the definitions show a missing queue
-        has_lost_messages = was and (now is None or now < was)
-        if has_lost_messages and not is_temporary(entry):
-            left = "no count" if now is None else now
-            text = f"the {queue} had {format_count(was, 'message')} and has {left}"
-            if queue.limit("message-ttl") < math.inf:
-                yield _make_expected(f"{text}; it has a message TTL")
-            else:
-                yield ServerDifference(text, "publish them again, unless they had a TTL of their own")
+        if not was:
+            continue
+        may_have_lost_messages = now is None or now < was  # a queue that is down reports no count
+        if not may_have_lost_messages or is_temporary(entry):
+            continue
+
+        remaining = "no count" if now is None else now
+        text = f"the {queue} had {format_count(was, 'message')} and has {remaining}"
+        if queue.limit("message-ttl") < math.inf:
+            yield _make_expected(f"{text}; it has a message TTL")
+        else:
+            yield ServerDifference(text, "publish them again, unless they had a TTL of their own")
 
 
 def _describe_replicas(replicas: Replicas) -> str:
@@ -232,15 +236,18 @@ def _compare_units(host: str, before: Mapping[str, Unit], after: Mapping[str, Un
 
 
 def _compare_firewall(host: str, before: Firewall, after: Firewall) -> Iterator[ServerDifference]:
-    has_changed = before != after
-    before = _omit_ban_lists(before)
-    after = _omit_ban_lists(after)
-    changed = [chain for chain in sorted(before.keys() | after.keys()) if before.get(chain) != after.get(chain)]
-    if not changed:
-        if has_changed:
-            yield _make_expected(f"the firewall of {host} bans other addresses")
-        return
+    rules_before = _omit_ban_lists(before)
+    rules_after = _omit_ban_lists(after)
+    chains = sorted(rules_before.keys() | rules_after.keys())
+    changed = [chain for chain in chains if rules_before.get(chain) != rules_after.get(chain)]
+    if changed:
+        yield _describe_rule_changes(host, rules_before, rules_after, changed)
+    elif before != after:
+        yield _make_expected(f"the firewall of {host} bans other addresses")
 
+
+def _describe_rule_changes(host: str, before: Firewall, after: Firewall, changed: Sequence[str]) -> ServerDifference:
+    """Describe how the rules differ in the ``changed`` chains."""
     removed = _list_only_in(before, after, changed)
     added = _list_only_in(after, before, changed)
     parts = []
@@ -252,7 +259,7 @@ def _compare_firewall(host: str, before: Firewall, after: Firewall) -> Iterator[
         parts.append(f"has another order of rules in {format_list(changed, MAX_RULES_SHOWN)}")
     text = " and ".join(parts)
     restore = "add the lost rules and delete the others, and save the result where a boot loads it"
-    yield ServerDifference(f"the firewall of {host} {text}", restore)
+    return ServerDifference(f"the firewall of {host} {text}", restore)
 
 
 def _omit_ban_lists(firewall: Firewall) -> Firewall:

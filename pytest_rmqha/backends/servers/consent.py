@@ -12,6 +12,7 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from pytest_rmqha import clock
+from pytest_rmqha.backends.servers.balancing import VirtualRouters
 from pytest_rmqha.backends.servers.boot_definitions import BootFile, list_contradictions, read_boot_files
 from pytest_rmqha.backends.servers.cleaning import list_traces
 from pytest_rmqha.backends.servers.comparison import Expectations
@@ -159,6 +160,7 @@ def _list_broker_problems(policy: FaultPolicy) -> Iterator[str]:
 
 
 def _list_balancer_problems(policy: FaultPolicy) -> Iterator[str]:
+    """Describe each broker that a balancer reports as DOWN, and a VIP without exactly one holder."""
     pages = on_each(policy.balancers, lambda host: (host.haproxy.states(), host.haproxy.addresses()))
     for balancer, (states, addresses) in zip(policy.balancers, pages, strict=True):
         for name, address in addresses.items():
@@ -252,11 +254,18 @@ def _list_movable_addresses(policy: FaultPolicy) -> set[str]:
     movable = {policy.topology.vip or ""}
     for balancer in policy.balancers:
         if routers := policy.readers[balancer].read_routers():
-            movable |= {address for address in routers.own.vips if name_address(address, "").name in policy.agreed}
-            for other in routers.others:
-                if name_instance(other).name in policy.agreed:
-                    movable |= other.vips
+            movable.update(_list_agreed_addresses(routers, policy.agreed))
     return movable
+
+
+def _list_agreed_addresses(routers: VirtualRouters, agreed: frozenset[str]) -> Iterator[str]:
+    """Yield the VIPs that ``--also-affect`` names, either as ``address:192.0.2.9`` or as ``vrrp:INSTANCE``."""
+    for address in routers.own.vips:
+        if name_address(address, description="").name in agreed:
+            yield address
+    for instance in routers.others:
+        if name_instance(instance).name in agreed:
+            yield from instance.vips
 
 
 def _list_unexplained_addresses(policy: FaultPolicy) -> Iterator[str]:

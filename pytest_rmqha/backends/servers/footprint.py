@@ -1,4 +1,8 @@
-"""Reads from a running host what each kind of fault would reach there besides the stack."""
+"""Reads from a running host what each kind of fault would reach there besides the stack.
+
+That is the fault's *footprint*. For example, killing an HAProxy that also serves a database reaches the database's
+frontend. ``policy`` permits a fault only if the operator has agreed to its whole footprint.
+"""
 
 from __future__ import annotations
 
@@ -137,10 +141,13 @@ class FootprintReader:
         listeners = read_listeners(self.server.ssh)
         footprint: dict[FaultKind, frozenset[Affected]] = {}
         if RABBITMQ in self.server.survey.programs:
-            footprint[FaultKind.LINKS] = frozenset(self._list_erlang_nodes())
-            footprint[FaultKind.BROKER] = footprint[FaultKind.LINKS].union(self._list_in_unit(RABBITMQ, processes))
+            erlang_nodes = frozenset(self._list_erlang_nodes())
+            footprint[FaultKind.LINKS] = erlang_nodes
+            footprint[FaultKind.BROKER] = erlang_nodes.union(self._list_stopping_with(RABBITMQ, processes))
         if self.balancer:
             footprint |= self._read_balancer(processes, listeners)
+
+        # A supervisor such as Pacemaker may react to a fault of any kind.
         managers = frozenset(_list_managers(processes))
         footprint = {kind: affected | managers for kind, affected in footprint.items()}
 
@@ -152,7 +159,7 @@ class FootprintReader:
 
     def _read_rest_of_host(self, processes: Processes, listeners: Sequence[Socket]) -> frozenset[Affected]:
         """Return the host's other services, its containers and its unexplained addresses."""
-        affected = set(self._list_services(processes, listeners))
+        affected = set(self._list_foreign_listeners(processes, listeners))
         affected.update(_list_containers(processes))
         affected.update(self._list_manually_started(processes))
         for address in self.list_unexplained_addresses():
@@ -165,29 +172,30 @@ class FootprintReader:
         files = self.files.members[self.balancer]
         frontends = find_foreign_frontends(haproxy.read_frontends(), files, haproxy.addresses(), self.brokers)
         haproxy_footprint = {_name_frontend(frontend) for frontend in frontends}
-        haproxy_footprint.update(self._list_in_unit(HAPROXY, processes))
+        haproxy_footprint.update(self._list_stopping_with(HAPROXY, processes))
         routers = self.read_routers()
         if routers is None:
             return {FaultKind.HAPROXY: frozenset(haproxy_footprint)}
 
         vip_footprint = self._read_vip_footprint(routers, frontends, processes, listeners)
         keepalived_footprint = vip_footprint.union(
-            _list_managed_by_keepalived(routers), self._list_in_unit(KEEPALIVED, processes)
+            _list_managed_by_keepalived(routers), self._list_stopping_with(KEEPALIVED, processes)
         )
 
         # keepalived may react to the loss of HAProxy, or stop with it.
         haproxy_footprint |= vip_footprint
-        for other in routers.others:
-            if other.name in routers.tracking:  # what a script checks cannot be known
-                haproxy_footprint.add(name_instance(other))
-        programs = self.server.survey.programs
-        if programs[KEEPALIVED].unit in list_dependents(self.server.ssh, programs[HAPROXY].unit):
+        haproxy_footprint.update(_list_tracking_instances(routers))
+        if self._keepalived_stops_with_haproxy():
             haproxy_footprint |= keepalived_footprint
         return {
             FaultKind.HAPROXY: frozenset(haproxy_footprint),
             FaultKind.KEEPALIVED: frozenset(keepalived_footprint),
             FaultKind.VRRP: frozenset(vip_footprint),
         }
+
+    def _keepalived_stops_with_haproxy(self) -> bool:
+        programs = self.server.survey.programs
+        return programs[KEEPALIVED].unit in list_dependents(self.server.ssh, programs[HAPROXY].unit)
 
     def _read_vip_footprint(
         self, routers: VirtualRouters, frontends: Sequence[Frontend], processes: Processes, listeners: Sequence[Socket]
@@ -197,7 +205,7 @@ class FootprintReader:
         used_ports = {connection.port for connection in read_connections(self.server.ssh, vip)}
         at_vip = [listener for listener in listeners if listener.address == vip or listener.port in used_ports]
 
-        affected = {*self._list_moving_with_vip(routers), *self._list_services(processes, at_vip)}
+        affected = {*self._list_moving_with_vip(routers), *self._list_foreign_listeners(processes, at_vip)}
         if self.server.ssh.port in used_ports:  # the run's own sessions may be among them
             affected.add(_make_affected("service", "ssh", "has sessions through the VIP"))
         for frontend in frontends:
@@ -206,6 +214,7 @@ class FootprintReader:
         return affected
 
     def _list_moving_with_vip(self, routers: VirtualRouters) -> Iterator[Affected]:
+        """Yield the addresses, VRRP instances and virtual servers that fail over together with the VIP."""
         for address in routers.own.vips - {self.files.topology.vip}:
             yield name_address(address, f"another address of the VRRP instance {routers.own.name}")
         for other in routers.others:
@@ -227,7 +236,7 @@ class FootprintReader:
             if node != survey.node.partition("@")[0] and not TOOL_NODE.match(node):
                 yield _make_affected("erlang", node, "another Erlang node")
 
-    def _list_in_unit(self, program: str, processes: Processes) -> Iterator[Affected]:
+    def _list_stopping_with(self, program: str, processes: Processes) -> Iterator[Affected]:
         """Yield the other processes of the program's unit, and the units that stop with it."""
         programs = self.server.survey.programs
         unit = programs[program].unit
@@ -239,18 +248,18 @@ class FootprintReader:
             if dependent not in own_units and not dependent.endswith(".target"):
                 yield _make_affected("service", dependent.removesuffix(".service"), f"stops with {unit}")
 
-    def _list_services(self, processes: Processes, listeners: Sequence[Socket]) -> Iterator[Affected]:
+    def _list_foreign_listeners(self, processes: Processes, listeners: Sequence[Socket]) -> Iterator[Affected]:
         """Yield the owners of these sockets, except the stack's programs and those of the system."""
         survey = self.server.survey
         own_units = {survey.programs[program].unit for program in self._list_own_programs()}
         system_ports = SYSTEM_PORTS | {self.server.ssh.port}
         for listener in listeners:
-            owners = [processes[pid] for pid in listener.pids if pid in processes and pid != SYSTEMD_PID]
-            if owners and owners[0].unit not in own_units and not _is_system_program(owners[0], listener):
-                yield _make_affected("service", _get_service_name(owners[0]), f"listens on port {listener.port}")
-            is_of_systemd = listener.pids == (SYSTEMD_PID,)
-            is_of_kernel = not listener.pids and not listener.is_loopback
-            if (is_of_systemd or is_of_kernel) and listener.port not in system_ports:
+            owner = _find_owner(listener, processes)
+            if owner is not None:
+                is_exempt = owner.unit in own_units or _is_system_program(owner, listener)
+                if not is_exempt:
+                    yield _make_affected("service", _get_service_name(owner), f"listens on port {listener.port}")
+            if _is_of_systemd_or_kernel(listener) and listener.port not in system_ports:
                 yield _make_affected("port", str(listener.port), "a socket of systemd or the kernel")
 
     def _list_manually_started(self, processes: Processes) -> Iterator[Affected]:
@@ -275,16 +284,18 @@ class FootprintReader:
 
 def _may_serve_at(vip: str, frontend: Frontend, routers: VirtualRouters, used_ports: Collection[int]) -> bool:
     """Return whether clients may reach the frontend through the VIP, so that its move would disconnect them."""
+    if not frontend.binds:  # without known addresses, it may listen anywhere
+        return True
     for host, port in frontend.binds:
         if host in WILDCARD_HOSTS:
-            if not routers.others:
+            if not routers.others:  # the host has no other VIP
                 return True
             # The host has another VIP. If nobody is connected through ours, the clients are taken to use the other.
             if not port.isdecimal() or int(port) in used_ports:
                 return True
         elif host == vip or not is_ipv4(host):  # a name may resolve to the VIP
             return True
-    return not frontend.binds  # without known addresses, it may listen anywhere
+    return False
 
 
 def _belongs_to(program: str, process: Process, processes: Processes) -> bool:
@@ -302,6 +313,21 @@ def _belongs_to(program: str, process: Process, processes: Processes) -> bool:
 def _has_broker_below(process: Process, processes: Processes) -> bool:
     brokers = [other for other in processes.values() if other.is_broker]
     return any(process in list_ancestors(broker, processes) for broker in brokers)
+
+
+def _find_owner(listener: Socket, processes: Processes) -> Process | None:
+    """Return the first process other than systemd that holds the socket."""
+    for pid in listener.pids:
+        if pid in processes and pid != SYSTEMD_PID:
+            return processes[pid]
+    return None
+
+
+def _is_of_systemd_or_kernel(listener: Socket) -> bool:
+    """Return whether systemd alone holds the socket, or the kernel serves other hosts on it, as it does for NFS."""
+    if listener.pids:
+        return listener.pids == (SYSTEMD_PID,)
+    return not listener.is_loopback
 
 
 def _is_system_program(process: Process, listener: Socket) -> bool:
@@ -326,6 +352,13 @@ def _list_managers(processes: Processes) -> Iterator[Affected]:
     for process in processes.values():
         if process.name in MANAGERS and not process.is_in_container:
             yield _make_affected("manager", MANAGERS[process.name], "may react to any fault on its host")
+
+
+def _list_tracking_instances(routers: VirtualRouters) -> Iterator[Affected]:
+    """Yield the other VRRP instances that have a check. What a script checks is unknown, so it may be HAProxy."""
+    for other in routers.others:
+        if other.name in routers.tracking:
+            yield name_instance(other)
 
 
 def _list_managed_by_keepalived(routers: VirtualRouters) -> Iterator[Affected]:

@@ -17,13 +17,20 @@ LONGEST_ABSENCE = 900
 LONGEST_RUN = 3600
 """The seconds that a run is assumed to take at most."""
 MILLISECONDS_PER_SECOND = 1000
-QUEUES = """
+
+# Defines Erlang functions that read a queue Q. Try gives an empty list if a call fails. Info asks the queue's Home
+# node, because only the leader of a quorum queue has its counts. Counts and Replicas drop the unknown values.
+_READERS = """
 Try = fun(F) -> try F() of L when is_list(L) -> L; _ -> [] catch _:_ -> [] end end,
 Home = fun(Q) -> case amqqueue:get_pid(Q) of {_, Leader} -> Leader; P when is_pid(P) -> node(P); _ -> node() end end,
 Info = fun(Q, Keys) -> Try(fun() -> rpc:call(Home(Q), rabbit_amqqueue, info, [Q, Keys], 10000) end) end,
 Counts = fun(Q, Keys) -> [{K, N} || {K, N} <- Info(Q, Keys), is_integer(N)] end,
 Nodes = fun(F) -> [node(P) || P <- Try(F)] end,
 Replicas = fun(Q) -> [{K, L} || {K, L} <- Info(Q, [members, online]), is_list(L)] end,
+"""
+
+# Defines ByType, which gives the replicas and counts that each type of queue has.
+_FIELDS_BY_TYPE = """\
 ByType = fun
   (rabbit_classic_queue, Q) -> [{type, classic}, {node, Home(Q)},
     {slave_nodes, Nodes(fun() -> amqqueue:get_slave_pids(Q) end)},
@@ -32,6 +39,10 @@ ByType = fun
   (rabbit_quorum_queue, Q) -> [{type, quorum} | Replicas(Q) ++ Counts(Q, [messages, messages_unacknowledged])];
   (rabbit_stream_queue, Q) -> [{type, stream} | Replicas(Q)];
   (Other, _) -> [{type, Other}] end,
+"""
+
+# Builds a map for each queue whose virtual host does not begin with the prefix.
+_RESULT = """\
 [maps:from_list([{vhost, V}, {name, N}, {durable, amqqueue:is_durable(Q)}, {auto_delete, amqqueue:is_auto_delete(Q)},
   {exclusive, is_pid(amqqueue:get_exclusive_owner(Q))},
   {arguments, maps:from_list([{K, X} || {K, _, X} <- amqqueue:get_arguments(Q), is_integer(X)])},
@@ -41,10 +52,11 @@ ByType = fun
  || Q <- rabbit_amqqueue:list(), {resource, V, queue, N} <- [amqqueue:get_name(Q)],
     string:prefix(V, "PREFIX") =:= nomatch]
 """.replace("PREFIX", VHOST_PREFIX)
+
+QUEUES = _READERS + _FIELDS_BY_TYPE + _RESULT
 """Erlang that lists the queues outside the run's virtual hosts, with the field names of the management API.
 
-Unlike that API, it needs no user and does not lag. ``Info`` asks the queue's ``Home`` node, because only the leader of
-a quorum queue has its counts. ``ByType`` adds the replicas and counts that each type of queue has.
+Unlike that API, it needs no user and does not lag.
 """
 
 

@@ -84,12 +84,14 @@ def parse_nftables(ruleset: str) -> dict[str, list[str]]:
     chain = ""
     for line in ruleset.splitlines():
         text = line.strip()
-        if line.startswith("table "):
+        is_heading = not line.startswith("\t\t") and " {" in text  # rules are indented twice, and headings once
+        has_content = text not in ("", "}") and not text.startswith("#")
+        if line.startswith("table "):  # table inet filter {
             table = text.partition(" {")[0]
             chain = ""
-        elif not line.startswith("\t\t") and " {" in text:  # rules are indented twice, and headings once
+        elif is_heading:  # chain input {
             chain = text.partition(" {")[0]
-        elif text not in ("", "}") and not text.startswith("#") and not NOT_COMPARED_TABLE.match(table):
+        elif has_content and not NOT_COMPARED_TABLE.match(table):
             chains.setdefault(f"{table} {chain}".strip(), []).append(text)
     return {name: lines for name, lines in chains.items() if not _only_accepts(lines)}
 

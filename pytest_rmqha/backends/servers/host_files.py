@@ -62,7 +62,7 @@ done 2>/dev/null; true
 
 What looks like a path in a file may be a password, so it comes as input, and reaches no program unless it exists.
 """
-SCRIPTS_SCRIPT = r"""
+DETECT_SCRIPTS = r"""
 for file; do
   if [ -x "$file" ] && [ "$(head -c 2 "$file")" = '#!' ]; then
     printf '%s\n' "$file"
@@ -75,8 +75,16 @@ done 2>/dev/null; true
 """
 """Prints the executable scripts and the libraries of shell functions. A file that only sets variables is neither."""
 SYSTEM_PATH = re.compile(
-    r"/(?:proc|sys|dev|s?bin|lib\w*|usr/(?:s?bin|lib\w*|include|share/(?:info|man|doc))|etc/(?:init|rc)\.d"
-    r"|var/(?:log|lib/rabbitmq|lib/haproxy))(?:/.*)?|/etc/(?:ssl|pki)(?:/(?:tls/)?(?:certs|private))?"
+    r"""
+    /(?: proc | sys | dev                                              # the kernel's files,
+       | s?bin | lib\w*                                                # programs and libraries,
+       | usr/(?: s?bin | lib\w* | include | share/(?:info|man|doc) )
+       | etc/(?:init|rc)\.d                                            # init scripts,
+       | var/(?: log | lib/rabbitmq | lib/haproxy )                    # logs and data,
+    ) (?:/.*)?                                                         # with all that is below them
+    | /etc/(?:ssl|pki) (?: /(?:tls/)? (?:certs|private) )?             # the folders of keys, but not single files
+    """,
+    re.VERBOSE,
 )
 """Matches ``/usr/bin/curl``, a log, or a folder with all of the host's keys. These are neither read nor listed."""
 NEVER_READ = re.compile(r"/(?:run|var/run|tmp|root)/.*|/etc/(?:g?shadow|ssh|sudoers).*")
@@ -136,7 +144,7 @@ def _list_command_line_settings(host: Survey, program: str) -> list[str]:
     """Return the files and folders of settings on the command line of HAProxy or keepalived."""
     arguments = host.programs[program].arguments if program in host.programs else ()
     paths = []
-    for option, value in itertools.pairwise([*arguments, ""]):
+    for option, value in itertools.pairwise([*arguments, ""]):  # padded, so that the last one is examined too
         if option in ("-f", "--use-file"):
             paths.append(value)
         elif option.startswith("--use-file="):
@@ -145,7 +153,11 @@ def _list_command_line_settings(host: Survey, program: str) -> list[str]:
 
 
 class _FileFetcher:
-    """Reads a host's files in rounds, until they name no further one."""
+    """Reads a host's files in rounds, until they name no further one.
+
+    For example, the first round reads keepalived.conf, the second its check script, and the third a library of shell
+    functions that this script loads.
+    """
 
     def __init__(self, host: Survey) -> None:
         self.host = host
@@ -154,32 +166,34 @@ class _FileFetcher:
         self._requested: set[str] = set()  # the paths that were asked for, even if they do not exist
         self._included: dict[str, set[str]] = {RABBITMQ: set(), KEEPALIVED: set()}  # what the settings include
         self._scripts: set[str] = set()  # the paths that are known to be scripts
-        self._examined: set[str] = set()  # the paths that SCRIPTS_SCRIPT has tested
+        self._examined: set[str] = set()  # the paths that DETECT_SCRIPTS has tested
         self._listings: dict[frozenset[str], list[str]] = {}  # caches the files for each set of patterns
 
     def read(self) -> FetchedFiles:
         wanted = self._list_first_files()
         for _ in range(MAX_ROUNDS):
             self._fetch(wanted)
-            script_count = len(self._scripts)
             named = self._find_named()
             mentioned_files = self._expand(named.mentioned)
-            self._add_scripts(named, mentioned_files)
+            has_new_scripts = self._add_scripts(named, mentioned_files)
 
             needed = {*named.settings, *self._expand(named.data), *self._scripts}
             wanted = {path for path in needed - self._requested if not NEVER_READ.fullmatch(path)}
-            if not wanted and len(self._scripts) == script_count:
+            # A file that has turned out to be a script must be searched for paths, even if it was read earlier.
+            if not wanted and not has_new_scripts:
                 return self._build_result(named, needed, mentioned_files)
         raise ToolFailed(f"{self.host.ssh}: the programs' files name each other more than {MAX_ROUNDS} levels deep")
 
-    def _add_scripts(self, named: Named, mentioned_files: Sequence[str]) -> None:
-        """Record the files that are named as scripts, and the mentioned files that turn out to be scripts."""
+    def _add_scripts(self, named: Named, mentioned_files: Sequence[str]) -> bool:
+        """Record the files that are named as scripts or turn out to be scripts. Return whether any is new."""
+        known_count = len(self._scripts)
         candidates = [path for path in mentioned_files if path in named.mentioned or HOOK.fullmatch(path)]
         self._scripts.update(self._expand(named.scripts))
         self._scripts.update(self._select_scripts(candidates))
+        return len(self._scripts) > known_count
 
     def _build_result(self, named: Named, needed: set[str], mentioned_files: Sequence[str]) -> FetchedFiles:
-        mentioned_by_name = named.mentioned.intersection(mentioned_files)
+        mentioned_by_name = named.mentioned.intersection(mentioned_files)  # not merely through their folder
         withheld = (needed | mentioned_by_name) - self._files.keys()
         unread = {*mentioned_files, *withheld, *self._list_mentioned_in_data(named)} - self._files.keys()
         return FetchedFiles(self._files, withheld, unread)
@@ -189,14 +203,12 @@ class _FileFetcher:
         programs = {*self.host.programs, *self.host.stopped}
         paths = {HOSTS}
         if RABBITMQ in programs:
-            reported = [path for path in self.host.broker.get("files", ()) if path.startswith("/")]
-            standard = [*BROKER_TARGETS.values(), *reported, *self._list_matching(DROP_INS["broker"])]
-            self.settings[RABBITMQ] = [path for path in standard if not path.endswith(".json")]
-            paths.update(standard)
+            broker_files = self._list_broker_files()
+            # Definitions are read too, but are not searched for paths.
+            self.settings[RABBITMQ] = [path for path in broker_files if not path.endswith(".json")]
+            paths.update(broker_files)
         if HAPROXY in programs:
-            self.settings[HAPROXY] = []
-            for path in _list_command_line_settings(self.host, HAPROXY) or [MAIN_FILES[HAPROXY]]:
-                self.settings[HAPROXY] += [path, *self._list_matching(f"{path}/*.cfg")]
+            self.settings[HAPROXY] = self._list_haproxy_settings()
             paths.update(HAPROXY_VARIABLES, self._list_matching(DROP_INS["balancer"]))
         if KEEPALIVED in programs:
             started_with = _list_command_line_settings(self.host, KEEPALIVED)
@@ -204,16 +216,25 @@ class _FileFetcher:
             self.settings[KEEPALIVED] = [main]
         return paths.union(*self.settings.values())
 
+    def _list_broker_files(self) -> list[str]:
+        """Return RabbitMQ's standard files, those that the broker reports, and its drop-ins."""
+        reported = [path for path in self.host.broker.get("files", ()) if path.startswith("/")]
+        return [*BROKER_TARGETS.values(), *reported, *self._list_matching(DROP_INS["broker"])]
+
+    def _list_haproxy_settings(self) -> list[str]:
+        """Return HAProxy's files in the order in which it reads them. Each ``-f`` may name a file or a folder."""
+        started_with = _list_command_line_settings(self.host, HAPROXY) or [MAIN_FILES[HAPROXY]]
+        paths = []
+        for path in started_with:
+            paths += [path, *self._list_matching(f"{path}/*.cfg")]
+        return paths
+
     def _find_named(self) -> Named:
         """Return what the settings and scripts name. The patterns of further settings are resolved to files."""
         texts = {path: _to_config_file(path, file) for path, file in self._files.items() if file.content is not None}
 
         by_program = self._find_named_in_settings(texts)
-        named = Named()
-        for program in self._included.keys() & by_program.keys():
-            self._included[program].update(self._expand(by_program[program].settings))
-            named.settings |= self._included[program]
-
+        named = Named(settings=self._resolve_includes(by_program))
         parts = list(by_program.values())
         parts += [self._find_named_in_script(script) for script in _select(texts, self._scripts)]
         for part in parts:
@@ -221,6 +242,14 @@ class _FileFetcher:
             named.scripts |= part.scripts
             named.mentioned |= part.mentioned
         return named
+
+    def _resolve_includes(self, by_program: Mapping[str, Named]) -> set[str]:
+        """Record the files that each program's settings include, for the next round, and return all of them."""
+        included: set[str] = set()
+        for program in self._included.keys() & by_program.keys():
+            self._included[program].update(self._expand(by_program[program].settings))
+            included |= self._included[program]
+        return included
 
     def _find_named_in_settings(self, texts: Mapping[str, ConfigFile]) -> dict[str, Named]:
         """Return what the settings of each program name."""
@@ -258,12 +287,18 @@ class _FileFetcher:
         """Return the files on the host that these paths, patterns and folders stand for."""
         absolute = frozenset(os.path.normpath(path) for path in patterns if _is_plain_absolute(path))
         wanted = frozenset(path for path in absolute if not SYSTEM_PATH.fullmatch(path))
-        if wanted and wanted not in self._listings:
-            lines = "".join(f"{path}\n" for path in sorted(wanted))
-            result = self.host.ssh.run("sh", "-c", LIST_SCRIPT, "sh", stdin=lines.encode(), within=120)
-            listed = result.require(f"{self.host.ssh}: listing the programs' files").splitlines()
-            self._listings[wanted] = [path for path in listed if _is_plain_absolute(path)]
-        return [path for path in self._listings.get(wanted, ()) if not SYSTEM_PATH.fullmatch(path)]
+        if not wanted:
+            return []
+        if wanted not in self._listings:
+            self._listings[wanted] = self._list_on_host(wanted)
+        # A permitted pattern may still match a system file.
+        return [path for path in self._listings[wanted] if not SYSTEM_PATH.fullmatch(path)]
+
+    def _list_on_host(self, patterns: Collection[str]) -> list[str]:
+        lines = "".join(f"{pattern}\n" for pattern in sorted(patterns))
+        result = self.host.ssh.run("sh", "-c", LIST_SCRIPT, "sh", stdin=lines.encode(), within=120)
+        listed = result.require(f"{self.host.ssh}: listing the programs' files").splitlines()
+        return [path for path in listed if _is_plain_absolute(path)]
 
     def _select_scripts(self, paths: Collection[str]) -> list[str]:
         """Return the scripts among the files that have not been examined yet."""
@@ -271,7 +306,7 @@ class _FileFetcher:
         self._examined.update(candidates)
         if not candidates:
             return []
-        return self.host.ssh.must(SCRIPTS_SCRIPT, *candidates).splitlines()
+        return self.host.ssh.must(DETECT_SCRIPTS, *candidates).splitlines()
 
     def _fetch(self, paths: Collection[str]) -> None:
         self._requested.update(paths)

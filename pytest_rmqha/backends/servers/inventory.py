@@ -19,15 +19,23 @@ from pytest_rmqha.errors import UserInputError, suggest
 from pytest_rmqha.waiting import truncate
 
 MAX_HOSTS = 50
-ARGUMENTS = ""
-"""Marks a variable that holds whole arguments of ``ssh``, and not the value of one option."""
+
+
+@dataclass(frozen=True)
+class _SshVariable:
+    """An Ansible variable. It holds the value of one ``option`` of ssh or, without an option, whole arguments."""
+
+    names: tuple[str, ...]
+    option: str | None = None
+
+
 SSH_VARIABLES = (
-    (ARGUMENTS, ("ansible_ssh_args",)),
-    ("Port", ("ansible_ssh_port", "ansible_port")),
-    ("IdentityFile", ("ansible_ssh_private_key_file", "ansible_private_key_file")),
-    ("User", ("ansible_ssh_user", "ansible_user")),
-    (ARGUMENTS, ("ansible_ssh_common_args",)),
-    (ARGUMENTS, ("ansible_ssh_extra_args",)),
+    _SshVariable(("ansible_ssh_args",)),
+    _SshVariable(("ansible_ssh_port", "ansible_port"), option="Port"),
+    _SshVariable(("ansible_ssh_private_key_file", "ansible_private_key_file"), option="IdentityFile"),
+    _SshVariable(("ansible_ssh_user", "ansible_user"), option="User"),
+    _SshVariable(("ansible_ssh_common_args",)),
+    _SshVariable(("ansible_ssh_extra_args",)),
 )
 """What Ansible puts on the command line of ``ssh``, in its order. Of two names for one setting, the first wins."""
 SSH_PLUGINS = ("ssh", "smart", "paramiko", "paramiko_ssh")
@@ -162,7 +170,7 @@ def _expand(name: str, groups: Mapping[str, Any], hosts: set[str]) -> Iterator[s
     if name in groups:
         yield from groups[name].get("hosts", ())
         for child in groups[name].get("children", ()):
-            yield from _expand(child, groups, set())
+            yield from _expand(child, groups, hosts=set())  # a child is always a group
     elif name in hosts:
         yield name
 
@@ -178,24 +186,25 @@ class _InventoryHost:
     def to_access(self) -> SshAccess:
         self._require_ssh()
         settings = SshSettings()
-        for option, names in SSH_VARIABLES:
-            variable = self._find_variable(*names)
-            value = self._read(variable)
-            try:
-                if option == ARGUMENTS:
-                    settings.add_arguments(value)
-                elif value:
-                    settings.set_value(option, value)
-            except UnsupportedArgument as error:
-                raise self._reject(
-                    variable, str(error), "SSH options that name a user, port, key or jump host"
-                ) from None
+        for variable in SSH_VARIABLES:
+            self._apply_variable(variable, settings)
         try:
             fields = settings.to_fields()
         except UnsupportedArgument as error:
             raise self._reject("SSH arguments", str(error), "ProxyJump") from None
         destination = self._read(self._find_variable("ansible_ssh_host", "ansible_host"))
         return _validate(self.name, {"ssh": destination or self.name, **fields})
+
+    def _apply_variable(self, variable: _SshVariable, settings: SshSettings) -> None:
+        name = self._find_variable(*variable.names)
+        value = self._read(name)
+        try:
+            if variable.option is None:
+                settings.add_arguments(value)
+            elif value:
+                settings.set_value(variable.option, value)
+        except UnsupportedArgument as error:
+            raise self._reject(name, str(error), "SSH options that name a user, port, key or jump host") from None
 
     def _require_ssh(self) -> None:
         plugin = self._read("ansible_connection")
@@ -224,7 +233,7 @@ class _InventoryHost:
             raise self._reject(variable, got, "no template other than {{ inventory_dir }}")
         source = Path(self.inventory).absolute()
         folder = source if source.is_dir() else source.parent
-        return INVENTORY_DIR.sub(lambda _: str(folder), str(value))
+        return INVENTORY_DIR.sub(lambda _: str(folder), str(value))  # a function keeps backslashes literal
 
     def _reject(self, variable: str, got: str, expected: str) -> UserInputError:
         return UserInputError(f"{variable} of host {self.name}", got, expected, REMEDY)

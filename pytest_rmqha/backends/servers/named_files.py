@@ -25,29 +25,64 @@ from pytest_rmqha.config.source.references import (
     resolve_path,
 )
 
-PATH = re.compile(r"(?:(?<![\w:/.$}])|(?<=\s-[A-Za-z]))(?:/[\w.@+-]+){2,}")
+PATH = re.compile(
+    r"""
+    (?: (?<![\w:/.$}])                                                  # not within a word, URL or variable,
+      | (?<=\s-[A-Za-z]) )                                              # unless that word is an option
+    (?: /[\w.@+-]+ ){2,}                                                # two or more components
+    """,
+    re.VERBOSE,
+)
 """Matches ``/etc/mysql/debian.cnf``, also directly after an option such as ``-f``, but not the path of a URL."""
 HOME = re.compile(r"(?:~|\$HOME|\$\{HOME\})(?=/)")
 """Matches the ``~`` of ``~/.pgpass``."""
 INTERPRETED = re.compile(
-    r"(?:^|[\s/\"'(])(?:(?:ba|da|k|z)?sh|python[\d.]*|perl|ruby)\s+(?:-[euxlw]+\s+)*[\"']?(/[\w./@+-]+)"
+    r"""
+    (?: ^ | [\s/"'(] )                                                  # the start of a program's name
+    (?: (?:ba|da|k|z)?sh | python[\d.]* | perl | ruby ) \s+             # the interpreter
+    (?: -[euxlw]+ \s+ )*                                                # its options
+    ["']? (/[\w./@+-]+)                                                 # the script
+    """,
+    re.VERBOSE,
 )
 """Matches ``/bin/bash -e /etc/keepalived/check``."""
 KEEPALIVED_COMMAND = re.compile(
-    r"(?:^|[\s{])(?:\w*script|notify(?!\w*fifo\b)\w*|misc_path|quorum_up|quorum_down)\s+[\"'\\]*(/[^\s\"'\\]+)?(.*)"
+    r"""
+    (?: ^ | [\s{] )                                                     # the start of a keyword
+    (?: \w*script                                                       # script, startup_script and so on
+      | notify (?!\w*fifo\b) \w*                                        # notify_master, but not notify_fifo
+      | misc_path | quorum_up | quorum_down )                           # the commands of a virtual server
+    \s+ ["'\\]*                                                         # opening quotes, which may be escaped
+    (/[^\s"'\\]+)?                                                      # the program, if its path is absolute
+    (.*)                                                                # the arguments
+    """,
+    re.VERBOSE,
 )
 """Matches ``notify_master "/usr/local/bin/promote --now"``. The groups are the program and its arguments."""
 KEEPALIVED_FILE = re.compile(r"(?:^|[\s{])(?:file|ca|certificate|key)\s+\"?(/[^\s\"]+)")
 """Matches ``file "/etc/keepalived/maintenance"``."""
 HAPROXY_FILE = re.compile(
-    r"(?:(?:^|\s)(?:(?!server-state-|pid)[\w-]*file|config|tls-ticket-keys|issuers-chain-path) "
-    r"|\bmap\w*\(|\bjwt_verify\([^,]*,)(/[^\s,)]+)"
+    r"""
+    (?: (?:^|\s)                                                        # a keyword:
+        (?: (?!server-state-|pid) [\w-]*file                            # any file but the state and the PID,
+          | config | tls-ticket-keys | issuers-chain-path ) [ ]         # or one of these
+      | \b map\w* \(                                                    # or the first argument of a map
+      | \b jwt_verify \( [^,]* , )                                      # or the second of jwt_verify
+    (/[^\s,)]+)                                                         # the path
+    """,
+    re.VERBOSE,
 )
 """Matches ``ssl-dh-param-file /etc/dh.pem`` and ``map_str(/etc/hosts.map)``, which ``find_haproxy_paths`` omits."""
 BROKER_FILE = re.compile(
-    r"(?:certfile|keyfile|dhfile|(?<!pid)_file|definitions|\.path|directory|signing_keys\.[\w-]+)"
-    r"[\s=,\"'<]+(/[\w./@+-]+)",
-    re.IGNORECASE,
+    r"""
+    (?: certfile | keyfile | dhfile                                     # a key for TLS,
+      | (?<!pid)_file                                                   # for any file but the PID file,
+      | definitions | \.path | directory                                # for definitions or a folder,
+      | signing_keys\.[\w-]+ )                                          # or for OAuth 2
+    [\s=,"'<]+                                                          # a separator of .conf, Erlang or shell
+    (/[\w./@+-]+)                                                       # the path
+    """,
+    re.VERBOSE | re.IGNORECASE,
 )
 """Matches ``ssl_options.keyfile = /etc/mq.key``, ``{certfile, "/etc/mq.pem"}`` and ``ENABLED_PLUGINS_FILE=/srv/a``."""
 BROKER_SETTINGS = re.compile(r"(?:CONFIG_FILES?=|-ssl_dist_optfile\s+|-config\s+)[\"']?(/[\w./@+*-]+)")
@@ -68,6 +103,11 @@ class Named:
 def find_paths(text: str) -> set[str]:
     """Return the absolute paths in a text. A home folder is taken to be root's, who usually runs the scripts."""
     return {os.path.normpath(path) for path in PATH.findall(HOME.sub("/root", text))}
+
+
+def _treat_as(standard_name: str, file: ConfigFile) -> ConfigFile:
+    """Return the file under the name by which a parser selects its input. On a server, it may have any name."""
+    return replace(file, name=standard_name)
 
 
 def find_broker_files(settings: Sequence[ConfigFile]) -> Named:
@@ -95,6 +135,7 @@ def _expand_variables(file: ConfigFile, variables: Mapping[str, str]) -> str:
     """Return the file's text without comments, and with the values of the known variables filled in."""
     text = VARIABLE.sub(lambda reference: variables.get(reference[1], reference[0]), _strip_comments(file))
     if file.name == "rabbitmq-env.conf":
+        # Append the final values, which may have been built in several steps or in a sourced file.
         for name, value in variables.items():
             text += f"\n{name}={value}"
     return text
@@ -102,22 +143,36 @@ def _expand_variables(file: ConfigFile, variables: Mapping[str, str]) -> str:
 
 def find_haproxy_files(settings: Sequence[ConfigFile], files: Mapping[str, ConfigFile]) -> Named:
     """Return what HAProxy's settings name. ``settings`` are in the order in which it reads them."""
-    named = Named()
     if not settings:
-        return named
+        return Named()
     content = b"\n".join(file.content for file in settings)
-    joined = replace(settings[0], name="haproxy.cfg", content=content)
+    config = _treat_as("haproxy.cfg", replace(settings[0], content=content))
     variables = _read_haproxy_variables(files)
 
-    paths = find_haproxy_paths([joined], variables)
-    named.data.update(paths.named)
-    for crt_list in paths.lists & files.keys():
-        named.data.update(expand_crt_list(files[crt_list], paths))
-        # The options of an entry stand in brackets, and may name files too.
-        entries = _strip_comments(files[crt_list]).replace("[", " ").replace("]", " ")
-        named.data.update(HAPROXY_FILE.findall(entries))
+    parsed_paths = set(_list_parsed_paths(config, variables, files))
+    named = _scan_haproxy_lines(config, variables)
+    # In "command /usr/bin/agent -f /etc/agent.conf", the parser mistakes the agent's file for a pattern file.
+    program_arguments = set(_list_program_arguments(config))
+    return replace(named, data=(parsed_paths | named.data) - program_arguments)
 
-    for section in read_sections(joined, variables):
+
+def _list_parsed_paths(
+    config: ConfigFile, variables: Mapping[str, str], files: Mapping[str, ConfigFile]
+) -> Iterator[str]:
+    """Yield the paths that the parser finds in haproxy.cfg, and those in each crt-list that has been read."""
+    paths = find_haproxy_paths([config], variables)
+    yield from paths.named
+    for crt_list in paths.lists & files.keys():
+        yield from expand_crt_list(files[crt_list], paths)
+        # The options of an entry may name files too: site.pem [ca-file /etc/ca.pem]
+        entries = _strip_comments(files[crt_list]).replace("[", " ").replace("]", " ")
+        yield from HAPROXY_FILE.findall(entries)
+
+
+def _scan_haproxy_lines(config: ConfigFile, variables: Mapping[str, str]) -> Named:
+    """Return the scripts that haproxy.cfg runs, the data files that the parser omits, and all mentioned paths."""
+    named = Named()
+    for section in read_sections(config, variables):
         for _, _, words in section.lines:
             line = " ".join(words)
             match words:
@@ -128,31 +183,29 @@ def find_haproxy_files(settings: Sequence[ConfigFile], files: Mapping[str, Confi
                 case _:
                     named.data.update(HAPROXY_FILE.findall(line))
             named.mentioned |= find_paths(line)
-
-    # The parser takes the word after any -f for a pattern file, even among the arguments of a program.
-    named.data -= set(_list_program_arguments(joined))
     return named
 
 
 def _read_haproxy_variables(files: Mapping[str, ConfigFile]) -> dict[str, str]:
     for path in ("/etc/default/haproxy", "/etc/sysconfig/haproxy"):
         if path in files:
-            environment = read_env_conf([replace(files[path], name="rabbitmq-env.conf")], {})  # both are shell
+            # This is a shell file of assignments, so the reader of rabbitmq-env.conf understands it.
+            environment = read_env_conf([_treat_as("rabbitmq-env.conf", files[path])], {})
             return {name: assignment.value for name, assignment in environment.last.items()}
     return {}
 
 
 def _list_program_arguments(file: ConfigFile) -> Iterator[str]:
     for _, line in file.bare_lines:
-        words = line.split()
-        if words and words[0] == "command":
-            yield from words[2:]
+        match line.split():
+            case ["command", _program, *arguments]:
+                yield from arguments
 
 
 def find_keepalived_files(main: ConfigFile, included: Sequence[ConfigFile], host: str) -> Named:
     """Return what keepalived's settings name, under the conditions of this host and of any other."""
     named = Named()
-    files = [replace(main, name="keepalived.conf"), *included]
+    files = [_treat_as("keepalived.conf", main), *included]
     for reading in (keepalived.read(files, host), keepalived.read(files)):
         named.settings.update(pattern for _, pattern in reading.included)
         for line in (*reading.lines, *reading.unparsed):

@@ -5,6 +5,7 @@ from __future__ import annotations
 import itertools
 import re
 from collections.abc import Collection, Iterator, Mapping, Sequence
+from dataclasses import dataclass
 
 from pytest_rmqha.backends.servers.balancing import BrokerEndpoints
 from pytest_rmqha.backends.servers.footprint import Affected, Footprint, FootprintReader
@@ -25,14 +26,34 @@ STOPS_ENTRY_POINT = WHOLE_HOST | {FaultKind.HAPROXY, FaultKind.KEEPALIVED}
 RESTARTS_HAPROXY = WHOLE_HOST | {FaultKind.HAPROXY}
 NODE_NAME = re.compile(r"[\w.-]+@[\w.-]+")
 """Matches the nodes that ``pause_if_all_down`` lists, such as ``rabbit@mq1``."""
-NO_ENTRY_POINT = "clients must keep an entry point"
 MAX_QUEUES_SHOWN = 10
+
+
+@dataclass(frozen=True)
+class _PartitionHandling:
+    """The brokers' ``cluster_partition_handling``."""
+
+    term: str  # as Erlang prints it
+    mode: str  # ignore, autoheal or pause_minority; for pause_if_all_down, its way to recover
+    listed_nodes: frozenset[str]  # those of pause_if_all_down
+
+    @classmethod
+    def parse(cls, output: str) -> _PartitionHandling | None:
+        """Parse a word such as ``autoheal``, or a tuple such as ``{pause_if_all_down,[rabbit@mq1],autoheal}``."""
+        term = " ".join(output.split())
+        if not term:
+            return None
+        *_, last_element = term.split(",")
+        return cls(term=term, mode=last_element.strip(" }"), listed_nodes=frozenset(NODE_NAME.findall(term)))
 
 
 class FaultPolicy:
     """What the operator has agreed to, and what was last read from the servers. ``servers`` are keyed by service.
 
     ``gateways`` are the hosts through which the run reaches others.
+
+    The methods that judge a fault do not contact the servers. Call ``read_hosts`` and ``read_cluster`` before them, and
+    again whenever the servers may have changed.
     """
 
     def __init__(
@@ -47,11 +68,13 @@ class FaultPolicy:
         self.brokers = [servers[broker.service] for broker in self.topology.brokers]
         self.balancers = [servers[balancer.service] for balancer in self.topology.balancers]
 
-        # read_hosts and read_cluster fill these.
+        # Filled by read_hosts
         self.footprints: dict[Server, Footprint] = {}
         self.runtime_states: dict[Server, list[str]] = {}  # the settings that a restart of HAProxy would lose
+
+        # Filled by read_cluster
         self.queues: Sequence[Entry] = ()  # those that are not the run's
-        self.strategy = ""  # cluster_partition_handling; empty if the release series has none
+        self._partition_handling: _PartitionHandling | None = None  # not every release series has this setting
         self._backends: dict[Server, set[str]] = {}  # the addresses to which each balancer sends AMQP clients
 
         self.readers = self._make_readers(files)
@@ -83,8 +106,8 @@ class FaultPolicy:
     def read_cluster(self, evaluate: Evaluate) -> None:
         """Read the foreign queues, and the brokers to which each balancer sends clients."""
         self.queues = read_foreign_queues(evaluate)
-        if self.settings.line.has_partition_strategies and not self.strategy:
-            self.strategy = " ".join(evaluate(STRATEGY).split())
+        if self.settings.line.has_partition_strategies and self._partition_handling is None:
+            self._partition_handling = _PartitionHandling.parse(evaluate(STRATEGY))
         if self.settings.allow_clients:
             self._backends = {balancer: self._read_backends(balancer) for balancer in self.balancers}
 
@@ -147,11 +170,10 @@ class FaultPolicy:
         if kinds & RESTARTS_HAPROXY:
             for host in hosts:
                 yield from self.runtime_states.get(host, ())
-        if outage := self._explain_outage(kinds, hosts):
-            yield f"with --allow-clients, {outage}"
-        if harm := self._explain_strategy(kinds, hosts):
-            yield f"with cluster_partition_handling = {self.strategy}, the cluster {harm}"
-        if dangers := self._list_dangers(kinds, hosts):
+        if self.settings.allow_clients:
+            yield from self._list_client_objections(kinds, hosts)
+        yield from self._list_partition_objections(kinds, hosts)
+        if dangers := self._list_endangered_queues(kinds, hosts):
             yield f"it could harm other queues: {format_list(dangers, MAX_QUEUES_SHOWN, '; ')}"
 
     def _list_lost_gateways(self, kinds: frozenset[FaultKind], hosts: Collection[Server]) -> Iterator[str]:
@@ -167,25 +189,28 @@ class FaultPolicy:
     def _loses_majority(self, stopped: Collection[Server]) -> bool:
         return 2 * len(stopped) >= len(self.brokers)
 
-    def _explain_outage(self, kinds: frozenset[FaultKind], hosts: Collection[Server]) -> str:
-        """Return the rule for a cluster with other clients that these faults would break, or an empty string."""
-        if not self.settings.allow_clients:
-            return ""
+    def _list_client_objections(self, kinds: frozenset[FaultKind], hosts: Collection[Server]) -> Iterator[str]:
+        """Yield the first rule for a cluster with other clients that these faults would break, if any."""
         if len(hosts) > 1:
-            return "only one member fails at a time"
-        stopped = self._list_stopped_brokers(kinds, hosts)
-        if self._loses_majority(stopped):
-            return "a majority of the brokers must remain"
+            yield "with --allow-clients, only one member fails at a time"
+        elif self._loses_majority(self._list_stopped_brokers(kinds, hosts)):
+            yield "with --allow-clients, a majority of the brokers must remain"
+        elif self._loses_entry_point(kinds, hosts):
+            yield "with --allow-clients, clients must keep an entry point"
 
+    def _loses_entry_point(self, kinds: frozenset[FaultKind], hosts: Collection[Server]) -> bool:
+        """Return whether the faults stop every balancer, or every broker behind one of the remaining balancers."""
         remaining_balancers = self.balancers
         if kinds & STOPS_ENTRY_POINT:
             remaining_balancers = [balancer for balancer in self.balancers if balancer not in hosts]
         if self.balancers and not remaining_balancers:
-            return NO_ENTRY_POINT
+            return True
+
+        stopped = self._list_stopped_brokers(kinds, hosts)
+        if not stopped:
+            return False
         # Any of the remaining balancers may hold the VIP.
-        if stopped and any(self._loses_all_backends(balancer, stopped) for balancer in remaining_balancers):
-            return NO_ENTRY_POINT
-        return ""
+        return any(self._loses_all_backends(balancer, stopped) for balancer in remaining_balancers)
 
     def _loses_all_backends(self, balancer: Server, stopped: Collection[Server]) -> bool:
         remaining_addresses: set[str] = set()
@@ -195,27 +220,30 @@ class FaultPolicy:
         backends = self._backends[balancer]
         return bool(backends) and backends.isdisjoint(remaining_addresses)
 
-    def _explain_strategy(self, kinds: frozenset[FaultKind], hosts: Collection[Server]) -> str:
-        """Return what the partition strategy could do to the cluster after these faults, or "".
-
-        The strategy is a word, or a term such as ``{pause_if_all_down,[rabbit@mq1],autoheal}``.
-        """
-        recovery = self.strategy.rpartition(",")[2].strip(" }")
-        if FaultKind.LINKS in kinds and recovery == "ignore":
-            return "would stay split, which no timer can undo"
-        if not self.settings.allow_clients:
-            return ""
-        if FaultKind.LINKS in kinds and recovery == "autoheal":
-            return "may restart the other brokers"
-        return "may pause the other brokers" if self._may_pause_others(kinds, hosts) else ""
+    def _list_partition_objections(self, kinds: frozenset[FaultKind], hosts: Collection[Server]) -> Iterator[str]:
+        """Yield the harm that the brokers' own reaction to these faults could do, if any."""
+        handling = self._partition_handling
+        if handling is None:
+            return
+        setting = f"cluster_partition_handling = {handling.term}"
+        is_partition = FaultKind.LINKS in kinds
+        has_clients = self.settings.allow_clients
+        if is_partition and handling.mode == "ignore":
+            yield f"with {setting}, the cluster would stay split, which no timer can undo"
+        elif has_clients and is_partition and handling.mode == "autoheal":
+            yield f"with {setting}, the cluster may restart the other brokers"
+        elif has_clients and self._may_pause_others(kinds, hosts):
+            yield f"with {setting}, the cluster may pause the other brokers"
 
     def _may_pause_others(self, kinds: frozenset[FaultKind], hosts: Collection[Server]) -> bool:
         """Return whether the faults stop every node that ``pause_if_all_down`` lists."""
-        listed = set(NODE_NAME.findall(self.strategy))
+        if self._partition_handling is None:
+            return False
+        listed = self._partition_handling.listed_nodes
         stopped = {broker.survey.node for broker in self._list_stopped_brokers(kinds, hosts)}
         return bool(listed) and listed <= stopped
 
-    def _list_dangers(self, kinds: frozenset[FaultKind], hosts: Collection[Server]) -> list[str]:
+    def _list_endangered_queues(self, kinds: frozenset[FaultKind], hosts: Collection[Server]) -> list[str]:
         """Describe each foreign queue that these faults could harm."""
         stopped = self._list_stopped_brokers(kinds, hosts)
         stops_all = self._loses_majority(stopped) or self._may_pause_others(kinds, hosts)

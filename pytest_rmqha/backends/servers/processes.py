@@ -222,9 +222,15 @@ def _read_sockets(ssh: SshConnection, *selection: str) -> list[Socket]:
     sockets = []
     for line in ssh.run("ss", "-H", "-n", "-t", "-u", *selection).require(f"{ssh}: ss").splitlines():
         # tcp LISTEN 0 128 [::1]:25 [::]:* users:(("exim4",pid=512,fd=5))
-        address, _, port = line.split()[4].rpartition(":")
-        address = address.partition("%")[0].strip("[]").removeprefix("::ffff:")
+        local_end = line.split()[4]
+        host, _, port = local_end.rpartition(":")
         pids = tuple(int(pid) for pid in SOCKET_OWNER.findall(line))
         if port.isdecimal():
-            sockets.append(Socket(address, int(port), pids))
+            sockets.append(Socket(_to_plain_address(host), int(port), pids))
     return sockets
+
+
+def _to_plain_address(host: str) -> str:
+    """Return ``192.0.2.1`` for ``192.0.2.1%eth0`` and ``[::ffff:192.0.2.1]``, as ss prints them."""
+    address, _, _interface = host.partition("%")
+    return address.strip("[]").removeprefix("::ffff:")

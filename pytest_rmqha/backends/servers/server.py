@@ -40,7 +40,7 @@ KILL = (
 )
 """Kills a unit, and then stops it to cancel the restart that systemd has scheduled.
 
-The stop waits until the process has died. Otherwise a clean stop could pass for a kill.
+``tail --pid`` delays the stop until the process has died. Otherwise a clean stop could pass for a kill.
 """
 START = "systemctl reset-failed {unit} 2>/dev/null; systemctl start --no-block {unit}"
 RESTART = f"{KILL}; {START}"
@@ -63,6 +63,9 @@ eval "$(systemctl show -p SubState,MainPID,Job "$1")"
 echo "$SubState $MainPID ${Job:-0}" $(ps -o state= -p $MainPID 2>/dev/null)
 """
 """Prints a unit's sub-state, its main process, its queued job or 0, and the state of that process ("T" if frozen)."""
+
+DIAL_SCRIPT = ': <"/dev/tcp/$1/$2"'
+"""Makes bash connect to the address ``$1`` and the port ``$2``, so that the host needs no netcat."""
 
 JOURNAL_LINE = re.compile(r"(?P<time>\d{9,}\.\d+) \S+: (?P<text>.*)")
 """Matches ``1700000000.123456 haproxy[512]: Loading success.``"""
@@ -141,7 +144,7 @@ class Server:
                 delay = round(with_grace(UNDO_AFTER).seconds + longer.seconds)
                 self.armed.add(key)
                 self.change(ARM.format(timer=timer, seconds=delay, undo=shlex.quote(undo)))
-            if not self._is_armed(key):
+            if not self._is_timer_running(key):
                 raise ToolFailed(f"the undo timer on {self} is not running, so the fault was not injected")
             sent = clock.now()
             self.change(script, within=within)
@@ -150,7 +153,7 @@ class Server:
     def heal(self, key: str, script: str) -> None:
         """Undo a fault and stop its timer. Raise ToolFailed if the timer came first: the fault then ended too early."""
         with self.lock:
-            has_fired = key in self.armed and not self._is_armed(key)
+            has_fired = key in self.armed and not self._is_timer_running(key)
             self.change(script)
             if key in self.armed and not has_fired:
                 self.change(DISARM.format(timer=f"{TIMER}-{key}"))
@@ -158,7 +161,7 @@ class Server:
             if has_fired:
                 raise ToolFailed(f"the undo timer on {self} had ended the fault before the scenario did")
 
-    def _is_armed(self, key: str) -> bool:
+    def _is_timer_running(self, key: str) -> bool:
         return f"{TIMER}-{key}.timer" in self.ssh.must(LIST_TIMERS).split()
 
     def undo_all(self) -> None:
@@ -184,7 +187,8 @@ class Server:
 
     def dial(self, address: str, port: int, timeout: float = 1.0) -> PortState:
         """Try to connect to the port from this host."""
-        attempt = ("env", "LC_ALL=C", "LANGUAGE=", "bash", "-c", ': <"/dev/tcp/$1/$2"', "bash", address, str(port))
+        in_english = ("env", "LC_ALL=C", "LANGUAGE=")  # only the error's text shows a refusal
+        attempt = (*in_english, "bash", "-c", DIAL_SCRIPT, "bash", address, str(port))
         result = self.ssh.run("timeout", f"{timeout:g}", *attempt, within=timeout + 5)
         if result.code == 0:
             return PortState.OPEN
@@ -216,6 +220,7 @@ def _parse_log(lines: Sequence[str], program: str, host_zone: str) -> Iterator[t
             text = entry["text"]
             failure = FAILED_EXIT.search(text)
             if failure and program == RABBITMQ:
+                # checkers.logs recognises an unrequested exit by this wording, which containers log too.
                 text = f"systemd: the broker ended with {failure['code']} by itself"
         elif entry := FILE_LINE.match(line):
             zone = entry["zone"] or host_zone  # RabbitMQ 3.8 omits the zone

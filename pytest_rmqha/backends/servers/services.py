@@ -54,7 +54,7 @@ class ServerServices:
         try:
             status = server.read_unit(self.programs[service][0])
         except Unreachable:
-            if server.left_boot:
+            if server.left_boot:  # the run is rebooting this host
                 return ServiceState.STOPPED
             raise
         if self.programs[service] != (RABBITMQ,):  # a balancer counts as running while its host answers
@@ -85,14 +85,17 @@ class ServerServices:
         return self.signal(service, RABBITMQ, "STOP")
 
     def unpause(self, service: str) -> None:
-        if RABBITMQ in self.servers[service].armed:
+        if RABBITMQ in self.servers[service].armed:  # a fault of the broker is in effect
             self.signal(service, RABBITMQ, "CONT")
 
     def exit_code(self, service: str) -> int:
         return self._exit_codes.get(service, 0)
 
     def signal(self, service: str, program: str, signal: str, within: float = 30) -> float:
-        """Kill, stop or freeze a program, so that it stays that way until it is healed or its timer fires."""
+        """Kill (KILL), stop (TERM), freeze (STOP) or thaw (CONT) a program, and return the time of that.
+
+        A fault lasts until it is healed or its undo timer fires.
+        """
         server = self.servers[service]
         if program not in self.programs[service]:
             _refuse(f"a fault of the whole host of {service}")
@@ -101,11 +104,15 @@ class ServerServices:
             return now()
 
         script = SIGNAL_COMMANDS[signal]
-        if signal == "STOP":
-            undo = actions.RESTART if program == RABBITMQ else actions.THAW
-        else:
-            undo = self._build_start_template(service, program)
+        undo = self._build_undo_template(service, program, signal)
         return server.inject(program, server.format(script, program), server.format(undo, program), within=within)
+
+    def _build_undo_template(self, service: str, program: str, signal: str) -> str:
+        """Return the command template that the host's timer runs if the fault is not healed in time."""
+        if signal != "STOP":
+            return self._build_start_template(service, program)
+        # After a long freeze, a broker would resume as a partition of its own.
+        return actions.RESTART if program == RABBITMQ else actions.THAW
 
     def start_program(self, service: str, program: str) -> None:
         server = self.servers[service]
@@ -221,7 +228,7 @@ class ServerServices:
         boot = server.read_boot_id()
         is_finished = all(server.read_unit(program).state != UnitState.STARTING for program in server.survey.programs)
         if boot != server.left_boot:
-            server.left_boot = ""
+            server.left_boot = ""  # the reboot is over, so an unreachable host is an error again
         return boot, is_finished
 
     def dial(self, source: str, address: str, port: int) -> PortState:

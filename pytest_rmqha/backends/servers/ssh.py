@@ -20,7 +20,7 @@ import subprocess
 import tempfile
 import threading
 from collections.abc import Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 
 from pytest_rmqha.adapters.commands import ExecResult, default_timeout
 from pytest_rmqha.adapters.debug_log import log_command
@@ -68,6 +68,8 @@ command -v timeout >/dev/null || timeout() {{ shift 3; "$@"; }}
 SESSION_REFUSED = "Session open refused by peer"  # OpenSSH does not translate its messages
 MAX_SHELLS = 6  # sshd allows ten sessions on a connection by default
 MAX_OUTPUT = 200_000_000
+READ_SIZE = 1 << 20
+MAX_ERROR_LENGTH = 300
 END_LENGTH = 60  # no end token is longer
 CONNECT_LIMIT = 45.0
 RETRY_AFTER = 0.5
@@ -98,6 +100,20 @@ class _Master:
     def close(self) -> None:
         _terminate(self.process)
         shutil.rmtree(self.folder, ignore_errors=True)
+
+
+@dataclass
+class _StreamBuffer:
+    """What a process has written to one output stream. It ``is_complete`` once the end token has arrived."""
+
+    end_token: re.Pattern[bytes]
+    data: bytearray = field(default_factory=bytearray)
+    is_complete: bool = False
+
+    def add(self, chunk: bytes) -> None:
+        self.data.extend(chunk)
+        tail = self.data[-len(chunk) - END_LENGTH :]  # the end token may span two reads
+        self.is_complete = self.end_token.search(tail) is not None
 
 
 class SshConnection:
@@ -178,17 +194,22 @@ class SshConnection:
             try:
                 return self._open_shell(within)
             except _NoFreeSession:
-                with self._shells_changed:
-                    if self._idle:
-                        continue
-                    # Another thread may have been granted the last session, and be about to use it.
-                    patience = deadline - now() if self._busy else within
-                    was_notified = self._shells_changed.wait(patience)
-                    if now() >= deadline:
-                        raise
-                    if not was_notified and not self._busy:  # no shell is in use, so none will be returned
-                        raise
+                may_retry = self._await_returned_shell(deadline, within)
+                if not may_retry:
+                    raise
         return shell
+
+    def _await_returned_shell(self, deadline: float, within: float) -> bool:
+        """Wait for another thread to return a shell. Return whether it is worth trying again to take one."""
+        with self._shells_changed:
+            if self._idle:
+                return True
+            # Wait even if no shell is busy: another thread may have just been granted the last session.
+            timeout = deadline - now() if self._busy else within
+            was_returned = self._shells_changed.wait(timeout)
+            if now() >= deadline:
+                return False
+            return was_returned or bool(self._busy)
 
     def _take_idle_shell(self) -> Process | None:
         with self._shells_changed:
@@ -220,14 +241,14 @@ class SshConnection:
     def _open_session(self, script: str, within: float) -> Process:
         """Start a script on the first connection that has room for it. A refused session has run nothing."""
         if self.access is None:
-            return self._hand_over(_spawn(["sh"]), script, within)
+            return self._replace_shell(_spawn(["sh"]), script, within)
         full: list[_Master] = []
         while True:
             master = self._choose_master(self.access, full)
             # Without the master, the client would silently open a connection of its own.
             process = self._spawn_client(self.access, master.folder, ["-oControlMaster=no", "-oProxyCommand=false"])
             try:
-                return self._hand_over(process, script, within)
+                return self._replace_shell(process, script, within)
             except Unreachable as error:
                 if SESSION_REFUSED not in str(error):
                     raise
@@ -243,28 +264,39 @@ class SshConnection:
                 ended.close()
                 self._masters.remove(ended)
             if all(master in full for master in self._masters):
-                self._add_master(access)
+                if self._masters:
+                    self._add_further_master(access)
+                else:
+                    self._add_first_master(access)
             with_room = [master for master in self._masters if master not in full]
             master = with_room[-1]
             master.requests += 1
             return master
 
-    def _add_master(self, access: SshAccess) -> None:
+    def _add_first_master(self, access: SshAccess) -> None:
         """Open a connection, unless that has just failed: the watchers would queue up behind a host that is down."""
-        retry_at = self._retry_further_at if self._masters else self._retry_first_at
-        if now() >= retry_at:
-            try:
-                self._masters.append(self._connect(access))
+        if now() >= self._retry_first_at:
+            if self._try_to_connect(access):
                 return
-            except Unreachable as error:
-                self._failure = str(error)
-            if self._masters:
-                self._retry_further_at = now() + RETRY_FURTHER_AFTER
-            else:
-                self._retry_first_at = now() + RETRY_AFTER
-        if self._masters:
-            raise _NoFreeSession(f"{self._failure} (a further connection was needed; raise sshd's MaxSessions)")
+            self._retry_first_at = now() + RETRY_AFTER
         raise Unreachable(self._failure)
+
+    def _add_further_master(self, access: SshAccess) -> None:
+        """Open one more connection, unless that has failed recently: a firewall may be limiting their rate."""
+        if now() >= self._retry_further_at:
+            if self._try_to_connect(access):
+                return
+            self._retry_further_at = now() + RETRY_FURTHER_AFTER
+        raise _NoFreeSession(f"{self._failure} (a further connection was needed; raise sshd's MaxSessions)")
+
+    def _try_to_connect(self, access: SshAccess) -> bool:
+        """Add a master connection and return True, or record why that failed."""
+        try:
+            self._masters.append(self._connect(access))
+        except Unreachable as error:
+            self._failure = str(error)
+            return False
+        return True
 
     def _connect(self, access: SshAccess) -> _Master:
         """Open a master connection. Its own session is a shell that waits for the end of its input."""
@@ -275,9 +307,10 @@ class SshConnection:
             on_failure.callback(_terminate, process)
             endpoints = self._execute(process, 'echo "$SSH_CONNECTION"', CONNECT_LIMIT).out.split()
             on_failure.pop_all()
-        if len(endpoints) == 4 and endpoints[3].isdecimal():  # the client's address and port, then the server's
-            self.peer_address = endpoints[0]
-            self.port = int(endpoints[3])
+        match endpoints:
+            case [client_address, _client_port, _server_address, server_port] if server_port.isdecimal():
+                self.peer_address = client_address
+                self.port = int(server_port)
         return _Master(process, folder)
 
     def _spawn_client(self, access: SshAccess, folder: str, options: Sequence[str]) -> Process:
@@ -288,12 +321,13 @@ class SshConnection:
         command += [f"-o{option}" for option in OPTIONS]
         return _spawn([*command, "-S", f"{folder}/s", *options, "--", access.ssh, "sh"])
 
-    def _hand_over(self, shell: Process, script: str, within: float) -> Process:
+    def _replace_shell(self, shell: Process, script: str, within: float) -> Process:
         """Replace a new shell with a script, and discard all that was printed before it."""
         token = secrets.token_hex(8)
         # The braces make the shell read the whole request before it answers, so it consumes none of the script's input.
         request = f"{{ {SET_LOCALE}echo {token}; echo {token} >&2; exec sh -c {shlex.quote(script)}; }}\n"
         try:
+            # Read byte by byte, because all that follows the token belongs to the caller.
             self._exchange(shell, request, re.compile(f"{token}\n".encode()), within, read_size=1)
         except BaseException:
             _terminate(shell)
@@ -319,38 +353,44 @@ class SshConnection:
         within: float,
         *,
         start: str = "",
-        read_size: int = 1 << 20,
+        read_size: int = READ_SIZE,
     ) -> tuple[str, str]:
         """Send a request, and read both output streams up to ``end``. Drop what precedes ``start``."""
-        assert process.stdin and process.stdout and process.stderr
-        out = bytearray()
-        err = bytearray()
-        complete_streams = 0
+        assert process.stdin
         deadline = now() + within
         with contextlib.suppress(OSError):  # the output below says why the process has ended
             process.stdin.write(request.encode(errors="surrogateescape"))
             process.stdin.flush()
 
-        with selectors.DefaultSelector() as selector:
-            selector.register(process.stdout, selectors.EVENT_READ, out)
-            selector.register(process.stderr, selectors.EVENT_READ, err)
-            while selector.get_map() and now() < deadline and len(out) + len(err) < MAX_OUTPUT:
-                for stream, _ in selector.select(deadline - now()):
-                    part = os.read(stream.fd, read_size)
-                    stream.data.extend(part)
-                    tail = stream.data[-len(part) - END_LENGTH :]  # the end token may span two reads
-                    is_complete = end.search(tail) is not None
-                    if is_complete:
-                        complete_streams += 1
-                    if is_complete or not part:
-                        selector.unregister(stream.fileobj)
-
-        error_output = _decode_after(start, err)
-        if complete_streams < 2:  # both standard output and standard error must reach the end token
+        out, err = _read_output(process, end, deadline, read_size)
+        error_output = _decode_after(start, err.data)
+        if not (out.is_complete and err.is_complete):
             fallback = f"no answer within {within:g} s" if now() >= deadline else "the connection ended"
-            error_tail = " ".join(error_output.split())[-300:]
+            error_tail = " ".join(error_output.split())[-MAX_ERROR_LENGTH:]
             raise Unreachable(f"{self}: {error_tail or fallback}")
-        return _decode_after(start, out), error_output
+        return _decode_after(start, out.data), error_output
+
+
+def _read_output(
+    process: Process, end_token: re.Pattern[bytes], deadline: float, read_size: int
+) -> tuple[_StreamBuffer, _StreamBuffer]:
+    """Read standard output and standard error until each has the end token or is closed, or a limit is reached."""
+    assert process.stdout and process.stderr
+    out = _StreamBuffer(end_token)
+    err = _StreamBuffer(end_token)
+    with selectors.DefaultSelector() as selector:
+        selector.register(process.stdout, selectors.EVENT_READ, out)
+        selector.register(process.stderr, selectors.EVENT_READ, err)
+        while selector.get_map():  # the streams that are still being read
+            if now() >= deadline or len(out.data) + len(err.data) >= MAX_OUTPUT:
+                break
+            for stream, _ in selector.select(deadline - now()):
+                buffer: _StreamBuffer = stream.data
+                chunk = os.read(stream.fd, read_size)
+                buffer.add(chunk)
+                if buffer.is_complete or not chunk:
+                    selector.unregister(stream.fileobj)
+    return out, err
 
 
 def _decode_after(token: str, output: bytearray) -> str:

@@ -1,4 +1,4 @@
-"""Reads the arguments of an ``ssh`` command as OpenSSH does, and refuses by name what a record cannot express."""
+"""Reads the arguments of an ``ssh`` command as OpenSSH does, and refuses by name what ``SshAccess`` cannot hold."""
 
 from __future__ import annotations
 
@@ -67,11 +67,12 @@ IGNORED_OPTIONS = (
 """Options that the connection sets itself, or that change neither the destination nor the keys."""
 KEPT_OPTIONS = {name.lower(): name for name in get_args(OptionName)}
 OPTION = re.compile(r"\s*(\w+)(?:\s*=\s*|\s+)(\S.*)", re.DOTALL)  # "Port=22", "Port 22" or "Port = 22"
+NO_PROXY = "none"  # the value of ProxyJump and ProxyCommand for a direct connection
 FORWARDS_TO_HOST = ("%h:%p", "[%h]:%p")
 
 
 class UnsupportedArgument(Exception):
-    """An argument is wrong, or has no equivalent in a record. The message names it."""
+    """An argument is wrong, or has no equivalent in ``SshAccess``. The message names it."""
 
 
 @dataclass
@@ -161,42 +162,44 @@ class SshSettings:
             raise UnsupportedArgument(f"the option {name} with {len(values)} values")
 
     def _add_proxy_command(self, command: str) -> None:
-        """Take ``ssh -W %h:%p GATE`` as a jump host."""
-        if self.values.get("jump") == "none":  # which of the two wins depends on the option that said none
+        """Take ``ssh -W %h:%p HOST`` as a jump host."""
+        if self.values.get("jump") == NO_PROXY:  # which of the two wins depends on the option that said none
             raise UnsupportedArgument("a ProxyCommand after a proxy of none")
         if "jump" in self.values:
             return  # the first proxy wins
-        if command.strip().lower() == "none":
-            self.values["jump"] = "none"
+        if command.strip().lower() == NO_PROXY:
+            self.values["jump"] = NO_PROXY
             return
 
         flags, destination = _split_proxy_command(command)
-        gate = SshSettings()
+        jump_host = SshSettings()
         for flag, value in flags:
-            if flag not in ("-W", "-N"):
-                gate._add_flag(flag, value)
-        _refuse_own_settings(gate)
-        self.values["jump"] = _format_jump(destination, gate.values)
-        self.config_of_proxy = gate.config
+            if flag not in ("-W", "-N"):  # ProxyJump implies both
+                jump_host._add_flag(flag, value)
+        _refuse_own_settings(jump_host)
+        self.values["jump"] = _format_jump(destination, jump_host.values)
+        self.config_of_proxy = jump_host.config
 
 
 def _split_proxy_command(command: str) -> tuple[list[tuple[str, str]], str]:
     """Return the flags and the destination of a ProxyCommand that only forwards to the host."""
     words = _split_words(command.removeprefix("exec "))
-    if words and words[0] in ("ssh", "/usr/bin/ssh"):
-        flags, operands = _split_flags(words[1:])
-        forwards = [value for flag, value in flags if flag == "-W"]
-        if len(operands) == 1 and len(forwards) == 1 and forwards[0] in FORWARDS_TO_HOST:
-            return flags, operands[0]
+    match words:
+        case ["ssh" | "/usr/bin/ssh", *arguments]:
+            flags, operands = _split_flags(arguments)
+            forwards = [value for flag, value in flags if flag == "-W"]
+            forwards_only_to_host = len(forwards) == 1 and forwards[0] in FORWARDS_TO_HOST
+            if forwards_only_to_host and len(operands) == 1:  # further operands would be a remote command
+                return flags, operands[0]
     raise UnsupportedArgument("a ProxyCommand other than ssh -W %h:%p HOST")
 
 
-def _refuse_own_settings(gate: SshSettings) -> None:
+def _refuse_own_settings(jump_host: SshSettings) -> None:
     """Raise UnsupportedArgument if a jump host has a setting that ProxyJump cannot express."""
-    own_settings = list(gate.options)
-    if gate.identities:
+    own_settings = list(jump_host.options)
+    if jump_host.identities:
         own_settings.append("IdentityFile (-i)")
-    if gate.known_hosts:
+    if jump_host.known_hosts:
         own_settings.append("UserKnownHostsFile")
     if own_settings:
         raise UnsupportedArgument(f"a ProxyCommand with its own {own_settings[0]}")
@@ -214,7 +217,7 @@ def _format_jump(destination: str, values: dict[str, str]) -> str:
         jump = f"{user}@{jump}"
     if "port" in values:
         jump = f"{jump}:{values['port']}"
-    if values.get("jump", "none") != "none":
+    if values.get("jump", NO_PROXY) != NO_PROXY:
         jump = f"{values['jump']},{jump}"
     return jump
 
@@ -250,7 +253,7 @@ def _resolve_config(path: str) -> str:
 
 def _make_absolute(option: str, path: str) -> str:
     """Return a path that means the same from any working directory."""
-    if path.startswith("%d/"):
+    if path.startswith("%d/"):  # ssh's token for the home folder
         path = path.replace("%d", "~", 1)
     if "%" in path or "${" in path:
         raise UnsupportedArgument(f"the option {option} with a token or a variable in its path")

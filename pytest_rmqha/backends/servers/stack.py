@@ -9,6 +9,7 @@ from collections.abc import Mapping
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 from pathlib import Path
+from string import Template
 from typing import NoReturn
 
 from pytest_rmqha import dialling
@@ -47,11 +48,12 @@ from pytest_rmqha.topology import BalancerSpec, BrokerSpec, ServiceEndpoint
 from pytest_rmqha.vip import Vip
 from pytest_rmqha.waiting import poll_until, seconds
 
-# Erlang that adds the administrator. Unlike rabbitmqctl add_user, it takes the password's hash, in place of HASH.
-ADD_ADMIN = (
-    'rabbit_auth_backend_internal:put_user(#{name => <<"%s">>, password_hash => <<"HASH">>, '  # noqa: UP031
-    'hashing_algorithm => rabbit_password_hashing_sha256, tags => <<"administrator">>}, <<"rmqha">>).' % ADMIN
+ADD_ADMIN = Template(
+    'rabbit_auth_backend_internal:put_user(#{name => <<"$name">>, password_hash => <<"$password_hash">>, '
+    'hashing_algorithm => rabbit_password_hashing_sha256, tags => <<"administrator">>}, <<"rmqha">>).'
 )
+"""Erlang that adds an administrator. Unlike ``rabbitmqctl add_user``, it takes the password's hash."""
+ROUTE_TIMEOUT = 3  # seconds
 SETTLED_WITHIN = seconds(30)
 
 
@@ -95,10 +97,7 @@ class ServerStack(RunningStack):
         self.differences: list[ServerDifference] = []
         self._cleanup_steps = contextlib.ExitStack()
 
-        programs: dict[str, tuple[str, ...]] = {}
-        balancing = (HAPROXY, KEEPALIVED) if self.topology.vip else (HAPROXY,)
-        for member in self.topology.members:
-            programs[member.service] = (RABBITMQ,) if member in self.topology.brokers else balancing
+        programs = self._assign_programs()
         addresses = {member.service: member.address for member in self.topology.members}
         self.engine = ServerServices(servers, programs, addresses, load_host, may_reboot=not settings.no_reboot)
         self.load_client = LoadClient(load_host, self.timeline)
@@ -106,7 +105,16 @@ class ServerStack(RunningStack):
         self.guard = ServerGuard(inspection, self.engine, self.cluster, self._stop_faults)
         reports.mkdir(mode=0o700, parents=True, exist_ok=True)
 
+    def _assign_programs(self) -> dict[str, tuple[str, ...]]:
+        """Return the programs that make up each service."""
+        balancer_programs = (HAPROXY, KEEPALIVED) if self.topology.vip else (HAPROXY,)
+        programs: dict[str, tuple[str, ...]] = {}
+        for member in self.topology.members:
+            programs[member.service] = (RABBITMQ,) if member in self.topology.brokers else balancer_programs
+        return programs
+
     def _make_handles(self, servers: Mapping[str, Server]) -> None:
+        """Create the objects through which scenarios control and observe the members."""
         files = self.configuration
         engine = self.engine
         self.nodes = tuple(self._make_node(broker, servers[broker.service]) for broker in self.topology.brokers)
@@ -156,7 +164,7 @@ class ServerStack(RunningStack):
 
     def _make_links(self, servers: Mapping[str, Server]) -> Links | None:
         paths: dict[str, LinkPath] = {}
-        firewall = FirewallLinks(paths)
+        firewall = FirewallLinks(paths)  # shares the dictionary, which the loop fills
         links = []
         for source, target in itertools.permutations(self.nodes, 2):
             name = f"{source}>{target}"
@@ -236,7 +244,7 @@ class ServerStack(RunningStack):
 
     def _add_admin(self) -> None:
         server = self.engine.servers[self.nodes[0].service]
-        expression = ADD_ADMIN.replace("HASH", hash_password(self.secrets.admin))
+        expression = ADD_ADMIN.substitute(name=ADMIN, password_hash=hash_password(self.secrets.admin))
         shown = f"rabbitmqctl eval (adds the administrator {ADMIN})"
         # A here-document keeps the password's hash out of every command line.
         server.change(f"rabbitmqctl eval <<'END'\n{expression}\nEND\n", shown=shown)
@@ -251,7 +259,7 @@ class ServerStack(RunningStack):
 
         closed = []
         for address, port in wanted:
-            if dialling.probe(address, port, 3) != dialling.PortState.OPEN:
+            if dialling.probe(address, port, ROUTE_TIMEOUT) != dialling.PortState.OPEN:
                 closed.append(f"{address}:{port}")
         if closed:
             got = f"{self.engine.load_host.ssh}, which cannot connect to {', '.join(closed)}"
@@ -273,28 +281,32 @@ class ServerStack(RunningStack):
         traces = cleaning.audit(self.hosts)
         if not traces:
             cleaning.get_marker(folder).unlink(missing_ok=True)
-        self.differences = self._compare()
+        self.differences = self._await_earlier_state()
         self.traces = traces  # last, because it marks the audit as complete
 
-    def _compare(self) -> list[ServerDifference]:
+    def _await_earlier_state(self) -> list[ServerDifference]:
         """Return the differences that do not disappear soon. Mirrors may be synchronising, and a VIP moving back."""
-
-        def list_differences() -> list[ServerDifference]:
-            try:
-                return compare(self.inspection.state, read_foreign_state(self.hosts), self.inspection.expectations)
-            except (UserInputError, HarnessError) as error:
-                cause = " ".join(str(getattr(error, "got", error)).split())
-                restore = "repair that, and run rmqha collect --check on the folder"
-                return [
-                    ServerDifference(f"the servers could not be compared with their earlier state: {cause}", restore)
-                ]
 
         def are_expected(differences: list[ServerDifference]) -> bool:
             return all(difference.is_expected for difference in differences)
 
         return poll_until(
-            list_differences, are_expected, what="the earlier state of the servers", within=SETTLED_WITHIN, every=3
+            self._read_differences,
+            are_expected,
+            what="the earlier state of the servers",
+            within=SETTLED_WITHIN,
+            every=3,
         )
+
+    def _read_differences(self) -> list[ServerDifference]:
+        """Compare the servers with their state before the run. A failure to read them counts as a difference."""
+        try:
+            return compare(self.inspection.state, read_foreign_state(self.hosts), self.inspection.expectations)
+        except (UserInputError, HarnessError) as error:
+            finding = getattr(error, "got", error)  # without the remedy of a UserInputError
+            cause = " ".join(str(finding).split())
+            restore = "repair that, and run rmqha collect --check on the folder"
+            return [ServerDifference(f"the servers could not be compared with their earlier state: {cause}", restore)]
 
     def disconnect(self) -> None:
         machine.use(None)
@@ -328,15 +340,19 @@ class ServerStack(RunningStack):
             summary.update(server.survey.versions)
         return {"stack": summary, "servers": self.describe()}
 
-    def describe(self) -> ServersReport:
+    def _describe_hosts(self) -> tuple[ServerHost, ...]:
         surveys = {server.survey.name: server.survey for server in self.hosts}
         addresses = {str(self.engine.servers[service]): address for service, address in self.engine.addresses.items()}
-        hosts = tuple(ServerHost(name, addresses[name], host.system, host.versions) for name, host in surveys.items())
+        return tuple(ServerHost(name, addresses[name], host.system, host.versions) for name, host in surveys.items())
+
+    def describe(self) -> ServersReport:
+        """Return what the run has done to the servers and, after the audit, what it has left there."""
+        hosts = self._describe_hosts()
         return ServersReport(
             cluster=str(self.settings.confirm),
             hosts=hosts,
             client_host=str(self.engine.load_host.ssh),
-            changes=tuple(self.hosts[0].changes),
+            changes=tuple(self.hosts[0].changes),  # all hosts share one list
             traces=None if self.traces is None else tuple(self.traces),
             differences=None if self.traces is None else tuple(self.differences),
             also_affected=tuple(sorted(self.inspection.policy.agreed)),

@@ -42,9 +42,16 @@ dpkg-query -W -f '${db:Status-Status} ${Maintainer}' rabbitmq-server 2>/dev/null
 keepalived's files has a ``vrrp_instance`` outside a comment.
 """
 
-BROKER_FACTS = """
+# Defines two Erlang functions. Text converts a list of atoms and strings to binaries, which JSON can hold.
+# Try calls a function, and gives an empty list if this release lacks it.
+_HELPERS = """
 Text = fun(L) -> [unicode:characters_to_binary(if is_atom(X) -> atom_to_list(X); true -> X end) || X <- L] end,
 Try = fun(M, F, A) -> try apply(M, F, A) of L when is_list(L) -> L; _ -> [] catch _:_ -> [] end end,
+"""
+
+# Lists the clients. Seen has "USER from HOST" for each AMQP connection, or its process if it has no user yet.
+# Amqp omits the processes that end within two seconds. Other has direct connections, and those of other protocols.
+_CLIENTS = """\
 Seen = [case Try(rabbit_networking, connection_info, [P, [user, peer_host]]) of
   [{user, U}, {peer_host, H}] when is_binary(U) -> [U, " from ",\
  if is_tuple(H) -> inet:ntoa(H); true -> io_lib:format("~s", [H]) end];
@@ -54,9 +61,16 @@ Amqp = [if is_pid(X) -> "a connection that is being opened"; true -> X end\
  || X <- Seen, not is_pid(X) orelse is_process_alive(X)],
 Other = Try(rabbit_direct, list_local, []) ++ Try(rabbit_networking, local_non_amqp_connections, [])
   ++ Try(pg_local, get_members, [rabbit_stream_connections]),
+"""
+
+# Flags selects feature flags by state, and Ports selects listeners by protocol. Names are the nodes that epmd knows.
+_LOOKUPS = """\
 Flags = fun(State) -> Text(maps:keys(rabbit_feature_flags:list(State, stable))) end,
 Ports = fun(Wanted) -> [element(6, L) || L <- rabbit_networking:node_listeners(node()), Wanted(element(3, L))] end,
 Names = case catch erl_epmd:names() of {ok, Registered} -> [N || {N, _} <- Registered]; _ -> [] end,
+"""
+
+_RESULT = """\
 #{
   pid => list_to_integer(os:getpid()), erlang_nodes => Text(Names), ports => Ports(fun(_) -> true end),
   amqp_ports => Ports(fun(P) -> lists:member(P, [amqp, 'amqp/ssl']) end),
@@ -73,16 +87,9 @@ Names = case catch erl_epmd:names() of {ok, Registered} -> [N || {N, _} <- Regis
  users => [proplists:get_value(user, U) || U <- rabbit_auth_backend_internal:list_users()]
 }
 """
-"""Erlang that reports a broker's view of itself and of its cluster, as the map at its end.
 
-Its variables:
-
-- ``Text`` converts a list of atoms and strings to binaries, which JSON can hold.
-- ``Try`` calls a function, and gives an empty list if this release lacks it.
-- ``Seen`` has "USER from HOST" for each AMQP connection, or its process if it has no user yet.
-- ``Amqp`` omits those of the processes that end within two seconds.
-- ``Other`` has the direct connections, and those of other protocols.
-- ``Names`` are the Erlang nodes that are registered with the host's epmd.
+BROKER_FACTS = _HELPERS + _CLIENTS + _LOOKUPS + _RESULT
+"""Erlang that reports a broker's view of itself and of its cluster, as the map in ``_RESULT``.
 
 In the map, ``identity`` has the node, the cluster's name, and the versions of RabbitMQ and Erlang. ``cluster_ports``
 has the ports of epmd and of the distribution. ``clients`` describes each connection.
@@ -207,13 +214,22 @@ def _add_programs(host: Survey) -> None:
             host.versions[name] = program.version
 
     if broker := host.programs.get(RABBITMQ):
-        host.broker = read_broker_facts(host.ssh)
-        host.node, host.cluster, host.versions[RABBITMQ], host.versions["erlang"] = host.broker["identity"]
-        answering = processes.get(host.broker["pid"])
-        is_in_unit = answering is not None and answering.unit == broker.unit
+        _add_broker_facts(host)
+        # With several brokers on a host, faults could hit one while rabbitmqctl reports on another.
+        answering_process = processes.get(host.broker["pid"])
+        is_in_unit = answering_process is not None and answering_process.unit == broker.unit
         if not broker.obstacle and not is_in_unit:
             obstacle = f"rabbitmqctl reaches {host.node}, which does not run in {broker.unit}"
             host.programs[RABBITMQ] = replace(broker, obstacle=obstacle)
+
+
+def _add_broker_facts(host: Survey) -> None:
+    host.broker = read_broker_facts(host.ssh)
+    node, cluster, rabbitmq_version, erlang_version = host.broker["identity"]
+    host.node = node
+    host.cluster = cluster
+    host.versions[RABBITMQ] = rabbitmq_version
+    host.versions["erlang"] = erlang_version
 
 
 def read_broker_facts(ssh: SshConnection) -> Mapping[str, Any]:

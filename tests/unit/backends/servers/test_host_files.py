@@ -100,7 +100,7 @@ class FolderConnection:
         return self.run("sh", "-c", script, "sh", *arguments).out
 
     def run(self, *command, within=None, stdin=b""):
-        if command[2] not in (host_files.READ_SCRIPT, host_files.LIST_SCRIPT, host_files.SCRIPTS_SCRIPT):
+        if command[2] not in (host_files.READ_SCRIPT, host_files.LIST_SCRIPT, host_files.DETECT_SCRIPTS):
             return ExecResult(0, "0", "")
         self.traffic += command[4:]
         words = [self.root + word if word.startswith("/") else word for word in command]

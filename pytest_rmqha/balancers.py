@@ -153,6 +153,7 @@ class Balancer(Member):
 
 
 def _belongs_to(broker: Node, server: str, address: str, port: int | None) -> bool:
+    """Return whether HAProxy's "backend/server" at this address is the broker. Without a ``port``, any matches."""
     host, _, server_port = address.rpartition(":")
     if not host:
         server_name = server.partition("/")[2]

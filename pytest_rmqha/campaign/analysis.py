@@ -154,12 +154,15 @@ def check_availability(history: History, periods: Sequence[Period], budgets: Bud
         return None
 
     name = f"{SERVED}({metric})"
+    # The limits differ, so a wait that exceeds its own is worse than a longer one that does not.
     worst = max(waits, key=lambda wait: (wait.is_too_long, wait.seconds))
     workload_start, workload_end = history.window
-    start = workload_start - periods[0].start
-    end = workload_end - periods[0].start
-    missed_faults = start > TOLERANCE or workload_end < periods[-1].end - TOLERANCE
-    if missed_faults and not worst.is_too_long:
+    first_fault = periods[0].start
+    started_late = workload_start - first_fault > TOLERANCE
+    ended_early = workload_end < periods[-1].end - TOLERANCE
+    if (started_late or ended_early) and not worst.is_too_long:
+        start = workload_start - first_fault
+        end = workload_end - first_fault
         reason = (
             f"not measured: the workload ran from {start:+.1f} s to {end:+.1f} s after the first fault, "
             "and missed faults"
@@ -181,7 +184,11 @@ def check_availability(history: History, periods: Sequence[Period], budgets: Bud
 def _measure_waits(
     gaps: Sequence[TrafficGap], periods: Sequence[Period], budgets: Budgets, metric: str
 ) -> list[_PeriodWait]:
-    """Measure each period, and the time from the first fault to its end, if that is longer than its limit."""
+    """Return the longest wait in each window that is long enough for a wait to exceed its limit.
+
+    Each period gives two windows: the period itself, and the time from the first fault to the period's end. The second
+    catches an outage that continues through many short periods.
+    """
     windows = [(period, get_limit(period.steps, budgets, metric)) for period in periods]
     for period in periods:
         since_first_fault = replace(period, start=periods[0].start)

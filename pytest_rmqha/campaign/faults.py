@@ -10,6 +10,7 @@ from collections.abc import Callable, Mapping, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass, field, replace
 from enum import IntEnum
+from typing import NamedTuple
 
 from pytest_rmqha.balancers import Balancer
 from pytest_rmqha.campaign.schedule import Layer, Repertoire, Step
@@ -29,7 +30,7 @@ from pytest_rmqha.waiting import await_match, seconds
 class Impairment(IntEnum):
     """The state of a link, ordered by severity. Where faults share a link, the most severe applies."""
 
-    UNKNOWN = -1
+    UNKNOWN = -1  # a change has begun, but is not known to have finished
     CLEAR = 0
     SLOW = 1
     SILENT = 2
@@ -48,6 +49,13 @@ LATENCY = 200
 """Milliseconds that a slowed link adds in each direction."""
 PROBE_TIMEOUT = 0.3
 """Seconds to wait for an answer. A slowed link does not answer in this time."""
+
+
+class _LinkDemand(NamedTuple):
+    """The state that one fault in effect demands of its links."""
+
+    state: Impairment
+    links: Sequence[Link]
 
 
 def _restart_afterwards(fault: Fault, node: Node) -> Fault:
@@ -69,16 +77,17 @@ class StepFaults:
     stage: Stage
     brokers: Mapping[str, Node]
     balancers: Mapping[str, Balancer]
-    _demands: dict[object, tuple[Impairment, Sequence[Link]]] = field(default_factory=dict)
-    """For each link fault in effect, the state that it demands and its links."""
+    _demands: dict[object, _LinkDemand] = field(default_factory=dict)
     _states: dict[Link, Impairment] = field(default_factory=dict)
     """The current state of each link that is not clear."""
 
     @classmethod
     def resolve(cls, stage: Stage, repertoire: Repertoire, leader: Node) -> StepFaults:
         """Assign the repertoire's roles to members, beginning with the queue's leader and the VIP's holder."""
-        holder = stage.stack.vip.holder().service if stage.stack.vip else ""
-        proxies = sorted(stage.entry_proxies, key=lambda proxy: proxy.service != holder)
+        proxies = list(stage.entry_proxies)
+        if stage.stack.vip:
+            holder = stage.stack.vip.holder().service
+            proxies.sort(key=lambda proxy: proxy.service != holder)  # moves the holder to the front
         brokers = dict(zip(repertoire.brokers, (leader, *stage.cluster.others(leader)), strict=True))
         balancers = dict(zip(repertoire.balancers, proxies, strict=False))
         return cls(stage, brokers, balancers)
@@ -109,25 +118,29 @@ class StepFaults:
         return self.stage.links.around(nodes[0])
 
     def _build_for_broker(self, step: Step, node: Node) -> Fault:
-        def has_exited(dial_result: PortState) -> Callable[[], bool]:
+        def make_exit_probe(dial_result: PortState) -> Callable[[], bool]:
             return lambda: node.state() == ServiceState.STOPPED and node.dialled() in (dial_result, PortState.UNKNOWN)
 
         cluster = self.stage.cluster
-        builders: Mapping[str, Callable[[], Fault]] = {
-            "kill": lambda: replace(broker_faults.killed(cluster, node), in_effect=has_exited(PortState.REFUSED)),
-            "kill-host": lambda: replace(
-                broker_faults.host_killed(cluster, node), in_effect=has_exited(PortState.SILENT)
-            ),
-            # A broker that cannot reach its peers may hang in its shutdown. A service manager then kills it too.
-            "stop": lambda: replace(
-                broker_faults.stopped(cluster, node), inject=node.stop, in_effect=has_exited(PortState.REFUSED)
-            ),
-            "freeze": lambda: broker_faults.frozen(cluster, node),
-            "power-cut": lambda: disk_faults.power_cut(cluster, node),
-            "fill-disk": lambda: _restart_afterwards(disk_faults.disk_filled(node), node),
-            "stall-disk": lambda: disk_faults.disk_stalled(cluster, node, duration=step.seconds),
-        }
-        fault = builders[step.fault]()
+        match step.fault:
+            case "kill":
+                fault = replace(broker_faults.killed(cluster, node), in_effect=make_exit_probe(PortState.REFUSED))
+            case "kill-host":
+                fault = replace(broker_faults.host_killed(cluster, node), in_effect=make_exit_probe(PortState.SILENT))
+            case "stop":
+                # A broker that cannot reach its peers may hang in its shutdown. A service manager then kills it too.
+                clean_stop = broker_faults.stopped(cluster, node)
+                fault = replace(clean_stop, inject=node.stop, in_effect=make_exit_probe(PortState.REFUSED))
+            case "freeze":
+                fault = broker_faults.frozen(cluster, node)
+            case "power-cut":
+                fault = disk_faults.power_cut(cluster, node)
+            case "fill-disk":
+                fault = _restart_afterwards(disk_faults.disk_filled(node), node)
+            case "stall-disk":
+                fault = disk_faults.disk_stalled(cluster, node, duration=step.seconds)
+            case _:
+                raise KeyError(step.fault)
         return replace(fault, is_gone=fault.undone)
 
     def _build_for_balancer(self, name: str, balancer: Balancer) -> Fault:
@@ -146,7 +159,7 @@ class StepFaults:
         key = object()  # identifies this fault among those on the same links
 
         def inject() -> None:
-            self._demands[key] = state, links
+            self._demands[key] = _LinkDemand(state, links)
             self._apply(links)
 
         def heal() -> None:
@@ -161,17 +174,23 @@ class StepFaults:
                 is_open = pool.map(lambda link: link.is_clear() or epmd_answers(link, PROBE_TIMEOUT), links)
                 return not any(is_open)
 
+        def is_gone() -> bool:
+            # A link that another fault still impairs does not count.
+            return all(link.is_clear() for link in links if self._get_demand(link) == Impairment.CLEAR)
+
         return Fault(
             title.format(*nodes),
             inject,
             heal,
             in_effect=in_effect,
-            is_gone=lambda: all(link.is_clear() for link in links if self._get_demand(link) == Impairment.CLEAR),
+            is_gone=is_gone,
             targets=tuple(node.service for node in nodes),
         )
 
     def _get_demand(self, link: Link) -> Impairment:
-        return max((state for state, links in self._demands.values() if link in links), default=Impairment.CLEAR)
+        """Return the most severe state that a fault in effect demands of the link."""
+        states = [demand.state for demand in self._demands.values() if link in demand.links]
+        return max(states, default=Impairment.CLEAR)
 
     def _apply(self, links: Sequence[Link]) -> None:
         """Bring the links to the state that the active faults demand."""

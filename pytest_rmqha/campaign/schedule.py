@@ -110,7 +110,8 @@ class Step:
 
     @property
     def end(self) -> float:
-        return self.at + (2 * self.repeat - 1) * self.seconds
+        pauses = self.repeat - 1
+        return self.at + (self.repeat + pauses) * self.seconds
 
     def conflicts_with(self, other: Step) -> bool:
         """Return whether both would act on the processes of one member at once. A dead broker cannot be frozen."""

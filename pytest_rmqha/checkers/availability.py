@@ -123,9 +123,9 @@ def new_connections_are_served_within(budget: Budget) -> Checker:
             last_error = last_attempt.error or "unknown"
             return Verdict(Outcome.UNDECIDED, name, f"no connection succeeded in {attempts}; last error: {last_error}")
 
-        template = f"connecting took {{worst}}; {len(successes)} of {attempts} succeeded"
         outages = _find_connection_outages(history)
-        verdict = _check_outages(history, outages, budget, name=name, template=template, measure="connecting")
+        reason = f"connecting took {_format_longest(outages, budget)}; {len(successes)} of {attempts} succeeded"
+        verdict = _check_outages(history, outages, budget, name=name, reason=reason, measure="connecting")
         verdict = excuse_timers(verdict, _measure_without_timers(history, outages, budget, "connecting"))
         active_times = [(connect.at - PROBE_INTERVAL, _get_end_time(connect)) for connect in history.connects]
         return _require_activity(verdict, history, active_times, "no client tried to connect")
@@ -175,8 +175,9 @@ def _check_stalls(history: History, traffic: _TrafficTerms, name: str, budget: B
 
     outages = [_gap_to_outage(gap, end) for gap in gaps_under_load(history, traffic.gap_kind)]
     messages = format_count(message_count, "message")
-    template = f"the longest wait for a {traffic.noun} was {{worst}}; {messages} {traffic.verb} in {end - start:.1f} s"
-    verdict = _check_outages(history, outages, budget, name=name, template=template, measure=traffic.measure)
+    longest = _format_longest(outages, budget)
+    reason = f"the longest wait for a {traffic.noun} was {longest}; {messages} {traffic.verb} in {end - start:.1f} s"
+    verdict = _check_outages(history, outages, budget, name=name, reason=reason, measure=traffic.measure)
     if verdict.outcome is Outcome.HELD and len(history.gaps) >= MOST_GAPS:
         reason = f"not measured: only the first {MOST_GAPS} stalls were recorded; increase the workload's rate"
         return Verdict(Outcome.UNDECIDED, name, reason)
@@ -202,6 +203,7 @@ def _require_messages_to_receive(verdict: Verdict, history: History) -> Verdict:
 
 
 def _find_last_confirm(history: History) -> float:
+    """Return the time of the last confirm. If none was recorded, publishing is taken never to have ended."""
     return max((at for at, _ in history.rates.get(TrafficKind.PUBLISH, ())), default=math.inf)
 
 
@@ -256,7 +258,7 @@ class _FailedAttempts:
 
     failures: list[Connect]
     successes_in_between: int = 0
-    successes_since: list[Connect] = field(default_factory=list)
+    successes_since: list[Connect] = field(default_factory=list)  # since the last failure
 
     def add_failure(self, attempt: Connect) -> None:
         self.failures.append(attempt)
@@ -286,42 +288,58 @@ class _FailedAttempts:
 
 
 def _find_outages_of_client(attempts: Sequence[Connect], window_end: float) -> Iterable[Outage]:
-    """Yield an outage for each run of failures, and one for the duration of each success that ends no such run."""
-    run: _FailedAttempts | None = None
+    """Yield each time for which one client waited to connect.
+
+    A series of failures is one outage, which includes the success that ends it. Every other success is an outage of
+    its own duration, because a slow handshake keeps the client waiting too.
+    """
+    series: _FailedAttempts | None = None
+    follows_failure = False
     for attempt in attempts:
         if attempt.ok:
-            ends_run = run is not None and not run.successes_since
-            if not ends_run:
-                why = f"then served by {attempt.peer}" if attempt.peer else ""
-                yield Outage(role=attempt.role, start=attempt.at, end=_get_end_time(attempt), is_open=False, why=why)
-            if run is not None:
-                run.successes_since.append(attempt)
-        elif run is None:
-            run = _FailedAttempts([attempt])
-        elif run.is_over(attempt.at):
-            yield run.to_outage(window_end)
-            run = _FailedAttempts([attempt])
+            if not follows_failure:
+                yield _success_to_outage(attempt)
+            if series is not None:
+                series.successes_since.append(attempt)
+        elif series is None:
+            series = _FailedAttempts([attempt])
+        elif series.is_over(attempt.at):
+            yield series.to_outage(window_end)
+            series = _FailedAttempts([attempt])
         else:
-            run.add_failure(attempt)
+            series.add_failure(attempt)
+        follows_failure = not attempt.ok
 
-    if run is not None:
-        yield run.to_outage(window_end)
+    if series is not None:
+        yield series.to_outage(window_end)
+
+
+def _success_to_outage(attempt: Connect) -> Outage:
+    why = f"then served by {attempt.peer}" if attempt.peer else ""
+    return Outage(role=attempt.role, start=attempt.at, end=_get_end_time(attempt), is_open=False, why=why)
 
 
 def _get_end_time(connect: Connect) -> float:
     return connect.at + connect.seconds
 
 
-def _check_outages(
-    history: History, outages: Sequence[Outage], budget: Budget, *, name: str, template: str, measure: str
-) -> Verdict:
-    """Compare the longest outage with the budget. The reason is ``template`` with the result in place of {worst}."""
-    longest = max(outages, key=lambda outage: outage.seconds, default=None)
-    measured = round(longest.seconds, 3) if longest else 0.0
-    worst = f"{measured:.1f} s (limit {budget})"
-    if longest and longest.is_open:
-        worst = f"at least {worst}"
+def _measure_longest(outages: Sequence[Outage]) -> float:
+    return round(max((outage.seconds for outage in outages), default=0.0), 3)
 
+
+def _format_longest(outages: Sequence[Outage], budget: Budget) -> str:
+    """Format the length of the longest outage with its limit. If that outage is open, the length is a lower bound."""
+    text = f"{_measure_longest(outages):.1f} s (limit {budget})"
+    longest = max(outages, key=lambda outage: outage.seconds, default=None)
+    if longest is not None and longest.is_open:
+        return f"at least {text}"
+    return text
+
+
+def _check_outages(
+    history: History, outages: Sequence[Outage], budget: Budget, *, name: str, reason: str, measure: str
+) -> Verdict:
+    """Return a verdict that is BROKEN if any outage exceeds the budget, with those outages as its evidence."""
     too_long = [outage for outage in outages if outage.seconds > budget.seconds]
     too_long.sort(key=lambda outage: outage.seconds, reverse=True)
     # An open outage is a lower bound. Without a measure, it cannot be accepted as a deviation.
@@ -329,9 +347,9 @@ def _check_outages(
     return Verdict(
         Outcome.BROKEN if too_long else Outcome.HELD,
         name,
-        template.format(worst=worst),
+        reason,
         evidence=tuple(outage.describe(history.window[0]) for outage in too_long),
-        measured=measured,
+        measured=_measure_longest(outages),
         budget=budget.seconds,
         measure="" if is_lower_bound else measure,
         unit="s",

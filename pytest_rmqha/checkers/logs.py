@@ -52,6 +52,8 @@ UNEXPECTED: Mapping[str, tuple[re.Pattern[str], ...]] = {
 # Everything from "SIGTERM received - shutting down" to the next boot.
 STOPPED = re.compile(r"SIGTERM received - shutting down(?s:.*?)(?=Starting RabbitMQ|\Z)")
 
+# In the patterns below, (?s:.{0,N}?) skips up to N characters, across lines. The examples show it as "...".
+
 # Global hang workaround: global state on rabbit@rmq1 seems broken
 _GLOBAL_HANG = re.compile(r"Global hang workaround: global state on \S+ seems broken")
 
@@ -74,7 +76,10 @@ _HUNG_QUEUE_KILLED = re.compile(r"rabbit_amqqueue_sup\}(?s:.{0,400}?)shutdown_er
 # therefore rejects the line if an orderly stop follows before the next boot.
 _MIRRORS_STOPPED = re.compile(
     r"Stopping all nodes on master shutdown since no synchronised mirror"
-    r"(?!(?:(?!Starting RabbitMQ)(?s:.))*(?:Halting Erlang VM|\(stopped on purpose\)))"
+    r"(?!"
+    r"(?:(?!Starting RabbitMQ)(?s:.))*"  # any text before the next boot
+    r"(?:Halting Erlang VM|\(stopped on purpose\))"  # find_known_bugs puts the latter in place of STOPPED
+    r")"
 )
 
 # case_clause, ... <<0,0,0,0 ... osiris_log,recover_tracking

@@ -58,7 +58,7 @@ def find_fault_intervals(events: Iterable[Event]) -> tuple[FaultInterval, ...]:
             begun[event.subject] = event.at
         elif event.kind == EventKind.FAULT_GONE and event.subject in begun:
             intervals.append((begun.pop(event.subject), event.at))
-        elif event.kind == EventKind.NOTE and event.subject == "stack":
+        elif event.kind == EventKind.NOTE and event.subject == "stack":  # a rebuild
             intervals.append((event.at, event.at))
     intervals.extend((start, math.inf) for start in begun.values())
     return tuple(intervals)
@@ -78,23 +78,7 @@ def idle_client_survives(waits: Sequence[Wait], faults: Sequence[FaultInterval],
     short_lived = [wait for wait in idle if wait.cut is not None and wait.lasted(now) < budget.seconds]
     early = [wait for wait in short_lived if not _closed_by_fault(wait, faults)]
     if early:
-        worst = min(early, key=lambda wait: wait.lasted(now))
-        reason = (
-            f"an idle client was disconnected without a fault after {worst.lasted(now):.1f} s "
-            f"(required {budget}, heartbeat {worst.heartbeat} s): {worst.why}; {len(early)} of {len(idle)} affected"
-        )
-        evidence = tuple(f"{wait.name}: disconnected after {wait.lasted(now):.1f} s ({wait.why})" for wait in early)
-        shortest = round(worst.lasted(now), 1)
-        return Verdict(
-            Outcome.BROKEN,
-            SURVIVES,
-            reason,
-            evidence=evidence,
-            measured=shortest,
-            budget=budget.seconds,
-            unit="s",
-            is_minimum=True,
-        )
+        return _report_early_disconnects(early, len(idle), now, budget)
 
     longest = max(wait.lasted(now) for wait in idle)
     outcome = Outcome.HELD if longest >= budget.seconds else Outcome.UNDECIDED
@@ -107,6 +91,26 @@ def idle_client_survives(waits: Sequence[Wait], faults: Sequence[FaultInterval],
     )
 
 
+def _report_early_disconnects(early: Sequence[Wait], idle_count: int, now: float, budget: Budget) -> Verdict:
+    worst = min(early, key=lambda wait: wait.lasted(now))
+    reason = (
+        f"an idle client was disconnected without a fault after {worst.lasted(now):.1f} s "
+        f"(required {budget}, heartbeat {worst.heartbeat} s): {worst.why}; {len(early)} of {idle_count} affected"
+    )
+    evidence = tuple(f"{wait.name}: disconnected after {wait.lasted(now):.1f} s ({wait.why})" for wait in early)
+    shortest = round(worst.lasted(now), 1)
+    return Verdict(
+        Outcome.BROKEN,
+        SURVIVES,
+        reason,
+        evidence=evidence,
+        measured=shortest,
+        budget=budget.seconds,
+        unit="s",
+        is_minimum=True,
+    )
+
+
 def silent_client_is_noticed(
     waits: Sequence[Wait], faults: Sequence[FaultInterval], now: float, budget: Budget
 ) -> Verdict:
@@ -116,7 +120,7 @@ def silent_client_is_noticed(
         return Verdict(Outcome.UNDECIDED, NOTICED, "not measured: no silent client connected")
 
     late = [wait for wait in silent if wait.lasted(now) > budget.seconds]
-    unnoticed = [wait for wait in late if not _overlaps_fault(wait, budget, faults) or _timed_out_late(wait, budget)]
+    unnoticed = [wait for wait in late if not _is_delay_excused(wait, budget, faults)]
     if unnoticed:
         worst = max(unnoticed, key=lambda wait: wait.lasted(now))
         return _report_unnoticed(worst, now, budget)
@@ -150,7 +154,9 @@ def _report_unnoticed(wait: Wait, now: float, budget: Budget) -> Verdict:
 def scale_heartbeat_timeout(short: Sequence[Wait], others: Sequence[Wait], budget: Budget) -> Verdict:
     """Check a silent client's limit with clients that asked for a short heartbeat timeout, which takes only seconds.
 
-    Brokers apply the same rule to every timeout, so each second that they propose adds three (rabbit_heartbeat.erl).
+    ``short`` are those clients; ``others`` only show which timeouts the brokers propose. A broker waits up to three
+    timeouts, whatever their length. If it enforces a timeout of 2 s after 6.5 s, it enforces one of 60 s after 180.5 s.
+
     This never fails: a proxy may disconnect a client that the broker would keep, which only a full wait can show.
     """
     if not short or not all(_closed_by_heartbeat(wait) for wait in short):
@@ -161,7 +167,8 @@ def scale_heartbeat_timeout(short: Sequence[Wait], others: Sequence[Wait], budge
     slowest = max(_measure_lifetime(wait) for wait in short)
     delay = max(0.0, slowest - MISSED_HEARTBEATS * heartbeat)
     scaled = MISSED_HEARTBEATS * max(proposed) + delay
-    if min(proposed) == 0 or scaled > budget.seconds:
+    has_broker_without_heartbeats = min(proposed) == 0
+    if has_broker_without_heartbeats or scaled > budget.seconds:
         return Verdict(Outcome.UNDECIDED, NOTICED, "a broker's heartbeat timeout does not ensure the limit")
     reason = (
         f"a client that stops sending heartbeats is disconnected within {scaled:.1f} s (limit {budget}): the brokers "
@@ -181,7 +188,8 @@ def scale_idle_time(short: Sequence[Wait], budget: Budget) -> Verdict:
 
     shortest = min(_measure_lifetime(wait) for wait in short)
     heartbeat = short[0].heartbeat
-    if shortest <= (MISSED_HEARTBEATS + 1) * heartbeat:
+    surely_dropped_after = (MISSED_HEARTBEATS + 1) * heartbeat  # with one more timeout as a margin
+    if shortest <= surely_dropped_after:
         return undecided
 
     reason = (
@@ -213,6 +221,11 @@ def _closed_in_time(wait: Wait, budget: Budget, faults: Sequence[FaultInterval])
     return not _during_fault(wait.cut, faults)
 
 
+def _is_delay_excused(wait: Wait, budget: Budget, faults: Sequence[FaultInterval]) -> bool:
+    """Return whether a fault, and not the heartbeat setting, may explain why the client stayed connected too long."""
+    return _overlaps_fault(wait, budget, faults) and not _timed_out_late(wait, budget)
+
+
 def _timed_out_late(wait: Wait, budget: Budget) -> bool:
     """Return whether it was closed by a heartbeat timeout that can exceed the budget even without a fault."""
     return _closed_by_heartbeat(wait) and _heartbeat_deadline(wait) > budget.seconds
@@ -227,7 +240,7 @@ def _closed_by_heartbeat(wait: Wait) -> bool:
     """Return whether the stack closed it after two to three heartbeat timeouts, as a broker does."""
     if not _closed_by_stack(wait) or wait.heartbeat <= 0:
         return False
-    earliest = 2 * wait.heartbeat - 1
+    earliest = 2 * wait.heartbeat - 1  # with a second of tolerance
     return earliest <= _measure_lifetime(wait) <= _heartbeat_deadline(wait)
 
 

@@ -3,6 +3,9 @@
 An event has the address as its subject, and ``member`` and ``held`` as data. Watchers poll every 0.25 s and record only
 changes, so pass all events of the run and select the scenario with ``window``. A member's state is unknown before its
 first event and while it is ``unanswered``. If the result depends on an unknown state, it is undecided.
+
+A *stretch* is an interval in which the holders do not change. A *transition* is a series of stretches without exactly
+one holder. In "lb1, both, nobody, lb2", there are four stretches, and the middle two are one transition.
 """
 
 from __future__ import annotations
@@ -82,7 +85,7 @@ def stretches(events: Iterable[Event], address: str, window: Window | None = Non
     window_start, window_end = window or (changes[0].at, ordered[-1].at)
     next_times = [change.at for change in changes[1:]] + [window_end]
     holders: frozenset[str] = frozenset()
-    unknown = frozenset(_get_member(change) for change in changes)
+    unknown = frozenset(_get_member(change) for change in changes)  # each member, until its first event
     intervals: list[Stretch] = []
     for change, next_time in zip(changes, next_times, strict=True):
         member = _get_member(change)
@@ -112,7 +115,7 @@ def interruptions(found: Sequence[Stretch]) -> int:
     count = 0
     holder: str | None = None  # the sole holder, until an interruption has been counted
     for stretch in found:
-        if stretch.sole is None and stretch.outcome is Outcome.UNDECIDED:
+        if stretch.outcome is Outcome.UNDECIDED:
             continue
         if holder is not None and stretch.sole != holder:
             count += 1
@@ -137,6 +140,8 @@ def one_holder_outside_transitions(
     held_twice = vip_is_not_held_twice(events, allowed, window)
     if held_twice.outcome is not Outcome.BROKEN:
         return verdict
+
+    # Two holders are a safety failure, which an overloaded machine does not excuse.
     if verdict.outcome is Outcome.BROKEN:
         return replace(verdict, is_safety=True)
     return held_twice
@@ -152,15 +157,13 @@ def _check_transitions(by_address: Mapping[str, Sequence[Stretch]], allowed: Bud
             length = _measure_transition(transition, unheld)
             if length > longest:
                 longest = length
-                longest_states = ", then ".join(dict.fromkeys(part.state for part in transition))
+                longest_states = _describe_states(transition)
             if length > allowed.seconds:
                 outcome = max(outcome, _judge_long_transition(transition, allowed))
                 evidence += [f"{address}: {part.describe(intervals[0].start)}" for part in transition]
 
-    details = f"limit {allowed}"
-    if unheld:
-        details += f", excluding up to {unheld} for failover"
-    if round(longest, 1):
+    details = _describe_limit(allowed, unheld)
+    if round(longest, 1) > 0:  # a time that is shown as 0.0 s needs no explanation
         details = f"{longest_states}; {details}"
     count = sum(interruptions(intervals) for intervals in by_address.values())
     interrupted = format_count(count, "interruption")
@@ -174,6 +177,18 @@ def _check_transitions(by_address: Mapping[str, Sequence[Stretch]], allowed: Bud
         budget=allowed.seconds,
         unit="s",
     )
+
+
+def _describe_states(transition: Sequence[Stretch]) -> str:
+    """Name each state once, as in "held by lb1 and lb2, then no holder"."""
+    states = dict.fromkeys(part.state for part in transition)
+    return ", then ".join(states)
+
+
+def _describe_limit(allowed: Budget, unheld: Budget | None) -> str:
+    if unheld:
+        return f"limit {allowed}, excluding up to {unheld} for failover"
+    return f"limit {allowed}"
 
 
 def _measure_transition(transition: Sequence[Stretch], unheld: Budget | None) -> float:
@@ -217,12 +232,13 @@ def vip_is_not_held_twice(
 
 
 def _count_seconds_outside(stretch: Stretch, periods: Sequence[Window]) -> float:
+    """Return how much of the stretch none of the periods covers. They may overlap."""
     outside = 0.0
-    position = stretch.start
+    counted_until = stretch.start
     for start, end in sorted(periods):
-        outside += max(0.0, min(start, stretch.end) - position)
-        position = max(position, end)
-    return outside + max(0.0, stretch.end - position)
+        outside += max(0.0, min(start, stretch.end) - counted_until)
+        counted_until = max(counted_until, end)
+    return outside + max(0.0, stretch.end - counted_until)
 
 
 def holder_moved(
@@ -252,7 +268,8 @@ def holder_moved(
 
     last = intervals[-1]
     if last.sole != after:
-        outcome = Outcome.BROKEN if last.sole else last.outcome
+        has_wrong_holder = bool(last.sole)
+        outcome = Outcome.BROKEN if has_wrong_holder else last.outcome
         reason += f"; expected {after} as the only holder at the end"
     elif times is not None and count != times:
         outcome = Outcome.BROKEN
@@ -301,14 +318,16 @@ def find_slow_balancer(events: Sequence[Event], address: str, holder: str, succe
     during_fault = [event for event in events if began <= event.at < ended]
     changes = [event for event in during_fault if event.kind == EventKind.VIP and event.subject == address]
 
-    def find_first_change(member: str, state: str) -> float:
+    def find_first_change(member: str, state: str) -> float | None:
         times = [change.at for change in changes if change.data["member"] == member and change.text == state]
-        return min(times, default=math.inf)
+        return min(times, default=None)
 
     released = find_first_change(holder, "not held")
     acquired = find_first_change(successor, "held")
-    if released == math.inf:
+    if released is None:
         return holder
+    if acquired is None:
+        return successor
 
     time_to_release = released - began
     time_to_acquire = acquired - released

@@ -28,7 +28,7 @@ class Starvation:
     """Detects a queue that confirms messages but delivers none."""
 
     def __init__(self) -> None:
-        self._delivered = -1
+        self._delivered: int | None = None  # at the previous call
         self._confirmed_at_last_delivery = 0
         self._starved_since: float | None = None
 
@@ -100,8 +100,8 @@ class Consumer(Client):
 
         # The state of the current session, which is one subscription on one channel. A tag of 0 stands for none.
         self._first_delivery_due = False
-        self._resubscribe = False
-        self._release_due = False
+        self._was_cancelled = False
+        self._release_requested = False
         self._last_held_tag = 0
         self._tag_to_ack = 0
         self._starvation = Starvation()
@@ -109,26 +109,30 @@ class Consumer(Client):
     def run(self) -> None:
         if self.timed and not self.hold:  # a holding consumer stops at its prefetch limit, which is not a stall
             self.meter.begin(self.name, "deliver")
-        tries = 0
+        failures = 0
         while self._should_run():
             try:
                 connection = open_blocking(self.target, self.name, self.meter)
             except Exception:  # the meter has recorded the failure; retry whatever the cause
-                tries += 1
-                self.stopping.wait(back_off(tries))
+                failures += 1
+                self.stopping.wait(back_off(failures))
                 continue
-            tries = 0
-            watchdog = Watchdog(connection, self.name, self.meter, is_armed=self.reconnect)
-            error = self._serve(connection)
-            self.connected = False
-            if self._should_run():
-                watchdog.give_up()
-            close_quietly(connection)
-            watchdog.stop(error)
+            failures = 0
+            self._use_connection(connection)
             if not self.reconnect:
                 break
             self.stopping.wait(back_off(0))
         self.meter.end(self.name, "deliver")
+
+    def _use_connection(self, connection: pika.BlockingConnection) -> None:
+        """Consume under a watchdog for as long as the connection works, and then close it."""
+        watchdog = Watchdog(connection, self.name, self.meter, is_armed=self.reconnect)
+        error = self._serve(connection)
+        self.connected = False
+        if self._should_run():  # the connection has failed or starved, so closing it may hang
+            watchdog.give_up()
+        close_quietly(connection)
+        watchdog.stop(error)
 
     def end(self) -> None:
         """Stop consuming because the workload is over."""
@@ -142,7 +146,7 @@ class Consumer(Client):
         """
         with self.lock:
             self.ledger.owe(self._session)
-        self._release_due = True
+        self._release_requested = True
         return self.held
 
     @property
@@ -154,7 +158,7 @@ class Consumer(Client):
 
         A round trip comes first, because an acknowledgement sent on a dead connection has no effect.
         """
-        self._release_due = False
+        self._release_requested = False
         self.hold = False
         if self.held:
             channel.basic_qos(prefetch_count=self.prefetch)
@@ -168,7 +172,7 @@ class Consumer(Client):
         try:
             while self._should_run():
                 channel = self._subscribe(connection)
-                while self._should_run() and not self._resubscribe:
+                while self._should_run() and not self._was_cancelled:
                     self._poll(connection, channel)
                     if self._is_starved():
                         event("delivery_timeout", self.name)
@@ -190,9 +194,9 @@ class Consumer(Client):
         self._session_number += 1
         self.held = 0
         self._tag_to_ack = 0
-        if self._release_due:
+        if self._release_requested:  # the previous session ended before it could carry out the release
             self.hold = False
-        self._release_due = False
+        self._release_requested = False
 
         channel.basic_qos(prefetch_count=self.prefetch)
         channel.add_on_cancel_callback(self._on_cancel)
@@ -200,7 +204,7 @@ class Consumer(Client):
             self.queue, self._on_message, auto_ack=not self.ack, exclusive=self.exclusive, arguments=self.arguments
         )
 
-        self._resubscribe = False
+        self._was_cancelled = False
         self._starvation = Starvation()
         self.connected = True
         event("connected", self.name, again=self._was_connected)
@@ -211,7 +215,7 @@ class Consumer(Client):
     def _poll(self, connection: pika.BlockingConnection, channel: Any) -> None:
         connection.process_data_events(time_limit=POLL_INTERVAL)
         self._acknowledge_batch(channel)
-        if self._release_due:
+        if self._release_requested:
             self._acknowledge_held(channel)
 
     def _is_starved(self) -> bool:
@@ -233,7 +237,7 @@ class Consumer(Client):
     def _on_cancel(self, _frame: Any) -> None:
         """Resubscribe after the broker cancelled the subscription, because the queue moved or was deleted."""
         event("cancelled", self.name)
-        self._resubscribe = True
+        self._was_cancelled = True
 
     def _on_message(self, channel: Any, method: Any, properties: Any, body: bytes) -> None:
         if self.arrived > sabotage.STALL_AFTER and sabotage.is_triggered("stall-consumer"):
@@ -246,14 +250,15 @@ class Consumer(Client):
 
         if self.resume:
             load = message.parse(body).load
-            if load == self.ledger.load:
-                self.ledger.caught_up.add((self.target.vhost, self.queue))
-            elif self._is_left_over(load):
+            self._note_if_caught_up(load)
+            if self._is_left_over(load):
                 channel.basic_ack(method.delivery_tag)
                 return
-        if self.follow and self._record_foreign(body, properties.headers or {}):
-            channel.basic_ack(method.delivery_tag)
-            return
+        if self.follow:
+            is_foreign = self._record_if_foreign(body, properties.headers or {})
+            if is_foreign:
+                channel.basic_ack(method.delivery_tag)
+                return
 
         self._record_and_time(body, method.redelivered)
         if self._first_delivery_due:
@@ -266,12 +271,18 @@ class Consumer(Client):
         elif self.ack:
             self._tag_to_ack = method.delivery_tag
 
-    def _is_left_over(self, other_load: str) -> bool:
-        """Return whether to skip a message that is not this workload's, because a stream queue cannot be purged.
+    def _note_if_caught_up(self, load: str) -> None:
+        if load == self.ledger.load:
+            self.ledger.caught_up.add((self.target.vhost, self.queue))
 
-        ``other_load`` is its workload's token. A message without one is skipped only if it precedes this workload's.
-        """
-        return bool(other_load) or (self.target.vhost, self.queue) not in self.ledger.caught_up
+    def _is_left_over(self, load: str) -> bool:
+        """Return whether a message with this workload token is an old one. A stream queue cannot be purged of them."""
+        if load == self.ledger.load:
+            return False
+        if load:
+            return True
+        # A message without a token is old only if it precedes this workload's.
+        return (self.target.vhost, self.queue) not in self.ledger.caught_up
 
     def _advance_offset(self, headers: dict[str, Any]) -> None:
         """Make the next subscription to the stream queue begin after the message with these headers."""
@@ -297,20 +308,21 @@ class Consumer(Client):
         else:
             self.meter.record_progress(self._role, "deliver", 1, latencies)
 
-    def _record_foreign(self, body: bytes, headers: dict[str, Any]) -> bool:
-        """Record a message that was dead-lettered from its queue as found. Return False for an ordinary delivery.
+    def _record_if_foreign(self, body: bytes, headers: dict[str, Any]) -> bool:
+        """Return whether the message was dead-lettered, or was published to another queue.
 
-        A copy that an exchange made for another queue is ignored: it would hide a loss in the queue under test.
+        If its own queue dead-lettered it, record it as found. A copy that an exchange made for another queue is not
+        recorded: it would hide a loss in the queue under test.
         """
         name, number, load, _ = message.parse(body)
         stream = self.ledger.streams.get(name)
-        origin = headers.get("x-first-death-queue")
+        dead_lettered_from = headers.get("x-first-death-queue")
         if stream is None:
             return False
-        if origin == stream.queue:
+        if dead_lettered_from == stream.queue:
             with self.lock:
                 self.ledger.record_swept(name, number, body, load)
-        return origin is not None or stream.queue != self.queue
+        return dead_lettered_from is not None or stream.queue != self.queue
 
     def _acknowledge_batch(self, channel: Any) -> None:
         if self._tag_to_ack:
@@ -325,9 +337,10 @@ class Consumer(Client):
         stream, number, load, sent_at_micros = message.parse(body)
         is_first = self.ledger.arrive(stream, number, redelivered, body, self._role, load)
         if self.hold:
-            if load == self.ledger.load and (is_first or redelivered):
+            is_of_this_workload = load == self.ledger.load
+            if is_of_this_workload and (is_first or redelivered):
                 self.ledger.hold(stream, number, self._session, is_first=is_first)
-        elif not is_first:
+        elif not is_first:  # a holding consumer may have received it before
             self.ledger.take(stream, number)
 
         if not is_first:

@@ -1,4 +1,4 @@
-"""Creates and strikes the brokers' disks. It runs in containers of its own: ``disk ACTION ARGUMENT NAME...``.
+"""Creates the brokers' disks and injects their faults, in containers of its own: ``disk ACTION ARGUMENT NAME...``.
 
 Every action but ``hold`` and ``reserve`` finds the disk NAME mounted at /disks/NAME, and first verifies that it is that
 disk. On any other file system, the same calls would stop or freeze a disk of the machine.
@@ -138,7 +138,8 @@ def _attach(image: int) -> str:
             fcntl.ioctl(descriptor, LOOP_CONFIGURE, LOOP_CONFIG.pack(image, AUTOCLEAR))
         except OSError as error:
             os.close(descriptor)
-            if error.errno != errno.EBUSY:  # another run has just taken this device
+            was_taken_by_another_run = error.errno == errno.EBUSY
+            if not was_taken_by_another_run:
                 raise
         else:
             return device
@@ -171,7 +172,7 @@ def _measure_free(disk: int) -> int:
     return space.f_bavail * space.f_frsize
 
 
-def _take_up(disk: int, name: str, leave: int) -> None:
+def _occupy_space(disk: int, name: str, leave: int) -> None:
     """Grow a file until ``leave`` bytes are free.
 
     Its blocks are reserved but not written, so the machine loses no space.
@@ -188,7 +189,7 @@ def _take_up(disk: int, name: str, leave: int) -> None:
             except OSError as error:
                 if error.errno != errno.ENOSPC:
                     raise
-                step //= 2
+                step //= 2  # the file system needs some of the free blocks for itself
 
 
 def _remove(disk: int, name: str) -> None:
@@ -200,12 +201,12 @@ def _remove(disk: int, name: str) -> None:
 def sync(disks: Sequence[int], leave: str) -> None:
     """Create the synced marker and write out all cached data.
 
-    With a number, first add ballast to leave that many bytes.
+    Unless ``leave`` is empty, first add ballast until only that many bytes are free.
     """
 
     def sync_disk(disk: int) -> None:
         if leave:
-            _take_up(disk, BALLAST, int(leave))
+            _occupy_space(disk, BALLAST, int(leave))
         _write(disk, SYNCED, EMPTY_MARKER)
         subprocess.run(["sync", "--file-system", f"/proc/self/fd/{disk}"], check=True, pass_fds=[disk])
 
@@ -244,15 +245,15 @@ def thaw(disks: Sequence[int], _: str) -> None:
         try:
             fcntl.ioctl(disk, THAW)
         except OSError as error:
-            if error.errno != errno.EINVAL:  # it was not frozen
+            if error.errno != errno.EINVAL:  # EINVAL means that it was not frozen
                 raise
 
 
 def fill(disks: Sequence[int], leave: str) -> None:
-    """Leave this many bytes free, or without a number remove the filler."""
+    """Fill the disks until ``leave`` bytes are free. If ``leave`` is empty, free the space again."""
     for disk in disks:
         if leave:
-            _take_up(disk, FILLER, int(leave))
+            _occupy_space(disk, FILLER, int(leave))
         else:
             _remove(disk, FILLER)
 
@@ -283,6 +284,7 @@ DISK_ACTIONS: dict[str, Callable[[Sequence[int], str], None]] = {
 
 
 def main(action: str, argument: str, *names: str) -> None:
+    # Blocked signals stay pending until an action waits for them, so none interrupts it midway.
     signal.pthread_sigmask(signal.SIG_BLOCK, {signal.SIGTERM, signal.SIGUSR1})
     if action == "hold":
         hold(names)

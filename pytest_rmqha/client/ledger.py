@@ -4,6 +4,7 @@ It uses only the standard library, because it runs in the load client. With one 
 messages take a few megabytes. A delivery is recorded before it is acknowledged.
 
 A *stream* is the numbered messages of one publisher. RabbitMQ's queue type of that name is called a *stream queue*.
+A *session* is one subscription of a consumer. A *sweep* fetches what is still in the queues after the workload.
 """
 
 from __future__ import annotations
@@ -17,6 +18,9 @@ from typing import Any
 MOST_EXAMPLES = 20
 EXAMPLE_LENGTH = 80  # bytes of an unexpected message
 MIN_GROWTH = 64  # bytes by which a bitmap grows
+
+MessageId = tuple[str, int]  # the stream and the number
+QueueId = tuple[str, str]  # the vhost and the name
 
 
 class Bitmap:
@@ -144,13 +148,13 @@ class StreamLedger:
         self.nacked = Bitmap()
         self.returned = Bitmap()
         self.delivered = Bitmap()
-        self.repeated = Bitmap()
-        self.republished = Bitmap()
-        self.late = Bitmap()
+        self.repeated = Bitmap()  # delivered more than once
+        self.republished = Bitmap()  # published more than once
+        self.late = Bitmap()  # found by a sweep
         self.owed = Bitmap()
-        self.unflagged = SampledCount()
+        self.unflagged = SampledCount()  # duplicates without the redelivered flag
         self.out_of_order = SampledCount()
-        self.counts = {"confirmed": 0, "nacked": 0, "returned": 0, "delivered": 0}
+        self.counts = {"confirmed": 0, "nacked": 0, "returned": 0, "delivered": 0}  # cheaper than counting bits
         self._highest_new: dict[tuple[str, int], int] = {}  # the highest number, by consumer and publishing channel
         self._channel_starts: list[int] = []  # the first number that each channel published
 
@@ -162,7 +166,7 @@ class StreamLedger:
 
     def confirm(self, number: int) -> bool:
         """Record a confirm, and return whether it counts. It does not for a returned message or a repeated confirm."""
-        if self.counts["returned"] and self.returned.test(number):
+        if self.counts["returned"] and self.returned.test(number):  # the count usually saves the lookup
             return False
         if not self.confirmed.add(number):
             return False
@@ -187,11 +191,7 @@ class StreamLedger:
         self._channel_starts.append(self.attempted)
 
     def deliver(self, number: int, redelivered: bool, consumer: str = "") -> bool | None:
-        """Record a delivery, and return whether it is the first, or None if the message was never published.
-
-        Order is checked per channel and consumer, which is all that AMQP 0-9-1 (4.7) guarantees: messages sent after a
-        reconnection may overtake earlier ones.
-        """
+        """Record a delivery, and return whether it is the first, or None if the message was never published."""
         if number >= self.attempted:
             return None
         claims_to_be_new = not redelivered and not self.republished.test(number)
@@ -205,13 +205,20 @@ class StreamLedger:
                 self.unflagged.add(number)
 
         if claims_to_be_new:
-            channel = bisect_right(self._channel_starts, number)
-            path = (consumer, channel)
-            if number >= self._highest_new.get(path, -1):
-                self._highest_new[path] = number
-            else:
-                self.out_of_order.add(number)
+            self._check_order(number, consumer)
         return is_first
+
+    def _check_order(self, number: int, consumer: str) -> None:
+        """Record the message as out of order if this consumer has received a later one from the same channel.
+
+        That is all that AMQP 0-9-1 (4.7) guarantees: messages sent after a reconnection may overtake earlier ones.
+        """
+        publishing_channel = bisect_right(self._channel_starts, number)
+        route = (consumer, publishing_channel)
+        if number >= self._highest_new.get(route, number):
+            self._highest_new[route] = number
+        else:
+            self.out_of_order.add(number)
 
     def find(self, number: int) -> bool:
         """Record that a sweep found the message in a queue, late but not lost.
@@ -229,7 +236,8 @@ class StreamLedger:
 
     def missing(self) -> Bitmap:
         """Return the confirmed messages that are undelivered or owed, and were not found by a sweep."""
-        return self.confirmed - (self.delivered - self.owed) - self.late
+        consumed = self.delivered - self.owed
+        return self.confirmed - consumed - self.late
 
     def dump(self) -> dict[str, Any]:
         maps = {name: getattr(self, name).to_text() for name in self.MAPS}
@@ -246,7 +254,11 @@ class StreamLedger:
 class Ledger:
     """All streams of a workload, and the deliveries of messages that it never published.
 
-    ``load`` is a token in each message. Messages with one of the ``earlier`` tokens are counted only as left over.
+    Each message carries the token of its workload. ``load`` is this workload's, and ``earlier`` are those of previous
+    ones, whose messages are counted only as left over.
+
+    A consumer may ``hold`` messages without acknowledging them. If it calls ``acknowledge_held``, they are done with.
+    If ``end_session`` comes first, the broker *owes* them: they count as missing until they ``arrive`` again.
     """
 
     def __init__(self, load: str = "", earlier: Collection[str] = ()) -> None:
@@ -255,12 +267,12 @@ class Ledger:
         self.streams: dict[str, StreamLedger] = {}
         self.unexpected = SampledCount()
         self.left_over = 0
-        self.offsets: dict[tuple[str, str], int] = {}
+        self.offsets: dict[QueueId, int] = {}
         """The next offset to read in each stream queue, by vhost and name."""
-        self.caught_up: set[tuple[str, str]] = set()
+        self.caught_up: set[QueueId] = set()
         """The stream queues in which a consumer has reached this workload's messages, by vhost and name."""
-        self._holders: dict[tuple[str, int], str] = {}  # the session that holds each unacknowledged message
-        self._only_held: set[tuple[str, int]] = set()  # the messages that only holding consumers have received
+        self._holders: dict[MessageId, str] = {}  # the session that holds each unacknowledged message
+        self._only_held: set[MessageId] = set()  # the messages that only holding consumers have received
 
     def stream(self, name: str, queue: str) -> StreamLedger:
         """Return the ledger of this stream, and create it if it is new."""
@@ -309,7 +321,7 @@ class Ledger:
         for message in self._list_held_by(session):
             del self._holders[message]
 
-    def _list_held_by(self, session: str) -> list[tuple[str, int]]:
+    def _list_held_by(self, session: str) -> list[MessageId]:
         return [
             (stream, number)
             for (stream, number), holder in self._holders.items()
@@ -324,7 +336,7 @@ class Ledger:
     ) -> bool:
         """Record a delivery, and return whether it is the first of a published message.
 
-        ``text`` identifies an unexpected message.
+        ``text`` is kept as an example if this workload never published the message.
         """
         if load != self.load and load in self.earlier:
             self.left_over += 1
@@ -335,7 +347,7 @@ class Ledger:
         ledger = self.streams.get(stream)
         if ledger is not None and load == self.load and number >= 0:
             is_first = ledger.deliver(number, redelivered, consumer)
-            if is_first is not None:
+            if is_first is not None:  # it was published
                 return is_first
         self._record_unexpected(text)
         return False

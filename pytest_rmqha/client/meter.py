@@ -9,7 +9,7 @@ import time
 from collections import Counter
 from collections.abc import Iterable
 from dataclasses import dataclass
-from typing import Any
+from typing import Any, NamedTuple
 
 GAP = 0.25  # seconds without progress that count as a gap
 BUCKET = 0.2  # seconds over which a rate is counted
@@ -45,6 +45,7 @@ class Latencies:
             self._second = second
 
         # A step is numbered like a floating-point value: by its exponent, and then by its leading bits.
+        # For example, 100 µs is 25 << 2, so its step is 2 * 16 + 25, which covers 100 to 103 µs.
         micros = min(max(int(seconds * 1e6), 0), MAX_MICROSECONDS)
         shift = max(micros.bit_length() - SIGNIFICANT_BITS, 0)
         step = (shift << STEP_BITS) + (micros >> shift)
@@ -101,6 +102,13 @@ class _ClientSpan:
         return [self.role, self.kind, self.start, self.end or time.monotonic()]
 
 
+class _TimerWait(NamedTuple):
+    """A time in which a client waited for its own timeout or back-off, while the stack may have been ready."""
+
+    since: float
+    until: float
+
+
 class Meter:
     """A thread-safe recorder. ``kind`` is ``publish`` or ``deliver``; a role is a publisher's stream or a consumer."""
 
@@ -109,7 +117,7 @@ class Meter:
         self._last_progress: dict[tuple[str, str], float] = {}  # by role and kind
         self._spans: list[_ClientSpan] = []
         self._open_spans: dict[tuple[str, str], _ClientSpan] = {}
-        self._timers: dict[str, tuple[float, float]] = {}  # from and until when each role waited for its own timers
+        self._timers: dict[str, _TimerWait] = {}  # by role
         self.gaps: list[tuple[str, str, float, float]] = []  # the fields of workload.history.TrafficGap
         self.rates: dict[str, Counter[int]] = {"publish": Counter(), "deliver": Counter()}
         self.latencies = {"publish": Latencies(), "deliver": Latencies()}
@@ -179,23 +187,17 @@ class Meter:
         """Record that a client has been waiting for its own timers ``since`` then, and will connect again."""
         with self._lock:
             if role in self._timers:
-                since, _ = self._timers[role]  # the same wait continues
-            self._timers[role] = (since, time.monotonic())
+                since = self._timers[role].since  # the same wait continues
+            self._timers[role] = _TimerWait(since, time.monotonic())
 
     def record_attempt(self, role: str, at: float, ok: bool, error: str, peer: str) -> None:
-        """Record an attempt.
-
-        The time between the last sign of an outage and a successful attempt is a ``timer`` span.
-        """
+        """Record a connection attempt that began ``at`` that time and has just ended."""
         with self._lock:
-            timer = self._timers.pop(role, None)
+            previous_wait = self._timers.pop(role, None)
             if not ok:
-                # An attempt that timed out has been waiting since it began. Any other failure is a sign of the outage.
-                since = at if TIMED_OUT.search(error) else time.monotonic()
-                self._timers[role] = (since, at)
-            elif timer and len(self._spans) < MOST_CONNECTS_IN_TOTAL:
-                since, until = timer
-                self._spans.append(_ClientSpan(role=role, kind="timer", start=since, end=max(at, until)))
+                self._begin_timer_wait(role, at, error)
+            elif previous_wait is not None:
+                self._end_timer_wait(role, at, previous_wait)
 
             self._attempts[role] += 1
             if self._attempts[role] <= MOST_CONNECTS and len(self.connects) < MOST_CONNECTS_IN_TOTAL:
@@ -205,15 +207,32 @@ class Meter:
             else:
                 self.unwritten += 1
 
+    def _begin_timer_wait(self, role: str, attempted_at: float, error: str) -> None:
+        """Begin a wait at the last time at which the stack is known to have been down.
+
+        A refusal proves that it is down now. A timeout proves only that it was down when the attempt began.
+        """
+        last_known_down = attempted_at if TIMED_OUT.search(error) else time.monotonic()
+        self._timers[role] = _TimerWait(since=last_known_down, until=attempted_at)
+
+    def _end_timer_wait(self, role: str, attempted_at: float, wait: _TimerWait) -> None:
+        """Record the wait before a successful attempt as a ``timer`` span."""
+        if len(self._spans) < MOST_CONNECTS_IN_TOTAL:
+            end = max(attempted_at, wait.until)
+            self._spans.append(_ClientSpan(role=role, kind="timer", start=wait.since, end=end))
+
+    def _measure_window(self) -> tuple[float, float]:
+        """Return the start and the end of the measurement. While it lasts, the end is now."""
+        start = self.started or 0.0
+        if self.ended is not None:
+            return start, self.ended
+        if self.started:
+            return start, time.monotonic()
+        return start, start
+
     def dump(self) -> dict[str, Any]:
         with self._lock:
-            start = self.started or 0.0
-            if self.ended is not None:
-                end = self.ended
-            elif self.started:
-                end = time.monotonic()
-            else:
-                end = start
+            start, end = self._measure_window()
             return {
                 "gaps": [list(gap) for gap in self.gaps],
                 "activity": [span.dump() for span in self._spans],

@@ -39,6 +39,9 @@ class Publisher(Client):
     """Publishes ``limit`` messages at ``rate`` per second (0 is unlimited), with at most ``window`` unanswered.
 
     It reconnects when a confirm is ``patience`` seconds overdue, and stops after ``longest`` seconds in any case.
+
+    pika's callbacks drive each connection: ``_run_connection``, ``_on_channel_open``, ``_on_ready``, and then ``_tick``
+    until it closes. ``stop`` and ``settle`` are called from another thread.
     """
 
     def __init__(self, ledger: StreamLedger, target: ConnectionTarget, meter: Meter, options: dict[str, Any]) -> None:
@@ -78,20 +81,20 @@ class Publisher(Client):
         self._connection: Any = None
         self._channel: Any = None
         self._watchdog: Watchdog | None = None
-        self._tag = 0
-        self._waiting: OrderedDict[int, tuple[int, float]] = OrderedDict()
+        self._last_delivery_tag = 0
+        self._outstanding: OrderedDict[int, tuple[int, float]] = OrderedDict()
         """The number and the send time of each unanswered message, by delivery tag, oldest first."""
         self._ready_at = 0.0
         self._sent_since_ready = 0
         self._blocked = False
-        self._first_confirm_due = False
-        self._gave_up = False
-        self._refused_since: float | None = None
+        self._first_confirm_due = False  # whether the next confirm is reported as an event
+        self._gave_up = False  # whether it is being closed because of an overdue confirm
+        self._nacked_since: float | None = None
         """The time since which every answer has been a nack, or None after a confirm."""
 
     @property
     def unanswered(self) -> int:
-        return len(self._waiting)
+        return len(self._outstanding)
 
     @property
     def finished(self) -> bool:
@@ -99,23 +102,28 @@ class Publisher(Client):
 
     def run(self) -> None:
         self.meter.begin(self.name, "publish")
+        all_answered = self._publish_with_reconnects()
+        # If answers are missing, the stall has lasted beyond the request to stop, so it ends only now.
+        ended_at = self._stopped_at if all_answered else None
+        self.meter.end(self.name, "publish", ended_at)
+
+    def _publish_with_reconnects(self) -> bool:
+        """Run one connection after another. Return whether every message on the last one was answered."""
         failures = 0
         answered = True
         while self._should_run():
             became_ready = self._run_connection()
             self.connected = False
-            answered = not self._waiting
-            self._waiting.clear()
-            if not self.reconnect and (became_ready or self._was_connected):
+            answered = not self._outstanding
+            self._outstanding.clear()
+            has_had_connection = became_ready or self._was_connected
+            if has_had_connection and not self.reconnect:  # even then, the first connection is retried
                 break
             failures = 0 if became_ready else failures + 1
             if self.finished:
                 break
             self.stopping.wait(back_off(failures))
-
-        # If answers are missing, the stall has lasted beyond the request to stop.
-        ended_at = self._stopped_at if answered else None
-        self.meter.end(self.name, "publish", ended_at)
+        return answered
 
     def stop(self) -> None:
         if self._stopped_at is None:
@@ -125,13 +133,16 @@ class Publisher(Client):
     def settle(self, within: float) -> bool:
         """Wait for the outstanding answers, then close the connection. Return whether all of them arrived."""
         until = time.monotonic() + within
-        while self.is_alive() and self.connected and self._waiting and time.monotonic() < until:
+        while self._expects_answers() and time.monotonic() < until:
             time.sleep(TICK)
-        answered = not self._waiting
-        self._close()
+        answered = not self._outstanding
+        self._request_close()
         return answered
 
-    def _close(self) -> None:
+    def _expects_answers(self) -> bool:
+        return self.is_alive() and self.connected and bool(self._outstanding)
+
+    def _request_close(self) -> None:
         connection = self._connection
         if connection is not None:
             with contextlib.suppress(Exception):
@@ -153,9 +164,9 @@ class Publisher(Client):
         began = time.monotonic()
         target = self.target.next()
         self._channel = None
-        self._tag = 0
+        self._last_delivery_tag = 0
         self._blocked = False  # the broker notifies a new connection again if the alarm is still set
-        opened = threading.Event()
+        channel_ready = threading.Event()
 
         def on_open_error(connection: Any, error: Any) -> None:
             self.meter.record_attempt(self.name, began, ok=False, error=format_error(error), peer=target.peer)
@@ -166,12 +177,14 @@ class Publisher(Client):
             self._watchdog = Watchdog(connection, self.name, self.meter, is_armed=self.reconnect)
             connection.add_on_connection_blocked_callback(lambda *_: self._set_blocked(True))
             connection.add_on_connection_unblocked_callback(lambda *_: self._set_blocked(False))
-            connection.channel(on_open_callback=lambda channel: self._on_channel_open(channel, opened))
+            connection.channel(on_open_callback=lambda channel: self._on_channel_open(channel, channel_ready))
 
         def on_close(connection: Any, reason: Any) -> None:
             self._stop_watchdog(reason)
-            if opened.is_set() and not self.stopping.is_set():
-                event("disconnected", self.name, reason=str(reason)[:MAX_ERROR_LENGTH], unanswered=len(self._waiting))
+            if channel_ready.is_set() and not self.stopping.is_set():
+                event(
+                    "disconnected", self.name, reason=str(reason)[:MAX_ERROR_LENGTH], unanswered=len(self._outstanding)
+                )
             connection.ioloop.stop()
 
         try:
@@ -187,26 +200,26 @@ class Publisher(Client):
         self._stop_watchdog()
         with contextlib.suppress(Exception):
             self._connection.ioloop.close()
-        return opened.is_set()
+        return channel_ready.is_set()
 
     def _stop_watchdog(self, error: BaseException | None = None) -> None:
         if self._watchdog is not None:
             self._watchdog.stop(error)
         self._watchdog = None
 
-    def _on_channel_open(self, channel: Any, opened: threading.Event) -> None:
+    def _on_channel_open(self, channel: Any, channel_ready: threading.Event) -> None:
         self._channel = channel
         channel.add_on_return_callback(self._on_return)
         channel.add_on_close_callback(lambda _channel, _reason: self._close_inside(self._connection))
         if self.confirms:
-            channel.confirm_delivery(self._on_answer, callback=lambda _frame: self._on_ready(opened))
+            channel.confirm_delivery(self._on_answer, callback=lambda _frame: self._on_ready(channel_ready))
         else:
-            self._on_ready(opened)
+            self._on_ready(channel_ready)
 
-    def _on_ready(self, opened: threading.Event) -> None:
-        opened.set()
+    def _on_ready(self, channel_ready: threading.Event) -> None:
+        channel_ready.set()
         self._gave_up = False
-        self._refused_since = None
+        self._nacked_since = None
         self.ledger.new_channel()
         event("connected", self.name, again=self._was_connected)
         self.connected = True
@@ -230,7 +243,7 @@ class Publisher(Client):
 
         if self._connection is None or not self._connection.is_open:
             return
-        is_done = not self._waiting and (self.stopping.is_set() or self.finished)
+        is_done = not self._outstanding and (self.stopping.is_set() or self.finished)
         if is_done or overtime >= GRACE:
             self._connection.close()
         else:
@@ -241,17 +254,17 @@ class Publisher(Client):
         if self._blocked or self._gave_up or not self.reconnect:
             return False
         now = time.monotonic()
-        if self._refused_since is not None and now - self._refused_since > self.patience:
+        if self._nacked_since is not None and now - self._nacked_since > self.patience:
             return True
-        if not self._waiting:
+        if not self._outstanding:
             return False
-        _, oldest_sent_at = next(iter(self._waiting.values()))
+        _, oldest_sent_at = next(iter(self._outstanding.values()))
         return now - oldest_sent_at > self.patience
 
     def _give_up(self) -> None:
         """Reconnect, leaving unanswered messages unknown."""
         self._gave_up = True
-        event("confirm_timeout", self.name, unanswered=len(self._waiting))
+        event("confirm_timeout", self.name, unanswered=len(self._outstanding))
         if self._watchdog is not None:
             self._watchdog.give_up()
         self._close_inside(self._connection)
@@ -264,7 +277,7 @@ class Publisher(Client):
         """Return how many messages the window and the rate allow now."""
         if self.stopping.is_set() or self._blocked or sabotage.is_triggered("never-publish"):
             return 0
-        room = self.window - len(self._waiting)
+        room = self.window - len(self._outstanding)
         if self.rate:
             due = int((time.monotonic() - self._ready_at) * self.rate)
             room = min(room, due - self._sent_since_ready)
@@ -287,10 +300,10 @@ class Publisher(Client):
             self._send(number)
 
     def _send(self, number: int) -> None:
-        self._tag += 1
+        self._last_delivery_tag += 1
         now = time.monotonic()
         if self.confirms:
-            self._waiting[self._tag] = (number, now)
+            self._outstanding[self._last_delivery_tag] = (number, now)
         self._channel.basic_publish(
             self.exchange,
             self.routing_key,
@@ -308,30 +321,34 @@ class Publisher(Client):
 
         latencies = []
         for tag in tags:
-            outstanding = self._waiting.pop(tag, None)
+            outstanding = self._outstanding.pop(tag, None)
             if outstanding is None:
                 continue
             number, sent_at = outstanding
             if not is_ack:
                 self.ledger.nack(number)
-                if self._refused_since is None:
-                    self._refused_since = now
+                if self._nacked_since is None:
+                    self._nacked_since = now
             elif self.ledger.confirm(number):
                 latencies.append(now - sent_at)
 
         if latencies:
-            self._refused_since = None
-            self.meter.record_progress(self._role, "publish", len(latencies), latencies)
-            sabotage.after_confirms(self.ledger.counts["confirmed"])
-            if self._first_confirm_due:
-                self._first_confirm_due = False
-                event("first_confirm", self.name)
-        if not self.rate:
+            self._record_confirms(latencies)
+        if not self.rate:  # without a rate limit, refill the window at once instead of at the next tick
             self._pump()
+
+    def _record_confirms(self, latencies: Sequence[float]) -> None:
+        """Record progress. There is one latency for each newly confirmed message."""
+        self._nacked_since = None
+        self.meter.record_progress(self._role, "publish", len(latencies), latencies)
+        sabotage.after_confirms(self.ledger.counts["confirmed"])
+        if self._first_confirm_due:
+            self._first_confirm_due = False
+            event("first_confirm", self.name)
 
     def _list_tags_up_to(self, last: int) -> Sequence[int]:
         """Return the outstanding delivery tags up to ``last``, in the order sent."""
-        return tuple(itertools.takewhile(lambda tag: tag <= last, self._waiting))
+        return tuple(itertools.takewhile(lambda tag: tag <= last, self._outstanding))
 
     def _on_return(self, _channel: Any, _method: Any, _properties: Any, body: bytes) -> None:
         self.ledger.record_return(message.parse(body).number)

@@ -54,16 +54,17 @@ _PUNCTUATION = re.compile(r"""("[^"]*"|'[^']*')|<<|>>|/utf8|[{}\[\]]|(,) ?""")
 
 @dataclass(frozen=True)
 class Complaint:
-    """A kind of reason, and the sections that it can concern. ``wording`` replaces a reason that is not a sentence.
-
-    ``key`` is the key whose value the reason quotes, where a sound entry could have that name under another key.
-    """
+    """A kind of reason for which a broker rejects definitions."""
 
     pattern: str
+    """A regular expression that is searched for in the broker's reason."""
     sections: tuple[str, ...]
+    """The sections in which the rejected entry can be."""
     fix: str = CORRECT
     wording: str = ""
+    """If set, replaces a reason that is an Erlang term. It may refer to the groups of ``pattern``."""
     key: str = ""
+    """If set, the key that must hold the quoted name. A binding's source and destination may have the same name."""
 
 
 COMPLAINTS = (
@@ -129,14 +130,13 @@ def explain_rejection(files: Sequence[ConfigFile], answer: str) -> Rejection:
     """Explain the broker's answer to these files, of which there is at least one. A line is never guessed."""
     reason = _unwrap(answer)
     complaint, why = _recognise(reason)
-    names: set[str] = set()
-    for pattern in _QUOTED:
-        names.update(pattern.findall(reason))
-    names.discard("")
-
+    is_recognised = complaint is not UNKNOWN
+    names = _find_quoted_names(reason)
     candidates = _find_candidates(files, complaint, names)
-    # Entries that share a recognised mistake, such as an exchange type, are all wrong.
-    if len(candidates) == 1 or (candidates and complaint is not UNKNOWN):
+
+    # Entries that share a recognised mistake, such as an exchange type, are all wrong, so any of them can be shown.
+    is_ambiguous = len(candidates) > 1 and not is_recognised
+    if candidates and not is_ambiguous:
         culprit = candidates[0]
         key = complaint.key or _choose_key(culprit.entry, names)
         line = find_entry_line(culprit.file, culprit.section, culprit.entry, key)
@@ -144,10 +144,19 @@ def explain_rejection(files: Sequence[ConfigFile], answer: str) -> Rejection:
     else:
         subject = "an entry" if len(files) == 1 else "an entry of this or a later file"
         location = locate(files[0], 0, subject, why, fix=complaint.fix, rule=REJECTED_DEFINITION)
-    return Rejection(location, is_recognised=complaint is not UNKNOWN, needs_plugin=complaint.fix is ADD_PLUGIN)
+    return Rejection(location, is_recognised=is_recognised, needs_plugin=complaint.fix is ADD_PLUGIN)
+
+
+def _find_quoted_names(reason: str) -> set[str]:
+    names: set[str] = set()
+    for pattern in _QUOTED:
+        names.update(pattern.findall(reason))
+    names.discard("")
+    return names
 
 
 def _unwrap(answer: str) -> str:
+    """Return the reason on one line, without the Erlang term in which a failed boot wraps it."""
     if term := _BOOT_TERM.match(answer):
         answer = term[1].replace("\\n", " ").replace('\\"', '"')
     return " ".join(answer.split())
@@ -190,6 +199,7 @@ def _find_candidates(files: Sequence[ConfigFile], complaint: Complaint, names: s
 
 
 def _score(entry: Entry, names: set[str]) -> int:
+    """Count the quoted names among the entry's keys and values. Of several names, the vhost alone does not count."""
     words: set[str] = set()
     for key, value in _flatten(entry):
         words.update((key, value))

@@ -16,6 +16,7 @@ from pytest_rmqha.config.diagnosis.context import Context, StackContext
 from pytest_rmqha.config.diagnosis.rule import CHECK_SCRIPTS, NOTIFY_SCRIPTS, START_SCRIPTS, Rule
 from pytest_rmqha.config.diagnosis.rules import RULES
 from pytest_rmqha.config.haproxy.parser import DEFAULT_AMQP_PORTS, Lines, join_words, split_words
+from pytest_rmqha.config.keepalived.parser import ReadLine
 from pytest_rmqha.config.loading.origin import Files, find_imported_definitions
 from pytest_rmqha.config.rabbitmq.definitions import find_entry_line, read_definitions
 from pytest_rmqha.config.source.comments import strip_comment
@@ -131,21 +132,31 @@ def _list_definition_lines(file: ConfigFile, rule: Rule, context: Context) -> Li
 
 
 def _list_keepalived_lines(file: ConfigFile, context: Context) -> Lines:
-    """Return the lines, with each address block also appended to its heading, so that a rule sees the addresses."""
-    lines: list[tuple[int, str]] = []
-    heading_index: int | None = None
-    for line in context.keepalived_lines:
-        if line.file != file:
-            continue
-        if heading_index is not None:
-            number, heading = lines[heading_index]
-            lines[heading_index] = (number, f"{heading} {line.text}")
-        elif _ADDRESS_BLOCK.match(line.text):
-            heading_index = len(lines)
-        lines.append((line.number, line.text))
+    """Return the lines, with each address block also appended to its heading, so that a rule sees the addresses.
+
+    For example, the line ``unicast_peer {`` becomes ``unicast_peer { 192.0.2.2 }``.
+    """
+    file_lines = [line for line in context.keepalived_lines if line.file == file]
+    lines = []
+    is_in_block = False
+    for index, line in enumerate(file_lines):
+        text = line.text
+        if not is_in_block and _ADDRESS_BLOCK.match(text):
+            is_in_block = True
+            text = _join_up_to_closing_brace(file_lines[index:])
+        lines.append((line.number, text))
         if "}" in line.text:
-            heading_index = None
+            is_in_block = False
     return lines
+
+
+def _join_up_to_closing_brace(lines: Iterable[ReadLine]) -> str:
+    texts = []
+    for line in lines:
+        texts.append(line.text)
+        if "}" in line.text:
+            break
+    return " ".join(texts)
 
 
 def _names_script(line: str, script: ConfigFile) -> bool:
@@ -159,13 +170,19 @@ def _find_calls(script: ConfigFile, context: Context) -> list[str]:
 
 
 def _is_check_script(script: ConfigFile, context: Context) -> bool:
-    """Return False for a notify script, an untracked check, and an external check that only HAProxy runs."""
-    if any(_names_script(line.text, script) for line in context.keepalived.lines):
+    """Return whether keepalived may run the script as part of a tracked check."""
+    is_named_by_keepalived = any(_names_script(line.text, script) for line in context.keepalived.lines)
+    if is_named_by_keepalived:
         return any(not keyword.startswith("notify") for keyword in _find_calls(script, context))
+    # A script that neither program names may still be called by a check.
+    return not _is_named_by_haproxy(script, context)
+
+
+def _is_named_by_haproxy(script: ConfigFile, context: Context) -> bool:
     for config in join_haproxy_configs(context.own):
         if any(_names_script(line, script) for _, line in config.bare_lines):
-            return False
-    return True
+            return True
+    return False
 
 
 def _is_notify_script(script: ConfigFile, context: Context) -> bool:
@@ -219,14 +236,18 @@ def _meets_conditions(rule: Rule, lines: Lines, context: Context) -> bool:
     in_force = [line for line in lines if line not in cancelled]
     if rule.unless and _any_matches(rule.unless, in_force):
         return False
-    return not rule.only_if or _any_matches(rule.only_if, in_force)
+    if rule.only_if:
+        return _any_matches(rule.only_if, in_force)
+    return True
 
 
 def _lacks_required_setting(rule: Rule, lines: Lines, context: Context) -> bool:
     """Return whether the setting is missing, and has no default that the rule accepts."""
     if not rule.required or _any_matches(rule.required, lines):
         return False
-    return not rule.default or _is_suspect(rule, rule.default, context)
+    if rule.default:  # judged as if the user had written it
+        return _is_suspect(rule, rule.default, context)
+    return True
 
 
 def _locate_missing_setting(rule: Rule, files: Sequence[ConfigFile]) -> Location:
@@ -243,6 +264,7 @@ def _is_suspect(rule: Rule, text: str, context: Context) -> bool:
 def _quote_matches(rule: Rule, file: ConfigFile, number: int, line: str, context: Context) -> Iterator[str]:
     """Yield the line if it is suspect. Of JSON, whose lines can be of any length, yield only keys with their values."""
     if rule.file.endswith(".json"):
+        # Without the leading ".*", a match starts at the key instead of at the start of the line.
         key_and_value = rule.pattern.removeprefix(".*") + _JSON_VALUE
         for match in re.finditer(key_and_value, line):
             if _is_suspect(rule, match[0], context):

@@ -1,10 +1,22 @@
-"""Finds the addresses and ports that HAProxy binds, and the servers behind each of them."""
+"""Finds the addresses and ports that HAProxy binds, and the servers behind each of them.
+
+A server may point to another bind of the same HAProxy. That bind is called a *link*, and the whole path a *chain*::
+
+    listen outer
+        bind :5671
+        server next abns@inner
+    listen inner
+        bind abns@inner ssl crt mq.pem    # the link
+        server mq1 mq1:5672               # the final server
+
+``read_binds`` flattens this to what a client sees: port 5671 terminates TLS and leads to port 5672.
+"""
 
 from __future__ import annotations
 
 import itertools
 import re
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from typing import NamedTuple
 
@@ -19,18 +31,46 @@ DEFAULT_AMQP_PORTS = (AMQP.port, 5671)
 DEFAULT_MANAGEMENT_PORTS = (MANAGEMENT.port, 15671)
 _TO_TLS = re.compile(r"\bredirect\s+(?:scheme\s+https\b|(?:prefix|location)\s+https://)")
 """Matches ``redirect scheme https`` and ``redirect location https://``."""
-_SOCKET = re.compile(r"(?:stream\+)?(?:(abnsz?@)|unix@|uxst@|(?=/))(.+)")
+_SOCKET = re.compile(
+    r"""
+    (?:stream\+)?
+    (?: (abnsz?@)                # an abstract namespace
+      | unix@ | uxst@ | (?=/)    # or the file system
+    )
+    (.+)                         # the name or path
+    """,
+    re.VERBOSE,
+)
 """Matches ``/run/amqp.sock``, ``unix@amqp.sock`` and ``abns@amqp``. The groups are the namespace and the name."""
 _PORT_RANGE = re.compile(r".*:(?P<first>\d+)(?:-(?P<last>\d+))?")
 """Matches ``*:5672`` and ``192.0.2.1:5670-5679``."""
 NO_TCP_PORT = re.compile(
-    r"/|(?:stream\+|dgram\+|quic\+)?(?:unix|uxst|uxdg|abnsz?|fd|sockpair|rhttp)@|(?:dgram|quic)\+|(?:udp|quic)[46]?@"
+    r"/"  # the path of a socket
+    r"|(?:stream\+|dgram\+|quic\+)?(?:unix|uxst|uxdg|abnsz?|fd|sockpair|rhttp)@"  # a family without ports
+    r"|(?:dgram|quic)\+|(?:udp|quic)[46]?@"  # UDP
 )
 """Matches socket, reverse and UDP addresses, such as ``fd@3`` and ``udp@:514`` (HAProxy manual, "Address formats")."""
 FAMILY = re.compile(r"^(?:stream\+)?(?:ipv|tcp)[46]?@")
 """Matches ``ipv4@`` in ``ipv4@192.0.2.1:5672``."""
 MAX_PORTS_PER_RANGE = 100
 MANAGEMENT_PORT = 15672
+
+
+class ServerPort(NamedTuple):
+    """How HAProxy connects to a final server. ``port`` is None if its address states none."""
+
+    port: int | None
+    uses_tls: bool
+
+
+class PortRange(NamedTuple):
+    """An inclusive range of ports. For a single port, both ends are equal."""
+
+    first: int
+    last: int
+
+    def includes(self, port: int) -> bool:
+        return self.first <= port <= self.last
 
 
 @dataclass(frozen=True)
@@ -42,8 +82,8 @@ class Bind:
     host: str
     port: int | None
     options: tuple[str, ...]
-    servers: tuple[tuple[int | None, bool], ...]
-    """The port of each server behind it, or None if unknown, and whether HAProxy connects to it with TLS."""
+    servers: tuple[ServerPort, ...]
+    """The final servers behind it."""
     by_request: bool = False
     """Whether more servers are selected by a host name or path that the test clients do not use."""
     redirects: bool = False
@@ -82,18 +122,27 @@ class Bind:
             return None
 
         listeners_by_port = {listener.port: listener for listener in listeners}
-        for server_port, server_uses_tls in self.servers:
-            listener = listeners_by_port.get(self.port if server_port is None else server_port)
+        for server in self.servers:
+            target_port = self.port if server.port is None else server.port  # HAProxy reuses the client's port
+            listener = listeners_by_port.get(target_port)
             if listener is not None:
-                passes_tls_through = listener.tls and not server_uses_tls
+                passes_tls_through = listener.tls and not server.uses_tls
                 return ServiceEndpoint(self.port, self.terminates_tls or passes_tls_through, listener.prefix)
 
-        server_ports = {port for port, _ in self.servers}
-        other_service_ports = {*DEFAULT_AMQP_PORTS, *DEFAULT_MANAGEMENT_PORTS} - set(default_ports)
-        has_default_port = self.port in default_ports or not server_ports.isdisjoint(default_ports)
-        if has_default_port and server_ports.isdisjoint(other_service_ports):
+        if self._is_meant_for_service(default_ports):
             return ServiceEndpoint(self.port, self.terminates_tls, listeners[0].prefix)
         return None
+
+    def forwards_to(self, ports: Collection[int]) -> bool:
+        """Return whether a final server has one of these ports."""
+        return any(server.port in ports for server in self.servers)
+
+    def _is_meant_for_service(self, default_ports: Sequence[int]) -> bool:
+        """Guess from port numbers alone whether this leads to the service with these default ports."""
+        other_service_ports = {*DEFAULT_AMQP_PORTS, *DEFAULT_MANAGEMENT_PORTS} - set(default_ports)
+        if self.forwards_to(other_service_ports):
+            return False
+        return self.port in default_ports or self.forwards_to(default_ports)
 
 
 class BindAddress(NamedTuple):
@@ -112,6 +161,10 @@ class _BindLine:
     line: int
     address: str
     options: tuple[str, ...]
+
+    @property
+    def terminates_tls(self) -> bool:
+        return "ssl" in self.options
 
 
 class _FinalServer(NamedTuple):
@@ -132,21 +185,24 @@ class _Chain:
 
     def extend(self, inner: _Chain, link: _BindLine, connects_with_tls: bool) -> None:
         """Add what lies behind ``link``, a bind of the same HAProxy to which one of the servers connects."""
-        terminates_tls = "ssl" in link.options
-        for server in inner.servers:
-            if connects_with_tls:  # HAProxy starts this TLS session, so its options do not concern clients
-                tls_options: tuple[str, ...] = ()
-            elif terminates_tls:
-                tls_options = tuple(word for word in link.options if word != "accept-proxy")
-            else:
-                tls_options = server.tls_options
-            uses_tls = server.uses_tls or (connects_with_tls and not terminates_tls)
-            self.servers.append(_FinalServer(server.port, uses_tls, tls_options))
-
+        self.servers += [_view_through_link(server, link, connects_with_tls) for server in inner.servers]
         if inner.by_request:
             self.by_request = True
-        if inner.redirects and not terminates_tls:
+        if inner.redirects and not link.terminates_tls:
             self.redirects = True
+
+
+def _view_through_link(server: _FinalServer, link: _BindLine, connects_with_tls: bool) -> _FinalServer:
+    """Return a server behind ``link`` as it appears to the proxy in front of the link."""
+    if connects_with_tls:
+        # HAProxy starts this TLS session itself, so the link's options do not concern clients.
+        session_reaches_server = not link.terminates_tls
+        return _FinalServer(server.port, uses_tls=server.uses_tls or session_reaches_server)
+    if link.terminates_tls:
+        # The client's TLS session ends at the link. A PROXY header comes from HAProxy, not from the client.
+        client_options = tuple(word for word in link.options if word != "accept-proxy")
+        return _FinalServer(server.port, server.uses_tls, client_options)
+    return server
 
 
 def read_binds(files: Sequence[ConfigFile], environment: Mapping[str, str]) -> Iterator[Bind]:
@@ -168,7 +224,7 @@ def read_binds(files: Sequence[ConfigFile], environment: Mapping[str, str]) -> I
             host=bind.address.rpartition(":")[0],
             port=port,
             options=bind.options + inner_options,
-            servers=tuple((server.port, server.uses_tls) for server in chain.servers),
+            servers=tuple(ServerPort(server.port, server.uses_tls) for server in chain.servers),
             by_request=chain.by_request,
             redirects=chain.redirects,
         )
@@ -228,7 +284,7 @@ def list_destinations(frontend: Section, sections: Sequence[Section]) -> list[Se
     unvisited = [section for section in sections if section is not frontend]  # prevents endless loops
     backends = [section for section in unvisited if section.is_backend]
     names = list_backends(frontend)
-    is_dynamic = any("%[" in name for name in names)
+    is_dynamic = any("%[" in name for name in names)  # use_backend %[req.hdr(host)] can choose any backend
     if not is_dynamic:
         backends = [backend for backend in backends if backend.name in names]
 
@@ -295,12 +351,11 @@ def _parse_port(address: str) -> int | None:
     return int(match["first"]) if match else None
 
 
-def _parse_port_range(address: str) -> tuple[int, int] | None:
-    """Return the first and last port, which are equal for a single port."""
+def _parse_port_range(address: str) -> PortRange | None:
     match = _PORT_RANGE.fullmatch(address)
     if match is None:
         return None
-    return int(match["first"]), int(match["last"] or match["first"])
+    return PortRange(int(match["first"]), int(match["last"] or match["first"]))
 
 
 @dataclass(frozen=True)
@@ -311,12 +366,11 @@ class ListeningPorts:
     """The ports to probe: at most ``MAX_PORTS_PER_RANGE`` of each range."""
     unparsed: tuple[str, ...]
     """``FILE:LINE: TEXT`` for each line whose port is unknown, for example because of a variable."""
-    ranges: tuple[tuple[int, int], ...] = ()
-    """The first and the last port of each range."""
+    ranges: tuple[PortRange, ...] = ()
 
     def lacks(self, port: int) -> bool:
         """Return whether the port is certainly unused. Any unparsed line might bind it."""
-        is_bound = port in self.ports or any(first <= port <= last for first, last in self.ranges)
+        is_bound = port in self.ports or any(port_range.includes(port) for port_range in self.ranges)
         return not is_bound and not self.unparsed
 
 
@@ -326,7 +380,7 @@ def listens(files: Iterable[ConfigFile], environment: Mapping[str, str] | None =
     Address lists, port ranges and the legacy ``listen NAME ADDRESS:PORT`` are supported. ``environment`` holds the
     balancers' variables.
     """
-    ranges: list[tuple[int, int]] = []
+    ranges: list[PortRange] = []
     unparsed: list[str] = []
     for file in join_haproxy_configs(list(files)):
         for section in read_sections(file, environment):
@@ -355,10 +409,9 @@ def binds_port(section: Section, port: int | None) -> bool:
     if port is None:
         return False
     for bind in _list_tcp_addresses(section):
-        if port_range := _parse_port_range(bind.address):
-            first, last = port_range
-            if first <= port <= last:
-                return True
+        port_range = _parse_port_range(bind.address)
+        if port_range and port_range.includes(port):
+            return True
     return False
 
 

@@ -1,6 +1,9 @@
 """Evaluates HAProxy conditions for the test clients, which connect to the VIP by address and send no host name.
 
 Every result is True, False, or None if it cannot be known from the files.
+
+In ``if office !{ ssl_fc } || LOCALHOST``, the ``||`` separates two *alternatives*. The first has two *terms*, which
+must both hold: the named ACL ``office``, and a negated test of the *fetch* ``ssl_fc``, a property of the connection.
 """
 
 from __future__ import annotations
@@ -13,7 +16,10 @@ from dataclasses import dataclass
 
 from pytest_rmqha.config.haproxy.parser import Section
 
-_NAME_FETCH = re.compile(r"(?:req\.|req_|s)?(?:f?hdr|path|url|base|query|cook)|req[._]ssl_sni|ssl_fc_sni")
+_NAME_FETCH = re.compile(
+    r"(?:req\.|req_|s)?(?:f?hdr|path|url|base|query|cook)"  # a part of an HTTP message
+    r"|req[._]ssl_sni|ssl_fc_sni"  # the server name in a TLS handshake
+)
 """Matches the fetches that select by host name or path, such as ``hdr_beg``, ``path`` and ``req.ssl_sni``."""
 _CONSTANTS = {"TRUE": True, "FALSE": False, "LOCALHOST": False, "always_true": True, "always_false": False}
 _COUNTS_CLIENTS = re.compile(r"(?:src|sc\d?)_(?:conn|sess)_(?:rate|cur|cnt)")
@@ -41,13 +47,13 @@ def is_met(words: Sequence[str], section: Section, client: ClientTraits) -> bool
     """Return whether a line's ``if`` or ``unless`` condition holds: True if it has none, None if it is unknown."""
     for index, word in enumerate(words):
         if word in ("if", "unless"):
-            alternatives = _split(words[index + 1 :])
+            alternatives = _split_alternatives(words[index + 1 :])
             result = _any(_all(_evaluate_terms(terms, section, client)) for terms in alternatives)
             return result if word == "if" else _not(result)
     return True
 
 
-def _split(words: Iterable[str]) -> list[list[str]]:
+def _split_alternatives(words: Iterable[str]) -> list[list[str]]:
     """Split a condition into its alternatives."""
     groups: list[list[str]] = [[]]
     for word in words:
@@ -69,16 +75,20 @@ def _evaluate_terms(words: Sequence[str], section: Section, client: ClientTraits
 
         if word == "{":
             braced_words = []
-        elif braced_words is not None and word != "}":
-            braced_words.append(word)
-        elif word:
-            if braced_words is None:
-                result = _evaluate_acl(word, section, client)
-            else:
-                result = _evaluate_test(braced_words, client)
-            yield _not(result) if is_negated else result
+            continue
+        if braced_words is None:
+            if not word:  # a lone "!", which applies to the next term
+                continue
+            result = _evaluate_acl(word, section, client)
+        elif word == "}":
+            result = _evaluate_test(braced_words, client)
             braced_words = None
-            is_negated = False
+        else:
+            braced_words.append(word)
+            continue
+
+        yield _not(result) if is_negated else result
+        is_negated = False
 
 
 def _evaluate_acl(name: str, section: Section, client: ClientTraits) -> bool | None:

@@ -1,6 +1,9 @@
 """Parses haproxy.cfg into words and sections, with quoting, variables, legacy keywords and inherited defaults.
 
-The rules follow the HAProxy manual (2.2 and 2.3) and parse_line in src/tools.c.
+``read_sections`` is the entry point. The functions after it answer questions about the sections: which of them carry
+AMQP, which lines apply to those, and when they close an idle connection.
+
+The rules follow the HAProxy manual (sections 2.2 and 2.3) and parse_line in src/tools.c.
 """
 
 from __future__ import annotations
@@ -15,21 +18,49 @@ from typing import NamedTuple
 from pytest_rmqha.config.source.comments import strip_haproxy_comment
 from pytest_rmqha.config.source.config_file import ConfigFile
 
-_WORD = re.compile(r"(?:\"(?:\\.|[^\"\\])*\"|'[^']*'|\\.|\S)+")
+_WORD = re.compile(
+    r"""(?:
+        "(?:\\.|[^"\\])*"   # text in double quotes
+      | '[^']*'             # text in single quotes
+      | \\.                 # an escaped character
+      | \S
+    )+""",
+    re.VERBOSE,
+)
 """Matches one word, in which spaces may be quoted or escaped: ``realm="a b"``."""
-_PIECE = re.compile(r"\"((?:\\.|[^\"\\])*)\"|'([^']*)'|(\\x[0-9A-Fa-f]{2}|\\.)|(\$)")
-r"""Matches the special parts of a word, with a group for each: ``"a"``, ``'a'``, an escape like ``\x41``, ``$``."""
+_SPECIAL_PART = re.compile(
+    r"""
+        "((?:\\.|[^"\\])*)"         # "a b"
+      | '([^']*)'                   # 'a b'
+      | (\\x[0-9A-Fa-f]{2} | \\.)   # an escape, such as \x41
+      | (\$)                        # a dollar sign outside quotes
+    """,
+    re.VERBOSE,
+)
+"""Matches a part of a word that ``_unquote`` has to rewrite, with a group for each kind."""
 _ESCAPED = re.compile(r"\\(x[0-9A-Fa-f]{2}|[\\\"'$# nrt])")
 r"""Matches the escapes that HAProxy knows, such as ``\x41``, ``\#`` and ``\n``."""
 _CONTROL_CHARACTERS = {"n": "\n", "r": "\r", "t": "\t"}
 _ESCAPES = str.maketrans({"\\": r"\\", '"': r"\"", "\n": r"\n", "\r": r"\r", "\t": r"\t"})
 _PLAIN_DOLLAR = "\ue000"
-"""A placeholder for a ``$`` that is escaped or outside double quotes. It starts a variable only in an address."""
+"""Stands for a ``$`` that is escaped or outside double quotes, which starts a variable only in an address.
+
+Quotes are removed before variables are expanded. This private-use character keeps ``'$A'`` apart from ``"$A"``.
+"""
 _UNEXPANDED = re.compile(_PLAIN_DOLLAR + r"\{\w+(?:-[^}]*)?\}")
 """Matches what ``${NAME}`` outside double quotes becomes."""
 _NEEDS_QUOTES = re.compile(r"[\s\"'#\\]|^$")
 """Matches in a word such as ``a b`` or ``a#b``, and matches the empty word."""
-_VARIABLE = re.compile(r"\$(?:\{(?P<braced>\w+)(?:\[\*\])?(?:-(?P<default>[^}]*))?\}|(?P<bare>\w+))")
+_VARIABLE = re.compile(
+    r"""\$(?:
+        \{ (?P<braced>\w+)
+           (?:\[\*\])?                # [*] splits the value into words
+           (?:-(?P<default>[^}]*))?   # used if the variable is unset
+        \}
+      | (?P<bare>\w+)
+    )""",
+    re.VERBOSE,
+)
 """Matches ``$PORT``, ``${PORT}``, ``${PORT-5672}`` and ``${OPTIONS[*]}``."""
 _ADDRESS_AT = {"bind": 1, "server": 2, "server-template": 3, "listen": 2, "frontend": 2}
 """The index of the word that is an address, by the first word of the line."""
@@ -91,7 +122,7 @@ def split_words(line: str) -> list[str]:
 @lru_cache(4096)  # the same files are parsed for every query
 def _tokenise(line: str) -> tuple[str, ...]:
     """Split a line as ``split_words`` does, but keep the ``_PLAIN_DOLLAR`` placeholders."""
-    words = [_PIECE.sub(_unquote, word) for word in _WORD.findall(strip_haproxy_comment(line))]
+    words = [_SPECIAL_PART.sub(_unquote, word) for word in _WORD.findall(strip_haproxy_comment(line))]
     if words and words[0] in _OLD_NAMES:
         return (*_OLD_NAMES[words[0]], *words[1:])
     return tuple(words)
@@ -358,7 +389,7 @@ def read_sections(file: ConfigFile, environment: Mapping[str, str] | None = None
 
 def _find_defaults(heading: Sequence[str], earlier_defaults: Sequence[Section]) -> Section | None:
     """Return the defaults that the section with this heading inherits."""
-    if "from" in heading[1:-1]:
+    if "from" in heading[1:-1]:  # backend amqp from tcp_defaults
         name = heading[heading.index("from") + 1]
         for defaults in reversed(earlier_defaults):
             if defaults.name == name:
@@ -391,37 +422,46 @@ def mentions_port(lines: Iterable[Sequence[str]], ports: Iterable[int]) -> bool:
 
 
 def find_amqp_sections(sections: Iterable[Section], ports: Collection[int] = DEFAULT_AMQP_PORTS) -> list[Section]:
-    """Return the proxies with an AMQP port, their backends and their frontends.
+    """Return the proxies with an AMQP port, and their backends, frontends and health checks, in file order.
 
     ``ports`` holds the brokers' ports; the default AMQP ports always count.
     """
     all_sections = list(sections)
     unused = find_unused_backends(all_sections)
     candidates = [section for section in all_sections if section not in unused]
-    with_port = [section for section in candidates if _has_amqp_port(section, ports)]
-    backends_with_port = {section.name for section in with_port if section.is_backend}
 
+    with_port = [section for section in candidates if _has_amqp_port(section, ports)]
+    neighbours = _find_neighbours(with_port, candidates)
+    return [section for section in candidates if section in with_port or section in neighbours]
+
+
+def _find_neighbours(with_port: Sequence[Section], candidates: Sequence[Section]) -> list[Section]:
+    """Return the backends and checks that the sections with an AMQP port use, and the frontends that use them."""
+    backends_with_port = {section.name for section in with_port if section.is_backend}
     used_backends: set[str] = set()
     used_checks: set[str] = set()
     for section in with_port:
-        backends = list_backends(section)
-        # If one frontend serves both AMQP and the management API, keep only its backends with an AMQP port.
-        if amqp_backends := backends_with_port.intersection(backends):
-            used_backends.update(amqp_backends)
-        else:
-            used_backends.update(backends)
+        used_backends.update(_select_amqp_backends(section, backends_with_port))
         used_checks.update(_list_health_checks(section))
 
-    def serves_amqp(section: Section) -> bool:
-        if section in with_port:
-            return True
-        if section.kind == "backend":
-            return section.name in used_backends
-        if section.kind == "healthcheck":
-            return section.name in used_checks
-        return section.is_frontend and not backends_with_port.isdisjoint(list_backends(section))
+    neighbours = []
+    for section in candidates:
+        is_used_backend = section.kind == "backend" and section.name in used_backends
+        is_used_check = section.kind == "healthcheck" and section.name in used_checks
+        leads_to_amqp = section.is_frontend and any(name in backends_with_port for name in list_backends(section))
+        if is_used_backend or is_used_check or leads_to_amqp:
+            neighbours.append(section)
+    return neighbours
 
-    return [section for section in candidates if serves_amqp(section)]
+
+def _select_amqp_backends(frontend: Section, backends_with_port: Collection[str]) -> list[str]:
+    """Return the frontend's backends with an AMQP port, or all of them if none has one.
+
+    The others are left out because one frontend may serve both AMQP and the management API.
+    """
+    backends = list_backends(frontend)
+    amqp_backends = [name for name in backends if name in backends_with_port]
+    return amqp_backends or backends
 
 
 def _has_amqp_port(section: Section, broker_ports: Collection[int]) -> bool:
@@ -462,9 +502,9 @@ def collect_backends(frontends: Iterable[Section]) -> set[str]:
 
 
 def select_effective_lines(serving: Sequence[Section], sections: Sequence[Section]) -> list[Directive]:
-    """Return the lines of the ``serving`` sections and of their defaults, except defaults that all of them override.
+    """Return the lines of the ``serving`` sections, and each default that at least one of them inherits.
 
-    Without any such section, return all lines.
+    If ``serving`` is empty, return the lines of all ``sections``.
     """
     effective = []
     for section in serving or sections:
@@ -474,28 +514,30 @@ def select_effective_lines(serving: Sequence[Section], sections: Sequence[Sectio
     for defaults in defaults_sections:
         children = [section for section in serving if defaults in section.ancestors()]
         for line in defaults.lines:
-            if any(not _ignores_default(child, line.words, defaults) for child in children):
+            if any(_inherits_default(child, line.words, defaults) for child in children):
                 effective.append(Directive(line.number, line.words))
     return sorted(effective)
 
 
-def _ignores_default(child: Section, words: Sequence[str], defaults: Section) -> bool:
-    """Return whether a default is irrelevant to the section, or is overridden by it or by intermediate defaults."""
+def _inherits_default(child: Section, words: Sequence[str], defaults: Section) -> bool:
+    """Return whether a line of ``defaults`` takes effect in ``child``."""
     key = _get_setting_key(words)
-    if not key:
-        return False
-    if key in _IGNORED_DEFAULTS.get(child.side, ()):
+    if key is None:
         return True
+    if key in _IGNORED_DEFAULTS.get(child.side, ()):
+        return False
+
+    # The child may override the setting, and so may any defaults between the two.
     for section in (child, *child.ancestors()):
         if section is defaults:
             break
         if any(_get_setting_key(line.words) == key for line in section.lines):
-            return True
-    return False
+            return False
+    return True
 
 
-def _get_setting_key(words: Sequence[str]) -> tuple[str, ...]:
-    """Return the setting that a line assigns, or () if such lines do not override each other."""
+def _get_setting_key(words: Sequence[str]) -> tuple[str, ...] | None:
+    """Return the setting that a line assigns, such as ("timeout", "client"), or None if nothing overrides it."""
     if get_word(words, 0) in _SWITCHES:
         words = words[1:]
     keyword = get_word(words, 0)
@@ -503,7 +545,7 @@ def _get_setting_key(words: Sequence[str]) -> tuple[str, ...]:
         return tuple(words[:2])
     if keyword in _ONE_WORD_SETTINGS:
         return (keyword,)
-    return ()
+    return None
 
 
 class IdleTimeout(NamedTuple):
@@ -518,43 +560,51 @@ def find_idle_timeouts(
     haproxy: ConfigFile, ports: Collection[int] = DEFAULT_AMQP_PORTS, environment: Mapping[str, str] | None = None
 ) -> list[IdleTimeout]:
     """Return each timeout that closes an idle AMQP connection, in file order."""
-    sections = read_sections(haproxy, environment)
-    relevant = [section for section in find_amqp_sections(sections, ports) if section.kind in PROXIES]
-    if not relevant:
-        relevant = [section for section in sections if section.kind in PROXIES]
-    if not relevant:
-        relevant = [section for section in sections if section.kind == "defaults"]
-
-    timeouts = set()
-    for section in relevant:
-        if section.is_http:
-            continue
-        for owner, name in _list_applicable_timeouts(section, relevant):
-            directive = owner.find_last("timeout", name)
-            if directive is None:
-                continue
-            seconds = parse_duration(get_word(directive.words, 2))
-            if seconds:  # 0 means no limit
-                timeouts.add(IdleTimeout(directive.number, name, seconds))
+    proxies = _select_timeout_sections(read_sections(haproxy, environment), ports)
+    timeouts: set[IdleTimeout] = set()
+    for section in proxies:
+        if not section.is_http:
+            timeouts.update(_list_applicable_timeouts(section, proxies))
     return sorted(timeouts)
 
 
-def _list_applicable_timeouts(section: Section, proxies: Sequence[Section]) -> list[tuple[Section, str]]:
-    """Return (section to look in, name) for each timeout that applies to the connections of ``section``.
+def _select_timeout_sections(sections: Sequence[Section], ports: Collection[int]) -> list[Section]:
+    """Return the AMQP proxies. If none is recognised, fall back to all proxies, and then to the defaults."""
+    amqp_proxies = [section for section in find_amqp_sections(sections, ports) if section.kind in PROXIES]
+    all_proxies = [section for section in sections if section.kind in PROXIES]
+    defaults = [section for section in sections if section.kind == "defaults"]
+    return amqp_proxies or all_proxies or defaults
+
+
+def _list_applicable_timeouts(section: Section, proxies: Sequence[Section]) -> Iterator[IdleTimeout]:
+    """Yield the timeouts that apply to the connections of ``section``.
 
     ``timeout tunnel`` replaces the other two on an established TCP connection (HAProxy manual).
     """
     backends = [proxy for proxy in proxies if proxy.is_backend and proxy.name in list_backends(section)]
-    if section.side != "frontend" or not backends:
-        backends = [section]
+    delegates_to_backends = section.side == "frontend" and bool(backends)
+    server_side = backends if delegates_to_backends else [section]
 
-    if all(backend.find_last("timeout", "tunnel") for backend in backends):
-        return [(backend, "tunnel") for backend in backends]
-    if section.side == "frontend":
-        return [(section, "client")]
-    if section.side == "backend":
-        return [(section, "server")]
-    return [(section, "client"), (section, "server")]
+    if all(proxy.find_last("timeout", "tunnel") for proxy in server_side):
+        for proxy in server_side:
+            yield from _read_timeouts(proxy, "tunnel")
+    elif section.side == "frontend":
+        yield from _read_timeouts(section, "client")
+    elif section.side == "backend":
+        yield from _read_timeouts(section, "server")
+    else:
+        yield from _read_timeouts(section, "client", "server")
+
+
+def _read_timeouts(section: Section, *names: str) -> Iterator[IdleTimeout]:
+    """Yield those of the named timeouts that the section sets or inherits."""
+    for name in names:
+        directive = section.find_last("timeout", name)
+        if directive is None:
+            continue
+        seconds = parse_duration(get_word(directive.words, 2))
+        if seconds:  # 0 means no limit
+            yield IdleTimeout(directive.number, name, seconds)
 
 
 def find_backup_servers(haproxy: ConfigFile) -> frozenset[str]:

@@ -30,14 +30,26 @@ class VrrpSetting(NamedTuple):
     value: str
 
 
+class CheckWeight(NamedTuple):
+    """The amount by which a check changes the priority, and the line that sets it."""
+
+    line: ReadLine
+    value: int
+
+
+class IgnoredCheck(NamedTuple):
+    """The line with the weight that makes keepalived ignore a check, and the reason."""
+
+    line: ReadLine
+    reason: str
+
+
 @dataclass(frozen=True)
 class TrackedChecks:
     """The checks that an instance tracks, by name."""
 
-    weights: Mapping[str, tuple[ReadLine, int]] = field(default_factory=dict)
-    """The line that sets the weight of each check, and that weight."""
-    ignored: Mapping[str, tuple[ReadLine, str]] = field(default_factory=dict)
-    """The checks that keepalived ignores because of their weight, each with its line and the reason."""
+    weights: Mapping[str, CheckWeight] = field(default_factory=dict)
+    ignored: Mapping[str, IgnoredCheck] = field(default_factory=dict)
     unknown: Mapping[str, ReadLine] = field(default_factory=dict)
     """The checks that are tracked before they are defined, each with the line that tracks it."""
 
@@ -199,12 +211,8 @@ def _build_instance(body: Sequence[Statement], statements: Sequence[Statement], 
         if not statement.inner_blocks or statement.inner_blocks == ("authentication",):
             values[statement.keyword] = VrrpSetting(statement.line, statement.argument)
 
-    # The first address sets the family. keepalived ignores the addresses of the other family.
-    addresses = _list_addresses(body, "virtual_ipaddress")
-    ipv6_addresses = frozenset(address for address in addresses if ":" in address)
-    is_ipv6 = bool(addresses) and addresses[0] in ipv6_addresses
-    advertised = ipv6_addresses if is_ipv6 else frozenset(addresses) - ipv6_addresses
-
+    advertised = _keep_first_family(_list_addresses(body, "virtual_ipaddress"))
+    is_ipv6 = any(_is_ipv6(address) for address in advertised)
     version = values["version"].value if "version" in values else _find_default_version(statements, is_ipv6)
     return VrrpInstance(
         name=name,
@@ -218,6 +226,15 @@ def _build_instance(body: Sequence[Statement], statements: Sequence[Statement], 
         no_accept_line=_find_no_accept(values, _find_line("vrrp_strict", statements), version),
         is_complete=is_complete,
     )
+
+
+def _keep_first_family(addresses: Sequence[str]) -> frozenset[str]:
+    """Return the addresses with the same IP version as the first. keepalived ignores the others."""
+    return frozenset(address for address in addresses if _is_ipv6(address) == _is_ipv6(addresses[0]))
+
+
+def _is_ipv6(address: str) -> bool:
+    return ":" in address
 
 
 def _list_addresses(body: Iterable[Statement], block: str) -> list[str]:
@@ -234,10 +251,7 @@ def _find_default_version(statements: Iterable[Statement], is_ipv6: bool) -> str
 
 def _find_no_accept(values: Mapping[str, VrrpSetting], strict_line: ReadLine | None, version: str) -> ReadLine | None:
     """Return the ``no_accept`` or strict mode line that makes a non-owner drop packets (vrrp_complete_instance)."""
-    priority = values["priority"].value if "priority" in values else ""
-    is_master = "state" in values and values["state"].value == MASTER
-    is_owner = priority == OWNER or (is_master and not priority)
-    if is_owner:
+    if _is_address_owner(values):
         return None
 
     if strict_mode := values.get("strict_mode"):  # overrides the global vrrp_strict
@@ -247,6 +261,14 @@ def _find_no_accept(values: Mapping[str, VrrpSetting], strict_line: ReadLine | N
     if strict_line and not accepts_despite_strict_mode:
         return strict_line
     return values["no_accept"].line if "no_accept" in values else None
+
+
+def _is_address_owner(values: Mapping[str, VrrpSetting]) -> bool:
+    """Return whether the instance has priority 255, which is the default with ``state MASTER``."""
+    priority = values.get("priority")
+    if priority and priority.value:
+        return priority.value == OWNER
+    return "state" in values and values["state"].value == MASTER
 
 
 def normalise_address(word: str) -> str:
@@ -269,16 +291,16 @@ def _find_tracked_checks(
 
     weights = _find_weights(group, statements, skip=unknown)
     ignored = {}
-    for check, (line, weight) in _find_weights(body, statements, skip=unknown).items():
-        if weight and reason:
-            ignored[check] = (line, reason)
+    for check, weight in _find_weights(body, statements, skip=unknown).items():
+        if reason is not None and weight.value != 0:
+            ignored[check] = IgnoredCheck(weight.line, reason)
         else:
-            weights[check] = (line, weight)
+            weights[check] = weight
     return TrackedChecks(weights, ignored, unknown)
 
 
-def _explain_ignored_weights(name: str, body: Sequence[Statement], group: Sequence[Statement]) -> str:
-    """Return why keepalived ignores the instance's weighted checks, or "" if it uses them."""
+def _explain_ignored_weights(name: str, body: Sequence[Statement], group: Sequence[Statement]) -> str | None:
+    """Return why keepalived ignores the instance's weighted checks, or None if it uses them."""
     priority = ""
     for statement in body:
         if statement.keyword == "priority" and not statement.inner_blocks and len(statement.words) > 1:
@@ -289,7 +311,7 @@ def _explain_ignored_weights(name: str, body: Sequence[Statement], group: Sequen
     allows_weights = any(statement.keyword in ("sync_group_tracking_weight", "global_tracking") for statement in group)
     if group and not allows_weights:
         return f"it has a weight, and {name} is in a sync group"
-    return ""
+    return None
 
 
 def _configures_check(statement: Statement) -> bool:
@@ -353,15 +375,9 @@ def _find_sync_group(name: str, statements: Iterable[Statement]) -> list[Stateme
 
 def _find_weights(
     body: Iterable[Statement], statements: Iterable[Statement], skip: Collection[str]
-) -> dict[str, tuple[ReadLine, int]]:
+) -> dict[str, CheckWeight]:
     """Return each check's weight: the one given where ``body`` tracks it, or else the one in its definition."""
-    defaults = {}
-    for statement in filter(_configures_check, statements):
-        check = " ".join(statement.outer_name.split())
-        weight = _parse_weight(statement.words)
-        if check and weight is not None:
-            defaults[check] = (statement.line, weight)
-
+    defaults = _find_default_weights(statements)
     weights = {}
     for statement in filter(_tracks_check, body):
         check, *options = statement.words
@@ -369,9 +385,20 @@ def _find_weights(
             continue
         weight = _parse_weight(options)
         if weight is not None:
-            weights[check] = (statement.line, weight)
+            weights[check] = CheckWeight(statement.line, weight)
         elif check in defaults:
             weights[check] = defaults[check]
+    return weights
+
+
+def _find_default_weights(statements: Iterable[Statement]) -> dict[str, CheckWeight]:
+    """Return the weights in the checks' definitions, as in ``vrrp_script chk { weight -20 }``."""
+    weights = {}
+    for statement in filter(_configures_check, statements):
+        check = " ".join(statement.outer_name.split())
+        weight = _parse_weight(statement.words)
+        if check and weight is not None:
+            weights[check] = CheckWeight(statement.line, weight)
     return weights
 
 

@@ -1,4 +1,7 @@
-"""Checks that the members' files are consistent with each other, which no single program does."""
+"""Checks that the members' files are consistent with each other, which no single program does.
+
+``check_stack`` is the entry point. It also runs the other checks of this package.
+"""
 
 from __future__ import annotations
 
@@ -32,10 +35,19 @@ from pytest_rmqha.topology import BY_SCRIPT, HAPROXY, Topology
 
 _PORT_IN_ENVIRONMENT = re.compile(r"(?:\binet_dist_listen_(?:min|max)\W+|DIST_PORT\s*=\s*[\"']?)(\d+)")
 """Matches ``inet_dist_listen_min 25673`` and ``DIST_PORT=25673``."""
-_STANDARD_PATH = r"/etc/rabbitmq/(?:rabbitmq(?:\.conf(?:ig)?)?|advanced(?:\.config)?|conf\.d(?:/(?:\*\.conf)?)?)"
 _SETTINGS_ELSEWHERE = re.compile(
-    r"""(?:^|[\s;])(?:RABBITMQ_)?(?:CONFIG_FILES?|ADVANCED_CONFIG_FILE)=["']?"""
-    rf"""(?!{_STANDARD_PATH}(?:["'\s;]|$))([^"'\s;]+)"""
+    r"""
+    (?:^|[\s;]) (?:RABBITMQ_)? (?:CONFIG_FILES?|ADVANCED_CONFIG_FILE) = ["']?
+    (?! /etc/rabbitmq/                       # not one of the standard paths:
+        (?: rabbitmq(?:\.conf(?:ig)?)?       #   rabbitmq, rabbitmq.conf, rabbitmq.config
+          | advanced(?:\.config)?            #   advanced, advanced.config
+          | conf\.d(?:/(?:\*\.conf)?)?       #   conf.d, conf.d/, conf.d/*.conf
+        )
+        (?:["'\s;]|$)
+    )
+    ([^"'\s;]+)                              # the path
+    """,
+    re.VERBOSE,
 )
 """Matches ``CONFIG_FILE=/opt/mq/main.conf``, but not ``CONFIG_FILE=/etc/rabbitmq/rabbitmq.conf``."""
 _NUMBER = re.compile(r"\d+(\.\d*)?", re.ASCII)
@@ -129,13 +141,21 @@ def check_vrrp(
         findings += _check_balancer(vrrp, vip, peers.values())
         findings += _check_vip_is_listed(name, vrrp, vip)
         findings += _check_source_addresses(name, vrrp, addresses)
-        for peer_name, peer_vrrp in peers.items():
-            for local, peer in _pair_instances(vrrp, peer_vrrp):
-                if name < peer_name:  # a difference is reported on one side only
-                    findings += _compare_settings(local, peer, peer_name)
-                    findings += _compare_addresses(local, peer, peer_name)
-                findings += _check_unicast_peer(local, peer, peer_name, addresses)
+        findings += _compare_with_peers(name, vrrp, peers, addresses)
     return findings
+
+
+def _compare_with_peers(
+    name: str, vrrp: Vrrp, peers: Mapping[str, Vrrp], addresses: Mapping[str, str]
+) -> Iterator[Finding]:
+    for peer_name, peer_vrrp in peers.items():
+        # Both balancers would find the same differences, so only the first in name order reports them.
+        reports_differences = name < peer_name
+        for local, peer in _pair_instances(vrrp, peer_vrrp):
+            if reports_differences:
+                yield from _compare_settings(local, peer, peer_name)
+                yield from _compare_addresses(local, peer, peer_name)
+            yield from _check_unicast_peer(local, peer, peer_name, addresses)
 
 
 def _pair_instances(vrrp: Vrrp, peer_vrrp: Vrrp) -> Iterator[tuple[VrrpInstance, VrrpInstance]]:
@@ -147,7 +167,9 @@ def _pair_instances(vrrp: Vrrp, peer_vrrp: Vrrp) -> Iterator[tuple[VrrpInstance,
 
 
 def _check_vip_is_listed(name: str, vrrp: Vrrp, vip: str) -> Iterator[Finding]:
-    if not vip or not vrrp.instances or vrrp.unparsed:
+    if vrrp.unparsed:  # such a line may list the VIP
+        return
+    if not vip or not vrrp.instances:
         return
     if not any(vip in instance.vips for instance in vrrp.instances):
         yield _warn_at(vrrp.instances[0].line, f"no instance lists the VIP {vip}, so {name} never takes it over")
@@ -253,18 +275,14 @@ def _get_shared_settings(instance: VrrpInstance) -> Mapping[str, VrrpSetting]:
     Authentication needs both a type and a password (vrrp_complete_instance in vrrp.c), but the password may be in an
     included file that is not available.
     """
-    defaults = {"version": instance.version, **SHARED_DEFAULTS}
-    needed = ("auth_type", "auth_pass") if instance.is_complete else ("auth_type",)
-    has_auth = all(instance.get_value(key) for key in needed)
+    stated = dict(instance.values)
+    needed_for_auth = ("auth_type", "auth_pass") if instance.is_complete else ("auth_type",)
+    if not all(instance.get_value(key) for key in needed_for_auth):
+        stated.pop("auth_type", None)
+        stated.pop("auth_pass", None)
 
-    settings = {}
-    for key, default in defaults.items():
-        is_ignored = key.startswith("auth_") and not has_auth
-        if key in instance.values and not is_ignored:
-            settings[key] = instance.values[key]
-        else:
-            settings[key] = VrrpSetting(instance.line, default)
-    return settings
+    defaults = {"version": instance.version, **SHARED_DEFAULTS}
+    return {key: stated.get(key, VrrpSetting(instance.line, default)) for key, default in defaults.items()}
 
 
 def _normalise_number(text: str) -> float | str:
@@ -300,7 +318,10 @@ def check_ignored_text(haproxy: ConfigFile) -> Iterator[Finding]:
 def check_stack(
     topology: Topology, files: Mapping[str, Files], line: str, imported: ConfigFile | None
 ) -> list[Finding]:
-    """Run the static checks on a whole stack. They need no container, so the plan can show their findings."""
+    """Run the static checks on a whole stack. They need no container, so the plan can show their findings.
+
+    ``files`` is keyed by service, and ``line`` is the RabbitMQ release series, such as "4.3".
+    """
     haproxies = [balancer for balancer in topology.balancers if balancer.program == HAPROXY]
     return check_members(
         brokers={broker.service: files[broker.service] for broker in topology.brokers},

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import itertools
 from collections.abc import Collection, Iterator, Mapping, Sequence
+from dataclasses import dataclass
+from enum import Enum, auto
 from statistics import mode
 
 from pytest_rmqha.checkers.notes import format_list
@@ -50,7 +52,8 @@ def find_services(
     """Return the endpoints of the brokers and the entry point. Raise UserInputError if test clients cannot use them.
 
     ``environments`` holds each member's variables. ``other_vips`` are further VIPs, which the test clients do not use.
-    ``balancers`` holds only those that run HAProxy. An opaque proxy passes AMQP through at ``entry_port``.
+    ``balancers`` holds only those that run HAProxy. Any other proxy is *opaque*: its configuration is not read, and it
+    is taken to pass AMQP through at ``entry_port``.
     """
     environments = environments or {}
     listeners = _read_common_listeners(brokers, environments)
@@ -116,20 +119,14 @@ class _EntryBinds:
 
         If a bind cannot be parsed, the default port is assumed.
         """
-        routes_by_balancer = []
-        has_unparsed_bind = False
-        for binds in self._select_candidates(listeners, default_ports):
-            routes = {}
-            for bind in binds:
-                if bind.port is None:
-                    has_unparsed_bind = True
-                elif endpoint := bind.find_route(listeners, default_ports):
-                    routes[endpoint] = bind
-            routes_by_balancer.append(routes)
-
+        candidates_by_balancer = list(self._select_candidates(listeners, default_ports))
+        routes_by_balancer = [_find_routes(binds, listeners, default_ports) for binds in candidates_by_balancer]
         choices = _merge_routes(routes_by_balancer)
         if choices:
             return min(choices, key=lambda choice: self._list_drawbacks(choice, choices[choice], default_ports))
+
+        candidates = itertools.chain.from_iterable(candidates_by_balancer)
+        has_unparsed_bind = any(bind.port is None for bind in candidates)
         if has_unparsed_bind:
             return ServiceEndpoint(default_ports[0], prefix=listeners[0].prefix)
         return None
@@ -137,9 +134,10 @@ class _EntryBinds:
     def _select_candidates(
         self, listeners: Sequence[ServiceEndpoint], default_ports: Sequence[int]
     ) -> Iterator[list[Bind]]:
-        """Yield each balancer's binds, except those on other VIPs, and on loopback if another VIP has the service.
+        """Yield, for each balancer, the binds that may be meant for the test clients.
 
-        Any other address that misses the VIP is kept: it is a mistake for the scenarios to find.
+        Binds on other VIPs are not. If another VIP offers the service, neither are those on loopback. Any other
+        address that misses the VIP is kept: it is a mistake for the scenarios to find.
         """
         is_on_other_vip = any(bind.find_route(listeners, default_ports) for bind in self.on_other_vips)
         for binds in self.by_balancer:
@@ -180,6 +178,17 @@ class _EntryBinds:
                 continue  # scenario G16 tests every AMQP port on these addresses
             descriptions.append(bind.describe(with_host=is_on_other_vip))
         return tuple(dict.fromkeys(descriptions))
+
+
+def _find_routes(
+    binds: Sequence[Bind], listeners: Sequence[ServiceEndpoint], default_ports: Sequence[int]
+) -> dict[ServiceEndpoint, Bind]:
+    """Return the endpoints of one balancer that lead to the ``listeners``, each with its bind."""
+    routes = {}
+    for bind in binds:
+        if endpoint := bind.find_route(listeners, default_ports):
+            routes[endpoint] = bind
+    return routes
 
 
 def _merge_routes(routes_by_balancer: Sequence[Mapping[ServiceEndpoint, Bind]]) -> dict[ServiceEndpoint, Bind]:
@@ -235,51 +244,60 @@ def find_unrelated_servers(
     serving = find_amqp_sections(sections, broker_ports)
     unused = find_unused_backends(sections)
 
+    brokers = _KnownBrokers(hosts, broker_ports, plugin_ports=of_plugins)
+
     names = set(find_unchecked_links(sections))
     for section in sections:
         if section in unused:
             unrelated = section.servers
-        elif section in serving:
-            unrelated = _find_foreign_servers(section, hosts, broker_ports, of_plugins=None)
         else:
-            unrelated = _find_foreign_servers(section, hosts, broker_ports, of_plugins)
+            unrelated = _find_foreign_servers(section, brokers, serves_rabbitmq=section in serving)
         for server in unrelated:
             names.update(section.qualify_names(server))
     return frozenset(names)
 
 
-def _find_foreign_servers(
-    section: Section, hosts: Collection[str], ports: Collection[int], of_plugins: Collection[int] | None
-) -> list[BackendServer]:
-    """Return the servers that are certainly not brokers. In a backend of brokers, only backups are returned."""
+class _ServerOwner(Enum):
+    BROKER = auto()
+    OTHER_SERVICE = auto()
+    UNKNOWN = auto()
+
+
+@dataclass(frozen=True)
+class _KnownBrokers:
+    """The hosts and ports by which a server in haproxy.cfg is recognised as a broker."""
+
+    hosts: Collection[str]
+    ports: Collection[int]
+    """The AMQP and management ports, which indicate a broker on any host."""
+    plugin_ports: Collection[int]
+    """Further ports, which count only on a broker's host."""
+
+    def identify(self, address: str, host_suffices: bool) -> _ServerOwner:
+        """Return whose address this is. With ``host_suffices``, any port on a broker's host counts."""
+        host, _, port = FAMILY.sub("", address).rpartition(":")
+        is_broker_host = host in self.hosts or host.partition(".")[0] in self.hosts
+        if not port.isdecimal():
+            return _ServerOwner.BROKER if is_broker_host else _ServerOwner.UNKNOWN
+        if int(port) in self.ports:
+            return _ServerOwner.BROKER
+        if is_broker_host and (host_suffices or int(port) in self.plugin_ports):
+            return _ServerOwner.BROKER
+        if "$" in host:  # an unexpanded variable
+            return _ServerOwner.UNKNOWN
+        return _ServerOwner.OTHER_SERVICE
+
+
+def _find_foreign_servers(section: Section, brokers: _KnownBrokers, serves_rabbitmq: bool) -> list[BackendServer]:
+    """Return the servers of other services. In a backend of brokers, only backups are returned."""
     has_brokers = False
     foreign = []
     for server in section.servers:
-        is_broker = _is_broker_address(server.address, hosts, ports, of_plugins)
-        if is_broker:
+        owner = brokers.identify(server.address, host_suffices=serves_rabbitmq)
+        if owner is _ServerOwner.BROKER:
             has_brokers = True
-        elif is_broker is False:
+        elif owner is _ServerOwner.OTHER_SERVICE:
             foreign.append(server)
     if has_brokers:
         return [server for server in foreign if "backup" in server.options]
     return foreign
-
-
-def _is_broker_address(
-    address: str, hosts: Collection[str], ports: Collection[int], of_plugins: Collection[int] | None
-) -> bool | None:
-    """Return whether a server has a broker's port or host, or None if that is unknown.
-
-    A broker's host counts only with a port in ``of_plugins``, or with any port if that is None.
-    """
-    host, _, port = FAMILY.sub("", address).rpartition(":")
-    is_broker_host = host in hosts or host.partition(".")[0] in hosts
-    if not port.isdecimal():
-        return True if is_broker_host else None
-    if int(port) in ports:
-        return True
-    if is_broker_host and (of_plugins is None or int(port) in of_plugins):
-        return True
-    if "$" in host:  # an unexpanded variable
-        return None
-    return False

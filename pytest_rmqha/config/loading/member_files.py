@@ -1,4 +1,8 @@
-"""Selects a member's files from layered folders, by following what its programs read and what those files refer to."""
+"""Selects a member's files from layered folders, by following what its programs read and what those files refer to.
+
+A member is a broker or a balancer. The folders hold the *reference* configuration, which ships with the plugin, and
+the user's own. A *layer* maps relative paths to files, and hides the same paths in earlier layers.
+"""
 
 from __future__ import annotations
 
@@ -37,24 +41,34 @@ def load_member_files(
     detection or a missing setting. Other reference files fill gaps, but never satisfy a path in a user's file.
     """
     listings = {folder: list_files(folder) for folder in folders}
-    tested_listings = [listings[own]] if own is not None and own in listings else listings.values()
+    tested_listings = list(listings.values())
+    if own is not None and own in listings:
+        tested_listings = [listings[own]]
     other_languages = _find_other_languages(role, tested_listings)
 
     layers: list[dict[str, Path]] = []
     for folder, files in listings.items():
         folder_layers = _split_layers(files, member, hostname, members)
         if folder == own and role == "broker":
-            for name in _find_replaced_files(Tree(folder_layers), other_languages):
-                for layer in layers:
-                    layer.pop(name, None)
+            replaced_names = _find_replaced_files(Tree(folder_layers), other_languages)
+            _remove_files(layers, replaced_names)
         layers += folder_layers
 
     collector = Collector(Tree(layers), role, own, other_languages, environment or {})
     return collector.files(host=hostname.partition(".")[0])
 
 
+def _remove_files(layers: Iterable[dict[str, Path]], names: Collection[str]) -> None:
+    for layer in layers:
+        for name in names:
+            layer.pop(name, None)
+
+
 def _find_other_languages(role: str, listings: Iterable[Mapping[str, Path]]) -> set[ConfLanguage]:
-    """Return the languages by which a file in a shared ``conf.d`` is known to belong to the other role."""
+    """Return the syntaxes of the files in a shared ``conf.d`` that this role must skip.
+
+    A broker skips keepalived's files there, and a balancer skips RabbitMQ's.
+    """
     if role == "balancer":
         return {ConfLanguage.RABBITMQ}
     for listing in listings:
@@ -119,10 +133,14 @@ class Collector:
             self._follow(new_files, haproxy)
 
         if self.role == "balancer":
-            for folder in (*self._list_script_folders(), SCRIPT_FOLDER):
-                scripts = self._add_files(self.tree.matching(f"{folder}/*.sh"), only_new=True)
-                self._follow(scripts, haproxy)
+            self._collect_neighbouring_scripts(haproxy)
         return self.collected
+
+    def _collect_neighbouring_scripts(self, haproxy: HaproxyPaths) -> None:
+        """Collect the scripts that no file names. A script may load its neighbours by names that it computes."""
+        for folder in (*self._list_script_folders(), SCRIPT_FOLDER):
+            scripts = self._add_files(self.tree.matching(f"{folder}/*.sh"), only_new=True)
+            self._follow(scripts, haproxy)
 
     def _add_main_files(self) -> list[ConfigFile]:
         standard = {}
@@ -140,7 +158,10 @@ class Collector:
         return new_files
 
     def _add_computed_path(self, host: str) -> list[ConfigFile]:
-        """Add the files of the next path that depends on parameters or variables. They may affect later paths."""
+        """Add the files of the next path that is built from variables, as in ``include $DIR/peers.conf``.
+
+        Only one path is added at a time, because its files may set the variables of later paths.
+        """
         files = list(self.collected.values())
         references: Iterable[tuple[ConfigFile, str]]
         if self.role == "broker":
@@ -154,7 +175,7 @@ class Collector:
         return []
 
     def _list_script_folders(self) -> list[str]:
-        """Return the folders with scripts. A script may load its neighbours by names that only a shell resolves."""
+        """Return the folders of the collected scripts, except the standard one."""
         scripts = (file for file in self.collected.values() if file.content.startswith(b"#!"))
         return sorted({str(PurePosixPath(file.target).parent) for file in scripts} - {SCRIPT_FOLDER})
 

@@ -1,4 +1,8 @@
-"""Tells user-supplied files from reference files, and determines which definitions are imported."""
+"""Tells user-supplied files from reference files, and determines which definitions are imported.
+
+The *reference* is the configuration that ships with the plugin, and ``own`` is always the user's folder. An *export* is
+a definitions file of the user that no setting loads; the run imports it once the cluster has formed.
+"""
 
 from __future__ import annotations
 
@@ -138,10 +142,15 @@ def find_boot_definitions(files: Files) -> list[ConfigFile]:
     """
     for setting in _find_load_settings(files):
         path = PurePosixPath(setting.value)
-        loaded = [file for file in files if path in (PurePosixPath(file.target), PurePosixPath(file.target).parent)]
+        loaded = [file for file in files if _is_at_or_directly_in(file, path)]
         if loaded:
             return sorted(loaded, key=lambda file: file.target)
     return []
+
+
+def _is_at_or_directly_in(file: ConfigFile, path: PurePosixPath) -> bool:
+    target = PurePosixPath(file.target)
+    return path in (target, target.parent)
 
 
 def loaded_definitions(files: Files) -> ConfigFile | None:

@@ -1,10 +1,14 @@
-"""Finds the production settings that would keep test clients out or change their queues, and says how a run adapts."""
+"""Finds the production settings that would keep test clients out or change their queues, and says how a run adapts.
+
+The *site* is the user's production environment, and the *copy* is the stack that a run builds from its files. Each
+adaptation becomes a note in the report. A line that the copy cannot adapt to becomes an *obstacle*.
+"""
 
 from __future__ import annotations
 
 import itertools
 import re
-from collections.abc import Collection, Mapping, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 
 from pytest_rmqha.checkers.notes import ASSUMPTION, Note, merge_notes
@@ -12,11 +16,11 @@ from pytest_rmqha.client.resolver import ADDRESS as RESOLVER
 from pytest_rmqha.config.haproxy.binds import FAMILY, WILDCARD_HOSTS, Bind, read_binds
 from pytest_rmqha.config.haproxy.parser import Section, SectionLine, find_amqp_sections, get_word, read_sections
 from pytest_rmqha.config.loading.haproxy_paths import find_haproxy_paths
-from pytest_rmqha.config.rabbitmq.broker_settings import BrokerSetting, read_settings
+from pytest_rmqha.config.rabbitmq.broker_settings import BrokerSetting, BrokerSettings, read_settings
 from pytest_rmqha.config.rabbitmq.listeners import amqp_ports, read_listeners
 from pytest_rmqha.config.source.config_file import ConfigFile, find_haproxy_config
 from pytest_rmqha.location import Location
-from pytest_rmqha.topology import HAPROXY, BalancerSpec, BrokerSpec, Topology
+from pytest_rmqha.topology import HAPROXY, BalancerSpec, BrokerSpec, ServiceEndpoint, Topology
 
 Address = tuple[str, int]
 Files = Sequence[ConfigFile]
@@ -128,8 +132,10 @@ def read_site_settings(
     needs_certificate = any(bind.requires_certificate for bind in all_binds)
     for broker in topology.brokers:
         _read_broker(site, broker, brokers[broker.service])
-        if _read_broker_tls(site, broker, brokers[broker.service], all_binds):
-            needs_certificate = True
+        for tls in _find_verifying_listeners(brokers[broker.service]):
+            _read_broker_tls(site, broker, tls, all_binds)
+            if tls.requires_certificate:
+                needs_certificate = True
 
     vips = [topology.vip, *other_vips] if topology.vip else other_vips
     for balancer in balancers:
@@ -137,7 +143,8 @@ def read_site_settings(
         files = members[balancer.service]
         if config := find_haproxy_config(files):
             reader = _HaproxySiteReader(site, balancer, config, amqp_ports(brokers.values()))
-            reader.read_verification(files)
+            reader.read_trust_files(files)
+            reader.read_certificate_rules()
             reader.read_resolvers()
             reader.read_server_names(topology)
 
@@ -179,33 +186,54 @@ def _read_broker(site: SiteSettings, broker: BrokerSpec, files: Files) -> None:
         site.add_note(_RAISED_LIMIT_NOTE, _format_position(limit.file, limit.line))
 
 
-def _read_broker_tls(site: SiteSettings, broker: BrokerSpec, files: Files, binds: Sequence[Bind]) -> bool:
-    """Add how a broker verifies its clients, and return whether it requires a client certificate."""
+@dataclass(frozen=True)
+class _ListenerTls:
+    """The TLS settings of a broker's AMQP or management listeners. Their keys start with ``prefix``."""
+
+    settings: BrokerSettings
+    prefix: str
+    endpoints: Sequence[ServiceEndpoint]
+
+    def get_setting(self, name: str) -> BrokerSetting | None:
+        return self.settings.values.get(f"{self.prefix}.{name}")
+
+    @property
+    def ports(self) -> set[int]:
+        return {endpoint.port for endpoint in self.endpoints if endpoint.tls}
+
+    @property
+    def requires_certificate(self) -> bool:
+        """Return whether a client without a certificate is refused, which is the default from Erlang 26 on."""
+        return self.settings.get_value(f"{self.prefix}.fail_if_no_peer_cert") != "false"
+
+    def is_used_by_run(self, binds: Sequence[Bind]) -> bool:
+        """Return whether test clients get here: directly, which they do at the first endpoint, or through HAProxy."""
+        return self.endpoints[0].tls or any(bind.forwards_to(self.ports) for bind in binds)
+
+
+def _find_verifying_listeners(files: Files) -> Iterator[_ListenerTls]:
+    """Yield the settings of a broker's TLS listeners that verify client certificates."""
     settings = read_settings(files)
     listeners = read_listeners(files)
-    needs_certificate = False
     for prefix, endpoints in (("ssl_options", listeners.amqp), ("management.ssl", listeners.management)):
-        tls_ports = {endpoint.port for endpoint in endpoints if endpoint.tls}
-        if not tls_ports or settings.get_value(f"{prefix}.verify") != "verify_peer":
-            continue
-        if ca_file := settings.values.get(f"{prefix}.cacertfile"):
-            location = locate_line(ca_file.file, ca_file.line, fix=_PROVIDE_FILE)
-            site.trust_files.setdefault(broker.service, []).append(TrustFile(ca_file.value, location))
-        if settings.get_value(f"{prefix}.fail_if_no_peer_cert") == "false":  # from Erlang 26 on, the default is true
-            continue
-        needs_certificate = True
-
-        run_uses_tls = endpoints[0].tls or any(_forwards_to(bind, tls_ports) for bind in binds)
-        crl_check = settings.values.get(f"{prefix}.crl_check")
-        if run_uses_tls and crl_check and crl_check.value in ("true", "peer"):
-            why = "the test clients' certificate is on no revocation list that the broker can fetch"
-            fix = "Set it to best_effort for this run."
-            site.obstacles.append(locate_line(crl_check.file, crl_check.line, why, fix=fix))
-    return needs_certificate
+        tls = _ListenerTls(settings, prefix, endpoints)
+        if tls.ports and settings.get_value(f"{prefix}.verify") == "verify_peer":
+            yield tls
 
 
-def _forwards_to(bind: Bind, ports: Collection[int]) -> bool:
-    return any(port in ports for port, _ in bind.servers)
+def _read_broker_tls(site: SiteSettings, broker: BrokerSpec, tls: _ListenerTls, binds: Sequence[Bind]) -> None:
+    """Add the CAs that a listener trusts, and an obstacle if its revocation check would refuse the test clients."""
+    if ca_file := tls.get_setting("cacertfile"):
+        location = locate_line(ca_file.file, ca_file.line, fix=_PROVIDE_FILE)
+        site.trust_files.setdefault(broker.service, []).append(TrustFile(ca_file.value, location))
+
+    crl_check = tls.get_setting("crl_check")
+    if crl_check is None or crl_check.value not in ("true", "peer"):
+        return
+    if tls.requires_certificate and tls.is_used_by_run(binds):
+        why = "the test clients' certificate is on no revocation list that the broker can fetch"
+        fix = "Set it to best_effort for this run."
+        site.obstacles.append(locate_line(crl_check.file, crl_check.line, why, fix=fix))
 
 
 def _read_proxy_protocol(site: SiteSettings, binds: Sequence[Bind], addresses: Sequence[str]) -> None:
@@ -231,8 +259,8 @@ class _HaproxySiteReader:
         self.sections = read_sections(config, dict(balancer.environment))
         self.amqp_sections = find_amqp_sections(self.sections, broker_ports)
 
-    def read_verification(self, files: Files) -> None:
-        """Add the files against which HAProxy verifies clients, and the rules that admit only certain certificates."""
+    def read_trust_files(self, files: Files) -> None:
+        """Add the files against which HAProxy verifies clients."""
         verifying_lines: set[int] = set()
         for section in self.sections:
             verifying_lines.update(line.number for line in section.lines if _verifies_clients(line))
@@ -243,6 +271,8 @@ class _HaproxySiteReader:
                 trust_file = TrustFile(path, location, is_crl=keyword == "crl-file")
                 self.site.trust_files.setdefault(self.balancer.service, []).append(trust_file)
 
+    def read_certificate_rules(self) -> None:
+        """Add an obstacle for each rule that admits only certain certificates."""
         for section in self.amqp_sections:
             if any(_verifies_clients(line) for line in section.lines):
                 for line in filter(_selects_certificate, section.lines):
@@ -278,33 +308,43 @@ class _HaproxySiteReader:
     def read_server_names(self, topology: Topology) -> None:
         """Match the names that only the site's name servers know to brokers, by their first label.
 
-        One unknown name among known ones is a mistake for the scenarios to find. If all are unknown, nothing can be
-        tested.
+        For example, ``mq1.prod.example.org`` is taken to mean the broker ``mq1``. One unknown name among known ones is
+        a mistake for the scenarios to find. If all are unknown, nothing can be tested.
         """
         if self.balancer.service not in self.site.nameservers:
             return
-        addresses_by_label = {}
-        for broker in topology.brokers:
-            addresses_by_label[_get_first_label(broker.hostname)] = broker.address
-            addresses_by_label[_get_first_label(broker.service)] = broker.address
-        known_names = {*addresses_by_label, *dict(self.balancer.hosts)}
-        for host in topology.hosts:
-            known_names.update((host.name, host.address, *host.aliases, *host.hosts_file.split()))
+        addresses_by_label = _map_labels_to_addresses(topology)
+        known_names = {*addresses_by_label, *self._list_stack_names(topology)}
 
         for section in self.sections:
-            names = _find_resolved_names(section)
-            knows_any = any(
-                name in known_names or _get_first_label(name) in addresses_by_label for name in names.values()
-            )
-            for line, name in names.items():
+            names_by_line = _find_resolved_names(section)
+            unknown_lines = []
+            for line, name in names_by_line.items():
+                if name in known_names:
+                    continue
                 address = addresses_by_label.get(_get_first_label(name))
-                if address and name not in known_names:
+                if address is None:
+                    unknown_lines.append(line)
+                elif address:
                     self.site.names[name] = address
                     self.site.add_note(_MATCHED_NAME_NOTE, _format_position(self.config, line))
-                elif section in self.amqp_sections and not knows_any:
-                    why = "only your name servers know which brokers this name stands for"
-                    fix = "Write one server line for each broker, with its host name, for this run."
-                    self._add_obstacle(line, why, fix)
+
+            all_are_unknown = len(unknown_lines) == len(names_by_line)
+            if all_are_unknown and section in self.amqp_sections:
+                self._add_unknown_names(unknown_lines)
+
+    def _list_stack_names(self, topology: Topology) -> set[str]:
+        """Return the names and addresses that the balancer can use without the site's name servers."""
+        names = {name for name, _ in self.balancer.hosts}
+        for host in topology.hosts:
+            names.update((host.name, host.address, *host.aliases, *host.hosts_file.split()))
+        return names
+
+    def _add_unknown_names(self, lines: Sequence[int]) -> None:
+        why = "only your name servers know which brokers this name stands for"
+        fix = "Write one server line for each broker, with its host name, for this run."
+        for line in lines:
+            self._add_obstacle(line, why, fix)
 
     def _add_obstacle(self, line: int, why: str, fix: str) -> None:
         self.site.obstacles.append(locate_line(self.config, line, why, fix=fix))
@@ -323,6 +363,15 @@ def _find_resolved_names(section: Section) -> dict[int, str]:
     """Return the host of each server that uses a ``resolvers`` section, by line number."""
     servers = [server for server in section.servers if server.value_of("resolvers")]
     return {server.line: FAMILY.sub("", server.address).partition(":")[0] for server in servers}
+
+
+def _map_labels_to_addresses(topology: Topology) -> dict[str, str]:
+    """Return each broker's address, by the first label of its host name and of its service name."""
+    addresses = {}
+    for broker in topology.brokers:
+        addresses[_get_first_label(broker.hostname)] = broker.address
+        addresses[_get_first_label(broker.service)] = broker.address
+    return addresses
 
 
 def _get_first_label(name: str) -> str:

@@ -119,10 +119,12 @@ class Tree:
 
         for layer in self.layers:
             for name in sorted(layer, key=lambda name: name.count("/")):
+                # For /etc/rabbitmq/conf.d/*.conf, the file conf.d/a.conf splits into "conf.d" and "a.conf".
                 parts = PurePosixPath(name).parts
                 subfolder = "/".join(parts[:-depth])
                 target = "/".join((base, *parts[-depth:]))
-                if subfolder in subfolders and name not in _NEVER_BY_PATTERN and matches(target, pattern):
+                is_eligible = subfolder in subfolders and name not in _NEVER_BY_PATTERN
+                if is_eligible and matches(target, pattern):
                     yield target, layer[name]
 
 

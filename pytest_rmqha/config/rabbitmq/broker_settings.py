@@ -42,12 +42,23 @@ BY_VARIABLES = "listeners.tcp.by_variables"
 MAX_INCLUDE_DEPTH = 10
 CACHE_SIZE = 16
 
-_QUOTED = r""""[^\s"]*"|'[^\s']*'"""
+_QUOTED = r""""[^\s"]*"|'[^\s']*'"""  # "text" or 'text', without spaces
 _ARGUMENTS = re.compile(
-    rf"""(?<![\w-])-(kernel|rabbit|rabbitmq_management)((?:\s+(?:{_QUOTED}|[^\s"'-])(?:{_QUOTED}|[^\s"'])*)+)"""
+    rf"""
+    (?<![\w-]) -(kernel|rabbit|rabbitmq_management)
+    ((?:
+        \s+ (?:{_QUOTED}|[^\s"'-])    # the start of a word; a hyphen would start the next option
+        (?:{_QUOTED}|[^\s"'])*        # the rest of the word
+    )+)
+    """,
+    re.VERBOSE,
 )
 """Matches ``-kernel net_ticktime 10``, up to the next option. The groups are the application and the rest."""
-_KEY = r"[ \t]*(?P<key>(?:\\\.|[\w-])+(?:\.(?:\\\.|[\w-])+)*)[ \t]*=[ \t]*"
+_KEY = (
+    r"[ \t]*(?P<key>(?:\\\.|[\w-])+"  # the first segment of a key, in which a dot may be escaped
+    r"(?:\.(?:\\\.|[\w-])+)*)"  # further segments
+    r"[ \t]*=[ \t]*"
+)
 _SETTING = re.compile(rf"{_KEY}(?:'(?P<quoted>[^']*)'|(?P<bare>.*?))[ \t]*", re.ASCII)
 """Matches ``log.console = true`` and ``cluster_name = 'a b'``."""
 _MULTILINE = re.compile(rf"{_KEY}'''(?P<start>.*)", re.ASCII)
@@ -164,6 +175,8 @@ class _SettingsReader:
         environment: Mapping[str, str],
         keys_being_expanded: Collection[str],
     ) -> str:
+        """Return the value with its references expanded. ``keys_being_expanded`` stops circular references."""
+
         def substitute(reference: re.Match[str]) -> str:
             name = reference[1]
             if name in settings and name not in keys_being_expanded:
@@ -210,14 +223,23 @@ def _parse_arguments(file: ConfigFile, line: int, text: str) -> Iterator[BrokerS
     for application, arguments in _ARGUMENTS.findall(text.replace('\\"', '"')):
         words = arguments.split()
         for name, term in zip(words[::2], words[1::2], strict=False):
-            as_advanced_config = f"[{{{application}, [{{{name}, {term}}}]}}]."
-            try:
-                variables = parse_erlang_settings(as_advanced_config)
-            except ErlangSyntaxError:
-                continue
-            for _, entries in variables:
-                for entry in entries:
-                    yield BrokerSetting(key=entry.key, value=entry.value, file=file, line=line)
+            for key, value in _translate_argument(application, name, term):
+                yield BrokerSetting(key=key, value=value, file=file, line=line)
+
+
+def _translate_argument(application: str, name: str, term: str) -> Iterator[tuple[str, str]]:
+    """Yield the keys and values of rabbitmq.conf that an Erlang argument stands for, or nothing if it is invalid.
+
+    ``-kernel net_ticktime 10`` means the same as ``[{kernel, [{net_ticktime, 10}]}].`` in advanced.config.
+    """
+    as_advanced_config = f"[{{{application}, [{{{name}, {term}}}]}}]."
+    try:
+        variables = parse_erlang_settings(as_advanced_config)
+    except ErlangSyntaxError:
+        return
+    for _, entries in variables:
+        for entry in entries:
+            yield entry.key, entry.value
 
 
 def _find_variable_listener(files: MemberFiles) -> BrokerSetting | None:
@@ -250,21 +272,10 @@ def _read_settings(own: tuple[ConfigFile, ...], environment: tuple[tuple[str, st
     files = MemberFiles(own, environment=dict(environment))
     from_variables = {setting.key: setting for setting in _read_arguments(files)}
     reader = _SettingsReader(files, values=dict(from_variables))
+    _read_files_in_order(reader, files)
 
-    classic = find_file(files, "rabbitmq.config")
-    main = find_file(files, "rabbitmq.conf")
-    if main and not classic:
-        reader.read_conf(main)
-    drop_ins = [file for file in files if is_drop_in(file, "broker")]
-    for drop_in in sorted(drop_ins, key=lambda file: file.target):
-        reader.read_conf(drop_in)
-    reader.expand_references(files.environment)
-
-    terms_file = classic or find_file(files, "advanced.config")
-    if terms_file:
-        reader.read_terms(terms_file)
-
-    if not any(key.startswith("listeners.tcp") for key in reader.values):
+    has_explicit_listener = any(key.startswith("listeners.tcp") for key in reader.values)
+    if not has_explicit_listener:
         listener = _find_variable_listener(files)
         if listener:
             reader.values[listener.key] = listener
@@ -277,6 +288,22 @@ def _read_settings(own: tuple[ConfigFile, ...], environment: tuple[tuple[str, st
         unparsed=tuple(reader.unparsed),
         skipped=tuple(reader.skipped),
     )
+
+
+def _read_files_in_order(reader: _SettingsReader, files: MemberFiles) -> None:
+    """Read the settings files in RabbitMQ's order, so that later values win."""
+    classic = find_file(files, "rabbitmq.config")
+    main = find_file(files, "rabbitmq.conf")
+    if main and not classic:
+        reader.read_conf(main)
+    drop_ins = [file for file in files if is_drop_in(file, "broker")]
+    for drop_in in sorted(drop_ins, key=lambda file: file.target):
+        reader.read_conf(drop_in)
+    reader.expand_references(files.environment)  # before the Erlang terms, in which $(NAME) is plain text
+
+    terms_file = classic or find_file(files, "advanced.config")
+    if terms_file:
+        reader.read_terms(terms_file)
 
 
 def parse_settings(file: ConfigFile) -> Iterator[ConfLine]:

@@ -14,7 +14,7 @@ from collections import defaultdict
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from functools import cached_property, lru_cache
-from typing import Any
+from typing import Any, NamedTuple
 
 from pytest_rmqha.config.rabbitmq.versions import is_older_than
 from pytest_rmqha.config.source.config_file import ConfigFile
@@ -171,32 +171,57 @@ def _index_entries(file: ConfigFile) -> Mapping[tuple[str, str], Keys]:
 
 def _scan_sections(text: str) -> Mapping[str, list[Keys]]:
     """Return the lines of each entry's keys, by section. The json module does not report positions."""
-    sections: dict[str, list[Keys]] = defaultdict(list)
-    open_brackets: list[str] = []
-    section = ""
+    scanner = _KeyScanner()
     line = 1
-    last_string = ""  # a colon makes it a key
-    last_string_line = 0
     for match in _LEXEME.finditer(text):
         lexeme = match[0]
-        if lexeme.startswith('"'):
-            last_string = lexeme[1:-1]
-            last_string_line = line
-        elif lexeme in ("{", "["):
-            open_brackets.append(lexeme)
-            if open_brackets == _IN_AN_ENTRY:
-                sections[section].append({_ENTRY_START: line})
-        elif lexeme in ("}", "]") and open_brackets:
-            open_brackets.pop()
-        elif lexeme == ":" and len(open_brackets) == 1:
-            section = last_string
-            sections[section] = []
-        elif lexeme == ":" and open_brackets[: len(_IN_AN_ENTRY)] == _IN_AN_ENTRY:
-            keys = sections[section][-1]
-            if open_brackets == _IN_AN_ENTRY or last_string not in keys:  # a top-level key wins over a nested one
-                keys[last_string] = last_string_line
+        scanner.feed(lexeme, line)
         line += lexeme.count("\n")
-    return sections
+    return scanner.sections
+
+
+class _KeyScanner:
+    """Records the lines of keys. In ``{"queues": [{"name": "a"}]}``, "queues" is a section with one entry."""
+
+    def __init__(self) -> None:
+        self.sections: dict[str, list[Keys]] = defaultdict(list)
+        self.open_brackets: list[str] = []
+        self.current_section = ""
+        self.last_string = ""
+        self.last_string_line = 0
+
+    def feed(self, lexeme: str, line: int) -> None:
+        if lexeme.startswith('"'):
+            self.last_string = lexeme[1:-1]
+            self.last_string_line = line
+        elif lexeme == ":":  # the string before it was a key
+            self._add_key(self.last_string, self.last_string_line)
+        elif lexeme in ("{", "["):
+            self.open_brackets.append(lexeme)
+            if self.open_brackets == _IN_AN_ENTRY:
+                self.sections[self.current_section].append({_ENTRY_START: line})
+        elif lexeme in ("}", "]") and self.open_brackets:
+            self.open_brackets.pop()
+
+    def _add_key(self, key: str, line: int) -> None:
+        names_a_section = len(self.open_brackets) == 1
+        is_within_entry = self.open_brackets[: len(_IN_AN_ENTRY)] == _IN_AN_ENTRY
+        if names_a_section:
+            self.current_section = key
+            self.sections[key] = []
+        elif is_within_entry:
+            entry_keys = self.sections[self.current_section][-1]
+            if self.open_brackets == _IN_AN_ENTRY:
+                entry_keys[key] = line
+            else:  # a nested key does not replace one of the entry itself
+                entry_keys.setdefault(key, line)
+
+
+class UnmirroredQueue(NamedTuple):
+    """A durable classic queue with a single copy, and the policy that applies to it, if any."""
+
+    queue: Entry
+    policy: Entry | None
 
 
 @dataclass(frozen=True)
@@ -216,7 +241,7 @@ class Definitions:
         return sorted(self.every("policies"), key=_rank_policy)
 
     @cached_property
-    def unmirrored(self) -> list[tuple[Entry, Entry | None]] | None:
+    def unmirrored(self) -> list[UnmirroredQueue] | None:
         """Return each unmirrored durable classic queue with its effective policy, or None if no queues are defined."""
         queues = self.every("queues")
         if not queues:
@@ -226,11 +251,11 @@ class Definitions:
         unmirrored = []
         for queue in queues:
             default_type = vhost_types.get(str(queue.get("vhost"))) or self.usual_type
-            if not _is_classic(queue, default_type):
+            if not _is_durable_classic(queue, default_type):
                 continue
             policy = self._find_effective_policy(queue)
             if policy is None or not is_mirroring_policy(policy):
-                unmirrored.append((queue, policy))
+                unmirrored.append(UnmirroredQueue(queue, policy))
         return unmirrored
 
     def _find_effective_policy(self, classic_queue: Entry) -> Entry | None:
@@ -269,7 +294,7 @@ def _get_default_type(vhost: Entry) -> str | None:
     return metadata.get("default_queue_type") if isinstance(metadata, dict) else None
 
 
-def _is_classic(queue: Entry, default: str | None) -> bool:
+def _is_durable_classic(queue: Entry, default: str | None) -> bool:
     """Return whether this is a durable classic queue. Queues are durable by default."""
     queue_type = get_queue_type(queue) or default
     return bool(queue.get("durable", True)) and queue_type in CLASSIC

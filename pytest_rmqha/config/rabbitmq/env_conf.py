@@ -1,6 +1,12 @@
 """Finds the assignments in rabbitmq-env.conf and the files it sources, without running a shell.
 
-The only condition that is evaluated is whether a file exists in the configuration folder.
+A file is joined into logical lines, and these are split into simple commands. ``_Flow`` decides whether a command is
+*certain* to run, and ``_EnvConfReader`` records what it assigns. The only condition that is evaluated is whether a file
+exists in the configuration folder::
+
+    NODE_PORT=5673                                  # certain
+    [ -f /etc/rabbitmq/local ] && NODE_PORT=5674    # certain if the folder has that file
+    grep -q mq1 /etc/hosts && NODE_PORT=5675        # conditional
 """
 
 from __future__ import annotations
@@ -16,7 +22,15 @@ from pytest_rmqha.config.source.config_file import ConfigFile, LineProblem, find
 _ASSIGNMENT = re.compile(r"(?P<name>[A-Za-z_]\w*)=(?P<value>.*)", re.DOTALL)
 """Matches ``NODE_PORT=5673``."""
 _VARIABLE = re.compile(
-    r"\$(?:(?P<bare>\w+)|\{(?P<braced>\w+)(?:(?P<operator>:?[-=])(?P<default>(?:[^{}]|\{[^{}]*\})*))?\})"
+    r"""\$(?:
+        (?P<bare>\w+)
+      | \{ (?P<braced>\w+)
+           (?: (?P<operator>:?[-=])                  # with the colon, an empty value counts as unset
+               (?P<default>(?:[^{}]|\{[^{}]*\})*)    # may contain one level of braces
+           )?
+        \}
+    )""",
+    re.VERBOSE,
 )
 """Matches ``$PORT``, ``${PORT}``, ``${PORT:-5672}`` and ``${PORT:=${OTHER}}``."""
 _FILE_TEST = re.compile(r"(?:\[|test) -[efr] (\S+)(?: \])?")
@@ -29,19 +43,31 @@ _KEYWORDS = {*_CLOSING_WORDS, *_CLOSING_WORDS.values(), "then", "elif", "else", 
 
 LITERAL = "\ue000"
 """A placeholder for a ``$`` or backquote that is single-quoted or escaped, and so starts no expansion."""
-_EXPANSION = r"\$\((?:[^()]|\([^()]*\))*\)|`[^`]*`|\$\{[^}]*\}"
-"""Matches ``$(hostname -s)``, the same in backquotes, and ``${NAME}``."""
-_QUOTED = rf"\"(?:\\.|{_EXPANSION}|[^\"\\])*\"|'[^']*'|\\."
-"""Matches ``"a b"``, ``'a b'`` and a character after a backslash."""
-_TOKEN = re.compile(rf"(&&|\|\||[;&|()])|(?:{_EXPANSION}|{_QUOTED}|[<>]&|[^\s;&|()\"'`\\])+")
-"""Matches an operator such as ``&&``, which is the only group, or a whole word such as ``NAME="a b"``."""
+_EXPANSION = (
+    r"\$\((?:[^()]|\([^()]*\))*\)"  # $(hostname -s), with up to one level of inner parentheses
+    r"|`[^`]*`"  # `hostname -s`
+    r"|\$\{[^}]*\}"  # ${NAME}
+)
+_QUOTED = (
+    rf"\"(?:\\.|{_EXPANSION}|[^\"\\])*\""  # "a b"; an expansion in it may have quotes of its own
+    r"|'[^']*'"  # 'a b'
+    r"|\\."  # a character after a backslash
+)
+_TOKEN = re.compile(
+    r"(&&|\|\||[;&|()])"  # an operator, which is the only group
+    rf"|(?:{_EXPANSION}|{_QUOTED}"  # or a word, made of expansions, quoted parts,
+    r"|[<>]&"  # redirections as in 2>&1,
+    r"|[^\s;&|()\"'`\\])+"  # and ordinary characters
+)
+"""Matches an operator such as ``&&``, or a whole word such as ``NAME="a b"``."""
 _PIECE = re.compile(rf"{_EXPANSION}|{_QUOTED}")
 """Matches the expansions and quoted parts within a word."""
 _IN_DOUBLE_QUOTES = re.compile(rf"{_EXPANSION}|\\([$`\"\\])")
 r"""Matches what is special in double quotes: an expansion, or an escape such as ``\$``."""
+_NO_QUOTE = ""
 _SPECIAL_CHARACTERS = {
-    "": re.compile(r"\\.|[\\\"']|(?:^|(?<=[\s;]))#"),
-    '"': re.compile(r"\\.|[\\\"]"),
+    _NO_QUOTE: re.compile(r"\\.|[\\\"']|(?:^|(?<=[\s;]))#"),  # an escape, a final backslash, a quote or a comment
+    '"': re.compile(r"\\.|[\\\"]"),  # an escape, a final backslash or the closing quote
     "'": re.compile("'"),
 }
 """The characters that affect line continuation, by the quote that is open."""
@@ -115,19 +141,17 @@ class _Flow:
     """Whether the shell may never get here, as after a ``return``."""
     pending_operator: str = ""
     """An operator at the end of a line, which applies to the next command."""
-    here_document_end: str = ""
+    here_document_end: str | None = None
     """The word that ends the here-document being skipped."""
 
     def enter_command(self, command: _SimpleCommand) -> tuple[list[str], bool]:
-        """Return the words after any keywords, and whether the command is certain to run."""
-        operator = command.operator_before or self.pending_operator
-        continues_on_next_line = not command.words and operator in ("&&", "||", "|")
-        self.pending_operator = operator if continues_on_next_line else ""
-
+        """Advance to a command. Return its words after any keywords, and whether it is certain to run."""
+        operator = self._take_operator(command)
         is_reached = self._is_reached_after(operator)
         if operator == "(":  # a subshell's assignments do not persist
             self.open_blocks.append(_ShellBlock(")", is_certain=False))
-        self._close_block(operator)
+        elif operator == ")":
+            self._close_block(")")
 
         words = command.words
         while words and words[0] in _KEYWORDS:
@@ -137,6 +161,23 @@ class _Flow:
         if not is_reached or self.may_be_unreachable:
             return words, False
         return words, all(block.is_certain for block in self.open_blocks)
+
+    def leave_command(self, words: Sequence[str], line_text: str, succeeded: bool) -> None:
+        """Record how a command affects those that follow it."""
+        self.succeeded = succeeded
+        if words[0] == "return":
+            self.may_be_unreachable = True
+        if any(word.startswith("<<") for word in words):
+            here_document = _HERE_DOCUMENT.search(line_text)
+            if here_document:
+                self.here_document_end = here_document[1]
+
+    def _take_operator(self, command: _SimpleCommand) -> str:
+        """Return the operator before the command. If a line ends with one, as in ``a &&``, keep it for the next."""
+        operator = command.operator_before or self.pending_operator
+        continues_on_next_line = not command.words and operator in ("&&", "||", "|")
+        self.pending_operator = operator if continues_on_next_line else ""
+        return operator
 
     def _is_reached_after(self, operator: str) -> bool:
         """Return whether the operator certainly lets the next command run in this shell."""
@@ -175,10 +216,10 @@ class _EnvConfReader:
         self.result.files[file.target] = file
         flow = _Flow(may_be_unreachable=not is_certain)
         for line, text in join_logical_lines(file.lines):
-            if not flow.here_document_end:
+            if flow.here_document_end is None:
                 self._read_line(file, line, text, flow)
             elif text.strip() == flow.here_document_end:
-                flow.here_document_end = ""
+                flow.here_document_end = None
         self.open_files.pop()
 
     def _read_line(self, file: ConfigFile, line: int, text: str, flow: _Flow) -> None:
@@ -188,14 +229,7 @@ class _EnvConfReader:
                 continue
             is_in_subshell = command.operator_after in ("|", "&")
             self._record(words, file, line, is_certain and not is_in_subshell)
-
-            flow.succeeded = is_certain and self._must_succeed(words)
-            if words[0] == "return":
-                flow.may_be_unreachable = True
-            if any(word.startswith("<<") for word in words):
-                here_document = _HERE_DOCUMENT.search(text)
-                if here_document:
-                    flow.here_document_end = here_document[1]
+            flow.leave_command(words, text, succeeded=is_certain and self._must_succeed(words))
 
     def _must_succeed(self, words: Sequence[str]) -> bool:
         """Return whether the command tests for a file that is in the folder, or only assigns variables."""
@@ -287,7 +321,7 @@ def join_logical_lines(lines: Iterable[str]) -> Iterator[tuple[int, str]]:
     """
     parts: list[str] = []
     first_number = 0
-    open_quote = ""
+    open_quote = _NO_QUOTE
     for number, line in enumerate(lines, 1):
         if not parts:
             first_number = number
@@ -314,14 +348,14 @@ def _scan_line(line: str, open_quote: str) -> _ScannedLine:
         position = match.end()
         mark = match[0]
         if mark == "#":
-            return _ScannedLine(line[: match.start()], open_quote="", continues=False)
+            return _ScannedLine(line[: match.start()], open_quote=_NO_QUOTE, continues=False)
         if mark == "\\":
             return _ScannedLine(line[: match.start()], open_quote, continues=True)
         if mark in ("'", '"'):
-            open_quote = "" if open_quote else mark
-    if open_quote:
+            open_quote = mark if open_quote == _NO_QUOTE else _NO_QUOTE
+    if open_quote != _NO_QUOTE:
         return _ScannedLine(line + "\n", open_quote, continues=True)
-    return _ScannedLine(line, open_quote="", continues=False)
+    return _ScannedLine(line, open_quote=_NO_QUOTE, continues=False)
 
 
 def _split_commands(line: str) -> Iterator[_SimpleCommand]:

@@ -12,10 +12,14 @@ from typing import NamedTuple
 from pytest_rmqha.config.source.comments import is_cuttlefish, strip_keepalived_comment
 from pytest_rmqha.config.source.config_file import ConfigFile
 
-_PATH = re.compile(r"(?<![\w./:~*-])/(?:[\w.+@%-]+/)*[\w+@%-][\w.+@%-]*")
+_PATH = re.compile(
+    r"(?<![\w./:~*-])/"  # a slash that does not continue a URL, a path or a pattern
+    r"(?:[\w.+@%-]+/)*"  # the folders
+    r"[\w+@%-][\w.+@%-]*"  # a name that does not start with a dot
+)
 """Matches ``/etc/haproxy/site.pem``, but not the path in a URL or the rest of a relative path."""
-_NO_PATTERN = re.compile(r"(?!/?[\w.+@%/-]*[*?\[{])")
-"""Matches at the end of a path, unless a wildcard follows as after ``/etc/conf.d`` in ``/etc/conf.d/*.conf``."""
+_REST_OF_PATTERN = re.compile(r"/?[\w.+@%/-]*[*?\[{]")
+"""Matches from the end of a path up to a wildcard: the ``/*`` in ``/etc/conf.d/*.conf``."""
 KEEPALIVED_INCLUDE = re.compile(r"include[rmwba]?[ \t]+(.+)")
 """Matches ``include conf.d/*.conf``, and its stricter variants such as ``includer``."""
 WITH_PARAMETER = re.compile(r"(?<![^\s\"'])[^\s\"']*\$\{[^\s\"']*")
@@ -27,7 +31,9 @@ VALUE_IN_A_FILE = re.compile(r"\$\(<\s*([^)]+?)\s*\)")
 VARIABLE = re.compile(r"\$\(\s*([^()<\s][^()]*?)\s*\)")
 """Matches ``$(NAME)`` in rabbitmq.conf: another setting or an environment variable (cuttlefish_generator.erl)."""
 _SCRIPT_COMMAND = re.compile(
-    r"\s*(?:script|notify\w*|misc_path)\s+[\"']*(?:\S*/(?:\w*sh|python[\d.]*|perl|env)\s.*|\S+)"
+    r"\s*(?:script|notify\w*|misc_path)\s+[\"']*"  # a keepalived keyword that runs a command
+    r"(?:\S*/(?:\w*sh|python[\d.]*|perl|env)\s.*"  # an interpreter, whose arguments name the script
+    r"|\S+)"  # or any other program
 )
 """Matches ``script "/usr/bin/mysqladmin`` without the arguments that follow, but the whole line of an interpreter."""
 
@@ -67,13 +73,16 @@ def _strip_parameters(file: ConfigFile) -> Sequence[tuple[int, str]]:
 
 def _may_be_keepalived_file(file: ConfigFile) -> bool:
     path = PurePosixPath(file.target)
-    return not (file.is_script or path.suffix in (".cfg", ".config", ".json") or "rabbitmq" in path.parts)
+    if file.is_script or path.suffix in (".cfg", ".config", ".json"):
+        return False
+    return "rabbitmq" not in path.parts
 
 
 def find_paths(line: str) -> Iterator[str]:
     """Yield the absolute paths in a line, except those that begin a pattern."""
     for match in _PATH.finditer(line):
-        if _NO_PATTERN.match(line, match.end()):
+        begins_a_pattern = _REST_OF_PATTERN.match(line, match.end())
+        if not begins_a_pattern:
             yield match[0].rstrip(".")
 
 

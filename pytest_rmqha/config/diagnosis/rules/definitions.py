@@ -28,9 +28,18 @@ MIN_LENGTH_BYTES = MIN_LENGTH * 1024
 MIN_QUORUM_MEMBERS = 3
 MIN_MIRRORED_COPIES = 2
 
-_PRIVATE = r"\(?(?:amq\\\.|(?:\.\*)?_fanout_|reply_)(?:\.\*)?\)?"
+# These two expressions are applied to the text of a policy's pattern, which is itself a regular expression.
+_PRIVATE = (
+    r"\(?"
+    r"(?:amq\\\.|(?:\.\*)?_fanout_|reply_)"  # the text "amq\.", ".*_fanout_" or "reply_"
+    r"(?:\.\*)?\)?"  # optionally followed by ".*"
+)
 """Matches a pattern for the queues of a single client: ``amq.*``, and OpenStack's reply and fanout queues."""
-_MATCHES_ALL = re.compile(rf"\^?(?:\(\?!\(?{_PRIVATE}(?:\|{_PRIVATE})*\)?\))?(?:\.[*+]\$?)?")
+_MATCHES_ALL = re.compile(
+    r"\^?"  # an optional "^"
+    rf"(?:\(\?!\(?{_PRIVATE}(?:\|{_PRIVATE})*\)?\))?"  # an optional "(?!PRIVATE|PRIVATE)"
+    r"(?:\.[*+]\$?)?"  # an optional ".*", ".+" or ".*$"
+)
 r"""Matches a policy pattern that excludes at most such queues: ``.*`` or ``^(?!amq\.).*``."""
 _AUTOMATIC_SYNC = r'.*"ha-sync-mode":\s*"automatic"'
 
@@ -81,7 +90,7 @@ rule(
     fix="Set it to at least 3, or remove it.",
 )
 def has_few_members(text: str, _: Context) -> bool:
-    value = _parse_member(text).value
+    value = _parse_key_and_value(text).value
     return not isinstance(value, int) or value < MIN_QUORUM_MEMBERS
 
 
@@ -93,7 +102,7 @@ def has_few_members(text: str, _: Context) -> bool:
     fix="Set cluster_formation.target_cluster_size_hint to the number of brokers.",
 )
 def is_declared_alone(text: str, context: Context) -> bool:
-    if not find_boot_definitions(context.own) or _parse_member(text).value not in RAFT:
+    if not find_boot_definitions(context.own) or _parse_key_and_value(text).value not in RAFT:
         return False
     brokers = context.stack.brokers
     return any(declares_alone(broker, len(brokers)) for broker in brokers)
@@ -109,7 +118,7 @@ def is_declared_alone(text: str, context: Context) -> bool:
     fix='Use "ha-mode": "all", or "exactly" with at least 2 replicas.',
 )
 def keeps_one_copy(text: str, _: Context) -> bool:
-    key, value = _parse_member(text)
+    key, value = _parse_key_and_value(text)
     if key == "ha-mode":
         return value not in ("all", "exactly")
     return not isinstance(value, int) or value < MIN_MIRRORED_COPIES
@@ -127,7 +136,7 @@ rule(
 
 
 def is_in_another_vhost(policy: Entry, context: Context) -> bool:
-    """Return whether the policy would mirror an unmirrored queue of a vhost that has no mirroring policy."""
+    """Return whether a mirroring policy seems misplaced: it would match a queue in a vhost that has no such policy."""
     definitions = context.stack.definitions
     if not definitions.unmirrored or not is_mirroring_policy(policy):
         return False
@@ -162,7 +171,7 @@ rule(
 )
 def misses_a_queue(text: str, context: Context) -> bool:
     """Return whether a mirroring policy misses a queue, or another policy takes precedence over it."""
-    key, value = _parse_member(text)
+    key, value = _parse_key_and_value(text)
     policies = [policy for policy in context.stack.definitions.policies if policy.get(key) == value]
     unmirrored = context.stack.definitions.unmirrored
     if value is not None and not policies:  # an operator policy, which has no effect on mirroring
@@ -173,13 +182,18 @@ def misses_a_queue(text: str, context: Context) -> bool:
     if unmirrored is None:  # no queues are defined, so clients may declare any name
         return not _MATCHES_ALL.fullmatch(str(value))
 
+    return any(_are_to_blame(policies, queue, effective_policy) for queue, effective_policy in unmirrored)
+
+
+def _are_to_blame(policies: list[Entry], queue: Entry, effective_policy: Entry | None) -> bool:
+    """Return whether these policies are the reason why the queue has no mirror."""
+    if effective_policy is not None:  # it has the highest priority, and does not mirror
+        return effective_policy in policies
+
     mirroring = [policy for policy in policies if is_mirroring_policy(policy)]
-    for queue, effective_policy in unmirrored:
-        if effective_policy in policies:
-            return True
-        if effective_policy is None and mirroring and not any(matches_queue(policy, queue) for policy in mirroring):
-            return True
-    return False
+    if not mirroring:
+        return False
+    return not any(matches_queue(policy, queue) for policy in mirroring)
 
 
 @rule(
@@ -191,7 +205,7 @@ def misses_a_queue(text: str, context: Context) -> bool:
     fix="Raise or remove the limit, or dead-letter to a durable queue.",
 )
 def drops_early(text: str, _: Context) -> bool:
-    key, value = _parse_member(text)
+    key, value = _parse_key_and_value(text)
     length_limits = {"max-length": MIN_LENGTH, "max-length-bytes": MIN_LENGTH_BYTES}
     minimum = length_limits.get(key.removeprefix("x-"), MIN_TTL_MILLISECONDS)
     return not isinstance(value, int) or value < minimum
@@ -232,7 +246,7 @@ class _JsonMember(NamedTuple):
     value: Any
 
 
-def _parse_member(text: str) -> _JsonMember:
+def _parse_key_and_value(text: str) -> _JsonMember:
     """Parse text such as ``"ha-params": 2``. The value is None for a list or an object."""
     try:
         [(key, value)] = parse_lenient_json("{" + text + "}").items()

@@ -1,6 +1,7 @@
 """Diagnosis rules for HAProxy.
 
-A rule that decorates a function reports a matching line only if the function returns True.
+A rule that decorates a function reports a matching line only if the function returns True. A duration that
+cannot be parsed, such as a variable, is usually reported, because it cannot be ruled out.
 """
 
 from __future__ import annotations
@@ -33,8 +34,20 @@ _TUNNEL = r"\s*timeout\s+tunnel\s"  # timeout tunnel 1h
 _CHECK_TIMING = r".*\s(inter|fall|fastinter|downinter)\s"  # default-server inter 5s
 _SHUTDOWN_SESSIONS = r".*\bon-marked-down\s+shutdown-sessions\b"  # default-server on-marked-down shutdown-sessions
 _WRITING_CHECK = r".*\b(PUT|POST)\b"  # http-check send meth PUT
-_DEEP_CHECK = r".*\b(check\b.*\bssl|ssl\b.*\bcheck|option\s+external-check|type\s+httpchk)\b"
+_DEEP_CHECK = (
+    r".*\b("
+    r"check\b.*\bssl|ssl\b.*\bcheck"  # check and ssl, in either order
+    r"|option\s+external-check"  # a script
+    r"|type\s+httpchk"  # in a healthcheck section
+    r")\b"
+)
 """Matches other checks that fail on a frozen broker, such as ``check ssl``: it completes no TLS handshake either."""
+_CHECK_ON_OTHER_PORT = (
+    r"(.*\bcheck\s+(.*\s)?"  # a server's check option
+    r"|\s*tcp-check\s+connect\s+)"  # or a step of a TCP check
+    rf"port\s+(?!({PORTS})\b)"  # with any port but an AMQP port
+)
+"""Matches ``server mq1 mq1:5672 check port 15672`` and ``tcp-check connect port 15672``."""
 _FALL_OPTION = re.compile(r"\s(inter|fastinter|fall)\s+(\S+)")  # fall 3
 _RISE_OPTION = re.compile(r"\s(inter|downinter|rise)\s+(\S+)")  # rise 2
 _CHECK_PORT = re.compile(r"\bport\s+(\d+)")  # port 15672
@@ -57,7 +70,9 @@ _CHECK_PORT = re.compile(r"\bport\s+(\d+)")  # port 15672
 )
 def disconnects_idle_clients(line: str, context: Context) -> bool:
     limit = _parse_timeout(line)
-    return limit is None or 0 < limit < 2 * context.stack.heartbeat
+    if limit is None:
+        return True
+    return 0 < limit < 2 * context.stack.heartbeat  # 0 means no limit
 
 
 rule(
@@ -158,15 +173,26 @@ def rejects_clients(line: str, context: Context) -> bool:
     client = ClientTraits(get_member(context.own).address)
     rejection = split_words(line)
     for section in context.client_sections:
-        requests = [words for _, words in section.find_all("tcp-request") if len(words) > 2]
+        requests = _list_tcp_requests(section)
         if rejection not in requests:
             continue
-        for earlier in requests[: requests.index(rejection)]:
-            action = earlier[2]
-            if action in ("accept", "reject") and is_met(earlier, section, client):
-                return False
-        return is_met(rejection, section, client) is not False
+        earlier_requests = requests[: requests.index(rejection)]
+        if any(_decides_on(client, request, section) for request in earlier_requests):
+            return False
+        matches_client = is_met(rejection, section, client)
+        return matches_client is None or matches_client  # None: the condition cannot be evaluated
     return False
+
+
+def _list_tcp_requests(section: Section) -> list[list[str]]:
+    """Return the words of each complete ``tcp-request STAGE ACTION [CONDITION]``, in order."""
+    return [request.words for request in section.find_all("tcp-request") if len(request.words) > 2]
+
+
+def _decides_on(client: ClientTraits, request: list[str], section: Section) -> bool:
+    """Return whether a ``tcp-request`` certainly accepts or rejects the client, so that later ones do not run."""
+    action = request[2]
+    return action in ("accept", "reject") and bool(is_met(request, section, client))
 
 
 rule(
@@ -204,7 +230,10 @@ def keeps_sessions(line: str, context: Context) -> bool:
 )
 def connects_slowly(line: str, _: Context) -> bool:
     limit = _parse_timeout(line)
-    return not limit or limit > MAX_CONNECT_TIMEOUT
+    if limit is None:
+        return True
+    is_unlimited = limit == 0
+    return is_unlimited or limit > MAX_CONNECT_TIMEOUT
 
 
 rule(
@@ -316,13 +345,21 @@ def is_unchecked(line: str, context: Context) -> bool:
     fix="Send the AMQP header with tcp-check send-binary, and expect a reply.",
 )
 def only_connects(_: str, context: Context) -> bool:
-    """Return False only if every server tracks another one whose check expects a reply."""
-    backends = {server.value_of("track").partition("/")[0] for server in context.amqp_servers}  # track BACKEND/SERVER
-    every_server_tracks = "" not in backends
-    tracked = [section for section in context.sections if section.name in backends]
-    if not every_server_tracks or not tracked:
-        return True
-    return not all(_expects_a_reply(section) for section in tracked)
+    """Return whether the servers depend on their own shallow check, instead of tracking a thorough one."""
+    return not _tracks_thorough_checks(context)
+
+
+def _tracks_thorough_checks(context: Context) -> bool:
+    """Return whether every AMQP server has ``track BACKEND/SERVER``, and those backends' checks expect a reply."""
+    backend_names = set()
+    for server in context.amqp_servers:
+        backend_name = server.value_of("track").partition("/")[0]
+        if not backend_name:
+            return False
+        backend_names.add(backend_name)
+
+    tracked_backends = [section for section in context.sections if section.name in backend_names]
+    return bool(tracked_backends) and all(_expects_a_reply(backend) for backend in tracked_backends)
 
 
 def _expects_a_reply(section: Section) -> bool:
@@ -332,17 +369,17 @@ def _expects_a_reply(section: Section) -> bool:
 
 @rule(
     id="haproxy.checks-another-port",
-    pattern=rf"(.*\bcheck\s+(.*\s)?|\s*tcp-check\s+connect\s+)port\s+(?!({PORTS})\b)",  # check port 15672
+    pattern=_CHECK_ON_OTHER_PORT,
     symptoms=[Symptom.MARKED_DOWN],
     message="checks a port other than the AMQP port",
     fix="Check the brokers' AMQP port.",
 )
 def checks_another_service(line: str, context: Context) -> bool:
-    """Return False if the check expects a reply from another service of the broker, which also proves that it runs."""
+    """Return whether the check says nothing about the broker. A reply from any of its ports proves that it runs."""
     ports = _parse_check_ports(line)
-    if not context.expects_a_reply or not ports:
-        return True
-    return not ports.issubset(context.stack.other_ports)
+    if context.expects_a_reply and ports:
+        return any(port not in context.stack.other_ports for port in ports)
+    return True
 
 
 rule(
@@ -375,11 +412,11 @@ def falls_slowly(line: str, _: Context) -> bool:
     """Return whether marking a server DOWN takes longer than with HAProxy's defaults."""
     options = dict(_FALL_OPTION.findall(line))
     inter = parse_duration(options["inter"]) if "inter" in options else DEFAULT_INTER
-    fast = parse_duration(options["fastinter"]) if "fastinter" in options else inter
+    fastinter = parse_duration(options["fastinter"]) if "fastinter" in options else inter
     fall = options.get("fall", str(DEFAULT_FALL))
-    if inter is None or fast is None or not fall.isdecimal():
+    if inter is None or fastinter is None or not fall.isdecimal():
         return True
-    fall_time = inter + fast * (int(fall) - 1)  # fastinter applies after the first failure
+    fall_time = inter + fastinter * (int(fall) - 1)  # fastinter applies after the first failure
     return fall_time > DEFAULT_INTER * DEFAULT_FALL
 
 
@@ -450,17 +487,21 @@ def _find_broker_servers(line: str, context: Context) -> list[BackendServer]:
     servers = []
     for section in context.sections:
         for server in section.servers:
-            if server.words == words and not context.other_servers.issuperset(section.qualify_names(server)):
+            if server.words != words:
+                continue
+            is_other_service = context.other_servers.issuperset(section.qualify_names(server))
+            if not is_other_service:
                 servers.append(server)
     return servers
 
 
 def _is_remote(line: str) -> bool:
-    """Return False for a server on the balancer itself, such as an error page or the next proxy in a chain."""
+    """Return whether the line concerns a server on another host, unlike an error page or the next proxy in a chain."""
     if get_word(line.split(), 0) != "server":
-        return True
+        return True  # default-server and server-template count as remote
     address = _get_server_address(line)
-    return not address.startswith(LOOPBACK) and not NO_TCP_PORT.match(address)
+    is_on_balancer = address.startswith(LOOPBACK) or NO_TCP_PORT.match(address)
+    return not is_on_balancer
 
 
 def _is_broker_port(port: int, context: Context) -> bool:

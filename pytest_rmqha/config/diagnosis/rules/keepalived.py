@@ -1,4 +1,8 @@
-"""Diagnosis rules for keepalived, and for its check and notify scripts."""
+"""Diagnosis rules for keepalived, and for its check and notify scripts.
+
+A rule that decorates a function reports a matching line only if the function returns True. The *partners* of a VRRP
+instance are its counterparts on the other balancers.
+"""
 
 from __future__ import annotations
 
@@ -37,17 +41,29 @@ _CONNECTS = (
     r"|\bcreate_connection\(|\.connect(?:_ex)?\("  # Python's sockets
 )
 """Matches commands that open a TCP connection."""
-_FATAL_SIGNAL = r"(?![^;&|]*\s-(?:s\s*|-signal[\s=])?(?:SIG)?(?:0|HUP|1|USR2|12)\b)"
+_FATAL_SIGNAL = (
+    r"(?![^;&|]*"  # not followed, within this command,
+    r"\s-(?:s\s*|-signal[\s=])?"  # by -, -s or --signal
+    r"(?:SIG)?(?:0|HUP|1|USR2|12)\b)"  # and a signal that HAProxy survives
+)
 """Matches unless the rest of the command names a harmless signal, such as ``-0``, ``-HUP`` or ``-s USR2``."""
 _STOPS_HAPROXY = (
-    rf"\b(?:(?:pkill|killall|kill)\b{_FATAL_SIGNAL}|(?:systemctl|docker|podman)\s(?:[^;&|]*\s)?(?:stop|kill|mask)\b)"
-    r"[^;&|]*\bhaproxy(?![\w-])|(?:\bservice\s+|/init\.d/)haproxy\s+stop\b"
+    rf"\b(?:(?:pkill|killall|kill)\b{_FATAL_SIGNAL}"  # pkill -9
+    r"|(?:systemctl|docker|podman)\s(?:[^;&|]*\s)?(?:stop|kill|mask)\b)"  # or systemctl stop,
+    r"[^;&|]*\bhaproxy(?![\w-])"  # applied to haproxy, but not to haproxy-exporter
+    r"|(?:\bservice\s+|/init\.d/)haproxy\s+stop\b"  # service haproxy stop
 )
 """Matches ``pkill haproxy``, ``systemctl stop haproxy`` and ``service haproxy stop``."""
 _SENDS_A_REQUEST = re.compile(r"\b(?:curl|wget|socat)\b|\b(?:nc|ncat|netcat)\b(?!.*\s-\w*z)")  # curl URL, not nc -z
 _READS_A_REPLY = re.compile(r"\bread\b|<&\s*\d|\brecv\w*\(")  # read reply, head <&3, sock.recv(8)
 _OR_EXIT = re.compile(r"\|\|\s*exit\b")  # || exit 1
 
+_TRACKED_NAME = (
+    r"\s*(track_\w+\s*\{\s*)?"  # the start of a one-line block, if any
+    r"\"?[A-Za-z][\w-]*\"?"  # the name of the check
+    r"(\s+weight\b.*)?\s*\}?\s*$"  # its weight and the end of the block, if any
+)
+"""Matches ``chk_haproxy`` on a line of its own, and ``track_script { chk_haproxy weight 2 }``."""
 _WEIGHT = r"(\s*|.*\s)weight\s+[+-]?0*[1-9]"  # weight -20, but not weight 0
 _WEIGHT_VALUE = re.compile(r"weight\s+([+-]?\d+)")  # captures -20
 _SLOW_ADVERTS = r"\s*advert_int\s+(?!0*1(\.0*)?(\s|$))0*[1-9]"  # advert_int above 1
@@ -92,15 +108,14 @@ def is_not_executable(line: str, context: Context) -> bool:
 )
 def disables_a_check(line: str, context: Context) -> bool:
     for instance in context.instances:
-        if any(weight_line.text == line for weight_line, _ in instance.tracked.ignored.values()):
+        if any(check.line.text == line for check in instance.tracked.ignored.values()):
             return True
     return False
 
 
 @rule(
     id="keepalived.unknown-check",
-    # A check's name on its own line, or in a one-line block: track_script { chk_haproxy weight 2 }
-    pattern=r"\s*(track_\w+\s*\{\s*)?\"?[A-Za-z][\w-]*\"?(\s+weight\b.*)?\s*\}?\s*$",
+    pattern=_TRACKED_NAME,
     symptoms=[Symptom.TAKE_OVER],
     message="no earlier vrrp_script has this name, so keepalived ignores it",
     fix="Define a vrrp_script with this name above the instance.",
@@ -149,7 +164,7 @@ def has_no_effect(line: str, context: Context) -> bool:
 def _find_weighted_instances(line: str, context: Context) -> Iterator[VrrpInstance]:
     """Yield the instances that track a check whose weight this line sets."""
     for instance in context.instances:
-        if any(weight_line.text == line for weight_line, _ in instance.tracked.weights.values()):
+        if any(weight.line.text == line for weight in instance.tracked.weights.values()):
             yield instance
 
 
@@ -230,7 +245,7 @@ rule(
     fix="Request HAProxy's monitor-uri, for example with curl --max-time 1.",
 )
 def only_finds_a_process(line: str, context: Context) -> bool:
-    """Return False if HAProxy must also answer a request, in the same line or elsewhere in the script."""
+    """Return whether the check can pass without a request to HAProxy, in this line or elsewhere in the script."""
     has_alternative = "||" in _OR_EXIT.sub("", line)  # "curl ... || pidof haproxy" passes without an answer
     if _SENDS_A_REQUEST.search(line) and not has_alternative:
         return False
@@ -320,18 +335,25 @@ def _parse_addresses(line: str) -> set[str]:
     fix="Use the same router id, authentication and VIP on both, each with the other as its peer.",
 )
 def differs_between_balancers(line: str, context: Context) -> bool:
+    """Return whether the line's setting conflicts with a partner's, or cannot be compared with one."""
     keyword = _KEYWORD_END.split(line.strip())[0]
     instances = [instance for instance in context.instances if _has_line(instance, keyword, line)]
-    pairs = _pair_with_partners(instances or context.instances, context)
+    if not instances:  # the line could not be attributed, so it may concern any instance
+        instances = list(context.instances)
+    pairs = _pair_with_partners(instances, context)
 
-    if keyword == "unicast_src_ip":
-        return any(pair.local.source == pair.peer_address for pair in pairs)
-    if keyword == "unicast_peer":
-        own_address = get_member(context.own).address
-        return not pairs or not all(_lists_peer(pair, own_address) for pair in pairs)
-    if keyword == "virtual_ipaddress":
-        return any(pair.local.advertised != pair.peer.advertised for pair in pairs)
+    match keyword:
+        case "unicast_src_ip":  # copied unchanged from the other balancer
+            return any(pair.local.source == pair.peer_address for pair in pairs)
+        case "unicast_peer":
+            return _omits_a_peer(pairs, own_address=get_member(context.own).address)
+        case "virtual_ipaddress":
+            return any(pair.local.advertised != pair.peer.advertised for pair in pairs)
+        case _:
+            return _values_differ(keyword, pairs)
 
+
+def _values_differ(keyword: str, pairs: list[_InstancePair]) -> bool:
     local_values = [_normalise(pair.local.get_value(keyword)) for pair in pairs]
     peer_values = [_normalise(pair.peer.get_value(keyword)) for pair in pairs]
     has_nothing_to_compare = not any(local_values)
@@ -347,9 +369,15 @@ def _has_line(instance: VrrpInstance, keyword: str, line: str) -> bool:
     return keyword in instance.values and instance.values[keyword].line.text == line
 
 
-def _lists_peer(pair: _InstancePair, own_address: str) -> bool:
-    source = pair.peer.expected_source(pair.peer_address, [own_address])
-    return bool(source) and source in pair.local.peers
+def _omits_a_peer(pairs: list[_InstancePair], own_address: str) -> bool:
+    """Return whether ``unicast_peer`` may lack a partner's address. An unknown partner or address is suspect."""
+    if not pairs:
+        return True
+    for pair in pairs:
+        source = pair.peer.expected_source(pair.peer_address, taken_addresses=[own_address])
+        if not source or source not in pair.local.peers:
+            return True
+    return False
 
 
 def _normalise(value: str) -> str:

@@ -1,4 +1,8 @@
-"""Diagnosis rules for the brokers' settings."""
+"""Diagnosis rules for the brokers' settings.
+
+A rule that decorates a function reports a matching line only if the function returns True. A value that cannot be
+parsed is usually reported, because it cannot be ruled out.
+"""
 
 from __future__ import annotations
 
@@ -25,6 +29,7 @@ MIN_MEMORY = 256 * 2**20
 MIN_MEMORY_SHARE = 0.1
 """What an idle broker may use, as a share of the smallest supported machine (4 GiB)."""
 
+_ALL_ADDRESSES = ("", "0.0.0.0", "::")  # noqa: S104 - only compared, never bound
 _HEARTBEAT = r"\s*heartbeat\s*="  # heartbeat = 10
 _STRATEGY = r"\s*cluster_partition_handling\b"  # cluster_partition_handling = autoheal
 _DECIMAL = re.compile(r"\d*\.?\d+")  # 0.4
@@ -53,7 +58,10 @@ rule(
 )
 def disconnects_idle_clients(line: str, context: Context) -> bool:
     interval = _parse_number(line)
-    return interval is None or interval < MIN_HEARTBEAT or context.stack.idle_limit < 2 * interval
+    if interval is None:
+        return True
+    haproxy_times_out_first = context.stack.idle_limit < 2 * interval
+    return interval < MIN_HEARTBEAT or haproxy_times_out_first
 
 
 @rule(
@@ -92,7 +100,8 @@ def listens_elsewhere(line: str, context: Context) -> bool:
     host = _parse_value(line)
     if not line.startswith("management"):  # an AMQP listener is [HOST:]PORT
         host = host.rpartition(":")[0]
-    return host.strip("[]") not in ("", "0.0.0.0", "::", get_member(context.own).address)  # noqa: S104 - never bound
+    reachable_hosts = (*_ALL_ADDRESSES, get_member(context.own).address)
+    return host.strip("[]") not in reachable_hosts
 
 
 @rule(
@@ -116,15 +125,19 @@ def uses_another_port(line: str, context: Context) -> bool:
 def _is_extra_loopback_listener(line: str, context: Context) -> bool:
     """Return whether the line adds a loopback listener beside one that other hosts can reach."""
     kind = _parse_key(line).rpartition(".")[0]
-    if kind not in ("listeners.tcp", "listeners.ssl") or not _parse_value(line).startswith(LOOPBACK):
-        return False
+    is_amqp_listener = kind in ("listeners.tcp", "listeners.ssl")
+    is_on_loopback = _parse_value(line).startswith(LOOPBACK)
+    return is_amqp_listener and is_on_loopback and _has_public_listener(context, include_tls=kind == "listeners.ssl")
 
+
+def _has_public_listener(context: Context, include_tls: bool) -> bool:
+    """Return whether other hosts can reach one of the broker's AMQP listeners."""
     listeners = []
     if context.settings.get_value("listeners.tcp") != "none":
         listeners = context.settings.with_prefix("listeners.tcp.")
         if not listeners:
             return True  # the default listener is on all addresses
-    if kind == "listeners.ssl":
+    if include_tls:
         listeners += context.settings.with_prefix("listeners.ssl.")
     return any(not listener.value.startswith(LOOPBACK) for listener in listeners)
 
@@ -200,19 +213,26 @@ def pauses_slowly(line: str, _: Context) -> bool:
 def gives_up_early(line: str, context: Context) -> bool:
     """Return whether the line lowers its setting, and the other setting does not make up for it."""
     own_value = _parse_number(line)
-    if own_value is None:
+    total_wait = _compute_table_wait(context)
+    if own_value is None or total_wait is None:
         return True
 
-    total_wait = 1
+    own_default = TABLE_LOADING_DEFAULTS.get(_parse_key(line))
+    is_lowered = own_default is None or own_value < own_default
+    default_wait = math.prod(TABLE_LOADING_DEFAULTS.values())
+    return is_lowered and total_wait < default_wait
+
+
+def _compute_table_wait(context: Context) -> int | None:
+    """Return the retry limit times the retry timeout, in milliseconds, or None if either is not a number."""
+    factors = []
     for key, default in TABLE_LOADING_DEFAULTS.items():
         setting = context.settings.values.get(key)
         factor = _to_integer(setting.value) if setting else default
         if factor is None:
-            return True
-        total_wait *= factor
-
-    is_lowered = own_value < TABLE_LOADING_DEFAULTS.get(_parse_key(line), math.inf)
-    return is_lowered and total_wait < math.prod(TABLE_LOADING_DEFAULTS.values())
+            return None
+        factors.append(factor)
+    return math.prod(factors)
 
 
 rule(

@@ -25,10 +25,11 @@ from pytest_rmqha.lease import LOAD_USER, LeasedStack, Stage
 from pytest_rmqha.location import Location
 from pytest_rmqha.steady import VHOST_PREFIX
 from pytest_rmqha.timeline import EventKind
-from pytest_rmqha.waiting import seconds
+from pytest_rmqha.waiting import Budget, seconds
 
 STEADY_BEFORE = seconds(60)
 STEADY_AFTER = seconds(60)
+SINGLE_POLL = seconds(0)
 DELETE_ATTEMPTS = 3
 MAX_NAME_IN_VHOST = 60
 PUNCTUATION = re.compile(r"[^A-Za-z0-9]+")  # "_", "[" and "]" in "test_kill[rmq1]"
@@ -89,7 +90,8 @@ def _end_aborted(stack: LeasedStack, stage: Stage, vhost: str, error: BaseExcept
     stage.is_broken_off = True
     if isinstance(error, InvariantNotUpheld):
         add_diagnosis(stack, error, stage)
-    _save_evidence(stack, stage.name, None if isinstance(error, FaultWithheld) else error)
+    reported_error = None if isinstance(error, FaultWithheld) else error  # withholding a fault is no failure
+    _save_evidence(stack, stage.name, reported_error)
 
     try:
         if isinstance(error, ENDS_THE_SESSION):
@@ -208,6 +210,7 @@ def _release(stack: LeasedStack, stage: Stage, vhost: str) -> None:
 
 @contextlib.contextmanager
 def _checking_safety(stage: Stage) -> Iterator[None]:
+    """Run the safety checks after the block, however it ends, and store their result in ``stage.safety``."""
     try:
         yield
     finally:
@@ -217,23 +220,28 @@ def _checking_safety(stage: Stage) -> Iterator[None]:
 
 
 def _audit(stack: LeasedStack, stage: Stage) -> None:
-    """Run every audit. Raise the first failure of the stack, or else the first error, with the others as notes."""
+    """Run every audit, even after one has failed, and decide whether the stack needs a rebuild."""
     failures = _collect_failures(lambda: _reset_load_client(stack), lambda: _await_steady(stack, stage))
     stack.worn = bool(failures) or stage.is_used_up
     if guard := stack.guard:
         failures += _collect_failures(guard.after_scenario)
         if failures or stage.chaos.stayed_down:
             stack.worn = True
-    failures += _collect_failures(lambda: _check_watchers(stack, stage), lambda: _audit_logs(stack, stage))
-    if not failures:
-        return
 
+    # These two can fail the scenario, but leave the stack fit for the next one.
+    failures += _collect_failures(lambda: _check_watchers(stack, stage), lambda: _audit_logs(stack, stage))
+    if failures:
+        raise _merge_failures(failures)
+
+
+def _merge_failures(failures: Sequence[Exception]) -> Exception:
+    """Return the first failure of the stack, or else the first error, with the others added as notes."""
     stack_failures = [error for error in failures if isinstance(error, InvariantNotUpheld)]
     worst = stack_failures[0] if stack_failures else failures[0]
     for error in failures:
         if error is not worst:
             worst.add_note(f"Also: {type(error).__name__}: {error}")
-    raise worst
+    return worst
 
 
 def _collect_failures(*audits: Callable[[], None]) -> list[Exception]:
@@ -295,8 +303,9 @@ def _await_steady(stack: LeasedStack, stage: Stage) -> None:
     steady = replace(stack.steady, broken_off=stage.cluster.vhost) if stage.is_broken_off else stack.steady
     if not stage.judges_classic_queues:
         steady = replace(steady, with_classic_queues=False)
-    # The scenario has already waited and failed, so one poll is enough to describe the problem.
-    within = seconds(0) if stage.is_broken_off and stage.chaos.stayed_down else STEADY_AFTER
+    has_already_waited_in_vain = stage.is_broken_off and stage.chaos.stayed_down
+    within = SINGLE_POLL if has_already_waited_in_vain else STEADY_AFTER
+
     try:
         with stack.timeline.waiting("steady state afterwards"):
             steady.wait(
@@ -306,24 +315,34 @@ def _await_steady(stack: LeasedStack, stage: Stage) -> None:
                 when=f"after {stage.name}",
             )
     except InvariantNotUpheld as error:
-        known_bugs: tuple[str, ...] = ()
-        with contextlib.suppress(HarnessError):  # an unreadable log does not change the verdict
-            known_bugs = stack.diagnoses(stage.started)
-        add_diagnosis(stack, error, stage)
-        if known_bugs:
-            explained = explain_by_known_bugs(stack, error, known_bugs)
-            if explained is not error:
-                raise explained from error
-        raise
+        explained = _explain_unsteady_state(stack, stage, error)
+        if explained is error:
+            raise
+        raise explained from error
 
-    if not stage.judges_classic_queues:  # they cannot fail this scenario, but the next one needs them healthy
-        try:
-            stack.steady.wait(within=within, error=StackNotUp, what="classic queues to recover")
-        except StackNotUp as error:
-            stack.timeline.add(
-                EventKind.NOTE, stage.name, f"classic queues are not judged here; the stack is rebuilt: {error}"
-            )
-            stage.is_used_up = True
+    if not stage.judges_classic_queues:
+        _await_classic_queues(stack, stage, within)
+
+
+def _explain_unsteady_state(stack: LeasedStack, stage: Stage, error: InvariantNotUpheld) -> InvariantNotUpheld:
+    """Add a diagnosis to the error. Return it, or a new failure if known RabbitMQ bugs are to blame."""
+    known_bugs: tuple[str, ...] = ()
+    with contextlib.suppress(HarnessError):  # an unreadable log does not change the verdict
+        known_bugs = stack.diagnoses(stage.started)
+    add_diagnosis(stack, error, stage)
+    if known_bugs:
+        return explain_by_known_bugs(stack, error, known_bugs)
+    return error
+
+
+def _await_classic_queues(stack: LeasedStack, stage: Stage, within: Budget) -> None:
+    """Ask for a rebuild unless classic queues recover. They cannot fail this scenario, but the next one needs them."""
+    try:
+        stack.steady.wait(within=within, error=StackNotUp, what="classic queues to recover")
+    except StackNotUp as error:
+        note = f"classic queues are not judged here; the stack is rebuilt: {error}"
+        stack.timeline.add(EventKind.NOTE, stage.name, note)
+        stage.is_used_up = True
 
 
 def _abandon(stack: LeasedStack, stage: Stage, vhost: str) -> None:

@@ -64,8 +64,13 @@ class Observed:
             stage.stack.note_changes(stage.started, stage.cluster.vhost)
         ended = clock.now()
         events = tuple(stage.timeline.between(0, ended))
-        is_over = is_over or any(verdict.outcome is Outcome.BROKEN for verdict in stage.safety)
-        histories = tuple(history if is_over else history.broken_off() for history in stage.histories)
+
+        # An aborted experiment may have left messages in its queues, but that must not excuse a failed safety check.
+        has_failed_safety_check = any(verdict.outcome is Outcome.BROKEN for verdict in stage.safety)
+        if is_over or has_failed_safety_check:
+            histories = tuple(stage.histories)
+        else:
+            histories = tuple(history.broken_off() for history in stage.histories)
         last = histories[-1] if histories else None
         return Observed(
             name=stage.name,
@@ -152,7 +157,7 @@ def run_experiment(
     except (KeyboardInterrupt, SystemExit):
         raise
     except BaseException as error:  # pytest.fail and pytest.skip do not derive from Exception
-        if stage is None:
+        if stage is None:  # the lease could not be opened
             return Observed(
                 name=name,
                 result=None,

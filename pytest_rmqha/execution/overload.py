@@ -41,6 +41,13 @@ class CpuTimes(NamedTuple):
     total: int
 
 
+class CpuPressure(NamedTuple):
+    """The seconds since boot in which some task has ``waited`` for a core, and the time of the reading."""
+
+    waited: float
+    at: float
+
+
 class CpuMonitor:
     """Measures the CPU use and pressure of the stack's machine, and watches its clock, from its creation on."""
 
@@ -64,10 +71,10 @@ class CpuMonitor:
         return self.describe_clock_doubt() or self._describe_starvation()
 
     def _describe_starvation(self) -> str:
-        busy, stolen, total = (now - then for now, then in zip(read_cpu_times(), self._start, strict=True))
-        if total <= 0:
+        ticks = _count_ticks_since(self._start)
+        if ticks.total <= 0:
             return ""
-        busy_share = busy / total
+        busy_share = ticks.busy / ticks.total
         cores = f"its {machine.count_cores()} cores"
 
         is_burdened = self._queues > MANY_QUEUES or self._is_loaded
@@ -78,7 +85,7 @@ class CpuMonitor:
                 "use more cores, or allow more time, as with --rmq-budget-scale=2"
             )
 
-        waiting = self._measure_waiting(stolen / total)
+        waiting = self._measure_waiting(stolen_share=ticks.stolen / ticks.total)
         if waiting is not None and waiting >= STARVED:
             evidence = f"tasks waited for one of {cores} {waiting:.0%} of the time"
         elif waiting is None and busy_share >= EXHAUSTED:
@@ -94,7 +101,9 @@ class CpuMonitor:
         pressure = read_pressure()
         if not pressure:
             return None
-        waited, elapsed = (now - then for now, then in zip(pressure, self._pressure, strict=True))
+        waited = pressure.waited - self._pressure.waited
+        elapsed = pressure.at - self._pressure.at
+        # A task runs unhindered only while it has a core and the hypervisor lets that core run.
         unhindered_share = max(0.0, 1 - waited / elapsed) * (1 - stolen_share)
         return 1 - unhindered_share
 
@@ -109,12 +118,17 @@ def read_cpu_times() -> CpuTimes:
     return CpuTimes(busy=total - ticks["idle"] - ticks["iowait"], stolen=ticks["steal"], total=total)
 
 
-def read_pressure() -> tuple[float, float] | None:
-    """Return the seconds in which some task has waited for a core, and the current time. Return None without PSI."""
+def _count_ticks_since(start: CpuTimes) -> CpuTimes:
+    differences = [now - then for now, then in zip(read_cpu_times(), start, strict=True)]
+    return CpuTimes(*differences)
+
+
+def read_pressure() -> CpuPressure | None:
+    """Return the kernel's pressure stall information for the CPU, or None if it reports none."""
     try:
         first_line = machine.read_proc("pressure/cpu").splitlines()[0]  # "some avg10=0.00 ... total=123456"
         _, _, microseconds = first_line.partition("total=")
-        return int(microseconds) / 1e6, clock.now()
+        return CpuPressure(waited=int(microseconds) / 1e6, at=clock.now())
     except (ValueError, IndexError):
         return None
 
@@ -131,7 +145,8 @@ def watch_for_overload(
             stage.measure_overload = monitor.describe_overload
             yield stage
     except InvariantNotUpheld as error:
-        if not is_timeout(error) or error.verdicts:
+        is_mere_timeout = is_timeout(error) and not error.verdicts
+        if not is_mere_timeout:
             raise
         if stage and has_lost(stage.histories):
             raise

@@ -21,7 +21,7 @@ from pytest_rmqha.checkers.vip import TRANSITION, Window, vip_is_not_held_twice
 from pytest_rmqha.client.ledger import Bitmap
 from pytest_rmqha.expectations.problems import Symptom
 from pytest_rmqha.lease import Stage
-from pytest_rmqha.timeline import EventKind
+from pytest_rmqha.timeline import Event, EventKind
 from pytest_rmqha.waiting import format_error
 from pytest_rmqha.workload.history import History
 from pytest_rmqha.workload.workload import Batch, Workload
@@ -49,13 +49,15 @@ def _check_workloads(stage: Stage) -> Iterator[Verdict]:
         for batch in workload.batches:
             if batch.history is not None:
                 yield from _check_batch(stage, workload, batch, batch.history)
-                continue
-            streams = [name for name in batch.vhosts if not _is_loss_expected(stage, name)]
-            if streams:
-                reason = (
-                    f"the messages of {format_list(streams)} were never accounted for; end the workload with collect()"
-                )
-                yield Verdict(Outcome.UNDECIDED, LOSS, reason)
+            else:
+                yield from _report_uncollected(stage, batch)
+
+
+def _report_uncollected(stage: Stage, batch: Batch) -> Iterator[Verdict]:
+    streams = [name for name in batch.vhosts if not _is_loss_expected(stage, name)]
+    if streams:
+        reason = f"the messages of {format_list(streams)} were never accounted for; end the workload with collect()"
+        yield Verdict(Outcome.UNDECIDED, LOSS, reason)
 
 
 def _check_batch(stage: Stage, workload: Workload, batch: Batch, history: History) -> Iterator[Verdict]:
@@ -95,9 +97,10 @@ def _find_lossy_streams(stage: Stage, batch: Batch, history: History) -> set[str
 
 
 def _settle_aborted(stage: Stage, workload: Workload, batch: Batch, history: History) -> History:
-    """Count as lost what an aborted workload did not find in a swept queue, if the recovered stack holds it nowhere.
+    """Return the history of an aborted workload, with its unseen messages counted as lost where that is certain.
 
-    Every queue of the scenario must be empty, because a message may have moved to one that had no consumer yet.
+    It is certain if their queue was swept, the stack has recovered, and every queue of the scenario is empty: a message
+    may have moved to one that had no consumer yet.
     """
     vhost = stage.cluster.vhost
     own_streams = [stream for stream in history.streams if batch.vhosts.get(stream.name) == vhost]
@@ -156,12 +159,14 @@ def _list_expected_splits(stage: Stage) -> Iterator[Window]:
     injections = [event for event in events if event.kind == EventKind.FAULT_INJECTED]
     heals = [event for event in events if event.kind == EventKind.FAULT_HEALED]
     for injection in injections:
-        end = math.inf
-        for heal in heals:
-            if heal.subject == injection.subject and heal.at > injection.at:
-                took = float(str(heal.data.get("took", 0)))
-                end = min(end, heal.at + took)
-        yield injection.at, end
+        later_heals = [heal for heal in heals if heal.subject == injection.subject and heal.at > injection.at]
+        ends = [_compute_end(heal) for heal in later_heals]
+        yield injection.at, min(ends, default=math.inf)  # a fault that was never healed has no end
+
+
+def _compute_end(heal: Event) -> float:
+    duration = float(str(heal.data.get("took", 0)))
+    return heal.at + duration
 
 
 def _diagnose(stage: Stage, verdict: Verdict, symptom: Symptom) -> Verdict:

@@ -1,4 +1,6 @@
-"""Runs the agreement's load beside an experiment, measures it before the fault, and accounts for its messages.
+"""Runs the *stated load*, the traffic under which the user's service-level agreement must hold, beside an experiment.
+
+It is measured before the fault, and its messages are accounted for afterwards.
 
 The load has a vhost and a client session of its own, so the experiment's queues, clients and checks stay as they are.
 Each broker leads an equal share of it, so that any fault of a broker hits some.
@@ -58,31 +60,42 @@ def carry_load(stage: Stage, load: Load | None) -> Iterator[None]:
     stage.load = run
     generator = LoadGenerator(stage, load)
     try:
-        try:
-            with stage.timeline.waiting("the stated load"):
-                generator.start()
-                run.achieved, run.problem = generator.measure()
-        except HarnessError as error:
-            raise NoVerdict(f"the stated load could not be started and measured: {error}") from error
+        _start_and_measure(stage, generator, run)
         try:
             yield
         except HarnessError:  # the scenario has no verdict, but a loss must not wait for its repetition
             with contextlib.suppress(HarnessError, InvariantNotUpheld):
                 run.history = generator.collect()
             raise
-        try:
-            run.history = generator.collect()
-        except HarnessError as error:
-            run.problem = run.problem or f"the stated load did not last until the end of the experiment: {error}"
+        _collect_history(generator, run)
     finally:
         with contextlib.suppress(HarnessError):
             generator.workload.wire.ask("reset", within=30)
 
 
+def _start_and_measure(stage: Stage, generator: LoadGenerator, run: LoadRun) -> None:
+    try:
+        with stage.timeline.waiting("the stated load"):
+            generator.start()
+            run.achieved, run.problem = generator.measure()
+    except HarnessError as error:
+        raise NoVerdict(f"the stated load could not be started and measured: {error}") from error
+
+
+def _collect_history(generator: LoadGenerator, run: LoadRun) -> None:
+    """Store the load's history in ``run``, or else why there is none. An earlier problem is kept."""
+    try:
+        run.history = generator.collect()
+    except HarnessError as error:
+        if not run.problem:
+            run.problem = f"the stated load did not last until the end of the experiment: {error}"
+
+
 def judge_load(run: LoadRun, others: Sequence[History]) -> None:
     """Fail if the load lost a message.
 
-    If it was not applied in full, fail on a loss in ``others`` too, and otherwise raise NoVerdict.
+    A load that fell short raises NoVerdict. That must not hide a loss, so ``others``, the histories of the experiment's
+    own workloads, are then checked first.
     """
     verdicts = []
     problem = run.problem
@@ -162,27 +175,35 @@ class LoadGenerator:
 
     def start(self) -> None:
         """Fill the backlog, open the connections and start the traffic. ``measure`` tells how far that succeeded."""
-        load = self.load
-        workload = self.workload
-        workload.prepare()
-        options: dict[str, Any] = {"body": load.message_size, "window": self.window}
+        self.workload.prepare()
+        self._fill_backlog()
+        self._open_idle_connections()
+        self._start_traffic()
+
+    def _fill_backlog(self) -> None:
+        size = self.load.message_size
         for queue, count in self.backlogs.items():
-            workload.publish(queue, stream=queue, limit=count, patience=60, **options)
+            self.workload.publish(queue, stream=queue, limit=count, patience=60, body=size, window=self.window)
+        time_to_fill = self.load.backlog / MIN_BACKLOG_RATE
+        _wait(self._have_publishers_finished, "the backlog of the stated load", 30 + time_to_fill)
+        self.workload.stop(stream="*")
 
-        def is_filled() -> bool:
-            return not any(stream["alive"] for stream in workload.status()["streams"].values())
-
-        _wait(is_filled, "the backlog of the stated load", 30 + load.backlog / MIN_BACKLOG_RATE)
-        workload.stop(stream="*")
-
-        workload.crowd(IDLE_ROLE, load.connections)
+    def _open_idle_connections(self) -> None:
+        self.workload.crowd(IDLE_ROLE, self.load.connections)
         _wait(self._has_all_connections, "the connections of the stated load", 30)
 
+    def _start_traffic(self) -> None:
+        workload = self.workload
         workload.access = replace(workload.access, heartbeat=HEARTBEAT)
         workload.open()
         for queue in workload.queues:
             workload.consume(queue, prefetch=self.window)
-            workload.publish(queue, rate=load.rate / len(workload.queues), **options)
+            rate = self.load.rate / len(workload.queues)
+            workload.publish(queue, rate=rate, body=self.load.message_size, window=self.window)
+
+    def _have_publishers_finished(self) -> bool:
+        streams = self.workload.status()["streams"].values()
+        return not any(stream["alive"] for stream in streams)
 
     def _has_all_connections(self) -> bool:
         names, _ = self.workload.census(IDLE_ROLE)

@@ -20,7 +20,10 @@ from pytest_rmqha.workload.history import History, Stream
 def measure(monkeypatch, busy, waiting, stolen=0):
     """Let the next monitor find these percentages. ``waiting`` is None on a kernel without pressure information."""
     monkeypatch.setattr(overload, "read_cpu_times", chain([(0, 0, 0)], repeat((busy, stolen, 100))).__next__)
-    pressure = repeat(None) if waiting is None else chain([(7, 0)], repeat((7 + waiting, 100)))
+    if waiting is None:
+        pressure = repeat(None)
+    else:
+        pressure = chain([overload.CpuPressure(7, 0)], repeat(overload.CpuPressure(7 + waiting, 100)))
     monkeypatch.setattr(overload, "read_pressure", pressure.__next__)
 
 

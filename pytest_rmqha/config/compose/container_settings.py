@@ -108,21 +108,25 @@ def _reject_mount_over_run_data(what: str, mount: Mount) -> None:
         raise UserInputError(what, f"host path {mount.source} mounted at {mount.target}", expected, remedy)
 
 
-def _describe_external_data(mount: Mount, volumes: Mapping[str, Any]) -> str:
-    """Describe the data outside the run that the mount could change, or return ""."""
+def _describe_external_data(mount: Mount, volumes: Mapping[str, Any]) -> str | None:
+    """Describe the data outside the run that the mount could change. Return None if the mount is safe."""
     if mount.kind == "bind" and mount.source.endswith(ENGINE_SOCKETS):
         return f"the container engine's socket ({mount.source})"
     if mount.read_only or mount.kind in ("tmpfs", "image", "configs", "secrets"):
-        return ""
+        return None
     if mount.kind != "volume":
         source = mount.source or mount.kind
         return f"{source} on the host"
+    return _describe_external_volume(mount.source, volumes.get(mount.source) or {})
 
-    volume = volumes.get(mount.source) or {}
+
+def _describe_external_volume(key: str, volume: Mapping[str, Any]) -> str | None:
+    """Describe a volume whose data outlives the run. Return None for a plain one."""
     if volume.get("external"):
-        name = volume.get("name") or mount.source
+        name = volume.get("name") or key
         return f"external volume {name}"
-    if volume.get("name") not in (None, f"{PROJECT}_{mount.source}"):
+    generated_name = f"{PROJECT}_{key}"
+    if volume.get("name") not in (None, generated_name):
         return f"volume {volume['name']}, which has a fixed name"
 
     driver = volume.get("driver")
@@ -130,8 +134,8 @@ def _describe_external_data(mount: Mount, volumes: Mapping[str, Any]) -> str:
     mounts_device = bool(options) and options.get("type") != "tmpfs"
     if driver not in (None, "local") or mounts_device:
         place = options.get("device") or f"driver {driver}"
-        return f"volume {mount.source}, whose data is stored elsewhere ({place})"
-    return ""
+        return f"volume {key}, whose data is stored elsewhere ({place})"
+    return None
 
 
 def _list_mounts(services: Mapping[str, Any], service: str, visited: frozenset[str] = frozenset()) -> Iterator[Mount]:
@@ -142,7 +146,7 @@ def _list_mounts(services: Mapping[str, Any], service: str, visited: frozenset[s
     for entry in body.get("volumes_from") or ():  # SERVICE[:ro] or container:NAME[:ro]
         lender, _, rest = str(entry).partition(":")
         read_only = str(entry).endswith(":ro")
-        if lender == "container":
+        if lender == "container":  # its mounts are unknown, so one entry describes them all for the error
             container = rest.partition(":")[0]
             source = f"volumes of container {container}"
             yield Mount(kind="volumes", source=source, target="their original paths", read_only=read_only)
@@ -200,8 +204,8 @@ def reject_swarm_features(
             raise UserInputError(what, "overlay", "bridge, because all services run on one machine", "remove it")
 
 
-def _describe_replication(body: Mapping[str, Any]) -> str:
-    """Describe what shows that a service is not exactly one container, or return ""."""
+def _describe_replication(body: Mapping[str, Any]) -> str | None:
+    """Describe what shows that a service is not exactly one container, if anything does."""
     replicas = body.get("scale")
     if replicas is None:
         replicas = get_nested(body, "deploy", "replicas")
@@ -210,7 +214,7 @@ def _describe_replication(body: Mapping[str, Any]) -> str:
     hostname = str(body.get("hostname"))
     if "{{" in hostname:
         return f"host name {hostname}, a template that only Swarm expands"
-    return ""
+    return None
 
 
 def reject_config_overrides(name: str, services: Mapping[str, Any], members: Iterable[str]) -> None:

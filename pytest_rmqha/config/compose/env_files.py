@@ -23,9 +23,18 @@ _TRUE_VALUES = ("1", "t", "T", "true", "TRUE", "True")
 _BLANKS = r"[^\S\n]*"  # white space within a line
 _GAP = re.compile(r"(?:\s+|#.*)*")
 """Matches the white space and any ``# comment`` between two statements."""
-_KEY = re.compile(rf"(?:export[^\S\n]+)?(?P<key>[\w.\-\[\]]+){_BLANKS}(?:(?P<sign>[=:]){_BLANKS}|\n)")
+_KEY = re.compile(
+    r"(?:export[^\S\n]+)?"
+    rf"(?P<key>[\w.\-\[\]]+){_BLANKS}"
+    rf"(?:(?P<sign>[=:]){_BLANKS}|\n)"  # a sign before the value, or the end of the line
+)
 """Matches ``export NAME=``, ``NAME:``, or ``NAME`` and a line break. Compose rejects a bare name that ends the file."""
-_QUOTED = re.compile(r"""(?P<quote>["'])(?P<text>(?:\\.|(?!(?P=quote))[^\\])*)(?P=quote)""", re.DOTALL)
+_QUOTED = re.compile(
+    r"""(?P<quote>["'])"""
+    r"(?P<text>(?:\\.|(?!(?P=quote))[^\\])*)"  # escapes, and any character except the opening quote
+    r"(?P=quote)",
+    re.DOTALL,
+)
 """Matches ``'two words'`` or ``"two words"``. The text may span lines and contain escaped quotes."""
 _ESCAPE = re.compile(r'\\(?:(?P<character>[abfnrtv$"\\])|0(?P<octal>[0-3][0-7]{2}))')
 r"""Matches ``\n`` or ``\0101``, which have a meaning between double quotes."""

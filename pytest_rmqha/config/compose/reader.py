@@ -6,7 +6,7 @@ Throughout, ``name`` is the topology's name, which errors quote, and ``body`` is
 from __future__ import annotations
 
 import ipaddress
-from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from typing import Any
 
 from pytest_rmqha.config.compose.container_settings import (
@@ -46,10 +46,7 @@ def from_compose(config: Mapping[str, Any], name: str) -> Topology:
     subnet, gateway = _read_subnet(name, network, config)
     addresses = {service: _read_address(name, service, body, network, subnet) for service, body in members.items()}
     vip = _read_vip(name, balancers, subnet)
-    address_owners = [("the gateway", gateway), *addresses.items(), *_list_other_addresses(services, members, network)]
-    if vip:
-        address_owners.append(("the VIP", vip))
-    _require_unique(name, address_owners, "address")
+    _require_unique_addresses(name, services, network, addresses, gateway=gateway, vip=vip)
 
     reject_unsafe_mounts(name, config, members)
     reject_config_overrides(name, services, members)
@@ -278,14 +275,24 @@ def _read_vip_label(body: Mapping[str, Any]) -> str:
     return _read_labels(body).get("rmqha.vip", "").replace(" ", "")
 
 
-def _list_other_addresses(
-    services: Mapping[str, Any], members: Collection[str], network: str
-) -> Iterator[tuple[str, str]]:
-    """Yield (service, address) for the services on the network that are not members."""
+def _require_unique_addresses(
+    name: str,
+    services: Mapping[str, Any],
+    network: str,
+    member_addresses: Mapping[str, str],
+    *,
+    gateway: str,
+    vip: str | None,
+) -> None:
+    """Raise UserInputError if two of the gateway, the members, the other services and the VIP share an address."""
+    owners = [("the gateway", gateway), *member_addresses.items()]
     for service, body in services.items():
         address = get_nested(body, "networks", network, "ipv4_address")
-        if address and service not in members:
-            yield service, str(address)
+        if address and service not in member_addresses:
+            owners.append((service, str(address)))
+    if vip:
+        owners.append(("the VIP", vip))
+    _require_unique(name, owners, "address")
 
 
 def _require_unique(name: str, owners: Iterable[tuple[str, str]], what: str) -> None:

@@ -1,4 +1,8 @@
-"""Reads the Compose file of the user's application."""
+"""Reads the Compose file of the user's application.
+
+Its services run against the stack under test, which takes the place of any RabbitMQ in the file. The *judged* services,
+which have the label ``rmqha.role: app``, are checked; the others, such as a database, only support them.
+"""
 
 from __future__ import annotations
 
@@ -102,7 +106,7 @@ def read_application(
 
 
 class _ApplicationReader:
-    """Reads one file. ``replicas`` has the names of the copies of each active service that is not a broker."""
+    """Reads one file. Each active service that is not a broker becomes one copy for each replica."""
 
     def __init__(self, file: Path, get_variables: Callable[[str], Mapping[str, str]]) -> None:
         self.file = file
@@ -115,7 +119,9 @@ class _ApplicationReader:
         self.candidates = {candidate.name: candidate for candidate in candidates}
         self.brokers = [candidate.name for candidate in candidates if _is_replaced_by_stack(candidate)]
 
-        self.replicas: dict[str, list[str]] = {}
+        self.replicas: dict[str, list[str]] = {}  # by service, as in {"worker": ["worker-1", "worker-2"]}
+
+        # These are keyed by replica.
         self.services: dict[str, Service] = {}
         self.host_names: dict[str, tuple[str, ...]] = {}
         self.patterns: dict[tuple[str, str], re.Pattern[str]] = {}
@@ -123,7 +129,8 @@ class _ApplicationReader:
     def read(self) -> ApplicationFile:
         self._plan_replicas()
         self._note_unread_override_files()
-        self._note_unused_services_and_keys()
+        self._note_skipped_services()
+        self._note_unused_definitions()
 
         labels = {name: _read_labels(name, body, self.problems) for name, body in self.project["services"].items()}
         started = [name for name, replicas in self.replicas.items() if replicas]
@@ -152,7 +159,8 @@ class _ApplicationReader:
     def _plan_replicas(self) -> None:
         for name, body in self.project["services"].items():
             if name not in self.brokers:
-                self.replicas[name] = _name_replicas(name, body, self.candidates, self.problems)
+                replica_count = _read_replica_count(name, body, self.problems)
+                self.replicas[name] = _name_replicas(name, replica_count, taken=self.candidates)
 
         count = sum(len(replicas) for replicas in self.replicas.values())
         if count > MAX_SERVICES:
@@ -161,17 +169,21 @@ class _ApplicationReader:
             raise UserInputError(f"services of {self.file}", count, expected, remedy)
 
     def _note_unread_override_files(self) -> None:
+        """Note a file such as compose.override.yml, which does not apply when a Compose file is named."""
         base_names = STANDARD_NAMES if self.file.name in STANDARD_NAMES else [self.file.name]
         base_stems = {Path(name).stem for name in base_names}
         for override in sorted(self.file.parent.glob("*.override.y*ml")):
             stem = override.name.rpartition(".override.")[0]
-            if stem in base_stems and not any(override.samefile(path) for path in self.project[FILES_READ]):
+            if stem in base_stems and not self._was_read(override):
                 include = f"include: [{{path: [{self.file.name}, {override.name}]}}]"
                 self.notes.assume(
                     f"{override.name} is not read; to apply it, pass a file beside it that contains '{include}'."
                 )
 
-    def _note_unused_services_and_keys(self) -> None:
+    def _was_read(self, file: Path) -> bool:
+        return any(file.samefile(path) for path in self.project[FILES_READ])
+
+    def _note_skipped_services(self) -> None:
         for name, body in self.project[INACTIVE].items():
             if name not in self.brokers:
                 state = "neither started nor judged" if _is_judged(body) else "not started"
@@ -182,6 +194,7 @@ class _ApplicationReader:
             sentence = "not started, nor is its setup applied; its name leads to the entry point of the stack."
             self.notes.substitute(sentence, name)
 
+    def _note_unused_definitions(self) -> None:
         for name, replicas in self.replicas.items():
             unused_keys = list(_list_unused_keys(self.project["services"][name]))
             if not replicas:
@@ -225,19 +238,23 @@ class _ApplicationReader:
         return tuple(dict.fromkeys((candidate.hostname, *candidate.aliases)))
 
 
-def _name_replicas(name: str, body: Mapping[str, Any], taken: Collection[str], problems: Problems) -> list[str]:
-    """Return the service's own name, or a numbered one for each of its replicas."""
+def _read_replica_count(name: str, body: Mapping[str, Any], problems: Problems) -> int:
+    """Return the count in ``deploy.replicas`` or ``scale``. If it is invalid, report that and go on with one."""
     declared = (get_nested(body, "deploy", "replicas"), body.get("scale"))
     counts = sorted({str(count) for count in declared if count is not None})
     if not counts:
-        return [name]
-    if len(counts) > 1 or not _REPLICA_COUNT.fullmatch(counts[0]):
-        got = " and ".join(counts) or "nothing"
-        remedy = "correct deploy.replicas or scale"
-        problems.add(UserInputError(f"replicas of service {name}", got, "one whole number up to 9999", remedy))
-        return [name]
+        return 1
+    if len(counts) == 1 and _REPLICA_COUNT.fullmatch(counts[0]):
+        return int(counts[0])
 
-    count = int(counts[0])
+    got = " and ".join(counts) or "nothing"
+    remedy = "correct deploy.replicas or scale"
+    problems.add(UserInputError(f"replicas of service {name}", got, "one whole number up to 9999", remedy))
+    return 1
+
+
+def _name_replicas(name: str, count: int, taken: Collection[str]) -> list[str]:
+    """Return the service's own name, or a numbered one for each of its replicas."""
     if count == 1:
         return [name]
     numbered_names = (f"{name}-{number}" for number in itertools.count(1))
@@ -287,7 +304,8 @@ def _compile_pattern(name: str, label: str, text: str) -> re.Pattern[str]:
         pattern = re.compile(text)
     except re.error as error:
         raise UserInputError(what, text, expected, f"correct it ({error})") from None
-    if pattern.groups > 1 or pattern.search(""):
+    matches_empty_text = pattern.search("") is not None
+    if pattern.groups > 1 or matches_empty_text:
         raise UserInputError(what, text, expected, "write other groups as (?:...), and require at least one character")
     return pattern
 

@@ -28,6 +28,9 @@ ABSOLUTE_PATH = re.compile(r"(/[^\0\n]*)?")  # /etc/ssh/lab.conf
 LITERAL_PATH = re.compile(r'~?/[^\0\n"\\%$]*')  # ~/.ssh/lab_hosts, without anything that OpenSSH would expand
 OPTION_VALUE = re.compile(r"[\w+^][\w.@:,+-]*")  # +ssh-rsa,ssh-ed25519
 
+Place = tuple[str | int, ...]
+"""The keys and list indexes that lead to a value, such as ``("hosts", "mq1", "known_hosts", 0)``."""
+
 OptionName = Literal[
     "AddressFamily",
     "BindAddress",
@@ -143,10 +146,6 @@ def require_collected(folder: Path) -> Collected:
     return record
 
 
-Place = tuple[str | int, ...]
-"""The keys and list indexes that lead to a value."""
-
-
 def _list_trusted_files(record: Collected) -> Iterator[tuple[Place, str]]:
     if record.ssh_config:
         yield ("ssh_config",), record.ssh_config
@@ -165,32 +164,40 @@ def _format_place(place: Place) -> str:
 class _RecordReader(YamlReader):
     """Turns the nodes into the text, lists and mappings that the records declare. Pydantic then checks the values."""
 
-    lines: dict[Place, int] = field(default_factory=dict)
-    visited: set[yaml.Node] = field(default_factory=set)
+    lines: dict[Place, int] = field(default_factory=dict)  # of each value, for errors
+    visited: set[yaml.Node] = field(default_factory=set)  # a node is met twice only through a YAML alias
 
     def read(self, path: Path) -> Collected | None:
         """Return the record, or None if the file is evidently something else."""
-        try:
-            with path.open("rb") as file:
-                raw = file.read(MAX_BYTES + 1)
-        except OSError as error:
-            raise UserInputError(self.name, error.strerror, "a readable file", "make it readable") from None
-
+        raw = self._read_bytes(path)
         text = convert_to_utf8(raw).decode(errors="replace")
         has_header = HEADER.search(text) is not None
         try:
-            if len(raw) > MAX_BYTES:
-                expected = f"a file of at most {MAX_BYTES} bytes"
-                raise UserInputError(self.name, f"{path.stat().st_size} bytes", expected, REMEDY)
-            root = self._parse_yaml(self._decode(raw))
+            root = self._parse_within_limit(path, raw)
         except UserInputError:
-            if has_header or _resembles_record(text):
+            is_damaged_record = has_header or _resembles_record(text)
+            if is_damaged_record:
                 raise
             return None
-        if not has_header and not _has_shape_of_record(root):
-            return None
 
-        values = {} if root is None else self._read_value(root, Collected, ())
+        is_record = has_header or _has_shape_of_record(root)
+        return self._build_record(root) if is_record else None
+
+    def _read_bytes(self, path: Path) -> bytes:
+        try:
+            with path.open("rb") as file:
+                return file.read(MAX_BYTES + 1)  # the extra byte reveals a file that is too large
+        except OSError as error:
+            raise UserInputError(self.name, error.strerror, "a readable file", "make it readable") from None
+
+    def _parse_within_limit(self, path: Path, raw: bytes) -> yaml.Node | None:
+        if len(raw) > MAX_BYTES:
+            expected = f"a file of at most {MAX_BYTES} bytes"
+            raise UserInputError(self.name, f"{path.stat().st_size} bytes", expected, REMEDY)
+        return self._parse_yaml(self._decode(raw))
+
+    def _build_record(self, root: yaml.Node | None) -> Collected:
+        values = {} if root is None else self._read_value(root, Collected, place=())
         try:
             return Collected.model_validate(values)
         except ValidationError as error:
@@ -255,7 +262,7 @@ class _RecordReader(YamlReader):
 
     def _explain(self, problem: Mapping[str, Any]) -> UserInputError:
         """Turn one of Pydantic's problems into an error with a line number."""
-        place = tuple(key for key in problem["loc"] if key != "[key]")
+        place = tuple(key for key in problem["loc"] if key != "[key]")  # Pydantic's marker for an invalid key
         if problem["type"] in ("missing", "too_short"):
             return self._reject(place, "nothing", "a value")
         # Of "Input should be a valid integer, unable to parse ...", keep only "a valid integer".
@@ -273,13 +280,14 @@ def _has_shape_of_record(root: yaml.Node | None) -> bool:
     has_other_key = any(key != "hosts" for key in record_keys)
     if not has_other_key:
         return False
-    for key, hosts in top_level:
-        if key != "hosts":
-            continue
-        for _, host in _list_entries(hosts):
-            settings = dict(_list_entries(host))
-            if "ssh" in settings and "address" in settings:
-                return True
+    return any(_has_collected_host(value) for key, value in top_level if key == "hosts")
+
+
+def _has_collected_host(hosts: yaml.Node) -> bool:
+    for _, host in _list_entries(hosts):
+        settings = dict(_list_entries(host))
+        if "ssh" in settings and "address" in settings:
+            return True
     return False
 
 

@@ -83,14 +83,20 @@ def is_report(folder: Path) -> bool:
         return False
 
     run_parts = names.intersection(_RUN_PARTS)
-    if len(run_parts) > 1:
-        if run_parts.intersection(_DISTINCTIVE_RUN_PARTS):
-            return True
-        if _MANIFEST_FORMAT.search(read_head(folder / _MANIFEST)):
-            return True
-    if run_parts and _RUN_NAME.fullmatch(folder.name):
+    if _is_run_folder(folder, run_parts):
         return True
     return any(_ALLURE_RESULT.fullmatch(name) for name in names)
+
+
+def _is_run_folder(folder: Path, run_parts: set[str]) -> bool:
+    """Return whether these entries come from a run. An application may also have a manifest.json or scenarios/."""
+    if run_parts and _RUN_NAME.fullmatch(folder.name):
+        return True
+    if len(run_parts) <= 1:
+        return False
+    if run_parts.intersection(_DISTINCTIVE_RUN_PARTS):
+        return True
+    return _MANIFEST_FORMAT.search(read_head(folder / _MANIFEST)) is not None
 
 
 def list_folder(folder: Path) -> Listing:

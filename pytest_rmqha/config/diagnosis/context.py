@@ -97,7 +97,7 @@ class StackContext:
 
     @cached_property
     def idle_limit(self) -> float:
-        """The shortest time after which an HAProxy disconnects an idle client, in seconds."""
+        """The shortest time after which an HAProxy disconnects an idle client, in seconds; infinite if none does."""
         timeouts = []
         for files in self.members:
             for config in join_haproxy_configs(files):
@@ -107,6 +107,7 @@ class StackContext:
     @cached_property
     def amqp_at_vip(self) -> int | None:
         """The port of the VIP on which the test clients reach AMQP, if any."""
+        # find_services takes the members by name. Any distinct names will do.
         members = {str(index): get_member(files) for index, files in enumerate(self.members)}
         brokers = {name: files for name, files in members.items() if read_settings(files).files}
         if not brokers:
@@ -149,11 +150,9 @@ class StackContext:
         has_servers = False
         for files in self.members:
             lines = self._list_amqp_lines(files)
-            servers = [words for words in lines if words[0] == "server"]
-            by_default = any(words[0] == "default-server" and _has_send_proxy(words) for words in lines)
-            if not by_default and not all(_has_send_proxy(server) for server in servers):
+            if not _all_servers_send_proxy(lines):
                 return False
-            if servers:
+            if _select_lines(lines, "server"):
                 has_servers = True
         return has_servers
 
@@ -193,14 +192,18 @@ class StackContext:
 
     @cached_property
     def definitions(self) -> Definitions:
-        """All definitions. The default queue type counts only if the brokers agree on it, as any of them may import."""
+        """The definitions of all brokers together."""
         files: set[ConfigFile] = set()
         for member in self.members:
             files.update(find_imported_definitions(member))
             files.update(file for file in member if file.name == TOPOLOGY_FILE)
+        default_type = self._find_common_queue_type()
+        return Definitions([read_definitions(file) for file in files], default_type)
+
+    def _find_common_queue_type(self) -> str | None:
+        """Return ``default_queue_type`` only if the brokers agree on it, as any of them may import the definitions."""
         default_types = {broker.get_value("default_queue_type") for broker in self.brokers}
-        usual_type = default_types.pop() if len(default_types) == 1 else None
-        return Definitions([read_definitions(file) for file in files], usual_type)
+        return default_types.pop() if len(default_types) == 1 else None
 
 
 def _find_default_user(broker: MemberFiles) -> str | None:
@@ -212,6 +215,17 @@ def _find_default_user(broker: MemberFiles) -> str | None:
     if from_variable:
         return from_variable
     return values["default_user"].value if "default_user" in values else GUEST
+
+
+def _select_lines(lines: Sequence[list[str]], keyword: str) -> list[list[str]]:
+    return [words for words in lines if words[0] == keyword]
+
+
+def _all_servers_send_proxy(lines: Sequence[list[str]]) -> bool:
+    """Return whether ``send-proxy`` is on a ``default-server`` line, or else on every ``server`` line."""
+    if any(_has_send_proxy(words) for words in _select_lines(lines, "default-server")):
+        return True
+    return all(_has_send_proxy(words) for words in _select_lines(lines, "server"))
 
 
 def _has_send_proxy(words: Sequence[str]) -> bool:
@@ -244,15 +258,8 @@ class Context:
         entries = [frontend for frontend in frontends if binds_port(frontend, self.stack.amqp_at_vip)]
         if not entries:
             return self.sections
-
-        used_backends = collect_backends(entries)
-        non_entries = [frontend for frontend in frontends if frontend not in entries]
-        # A listen section may also be the backend of an entry.
-        other_frontends = [frontend for frontend in non_entries if frontend.name not in used_backends]
-        other_backends = collect_backends(other_frontends) - used_backends
-
-        remaining = [section for section in self.sections if section not in other_frontends]
-        return [section for section in remaining if section.name not in other_backends]
+        other_frontends = [frontend for frontend in frontends if frontend not in entries]
+        return _drop_other_routes(self.sections, entries, other_frontends)
 
     @cached_property
     def _amqp_sections(self) -> list[Section]:
@@ -329,21 +336,31 @@ class Context:
     @cached_property
     def detection_times(self) -> list[DetectionTime]:
         """The detection time of each keepalived check."""
-        checks: dict[str, dict[str, Statement]] = {}
-        for statement in parse_statements(self.keepalived_lines):
-            if statement.outer_kind.startswith("vrrp_script") and len(statement.words) > 1:
-                settings = checks.setdefault(statement.block[0], {})
-                settings[statement.keyword] = statement
-        return [_compute_detection_time(settings.values()) for settings in checks.values()]
+        return [_compute_detection_time(settings) for settings in _list_check_settings(self.keepalived_lines)]
 
     def find_partners(self, instance: VrrpInstance) -> list[tuple[VrrpInstance, MemberFiles]]:
         """Return the instances of other balancers that share a VIP with it, or its name if it has no VIP."""
         partners = []
         for other, files in self.stack.instances:
-            is_partner = bool(other.vips & instance.vips) if instance.vips else other.name == instance.name
-            if is_partner and files is not self.own:
+            if files is not self.own and _is_partner(instance, other):
                 partners.append((other, get_member(files)))
         return partners
+
+
+def _drop_other_routes(
+    sections: list[Section], entries: list[Section], other_frontends: list[Section]
+) -> list[Section]:
+    """Return the sections without the other frontends and their backends, except those that an entry leads to."""
+    used_names = collect_backends(entries)  # a listen section can be both a frontend and an entry's backend
+    unused_frontends = [frontend for frontend in other_frontends if frontend.name not in used_names]
+    unused_backends = collect_backends(unused_frontends) - used_names
+    return [section for section in sections if section not in unused_frontends and section.name not in unused_backends]
+
+
+def _is_partner(instance: VrrpInstance, other: VrrpInstance) -> bool:
+    if instance.vips:
+        return not instance.vips.isdisjoint(other.vips)
+    return instance.name == other.name
 
 
 def _normalise(directives: Iterable[Directive]) -> Lines:
@@ -357,9 +374,23 @@ class DetectionTime(NamedTuple):
     seconds: float
 
 
+def _list_check_settings(lines: list[ReadLine]) -> list[Collection[Statement]]:
+    """Return the settings of each ``vrrp_script`` block. Of a repeated keyword, the last one counts."""
+    settings_by_check: dict[str, dict[str, Statement]] = {}
+    for statement in parse_statements(lines):
+        has_value = len(statement.words) > 1
+        if statement.outer_kind.startswith("vrrp_script") and has_value:
+            check = statement.block[0]
+            settings = settings_by_check.setdefault(check, {})
+            settings[statement.keyword] = statement
+    return [settings.values() for settings in settings_by_check.values()]
+
+
 def _compute_detection_time(settings: Collection[Statement]) -> DetectionTime:
     numbers = {setting.keyword: float(setting.argument) for setting in settings if _NUMBER.fullmatch(setting.argument)}
     # By default keepalived checks once a second, and one failure is enough (vrrp_parser.c).
     interval = numbers.get("interval", 1.0)
-    seconds = interval * numbers.get("fall", 1.0) + numbers.get("timeout", interval)
+    failures_needed = numbers.get("fall", 1.0)
+    timeout = numbers.get("timeout", interval)
+    seconds = interval * failures_needed + timeout
     return DetectionTime(frozenset(setting.line.text for setting in settings), seconds)

@@ -39,6 +39,13 @@ class _ComparedLine(NamedTuple):
     text: str
 
 
+class _MissingLine(NamedTuple):
+    """A line that only the partner has."""
+
+    after: int  # the number of the host's line that it would follow
+    text: str
+
+
 @dataclass(frozen=True)
 class FileDifference:
     """A place where a host's file differs from its partner's.
@@ -100,21 +107,25 @@ class _Comparison:
             if main := _find_main_file(own_files.values(), target):
                 yield self._report_missing(main, 1, target)
 
-    def _compare_file(self, file: ConfigFile, twin: ConfigFile | None) -> Iterator[FileDifference]:
-        """Compare a file with ``twin``, the partner's file at the same path."""
+    def _compare_file(self, file: ConfigFile, partner_file: ConfigFile | None) -> Iterator[FileDifference]:
+        """Compare a file with the partner's file at the same path, if there is one."""
         is_start_script = file.is_script and self.own.is_broker
-        if is_start_script and (twin is None or twin.origin.name != file.origin.name):
+        if is_start_script and (partner_file is None or partner_file.origin.name != file.origin.name):
             return  # the first broker and those that join it have different start scripts
-        if file.is_script and twin and twin.is_executable and not file.is_executable:
+
+        if partner_file and _lost_execute_permission(file, partner_file):
             location = locate(file, 1, "not executable", f"executable on {self.partner}", "Make the script executable.")
             yield FileDifference(location, file.target)
-        if twin != file or "/keepalived/" in file.target:  # a shared keepalived.conf can have @host conditions
-            twin_lines = _read_lines(twin, self.other) if twin else []
-            yield from self._compare_lines(file, _read_lines(file, self.own), twin_lines)
+
+        may_depend_on_host = "/keepalived/" in file.target  # even one shared file can have @host conditions
+        if partner_file != file or may_depend_on_host:
+            partner_lines = _read_lines(partner_file, self.other) if partner_file else []
+            yield from self._compare_lines(file, _read_lines(file, self.own), partner_lines)
 
     def _compare_lines(
         self, file: ConfigFile, own: Sequence[_ComparedLine], other: Sequence[_ComparedLine]
     ) -> Iterator[FileDifference]:
+        """Yield each extra line, with the missing line that it replaces if there is one, and then the other gaps."""
         extra, missing = self._diff(own, other)
         previous_numbers = {line.number: _get_previous_number(own, index) for index, line in enumerate(own)}
         extra_keywords = {_get_keyword(line.text) for line in extra}
@@ -123,25 +134,29 @@ class _Comparison:
             if counterpart is not None:
                 _remove_first(missing, counterpart)
             yield self._report_extra(file, line, counterpart)
+        yield from self._report_gaps(file, missing)
 
-        gaps: dict[int, list[str]] = {}  # consecutive missing lines are reported together
+    def _report_gaps(self, file: ConfigFile, missing: Sequence[_MissingLine]) -> Iterator[FileDifference]:
+        """Yield one difference for each group of consecutive missing lines."""
+        texts_by_place: dict[int, list[str]] = {}
         for line in missing:
-            gaps.setdefault(line.number, []).append(line.text)
-        for number, texts in gaps.items():
-            yield self._report_missing(file, number, f'"{self._quote(*texts)}"')
+            texts_by_place.setdefault(line.after, []).append(line.text)
+        for number, texts in texts_by_place.items():
+            quoted = self._quote(*texts)
+            yield self._report_missing(file, number, f'"{quoted}"')
 
     def _diff(
         self, own: Sequence[_ComparedLine], other: Sequence[_ComparedLine]
-    ) -> tuple[list[_ComparedLine], list[_ComparedLine]]:
-        """Return the host's extra lines and its missing lines. A missing line is numbered by the line before it."""
+    ) -> tuple[list[_ComparedLine], list[_MissingLine]]:
+        """Return the lines that only the host has, and those that only its partner has."""
         unmatched: list[_ComparedLine] = []
-        missing: list[_ComparedLine] = []
+        missing: list[_MissingLine] = []
         matcher = SequenceMatcher(None, [line.text for line in own], [line.text for line in other])
         for kind, start, end, other_start, other_end in matcher.get_opcodes():
             if kind != "equal":
                 unmatched += own[start:end]
-                gap = _get_previous_number(own, start)
-                missing += [_ComparedLine(gap, line.text) for line in other[other_start:other_end]]
+                after = _get_previous_number(own, start)
+                missing += [_MissingLine(after, line.text) for line in other[other_start:other_end]]
 
         extra = []
         for line in unmatched:
@@ -181,6 +196,10 @@ class _Comparison:
         return truncate(text, MAX_QUOTE)
 
 
+def _lost_execute_permission(file: ConfigFile, partner_file: ConfigFile) -> bool:
+    return file.is_script and partner_file.is_executable and not file.is_executable
+
+
 def _select_compared_files(files: Sequence[ConfigFile]) -> dict[str, ConfigFile]:
     return {file.target: file for file in files if file.is_script or file.name.endswith(_COMPARED_SUFFIXES)}
 
@@ -204,21 +223,23 @@ def _read_lines(file: ConfigFile, files: Sequence[ConfigFile]) -> list[_Compared
 
 
 def _get_previous_number(lines: Sequence[_ComparedLine], index: int) -> int:
+    """Return the number of the line before ``lines[index]``, or 1 at the top of the file."""
     return lines[index - 1].number if index > 0 else 1
 
 
 def _find_counterpart(
-    text: str, missing: Sequence[_ComparedLine], gap: int, extra_keywords: Collection[str]
+    text: str, missing: Sequence[_MissingLine], after: int, extra_keywords: Collection[str]
 ) -> str | None:
     """Return the partner's line that an extra line most likely replaces.
 
-    That is a line with the same keyword, or else one in the same ``gap`` whose keyword no extra line claims.
+    That is a line with the same keyword, as ``maxconn 100`` is for ``maxconn 5``. Failing that, it is one at the same
+    place, after line number ``after``, unless its keyword makes it the counterpart of another extra line.
     """
     considered = missing[:MAX_CANDIDATES]
     candidates = [line.text for line in considered if _get_keyword(line.text) == _get_keyword(text)]
     if not candidates:
-        in_gap = [line.text for line in considered if line.number == gap]
-        candidates = [candidate for candidate in in_gap if _get_keyword(candidate) not in extra_keywords]
+        at_same_place = [line.text for line in considered if line.after == after]
+        candidates = [candidate for candidate in at_same_place if _get_keyword(candidate) not in extra_keywords]
     if not candidates:
         return None
     if len(text) >= MAX_COMPARED_LENGTH:
@@ -231,7 +252,7 @@ def _get_keyword(line: str) -> str:
     return _KEYWORD_END.split(line, maxsplit=1)[0].lstrip("0123456789./")
 
 
-def _remove_first(lines: list[_ComparedLine], text: str) -> bool:
+def _remove_first(lines: list[_MissingLine], text: str) -> bool:
     """Remove the first line with that text, and return whether there was one."""
     for line in lines:
         if line.text == text:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import re
 from collections.abc import Mapping, Sequence
 from dataclasses import replace
-from typing import Any
+from typing import Any, NamedTuple
 
 from pytest_rmqha.config.compose.container_settings import BITNAMI
 from pytest_rmqha.config.compose.reader import SHIPPED_IMAGE_PREFIX
@@ -41,7 +41,9 @@ _OFFICIAL_REPOSITORY = re.compile(
 )
 """Matches ``rabbitmq`` or ``public.ecr.aws/docker/library/rabbitmq``, where every version has a management tag."""
 _OFFICIAL_TAG = re.compile(
-    r"(?:latest|(?P<number>\d[\d.]*(?:-(?:beta|rc)\.?\d*)?))?-?(?:management)?-?(?P<alpine>alpine)?"
+    r"(?:latest|(?P<number>\d[\d.]*(?:-(?:beta|rc)\.?\d*)?))?"  # latest, 4.2 or 4.3.0-rc.1
+    r"-?(?:management)?"
+    r"-?(?P<alpine>alpine)?"
 )
 """Matches ``4.2-management-alpine``, in which each part is optional. The groups carry over to a replacement."""
 _PINNED_VERSION = re.compile(r"v?(\d+\.\d+(?:\.\d+)?)")
@@ -64,6 +66,13 @@ _COOKIE_VALUE = re.compile(r"-setcookie\s+[^\s-]|\.erlang\.cookie|COOKIE=\S")
 """Matches ``-setcookie abc``, ``> .erlang.cookie`` or ``COOKIE=abc``, by which a broker gets its cookie."""
 
 
+class BrokerImageChoice(NamedTuple):
+    """What all brokers run."""
+
+    image: str  # empty for the image that this package ships
+    version: str  # of RabbitMQ; empty if it is not known
+
+
 def is_official(image: str) -> bool:
     """Return whether this is Docker's official RabbitMQ image, from any registry."""
     repository, tag = split_image(image)
@@ -83,24 +92,24 @@ def reject_bitnami(brokers: Sequence[Candidate]) -> None:
         )
 
 
-def choose_broker_image(brokers: Sequence[Candidate], stated_version: str, notes: Notes) -> tuple[str, str]:
-    """Return the image of all brokers (empty for ours) and its version. ``stated_version`` is that in rmqha.yaml."""
+def choose_broker_image(brokers: Sequence[Candidate], stated_version: str, notes: Notes) -> BrokerImageChoice:
+    """Return the image of all brokers and its version. ``stated_version`` is that in rmqha.yaml."""
     images = [broker.image for broker in brokers]
     if all(image.startswith(SHIPPED_IMAGE_PREFIX) for image in images):
-        return "", stated_version
+        return BrokerImageChoice(image="", version=stated_version)
     _reject_mixed_images(brokers, stated_version)
 
     management_images = [image for image in images if "management" in image]
     image = management_images[0] if management_images else images[0]
     if not is_official(image):
-        return image, stated_version or _read_version(image)
+        return BrokerImageChoice(image, stated_version or _read_version(image))
 
     image, version = _choose_management_image(image, stated_version, notes)
     for broker in brokers:
         if broker.image != image:
             reason = "" if "management" in broker.image else ", because the checks read the management API"
             notes.substitute(f"{image} replaces {broker.image}{reason}.", broker.name)
-    return image, version
+    return BrokerImageChoice(image, version)
 
 
 def _reject_mixed_images(brokers: Sequence[Candidate], stated_version: str) -> None:
@@ -117,7 +126,7 @@ def _reject_mixed_images(brokers: Sequence[Candidate], stated_version: str) -> N
         raise UserInputError("images of the brokers", got, expected, remedy)
 
 
-def _choose_management_image(official_image: str, stated_version: str, notes: Notes) -> tuple[str, str]:
+def _choose_management_image(official_image: str, stated_version: str, notes: Notes) -> BrokerImageChoice:
     """Return the image's variant with the management plugin and of the stated version, and its version."""
     repository, tag = split_image(official_image)
     tag_parts = _OFFICIAL_TAG.fullmatch(tag)
@@ -125,32 +134,35 @@ def _choose_management_image(official_image: str, stated_version: str, notes: No
     number = tag_parts["number"] or ""
     version = _read_version(official_image)
 
+    is_floating_tag = "." not in number  # "4" or "latest"
     tag_has_stated_version = number == stated_version or number.startswith(f"{stated_version}.")
     if stated_version and not tag_has_stated_version:
         number = stated_version
         version = stated_version
-    elif "." not in number:
+    elif is_floating_tag:
         notes.assume(
             f"{official_image} is RabbitMQ {version}. The tag floats; state 'version:' in rmqha.yaml to pin it."
         )
 
     new_tag = "-".join(part for part in (number, "management", tag_parts["alpine"]) if part)
     if new_tag == tag:
-        return official_image, version  # with its digest, if it has one
-    return f"{repository}:{new_tag}", version
+        return BrokerImageChoice(official_image, version)  # with its digest, if it has one
+    return BrokerImageChoice(f"{repository}:{new_tag}", version)
 
 
 def _read_version(image: str) -> str:
-    """Return the RabbitMQ version of an image, or "". A floating tag stands for the newest series that it fits."""
+    """Return the RabbitMQ version of an image, or ""."""
     tag = split_image(image).tag
     match = _PINNED_VERSION.match(tag)
     pinned_version = match[1] if match else ""
     if not is_official(image):  # its tag may be a version of something else
         is_plausible = "rabbit" in image and pinned_version.startswith(("3.", "4."))
         return pinned_version if is_plausible else ""
-    if pinned_version:
-        return pinned_version
+    return pinned_version or _resolve_floating_tag(tag)
 
+
+def _resolve_floating_tag(tag: str) -> str:
+    """Return the newest release series that fits: 3.13 for ``3-management``, and the newest of all for ``latest``."""
     major = tag[0] if tag and tag[0].isdecimal() else ""
     for series in reversed(SERIES):
         if series.startswith(major):
@@ -159,7 +171,11 @@ def _read_version(image: str) -> str:
 
 
 def name_broker_files(broker: Candidate, service: Service, notes: Notes) -> Service:
-    """Give the standard names to the files that the broker reads, or that a script may put in their place."""
+    """Give the standard names to the files that the broker reads, or that a script may put in their place.
+
+    The parsers select files by name. With RABBITMQ_CONFIG_FILE=/config/prod, /config/prod.conf is therefore named
+    rabbitmq.conf, and any other rabbitmq.conf loses that name. No path in the container changes.
+    """
     environment = broker.environment
     name_by_path = {path: name for name, path in _locate_standard_files(environment).items()}
     unmentioned_names = [name for name in BROKER_TARGETS if name not in broker.scripts]
@@ -168,7 +184,11 @@ def name_broker_files(broker: Candidate, service: Service, notes: Notes) -> Serv
     stated_path = environment.get("RABBITMQ_CONFIG_FILE")
     if stated_path and not any(file.name in _MAIN_CONFIGS for file in service.files):
         notes.assume(f"no file of the project is at {stated_path}, which RABBITMQ_CONFIG_FILE names.", broker.name)
+    return _name_definitions(service, environment)
 
+
+def _name_definitions(service: Service, environment: Mapping[str, str]) -> Service:
+    """Give the name definitions.json to the files that the settings load at boot."""
     definitions_paths = []
     for key, setting in read_settings(MemberFiles(service.files, environment=environment)).values.items():
         if key.endswith(("load_definitions", "definitions.local.path")):
@@ -205,6 +225,7 @@ def enable_management(broker: Candidate, service: Service, notes: Notes) -> Serv
 
 
 def _enable_management_in_file(broker: Candidate, service: Service, notes: Notes) -> Service:
+    """Give the service a generated enabled_plugins, unless its build, its image or its own file has the plugin."""
     standard_target = BROKER_TARGETS[PLUGINS_FILE]
     target = broker.environment.get("RABBITMQ_ENABLED_PLUGINS_FILE") or standard_target
     original = _find_file_at(target, service.files)
@@ -273,7 +294,9 @@ def find_join_method(brokers: Sequence[Candidate], services: Mapping[str, Servic
         return BY_DISCOVERY
     if any("join_cluster" in broker.start_script for broker in brokers):
         return BY_SCRIPT
-    if len(brokers) == 1 or any(_DISCOVERY_IN_SCRIPT.search(broker.scripts) for broker in brokers):
+    if len(brokers) == 1:  # there is nothing to join
+        return BY_DISCOVERY
+    if any(_DISCOVERY_IN_SCRIPT.search(broker.scripts) for broker in brokers):
         return BY_DISCOVERY
     if any(_joins_by_variables(broker) for broker in brokers):
         notes.assume("The brokers' image forms the cluster from its variables.")
@@ -293,7 +316,10 @@ def needs_cookie(brokers: Sequence[Candidate], services: Mapping[str, Service], 
     """Return whether the brokers state no cookie, but evidently get a common one from outside the project."""
     if len(brokers) == 1 or any(_states_cookie(broker, services[broker.name]) for broker in brokers):
         return False
-    if _mentions_cookie(brokers[0].project) or _have_external_home(brokers) or joined_by == BY_OPERATOR:
+
+    project = brokers[0].project
+    expects_external_cookie = _mentions_cookie(project) or _have_external_home(brokers)
+    if expects_external_cookie or joined_by == BY_OPERATOR:  # an operator who joins brokers also copies the cookie
         notes.assume("The Erlang cookie is supplied from outside the project, so the run generates one.")
         return True
     if all(is_official(broker.image) for broker in brokers):
@@ -304,13 +330,15 @@ def needs_cookie(brokers: Sequence[Candidate], services: Mapping[str, Service], 
 
 
 def _states_cookie(broker: Candidate, service: Service) -> bool:
+    """Return whether a variable, a file, a script or a build step gives the broker its Erlang cookie."""
     variable_values = [value for variable, value in broker.environment.items() if "COOKIE" in variable]
     if any(variable_values):
         return True
     if any("cookie" in file.name and file.content.strip() for file in service.files):
         return True
-    # Where there is an empty variable, the script presumably writes that.
-    if COOKIE_FILE in broker.start_script and not variable_values:
+    # A script such as "echo $COOKIE > .erlang.cookie" supplies nothing if its variable is empty.
+    has_empty_variable = bool(variable_values)
+    if COOKIE_FILE in broker.start_script and not has_empty_variable:
         return True
 
     texts = [*broker.environment.values(), broker.build_steps]
@@ -320,6 +348,7 @@ def _states_cookie(broker: Candidate, service: Service) -> bool:
 
 
 def _mentions_cookie(project: Mapping[str, Any]) -> bool:
+    """Return whether an unset variable, or any part of these keys of any service, refers to the Erlang cookie."""
     texts = list(project[UNSET])
     for body in project["services"].values():
         for key in ("environment", "volumes", "configs", "secrets", "command", "entrypoint"):

@@ -70,9 +70,10 @@ class Candidate:
 
     @cached_property
     def files(self) -> tuple[ConfigFile, ...]:
-        """Return the mounted and the built-in files, even if an env file is missing, or nothing after another error."""
+        """Return the mounted and the built-in files. An error is reported only if the service is copied."""
+        body = {**self.body, MISSING: []}  # a missing env file must not hide the other files
         try:
-            return copy_service(self.name, {**self.body, MISSING: []}, self.project, Notes()).files
+            return copy_service(self.name, body, self.project, Notes()).files
         except UserInputError:
             return ()
 
@@ -166,19 +167,13 @@ class Candidate:
         text = " ".join(words)
         replaces_entrypoint_file = any(target.endswith("/docker-entrypoint.sh") for target in self.targets)
         if replaces_entrypoint_file and "entrypoint" not in self.body:
-            text += " docker-entrypoint.sh"
+            text += " docker-entrypoint.sh"  # the base image runs it, although the project does not say so
         if not text:
             return ""
 
-        # Any file in the command may be a script, except a configuration file after -f.
-        possible_scripts = [word for previous, word in itertools.pairwise(["", *words]) if previous != "-f"]
-        unread = [file for file in self.files if file.is_script or file.target in possible_scripts]
-        while True:
-            called = [file for file in unread if mentions(text, [file.name])]
-            if not called:
-                return text
-            text += "\n" + join_text(called)
-            unread = [file for file in unread if file not in called]
+        possible_scripts = _drop_config_arguments(words)
+        scripts = [file for file in self.files if file.is_script or file.target in possible_scripts]
+        return _append_called_scripts(text, scripts)
 
     @property
     def start_commands(self) -> str:
@@ -203,12 +198,18 @@ class Candidate:
             names.append(f"{self.hostname}.{domain}")
         for network in self.body.get("networks", {}).values():
             names.extend(network.get("aliases") or ())
+        names += self._list_link_aliases()
+        return tuple(dict.fromkeys(str(name) for name in names if name))
+
+    def _list_link_aliases(self) -> list[str]:
+        """Return the names that other services give to this one, as in ``links: ["mq1:rabbit"]``."""
+        aliases = []
         for other_body in self.project["services"].values():
             for link in other_body.get("links", ()):
                 service, _, alias = str(link).partition(":")
                 if service == self.name:
-                    names.append(alias)
-        return tuple(dict.fromkeys(str(name) for name in names if name))
+                    aliases.append(alias)
+        return aliases
 
     @property
     def default_names(self) -> list[str]:
@@ -257,6 +258,21 @@ class Candidate:
         has_image = "haproxy" in self.program and not self.is_tool
         is_installed = mentions(self.build_steps, ["haproxy"]) or self.image.startswith("rmqha/balancer")
         return has_image or is_installed or any(target.endswith("/haproxy.cfg") for target in self.targets)
+
+
+def _drop_config_arguments(words: list[str]) -> list[str]:
+    """Return a command's words without those after ``-f``: in ``haproxy -f /lb.cfg``, the file is not a script."""
+    return [word for previous, word in itertools.pairwise(["", *words]) if previous != "-f"]
+
+
+def _append_called_scripts(text: str, scripts: list[ConfigFile]) -> str:
+    """Append the scripts that the text names, then those that they name, and so on."""
+    while True:
+        called = [script for script in scripts if mentions(text, [script.name])]
+        if not called:
+            return text
+        text += "\n" + join_text(called)
+        scripts = [script for script in scripts if script not in called]
 
 
 def list_candidates(project: Mapping[str, Any]) -> list[Candidate]:

@@ -31,7 +31,12 @@ _INSTRUCTION = re.compile(
 """Matches ``RUN apt-get update``, with its continuation lines."""
 _HEREDOC_START = re.compile(r"""(?<!<)<<-?["']?(?P<delimiter>[A-Za-z_]\w*)""")
 """Matches ``<<EOF`` or ``<<-"EOF``. The lines that follow are not instructions."""
-_FROM_ARGUMENTS = re.compile(r"(?:--\S+\s+|\\\s+)*(?P<base>\S+)(?:[\s\\]+as\s+(?P<name>\S+))?", re.IGNORECASE)
+_FROM_ARGUMENTS = re.compile(
+    r"(?:--\S+\s+|\\\s+)*"  # options and line continuations
+    r"(?P<base>\S+)"
+    r"(?:[\s\\]+as\s+(?P<name>\S+))?",  # AS NAME
+    re.IGNORECASE,
+)
 """Matches ``--platform=linux/amd64 rabbitmq:4.2 AS broker`` in the original text, where the base may be replaced."""
 _LEADING_OPTIONS = re.compile(r"^(?:--\S+\s+)*")
 """Matches ``--chown=rabbitmq`` before the sources of a COPY."""
@@ -117,50 +122,75 @@ def _locate_dockerfile(context: Path, declared_name: object) -> Path:
 
 def _read_target_stage(build: Build) -> BuildStage | None:
     """Return the stage that the build names as its target, or else the last one."""
-    named_stages: dict[str, BuildStage] = {}
-    stage = None
-    global_arguments: dict[str, str] = {}
-    arguments_in_scope = global_arguments  # until the first FROM
+    reader = _StageReader(build)
     for instruction in _list_instructions(build.dockerfile):
+        reader.read(instruction)
+    if build.target:
+        return reader.named_stages.get(build.target.lower())
+    return reader.stage
+
+
+class _StageReader:
+    """Follows the instructions of a Dockerfile through its stages.
+
+    An ARG before the first FROM is global: every FROM may use it, but a stage sees it only after declaring it again.
+    """
+
+    def __init__(self, build: Build) -> None:
+        self.build = build
+        self.stage: BuildStage | None = None  # the current one
+        self.named_stages: dict[str, BuildStage] = {}
+        self._global_arguments: dict[str, str] = {}
+        self._stage_arguments: dict[str, str] = {}
+
+    def read(self, instruction: _Instruction) -> None:
         if instruction.keyword == "FROM":
-            header = _FROM_ARGUMENTS.match(build.dockerfile, instruction.position)
-            if header:
-                stage = _start_stage(build, header, named_stages, global_arguments)
-                arguments_in_scope = {}
+            self._start_stage(instruction)
         elif instruction.keyword == "ARG":
-            for word in _split_words(instruction.arguments, arguments_in_scope):
-                name, _, default = word.partition("=")
-                default = default or global_arguments.get(name, "")
-                arguments_in_scope[name] = build.arguments.get(name, default)
-        elif stage:
-            _apply(instruction, stage, {**arguments_in_scope, **stage.environment})
-    return named_stages.get(build.target.lower()) if build.target else stage
+            self._declare_arguments(instruction)
+        elif self.stage:
+            _apply(instruction, self.stage, {**self._stage_arguments, **self.stage.environment})
 
+    def _start_stage(self, instruction: _Instruction) -> None:
+        header = _FROM_ARGUMENTS.match(self.build.dockerfile, instruction.position)
+        if header is None:
+            return
+        base = _expand(header["base"], self._global_arguments).strip("\"'")
+        if base.lower() in self.named_stages:
+            self.stage = copy.deepcopy(self.named_stages[base.lower()])
+        else:
+            self.stage = BuildStage(replace(self.build, base=base, base_span=header.span("base")))
+        if header["name"]:
+            self.named_stages[header["name"].lower()] = self.stage
+        self._stage_arguments = {}
 
-def _start_stage(
-    build: Build, header: re.Match[str], named_stages: dict[str, BuildStage], variables: Mapping[str, str]
-) -> BuildStage:
-    """Return the stage that a FROM starts, and add it to ``named_stages`` if it has a name."""
-    base = _expand(header["base"], variables).strip("\"'")
-    if base.lower() in named_stages:
-        stage = copy.deepcopy(named_stages[base.lower()])
-    else:
-        stage = BuildStage(replace(build, base=base, base_span=header.span("base")))
-    if header["name"]:
-        named_stages[header["name"].lower()] = stage
-    return stage
+    def _declare_arguments(self, instruction: _Instruction) -> None:
+        """Give each argument its value from the Compose file, or else its default, or else its global value."""
+        scope = self._stage_arguments if self.stage else self._global_arguments
+        for word in _split_words(instruction.arguments, scope):
+            name, _, default = word.partition("=")
+            default = default or self._global_arguments.get(name, "")
+            scope[name] = self.build.arguments.get(name, default)
 
 
 def _list_instructions(text: str) -> Iterator[_Instruction]:
     end = 0
     while match := _INSTRUCTION.search(text, end):
-        start, end = match.span("arguments")
-        if heredoc := _HEREDOC_START.search(match["arguments"]):
-            delimiter_line = re.compile(rf"\n\s*{heredoc['delimiter']}\b")  # EOF at the start of a line
-            if heredoc_end := delimiter_line.search(text, end):
-                end = heredoc_end.end()
+        start = match.start("arguments")
+        end = _find_instruction_end(text, match)
         arguments = _CONTINUATION.sub("", text[start:end]).strip()
         yield _Instruction(match["keyword"].upper(), arguments, start)
+
+
+def _find_instruction_end(text: str, instruction: re.Match[str]) -> int:
+    """Return the position after an instruction's arguments, or after its here-document if it has a complete one."""
+    end = instruction.end("arguments")
+    heredoc = _HEREDOC_START.search(instruction["arguments"])
+    if heredoc is None:
+        return end
+    delimiter_line = re.compile(rf"\n\s*{heredoc['delimiter']}\b")  # EOF at the start of a line
+    closing = delimiter_line.search(text, end)
+    return closing.end() if closing else end
 
 
 def _apply(instruction: _Instruction, stage: BuildStage, variables: Mapping[str, str]) -> None:

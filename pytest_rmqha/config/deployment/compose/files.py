@@ -38,11 +38,11 @@ from pytest_rmqha.masking.words import find_secrets_in_data
 
 STANDARD_NAMES = ("compose.yaml", "compose.yml", "docker-compose.yml", "docker-compose.yaml")
 """The files that Compose looks for, in its order of preference."""
-MAX_DEPTH = 20
+MAX_DEPTH = 20  # levels of include and extends; more are taken for a cycle
 
 # The keys that ``read_project`` adds to a project.
-FOLDER = "x-rmqha-folder"
-FILES_READ = "x-rmqha-read"
+FOLDER = "x-rmqha-folder"  # its absolute folder
+FILES_READ = "x-rmqha-read"  # its files, with those that they include or extend
 UNSET = "x-rmqha-unset"  # the variables that it uses without a value
 INHERITED = "x-rmqha-inherited"  # the variables that it takes from this process
 INACTIVE = "x-rmqha-inactive"  # the services of inactive profiles
@@ -53,9 +53,16 @@ EXAMPLES = "x-rmqha-examples"  # the example files that stand in for missing one
 
 _REPLACED_LISTS = ("command", "entrypoint", "test")
 _LISTS_MERGED_BY_TARGET = ("volumes", "configs", "secrets")
-_ANY_VARIABLE = re.compile(rf"\$\$|\$\{{?({VARIABLE_NAME})")
-"""Captures the name in ``$TAG`` or ``${TAG:-4.2}``. It also consumes ``$$``, which starts no variable."""
-_PLAIN_VARIABLE = re.compile(rf"\$\$|\$({VARIABLE_NAME})|\$\{{({VARIABLE_NAME})\}}")
+_ANY_VARIABLE = re.compile(
+    r"\$\$"  # an escaped dollar sign, which is consumed so that it starts no variable
+    rf"|\$\{{?({VARIABLE_NAME})"
+)
+"""Captures the name in ``$TAG`` or ``${TAG:-4.2}``."""
+_PLAIN_VARIABLE = re.compile(
+    r"\$\$"
+    rf"|\$({VARIABLE_NAME})"  # $TAG
+    rf"|\$\{{({VARIABLE_NAME})\}}"  # ${TAG}
+)
 """Captures the name only in ``$TAG`` or ``${TAG}``, which silently become empty if the variable is not set."""
 
 
@@ -72,16 +79,15 @@ def add_override_file(file: Path) -> tuple[Path, ...]:
 def read_project(files: Sequence[Path], variables: Mapping[str, str] = {}, *, strict: bool = True) -> Tree:
     """Merge the files in order. ``variables`` override the environment, which overrides the ``.env`` file.
 
-    ``PWD`` is the project's folder, where its owners run Compose. Unless ``strict``, an example such as
-    ``.env.example`` replaces a missing env file, and one without an example is only listed under its service, which
-    may never start.
+    Unless ``strict``, a missing env file is no error, because its service may never start. An example such as
+    ``.env.example`` takes its place; if there is none, the file is listed under the service's key ``MISSING``.
     """
     main_file = files[0]
     folder = make_absolute(Path.cwd(), main_file).parent
     for file in files:
         register_project_secrets(file)
 
-    environment = {**os.environ, "PWD": str(folder), **variables}
+    environment = {**os.environ, "PWD": str(folder), **variables}  # its owners run Compose in that folder
     example = None
     if not strict and not find_env_files(main_file, environment, Path.cwd()):
         example = find_example(folder / ".env")
@@ -96,11 +102,14 @@ def read_project(files: Sequence[Path], variables: Mapping[str, str] = {}, *, st
 
     project["services"] = _select_active_services(all_services, main_file, all_variables)
     learn(find_secrets_in_data(project))
+
+    inactive_services = {name: body for name, body in all_services.items() if name not in project["services"]}
+    inherited_variables = merger.used_variables.intersection(os.environ) - {"PWD"}
     return {
         "name": all_variables[PROJECT_VARIABLE],
         **project,
-        INACTIVE: {name: body for name, body in all_services.items() if name not in project["services"]},
-        INHERITED: sorted(merger.used_variables.intersection(os.environ) - {"PWD"}),
+        INACTIVE: inactive_services,
+        INHERITED: sorted(inherited_variables),
         FILES_READ: merger.files_read,
         FOLDER: str(folder),
         UNSET: sorted(merger.unset_variables),
@@ -108,6 +117,7 @@ def read_project(files: Sequence[Path], variables: Mapping[str, str] = {}, *, st
 
 
 def _load_project_variables(main_file: Path, environment: Mapping[str, str], example: Path | None) -> dict[str, str]:
+    """Return the variables for interpolation, which include the project's name."""
     variables = load_variables(main_file, environment, Path.cwd())
     if example:
         variables = {**read_env_file(example, {}, environment), **variables}
@@ -191,11 +201,11 @@ def _replace_missing_env_files(body: Tree, project_example: Path | None) -> None
 
 @dataclass(frozen=True)
 class _ExpandedFile:
-    """One file, interpolated and in the long syntax. ``tagged`` holds the keys that it resets or overrides."""
+    """One file, interpolated and in the long syntax."""
 
     path: Path
     config: Tree
-    tagged: Sequence[KeyPath]
+    replaced_paths: Sequence[KeyPath]  # the keys that it marks with !reset or !override
     includes: Sequence[Tree]
 
 
@@ -208,6 +218,7 @@ class _FileMerger:
         self.unset_variables: set[str] = set()
 
     def merge_files(self, paths: Sequence[Path], folder: Path, variables: Mapping[str, str], depth: int) -> Tree:
+        """Merge the files in order. Each overrides the earlier ones, and those that it includes."""
         project: Tree = {"services": {}}
         for path in paths:
             file = self._read_file(path, folder, variables, depth)
@@ -215,12 +226,13 @@ class _FileMerger:
             config = {**file.config, "services": services}
             for include in file.includes:
                 config = _merge(self._read_include(include, folder, variables, depth), config)
-            project = _merge(project, config, file.tagged)
+            project = _merge(project, config, file.replaced_paths)
         return project
 
     def _read_include(self, include: Tree, folder: Path, variables: Mapping[str, str], depth: int) -> Tree:
         """Return an included project, which has a folder and env files of its own."""
-        own_folder = make_absolute(folder, include.get("project_directory") or include["path"][0].parent)
+        main_file = include["path"][0]
+        own_folder = make_absolute(folder, include.get("project_directory") or main_file.parent)
         env_files = include["env_file"]
         if not env_files and (own_folder / ".env").is_file():
             env_files = [own_folder / ".env"]
@@ -235,9 +247,9 @@ class _FileMerger:
     def _read_file(self, path: Path, folder: Path, variables: Mapping[str, str], depth: int) -> _ExpandedFile:
         _limit_depth(path, depth)
         register_project_secrets(path)
-        raw_config, tagged = load_file(path)
+        raw_config, replaced_paths = load_file(path)
         self.files_read.append(str(make_absolute(Path.cwd(), path)))
-        self._record_variables(str(raw_config), variables)
+        self._record_variables(raw_config, variables)
         config: Tree = {key: interpolate_tree(value, variables, path, key) for key, value in raw_config.items()}
 
         with expecting_syntax("services", path):
@@ -251,9 +263,11 @@ class _FileMerger:
             _resolve_sources(config.get("configs") or {}, folder, variables)
             _resolve_sources(config.get("secrets") or {}, folder, variables)
             includes = expand_includes(config.pop("include", None), folder)
-        return _ExpandedFile(path=path, config=config, tagged=tagged, includes=includes)
+        return _ExpandedFile(path=path, config=config, replaced_paths=replaced_paths, includes=includes)
 
-    def _record_variables(self, text: str, variables: Mapping[str, str]) -> None:
+    def _record_variables(self, raw_config: Tree, variables: Mapping[str, str]) -> None:
+        """Record the variables that a file uses, and those among them that have neither a value nor a default."""
+        text = str(raw_config)  # every value at any depth, but none of the file's comments
         self.used_variables.update(_ANY_VARIABLE.findall(text))
         for bare_name, braced_name in _PLAIN_VARIABLE.findall(text):
             name = bare_name or braced_name
@@ -290,7 +304,7 @@ class _FileMerger:
             parent_path = Path(extends["file"])
             parent_file = self._read_file(parent_path, parent_path.parent, variables, depth)
         parent = self._apply_extends(str(extends.get("service")), parent_file, variables, depth + 1)
-        return _merge(parent, body, _select_paths_below(file.tagged, "services", name))
+        return _merge(parent, body, _select_paths_below(file.replaced_paths, "services", name))
 
 
 def _limit_depth(file: Path, depth: int) -> None:
@@ -310,18 +324,23 @@ def _resolve_sources(section: Tree, folder: Path, variables: Mapping[str, str]) 
             entry["content"] = variables[entry["environment"]]
 
 
-def _merge(base: Any, overlay: Any, tagged: Sequence[KeyPath] = (), key: str = "") -> Any:
-    """Merge two values of ``key``. At the ``tagged`` paths, the overlay replaces the base."""
+def _merge(base: Any, overlay: Any, replaced_paths: Sequence[KeyPath] = (), key: str = "") -> Any:
+    """Merge two values of ``key``. At the ``replaced_paths``, the overlay replaces the base."""
     if isinstance(base, dict) and isinstance(overlay, dict):
-        merged = {name: value for name, value in base.items() if (name,) not in tagged}
-        for name, value in overlay.items():
-            merged[name] = _merge(merged.get(name), value, _select_paths_below(tagged, name), name)
-        return merged
+        return _merge_mappings(base, overlay, replaced_paths)
     if isinstance(base, list) and isinstance(overlay, list) and key not in _REPLACED_LISTS:
         return _remove_duplicates(base + overlay, by_target=key in _LISTS_MERGED_BY_TARGET)
-    if isinstance(base, dict) and overlay is None:
+    if isinstance(base, dict) and overlay is None:  # a key without a value changes nothing
         return base
     return overlay
+
+
+def _merge_mappings(base: Tree, overlay: Tree, replaced_paths: Sequence[KeyPath]) -> Tree:
+    replaced_keys = [path[0] for path in replaced_paths if len(path) == 1]
+    merged = {key: value for key, value in base.items() if key not in replaced_keys}
+    for key, value in overlay.items():
+        merged[key] = _merge(merged.get(key), value, _select_paths_below(replaced_paths, key), key)
+    return merged
 
 
 def _remove_duplicates(entries: list[Any], *, by_target: bool) -> list[Any]:

@@ -113,7 +113,7 @@ class Mounts:
 
     files: dict[str, ConfigFile] = field(default_factory=dict)
     volumes: list[str] = field(default_factory=list)
-    hidden: list[str] = field(default_factory=list)
+    hidden: list[str] = field(default_factory=list)  # the volumes that do not start with the image's content
     tmpfs: list[str] = field(default_factory=list)
 
     def covers(self, target: str) -> bool:
@@ -202,11 +202,7 @@ def _copy_bind(source: Path, target: str, copier: Copier, mounts: Mounts) -> Non
     elif target.endswith(COOKIE_FILE):
         notes.assume(f"{copier.format_path(source)} is not a file, and is not mounted.", service)
     elif _holds_data(source, target):
-        mounts.volumes.append(target)
-        notes.substitute(f"an empty volume replaces the host folder at {target}.", service)
-        for name in (COOKIE_FILE, *BROKER_TARGETS):  # configuration that is kept beside the data
-            if os.access(source / name, os.R_OK):
-                mounts.add_files(copier.read(source / name, f"{target}/{name}"))
+        _replace_data_folder(source, target, copier, mounts)
     elif _is_folder(source):
         mounts.add_files(copier.read(source, target))
         mounts.add_hiding_volume(target)
@@ -217,8 +213,20 @@ def _copy_bind(source: Path, target: str, copier: Copier, mounts: Mounts) -> Non
         notes.assume(f"{copier.format_path(source)} does not exist, so {target} is an empty folder.", service)
 
 
+def _replace_data_folder(source: Path, target: str, copier: Copier, mounts: Mounts) -> None:
+    """Add an empty volume, with only the cookie and the configuration files that are kept beside the data."""
+    mounts.volumes.append(target)
+    copier.notes.substitute(f"an empty volume replaces the host folder at {target}.", copier.service)
+    for name in (COOKIE_FILE, *BROKER_TARGETS):
+        if os.access(source / name, os.R_OK):
+            mounts.add_files(copier.read(source / name, f"{target}/{name}"))
+
+
 def _belongs_to_machine(source: Path, project_folder: Path) -> bool:
-    """Return whether the path, or what it links to, is the machine's own, or holds such a path or the home folder."""
+    """Return whether a mount would expose the machine, directly or through a link.
+
+    Examples are ``/proc/1``, which is within a machine path, ``/etc``, which contains one, and the home folder.
+    """
     if source.name in ENGINE_SOCKETS:
         return True
     home = os.path.expanduser("~")  # noqa: PTH111 - Path.home raises for a user without one

@@ -50,18 +50,12 @@ def plan_network(
 
     ``instances`` holds the VRRP statements of each proxy with keepalived.
     """
-    addresses = {}
-    for member in members:
-        override = _get_override(member, overrides)
-        if address := _find_stated_address(member, members, override, instances.get(member.name, ())):
-            addresses[member.name] = address
-        if len(member.body.get("networks", ())) > 1:
-            notes.substitute("one network replaces the service's networks.", member.name)
-
+    addresses = _collect_stated_addresses(members, instances, overrides, notes)
     stated_addresses = [vip] if vip else []
     stated_addresses.extend(addresses.values())
-    pool = _create_pool(members[0].project, stated_addresses)
-    gateway = _choose_gateway(members[0].project, stated_addresses, pool)
+    project = members[0].project  # the same for all
+    pool = _create_pool(project, stated_addresses)
+    gateway = _choose_gateway(project, stated_addresses, pool)
 
     hosts = {}
     for member in members:
@@ -72,12 +66,28 @@ def plan_network(
         hosts[member.name] = _build_host(member, members, addresses[member.name], interface)
 
     _require_unique("host name", {service: host.name for service, host in hosts.items()})
-    if vip:
-        addresses["the VIP"] = vip
-    _require_unique("address", addresses)
+    address_by_owner = {**addresses, "the VIP": vip} if vip else addresses
+    _require_unique("address", address_by_owner)
     return ComposeNetwork(
         hosts=hosts, vip=vip, subnet=str(pool.subnet), gateway=gateway, other_subnets=pool.other_subnets
     )
+
+
+def _collect_stated_addresses(
+    members: Sequence[Candidate],
+    instances: Mapping[str, Sequence[Statement]],
+    overrides: Mapping[str, HostOverride],
+    notes: Notes,
+) -> dict[str, str]:
+    """Return one address for each member that states any, and note those that are in several networks."""
+    addresses = {}
+    for member in members:
+        override = _get_override(member, overrides)
+        if address := _find_stated_address(member, members, override, instances.get(member.name, ())):
+            addresses[member.name] = address
+        if len(member.body.get("networks", ())) > 1:
+            notes.substitute("one network replaces the service's networks.", member.name)
+    return addresses
 
 
 def _get_override(member: Candidate, overrides: Mapping[str, HostOverride]) -> HostOverride:
@@ -86,8 +96,8 @@ def _get_override(member: Candidate, overrides: Mapping[str, HostOverride]) -> H
 
 def _find_stated_address(
     member: Candidate, members: Sequence[Candidate], override: HostOverride, statements: Sequence[Statement]
-) -> str:
-    """Return the member's address from the most authoritative place that states one, or ""."""
+) -> str | None:
+    """Return the member's address from the most authoritative place that states one."""
     addresses = [override.address]
     if source_addresses := list_source_addresses(statements):
         addresses.append(source_addresses[0])
@@ -101,7 +111,7 @@ def _find_stated_address(
         if not is_host_address(address):
             raise UserInputError(f"address of service {member.name}", address, "an IPv4 address", "correct it")
         return address
-    return ""
+    return None
 
 
 def _list_network_addresses(member: Candidate, members: Sequence[Candidate]) -> list[str]:

@@ -121,13 +121,7 @@ def find_strangers(
     references: Iterable[HostReference], members: Sequence[Candidate], known_addresses: Iterable[str] = ()
 ) -> dict[str, str]:
     """Return each stranger, with the first place that names it."""
-    member_names = list(known_addresses)
-    for member in members:
-        member_names += member.names
-    known_names = list(member_names)
-    for member in members:
-        known_names += [name for name, address in member.extra_hosts if address in member_names]
-
+    known_names = _list_known_names(members, known_addresses)
     strangers: dict[str, str] = {}
     for host, place in references:
         if not host.startswith(LOOPBACK) and not is_called(host, known_names):
@@ -135,10 +129,28 @@ def find_strangers(
     return strangers
 
 
+def _list_known_names(members: Sequence[Candidate], known_addresses: Iterable[str]) -> list[str]:
+    """Return the members' names and addresses, and the further names that ``extra_hosts`` gives to those."""
+    own_names = list(known_addresses)
+    for member in members:
+        own_names += member.names
+    extra_names = []
+    for member in members:
+        extra_names += [name for name, address in member.extra_hosts if address in own_names]
+    return own_names + extra_names
+
+
 def explain_strangers(
     strangers: Mapping[str, str], brokers: Sequence[Candidate], other_services: Sequence[Candidate]
 ) -> UserInputError:
     """Return the error for the strangers, some of which may be among the project's other services."""
+    remedy = _format_remedy(strangers, brokers, other_services)
+    got = ", ".join(f"{host} ({place})" for host, place in strangers.items())
+    hostnames = ", ".join(broker.hostname for broker in brokers)
+    return UserInputError("peers and proxy servers", got, f"only the project's brokers ({hostnames})", remedy)
+
+
+def _format_remedy(strangers: Iterable[str], brokers: Sequence[Candidate], other_services: Sequence[Candidate]) -> str:
     named_services = []
     absent_hosts = []
     for host in strangers:
@@ -152,15 +164,16 @@ def explain_strangers(
     if not steps:  # all of them are names such as host.docker.internal
         steps.append("write the brokers' names and their own ports, because no port is published during a run")
     remedy = "; ".join(steps)
-    if absent_hosts and len(absent_hosts) < len(brokers):
-        roles = format_roles(absent_hosts, StatedRole.IGNORE)
-        remedy += f". If they are meant to be absent, state '{roles}' in {FILE_NAME}"
-    elif absent_hosts and len(brokers) == 1:
-        remedy += f". {FILE_PER_SERVER_UNSUPPORTED}"
+    if not absent_hosts:
+        return remedy
 
-    got = ", ".join(f"{host} ({place})" for host, place in strangers.items())
-    hostnames = ", ".join(broker.hostname for broker in brokers)
-    return UserInputError("peers and proxy servers", got, f"only the project's brokers ({hostnames})", remedy)
+    has_majority = len(brokers) > len(absent_hosts)
+    if has_majority:
+        roles = format_roles(absent_hosts, StatedRole.IGNORE)
+        return f"{remedy}. If they are meant to be absent, state '{roles}' in {FILE_NAME}"
+    if len(brokers) == 1:  # its peers probably have Compose files of their own
+        return f"{remedy}. {FILE_PER_SERVER_UNSUPPORTED}"
+    return remedy
 
 
 def _advise_on_services(services: Sequence[Candidate]) -> Iterator[str]:

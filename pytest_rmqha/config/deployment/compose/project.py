@@ -1,4 +1,8 @@
-"""Imports the brokers and proxies of a Compose project as a deployment."""
+"""Imports the brokers and proxies of a Compose project as a deployment.
+
+Each service of the project is a ``Candidate``. Those that turn out to be brokers or proxies are the *members*, and each
+member gets a ``Service``: the private copy that a run starts. ``_Importer.run`` lists the steps.
+"""
 
 from __future__ import annotations
 
@@ -93,13 +97,10 @@ class _Importer:
         self.problems = Problems()
 
         self.absolute_folder = Path(project[FOLDER])
-        self.paths = list(list_near_top(self.absolute_folder))
+        self.project_files = list(list_near_top(self.absolute_folder))
         self.stand_in_notes: dict[str, list[str]] = defaultdict(list)  # by service; shown only if it runs
-        self.candidates: list[Candidate] = []
-        for declared in list_candidates(project):
-            service = self._replace_missing_mounts(declared)
-            self.candidates.append(self._add_local_build(service))
-        self.inactive = list_inactive(project)
+        self.candidates: list[Candidate] = []  # the services that Compose would start
+        self.inactive = list_inactive(project)  # those of inactive profiles
 
         self.brokers: list[Candidate] = []
         self.broker_image = ""  # stays empty if the brokers use the shipped image
@@ -108,16 +109,19 @@ class _Importer:
 
         self.proxies: list[Candidate] = []
         self.recognised_proxies: list[Candidate] = []  # also those that could not be copied
-        self.proxy_image = ""
+        self.proxy_image = ""  # stays empty if the proxies use the shipped image
         self.proxy_programs: dict[str, str] = {}
         self.sidecar_names: list[str] = []  # the keepalived services that became part of a proxy
 
-        self.services: dict[str, Service] = {}  # the private copies
-        self.references: list[HostReference] = []  # the proxies' servers and the brokers' peers
+        self.copies: dict[str, Service] = {}  # by service name
+        self.host_references: list[HostReference] = []  # the proxies' servers and the brokers' peers
 
     def run(self) -> Deployment:
+        """Return the deployment. Each step builds on the attributes that the earlier ones have filled."""
+        self._read_candidates()
         self._select_brokers()
         self._add_brokers()
+        self._choose_join_method()
         self._add_proxies()
 
         network = None
@@ -129,12 +133,18 @@ class _Importer:
         with self.problems.collecting():
             definitions = self._read_definitions()
         with self.problems.collecting():
+            self._add_peer_references()
             self._check_membership(network)
         self._check_overrides()
 
         self.problems.raise_if_any()
-        assert network is not None
+        assert network is not None  # a failure to plan it is among the problems
         return self._build_deployment(self._build_topology(network), definitions)
+
+    def _read_candidates(self) -> None:
+        for declared in list_candidates(self.project):
+            service = self._replace_missing_mounts(declared)
+            self.candidates.append(self._add_local_build(service))
 
     def _replace_missing_mounts(self, service: Candidate) -> Candidate:
         """Return the service with stand-ins for the mounted files that are missing."""
@@ -151,7 +161,7 @@ class _Importer:
 
     def _add_local_build(self, service: Candidate) -> Candidate:
         """Return the service with a ``build`` section, if its owners evidently build its image by hand."""
-        dockerfile = find_local_dockerfile(service, self.paths)
+        dockerfile = find_local_dockerfile(service, self.project_files)
         if dockerfile is None:
             return service
         name = dockerfile.relative_to(self.absolute_folder)
@@ -164,21 +174,14 @@ class _Importer:
         has_cluster = len(active_brokers) > 1
         inactive_brokers = [] if has_cluster else find_brokers(self.inactive, self.overrides.roles)
         if inactive_brokers:
-            got = f"{join_names(inactive_brokers)} in inactive profiles"
-            profiles = format_profiles(inactive_brokers)
-            remedy = f"set {profiles}, or set their role to ignore under 'roles:' in {FILE_NAME}"
-            self.problems.add(UserInputError("brokers", got, "active services", remedy), decisive=True)
+            self.problems.add(_explain_inactive_brokers(inactive_brokers), decisive=True)
         elif not active_brokers:
-            what = f"brokers in {self.folder}"
-            names = join_names(self.candidates) or "no services"
-            remedy = f"name the brokers in {FILE_NAME}, for example 'roles: {{mq1: broker}}'"
-            error = UserInputError(what, f"none among {names}", "a service that runs RabbitMQ", remedy)
-            self.problems.add(error, decisive=True)
+            self.problems.add(_explain_missing_brokers(self.folder, self.candidates), decisive=True)
 
         self.brokers = active_brokers or inactive_brokers
         _reject_unsupported_brokers(self.brokers)
         if not active_brokers:
-            self._check_overrides()
+            self._check_overrides()  # a misspelt name under roles may be the cause
             self.problems.raise_if_any()
 
     def _add_brokers(self) -> None:
@@ -190,10 +193,11 @@ class _Importer:
             with self.problems.collecting():
                 self._add_broker(broker)
 
+    def _choose_join_method(self) -> None:
         with self.problems.collecting():
-            self.joined_by = find_join_method(self._list_copied_brokers(), self.services, self.notes)
+            self.joined_by = find_join_method(self._list_copied_brokers(), self.copies, self.notes)
         if self.joined_by == BY_OPERATOR:
-            for sentence in describe_unread_peers(self.brokers, self.paths, self.absolute_folder):
+            for sentence in describe_unread_peers(self.brokers, self.project_files, self.absolute_folder):
                 self.notes.assume(sentence)
 
     def _add_broker(self, broker: Candidate) -> None:
@@ -203,17 +207,14 @@ class _Importer:
             raise UserInputError(f"network_mode of service {broker.name}", network_mode, expected, "remove it")
 
         service = name_broker_files(broker, self._copy(broker), self.notes)
-        if service.build is None:
-            service = replace(service, image=self.broker_image)
-        elif self.broker_image and service.build.base != self.broker_image:
-            service = replace(service, build=replace_base(service.build, self.broker_image))
-        self.services[broker.name] = enable_management(broker, service, self.notes)
+        service = _apply_broker_image(service, self.broker_image)
+        self.copies[broker.name] = enable_management(broker, service, self.notes)
 
         if "hostname" not in broker.body:
             self.notes.assume("the host name is the service name; Docker would use the container's id.", broker.name)
 
     def _list_copied_brokers(self) -> list[Candidate]:
-        return [broker for broker in self.brokers if broker.name in self.services]
+        return [broker for broker in self.brokers if broker.name in self.copies]
 
     def _copy(self, service: Candidate) -> Service:
         """Return the private copy of a service, and report the mounted files that are missing."""
@@ -226,23 +227,26 @@ class _Importer:
         return copy_service(service.name, service.body, self.project, self.notes)
 
     def _add_proxies(self) -> None:
-        amqp_ports = list_amqp_ports(self._list_copied_brokers(), self.services)
-        roles = {service.name: read_stated_role(service, self.overrides.roles) for service in self.candidates}
-        non_brokers = [service for service in self.candidates if service not in self.brokers]
-        proxy_or_unstated = (StatedRole.PROXY, "")
-        eligible = [service for service in non_brokers if roles[service.name] in proxy_or_unstated]
+        amqp_ports = list_amqp_ports(self._list_copied_brokers(), self.copies)
+        eligible = [service for service in self.candidates if self._may_be_proxy(service)]
         for service in eligible:
-            is_stated = roles[service.name] == StatedRole.PROXY
+            is_stated = read_stated_role(service, self.overrides.roles) == StatedRole.PROXY
             with self.problems.collecting():
                 if is_stated or is_proxy(service, self.brokers, amqp_ports):
                     servers = list_servers(service, amqp_ports)
-                    self.references += servers
+                    self.host_references += servers
                     self.recognised_proxies.append(service)
                     sidecars = find_sidecars(service, eligible)
                     self._add_proxy(service, sidecars, is_confirmed=is_stated or bool(servers))
 
         with self.problems.collecting():
-            self.proxy_image = choose_proxy_image({proxy.name: self.services[proxy.name] for proxy in self.proxies})
+            self.proxy_image = choose_proxy_image({proxy.name: self.copies[proxy.name] for proxy in self.proxies})
+
+    def _may_be_proxy(self, service: Candidate) -> bool:
+        stated_role = read_stated_role(service, self.overrides.roles)
+        if stated_role:
+            return stated_role == StatedRole.PROXY
+        return service not in self.brokers
 
     def _add_proxy(self, proxy: Candidate, sidecars: Sequence[Candidate], *, is_confirmed: bool) -> None:
         """Add a proxy with its keepalived. Unless its role or its servers confirm it, it must name a broker."""
@@ -268,13 +272,13 @@ class _Importer:
 
     def _register_proxy(self, proxy: Candidate, service: Service, program: str) -> None:
         self.proxies.append(proxy)
-        self.services[proxy.name] = service
+        self.copies[proxy.name] = service
         self.proxy_programs[proxy.name] = program
 
     def _plan_network(self) -> ComposeNetwork:
         instances = {}
         for proxy in self.proxies:
-            files = self.services[proxy.name].files
+            files = self.copies[proxy.name].files
             if find_file(files, "keepalived.conf"):
                 instances[proxy.name] = read_instances(files, strip_domain(proxy.hostname))
         vip = find_vip(instances, self.overrides)
@@ -287,19 +291,21 @@ class _Importer:
         file = read_file(self.folder / self.overrides.definitions, BROKER_TARGETS[name])
         return Export(name=name, origin=file.origin, target=file.target, content=file.content, mode=file.mode)
 
+    def _add_peer_references(self) -> None:
+        self.host_references += [peer for broker in self.brokers for peer in list_peers(broker)]
+
     def _check_membership(self, network: ComposeNetwork | None) -> None:
         """Raise UserInputError if the brokers are not the ones that the files name."""
-        self.references += [peer for broker in self.brokers for peer in list_peers(broker)]
         addresses = [host.address for host in self.overrides.hosts.values()]
         if network is not None:
             addresses.append(network.vip or "")
             addresses += [host.address for host in network.hosts.values()]
-        self._reject_strangers(addresses)
+        self._reject_unknown_hosts(addresses)
 
-        named_hosts = [reference.host for reference in self.references]
+        named_hosts = [reference.host for reference in self.host_references]
         reject_spares(self.brokers, named_hosts, self.overrides, is_joined_by_run=self.joined_by == BY_OPERATOR)
 
-    def _reject_strangers(self, addresses: Sequence[str]) -> None:
+    def _reject_unknown_hosts(self, addresses: Sequence[str]) -> None:
         """Raise UserInputError if a peer or a proxy's server is neither a member nor stated to be absent."""
         members = self.brokers + self.recognised_proxies
         member_names = {member.name for member in members}
@@ -310,7 +316,7 @@ class _Importer:
                 ignored_names += service.names
 
         strangers = {}
-        for host, place in find_strangers(self.references, members, addresses).items():
+        for host, place in find_strangers(self.host_references, members, addresses).items():
             if is_called(host, ignored_names):
                 self.notes.assume(f"{host} ({place}) is not run, so nothing answers there.")
             else:
@@ -320,7 +326,7 @@ class _Importer:
 
     def _check_overrides(self) -> None:
         """Report the keys of rmqha.yaml that have no effect."""
-        named_hosts = [reference.host for reference in self.references]
+        named_hosts = [reference.host for reference in self.host_references]
         has_opaque_proxy = any(self.proxy_programs.get(proxy.name) != HAPROXY for proxy in self.recognised_proxies)
         errors = [
             *find_ineffective_roles(self.overrides, self.project, named_hosts),
@@ -363,7 +369,7 @@ class _Importer:
         )
 
     def _list_variables(self, member: Candidate) -> Pairs:
-        variables = {**member.environment, **self.services[member.name].settings.get("environment", {})}
+        variables = {**member.environment, **self.copies[member.name].settings.get("environment", {})}
         return tuple(variables.items())
 
     def _choose_entry_port(self) -> int | None:
@@ -375,22 +381,28 @@ class _Importer:
                 return guess_entry_port(proxy, self.notes)
         return None
 
-    def _build_deployment(self, topology: Topology, definitions: Export | None) -> Deployment:
-        generates_cookie = needs_cookie(self.brokers, self.services, self.joined_by, self.notes)
-        services = {name: _detach(service, self.services, generates_cookie) for name, service in self.services.items()}
+    def _is_run(self, service: Candidate) -> bool:
+        return service.name in self.copies or service.name in self.sidecar_names
 
-        ignored = []
+    def _note_stand_ins(self) -> None:
         for service in self.candidates:
-            if service.name in self.services or service.name in self.sidecar_names:
+            if self._is_run(service):
                 for sentence in self.stand_in_notes[service.name]:
                     self.notes.assume(sentence, service.name)
-            else:
-                ignored.append(service)
-        note_omissions(self.project, self.paths, ignored, self.overrides, self.notes)
+
+    def _build_deployment(self, topology: Topology, definitions: Export | None) -> Deployment:
+        generates_cookie = needs_cookie(self.brokers, self.copies, self.joined_by, self.notes)
+        services = {
+            name: _adapt_to_run(service, self.copies, generates_cookie) for name, service in self.copies.items()
+        }
+
+        self._note_stand_ins()
+        ignored = [service for service in self.candidates if not self._is_run(service)]
+        note_omissions(self.project, self.project_files, ignored, self.overrides, self.notes)
 
         skipped_setup = []
         if definitions is None:
-            skipped_setup = list_skipped_setup(self.brokers, self.services, ignored + self.inactive, self.paths)
+            skipped_setup = list_skipped_setup(self.brokers, self.copies, ignored + self.inactive, self.project_files)
 
         return Deployment(
             folder=self.folder,
@@ -420,6 +432,27 @@ def _find_stand_in(source: Path, folder: Path) -> Path | None:
     return None
 
 
+def _explain_inactive_brokers(brokers: Sequence[Candidate]) -> UserInputError:
+    got = f"{join_names(brokers)} in inactive profiles"
+    remedy = f"set {format_profiles(brokers)}, or set their role to ignore under 'roles:' in {FILE_NAME}"
+    return UserInputError("brokers", got, "active services", remedy)
+
+
+def _explain_missing_brokers(folder: Path, services: Sequence[Candidate]) -> UserInputError:
+    names = join_names(services) or "no services"
+    remedy = f"name the brokers in {FILE_NAME}, for example 'roles: {{mq1: broker}}'"
+    return UserInputError(f"brokers in {folder}", f"none among {names}", "a service that runs RabbitMQ", remedy)
+
+
+def _apply_broker_image(service: Service, image: str) -> Service:
+    """Return the service with the brokers' common image, which it either runs or builds upon."""
+    if service.build is None:
+        return replace(service, image=image)
+    if image and service.build.base != image:
+        return replace(service, build=replace_base(service.build, image))
+    return service
+
+
 def _reject_unsupported_brokers(brokers: Sequence[Candidate]) -> None:
     problems = Problems()
     with problems.collecting():
@@ -438,7 +471,7 @@ def _read_open_files_limit(proxy: Candidate) -> tuple[int, int] | None:
         raise UserInputError(what, "a malformed value", "a number, or 'soft' and 'hard'", "correct it") from None
 
 
-def _detach(service: Service, members: Collection[str], generates_cookie: bool) -> Service:
+def _adapt_to_run(service: Service, members: Collection[str], generates_cookie: bool) -> Service:
     """Remove dependencies on services that do not start, and what the run supplies itself."""
     settings = dict(service.settings)
     declared_dependencies = settings.pop("depends_on", {})

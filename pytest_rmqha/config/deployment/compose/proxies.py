@@ -58,19 +58,27 @@ def require_named_broker(proxy: Candidate, brokers: Sequence[Candidate]) -> None
 
 
 def prepare_proxy(proxy: Candidate, service: Service, notes: Notes) -> tuple[Service, str]:
-    """Return the service and its program, which is HAProxy only if options can be appended to its command."""
+    """Return the service and the name of its program.
+
+    A run can inspect HAProxy only if it knows the configuration and can append options to the command. Any other proxy
+    is *opaque*: it is tested only through its port.
+    """
     if not proxy.is_haproxy:
         return service, proxy.program
 
     service = _name_haproxy_config(proxy, service)
     if find_file(service.files, "haproxy.cfg") is None:
         _reject_unconfigured_image(proxy)
-    elif command := _unwrap_shell_command(proxy.command_words):
+        return _treat_as_opaque(proxy, service, notes)
+    if command := _unwrap_shell_command(proxy.command_words):
         settings = {**service.settings, "entrypoint": [], "command": command}
         return replace(service, settings=settings), HAPROXY
-    elif _accepts_more_options(proxy):
+    if _accepts_more_options(proxy):
         return service, HAPROXY
+    return _treat_as_opaque(proxy, service, notes)
 
+
+def _treat_as_opaque(proxy: Candidate, service: Service, notes: Notes) -> tuple[Service, str]:
     reason = "is started by a script" if proxy.start_script else "has its configuration in its image"
     notes.assume(f"HAProxy {reason}, so it is tested as an opaque TCP service.", proxy.name)
     return service, "custom HAProxy"
@@ -95,10 +103,10 @@ def _unwrap_shell_command(words: Sequence[str]) -> list[str]:
 def _accepts_more_options(proxy: Candidate) -> bool:
     """Return whether words that are appended to the command reach HAProxy as options."""
     words = proxy.command_words
-    runs_own_script = proxy.start_script.strip() != " ".join(words)
+    runs_own_script = proxy.start_script.strip() != " ".join(words)  # start_script adds the text of any script
     if runs_own_script or "--" in words:  # HAProxy takes everything after "--" for files
         return False
-    if not words:
+    if not words:  # the image's own command runs HAProxy directly
         return True
     first_word = posixpath.basename(words[0])
     return first_word in (HAPROXY, "docker-entrypoint.sh") or first_word.startswith("-")
@@ -237,15 +245,17 @@ def guess_entry_port(proxy: Candidate, notes: Notes) -> int:
     """Return the port on which an opaque proxy most likely accepts AMQP."""
     excluded = {*OTHER_PORTS, *HTTP_PORTS, *WEB_PLUGIN_PORTS}
     ports = [port for port in proxy.ports if port not in excluded]
-    entry_port = min(ports, key=_rank_entry_port, default=AMQP.port)
+    entry_port = _choose_likeliest_port(ports)
     notes.assume(f"clients connect to port {entry_port}. If not, state 'entry_port:' in rmqha.yaml.", proxy.name)
     return entry_port
 
 
-def _rank_entry_port(port: int) -> int:
-    """Rank the AMQP port first, then a port near it, then any other, and the TLS port last."""
-    if port == AMQP.port:
-        return 0
-    if port == AMQPS_PORT:
-        return 3
-    return 1 if abs(port - AMQP.port) <= NEARBY_PORT_DISTANCE else 2
+def _choose_likeliest_port(ports: Sequence[int]) -> int:
+    """Prefer the AMQP port, then a port near it, then any other, and the TLS port last."""
+    if not ports or AMQP.port in ports:
+        return AMQP.port
+    plain_ports = [port for port in ports if port != AMQPS_PORT]
+    for port in plain_ports:
+        if abs(port - AMQP.port) <= NEARBY_PORT_DISTANCE:
+            return port
+    return plain_ports[0] if plain_ports else AMQPS_PORT

@@ -1,4 +1,9 @@
-"""Finds the Compose projects with RabbitMQ in a folder, and chooses one if the choice is obvious."""
+"""Finds the Compose projects with RabbitMQ in a folder, and chooses one if the choice is obvious.
+
+A *project* is a group of files that Compose merges: a single file, a *base* with an *overlay* that amends it
+(``stack.yml`` and ``stack.prod.yml``), or one file for each server (``node1.yml`` and ``node2.yml``).
+``find_compose_files`` starts from a folder, and ``add_related_files`` from a file that the user has named.
+"""
 
 from __future__ import annotations
 
@@ -6,7 +11,7 @@ import contextlib
 import os
 import re
 import shlex
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
@@ -51,13 +56,14 @@ _TOP_LEVEL_KEY = re.compile(r"^\W?(?:services|include)\W?:", re.MULTILINE)
 
 @dataclass
 class _Project:
-    """Compose files in merge order. ``absent_peers`` holds the peers that are none of the brokers."""
+    """A group of Compose files, and what they contain."""
 
-    files: tuple[Path, ...]
+    files: tuple[Path, ...]  # in merge order
+    files_read: set[Path] = field(default_factory=set)  # also those that they include or extend
     brokers: list[Candidate] = field(default_factory=list)
     proxies: list[Candidate] = field(default_factory=list)
-    absent_peers: list[str] = field(default_factory=list)
-    error: UserInputError | None = None
+    absent_peers: list[str] = field(default_factory=list)  # hosts that a broker wants to join, but no file defines
+    error: UserInputError | None = None  # why the files cannot be read
 
     @property
     def main_file(self) -> Path:
@@ -73,7 +79,7 @@ class _Project:
         return self.main_file.name in STANDARD_NAMES and self.files == add_override_file(self.main_file)
 
     @property
-    def size(self) -> int:
+    def min_broker_count(self) -> int:
         """Return the least number of brokers that the files describe."""
         replicated = [broker for broker in self.brokers if broker.replicas != "1"]  # each counts as two
         return len(self.brokers) + len(replicated) + len(self.absent_peers)
@@ -94,6 +100,10 @@ class _Project:
                 key: value for key, value in member.body.items() if key not in _KEYS_WITHOUT_EFFECT
             }
         return definitions
+
+    def includes(self, file: Path) -> bool:
+        """Return whether the project reads the file through ``include`` or ``extends``."""
+        return file in self.files_read and file not in self.files
 
     def defines_any_broker(self, hosts: Sequence[str]) -> bool:
         return any(is_called(host, broker.names) for host in hosts for broker in self.brokers)
@@ -134,7 +144,8 @@ def _inspect(files: tuple[Path, ...], overrides: Overrides) -> _Project:
         absent_peers = list(find_strangers(peers, brokers))
     except UserInputError as error:
         return _Project(files, error=error)
-    return _Project(files=files, brokers=brokers, proxies=proxies, absent_peers=absent_peers)
+    files_read = {Path(name) for name in config[FILES_READ]}
+    return _Project(files=files, files_read=files_read, brokers=brokers, proxies=proxies, absent_peers=absent_peers)
 
 
 def format_command(path: Path) -> str:
@@ -158,6 +169,7 @@ def add_related_files(file: Path, overrides: Overrides) -> tuple[Path, ...]:
 
 
 def _list_possible_bases(file: Path) -> list[Path]:
+    """Return the files that ``stack.prod.yml`` may amend: ``stack.yml``, ``stack.base.yml``, ``compose.yaml``..."""
     stem = _LAST_NAME_PART.sub("", file.stem)
     names = []
     for addition in ("", ".base", "-base", ".common", "-common"):
@@ -177,12 +189,17 @@ def _list_server_files(file: Path, overrides: Overrides) -> tuple[Path, ...]:
     if any(len(project.brokers) > 1 for project in projects):
         return ()
 
-    brokers = [project.brokers[0] for project in projects if project.brokers]
+    brokers = [broker for project in projects for broker in project.brokers]
+    return tuple(files) if _form_one_cluster(brokers) else ()
+
+
+def _form_one_cluster(brokers: Sequence[Candidate]) -> bool:
+    """Return whether the brokers are partners, unlike the alternatives in ``rabbit3.yml`` and ``rabbit4.yml``."""
     names = {broker.name for broker in brokers}
-    tags = {split_image(broker.image).tag for broker in brokers}  # if they differ, the number is a version
-    has_distinct_names = len(names) == len(brokers)
-    is_one_cluster = len(brokers) > 1 and has_distinct_names and len(tags) == 1
-    return tuple(files) if is_one_cluster else ()
+    tags = {split_image(broker.image).tag for broker in brokers}
+    have_distinct_names = len(names) == len(brokers)
+    have_same_version = len(tags) == 1
+    return len(brokers) > 1 and have_distinct_names and have_same_version
 
 
 def _is_overlay(file: Path, base: Path, overrides: Overrides) -> bool:
@@ -191,22 +208,32 @@ def _is_overlay(file: Path, base: Path, overrides: Overrides) -> bool:
     base_services = _load_services(base)
     if services is None or base_services is None:
         return False
-    if any(_service_needs_base(name, services, base_services) for name in services):
-        return True
+    only_in_base = base_services.keys() - services.keys()
+    for name, body in services.items():
+        if not isinstance(body, dict):
+            continue
+        if name in base_services and _only_amends(body, base_services[name]):
+            return True
+        if _depends_on_any(body, only_in_base):
+            return True
 
     project = _inspect((file,), overrides)
     base_project = _inspect((base,), overrides)
-    if not project.brokers:
+    if not project.brokers:  # it may add a proxy to the base's brokers
         return project.is_readable and bool(base_project.brokers)
-
-    # The two belong together if one supplies peers that the other lacks.
-    base_supplies_peer = base_project.defines_any_broker(project.absent_peers)
     only_adds_services = services.keys().isdisjoint(base_services)
-    file_supplies_peer = only_adds_services and project.defines_any_broker(base_project.absent_peers)
-    if not base_supplies_peer and not file_supplies_peer:
+    return _complete_each_other(project, base_project, overrides, only_adds_services=only_adds_services)
+
+
+def _complete_each_other(overlay: _Project, base: _Project, overrides: Overrides, *, only_adds_services: bool) -> bool:
+    """Return whether one file defines a peer that the other lacks, so that fewer are absent after a merge."""
+    base_supplies_peer = base.defines_any_broker(overlay.absent_peers)
+    overlay_supplies_peer = only_adds_services and overlay.defines_any_broker(base.absent_peers)
+    if not base_supplies_peer and not overlay_supplies_peer:
         return False
-    merged = _inspect((base, file), overrides)
-    return len(merged.absent_peers) < max(len(project.absent_peers), len(base_project.absent_peers))
+    absent_before = max(len(overlay.absent_peers), len(base.absent_peers))
+    merged = _inspect((base.main_file, overlay.main_file), overrides)
+    return len(merged.absent_peers) < absent_before
 
 
 def _load_services(file: Path) -> dict[str, Any] | None:
@@ -215,22 +242,26 @@ def _load_services(file: Path) -> dict[str, Any] | None:
     return services if isinstance(services, dict) else None
 
 
-def _service_needs_base(name: str, services: Mapping[str, Any], base_services: Mapping[str, Any]) -> bool:
-    """Return whether a service only amends one of the base, or depends on one that only the base has."""
-    body = services[name]
-    if not isinstance(body, dict):
-        return False
-    if name in base_services:
-        lacks_image = body.keys().isdisjoint({"image", "build", "extends"})
-        only_swaps_image = body.keys() <= {"image", "restart", "deploy"} and "hostname" in str(base_services[name])
-        if lacks_image or only_swaps_image:
-            return True
+def _only_amends(body: Mapping[str, Any], base_body: object) -> bool:
+    """Return whether a service's definition makes sense only on top of the base's definition of that service."""
+    lacks_image = body.keys().isdisjoint({"image", "build", "extends"})
+    if lacks_image:
+        return True
+    # A bare image could run by itself, but it would lose the host name by which its peers know it.
+    only_swaps_image = body.keys() <= {"image", "restart", "deploy"}
+    return only_swaps_image and _mentions_hostname(base_body)
 
+
+def _mentions_hostname(body: object) -> bool:
+    """Return whether the word occurs anywhere in a definition, which is not validated and may have any shape."""
+    return "hostname" in str(body)
+
+
+def _depends_on_any(body: Mapping[str, Any], services: Collection[str]) -> bool:
     dependencies = body.get("depends_on")
     if not isinstance(dependencies, list | dict):
         return False
-    only_in_base = base_services.keys() - services.keys()
-    return any(str(dependency) in only_in_base for dependency in dependencies)
+    return any(str(dependency) in services for dependency in dependencies)
 
 
 def find_compose_files(folder: Path, overrides: Overrides, notes: Notes | None = None) -> tuple[Path, ...]:
@@ -270,17 +301,14 @@ def _search_for_files(folder: Path, overrides: Overrides, notes: Notes) -> tuple
     projects = _list_projects(paths, overrides)
     if not projects:  # try what the search left out, such as the files that Git ignores
         projects = _list_projects(set(list_near_top(folder)) - set(paths), overrides)
-    for project in projects:
-        for file in project.files:
-            exempt_path(file)
-            exempt_path(os.path.relpath(file, folder))
+    _exempt_from_masking(projects, folder)
 
     chosen = _choose_obvious(projects)
     is_standard = chosen is not None and chosen.main_file == _find_standard_file(folder)
+    if not is_complete and not is_standard:  # the right project may be among the files that were not reached
+        got = f"a search that stopped after {MAX_ENTRIES} files"
+        raise UserInputError(f"deployment {folder}", got, "a smaller folder", "name a sub-folder or a Compose file")
     if not is_complete:
-        if not is_standard:
-            got = f"a search that stopped after {MAX_ENTRIES} files"
-            raise UserInputError(f"deployment {folder}", got, "a smaller folder", "name a sub-folder or a Compose file")
         notes.assume(f"The search for other Compose files stopped after {MAX_ENTRIES} files.")
     if not projects:
         return ()
@@ -295,6 +323,14 @@ def _search_for_files(folder: Path, overrides: Overrides, notes: Notes) -> tuple
     return chosen.files
 
 
+def _exempt_from_masking(projects: Sequence[_Project], folder: Path) -> None:
+    """Keep the files' names readable in messages, even if a part of one is also a password."""
+    for project in projects:
+        for file in project.files:
+            exempt_path(file)
+            exempt_path(os.path.relpath(file, folder))
+
+
 def _list_projects(paths: Iterable[Path], overrides: Overrides) -> list[_Project]:
     """Return the distinct projects with a broker, the most likely one first."""
     compose_files = [path for path in paths if _is_compose_file(path)]
@@ -307,7 +343,8 @@ def _list_projects(paths: Iterable[Path], overrides: Overrides) -> list[_Project
 
     projects = [_inspect(files, overrides) for files in dict.fromkeys(file_groups)]
     with_broker = [project for project in projects if project.has_broker]
-    return _remove_redundant(with_broker, overrides) or with_broker
+    distinct = [project for project in with_broker if not _is_redundant(project, with_broker, overrides)]
+    return distinct or with_broker  # a redundant project is better than none
 
 
 def _rank_file(path: Path) -> tuple[int, int, Path]:
@@ -316,29 +353,26 @@ def _rank_file(path: Path) -> tuple[int, int, Path]:
     return len(path.parts), preference, path
 
 
-def _remove_redundant(projects: Sequence[_Project], overrides: Overrides) -> list[_Project]:
-    """Leave out the overlays that change no member, and the files that another project includes or extends."""
-    included_files: set[Path] = set()
-    for project in projects:
-        if project.brokers:
-            files_read = {Path(name) for name in project.brokers[0].project[FILES_READ]}
-            included_files.update(files_read.difference(project.files))
+def _is_redundant(project: _Project, ranked_projects: Sequence[_Project], overrides: Overrides) -> bool:
+    """Return whether another project already stands for this one."""
+    has_optional_overlay = len(project.files) > 1 and not project.is_default
+    if project.is_readable and has_optional_overlay:
+        return _has_members_of_base(project, overrides)
 
-    distinct = []
-    for project in projects:
-        has_overlay = len(project.files) > 1 and not project.is_default
-        if project.is_readable and has_overlay:
-            base_project = _inspect((project.main_file,), overrides)
-            is_redundant = project.member_definitions == base_project.member_definitions
-        else:
-            is_preferred = project is projects[0] and project.main_file.name in STANDARD_NAMES
-            is_redundant = project.main_file in included_files and not is_preferred
-        if not is_redundant:
-            distinct.append(project)
-    return distinct
+    is_preferred_by_compose = project is ranked_projects[0] and project.main_file.name in STANDARD_NAMES
+    if is_preferred_by_compose:
+        return False
+    return any(other.includes(project.main_file) for other in ranked_projects)
+
+
+def _has_members_of_base(project: _Project, overrides: Overrides) -> bool:
+    """Return whether the overlay leaves the brokers and proxies as they are, as one that adds monitoring does."""
+    base_project = _inspect((project.main_file,), overrides)
+    return project.member_definitions == base_project.member_definitions
 
 
 def _is_compose_file(path: Path) -> bool:
+    """Return whether the content is that of a Compose file. If it cannot be parsed, the name decides."""
     if path.suffix not in (".yml", ".yaml") or path.name == FILE_NAME:
         return False
     head = read_head(path)
@@ -373,8 +407,8 @@ def _competes(other: _Project, default: _Project) -> bool:
     """Return whether the user may well mean the other project."""
     modifies_default = other.main_file == default.main_file
     is_elsewhere = not other.main_file.is_relative_to(default.main_file.parent)
-    is_larger = (other.size, len(other.proxies)) > (default.size, len(default.proxies))
-    may_be_the_cluster = not other.is_readable and default.size <= 1
+    is_larger = (other.min_broker_count, len(other.proxies)) > (default.min_broker_count, len(default.proxies))
+    may_be_the_cluster = not other.is_readable and default.min_broker_count <= 1
     return modifies_default or is_elsewhere or is_larger or may_be_the_cluster
 
 
@@ -384,20 +418,26 @@ def _explain_choices(projects: Sequence[_Project], folder: Path) -> UserInputErr
     choices = [project for project in projects if project not in servers]
     choices.sort(key=_rank_choice)
 
-    lines = []
-    if choices:
-        lines.append("choose one:")
-        for project in choices:
-            lines.append(f"  {project.describe(folder)}")
-            lines.append(f"    {format_command(project.files[-1])}")
-        lines.extend(_format_errors(choices, folder))
-        names = ", ".join(os.path.relpath(file, folder) for file in choices[0].files)
-        lines.append(f"To keep a choice, or to merge other files, list them in {FILE_NAME}, as in 'compose: [{names}]'")
+    lines = _format_choices(choices, folder) if choices else []
     if servers:
         descriptions = "; ".join(project.describe(folder) for project in servers)
         advice = "combine them in a new Compose file with 'include', and name that file"
         lines.append(f"{FILE_PER_SERVER_UNSUPPORTED} ({descriptions}): {advice}")
     return UserInputError(f"Compose projects with RabbitMQ in {folder}", len(projects), "one", "\n".join(lines))
+
+
+def _format_choices(choices: Sequence[_Project], folder: Path) -> list[str]:
+    """Return the lines that show each project with the command that tests it."""
+    lines = ["choose one:"]
+    for project in choices:
+        command = format_command(project.files[-1])  # given an overlay, the command finds its base
+        lines.append(f"  {project.describe(folder)}")
+        lines.append(f"    {command}")
+    lines.extend(_format_errors(choices, folder))
+
+    names = ", ".join(os.path.relpath(file, folder) for file in choices[0].files)
+    lines.append(f"To keep a choice, or to merge other files, list them in {FILE_NAME}, as in 'compose: [{names}]'")
+    return lines
 
 
 def _select_single_servers(projects: Sequence[_Project]) -> list[_Project]:
@@ -409,7 +449,7 @@ def _select_single_servers(projects: Sequence[_Project]) -> list[_Project]:
 
 def _rank_choice(project: _Project) -> tuple[bool, int, int]:
     """Sort complete clusters first, and then larger projects before smaller ones."""
-    return bool(project.absent_peers), -project.size, -len(project.proxies)
+    return bool(project.absent_peers), -project.min_broker_count, -len(project.proxies)
 
 
 def _format_errors(projects: Sequence[_Project], folder: Path) -> Iterator[str]:
@@ -420,8 +460,10 @@ def _format_errors(projects: Sequence[_Project], folder: Path) -> Iterator[str]:
             reason = (str(project.error.got), project.error.remedy)
             name = os.path.relpath(project.files[-1], folder)
             errors_by_reason.setdefault(reason, {})[name] = project.error
-    for errors in errors_by_reason.values():
-        error = next(iter(errors.values()))
-        if len(errors) > 1:
-            error = UserInputError(format_list(list(errors)), error.got, error.allowed, error.remedy)
+
+    for error_by_file in errors_by_reason.values():
+        names = list(error_by_file)
+        error = error_by_file[names[0]]
+        if len(names) > 1:
+            error = UserInputError(format_list(names), error.got, error.allowed, error.remedy)
         yield f"Error in {error}"

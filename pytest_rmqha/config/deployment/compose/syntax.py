@@ -44,6 +44,7 @@ class _Loader(TabTolerantLoader):
         return super().construct_object(node, deep)
 
     def _remove_tag(self, node: Any) -> Any:
+        """Return the node with the type that YAML would infer without the tag: an integer for ``!override 5``."""
         node_class = type(node)
         is_unquoted = not getattr(node, "style", None)
         implicit_tag = self.resolve(node_class, node.value, (is_unquoted, False))  # type: ignore[no-untyped-call]
@@ -52,7 +53,7 @@ class _Loader(TabTolerantLoader):
 
 def _is_string_in_yaml_1_2(node: yaml.Node) -> bool:
     """Return whether only YAML 1.1 gives the scalar another type, as with ``no``, ``22:22``, ``=`` and dates."""
-    kind = node.tag.rpartition(":")[2]
+    kind = node.tag.rpartition(":")[2]  # tag:yaml.org,2002:bool
     if kind == "bool":
         return node.value.lower() not in ("true", "false")
     if kind in ("int", "float"):
@@ -72,20 +73,25 @@ class _TagStripper:
         if self._value_count > MAX_VALUES:
             raise ValueError(f"its anchors expand to more than {MAX_VALUES} values")
         if isinstance(value, list):
-            return [self.strip(item, (*path, "")) for item in value]
+            return [self.strip(item, (*path, "")) for item in value]  # an item has no key
         if not isinstance(value, dict):
             return value
 
         stripped = {}
         for key, child in value.items():
             child_path = (*path, str(key))
-            if isinstance(child, dict) and (RESET_TAG in child or OVERRIDE_TAG in child):
+            if _has_tag(child, RESET_TAG):  # the key is removed
                 self.tagged.append(child_path)
-                if RESET_TAG in child:
-                    continue
-                child = child[OVERRIDE_TAG]
-            stripped[str(key)] = self.strip(child, child_path)
+            elif _has_tag(child, OVERRIDE_TAG):
+                self.tagged.append(child_path)
+                stripped[str(key)] = self.strip(child[OVERRIDE_TAG], child_path)
+            else:
+                stripped[str(key)] = self.strip(child, child_path)
         return stripped
+
+
+def _has_tag(value: object, tag: str) -> bool:
+    return isinstance(value, dict) and tag in value
 
 
 def load_file(file: Path) -> tuple[Tree, list[KeyPath]]:

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import itertools
 from collections.abc import Collection, Iterable, Sequence
+from dataclasses import dataclass
 from typing import TypeVar
 
 from pytest_rmqha.config.deployment.discovery import HOST_NAME, find_peers, strip_domain
@@ -21,9 +22,20 @@ from pytest_rmqha.config.keepalived.vrrp import is_ipv4
 from pytest_rmqha.config.rabbitmq.broker_environment import YES, get_variable
 from pytest_rmqha.config.rabbitmq.broker_settings import read_settings
 from pytest_rmqha.config.rabbitmq.listeners import LOOPBACK, amqp_ports, management_ports, plugin_ports
+from pytest_rmqha.config.source.config_file import MemberFiles
 
 DEFAULT_DOMAIN = "example.org"
 _Item = TypeVar("_Item")
+
+
+@dataclass(frozen=True)
+class _BrokerClues:
+    """The hosts that the files name as brokers."""
+
+    peers: list[str]  # from peer discovery
+    amqp_servers: list[UpstreamServer]  # of all proxies together
+    amqp_servers_by_proxy: dict[str, list[UpstreamServer]]
+    other_servers: list[UpstreamServer]  # for the management API or another plugin
 
 
 def add_brokers(members: Members) -> None:
@@ -36,34 +48,53 @@ def add_brokers(members: Members) -> None:
         file_sets = [members.create("", "broker").files]
     cross_checks.check_erlang_syntax(members, file_sets)
 
-    peers = _merge_distinct(find_peers(files) for files in file_sets)
-    servers_by_proxy = {proxy.name: list_amqp_servers(proxy, amqp_ports(file_sets)) for proxy in members.proxies}
-    amqp_servers = _merge_distinct(servers_by_proxy.values())
-    other_servers = list_servers_on_ports(members.proxies, DEFAULT_MANAGEMENT_PORTS)
-    if not (folders or peers or amqp_servers or other_servers):  # as a last resort, any port of a plugin counts
-        other_servers = list_servers_on_ports(members.proxies, {*management_ports(file_sets), *plugin_ports(file_sets)})
-
-    if len(folders) == 1 and _stands_for_all(members.brokers[0], peers, amqp_servers, other_servers):
+    clues = _gather_clues(members, file_sets, has_folders=bool(folders))
+    if len(folders) == 1 and _stands_for_all(members.brokers[0], clues):
         _share_folder(members, folders[0])
-    _match_peers(members, peers)
-
-    # A proxy's server adds a broker only if no better source lists the whole cluster.
-    has_peer_list = len(peers) > 1
-    _match_servers(members, amqp_servers, other_servers, may_add=not has_peer_list)
-    _match_servers(members, other_servers, [], may_add=not has_peer_list and not amqp_servers)
+    _match_clues(members, clues)
 
     # An ignored broker still accounts for the servers and the peers that name it.
-    cross_checks.check_servers(members, amqp_servers + other_servers)
+    cross_checks.check_servers(members, clues.amqp_servers + clues.other_servers)
     cross_checks.check_peers(members, file_sets)
     members.brokers = [broker for broker in members.brokers if not members.check_ignored(broker)]
-    cross_checks.check_ports(members, amqp_servers, is_amqp=True)
-    cross_checks.check_ports(members, other_servers, is_amqp=False)
-    if not peers:
-        cross_checks.check_single_cluster(members, servers_by_proxy)
+    _check_remaining_brokers(members, clues)
 
     for broker in members.brokers:
         if _needs_domain(broker):
             broker.hostname = _choose_long_name(members, broker)
+
+
+def _gather_clues(members: Members, file_sets: Sequence[MemberFiles], *, has_folders: bool) -> _BrokerClues:
+    peers = _merge_distinct(find_peers(files) for files in file_sets)
+    servers_by_proxy = {proxy.name: list_amqp_servers(proxy, amqp_ports(file_sets)) for proxy in members.proxies}
+    amqp_servers = _merge_distinct(servers_by_proxy.values())
+    other_servers = list_servers_on_ports(members.proxies, DEFAULT_MANAGEMENT_PORTS)
+
+    has_any_clue = has_folders or peers or amqp_servers or other_servers
+    if not has_any_clue:  # as a last resort, any port of a plugin counts
+        ports = {*management_ports(file_sets), *plugin_ports(file_sets)}
+        other_servers = list_servers_on_ports(members.proxies, ports)
+    return _BrokerClues(
+        peers=peers, amqp_servers=amqp_servers, amqp_servers_by_proxy=servers_by_proxy, other_servers=other_servers
+    )
+
+
+def _match_clues(members: Members, clues: _BrokerClues) -> None:
+    """Find the broker of each named host. A source adds brokers only if no better one lists the whole cluster."""
+    _match_peers(members, clues.peers)
+
+    has_peer_list = len(clues.peers) > 1
+    _match_servers(members, clues.amqp_servers, other_servers=clues.other_servers, may_add=not has_peer_list)
+
+    has_better_list = has_peer_list or bool(clues.amqp_servers)
+    _match_servers(members, clues.other_servers, other_servers=[], may_add=not has_better_list)
+
+
+def _check_remaining_brokers(members: Members, clues: _BrokerClues) -> None:
+    cross_checks.check_ports(members, clues.amqp_servers, is_amqp=True)
+    cross_checks.check_ports(members, clues.other_servers, is_amqp=False)
+    if not clues.peers:
+        cross_checks.check_single_cluster(members, clues.amqp_servers_by_proxy)
 
 
 def _merge_distinct(groups: Iterable[Iterable[_Item]]) -> list[_Item]:
@@ -76,7 +107,7 @@ def _add_broker(members: Members, name: str) -> DraftMember:
     broker = members.create(_choose_folder(members, name, proxy), "broker")
     broker.aliases.append(name)
     if broker.name in members.places:
-        _read_identity(members, broker)
+        _adopt_configured_identity(members, broker)
     if proxy:
         broker.claim_address([proxy.address], members.brokers)
     members.brokers.append(broker)
@@ -95,7 +126,7 @@ def _choose_folder(members: Members, name: str, proxy: DraftMember | None) -> st
     return name
 
 
-def _read_identity(members: Members, broker: DraftMember) -> None:
+def _adopt_configured_identity(members: Members, broker: DraftMember) -> None:
     """Take a further name and the address from the broker's node name and listeners."""
     node_name, _ = get_variable("NODENAME", broker.files, broker.files.environment)
     _, _, node_host = node_name.partition("@")
@@ -110,20 +141,15 @@ def _read_identity(members: Members, broker: DraftMember) -> None:
     broker.claim_address(addresses, members.brokers)
 
 
-def _stands_for_all(
-    broker: DraftMember,
-    peers: Sequence[str],
-    amqp_servers: Sequence[UpstreamServer],
-    other_servers: Sequence[UpstreamServer],
-) -> bool:
+def _stands_for_all(broker: DraftMember, clues: _BrokerClues) -> bool:
     """Return whether the only broker folder is for all brokers: the files name several hosts, but not this one."""
-    names = list(peers)
-    for server in (*amqp_servers, *other_servers):
+    names = list(clues.peers)
+    for server in clues.amqp_servers + clues.other_servers:
         names += [server.label, server.host]
     if any(broker.is_called(name) for name in names):
         return False
-    server_hosts = {server.host for server in amqp_servers or other_servers}
-    return len(peers) > 1 or len(server_hosts) > 1
+    server_hosts = {server.host for server in clues.amqp_servers or clues.other_servers}
+    return len(clues.peers) > 1 or len(server_hosts) > 1
 
 
 def _share_folder(members: Members, folder: str) -> None:
@@ -135,7 +161,8 @@ def _share_folder(members: Members, folder: str) -> None:
 
 def _match_peers(members: Members, peers: Sequence[str]) -> None:
     """Find or add the broker of each host that peer discovery lists."""
-    if len(peers) == len(members.brokers) and not any(members.find_broker(peer) for peer in peers):
+    any_name_matches = any(members.find_broker(peer) for peer in peers)
+    if len(peers) == len(members.brokers) and not any_name_matches:  # folders node1 and node2, peers mq-a and mq-b
         for broker, peer in zip(members.brokers, sorted(peers), strict=True):
             _match_by_order(members, broker, peer, "peer discovery")
     cross_checks.check_folders_match_peers(members, peers)
@@ -171,6 +198,7 @@ def _match_servers(
 ) -> None:
     """Find each server's broker by name, or else by order, or else add one if ``may_add``.
 
+    By order, ``server a 10.0.0.1`` and ``server b 10.0.0.2`` go to the folders mq1 and mq2, if those state no address.
     A server that contradicts the other files gets none, and is reported later.
     """
     servers = [server for server in servers if HOST_NAME.fullmatch(server.host)]
@@ -183,9 +211,7 @@ def _match_servers(
     has_addresses = any(is_ipv4(members.resolve(host)) for host in unmatched)
     free_brokers = _list_free_brokers(members, matched_brokers, for_addresses=has_addresses)
     if len(free_brokers) != len(unmatched):
-        # A broker that only another backend names is an additional one, and so is none of these servers.
-        further_names = {server.host for server in other_servers}.difference(members.places)
-        free_brokers = [broker for broker in free_brokers if broker.name not in further_names]
+        free_brokers = _drop_brokers_of_other_backends(members, free_brokers, other_servers)
 
     for host, server in unmatched.items():
         if _match_by_name(members, server):  # an earlier server may have supplied the missing name
@@ -195,6 +221,14 @@ def _match_servers(
             _match_by_order(members, free_brokers.pop(0), host, "the proxy's servers")
         elif may_add and not members.find_broker(server.label):
             _add_broker_for_server(members, server)
+
+
+def _drop_brokers_of_other_backends(
+    members: Members, brokers: Sequence[DraftMember], other_servers: Sequence[UpstreamServer]
+) -> list[DraftMember]:
+    """Leave out each broker that has no folder and that another backend names, because it is an additional one."""
+    additional_names = {server.host for server in other_servers if server.host not in members.places}
+    return [broker for broker in brokers if broker.name not in additional_names]
 
 
 def _match_by_name(members: Members, server: UpstreamServer) -> DraftMember | None:

@@ -35,10 +35,14 @@ _WORLD_READABLE = 0o755
 _WORLD_WRITABLE = 0o777
 
 _SYSTEM_PATH = re.compile(
-    r"/etc/(?:passwd|g?shadow|group|hosts|hostname|resolv\.conf|nsswitch\.conf|localtime|os-release|profile|bash.*"
-    r"|ld\.so.*|ssh|sudoers.*|pam\.d|security|alternatives|init\.d|rc\.d|systemd|sysctl.*"
-    r"|(?:default|sysconfig)/haproxy)(?:/.*)?"
-    r"|/(?:usr/)?s?bin/(?:haproxy|keepalived|rabbitmq[\w-]*|nginx|hostname)"
+    r"/etc/(?:"
+    r"passwd|g?shadow|group"  # accounts
+    r"|hosts|hostname|resolv\.conf|nsswitch\.conf"  # name resolution
+    r"|localtime|os-release|profile|bash.*|ld\.so.*"  # the base system
+    r"|ssh|sudoers.*|pam\.d|security"  # access
+    r"|alternatives|init\.d|rc\.d|systemd|sysctl.*|(?:default|sysconfig)/haproxy"  # how programs start
+    r")(?:/.*)?"
+    r"|/(?:usr/)?s?bin/(?:haproxy|keepalived|rabbitmq[\w-]*|nginx|hostname)"  # the programs themselves
     r"|/(?:proc|sys|dev)/.*"
 )
 """Matches ``/etc/passwd`` or ``/usr/sbin/haproxy``. These belong to the image or the run, whichever file names them."""
@@ -60,22 +64,29 @@ class _MovedFile(NamedTuple):
 
 
 class HostFiles(Tree):
-    """The files that are available to one host. ``used`` collects those that were read."""
+    """The files that are available to one host. ``used`` collects those that were read.
+
+    A ``Collector`` follows the paths in a configuration through ``at``, ``below`` and ``matching``. They are narrowed
+    here, because a copy of ``/etc`` holds much that must not get into a container. ``super().at`` sees every file.
+    """
 
     def __init__(self, layout: Layout, host: str, used: set[Path]) -> None:
         super().__init__(layout.build_layers(host))
         self.folder = layout.listing.folder
         self.used = used
-        self._scripts: set[Path] = set()
+        self._requested_scripts: set[Path] = set()
 
     def at(self, target: str) -> Path | None:
-        """Return the file for an absolute path on the host, unless it is a part of the system."""
+        """Return the file for an absolute path on the host, unless it is a part of the system.
+
+        A script is also remembered, so that ``matching`` can tell which other scripts it calls.
+        """
         if _SYSTEM_PATH.fullmatch(target):
             return None
         name = PurePosixPath(target).name
         path = super().at(target) or self._find_by_name(name)
         if path and name.endswith(".sh"):
-            self._scripts.add(path)
+            self._requested_scripts.add(path)
         return path
 
     def _find_by_name(self, name: str) -> Path | None:
@@ -107,12 +118,13 @@ class HostFiles(Tree):
     def matching(self, pattern: str) -> dict[str, Path]:
         """Return the files that match a pattern.
 
-        A script's neighbours count only if it names them, because a flat folder also holds installation scripts.
+        ``*.sh`` matches only the scripts that are named in a script that ``at`` has returned, because a flat folder
+        also holds installation scripts.
         """
         paths = super().matching(pattern)
         if not pattern.endswith("/*.sh"):
             return paths
-        script_text = "".join(read_head(script) for script in self._scripts)
+        script_text = "".join(read_head(script) for script in self._requested_scripts)
         return {target: path for target, path in paths.items() if path.name in script_text}
 
     def select(self, role: str, hostname: str, variables: Mapping[str, str]) -> MemberFiles:
@@ -127,13 +139,7 @@ class HostFiles(Tree):
             self.layers = [*self.layers, layer]
             files = self._collect(role, short_name, environment)
         self.used.update(file.origin for file in files)
-
-        files_by_target = {}
-        for file in reversed(files):  # the standard files come first, and win
-            if file.target in moved_files:
-                file = replace(file, target=moved_files[file.target].target)
-            files_by_target[file.target] = file
-        return MemberFiles(reversed(files_by_target.values()), short_name, environment=environment)
+        return MemberFiles(_apply_moves(files, moved_files), short_name, environment=environment)
 
     def _collect(self, role: str, host: str, environment: Mapping[str, str]) -> list[ConfigFile]:
         other_programs = {"keepalived", "unclear"} if role == "broker" else {"rabbitmq"}
@@ -148,7 +154,8 @@ class HostFiles(Tree):
         moved_files = {}
         for variable, standard_stem in standard_stems.items():
             stated, where = get_variable(variable, files, environment)
-            if stated in ("", standard_stem) or stated.startswith(f"{standard_stem}."):
+            is_standard = stated == standard_stem or stated.startswith(f"{standard_stem}.")
+            if not stated or is_standard:
                 continue
             moved = self._find_settings_file(stated)
             if moved is None:
@@ -157,6 +164,7 @@ class HostFiles(Tree):
         return moved_files
 
     def _find_settings_file(self, stated: str) -> _MovedFile | None:
+        """Return the file that a variable names. RabbitMQ tries both suffixes if the name has none."""
         has_suffix = stated.endswith((".conf", ".config"))
         targets = [stated] if has_suffix else [f"{stated}.conf", f"{stated}.config"]
         for target in targets:
@@ -194,19 +202,42 @@ class HostFiles(Tree):
         assignments = read_env_conf([replace(file, name="rabbitmq-env.conf")], {}).last
         return {name: assignment.value for name, assignment in assignments.items()}
 
-    def read_nonlocal_bind(self) -> str | None:
-        """Return the sysctl's value: "" if the files do not set it, and None if there is no sysctl file."""
+    def read_sysctl_files(self) -> list[ConfigFile]:
+        """Return the files with kernel settings, in the order in which they are applied."""
+        drop_ins = sorted(self.matching("/etc/sysctl.d/*.conf"))
         files = []
-        for target in (*sorted(self.matching("/etc/sysctl.d/*.conf")), "/etc/sysctl.conf"):
+        for target in (*drop_ins, "/etc/sysctl.conf"):
             if file := self.read_system_file(target):
                 files.append(file)
-        if not files:
-            return None
-        values = [value for file in files for value in _NONLOCAL_BIND_LINE.findall(file.text)]
-        return values[-1] if values else ""
+        return files
 
 
-def add_management_plugin(files: Sequence[ConfigFile]) -> tuple[list[ConfigFile], dict[str, str]] | None:
+def read_nonlocal_bind(sysctl_files: Sequence[ConfigFile]) -> str | None:
+    """Return the last value that the files give to ``ip_nonlocal_bind``, if any."""
+    values: list[str] = []
+    for file in sysctl_files:
+        values += _NONLOCAL_BIND_LINE.findall(file.text)
+    return values[-1] if values else None
+
+
+def _apply_moves(files: Sequence[ConfigFile], moved_files: Mapping[str, _MovedFile]) -> list[ConfigFile]:
+    """Give each moved file its real path. If two files then share a path, the earlier one is kept."""
+    files_by_target = {}
+    for file in reversed(files):  # so that an earlier file overwrites a later one
+        if file.target in moved_files:
+            file = replace(file, target=moved_files[file.target].target)
+        files_by_target[file.target] = file
+    return list(reversed(files_by_target.values()))
+
+
+class ManagementSetup(NamedTuple):
+    """All files of a broker with the management plugin, and the variables that make it read them."""
+
+    files: list[ConfigFile]
+    variables: dict[str, str]
+
+
+def add_management_plugin(files: Sequence[ConfigFile]) -> ManagementSetup | None:
     """Return the files and the variables that enable the management plugin, or None if it is enabled."""
     plugin_list, _ = get_variable("ENABLED_PLUGINS", files, {})
     if plugin_list:  # this overrides any file
@@ -228,7 +259,7 @@ def add_management_plugin(files: Sequence[ConfigFile]) -> tuple[list[ConfigFile]
     if generated is None:
         return None
     other_files = [file for file in files if file.name != PLUGINS_FILE]
-    return [*other_files, generated], variables
+    return ManagementSetup([*other_files, generated], variables)
 
 
 def list_haproxy_folders(sections: Sequence[Section]) -> Iterator[ConfigFile]:
@@ -275,22 +306,27 @@ def find_export(layout: Layout, stated: str, brokers: Sequence[Sequence[ConfigFi
         names = sorted(str(file.origin.relative_to(layout.listing.folder)) for file in exports)
         remedy = "name it in rmqha.yaml, as definitions: FILE"
         raise UserInputError("definitions exports", ", ".join(names), "one", remedy)
+    if not exports:
+        return None, _find_first_version(loaded_files)
 
-    export = None
-    version = ""
-    if exports:
-        [file] = exports
-        export = Export(name=file.name, origin=file.origin, target="", content=file.content, mode=file.mode)
-        try:
-            version = _read_version(file)
-        except (ValueError, RecursionError):
-            raise UserInputError(str(file.origin), "invalid JSON", "a definitions export", "export it again") from None
+    [file] = exports
+    export = Export(name=file.name, origin=file.origin, target="", content=file.content, mode=file.mode)
+    try:
+        exported_version = _read_version(file)
+    except (ValueError, RecursionError):
+        raise UserInputError(str(file.origin), "invalid JSON", "a definitions export", "export it again") from None
+    loaded_version = _find_first_version(loaded_files)
+    return export, exported_version or loaded_version
 
-    for file in loaded_files:
+
+def _find_first_version(files: Sequence[ConfigFile]) -> str:
+    """Return the first version that any of the definitions state, or ""."""
+    versions = []
+    for file in files:
         with contextlib.suppress(ValueError, RecursionError):  # the lints report these files
-            loaded_version = _read_version(file)
-            version = version or loaded_version
-    return export, version
+            if version := _read_version(file):
+                versions.append(version)
+    return versions[0] if versions else ""
 
 
 def _read_exports(layout: Layout, stated: str) -> list[ConfigFile]:

@@ -156,11 +156,14 @@ def _build_services(members: Members, names: Mapping[DraftMember, str], export: 
     services = {}
     given_management = []
     for broker in members.brokers:
-        files = [file for file in broker.files if export is None or file.content != export.content]
+        files = list(broker.files)
+        if export is not None:  # the run imports it, so the broker needs no copy
+            files = [file for file in files if file.content != export.content]
         with members.problems.collecting():
             reject_external_discovery(broker.files)
             if with_management := add_management_plugin(files):
-                files, broker.variables = with_management
+                files = with_management.files
+                broker.variables = with_management.variables
                 given_management.append(names[broker])
         files.extend(list_broker_folders(broker.files))
         services[names[broker]] = _build_service(broker, files)
@@ -250,7 +253,7 @@ def _has_discovery(brokers: Sequence[DraftMember]) -> bool:
 def _note_defaults(members: Members, topology: Topology) -> None:
     """Note what the run chooses because the files do not state it."""
     notes = members.notes
-    if topology.images:
+    if NGINX_IMAGE in dict(topology.images).values():
         notes.substitute(NGINX_NOTE)
     unconfigured = ", ".join(broker.hostname for broker in members.brokers if not broker.has_settings)
     if unconfigured:

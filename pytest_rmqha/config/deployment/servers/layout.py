@@ -28,6 +28,8 @@ BROKER_KINDS = frozenset({*BROKER_TARGETS, DROP_IN})
 PROXY_KINDS = frozenset({HAPROXY_CFG, KEEPALIVED_CONF, NGINX_CONF})
 PROGRAMS = ("rabbitmq", "haproxy", "keepalived", "nginx")
 _KIND_BY_PROXY = {"haproxy": HAPROXY_CFG, "keepalived": KEEPALIVED_CONF}
+_PROXY_HOST = "lb"  # the host names for files whose own names state only a number, or nothing
+_BROKER_HOST = "rabbitmq"
 _SIGNS_OF_ETC = ("passwd", "fstab", "os-release", "nsswitch.conf")
 
 _GENERIC_FOLDER = re.compile(
@@ -43,8 +45,14 @@ _TAGGED_NAME = re.compile(
 )
 """Matches the name of a main file with a tag, which may be in one of three positions."""
 _UNUSED_NAME = re.compile(
-    r"(?:.*[-_.])?(?:bak|bk|orig|old|new|save|rpm\w+|dpkg.*|ucf.*|example|sample|dist|default|j2|jinja2?|erb|epp"
-    r"|te?mpl(?:ate)?|tpl|md|\d{4}[-\d]{2,})\d*",
+    r"(?:.*[-_.])?(?:"
+    r"bak|bk|orig|old|new|save"  # an operator's copy
+    r"|rpm\w+|dpkg.*|ucf.*"  # a package manager's copy
+    r"|example|sample|dist|default"
+    r"|j2|jinja2?|erb|epp|te?mpl(?:ate)?|tpl"  # a template
+    r"|md"  # documentation
+    r"|\d{4}[-\d]{2,}"  # a date
+    r")\d*",
     re.IGNORECASE,
 )
 """Matches ``bak2``, ``haproxy.cfg.rpmsave`` or ``2024-01-31``. Such a tag marks a copy or a template, not a host."""
@@ -56,7 +64,13 @@ _PACKAGE_FOLDER = re.compile(r"(?:^|/)(?:usr/share|var/lib)/")
 """Matches ``mq1/usr/share/``, where packages keep their examples and their data."""
 _PROGRAM_FOLDER = "(?:rabbitmq|haproxy|keepalived)"
 _MAIN_FILE_NAME = "|".join(MAIN_FILES)
-_NEEDED_PATH = re.compile(rf"(?:^|/)(?:{_MAIN_FILE_NAME}|etc/{_PROGRAM_FOLDER}|{_PROGRAM_FOLDER}/conf\.d(?:/[^/]+)?)$")
+_NEEDED_PATH = re.compile(
+    r"(?:^|/)(?:"
+    rf"{_MAIN_FILE_NAME}"
+    rf"|etc/{_PROGRAM_FOLDER}"  # a program's whole folder
+    rf"|{_PROGRAM_FOLDER}/conf\.d(?:/[^/]+)?"  # its drop-in folder, or a file in that
+    r")$"
+)
 """Matches ``lb1/haproxy.cfg``, ``etc/haproxy`` or ``rabbitmq/conf.d/10.conf``, without which a run would mislead."""
 _VRRP_IDENTITY = re.compile(r"^[ \t]*(?:state|priority|unicast_src_ip)[ \t]+(\S+)", re.MULTILINE)
 """Captures the value in ``priority 100``. These are the settings in which the hosts of a keepalived pair differ."""
@@ -114,21 +128,27 @@ class Layout:
         place.roots = []
 
     def build_layers(self, host: str) -> list[dict[str, Path]]:
-        """Return the shared files and then the host's own, keyed as ``Tree`` expects."""
-        if host in self.hosts:
-            own_place = self.hosts[host]
-        elif host:  # it may have a folder without a main file, for example with certificates
-            own_place = Place(roots=[f"{root}/{host}".lstrip("/") for root in self.shared.roots])
-        else:
-            own_place = Place()
+        """Return the shared files and then the host's own. Without a host name, the second layer is empty."""
+        own_place = self._find_place(host) if host else Place()
         host_folders = tuple(f"{root}/" for place in self.hosts.values() for root in place.roots)
         return [self._build_layer(self.shared, excluded=host_folders), self._build_layer(own_place, excluded=())]
 
+    def _find_place(self, host: str) -> Place:
+        if host in self.hosts:
+            return self.hosts[host]
+        # The host may still have a folder without a main file, for example with certificates.
+        return Place(roots=[f"{root}/{host}".lstrip("/") for root in self.shared.roots])
+
     def _build_layer(self, place: Place, excluded: tuple[str, ...]) -> dict[str, Path]:
+        """Return a place's files by their paths on the host, such as ``etc/hosts``, without the ``excluded`` folders.
+
+        A main file also appears at its standard path, wherever the user keeps it.
+        """
         layer = {}
         for root in place.roots:
             root_prefix = f"{root}/" if root else ""
-            target_prefix = "etc/" if root_prefix in self.etc_copies else ""
+            is_renamed_etc = root_prefix in self.etc_copies  # as after "cp -r /etc mq1"
+            target_prefix = "etc/" if is_renamed_etc else ""
             for name, path in self.listing.select_below(root).items():
                 if not (root_prefix + name).startswith(excluded):
                     layer[target_prefix + name] = path
@@ -149,29 +169,43 @@ class _MainFile:
     tag: str
 
 
+@dataclass(frozen=True)
+class _KindAndTag:
+    kind: str
+    tag: str = ""
+
+
 def read_layout(listing: Listing, ignored: Collection[str], problems: Problems) -> Layout:
     """Assign each main file to a host or to all of them. ``ignored`` names the hosts to leave out."""
     layout = Layout(listing, _find_etc_copies(listing))
-    files_by_root: dict[str, list[_MainFile]] = {}
-    for etc in layout.etc_copies:  # a host exists even if it has no main file
-        root = etc.removesuffix("etc/").rstrip("/")
-        files_by_root[root] = []
-    for name, path in layout.list_loose_files().items():
-        if file := _recognise(name, path):
-            files_by_root.setdefault(file.root, []).append(file)
-
+    files_by_root = _group_main_files(layout)
     for root in sorted(files_by_root):
         has_generic_name = _GENERIC_FOLDER.fullmatch(PurePosixPath(root).name) is not None
         holds_other_roots = any(other.startswith(f"{root}/") for other in files_by_root)
         is_shared = has_generic_name or holds_other_roots
         _add_root(layout, root, files_by_root[root], ignored, problems, is_shared=is_shared)
+    _report_broken_links(listing, problems)
+    return layout
 
+
+def _group_main_files(layout: Layout) -> dict[str, list[_MainFile]]:
+    """Return the main files of each root. A copy of ``/etc`` makes a root even if it has none."""
+    files_by_root: dict[str, list[_MainFile]] = {}
+    for etc in layout.etc_copies:
+        root = etc.removesuffix("etc/").rstrip("/")
+        files_by_root[root] = []
+    for name, path in layout.list_loose_files().items():
+        if file := _recognise(name, path):
+            files_by_root.setdefault(file.root, []).append(file)
+    return files_by_root
+
+
+def _report_broken_links(listing: Listing, problems: Problems) -> None:
     for name in listing.broken:
         if _NEEDED_PATH.search(name):
             remedy = "copy the file itself, for example with cp -L or rsync -L"
             got = "a link that is broken or leads out of the folder"
             problems.add(UserInputError(str(listing.folder / name), got, "a file in the folder", remedy), decisive=True)
-    return layout
 
 
 def _add_root(
@@ -191,9 +225,9 @@ def _add_root(
         root_place.roots.append(root)
 
     for file in files:
-        host = _choose_host(file, files, is_shared=is_shared)
-        if host is None:
+        if _is_unused_variant(file, files, is_shared=is_shared):
             continue
+        host = _derive_host(file, files, is_shared=is_shared)
         place = layout.hosts.setdefault(host, Place()) if host else root_place
         first_path = place.main.setdefault(file.kind, file.path)
         is_ignored = (host or root_name) in ignored
@@ -249,37 +283,40 @@ def _find_etc_copies(listing: Listing) -> tuple[str, ...]:
 def _recognise(name: str, path: Path) -> _MainFile | None:
     """Return the file as a main file, or None if it is another file or is not in use."""
     *folders, file_name = name.split("/")
-    tag = ""
     if folders and folders[-1] == DROP_IN:
-        if not file_name.endswith(".conf") or not _has_typical_content(path, "rabbitmq.conf"):
-            return None
-        kind = DROP_IN
         folders.pop()
+        identity = _identify_drop_in(file_name, path)
     elif file_name in MAIN_FILES:
-        kind = file_name
+        identity = _KindAndTag(file_name)
     else:
-        kind, tag = _parse_tagged_name(file_name)
-        if not _has_typical_content(path, kind):
-            return None
+        identity = _identify_tagged_file(file_name, path)
 
-    if _has_unused_folder(folders) or _PACKAGE_FOLDER.search(name):
+    if identity is None or _has_unused_folder(folders) or _PACKAGE_FOLDER.search(name):
         return None
-    return _MainFile(name=name, path=path, root=_find_root(folders), kind=kind, tag=tag)
+    return _MainFile(name=name, path=path, root=_find_root(folders), kind=identity.kind, tag=identity.tag)
 
 
-def _parse_tagged_name(file_name: str) -> tuple[str, str]:
-    """Return the kind and the tag. Both are empty for the name of another file, or of a backup."""
+def _identify_drop_in(file_name: str, path: Path) -> _KindAndTag | None:
+    """Identify a file in RabbitMQ's conf.d. Other programs have such a folder too, so the content decides."""
+    if file_name.endswith(".conf") and _has_typical_content(path, "rabbitmq.conf"):
+        return _KindAndTag(DROP_IN)
+    return None
+
+
+def _identify_tagged_file(file_name: str, path: Path) -> _KindAndTag | None:
+    """Identify a file such as ``haproxy-lb1.cfg``. Return None for an unrelated file or a backup."""
     match = _TAGGED_NAME.fullmatch(file_name.lower().removesuffix(".txt"))
     if match is None or file_name.endswith("~"):
-        return "", ""
+        return None
     tags = [tag for tag in match.group("after", "middle", "before") if tag]
     if any(_UNUSED_NAME.fullmatch(tag) for tag in tags):
-        return "", ""
+        return None
 
     program, suffix = match.group("program", "suffix")
     kind = _KIND_BY_PROXY.get(program, f"{program}.{suffix}")
-    tag = tags[0] if tags else ""
-    return kind, tag
+    if not _has_typical_content(path, kind):
+        return None
+    return _KindAndTag(kind, tags[0]) if tags else _KindAndTag(kind)
 
 
 def _has_typical_content(path: Path, kind: str) -> bool:
@@ -301,27 +338,38 @@ def _find_root(folders: Sequence[str]) -> str:
     return "/".join(root)
 
 
-def _choose_host(file: _MainFile, root_files: Sequence[_MainFile], *, is_shared: bool) -> str | None:
-    """Return the host that a file's name implies, "" if its root decides, or None if it is an unused variant."""
+def _is_unused_variant(file: _MainFile, root_files: Sequence[_MainFile], *, is_shared: bool) -> bool:
+    """Return whether a file is only a variant of an untagged one, as ``haproxy-test.cfg`` is of ``haproxy.cfg``."""
+    untagged = [other for other in root_files if other.kind == file.kind and not other.tag]
+    if not file.tag or not untagged:
+        return False
+    if not is_shared:  # one host's folder holds no files of other hosts
+        return True
+    tag_recurs = any(other.tag == file.tag for other in root_files if other is not file)
+    tag_names_host = _is_partner(file, untagged[0]) or tag_recurs
+    return not tag_names_host
+
+
+def _derive_host(file: _MainFile, root_files: Sequence[_MainFile], *, is_shared: bool) -> str | None:
+    """Return the host that a file's name implies, or None if the file belongs to the place of its root."""
     same_kind = [other for other in root_files if other.kind == file.kind]
     if len(same_kind) == 1:
-        return ""
-
-    untagged = [other for other in same_kind if not other.tag]
-    partners = []
-    if is_shared and untagged:
-        partners = [other for other in same_kind if _is_partner(other, untagged[0])]
-    if not file.tag:  # beside its one partner, it belongs to a host that nothing names
-        return "lb" if len(partners) == 1 else ""
-
-    # Beside an untagged file, it takes further evidence that a tag names a host.
-    tag_recurs = is_shared and any(other.tag == file.tag for other in root_files if other is not file)
-    if untagged and file not in partners and not tag_recurs:
         return None
-    if file.tag.isdecimal():
-        prefix = "rabbitmq" if file.kind in BROKER_KINDS else "lb"
+    if file.tag.isdecimal():  # haproxy2.cfg is for lb2
+        prefix = _BROKER_HOST if file.kind in BROKER_KINDS else _PROXY_HOST
         return prefix + file.tag
-    return file.tag
+    if file.tag:
+        return file.tag
+    if is_shared and _is_keepalived_pair(same_kind):
+        return _PROXY_HOST
+    return None
+
+
+def _is_keepalived_pair(files: Sequence[_MainFile]) -> bool:
+    """Return whether the untagged file has exactly one partner, as keepalived.conf has in keepalived-standby.conf."""
+    untagged = [file for file in files if not file.tag]
+    partners = [file for file in files if _is_partner(file, untagged[0])]
+    return len(partners) == 1
 
 
 def _is_partner(file: _MainFile, other: _MainFile) -> bool:

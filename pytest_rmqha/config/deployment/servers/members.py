@@ -14,9 +14,7 @@ from pytest_rmqha.config.deployment.notes import Notes
 from pytest_rmqha.config.deployment.overrides import Overrides, StatedRole
 from pytest_rmqha.config.deployment.problems import Problems
 from pytest_rmqha.config.deployment.servers.files import HostFiles
-from pytest_rmqha.config.deployment.servers.layout import (
-    Layout,
-)
+from pytest_rmqha.config.deployment.servers.layout import Layout
 from pytest_rmqha.config.haproxy.parser import Section, read_sections
 from pytest_rmqha.config.keepalived.parser import Statement
 from pytest_rmqha.config.keepalived.vrrp import is_ipv4
@@ -25,6 +23,7 @@ from pytest_rmqha.config.rabbitmq.listeners import amqp_ports
 from pytest_rmqha.config.source.config_file import MemberFiles, find_haproxy_config
 from pytest_rmqha.topology import ServiceEndpoint
 
+_SHARED_FILES_ONLY = ""  # in place of a host's name
 _INVALID_IN_HOSTNAME = re.compile(r"[^A-Za-z0-9_.-]+")
 """Matches the space in ``node 1``. The name of a folder need not be a valid host name."""
 
@@ -89,12 +88,13 @@ class Members:
         self.brokers: list[DraftMember] = []
         self.proxies: list[DraftMember] = []
         self.used: set[Path] = set()  # the files that were read
-        self.ignorable_names = set(layout.hosts)  # those for which the role ignore is known to have an effect
+        # The names for which 'ignore' in rmqha.yaml has an effect. Any other ignored name may be a typing error.
+        self.ignorable_names = set(layout.hosts)
 
         ignored = overrides.list_names(StatedRole.IGNORE)
         self.places = {name: place for name, place in layout.hosts.items() if name not in ignored}
         self.addresses: dict[str, str] = {}  # by name, from all hosts files
-        for host in ("", *self.places):
+        for host in (_SHARED_FILES_ONLY, *self.places):
             self._read_hosts_file(host)
 
     @property
@@ -133,11 +133,14 @@ class Members:
         variables = tree.read_haproxy_variables() if role == "balancer" else {}
         files = tree.select(role, hostname, variables)
         member = DraftMember(name=name, tree=tree, files=files, hostname=hostname, variables=variables)
+        member.address = self._derive_address(member)
+        return member
 
+    def _derive_address(self, member: DraftMember) -> str:
+        """Return the address in rmqha.yaml, or else the name itself if it is one, or else that in a hosts file."""
         by_exact_name = [self.resolve(own_name) for own_name in member.names]
         by_similar_name = [address for host, address in self.addresses.items() if member.is_called(host)]
-        member.address = choose_address([self.find_stated_address(member), name, *by_exact_name, *by_similar_name])
-        return member
+        return choose_address([self.find_stated_address(member), member.name, *by_exact_name, *by_similar_name])
 
     def check_ignored(self, member: DraftMember) -> bool:
         """Return whether rmqha.yaml ignores the member, and record the entries that do as effective."""

@@ -15,7 +15,7 @@ from pytest_rmqha.config.deployment.network import (
     list_vips,
 )
 from pytest_rmqha.config.deployment.overrides import FILE_NAME
-from pytest_rmqha.config.deployment.servers.files import NONLOCAL_BIND
+from pytest_rmqha.config.deployment.servers.files import NONLOCAL_BIND, read_nonlocal_bind
 from pytest_rmqha.config.deployment.servers.members import DraftMember, Members, choose_address, find_member
 from pytest_rmqha.config.deployment.servers.upstreams import split_address
 from pytest_rmqha.config.haproxy.binds import DEFAULT_AMQP_PORTS, read_binds
@@ -47,7 +47,7 @@ class ServerNetwork:
         self.vip = self._choose_vip()
 
         for proxy in members.proxies:
-            self._locate_proxy(proxy)
+            self._assign_proxy_address(proxy)
         self.pool = self._create_pool()
         self.gateway = self.pool.take(GATEWAY_OCTET)
         self._allocate_missing_addresses()
@@ -90,7 +90,7 @@ class ServerNetwork:
             remedy = "write the address that the servers use"
             self.problems.add(UserInputError("virtual_ipaddress in keepalived.conf", got, "an IPv4 address", remedy))
 
-    def _locate_proxy(self, proxy: DraftMember) -> None:
+    def _assign_proxy_address(self, proxy: DraftMember) -> None:
         """Give a proxy the best address that no other proxy has. A broker on its host gets the same one."""
         partners = [other for other in self.members.proxies if other is not proxy]
         broker = self._find_broker_beside(proxy)
@@ -112,21 +112,27 @@ class ServerNetwork:
     def _infer_addresses(self, proxy: DraftMember, partners: Sequence[DraftMember]) -> list[str]:
         """Return the addresses that the proxies' files suggest for one of them, the most likely one first."""
         own_peers = _list_unicast_peers(proxy)
-        partners_peers = []
-        foreign_addresses = set(self._vips)
-        for partner in partners:
-            partners_peers += _list_unicast_peers(partner)
-            foreign_addresses.add(partner.address)
-            foreign_addresses.update(self._list_bound_hosts(partner))
+        partners_peers = [peer for partner in partners for peer in _list_unicast_peers(partner)]
 
         # A host is normally a peer of its partners, but not of itself.
         addresses = [peer for peer in partners_peers if peer not in own_peers]
+
         if not self._vips:  # then it can only accept clients on its own address
             addresses += self._list_bound_hosts(proxy, only_amqp=True)
-        addresses += [address for address in self._list_bound_hosts(proxy) if address not in foreign_addresses]
-        if len(set(partners_peers)) == len(self.members.proxies):  # each file may list all hosts
+        addresses += self._list_exclusive_binds(proxy, partners)
+
+        files_list_every_host = len(set(partners_peers)) == len(self.members.proxies)
+        if files_list_every_host:  # then a host is among its own peers after all
             addresses += [peer for peer in partners_peers if peer in own_peers]
         return addresses
+
+    def _list_exclusive_binds(self, proxy: DraftMember, partners: Sequence[DraftMember]) -> list[str]:
+        """Return the addresses that only this proxy binds, for example for its statistics page."""
+        foreign_addresses = set(self._vips)
+        for partner in partners:
+            foreign_addresses.add(partner.address)
+            foreign_addresses.update(self._list_bound_hosts(partner))
+        return [address for address in self._list_bound_hosts(proxy) if address not in foreign_addresses]
 
     def _create_pool(self) -> AddressPool:
         """Return a pool around the known addresses, which avoids every address that a file mentions."""
@@ -160,7 +166,9 @@ class ServerNetwork:
         """Return one host per address. It has the name of its broker, if it has one."""
         self._report_shared_addresses(self.members.brokers)
         self._report_shared_addresses(self.members.proxies)
-        unknown_names = {proxy: self._assign_names(proxy) for proxy in self.members.proxies}
+        unknown_names = {}
+        for proxy in self.members.proxies:
+            unknown_names[proxy] = self._add_aliases(proxy)
 
         residents_by_address = defaultdict(list)
         for member in self.members.everyone:
@@ -174,7 +182,7 @@ class ServerNetwork:
                 remedy = f"state their addresses under hosts in {FILE_NAME}"
                 self.problems.add(UserInputError(f"address of {' and '.join(names)}", address, "one each", remedy))
 
-    def _assign_names(self, proxy: DraftMember) -> list[str]:
+    def _add_aliases(self, proxy: DraftMember) -> list[str]:
         """Make the names in HAProxy's files aliases of their members, and return those that are no member's."""
         unknown_names = []
         for host in dict.fromkeys(_list_hosts_to_resolve(proxy)):
@@ -185,21 +193,21 @@ class ServerNetwork:
         return unknown_names
 
     def _build_host(self, residents: Sequence[DraftMember], unknown_names: Mapping[DraftMember, list[str]]) -> HostSpec:
-        """Return the host of a broker and a proxy, in this order. A single resident plays both parts."""
+        """Return the host of the members at one address: a broker, a proxy, or a broker followed by a proxy.
+
+        The broker gives the host its name, and the proxy its network settings. A lone member supplies both.
+        """
         broker = residents[0]
         proxy = residents[-1]
         names_to_resolve = unknown_names.get(proxy, [])
         own_hosts_file = proxy.tree.read_system_file("/etc/hosts") or broker.tree.read_system_file("/etc/hosts")
         hosts_file = self._complete_hosts_file(own_hosts_file, proxy, names_to_resolve)
         nonlocal_bind = self._choose_nonlocal_bind(proxy, names_to_resolve)
-
-        names = dict.fromkeys(name for member in residents for name in member.names)
-        valid_names = [name for name in names if name.isascii() and " " not in name]
         return HostSpec(
             name=broker.hostname,
             address=broker.address,
             interface=self._find_interface(proxy, residents),
-            aliases=tuple(name for name in valid_names if name != broker.hostname),
+            aliases=_list_aliases(residents, broker.hostname),
             hosts_file=hosts_file,
             sysctls=((NONLOCAL_BIND, nonlocal_bind),) if nonlocal_bind else (),
         )
@@ -209,31 +217,32 @@ class ServerNetwork:
         text = "".join(f"{line}\n" for line in file.lines) if file else ""
         if unknown_names and not text:
             text = _DEFAULT_HOSTS_FILE
-        bound = self._list_bound_hosts(proxy)
         for name in unknown_names:
             if name in text.split():
                 continue
-            if name in self.members.addresses:
-                address = self.members.addresses[name]
-            elif name in bound:
-                address = self.vip or proxy.address
-            else:
-                address = NOWHERE
+            address = self._resolve_unknown_name(name, proxy)
             text += f"{address} {name}\n"
             if address == NOWHERE:
                 self.notes.substitute(f"{name} is not part of the stack; its name leads nowhere.")
         return text
 
-    def _choose_nonlocal_bind(self, proxy: DraftMember, unknown_names: Sequence[str]) -> str:
-        """Return the value of the sysctl, or "" to leave it unset."""
-        stated = proxy.tree.read_nonlocal_bind()
-        if stated is not None:
-            return stated
+    def _resolve_unknown_name(self, name: str, proxy: DraftMember) -> str:
+        if name in self.members.addresses:  # another host's hosts file has it
+            return self.members.addresses[name]
+        if name in self._list_bound_hosts(proxy):  # as in "bind mq.example.org:5672"
+            return self.vip or proxy.address
+        return NOWHERE
+
+    def _choose_nonlocal_bind(self, proxy: DraftMember, unknown_names: Sequence[str]) -> str | None:
+        """Return the value of the sysctl, or None to leave it unset. It is guessed only without any sysctl file."""
+        if sysctl_files := proxy.tree.read_sysctl_files():
+            return read_nonlocal_bind(sysctl_files)
+
         possible_vips = set(self._vips)
         if self.vip:  # an unknown name that HAProxy binds is taken for the VIP's
             possible_vips.update(unknown_names)
         if possible_vips.isdisjoint(self._list_bound_hosts(proxy)):
-            return ""
+            return None
         self.notes.assume(f"{NONLOCAL_BIND} is 1, because HAProxy binds the VIP and there is no sysctl file.")
         return "1"
 
@@ -245,6 +254,13 @@ class ServerNetwork:
         except UserInputError as error:
             self.problems.add(error)
             return DEFAULT_INTERFACE
+
+
+def _list_aliases(residents: Sequence[DraftMember], hostname: str) -> tuple[str, ...]:
+    """Return a host's further names, except those of folders such as ``node 1``, which are not valid in DNS."""
+    names = dict.fromkeys(name for member in residents for name in member.names)
+    valid_names = [name for name in names if name.isascii() and " " not in name]
+    return tuple(name for name in valid_names if name != hostname)
 
 
 def _list_unicast_peers(proxy: DraftMember) -> list[str]:

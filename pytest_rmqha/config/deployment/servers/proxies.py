@@ -89,6 +89,18 @@ def _mark_unused(members: Members, proxy: DraftMember) -> None:
     members.used.difference_update(file.origin for file in proxy.files)
 
 
+def _is_fragment_with_servers(name: str, path: Path, haproxy_folder: Path) -> bool:
+    """Return whether a file such as ``services.d/amqp.cfg``, in or just below HAProxy's folder, declares servers."""
+    is_nearby = haproxy_folder in (path.parent, path.parent.parent)
+    is_fragment = path.suffix == ".cfg" and path.name != HAPROXY_CFG
+    if not is_nearby or not is_fragment:
+        return False
+    parent_name = str(Path(name).parent).removesuffix(".d")  # is_backup would reject every folder named *.d
+    if is_backup(path.stem) or is_backup(parent_name):
+        return False
+    return _HAPROXY_SERVER.search(read_head(path)) is not None
+
+
 def _reject_unread_servers(proxy: DraftMember, listing: Listing) -> None:
     """Raise UserInputError if the servers are in further files, which only HAProxy's command line would name."""
     main_file = find_file(proxy.files, HAPROXY_CFG)
@@ -96,14 +108,7 @@ def _reject_unread_servers(proxy: DraftMember, listing: Listing) -> None:
         return
 
     folder = main_file.origin.parent
-    unread = []
-    for name, path in listing.files.items():
-        is_nearby = folder in (path.parent, path.parent.parent)
-        is_fragment = path.suffix == ".cfg" and path.name != HAPROXY_CFG
-        parent_name = str(Path(name).parent).removesuffix(".d")  # a folder such as services.d is not a backup here
-        is_old = is_backup(path.stem) or is_backup(parent_name)
-        if is_nearby and is_fragment and not is_old and _HAPROXY_SERVER.search(read_head(path)):
-            unread.append(name)
+    unread = [name for name, path in listing.files.items() if _is_fragment_with_servers(name, path, folder)]
     if not unread:
         return
 

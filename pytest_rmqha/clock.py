@@ -20,6 +20,7 @@ WALL_TOLERANCE = 2.0
 """The same for the wall clock, which only selects log lines and is often corrected."""
 RESOLUTION = 0.002
 """The seconds by which a reading may contradict an estimate without changing it."""
+_BEFORE_ALL_READINGS = -math.inf
 
 
 def now() -> float:
@@ -39,25 +40,30 @@ def utc(at: float) -> datetime:
     return datetime.fromtimestamp(_ANCHOR + at, tz=UTC)
 
 
+class _OffsetEstimate(NamedTuple):
+    since: float  # the local time from which it applies
+    offset: float
+
+
 class Offset:
     """An estimate of how far another clock is ahead of the run's, over time.
 
     A reading that was taken between a request and its response confines the offset to an interval. The estimate moves
     only as far as that interval demands, so on a shared clock it remains exactly ``assumed``.
+
+    For example, a reading of 110 between the local times 10 and 11 puts the offset between 99 and 100.
     """
 
     def __init__(self, assumed: float = 0.0) -> None:
-        # Pairs of a local time and the offset that applies from then on. The first applies to all earlier times.
-        self._estimates = [(-math.inf, assumed)]
+        self._estimates = [_OffsetEstimate(_BEFORE_ALL_READINGS, assumed)]  # oldest first
         # The interval in which the offset lay at the local time ``read_at``.
         self._low = -math.inf
         self._high = math.inf
-        self.read_at = -math.inf
+        self.read_at = _BEFORE_ALL_READINGS
 
     @property
     def seconds(self) -> float:
-        _since, offset = self._estimates[-1]
-        return offset
+        return self._estimates[-1].offset
 
     @property
     def error(self) -> float:
@@ -70,24 +76,32 @@ class Offset:
         high = reading - sent
         drift = DRIFT * (received - self.read_at)
 
-        step_forwards = max(0.0, low - self._high - drift)
-        step_backwards = min(0.0, high - self._low + drift)
-        step = step_forwards + step_backwards
+        step = self._measure_step(low, high, drift)
         if not step:
             # The earlier readings still hold, and narrow the interval.
             low = max(low, self._low - drift)
             high = min(high, self._high + drift)
-
-        if not low - RESOLUTION <= self.seconds <= high + RESOLUTION:
-            is_first_reading = self.read_at == -math.inf
-            since = -math.inf if is_first_reading else sent
-            nearest_offset = min(max(self.seconds, low), high)
-            self._estimates.append((since, nearest_offset))
+        self._move_estimate_into(low, high, sent)
 
         self._low = low
         self._high = high
         self.read_at = received
         return step
+
+    def _measure_step(self, low: float, high: float, drift: float) -> float:
+        """Return the gap between a new interval and the last one, less the drift. It is 0 if they overlap."""
+        forwards = max(0.0, low - self._high - drift)
+        backwards = min(0.0, high - self._low + drift)
+        return forwards + backwards
+
+    def _move_estimate_into(self, low: float, high: float, sent: float) -> None:
+        """Add an estimate at the nearer end of the interval, unless the current one lies inside it."""
+        if low - RESOLUTION <= self.seconds <= high + RESOLUTION:
+            return
+        is_first_reading = self.read_at == _BEFORE_ALL_READINGS  # it also corrects the times before it
+        since = _BEFORE_ALL_READINGS if is_first_reading else sent
+        nearest_offset = min(max(self.seconds, low), high)
+        self._estimates.append(_OffsetEstimate(since, nearest_offset))
 
     def to_local(self, reading: float) -> float:
         """Convert a reading of the other clock, with the newest estimate that applied when it was taken."""
@@ -104,6 +118,9 @@ class _ClockStep(NamedTuple):
     earliest: float
     latest: float
     description: str
+
+    def overlaps(self, since: float, until: float | None) -> bool:
+        return self.latest > since and (until is None or self.earliest < until)
 
 
 class RemoteClock:
@@ -155,9 +172,11 @@ class RemoteClock:
         """Return why the times converted in that period cannot be trusted, or an empty string."""
         self.synchronise()
         for step in self._steps:
-            if step.latest > since and (until is None or step.earliest < until):
+            if step.overlaps(since, until):
                 return f"{step.description}, as after a suspend; keep both machines awake and repeat the run"
-        if self.monotonic.seconds and self.monotonic.error > TOLERANCE:
+
+        is_shared_clock = self.monotonic.seconds == 0  # then a slow connection causes no error
+        if not is_shared_clock and self.monotonic.error > TOLERANCE:
             return (
                 f"the engine's clock is known only to within {self.monotonic.error:.1f} s (limit {TOLERANCE} s); "
                 "run pytest on a machine with a faster connection to the engine"

@@ -138,6 +138,7 @@ class Cluster:
         """Wait until the queue has exactly ``count`` messages, including unacknowledged ones."""
 
         def count_messages() -> int:
+            # The queue itself reports only ready messages. The statistics have the others too, but they lag.
             ready = self.depth(queue, via)
             if ready == count:
                 return ready
@@ -247,6 +248,7 @@ class Cluster:
     def _await(
         self, ask: Callable[[], T], matches: Callable[[T], bool], *, what: str, within: Budget, **options: Any
     ) -> T:
+        """Poll until ``matches`` accepts the answer, and record the wait. By default, a failed query is retried."""
         options.setdefault("ignore", (ToolFailed, KeyError))
         with self.timeline.waiting(what):
             return await_match(ask, matches, what=what, within=within, **options)

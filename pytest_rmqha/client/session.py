@@ -22,6 +22,7 @@ PROTOCOL = 1  # the version that ``hello`` reports
 JOIN_TIMEOUT = 10.0  # seconds for the threads of stopped clients to end
 DUPLICATE_WAIT = 0.3  # seconds
 DRAIN_POLL_INTERVAL = 0.05  # seconds
+REPUBLISH_WINDOW = 500  # messages that may await their confirms at once
 REQUIRED_FIELDS = {
     "open": ("host", "user", "password", "vhost"),
     "declare": ("queues",),
@@ -47,21 +48,23 @@ class InvalidRequest(Exception):
 class Session:
     """Runs one workload at a time. ``reset`` ends it and starts an empty one.
 
-    Requests name a publisher by its ``stream``, and any other client by its ``role``.
+    Requests name a publisher by its ``stream``, which is its numbered sequence of messages and not a RabbitMQ stream.
+    They name any other client by its ``role``. The ``ledger`` records the fate of each message, and the ``meter`` the
+    timing.
     """
 
     def __init__(self) -> None:
         self.target: ConnectionTarget | None = None
-        self._loads: list[str] = []  # the tokens of all workloads so far
-        self._begin()
+        self._workload_tokens: list[str] = []  # by these, the ledger recognises earlier workloads' messages
+        self._begin_workload()
 
-    def _begin(self) -> None:
+    def _begin_workload(self) -> None:
         sabotage.begin()
-        load = secrets.token_hex(4)
-        self.ledger = sabotage.create_ledger(load, self._loads)
+        token = secrets.token_hex(4)
+        self.ledger = sabotage.create_ledger(token, self._workload_tokens)
         self.meter = Meter()
-        self.lock = threading.Lock()
-        self._loads.append(load)
+        self.lock = threading.Lock()  # guards the deliveries in the ledger
+        self._workload_tokens.append(token)
         self.publishers: dict[str, Publisher] = {}
         self.roles: dict[str, Client] = {}  # all other clients
 
@@ -75,13 +78,13 @@ class Session:
             "republish": self._republish,
             "consume": self._consume,
             "release": self._release,
-            "idle": self._idle,
-            "probe": self._probe,
-            "crowd": self._crowd,
-            "census": self._census,
-            "sizes": self._sizes,
+            "idle": self._start_idle,
+            "probe": self._start_prober,
+            "crowd": self._start_crowd,
+            "census": self._describe_crowd,
+            "sizes": self._report_sizes,
             "stop": self._stop,
-            "progress": lambda _request: self._progress(),
+            "progress": lambda _request: self._report_progress(),
             "drain": self._drain,
             "get": self._get,
             "dump": lambda _request: {"dump": {**self.ledger.dump(), **self.meter.dump()}},
@@ -148,17 +151,24 @@ class Session:
         name = str(request["stream"])
         self._stop_clients([self._get_publisher(name)], roles=[], within=5)
         ledger = self.ledger.streams[name]
-        unknown = list(ledger.unanswered().ones())
-        options = {"queue": ledger.queue, "again": unknown, "limit": 1, "window": 500}
-        publisher = Publisher(ledger, self._choose_target(request), self.meter, options)
-        publisher.limit = 0  # no new messages; as an option, 0 would mean no limit
+        unanswered_numbers = list(ledger.unanswered().ones())
+
+        publisher = self._create_republisher(name, unanswered_numbers, self._choose_target(request))
         self._start_publisher(publisher)
         publisher.join(timeout=float(request.get("within", 20)))
-        return {"republished": len(unknown), "unanswered": ledger.unanswered().count()}
+        return {"republished": len(unanswered_numbers), "unanswered": ledger.unanswered().count()}
+
+    def _create_republisher(self, stream: str, numbers: list[int], target: ConnectionTarget) -> Publisher:
+        """Return a publisher that sends the messages with these numbers again, and no new ones."""
+        ledger = self.ledger.streams[stream]
+        options = {"queue": ledger.queue, "again": numbers, "limit": 1, "window": REPUBLISH_WINDOW}
+        publisher = Publisher(ledger, target, self.meter, options)
+        publisher.limit = 0  # set afterwards, because in the options 0 means no limit
+        return publisher
 
     def _consume(self, request: Request) -> None:
         target = self._choose_target(request)
-        self._start(Consumer(str(request["role"]), self.ledger, self.lock, target, self.meter, options=request))
+        self._start_role(Consumer(str(request["role"]), self.ledger, self.lock, target, self.meter, options=request))
 
     def _release(self, request: Request) -> Response:
         """Make a holding consumer acknowledge its messages."""
@@ -167,20 +177,20 @@ class Session:
             raise InvalidRequest(f"no consumer {request['role']!r}; known roles: {_format_names(self.roles)}")
         return {"released": consumer.release()}
 
-    def _idle(self, request: Request) -> None:
+    def _start_idle(self, request: Request) -> None:
         """Start a client that connects and sends only heartbeats."""
-        self._start(Idle(str(request["role"]), self._choose_target(request), self.meter))
+        self._start_role(Idle(str(request["role"]), self._choose_target(request), self.meter))
 
-    def _probe(self, request: Request) -> None:
+    def _start_prober(self, request: Request) -> None:
         every = float(request.get("every", 0.5))
         timeout = float(request.get("timeout", 5))
-        self._start(Prober(str(request["role"]), self._choose_target(request), self.meter, every, timeout))
+        self._start_role(Prober(str(request["role"]), self._choose_target(request), self.meter, every, timeout))
 
-    def _crowd(self, request: Request) -> None:
+    def _start_crowd(self, request: Request) -> None:
         """Start ``count`` idle clients in one thread."""
-        self._start(Crowd(str(request["role"]), self._choose_target(request), int(request["count"])))
+        self._start_role(Crowd(str(request["role"]), self._choose_target(request), int(request["count"])))
 
-    def _census(self, request: Request) -> Response:
+    def _describe_crowd(self, request: Request) -> Response:
         """Return the names of a crowd's open connections, and its last error."""
         crowd = self.roles.get(str(request["role"]))
         if not isinstance(crowd, Crowd):
@@ -188,7 +198,7 @@ class Session:
         names = crowd.names.copy()  # the crowd's thread keeps changing them
         return {"names": list(names.values()), "last_error": crowd.error}
 
-    def _sizes(self, _request: Request) -> Response:
+    def _report_sizes(self, _request: Request) -> Response:
         """Return the smallest size among each consumer's latest message, in bytes."""
         sizes = [consumer.last_size for consumer in self._list_consumers()]
         return {"smallest": min(sizes, default=0)}
@@ -196,7 +206,7 @@ class Session:
     def _list_consumers(self) -> list[Consumer]:
         return [client for client in self.roles.values() if isinstance(client, Consumer)]
 
-    def _start(self, role: Client) -> None:
+    def _start_role(self, role: Client) -> None:
         previous = self.roles.get(role.name)
         if previous is not None and previous.is_alive():
             raise InvalidRequest(f"role {role.name} is already running")
@@ -206,37 +216,41 @@ class Session:
     def _stop(self, request: Request) -> Response:
         """Stop a ``stream``, waiting ``within`` seconds for outstanding answers, or a ``role``. ``*`` selects all."""
         if "stream" in request:
-            names = list(self.publishers) if request["stream"] == "*" else [str(request["stream"])]
-            publishers = [self._get_publisher(name) for name in names]
-            answered = self._stop_clients(publishers, roles=[], within=float(request.get("within", 10)))
-            return {"answered": answered}
+            return {"answered": self._stop_streams(request)}
         if "role" not in request:
             raise InvalidRequest("stop needs stream or role")
+        self._stop_role(str(request["role"]))
+        return {}
 
-        name = str(request["role"])
+    def _stop_streams(self, request: Request) -> bool:
+        """Stop the selected publishers, and return whether they got all their answers."""
+        name = str(request["stream"])
+        publishers = list(self.publishers.values()) if name == "*" else [self._get_publisher(name)]
+        return self._stop_clients(publishers, roles=[], within=float(request.get("within", 10)))
+
+    def _stop_role(self, name: str) -> None:
         if name == "*":
             self._end_workload(within=1)
         elif name in self.roles:
             self._stop_clients(publishers=[], roles=[self.roles[name]], within=1)
         else:
             raise InvalidRequest(f"no role {name!r}; known roles: {_format_names(self.roles)}")
-        return {}
 
     def _end_workload(self, within: float) -> None:
-        self._stop_clients(list(self.publishers.values()), list(self.roles.values()), within, is_over=True)
+        self._stop_clients(list(self.publishers.values()), list(self.roles.values()), within, ends_workload=True)
 
     @staticmethod
     def _stop_clients(
-        publishers: Sequence[Publisher], roles: Sequence[Client], within: float, is_over: bool = False
+        publishers: Sequence[Publisher], roles: Sequence[Client], within: float, ends_workload: bool = False
     ) -> bool:
         """Stop the clients, and return whether the publishers got all their answers ``within`` some seconds.
 
-        They are stopped together, so that a frozen broker delays this only once. With ``is_over``, the workload has
-        ended and the messages that consumers hold are not counted as owed.
+        They are stopped together, so that a frozen broker delays this only once. With ``ends_workload``, the
+        messages that consumers hold are not counted as owed.
         """
         threads = [*publishers, *roles]
         for thread in threads:
-            if is_over and isinstance(thread, Consumer):
+            if ends_workload and isinstance(thread, Consumer):
                 thread.end()
             else:
                 thread.stop()
@@ -254,12 +268,12 @@ class Session:
             raise InvalidRequest(f"no stream {name!r}; known streams: {_format_names(self.publishers)}")
         return self.publishers[name]
 
-    def _progress(self) -> Response:
+    def _report_progress(self) -> Response:
         streams = {}
         for name, stream in list(self.ledger.streams.items()):
             publisher = self.publishers.get(name)
-            streams[name] = {**stream.counts, "attempted": stream.attempted, **_publisher_status(publisher)}
-        roles = {name: _role_status(client) for name, client in list(self.roles.items())}
+            streams[name] = {**stream.counts, "attempted": stream.attempted, **_describe_publisher(publisher)}
+        roles = {name: _describe_role(client) for name, client in list(self.roles.items())}
         return {"streams": streams, "roles": roles}
 
     def _drain(self, request: Request) -> Response:
@@ -267,7 +281,7 @@ class Session:
         self._await_silence(quiet=float(request.get("quiet", 1.0)), within=float(request.get("for", 15)))
 
         missing = self._count_missing()
-        if self._list_consumed_queues().isdisjoint(missing):
+        if self._have_consumers_caught_up(missing):
             self.meter.settle("deliver")
         served_queues = {consumer.queue for consumer in self._list_consumers() if consumer.is_alive()}
         return {"missing": sum(missing.values()), "queues": sorted(served_queues.intersection(missing))}
@@ -288,16 +302,13 @@ class Session:
             silence = time.monotonic() - max(began, last_arrival)
             if silence >= quiet:
                 return
-            if silence >= DUPLICATE_WAIT and self._list_consumed_queues().isdisjoint(self._count_missing()):
+            if silence >= DUPLICATE_WAIT and self._have_consumers_caught_up(self._count_missing()):
                 return
             time.sleep(DRAIN_POLL_INTERVAL)
 
-    def _list_consumed_queues(self) -> set[str]:
-        """Return the queues that were given a consumer.
-
-        Dead consumers are included, because what they missed is a stall.
-        """
-        return {consumer.queue for consumer in self._list_consumers()}
+    def _have_consumers_caught_up(self, missing_by_queue: dict[str, int]) -> bool:
+        """Return whether no consumer's queue is missing a message. Dead consumers count: what they miss is a stall."""
+        return all(consumer.queue not in missing_by_queue for consumer in self._list_consumers())
 
     def _count_missing(self) -> dict[str, int]:
         """Return the number of confirmed but undelivered messages per queue."""
@@ -326,9 +337,9 @@ class Session:
                 if is_empty or time.monotonic() > deadline:
                     break
                 fetched += 1
-                stream, number, load, _ = message.parse(body)
+                stream, number, token, _ = message.parse(body)
                 with self.lock:
-                    self.ledger.record_swept(stream, number, body, load)
+                    self.ledger.record_swept(stream, number, body, token)
                 channel.basic_ack(method.delivery_tag)
         finally:
             close_quietly(connection)
@@ -336,14 +347,14 @@ class Session:
 
     def _reset(self) -> None:
         self._end_workload(within=0.5)
-        self._begin()
+        self._begin_workload()
 
 
 def _format_names(names: Iterable[str]) -> str:
     return ", ".join(names) or "none"
 
 
-def _role_status(client: Client) -> dict[str, Any]:
+def _describe_role(client: Client) -> dict[str, Any]:
     """Return the state of any client. Only some kinds keep a single connection, or hold messages."""
     return {
         "alive": client.is_alive(),
@@ -352,7 +363,7 @@ def _role_status(client: Client) -> dict[str, Any]:
     }
 
 
-def _publisher_status(publisher: Publisher | None) -> dict[str, Any]:
+def _describe_publisher(publisher: Publisher | None) -> dict[str, Any]:
     if publisher is None:
         return {"connected": False, "alive": False, "waiting": 0}
     return {"connected": publisher.connected, "alive": publisher.is_alive(), "waiting": publisher.unanswered}

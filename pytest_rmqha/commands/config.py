@@ -121,8 +121,10 @@ def _plan_role(members: Mapping[str, Sequence[ConfigFile]]) -> dict[str, Path]:
     sources = {}
     for name, copies in sorted(copies_by_name.items()):
         variants = {(file.sha256, file.mode) for file in copies.values()}
-        if len(copies) == len(members) and len(variants) == 1:
-            sources[name] = next(iter(copies.values())).origin
+        is_same_everywhere = len(copies) == len(members) and len(variants) == 1
+        if is_same_everywhere:
+            first_copy, *_ = copies.values()
+            sources[name] = first_copy.origin
         else:
             for service, file in copies.items():
                 sources[f"{service}/{name}"] = file.origin
@@ -153,16 +155,21 @@ def run_check(arguments: argparse.Namespace) -> int:
     return _report_findings(findings)
 
 
-def _read_check_settings(arguments: argparse.Namespace) -> Settings:
-    folders = [folder for folder in (arguments.folder, arguments.config) if folder is not None]
-    if len(folders) > 1:
+def _choose_subject(arguments: argparse.Namespace) -> dict[str, str | None]:
+    """Return the settings that say what to check. RMQ_DEPLOYMENT applies only if no folder is named."""
+    if arguments.folder is not None and arguments.config is not None:
         raise UserInputError("DIR", "--config as well", "one of the two", "omit one of them")
-    subject = {"config": folders[0]} if folders else {}
-    if arguments.deployment is not None or not subject:
-        subject["deployment"] = arguments.deployment
+    folder = arguments.config if arguments.folder is None else arguments.folder
+    if folder is None:
+        return {"deployment": arguments.deployment}
+    if arguments.deployment is None:
+        return {"config": folder}
+    return {"config": folder, "deployment": arguments.deployment}
 
+
+def _read_check_settings(arguments: argparse.Namespace) -> Settings:
     settings = _resolve_settings(
-        **subject,
+        **_choose_subject(arguments),
         version=arguments.version,
         store=arguments.store,
         topology=arguments.topology,

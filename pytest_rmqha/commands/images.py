@@ -93,15 +93,20 @@ def run(arguments: argparse.Namespace) -> int:
         specs = image_specs(series, request.overrides, official=request.is_official)
         if arguments.act == "list":
             _print_presence(series, specs)
-            continue
-        began = time.monotonic()
-        ensure(specs, registry=registry, say=_report)
-        if arguments.act == "verify":
-            checked = [spec for spec in specs if spec.tag != request.deployment_proxy]
-            for role, versions in check_programs(checked).items():
-                _report(f"{series} {role}: {versions}")
-        _report(f"RabbitMQ {series} ready after {time.monotonic() - began:.0f} s")
+        else:
+            began = time.monotonic()
+            ensure(specs, registry=registry, say=_report)
+            if arguments.act == "verify":
+                _verify_programs(series, specs, request)
+            _report(f"RabbitMQ {series} ready after {time.monotonic() - began:.0f} s")
     return 0
+
+
+def _verify_programs(series: str, specs: Sequence[ImageSpec], request: _ImageRequest) -> None:
+    """Run the programs of each image, except the deployment's own proxy, and print their versions."""
+    checked = [spec for spec in specs if spec.tag != request.deployment_proxy]
+    for role, versions in check_programs(checked).items():
+        _report(f"{series} {role}: {versions}")
 
 
 def _resolve_request(arguments: argparse.Namespace, registry: str | None) -> _ImageRequest:

@@ -11,7 +11,7 @@ import sys
 import traceback
 from collections.abc import Callable, Sequence
 from functools import partial
-from itertools import pairwise
+from itertools import zip_longest
 from pathlib import Path
 from typing import NoReturn
 
@@ -108,19 +108,13 @@ def run(arguments: argparse.Namespace, command: str = VERIFY) -> int:
         raise SystemExit(0)
 
     log = partial(_print_message, command)
-    previous_handler = signal.signal(signal.SIGTERM, signal.default_int_handler)
+    previous_handler = signal.signal(signal.SIGTERM, signal.default_int_handler)  # treat it like Ctrl-C
     try:
         words = name_deployment(expand_short_options(words), _list_fixed_options())
         settings = parse_settings(words)
-        is_run = not settings.plan and INFO_OPTIONS.isdisjoint(words)
-        lacks_consent = settings.servers is not None and settings.confirm is None
-        writes_reports = is_run and not lacks_consent
-        if is_run:
-            _refuse_unknown_names(words, settings)
-        if writes_reports:
-            refuse_unwritable(settings.reports)
-        if is_run and settings.servers is None:
-            _prepare_machine(settings, log, install_engine=INSTALL in arguments.words)
+        runs_scenarios = not settings.plan and INFO_OPTIONS.isdisjoint(words)
+        if runs_scenarios:
+            _prepare_run(words, settings, log, install_engine=INSTALL in arguments.words)
     except UserInputError as error:
         log(str(error))
         return WRONG_USE
@@ -136,10 +130,25 @@ def run(arguments: argparse.Namespace, command: str = VERIFY) -> int:
     finally:
         signal.signal(signal.SIGTERM, previous_handler)
 
+    writes_reports = runs_scenarios and not _lacks_consent(settings)
     pytest_arguments = command_line(words, settings, reports=writes_reports)
     if command == ACCEPT:
         pytest_arguments.insert(0, AS_ACCEPT)
     return _become_pytest(pytest_arguments)
+
+
+def _lacks_consent(settings: Settings) -> bool:
+    """Return whether servers are named without ``--confirm``, in which case no scenario runs on them."""
+    return settings.servers is not None and settings.confirm is None
+
+
+def _prepare_run(words: Sequence[str], settings: Settings, log: Callable[[str], None], *, install_engine: bool) -> None:
+    """Refuse evident mistakes first, and then get the engine and the images ready, which may take minutes."""
+    _refuse_unknown_names(words, settings)
+    if not _lacks_consent(settings):
+        refuse_unwritable(settings.reports)
+    if settings.servers is None:
+        _prepare_machine(settings, log, install_engine=install_engine)
 
 
 def _print_message(command: str, text: str) -> None:
@@ -175,17 +184,19 @@ def _become_pytest(arguments: Sequence[str]) -> NoReturn:
 def parse_settings(words: Sequence[str]) -> Settings:
     """Return the settings as the pytest session will read them. Raise UserInputError for a bad value."""
     given = [*shlex.split(os.environ.get("PYTEST_ADDOPTS", "")), *words]
+    here = Path.cwd()
+    return resolve(partial(_find_last_value, given), os.environ, lambda _: None, here=here, beside_ini=here)
 
-    def find_last_value(setting: Option) -> str | None:
-        value = None
-        for word, following in pairwise([*given, ""]):
-            if word.startswith(f"{setting.option}="):
-                value = word.partition("=")[2]
-            elif word == setting.option:
-                value = "1" if setting.is_flag else following
-        return value
 
-    return resolve(find_last_value, os.environ, lambda _: None, here=Path.cwd(), beside_ini=Path.cwd())
+def _find_last_value(words: Sequence[str], setting: Option) -> str | None:
+    """Return the value of the last ``--name=VALUE`` or ``--name VALUE``. That of a flag is "1"."""
+    value = None
+    for word, following in zip_longest(words, words[1:], fillvalue=""):
+        if word.startswith(f"{setting.option}="):
+            value = word.partition("=")[2]
+        elif word == setting.option:
+            value = "1" if setting.is_flag else following
+    return value
 
 
 def _list_fixed_options() -> list[str]:

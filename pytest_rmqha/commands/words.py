@@ -1,4 +1,8 @@
-"""Translates the words of a command into pytest's arguments: short options, and the path of a deployment."""
+"""Translates the words of a command into pytest's arguments: short options, and the path of a deployment.
+
+Only pytest knows which options exist and which take a value: in ``-k smoke prod``, just ``prod`` is a path. To ask it,
+this module starts pytest with a small *probe* plugin, which queries the parser and ends pytest before it collects.
+"""
 
 from __future__ import annotations
 
@@ -33,7 +37,8 @@ def expand_short_options(words: Sequence[str]) -> list[str]:
             continue
 
         lacks_value = not equals and not option.is_flag
-        if lacks_value and remaining and not remaining[0].startswith("-"):
+        value_follows = bool(remaining) and not remaining[0].startswith("-")
+        if lacks_value and value_follows:
             value = remaining.pop(0)
             expanded.append(f"{option.option}={value}")
         else:
@@ -57,10 +62,7 @@ def name_deployment(words: Sequence[str], pytest_options: Sequence[str]) -> list
     if ignores_paths or has_only_options:
         return list(words)
 
-    has_stack_option = any(word.partition("=")[0] in SUBJECTS for word in words)
-    is_stack_named = has_stack_option or bool(os.getenv("RMQ_DEPLOYMENT"))
-    path_positions = _find_paths(words, pytest_options)
-    positions = [position for position in path_positions if _is_deployment(words[position], is_stack_named)]
+    positions = _find_deployments(words, pytest_options)
     if not positions:
         return list(words)
 
@@ -75,8 +77,19 @@ def name_deployment(words: Sequence[str], pytest_options: Sequence[str]) -> list
     return [f"--rmq-deployment={deployment}", *other_words]
 
 
+def _find_deployments(words: Sequence[str], pytest_options: Sequence[str]) -> list[int]:
+    """Return the positions of the words that are paths of deployments."""
+    has_stack_option = any(word.partition("=")[0] in SUBJECTS for word in words)
+    is_stack_named = has_stack_option or bool(os.getenv("RMQ_DEPLOYMENT"))
+    path_positions = _find_paths(words, pytest_options)
+    return [position for position in path_positions if _is_deployment(words[position], is_stack_named)]
+
+
 def _is_deployment(word: str, is_stack_named: bool) -> bool:
-    """Return whether a path is a deployment, and not tests."""
+    """Return whether a path is a deployment, and not tests such as ``test_app.py::test_orders``.
+
+    A folder that has both counts as tests if an option or a variable already names the stack.
+    """
     path = Path(word.partition("::")[0]).expanduser()
     if not word.strip() or not path.exists():
         expected = "a deployment (a folder or a Compose file), or a path of tests"
@@ -94,7 +107,7 @@ def _is_deployment(word: str, is_stack_named: bool) -> bool:
 
 
 class _Word(str):
-    """A word that keeps its identity in pytest's parser, even beside an equal one."""
+    """A word that is an object of its own, so that ``is`` tells the two in ``-k prod prod`` apart after parsing."""
 
 
 class _ParsingFinished(BaseException):
@@ -110,20 +123,21 @@ def _find_paths(words: Sequence[str], pytest_options: Sequence[str]) -> list[int
     """Return the positions of the words that pytest reads as paths, and not as the values of options."""
     import pytest
 
+    distinct_words = [_Word(word) for word in words]
+
     class PathProbe:
         @pytest.hookimpl(wrapper=True, tryfirst=True)
         def pytest_load_initial_conftests(self, parser: pytest.Parser) -> Generator[None, None, None]:
-            parsed, unknown = parser.parse_known_and_unknown_args(marked)
+            parsed, unknown = parser.parse_known_and_unknown_args(distinct_words)
             unknown_operands = [word for word in unknown if not word.startswith("-")]
             raise _ParsingFinished(unknown=unknown, operands=[*parsed.file_or_dir, *unknown_operands])
             yield  # never reached, but a hook wrapper must be a generator
 
-    marked = [_Word(word) for word in words]
     try:
         pytest.main([*pytest_options, "--assert=plain", *words], [PathProbe()])
     except _ParsingFinished as parsed:
-        return _locate_operands(marked, parsed)
-    raise _describe_rejection()
+        return _locate_operands(distinct_words, parsed)
+    raise _describe_rejection()  # pytest ended before it called the probe
 
 
 def _locate_operands(words: Sequence[_Word], parsed: _ParsingFinished) -> list[int]:
@@ -150,7 +164,14 @@ def refuse_unknown_options(words: Sequence[str], pytest_arguments: Sequence[str]
     own_options = {option.option for option in OPTIONS}
     if all(word.partition("=")[0] in own_options for word in words) and not os.getenv("PYTEST_ADDOPTS"):
         return
+    unknown = _probe_unknown_options(words, pytest_arguments)
+    if unknown:
+        remedy = suggest(unknown[0].replace("--rmq-", "--", 1), SHORT, "see 'rmqha verify --help'")
+        raise UserInputError("option", unknown[0], "an option of rmqha verify or of pytest", remedy)
 
+
+def _probe_unknown_options(words: Sequence[str], pytest_arguments: Sequence[str]) -> Sequence[str]:
+    """Start pytest, and return the options that neither a plugin nor a conftest.py defines."""
     import pytest
 
     class OptionProbe:
@@ -163,12 +184,8 @@ def refuse_unknown_options(words: Sequence[str], pytest_arguments: Sequence[str]
     try:
         pytest.main([*pytest_arguments, "--assert=plain", *words], [OptionProbe()])
     except _ParsingFinished as parsed:
-        unknown = parsed.unknown
-    else:
-        raise _describe_rejection()
-    if unknown:
-        remedy = suggest(unknown[0].replace("--rmq-", "--", 1), SHORT, "see 'rmqha verify --help'")
-        raise UserInputError("option", unknown[0], "an option of rmqha verify or of pytest", remedy)
+        return parsed.unknown
+    raise _describe_rejection()
 
 
 def may_add_tests(words: Sequence[str]) -> bool:

@@ -39,11 +39,12 @@ ACK = CounterKind.ACK
 AUTO_ACK = CounterKind.AUTO_ACK
 ROUTED = CounterKind.ROUTED
 
-# Runs Read on each of the NODES that is connected, and fails if none answers. Read returns a row for each connection,
-# channel and counter of the application, which is every user but those of the harness, and for each consumer. The
-# element() positions are the columns of the tables in rabbit_core_metrics.erl. The result is JSON in base64, so that
-# Erlang's printing does not change it. read_activity fills in NODES and WITH_STATE.
-QUERY = """
+# QUERY is one Erlang expression, in the parts below. The element() positions are the columns of the tables in
+# rabbit_core_metrics.erl. Its variables: P is a process, I its properties, T a table row, V a vhost, Q a queue and
+# X an exchange.
+
+# Id names a process. The application is every user but the harness's. IsBlocked costs a call, so it is optional.
+_HELPERS = """
 Get = fun proplists:get_value/2,
 Id = fun(P) -> iolist_to_binary(io_lib:format("~w/~w", [node(P), erlang:phash2(P)])) end,
 Address = fun(A) -> iolist_to_binary(case is_tuple(A) of true -> rabbit_misc:ntoa(A); false -> "" end) end,
@@ -51,6 +52,10 @@ IsApplication = fun(<<"rmqha-app-", _/binary>>) -> true; (<<"rmqha-", _/binary>>
   (<<"balancer-check">>) -> false; (U) -> is_binary(U) end,
 IsBlocked = fun(P) -> WITH_STATE andalso
   rpc:call(node(), rabbit_networking, connection_info, [P, [state]], 500) =:= [{state, blocked}] end,
+"""
+
+# Read returns the rows of one node. It first finds the application's network connections, and their channels.
+_BEGIN_READ = """\
 Read = fun() ->
   Connections = [{P, I} || {P, I} <- ets:tab2list(connection_created), IsApplication(Get(user, I)),
     Get(type, I) =/= direct, is_process_alive(P)],
@@ -58,26 +63,45 @@ Read = fun() ->
     lists:keymember(Get(connection, I), 1, Connections)]),
   Count = fun(P, Kind, {resource, V, _, Name}, N) ->
     #{row => counter, channel => Id(P), kind => Kind, vhost => V, name => Name, count => N} end,
+"""
+
+# One row for each connection, and one for each channel.
+_CLIENT_ROWS = """\
   [#{row => connection, id => Id(P), since => Get(connected_at, I), node => node(), user => Get(user, I),
      heartbeat => Get(timeout, I), peer => Address(Get(peer_host, I)), blocked => IsBlocked(P)} \
 || {P, I} <- Connections]
   ++ [#{row => channel, id => Id(P), connection => Id(C),
         transactional => lists:any(fun({_, I}) -> Get(transactional, I) =:= true end, ets:lookup(channel_metrics, P))}
       || {P, C} <- maps:to_list(Channels)]
+"""
+
+# A channel's totals: publishes and confirms by exchange, then acknowledged, auto-acked and routed messages by queue.
+_COUNTER_ROWS = """\
   ++ [Count(P, Kind, X, element(At, T)) || T <- ets:tab2list(channel_exchange_metrics), {P, X} <- [element(1, T)],
       maps:is_key(P, Channels), {Kind, At} <- [{publish, 2}, {confirm, 3}]]
   ++ [Count(P, Kind, Q, N) || T <- ets:tab2list(channel_queue_metrics), {P, Q} <- [element(1, T)],
       maps:is_key(P, Channels), {Kind, N} <- [{ack, element(7, T)}, {'auto-ack', element(3, T) + element(5, T)}]]
   ++ [Count(P, routed, Q, element(2, T)) || T <- ets:tab2list(channel_queue_exchange_metrics),
       {P, {Q, _}} <- [element(1, T)], maps:is_key(P, Channels)]
+"""
+
+# One row for each consumer. parse_activity drops those that are not the application's.
+_CONSUMER_ROWS = """\
   ++ [#{row => consumer, channel => Id(P), vhost => V, name => Q, acks => element(3, T), active => element(5, T)}
       || T <- ets:tab2list(consumer_created), {{resource, V, _, Q}, P, _} <- [element(1, T)]]
-end,
+"""
+
+# Runs Read on each connected node, and fails if none answers. In base64, Erlang's printing cannot change the JSON.
+_ASK_NODES = """\
 Answers = [rpc:call(N, erlang, apply, [Read, []], 2000) || N <- [NODES], lists:member(N, [node() | nodes()])],
 Rows = lists:append([A || A <- Answers, is_list(A)]),
 true = lists:any(fun erlang:is_list/1, Answers),
 binary_to_list(base64:encode(iolist_to_binary(rabbit_json:encode(#{rows => Rows})))).
 """
+
+_READ_FUNCTION = _BEGIN_READ + _CLIENT_ROWS + _COUNTER_ROWS + _CONSUMER_ROWS + "end,\n"
+QUERY = _HELPERS + _READ_FUNCTION + _ASK_NODES
+"""``read_activity`` fills in NODES and WITH_STATE."""
 
 QueueName = tuple[str, str]
 """A vhost and a name."""
@@ -145,7 +169,10 @@ class Activity:
 
 
 def read_activity(via: Node, nodes: Sequence[Node], *, with_state: bool = False) -> Activity:
-    """Ask ``via`` about these nodes. One that is down or silent contributes nothing."""
+    """Ask ``via`` about these nodes. One that is down or silent contributes nothing.
+
+    ``Connection.is_blocked`` is read only ``with_state``.
+    """
     names = ", ".join(_format_atom(node.name) for node in nodes)
     query = QUERY.replace("NODES", names).replace("WITH_STATE", str(with_state).lower())
     output = via.evaluate(query)

@@ -1,4 +1,11 @@
-"""A running instance of the user's application."""
+"""A running instance of the user's application, and the checks on it.
+
+A scenario calls ``start``, then ``learn`` to record what the application does without a fault. After the fault, the
+``check_`` methods compare with that record. Only the *judged* services, labelled ``rmqha.role: app``, get verdicts.
+
+The brokers tell the services apart by the user name that the run gives to each. A service that logs in with its own
+credentials appears as "user NAME" instead (``OWN_USER``), and could be any of them.
+"""
 
 from __future__ import annotations
 
@@ -18,7 +25,14 @@ from pytest_rmqha.applications.activity import (
     QueueName,
     read_activity,
 )
-from pytest_rmqha.applications.output import OutputLedger, check_loss, explain_missing, report_unmeasured
+from pytest_rmqha.applications.output import (
+    RECEIVED,
+    SENT,
+    OutputLedger,
+    check_loss,
+    explain_missing,
+    report_unmeasured,
+)
 from pytest_rmqha.applications.profile import SUBSCRIBE, ActivitySample, Profile, build_profile, has_settled, is_judged
 from pytest_rmqha.applications.recovery import Recovery
 from pytest_rmqha.checkers.notes import ASSUMPTION, KNOWN_RISK, NOT_TESTED, Note, format_count, format_list
@@ -40,6 +54,8 @@ DRAINED_WITHIN = seconds(90)
 """A quorum queue holds the messages of a lost consumer for 60 s by default."""
 STATISTICS_LAG = 6.0
 """Seconds by which the management API's statistics may be out of date."""
+UNKNOWN_BACKLOG = 1
+"""The number of messages assumed where none could be counted. Empty queues would prove a missing message lost."""
 POLL_INTERVAL = 0.5
 LOST_IDS_SHOWN = 3
 REMEDY = "Each service labelled rmqha.role: app must hold an AMQP 0-9-1 connection to $AMQP_URL"
@@ -51,6 +67,7 @@ class ApplicationContainers(Protocol):
     judged: tuple[str, ...]
     """The services that are under test."""
     notes: tuple[str, ...]
+    """What the run has assumed or changed in the user's file."""
     ledger: OutputLedger
 
     def create(self) -> None: ...
@@ -82,7 +99,7 @@ class Application:
     history: History | None = None
     began: float = field(default_factory=now)
     loss: Verdict | None = None
-    _pools: set[str] = field(default_factory=set, init=False)
+    _pooling_services: set[str] = field(default_factory=set, init=False)
 
     def read(self, avoiding: Node | None = None, *, with_state: bool = False) -> Activity:
         """Return what the brokers other than ``avoiding`` see of the judged services."""
@@ -117,14 +134,7 @@ class Application:
         """Wait for the application to connect, and watch what it does. Raise NoVerdict if it does not connect."""
         judged = self.containers.judged
         self._await_connections()
-        self._poll(lambda: self._has_begun() or self._list_ended(), "the application to begin its work", BEGUN_WITHIN)
-        samples = [self._sample()]
-
-        def is_settled() -> bool:
-            samples.append(self._sample())
-            return has_settled(samples)
-
-        self._poll(is_settled, "the application to settle", LONGEST_WATCH)
+        samples = self._sample_until_steady()
         activity = samples[-1].activity.select(lambda connection: is_judged(connection.service, judged))
         queues = self._read_lasting_queues(activity)
         self._require_running()
@@ -140,6 +150,22 @@ class Application:
         subscribers = {duty.service for duty in self.profile.duties if duty.kind == SUBSCRIBE}
         self.containers.ledger.learn_fan_out(subscribers)
         return self.profile
+
+    def _sample_until_steady(self) -> list[ActivitySample]:
+        """Wait for the end of start-up, then take samples until the work is steady or ``LONGEST_WATCH`` is over."""
+
+        def has_begun_or_ended() -> bool:
+            return self._has_begun() or bool(self._list_ended())
+
+        self._wait_at_most(has_begun_or_ended, "the application to begin its work", BEGUN_WITHIN)
+        samples = [self._sample()]
+
+        def sample_and_check() -> bool:
+            samples.append(self._sample())
+            return has_settled(samples)
+
+        self._wait_at_most(sample_and_check, "the application to settle", LONGEST_WATCH)
+        return samples
 
     def check_recovery(
         self,
@@ -158,37 +184,30 @@ class Application:
         recovery = Recovery(profile=self.profile, since=since, publishing=publishing, delivery=delivery)
         samples: list[ActivitySample] = []
 
-        def is_decided() -> bool:
+        def sample_and_check() -> bool:
             sample = self._sample(avoiding)
             activity = sample.activity.select(lambda connection: connection.id not in severed)
             samples.append(replace(sample, activity=activity))
             return bool(self._list_ended()) or recovery.is_decided(samples)
 
-        self._poll(is_decided, "the application to work again", recovery.longest)
+        self._wait_at_most(sample_and_check, "the application to work again", recovery.longest)
         running = self._check_running(when)
         if running.outcome is not Outcome.HELD:
             return [running]
 
-        self._pools |= recovery.list_pools(samples)
+        self._pooling_services |= recovery.list_pools(samples)
         verdicts = [self._attach_logs(verdict, service) for service, verdict in recovery.check(samples, when)]
         return [running, *verdicts]
 
     def check_connections(self) -> list[Verdict]:
-        """Check that no service holds more connections than before the fault.
-
-        A connection that a broker still lists, but whose socket the service has closed, is not a leak.
-        """
+        """Check that no service holds more connections than before the fault."""
         held: dict[str, int] = {}
 
-        def has_no_surplus() -> bool:
-            at_brokers = Counter(connection.service for connection in self.read().connections)
-            for service, before in self.profile.connections.items():
-                held[service] = at_brokers[service]
-                if held[service] > before and service in self.containers.judged:
-                    held[service] = min(held[service], self.containers.count_sockets(service))
+        def count_and_check() -> bool:
+            held.update(self._count_held_connections())
             return all(held[service] <= before for service, before in self.profile.connections.items())
 
-        self._poll(has_no_surplus, "surplus connections to close", CLOSED_WITHIN)
+        self._wait_at_most(count_and_check, "surplus connections to close", CLOSED_WITHIN)
         verdicts = []
         for service, before in sorted(self.profile.connections.items()):
             reason = f"{service} holds {format_count(held[service], 'connection')}, and held {before} before the fault"
@@ -196,13 +215,28 @@ class Application:
             verdicts.append(self._attach_logs(replace(verdict, depends_on_timing=True), service))
         return verdicts
 
+    def _count_held_connections(self) -> dict[str, int]:
+        """Count each service's connections. One that a broker still lists, but whose socket is closed, is no leak."""
+        at_brokers = Counter(connection.service for connection in self.read().connections)
+        held = {}
+        for service, before in self.profile.connections.items():
+            count = at_brokers[service]
+            if count > before and service in self.containers.judged:
+                count = min(count, self.containers.count_sockets(service))
+            held[service] = count
+        return held
+
     def check_messages(self, *, is_working: bool = True) -> list[Verdict]:
-        """Account for every message that has been logged as sent. Without both labels there is no verdict."""
+        """Account for every message that has been logged as sent.
+
+        There is no verdict without the labels rmqha.sent and rmqha.received. ``is_working`` says whether the
+        application has recovered; if not, its messages may rightly stay in the queues.
+        """
         ledger = self.containers.ledger
         if not ledger.measures_loss:
             return []
 
-        senders = [service for service, label in ledger.patterns if label == "sent"]
+        senders = [service for service, label in ledger.patterns if label == SENT]
         silent = self._find_silent(senders) if is_working else []
         if silent:
             why = (
@@ -211,6 +245,17 @@ class Application:
             )
             return [self._attach_logs(report_unmeasured(why), *silent)]
 
+        verdict = self._measure_loss(is_working=is_working)
+        if verdict.outcome is Outcome.BROKEN:
+            verdict = self._attach_logs(verdict, *senders)
+        elif is_working:  # a failed recovery has quoted the logs already
+            verdict = self._attach_logs(verdict)
+        self.loss = verdict
+        return [verdict]
+
+    def _measure_loss(self, *, is_working: bool) -> Verdict:
+        """Wait for the messages that have been sent so far, store their ``history``, and judge it."""
+        ledger = self.containers.ledger
         sent = ledger.count_sent()
         queued = self._await_arrival(sent, is_working=is_working)
         missing = ledger.find_missing(sent)
@@ -219,13 +264,7 @@ class Application:
         self.history = ledger.to_history(len(sent), queue_names, (self.began, now()), late, unseen)
 
         lost_ids = ledger.get_ids(self.history.streams[0].lost, LOST_IDS_SHOWN)
-        verdict = check_loss(self.history, missing, lost_ids, ledger.reused_ids)
-        if verdict.outcome is Outcome.BROKEN:
-            verdict = self._attach_logs(verdict, *senders)
-        elif is_working:  # a failed recovery has quoted the logs already
-            verdict = self._attach_logs(verdict)
-        self.loss = verdict
-        return [verdict]
+        return check_loss(self.history, missing, lost_ids, ledger.reused_ids)
 
     def assert_recovers(self, within: float = 20, *, avoiding: Node | None = None) -> None:
         """Fail unless the application works again within these seconds. Pass an isolated broker as ``avoiding``."""
@@ -245,9 +284,9 @@ class Application:
         """Return the risks, assumptions and gaps that qualify the verdicts on the application."""
         notes = list(self.profile.list_notes(self.containers.judged))
         notes += [Note(ASSUMPTION, f"application: {text.rstrip('.')}") for text in self.containers.notes]
-        if self._pools:
+        if self._pooling_services:
             text = "kept its rate on fewer connections after a fault, so it is taken to use a connection pool"
-            notes.append(Note(ASSUMPTION, text, tuple(sorted(self._pools))))
+            notes.append(Note(ASSUMPTION, text, tuple(sorted(self._pooling_services))))
 
         restarted = tuple(service for service in self.containers.judged if self.containers.count_restarts(service))
         if restarted:
@@ -276,7 +315,7 @@ class Application:
         via = self.cluster.any_answering(excluded)
         activity = read_activity(via, self.cluster.others(*excluded), with_state=with_state)
         counts = self.containers.ledger.counts
-        return ActivitySample(now(), activity, {name: counts[name, "received"] for name in self.containers.judged})
+        return ActivitySample(now(), activity, {name: counts[name, RECEIVED] for name in self.containers.judged})
 
     def _await_connections(self) -> None:
         """Wait until each service has been seen connected."""
@@ -291,7 +330,7 @@ class Application:
                 absent = [service for service in absent if not self.containers.count_sockets(service)]
             return not absent or bool(self._list_ended())
 
-        self._poll(have_connected, "the application to connect", CONNECT_WITHIN)
+        self._wait_at_most(have_connected, "the application to connect", CONNECT_WITHIN)
         self._require_running()
         if absent:
             raise NoVerdict(
@@ -305,14 +344,16 @@ class Application:
         connected = {connection.service for connection in activity.connections}
         active = {counter.connection.service for counter in activity.counters}
         active |= {consumer.connection.service for consumer in activity.consumers}
-        if any(service in connected and service not in active for service in judged):
+        connected_but_idle = connected - active
+        if connected_but_idle.intersection(judged):
             return False
 
         ledger = self.containers.ledger
-        if ledger.measures_loss:
+        if ledger.measures_loss:  # the first message that is logged as received shows that both ends work
             counts = list(ledger.counts.items())  # a snapshot, because other threads add to the ledger
-            return any(count for (_, label), count in counts if label == "received")
+            return any(count for (_, label), count in counts if label == RECEIVED)
 
+        # Without that sign, each queue that gets messages needs a consumer. A lone service may only publish.
         filled_queues = {counter.resource for counter in activity.counters if counter.kind == ROUTED}
         consumed_queues = {consumer.queue for consumer in activity.consumers}
         return len(judged) == 1 or filled_queues <= consumed_queues
@@ -322,21 +363,22 @@ class Application:
             raise NoVerdict(self._format_with_logs(f"{', '.join(ended)} ended before any fault. {REMEDY}", ended))
 
     def _find_silent(self, senders: Collection[str]) -> list[str]:
-        """Return the steady publishers that log no further id. Their ids from during the fault may be unknown too."""
+        """Return the ``senders`` that publish steadily but log no further id, as when their output is buffered."""
         counts = self.containers.ledger.counts
         publishers = self.profile.publishers
-        # The brokers know a service with credentials of its own only by its user name.
         has_own_users = any(name.startswith(OWN_USER) for name in publishers)
-        is_anonymous = has_own_users and set(senders).isdisjoint(publishers)
-        before = {name: counts[name, "sent"] for name in senders if name in publishers or is_anonymous}
+        is_publisher_unknown = has_own_users and set(senders).isdisjoint(publishers)
+        watched = senders if is_publisher_unknown else [name for name in senders if name in publishers]
+        logged_before = {name: counts[name, SENT] for name in watched}
 
         def list_silent() -> list[str]:
-            silent = [name for name, count in before.items() if counts[name, "sent"] == count]
-            if is_anonymous and len(silent) < len(before):
+            silent = [name for name, count in logged_before.items() if counts[name, SENT] == count]
+            has_any_logged = len(silent) < len(logged_before)
+            if is_publisher_unknown and has_any_logged:
                 return []  # the brokers cannot tell which sender publishes, so one that logs is enough
             return silent
 
-        self._poll(lambda: not list_silent(), "the application to log a sent message", LOGGED_WITHIN)
+        self._wait_at_most(lambda: not list_silent(), "the application to log a sent message", LOGGED_WITHIN)
         return list_silent()
 
     def _await_arrival(self, sent: list[int], *, is_working: bool) -> int:
@@ -345,25 +387,28 @@ class Application:
         queued_counts: list[int] = []
         api = self.cluster.any_answering().api
 
-        def count_ready(queue: QueueName) -> int:
-            ready, _consumers = api.counts(*queue)
-            return ready
+        def count_backlog() -> int:
+            ready_total = 0
+            if not is_working:  # the backlog grows and the statistics lag behind it, so ask the queues too
+                for vhost, name in self.profile.queues:
+                    ready, _consumers = api.counts(vhost, name)
+                    ready_total += ready
+            return max(ready_total, self._count_queued())
 
-        def is_settled() -> bool:
+        def count_and_check() -> bool:
             missing = self.containers.ledger.find_missing(sent)
             if not missing:
                 return True
-            if now() - began > STATISTICS_LAG:
-                # Without consumers the backlog grows, and the statistics lag behind it.
-                ready = 0 if is_working else sum(count_ready(queue) for queue in self.profile.queues)
-                queued_counts.append(max(ready, self._count_queued()))
-            if is_working:
-                were_queues_empty = 0 in queued_counts
-                return were_queues_empty and not missing.trailing
-            return bool(queued_counts)
+            are_statistics_current = now() - began > STATISTICS_LAG
+            if are_statistics_current:
+                queued_counts.append(count_backlog())
+            if not is_working:  # nothing drains the queues, so one count is enough
+                return bool(queued_counts)
+            were_queues_empty = 0 in queued_counts
+            return were_queues_empty and not missing.trailing
 
-        self._poll(is_settled, "the application's messages to arrive", DRAINED_WITHIN)
-        return min(queued_counts, default=1)  # without a count, the queues must not be taken for empty
+        self._wait_at_most(count_and_check, "the application's messages to arrive", DRAINED_WITHIN)
+        return min(queued_counts, default=UNKNOWN_BACKLOG)
 
     def _read_lasting_queues(self, activity: Activity) -> Mapping[QueueName, int]:
         """Return the number of replicas of each queue in use that outlives its consumer."""
@@ -382,23 +427,23 @@ class Application:
                         lasting[name] = queue
             return all("members" in queue or "messages" in queue for queue in lasting.values())
 
-        self._poll(have_statistics, "the statistics of the application's queues", seconds(STATISTICS_LAG))
+        self._wait_at_most(have_statistics, "the statistics of the application's queues", seconds(STATISTICS_LAG))
         return {name: len(Replicas.of(queue).members) for name, queue in lasting.items()}
 
     def _count_queued(self) -> int:
-        """Count the messages in the application's vhosts, including dead letters. An unknown count is taken as one."""
+        """Count the messages in the application's vhosts, including dead letters."""
         api = self.cluster.any_answering().api
         vhosts = {vhost for vhost, _ in self.profile.queues} or {self.cluster.vhost}
         total = 0
         for vhost in vhosts:
-            total += sum(int(queue.get("messages", 1)) for queue in api.queues(vhost))
+            total += sum(int(queue.get("messages", UNKNOWN_BACKLOG)) for queue in api.queues(vhost))
         return total
 
     def _list_ended(self) -> list[str]:
         return [service for service in self.containers.judged if self.containers.find_exit_code(service) is not None]
 
-    def _poll(self, condition: Callable[[], object], what: str, within: Budget) -> None:
-        """Wait until the condition holds or the time is up.
+    def _wait_at_most(self, condition: Callable[[], object], what: str, within: Budget) -> None:
+        """Wait until the condition holds or the time is up, which is no error: the caller judges what is left.
 
         Raise ToolFailed if the brokers could not be asked at the end.
         """

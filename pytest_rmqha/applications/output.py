@@ -1,4 +1,8 @@
-"""Accounts for messages from the ids in an application's output. Only the ids and the last lines are kept."""
+"""Accounts for messages from the ids in an application's output. Only the ids and the last lines are kept.
+
+Messages are numbered in the order in which their ids were first logged as sent. If 0 to 4 were sent, and 0, 1 and 3
+received, then 2 is *overtaken* and 4 is *trailing*. In a *fan-out*, several services each get every message.
+"""
 
 from __future__ import annotations
 
@@ -7,6 +11,7 @@ import threading
 from collections import Counter, defaultdict, deque
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass, replace
+from typing import NamedTuple
 
 from pytest_rmqha.checkers.delivery import APPLICATION_LOSS, nothing_confirmed_is_lost
 from pytest_rmqha.checkers.notes import format_count
@@ -29,8 +34,13 @@ MAX_ID_LENGTH = 200
 BUCKET = 0.2
 """Seconds over which messages are counted for the history's rates."""
 SHORTEST_GAP = 0.25
-KINDS = {"sent": TrafficKind.PUBLISH, "received": TrafficKind.DELIVER}
-"""The history's kind of traffic for each of the labels rmqha.sent and rmqha.received."""
+"""Seconds without a logged message that count as a gap in the traffic."""
+
+# The labels rmqha.sent and rmqha.received, whose expressions find the ids in a service's output.
+SENT = "sent"
+RECEIVED = "received"
+KINDS = {SENT: TrafficKind.PUBLISH, RECEIVED: TrafficKind.DELIVER}
+"""The history's kind of traffic for each label."""
 
 
 @dataclass(frozen=True)
@@ -48,6 +58,13 @@ class Missing:
         return len(self.overtaken) + len(self.trailing) + len(self.partial)
 
 
+class NotProvenLost(NamedTuple):
+    """The numbers of the missing messages that do not count as lost."""
+
+    late: Bitmap  # still in a queue
+    unseen: Bitmap  # their fate is unknown
+
+
 class OutputLedger:
     """Records the output of an application's services. Lines may be added from several threads.
 
@@ -60,8 +77,8 @@ class OutputLedger:
         self.counts: Counter[tuple[str, str]] = Counter()
         self._lock = threading.Lock()
         self._lines: dict[str, deque[str]] = defaultdict(lambda: deque(maxlen=KEPT_LINES))
-        self._sent: Counter[str] = Counter()
-        self._received: dict[str, Counter[str]] = defaultdict(Counter)
+        self._sent: Counter[str] = Counter()  # by id; the position of an id is its number
+        self._received: dict[str, Counter[str]] = defaultdict(Counter)  # by service, then by id
         self._fan_out_receivers: list[str] = []
         self._rates: dict[str, Counter[int]] = {kind: Counter() for kind in KINDS.values()}
         self._last_logged_at: dict[tuple[str, str], float] = {}
@@ -74,6 +91,7 @@ class OutputLedger:
 
     @property
     def reused_ids(self) -> int:
+        """How often an id was logged as sent that had been logged before."""
         with self._lock:
             return self._sent.total() - len(self._sent)
 
@@ -92,7 +110,7 @@ class OutputLedger:
                     self._record(service, label, identifier[:MAX_ID_LENGTH], at)
 
     def _record(self, service: str, label: str, identifier: str, at: float) -> None:
-        if label == "sent":
+        if label == SENT:
             self._sent[identifier] += 1
         else:
             self._received[service][identifier] += 1
@@ -148,15 +166,18 @@ class OutputLedger:
         with self._lock:
             for number, identifier in enumerate(self._sent):
                 receipts = self._count_receipts(identifier)
-                newest |= dict.fromkeys(receipts, number)
+                for service in receipts:
+                    newest[service] = number
                 if number >= len(sent):  # sent since the count, so it may still be in transit
                     continue
                 if not receipts:
                     absent.append(number)
-                elif sum(receipts.values()) < sent[number] or self._is_skipped(receipts, newest):
+                    continue
+                lacks_copies = sum(receipts.values()) < sent[number]
+                if lacks_copies or self._is_skipped(receipts, started=newest.keys()):
                     partial.append(number)
 
-        reached_by_all = min(newest.values(), default=-1)
+        reached_by_all = min(newest.values(), default=-1)  # if nothing was received, even number 0 is trailing
         return Missing(
             overtaken=tuple(number for number in absent if number < reached_by_all),
             trailing=tuple(number for number in absent if number > reached_by_all),
@@ -179,10 +200,12 @@ class OutputLedger:
         with self._lock:
             return [identifier for number, identifier in enumerate(self._sent) if numbers.test(number)][:most]
 
-    def to_history(self, first: int, queue: str, window: tuple[float, float], late: Bitmap, unseen: Bitmap) -> History:
-        """Return the history of the ``first`` messages. What the application logged as sent counts as confirmed."""
+    def to_history(
+        self, sent_count: int, queue: str, window: tuple[float, float], late: Bitmap, unseen: Bitmap
+    ) -> History:
+        """Return the history of the first ``sent_count`` messages. What was logged as sent counts as confirmed."""
         with self._lock:
-            deliveries = [self._count_deliveries(identifier) for identifier in list(self._sent)[:first]]
+            deliveries = [self._count_deliveries(identifier) for identifier in list(self._sent)[:sent_count]]
             gaps = self._list_gaps(until=window[1])
             rates = {kind: self._list_rates(kind) for kind in self._rates}
 
@@ -191,8 +214,8 @@ class OutputLedger:
         stream = Stream(
             name="application",
             queue=queue,
-            attempted=first,
-            confirmed=Bitmap.first(first),
+            attempted=sent_count,
+            confirmed=Bitmap.first(sent_count),
             delivered=Bitmap.of(*delivered),
             repeated=Bitmap.of(*repeated),
             late=late,
@@ -218,7 +241,7 @@ class OutputLedger:
         return tuple((bucket * BUCKET, count) for bucket, count in sorted(self._rates[kind].items()))
 
 
-def explain_missing(missing: Missing, queued: int, *, is_working: bool) -> tuple[Bitmap, Bitmap]:
+def explain_missing(missing: Missing, queued: int, *, is_working: bool) -> NotProvenLost:
     """Return the messages that are still queued, and those whose fate is unknown. The other missing ones are lost.
 
     ``queued`` is the fewest messages that the queues have held since the last of these was sent.
@@ -227,31 +250,44 @@ def explain_missing(missing: Missing, queued: int, *, is_working: bool) -> tuple
     trailing = Bitmap.of(*missing.trailing)
     partial = Bitmap.of(*missing.partial)
     if not queued:
+        # The queues were empty, so the overtaken messages are lost.
         # A working consumer may hold the trailing ids in its output buffer.
         unknown = (partial | trailing) if is_working else partial
-        return Bitmap(), unknown
+        return NotProvenLost(late=Bitmap(), unseen=unknown)
 
+    # The queues were never empty, so any missing message may be in them, and none is proven lost.
     trailing_are_queued = not is_working and len(missing.trailing) <= queued
     late = trailing if trailing_are_queued else Bitmap()
-    return late, (overtaken | trailing | partial) - late
+    all_missing = overtaken | trailing | partial
+    return NotProvenLost(late=late, unseen=all_missing - late)
 
 
 def check_loss(history: History, missing: Missing, lost_ids: Sequence[str], reused_ids: int) -> Verdict:
     """Check that no message logged as sent was lost. Undecided if the logged ids do not identify messages."""
     (stream,) = history.streams
-    if not stream.delivered.count() or reused_ids > stream.attempted / 2:
-        distinct_ids = format_count(stream.attempted, "distinct id")
-        counts = f"{distinct_ids} logged as sent, {stream.delivered.count()} of them as received"
-        if reused_ids:
-            counts += f", {format_count(reused_ids, 'repetition')} among those sent"
-        return report_unmeasured(f"{counts}. rmqha.sent and rmqha.received must pick the same unique ids")
+    are_ids_unique_enough = reused_ids <= stream.attempted / 2
+    if not stream.delivered.count() or not are_ids_unique_enough:
+        return report_unmeasured(_describe_unusable_ids(stream, reused_ids))
 
+    reason = _describe_loss(stream, missing, lost_ids)
+    return replace(nothing_confirmed_is_lost(history), checker=APPLICATION_LOSS, reason=reason, evidence=())
+
+
+def _describe_unusable_ids(stream: Stream, reused_ids: int) -> str:
+    distinct_ids = format_count(stream.attempted, "distinct id")
+    counts = f"{distinct_ids} logged as sent, {stream.delivered.count()} of them as received"
+    if reused_ids:
+        counts += f", {format_count(reused_ids, 'repetition')} among those sent"
+    return f"{counts}. rmqha.sent and rmqha.received must pick the same unique ids"
+
+
+def _describe_loss(stream: Stream, missing: Missing, lost_ids: Sequence[str]) -> str:
     messages = format_count(stream.attempted, "message")
     reason = f"{stream.lost.count()} of {messages} that the application logged as sent were lost"
     if lost_ids:
         reason += f", first {clean(', '.join(lost_ids))}"
     reason += f"; {stream.late.count()} still queued, {stream.repeated.count()} duplicated"
-    unseen = stream.unseen.count() - len(missing.partial)
+    unseen = stream.unseen.count() - len(missing.partial)  # the partial ones get a clause of their own
     if unseen:
         reason += f"; {unseen} not received, which may be in a backlog, a dead-letter queue or an output buffer"
     if missing.partial:
@@ -259,7 +295,7 @@ def check_loss(history: History, missing: Missing, lost_ids: Sequence[str], reus
             f"; {len(missing.partial)} may be lost: received less often than logged as sent, "
             "or missed by a service that got every message before the fault"
         )
-    return replace(nothing_confirmed_is_lost(history), checker=APPLICATION_LOSS, reason=reason, evidence=())
+    return reason
 
 
 def report_unmeasured(why: str) -> Verdict:

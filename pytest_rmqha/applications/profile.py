@@ -1,4 +1,9 @@
-"""What an application was seen to do before a fault, and so must do again afterwards."""
+"""What an application was seen to do before a fault, and so must do again afterwards.
+
+``build_profile`` compares successive samples of the brokers' counters. Whatever advanced steadily becomes a *duty*,
+such as "worker acknowledges messages from queue orders". Each duty is tracked twice: for the whole service, and for
+each connection, whose part is its *share*. A *lasting* queue is neither exclusive nor auto-delete.
+"""
 
 from __future__ import annotations
 
@@ -18,6 +23,7 @@ from pytest_rmqha.applications.activity import (
     ROUTED,
     Activity,
     CounterKind,
+    ObservedConsumer,
     QueueName,
 )
 from pytest_rmqha.checkers.notes import KNOWN_RISK, NOT_TESTED, Note, NoteKind
@@ -26,6 +32,7 @@ STEADY_FOR = 3.0
 """Work that ends within these seconds, such as a burst at start-up, is not expected again."""
 BUSY_EVERY = 2.0
 """A queue must get messages this often to be expected again. A service may choose its queues at random."""
+ANY_CONNECTION = ""
 
 
 class DutyKind(StrEnum):
@@ -55,13 +62,13 @@ ACTIONS = {
 class Duty:
     """One thing that a service does, such as publishing or consuming from a queue.
 
-    ``kind`` is a key of ``ACTIONS``. ``connection`` is the id of the connection that does it, or empty for any.
+    ``kind`` is a key of ``ACTIONS``. ``connection`` is the id of the connection that does it, or ``ANY_CONNECTION``.
     """
 
     service: str
     kind: CounterKind | DutyKind
     queue: QueueName = NO_QUEUE
-    connection: str = ""
+    connection: str = ANY_CONNECTION
 
     @property
     def action(self) -> str:
@@ -73,9 +80,17 @@ class Duty:
         return self.kind in (PUBLISH, ROUTED)
 
     @property
+    def is_subscription(self) -> bool:
+        return self.kind in (SUBSCRIBE, LISTEN)
+
+    @property
+    def is_of_one_connection(self) -> bool:
+        return self.connection != ANY_CONNECTION
+
+    @property
     def of_service(self) -> Duty:
         """The same duty on any connection of the service."""
-        return replace(self, connection="")
+        return replace(self, connection=ANY_CONNECTION)
 
 
 @dataclass(frozen=True)
@@ -150,11 +165,12 @@ class Profile:
         quiet = set()
         for duty in self.duties:
             if duty.kind == SUBSCRIBE and (duty.service, duty.queue) not in busy:
-                quiet.add(f"queue {duty.queue[1]} of {duty.service}")
+                _vhost, queue_name = duty.queue
+                quiet.add(f"queue {queue_name} of {duty.service}")
 
         services = set(self.connections)
         own_users = {name for name in services if name.startswith(OWN_USER)}
-        if not own_users:
+        if not own_users:  # otherwise, a service that seems absent may be working under such a user name
             services.update(judged)
         idle = services - {duty.service for duty in self.duties}
 
@@ -189,11 +205,11 @@ def count_work(samples: Sequence[ActivitySample]) -> list[Counter[Duty]]:
             increase = total - previous_totals.get(source, 0)
             if increase > 0:
                 advances[source.duty] += increase
-                if source.duty.connection:
+                if source.duty.is_of_one_connection:
                     advances[source.duty.of_service] += increase
         work.append(advances)
         previous_totals.update(totals)
-    return work[1:]
+    return work[1:]  # the first sample only sets the baseline
 
 
 @dataclass(frozen=True)
@@ -217,16 +233,20 @@ def _read_totals(sample: ActivitySample) -> dict[_WorkSource, int]:
 
 def list_subscriptions(activity: Activity, queues: Collection[QueueName]) -> set[Duty]:
     """Return what each connection and each service consumes from. All but the lasting ``queues`` count as one."""
-    subscriptions = set()
+    subscriptions: set[Duty] = set()
     for consumer in activity.consumers:
-        connection = consumer.connection
-        if consumer.queue in queues:
-            duty = Duty(connection.service, SUBSCRIBE, consumer.queue, connection=connection.id)
-        else:
-            duty = Duty(connection.service, LISTEN, connection=connection.id)
-        subscriptions.add(duty)
-        subscriptions.add(duty.of_service)
+        subscriptions |= _derive_subscriptions(consumer, queues)
     return subscriptions
+
+
+def _derive_subscriptions(consumer: ObservedConsumer, lasting_queues: Collection[QueueName]) -> set[Duty]:
+    """Return a consumer's subscription as a duty of its connection, and as one of its service."""
+    connection = consumer.connection
+    if consumer.queue in lasting_queues:
+        duty = Duty(connection.service, SUBSCRIBE, consumer.queue, connection=connection.id)
+    else:
+        duty = Duty(connection.service, LISTEN, connection=connection.id)
+    return {duty, duty.of_service}
 
 
 def has_settled(samples: Sequence[ActivitySample]) -> bool:
@@ -237,7 +257,7 @@ def has_settled(samples: Sequence[ActivitySample]) -> bool:
             first_seen.setdefault(client, sample.at)
     newest_at = max(first_seen.values(), default=0.0)
 
-    spans = [_measure_span(samples, indexes) for duty, indexes in _index_work(samples).items() if duty.kind != ROUTED]
+    spans = [trace.span for duty, trace in _trace_duties(samples).items() if duty.kind != ROUTED]
     if not spans:
         return False
     return min(spans) >= STEADY_FOR and samples[-1].at - newest_at >= STEADY_FOR
@@ -252,18 +272,17 @@ def build_profile(
     """
     activity = samples[-1].activity.select(lambda connection: is_judged(connection.service, judged))
     work = _find_lasting_work(samples, activity, queues)
-    routed_duties = [duty for duty in _index_work(samples) if duty.kind == ROUTED and not duty.connection]
-    destinations = Counter(duty.service for duty in routed_duties)
+    destinations = _count_destinations(samples)
 
     duties = {}
     suppliers = {}
     for duty, share in work.items():
-        if duty.connection:
+        if duty.is_of_one_connection:
             continue
         if duty.kind == ROUTED:
-            if destinations[duty.service] < 2:  # PUBLISH covers the only destination
-                continue
-            if queues[duty.queue] < 2:  # a queue with one replica takes no messages while its node is down
+            is_only_destination = destinations[duty.service] < 2  # the duty to publish covers it
+            is_unreplicated = queues[duty.queue] < 2  # it takes no messages while its node is down
+            if is_only_destination or is_unreplicated:
                 continue
         if is_judged(duty.service, judged):
             duties[duty] = share.slack
@@ -274,18 +293,29 @@ def build_profile(
     return Profile(duties=duties, queues=queues, activity=activity, suppliers=suppliers, shares=shares)
 
 
+def _count_destinations(samples: Sequence[ActivitySample]) -> Counter[str]:
+    """Return the number of queues to which each service has published."""
+    routed = [duty for duty in _trace_duties(samples) if duty.kind == ROUTED]
+    return Counter(duty.service for duty in routed if not duty.is_of_one_connection)
+
+
 def _find_lasting_work(
     samples: Sequence[ActivitySample], activity: Activity, queues: Collection[QueueName]
 ) -> dict[Duty, Share]:
     """Return the steady work that names no temporary queue, and the subscriptions to lasting or busy queues."""
-    steady = dict(_find_steady_work(samples))
-    work = {duty: share for duty, share in steady.items() if duty.kind in (PUBLISH, PROCESS) or duty.queue in queues}
+    steady = {duty: trace.to_share() for duty, trace in _trace_duties(samples).items() if _is_steady(duty, trace)}
+    work = {}
+    for duty, share in steady.items():
+        names_no_queue = duty.kind in (PUBLISH, PROCESS)
+        if names_no_queue or duty.queue in queues:
+            work[duty] = share
+
     for consumer in activity.consumers:
         kind = ACK if consumer.acknowledges else AUTO_ACK
         receiving = Duty(consumer.connection.service, kind, consumer.queue, connection=consumer.connection.id)
         if consumer.queue in queues or receiving in steady:
-            for subscription in list_subscriptions(Activity(consumers=(consumer,)), queues):
-                work[subscription] = Share()
+            for subscription in _derive_subscriptions(consumer, queues):
+                work[subscription] = Share()  # a subscription has no rate and no pauses
     return work
 
 
@@ -296,46 +326,63 @@ def _find_shared_duties(
     still_open = {connection.id for connection in activity.connections}
     shares = defaultdict(list)
     for duty, share in work.items():
-        if duty.connection in still_open and duty.kind != ROUTED and duty.of_service in duties:
+        is_expected_again = duty.kind != ROUTED and duty.of_service in duties
+        if is_expected_again and duty.connection in still_open:
             shares[duty.of_service].append(share)
     return {duty: parts for duty, parts in shares.items() if len(parts) > 1}
 
 
-def _find_steady_work(samples: Sequence[ActivitySample]) -> Iterator[tuple[Duty, Share]]:
-    """Yield each duty that can be expected to continue, with its rate and its slack."""
-    work = count_work(samples)
-    for duty, indexes in _index_work(samples).items():
-        if _is_steady(duty, samples, indexes):
-            span = _measure_span(samples, indexes)
-            messages = sum(work[index - 1][duty] for index in indexes[1:])  # work has no entry for the first sample
-            mean_interval = span / (len(indexes) - 1)
-            yield duty, Share(rate=messages / span, slack=mean_interval + _find_longest_pause(samples, indexes))
+@dataclass(frozen=True)
+class _DutyTrace:
+    """When one duty advanced during a series of samples, and by how much."""
+
+    sample_times: Sequence[float]
+    advanced_in: list[int] = field(default_factory=list)  # the indexes of the samples that showed an advance
+    amounts: list[int] = field(default_factory=list)  # the messages of each advance
+
+    @property
+    def span(self) -> float:
+        """The seconds from the first advance to the last."""
+        return self.sample_times[self.advanced_in[-1]] - self.sample_times[self.advanced_in[0]]
+
+    @property
+    def is_ongoing(self) -> bool:
+        """Whether the duty advanced in the last sample, and at least once before."""
+        last_sample = len(self.sample_times) - 1
+        return len(self.advanced_in) > 1 and self.advanced_in[-1] == last_sample
+
+    def find_longest_pause(self, *, including_ends: bool = False) -> float:
+        """Return the longest time without an advance, optionally also before the first and after the last.
+
+        With advances in samples 2 and 6, the duty certainly stood still only from sample 2 to sample 5.
+        """
+        times = self.sample_times
+        bounds = [0, *self.advanced_in, len(times)] if including_ends else self.advanced_in
+        return max(times[later - 1] - times[earlier] for earlier, later in pairwise(bounds))
+
+    def to_share(self) -> Share:
+        within_span = self.amounts[1:]  # the span begins after the first advance
+        mean_interval = self.span / len(within_span)
+        return Share(rate=sum(within_span) / self.span, slack=mean_interval + self.find_longest_pause())
 
 
-def _is_steady(duty: Duty, samples: Sequence[ActivitySample], indexes: Sequence[int]) -> bool:
-    """Return whether a duty that advanced in the samples with these indexes can be expected to continue."""
-    with_both_ends = [0, *indexes, len(samples)]  # so that a pause at the start or the end counts too
-    if duty.kind == ROUTED and _find_longest_pause(samples, with_both_ends) >= BUSY_EVERY:
+def _trace_duties(samples: Sequence[ActivitySample]) -> dict[Duty, _DutyTrace]:
+    """Return the trace of each duty that advanced at all."""
+    sample_times = [sample.at for sample in samples]
+    traces: dict[Duty, _DutyTrace] = {}
+    for index, advances in enumerate(count_work(samples), start=1):
+        for duty, amount in advances.items():
+            trace = traces.setdefault(duty, _DutyTrace(sample_times))
+            trace.advanced_in.append(index)
+            trace.amounts.append(amount)
+    return traces
+
+
+def _is_steady(duty: Duty, trace: _DutyTrace) -> bool:
+    """Return whether a duty can be expected to continue."""
+    if duty.kind == ROUTED and trace.find_longest_pause(including_ends=True) >= BUSY_EVERY:
         return False
-    if _measure_span(samples, indexes) >= STEADY_FOR:
+    if trace.span >= STEADY_FOR:
         return True
-    is_ongoing = len(indexes) > 1 and indexes[-1] == len(samples) - 1
-    return is_ongoing and not duty.connection
-
-
-def _measure_span(samples: Sequence[ActivitySample], indexes: Sequence[int]) -> float:
-    return samples[indexes[-1]].at - samples[indexes[0]].at
-
-
-def _find_longest_pause(samples: Sequence[ActivitySample], indexes: Sequence[int]) -> float:
-    """Return the longest time between two of these samples in which the duty certainly did not advance."""
-    return max(samples[later - 1].at - samples[earlier].at for earlier, later in pairwise(indexes))
-
-
-def _index_work(samples: Sequence[ActivitySample]) -> dict[Duty, list[int]]:
-    """Return, for each duty, the indexes of the samples in which it had advanced."""
-    indexes = defaultdict(list)
-    for index, duties in enumerate(count_work(samples), 1):
-        for duty in duties:
-            indexes[duty].append(index)
-    return indexes
+    # Work that has only just begun is expected of the service, but not of a connection, which may be short-lived.
+    return trace.is_ongoing and not duty.is_of_one_connection

@@ -27,6 +27,8 @@ from pytest_rmqha.checkers.observed import observed
 from pytest_rmqha.checkers.verdict import Outcome, Verdict
 from pytest_rmqha.waiting import Budget, with_grace
 
+NEVER = math.inf
+"""The recovery time of a duty that has not resumed. It exceeds every limit."""
 FEWEST_SAMPLES = 4
 """A duty is not overdue before this many samples have been taken."""
 MARGIN = 2.0
@@ -42,18 +44,19 @@ class _Resumption:
     """What the samples show of the duties after a fault."""
 
     seconds: dict[Duty, float]
-    """The time until each duty resumed on any connection, or infinity."""
+    """The time until each duty resumed on any connection, or ``NEVER``."""
     connection_counts: list[tuple[float, Counter[Duty]]]
     """The time of each sample, with the number of open connections on which each duty had resumed by then."""
 
     def find_time_with(self, duty: Duty, connections: int) -> float:
-        """Return when the duty had first resumed on this many connections, or infinity."""
+        """Return when the duty had first resumed on this many connections, or ``NEVER``."""
         for at, counts in self.connection_counts:
             if counts[duty] >= connections:
                 return at
-        return math.inf
+        return NEVER
 
     def count_connections(self, duty: Duty, before: float) -> int:
+        """Return the most connections on which the duty worked at once before that time."""
         return max((counts[duty] for at, counts in self.connection_counts if at < before), default=0)
 
 
@@ -69,11 +72,13 @@ class Recovery:
     @property
     def longest(self) -> Budget:
         """The longest time that it can take to decide every duty."""
-        waits = [with_grace(self._get_limit(duty)).stated + self._get_longest_slack(duty) for duty in self._slack]
+        waits = [
+            with_grace(self._get_limit(duty)).stated + self._get_longest_slack(duty) for duty in self._slack_by_duty
+        ]
         return Budget(max(waits) + SAMPLING_ALLOWANCE)
 
     def measure(self, samples: Sequence[ActivitySample]) -> dict[Duty, float]:
-        """Return the seconds until each duty resumed on as many connections as before, or infinity."""
+        """Return the seconds until each duty resumed on as many connections as before, or ``NEVER``."""
         resumption = self._observe(samples)
         took = dict(resumption.seconds)
         for duty, shares in self.profile.shares.items():
@@ -84,42 +89,44 @@ class Recovery:
 
     def is_decided(self, samples: Sequence[ActivitySample]) -> bool:
         """Return whether every duty has resumed or is overdue."""
-        return all(
-            math.isfinite(took) or self._is_overdue(duty, samples) for duty, took in self.measure(samples).items()
-        )
+        return all(took != NEVER or self._is_overdue(duty, samples) for duty, took in self.measure(samples).items())
 
     def check(self, samples: Sequence[ActivitySample], when: str) -> list[tuple[str, Verdict]]:
-        """Return the verdicts, each with its service. A consumer is not blamed for work that nobody supplied."""
+        """Return the verdicts, each with its service. A consumer is not blamed for work that nobody supplied.
+
+        ``when`` ends the messages, as in "worker took 3.0 s to publish again after the fault".
+        """
         took = self.measure(samples)
         verdicts = {}
         for duty in sorted(self.profile.duties):
             verdict = self._check_duty(duty, took[duty], when)
-            verdicts[duty] = self._check_shares(duty, verdict, samples, when)
+            verdicts[duty] = self._allow_for_pool(duty, verdict, samples, when)
 
         late_suppliers = [duty for duty in sorted(self.profile.suppliers) if took[duty] >= self.publishing.seconds]
-        publishing_times = [verdict.measured for duty, verdict in verdicts.items() if duty.is_publishing]
-        has_publishing_resumed = all(seconds not in (math.inf, None) for seconds in publishing_times)
-        has_supply = has_publishing_resumed and not late_suppliers
+        publishing_verdicts = [verdict for duty, verdict in verdicts.items() if duty.is_publishing]
+        has_supply = not late_suppliers and all(_shows_resumption(verdict) for verdict in publishing_verdicts)
 
         results = []
         for duty, verdict in verdicts.items():
-            needs_supply = not duty.is_publishing and duty.kind not in (SUBSCRIBE, LISTEN)
+            needs_supply = not (duty.is_publishing or duty.is_subscription)
             if has_supply or not needs_supply:
                 results.append((duty.service, verdict))
-        for duty in late_suppliers:
-            reason = (
-                f"consuming was not checked: {duty.service}, which supplies the messages and is not judged, "
-                f"did not publish again within {self.publishing} {when}"
-            )
-            results.append((duty.service, Verdict(Outcome.UNDECIDED, "application_consumes_again", reason)))
+        results += [(duty.service, self._report_late_supplier(duty, when)) for duty in late_suppliers]
         return results
+
+    def _report_late_supplier(self, duty: Duty, when: str) -> Verdict:
+        reason = (
+            f"consuming was not checked: {duty.service}, which supplies the messages and is not judged, "
+            f"did not publish again within {self.publishing} {when}"
+        )
+        return Verdict(Outcome.UNDECIDED, "application_consumes_again", reason)
 
     def list_pools(self, samples: Sequence[ActivitySample]) -> set[str]:
         """Return the services that do their work again in time, but on fewer connections."""
         pools = set()
         for duty, took in self.measure(samples).items():
             verdict = self._check_duty(duty, took, when="")
-            reconsidered = self._check_shares(duty, verdict, samples, when="")
+            reconsidered = self._allow_for_pool(duty, verdict, samples, when="")
             if verdict.outcome is not Outcome.HELD and reconsidered.outcome is Outcome.HELD:
                 pools.add(duty.service)
         return pools
@@ -138,22 +145,24 @@ class Recovery:
         for (previous, sample), work in zip(pairwise(samples), count_work(samples), strict=True):
             done = set(work)
             subscribed = list_subscriptions(sample.activity, lasting_queues)
-            for duty in done | subscribed | _list_standby_duties(sample.activity, done):
-                sightings[duty].append(previous.at)
+            on_standby = _list_standby_duties(sample.activity, done)
+            for duty in done | subscribed | on_standby:
+                sightings[duty].append(previous.at)  # the earliest time at which it may have happened
 
-            cancelled = [duty for duty in sightings if duty.kind in (SUBSCRIBE, LISTEN) and duty not in subscribed]
+            # A subscription counts only while it lasts.
+            cancelled = [duty for duty in sightings if duty.is_subscription and duty not in subscribed]
             for duty in cancelled:
                 del sightings[duty]
             connection_counts.append((previous.at, _count_working_connections(sample.activity, sightings)))
 
         seconds = {}
-        for duty, slack in self._slack.items():
+        for duty, slack in self._slack_by_duty.items():
             times = sightings[duty]
-            resumed_at = times[1] if len(times) > 1 else math.inf
+            resumed_at = times[1] if len(times) > 1 else NEVER
             seconds[duty] = max(0.0, resumed_at - self.since - slack)
         return _Resumption(seconds, connection_counts)
 
-    def _check_shares(self, duty: Duty, verdict: Verdict, samples: Sequence[ActivitySample], when: str) -> Verdict:
+    def _allow_for_pool(self, duty: Duty, verdict: Verdict, samples: Sequence[ActivitySample], when: str) -> Verdict:
         """Reconsider a duty that resumed in time on only some of its connections.
 
         A pool opens connections on demand, so it passes if its rate is back. A subscription is never pooled, and the
@@ -166,7 +175,7 @@ class Recovery:
         resumption = self._observe(samples)
         took = resumption.seconds[duty]
         limit = self._get_limit(duty).seconds
-        if took >= limit:
+        if took >= limit:  # not even one connection was in time
             return verdict
 
         deadline = self.since + limit + max(share.slack for share in shares)
@@ -181,24 +190,20 @@ class Recovery:
         former_rate = sum(former_rates)
         detail += f", at {rate:.1f} messages a second instead of {former_rate:.1f}"
 
-        # The rate is back if it has dropped by at most half of what the loss of these connections would cost.
-        missing = len(shares) - working
-        drop = 1 - rate / former_rate
-        drop_if_slowest_lost = sum(former_rates[:missing]) / former_rate
-        drop_if_average_lost = missing / len(shares)
-        if drop <= max(NOISE, drop_if_slowest_lost / 2):
+        outcome = _judge_rate(rate, former_rates, missing=len(shares) - working)
+        if outcome is Outcome.HELD:
             verdict = self._check_duty(duty, took, when)
-        elif drop <= drop_if_average_lost / 2:
+        elif outcome is Outcome.UNDECIDED:
             reason = f"{duty.service} may have lost a connection {when}, or may use a pool at a varying rate"
             verdict = Verdict(Outcome.UNDECIDED, verdict.checker, reason)
         return replace(verdict, reason=verdict.reason + detail)
 
     def _get_longest_slack(self, duty: Duty) -> float:
         connection_slacks = [share.slack for share in self.profile.shares.get(duty, ())]
-        return max([self._slack[duty], *connection_slacks])
+        return max([self._slack_by_duty[duty], *connection_slacks])
 
     @property
-    def _slack(self) -> Mapping[Duty, float]:
+    def _slack_by_duty(self) -> Mapping[Duty, float]:
         return {**self.profile.duties, **self.profile.suppliers}
 
     def _get_limit(self, duty: Duty) -> Budget:
@@ -207,13 +212,35 @@ class Recovery:
     def _check_duty(self, duty: Duty, took: float, when: str) -> Verdict:
         limit = self._get_limit(duty)
         reason = f"{duty.service} did not {duty.action} within {limit} {when}"
-        if math.isfinite(took):
+        if took != NEVER:
             reason = f"{duty.service} took {took:.1f} s to {duty.action} {when} (limit {limit})"
         if self.profile.queues.get(duty.queue) == 1:
             reason += "; the queue is not replicated"
         name = "application_publishes_again" if duty.is_publishing else "application_consumes_again"
         verdict = observed(name, took < limit.seconds, reason)
         return replace(verdict, measured=round(took, 3), budget=limit.seconds, measure=limit.measure, unit="s")
+
+
+def _shows_resumption(verdict: Verdict) -> bool:
+    """Return whether the duty is known to have resumed, even if too late. An undecided verdict has no measurement."""
+    return verdict.measured is not None and verdict.measured != NEVER
+
+
+def _judge_rate(rate: float, former_rates: Sequence[float], *, missing: int) -> Outcome:
+    """Decide whether a service keeps its rate with ``missing`` connections fewer. ``former_rates`` are ascending.
+
+    It does if the rate has dropped by at most half of what losing them would cost. With former rates of 20 and 80 and
+    one connection missing, 90 or more passes, 75 or more is undecided, and less fails.
+    """
+    former_rate = sum(former_rates)
+    drop = 1 - rate / former_rate
+    drop_if_slowest_lost = sum(former_rates[:missing]) / former_rate
+    drop_if_average_lost = missing / len(former_rates)
+    if drop <= max(NOISE, drop_if_slowest_lost / 2):
+        return Outcome.HELD
+    if drop <= drop_if_average_lost / 2:
+        return Outcome.UNDECIDED
+    return Outcome.BROKEN
 
 
 def _list_standby_duties(activity: Activity, done: set[Duty]) -> set[Duty]:

@@ -14,6 +14,6 @@ def test_one_of_the_replicas_must_log_a_further_id(logging, silent):
     counts = Counter()
     containers = SimpleNamespace(ledger=SimpleNamespace(counts=counts))
     application = Application(containers, None, SimpleNamespace(publishers={f"{OWN_USER}orders"}))
-    application._poll = lambda *_: counts.update((name, "sent") for name in logging)
+    application._wait_at_most = lambda *_: counts.update((name, "sent") for name in logging)
 
     assert application._find_silent(["api-1", "api-2"]) == silent
